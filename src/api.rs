@@ -134,7 +134,7 @@ impl Netns {
 /// sees it.
 ///
 /// ```
-/// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/examples/mod.rs"));
+/// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kit/doctests.rs"));
 /// # fn main() -> playdead::Result<()> {
 /// # let _netns = namespaces(&["doc-fault"]);
 /// use playdead::{Fault, Netns};
@@ -288,7 +288,7 @@ impl Fault {
 /// at least. Namespaces in no group still hear all, and are heard.
 ///
 /// ```
-/// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/examples/mod.rs"));
+/// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kit/doctests.rs"));
 /// # fn main() -> playdead::Result<()> {
 /// # let _nodes = namespaces(&["doc-a", "doc-b"]);
 /// use playdead::{Netns, Partition};

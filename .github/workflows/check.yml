@@ -8,6 +8,4 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v4
-      - run: scripts/provision build
-      - run: cargo fmt --check
-      - run: cargo clippy --quiet --all-targets -- -D warnings
+      - run: scripts/lint

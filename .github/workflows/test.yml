@@ -11,10 +11,10 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
-      - run: scripts/provision build run test
+      - run: scripts/provision build run
       - name: what this kernel allows
         shell: bash
         run: |
           cargo build --quiet
           sudo target/debug/playdead doctor | tee -a "$GITHUB_STEP_SUMMARY"
-      - run: scripts/test
+      - run: .ci/run

@@ -5,8 +5,8 @@ use std::fs;
 use std::process::{Command, Output};
 
 use libtest_mimic::Trial;
+use testkit::cli::{playdead, words};
 
-use crate::net::cli::{playdead, words};
 use crate::sweep::{Subject, trial};
 use crate::tracer::Run;
 

@@ -9,8 +9,6 @@
 
 mod faults;
 mod labs;
-#[path = "../net/mod.rs"]
-mod net;
 mod places;
 mod scenario;
 mod sweep;

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use playdead::fault::Name;
 use playdead::linux::netns::NetNs;
+use testkit::cli::{playdead, timeless, words};
+use testkit::net::ip;
 
-use crate::net::cli::{playdead, timeless, words};
-use crate::net::ip;
 use crate::tracer::Run;
 
 /// How long after its holder's end a fault may be seen.

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use libtest_mimic::Trial;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use testkit::cli::playdead;
 
-use crate::net::cli::playdead;
 use crate::places::Places;
 use crate::sweep::{Subject, trial};
 use crate::tracer::Run;

@@ -7,7 +7,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::net::At;
+use testkit::net::At;
+
 use crate::peer::{ETCD_LOCAL_PORT, wait_until};
 use crate::places::Rig;
 use crate::record::Seen;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::net::{At, ip};
+use testkit::net::{At, ip};
+
 use crate::peer::BACKLOG;
 use crate::places::{Location, NetnsFacts, Rig};
 use crate::probes::{Probe, called_back_at};

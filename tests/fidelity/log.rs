@@ -10,8 +10,7 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use pcap_file::pcap::PcapReader;
-
-use crate::net::{At, Segment};
+use testkit::net::{At, Segment};
 
 /// playdead judges at -300. Without the threshold the kernel collects for a second.
 const RULES: &str = "table inet witness { chain heard { type filter hook prerouting priority -299; \

@@ -11,8 +11,6 @@ mod failures;
 mod known;
 mod log;
 mod mutation;
-#[path = "../net/mod.rs"]
-mod net;
 mod pace;
 mod peer;
 mod places;

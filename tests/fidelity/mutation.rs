@@ -4,9 +4,10 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 use std::thread;
 
+use testkit::cli::words;
+
 use crate::compare::compare;
 use crate::failures::{self, Failure};
-use crate::net::cli::words;
 use crate::places::{Family, Location, NetnsFacts, Rig};
 use crate::probes::Probe;
 use crate::row::{run, run_with};

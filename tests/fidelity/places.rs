@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use playdead::linux::netns::NetNs;
 use playdead::linux::sockets::connections;
+use testkit::net::{At, Segment, ip};
 
-use crate::net::{At, Segment, ip};
 use crate::peer::{Process, wait_until};
 use crate::probes::Probe;
 

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use testkit::net::At;
+
 use crate::failures::Failure;
-use crate::net::At;
 use crate::pace;
 use crate::places::{Family, Rig};
 use crate::probes::Probe;

@@ -13,10 +13,10 @@ use etherparse::{
     TcpOptionElement, TcpSlice, TransportSlice,
 };
 use nix::net::if_::if_nametoindex;
+use testkit::net::At;
+use testkit::net::capture::Capture;
 
 use crate::log::Log;
-use crate::net::At;
-use crate::net::capture::Capture;
 use crate::places::{Family, Location, Rig};
 use crate::probes::Probe;
 

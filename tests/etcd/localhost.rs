@@ -1,0 +1,125 @@
+//! A cluster on 127.0.0.1, as etcd's Procfile starts it: its members are told apart by their processes.
+
+use std::io::Write;
+use std::process::{Child, Command, Stdio};
+
+use testkit::cgroup::Service;
+use testkit::labs::Lab;
+use testkit::own_machine;
+
+const ALL: [&str; 3] = ["e1", "e2", "e3"];
+
+/// A member, with or without a control group of its own.
+struct Member(Child, #[expect(dead_code, reason = "kept as long as the process")] Option<Service>);
+
+impl Member {
+    fn start(lab: &Lab, name: &str, is_service: bool) -> Self {
+        let [client, peer] = ports(name).map(|port| format!("http://127.0.0.1:{port}"));
+        let cluster = ALL.map(|name| format!("{name}=http://127.0.0.1:{}", ports(name)[1])).join(",");
+        let data = lab.file(&format!("{name}/here"), "").replace("/here", "/data");
+        let line = format!(
+            "etcd --name {name} --data-dir {data} --listen-client-urls {client} --advertise-client-urls {client} \
+             --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} --initial-cluster {cluster} \
+             --heartbeat-interval 50 --election-timeout 500"
+        );
+        // It opens its sockets in its group.
+        let script = format!("read -r go; exec ip netns exec {}-agent {line}", lab.name);
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &script]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        let mut child = shell.spawn().unwrap();
+        let service = is_service.then(|| Service::of(child.id()));
+        child.stdin.take().unwrap().write_all(b"go\n").unwrap();
+        Self(child, service)
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// For clients and for members.
+fn ports(name: &str) -> [u16; 2] {
+    let number: u16 = name[1..].parse().unwrap();
+    [number * 10_000 + 2379, number * 10_000 + 2380]
+}
+
+fn nodes(lab: &Lab) -> String {
+    let node = |name| {
+        let [client, peer] = ports(name);
+        format!(
+            "[nodes.{name}]\nnetns = \"LAB-agent\"\naddresses = [\"127.0.0.1\"]\nclient-port = {client}\npeer-port = {peer}\n\
+             check = \"etcd\"\n"
+        )
+    };
+    lab.file("nodes.toml", &ALL.map(node).concat())
+}
+
+#[test]
+fn an_isolated_leader_on_localhost_is_replaced_and_comes_back() {
+    let lab = Lab::up(1);
+    let file = nodes(&lab);
+    let _members = ALL.map(|name| Member::start(&lab, name, true));
+    let quorum = format!("quorum --nodes {file}");
+    let before = lab.until(&quorum, "a quorum of all", |seen| seen.through() == ALL);
+    let old = before.leader().unwrap();
+    lab.done(&format!("partition --nodes {file} --isolate {old} --name split"));
+    let new = lab.until(&quorum, "another leader", |seen| {
+        seen.leader().is_some_and(|leader| leader != old) && !seen.through().contains(&old)
+    });
+    assert!(new.term() > before.term() && new.through().len() == 2, "{}", new.0);
+
+    let status = lab.done(&format!("--nodes {file} status"));
+    assert!(ALL.iter().all(|name| status.contains(&format!("{name} unheard by "))), "{status}");
+    // Whoever looks is none of the members.
+    let looked = lab.run(&format!("--nodes {file} probe --fault split"));
+    let said = String::from_utf8_lossy(&looked.stdout);
+    assert!(looked.status.code() == Some(1) && said.contains("`playdead quorum` tells who has a quorum"), "{said}");
+    // The same groups again are the same partition, others are not.
+    lab.done(&format!("partition --nodes {file} --isolate {old} --name split"));
+    let others = lab.run(&format!("partition --nodes {file} --isolate {} --name split", new.leader().unwrap()));
+    assert_eq!(others.status.code(), Some(1), "{others:?}");
+
+    lab.done(&format!("--nodes {file} heal split"));
+    lab.until(&quorum, "whole again", |seen| seen.through() == ALL);
+    assert_eq!(lab.listed("agent"), "");
+}
+
+#[test]
+fn members_that_share_a_control_group_cannot_be_parted() {
+    let lab = Lab::up(1);
+    let file = nodes(&lab);
+    let _members = ALL.map(|name| Member::start(&lab, name, false));
+    lab.until(&format!("quorum --nodes {file}"), "a quorum of all", |seen| seen.through() == ALL);
+    let refused = lab.run(&format!("partition --nodes {file} e1 e2,e3"));
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert!(refused.status.code() == Some(2) && said.contains("shares its control group"), "{said}");
+    assert_eq!(lab.listed("agent"), "");
+}
+
+/// As on a developer's machine: one address would take all members with it.
+#[test]
+fn a_member_that_shares_its_address_with_others_is_not_taken_for_a_host() {
+    own_machine::run(
+        false,
+        r#"
+        ip link set lo up
+        cluster=a=http://127.0.0.1:2380,b=http://127.0.0.1:12380
+        for one in a: b:1; do
+            name=${one%:*} first=${one#*:}
+            etcd --name "$name" --data-dir "/run/$name" --initial-cluster "$cluster" \
+                --listen-client-urls "http://127.0.0.1:${first}2379" --advertise-client-urls "http://127.0.0.1:${first}2379" \
+                --listen-peer-urls "http://127.0.0.1:${first}2380" \
+                --initial-advertise-peer-urls "http://127.0.0.1:${first}2380" >"/run/$name.log" 2>&1 &
+        done
+        until curl -sf http://127.0.0.1:2379/health && curl -sf http://127.0.0.1:12379/health; do sleep 0.1; done
+        ends 2 playdead dead-host 'etcd://127.0.0.1:12379?leader'
+        says "127.0.0.1"
+        [ -z "$(nft list tables)" ]
+        ends 0 playdead dead-process 'etcd://127.0.0.1:12379?leader'
+        kill %1 %2
+        "#,
+    );
+}

@@ -1,0 +1,15 @@
+//! Tests that need root and a real etcd.
+
+mod expect;
+mod flap;
+mod lab;
+mod localhost;
+mod parallel;
+mod partition;
+mod quorum;
+mod restart;
+mod scenario;
+mod shipped;
+mod storm;
+mod tls;
+mod victims;

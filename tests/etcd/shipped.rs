@@ -1,0 +1,65 @@
+//! The scenarios in `scripts/scenarios` that need only etcd.
+
+use std::fs;
+use std::path::Path;
+
+use testkit::scenarios::run_shipped;
+
+#[test]
+fn client_failover() {
+    let summary = run_shipped("client-failover", 3);
+    assert_eq!(summary.matches("| first answer after ").count(), 4, "{summary}");
+}
+
+#[test]
+fn leader_isolated() {
+    let summary = run_shipped("leader-isolated", 3);
+    assert!(summary.contains(" s after this step began"), "from heal to steady: {summary}");
+}
+
+#[test]
+fn minority_majority() {
+    run_shipped("minority-majority", 3);
+}
+
+#[test]
+fn one_way() {
+    run_shipped("one-way", 3);
+}
+
+#[test]
+fn bridge() {
+    run_shipped("bridge", 3);
+}
+
+#[test]
+fn ring() {
+    run_shipped("ring", 5);
+}
+
+#[test]
+fn agent_alone() {
+    let summary = run_shipped("agent-alone", 3);
+    assert!(summary.contains("ms without an answer at most"), "{summary}");
+}
+
+#[test]
+fn power_cycle() {
+    run_shipped("power-cycle", 3);
+}
+
+#[test]
+fn statefulset() {
+    let summary = run_shipped("statefulset", 3);
+    assert_eq!(summary.matches("as was to be found: a deadlock: etcd1").count(), 2, "{summary}");
+}
+
+#[test]
+fn every_shipped_scenario_has_its_test() {
+    let tests = [include_str!("shipped.rs"), include_str!("../services/shipped.rs")].concat();
+    for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/scenarios")).unwrap() {
+        let name = entry.unwrap().file_name().into_string().unwrap();
+        let Some(name) = name.strip_suffix(".toml") else { continue };
+        assert!(tests.contains(&format!("run_shipped(\"{name}\"")), "{name}");
+    }
+}

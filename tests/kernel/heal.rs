@@ -1,0 +1,195 @@
+//! What `heal` takes away, what it leaves alone, and what it says of it, on a good day and on a bad one.
+
+use testkit::own_machine;
+
+#[test]
+fn it_acts_here_and_names_what_is_active_elsewhere() {
+    own_machine::run(
+        false,
+        r#"
+        ip netns add one; ip netns add two
+        ends 0 playdead --netns one dead-host 10.0.0.1 --name here
+        ends 0 playdead --netns two dead-host 10.0.0.1 --name there
+        ends 0 ip netns exec one "$PLAYDEAD" heal
+        says "healed here in here" "there is active in two, which was left alone: \`playdead heal there --netns two\`"
+        ends 3 ip netns exec one "$PLAYDEAD" heal there
+        says "there is active in two"
+        ends 0 ip netns exec one "$PLAYDEAD" heal --json
+        says '"elsewhere"' '"there"'
+        [ -n "$(ip netns exec two nft list tables)" ]
+        ends 0 playdead heal --everywhere
+        says "healed there in two"
+        ends 0 playdead heal --everywhere
+        says "nothing to heal"
+        "#,
+    );
+}
+
+#[test]
+fn a_peer_stands_for_the_faults_that_are_about_it_alone() {
+    own_machine::run(
+        false,
+        r#"
+        ip netns add one
+        in_one() { playdead --netns one "$@"; }
+        ends 0 in_one dead-host 10.0.0.1
+        ends 0 in_one heal 10.0.0.1
+        says "healed dead-host-10-0-0-1"
+        ends 0 in_one dead-host 10.0.0.1 10.0.0.2 --name both
+        ends 3 in_one heal 10.0.0.1
+        says "10.0.0.1 is one of several peers of both: \`heal both\` heals all of them"
+        ends 0 in_one dead-host 10.0.0.1
+        ends 3 in_one heal 10.0.0.1
+        says "healed dead-host-10-0-0-1" "several peers of both"
+        ends 3 playdead heal 10.0.0.2
+        says "both is active in one"
+        ends 0 in_one dead-host fd00::1 --name six
+        ends 0 in_one heal '[FD00:0::1]'
+        says "healed six"
+        ends 0 in_one dead-host 10.0.0.3:80 --name process; ends 0 in_one dead-host 10.0.0.0/24 --name all
+        ends 3 in_one heal 10.0.0.3:80
+        says "healed process" "all (dead-host 10.0.0.0/24) is active as well"
+        ends 0 in_one heal all
+        ends 3 in_one heal boht
+        says "no fault is called boht, but others are active"
+        ends 0 in_one heal both
+        ends 0 in_one heal both
+        says "never applied, expired, or removed by somebody else"
+        "#,
+    );
+}
+
+#[test]
+fn a_holder_that_was_stopped_lets_go_too() {
+    own_machine::run(
+        false,
+        r#"
+        ip netns add one
+        "$PLAYDEAD" --netns one dead-host 10.0.0.1 --hold --name held >/run/held & holder=$!
+        until [ -s /run/held ]; do sleep 0.01; done
+        kill -STOP "$holder"
+        ends 0 playdead --netns one heal held --wait 10s
+        says "healed held in one"
+        wait "$holder"
+        "#,
+    );
+}
+
+/// Adds a table and deletes it again, thousands of times a second: every answer of more than one message is cut short.
+const CHANGE: &str = r#"
+import socket, struct
+kernel = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 12)
+kernel.bind((0, 0))
+def message(kind, flags, body, resource=0):
+    return struct.pack("=IHHII", 20 + len(body), kind, 1 | flags, 0, 0) + struct.pack(">BBH", 2, 0, resource) + body
+def change(kind, flags):
+    table = message(0xA00 | kind, flags, struct.pack("=HH4s", 6, 1, b"x"))
+    return message(0x10, 0, b"", 10) + table + message(0x11, 0, b"", 10)
+print("begins", flush=True)
+while True:
+    kernel.send(change(0, 0x400))
+    kernel.send(change(2, 0))
+"#;
+
+/// Somebody else's tables may be large, and change all the time.
+#[test]
+fn a_namespace_that_cannot_be_read_is_named_and_hides_no_other() {
+    own_machine::run(
+        false,
+        &format!(
+            r#"
+            ip netns add busy; ip netns add plain
+            ends 0 playdead --netns busy dead-host 10.0.0.1 --name real
+            ends 0 playdead --netns plain dead-host 10.0.0.2 --name seen
+            {{
+                echo "table inet other {{"
+                for i in $(seq 60000); do echo "chain c$i {{ }}"; done
+                echo "}}"
+            }} | ip netns exec busy nft -f -
+            ip netns exec busy nice -n -20 python3 -c '{CHANGE}' >/run/begun & other=$!
+            until [ -s /run/begun ]; do sleep 0.01; done
+            ends 1 playdead status
+            says seen "place busy"
+            ends 1 timeout 30 "$PLAYDEAD" heal --everywhere --wait 3s
+            says "healed seen" "place busy"
+            kill "$other"
+            ends 0 playdead heal --everywhere
+            "#
+        ),
+    );
+}
+
+#[test]
+fn more_namespaces_than_open_files_are_all_looked_at() {
+    own_machine::run(
+        false,
+        r#"
+        for i in $(seq 60); do ip netns add "n$i"; done
+        ends 0 playdead --netns n1 --netns n60 dead-host 10.0.0.1 --name many
+        ends 0 prlimit --nofile=40:40 "$PLAYDEAD" status
+        says "n1" "n60"
+        ends 0 prlimit --nofile=40:40 "$PLAYDEAD" heal --everywhere
+        says "healed many in n1" "healed many in n60"
+        "#,
+    );
+}
+
+/// A share of it may be about one node alone.
+#[test]
+fn a_node_does_not_stand_for_a_partition() {
+    own_machine::run(
+        false,
+        r#"
+        for i in 1 2 3; do
+            ip netns add "n$i"
+            ip -n "n$i" link add eth0 type veth peer name other; ip -n "n$i" addr add "10.0.0.$i/24" dev eth0; ip -n "n$i" link set eth0 up
+            printf '[nodes.n%s]\nnetns = "n%s"\n' "$i" "$i" >>/run/nodes.toml
+        done
+        ends 0 playdead partition n1 n2,n3 --nodes /run/nodes.toml --name split
+        for i in 1 2; do
+            ends 3 playdead heal "n$i" --nodes /run/nodes.toml
+            says "several peers of split: \`heal split\` heals all of them"
+        done
+        ends 0 playdead heal split --nodes /run/nodes.toml
+        says "healed split in n1" "healed split in n2" "healed split in n3"
+        "#,
+    );
+}
+
+#[test]
+fn what_has_expired_goes_with_every_change() {
+    own_machine::run(
+        false,
+        r#"
+        ip netns add one
+        in_one() { playdead --netns one "$@"; }
+        expires() { ends 0 in_one dead-host 10.0.0.1 --name old --for 50ms; sleep 0.1; }
+        is_gone() { ! ip netns exec one nft list tables | grep old; }
+        ends 0 in_one dead-host 10.0.0.2 --name kept --for 1m
+        expires; ends 0 in_one dead-host 10.0.0.3 --name other --replace; is_gone
+        expires; ends 0 in_one heal other; is_gone
+        expires; ends 0 in_one renew kept --for 1m; is_gone
+        ends 0 in_one status
+        says kept
+        "#,
+    );
+}
+
+#[test]
+fn a_fault_that_may_lock_out_has_an_end_and_a_holder_says_who_ended_it() {
+    own_machine::run(
+        false,
+        r#"
+        ip netns add one
+        ends 0 playdead --netns one dead-host 10.0.0.1 --allow-lockout
+        says "for 10 min"
+        ends 0 playdead --netns one dead-host 10.0.0.2
+        says "until healed"
+        "$PLAYDEAD" --netns one dead-host 10.0.0.3 --hold --name held >/run/held 2>&1 & holder=$!
+        until grep -q "as held" /run/held; do sleep 0.01; done
+        ends 0 playdead --netns one heal held
+        wait "$holder"
+        grep "process .* has ended this, as .playdead heal. does" /run/held
+        "#,
+    );
+}

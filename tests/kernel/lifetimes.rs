@@ -1,0 +1,484 @@
+//! How long a fault lasts: with the process, with a command, by the kernel's clock, until healed; and what else is in
+//! the namespace stays as it was.
+
+use std::io::ErrorKind;
+use std::net::UdpSocket;
+use std::process::{Child, Command, Output, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
+
+use playdead::linux::netns::NetNs;
+use testkit::cli::program;
+
+static NEXT: AtomicU32 = AtomicU32::new(0);
+
+/// A namespace with nothing but its loopback device, and a UDP socket on it that tells whether the fault bites.
+struct Alone {
+    name: String,
+    receiver: UdpSocket,
+    sender: UdpSocket,
+}
+
+const PEER: &str = "127.0.0.1";
+
+impl Alone {
+    fn new() -> Self {
+        let nanos = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap().subsec_nanos();
+        let number = NEXT.fetch_add(1, Ordering::Relaxed);
+        let name = format!("pdl{:x}{nanos:x}{number}", std::process::id());
+        let ns = NetNs::create(&name).unwrap();
+        run("ip", &["-n", &name, "link", "set", "lo", "up"]);
+        let bind = || UdpSocket::bind((PEER, 0)).unwrap();
+        let (receiver, sender) = ns.run(|| (bind(), bind())).unwrap();
+        sender.connect(receiver.local_addr().unwrap()).unwrap();
+        receiver.set_read_timeout(Some(Duration::from_millis(20))).unwrap();
+        Self { name, receiver, sender }
+    }
+
+    fn command(&self, words: &[&str]) -> Command {
+        let mut command = Command::new(program());
+        // Who may have called sudo for the tests is none of its business.
+        command.env_remove("SUDO_UID").args(["--netns", &self.name]).args(words);
+        command
+    }
+
+    fn playdead(&self, words: &[&str]) -> Output {
+        self.command(words).output().unwrap()
+    }
+
+    fn succeed(&self, words: &[&str]) -> String {
+        let output = self.playdead(words);
+        assert!(output.status.success(), "{words:?}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// Starts a holder, and waits until it says that the fault is active.
+    fn hold(&self, words: &[&str]) -> Child {
+        let mut child = self.command(words).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+        self.wait_until(true, Duration::from_secs(60));
+        assert!(child.try_wait().unwrap().is_none(), "{words:?} has ended already");
+        child
+    }
+
+    /// Whether a datagram sent now is lost. The sender must not notice either way.
+    fn bites(&self) -> bool {
+        self.sender.send(b"?").expect("the sender sees no error");
+        match self.receiver.recv(&mut [0; 8]) {
+            Ok(_) => false,
+            Err(error) => {
+                assert!(matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut), "{error}");
+                true
+            }
+        }
+    }
+
+    /// Waits until it bites or not, and gives how long that took.
+    fn wait_until(&self, bites: bool, patience: Duration) -> Duration {
+        let start = Instant::now();
+        while self.bites() != bites {
+            assert!(start.elapsed() < patience, "after {patience:?} it is still not so that it bites: {bites}");
+        }
+        start.elapsed()
+    }
+
+    fn ruleset(&self) -> String {
+        run("ip", &["netns", "exec", &self.name, "nft", "-s", "list", "ruleset"])
+    }
+
+    fn load(&self, rules: &str) {
+        run("ip", &["netns", "exec", &self.name, "nft", rules]);
+    }
+}
+
+impl Drop for Alone {
+    fn drop(&mut self) {
+        let _ = NetNs::delete(&self.name);
+    }
+}
+
+fn run(program: &str, words: &[&str]) -> String {
+    let output = Command::new(program).args(words).output().unwrap();
+    assert!(output.status.success(), "{program} {words:?}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn said(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+fn signal(child: &Child, signal: &str) {
+    run("kill", &["-s", signal, &child.id().to_string()]);
+}
+
+#[test]
+fn a_held_fault_goes_with_a_process_that_is_killed() {
+    let alone = Alone::new();
+    let mut holder = alone.hold(&["dead-host", PEER, "--hold"]);
+    holder.kill().unwrap();
+    alone.wait_until(false, Duration::from_secs(5));
+    holder.wait().unwrap();
+    assert_eq!(alone.ruleset(), "");
+}
+
+/// litmus-go#239: an abort did not restore.
+#[test]
+fn every_signal_that_ends_a_process_heals_a_held_fault() {
+    for name in ["INT", "TERM", "HUP", "QUIT"] {
+        let alone = Alone::new();
+        let mut holder = alone.hold(&["dead-host", PEER, "--hold"]);
+        signal(&holder, name);
+        assert!(holder.wait().unwrap().success(), "{name}");
+        assert!(!alone.bites(), "{name}");
+        assert_eq!(alone.ruleset(), "", "{name}");
+    }
+}
+
+/// chaosblade#702: a timeout did not fire.
+#[test]
+fn a_lease_of_two_seconds_ends_after_two_seconds_with_playdead_gone() {
+    let alone = Alone::new();
+    let before = Instant::now();
+    alone.succeed(&["dead-host", PEER, "--for", "2s", "--name", "leased"]);
+    let after = Instant::now();
+    assert!(alone.bites());
+    alone.wait_until(false, Duration::from_secs(3));
+    assert!(before.elapsed() > Duration::from_secs(2) && after.elapsed() < Duration::from_secs(3));
+    assert!(alone.succeed(&["status"]).contains("expired"));
+    alone.succeed(&["heal"]);
+    assert_eq!(alone.ruleset(), "");
+}
+
+#[test]
+fn a_renewed_lease_lasts_from_the_renewal_on() {
+    let alone = Alone::new();
+    alone.succeed(&["dead-host", PEER, "--for", "300ms", "--name", "leased"]);
+    alone.succeed(&["renew", "leased", "--for", "1s"]);
+    let renewed = Instant::now();
+    std::thread::sleep(Duration::from_millis(500));
+    assert!(alone.bites());
+    alone.wait_until(false, Duration::from_secs(1));
+    assert!(renewed.elapsed() > Duration::from_millis(950), "{:?}", renewed.elapsed());
+    // What has expired stays so: its connections were not watched meanwhile.
+    let late = alone.playdead(&["renew", "leased", "--for", "1s"]);
+    assert!(late.status.code() == Some(1) && said(&late).contains("has expired: apply it again"), "{late:?}");
+    assert!(!alone.bites());
+}
+
+#[test]
+fn the_fault_lasts_as_long_as_the_command_whose_exit_code_comes_through() {
+    let alone = Alone::new();
+    for (script, code) in [("exit 0", 0), ("exit 7", 7), ("kill -9 $$", 137), ("kill -TERM $$", 143)] {
+        let ran = alone.playdead(&["dead-host", PEER, "--", "sh", "-c", script]);
+        assert_eq!(ran.status.code(), Some(code), "{script}: {ran:?}");
+        assert!(!alone.bites(), "{script}");
+    }
+    assert_eq!(alone.playdead(&["dead-host", PEER, "--", "no-such-command-anywhere"]).status.code(), Some(127));
+    assert_eq!(alone.playdead(&["dead-host", PEER, "--", "/etc/passwd"]).status.code(), Some(126));
+    let mut running = alone.hold(&["dead-host", PEER, "--", "sleep", "0.4"]);
+    assert!(running.wait().unwrap().success());
+    assert!(!alone.bites());
+    assert_eq!(alone.ruleset(), "");
+}
+
+#[test]
+fn signals_are_passed_on_to_the_command_and_heal_at_once() {
+    let alone = Alone::new();
+    // It takes its time over the signal; the fault does not.
+    let script = "trap 'sleep 0.5; exit 9' TERM; : >\"$0\"; while :; do sleep 0.05; done";
+    let is_ready = std::env::temp_dir().join(&alone.name);
+    let mut running = alone.hold(&["dead-host", PEER, "--", "sh", "-c", script, is_ready.to_str().unwrap()]);
+    while std::fs::remove_file(&is_ready).is_err() {
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    signal(&running, "TERM");
+    alone.wait_until(false, Duration::from_millis(200));
+    assert_eq!(running.wait().unwrap().code(), Some(9));
+}
+
+#[test]
+fn a_command_runs_as_the_user_it_is_told() {
+    let alone = Alone::new();
+    let ran = alone.playdead(&["dead-host", PEER, "--user", "nobody", "--", "id", "-un"]);
+    assert!(String::from_utf8_lossy(&ran.stdout).ends_with("nobody\n"), "{ran:?}");
+    assert_eq!(alone.playdead(&["dead-host", PEER, "--user", "no-such-user", "--", "id"]).status.code(), Some(2));
+}
+
+#[test]
+fn a_fault_that_another_process_holds_is_let_go_when_heal_asks() {
+    let alone = Alone::new();
+    let mut holder = alone.hold(&["dead-host", PEER, "--hold", "--name", "held"]);
+    assert!(alone.succeed(&["status"]).contains(&format!("with process {}", holder.id())));
+    let again = alone.playdead(&["dead-host", PEER, "--name", "held", "--replace"]);
+    assert_eq!(again.status.code(), Some(1), "{again:?}");
+    alone.succeed(&["heal", "held"]);
+    assert!(!alone.bites());
+    assert!(holder.wait().unwrap().success());
+}
+
+#[test]
+fn a_held_fault_survives_another_program_that_flushes_the_ruleset() {
+    let alone = Alone::new();
+    let mut holder = alone.hold(&["dead-host", PEER, "--hold"]);
+    alone.load("flush ruleset");
+    assert!(alone.bites());
+    signal(&holder, "TERM");
+    holder.wait().unwrap();
+    assert!(!alone.bites());
+}
+
+/// chaos-mesh#763, chaosd#178: rules doubled, and one removal was not enough.
+#[test]
+fn applied_twice_and_healed_once_nothing_is_left() {
+    let alone = Alone::new();
+    alone.succeed(&["dead-host", PEER]);
+    let once = alone.ruleset();
+    alone.succeed(&["dead-host", PEER]);
+    let mask = |rules: &str| rules.lines().filter(|line| !line.contains("since")).collect::<String>();
+    assert_eq!(mask(&alone.ruleset()), mask(&once));
+    alone.succeed(&["heal"]);
+    assert_eq!(alone.ruleset(), "");
+    // None there is success.
+    alone.succeed(&["heal"]);
+}
+
+/// chaosd#207: the rules of one experiment were removed with another's.
+#[test]
+fn several_faults_are_healed_in_any_order() {
+    for order in [["a", "b", "c"], ["b", "c", "a"], ["c", "b", "a"]] {
+        let alone = Alone::new();
+        alone.succeed(&["dead-host", PEER, "--name", "a"]);
+        // So little that none of a few datagrams is lost by it.
+        alone.succeed(&["lossy", PEER, "--percent", "0.01", "--name", "b"]);
+        alone.succeed(&["hung-process", "127.0.0.1:9", "--name", "c"]);
+        for (name, left) in order.iter().zip([2, 1, 0]) {
+            alone.succeed(&["heal", name]);
+            let status: serde_json::Value = serde_json::from_str(&alone.succeed(&["--json", "status"])).unwrap();
+            let faults = status["faults"].as_array().unwrap();
+            assert_eq!(faults.len(), left);
+            assert_eq!(alone.bites(), faults.iter().any(|fault| fault["name"] == "a"));
+        }
+        assert_eq!(alone.ruleset(), "");
+    }
+}
+
+/// ClickHouse#60217, jepsen#63: parallel runs collided.
+#[test]
+fn fifty_at_once_in_one_namespace_all_succeed() {
+    let alone = Alone::new();
+    std::thread::scope(|scope| {
+        for number in 0..50 {
+            let alone = &alone;
+            scope.spawn(move || {
+                alone.succeed(&["dead-host", &format!("10.50.0.{number}"), "--name", &format!("n{number}")])
+            });
+        }
+    });
+    let status: serde_json::Value = serde_json::from_str(&alone.succeed(&["--json", "status"])).unwrap();
+    assert_eq!(status["faults"].as_array().unwrap().len(), 50);
+    // The same fault from many sides is one fault.
+    std::thread::scope(|scope| {
+        for _ in 0..10 {
+            scope.spawn(|| alone.succeed(&["dead-host", "10.50.1.1", "--name", "same"]));
+        }
+    });
+    alone.succeed(&["heal"]);
+    assert_eq!(alone.ruleset(), "");
+}
+
+#[test]
+fn tables_of_others_are_byte_for_byte_what_they_were() {
+    let alone = Alone::new();
+    alone.load(
+        "table inet playdead-foo { comment \"not playdead's\"; chain c { type filter hook input priority -300; accept; }; }; \
+         table inet firewall { chain in { type filter hook input priority 0; ct state established,related accept; accept; }; }",
+    );
+    let before = alone.ruleset();
+    let taken = alone.playdead(&["dead-host", PEER, "--name", "foo"]);
+    assert_eq!(taken.status.code(), Some(1), "{taken:?}");
+    assert_eq!(alone.ruleset(), before);
+    // A connection that the firewall has accepted already is cut too (sts#48).
+    assert!(!alone.bites());
+    alone.succeed(&["dead-host", PEER, "--name", "bar"]);
+    assert!(alone.bites());
+    assert_eq!(alone.playdead(&["heal", "foo"]).status.code(), Some(3));
+    alone.succeed(&["heal"]);
+    assert_eq!(alone.ruleset(), before);
+}
+
+#[test]
+fn a_fault_that_met_no_packet_is_told_to_have_tested_nothing() {
+    let alone = Alone::new();
+    let under = |options: &[&str], script: &str| {
+        alone.playdead(&[&["dead-host", "127.0.0.9"], options, &["--", "sh", "-c", script]].concat())
+    };
+    let missed = under(&[], "exit 0");
+    assert!(missed.status.success() && said(&missed).contains("warning: dead-host-"), "{missed:?}");
+    assert!(said(&missed).contains("matched no packet, so nothing was tested"), "{missed:?}");
+    assert_eq!(under(&["--require-hits"], "exit 0").status.code(), Some(3));
+    // What the command says goes before.
+    assert_eq!(under(&["--require-hits"], "exit 7").status.code(), Some(7));
+    let ping = format!("ip netns exec {} ping -c 1 -W 1 127.0.0.9 >/dev/null || true", alone.name);
+    let met = under(&["--require-hits", "--privileged"], &ping);
+    assert!(met.status.success() && said(&met).contains(" matched 1 packet to the peer"), "{met:?}");
+}
+
+/// A test that goes on without the fault is green for the wrong reason.
+#[test]
+fn a_fault_that_ended_before_its_command_is_told_of() {
+    let alone = Alone::new();
+    let script = "trap '' TERM; sleep 0.5";
+    let words = ["dead-host", PEER, "--name", "early", "--require-hits", "--", "sh", "-c", script];
+    let running = alone.command(&words).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    alone.wait_until(true, Duration::from_secs(20));
+    alone.succeed(&["heal", "early"]);
+    let ended = running.wait_with_output().unwrap();
+    let expected = "early was healed before the command ended";
+    assert!(ended.status.code() == Some(3) && said(&ended).contains(expected), "{ended:?}");
+}
+
+#[test]
+fn a_lease_that_is_renewed_in_some_of_the_places_only_is_a_failure() {
+    let (one, other) = (Alone::new(), Alone::new());
+    one.succeed(&["dead-host", PEER, "--for", "1m", "--name", "some"]);
+    let renewed = one.playdead(&["--netns", &other.name, "renew", "some", "--for", "2m"]);
+    let expected = format!("no fault is called some in {}", other.name);
+    assert!(renewed.status.code() == Some(1) && said(&renewed).contains(&expected), "{renewed:?}");
+}
+
+/// So that it can be piped into something.
+#[test]
+fn standard_output_belongs_to_the_command() {
+    let alone = Alone::new();
+    for line in ["dead-host 127.0.0.9", "--json dead-host 127.0.0.9", "flap dead-host 127.0.0.9 --up 1h --down 1h"] {
+        let words: Vec<_> = line.split(' ').chain(["--", "echo", "mine"]).collect();
+        let ran = alone.playdead(&words);
+        assert_eq!(String::from_utf8_lossy(&ran.stdout), "mine\n", "{line}");
+        assert!(said(&ran).contains("127.0.0.9"), "{ran:?}");
+    }
+}
+
+/// Some job runners start their children so.
+#[test]
+fn signals_that_were_blocked_by_who_started_it_are_heard() {
+    let alone = Alone::new();
+    let script = "import os, signal, sys\n\
+                  signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGCHLD, signal.SIGTERM})\n\
+                  os.execv(sys.argv[1], sys.argv[1:])";
+    let blocked = |words: &[&str]| {
+        let mut command = Command::new("timeout");
+        command.args(["20", "python3", "-c", script, program(), "--netns", &alone.name]);
+        command.env_remove("SUDO_UID").args(words).stdout(Stdio::null()).stderr(Stdio::null());
+        command
+    };
+    assert_eq!(blocked(&["dead-host", PEER, "--", "sh", "-c", "exit 6"]).status().unwrap().code(), Some(6));
+    let mut holder = blocked(&["dead-host", PEER, "--hold"]).spawn().unwrap();
+    alone.wait_until(true, Duration::from_secs(20));
+    signal(&holder, "TERM");
+    holder.wait().unwrap();
+    assert!(!alone.bites());
+}
+
+#[test]
+fn if_the_command_of_then_fails_nothing_stays() {
+    let alone = Alone::new();
+    for lifetime in [&[][..], &["--hold"], &["--for", "1m"]] {
+        let failed = alone.playdead(&[&["hush", "127.0.0.1:9", "--then", "exit 5"], lifetime].concat());
+        let expected = "the command of --then failed with exit code 5: the fault was healed";
+        assert!(failed.status.code() == Some(1) && said(&failed).contains(expected), "{lifetime:?}: {failed:?}");
+        assert_eq!(alone.ruleset(), "", "{lifetime:?}");
+    }
+    let words = ["hush", "127.0.0.1:9", "--then", "exec sleep 20"];
+    let mut running = alone.command(&words).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    while alone.ruleset().is_empty() {}
+    signal(&running, "TERM");
+    assert_eq!(running.wait().unwrap().code(), Some(1));
+    assert_eq!(alone.ruleset(), "");
+}
+
+#[test]
+fn what_has_expired_is_shown_and_goes_with_the_next_fault() {
+    let alone = Alone::new();
+    for name in ["one", "two"] {
+        alone.succeed(&["dead-host", "127.0.0.9", "--name", name, "--for", "1s"]);
+    }
+    std::thread::sleep(Duration::from_millis(1100));
+    assert_eq!(alone.succeed(&["status"]).matches("expired").count(), 2);
+    alone.succeed(&["dead-host", "127.0.0.8", "--name", "three"]);
+    let listed = alone.ruleset();
+    assert!(listed.contains("playdead-three") && !listed.contains("playdead-one") && !listed.contains("playdead-two"));
+}
+
+/// Whoever heals one of them wonders why the peer is still dead.
+#[test]
+fn other_faults_of_the_same_peer_are_named() {
+    let alone = Alone::new();
+    alone.succeed(&["dead-host", "127.0.0.9", "--name", "first"]);
+    let second = alone.playdead(&["lossy", "127.0.0.0/28", "--percent", "1", "--name", "second"]);
+    assert!(
+        second.status.success() && said(&second).contains("first (dead-host 127.0.0.9) is active as well"),
+        "{second:?}"
+    );
+    let healed = alone.playdead(&["heal", "first"]);
+    assert!(healed.status.success() && said(&healed).contains("second (lossy 127.0.0.0/28) is active"), "{healed:?}");
+    let per_connection = ["lossy", "127.0.0.9", "--percent", "1", "--per-connection"];
+    alone.succeed(&per_connection);
+    alone.succeed(&per_connection);
+    let status: serde_json::Value = serde_json::from_str(&alone.succeed(&["--json", "status"])).unwrap();
+    assert_eq!(status["faults"].as_array().unwrap().len(), 2, "{status}");
+}
+
+/// The kernel has done it, and its answer did not fit into the buffer: playdead looks what is there.
+#[test]
+fn an_answer_that_is_lost_is_not_taken_for_a_failure() {
+    let alone = Alone::new();
+    let trace = |inject: &str| {
+        let mut command = Command::new("strace");
+        command.args(["-f", "-qq", "-e", "trace=sendto,recvfrom"]);
+        command.args((!inject.is_empty()).then(|| format!("--inject={inject}")));
+        command.args([program(), "--netns", &alone.name, "dead-host", PEER]);
+        command.env_remove("SUDO_UID").output().unwrap()
+    };
+    let plain = trace("");
+    alone.succeed(&["heal"]);
+    // The batch that makes the fault is by far the largest message.
+    let lines: Vec<_> = said(&plain).lines().map(ToOwned::to_owned).collect();
+    let size = |line: &String| line.rsplit(" = ").next().filter(|_| line.contains("sendto("))?.parse::<usize>().ok();
+    let batch = (0..lines.len()).max_by_key(|index| size(&lines[*index])).unwrap();
+    let before = lines[..batch].iter().filter(|line| line.contains("recvfrom(")).count();
+    let lost = trace(&format!("recvfrom:error=ENOBUFS:when={}", before + 1));
+    assert!(lost.status.success() && said(&lost).contains("INJECTED"), "{lost:?}");
+    assert!(alone.bites());
+}
+
+/// So that any engine can cut many machines at once.
+#[test]
+fn a_fault_begins_at_its_moment_and_its_lease_counts_from_then_on() {
+    let alone = Alone::new();
+    let date = |when: &str| run("date", &["-u", "-d", when, "+%FT%T.%3NZ"]).trim().to_owned();
+    let at = date("+1 second");
+    let begun = Instant::now();
+    let mut command = alone.command(&["dead-host", PEER, "--at", &at, "--for", "1s"]);
+    let mut waiting = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    assert!(!alone.bites());
+    alone.wait_until(true, Duration::from_secs(20));
+    assert!(begun.elapsed() > Duration::from_millis(900), "{:?}", begun.elapsed());
+    alone.wait_until(false, Duration::from_secs(20));
+    assert!(begun.elapsed() > Duration::from_millis(1900), "{:?}", begun.elapsed());
+    assert!(waiting.wait().unwrap().success());
+    let late = alone.playdead(&["dead-host", PEER, "--at", &date("-1 second")]);
+    assert!(late.status.code() == Some(2) && said(&late).contains("has passed"), "{late:?}");
+    // Asked before, it tells what would be refused, and changes nothing.
+    let at = date("+1 hour");
+    let asked = ["dead-host", PEER, "--name", "asked", "--at", &at, "--dry-run"];
+    alone.succeed(&asked);
+    assert!(!alone.ruleset().contains("asked"));
+    alone.succeed(&["dead-host", "10.0.0.9", "--name", "asked"]);
+    let refused = alone.playdead(&asked);
+    assert!(!refused.status.success() && said(&refused).contains("a different fault is called asked"), "{refused:?}");
+    alone.succeed(&["heal"]);
+    // Whoever waits can be ended, and nothing was changed.
+    let mut waiting = alone.command(&["dead-host", PEER, "--at", &date("+1 hour")]).spawn().unwrap();
+    std::thread::sleep(Duration::from_millis(300));
+    signal(&waiting, "INT");
+    assert!(!waiting.wait().unwrap().success() && !alone.bites());
+}

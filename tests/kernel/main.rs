@@ -1,0 +1,38 @@
+//! Tests that need root, the kernel and small tools such as `ip`, `nft` and Python.
+
+mod connections;
+mod devices;
+mod doctor;
+mod foreign;
+mod forge;
+mod heal;
+mod hostile;
+mod interrupted;
+mod library;
+mod lifetimes;
+mod lossy;
+mod machine;
+mod nodes;
+mod other_kinds;
+mod parallel;
+mod probe;
+mod probe_faults;
+mod python;
+mod refusal;
+mod rootless;
+mod rules_text;
+mod scope;
+mod session;
+mod several;
+mod silence;
+mod staged;
+mod translated;
+mod undone;
+mod whole_process;
+mod wrong_input;
+
+#[test]
+#[ignore = "not a test: the server process that `Segment::serve` starts"]
+fn peer_process() {
+    testkit::net::server::run();
+}

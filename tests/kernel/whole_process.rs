@@ -1,0 +1,342 @@
+//! A process is more than the port that it listens on: it has connections that it opened itself, and its own side of all.
+
+use std::fs;
+use std::io::{ErrorKind, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::process::{Command, Stdio};
+use std::thread;
+use std::time::Duration;
+
+use playdead::{Fault, Kind, Netns};
+use testkit::cgroup::Service;
+use testkit::net::server::{DATAGRAM_PORT, Server};
+use testkit::net::view::BRIEF;
+use testkit::net::{At, PORT, Segment, at_port, host_fault, port_fault, targets};
+
+/// The client's addresses, at the port on which the peer listens as well: they are members of one cluster.
+fn members() -> [SocketAddr; 2] {
+    ["10.99.0.1", "fd99::1"].map(|address| SocketAddr::new(address.parse().unwrap(), PORT))
+}
+
+/// The client's end of a connection that the peer's process opens.
+fn opened_by_peer(segment: &Segment, server: &mut Server, to: SocketAddr) -> TcpStream {
+    let listener = segment.client().run(|| TcpListener::bind(to)).unwrap().unwrap();
+    assert_eq!(server.tell(&format!("connect {to}")), "Ok(0)");
+    let (client, _) = listener.accept().unwrap();
+    client.set_read_timeout(Some(BRIEF)).unwrap();
+    client
+}
+
+/// How the client's end of it ends: what it reads, and what becomes of what it writes then.
+fn end(client: &mut TcpStream) -> (Result<usize, ErrorKind>, Result<(), ErrorKind>) {
+    let read = client.read(&mut [0; 8]).map_err(|error| error.kind());
+    let _ = client.write_all(b"one");
+    thread::sleep(Duration::from_millis(50));
+    (read, client.write_all(b"two").map_err(|error| error.kind()))
+}
+
+/// An etcd follower that is "dead" received all 20 later writes, by the stream that it had opened to its leader.
+#[test]
+fn connections_that_a_dead_process_opened_end_as_by_kill_9_and_it_opens_no_new_ones() {
+    let real = {
+        let segment = Segment::new();
+        let mut server = segment.serve();
+        let mut client = opened_by_peer(&segment, &mut server, members()[0]);
+        drop(server);
+        end(&mut client)
+    };
+    assert_eq!(real, (Ok(0), Err(ErrorKind::BrokenPipe)));
+    for (at, is_service) in [(At::Client, false), (At::Peer, false), (At::Peer, true), (At::Switch, false)] {
+        let segment = Segment::new();
+        let mut server = segment.serve();
+        let _service = is_service.then(|| Service::of(server.pid()));
+        for member in members() {
+            let mut client = opened_by_peer(&segment, &mut server, member);
+            let fault = segment.inject(at, &port_fault(PORT, Fault::dead_process));
+            assert_eq!(end(&mut client), real, "{at:?}");
+            // The process is not left with a connection that nobody else has.
+            assert_eq!(server.tell("read"), "Err(ConnectionReset)", "{at:?}");
+            let _listener = segment.client().run(|| TcpListener::bind(member)).unwrap().unwrap();
+            assert_eq!(server.tell(&format!("connect {member}")), "Err(TimedOut)", "{at:?}");
+            segment.heal_fault(at, fault);
+            assert_eq!(server.tell(&format!("connect {member}")), "Ok(0)", "{at:?}");
+        }
+    }
+}
+
+/// The port is none of its own cluster, so only its machine knows whose the connection is.
+#[test]
+fn connections_that_a_process_opened_hang_with_it_and_are_hushed_with_it() {
+    let to = SocketAddr::new(members()[0].ip(), 7000);
+    for kind in [Kind::HungProcess(None), Kind::Hush] {
+        let segment = Segment::new();
+        let mut server = segment.serve();
+        let mut client = opened_by_peer(&segment, &mut server, to);
+        let _fault = segment.inject(At::Peer, &Fault::new(kind, format!("pid:{}", server.pid())));
+        if kind == Kind::Hush {
+            drop(server);
+        } else {
+            assert_eq!(server.tell("write"), "Ok(1)");
+        }
+        let read = client.read(&mut [0; 8]).map_err(|error| error.kind());
+        assert_eq!(read, Err(ErrorKind::WouldBlock), "{kind:?}");
+    }
+}
+
+/// What a process had written before it died is in its kernel, and still comes.
+#[test]
+fn a_slow_reader_gets_all_that_a_dead_process_had_written() {
+    let read = |is_killed: bool, is_service: bool, target: SocketAddr| {
+        let segment = Segment::new();
+        let server = segment.serve();
+        let _service = is_service.then(|| Service::of(server.pid()));
+        let mut client = segment.connect(target);
+        client.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+        client.write_all(b"MEGABYTE").unwrap();
+        thread::sleep(Duration::from_millis(200));
+        let (_server, _fault) = if is_killed {
+            drop(server);
+            (None, None)
+        } else {
+            (Some(server), Some(segment.inject(At::Peer, &port_fault(PORT, Fault::dead_process))))
+        };
+        thread::sleep(Duration::from_millis(300));
+        let mut all = Vec::new();
+        let end = client.read_to_end(&mut all).map_err(|error| error.kind());
+        assert_eq!(segment.try_connect(target).unwrap_err().kind(), ErrorKind::ConnectionRefused);
+        let _ = client.write_all(b"one");
+        thread::sleep(Duration::from_millis(50));
+        (end, all.len(), client.write_all(b"two").map_err(|error| error.kind()))
+    };
+    for target in targets() {
+        let killed = read(true, false, target);
+        assert_eq!(killed, (Ok(1 << 20), 1 << 20, Err(ErrorKind::BrokenPipe)));
+        for is_service in [false, true] {
+            assert_eq!(read(false, is_service, target), killed, "{target}, as a service: {is_service}");
+        }
+    }
+}
+
+/// What a stopped process had not read when it was killed resets the connection.
+#[test]
+fn who_asked_a_process_that_hung_and_then_died_is_reset_and_who_did_not_reads_the_end() {
+    let end_of = |at: Option<At>| {
+        let segment = Segment::new();
+        let server = segment.serve();
+        let mut clients = [segment.connect(targets()[0]), segment.connect(targets()[0])];
+        segment.wait_until_accepted();
+        match at {
+            None => server.stop(),
+            Some(at) => drop(segment.playdead(at, "hung-process 10.99.0.2:2379 --name hung")),
+        }
+        clients[0].write_all(b"?").unwrap();
+        thread::sleep(Duration::from_millis(100));
+        let _alive = match at {
+            None => {
+                drop(server);
+                None
+            }
+            Some(at) => {
+                segment.playdead(at, "dead-process 10.99.0.2:2379 --replace");
+                Some(server)
+            }
+        };
+        clients.map(|mut client| {
+            client.set_read_timeout(Some(BRIEF)).unwrap();
+            client.read(&mut [0; 8]).map_err(|error| error.kind())
+        })
+    };
+    let killed = end_of(None);
+    assert_eq!(killed, [Err(ErrorKind::ConnectionReset), Ok(0)]);
+    for at in [At::Client, At::Peer] {
+        assert_eq!(end_of(Some(at)), killed, "{at:?}");
+    }
+}
+
+/// A watchdog ends what hangs.
+#[test]
+fn a_process_that_is_really_killed_while_it_seems_to_hang_refuses_new_connections() {
+    for at in [At::Client, At::Switch, At::Peer] {
+        let segment = Segment::new();
+        let server = segment.serve();
+        let fault = segment.inject(at, &port_fault(PORT, Fault::hung_process));
+        drop(server);
+        for target in targets() {
+            let refused = segment.try_connect(target).unwrap_err();
+            assert_eq!(refused.kind(), ErrorKind::ConnectionRefused, "{at:?} {target}");
+        }
+        segment.heal_fault(at, fault);
+    }
+}
+
+/// Patroni's lock is in etcd: a "dead" primary that renews it is never replaced.
+#[test]
+fn a_dead_process_connects_to_no_other_service_either() {
+    let segment = Segment::new();
+    let mut server = segment.serve();
+    let elsewhere: SocketAddr = "10.99.0.1:12379".parse().unwrap();
+    let listener = segment.client().run(|| TcpListener::bind(elsewhere)).unwrap().unwrap();
+    let connect = format!("connect {elsewhere}");
+    let dead = port_fault(PORT, Fault::dead_process);
+    let with_port = dead.clone().connects_to(elsewhere.port());
+    for (at, fault) in [(At::Client, &with_port), (At::Switch, &with_port), (At::Peer, &dead)] {
+        let _service = (at == At::Peer).then(|| Service::of(server.pid()));
+        assert_eq!(server.tell(&connect), "Ok(0)");
+        let (mut client, _) = listener.accept().unwrap();
+        client.set_read_timeout(Some(BRIEF)).unwrap();
+        if at == At::Client {
+            let fault = segment.inject(at, &dead);
+            assert!(fault.notes().concat().contains("add --connects-to 12379"), "{:?}", fault.notes());
+            assert!(segment.playdead(at, "probe --timeout 300ms").contains("still connected to 12379"));
+            segment.heal_fault(at, fault);
+            let advised = segment.playdead(at, "dead-process 10.99.0.2:2379 --connects-to 12379 --dry-run");
+            assert!(advised.contains("12379"), "{advised}");
+        }
+        let fault = segment.inject(at, fault);
+        assert_eq!(client.read(&mut [0]).unwrap(), 0, "{at:?}");
+        assert_eq!(server.tell(&connect), "Err(TimedOut)", "{at:?}");
+        segment.heal_fault(at, fault);
+        assert_eq!(server.tell(&connect), "Ok(0)", "{at:?}");
+        listener.accept().unwrap();
+    }
+}
+
+/// A server that takes so many clients only, and has never heard that those it has are gone, turns new ones away.
+#[test]
+fn after_it_has_seemed_dead_the_process_has_no_stale_connection() {
+    for at in [At::Client, At::Peer, At::Switch] {
+        let segment = Segment::new();
+        let _server = segment.serve();
+        let there =
+            || segment.inside(At::Peer, &["ss", "-Htn", "state", "established", "sport = :2379"]).lines().count();
+        for _ in 0..2 {
+            let pool: Vec<_> = (0..20).map(|_| segment.connect(targets()[0])).collect();
+            segment.wait_until_accepted();
+            assert!(there() >= 20);
+            let fault = segment.inject(at, &port_fault(PORT, Fault::dead_process));
+            assert_eq!(there(), 0, "{at:?}");
+            segment.heal_fault(at, fault);
+            drop(pool);
+        }
+        // Neither after a restart, of which an idle client hears nothing.
+        let mut idle = segment.connect(targets()[0]);
+        segment.wait_until_accepted();
+        let fault = segment.inject(at, &host_fault(Fault::rebooted));
+        assert_eq!(there(), 0, "{at:?}");
+        segment.heal_fault(at, fault);
+        idle.set_nonblocking(true).unwrap();
+        assert_eq!(idle.read(&mut [0]).unwrap_err().kind(), ErrorKind::WouldBlock, "{at:?}");
+        idle.write_all(b"?").unwrap();
+        idle.set_nonblocking(false).unwrap();
+        assert_eq!(idle.read(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionReset, "{at:?}");
+        segment.assert_alive();
+    }
+}
+
+/// What a stopped process has open stays open, and is as silent as its port.
+#[test]
+fn connections_that_a_hung_process_opened_are_silent_and_live_again() {
+    for (at, is_service) in [(At::Client, false), (At::Switch, false), (At::Peer, true)] {
+        let segment = Segment::new();
+        let mut server = segment.serve();
+        let _service = is_service.then(|| Service::of(server.pid()));
+        let member = members()[0];
+        let mut client = opened_by_peer(&segment, &mut server, member);
+        let fault = segment.inject(at, &port_fault(PORT, Fault::hung_process));
+        client.write_all(b"?").unwrap();
+        assert_eq!(server.tell("write"), "Ok(1)", "{at:?}");
+        assert_eq!(client.read(&mut [0]).unwrap_err().kind(), ErrorKind::WouldBlock, "{at:?}");
+        let _listener = segment.client().run(|| TcpListener::bind(member)).unwrap().unwrap();
+        segment.heal_fault(at, fault);
+        client.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+        assert_eq!(client.read(&mut [0]).unwrap(), 1, "{at:?}");
+    }
+}
+
+fn ask_by_datagram(segment: &Segment, target: SocketAddr) -> Result<(), ErrorKind> {
+    let socket = segment.datagrams(target);
+    socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+    socket.send(b"?").unwrap();
+    socket.recv(&mut [0; 64]).map(drop).map_err(|error| error.kind())
+}
+
+#[test]
+fn a_process_is_named_by_its_id_or_its_service() {
+    let segment = Segment::new();
+    let server = segment.serve();
+    let service = Service::of(server.pid());
+    let unit = service.0.file_name().unwrap().to_str().unwrap();
+    for name in
+        [format!("pid:{}", server.pid()), format!("unit:{unit}"), format!("unit:{}", unit.trim_end_matches(".service"))]
+    {
+        let fault = segment.inject(At::Peer, &Fault::dead_process(&name));
+        for target in targets() {
+            assert_eq!(segment.try_connect(target).unwrap_err().kind(), ErrorKind::ConnectionRefused, "{name}");
+        }
+        let own = segment.netns(At::Peer).run(|| TcpStream::connect(("127.0.0.1", PORT))).unwrap();
+        assert_eq!(own.unwrap_err().kind(), ErrorKind::ConnectionRefused, "{name}");
+        for target in at_port(DATAGRAM_PORT) {
+            assert_eq!(ask_by_datagram(&segment, target), Err(ErrorKind::ConnectionRefused), "{name}");
+        }
+        segment.heal_fault(At::Peer, fault);
+        for target in at_port(DATAGRAM_PORT) {
+            assert_eq!(ask_by_datagram(&segment, target), Ok(()), "{name}");
+        }
+    }
+    for (name, says) in [
+        (format!("pid:{}", std::process::id()), "it is in another network namespace"),
+        ("unit:nothing-of-this-name".into(), "nothing-of-this-name.service does not run here"),
+        ("unit:nothing.scope".into(), "nothing.scope does not run here"),
+        ("pid:x".into(), "is not the id of a process"),
+        ("unit:../x".into(), "is not the name of a service"),
+    ] {
+        let peer = Netns::named(&segment.name(At::Peer)).unwrap();
+        let said = Fault::dead_process(&name).inject(&peer).unwrap_err().to_string();
+        assert!(said.contains(says) && said.lines().count() == 1, "{name}: {said}");
+    }
+}
+
+/// What runs in a session or a job of a service of systemd shares the control group with all else there, also with who looks.
+#[test]
+fn others_of_the_same_service_live_on_unless_all_of_it_is_named() {
+    let segment = Segment::new();
+    let server = segment.serve();
+    let service = Service::of(server.pid());
+    let unit = service.0.file_name().unwrap().to_str().unwrap();
+    for (peer, is_answered) in [("10.99.0.2:2379".to_owned(), true), (format!("unit:{unit}"), false)] {
+        let script = "read -r go; exec ping -q -c 1 -W 1 10.99.0.1";
+        let mut other = Command::new("ip");
+        other.args(["netns", "exec", &segment.name(At::Peer), "sh", "-c", script]);
+        let mut other = other.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
+        fs::write(service.0.join("cgroup.procs"), other.id().to_string()).unwrap();
+        let fault = segment.inject(At::Peer, &Fault::dead_process(&peer));
+        assert_eq!(fault.notes().concat().contains(&format!("name unit:{unit}")), is_answered, "{:?}", fault.notes());
+        other.stdin.take().unwrap().write_all(b"go\n").unwrap();
+        assert_eq!(other.wait().unwrap().success(), is_answered, "{peer}");
+        segment.heal_fault(At::Peer, fault);
+    }
+}
+
+/// Also where nobody has named it: at its other addresses it is as dead.
+#[test]
+fn on_its_own_machine_a_process_is_dead_at_every_address_and_healed_by_the_one_that_was_named() {
+    let segment = Segment::new();
+    let server = segment.serve();
+    let _service = Service::of(server.pid());
+    let from_itself = |to: &str| {
+        let connect = || TcpStream::connect_timeout(&to.parse().unwrap(), BRIEF).map(drop);
+        segment.netns(At::Peer).run(connect).unwrap().map_err(|error| error.kind())
+    };
+    segment.playdead(At::Peer, "dead-process 10.99.0.2:2379");
+    for address in ["127.0.0.1:2379", "[::1]:2379", "[fd99::2]:2379", "10.99.0.2:2379"] {
+        assert_eq!(from_itself(address), Err(ErrorKind::ConnectionRefused), "{address}");
+    }
+    assert_eq!(from_itself("127.0.0.1:2380"), Ok(()), "another process");
+    segment.playdead(At::Peer, "dead-process 10.99.0.2:2379");
+    assert_eq!(segment.status(At::Peer).len(), 1, "the same fault again");
+    segment.playdead(At::Peer, "heal 10.99.0.2:2379");
+    assert_eq!(from_itself("127.0.0.1:2379"), Ok(()));
+    // What it asks by another protocol is none of the fault's business.
+    segment.playdead(At::Peer, "dead-process 10.99.0.2:2379 --proto udp");
+    assert_eq!(from_itself("127.0.0.1:2379"), Ok(()));
+}

@@ -1,0 +1,347 @@
+//! A client and a peer, on one network segment or with a router between, in namespaces with random names; a peer's
+//! process to kill, and views of it.
+
+pub mod capture;
+pub mod cli;
+pub mod places;
+pub mod server;
+pub mod view;
+
+use std::hash::{BuildHasher, RandomState};
+use std::io::{Read, Write};
+use std::net::{IpAddr, SocketAddr};
+use std::process::Command;
+
+use playdead::linux::netns::NetNs;
+use playdead::linux::sysctl;
+use playdead::{Fault, InjectedFault, Netns};
+
+use server::Server;
+
+/// The port that faults are about.
+pub const PORT: u16 = 2379;
+/// A port of the same process that they are not about; datagrams are sent back there.
+pub const OTHER_PORT: u16 = 2380;
+
+/// The peer by both families.
+pub fn targets() -> [SocketAddr; 2] {
+    at_port(PORT)
+}
+
+/// The peer's other port by both families.
+pub fn other_port() -> [SocketAddr; 2] {
+    at_port(OTHER_PORT)
+}
+
+/// A port of the peer by both families.
+pub fn at_port(port: u16) -> [SocketAddr; 2] {
+    ["10.99.0.2", "fd99::2"].map(|address| SocketAddr::new(address.parse().unwrap(), port))
+}
+
+/// A failure of the peer's machine by both families: `host_fault(Fault::dead_host)`.
+pub fn host_fault(kind: impl Fn(IpAddr) -> Fault) -> Fault {
+    let [v4, v6] = targets().map(|target| target.ip());
+    kind(v4).and(v6)
+}
+
+/// A failure of a port of the peer by both families: `port_fault(PORT, Fault::dead_process)`.
+pub fn port_fault(port: u16, kind: impl Fn(SocketAddr) -> Fault) -> Fault {
+    let [v4, v6] = at_port(port);
+    kind(v4).and(v6)
+}
+
+/// An address on the segment that nobody has.
+pub fn nobody() -> SocketAddr {
+    SocketAddr::new([10, 99, 0, 9].into(), PORT)
+}
+
+/// A namespace of a segment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum At {
+    Client,
+    Peer,
+    /// The bridge that the peer is plugged in at.
+    Switch,
+    /// Between the client and the switch, if there is one.
+    Router,
+}
+
+/// The namespaces. Gone when dropped.
+pub struct Segment {
+    name: String,
+    routed: bool,
+}
+
+impl Segment {
+    /// The client at `10.99.0.1` and `fd99::1`, the peer at `.2`, and the switch between them.
+    pub fn new() -> Self {
+        Self::wired(false)
+    }
+
+    /// The client at `10.98.0.1` and `fd98::1`, and a router that is `254` there and on the peer's segment.
+    pub fn routed() -> Self {
+        Self::wired(true)
+    }
+
+    fn wired(routed: bool) -> Self {
+        let random = RandomState::new().hash_one(std::process::id()) >> 24;
+        let segment = Self { name: format!("pdp{random:010x}"), routed };
+        segment.wire();
+        segment
+    }
+
+    fn wire(&self) {
+        let [client, peer, switch] = [At::Client, At::Peer, At::Switch].map(|at| self.name(at));
+        for ns in self.names() {
+            // It takes this from the machine, which may be a router.
+            sysctl::set(&NetNs::create(&ns).unwrap(), &[("ipv4/ip_forward", "0")]).unwrap();
+            ip(&["-n", &ns, "link", "set", "lo", "up"]);
+        }
+        ip(&["-n", &switch, "link", "add", "br0", "type", "bridge", "mcast_snooping", "0"]);
+        ip(&["-n", &switch, "link", "set", "br0", "up"]);
+        if self.routed {
+            let router = self.name(At::Router);
+            plug_in(&router, &switch, "r", 254);
+            self.wire_router(&client, &router);
+        } else {
+            plug_in(&client, &switch, "c", 1);
+        }
+        plug_in(&peer, &switch, "p", 2);
+        self.lead_peer_back();
+        self.warm_neighbours();
+    }
+
+    fn wire_router(&self, client: &str, router: &str) {
+        ip(&["-n", client, "link", "add", "eth0", "type", "veth", "peer", "name", "eth1", "netns", router]);
+        for (ns, device, number) in [(client, "eth0", 1), (router, "eth1", 254)] {
+            address(ns, device, 98, number);
+        }
+        ip(&["-n", client, "route", "add", "default", "via", "10.98.0.254"]);
+        ip(&["-n", client, "-6", "route", "add", "default", "via", "fd98::254"]);
+        self.sysctl(At::Router, "net.ipv4.ip_forward=1");
+        self.sysctl(At::Router, "net.ipv6.conf.all.forwarding=1");
+    }
+
+    fn lead_peer_back(&self) {
+        if self.routed {
+            let peer = self.name(At::Peer);
+            ip(&["-n", &peer, "route", "add", "default", "via", "10.99.0.254"]);
+            ip(&["-n", &peer, "-6", "route", "add", "default", "via", "fd99::254"]);
+        }
+    }
+
+    fn warm_neighbours(&self) {
+        for target in targets() {
+            self.ping_until_answered(&["-n"], target);
+        }
+    }
+
+    /// Pings until the bridge forwards and the neighbours are known. A new IPv6 address works a little later than
+    /// `ip` returns: a ping that comes too early is lost, and a router may say unreachable at first.
+    pub fn ping_until_answered(&self, options: &[&str], target: SocketAddr) {
+        let (client, address) = (self.name(At::Client), target.ip().to_string());
+        let ping = [&["netns", "exec", &client, "ping", "-q", "-c", "1", "-W", "0.5"], options, &[&address]].concat();
+        let answered = || Command::new("ip").args(&ping).output().unwrap().status.success();
+        assert!((0..20).any(|_| answered()), "{target} does not answer");
+    }
+
+    /// What the namespace is called.
+    pub fn name(&self, at: At) -> String {
+        let role = match at {
+            At::Client => "c",
+            At::Peer => "p",
+            At::Switch => "s",
+            At::Router => "r",
+        };
+        format!("{}{role}", self.name)
+    }
+
+    /// Whether there is such a namespace.
+    pub fn has(&self, at: At) -> bool {
+        self.routed || at != At::Router
+    }
+
+    fn all(&self) -> impl Iterator<Item = At> {
+        [At::Client, At::Peer, At::Switch, At::Router].into_iter().filter(|at| self.has(*at))
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.all().map(|at| self.name(at)).collect()
+    }
+
+    pub fn netns(&self, at: At) -> NetNs {
+        NetNs::named(&self.name(at)).unwrap()
+    }
+
+    pub fn client(&self) -> NetNs {
+        self.netns(At::Client)
+    }
+
+    /// Makes a fault there. Healed when dropped.
+    #[track_caller]
+    pub fn inject(&self, at: At, fault: &Fault) -> InjectedFault {
+        fault.inject(&Netns::named(&self.name(at)).unwrap()).unwrap()
+    }
+
+    /// Heals it, and nothing may be left.
+    #[track_caller]
+    pub fn heal_fault(&self, at: At, fault: InjectedFault) {
+        fault.heal().unwrap();
+        assert_eq!(self.listed(at), "", "left after heal");
+    }
+
+    /// Connections are accepted in order: once a later one is answered, those before it have a process.
+    /// Killing the process would reset the others instead of closing them.
+    pub fn wait_until_accepted(&self) {
+        let mut later = self.connect(targets()[0]);
+        later.write_all(b"?").unwrap();
+        later.read_exact(&mut [0]).unwrap();
+    }
+
+    /// Pulls the peer's cable at the switch.
+    pub fn unplug(&self) {
+        ip(&["-n", &self.name(At::Switch), "link", "set", "p", "nomaster"]);
+    }
+
+    /// Takes the peer's power and gives it back: its machine has the same addresses and knows nothing any more.
+    pub fn reboot(&self, server: Server) -> Server {
+        self.reboot_machine(|| drop(server));
+        self.serve()
+    }
+
+    /// The same without a process afterwards; `end` ends what runs.
+    pub fn reboot_machine(&self, end: impl FnOnce()) {
+        let (peer, switch) = (self.name(At::Peer), self.name(At::Switch));
+        self.unplug();
+        end();
+        ip(&["-n", &peer, "link", "del", "eth0"]);
+        ip(&["netns", "del", &peer]);
+        ip(&["netns", "add", &peer]);
+        plug_in(&peer, &switch, "p", 2);
+        self.lead_peer_back();
+        self.warm_neighbours();
+    }
+
+    /// Gives the peer these nftables rules.
+    pub fn filter_on_peer(&self, chain: &str) {
+        self.nft(At::Peer, &format!("table inet probe {{ chain filter {{ {chain} }}; }}"));
+    }
+
+    /// Lets `at` know the peer's link-local address now, and not whenever that one asks for a neighbour: it is cut with the
+    /// peer.
+    pub fn meet_link_local(&self, at: At) {
+        self.inside(at, &["ping", "-q", "-c", "3", "-i", "0.2", "fe80::ff:fe00:2%eth0"]);
+    }
+
+    pub fn forget_neighbours(&self) {
+        ip(&["-n", &self.name(At::Client), "neigh", "flush", "dev", "eth0"]);
+    }
+
+    /// Neighbour entries that never fail, as behind a quiet router.
+    pub fn pin_neighbours(&self) {
+        self.pin_neighbours_on("eth0");
+    }
+
+    pub fn pin_neighbours_on(&self, device: &str) {
+        let shown = self.inside(At::Peer, &["cat", "/sys/class/net/eth0/address"]);
+        for target in targets() {
+            let address = target.ip().to_string();
+            let client = self.name(At::Client);
+            ip(&["-n", &client, "neigh", "replace", &address, "lladdr", shown.trim(), "dev", device]);
+        }
+    }
+
+    pub fn sysctl(&self, at: At, setting: &str) {
+        self.inside(at, &["sysctl", "-q", "-w", setting]);
+    }
+
+    /// Nobody limits how often ICMP errors are sent: for tests that draw more than six in a second.
+    pub fn unlimited_errors(&self) {
+        for at in self.all() {
+            self.sysctl(at, "net.ipv4.icmp_ratelimit=0");
+            self.sysctl(at, "net.ipv6.icmp.ratelimit=0");
+        }
+    }
+
+    /// The client gives a connect up after so many repeated SYNs, sent after 1, 3, 7, ... seconds.
+    pub fn syn_retries(&self, number: u8) {
+        self.sysctl(At::Client, &format!("net.ipv4.tcp_syn_retries={number}"));
+        self.linear_syns(0);
+    }
+
+    /// So many SYNs are repeated after a second each before the times double. Kernels before 6.5 double at once.
+    pub fn linear_syns(&self, number: u8) {
+        let setting = format!("net.ipv4.tcp_syn_linear_timeouts={number}");
+        self.inside(At::Client, &["sysctl", "-e", "-q", "-w", &setting]);
+    }
+
+    /// Gives a device of the client another name. Kernels before 6.3 rename none that is up; one that was down has to be
+    /// given its IPv6 address and its neighbours again.
+    pub fn rename(&self, device: &str, name: &str) {
+        let client = self.name(At::Client);
+        ip(&["-n", &client, "link", "set", device, "down"]);
+        ip(&["-n", &client, "link", "set", device, "name", name, "up"]);
+        ip(&["-n", &client, "addr", "replace", "fd99::1/64", "dev", name, "nodad"]);
+        self.pin_neighbours_on(name);
+        wait_until_up(&client, name);
+    }
+
+    /// The client's own routing refuses the peer.
+    pub fn refuse_by_route(&self, kind: &str) {
+        let client = self.name(At::Client);
+        ip(&["-n", &client, "route", "add", kind, "10.99.0.2/32"]);
+        ip(&["-n", &client, "-6", "route", "add", kind, "fd99::2/128", "metric", "1"]);
+    }
+
+    /// How many TCP connections of the client stand.
+    pub fn established(&self) -> usize {
+        let shown = self.inside(At::Client, &["cat", "/proc/net/tcp", "/proc/net/tcp6"]);
+        shown.lines().filter(|line| line.split_whitespace().nth(3) == Some("01")).count()
+    }
+
+    /// Runs a command in a namespace and gives what it prints.
+    pub fn inside(&self, at: At, command: &[&str]) -> String {
+        ip(&[&["netns", "exec", &self.name(at)], command].concat())
+    }
+}
+
+impl Drop for Segment {
+    fn drop(&mut self) {
+        for ns in self.names() {
+            let _ = NetNs::delete(&ns);
+        }
+    }
+}
+
+/// The kernel drops what is sent on a device between the moment when it is taken up and the one when it says that it is.
+pub fn wait_until_up(ns: &str, device: &str) {
+    let is_up = || ip(&["-n", ns, "link", "show", "dev", device]).contains("state UP");
+    for _ in 0..1000 {
+        if is_up() {
+            return;
+        }
+        std::thread::sleep(std::time::Duration::from_millis(10));
+    }
+    panic!("{device} does not come up");
+}
+
+/// A cable from the switch to a machine, with the same MAC address every time.
+pub fn plug_in(ns: &str, switch: &str, port: &str, number: u8) {
+    let mac = format!("02:00:00:00:00:{number:02x}");
+    ip(&["-n", ns, "link", "add", "eth0", "address", &mac, "type", "veth", "peer", "name", port, "netns", switch]);
+    ip(&["-n", switch, "link", "set", port, "master", "br0", "up"]);
+    address(ns, "eth0", 99, number);
+}
+
+/// Gives a device its addresses, and takes it up.
+fn address(ns: &str, device: &str, net: u8, number: u8) {
+    ip(&["-n", ns, "link", "set", device, "up"]);
+    ip(&["-n", ns, "addr", "add", &format!("10.{net}.0.{number}/24"), "dev", device]);
+    ip(&["-n", ns, "addr", "add", &format!("fd{net}::{number}/64"), "dev", device, "nodad"]);
+}
+
+pub fn ip(args: &[&str]) -> String {
+    let output = Command::new("ip").args(args).output().unwrap();
+    assert!(output.status.success(), "ip {args:?}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}

@@ -1,0 +1,117 @@
+//! clients/ansible on real hosts: each is a network namespace with an sshd. Ansible runs in the controller's.
+
+use std::fs;
+use std::io::{ErrorKind, Read, Write};
+use std::net::TcpStream;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use playdead::linux::netns::NetNs;
+use testkit::cli::program;
+
+use crate::rig::hosts::{Hosts, stderr_of};
+
+const THREE: [&str; 3] = ["a", "b", "c"];
+const CLIENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/ansible");
+const MODULE: &str = "-i inventory.ini -M ../playdead/clients/ansible/library --become -m playdead";
+
+fn readme() -> String {
+    fs::read_to_string(format!("{CLIENT}/README.md")).unwrap()
+}
+
+/// The command of the readme that begins with this word.
+fn command_of_readme(program: &str) -> String {
+    let readme = readme();
+    let command = readme.lines().find_map(|line| line.strip_prefix(&format!("    {program} ")));
+    format!("{program} {}", command.unwrap())
+}
+
+/// That of the playbook, with time for a busy machine.
+fn partition() -> String {
+    command_of_readme("ansible-playbook").replace("lease=30s", "lease=20s lead=40")
+}
+
+/// Runs a command in a directory that has the inventory of the readme and nothing else. Its hosts are a, b and c. Gives the exit
+/// code, and what is printed.
+fn run(hosts: &Hosts, command: &str) -> (i32, String) {
+    let readme = readme();
+    let inventory = readme.split("```ini\n").nth(1).unwrap().split("```").next().unwrap();
+    hosts.write("empty/inventory.ini", &inventory.replace("10.0.0.", "10.97.0."));
+    let line = command.replace("../playdead/clients/ansible", CLIENT);
+    let mut command = Command::new("ip");
+    command.args(["netns", "exec", &hosts.ns("x"), "sh", "-c", &line]).current_dir(hosts.path("empty"));
+    command.env("ANSIBLE_SSH_COMMON_ARGS", format!("-F {}", hosts.path("config"))).env("HOME", hosts.path("home"));
+    // Fewer connections, which take most of the time.
+    command.env("ANSIBLE_PIPELINING", "true");
+    let output = command.env("LC_ALL", "C.UTF-8").output().unwrap();
+    (output.status.code().unwrap(), String::from_utf8_lossy(&output.stdout).into_owned() + &stderr_of(&output))
+}
+
+#[test]
+fn the_playbook_cuts_three_hosts_at_one_instant_and_the_lease_heals() {
+    let hosts = Hosts::up();
+    let listening = hosts.listen(&THREE);
+    let connect = || TcpStream::connect(listening[1].local_addr().unwrap()).unwrap();
+    let mut client = NetNs::named(&hosts.ns("a")).unwrap().run(connect).unwrap();
+    let mut server = listening[1].accept().unwrap().0;
+    server.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
+
+    let (code, said) = run(&hosts, &partition());
+    let start = Instant::now();
+    assert!(code == 0 && said.contains("cut off from each other at") && said.contains("for 20s"), "{said}");
+    client.write_all(b"lost").unwrap();
+    assert_eq!(server.read(&mut [0; 4]).map_err(|error| error.kind()), Err(ErrorKind::WouldBlock));
+    for (from, to) in [("a", "b"), ("b", "a"), ("a", "c"), ("c", "a")] {
+        assert_eq!(hosts.connects(from, to).map_err(|error| error.kind()), Err(ErrorKind::TimedOut), "{from} {to}");
+    }
+    for (from, to) in [("b", "c"), ("c", "b"), ("x", "a"), ("x", "b")] {
+        assert!(hosts.connects(from, to).is_ok(), "{from} {to}");
+    }
+    let status = hosts.done("x", &format!("--nodes {} status", hosts.nodes("")));
+    assert!(status.contains("partition") && status.lines().count() == 2, "{status}");
+    while hosts.connects("a", "b").is_err() || hosts.connects("c", "a").is_err() {
+        assert!(start.elapsed() < Duration::from_secs(40), "the lease has no end");
+    }
+}
+
+#[test]
+fn if_one_host_refuses_or_fails_nothing_is_left_on_the_others() {
+    let hosts = Hosts::up();
+    let at_c = format!("--netns {}", hosts.ns("c"));
+    hosts.done("x", &format!("{at_c} dead-host 10.97.0.9 --name partition"));
+    let (code, said) = run(&hosts, &partition());
+    assert!(code != 0 && said.contains("a different fault is called partition"), "{said}");
+    assert!(!said.contains("Begin at the instant"), "{said}");
+    assert_eq!(["a", "b"].map(|host| hosts.listed(host)), ["", ""]);
+
+    hosts.heal(&["c"]);
+    let playdead = program();
+    hosts.pretend("c", &format!("case \"$*\" in *--dry-run | *status*) exec {playdead} \"$@\" ;; esac\nexit 1\n"));
+    let (code, said) = run(&hosts, &partition());
+    assert!(code != 0 && said.contains("the partition was healed on the others"), "{said}");
+    assert_eq!(THREE.map(|host| hosts.listed(host)), ["", "", ""], "{said}");
+}
+
+#[test]
+fn a_task_says_what_it_changes_and_changes_nothing_in_check_mode() {
+    let hosts = Hosts::up();
+    let _listening = hosts.listen(&THREE);
+    let make = format!("ansible etcd1 {MODULE} -a 'kind=dead-host peers=10.97.0.2,10.97.0.3 for=5m'");
+    let heal = command_of_readme("ansible");
+    let expect = |command: &str, changed: bool, dead: bool| {
+        let (code, said) = run(&hosts, command);
+        assert!(code == 0 && said.contains(&format!("\"changed\": {changed}")), "{command}: {said}");
+        assert!(["b", "c"].iter().all(|to| hosts.connects("a", to).is_err() == dead), "{command}: {said}");
+        said
+    };
+    let said = expect(&format!("{make} --check --diff"), true, false);
+    assert!(said.contains("+table "), "{said}");
+    expect(&make, true, true);
+    expect(&make, false, true);
+    expect(&heal, true, false);
+
+    let (code, said) = run(&hosts, &format!("ansible etcd1 {MODULE} -a 'kind=dead-process peers=10.97.0.2'"));
+    assert!(code != 0 && said.contains("\"rc\": 2") && said.contains("name its port, 10.97.0.2:PORT"), "{said}");
+    let (code, said) = run(&hosts, "ansible-doc -M ../playdead/clients/ansible/library playdead");
+    assert!(code == 0 && said.contains("etcd1 loses power") && !said.contains("WARNING"), "{said}");
+}

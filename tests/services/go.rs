@@ -1,0 +1,56 @@
+//! The Go client: its format, its tests, and the example in its README.md as a module that uses it.
+
+use std::env;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use testkit::cli::program;
+
+/// A home directory for Go, which writes its cache there.
+struct Home(PathBuf);
+
+impl Drop for Home {
+    fn drop(&mut self) {
+        fs::remove_dir_all(&self.0).unwrap();
+    }
+}
+
+impl Home {
+    /// Runs a command without network, with the playdead under test in its PATH, and returns what it prints.
+    #[track_caller]
+    fn run(&self, directory: &Path, command: &str) -> String {
+        let program = Path::new(program()).parent().unwrap();
+        let path = format!("{}:{}", program.display(), env::var("PATH").unwrap());
+        let variables = [("PATH", path.as_str()), ("GOFLAGS", "-mod=mod"), ("GOPROXY", "off"), ("GOWORK", "off")];
+        let mut words = command.split(' ');
+        let mut command = Command::new(words.next().unwrap());
+        command.args(words).current_dir(directory).env("HOME", &self.0).envs(variables);
+        for variable in ["GOCACHE", "GOPATH", "GOMODCACHE"] {
+            command.env_remove(variable);
+        }
+        let output = command.output().unwrap();
+        let text = String::from_utf8_lossy(&output.stdout).into_owned();
+        assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
+        text
+    }
+}
+
+#[test]
+fn the_client_and_the_example_of_its_readme_pass_their_tests() {
+    let client = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/go");
+    let home = Home(env::temp_dir().join(format!("playdead-go-{}", std::process::id())));
+    let example = home.0.join("failover");
+    fs::create_dir_all(&example).unwrap();
+    assert_eq!(home.run(&client, "gofmt -l ."), "");
+    home.run(&client, "go vet ./...");
+    home.run(&client, "go test ./...");
+
+    let readme = fs::read_to_string(client.join("README.md")).unwrap();
+    let mut blocks = readme.split("```").skip(1).step_by(2);
+    let (test, module) = (blocks.next().unwrap(), blocks.next().unwrap());
+    let module = module.replace("../playdead/clients/go", client.to_str().unwrap());
+    fs::write(example.join("failover_test.go"), test.trim_start_matches("go\n")).unwrap();
+    fs::write(example.join("go.mod"), format!("module failover\n{module}")).unwrap();
+    assert!(home.run(&example, "go test -v").contains("--- PASS: TestFailover"));
+}

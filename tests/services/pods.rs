@@ -1,0 +1,59 @@
+//! Kubernetes pods, as containerd and CRI-O run them: each container with the annotations of its pod.
+
+use testkit::own_machine;
+
+#[test]
+fn a_pod_is_a_place_by_its_name() {
+    own_machine::run(false, SCRIPT);
+}
+
+const SCRIPT: &str = r#"
+    mkdir -p /run/image/bin /run/image/etc
+    install /bin/sleep /run/image/bin/
+    ldd /bin/sleep | grep -o '/[^ ]*' | while read -r library; do install -D "$library" "/run/image$library"; done
+    echo '10.0.0.2 db1' >/run/image/etc/hosts
+    ends 1 playdead status --pod web; says "no pod runs on this machine"
+    ends 2 playdead status --pod a/b/c; says "write NAMESPACE/NAME"
+    printf 'version = 2\nroot = "/run/root"\nstate = "/run/containerd"\n' >/run/config.toml
+    containerd --config /run/config.toml >/run/containerd.log 2>&1 &
+    for try in $(seq 300); do ! ctr version >/dev/null 2>&1 || break; sleep 0.1; done
+    # Their control groups are the one thing that is not of this machine's own.
+    delete_all() { ctr --namespace "$1" task delete --force $(ctr --namespace "$1" task list --quiet) >/dev/null || true; }
+    trap 'delete_all k8s.io; delete_all cri-o' EXIT
+
+    # pod NAMESPACE NAME TYPE [OPTIONS]
+    pod() {
+        local cri=io.kubernetes.cri namespace=$1 name=$2 type=$3; shift 3
+        ctr --namespace k8s.io run --detach --rootfs --cgroup "" --annotation $cri.sandbox-namespace=$namespace \
+            --annotation $cri.sandbox-name=$name --annotation $cri.container-type=$type "$@" \
+            /run/image $namespace-$name-$type /bin/sleep infinity
+    }
+    pod kube-system web sandbox; pod default web sandbox; pod default db sandbox
+    pod kube-system etcd-cp1 sandbox --net-host
+
+    ends 0 playdead dead-host db1 127.0.0.9 --pod default/db; says "10.0.0.2" "pod default/db"
+    ends 0 playdead probe 127.0.0.9:80 --only connect --timeout 300ms --expect dead-host --pod db
+    ends 0 playdead probe 127.0.0.9:80 --only connect --timeout 300ms --expect dead-process --pod default/web
+    printf 'nodes.db.pod = "db"\nnodes.web.pod = "default/web"\n' >/run/nodes.toml
+    ends 0 playdead status --nodes /run/nodes.toml; says "pod db"
+    ends 0 playdead heal --nodes /run/nodes.toml
+    ends 0 playdead status --pod db; says "nothing is active"
+
+    # CRI-O has other names for the same, and the whole path of the root directory.
+    ctr --namespace cri-o run --detach --rootfs --cgroup "" --annotation io.kubernetes.pod.namespace=default \
+        --annotation io.kubernetes.pod.name=api --annotation io.kubernetes.cri-o.ContainerType=container \
+        /run/image api /bin/sleep infinity
+    mkdir -p /run/containers/storage/overlay-containers/api/userdata
+    cd /run/containerd/io.containerd.runtime.v2.task/cri-o/api
+    grep -q '"path":"/run/image"' config.json
+    cp config.json /run/containers/storage/overlay-containers/api/userdata/
+    cp init.pid /run/containers/storage/overlay-containers/api/userdata/pidfile
+    ends 0 playdead status --pod default/api; says "nothing is active"
+
+    # In a pod that has the machine's processes, but none of its files.
+    ends 0 unshare --mount bash -c 'mount -t tmpfs tmpfs /run && "$PLAYDEAD" status --pod default/db'
+
+    ends 1 playdead status --pod web;   says "several pods" "default/web, kube-system/web"
+    ends 1 playdead status --pod other; says "default/api, default/db, default/web, kube-system/etcd-cp1, kube-system/web"
+    ends 2 playdead dead-host 10.0.0.9 --pod etcd-cp1; says "the network of the whole machine" "--allow-host-network"
+"#;

@@ -1,0 +1,5 @@
+//! Set-ups that only the tests of this binary use.
+
+pub(crate) mod engines;
+pub(crate) mod hosts;
+pub(crate) mod zookeeper;

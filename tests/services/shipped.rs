@@ -1,0 +1,15 @@
+//! The scenarios in `scripts/scenarios` that need NATS or ZooKeeper.
+
+use testkit::scenarios::run_shipped;
+
+#[test]
+fn statefulset_nats() {
+    let summary = run_shipped("statefulset-nats", 3);
+    assert_eq!(summary.matches("as was to be found: a deadlock: nats1").count(), 2, "{summary}");
+}
+
+#[test]
+fn statefulset_zookeeper() {
+    let summary = run_shipped("statefulset-zookeeper", 3);
+    assert_eq!(summary.matches("as was to be found: a deadlock: zk1").count(), 2, "{summary}");
+}

@@ -1,0 +1,9 @@
+//! Tests that measure kernel timers or packet rates. Each one runs alone.
+
+mod edges;
+
+#[test]
+#[ignore = "not a test: the server process that `Segment::serve` starts"]
+fn peer_process() {
+    testkit::net::server::run();
+}

@@ -1,0 +1,4 @@
+//! Tests that need neither root nor a server.
+
+mod corpus;
+mod layers;

@@ -1,0 +1,22 @@
+# The whole fidelity matrix. scripts/test runs only its quick rows.
+name: fidelity
+on:
+  schedule:
+    - cron: "17 3 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  fidelity:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - run: scripts/fidelity
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: fidelity
+          path: |
+            target/fidelity/
+            docs/fidelity.svg

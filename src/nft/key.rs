@@ -199,8 +199,6 @@ pub enum Key {
     TcpSequence,
     /// Those in this mask.
     TcpFlags(u8),
-    /// To be written.
-    AllTcpFlags,
     /// Any bytes of the packet: the offset and the length are in bits.
     Raw(Base, u16, u16),
     /// A random number below this one.
@@ -232,7 +230,7 @@ impl Key {
             Self::IifKind => ("meta iifkind", Kind::IF_NAME, Meta(26)),
             Self::Oif => ("oif", Kind::IF_INDEX, Meta(5)),
             Self::OifName => ("oifname", Kind::IF_NAME, Meta(7)),
-            // This and all flags with the byte before them, since checksums are about two.
+            // Includes the byte before it, because checksums add 16-bit words.
             Self::Dscp => ("ip dscp", Kind::hex(2), Packet(IP, 0)),
             Self::Id => ("ip id", Kind::hex(2), Packet(IP, 4)),
             Self::FragOff => ("ip frag-off", Kind::hex(2), Packet(IP, 6)),
@@ -249,7 +247,6 @@ impl Key {
             Self::UdpChecksum => ("udp checksum", Kind::hex(2), Packet(UDP, 6)),
             Self::TcpSequence => ("tcp sequence", Kind::hex(4), Packet(TCP, 4)),
             Self::TcpFlags(_) => ("tcp flags", Kind::hex(1), Packet(TCP, 13)),
-            Self::AllTcpFlags => ("tcp flags", Kind::hex(2), Packet(TCP, 12)),
             Self::IcmpType => ("icmp type", Kind::decimal(1), Packet(ICMP, 0)),
             Self::IcmpCode => ("icmp code", Kind::decimal(1), Packet(ICMP, 1)),
             Self::IcmpChecksum => ("icmp checksum", Kind::hex(2), Packet(ICMP, 2)),

@@ -17,6 +17,11 @@ impl Display for Ruleset {
         if rules.flat_map(|rule| &rule.0).any(|stmt| matches!(stmt, Stmt::Copy(_, Key::Raw(..)))) {
             writeln!(f, "# The kernel and nft 1.0.6 take `saddr set` of raw bytes, nft 1.0.9 does not.")?;
         }
+        // nft 1.0.6 adds a 16-bit byte swap for this one-byte field, which the kernel rejects.
+        let mut sets = self.tables.iter().flat_map(|table| &table.sets);
+        if sets.any(|set| set.interval && set.key.contains(&Key::L4proto)) {
+            writeln!(f, "# On Linux 7.3, nft 1.0.6 cannot load a lookup of `meta l4proto` in a set with ranges.")?;
+        }
         self.tables.iter().try_for_each(|table| table.fmt(f))
     }
 }
@@ -167,6 +172,7 @@ impl Display for Stmt {
                 write!(f, "{key} set ")?;
                 key.kind().write(f, value)
             }
+            Self::Flip(key, bits) => write!(f, "{key} set {key} ^ {bits:#x}"),
             Self::Copy(to, from) => write!(f, "{to} set {from}"),
             Self::Update(Update { set, key, timeout, over }) => {
                 let over = over.map(|rate| format!(" {rate}")).unwrap_or_default();

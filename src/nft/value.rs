@@ -178,6 +178,8 @@ pub enum Stmt {
     Write(Key, Vec<u8>),
     /// Writes other bytes of the packet into the packet.
     Copy(Key, Key),
+    /// Inverts these bits in a one-byte field of the packet.
+    Flip(Key, u8),
     /// Adds or refreshes an element, and goes on if there are more packets of it than it may have.
     Update(Update),
     /// Puts what the packet has there into a map, for so long. What the map has already stays, and lives anew.

@@ -288,7 +288,8 @@ impl Compiler<'_> {
         let about = Stmt::In(set.key.clone(), set.name);
         // Any number will do that differs from one to the next: the checksum of the error.
         let id = Stmt::Copy(Key::Id, Key::IcmpChecksum);
-        let rest = [Stmt::Write(Key::FragOff, vec![0, 0]), Stmt::Write(Key::Dscp, vec![INTERNETWORK_CONTROL]), id];
+        // Linux 7.3 does not let a rule clear DF and ends the rule there, so that comes last.
+        let rest = [Stmt::Write(Key::Dscp, vec![INTERNETWORK_CONTROL]), id, Stmt::Write(Key::FragOff, vec![0, 0])];
         vec![rule(error.into_iter().chain([about]).chain(rest))]
     }
 

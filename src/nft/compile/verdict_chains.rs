@@ -123,9 +123,7 @@ impl Compiler<'_> {
                 let mut rules = vec![rule([is_mark(FORGED_MARK), accept()]), rule([has_flags(RST), accept()])];
                 if self.fault.direction.to() {
                     // Whoever was connecting when the fault began is refused by what the peer has answered.
-                    let answers = Stmt::Is(Key::TcpFlags(SYN | ACK), Order::Eq, vec![SYN | ACK]);
-                    let refuses = Stmt::Write(Key::AllTcpFlags, vec![RST | ACK]);
-                    rules.push(rule([answers, Stmt::Count(FROM), refuses, accept()]));
+                    rules.push(syn_ack_to_reset());
                 }
                 if self.ends_open() {
                     // Bare acknowledgments are not counted: most answer the question that ends a connection.
@@ -198,6 +196,23 @@ impl Compiler<'_> {
         );
         rules
     }
+}
+
+/// Turns a SYN-ACK into an RST-ACK.
+///
+/// The kernel updates a checksum correctly only for whole 16-bit words, and Linux 7.3 does not let a rule write the word
+/// with the flags. So the rule changes the flags byte alone, and keeps the checksum valid by adding the opposite
+/// difference to the urgent pointer, which is 0 in a SYN-ACK and ignored without URG.
+fn syn_ack_to_reset() -> Rule {
+    let (flags, urgent_pointer) = (Key::Raw(Base::Transport, 104, 8), Key::Raw(Base::Transport, 144, 16));
+    let compensation = !u16::from(RST - SYN);
+    rule([
+        Stmt::Is(Key::TcpFlags(SYN | ACK), Order::Eq, vec![SYN | ACK]),
+        Stmt::Count(FROM),
+        Stmt::Flip(flags, SYN | RST),
+        Stmt::Write(urgent_pointer, compensation.to_be_bytes().to_vec()),
+        accept(),
+    ])
 }
 
 /// The kernel refuses no packet whose checksum it finds wrong, and that of a datagram is never right for its first

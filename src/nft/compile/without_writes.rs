@@ -20,7 +20,7 @@ fn drop_instead_of_reroute(rule: &mut Rule) {
 fn writes(stmt: &Stmt) -> bool {
     match stmt {
         Stmt::Write(key, _) => *key != Key::Mark,
-        Stmt::Copy(..) | Stmt::Learn(..) | Stmt::Forget(_) | Stmt::Recall(_) => true,
+        Stmt::Copy(..) | Stmt::Flip(..) | Stmt::Learn(..) | Stmt::Forget(_) | Stmt::Recall(_) => true,
         _ => false,
     }
 }

@@ -79,18 +79,18 @@ impl Lowering {
                 .add_to(&mut self.rule),
             Stmt::Write(key, value) => {
                 self.check_headers(key);
-                // Of the second byte: what the mask keeps stays, the others become these.
-                let part = match (key, value.as_slice()) {
-                    (Key::Dscp, [dscp]) => Some((0x03, dscp << 2)),
-                    (Key::AllTcpFlags, [flags]) => Some((0, *flags)),
-                    _ => None,
-                };
-                if let Some((kept, bits)) = part {
+                if let (Key::Dscp, [dscp]) = (key, value.as_slice()) {
+                    // The version, the header length and the ECN bits stay.
                     self.load(key, REG);
-                    self.mask(REG, &[0xff, kept], &[0, bits]);
+                    self.mask(REG, &[0xff, 0x03], &[0, dscp << 2]);
                 } else {
                     self.load_value(value);
                 }
+                self.store(key);
+            }
+            Stmt::Flip(key, bits) => {
+                self.load(key, REG);
+                self.mask(REG, &[0xff], &[*bits]);
                 self.store(key);
             }
             Stmt::Copy(to, from) => {

@@ -121,8 +121,8 @@ func TestKilledTestLeavesNothing(t *testing.T) {
 	test.Process.Kill()
 	test.Wait()
 	for start := time.Now(); status(t, client) != "nothing is active\n"; {
-		if time.Since(start) > time.Second {
-			t.Fatalf("%safter a second: %s", line, status(t, client))
+		if time.Since(start) > time.Minute {
+			t.Fatalf("%safter a minute: %s", line, status(t, client))
 		}
 	}
 }

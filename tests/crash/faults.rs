@@ -35,8 +35,6 @@ struct Hold {
     line: String,
     /// Of a command that waits.
     rest: Option<Duration>,
-    /// How long after a kill anything was seen at most.
-    seen: Duration,
 }
 
 struct Connection {
@@ -70,7 +68,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     ];
     trials.extend(holds.map(|(name, line, rest)| {
         let number = if name.starts_with("partition") { 3 } else { 1 };
-        trial(name, move || Hold { places: Places::new(number), line, rest, seen: Duration::ZERO })
+        trial(name, move || Hold { places: Places::new(number), line, rest })
     }));
     trials
 }
@@ -167,14 +165,10 @@ impl Subject for Hold {
         self.rest
     }
 
-    fn look(&mut self, run: &Run) -> Result<&'static str, String> {
-        self.seen = self.seen.max(self.places.check_gone(run)?);
+    fn look(&mut self, _: &Run) -> Result<&'static str, String> {
+        self.places.check_gone()?;
         self.places.check_heal()?;
         Ok("none")
-    }
-
-    fn measured(&self) -> String {
-        format!("; active until {:.0} ms after it at most", self.seen.as_secs_f64() * 1e3)
     }
 }
 

@@ -18,12 +18,8 @@ use std::process::ExitCode;
 
 use libtest_mimic::Arguments;
 
-/// They mostly wait for processes to start.
-const TRIALS_AT_ONCE: usize = 4;
-
 fn main() -> ExitCode {
-    let mut arguments = Arguments::from_args();
-    arguments.test_threads.get_or_insert(TRIALS_AT_ONCE);
+    let arguments = Arguments::from_args();
     let trials = [labs::trials(), scenario::trials(), faults::trials()];
     libtest_mimic::run(&arguments, trials.into_iter().flatten().collect()).exit_code()
 }

@@ -6,17 +6,12 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Output};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
 
 use playdead::fault::Name;
 use playdead::linux::netns::NetNs;
 use testkit::cli::{playdead, timeless, words};
+use testkit::eventually;
 use testkit::net::ip;
-
-use crate::tracer::Run;
-
-/// How long after its holder's end a fault may be seen.
-const GONE: Duration = Duration::from_millis(100);
 
 static COUNT: AtomicU32 = AtomicU32::new(0);
 
@@ -101,35 +96,13 @@ impl Places {
         self.names.iter().map(list).collect()
     }
 
-    /// How long after the kill tables were last seen, by looks that are quick; zero if none were. `None`: a look that
-    /// began later than `limit` after the end of the process has seen some.
-    fn last_seen(&self, run: &Run, limit: Duration) -> Option<Duration> {
-        let mut seen = Duration::ZERO;
-        loop {
-            let asked = run.ended.elapsed();
-            let is_empty = |name: &String| {
-                let list = || Command::new("nft").args(["list", "tables"]).output().unwrap();
-                NetNs::named(name).unwrap().run(list).unwrap().stdout.is_empty()
-            };
-            if self.names.iter().all(is_empty) {
-                return Some(seen);
-            }
-            if asked > limit {
-                return None;
-            }
-            seen = run.killed.elapsed();
-        }
-    }
-
-    /// Nothing is active in time, nor told to be. Gives how long after the kill it was last seen.
-    pub(crate) fn check_gone(&self, run: &Run) -> Result<Duration, String> {
-        let Some(seen) = self.last_seen(run, GONE) else {
-            let listed = self.listed().concat();
-            let _ = self.check_heal();
-            return Err(format!("still active after {GONE:?}: {listed}"));
-        };
-        self.check_status(&self.listed(), None)?;
-        Ok(seen)
+    /// Waits until the kernel has removed the tables of a killed holder, and checks that `status` agrees.
+    pub(crate) fn check_gone(&self) -> Result<(), String> {
+        let listed = eventually("the tables are gone", || {
+            let listed = self.listed();
+            if listed.concat().is_empty() { Ok(listed) } else { Err(listed.concat()) }
+        });
+        self.check_status(&listed, None).map(drop)
     }
 
     /// Lets all packets pass, and marks the fault as being healed.

@@ -4,20 +4,18 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 
 use libtest_mimic::Trial;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use testkit::cli::playdead;
+use testkit::cli::program;
+use testkit::eventually;
+use testkit::process::is_running;
 
 use crate::places::Places;
 use crate::sweep::{Subject, trial};
 use crate::tracer::Run;
-
-/// How long the helper may take.
-const RIGHT: Duration = Duration::from_secs(5);
 
 struct Scenario {
     places: Places,
@@ -26,8 +24,6 @@ struct Scenario {
     victim: Pid,
     /// The length of a sleep that nobody else sleeps.
     background: String,
-    seen: Duration,
-    right: Duration,
 }
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -53,7 +49,7 @@ impl Scenario {
              [[steps]]\nheal = \"all\"\n"
         );
         fs::write(&file, text).unwrap();
-        Self { places, file, victim, background, seen: Duration::ZERO, right: Duration::ZERO }
+        Self { places, file, victim, background }
     }
 
     /// What the helper has to put right yet.
@@ -69,15 +65,6 @@ impl Scenario {
         }
         amiss
     }
-
-    /// Of what the helper does not do: so that the next run finds nothing of this one's.
-    fn clean(&self, runner: Pid) {
-        let _ = kill(self.victim, Signal::SIGCONT);
-        work_of(runner).for_each(|work| drop(fs::remove_dir_all(work)));
-        for pid in sleeping(&self.background) {
-            let _ = kill(pid, Signal::SIGKILL);
-        }
-    }
 }
 
 impl Subject for Scenario {
@@ -87,25 +74,16 @@ impl Subject for Scenario {
     }
 
     fn look(&mut self, run: &Run) -> Result<&'static str, String> {
-        self.seen = self.seen.max(self.places.check_gone(run)?);
-        // What is not amiss yet may be so in a moment.
-        let quiet = Duration::from_millis(100);
-        let (mut last, mut amiss) = (Instant::now(), self.amiss(run.root));
-        let mut right = run.killed.elapsed();
-        while last.elapsed() < quiet {
-            if !amiss.is_empty() {
-                if run.killed.elapsed() > RIGHT {
-                    self.clean(run.root);
-                    return Err(amiss.join(", "));
-                }
-                last = Instant::now();
-                right = run.killed.elapsed();
-            }
-            sleep(Duration::from_millis(5));
-            amiss = self.amiss(run.root);
-        }
-        self.right = self.right.max(right);
-        Ok("none")
+        self.places.check_gone()?;
+        eventually("the guard has finished", || !is_running(&format!("{} guard", program())));
+        eventually("everything is restored", || {
+            let amiss = self.amiss(run.root);
+            if amiss.is_empty() { Ok(()) } else { Err(amiss.join(", ")) }
+        });
+        // A pause command that outlived the guard would stop the victim later.
+        eventually("no command of the node runs", || sleeping("0.03").is_empty());
+        let amiss = self.amiss(run.root);
+        if amiss.is_empty() { Ok("none") } else { Err(amiss.join(", ")) }
     }
 
     fn few(&self) -> usize {
@@ -115,16 +93,12 @@ impl Subject for Scenario {
     fn is_slow(&self) -> bool {
         true
     }
-
-    fn measured(&self) -> String {
-        let ms = |time: Duration| time.as_secs_f64() * 1e3;
-        format!("; active until {:.0} ms after it at most, all put right after {:.0} ms", ms(self.seen), ms(self.right))
-    }
 }
 
 impl Drop for Scenario {
     fn drop(&mut self) {
         let _ = kill(self.victim, Signal::SIGKILL);
+        eventually("the victim has exited", || !is_running("sleep 99999"));
         let _ = fs::remove_file(&self.file);
     }
 }

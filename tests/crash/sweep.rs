@@ -78,11 +78,6 @@ pub(crate) trait Subject {
     /// What should not be.
     fn look(&mut self, run: &Run) -> Result<&'static str, String>;
 
-    /// What was measured meanwhile.
-    fn measured(&self) -> String {
-        String::new()
-    }
-
     /// At so many calls it is killed in short.
     fn few(&self) -> usize {
         10
@@ -123,8 +118,8 @@ fn sweep(name: &str, subject: &mut impl Subject) -> Result<(), Failed> {
         killed += usize::from(!has_ended);
     }
     let left: Vec<_> = found.left.iter().map(|(what, count)| format!("{count} {what}")).collect();
-    let (left, wrong, measured) = (left.join(", "), found.wrong.len(), subject.measured());
-    eprintln!("{name}: killed at {killed} of some {all} system calls: {left}; {wrong} wrong{measured}");
+    let (left, wrong) = (left.join(", "), found.wrong.len());
+    eprintln!("{name}: killed at {killed} of some {all} system calls: {left}; {wrong} wrong");
     if wrong == 0 { Ok(()) } else { Err(format!("{wrong} of {killed} kills").into()) }
 }
 

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::sys::ptrace::{self, Event, Options};
@@ -29,10 +29,6 @@ pub(crate) struct Run {
     /// The process that was killed.
     pub(crate) root: Pid,
     pub(crate) end: End,
-    /// When it was killed.
-    pub(crate) killed: Instant,
-    /// When the kernel said that it has ended: until then a killed process waits for its turn as any other.
-    pub(crate) ended: Instant,
     /// The numbers of the calls that it began.
     pub(crate) calls: Vec<i64>,
 }
@@ -60,7 +56,7 @@ pub(crate) fn kill_at(command: &[OsString], at: usize, rest: Option<Duration>) -
                 }
             });
         }
-        let run = Run { root, end: End::Waiting, killed: Instant::now(), ended: Instant::now(), calls: Vec::new() };
+        let run = Run { root, end: End::Waiting, calls: Vec::new() };
         let mut tracer = Tracer { root, began: false, at, run, others: Vec::new() };
         tracer.follow();
         drop(over);
@@ -121,10 +117,8 @@ impl Tracer {
         if pid != self.root {
             return;
         }
-        self.run.ended = Instant::now();
         if !matches!(self.run.end, End::Killed(_)) {
             self.run.end = end;
-            self.run.killed = self.run.ended;
         }
         self.at = 0;
         // They may be running; stopped, they can be let go.
@@ -143,7 +137,6 @@ impl Tracer {
             let number = number(pid);
             self.run.calls.push(number);
             if self.run.calls.len() == self.at {
-                self.run.killed = Instant::now();
                 kill(self.root, Signal::SIGKILL).unwrap();
                 self.run.end = End::Killed(number);
                 self.at = 0;

@@ -11,6 +11,7 @@ use playdead::lab::node;
 use playdead::probe::{Options, Watch};
 use testkit::cli::playdead;
 use testkit::cli::program;
+use testkit::eventually;
 use testkit::labs::Lab;
 
 /// The IPv6 connect to whom a router refuses fails with its first retransmission, after a second, or, if that drew no
@@ -56,7 +57,6 @@ fn look(lab: &Lab, fault: &str) -> Vec<Observation> {
     watch.event();
     let words = words(lab, fault);
     assert!(std::process::Command::new(&words[0]).args(&words[1..]).status().unwrap().success(), "{words:?}");
-    std::thread::sleep(Duration::from_millis(50));
     watch.finish().unwrap()
 }
 
@@ -67,7 +67,7 @@ fn mend(lab: &Lab, fault: &str) {
         lab.done("lab start LAB/etcd1");
     }
     let alive = || lab.run("--node LAB/agent probe etcd1:2379 --only connect --expect alive").status.success();
-    assert!((0..20).any(|_| alive()), "the member does not come back");
+    eventually("the member is back", alive);
 }
 
 /// A bad link has no signature of one look: no expectation names it, and one that is lost whole is a dead host.

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use testkit::cli::program;
+use testkit::eventually;
 
 static COUNT: AtomicU32 = AtomicU32::new(0);
 
@@ -62,11 +63,10 @@ impl Lab {
     }
 
     fn wait_for(&self, what: &str, so: impl Fn(&Value) -> bool, name: &str) {
-        let start = Instant::now();
-        while !so(&self.node(name)) {
-            assert!(start.elapsed() < Duration::from_secs(60), "{name} never {what}: {}", self.node(name));
-            std::thread::sleep(Duration::from_millis(100));
-        }
+        eventually(&format!("{name} {what}"), || {
+            let node = self.node(name);
+            if so(&node) { Ok(()) } else { Err(node) }
+        });
     }
 
     /// Everything on the machine that bears the lab's name.
@@ -228,7 +228,16 @@ fn a_namespace_of_somebody_elses_is_neither_used_nor_removed() {
 fn a_killed_up_leaves_what_down_can_remove_and_an_interrupted_one_nothing() {
     for (signal, ms) in [("KILL", 15), ("KILL", 40), ("KILL", 200), ("INT", 20), ("INT", 300), ("TERM", 300)] {
         let lab = Lab::new();
-        let words = ["lab", "--lab", &lab.name, "up"];
+        let words = [
+            "lab",
+            "--lab",
+            &lab.name,
+            "up",
+            "--heartbeat-interval",
+            "5000",
+            "--etcd-flag=--initial-election-tick-advance=false",
+        ];
+        // With these flags the first election takes a minute, so `up` cannot finish before the signal.
         let mut up = Command::new(program()).args(words).spawn().unwrap();
         std::thread::sleep(Duration::from_millis(ms));
         Command::new("kill").args(["-s", signal, &up.id().to_string()]).status().unwrap();

@@ -114,7 +114,7 @@ fn a_member_that_shares_its_address_with_others_is_not_taken_for_a_host() {
                 --listen-peer-urls "http://127.0.0.1:${first}2380" \
                 --initial-advertise-peer-urls "http://127.0.0.1:${first}2380" >"/run/$name.log" 2>&1 &
         done
-        until curl -sf http://127.0.0.1:2379/health && curl -sf http://127.0.0.1:12379/health; do sleep 0.1; done
+        eventually curl -sf http://127.0.0.1:2379/health; eventually curl -sf http://127.0.0.1:12379/health
         ends 2 playdead dead-host 'etcd://127.0.0.1:12379?leader'
         says "127.0.0.1"
         [ -z "$(nft list tables)" ]

@@ -1,30 +1,27 @@
 //! Restarts in order on real etcd: what comes back, and what cannot. Needs root and etcd, and fails without.
 
-use std::time::{Duration, Instant};
-
 use testkit::cli::program;
 use testkit::labs::Lab;
 
-fn restart(lab: &Lab, how: &str) -> (Option<i32>, String, Duration) {
+fn restart(lab: &Lab, how: &str) -> (Option<i32>, String) {
     let text = format!(
         "[[steps]]\nkill = \"all\"\n[[steps]]\nrestart = {{ nodes = \"all\", {how} }}\n\
-         [[steps]]\nwait = {{ quorum = \"all\", within = \"20s\" }}\n"
+         [[steps]]\nwait = {{ quorum = \"all\", within = \"60s\" }}\n"
     );
     let file = lab.file("restart.toml", &text);
-    let start = Instant::now();
     let output = lab.run(&format!("run {file} --lab LAB"));
-    (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned(), start.elapsed())
+    (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 #[test]
 fn one_by_one_with_a_check_that_needs_the_others_is_a_deadlock_that_is_told_by_name_at_once() {
     let lab = Lab::up(3);
+    // With an hour to become ready, only an early diagnosis ends the run.
     for check in ["quorum", "able"] {
-        let (code, said, took) = restart(&lab, &format!("ready = \"{check}\", within = \"60s\""));
+        let (code, said) = restart(&lab, &format!("ready = \"{check}\", within = \"1h\""));
         assert_eq!(code, Some(3), "{said}");
         let named = format!("a deadlock: etcd1 is waited for by ready = \"{check}\"");
         assert!(said.contains(&named) && said.contains("missing are etcd2 and etcd3"), "{said}");
-        assert!(took < Duration::from_secs(20), "{took:?}");
     }
 }
 
@@ -54,7 +51,7 @@ fn a_deadlock_that_was_to_be_found_is_as_expected_and_the_scenario_goes_on() {
 fn members_that_are_down_and_do_not_come_back_are_part_of_a_deadlock() {
     let lab = Lab::up(3);
     let text = "[[steps]]\nkill = \"all\"\n[[steps]]\n\
-                restart = { nodes = [\"etcd2\", \"etcd1\"], ready = \"quorum\", within = \"60s\" }\n";
+                restart = { nodes = [\"etcd2\", \"etcd1\"], ready = \"quorum\", within = \"1h\" }\n";
     let output = lab.run(&format!("run {} --lab LAB", lab.file("part.toml", text)));
     let said = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(3), "{said}");
@@ -89,7 +86,7 @@ fn members_that_run_are_stopped_and_started_one_by_one() {
         nodes.iter().filter_map(|node| node["etcd"]["pid"].as_u64()).collect()
     };
     let before = processes();
-    let text = "[[steps]]\nrestart = { nodes = \"all\", ready = \"quorum\", within = \"20s\" }\n";
+    let text = "[[steps]]\nrestart = { nodes = \"all\", ready = \"quorum\", within = \"60s\" }\n";
     lab.done(&format!("run {} --lab LAB", lab.file("rolling.toml", text)));
     let after = processes();
     assert!(after.len() == 3 && after.iter().all(|process| !before.contains(process)), "{before:?} {after:?}");
@@ -98,28 +95,30 @@ fn members_that_run_are_stopped_and_started_one_by_one() {
 #[test]
 fn all_at_once_starts_side_by_side() {
     let lab = Lab::up(1);
+    // Each start command waits until all three have begun.
+    let started = lab.file("started", "");
+    let start = format!("echo >>{started}; until [ $(wc -l <{started}) -ge 3 ]; do sleep 0.05; done");
     let nodes: String = ["a", "b", "c"]
-        .map(|name| format!("[nodes.{name}]\nnetns = \"LAB-agent\"\ncommands.start = \"sleep 3\"\n"))
+        .map(|name| format!("[nodes.{name}]\nnetns = \"LAB-agent\"\ncommands.start = \"{start}\"\n"))
         .concat();
     let text = format!(
         "{nodes}[[steps]]\nrestart = {{ nodes = [\"a\", \"b\", \"c\"], order = \"all-at-once\", ready.command = \"true\" }}\n"
     );
-    let start = Instant::now();
     lab.done(&format!("run {}", lab.file("beside.toml", &text)));
-    assert!(start.elapsed() < Duration::from_secs(8), "{:?}", start.elapsed());
+    assert_eq!(std::fs::read_to_string(started).unwrap().lines().count(), 3);
 }
 
 #[test]
 fn one_by_one_with_a_check_of_the_process_alone_comes_back() {
     let lab = Lab::up(3);
-    let (code, said, _) = restart(&lab, "ready = \"live\"");
+    let (code, said) = restart(&lab, "ready = \"live\"");
     assert_eq!(code, Some(0), "{said}");
 }
 
 #[test]
 fn all_at_once_comes_back_with_a_check_that_needs_a_quorum() {
     let lab = Lab::up(3);
-    let (code, said, _) = restart(&lab, "order = \"all-at-once\", ready = \"quorum\"");
+    let (code, said) = restart(&lab, "order = \"all-at-once\", ready = \"quorum\"");
     assert_eq!(code, Some(0), "{said}");
 }
 
@@ -127,7 +126,7 @@ fn all_at_once_comes_back_with_a_check_that_needs_a_quorum() {
 fn a_command_that_wants_a_quorum_is_found_out_when_its_time_is_over() {
     let lab = Lab::up(3);
     let command = "ETCDCTL_API=3 etcdctl --endpoints $PLAYDEAD_NODE:2379 --command-timeout 300ms get x";
-    let (code, said, _) = restart(&lab, &format!("ready.command = \"{command}\", within = \"1s\""));
+    let (code, said) = restart(&lab, &format!("ready.command = \"{command}\", within = \"1s\""));
     assert_eq!(code, Some(3), "{said}");
     assert!(said.contains("if it demands a quorum, this is a deadlock: etcd1"), "{said}");
 }

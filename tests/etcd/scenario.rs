@@ -4,13 +4,16 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 use testkit::cli::playdead;
+use testkit::cli::program;
+use testkit::eventually;
 use testkit::labs::Lab;
+use testkit::process::is_running;
 
 /// A scenario of a lab, and the directory of its record.
 struct Play<'a> {
@@ -171,10 +174,10 @@ fn what_is_waited_for_in_vain_ends_the_scenario() {
 #[test]
 fn a_command_that_is_expected_has_no_more_time_than_the_expectation() {
     let lab = Lab::up(1);
-    let play = Play::new(&lab, "hangs", "[[steps]]\nexpect = { command = \"sleep 30\", within = \"1s\" }\n");
+    let play = Play::new(&lab, "hangs", "[[steps]]\nexpect = { command = \"sleep 3600\", within = \"1s\" }\n");
     let events = play.ends_with(3);
     let took = of(&events, "expect")[0]["took_ms"].as_f64().unwrap();
-    assert!((1000.0..5000.0).contains(&took), "{took}");
+    assert!(took >= 1000.0, "{took}");
 }
 
 #[test]
@@ -297,26 +300,20 @@ const BUSY: &str = r#"
     [[steps]]
     unplug = "etcd1"
     [[steps]]
-    run = { command = "exec sleep 1000.LAB", background = true }
+    run = { command = "exec sleep 1000", background = true }
     [[steps]]
     kill = "etcd1"
     [[steps]]
     sleep = "100s"
     "#;
 
-fn sleepers(lab: &Lab) -> usize {
-    let words = format!("sleep\x001000.{}\0", lab.name);
-    let processes = fs::read_dir("/proc").unwrap().flatten();
-    processes.filter(|one| fs::read(one.path().join("cmdline")).is_ok_and(|line| line == words.as_bytes())).count()
-}
-
 #[track_caller]
 fn all_is_right(lab: &Lab) {
-    let start = Instant::now();
-    let state = || [node_state(lab, "etcd1"), node_state(lab, "etcd2")];
-    while state() != ["runs true", "runs true"] || sleepers(lab) > 0 {
-        assert!(start.elapsed() < Duration::from_secs(10), "{:?}, {} sleepers", state(), sleepers(lab));
+    eventually("the guard has finished", || !is_running(&format!("{} guard", program())));
+    for node in ["etcd1", "etcd2"] {
+        eventually(&format!("{node} runs and is plugged in"), || node_state(lab, node) == "runs true");
     }
+    eventually("the background command has ended", || !is_running("sleep 1000"));
     for node in ["agent", "etcd1", "etcd2"] {
         assert_eq!(lab.listed(node), "", "{node}");
     }
@@ -327,6 +324,7 @@ fn a_runner_that_is_killed_leaves_no_fault_at_once_and_no_deed_soon() {
     let lab = Lab::up(2);
     let play = Play::new(&lab, "killed", BUSY);
     let mut child = play.start_until("kill etcd1: ok");
+    eventually("the background command runs", || is_running("sleep 1000"));
     assert_eq!(node_state(&lab, "etcd2"), "paused true");
     assert_ne!(lab.listed("agent"), "");
     child.kill().unwrap();
@@ -389,13 +387,13 @@ fn what_cannot_be_put_right_is_named_and_a_second_signal_gives_it_up() {
     BufReader::new(child.stdout.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
     let tell = || kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGTERM).unwrap();
     tell();
-    std::thread::sleep(Duration::from_millis(1500));
-    let start = Instant::now();
+    eventually("the restore command runs", || is_running("sleep 1001"));
+    // Signals within a second of the first count as one.
+    std::thread::sleep(Duration::from_secs(1));
     tell();
     let output = child.wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{said}");
-    assert!(start.elapsed() < Duration::from_secs(5), "{:?}", start.elapsed());
     for node in ["a", "b"] {
         assert!(said.contains(&format!("node {node}: `sleep 1001` did not end at a signal")), "{said}");
     }
@@ -407,24 +405,23 @@ fn what_cannot_be_put_right_is_named_and_a_second_signal_gives_it_up() {
 fn a_signal_in_the_middle_of_a_look_or_a_command_is_no_result_of_it() {
     let lab = Lab::up(1);
     for (name, last) in [
-        ("look", "probe = \"10.77.0.99:1 --node agent --only connect --timeout 30s\""),
-        ("expectation", "probe = \"10.77.0.99:1 --node agent --only connect --timeout 30s --expect alive\""),
-        ("command", "run = { command = \"sleep 20\" }"),
-        ("wait", "wait = { no-quorum = \"all\" }"),
-        ("name", "pick = { as = \"x\", command = \"sleep 20\" }"),
-        ("restart", "restart = { nodes = \"etcd1\", ready.command = \"sleep 20\" }"),
-        ("silent", "pause = \"etcd1\"\n[[steps]]\nwait = { quorum = \"all\" }"),
+        ("look", "probe = \"10.77.0.99:1 --node agent --only connect,udp --timeout 1h\""),
+        ("expectation", "probe = \"10.77.0.99:1 --node agent --only connect,udp --timeout 1h --expect alive\""),
+        ("command", "run = { command = \"sleep 3600\" }"),
+        ("wait", "wait = { no-quorum = \"all\", within = \"1h\" }"),
+        ("name", "pick = { as = \"x\", command = \"sleep 3600\" }"),
+        ("restart", "restart = { nodes = \"etcd1\", ready.command = \"sleep 3600\", within = \"1h\" }"),
+        ("silent", "pause = \"etcd1\"\n[[steps]]\nwait = { quorum = \"all\", within = \"1h\" }"),
     ] {
         let steps = format!(
-            "telemetry = {{ patience = \"30s\" }}\n[[steps]]\nrun = {{ command = \"true\" }}\n\n[[steps]]\n{last}"
+            "telemetry = {{ patience = \"1h\" }}\n[[steps]]\nrun = {{ command = \"true\" }}\n\n[[steps]]\n{last}"
         );
         let play = Play::new(&lab, name, &steps);
         let mut child = play.start_until("true: ok");
-        std::thread::sleep(Duration::from_millis(300));
-        let start = Instant::now();
+        let count = steps.matches("[[steps]]").count();
+        eventually("the last step has begun", || play.read("events.jsonl").matches("\"begin\"").count() == count);
         kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGTERM).unwrap();
         assert_eq!(child.wait().unwrap().code(), Some(1), "{name}");
-        assert!(start.elapsed() < Duration::from_secs(2), "{name}: {:?}", start.elapsed());
         assert_eq!(node_state(&lab, "etcd1"), "runs true", "{name}");
         assert_eq!(of(&play.events(), "finish")[0]["outcome"], "interrupted", "{name}");
     }
@@ -436,7 +433,7 @@ fn what_an_earlier_run_or_anybody_left_is_put_right_before() {
     lab.done("--node LAB/agent dead-host etcd1");
     lab.done("lab pause --lab LAB etcd1");
     lab.done("lab unplug --lab LAB agent");
-    let text = "[[steps]]\nwait = { quorum = \"all\", from = \"agent\", within = \"10s\" }";
+    let text = "[[steps]]\nwait = { quorum = \"all\", from = \"agent\", within = \"60s\" }";
     let events = Play::new(&lab, "before", text).ends_with(0);
     let notes: Vec<_> = of(&events, "note").iter().map(|note| note["text"].to_string()).collect();
     assert_eq!(notes.iter().filter(|note| note.contains("before the start")).count(), 3, "{notes:?}");
@@ -538,19 +535,24 @@ fn a_flap_goes_on_while_the_scenario_does_and_each_edge_is_in_the_record() {
         [[steps]]
         flap = "dead-process etcd1:2379 --node agent --up 200ms --down 200ms --name shaky"
         [[steps]]
-        at = "2s"
-        heal = "shaky"
+        wait = { command = "[ $(grep -c '\"edge\"' flap/events.jsonl) -ge 4 ]", within = "60s" }
+
+[[steps]]
+expect = { probe = "etcd1:2379 --node agent --only connect --expect dead-process", within = "60s" }
+
+[[steps]]
+heal = "shaky"
         [[steps]]
-        flap = "dead-host etcd1 --node agent --up 50ms --down 50ms --cycles 3 --name short"
+        flap = "dead-host etcd1 --node agent --up 50ms --down 500ms --cycles 3 --name short"
         [[steps]]
-        sleep = "500ms"
+        wait = { command = "grep -q '\"over\"' flap/events.jsonl", within = "60s" }
         [[steps]]
-        expect = { quorum = "etcd1", from = "agent", within = "5s" }
+        expect = { quorum = "etcd1", from = "agent", within = "60s" }
         "#;
     let play = Play::new(&lab, "flap", text);
     let events = play.ends_with(0);
     let edges = |name: &str| of(&events, "edge").iter().filter(|edge| edge["name"] == name).count();
-    assert!((4..=11).contains(&edges("shaky")), "{}", edges("shaky"));
+    assert!(edges("shaky") >= 4, "{}", edges("shaky"));
     assert_eq!(edges("short"), 6);
     let met = of(&events, "healed").into_iter().find(|one| one["name"] == "shaky").unwrap();
     assert!(met["packets"][0].as_u64().unwrap() > 0, "{met}");

@@ -27,10 +27,7 @@ const SCRIPT: &str = r#"
         --peer-cert-file server.crt --peer-key-file server.key --peer-trusted-ca-file ca.crt >/run/etcd.log 2>&1 &
     leader='etcd://10.0.0.2:2379?leader'
     ours="--cert healthcheck-client.crt --key healthcheck-client.key"
-    for try in $(seq 300); do
-        ! playdead quorum --netns agent "$leader" --cacert ca.crt $ours >/dev/null 2>&1 || break
-        sleep 0.1
-    done
+    eventually playdead quorum --netns agent "$leader" --cacert ca.crt $ours
     ends 0 playdead quorum --netns agent etcd://10.0.0.2:2379 --cacert ca.crt $ours --wait 30s
     says "quorum through cp1; the leader is cp1"
 
@@ -53,7 +50,7 @@ const SCRIPT: &str = r#"
     mkdir /run/elsewhere /run/bin; cd /run/elsewhere
     ln -s "$PLAYDEAD" /run/bin/playdead; PATH=/run/bin:$PATH
     for file in here there; do
-        ends 0 playdead quorum --nodes /run/pki/$file.toml --wait 10s; says "quorum through cp1; the leader is cp1"
+        ends 0 playdead quorum --nodes /run/pki/$file.toml --wait 60s; says "quorum through cp1; the leader is cp1"
     done
     echo 'nodes.cp1 = { netns = "cp1", check = "etcd", cacert = "none.crt" }' >bad.toml
     ends 1 playdead quorum --nodes bad.toml; says "node cp1" "none.crt" "No such file"

@@ -1,5 +1,6 @@
 //! Replication between real etcd members under `dead-process`.
 
+use testkit::eventually;
 use testkit::labs::Lab;
 
 fn etcdctl(lab: &Lab, from: &str, words: &str) -> String {
@@ -17,13 +18,13 @@ fn an_etcd_follower_that_seems_dead_gets_none_of_the_later_writes() {
     let put = |value: &str| etcdctl(&lab, leader, &format!("--endpoints 127.0.0.1:2379 put k {value}"));
     for on_its_machine in [true, false] {
         put("before");
-        lab.until("quorum --lab LAB", "the follower has it", |_| own() == "before");
+        eventually("the follower has it", || own() == "before");
         lab.inject_dead_process(follower, on_its_machine, &[2379, 2380]);
         for number in 0..20 {
             put(&number.to_string());
         }
         assert_eq!(own(), "before", "written on its own machine: {on_its_machine}");
         lab.done("--node LAB/etcd1 --node LAB/etcd2 --node LAB/etcd3 heal");
-        lab.until("quorum --lab LAB", "it catches up", |_| own() == "19");
+        eventually("it catches up", || own() == "19");
     }
 }

@@ -7,15 +7,15 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use testkit::eventually;
 use testkit::net::At;
 
-use crate::peer::{ETCD_LOCAL_PORT, wait_until};
+use crate::peer::ETCD_LOCAL_PORT;
 use crate::places::Rig;
 use crate::record::Seen;
 
 /// gRPC asks no more often than every ten seconds, whatever it is told.
 const KEEPALIVE: &[&str] = &["--keepalive-time=10s", "--keepalive-timeout=1s"];
-const START: Duration = Duration::from_secs(20);
 
 fn etcdctl(rig: &Rig, at: At, target: SocketAddr, words: &[&str]) -> Command {
     let mut command = Command::new("ip");
@@ -54,7 +54,7 @@ impl Watch {
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let (sender, events) = channel();
         thread::spawn(move || lines.map_while(Result::ok).try_for_each(|_| sender.send(())));
-        wait_until("etcd's watch tells of a change", START, || {
+        eventually("etcd's watch tells of a change", || {
             let put = etcdctl(rig, At::Client, target, &["put", "key", "value"]).output().unwrap();
             put.status.success() && events.recv_timeout(Duration::from_millis(300)).is_ok()
         });

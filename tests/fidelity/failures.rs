@@ -43,7 +43,7 @@ pub(crate) struct Failure {
     pub(crate) beside: fn(&mut Rig),
     /// How the real one is mended, after [`CUT`]. The simulated one is healed then.
     pub(crate) mend: Option<fn(&Rig)>,
-    /// It runs with every `cargo test`.
+    /// Whether `scripts/test` runs it.
     pub(crate) fast: bool,
 }
 

@@ -1,7 +1,8 @@
 //! The matrix: every failure is made for real in one set of namespaces, and by playdead in others, from every place
 //! where its rules can be written. The client must not be able to tell them apart: by outcome, by time, by packet.
 //!
-//! A trial is a failure and where the peer sits. `PLAYDEAD_FIDELITY=all` runs all of them, else those that are quick.
+//! A row is a failure and the location of the peer. `scripts/fidelity` runs every row as a test of its own.
+//! `scripts/test` runs the quick failures one at a time, each as one test of all its rows.
 
 mod cell;
 mod compare;
@@ -22,7 +23,12 @@ mod wire;
 
 use std::process::ExitCode;
 
+use libtest_mimic::Failed;
 use libtest_mimic::{Arguments, Trial};
+use testkit::concurrently;
+
+use crate::failures::Failure;
+use crate::mutation::Mutation;
 
 /// What is to be done: `all` runs all, nothing what is quick, `real` compares each real failure with itself, and
 /// `table` and `json` tell what the last run found.
@@ -40,29 +46,39 @@ fn main() -> ExitCode {
     }
     let mut arguments = Arguments::from_args();
     arguments.test_threads.get_or_insert(ROWS_AT_ONCE);
-    libtest_mimic::run(&arguments, trials(scope == "all")).exit_code()
+    let mut trials = if scope.is_empty() { quick_failures() } else { all_rows() };
+    trials.push(Trial::test("mutations", || combine(concurrently(mutation::ALL, Mutation::check))));
+    trials.push(Trial::test("named-differences-are-about-cells", || {
+        let cells: Vec<_> = cell::Cell::all().map(|cell| cell.name()).collect();
+        known::check(&cells).map_err(Into::into)
+    }));
+    libtest_mimic::run(&arguments, trials).exit_code()
 }
 
-fn trials(all: bool) -> Vec<Trial> {
+fn quick_failures() -> Vec<Trial> {
+    let trial = |failure: &'static Failure| {
+        let check = move |location: &_| row::check(failure, *location);
+        Trial::test(failure.name, move || combine(concurrently(failure.locations, check)))
+    };
+    failures::ALL.iter().filter(|failure| failure.fast).map(trial).collect()
+}
+
+/// The longest rows come first.
+fn all_rows() -> Vec<Trial> {
     let mut trials = Vec::new();
-    // What takes the longest begins first.
     let mut failures: Vec<_> = failures::ALL.iter().collect();
     failures.sort_by_key(|failure| std::cmp::Reverse(failure.timeout));
     for failure in failures {
         for location in failure.locations {
-            let name = failure.row(*location);
-            let trial = Trial::test(name, move || row::check(failure, *location).map_err(Into::into));
-            trials.push(trial.with_ignored_flag(!all && !failure.fast));
+            trials
+                .push(Trial::test(failure.row(*location), move || row::check(failure, *location).map_err(Into::into)));
         }
     }
-    let named = || {
-        let cells: Vec<_> = cell::Cell::all().map(|cell| cell.name()).collect();
-        known::check(&cells).map_err(Into::into)
-    };
-    trials.push(Trial::test("named-differences-are-about-cells", named));
-    for mutation in mutation::ALL {
-        let name = format!("mutation-{}", mutation.name);
-        trials.push(Trial::test(name, || mutation.check().map_err(Into::into)));
-    }
     trials
+}
+
+/// Fails with all errors, if there are any.
+fn combine(results: Vec<Result<(), String>>) -> Result<(), Failed> {
+    let errors: Vec<_> = results.into_iter().filter_map(Result::err).collect();
+    if errors.is_empty() { Ok(()) } else { Err(errors.join("\n").into()) }
 }

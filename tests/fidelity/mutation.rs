@@ -1,10 +1,8 @@
 //! The matrix must be able to fail: a mechanism that is broken on purpose turns cells red.
 
-use std::io::Write;
-use std::process::{Command, Stdio};
 use std::thread;
 
-use testkit::cli::words;
+use testkit::nft::load_dry_run;
 
 use crate::compare::compare;
 use crate::failures::{self, Failure};
@@ -132,7 +130,7 @@ impl Mutation {
                 green.push(format!("{} {}: expected {said:?}, found {told:?}", probe.name(), family.name()));
             }
         }
-        if green.is_empty() { Ok(()) } else { Err(green.join("\n")) }
+        if green.is_empty() { Ok(()) } else { Err(format!("{}: {}", self.name, green.join("\n"))) }
     }
 
     fn simulate(&self, failure: &Failure, rig: &mut Rig) {
@@ -142,15 +140,7 @@ impl Mutation {
         if broken == rules {
             rig.segment.playdead(self.vantage.at(), &line);
         } else {
-            load(&rig.segment.name(self.vantage.at()), &broken);
+            load_dry_run(&rig.segment.netns(self.vantage.at()), &broken);
         }
     }
-}
-
-fn load(ns: &str, rules: &str) {
-    let mut command = Command::new("ip");
-    command.args(words("netns exec")).arg(ns).args(words("nft -f -")).stdin(Stdio::piped());
-    let mut nft = command.spawn().unwrap();
-    nft.stdin.take().unwrap().write_all(rules.as_bytes()).unwrap();
-    assert!(nft.wait().unwrap().success(), "nft refused:\n{rules}");
 }

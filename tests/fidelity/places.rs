@@ -1,13 +1,14 @@
 //! Where the peer sits, where the rules are written, and the namespaces of one run.
 
 use std::net::{IpAddr, SocketAddr, TcpStream};
-use std::time::Duration;
 
 use playdead::linux::netns::NetNs;
 use playdead::linux::sockets::connections;
+use testkit::eventually;
 use testkit::net::{At, Segment, ip};
+use testkit::tcp;
 
-use crate::peer::{Process, wait_until};
+use crate::peer::Process;
 use crate::probes::Probe;
 
 /// Where the peer sits, seen from the client.
@@ -197,12 +198,14 @@ impl Rig {
     }
 
     /// A process that is killed before it accepted a connection resets it instead of closing it, and data that is not
-    /// acknowledged is sent again. A peer's kernel acknowledges after 40 ms at the latest what nobody answers.
+    /// acknowledged is sent again.
     pub(crate) fn wait_until_quiet(&self) {
         let ns = self.peer();
         let accepted = || connections(&ns).unwrap().iter().all(|connection| connection.accepted);
-        wait_until("every connection is accepted", Duration::from_secs(5), accepted);
-        std::thread::sleep(Duration::from_millis(60));
+        eventually("every connection is accepted", accepted);
+        for ns in [self.segment.client(), ns] {
+            tcp::wait_until_acknowledged(&ns);
+        }
     }
 
     /// Lays the peer's cable again at the switch.

@@ -1,83 +1,91 @@
 //! `Connections::Open` and `New`: a NAT, load balancer or firewall that forgot its connections, and one that takes no more.
 
 use std::io::{ErrorKind, Read, Write};
+use std::net::SocketAddr;
 use std::net::TcpStream;
-use std::thread;
+use std::time::Duration;
 
 use playdead::{Connections, Fault};
+use socket2::SockRef;
 use socket2::{Domain, Type};
+use testkit::concurrently;
+use testkit::counters::matched_by_fault;
+use testkit::counters::without_retransmits;
 use testkit::net::view::BRIEF;
 use testkit::net::{At, PORT, Segment, at_port, host_fault, port_fault, targets};
+use testkit::tcp;
 
 const EVERYWHERE: [At; 3] = [At::Client, At::Peer, At::Switch];
 
-/// Asks once; gives how many bytes came, or what went wrong.
-fn ask(stream: &mut TcpStream) -> Result<usize, ErrorKind> {
-    stream.set_read_timeout(Some(BRIEF)).unwrap();
-    stream.write_all(b"GET / HTTP/1.1\r\n\r\n").map_err(|error| error.kind())?;
-    stream.read(&mut [0; 256]).map_err(|error| error.kind())
+/// What a client observes when it sends a request.
+#[derive(Debug, Clone, Copy)]
+enum Reply {
+    Answer,
+    Eof,
+    Silence,
+    ConnectRefused,
+    ConnectSilent,
 }
 
-/// A connection that is opened now, and asked.
-fn ask_anew(segment: &Segment, target: std::net::SocketAddr) -> Result<usize, ErrorKind> {
-    let connect = || TcpStream::connect_timeout(&target, BRIEF);
-    ask(&mut segment.client().run(connect).unwrap().map_err(|error| error.kind())?)
-}
-
-/// What becomes of a connection that was open when the fault began, and of one that is opened then.
-fn old_and_new(at: At, fault: &Fault) -> Vec<[Result<usize, ErrorKind>; 2]> {
-    let segment = Segment::new();
-    let _server = segment.serve();
-    let mut open = targets().map(|target| segment.connect(target));
-    for stream in &mut open {
-        assert!(ask(stream).is_ok_and(|bytes| bytes > 0));
+/// Sends a request on `open`, or else on a new connection, and asserts the reply.
+fn assert_reply(segment: &Segment, at: At, target: SocketAddr, open: Option<TcpStream>, expected: Reply) {
+    let request = || {
+        let mut stream = open.unwrap_or_else(|| without_retransmits(&segment.client(), || segment.connect(target)));
+        stream.write_all(b"GET / HTTP/1.1\r\n\r\n").unwrap();
+        // Without this, its retransmits would count for the next request.
+        SockRef::from(&stream).set_linger(Some(Duration::ZERO)).unwrap();
+        stream
+    };
+    match expected {
+        Reply::Answer => assert!(tcp::read(&mut request()).unwrap() > 0, "{at:?} {target}"),
+        Reply::Eof => assert_eq!(tcp::read(&mut request()), Ok(0), "{at:?} {target}"),
+        Reply::Silence => tcp::assert_no_reply(&mut matched_by_fault(&segment.netns(at), request)),
+        Reply::ConnectRefused => segment.assert_connect_is_refused(target),
+        Reply::ConnectSilent => segment.assert_connect_is_silent(at, target),
     }
-    let fault = segment.inject(at, fault);
-    let seen = targets().iter().zip(&mut open).map(|(target, open)| [ask(open), ask_anew(&segment, *target)]).collect();
-    segment.heal_fault(at, fault);
-    segment.assert_alive();
-    seen
 }
 
-fn for_each_place(check: impl Fn(At) + Sync) {
-    let check = &check;
-    thread::scope(|scope| {
-        for at in EVERYWHERE {
-            scope.spawn(move || check(at));
+/// Asserts the replies on a connection that was open before the fault, and on a new one.
+fn assert_old_and_new(fault: &Fault, old: Reply, new: Reply) {
+    println!("{fault:?}");
+    concurrently(EVERYWHERE, |at| {
+        let segment = Segment::new();
+        let _server = segment.serve();
+        let mut open = targets().map(|target| segment.connect(target));
+        for stream in &mut open {
+            stream.write_all(b"?").unwrap();
+            assert!(tcp::read(stream).unwrap() > 0);
         }
+        let fault = segment.inject(at, fault);
+        for (target, open) in targets().into_iter().zip(open) {
+            assert_reply(&segment, at, target, Some(open), old);
+            assert_reply(&segment, at, target, None, new);
+        }
+        segment.heal_fault(at, fault);
+        segment.assert_alive();
     });
 }
 
 #[test]
 fn only_open_connections_are_forgotten() {
-    for_each_place(|at| {
-        for fault in [host_fault(Fault::dead_host), port_fault(PORT, Fault::hung_process)] {
-            for [old, new] in old_and_new(at, &fault.clone().connections(Connections::Open)) {
-                assert_eq!(old, Err(ErrorKind::WouldBlock), "{at:?} {fault:?}");
-                assert!(new.is_ok_and(|bytes| bytes > 0), "{at:?} {fault:?}: {new:?}");
-            }
-        }
-        for [old, new] in old_and_new(at, &port_fault(PORT, Fault::dead_process).connections(Connections::Open)) {
-            assert_eq!(old, Ok(0), "{at:?}");
-            assert!(new.is_ok_and(|bytes| bytes > 0), "{at:?}: {new:?}");
-        }
-    });
+    for (fault, old) in [
+        (host_fault(Fault::dead_host), Reply::Silence),
+        (port_fault(PORT, Fault::hung_process), Reply::Silence),
+        (port_fault(PORT, Fault::dead_process), Reply::Eof),
+    ] {
+        assert_old_and_new(&fault.connections(Connections::Open), old, Reply::Answer);
+    }
 }
 
 #[test]
 fn only_new_connections_fail() {
-    for_each_place(|at| {
-        for (fault, fails) in [
-            (host_fault(Fault::dead_host), ErrorKind::TimedOut),
-            (port_fault(PORT, Fault::hung_process), ErrorKind::WouldBlock),
-            (port_fault(PORT, Fault::dead_process), ErrorKind::ConnectionRefused),
-        ] {
-            for [old, new] in old_and_new(at, &fault.clone().connections(Connections::New)) {
-                assert!(old.is_ok_and(|bytes| bytes > 0), "{at:?} {fault:?}: {old:?}");
-                assert_eq!(new, Err(fails), "{at:?} {fault:?}");
-            }
-        }
-    });
+    for (fault, new) in [
+        (host_fault(Fault::dead_host), Reply::ConnectSilent),
+        (port_fault(PORT, Fault::hung_process), Reply::Silence),
+        (port_fault(PORT, Fault::dead_process), Reply::ConnectRefused),
+    ] {
+        assert_old_and_new(&fault.connections(Connections::New), Reply::Answer, new);
+    }
 }
 
 /// Go's servers listen by MPTCP where they can, and BGP's use TCP-MD5.
@@ -107,6 +115,7 @@ fn a_connection_that_only_its_ends_can_end_is_not_said_to_have_ended() {
     let [target, _] = targets();
     let mut client = segment.client().run(open).unwrap();
     client.connect(&target.into()).unwrap();
+    segment.wait_until_accepted();
     let said = segment.playdead(At::Client, &format!("dead-process {target}"));
     assert!(said.contains("1 open connection ended"), "{said}");
     assert_eq!(client.read(&mut [0; 9]).unwrap(), 0);

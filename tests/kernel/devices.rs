@@ -2,14 +2,16 @@
 
 use std::io::ErrorKind;
 use std::net::{SocketAddr, UdpSocket};
-use std::thread;
-use std::time::Duration;
 
 use playdead::fault::signature::Expect;
 use playdead::{Fault, Outcome, Probe};
+use testkit::concurrently;
+use testkit::eventually;
 use testkit::net;
+use testkit::net::view::{ANSWER_TIMEOUT, ICMP_TIMEOUT};
 use testkit::net::view::{BRIEF, assert_alike, assert_met, assert_only, by};
 use testkit::net::{At, PORT, Segment, host_fault, ip, port_fault, targets};
+use testkit::process::Background;
 
 /// What happens to the device by which the client reaches the peer.
 #[derive(Debug, Clone, Copy)]
@@ -51,12 +53,7 @@ impl Change {
 }
 
 fn for_each_change(run: impl Fn(&Segment, Change) + Sync) {
-    let run = &run;
-    thread::scope(|scope| {
-        for change in CHANGES {
-            scope.spawn(move || run(&Segment::new(), change));
-        }
-    });
+    concurrently(CHANGES, |change| run(&Segment::new(), change));
 }
 
 #[test]
@@ -69,7 +66,7 @@ fn a_dead_host_stays_silent_whatever_becomes_of_the_device() {
         change.happen(segment);
         assert_eq!(late(), 1, "{change:?}");
         assert!(segment.playdead(At::Client, "status").contains("apply it again"));
-        let seen = segment.look(BRIEF, &targets());
+        let seen = segment.probe_faulty(At::Client, &targets());
         assert_met(Expect::DeadHost, &seen);
         for seen in &seen {
             assert_eq!(seen.outcome, Outcome::Silence, "{change:?}: {seen:#?}");
@@ -81,14 +78,14 @@ fn a_dead_host_stays_silent_whatever_becomes_of_the_device() {
 fn a_dead_process_refuses_by_the_same_errors_whatever_becomes_of_the_device() {
     let real = {
         let segment = Segment::new();
-        segment.look(BRIEF, &targets())
+        segment.probe_responsive(&targets())
     };
     assert_met(Expect::DeadProcess, &real);
     for_each_change(|segment, change| {
         let _server = segment.serve();
         let _fault = segment.inject(At::Client, &port_fault(PORT, Fault::dead_process));
         change.happen(segment);
-        let seen = segment.look(BRIEF, &targets());
+        let seen = segment.probe_responsive(&targets());
         assert_alike(&format!("{change:?}"), &seen, &real);
         for (seen, real) in seen.iter().zip(&real) {
             // Type, code, and whom the error comes from.
@@ -116,8 +113,7 @@ fn a_router_that_says_no_is_heard_whatever_becomes_of_the_device() {
         let _server = segment.serve();
         let _fault = segment.inject(At::Client, &host_fault(Fault::unreachable));
         change.happen(segment);
-        // TCP over IPv6 gives up with its first retransmission.
-        let seen = segment.look(Duration::from_millis(1500), &targets());
+        let seen = segment.look(ICMP_TIMEOUT, &targets());
         assert_met("unreachable:host".parse().unwrap(), &seen);
         for datagram in by(&seen, Probe::UdpRecverr) {
             assert_eq!(datagram.outcome, Outcome::errno("EHOSTUNREACH"), "{change:?}: {datagram:#?}");
@@ -142,7 +138,7 @@ fn datagrams_in_fragments_are_refused_as_by_the_kernel_of_a_killed_process() {
         let each = |target| lengths.map(|length| fate_of_datagram(segment, target, length));
         targets().map(each)
     };
-    for (routed, at) in [(false, At::Client), (false, At::Peer), (false, At::Switch), (true, At::Router)] {
+    concurrently([(false, At::Client), (false, At::Peer), (false, At::Switch), (true, At::Router)], |(routed, at)| {
         let segment = Segment::of(routed);
         let real = fates(&segment);
         assert!(real.iter().flatten().all(|fate| *fate == Err(ErrorKind::ConnectionRefused)), "{real:?}");
@@ -152,15 +148,11 @@ fn datagrams_in_fragments_are_refused_as_by_the_kernel_of_a_killed_process() {
         let _fault = segment.inject(at, &port_fault(PORT, Fault::dead_process));
         // The limit of ICMP errors of this kind allows six at once.
         assert_eq!(fates(&segment).map(|fates| fates[..6].to_vec()), real.map(|fates| fates[..6].to_vec()), "{at:?}");
-        thread::sleep(Duration::from_secs(1));
         for target in targets() {
-            assert_eq!(
-                fate_of_datagram(&segment, target, 60_000),
-                Err(ErrorKind::ConnectionRefused),
-                "{at:?} {target}"
-            );
+            let is_refused = || fate_of_datagram(&segment, target, 60_000) == Err(ErrorKind::ConnectionRefused);
+            eventually(&format!("the rate limit at {at:?} allows another error from {target}"), is_refused);
         }
-    }
+    });
 }
 
 /// The kernel refuses a chain that is hooked to 256 devices (`NFT_NETDEVICE_MAX`).
@@ -184,7 +176,7 @@ fn three_hundred_devices_and_ports_are_hooked_all() {
         [(host_fault(Fault::dead_host), Expect::DeadHost), (port_fault(PORT, Fault::dead_process), Expect::DeadProcess)]
     {
         let fault = segment.inject(At::Client, &fault);
-        assert_met(expect, &segment.look(BRIEF, &targets()));
+        assert_met(expect, &segment.probe_faulty(At::Client, &targets()));
         let listed = segment.listed(At::Client);
         for i in 0..300 {
             assert!(listed.contains(&format!("\"a{i}\"")), "{expect}: a{i}");
@@ -207,7 +199,7 @@ fn a_device_whose_name_nft_cannot_write_is_judged_like_one_that_came_later() {
             let said = String::from_utf8_lossy(&dry.stderr);
             assert!(said.contains(&format!("note: {name}: nft cannot write such a name")), "{said}");
             segment.nft(At::Client, &String::from_utf8(dry.stdout).unwrap());
-            assert_met(expect, &segment.look(BRIEF, &targets()));
+            assert_met(expect, &segment.probe_faulty(At::Client, &targets()));
             segment.heal(At::Client);
         }
         segment.rename(name, "eth0");
@@ -220,9 +212,9 @@ fn a_machine_that_a_router_calls_unreachable_still_reaches_itself() {
     let segment = Segment::new();
     let _server = segment.serve();
     let _fault = segment.inject(At::Peer, &host_fault(Fault::unreachable));
-    let options = playdead::probe::Options { timeout: BRIEF, ..Default::default() };
+    let options = playdead::probe::Options { timeout: ANSWER_TIMEOUT, ..Default::default() };
     assert_met(Expect::Alive, &playdead::probe::look(&segment.netns(At::Peer), &targets(), &options).unwrap());
-    let seen = segment.look(Duration::from_millis(1500), &targets());
+    let seen = segment.look(ICMP_TIMEOUT, &targets());
     assert_met("unreachable:host".parse().unwrap(), &seen);
 }
 
@@ -230,14 +222,9 @@ fn a_machine_that_a_router_calls_unreachable_still_reaches_itself() {
 #[test]
 fn devices_that_come_and_go_meanwhile_are_no_reason_to_fail() {
     let segment = Segment::new();
-    let client = segment.name(At::Client);
     let script = "while :; do ip link add d9 type veth peer name d8; ip link del d9; done";
-    let mut other = std::process::Command::new("ip");
-    other.args(["netns", "exec", &client, "setpriv", "--pdeathsig", "KILL", "sh", "-c", script]);
-    let mut other = other.stderr(std::process::Stdio::null()).spawn().unwrap();
+    let _churn = Background::start(&segment.client(), script);
     for _ in 0..30 {
         segment.playdead(At::Client, "dead-host 10.99.0.2 fd99::2 --replace --name again");
     }
-    other.kill().unwrap();
-    other.wait().unwrap();
 }

@@ -66,9 +66,9 @@ fn a_holder_that_was_stopped_lets_go_too() {
         r#"
         ip netns add one
         "$PLAYDEAD" --netns one dead-host 10.0.0.1 --hold --name held >/run/held & holder=$!
-        until [ -s /run/held ]; do sleep 0.01; done
+        eventually [ -s /run/held ]
         kill -STOP "$holder"
-        ends 0 playdead --netns one heal held --wait 10s
+        ends 0 playdead --netns one heal held --wait 60s
         says "healed held in one"
         wait "$holder"
         "#,
@@ -107,10 +107,10 @@ fn a_namespace_that_cannot_be_read_is_named_and_hides_no_other() {
                 echo "}}"
             }} | ip netns exec busy nft -f -
             ip netns exec busy nice -n -20 python3 -c '{CHANGE}' >/run/begun & other=$!
-            until [ -s /run/begun ]; do sleep 0.01; done
+            eventually [ -s /run/begun ]
             ends 1 playdead status
             says seen "place busy"
-            ends 1 timeout 30 "$PLAYDEAD" heal --everywhere --wait 3s
+            ends 1 playdead heal --everywhere --wait 3s
             says "healed seen" "place busy"
             kill "$other"
             ends 0 playdead heal --everywhere
@@ -163,7 +163,8 @@ fn what_has_expired_goes_with_every_change() {
         r#"
         ip netns add one
         in_one() { playdead --netns one "$@"; }
-        expires() { ends 0 in_one dead-host 10.0.0.1 --name old --for 50ms; sleep 0.1; }
+        is_expired() { in_one status | grep expired; }
+        expires() { ends 0 in_one dead-host 10.0.0.1 --name old --for 50ms; eventually is_expired; }
         is_gone() { ! ip netns exec one nft list tables | grep old; }
         ends 0 in_one dead-host 10.0.0.2 --name kept --for 1m
         expires; ends 0 in_one dead-host 10.0.0.3 --name other --replace; is_gone
@@ -186,7 +187,7 @@ fn a_fault_that_may_lock_out_has_an_end_and_a_holder_says_who_ended_it() {
         ends 0 playdead --netns one dead-host 10.0.0.2
         says "until healed"
         "$PLAYDEAD" --netns one dead-host 10.0.0.3 --hold --name held >/run/held 2>&1 & holder=$!
-        until grep -q "as held" /run/held; do sleep 0.01; done
+        eventually grep -q "as held" /run/held
         ends 0 playdead --netns one heal held
         wait "$holder"
         grep "process .* has ended this, as .playdead heal. does" /run/held

@@ -1,59 +1,15 @@
 //! How faults end at every place, as the client sees it, and what is left when playdead is interrupted.
 
-use std::net::{SocketAddr, UdpSocket};
 use std::process::Command;
+use std::process::Stdio;
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use nix::sys::signal::Signal;
 use testkit::cli::{playdead, timeless, words};
-use testkit::net::{At, OTHER_PORT, Segment, at_port, ip};
+use testkit::net::{At, Segment, ip};
 
 const DEAD: &str = "dead-host 10.99.0.2 fd99::2";
-const SOON: Duration = Duration::from_secs(5);
-
-/// Asks the peer again and again until it answers on both families.
-fn time_of_first_answer(segment: &Segment, limit: Duration) -> Instant {
-    let start = Instant::now();
-    let sockets = at_port(OTHER_PORT).map(|target| {
-        let any: SocketAddr = if target.is_ipv4() { ([0, 0, 0, 0], 0).into() } else { "[::]:0".parse().unwrap() };
-        let socket = segment.client().run(|| UdpSocket::bind(any)).unwrap().unwrap();
-        socket.connect(target).unwrap();
-        socket.set_nonblocking(true).unwrap();
-        socket
-    });
-    let mut answered = [false; 2];
-    while answered != [true; 2] {
-        assert!(start.elapsed() < limit, "no answer: {answered:?}");
-        for (socket, answered) in sockets.iter().zip(&mut answered) {
-            let _ = socket.send(b"?");
-            *answered |= socket.recv(&mut [0; 64]).is_ok();
-        }
-        sleep(Duration::from_millis(2));
-    }
-    Instant::now()
-}
-
-/// chaosblade#702: the timeout did not fire. xk6-disruptor#295, litmus#2359, netavark#1223: the tool was gone.
-#[test]
-fn a_lease_ends_by_itself_with_no_playdead_left() {
-    for at in [At::Client, At::Peer, At::Switch] {
-        let segment = Segment::new();
-        let _server = segment.serve();
-        let start = Instant::now();
-        segment.playdead(at, &format!("{DEAD} --for 2s --name lease"));
-        let applied = Instant::now();
-        assert_eq!(segment.status(at)[0]["active"], true);
-        let answer = time_of_first_answer(&segment, SOON);
-        assert!(answer - start >= Duration::from_secs(2), "{at:?}: {:?} after the start", answer - start);
-        assert!(answer - applied <= Duration::from_secs(3), "{at:?}: {:?} after it was applied", answer - applied);
-        // chaos-mesh#1401: whether a fault is active can be told.
-        let status = segment.status(at);
-        assert_eq!((&status[0]["active"], &status[0]["left_ms"]), (&false.into(), &0.into()), "{status:?}");
-        assert!(segment.playdead(at, "status").contains("expired"));
-        segment.heal(at);
-    }
-}
 
 #[test]
 fn what_has_no_lease_is_not_renewed() {
@@ -95,7 +51,7 @@ fn signals_that_end_a_hold_heal_it_and_are_success() {
         let held = segment.hold(At::Client, &format!("{DEAD} --hold"));
         held.send(signal);
         segment.wait_until_healed(At::Client);
-        assert_eq!(held.end(SOON).code(), Some(0), "{signal}");
+        assert_eq!(held.end().code(), Some(0), "{signal}");
     }
 }
 
@@ -107,24 +63,26 @@ fn a_hold_under_nohup_outlives_the_terminal() {
     nohup.arg(playdead().get_program()).args(["--netns", &segment.name(At::Client)]).args(words(DEAD)).arg("--hold");
     let held = segment.hold_by(At::Client, nohup);
     held.send(Signal::SIGHUP);
-    sleep(Duration::from_millis(200));
+    let status = std::fs::read_to_string(format!("/proc/{}/status", held.child.id())).unwrap();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:\t")).unwrap();
+    assert_eq!(u64::from_str_radix(ignored, 16).unwrap() & 1, 1, "SIGHUP is not ignored: {status}");
     assert!(segment.listed(At::Client).contains("playdead"), "it ended");
     held.send(Signal::SIGTERM);
     segment.wait_until_healed(At::Client);
-    assert_eq!(held.end(SOON).code(), Some(0));
+    assert_eq!(held.end().code(), Some(0));
 }
 
 /// comcast#37: "destroyed", but still there.
 #[test]
 fn healing_what_another_process_holds_returns_when_it_is_gone() {
     let segment = Segment::new();
-    for (lifetime, code) in [("--hold", 0), ("-- sleep 100", 128 + 15)] {
+    for (lifetime, code) in [("--hold", 0), ("-- sleep 3600", 128 + 15)] {
         let held = segment.hold(At::Client, &format!("{DEAD} --name held {lifetime}"));
         let other = segment.run(At::Client, "heal somebody-else");
         assert!(other.status.code() == Some(3) && !segment.listed(At::Client).is_empty(), "{other:?}");
         segment.playdead(At::Client, "heal held");
         assert_eq!(segment.listed(At::Client), "");
-        assert_eq!(held.end(SOON).code(), Some(code), "{lifetime}");
+        assert_eq!(held.end().code(), Some(code), "{lifetime}");
     }
 }
 
@@ -134,19 +92,23 @@ fn signals_are_passed_on_to_the_command() {
         let segment = Segment::new();
         let mut command = playdead();
         command.args(["--netns", &segment.name(At::Client)]).args(words(DEAD)).args(["--", "sh", "-c"]);
-        // It takes its time over it, but who ends playdead wants the fault gone now.
-        command.arg("trap 'sleep 1; exit 42' TERM INT USR1; echo ready; while :; do sleep 0.02; done");
+        // After the signal, the command runs until its input is closed.
+        command.arg(
+            "trap 'echo signalled; read -r line; exit 42' TERM INT USR1; echo ready; while :; do sleep 0.02; done",
+        );
+        command.stdin(Stdio::piped());
         let mut held = segment.hold_by(At::Client, command);
         held.wait_until_it_says("ready");
         held.send(signal);
+        held.wait_until_it_says("signalled");
         if healed {
             segment.wait_until_healed(At::Client);
             assert!(held.child.try_wait().unwrap().is_none(), "{signal}: it waited for the command");
         } else {
-            sleep(Duration::from_millis(100));
             assert_ne!(segment.listed(At::Client), "", "{signal} does not end it");
         }
-        assert_eq!(held.end(SOON).code(), Some(42), "{signal}");
+        drop(held.child.stdin.take());
+        assert_eq!(held.end().code(), Some(42), "{signal}");
         assert_eq!(segment.listed(At::Client), "");
     }
 }
@@ -163,7 +125,11 @@ fn killed_at_any_moment_it_leaves_the_whole_fault_or_none() {
     let whole = timeless(&segment.listed(At::Client));
     segment.heal(At::Client);
     let (mut seen, mut delay) = ([0, 0], usual / 2);
-    for turn in 0..60_u32 {
+    // Goes on until enough kills fell on each side of the commit.
+    for turn in 0_u32.. {
+        if turn >= 60 && seen.iter().all(|count| *count > 5) {
+            break;
+        }
         let mut command = playdead();
         let mut child = command.args(["--netns", &segment.name(At::Client)]).args(words(&line)).spawn().unwrap();
         sleep(delay);
@@ -178,7 +144,6 @@ fn killed_at_any_moment_it_leaves_the_whole_fault_or_none() {
         assert_eq!(segment.status(At::Client).len(), usize::from(!left.is_empty()));
         segment.heal(At::Client);
     }
-    assert!(seen[0] > 5 && seen[1] > 5, "{} whole, {} none: killed at the wrong moments", seen[0], seen[1]);
 }
 
 /// A namespace that goes takes its faults with it, and heal says nothing of it.
@@ -188,5 +153,5 @@ fn a_held_fault_of_a_namespace_that_is_deleted_goes_with_it() {
     let held = segment.hold(At::Switch, &format!("{DEAD} --hold"));
     ip(&["netns", "del", &segment.name(At::Switch)]);
     held.send(Signal::SIGTERM);
-    assert_eq!(held.end(SOON).code(), Some(0));
+    assert_eq!(held.end().code(), Some(0));
 }

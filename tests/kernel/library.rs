@@ -1,13 +1,13 @@
 //! The library as a test suite uses it.
 
-use std::io::ErrorKind::TimedOut;
-use std::net::{SocketAddr, TcpStream};
 use std::panic::catch_unwind;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use playdead::{ErrorKind, Fault, InjectedFault, Netns, Partition};
+use testkit::eventually;
 use testkit::net;
+use testkit::net::targets;
 use testkit::net::{At, Segment};
 
 const SERVER: &str = "10.99.0.2:2379";
@@ -16,23 +16,18 @@ fn client(segment: &Segment) -> Netns {
     Netns::named(&segment.name(At::Client)).unwrap()
 }
 
-fn connect(from: &Netns) -> std::io::Result<()> {
-    let server: SocketAddr = SERVER.parse().unwrap();
-    from.run(|| TcpStream::connect_timeout(&server, Duration::from_millis(400)).map(drop)).unwrap()
-}
-
 #[test]
 fn a_fault_is_met_counted_and_healed_when_dropped() {
     let segment = Segment::new();
     let (_server, client) = (segment.serve(), client(&segment));
-    assert!(connect(&client).is_ok());
+    segment.assert_alive();
     let fault = Fault::dead_host("10.99.0.2").name("mine").inject(&client).unwrap();
-    assert_eq!(connect(&client).unwrap_err().kind(), TimedOut);
+    segment.assert_connect_is_silent(At::Client, targets()[0]);
     assert!(fault.counters().unwrap().to_peer.packets > 0 && fault.name() == "mine");
     drop(fault);
-    assert!(connect(&client).is_ok());
+    segment.assert_alive();
     let fault = Fault::dead_process(SERVER).inject(&client).unwrap();
-    assert_eq!(connect(&client).unwrap_err().kind(), std::io::ErrorKind::ConnectionRefused);
+    segment.assert_connect_is_refused(targets()[0]);
     fault.heal().unwrap();
     assert_eq!(segment.listed(At::Client), "");
 }
@@ -53,10 +48,7 @@ fn a_panic_heals_it_and_so_does_the_end_of_the_process() {
         .stdout(Stdio::null())
         .spawn()
         .unwrap();
-    let start = Instant::now();
-    while segment.listed(At::Client).is_empty() {
-        assert!(start.elapsed() < Duration::from_secs(60), "the holder holds nothing");
-    }
+    eventually("the holder has injected its fault", || !segment.listed(At::Client).is_empty());
     holder.kill().unwrap();
     holder.wait().unwrap();
     segment.wait_until_healed(At::Client);
@@ -67,7 +59,9 @@ fn a_panic_heals_it_and_so_does_the_end_of_the_process() {
 fn holder() {
     let netns = Netns::named(&std::env::var("PLAYDEAD_HOLDS").unwrap()).unwrap();
     let _fault = Fault::dead_host("10.99.0.2").inject(&netns).unwrap();
-    std::thread::sleep(Duration::from_secs(60));
+    loop {
+        std::thread::park();
+    }
 }
 
 /// Many tasks on few threads, none of which may end up in another namespace.
@@ -103,14 +97,14 @@ fn a_partition_cuts_namespaces_off_from_each_other() {
     let segment = Segment::new();
     let (_server, client, peer) = (segment.serve(), client(&segment), Netns::named(&segment.name(At::Peer)).unwrap());
     let partition = Partition::new().group([&client]).group([&peer]).inject().unwrap();
-    assert_eq!(connect(&client).unwrap_err().kind(), TimedOut);
+    segment.assert_connect_is_silent(At::Peer, targets()[0]);
     assert!(partition.counters().unwrap().from_peer.packets > 0);
     partition.heal().unwrap();
-    assert!(connect(&client).is_ok());
+    segment.assert_alive();
     // Each thread calls its own namespace the current one.
     let [here, there] = [&client, &peer].map(|netns| netns.run(Netns::current).unwrap().unwrap());
     let partition = Partition::new().group([&here]).group([&there]).inject().unwrap();
-    assert_eq!(connect(&client).unwrap_err().kind(), TimedOut);
+    segment.assert_connect_is_silent(At::Peer, targets()[0]);
     drop(partition);
     let alone = Partition::new().group([&client]).inject().unwrap_err();
     assert_eq!(alone.kind(), ErrorKind::Usage, "{alone}");
@@ -120,11 +114,11 @@ fn a_partition_cuts_namespaces_off_from_each_other() {
 fn a_lease_can_be_renewed_and_errors_say_what_to_do() {
     let segment = Segment::new();
     let client = client(&segment);
-    let leased: InjectedFault = Fault::dead_host("10.99.0.2").lease(Duration::from_secs(5)).inject(&client).unwrap();
-    leased.renew(Duration::from_secs(60)).unwrap();
-    assert!(segment.status(At::Client)[0]["left_ms"].as_u64() > Some(50_000));
+    let leased: InjectedFault = Fault::dead_host("10.99.0.2").lease(Duration::from_secs(600)).inject(&client).unwrap();
+    leased.renew(Duration::from_secs(3600)).unwrap();
+    assert!(segment.status(At::Client)[0]["left_ms"].as_u64() > Some(3_000_000));
     let held = Fault::dead_host("10.99.0.3").inject(&client).unwrap();
-    assert!(held.renew(Duration::from_secs(60)).unwrap_err().to_string().contains("has no lease"));
+    assert!(held.renew(Duration::from_secs(3600)).unwrap_err().to_string().contains("has no lease"));
     let wrong = Fault::dead_process("10.99.0.2").inject(&client).unwrap_err();
     assert!(wrong.kind() == ErrorKind::Usage && wrong.to_string().contains("10.99.0.2:PORT"), "{wrong}");
     net::ip(&["-n", &segment.name(At::Client), "link", "set", "lo", "down"]);

@@ -1,7 +1,6 @@
 //! How long a fault lasts: with the process, with a command, by the kernel's clock, until healed; and what else is in
 //! the namespace stays as it was.
 
-use std::io::ErrorKind;
 use std::net::UdpSocket;
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -9,6 +8,9 @@ use std::time::{Duration, Instant};
 
 use playdead::linux::netns::NetNs;
 use testkit::cli::program;
+use testkit::counters::matched_packets;
+use testkit::eventually;
+use testkit::process::is_running;
 
 static NEXT: AtomicU32 = AtomicU32::new(0);
 
@@ -31,7 +33,7 @@ impl Alone {
         let bind = || UdpSocket::bind((PEER, 0)).unwrap();
         let (receiver, sender) = ns.run(|| (bind(), bind())).unwrap();
         sender.connect(receiver.local_addr().unwrap()).unwrap();
-        receiver.set_read_timeout(Some(Duration::from_millis(20))).unwrap();
+        receiver.set_nonblocking(true).unwrap();
         Self { name, receiver, sender }
     }
 
@@ -54,31 +56,35 @@ impl Alone {
 
     /// Starts a holder, and waits until it says that the fault is active.
     fn hold(&self, words: &[&str]) -> Child {
-        let mut child = self.command(words).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
-        self.wait_until(true, Duration::from_secs(60));
+        let mut child =
+            self.command(words).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+        self.wait_until_active();
         assert!(child.try_wait().unwrap().is_none(), "{words:?} has ended already");
         child
     }
 
-    /// Whether a datagram sent now is lost. The sender must not notice either way.
+    /// Whether a fault drops a datagram sent now. The sender must see no error either way.
     fn bites(&self) -> bool {
-        self.sender.send(b"?").expect("the sender sees no error");
-        match self.receiver.recv(&mut [0; 8]) {
-            Ok(_) => false,
-            Err(error) => {
-                assert!(matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut), "{error}");
-                true
-            }
-        }
+        let netns = NetNs::named(&self.name).unwrap();
+        let has_arrived = || self.receiver.recv(&mut [0; 8]).is_ok();
+        while has_arrived() {}
+        // A fault that is being healed can drop the datagram and lose its counter.
+        eventually("a datagram has arrived or was counted", || {
+            let before = matched_packets(&netns);
+            self.sender.send(b"?").expect("the sender sees no error");
+            let was_counted = matched_packets(&netns) > before;
+            if has_arrived() { Some(false) } else { was_counted.then_some(true) }
+        })
     }
 
-    /// Waits until it bites or not, and gives how long that took.
-    fn wait_until(&self, bites: bool, patience: Duration) -> Duration {
-        let start = Instant::now();
-        while self.bites() != bites {
-            assert!(start.elapsed() < patience, "after {patience:?} it is still not so that it bites: {bites}");
-        }
-        start.elapsed()
+    #[track_caller]
+    fn wait_until_active(&self) {
+        eventually("the fault drops datagrams", || self.bites());
+    }
+
+    #[track_caller]
+    fn wait_until_ended(&self) {
+        eventually("datagrams arrive", || !self.bites());
     }
 
     fn ruleset(&self) -> String {
@@ -115,7 +121,7 @@ fn a_held_fault_goes_with_a_process_that_is_killed() {
     let alone = Alone::new();
     let mut holder = alone.hold(&["dead-host", PEER, "--hold"]);
     holder.kill().unwrap();
-    alone.wait_until(false, Duration::from_secs(5));
+    alone.wait_until_ended();
     holder.wait().unwrap();
     assert_eq!(alone.ruleset(), "");
 }
@@ -139,10 +145,9 @@ fn a_lease_of_two_seconds_ends_after_two_seconds_with_playdead_gone() {
     let alone = Alone::new();
     let before = Instant::now();
     alone.succeed(&["dead-host", PEER, "--for", "2s", "--name", "leased"]);
-    let after = Instant::now();
-    assert!(alone.bites());
-    alone.wait_until(false, Duration::from_secs(3));
-    assert!(before.elapsed() > Duration::from_secs(2) && after.elapsed() < Duration::from_secs(3));
+    assert!(alone.ruleset().contains("timeout 2s") || before.elapsed() > Duration::from_secs(2));
+    alone.wait_until_ended();
+    assert!(before.elapsed() > Duration::from_secs(2));
     assert!(alone.succeed(&["status"]).contains("expired"));
     alone.succeed(&["heal"]);
     assert_eq!(alone.ruleset(), "");
@@ -151,12 +156,12 @@ fn a_lease_of_two_seconds_ends_after_two_seconds_with_playdead_gone() {
 #[test]
 fn a_renewed_lease_lasts_from_the_renewal_on() {
     let alone = Alone::new();
-    alone.succeed(&["dead-host", PEER, "--for", "300ms", "--name", "leased"]);
-    alone.succeed(&["renew", "leased", "--for", "1s"]);
+    alone.succeed(&["dead-host", PEER, "--for", "1h", "--name", "leased"]);
+    alone.succeed(&["renew", "leased", "--for", "2h"]);
+    assert!(alone.bites() && alone.ruleset().contains("timeout 2h"));
     let renewed = Instant::now();
-    std::thread::sleep(Duration::from_millis(500));
-    assert!(alone.bites());
-    alone.wait_until(false, Duration::from_secs(1));
+    alone.succeed(&["renew", "leased", "--for", "1s"]);
+    alone.wait_until_ended();
     assert!(renewed.elapsed() > Duration::from_millis(950), "{:?}", renewed.elapsed());
     // What has expired stays so: its connections were not watched meanwhile.
     let late = alone.playdead(&["renew", "leased", "--for", "1s"]);
@@ -174,7 +179,8 @@ fn the_fault_lasts_as_long_as_the_command_whose_exit_code_comes_through() {
     }
     assert_eq!(alone.playdead(&["dead-host", PEER, "--", "no-such-command-anywhere"]).status.code(), Some(127));
     assert_eq!(alone.playdead(&["dead-host", PEER, "--", "/etc/passwd"]).status.code(), Some(126));
-    let mut running = alone.hold(&["dead-host", PEER, "--", "sleep", "0.4"]);
+    let mut running = alone.hold(&["dead-host", PEER, "--", "cat"]);
+    // `wait` closes the input of `cat`.
     assert!(running.wait().unwrap().success());
     assert!(!alone.bites());
     assert_eq!(alone.ruleset(), "");
@@ -183,15 +189,13 @@ fn the_fault_lasts_as_long_as_the_command_whose_exit_code_comes_through() {
 #[test]
 fn signals_are_passed_on_to_the_command_and_heal_at_once() {
     let alone = Alone::new();
-    // It takes its time over the signal; the fault does not.
-    let script = "trap 'sleep 0.5; exit 9' TERM; : >\"$0\"; while :; do sleep 0.05; done";
+    // After the signal, the command runs until `wait` closes its input.
+    let script = "trap 'read -r line; exit 9' TERM; : >\"$0\"; while :; do sleep 0.05; done";
     let is_ready = std::env::temp_dir().join(&alone.name);
     let mut running = alone.hold(&["dead-host", PEER, "--", "sh", "-c", script, is_ready.to_str().unwrap()]);
-    while std::fs::remove_file(&is_ready).is_err() {
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    eventually("the command is ready", || std::fs::remove_file(&is_ready));
     signal(&running, "TERM");
-    alone.wait_until(false, Duration::from_millis(200));
+    alone.wait_until_ended();
     assert_eq!(running.wait().unwrap().code(), Some(9));
 }
 
@@ -326,10 +330,12 @@ fn a_fault_that_met_no_packet_is_told_to_have_tested_nothing() {
 #[test]
 fn a_fault_that_ended_before_its_command_is_told_of() {
     let alone = Alone::new();
-    let script = "trap '' TERM; sleep 0.5";
+    let script = "trap '' TERM; exec cat";
     let words = ["dead-host", PEER, "--name", "early", "--require-hits", "--", "sh", "-c", script];
-    let running = alone.command(&words).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-    alone.wait_until(true, Duration::from_secs(20));
+    let running =
+        alone.command(&words).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    alone.wait_until_active();
+    eventually("the command ignores SIGTERM", || is_running("cat"));
     alone.succeed(&["heal", "early"]);
     let ended = running.wait_with_output().unwrap();
     let expected = "early was healed before the command ended";
@@ -365,14 +371,14 @@ fn signals_that_were_blocked_by_who_started_it_are_heard() {
                   signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGCHLD, signal.SIGTERM})\n\
                   os.execv(sys.argv[1], sys.argv[1:])";
     let blocked = |words: &[&str]| {
-        let mut command = Command::new("timeout");
-        command.args(["20", "python3", "-c", script, program(), "--netns", &alone.name]);
+        let mut command = Command::new("python3");
+        command.args(["-c", script, program(), "--netns", &alone.name]);
         command.env_remove("SUDO_UID").args(words).stdout(Stdio::null()).stderr(Stdio::null());
         command
     };
     assert_eq!(blocked(&["dead-host", PEER, "--", "sh", "-c", "exit 6"]).status().unwrap().code(), Some(6));
     let mut holder = blocked(&["dead-host", PEER, "--hold"]).spawn().unwrap();
-    alone.wait_until(true, Duration::from_secs(20));
+    alone.wait_until_active();
     signal(&holder, "TERM");
     holder.wait().unwrap();
     assert!(!alone.bites());
@@ -387,9 +393,10 @@ fn if_the_command_of_then_fails_nothing_stays() {
         assert!(failed.status.code() == Some(1) && said(&failed).contains(expected), "{lifetime:?}: {failed:?}");
         assert_eq!(alone.ruleset(), "", "{lifetime:?}");
     }
-    let words = ["hush", "127.0.0.1:9", "--then", "exec sleep 20"];
+    let words = ["hush", "127.0.0.1:9", "--then", "exec sleep 3600"];
     let mut running = alone.command(&words).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-    while alone.ruleset().is_empty() {}
+    eventually("the command of --then runs", || is_running("sleep 3600"));
+    assert_ne!(alone.ruleset(), "");
     signal(&running, "TERM");
     assert_eq!(running.wait().unwrap().code(), Some(1));
     assert_eq!(alone.ruleset(), "");
@@ -399,10 +406,9 @@ fn if_the_command_of_then_fails_nothing_stays() {
 fn what_has_expired_is_shown_and_goes_with_the_next_fault() {
     let alone = Alone::new();
     for name in ["one", "two"] {
-        alone.succeed(&["dead-host", "127.0.0.9", "--name", name, "--for", "1s"]);
+        alone.succeed(&["dead-host", "127.0.0.9", "--name", name, "--for", "3s"]);
     }
-    std::thread::sleep(Duration::from_millis(1100));
-    assert_eq!(alone.succeed(&["status"]).matches("expired").count(), 2);
+    eventually("both have expired", || alone.succeed(&["status"]).matches("expired").count() == 2);
     alone.succeed(&["dead-host", "127.0.0.8", "--name", "three"]);
     let listed = alone.ruleset();
     assert!(listed.contains("playdead-three") && !listed.contains("playdead-one") && !listed.contains("playdead-two"));
@@ -455,15 +461,14 @@ fn an_answer_that_is_lost_is_not_taken_for_a_failure() {
 fn a_fault_begins_at_its_moment_and_its_lease_counts_from_then_on() {
     let alone = Alone::new();
     let date = |when: &str| run("date", &["-u", "-d", when, "+%FT%T.%3NZ"]).trim().to_owned();
-    let at = date("+1 second");
     let begun = Instant::now();
-    let mut command = alone.command(&["dead-host", PEER, "--at", &at, "--for", "1s"]);
+    let at = date("+3 seconds");
+    let mut command = alone.command(&["dead-host", PEER, "--at", &at, "--for", "3s"]);
     let mut waiting = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-    assert!(!alone.bites());
-    alone.wait_until(true, Duration::from_secs(20));
-    assert!(begun.elapsed() > Duration::from_millis(900), "{:?}", begun.elapsed());
-    alone.wait_until(false, Duration::from_secs(20));
-    assert!(begun.elapsed() > Duration::from_millis(1900), "{:?}", begun.elapsed());
+    alone.wait_until_active();
+    assert!(begun.elapsed() > Duration::from_millis(2990), "{:?}", begun.elapsed());
+    alone.wait_until_ended();
+    assert!(begun.elapsed() > Duration::from_millis(5990), "{:?}", begun.elapsed());
     assert!(waiting.wait().unwrap().success());
     let late = alone.playdead(&["dead-host", PEER, "--at", &date("-1 second")]);
     assert!(late.status.code() == Some(2) && said(&late).contains("has passed"), "{late:?}");
@@ -478,7 +483,8 @@ fn a_fault_begins_at_its_moment_and_its_lease_counts_from_then_on() {
     alone.succeed(&["heal"]);
     // Whoever waits can be ended, and nothing was changed.
     let mut waiting = alone.command(&["dead-host", PEER, "--at", &date("+1 hour")]).spawn().unwrap();
-    std::thread::sleep(Duration::from_millis(300));
+    let stat = format!("/proc/{}/stat", waiting.id());
+    eventually("playdead waits", || std::fs::read_to_string(&stat).unwrap().contains("(playdead) S "));
     signal(&waiting, "INT");
     assert!(!waiting.wait().unwrap().success() && !alone.bites());
 }

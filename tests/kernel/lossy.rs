@@ -6,6 +6,8 @@ use std::thread;
 use std::time::Duration;
 
 use playdead::{Fault, Kind, Loss, LossScope};
+use testkit::counters::matched_packets;
+use testkit::eventually;
 use testkit::net::places::at_all;
 use testkit::net::server::roomy;
 use testkit::net::{At, OTHER_PORT, Segment, at_port, host_fault};
@@ -18,7 +20,7 @@ fn a_fifth_of_the_packets_is_lost_each_way_and_no_sender_hears_of_it() {
         let _fault = segment.inject(at, &host_fault(|peer| Fault::lossy(peer, 20.0)));
         for target in at_port(OTHER_PORT) {
             let sent = 2000;
-            let (arrived, back) = exchange(segment, target, sent);
+            let (arrived, back) = exchange(segment, at, target, sent);
             // Five standard deviations of 2000 packets of which 80 % arrive are 90.
             assert!((1510..=1690).contains(&arrived), "{at:?} {target}: {arrived} of {sent} arrived");
             let expected = arrived * 8 / 10;
@@ -28,29 +30,32 @@ fn a_fifth_of_the_packets_is_lost_each_way_and_no_sender_hears_of_it() {
 }
 
 /// Sends datagrams that are sent back with their count; gives how many arrived at least, and how many came back.
-fn exchange(segment: &Segment, target: SocketAddr, number: u32) -> (u32, u32) {
+fn exchange(segment: &Segment, at: At, target: SocketAddr, number: u32) -> (u32, u32) {
     let socket = segment.datagrams(target);
     roomy(&socket);
-    // The peer may get its turn late on a busy machine: to stop listening early would look like a loss, too.
-    socket.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
+    socket.set_nonblocking(true).unwrap();
+    let netns = segment.netns(at);
+    let dropped_before = matched_packets(&netns);
     let (mut first, mut last, mut back) = (u32::MAX, 0, 0);
-    let mut receive = |wait: bool| {
-        socket.set_nonblocking(!wait).unwrap();
+    let mut receive = || {
         let mut buffer = [0; 64];
         while let Ok(length) = socket.recv(&mut buffer) {
             assert_eq!(length, 8);
             let count = u32::from_be_bytes(buffer[..4].try_into().unwrap());
             (first, last, back) = (first.min(count), last.max(count), back + 1);
         }
+        u64::from(back)
     };
     for i in 0..number {
         socket.send(&i.to_be_bytes()).unwrap();
         if i % 20 == 0 {
-            receive(false);
+            receive();
             thread::sleep(Duration::from_millis(1));
         }
     }
-    receive(true);
+    eventually("each datagram was answered or dropped", || {
+        matched_packets(&netns) - dropped_before + receive() >= u64::from(number)
+    });
     (last + 1 - first, back)
 }
 
@@ -77,16 +82,20 @@ fn lost_ports(at: At, seed: u32) -> BTreeSet<u16> {
         let socket = segment.client().run(|| UdpSocket::bind(("10.99.0.1", port))).unwrap().unwrap();
         socket.connect(at_port(OTHER_PORT)[0]).unwrap();
         (0..5).for_each(|_| assert_eq!(socket.send(b"?").unwrap(), 1));
-        (port, socket)
-    };
-    let sockets: Vec<_> = (40_000..40_050).map(ask).collect();
-    // An answer that comes late is no loss.
-    thread::sleep(Duration::from_secs(3));
-    let lost = |(port, socket): (u16, UdpSocket)| {
         socket.set_nonblocking(true).unwrap();
-        let answered = (0..5).take_while(|_| socket.recv(&mut [0; 64]).is_ok()).count();
-        assert!(answered == 0 || answered == 5, "port {port}: {answered} of 5 answered");
-        (answered == 0).then_some(port)
+        socket
     };
-    sockets.into_iter().filter_map(lost).collect()
+    let ports = 40_000..40_050;
+    let sockets: Vec<_> = ports.clone().map(ask).collect();
+    let mut answers = vec![0; sockets.len()];
+    eventually("each datagram was answered or dropped", || {
+        for (socket, count) in sockets.iter().zip(&mut answers) {
+            while socket.recv(&mut [0; 64]).is_ok() {
+                *count += 1;
+            }
+        }
+        answers.iter().sum::<u64>() + matched_packets(&segment.netns(at)) >= 250
+    });
+    assert!(answers.iter().all(|count| [0, 5].contains(count)), "answers per port: {answers:?}");
+    ports.zip(answers).filter(|(_, count)| *count == 0).map(|(port, _)| port).collect()
 }

@@ -2,11 +2,11 @@
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, UdpSocket};
-use std::thread::sleep;
-use std::time::Duration;
 
 use nix::sys::socket::{setsockopt, sockopt};
 use playdead::Fault;
+use testkit::counters::matched_by_fault;
+use testkit::eventually;
 use testkit::net::view::BRIEF;
 use testkit::net::{At, Segment, host_fault, ip, targets};
 
@@ -32,7 +32,7 @@ fn a_machine_that_is_dead_hears_nothing_that_is_sent_to_all() {
     };
     assert_eq!(hears(), [Ok(5), Ok(3)]);
     let fault = segment.inject(At::Peer, &host_fault(Fault::dead_host));
-    assert_eq!(hears(), [Err(ErrorKind::WouldBlock); 2]);
+    assert_eq!(matched_by_fault(&segment.netns(At::Peer), hears), [Err(ErrorKind::WouldBlock); 2]);
     segment.heal_fault(At::Peer, fault);
     assert_eq!(hears(), [Ok(5), Ok(3)]);
 }
@@ -42,22 +42,26 @@ fn a_machine_that_is_dead_hears_nothing_that_is_sent_to_all() {
 fn a_machine_that_is_dead_announces_no_address() {
     let segment = Segment::new();
     // An answer that nobody has asked for: the peer is at this link-layer address now.
-    let is_believed = |last: u8| {
-        let announce = format!(
+    let announce = |last: u8| {
+        let script = format!(
             "import socket; s = socket.socket(socket.AF_PACKET, socket.SOCK_RAW); s.bind(('eth0', 0)); \
              own = bytes([2, 0, 0, 0, 0, {last}]); ip = bytes([10, 99, 0, 2]); \
              s.send(b'\\xff' * 6 + own + bytes([8, 6, 0, 1, 8, 0, 6, 4, 0, 2]) + own + ip + own + ip)"
         );
-        segment.inside(At::Peer, &["python3", "-c", &announce]);
-        sleep(Duration::from_millis(100));
+        segment.inside(At::Peer, &["python3", "-c", &script]);
+    };
+    let is_believed = |last: u8| {
         let known = ip(&["-n", &segment.name(At::Client), "neigh", "show", "10.99.0.2"]);
         known.contains(&format!("02:00:00:00:00:{last:02x}"))
     };
-    assert!(is_believed(0x21));
+    announce(0x21);
+    eventually("the client has the new address", || is_believed(0x21));
     let fault = segment.inject(At::Peer, &Fault::dead_host("10.99.0.2"));
+    matched_by_fault(&segment.netns(At::Peer), || announce(0x22));
     assert!(!is_believed(0x22));
     segment.heal_fault(At::Peer, fault);
-    assert!(is_believed(0x23));
+    announce(0x23);
+    eventually("the client has the new address", || is_believed(0x23));
 }
 
 #[test]
@@ -99,7 +103,7 @@ fn routers_before_a_dead_machine_answer() {
     let both = |hops| [comes_back(hops), comes_back(64)];
     let simulated = [At::Client, At::Router, At::Peer].map(|at| {
         let fault = segment.inject(at, &host_fault(Fault::dead_host));
-        let seen = both(1);
+        let seen = matched_by_fault(&segment.netns(at), || both(1));
         segment.heal_fault(at, fault);
         seen
     });

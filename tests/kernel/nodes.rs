@@ -1,6 +1,5 @@
 //! Files of nodes that nobody names: `playdead.toml`, and `$PLAYDEAD_NODES`.
 
-use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::process::Output;
 
@@ -46,35 +45,30 @@ impl Drop for Project<'_> {
     }
 }
 
-fn connects(segment: &Segment) -> bool {
-    match segment.try_connect(targets()[0]) {
-        Ok(_) => true,
-        Err(error) if error.kind() == ErrorKind::TimedOut => false,
-        Err(error) => panic!("{error}"),
-    }
-}
-
 #[test]
 fn a_file_that_is_found_names_nodes_and_not_where_to_act() {
     let segment = Segment::new();
     let (_server, project) = (segment.serve(), Project::new(&segment));
     // The name is that of a node, and the fault is made here and healed here.
     project.said("dead-host far --name x");
-    assert!(!connects(&segment) && segment.listed(At::Peer).is_empty());
+    segment.assert_connect_is_silent(At::Client, targets()[0]);
+    assert!(segment.listed(At::Peer).is_empty());
     assert!(project.said("status").contains("far"));
     project.said("heal");
-    assert!(connects(&segment) && segment.listed(At::Client).is_empty());
+    segment.connect(targets()[0]);
+    assert!(segment.listed(At::Client).is_empty());
     // A place that is named is found by it.
     project.said("dead-host near --node far --name x");
-    assert!(!connects(&segment) && segment.listed(At::Client).is_empty());
+    segment.assert_connect_is_silent(At::Peer, targets()[0]);
+    assert!(segment.listed(At::Client).is_empty());
     project.said("heal --node far");
     // A partition is between its nodes; `heal` acts here, and names the rest.
     project.said("partition near far --name split");
-    assert!(!connects(&segment));
+    segment.assert_connect_is_silent(At::Peer, targets()[0]);
     let healed = project.said("heal");
     assert!(healed.contains(&segment.name(At::Peer)) && !segment.listed(At::Peer).is_empty(), "{healed}");
     project.said("heal --node far");
-    assert!(connects(&segment));
+    segment.connect(targets()[0]);
 }
 
 #[test]

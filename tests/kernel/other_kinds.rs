@@ -8,10 +8,15 @@ use std::time::Duration;
 use playdead::fault::signature::Expect;
 use playdead::{Code, Fault, Kind, Loss, LossScope, Outcome, Probe};
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
+use testkit::DEADLINE;
+use testkit::counters::matched_by_fault;
+use testkit::eventually;
 use testkit::net;
 use testkit::net::places::at_all;
-use testkit::net::view::{BRIEF, ONE_RETRY_MS, assert_alike, assert_met, assert_only, by};
+use testkit::net::view::ICMP_TIMEOUT;
+use testkit::net::view::{BRIEF, assert_alike, assert_met, assert_only, by};
 use testkit::net::{At, OTHER_PORT, PORT, Segment, at_port, host_fault, nobody, other_port, port_fault, targets};
+use testkit::tcp;
 
 fn hush(peer: SocketAddr) -> Fault {
     Fault::new(Kind::Hush, peer)
@@ -22,22 +27,18 @@ fn hush(peer: SocketAddr) -> Fault {
 fn a_hushed_process_that_is_killed_looks_like_a_gone_machine_on_its_port_only() {
     at_all(|segment, at| {
         let server = segment.serve();
-        segment.syn_retries(1);
         segment.unlimited_errors();
         let mut hushed = None;
-        let seen = segment.watch(Duration::from_millis(3400), || {
+        let seen = segment.watch(BRIEF, || {
             hushed = Some(segment.inject(at, &port_fault(PORT, hush)));
             drop(server);
         });
         assert_only(Expect::Hush, &seen);
-        for connect in by(&seen, Probe::Connect) {
-            assert_eq!(connect.outcome, Outcome::errno("ETIMEDOUT"), "{at:?}: {connect:#?}");
-            assert!(ONE_RETRY_MS.contains(&connect.took_ms), "{connect:#?}");
-        }
+        matched_by_fault(&segment.netns(at), || segment.assert_connects_time_out(targets()));
         // The other port of that machine refuses, since its process is gone: that is not filtered.
-        assert_met(Expect::DeadProcess, &segment.look(BRIEF, &other_port()));
+        assert_met(Expect::DeadProcess, &segment.probe_responsive(&other_port()));
         segment.heal_fault(at, hushed.unwrap());
-        assert_met(Expect::DeadProcess, &segment.look(BRIEF, &targets()));
+        assert_met(Expect::DeadProcess, &segment.probe_responsive(&targets()));
     });
 }
 
@@ -109,7 +110,7 @@ fn a_hung_process_is_one_that_was_stopped() {
             let tcp = writing.tcp.as_ref().unwrap();
             assert_eq!((tcp.state, tcp.unacked, tcp.retransmits), ("ESTABLISHED", 0, 0), "{at:?}: {writing:#?}");
         }
-        assert_met(Expect::Alive, &segment.look(BRIEF, &other_port()));
+        assert_met(Expect::Alive, &segment.probe_responsive(&other_port()));
         segment.heal_fault(at, fault);
         segment.assert_alive();
     });
@@ -126,13 +127,8 @@ fn a_hung_process_takes_no_more_connections_than_wait_for_accept() {
         let hung = Kind::HungProcess((at != At::Peer).then_some(1));
         let _fault = segment.inject(at, &port_fault(BUSY, |peer| Fault::new(hung, peer)));
         for target in at_port(BUSY) {
-            let connect = || {
-                let connect = || TcpStream::connect_timeout(&target, Duration::from_millis(400));
-                segment.client().run(connect).unwrap().map_err(|error| error.kind())
-            };
-            let taken = [connect(), connect()];
-            assert!(taken.iter().all(Result::is_ok), "{at:?} {target}: {taken:?}");
-            assert_eq!(connect().unwrap_err(), ErrorKind::TimedOut, "{at:?} {target}");
+            let _queued = [segment.connect(target), segment.connect(target)];
+            segment.assert_connect_is_silent(at, target);
         }
     });
 }
@@ -146,12 +142,10 @@ fn sockets_that_share_a_port_take_as_many_connections_as_all_of_them() {
         thread::spawn(move || listener.incoming().collect::<Vec<_>>());
     }
     let _fault = segment.inject(At::Peer, &port_fault(SHARED, Fault::hung_process));
-    let connect = |_| {
-        let connect = || TcpStream::connect_timeout(&at_port(SHARED)[0], Duration::from_millis(900));
-        segment.client().run(connect).unwrap()
-    };
-    let taken = (0..8).map(connect).take_while(Result::is_ok).count();
-    assert_eq!(taken, 5, "one more than its backlog by each");
+    // Each socket queues one more than its backlog.
+    let [target, _] = at_port(SHARED);
+    let _queued: Vec<_> = (0..5).map(|_| segment.connect(target)).collect();
+    segment.assert_connect_is_silent(At::Peer, target);
 }
 
 fn listen(port: u16, backlog: i32) -> Socket {
@@ -172,7 +166,7 @@ const NEVER: Duration = Duration::from_secs(7200);
 fn echo(segment: &Segment, keepalive: Duration) {
     let listener: TcpListener = segment.netns(At::Peer).run(|| listen(ECHO, 8)).unwrap().into();
     thread::spawn(move || {
-        let alive = TcpKeepalive::new().with_time(keepalive);
+        let alive = TcpKeepalive::new().with_time(keepalive).with_interval(keepalive);
         for stream in listener.incoming() {
             let mut stream = stream.unwrap();
             SockRef::from(&stream).set_tcp_keepalive(&alive).unwrap();
@@ -187,19 +181,34 @@ fn echo(segment: &Segment, keepalive: Duration) {
     });
 }
 
-/// What the client's kernel says of a connection some time after a request.
+/// What `ss` prints about the client's or the peer's end of a connection.
+fn socket_info(segment: &Segment, end: At, stream: &TcpStream) -> String {
+    let side = if end == At::Client { "src" } else { "dst" };
+    segment.inside(end, &["ss", "-tinH", side, &stream.local_addr().unwrap().to_string()])
+}
+
+/// A number that `ss` prints about the peer's end of a connection. It omits those that are 0.
+fn peer_statistic(segment: &Segment, stream: &TcpStream, name: &str) -> u64 {
+    let info = socket_info(segment, At::Peer, stream);
+    let value = info.split_whitespace().find_map(|field| field.strip_prefix(name)?.strip_prefix(':'));
+    value.map_or(0, |value| value.parse().unwrap())
+}
+
+/// Sends a request, which must be acknowledged but not answered. Returns what `ss` prints about the client's end.
 fn after_a_request(segment: &Segment, stream: &mut TcpStream) -> String {
     stream.write_all(b"?").unwrap();
-    thread::sleep(Duration::from_millis(700));
-    let local = format!("sport = :{}", stream.local_addr().unwrap().port());
-    segment.inside(At::Client, &["ss", "-tinH", "state", "established", &local])
+    tcp::assert_no_reply(stream);
+    eventually("the request is acknowledged", || {
+        let info = socket_info(segment, At::Client, stream);
+        if info.starts_with("ESTAB") && !info.contains("unacked:") { Ok(info) } else { Err(info) }
+    })
 }
 
 /// It has an acknowledgement of all that was sent, and had it before it sent anything again.
 #[track_caller]
 fn is_acknowledged(segment: &Segment, at: At, stream: &mut TcpStream) {
     let told = after_a_request(segment, stream);
-    assert!(told.contains("rto:") && !told.contains("unacked:") && !told.contains("retrans:"), "{at:?}: {told}");
+    assert!(!told.contains("retrans:"), "{at:?}: {told}");
 }
 
 #[test]
@@ -226,7 +235,7 @@ fn a_hung_process_acknowledges_with_the_number_that_it_stood_at() {
         segment.nft(At::Client, "delete table inet seen");
         segment.heal_fault(at, fault);
         for stream in &mut streams {
-            stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+            stream.set_read_timeout(Some(DEADLINE)).unwrap();
             stream.read_exact(&mut [0; 3]).unwrap();
         }
     });
@@ -239,7 +248,10 @@ fn a_hung_process_whose_kernel_asks_first_still_acknowledges() {
         echo(segment, Duration::from_secs(1));
         let mut streams = at_port(ECHO).map(|target| segment.connect(target));
         let _fault = segment.inject(at, &port_fault(ECHO, Fault::hung_process));
-        thread::sleep(Duration::from_millis(1300));
+        for stream in &streams {
+            let before = peer_statistic(segment, stream, "segs_out");
+            eventually("the peer has sent a keepalive", || peer_statistic(segment, stream, "segs_out") > before);
+        }
         for _ in 0..2 {
             for stream in &mut streams {
                 is_acknowledged(segment, at, stream);
@@ -262,12 +274,14 @@ fn a_hung_process_that_sends_again_what_the_client_has_still_acknowledges() {
             stream.read_exact(&mut [0]).unwrap();
         }
         let _fault = segment.inject(at, &port_fault(ECHO, Fault::hung_process));
-        thread::sleep(Duration::from_millis(900));
+        for stream in &streams {
+            let before = peer_statistic(segment, stream, "bytes_retrans");
+            eventually("the peer has retransmitted", || peer_statistic(segment, stream, "bytes_retrans") > before);
+        }
         segment.nft(At::Client, "delete table inet mute");
         for _ in 0..2 {
             for stream in &mut streams {
-                let told = after_a_request(segment, stream);
-                assert!(told.contains("rto:") && !told.contains("unacked:"), "{at:?}: {told}");
+                after_a_request(segment, stream);
             }
         }
     });
@@ -298,13 +312,10 @@ fn connect_by_port(segment: &Segment, port: u16, target: SocketAddr) -> TcpStrea
         socket.bind(&SocketAddr::from((any, port)).into()).unwrap();
         socket.connect(&target.into()).map(|()| socket.into())
     };
-    for _ in 0..100 {
-        match segment.client().run(connect).unwrap() {
-            Err(error) if error.kind() == ErrorKind::AddrNotAvailable => thread::sleep(Duration::from_millis(10)),
-            connected => return connected.unwrap(),
-        }
-    }
-    panic!("port {port} is still taken after 1 s");
+    eventually(&format!("port {port} is free"), || match segment.client().run(connect).unwrap() {
+        Err(error) if error.kind() == ErrorKind::AddrNotAvailable => None,
+        connected => Some(connected.unwrap()),
+    })
 }
 
 #[test]
@@ -336,7 +347,7 @@ fn every_code_is_seen_as_its_errno_wherever_the_rule_is() {
         let faults = Code::ALL.map(|code| segment.inject(at, &unreachable(code)));
         let all: Vec<_> = Code::ALL.into_iter().flat_map(|code| at_port(port_of(code))).collect();
         // Over IPv6 an error that comes while the client is inside of connect() is forgotten: the next attempts draw others.
-        let seen = segment.look(Duration::from_millis(3500), &all);
+        let seen = segment.look(ICMP_TIMEOUT, &all);
         for code in Code::ALL {
             let of_code = seen.iter().filter(|seen| seen.target.port() == port_of(code));
             let of_code: Vec<_> = of_code.cloned().collect();
@@ -450,12 +461,17 @@ fn a_hung_process_that_goes_on_answers_at_once() {
         }
         // For these the process has closed its side, too, once it has answered.
         streams[..2].iter().for_each(|stream| stream.shutdown(Shutdown::Write).unwrap());
-        // The fourth attempt is over, and the fifth comes 3.2 s after it.
-        thread::sleep(Duration::from_millis(3400));
+        // After the fourth retransmit, the next one is more than 3 s away.
+        for stream in &streams {
+            eventually("the peer has backed off", || peer_statistic(segment, stream, "backoff") >= 4);
+        }
         segment.heal_fault(at, fault);
         for (number, stream) in streams.iter_mut().enumerate() {
-            stream.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
-            stream.read_exact(&mut [0; 3]).unwrap_or_else(|error| panic!("{at:?} {number}: {error}"));
+            assert!(
+                peer_statistic(segment, stream, "backoff") < 4,
+                "{at:?}, connection {number}: heal undoes the backoff"
+            );
+            assert_eq!(tcp::read(stream), Ok(3), "{at:?}, connection {number}");
         }
     });
 }

@@ -5,21 +5,20 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::Read;
-use std::process::{Child, Command, Stdio};
+use std::path::PathBuf;
+use std::process::Command;
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
-use std::time::Duration;
 
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use playdead::linux::netns::NetNs;
 use testkit::cli::{at_once, refusal, succeeded};
 use testkit::cli::{playdead, stdout_of, words};
+use testkit::eventually;
 use testkit::net::{At, Segment};
+use testkit::process::Background;
 
 const ROUNDS: &str = "PLAYDEAD_PARALLEL";
 
@@ -104,73 +103,37 @@ fn of_thirty_that_replace_each_other_on_one_peer_exactly_one_is_left() {
     }
 }
 
-/// Another program that works in the client's namespace for as long as this lives.
-struct Other {
-    child: Child,
+/// An `nft monitor` that logs the tables created in the client's namespace.
+struct Monitor<'a> {
+    segment: &'a Segment,
+    log: PathBuf,
+    _process: Background,
 }
 
-impl Other {
-    fn run(segment: &Segment, script: &str) -> Self {
-        let mut command = Command::new("ip");
-        command.args(["netns", "exec", &segment.name(At::Client), "sh", "-c", script]);
-        Self { child: command.spawn().unwrap() }
+impl<'a> Monitor<'a> {
+    fn start(segment: &'a Segment) -> Self {
+        let log = std::env::temp_dir().join(segment.name(At::Client));
+        let script = format!("nft monitor new tables >{}", log.display());
+        let monitor = Self { segment, log, _process: Background::start(&segment.client(), &script) };
+        monitor.catch_up("start");
+        monitor
     }
 
-    fn signal(&self, signal: Signal) {
-        kill(Pid::from_raw(self.child.id().cast_signed()), signal).unwrap();
+    /// Creates a marker table until the monitor has logged it, and returns the log.
+    fn catch_up(&self, marker: &str) -> String {
+        let table = format!("table inet monitor_{marker}");
+        eventually("the monitor logs the marker", || {
+            self.segment.nft(At::Client, &format!("add {table}; delete {table}"));
+            fs::read_to_string(&self.log).ok().filter(|log| log.contains(&table))
+        })
     }
 
-    /// It stands still meanwhile, once the transaction that it had begun has ended.
-    fn pause<T>(&self, quiet: impl FnOnce() -> T) -> T {
-        self.signal(Signal::SIGSTOP);
-        while self.has_running_child() {
-            thread::sleep(Duration::from_millis(10));
-        }
-        let result = quiet();
-        self.signal(Signal::SIGCONT);
-        result
-    }
-
-    fn has_running_child(&self) -> bool {
-        let pid = self.child.id();
-        // The shell has stopped, or is about to, and waits for none that has ended.
-        thread::sleep(Duration::from_millis(50));
-        let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();
-        let state = |child: &str| fs::read_to_string(format!("/proc/{child}/stat")).unwrap_or_default();
-        children.split_whitespace().any(|child| !state(child).contains(") Z "))
-    }
-}
-
-impl Drop for Other {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-/// What the kernel tells of its transactions, until this is asked for it.
-struct Monitor {
-    child: Child,
-}
-
-impl Monitor {
-    fn start(segment: &Segment) -> Self {
-        let mut command = Command::new("ip");
-        command.args(["netns", "exec", &segment.name(At::Client), "nft", "monitor", "new", "tables"]);
-        let child = command.stdout(Stdio::piped()).spawn().unwrap();
-        // It hears what comes after its first sign of life only, which is a table of our own.
-        thread::sleep(Duration::from_millis(300));
-        Self { child }
-    }
-
-    /// The names of the faults of which it has seen the table in `inet`.
-    fn end(mut self) -> BTreeSet<String> {
-        kill(Pid::from_raw(self.child.id().cast_signed()), Signal::SIGTERM).unwrap();
-        let mut told = String::new();
-        self.child.stdout.take().unwrap().read_to_string(&mut told).unwrap();
-        self.child.wait().unwrap();
-        assert!(!told.contains("lost"), "the monitor has lost events");
-        told.lines().filter_map(|line| Some(line.strip_prefix("create table inet playdead-")?.to_owned())).collect()
+    /// The names of the faults whose `inet` table was created.
+    fn end(self) -> BTreeSet<String> {
+        let log = self.catch_up("end");
+        fs::remove_file(&self.log).unwrap();
+        assert!(!log.contains("lost"), "the monitor has lost events");
+        log.lines().filter_map(|line| Some(line.strip_prefix("create table inet playdead-")?.to_owned())).collect()
     }
 }
 
@@ -237,11 +200,11 @@ fn work_beside(segment: &Segment, may_be_gone: bool) -> String {
 #[test]
 fn beside_somebody_who_flushes_the_ruleset_nothing_fails_and_nothing_lost_is_told_to_be_present() {
     let segment = Segment::new();
-    let flusher = Other::run(&segment, "while :; do nft flush ruleset; sleep 0.02; done");
+    let flusher = Background::start(&segment.client(), "while :; do nft flush ruleset; sleep 0.02; done");
     let done = work_beside(&segment, true);
     for round in 0..rounds(5) {
         segment.playdead(At::Client, &format!("dead-host 10.1.0.1 fd01::1 --name q{round}"));
-        flusher.pause(|| assert_eq!(status_names(&segment), there(&segment, TABLES)));
+        flusher.while_stopped(|| assert_eq!(status_names(&segment), there(&segment, TABLES)));
     }
     drop(flusher);
     segment.heal(At::Client);
@@ -262,13 +225,13 @@ fn beside_somebody_who_commits_transactions_of_his_own_nothing_fails() {
          END\n\
          nft delete table inet other; done"
     );
-    let other = Other::run(&segment, &script);
+    let other = Background::start(&segment.client(), &script);
     let done = work_beside(&segment, false);
     for round in 0..rounds(5) {
         segment.playdead(At::Client, &format!("dead-host 10.1.0.{round} fd01::{round} --name q{round}"));
         assert_eq!(status_names(&segment).len(), round as usize + 1);
     }
-    other.pause(|| assert_eq!(status_names(&segment), there(&segment, TABLES)));
+    other.while_stopped(|| assert_eq!(status_names(&segment), there(&segment, TABLES)));
     segment.playdead(At::Client, "heal");
     assert!(status_names(&segment).is_empty());
     drop(other);

@@ -5,6 +5,7 @@ use std::process::Output;
 use serde_json::Value;
 use testkit::cli::{playdead, words};
 use testkit::net::{At, Segment};
+use testkit::process::Background;
 
 fn probe(segment: &Segment, at: At, more: &str) -> Output {
     segment.run(at, &format!("probe --timeout 1500ms {more}"))
@@ -114,7 +115,7 @@ fn a_rule_of_somebody_elses_that_refuses_makes_a_dead_host_differ() {
 fn an_expired_fault_differs_and_is_not_looked_at() {
     let segment = Segment::new();
     segment.playdead(At::Client, "dead-host 10.99.0.2 --for 200ms");
-    std::thread::sleep(std::time::Duration::from_millis(400));
+    segment.wait_until_expired(At::Client);
     assert_exit(&probe(&segment, At::Client, ""), 3, "it has expired");
 }
 
@@ -159,15 +160,10 @@ fn a_client_that_goes_on_trying_does_not_make_a_fault_differ() {
     let _server = segment.serve();
     segment.playdead(At::Client, "dead-host 10.99.0.2 fd99::2");
     let script = "while :; do curl -s -m 1 http://10.99.0.2:2379; done";
-    let mut client = std::process::Command::new("ip")
-        .args(["netns", "exec", &segment.name(At::Client), "setpriv", "--pdeathsig", "KILL", "sh", "-c", script])
-        .spawn()
-        .unwrap();
+    let _client = Background::start(&segment.client(), script);
     for _ in 0..4 {
         assert_exit(&probe(&segment, At::Client, ""), 0, "as expected");
     }
-    client.kill().unwrap();
-    client.wait().unwrap();
 }
 
 #[test]

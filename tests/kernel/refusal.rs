@@ -1,17 +1,17 @@
 //! `dead-process` beside a process that is really killed, from wherever the rule is written.
 
-use std::io::{ErrorKind, Write};
-use std::net::{SocketAddr, UdpSocket};
+use std::io::ErrorKind;
 use std::thread;
-use std::time::{Duration, Instant};
 
 use playdead::fault::signature::Expect;
 use playdead::probe::{Observation, Outcome, Probe, What};
 use playdead::{Fault, Kind, OpenConnections};
+use testkit::eventually;
 use testkit::net::capture::Capture;
 use testkit::net::places::at_all;
-use testkit::net::view::{AT_ONCE, BRIEF, assert_alike, assert_met, assert_only, by, drain_all};
+use testkit::net::view::{BRIEF, assert_alike, assert_met, assert_only, by};
 use testkit::net::{At, PORT, Segment, other_port, port_fault, targets};
+use testkit::tcp;
 
 fn observe_kill(routed: bool) -> Vec<Observation> {
     let segment = Segment::of(routed);
@@ -40,7 +40,7 @@ fn to_the_client_it_is_kill_9_wherever_the_rules_are() {
             for seen in by(&seen, Probe::Connect).chain(by(&seen, Probe::Udp)).chain(by(&seen, Probe::UdpRecverr)) {
                 assert_eq!(seen.outcome, Outcome::errno("ECONNREFUSED"));
             }
-            assert_met(Expect::Alive, &segment.look(BRIEF, &other_port()));
+            assert_met(Expect::Alive, &segment.probe_responsive(&other_port()));
             segment.heal_fault(at, fault);
             segment.assert_alive();
         }
@@ -64,17 +64,10 @@ fn open_connections_end_at_once_idle_or_busy() {
         segment.wait_until_accepted();
         let mut all: Vec<_> = idle.into_iter().chain(busy).collect();
         let _fault = segment.inject(at, &port_fault(PORT, Fault::dead_process));
-        let applied = Instant::now();
-        for (number, (last, end)) in drain_all(&mut all, applied + Duration::from_millis(300)).into_iter().enumerate() {
-            let late = last.saturating_duration_since(applied);
-            assert!(late < AT_ONCE, "{at:?}, connection {number}: bytes after {late:?}");
-            // A killed process that has read everything closes; the stream's end reads nothing either.
-            assert_eq!(end.map_err(|error| error.kind()), Ok(0), "{at:?}, connection {number}");
-        }
-        for stream in &mut all {
-            stream.write_all(b"one").unwrap();
-            thread::sleep(Duration::from_millis(20));
-            assert_eq!(stream.write_all(b"two").unwrap_err().kind(), ErrorKind::BrokenPipe, "{at:?}");
+        for (number, stream) in all.iter_mut().enumerate() {
+            // The EOF is there when `inject` returns. A killed process that has read everything closes, too.
+            assert_eq!(tcp::drain(stream).1, Ok(()), "{at:?}, connection {number}");
+            assert_eq!(tcp::write_after_eof(stream), ErrorKind::BrokenPipe, "{at:?}, connection {number}");
         }
     }
 }
@@ -108,7 +101,7 @@ fn rst_of(at: Option<At>) -> Vec<String> {
     let _alive = at.map(|at| (segment.inject(at, &port_fault(PORT, Fault::dead_process)), segment.serve()));
     let capture = Capture::start(&segment.client());
     for target in targets() {
-        assert_eq!(segment.try_connect(target).unwrap_err().kind(), ErrorKind::ConnectionRefused);
+        segment.assert_connect_is_refused(target);
     }
     capture.resets()
 }
@@ -127,9 +120,10 @@ fn who_is_connecting_when_the_process_dies_is_refused() {
         lose("answers", "prerouting", "syn | ack");
         thread::scope(|scope| {
             let connecting = targets().map(|target| scope.spawn(move || segment.try_connect(target)));
-            thread::sleep(Duration::from_millis(200));
-            let _fault = segment.inject(at, &port_fault(PORT, Fault::dead_process));
+            let half_open = || segment.inside(At::Peer, &["ss", "-Htn", "state", "syn-recv"]).lines().count();
+            eventually("the peer has answered both SYNs", || half_open() == 2);
             lose("attempts", "output", "syn");
+            let _fault = segment.inject(at, &port_fault(PORT, Fault::dead_process));
             segment.nft(At::Client, "delete table inet answers");
             for connect in connecting {
                 assert_eq!(connect.join().unwrap().unwrap_err().kind(), ErrorKind::ConnectionRefused, "{at:?}");
@@ -145,7 +139,7 @@ fn a_rebooted_client_is_refused_where_nobody_listens() {
     let client = Fault::rebooted("10.99.0.1").and("fd99::1");
     let _fault = segment.inject(At::Peer, &client);
     for target in targets() {
-        assert_eq!(segment.try_connect(target).unwrap_err().kind(), ErrorKind::ConnectionRefused);
+        segment.assert_connect_is_refused(target);
     }
 }
 
@@ -155,41 +149,10 @@ fn two_hundred_connects_in_a_row_are_each_refused_at_once() {
     for at in [At::Client, At::Peer, At::Switch] {
         let segment = Segment::new();
         let _fault = segment.inject(at, &port_fault(PORT, Fault::dead_process));
-        for number in 0..100 {
+        for _ in 0..100 {
             for target in targets() {
-                let start = Instant::now();
-                assert_eq!(segment.try_connect(target).unwrap_err().kind(), ErrorKind::ConnectionRefused);
-                assert!(start.elapsed() < BRIEF, "{at:?} {number}: {:?}", start.elapsed());
+                segment.assert_connect_is_refused(target);
             }
         }
-    }
-}
-
-/// The kernel limits the ICMP errors that it sends to one host, and so must whatever sends them in its stead. What one
-/// client draws must not be taken from another.
-#[test]
-fn a_burst_of_datagrams_draws_as_many_errors_as_from_a_killed_process() {
-    let count = |segment: &Segment, target: SocketAddr, from: &str| {
-        let burst = || {
-            let socket = UdpSocket::bind((from, 0)).unwrap();
-            socket.connect(target).unwrap();
-            (0..200).filter(|_| socket.send(b"?").is_err()).count()
-        };
-        segment.client().run(burst).unwrap()
-    };
-    let of_two_clients = |segment: &Segment| {
-        let clients = [["10.99.0.1", "10.99.0.7"], ["fd99::1", "fd99::7"]];
-        segment.inside(At::Client, &["ip", "addr", "add", "10.99.0.7/24", "dev", "eth0"]);
-        segment.inside(At::Client, &["ip", "addr", "add", "fd99::7/64", "dev", "eth0", "nodad"]);
-        targets().map(|target| clients[usize::from(target.is_ipv6())].map(|from| count(segment, target, from)))
-    };
-    // Nobody serves UDP there, so the real refusal needs no killing.
-    let segment = Segment::new();
-    let real = of_two_clients(&segment);
-    assert_eq!(real[0][0], real[0][1]);
-    for place in [At::Client, At::Peer, At::Switch] {
-        let segment = Segment::new();
-        let _fault = segment.inject(place, &port_fault(PORT, Fault::dead_process));
-        assert_eq!(of_two_clients(&segment), real, "written at {place:?}");
     }
 }

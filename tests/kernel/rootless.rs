@@ -12,7 +12,7 @@ fn looks(fault: &str, expect: &str) {
             r#"
             link client peer
             ip netns exec peer python3 -m http.server --bind 10.0.0.2 8080 >/dev/null 2>&1 & server=$!
-            until ip netns exec client curl -s -o /dev/null http://10.0.0.2:8080; do sleep 0.05; done
+            eventually ip netns exec client curl -s -o /dev/null http://10.0.0.2:8080
             ends 0 playdead --netns client {fault}
             {expect}
             ends 0 playdead --netns client heal

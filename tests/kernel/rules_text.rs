@@ -1,11 +1,11 @@
 //! `--dry-run`: what it prints is what applying writes, whoever asks, and asking changes nothing.
 
-use std::io::Write;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Output};
 use std::thread;
 
 use testkit::cli::{playdead, stdout_of, timeless, words};
 use testkit::net::{At, Segment};
+use testkit::nft::{load_dry_run, replace_unloadable};
 
 /// Every kind, with every option that changes rules.
 const FAULTS: [&str; 21] = [
@@ -44,42 +44,16 @@ fn as_nobody(segment: &Segment, at: At, line: &str) -> Output {
     inside(segment, at, &nobody).arg(playdead().get_program()).args(words(line)).output().unwrap()
 }
 
-fn load(segment: &Segment, at: At, text: &str) {
-    let mut nft =
-        inside(segment, at, &["nft", "-f", "-"]).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    nft.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
-    let output = nft.wait_with_output().unwrap();
-    assert!(output.status.success(), "{at:?}: {}\n{text}", String::from_utf8_lossy(&output.stderr));
-}
-
-/// What nft 1.0.9 does not take, in its own listing either.
-const RAW: [&str; 2] = [" ip saddr set @th,192,32", " ip6 saddr set @th,256,128"];
-
-fn takes(segment: &Segment, statement: &str) -> bool {
-    let mut nft = inside(segment, At::Client, &["nft", "-c", "-f", "-"])
-        .stdin(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
-    write!(nft.stdin.take().unwrap(), "table inet x {{\n chain x {{\n {statement}\n }}\n}}\n").unwrap();
-    nft.wait().unwrap().success()
-}
-
 fn assert_text_is_what_is_applied(segment: &Segment, at: At, fault: &str) {
     let text = segment.playdead(at, &format!("{fault} --dry-run"));
     assert_eq!(segment.listed(at), "", "--dry-run changed something");
-    // Where nft has no words for it, all but that has to be the same, and it has to be said.
-    let mut refused = RAW.to_vec();
-    refused.retain(|statement| text.contains(statement) && !takes(segment, statement));
-    assert!(refused.is_empty() || text.contains("nft 1.0.9 does not"), "{text}");
-    let without = |text: &str| refused.iter().fold(text.to_owned(), |text, statement| text.replace(statement, ""));
-    load(segment, at, &without(&text));
+    load_dry_run(&segment.netns(at), &text);
     let loaded = timeless(&segment.listed(at));
     // What was loaded by hand is a fault like any other.
     assert_eq!(segment.status(at).len(), 1, "{fault}");
     segment.heal(at);
     segment.playdead(at, fault);
-    let applied = timeless(&without(&segment.listed(at)));
+    let applied = timeless(&replace_unloadable(&segment.listed(at), &text));
     segment.heal(at);
     assert_eq!(loaded, applied, "{fault} at {at:?}");
     assert!(applied.lines().count() > 5);

@@ -6,8 +6,11 @@ use std::time::Duration;
 use playdead::Code;
 use playdead::fault::signature::Expect;
 use playdead::probe::{Options, Outcome, Probe, look};
+use testkit::DEADLINE;
+use testkit::counters::matched_by_fault;
 use testkit::net;
 use testkit::net::places::at_all;
+use testkit::net::view::ICMP_TIMEOUT;
 use testkit::net::view::{BRIEF, assert_met};
 use testkit::net::{At, OTHER_PORT, PORT, Segment, ip, targets};
 
@@ -24,12 +27,17 @@ fn bind(segment: &Segment, at: At, address: IpAddr) -> UdpSocket {
 
 /// Datagrams arrive, or not, that are sent to the peer, and that are sent from it. One that is to arrive has time for it.
 #[track_caller]
-fn assert_passes(segment: &Segment, client: IpAddr, peer: IpAddr, expected: (bool, bool), what: &str) {
+fn assert_passes(segment: &Segment, at: At, client: IpAddr, peer: IpAddr, expected: (bool, bool), what: &str) {
     let [here, there] = [bind(segment, At::Client, client), bind(segment, At::Peer, peer)];
     let arrives = |from: &UdpSocket, to: &UdpSocket, is_expected| {
-        let patience = if is_expected { Duration::from_secs(10) } else { Duration::from_millis(50) };
-        to.set_read_timeout(Some(patience)).unwrap();
-        from.send_to(b"!", to.local_addr().unwrap()).unwrap();
+        let send = || from.send_to(b"!", to.local_addr().unwrap()).unwrap();
+        if is_expected {
+            send();
+            to.set_read_timeout(Some(DEADLINE)).unwrap();
+        } else {
+            matched_by_fault(&segment.netns(at), send);
+            to.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
+        }
         to.recv(&mut [0; 8]).is_ok()
     };
     let seen = (arrives(&here, &there, expected.0), arrives(&there, &here, expected.1));
@@ -43,12 +51,12 @@ fn one_direction_is_cut_and_the_other_is_not() {
         for (direction, expected) in [("to", (false, true)), ("from", (true, false)), ("both", (false, false))] {
             segment.playdead(at, &format!("dead-host {HOST} --direction {direction}"));
             for (client, peer) in client_addresses(segment).into_iter().zip(targets()) {
-                assert_passes(segment, client, peer.ip(), expected, &format!("{direction} at {at:?}"));
+                assert_passes(segment, at, client, peer.ip(), expected, &format!("{direction} at {at:?}"));
             }
             segment.heal(at);
         }
         for (client, peer) in client_addresses(segment).into_iter().zip(targets()) {
-            assert_passes(segment, client, peer.ip(), (true, true), &format!("healed at {at:?}"));
+            assert_passes(segment, at, client, peer.ip(), (true, true), &format!("healed at {at:?}"));
         }
     });
 }
@@ -72,9 +80,9 @@ fn a_prefix_does_not_mean_who_is_in_it_himself() {
         let made = segment.playdead(At::Client, &line);
         assert!(made.contains("10.99.0.0/24") && !made.contains("10.99.0.2"), "{made}");
         // Over IPv6 it takes another attempt or two until a connect hears of an error.
-        let look = if matches!(expect, Expect::Unreachable(_)) { Duration::from_millis(3500) } else { BRIEF };
+        let look = if matches!(expect, Expect::Unreachable(_)) { ICMP_TIMEOUT } else { BRIEF };
         assert_met(expect, &segment.look(look, &targets()));
-        assert_met(Expect::Alive, &segment.look(BRIEF, &own));
+        assert_met(Expect::Alive, &segment.probe_responsive(&own));
         segment.playdead(At::Client, "heal 10.99.0.0/24 fd99::/64");
         assert_eq!(segment.listed(At::Client), "", "{line}");
     }
@@ -88,7 +96,7 @@ fn hits_are_counted_by_direction() {
         segment.playdead(at, &format!("dead-host {HOST} --direction from --name from"));
         let before = hits(segment, at);
         for (client, peer) in client_addresses(segment).into_iter().zip(targets()) {
-            assert_passes(segment, client, peer.ip(), (false, false), &format!("{at:?}"));
+            assert_passes(segment, at, client, peer.ip(), (false, false), &format!("{at:?}"));
         }
         let after = hits(segment, at);
         for (way, hits) in [("to", after.0 - before.0), ("from", after.1 - before.1)] {
@@ -125,8 +133,8 @@ fn only_the_named_other_ends_are_cut_off() {
         }
         segment.playdead(at, &format!("dead-host {HOST} --with {} {}", first[0], first[1]));
         for (family, peer) in targets().into_iter().enumerate() {
-            assert_passes(segment, first[family], peer.ip(), (false, false), &format!("{at:?}"));
-            assert_passes(segment, second[family], peer.ip(), (true, true), &format!("{at:?}"));
+            assert_passes(segment, at, first[family], peer.ip(), (false, false), &format!("{at:?}"));
+            assert_passes(segment, at, second[family], peer.ip(), (true, true), &format!("{at:?}"));
         }
     });
 }
@@ -140,7 +148,7 @@ fn only_the_named_protocol_is_cut() {
             let other = targets().map(|target| SocketAddr::new(target.ip(), OTHER_PORT));
             let how =
                 Options { timeout: BRIEF, probes: vec![Probe::Connect, Probe::Udp, Probe::Ping], ..Options::default() };
-            for seen in look(&segment.client(), &other, &how).unwrap() {
+            for seen in matched_by_fault(&segment.netns(at), || look(&segment.client(), &other, &how).unwrap()) {
                 let cut = matches!((proto, seen.probe), ("tcp", Probe::Connect) | ("udp", Probe::Udp));
                 let expected = if cut { Outcome::Silence } else { Outcome::Answered };
                 assert_eq!(seen.outcome, expected, "{proto} at {at:?}: {seen:#?}");
@@ -158,10 +166,11 @@ fn only_the_named_ports_are_cut() {
         let before = PORT - 1;
         segment.playdead(at, &format!("dead-host 10.99.0.2:{before}-{PORT} [fd99::2]:{PORT} 10.99.0.77:1-65535"));
         let how = |probes| Options { timeout: BRIEF, probes, ..Options::default() };
-        for seen in look(&segment.client(), &targets(), &how(vec![Probe::Connect, Probe::Udp])).unwrap() {
+        let probe = || look(&segment.client(), &targets(), &how(vec![Probe::Connect, Probe::Udp])).unwrap();
+        for seen in matched_by_fault(&segment.netns(at), probe) {
             assert_eq!(seen.outcome, Outcome::Silence, "{at:?}: {seen:#?}");
         }
-        let all = how(vec![Probe::Connect, Probe::Udp, Probe::Ping]);
+        let all = Options { timeout: DEADLINE, ..how(vec![Probe::Connect, Probe::Udp, Probe::Ping]) };
         for seen in look(&segment.client(), &net::other_port(), &all).unwrap() {
             assert_eq!(seen.outcome, Outcome::Answered, "{at:?}: {seen:#?}");
         }

@@ -2,10 +2,10 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Stdio};
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use testkit::cli::playdead;
+use testkit::counters::matched_by_fault;
 use testkit::net::{At, Segment};
 
 struct Session {
@@ -61,11 +61,11 @@ fn faults_are_made_counted_renewed_looked_at_and_healed() {
     let status = session.done(&json!({ "do": "status" }));
     assert_eq!(status["document"]["faults"][0]["name"], "gone", "{status}");
     let replaced =
-        json!({ "do": "inject", "kind": "lossy:2.5%", "peers": ["10.99.0.2"], "for": "5s", "replace": true });
+        json!({ "do": "inject", "kind": "lossy:2.5%", "peers": ["10.99.0.2"], "for": "10m", "replace": true });
     let name = session.done(&replaced)["name"].clone();
     assert_eq!(segment.status(At::Client)[0]["detail"], "2.50%");
-    session.done(&json!({ "do": "renew", "name": name, "for": "90s" }));
-    assert!(segment.status(At::Client)[0]["left_ms"].as_u64() > Some(60_000));
+    session.done(&json!({ "do": "renew", "name": name, "for": "1h" }));
+    assert!(segment.status(At::Client)[0]["left_ms"].as_u64() > Some(3_000_000));
     let healed = session.done(&json!({ "do": "heal", "names": ["10.99.0.2"] }));
     assert_eq!((&healed["document"]["healed"][0]["name"], &healed["notes"]), (&name, &json!([])), "{healed}");
     assert_eq!(segment.listed(At::Client), "");
@@ -110,11 +110,11 @@ fn a_name_is_unique_in_its_namespace_only_and_a_partition_is_found_from_everywhe
     session.done(&inject(&peer));
     assert_eq!(session.ask(&json!({ "do": "count", "name": name, "heal": true }).to_string())["code"], 1);
     session.done(&json!({ "do": "count", "name": name, "heal": true, "netns": peer }));
-    let partition = json!({ "do": "partition", "groups": [[client], [peer]], "for": "5s" });
+    let partition = json!({ "do": "partition", "groups": [[client], [peer]], "for": "10m" });
     let name = session.done(&partition)["name"].clone();
-    session.done(&json!({ "do": "renew", "name": name, "for": "90s", "netns": switch }));
+    session.done(&json!({ "do": "renew", "name": name, "for": "1h", "netns": switch }));
     for at in [At::Client, At::Peer] {
-        assert!(segment.status(at)[0]["left_ms"].as_u64() > Some(60_000));
+        assert!(segment.status(at)[0]["left_ms"].as_u64() > Some(3_000_000));
     }
     let healed = session.done(&json!({ "do": "heal", "names": [name], "netns": switch }));
     assert_eq!(healed["document"]["healed"].as_array().unwrap().len(), 2, "{healed}");
@@ -127,9 +127,8 @@ fn a_session_ends_at_once_with_its_client_also_during_a_probe() {
     let segment = Segment::new();
     let mut session = Session::in_place(&segment);
     session.done(&json!({ "do": "inject", "kind": "dead-host", "peers": ["10.99.0.2"] }));
-    let probe = json!({ "do": "probe", "peers": ["10.99.0.2:2379"], "timeout": "30s" });
-    writeln!(session.stdin.as_mut().unwrap(), "{probe}").unwrap();
-    std::thread::sleep(Duration::from_millis(300));
+    let probe = json!({ "do": "probe", "peers": ["10.99.0.2:2379"], "timeout": "1h" });
+    matched_by_fault(&segment.client(), || writeln!(session.stdin.as_mut().unwrap(), "{probe}").unwrap());
     assert!(segment.listed(At::Client).contains("10.99.0.2"));
     (session.stdin, session.answers) = (None, None);
     segment.wait_until_healed(At::Client);

@@ -10,7 +10,8 @@ use std::time::Duration;
 use playdead::fault::signature::Expect;
 use playdead::linux::netns::NetNs;
 use testkit::cli::{playdead, timeless, words};
-use testkit::net::view::{BRIEF, assert_met};
+use testkit::concurrently;
+use testkit::net::view::assert_met;
 use testkit::net::{At, Segment, other_port, targets};
 
 const DEAD_HOST: &str = "dead-host 10.99.0.2 fd99::2";
@@ -34,7 +35,11 @@ fn several_faults_are_healed_in_any_order_and_each_alone() {
         for index in order {
             let port = |name, dead, port: &[SocketAddr; 2]| {
                 let expect = if left.contains(&name) { dead } else { Expect::Alive };
-                let tcp = segment.look(Duration::from_millis(300), port);
+                let tcp = if left.contains(&name) {
+                    segment.probe_faulty(At::Client, port)
+                } else {
+                    segment.probe_responsive(port)
+                };
                 let tcp: Vec<_> =
                     tcp.into_iter().filter(|seen| seen.probe == playdead::probe::Probe::Connect).collect();
                 assert_met(expect, &tcp);
@@ -165,14 +170,9 @@ fn hammer(segment: &Segment, target: SocketAddr, done: &AtomicBool) -> u32 {
 }
 
 fn in_parallel(number: usize, run: impl Fn(usize) -> Output + Sync) {
-    let run = &run;
-    thread::scope(|scope| {
-        let threads: Vec<_> = (0..number).map(|i| scope.spawn(move || run(i))).collect();
-        for thread in threads {
-            let output = thread.join().unwrap();
-            assert!(output.status.success(), "{output:?}");
-        }
-    });
+    for output in concurrently(0..number, run) {
+        assert!(output.status.success(), "{output:?}");
+    }
 }
 
 /// ClickHouse#60217; jepsen#63, #64; chaos-mesh#771: parallel runs collided on a lock.
@@ -244,5 +244,5 @@ fn one_place_that_fails_leaves_all_others_as_they_were() {
         assert!(said.contains(&names[2]) && said.contains("playdead-n") && said.lines().count() == 1, "{said}");
         assert_eq!([At::Client, At::Switch, At::Peer].map(|at| segment.listed(at)), before);
     }
-    assert_met(Expect::DeadProcess, &segment.look(BRIEF, &targets()));
+    assert_met(Expect::DeadProcess, &segment.probe_responsive(&targets()));
 }

@@ -227,7 +227,7 @@ fn without_room_for_threads_a_partition_is_made_or_refused_and_ends() {
     let segment = Segment::new();
     let nodes = Nodes::of(&segment, &["one", "two", "three"]);
     for kib in [30_000, 32_000, 34_000, 36_000] {
-        let line = format!("ulimit -v {kib}; exec timeout -s KILL 20 \"$@\"");
+        let line = format!("ulimit -v {kib}; exec timeout -s KILL 60 \"$@\"");
         let mut command = Command::new("sh");
         command.args(["-c", &line, "sh"]).arg(playdead().get_program());
         command.args(nodes.command("partition one two,three --name split").get_args());

@@ -4,14 +4,17 @@
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
+use playdead::linux::netns::NetNs;
 use playdead::{Fault, InjectedFault, Netns};
+use testkit::counters::matched_by_fault;
+use testkit::eventually;
+use testkit::net::view::BRIEF;
+use testkit::tcp;
 
 /// The published addresses on the host, and the container's own.
 const PUBLISHED: [&str; 2] = ["10.61.0.1:2379", "[fd61::1]:2379"];
 const INSIDE: [&str; 2] = ["10.62.0.2:2380", "[fd62::2]:2380"];
-const PATIENCE: Duration = Duration::from_millis(300);
 
 const WIRING: &str = r#"
 set -e
@@ -64,6 +67,12 @@ struct Published(String);
 
 impl Published {
     fn new(tag: &str, translator: Translator) -> Self {
+        let published = Self::without_server(tag, translator);
+        published.serve();
+        published
+    }
+
+    fn without_server(tag: &str, translator: Translator) -> Self {
         let nanos = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap().subsec_nanos();
         let published = Self(format!("pdt{:x}{nanos:x}{tag}", std::process::id()));
         let rules = match translator {
@@ -73,7 +82,6 @@ impl Published {
         let script = format!("{WIRING}{rules}");
         let wired = Command::new("bash").args(["-c", &script]).env("P", &published.0).status().unwrap();
         assert!(wired.success(), "the namespaces of a published port cannot be made");
-        published.serve();
         published
     }
 
@@ -96,7 +104,7 @@ impl Published {
 
     fn connect(&self, from: &str, to: &str) -> Result<(), ErrorKind> {
         let to: SocketAddr = to.parse().unwrap();
-        let connect = || TcpStream::connect_timeout(&to, PATIENCE).map(drop).map_err(|error| error.kind());
+        let connect = || TcpStream::connect_timeout(&to, BRIEF).map(drop).map_err(|error| error.kind());
         self.netns(from).run(connect).unwrap()
     }
 
@@ -106,18 +114,16 @@ impl Published {
 
     /// Neighbour discovery goes on once a second, so what has just been plugged in or healed takes a while.
     fn everybody_is_served(&self, when: &str) {
-        let deadline = Instant::now() + Duration::from_secs(60);
         for (from, to) in ["client", "host"].into_iter().flat_map(|from| PUBLISHED.map(|to| (from, to))) {
-            while let Err(error) = self.connect(from, to) {
-                assert!(Instant::now() < deadline, "{when}: from the {from} to {to}: {error}");
-            }
+            eventually(&format!("{when}: the {from} connects to {to}"), || self.connect(from, to));
         }
     }
 
     fn everybody_finds(&self, fault: &InjectedFault, error: ErrorKind) {
         for from in ["client", "host"] {
             for to in PUBLISHED {
-                assert_eq!(self.connect(from, to), Err(error), "{fault:?}: from the {from} to {to}");
+                let result = matched_by_fault(&NetNs::named(&self.name("host")).unwrap(), || self.connect(from, to));
+                assert_eq!(result, Err(error), "{fault:?}: from the {from} to {to}");
             }
         }
     }
@@ -146,7 +152,6 @@ fn open_connections_end_whichever_address_was_named() {
     for peers in [PUBLISHED, INSIDE] {
         let open = |(from, to): (&str, &str)| {
             let mut stream = published.netns(from).run(|| TcpStream::connect(to)).unwrap().unwrap();
-            stream.set_read_timeout(Some(PATIENCE)).unwrap();
             stream.write_all(b"?").unwrap();
             stream.read_exact(&mut [0]).unwrap();
             (format!("{peers:?} named, from the {from} to {to}"), stream)
@@ -155,7 +160,7 @@ fn open_connections_end_whichever_address_was_named() {
         let open: Vec<_> = all.map(open).collect();
         let fault = published.inject(&Fault::dead_process(peers[0]).and(peers[1]));
         for (what, mut stream) in open {
-            assert_eq!(stream.read(&mut [0]).map_err(|error| error.kind()), Ok(0), "{what}");
+            assert_eq!(tcp::drain(&mut stream), (0, Ok(())), "{what}");
         }
         fault.heal().unwrap();
         published.everybody_is_served("healed");
@@ -221,12 +226,15 @@ fn where_both_ends_are_translated_the_peer_loses_its_connections_too() {
 /// Nobody but the host knows whose socket it is that has not been read.
 #[test]
 fn a_client_that_waits_for_a_peer_to_read_hears_of_its_death() {
-    let published = Published::new("w", Translator::Nft);
+    let published = Published::without_server("w", Translator::Nft);
+    let listener = published.netns("inside").run(|| TcpListener::bind(INSIDE[0])).unwrap().unwrap();
     let client = published.netns("client");
     let mut stream = client.run(|| TcpStream::connect(PUBLISHED[0])).unwrap().unwrap();
     stream.set_nonblocking(true).unwrap();
-    // The server reads by 8 bytes: both kernels' buffers are full soon.
+    // The server never reads, so the buffers of both kernels fill up.
+    let (server, _) = listener.accept().unwrap();
     while stream.write(&[0; 0x2000]).is_ok() {}
+    server.peek(&mut [0]).unwrap();
     let _fault = Fault::dead_process(PUBLISHED[0]).inject(&client).unwrap();
     assert_eq!(stream.write(b"!").unwrap_err().kind(), ErrorKind::ConnectionReset);
 }

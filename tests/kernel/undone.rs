@@ -4,10 +4,10 @@ use std::fs::File;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
 use playdead::linux::netns::NetNs;
 use testkit::cli::{playdead, words};
+use testkit::eventually;
 use testkit::net::{At, Segment};
 
 /// A standard output or error that is always full.
@@ -144,10 +144,7 @@ fn a_holder_that_is_not_playdead_is_named_and_left_alone() {
     let mut nft = nft.spawn().unwrap();
     let table = format!("add table inet playdead-real {{ flags owner; {comment}; }}\n");
     nft.stdin.as_mut().unwrap().write_all(table.as_bytes()).unwrap();
-    let start = Instant::now();
-    while segment.status(At::Client).is_empty() {
-        assert!(start.elapsed() < Duration::from_secs(60), "the table of nft never came");
-    }
+    eventually("nft has created its table", || !segment.status(At::Client).is_empty());
     let heal = segment.run(At::Client, "heal");
     assert_eq!(heal.status.code(), Some(1), "{heal:?}");
     assert!(said(&heal).contains(&format!("process {}", nft.id())) && said(&heal).contains("not playdead"), "{heal:?}");
@@ -165,12 +162,9 @@ fn of_two_who_hold_one_name_the_later_is_told_who_was_first() {
             command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap()
         };
         let mut both: Vec<_> = (0..2).map(hold).collect();
-        let loser = loop {
-            if let Some(index) = both.iter_mut().position(|child| child.try_wait().unwrap().is_some()) {
-                break both.remove(index).wait_with_output().unwrap();
-            }
-            std::thread::sleep(Duration::from_millis(1));
-        };
+        let index =
+            eventually("one of them exits", || both.iter_mut().position(|child| child.try_wait().unwrap().is_some()));
+        let loser = both.remove(index).wait_with_output().unwrap();
         assert_eq!(loser.status.code(), Some(1), "round {round}: {loser:?}");
         assert!(said(&loser).contains(&format!("held by process {}", both[0].id())), "round {round}: {loser:?}");
         segment.playdead(At::Client, "heal one");
@@ -200,7 +194,7 @@ fn a_fault_does_not_change_its_lifetime_by_accident() {
 fn what_has_expired_makes_room() {
     let segment = Segment::new();
     segment.playdead(At::Client, "dead-host 10.99.0.2 --name a --for 50ms");
-    std::thread::sleep(Duration::from_millis(150));
+    segment.wait_until_expired(At::Client);
     segment.playdead(At::Client, "unreachable 10.99.0.3 --name a");
     assert_eq!(segment.status(At::Client)[0]["kind"], "unreachable");
 }

@@ -7,11 +7,16 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use playdead::linux::sockets::connections;
 use playdead::{Fault, Kind, Netns};
+use testkit::DEADLINE;
 use testkit::cgroup::Service;
+use testkit::counters::matched_by_fault;
+use testkit::eventually;
 use testkit::net::server::{DATAGRAM_PORT, Server};
 use testkit::net::view::BRIEF;
 use testkit::net::{At, PORT, Segment, at_port, host_fault, port_fault, targets};
+use testkit::tcp;
 
 /// The client's addresses, at the port on which the peer listens as well: they are members of one cluster.
 fn members() -> [SocketAddr; 2] {
@@ -22,17 +27,12 @@ fn members() -> [SocketAddr; 2] {
 fn opened_by_peer(segment: &Segment, server: &mut Server, to: SocketAddr) -> TcpStream {
     let listener = segment.client().run(|| TcpListener::bind(to)).unwrap().unwrap();
     assert_eq!(server.tell(&format!("connect {to}")), "Ok(0)");
-    let (client, _) = listener.accept().unwrap();
-    client.set_read_timeout(Some(BRIEF)).unwrap();
-    client
+    listener.accept().unwrap().0
 }
 
 /// How the client's end of it ends: what it reads, and what becomes of what it writes then.
-fn end(client: &mut TcpStream) -> (Result<usize, ErrorKind>, Result<(), ErrorKind>) {
-    let read = client.read(&mut [0; 8]).map_err(|error| error.kind());
-    let _ = client.write_all(b"one");
-    thread::sleep(Duration::from_millis(50));
-    (read, client.write_all(b"two").map_err(|error| error.kind()))
+fn end(client: &mut TcpStream) -> (Result<usize, ErrorKind>, ErrorKind) {
+    (tcp::read(client), tcp::write_after_eof(client))
 }
 
 /// An etcd follower that is "dead" received all 20 later writes, by the stream that it had opened to its leader.
@@ -45,7 +45,7 @@ fn connections_that_a_dead_process_opened_end_as_by_kill_9_and_it_opens_no_new_o
         drop(server);
         end(&mut client)
     };
-    assert_eq!(real, (Ok(0), Err(ErrorKind::BrokenPipe)));
+    assert_eq!(real, (Ok(0), ErrorKind::BrokenPipe));
     for (at, is_service) in [(At::Client, false), (At::Peer, false), (At::Peer, true), (At::Switch, false)] {
         let segment = Segment::new();
         let mut server = segment.serve();
@@ -57,7 +57,8 @@ fn connections_that_a_dead_process_opened_end_as_by_kill_9_and_it_opens_no_new_o
             // The process is not left with a connection that nobody else has.
             assert_eq!(server.tell("read"), "Err(ConnectionReset)", "{at:?}");
             let _listener = segment.client().run(|| TcpListener::bind(member)).unwrap().unwrap();
-            assert_eq!(server.tell(&format!("connect {member}")), "Err(TimedOut)", "{at:?}");
+            let connect = matched_by_fault(&segment.netns(at), || server.tell(&format!("connect {member}")));
+            assert_eq!(connect, "Err(TimedOut)", "{at:?}");
             segment.heal_fault(at, fault);
             assert_eq!(server.tell(&format!("connect {member}")), "Ok(0)", "{at:?}");
         }
@@ -73,13 +74,15 @@ fn connections_that_a_process_opened_hang_with_it_and_are_hushed_with_it() {
         let mut server = segment.serve();
         let mut client = opened_by_peer(&segment, &mut server, to);
         let _fault = segment.inject(At::Peer, &Fault::new(kind, format!("pid:{}", server.pid())));
-        if kind == Kind::Hush {
-            drop(server);
-        } else {
+        let _alive = matched_by_fault(&segment.netns(At::Peer), || {
+            if kind == Kind::Hush {
+                drop(server);
+                return None;
+            }
             assert_eq!(server.tell("write"), "Ok(1)");
-        }
-        let read = client.read(&mut [0; 8]).map_err(|error| error.kind());
-        assert_eq!(read, Err(ErrorKind::WouldBlock), "{kind:?}");
+            Some(server)
+        });
+        tcp::assert_no_reply(&mut client);
     }
 }
 
@@ -88,29 +91,28 @@ fn connections_that_a_process_opened_hang_with_it_and_are_hushed_with_it() {
 fn a_slow_reader_gets_all_that_a_dead_process_had_written() {
     let read = |is_killed: bool, is_service: bool, target: SocketAddr| {
         let segment = Segment::new();
-        let server = segment.serve();
+        let mut server = segment.serve();
         let _service = is_service.then(|| Service::of(server.pid()));
         let mut client = segment.connect(target);
-        client.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+        client.set_read_timeout(Some(DEADLINE)).unwrap();
         client.write_all(b"MEGABYTE").unwrap();
-        thread::sleep(Duration::from_millis(200));
+        server.wait_until_written();
         let (_server, _fault) = if is_killed {
             drop(server);
             (None, None)
         } else {
             (Some(server), Some(segment.inject(At::Peer, &port_fault(PORT, Fault::dead_process))))
         };
+        // The reader is slow: the peer has time to probe its closed window.
         thread::sleep(Duration::from_millis(300));
         let mut all = Vec::new();
         let end = client.read_to_end(&mut all).map_err(|error| error.kind());
         assert_eq!(segment.try_connect(target).unwrap_err().kind(), ErrorKind::ConnectionRefused);
-        let _ = client.write_all(b"one");
-        thread::sleep(Duration::from_millis(50));
-        (end, all.len(), client.write_all(b"two").map_err(|error| error.kind()))
+        (end, all.len(), tcp::write_after_eof(&mut client))
     };
     for target in targets() {
         let killed = read(true, false, target);
-        assert_eq!(killed, (Ok(1 << 20), 1 << 20, Err(ErrorKind::BrokenPipe)));
+        assert_eq!(killed, (Ok(1 << 20), 1 << 20, ErrorKind::BrokenPipe));
         for is_service in [false, true] {
             assert_eq!(read(false, is_service, target), killed, "{target}, as a service: {is_service}");
         }
@@ -129,8 +131,14 @@ fn who_asked_a_process_that_hung_and_then_died_is_reset_and_who_did_not_reads_th
             None => server.stop(),
             Some(at) => drop(segment.playdead(at, "hung-process 10.99.0.2:2379 --name hung")),
         }
-        clients[0].write_all(b"?").unwrap();
-        thread::sleep(Duration::from_millis(100));
+        let peer = segment.netns(At::Peer);
+        let mut ask = || clients[0].write_all(b"?").unwrap();
+        if let Some(at) = at {
+            matched_by_fault(&segment.netns(at), ask);
+        } else {
+            ask();
+            eventually("the request is unread", || connections(&peer).unwrap().iter().any(|socket| socket.unread > 0));
+        }
         let _alive = match at {
             None => {
                 drop(server);
@@ -141,10 +149,7 @@ fn who_asked_a_process_that_hung_and_then_died_is_reset_and_who_did_not_reads_th
                 Some(server)
             }
         };
-        clients.map(|mut client| {
-            client.set_read_timeout(Some(BRIEF)).unwrap();
-            client.read(&mut [0; 8]).map_err(|error| error.kind())
-        })
+        clients.each_mut().map(tcp::read)
     };
     let killed = end_of(None);
     assert_eq!(killed, [Err(ErrorKind::ConnectionReset), Ok(0)]);
@@ -183,7 +188,6 @@ fn a_dead_process_connects_to_no_other_service_either() {
         let _service = (at == At::Peer).then(|| Service::of(server.pid()));
         assert_eq!(server.tell(&connect), "Ok(0)");
         let (mut client, _) = listener.accept().unwrap();
-        client.set_read_timeout(Some(BRIEF)).unwrap();
         if at == At::Client {
             let fault = segment.inject(at, &dead);
             assert!(fault.notes().concat().contains("add --connects-to 12379"), "{:?}", fault.notes());
@@ -193,8 +197,8 @@ fn a_dead_process_connects_to_no_other_service_either() {
             assert!(advised.contains("12379"), "{advised}");
         }
         let fault = segment.inject(at, fault);
-        assert_eq!(client.read(&mut [0]).unwrap(), 0, "{at:?}");
-        assert_eq!(server.tell(&connect), "Err(TimedOut)", "{at:?}");
+        assert_eq!(tcp::read(&mut client), Ok(0), "{at:?}");
+        assert_eq!(matched_by_fault(&segment.netns(at), || server.tell(&connect)), "Err(TimedOut)", "{at:?}");
         segment.heal_fault(at, fault);
         assert_eq!(server.tell(&connect), "Ok(0)", "{at:?}");
         listener.accept().unwrap();
@@ -244,18 +248,18 @@ fn connections_that_a_hung_process_opened_are_silent_and_live_again() {
         let mut client = opened_by_peer(&segment, &mut server, member);
         let fault = segment.inject(at, &port_fault(PORT, Fault::hung_process));
         client.write_all(b"?").unwrap();
-        assert_eq!(server.tell("write"), "Ok(1)", "{at:?}");
-        assert_eq!(client.read(&mut [0]).unwrap_err().kind(), ErrorKind::WouldBlock, "{at:?}");
+        assert_eq!(matched_by_fault(&segment.netns(at), || server.tell("write")), "Ok(1)", "{at:?}");
+        tcp::assert_no_reply(&mut client);
         let _listener = segment.client().run(|| TcpListener::bind(member)).unwrap().unwrap();
         segment.heal_fault(at, fault);
-        client.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+        client.set_read_timeout(Some(DEADLINE)).unwrap();
         assert_eq!(client.read(&mut [0]).unwrap(), 1, "{at:?}");
     }
 }
 
 fn ask_by_datagram(segment: &Segment, target: SocketAddr) -> Result<(), ErrorKind> {
     let socket = segment.datagrams(target);
-    socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+    socket.set_read_timeout(Some(DEADLINE)).unwrap();
     socket.send(b"?").unwrap();
     socket.recv(&mut [0; 64]).map(drop).map_err(|error| error.kind())
 }

@@ -4,10 +4,11 @@ use std::fs;
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use playdead::linux::netns::NetNs;
 use testkit::cli::program;
+use testkit::eventually;
 
 use crate::rig::hosts::{Hosts, stderr_of};
 
@@ -57,21 +58,18 @@ fn the_playbook_cuts_three_hosts_at_one_instant_and_the_lease_heals() {
     server.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
 
     let (code, said) = run(&hosts, &partition());
-    let start = Instant::now();
     assert!(code == 0 && said.contains("cut off from each other at") && said.contains("for 20s"), "{said}");
     client.write_all(b"lost").unwrap();
     assert_eq!(server.read(&mut [0; 4]).map_err(|error| error.kind()), Err(ErrorKind::WouldBlock));
     for (from, to) in [("a", "b"), ("b", "a"), ("a", "c"), ("c", "a")] {
-        assert_eq!(hosts.connects(from, to).map_err(|error| error.kind()), Err(ErrorKind::TimedOut), "{from} {to}");
+        assert!(hosts.is_cut(from, to), "{from} {to}");
     }
     for (from, to) in [("b", "c"), ("c", "b"), ("x", "a"), ("x", "b")] {
         assert!(hosts.connects(from, to).is_ok(), "{from} {to}");
     }
     let status = hosts.done("x", &format!("--nodes {} status", hosts.nodes("")));
     assert!(status.contains("partition") && status.lines().count() == 2, "{status}");
-    while hosts.connects("a", "b").is_err() || hosts.connects("c", "a").is_err() {
-        assert!(start.elapsed() < Duration::from_secs(40), "the lease has no end");
-    }
+    eventually("the lease has ended", || hosts.connects("a", "b").is_ok() && hosts.connects("c", "a").is_ok());
 }
 
 #[test]
@@ -101,7 +99,10 @@ fn a_task_says_what_it_changes_and_changes_nothing_in_check_mode() {
     let expect = |command: &str, changed: bool, dead: bool| {
         let (code, said) = run(&hosts, command);
         assert!(code == 0 && said.contains(&format!("\"changed\": {changed}")), "{command}: {said}");
-        assert!(["b", "c"].iter().all(|to| hosts.connects("a", to).is_err() == dead), "{command}: {said}");
+        assert!(
+            ["b", "c"].iter().all(|to| if dead { hosts.is_cut("a", to) } else { hosts.connects("a", to).is_ok() }),
+            "{command}: {said}"
+        );
         said
     };
     let said = expect(&format!("{make} --check --diff"), true, false);

@@ -3,14 +3,14 @@
 
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use playdead::fault::signature::Expect;
 use playdead::linux::netns::NetNs;
 use playdead::probe::{Observation, Options, Outcome, Probe, Watch};
 use serde_json::Value;
 use testkit::cli::program;
+use testkit::eventually;
 use testkit::net::view::{assert_alike, assert_met};
 
 use crate::rig::engines::{Machine, OUTSIDE, assert_refused, wait_until_served};
@@ -159,15 +159,10 @@ fn told(views: &[Value]) -> Value {
 /// An election takes as long as the machine is slow: that there is an end is what counts.
 #[track_caller]
 fn until(what: &str, expected: &Value, look: impl Fn() -> Vec<Value>) {
-    let limit = Instant::now() + Duration::from_secs(60);
-    loop {
+    eventually(what, || {
         let seen = look();
-        if told(&seen) == *expected {
-            return;
-        }
-        assert!(Instant::now() < limit, "never {what}: {}", Value::from(seen));
-        sleep(Duration::from_millis(100));
-    }
+        if told(&seen) == *expected { Ok(()) } else { Err(Value::from(seen)) }
+    });
 }
 
 fn a_cluster_of_containers_is_cut_by_name(engine: &str) {
@@ -288,10 +283,7 @@ fn a_restarted_container_has_no_fault(machine: &Machine, name: &str) {
         .spawn()
         .unwrap();
     let status = || machine.playdead(&format!("--container {name} status"));
-    let limit = Instant::now() + Duration::from_secs(60);
-    while !status().contains("held") {
-        assert!(Instant::now() < limit, "{}", status());
-    }
+    eventually("the held fault is active", || status().contains("held"));
     assert!(status().contains("leased"), "{}", status());
     machine.done(&format!("{name} restart -t 0 {name}"));
     assert_eq!(status(), "nothing is active");

@@ -16,7 +16,7 @@ const SCRIPT: &str = r#"
     ends 2 playdead status --pod a/b/c; says "write NAMESPACE/NAME"
     printf 'version = 2\nroot = "/run/root"\nstate = "/run/containerd"\n' >/run/config.toml
     containerd --config /run/config.toml >/run/containerd.log 2>&1 &
-    for try in $(seq 300); do ! ctr version >/dev/null 2>&1 || break; sleep 0.1; done
+    eventually ctr version
     # Their control groups are the one thing that is not of this machine's own.
     delete_all() { ctr --namespace "$1" task delete --force $(ctr --namespace "$1" task list --quiet) >/dev/null || true; }
     trap 'delete_all k8s.io; delete_all cri-o' EXIT

@@ -2,6 +2,7 @@
 
 use std::process::{Child, Command, Stdio};
 
+use testkit::eventually;
 use testkit::labs::Lab;
 
 /// Killed when dropped.
@@ -35,7 +36,9 @@ fn the_primary_of_a_redis_replica_that_seems_dead_notices_at_once() {
         let info = || {
             String::from_utf8_lossy(&lab.run("lab exec LAB/etcd1 -- redis-cli info replication").stdout).into_owned()
         };
-        lab.until("quorum --lab LAB", "so many replicas", |_| info().contains(&format!("connected_slaves:{number}")));
+        eventually(&format!("the primary has {number} replicas"), || {
+            info().contains(&format!("connected_slaves:{number}"))
+        });
     };
     replicas(0);
     let replica = Redis::start(&lab, "agent", &["--replicaof", "10.77.0.11", "6379"]);

@@ -1,6 +1,10 @@
 //! Tests that measure kernel timers or packet rates. Each one runs alone.
 
 mod edges;
+mod icmp_rate;
+mod leases;
+mod probe;
+mod unplugged;
 
 #[test]
 #[ignore = "not a test: the server process that `Segment::serve` starts"]

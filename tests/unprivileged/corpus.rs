@@ -10,15 +10,17 @@ use std::time::{Duration, Instant};
 
 use proptest::prelude::*;
 
-/// How long what is known is changed at random, in seconds for each of the three: `PLAYDEAD_MUTATE`, 1 if not said. It needs
-/// no nightly Rust, but does not see which way an input takes through the code.
-fn time_to_mutate() -> Duration {
-    Duration::from_secs(std::env::var("PLAYDEAD_MUTATE").map_or(1, |seconds| seconds.parse().unwrap()))
+/// The number of mutants per entry point: 1,000, or as many as fit into `PLAYDEAD_MUTATE` seconds.
+fn rounds() -> Box<dyn Iterator<Item = u64>> {
+    let Ok(seconds) = std::env::var("PLAYDEAD_MUTATE") else { return Box::new(0..1000) };
+    let until = Instant::now() + Duration::from_secs(seconds.parse().unwrap());
+    Box::new((0..).take_while(move |_| Instant::now() < until))
 }
 
 fn mutate(inputs: &[Vec<u8>], entry: fn(&[u8])) -> u64 {
-    let (until, mut done) = (Instant::now() + time_to_mutate(), 0);
-    while Instant::now() < until {
+    let mut done = 0;
+    for seed in rounds() {
+        fastrand::seed(seed);
         let mut input = inputs[fastrand::usize(..inputs.len())].clone();
         for _ in 0..fastrand::usize(1..6) {
             let at = fastrand::usize(..=input.len());
@@ -55,8 +57,9 @@ fn replay(name: &str, entry: fn(&[u8])) {
         inputs.push(input);
     }
     assert!(inputs.len() > 3, "{} is empty", directory.display());
+    inputs.sort();
     let done = mutate(&inputs, entry);
-    println!("{name}: {done} mutants in {:?}", time_to_mutate());
+    println!("{name}: {done} mutants");
 }
 
 #[test]

@@ -1,18 +1,22 @@
 //! Side by side with a real `kill -9`: what comes over the wire to the client.
 
+use std::io::ErrorKind;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::thread;
-use std::time::Duration;
 
 use etherparse::{NetSlice, SlicedPacket, TcpOptionElement, TcpSlice, TransportSlice};
 use playdead::linux::sockets::connections;
+use playdead::linux::sockets::listeners;
 use playdead::linux::tcp_kill::{Ending, as_killed};
 use socket2::{Domain, Protocol, Socket, Type};
+use testkit::DEADLINE;
+use testkit::eventually;
+use testkit::tcp;
 
 use super::net::{Net, PORT};
-use super::{LIMIT, at, end};
+use super::{at, end};
 
 const ADDRESS: &str = "PLAYDEAD_TEST_ADDRESS";
 const READS: &str = "PLAYDEAD_TEST_READS";
@@ -69,16 +73,6 @@ fn start(net: &Net, address: SocketAddr, reads: bool) -> Child {
     net.peer.run(|| command.spawn()).unwrap().unwrap()
 }
 
-fn connect(net: &Net, address: SocketAddr) -> TcpStream {
-    for _ in 0..200 {
-        if let Ok(stream) = net.client.run(|| TcpStream::connect(address)).unwrap() {
-            return stream;
-        }
-        thread::sleep(Duration::from_millis(10));
-    }
-    panic!("nobody serves {address}");
-}
-
 fn capture(net: &Net) -> Socket {
     let all = Protocol::from(i32::from(3_u16.to_be()));
     let socket = net.client.run(|| Socket::new(Domain::PACKET, Type::DGRAM, Some(all))).unwrap().unwrap();
@@ -90,22 +84,23 @@ fn capture(net: &Net) -> Socket {
 fn last_segment(peer: &str, reads: bool, death: Death) -> Last {
     let net = Net::wire();
     let mut child = start(&net, at(peer), reads);
-    // The first attempts may be refused: their numbers are not this connection's.
-    thread::sleep(Duration::from_millis(300));
+    eventually("the peer listens", || !listeners(&net.peer).unwrap().is_empty());
     let tap = capture(&net);
-    let mut client = connect(&net, at(peer));
+    let mut client = net.connect(at(peer));
     client.read_exact(&mut [0; 5]).unwrap();
     client.write_all(b"some request").unwrap();
     if reads {
         client.read_exact(&mut [0; 12]).unwrap();
     }
-    thread::sleep(Duration::from_millis(100));
+    for ns in [&net.client, &net.peer] {
+        tcp::wait_until_acknowledged(ns);
+    }
     if death != Death::Real {
         play_dead(&net, &client, death);
     }
     child.kill().unwrap();
     child.wait().unwrap();
-    thread::sleep(Duration::from_millis(50));
+    assert!(matches!(tcp::read(&mut client), Ok(0) | Err(ErrorKind::ConnectionReset)));
     last(&tap)
 }
 
@@ -121,7 +116,7 @@ fn play_dead(net: &Net, client: &TcpStream, death: Death) {
         net.silence_at_peer();
         &net.peer
     };
-    end(ns, &[Ending { peer, client, how, translated: None }], LIMIT);
+    end(ns, &[Ending { peer, client, how, translated: None }], DEADLINE);
 }
 
 /// The first FIN or RST from the peer.

@@ -7,20 +7,19 @@ mod sockets;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use playdead::linux::netns::NetNs;
 use playdead::linux::sockets::connections;
 use playdead::linux::tcp_kill::{self, Ending, How, Outcome};
 use playdead::linux::veth::Hops;
 use socket2::SockRef;
+use testkit::DEADLINE;
+use testkit::tcp;
 
 use self::net::{MARK, Net, PORT};
 
-/// What happens in this time was drawn by no packet that was sent again: TCP waits for 200 ms at least.
-const AT_ONCE: Duration = Duration::from_millis(190);
 const PEERS: [&str; 2] = ["10.77.0.2", "fd77::2"];
-const LIMIT: Duration = Duration::from_secs(2);
 
 fn at(peer: &str) -> SocketAddr {
     SocketAddr::new(peer.parse().unwrap(), PORT)
@@ -35,41 +34,23 @@ fn end(ns: &NetNs, endings: &[Ending], limit: Duration) -> Vec<(Ending, Outcome)
     tcp_kill::end(ns, endings, &connections(ns).unwrap(), &Hops::new(), MARK, limit).unwrap()
 }
 
-/// Reads until something else than data comes; gives that and when it came.
-fn watch(stream: &TcpStream) -> JoinHandle<(Result<usize, ErrorKind>, Instant)> {
+/// Reads in the background until EOF or an error.
+fn read_to_end(stream: &TcpStream) -> JoinHandle<Result<(), ErrorKind>> {
     let mut stream = stream.try_clone().unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
-    thread::spawn(move || {
-        loop {
-            match stream.read(&mut [0; 4096]) {
-                Ok(length) if length > 0 => {}
-                last => return (last.map_err(|error| error.kind()), Instant::now()),
-            }
-        }
-    })
+    stream.set_read_timeout(Some(DEADLINE)).unwrap();
+    thread::spawn(move || std::io::copy(&mut stream, &mut std::io::sink()).map(drop).map_err(|error| error.kind()))
 }
 
-/// Ends one connection and checks what its client sees; gives the time from the call to the client's end of file.
-fn check(ns: &NetNs, client: &mut TcpStream, how: How) -> Duration {
-    let watcher = watch(client);
-    thread::sleep(Duration::from_millis(20));
-    let start = Instant::now();
-    let outcomes = end(ns, &[ending(client, how)], LIMIT);
-    let returned = start.elapsed();
-    assert_eq!(outcomes[0].1, Outcome::Ended);
-    let (last, when) = watcher.join().unwrap();
-    let expected = if how == How::Fin { Ok(0) } else { Err(ErrorKind::ConnectionReset) };
-    assert_eq!(last, expected);
-    let time = when - start;
-    eprintln!("{how:?}: client saw it after {time:?}, call returned after {returned:?}");
-    time
+/// Ends one connection. The client must have the FIN or RST when the call returns.
+fn check(ns: &NetNs, client: &mut TcpStream, how: How) {
+    assert_eq!(end(ns, &[ending(client, how)], DEADLINE)[0].1, Outcome::Ended);
+    let expected = if how == How::Fin { Ok(()) } else { Err(ErrorKind::ConnectionReset) };
+    assert_eq!(tcp::drain(client).1, expected);
 }
 
 /// After a FIN of a dead process one write still succeeds, and what it draws fails the next.
 fn check_writes(client: &mut TcpStream) {
-    client.write_all(b"first").unwrap();
-    thread::sleep(Duration::from_millis(50));
-    let error = client.write_all(b"second").unwrap_err().kind();
+    let error = tcp::write_after_eof(client);
     assert!(matches!(error, ErrorKind::BrokenPipe | ErrorKind::ConnectionReset), "{error:?}");
 }
 
@@ -79,7 +60,7 @@ fn from_the_clients_namespace_an_idle_client_reads_end_of_file() {
         let net = Net::wire();
         let (mut client, _server) = net.pair(at(peer));
         net.silence_at_client(at(peer).ip());
-        assert!(check(&net.client, &mut client, How::Fin) < AT_ONCE);
+        check(&net.client, &mut client, How::Fin);
         check_writes(&mut client);
     }
 }
@@ -90,7 +71,7 @@ fn from_the_peers_namespace_an_idle_client_reads_end_of_file() {
         let net = Net::wire();
         let (mut client, _server) = net.pair(at(peer));
         net.silence_at_peer();
-        assert!(check(&net.peer, &mut client, How::Fin) < AT_ONCE);
+        check(&net.peer, &mut client, How::Fin);
         check_writes(&mut client);
     }
 }
@@ -127,12 +108,12 @@ fn link_local_ends_are_told_apart_by_their_scope() {
     for (ns, scope) in [(&net.client, index), (&net.peer, peers)] {
         let client = net.connect(address(index));
         let _server = listener.accept().unwrap();
-        let watcher = watch(&client);
+        let watcher = read_to_end(&client);
         let mut ending = ending(&client, How::Fin);
         let SocketAddr::V6(end_of_client) = &mut ending.client else { unreachable!() };
         end_of_client.set_scope_id(scope);
-        assert_eq!(end(ns, &[ending], LIMIT)[0].1, Outcome::Ended);
-        assert_eq!(watcher.join().unwrap().0, Ok(0));
+        assert_eq!(end(ns, &[ending], DEADLINE)[0].1, Outcome::Ended);
+        assert_eq!(watcher.join().unwrap(), Ok(()));
     }
 }
 
@@ -182,15 +163,16 @@ fn a_client_that_is_read_to_reads_all_that_came_and_then_end_of_file() {
         let net = Net::wire();
         let (mut client, mut server) = net.pair(at(peer));
         thread::spawn(move || while server.write_all(&[7; 4096]).is_ok() {});
-        let reader = watch(&client);
-        thread::sleep(Duration::from_millis(100));
+        client.read_exact(&mut vec![0; 1 << 20]).unwrap();
+        let reader = read_to_end(&client);
         if at_client {
             net.silence_at_client(at(peer).ip());
         } else {
             net.silence_at_peer();
         }
-        check(if at_client { &net.client } else { &net.peer }, &mut client, How::Fin);
-        assert_eq!(reader.join().unwrap().0, Ok(0));
+        let ns = if at_client { &net.client } else { &net.peer };
+        assert_eq!(end(ns, &[ending(&client, How::Fin)], DEADLINE)[0].1, Outcome::Ended);
+        assert_eq!(reader.join().unwrap(), Ok(()));
     }
 }
 
@@ -198,22 +180,20 @@ fn a_client_that_is_read_to_reads_all_that_came_and_then_end_of_file() {
 fn a_client_that_writes_is_cut_off_whether_the_refusal_or_the_end_comes_first() {
     let net = Net::wire();
     let (mut client, mut server) = net.pair(at(PEERS[0]));
-    thread::spawn(move || while server.read(&mut [0; 4096]).is_ok_and(|length| length > 0) {});
     let ending = ending(&client, How::Fin);
     let writing = thread::spawn(move || {
         loop {
             if let Err(error) = client.write_all(&[7; 64]) {
-                return (error.kind(), Instant::now());
+                return error.kind();
             }
             thread::sleep(Duration::from_micros(200));
         }
     });
-    thread::sleep(Duration::from_millis(100));
-    let start = Instant::now();
+    server.read_exact(&mut [0; 4096]).unwrap();
+    thread::spawn(move || while server.read(&mut [0; 4096]).is_ok_and(|length| length > 0) {});
     net.silence_at_client(at(PEERS[0]).ip());
-    let outcome = end(&net.client, &[ending], LIMIT)[0].1;
-    let (error, when) = writing.join().unwrap();
-    eprintln!("{outcome:?}: writer got {error:?} {:?} after the rules went in", when - start);
+    let outcome = end(&net.client, &[ending], DEADLINE)[0].1;
+    let error = writing.join().unwrap();
     assert_ne!(outcome, Outcome::NoAnswer);
     assert!(matches!(error, ErrorKind::BrokenPipe | ErrorKind::ConnectionReset), "{error:?}");
 }
@@ -225,12 +205,8 @@ fn a_peer_that_tells_nothing_is_not_waited_for_and_the_client_is_asked() {
         let (mut client, _server) = net.pair(at(peer));
         net.silence_at_client(at(peer).ip());
         net.deafen_peer();
-        let watcher = watch(&client);
-        let start = Instant::now();
-        assert_eq!(end(&net.client, &[ending(&client, How::Fin)], LIMIT)[0].1, Outcome::EndedByChallenge);
-        let (last, when) = watcher.join().unwrap();
-        assert_eq!(last, Ok(0));
-        assert!(when - start < AT_ONCE, "{:?}", when - start);
+        assert_eq!(end(&net.client, &[ending(&client, How::Fin)], DEADLINE)[0].1, Outcome::EndedByChallenge);
+        assert_eq!(tcp::drain(&mut client), (0, Ok(())));
         check_writes(&mut client);
     }
 }
@@ -252,9 +228,7 @@ fn a_thousand_connections_end_in_one_go() {
         }
         let endings: Vec<_> = pairs.iter().map(|(client, _)| ending(client, How::Fin)).collect();
         net.silence_at_client(at(peer).ip());
-        let start = Instant::now();
-        let outcomes = end(&net.client, &endings, LIMIT);
-        eprintln!("1000 connections: {:?}", start.elapsed());
+        let outcomes = end(&net.client, &endings, DEADLINE);
         assert!(outcomes.iter().all(|(_, outcome)| *outcome == Outcome::Ended));
         for (mut client, _) in pairs {
             client.set_nonblocking(true).unwrap();

@@ -2,7 +2,6 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, UdpSocket};
-use std::time::Duration;
 
 use nix::sys::socket::{AddressFamily, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, getsockname, socket};
 use playdead::linux::process::table_owner;
@@ -10,6 +9,7 @@ use playdead::linux::sockets::{Connection, Protocol, State, connections, listene
 use playdead::linux::tcp_kill::How;
 use playdead::linux::tcp_kill::as_killed;
 use std::os::fd::AsRawFd;
+use testkit::eventually;
 
 use super::net::{Net, PORT};
 
@@ -40,7 +40,7 @@ fn a_connection_is_listed_with_what_is_unread_and_whether_it_was_accepted() {
     assert_eq!(other.heard_window, idle.sent_window);
 
     client.shutdown(Shutdown::Write).unwrap();
-    std::thread::sleep(Duration::from_millis(20));
+    assert_eq!(server.read(&mut [0]).unwrap(), 0);
     let half = seen(&net.peer);
     assert_eq!((half.state, half.unread, as_killed(&half)), (State::CloseWait, 0, Some(How::Fin)));
 }
@@ -53,9 +53,9 @@ fn after_its_own_fin_a_process_has_nothing_left_to_say() {
     let client = net.connect(address);
     let (server, _) = listener.accept().unwrap();
     server.shutdown(Shutdown::Write).unwrap();
-    std::thread::sleep(Duration::from_millis(20));
-    let seen = find(&connections(&net.peer).unwrap(), address, client.local_addr().unwrap());
-    assert_eq!((seen.state, as_killed(&seen)), (State::FinWait2, None));
+    let seen = || find(&connections(&net.peer).unwrap(), address, client.local_addr().unwrap());
+    eventually("the FIN is acknowledged", || seen().state == State::FinWait2);
+    assert_eq!(as_killed(&seen()), None);
 }
 
 #[test]

@@ -1,14 +1,10 @@
 //! Files of scenarios and nodes that are none.
 
-use std::time::Duration;
-
 use testkit::cli::{playdead, stdout_of};
 use testkit::net::{At, Segment};
 
-use super::{Scratch, assert_refused, in_time};
+use super::{Scratch, assert_refused};
 
-/// A pipe into which nobody writes is given up after 10 s.
-const LIMIT: Duration = Duration::from_secs(30);
 /// So much memory is enough for any file (bytes; the program under test is large itself).
 const MEMORY: &str = "--as=1000000000";
 
@@ -64,7 +60,7 @@ fn what_is_no_file_of_ours_is_refused_soon_and_in_one_line() {
                     }
                     let mut command = std::process::Command::new("prlimit");
                     command.arg(MEMORY).arg(playdead().get_program()).args(&words);
-                    let said = assert_refused(&in_time(&mut command, LIMIT), &[2], file);
+                    let said = assert_refused(&command.output().unwrap(), &[2], file);
                     assert!(said.contains(says), "{file} does not say {says:?}: {said}");
                 }
             });
@@ -93,7 +89,7 @@ fn plans_without_measure_are_refused() {
         ("command", "[[steps]]\nfault = \"dead-host 10.0.0.1 --node a -- touch x\"\n", "steps[0].fault"),
     ] {
         let file = scratch.file(name, format!("{nodes}{steps}"));
-        let said = assert_refused(&in_time(playdead().args(["run", &file]), LIMIT), &[2], name);
+        let said = assert_refused(&playdead().args(["run", &file]).output().unwrap(), &[2], name);
         assert!(said.contains(says), "{name}: {said}");
     }
     assert_eq!(segment.listed(At::Client), "");

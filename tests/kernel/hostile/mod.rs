@@ -10,8 +10,7 @@ mod record;
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Output};
 
 use testkit::cli::playdead;
 use testkit::net::{At, Segment};
@@ -60,22 +59,6 @@ fn at(segment: &Segment, at: At) -> Command {
     let mut command = playdead();
     command.args(["--netns", &segment.name(at)]);
     command
-}
-
-/// Its output, and it must end in that time.
-#[track_caller]
-fn in_time(command: &mut Command, limit: Duration) -> Output {
-    let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    let (pid, start) = (child.id(), Instant::now());
-    let waits = std::thread::spawn(move || child.wait_with_output().unwrap());
-    while !waits.is_finished() {
-        if start.elapsed() > limit {
-            let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid.cast_signed()), nix::sys::signal::SIGKILL);
-            panic!("{command:?} is not done in {limit:?}");
-        }
-        std::thread::sleep(Duration::from_millis(5));
-    }
-    waits.join().unwrap()
 }
 
 /// Nothing in it makes a terminal do something.

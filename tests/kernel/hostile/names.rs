@@ -2,13 +2,10 @@
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
-use std::time::Duration;
 
 use testkit::net::{At, Segment};
 
-use super::{Scratch, assert_refused, at, exists, in_time};
-
-const LIMIT: Duration = Duration::from_secs(30);
+use super::{Scratch, assert_refused, at, exists};
 
 /// Where `{}` is, the name goes. The first `@` ones name their place themselves.
 const SLOTS: [&str; 22] = [
@@ -91,7 +88,7 @@ fn a_name_that_is_none_is_refused_in_one_plain_line_and_nothing_happens() {
                     }
                     let what = format!("{slot} with {:.60}", format!("{name:?}"));
                     // What no engine is asked for, and what may not be done, are no other failures.
-                    assert_refused(&in_time(&mut command, LIMIT), &[1, 2, 4], &what);
+                    assert_refused(&command.output().unwrap(), &[1, 2, 4], &what);
                 }
             });
         }
@@ -121,7 +118,7 @@ fn numbers_without_measure_are_refused_in_one_line() {
     ] {
         let mut command = at(&segment, At::Client);
         command.args(line.split_whitespace().map(|word| word.replace("{}", &big)));
-        assert_refused(&in_time(&mut command, LIMIT), &[2], line);
+        assert_refused(&command.output().unwrap(), &[2], line);
     }
     assert_eq!(segment.listed(At::Client), "");
 }

@@ -5,11 +5,10 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use testkit::cli::playdead;
+use testkit::eventually;
 use testkit::net::{At, Segment};
 
-use super::{Scratch, assert_refused, done, in_time};
-
-const LIMIT: Duration = Duration::from_secs(5);
+use super::{Scratch, assert_refused, done};
 
 #[test]
 fn a_path_that_is_no_network_namespace_is_refused_at_once() {
@@ -21,11 +20,7 @@ fn a_path_that_is_no_network_namespace_is_refused_at_once() {
     let of_ended = format!("/proc/{}/ns/net", ended.id());
     symlink(&of_ended, scratch.path("ended")).unwrap();
     symlink(scratch.path("loop"), scratch.path("loop")).unwrap();
-    let zombie = (0..500).find(|_| {
-        std::thread::sleep(Duration::from_millis(2));
-        std::fs::read_link(&of_ended).is_err()
-    });
-    assert!(zombie.is_some(), "true does not end");
+    eventually("the process has exited", || std::fs::read_link(&of_ended).is_err());
     let users = scratch.file("users", "somebody's");
     done("chown", &["nobody:", &users]);
     done("chmod", &["600", &users]);
@@ -38,15 +33,15 @@ fn a_path_that_is_no_network_namespace_is_refused_at_once() {
     );
     for path in &paths {
         for words in [["--netns", path, "status"], ["--netns", path, "heal"]] {
-            let said = assert_refused(&in_time(playdead().args(words), LIMIT), &[1], path);
+            let said = assert_refused(&playdead().args(words).output().unwrap(), &[1], path);
             assert!(said.contains(path), "{said}");
         }
         let nodes = scratch.file("nodes.toml", format!("[nodes.a]\nnetns = \"{path}\"\naddresses = [\"10.0.0.1\"]\n"));
-        assert_refused(&in_time(playdead().args(["--nodes", &nodes, "--node", "a", "status"]), LIMIT), &[1], path);
+        assert_refused(&playdead().args(["--nodes", &nodes, "--node", "a", "status"]).output().unwrap(), &[1], path);
     }
     // A path that is one keeps being one.
     let output =
-        in_time(playdead().args(["--netns", &format!("/run/netns/{}", segment.name(At::Client)), "status"]), LIMIT);
+        playdead().args(["--netns", &format!("/run/netns/{}", segment.name(At::Client)), "status"]).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     ended.wait().unwrap();
 }
@@ -90,7 +85,7 @@ fn what_lies_among_the_names_of_namespaces_makes_nobody_wait() {
     ] {
         let mut command = Command::new("unshare");
         command.args(["--mount", "--net", "bash", "-c", &format!("{prepare} exec \"$0\" {words}")]);
-        let output = in_time(command.arg(playdead().get_program()).current_dir(&scratch.0), LIMIT);
+        let output = command.arg(playdead().get_program()).current_dir(&scratch.0).output().unwrap();
         assert_eq!(output.status.code(), Some(code), "{words}: {output:?}");
         super::assert_plain(&output.stdout, words);
         super::assert_plain(&output.stderr, words);

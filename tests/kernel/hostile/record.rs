@@ -3,14 +3,12 @@
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::Path;
 use std::process::Stdio;
-use std::time::{Duration, Instant};
 
 use testkit::cli::playdead;
+use testkit::eventually;
 use testkit::net::{At, Segment};
 
-use super::{Scratch, assert_plain, assert_refused, in_time};
-
-const LIMIT: Duration = Duration::from_secs(20);
+use super::{Scratch, assert_plain, assert_refused};
 
 /// A scenario that runs a command after that many seconds.
 fn scenario(segment: &Segment, scratch: &Scratch, wait: &str) -> String {
@@ -18,14 +16,6 @@ fn scenario(segment: &Segment, scratch: &Scratch, wait: &str) -> String {
     let steps =
         format!("[[steps]]\nsleep = \"{wait}\"\n[[steps]]\nrun.command = \"echo said; printf '\\\\033[31m'\"\n");
     scratch.file("scenario.toml", format!("about = \"a\\u001b[31mb\\u009bc\"\n{nodes}{steps}"))
-}
-
-fn wait_for(path: &Path) {
-    let until = Instant::now() + LIMIT;
-    while !path.exists() {
-        assert!(Instant::now() < until, "{} is not made", path.display());
-        std::thread::sleep(Duration::from_millis(5));
-    }
 }
 
 #[test]
@@ -43,7 +33,7 @@ fn no_link_that_somebody_lays_into_a_record_is_followed() {
         std::fs::set_permissions(&out, std::fs::Permissions::from_mode(0o777)).unwrap();
         let words = ["run", &file, "--out", out.to_str().unwrap(), "--seed", "1"];
         let child = playdead().args(words).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        wait_for(&out.join("timeline.svg"));
+        eventually("the record exists", || out.join("timeline.svg").exists());
         let target = if planted == "output" { &victims } else { &victim };
         let link = out.join(planted);
         // Until it is there: the record may just put a file of that name in its place.
@@ -65,7 +55,7 @@ fn the_files_of_a_record_are_plain_and_no_wider_than_the_umask() {
     let (file, out) = (scenario(&segment, &scratch, "1ms"), scratch.path("out"));
     let program = playdead().get_program().to_str().unwrap().to_owned();
     let script = format!("umask 027; exec {program} run {file} --out {out} --seed 1");
-    let output = in_time(std::process::Command::new("sh").args(["-c", &script]), LIMIT);
+    let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     let mut files = 0;
     let mut left = vec![Path::new(&out).to_owned()];
@@ -84,8 +74,8 @@ fn the_files_of_a_record_are_plain_and_no_wider_than_the_umask() {
         files += 1;
     }
     assert!(files >= 5, "{files} files");
-    let again = in_time(playdead().args(["run", &file, "--seed", "1", "--out", &out]), LIMIT);
+    let again = playdead().args(["run", &file, "--seed", "1", "--out", &out]).output().unwrap();
     assert!(assert_refused(&again, &[1], "again").contains("not empty"));
-    let into = in_time(playdead().args(["run", &file, "--seed", "1", "--out", "/dev/null"]), LIMIT);
+    let into = playdead().args(["run", &file, "--seed", "1", "--out", "/dev/null"]).output().unwrap();
     assert_refused(&into, &[1], "/dev/null");
 }

@@ -3,11 +3,13 @@
 use std::path::PathBuf;
 use std::process::{Command, Output};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
 
+use playdead::linux::netns::NetNs;
 use serde_json::Value;
 
 use crate::cli::playdead;
+use crate::counters::matched_packets;
+use crate::eventually;
 
 static COUNT: AtomicU32 = AtomicU32::new(0);
 
@@ -45,12 +47,10 @@ impl Lab {
         serde_json::from_str(&self.done(&format!("--json {line}"))).unwrap()
     }
 
-    /// What `quorum` sees, and it must see it in time.
+    /// What `quorum` sees.
     #[track_caller]
     pub fn quorum(&self, more: &str) -> Seen {
-        let seen = Seen(self.json(&format!("quorum --lab LAB {more}")));
-        assert!(seen.0["took_ms"].as_f64().unwrap() < 1500.0, "{}", seen.0);
-        seen
+        Seen(self.json(&format!("quorum --lab LAB {more}")))
     }
 
     /// Looks until it is so.
@@ -62,14 +62,10 @@ impl Lab {
     /// The same with another command line.
     #[track_caller]
     pub fn until(&self, line: &str, what: &str, so: impl Fn(&Seen) -> bool) -> Seen {
-        let start = Instant::now();
-        loop {
+        eventually(what, || {
             let seen = Seen(self.json(line));
-            if so(&seen) {
-                return seen;
-            }
-            assert!(start.elapsed() < Duration::from_secs(60), "never: {what}; last: {}", seen.0);
-        }
+            if so(&seen) { Ok(seen) } else { Err(seen.0) }
+        })
     }
 
     /// Injects `dead-process` for a member of three: on its own node, where the first port finds the whole process, or
@@ -97,11 +93,30 @@ impl Lab {
         std::env::temp_dir().join(format!("playdead-{}", self.name))
     }
 
-    /// Whether a ping from a node comes back: that takes both directions.
+    /// Whether a single ping from a node is answered. Use [`Self::is_cut`] to test for the opposite.
     pub fn pings(&self, from: &str, to: &str) -> bool {
+        self.ping(from, to, "-W60")
+    }
+
+    /// Whether a ping from a node stays unanswered while the counters of the lab's faults rise.
+    pub fn is_cut(&self, from: &str, to: &str) -> bool {
+        let before = self.matched_packets();
+        !self.ping(from, to, "-W1") && self.matched_packets() > before
+    }
+
+    fn ping(&self, from: &str, to: &str, timeout: &str) -> bool {
         let namespace = format!("{}-{from}", self.name);
-        let ping = ["netns", "exec", &namespace, "ping", "-q", "-c1", "-W1", to];
+        let ping = ["netns", "exec", &namespace, "ping", "-q", "-c1", timeout, to];
         Command::new("ip").args(ping).output().unwrap().status.success()
+    }
+
+    fn matched_packets(&self) -> u64 {
+        let names =
+            std::fs::read_dir("/run/netns").unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        names
+            .filter(|name| name.starts_with(&self.name))
+            .map(|name| matched_packets(&NetNs::named(&name).unwrap()))
+            .sum()
     }
 
     /// The ruleset of a node as nft lists it.

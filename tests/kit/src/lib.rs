@@ -4,8 +4,17 @@
 
 pub mod cgroup;
 pub mod cli;
+pub mod counters;
 pub mod labs;
 pub mod net;
+pub mod nft;
 pub mod own_etc;
 pub mod own_machine;
+pub mod process;
 pub mod scenarios;
+pub mod tcp;
+mod threads;
+mod wait;
+
+pub use threads::concurrently;
+pub use wait::{Attempt, DEADLINE, eventually};

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 /// What every script may use. `ends CODE COMMAND ...` runs a command that must end with this code; `says TEXT ...` looks
-/// for each text in what it printed.
+/// for each text in what it printed. `eventually COMMAND ...` is the shell form of [`crate::eventually`].
 const WORDS: &str = r#"
     set -eu
     trap 'echo "line $LINENO: $BASH_COMMAND"' ERR
@@ -17,6 +17,13 @@ const WORDS: &str = r#"
         local text
         for text in "$@"; do
             case $said in *"$text"*) ;; *) echo "does not say \"$text\": $said"; exit 1 ;; esac
+        done
+    }
+    eventually() {
+        local deadline=$((SECONDS + DEADLINE))
+        until "$@" >/dev/null 2>&1; do
+            [ "$SECONDS" -lt "$deadline" ] || { echo "timed out waiting until this succeeds: $*"; exit 1; }
+            sleep 0.05
         done
     }
     playdead() { "$PLAYDEAD" "$@"; }
@@ -33,15 +40,9 @@ const WORDS: &str = r#"
 #[track_caller]
 pub fn run(user: bool, script: &str) {
     let text = format!("mount -t tmpfs tmpfs /run\nmkdir /run/netns\n{WORDS}\n{script}\necho all done\n");
-    let mut command = Command::new("timeout");
-    command.args(["120", "unshare"]).args(user.then_some("-Ur")).args([
-        "--net",
-        "--mount",
-        "--pid",
-        "--fork",
-        "--kill-child",
-        "--mount-proc",
-    ]);
+    let mut command = Command::new("unshare");
+    command.env("DEADLINE", crate::DEADLINE.as_secs().to_string());
+    command.args(user.then_some("-Ur")).args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
     command.args(["bash", "-c", &text]).env("PLAYDEAD", crate::cli::program()).env_remove("SUDO_UID");
     let output = command.output().unwrap();
     let (said, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));

@@ -6,11 +6,10 @@ use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 
 use playdead::linux::netns::NetNs;
 use testkit::cli::program;
+use testkit::eventually;
 
 /// The machine's address on the network outside, on which its `client` is, too.
 pub(crate) const OUTSIDE: &str = "10.97.0.1";
@@ -190,10 +189,7 @@ impl Drop for Machine {
     fn drop(&mut self) {
         let _ = self.unshare.kill();
         let _ = self.unshare.wait();
-        let until = Instant::now() + Duration::from_secs(5);
-        while Path::new(&format!("/proc/{}", self.first)).exists() && Instant::now() < until {
-            sleep(Duration::from_millis(10));
-        }
+        eventually("the machine has ended", || !Path::new(&format!("/proc/{}", self.first)).exists());
         // The control groups are the one thing that is not of the machine's own.
         let find = ["/sys/fs/cgroup", "-depth", "-type", "d", "-path", &format!("*/{}*", self.name)];
         let _ = Command::new("find").args(find).args(["-exec", "rmdir", "{}", "+"]).status();
@@ -206,13 +202,9 @@ impl Drop for Machine {
 /// Until a member answers that it is healthy.
 #[track_caller]
 pub(crate) fn wait_until_served(from: &NetNs, at: SocketAddr) {
-    let until = Instant::now() + Duration::from_secs(60);
     let url = format!("http://{at}/health");
     let answers = || from.run(|| Command::new("curl").args(["-sfm1", &url]).output().unwrap()).unwrap();
-    while !answers().status.success() {
-        assert!(Instant::now() < until, "{at} is not healthy");
-        sleep(Duration::from_millis(50));
-    }
+    eventually("the member is healthy", || answers().status.success());
 }
 
 /// It failed with this code and one line, which says all of this.

@@ -8,13 +8,15 @@ use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use playdead::linux::netns::NetNs;
 use serde_json::Value;
 use testkit::cli::program;
+use testkit::counters::matched_packets;
+use testkit::eventually;
 use testkit::own_etc::OwnEtc;
 
 /// Where everybody listens.
@@ -40,11 +42,7 @@ impl Hosts {
         hosts.prepare_ssh();
         hosts.sshds = HOSTS.iter().map(|host| hosts.sshd(host, &hosts.prepare_etc(host))).collect();
         for host in HOSTS {
-            let start = Instant::now();
-            while hosts.connect("x", host, 22).is_err() {
-                assert!(start.elapsed() < Duration::from_secs(60), "no sshd on {host}");
-                std::thread::sleep(Duration::from_millis(10));
-            }
+            eventually("sshd listens", || hosts.connect("x", host, 22).is_ok());
         }
         hosts
     }
@@ -179,10 +177,7 @@ impl Hosts {
 
     /// Until no host is asked to do anything any more.
     pub(crate) fn wait_for_parts(&self) {
-        let start = Instant::now();
-        while HOSTS.iter().any(|host| self.has_process(host, "playdead session")) {
-            assert!(start.elapsed() < Duration::from_secs(10), "a part has no end");
-        }
+        eventually("all sessions have ended", || !HOSTS.iter().any(|host| self.has_process(host, "playdead session")));
     }
 
     /// A file of nodes, with all hosts and what is added. `CONFIG` stands for ssh's configuration.
@@ -315,6 +310,17 @@ impl Hosts {
         self.connect(from, to, PORT).map(drop)
     }
 
+    /// Whether a connect stays unanswered while the counters of the faults on its two ends rise.
+    pub(crate) fn is_cut(&self, from: &str, to: &str) -> bool {
+        let matched =
+            || [from, to].iter().map(|host| matched_packets(&NetNs::named(&self.ns(host)).unwrap())).sum::<u64>();
+        let before = matched();
+        // The kernel reports a neighbour that does not answer ARP as unreachable.
+        let is_silent =
+            |error: io::Error| matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::HostUnreachable);
+        self.connects(from, to).is_err_and(is_silent) && matched() > before
+    }
+
     fn connect(&self, from: &str, to: &str, port: u16) -> io::Result<TcpStream> {
         let at = SocketAddr::new(Self::address(to), port);
         NetNs::named(&self.ns(from)).unwrap().run(|| TcpStream::connect_timeout(&at, CONNECT)).unwrap()
@@ -334,10 +340,13 @@ impl Drop for Hosts {
         }
         // Sessions, and connections of playdeads that were killed.
         for ns in ALL.map(|host| self.ns(host)) {
-            let pids = Command::new("ip").args(["netns", "pids", &ns]).output().unwrap();
-            for pid in String::from_utf8_lossy(&pids.stdout).lines().filter_map(|pid| pid.trim().parse().ok()) {
-                let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
-            }
+            eventually("the processes of the host have exited", || {
+                let pids = Command::new("ip").args(["netns", "pids", &ns]).output().unwrap();
+                for pid in String::from_utf8_lossy(&pids.stdout).lines().filter_map(|pid| pid.trim().parse().ok()) {
+                    let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+                }
+                pids.stdout.is_empty()
+            });
             let _ = NetNs::delete(&ns);
         }
         let _ = NetNs::delete(&self.ns("s"));

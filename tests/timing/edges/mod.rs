@@ -13,7 +13,6 @@ mod timeline;
 use std::fmt;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::thread::{self, Scope, ScopedJoinHandle, sleep};
 use std::time::{Duration, Instant};
 
@@ -80,11 +79,7 @@ fn no_packet_is_in_a_wrong_state_in_between() {
     ]);
 }
 
-/// Two places at once are what two processors can probe.
-static TURN: Mutex<()> = Mutex::new(());
-
 fn run_all(places: &[Place]) {
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     let cycles = std::env::var(CYCLES).map_or(FEW, |cycles| cycles.parse().unwrap());
     let tallies: Vec<_> = thread::scope(|scope| {
         let run = |place: &Place| {

@@ -2,13 +2,13 @@
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::{At, Segment, ip};
 use crate::cli::{playdead, stdout_of, words};
+use crate::eventually;
 
 impl Segment {
     /// Runs playdead with this PLACE.
@@ -58,21 +58,20 @@ impl Segment {
     pub fn hold_by(&self, at: At, mut command: Command) -> Held {
         let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let held = Held { child };
-        let until = Instant::now() + Duration::from_secs(60);
-        while self.listed(at).is_empty() {
-            assert!(Instant::now() < until, "{command:?} is not active");
-        }
+        eventually(&format!("{command:?} is active"), || !self.tables(at).is_empty());
         held
     }
 
     /// Waits until the place has no rules.
     #[track_caller]
     pub fn wait_until_healed(&self, at: At) {
-        let until = Instant::now() + Duration::from_secs(5);
-        while !self.tables(at).is_empty() {
-            assert!(Instant::now() < until, "still there: {}", self.listed(at));
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        eventually("all tables are gone", || self.tables(at).is_empty());
+    }
+
+    /// Waits until the lease of every fault in the namespace has expired.
+    #[track_caller]
+    pub fn wait_until_expired(&self, at: At) {
+        eventually("all leases have expired", || self.status(at).iter().all(|fault| fault["active"] == false));
     }
 
     /// The tables there; quick, so that it can be asked often.
@@ -96,21 +95,14 @@ impl Held {
 
     /// Reads what it and its command print until this comes.
     pub fn wait_until_it_says(&mut self, text: &str) {
-        let mut lines = BufReader::new(self.child.stdout.take().unwrap()).lines();
+        let mut lines = BufReader::new(self.child.stdout.as_mut().unwrap()).lines();
         assert!(lines.any(|line| line.unwrap().contains(text)), "it never said {text}");
     }
 
     /// Waits for its end.
     #[track_caller]
-    pub fn end(mut self, limit: Duration) -> ExitStatus {
-        let until = Instant::now() + limit;
-        loop {
-            if let Some(status) = self.child.try_wait().unwrap() {
-                return status;
-            }
-            assert!(Instant::now() < until, "playdead does not end");
-            std::thread::sleep(Duration::from_millis(2));
-        }
+    pub fn end(mut self) -> ExitStatus {
+        eventually("playdead exits", || self.child.try_wait().unwrap())
     }
 }
 

@@ -18,6 +18,8 @@ use playdead::{Fault, InjectedFault, Netns};
 
 use server::Server;
 
+use crate::eventually;
+
 /// The port that faults are about.
 pub const PORT: u16 = 2379;
 /// A port of the same process that they are not about; datagrams are sent back there.
@@ -93,9 +95,7 @@ impl Segment {
     fn wire(&self) {
         let [client, peer, switch] = [At::Client, At::Peer, At::Switch].map(|at| self.name(at));
         for ns in self.names() {
-            // It takes this from the machine, which may be a router.
-            sysctl::set(&NetNs::create(&ns).unwrap(), &[("ipv4/ip_forward", "0")]).unwrap();
-            ip(&["-n", &ns, "link", "set", "lo", "up"]);
+            create_namespace(&ns);
         }
         ip(&["-n", &switch, "link", "add", "br0", "type", "bridge", "mcast_snooping", "0"]);
         ip(&["-n", &switch, "link", "set", "br0", "up"]);
@@ -140,9 +140,9 @@ impl Segment {
     /// `ip` returns: a ping that comes too early is lost, and a router may say unreachable at first.
     pub fn ping_until_answered(&self, options: &[&str], target: SocketAddr) {
         let (client, address) = (self.name(At::Client), target.ip().to_string());
-        let ping = [&["netns", "exec", &client, "ping", "-q", "-c", "1", "-W", "0.5"], options, &[&address]].concat();
+        let ping = [&["netns", "exec", &client, "ping", "-q", "-c", "1", "-W", "0.2"], options, &[&address]].concat();
         let answered = || Command::new("ip").args(&ping).output().unwrap().status.success();
-        assert!((0..20).any(|_| answered()), "{target} does not answer");
+        eventually(&format!("{target} answers a ping"), answered);
     }
 
     /// What the namespace is called.
@@ -195,6 +195,7 @@ impl Segment {
     pub fn wait_until_accepted(&self) {
         let mut later = self.connect(targets()[0]);
         later.write_all(b"?").unwrap();
+        // The rest of the answer stays unread, so closing resets this connection and leaves nothing of it.
         later.read_exact(&mut [0]).unwrap();
     }
 
@@ -215,22 +216,37 @@ impl Segment {
         self.unplug();
         end();
         ip(&["-n", &peer, "link", "del", "eth0"]);
-        ip(&["netns", "del", &peer]);
-        ip(&["netns", "add", &peer]);
+        NetNs::delete(&peer).unwrap();
+        create_namespace(&peer);
         plug_in(&peer, &switch, "p", 2);
         self.lead_peer_back();
         self.warm_neighbours();
     }
 
-    /// Gives the peer these nftables rules.
-    pub fn filter_on_peer(&self, chain: &str) {
+    /// Gives the peer a real firewall that rejects everything with these ICMP and ICMPv6 codes.
+    pub fn reject_on_peer(&self, v4: &str, v6: &str) {
+        self.filter_on_peer(&format!(
+            "type filter hook input priority 0; icmpv6 type {{ nd-neighbor-solicit, nd-neighbor-advert }} accept; \
+             meta nfproto ipv4 reject with icmp type {v4}; meta nfproto ipv6 reject with icmpv6 type {v6};"
+        ));
+    }
+
+    /// Gives the peer a real firewall that drops its RSTs, FINs and ICMP errors.
+    pub fn drop_refusals_on_peer(&self) {
+        self.filter_on_peer(
+            "type filter hook output priority 0; tcp sport 2379 tcp flags & (rst | fin) != 0 drop; \
+             icmp type destination-unreachable drop; icmpv6 type destination-unreachable drop;",
+        );
+    }
+
+    fn filter_on_peer(&self, chain: &str) {
         self.nft(At::Peer, &format!("table inet probe {{ chain filter {{ {chain} }}; }}"));
     }
 
     /// Lets `at` know the peer's link-local address now, and not whenever that one asks for a neighbour: it is cut with the
     /// peer.
     pub fn meet_link_local(&self, at: At) {
-        self.inside(at, &["ping", "-q", "-c", "3", "-i", "0.2", "fe80::ff:fe00:2%eth0"]);
+        self.inside(at, &["ping", "-q", "-c", "1", "-w", "60", "-i", "0.2", "fe80::ff:fe00:2%eth0"]);
     }
 
     pub fn forget_neighbours(&self) {
@@ -313,16 +329,16 @@ impl Drop for Segment {
     }
 }
 
+fn create_namespace(name: &str) {
+    // A new namespace inherits forwarding from the host. Duplicate address detection would delay IPv6 by up to 2 s.
+    let settings = [("ipv4/ip_forward", "0"), ("ipv6/conf/default/accept_dad", "0")];
+    sysctl::set(&NetNs::create(name).unwrap(), &settings).unwrap();
+    ip(&["-n", name, "link", "set", "lo", "up"]);
+}
+
 /// The kernel drops what is sent on a device between the moment when it is taken up and the one when it says that it is.
 pub fn wait_until_up(ns: &str, device: &str) {
-    let is_up = || ip(&["-n", ns, "link", "show", "dev", device]).contains("state UP");
-    for _ in 0..1000 {
-        if is_up() {
-            return;
-        }
-        std::thread::sleep(std::time::Duration::from_millis(10));
-    }
-    panic!("{device} does not come up");
+    eventually(&format!("{device} is up"), || ip(&["-n", ns, "link", "show", "dev", device]).contains("state UP"));
 }
 
 /// A cable from the switch to a machine, with the same MAC address every time.

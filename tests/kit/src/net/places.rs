@@ -1,12 +1,21 @@
 //! Where a rule can stand between the client and the peer.
 
-use std::thread;
-
 use super::{At, Segment};
+use crate::concurrently;
 
 /// Whether there is a router in between, and where the rule is.
 pub const PLACES: [(bool, At); 5] =
     [(false, At::Client), (false, At::Peer), (false, At::Switch), (true, At::Router), (true, At::Client)];
+
+/// The same, and the peer behind a router.
+pub const DEAD_HOST_PLACES: [(bool, At); 6] = [
+    (false, At::Client),
+    (false, At::Peer),
+    (false, At::Switch),
+    (true, At::Client),
+    (true, At::Router),
+    (true, At::Peer),
+];
 
 impl Segment {
     /// With a router in between or without.
@@ -17,10 +26,5 @@ impl Segment {
 
 /// Runs for every place at once, each on a segment of its own.
 pub fn at_all(run: impl Fn(&Segment, At) + Sync) {
-    let run = &run;
-    thread::scope(|scope| {
-        for (routed, at) in PLACES {
-            scope.spawn(move || run(&Segment::of(routed), at));
-        }
-    });
+    concurrently(PLACES, |(routed, at)| run(&Segment::of(routed), at));
 }

@@ -11,7 +11,9 @@ use nix::sys::socket::{setsockopt, sockopt};
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
 
+use super::view::BRIEF;
 use super::{At, OTHER_PORT, PORT, Segment};
+use crate::DEADLINE;
 
 impl Segment {
     /// Starts the peer's process, and another one that has the other port.
@@ -70,6 +72,11 @@ impl Server {
         self.process.lines.next().unwrap().unwrap()
     }
 
+    /// Waits until the process has passed its whole answer to `MEGABYTE` to its kernel.
+    pub fn wait_until_written(&mut self) {
+        assert_eq!(self.process.lines.next().unwrap().unwrap(), "written");
+    }
+
     /// Stops it for real. `kill` returns before the threads on other processors have stopped.
     pub fn stop(&self) {
         let pid = Pid::from_raw(self.pid().cast_signed());
@@ -106,14 +113,14 @@ pub fn run() -> ! {
 /// `connect ADDRESS`, `read` or `write`.
 fn obey(command: &str, opened: &mut Option<TcpStream>) -> std::io::Result<usize> {
     if let Some(address) = command.strip_prefix("connect ") {
-        *opened = Some(TcpStream::connect_timeout(&address.parse().unwrap(), Duration::from_millis(600))?);
+        *opened = Some(TcpStream::connect_timeout(&address.parse().unwrap(), BRIEF)?);
         return Ok(0);
     }
     let stream = opened.as_mut().unwrap();
     if command == "write" {
         return stream.write(b"!");
     }
-    stream.set_read_timeout(Some(Duration::from_millis(600)))?;
+    stream.set_read_timeout(Some(DEADLINE))?;
     stream.read(&mut [0])
 }
 
@@ -137,6 +144,7 @@ fn answer(mut stream: TcpStream) {
         if buffer[..bytes].starts_with(b"MEGABYTE") {
             setsockopt(&stream, sockopt::SndBufForce, &(4 << 20)).unwrap();
             stream.write_all(&vec![b'.'; 1 << 20]).unwrap();
+            println!("written");
             continue;
         }
         if buffer[..bytes].starts_with(b"BYE")

@@ -1,26 +1,27 @@
 //! What the client sees, and whether two views are the same.
 
+use std::io::ErrorKind;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
-use std::ops::Range;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use playdead::fault::signature::{Check, Expect, Verdict, judge};
 use playdead::probe::{Observation, Options, Outcome, Probe, Tcp, Watch, look};
 use playdead::{Fault, InjectedFault};
 
 use super::{At, Segment, targets};
+use crate::DEADLINE;
+use crate::counters::{matched_by_fault, syn_retransmits, without_retransmits};
 
-/// Long enough for everything that happens at once, and for data to be sent again, but not for a SYN: that is sent again
-/// after a second. So what ends a connect in this time was drawn by its first packet.
+/// How long a probe watches for silence. TCP retransmits data in this time, but not a SYN.
 pub const BRIEF: Duration = Duration::from_millis(600);
 
-/// What happens in this time was drawn by no packet that was sent again: TCP waits for 200 ms at least. On a busy machine
-/// a program can wait longer for its turn than the packet took.
-pub const AT_ONCE: Duration = Duration::from_millis(190);
+/// The timeout of probes that must get an answer. It is shorter than [`DEADLINE`] because a UDP probe whose ICMP error
+/// was rate-limited waits a quarter of it before it sends again.
+pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// How long a connect tries whose SYN is sent again once: 1 s, and 2 s more. With another attempt it is 7 s.
-pub const ONE_RETRY_MS: Range<f64> = 2950.0..6000.0;
+/// The timeout of probes that expect an ICMP error. An IPv6 connect may report it only after the second retransmit.
+pub const ICMP_TIMEOUT: Duration = Duration::from_millis(3500);
 
 pub fn everything(timeout: Duration) -> Options {
     Options { timeout, probes: Probe::USUAL.to_vec(), ..Options::default() }
@@ -45,7 +46,10 @@ impl Segment {
         self.wait_until_accepted();
         let injected = self.inject(at, fault);
         watch.event();
-        (watch.finish().unwrap(), injected)
+        let seen = watch.finish().unwrap();
+        let counters = injected.counters().unwrap();
+        assert!(counters.to_peer.packets + counters.from_peer.packets > 0, "{fault:?} at {at:?} matched no packet");
+        (seen, injected)
     }
 
     /// Looks by every probe that needs no open connection.
@@ -53,10 +57,55 @@ impl Segment {
         look(&self.netns(At::Client), at, &Options { timeout, ..Options::default() }).unwrap()
     }
 
-    /// The client sees the peer, on both ports, by both families, alive.
+    /// Probes targets that must accept or refuse immediately, that is, in response to the first SYN.
+    #[track_caller]
+    pub fn probe_responsive(&self, targets: &[SocketAddr]) -> Vec<Observation> {
+        without_retransmits(&self.client(), || self.look(ANSWER_TIMEOUT, targets))
+    }
+
+    /// Probes targets that the fault in `at` affects, and asserts that the fault matched the probes.
+    #[track_caller]
+    pub fn probe_faulty(&self, at: At, targets: &[SocketAddr]) -> Vec<Observation> {
+        matched_by_fault(&self.netns(at), || self.look(BRIEF, targets))
+    }
+
+    /// Asserts that the client reaches the peer over IPv4 and IPv6.
     #[track_caller]
     pub fn assert_alive(&self) {
-        assert_met(Expect::Alive, &self.look(BRIEF, &targets()));
+        assert_met(Expect::Alive, &self.probe_responsive(&targets()));
+    }
+
+    /// Asserts that connects run into the kernel's own timeout: one SYN, a retransmit after 1 s, and 2 s of waiting.
+    #[track_caller]
+    pub fn assert_connects_time_out(&self, targets: [SocketAddr; 2]) {
+        self.syn_retries(1);
+        let client = self.client();
+        let before = syn_retransmits(&client);
+        let options = Options { timeout: DEADLINE, probes: vec![Probe::Connect], ..Options::default() };
+        for connect in look(&client, &targets, &options).unwrap() {
+            assert_eq!(connect.outcome, Outcome::errno("ETIMEDOUT"), "{connect:#?}");
+            assert!(connect.took_ms >= 2950.0, "{connect:#?}");
+        }
+        assert_eq!(syn_retransmits(&client) - before, 2, "one retransmit per target");
+    }
+
+    /// Asserts that the first SYN of a connect is refused.
+    #[track_caller]
+    pub fn assert_connect_is_refused(&self, target: SocketAddr) {
+        let result = without_retransmits(&self.client(), || self.try_connect(target));
+        assert_eq!(result.map(drop).map_err(|error| error.kind()), Err(ErrorKind::ConnectionRefused), "{target}");
+    }
+
+    /// Asserts that the fault in `at` matches a connect and that the client gets no reply.
+    #[track_caller]
+    pub fn assert_connect_is_silent(&self, at: At, target: SocketAddr) {
+        let connect = || self.client().run(|| TcpStream::connect_timeout(&target, BRIEF)).unwrap();
+        let result = matched_by_fault(&self.netns(at), connect);
+        assert_eq!(
+            result.map(drop).map_err(|error| error.kind()),
+            Err(ErrorKind::TimedOut),
+            "{target}, fault at {at:?}"
+        );
     }
 
     /// A connection from the client to the peer.
@@ -66,7 +115,7 @@ impl Segment {
 
     /// The same, or why not.
     pub fn try_connect(&self, target: SocketAddr) -> std::io::Result<TcpStream> {
-        self.netns(At::Client).run(|| TcpStream::connect_timeout(&target, Duration::from_secs(2))).unwrap()
+        self.netns(At::Client).run(|| TcpStream::connect_timeout(&target, DEADLINE)).unwrap()
     }
 
     /// A socket of the client for datagrams to the peer and from it.
@@ -83,29 +132,6 @@ impl Segment {
         stream.write_all(b"STREAM").unwrap();
         stream.read_exact(&mut [0; 20]).unwrap();
         stream
-    }
-}
-
-/// When the last byte came on a connection, and how reading ended.
-pub type Drained = (Instant, std::io::Result<usize>);
-
-/// Reads all connections at once, each until its end, an error or the time.
-pub fn drain_all(streams: &mut [TcpStream], until: Instant) -> Vec<Drained> {
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = streams.iter_mut().map(|stream| scope.spawn(move || drain(stream, until))).collect();
-        threads.into_iter().map(|thread| thread.join().unwrap()).collect()
-    })
-}
-
-fn drain(stream: &mut TcpStream, until: Instant) -> Drained {
-    let mut last = Instant::now();
-    loop {
-        let left = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
-        stream.set_read_timeout(Some(left)).unwrap();
-        match stream.read(&mut [0; 4096]) {
-            Ok(1..) if Instant::now() < until => last = Instant::now(),
-            end => return (last, end),
-        }
     }
 }
 
@@ -138,8 +164,8 @@ pub fn by(seen: &[Observation], probe: Probe) -> impl Iterator<Item = &Observati
     seen.iter().filter(move |observation| observation.probe == probe)
 }
 
-/// Every probe ended in the same way and, if something ended it, after the same time but for 190 ms or 5 %; connections
-/// are in the same state.
+/// Asserts that every probe had the same outcome and left its connection in the same state. If the peer responded, the
+/// client must have retransmitted in both runs or in neither.
 #[track_caller]
 pub fn assert_alike(what: &str, simulated: &[Observation], real: &[Observation]) {
     assert_eq!(simulated.len(), real.len());
@@ -147,17 +173,9 @@ pub fn assert_alike(what: &str, simulated: &[Observation], real: &[Observation])
         let both = format!("{what}: simulated {simulated:#?}\nreal {real:#?}");
         assert_eq!((simulated.target, simulated.probe), (real.target, real.probe));
         assert_eq!(simulated.outcome, real.outcome, "{both}");
-        let ended = matches!(real.outcome, Outcome::Errno { .. } | Outcome::EndOfFile | Outcome::Answered);
-        // How long the command takes to return once the failure is there (an engine waits for its container's end) is
-        // not the client's to see: an open connection that has ended by then has ended at once.
-        let was_open = matches!(real.probe, Probe::Idle | Probe::Writing);
-        let took = |seen: &Observation| if was_open { seen.took_ms.max(0.0) } else { seen.took_ms };
-        let apart = (took(simulated) - took(real)).abs();
-        let is_same_time = apart < f64::max(AT_ONCE.as_secs_f64() * 1000.0, real.took_ms * 0.05);
-        assert!(!ended || is_same_time, "{both}");
-        // On a busy machine one look can last until the next retransmission, and the other not.
-        let retransmits = |tcp: &Tcp| is_same_time && tcp.retransmits > 0;
-        let state = |seen: &Observation| seen.tcp.as_ref().map(|tcp| (tcp.state, tcp.unacked > 0, retransmits(tcp)));
-        assert_eq!(state(simulated), state(real), "{both}");
+        // Without a response, retransmits depend on how long the probe happened to watch.
+        let responded = !matches!(real.outcome, Outcome::Silence | Outcome::Unacknowledged);
+        let state = |tcp: &Tcp| (tcp.state, tcp.unacked > 0, responded && tcp.retransmits > 0);
+        assert_eq!(simulated.tcp.as_ref().map(state), real.tcp.as_ref().map(state), "{both}");
     }
 }

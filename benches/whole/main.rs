@@ -11,6 +11,7 @@ mod one;
 mod peers;
 mod places;
 mod process;
+mod reaction;
 mod report;
 mod start;
 mod traffic;
@@ -41,12 +42,13 @@ impl Extent {
 
 type Part = fn(Extent) -> Result<Vec<Row>>;
 
-const PARTS: [(&str, Part); 7] = [
+const PARTS: [(&str, Part); 8] = [
     ("one fault", one::rows),
     ("inside", inside::rows),
     ("peers", peers::rows),
     ("namespaces", many::rows),
     ("edges", edges::rows),
+    ("reaction", reaction::rows),
     ("traffic", traffic::rows),
     ("start", start::rows),
 ];

@@ -1,0 +1,106 @@
+//! How quickly playdead ends connections, gives up a health check, and exits after a signal.
+
+use std::io::{BufRead, BufReader, Read};
+use std::net::{TcpListener, TcpStream};
+use std::os::fd::OwnedFd;
+use std::process::{Command, Stdio};
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use playdead::linux::netns::NetNs;
+
+use crate::Extent;
+use crate::contest::{Contest, Turn};
+use crate::one::tempfile;
+use crate::places::Places;
+use crate::process::{self, PLAYDEAD};
+use crate::report::Row;
+
+const SERVER: &str = "10.99.0.2:2379";
+
+/// Returns a time in milliseconds.
+type Measurement<'a> = &'a (dyn Fn() -> Result<f64> + Sync);
+
+pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
+    let places = Places::pair("reaction")?;
+    let (client, server) = (places.open(0)?, places.open(1)?);
+    let compare = |what: &str, ours: Measurement, baseline: &str, theirs: Measurement| -> Result<Row> {
+        let client = &client;
+        let mut turns = [ours, theirs].map(|measure| -> Turn { Box::new(move || Ok(vec![client.run(measure)??])) });
+        Ok(Row::of(&Contest::hold(extent.rounds(20), &mut turns)?, what, 0, 0, (baseline, 1)))
+    };
+    let hung_node =
+        |name| format!("nodes.{name} = {{ netns = \"{}\", check.command = \"sleep 60\" }}\n", places.name(0));
+    let nodes = tempfile("reaction-nodes", &["a", "b", "c"].map(hung_node).concat())?;
+    let steps = "steps = [{ sleep = \"1ms\" }, { run.command = \"sleep 60\" }]";
+    let scenario = tempfile("reaction-scenario", &format!("nodes.a.netns = \"{}\"\n{steps}\n", places.name(0)))?;
+    let sleeper = |signal| time_to_exit("sh", &["-c", "echo; exec sleep 60"], signal);
+    let rows = vec![
+        compare(
+            "dead-process, until the client reads EOF",
+            &|| time_to_eof(&server, Death::Simulated),
+            "kill -9",
+            &|| time_to_eof(&server, Death::Real),
+        )?,
+        compare(
+            "quorum of 3 hung nodes, timeout 300 ms",
+            &|| Ok(process::line(PLAYDEAD, &format!("quorum --nodes {nodes} --timeout 300ms"))?.ms),
+            "sleep 0.3",
+            &|| Ok(process::line("sleep", "0.3")?.ms),
+        )?,
+        compare(
+            "--hold, exit after SIGKILL",
+            &|| time_to_exit(PLAYDEAD, &["dead-host", "10.99.0.2", "--hold"], Signal::SIGKILL),
+            "sleep",
+            &|| sleeper(Signal::SIGKILL),
+        )?,
+        compare(
+            "run, exit after SIGTERM",
+            &|| time_to_exit(PLAYDEAD, &["run", &scenario], Signal::SIGTERM),
+            "sleep",
+            &|| sleeper(Signal::SIGTERM),
+        )?,
+    ];
+    [nodes, scenario].iter().try_for_each(std::fs::remove_file)?;
+    Ok(rows)
+}
+
+#[derive(Clone, Copy)]
+enum Death {
+    Real,
+    Simulated,
+}
+
+/// From the start of `kill -9` or `playdead dead-process` until the client of an idle connection reads EOF.
+fn time_to_eof(server: &NetNs, death: Death) -> Result<f64> {
+    let listener = server.run(|| TcpListener::bind(SERVER))??;
+    let mut client = TcpStream::connect(SERVER)?;
+    let accepted = OwnedFd::from(listener.accept()?.0);
+    // The process owns the server's end of the connection.
+    let mut victim = server.run(|| Command::new("sleep").arg("60").stdin(accepted).spawn())??;
+    let start = Instant::now();
+    let mut killer = match death {
+        Death::Real => Command::new("kill").args(["-9", &victim.id().to_string()]).spawn()?,
+        Death::Simulated => Command::new(PLAYDEAD).args(["dead-process", SERVER]).stdout(Stdio::null()).spawn()?,
+    };
+    ensure!(client.read(&mut [0])? == 0, "the client read data instead of EOF");
+    let ms = start.elapsed().as_secs_f64() * 1e3;
+    killer.wait()?;
+    victim.kill()?;
+    victim.wait()?;
+    process::line(PLAYDEAD, "heal")?;
+    Ok(ms)
+}
+
+/// Signals a program after its first line of output, and measures until it has exited.
+fn time_to_exit(program: &str, arguments: &[&str], signal: Signal) -> Result<f64> {
+    let mut child = Command::new(program).args(arguments).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+    let mut output = BufReader::new(child.stdout.take().context("no output")?);
+    ensure!(output.read_line(&mut String::new())? > 0, "{program} {arguments:?} printed nothing");
+    let start = Instant::now();
+    kill(Pid::from_raw(child.id().cast_signed()), signal)?;
+    child.wait()?;
+    Ok(start.elapsed().as_secs_f64() * 1e3)
+}

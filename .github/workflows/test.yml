@@ -15,6 +15,6 @@ jobs:
       - name: what this kernel allows
         shell: bash
         run: |
-          cargo build --quiet
+          cargo build --bins --examples
           sudo target/debug/playdead doctor | tee -a "$GITHUB_STEP_SUMMARY"
       - run: .ci/run

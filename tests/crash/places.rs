@@ -12,6 +12,7 @@ use playdead::linux::netns::NetNs;
 use testkit::cli::{playdead, timeless, words};
 use testkit::eventually;
 use testkit::net::ip;
+use testkit::net::run_in;
 
 static COUNT: AtomicU32 = AtomicU32::new(0);
 
@@ -92,7 +93,7 @@ impl Places {
 
     /// As the kernel has it, by another program than playdead.
     pub(crate) fn listed(&self) -> Listed {
-        let list = |name: &String| timeless(&ip(&["netns", "exec", name, "nft", "-s", "list", "ruleset"]));
+        let list = |name: &String| timeless(&run_in(&NetNs::named(name).unwrap(), &["nft", "-s", "list", "ruleset"]));
         self.names.iter().map(list).collect()
     }
 

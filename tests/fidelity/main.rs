@@ -47,7 +47,7 @@ fn main() -> ExitCode {
     let mut arguments = Arguments::from_args();
     arguments.test_threads.get_or_insert(ROWS_AT_ONCE);
     let mut trials = if scope.is_empty() { quick_failures() } else { all_rows() };
-    trials.push(Trial::test("mutations", || combine(concurrently(mutation::ALL, Mutation::check))));
+    trials.push(Trial::test("mutations", || check_all(mutation::ALL, Mutation::check)));
     trials.push(Trial::test("named-differences-are-about-cells", || {
         let cells: Vec<_> = cell::Cell::all().map(|cell| cell.name()).collect();
         known::check(&cells).map_err(Into::into)
@@ -58,7 +58,7 @@ fn main() -> ExitCode {
 fn quick_failures() -> Vec<Trial> {
     let trial = |failure: &'static Failure| {
         let check = move |location: &_| row::check(failure, *location);
-        Trial::test(failure.name, move || combine(concurrently(failure.locations, check)))
+        Trial::test(failure.name, move || check_all(failure.locations, check))
     };
     failures::ALL.iter().filter(|failure| failure.fast).map(trial).collect()
 }
@@ -77,8 +77,9 @@ fn all_rows() -> Vec<Trial> {
     trials
 }
 
-/// Fails with all errors, if there are any.
-fn combine(results: Vec<Result<(), String>>) -> Result<(), Failed> {
+/// Checks the cases concurrently, unless the CPUs are emulated, and reports all errors.
+fn check_all<C: Sync>(cases: &[C], check: impl Fn(&C) -> Result<(), String> + Sync) -> Result<(), Failed> {
+    let results = if pace::is_slow() { cases.iter().map(check).collect() } else { concurrently(cases, check) };
     let errors: Vec<_> = results.into_iter().filter_map(Result::err).collect();
     if errors.is_empty() { Ok(()) } else { Err(errors.join("\n").into()) }
 }

@@ -165,13 +165,7 @@ fn three_hundred_devices_and_ports_are_hooked_all() {
     let links: Vec<_> = (0..300).map(link).collect();
     let client = segment.name(At::Client);
     let batch = format!("link add br9 type bridge\n{}", links.concat());
-    let mut child = std::process::Command::new("ip")
-        .args(["-n", &client, "-batch", "-"])
-        .stdin(std::process::Stdio::piped())
-        .spawn()
-        .unwrap();
-    std::io::Write::write_all(&mut child.stdin.take().unwrap(), batch.as_bytes()).unwrap();
-    assert!(child.wait().unwrap().success());
+    net::ip_batch(&client, &batch);
     for (fault, expect) in
         [(host_fault(Fault::dead_host), Expect::DeadHost), (port_fault(PORT, Fault::dead_process), Expect::DeadProcess)]
     {

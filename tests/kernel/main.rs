@@ -8,6 +8,7 @@ mod forge;
 mod heal;
 mod hostile;
 mod interrupted;
+mod isolation;
 mod library;
 mod lifetimes;
 mod lossy;

@@ -140,7 +140,7 @@ fn in_fifty_switches_between_dead_host_and_dead_process_no_connect_succeeds() {
         let tries: u32 = thread::scope(|scope| {
             let hammer = |target: SocketAddr| {
                 let (segment, done) = (&segment, &done);
-                scope.spawn(move || hammer(segment, target, done))
+                scope.spawn(move || segment.client().run(|| hammer(target, done)).unwrap())
             };
             let hammers: Vec<_> = [targets(), targets()].concat().into_iter().map(hammer).collect();
             for turn in 0..50 {
@@ -158,13 +158,14 @@ fn in_fifty_switches_between_dead_host_and_dead_process_no_connect_succeeds() {
 }
 
 /// Connects again and again; never may it succeed.
-fn hammer(segment: &Segment, target: SocketAddr, done: &AtomicBool) -> u32 {
+fn hammer(target: SocketAddr, done: &AtomicBool) -> u32 {
     let mut tries = 0;
     while !done.load(Ordering::Relaxed) {
-        let connect = || std::net::TcpStream::connect_timeout(&target, Duration::from_millis(20));
-        let kind = segment.client().run(connect).unwrap().map_err(|error| error.kind());
+        let connected = std::net::TcpStream::connect_timeout(&target, Duration::from_millis(20));
+        let kind = connected.map_err(|error| error.kind());
         assert!(matches!(kind, Err(ErrorKind::ConnectionRefused | ErrorKind::TimedOut)), "{target}: {kind:?}");
         tries += 1;
+        thread::sleep(Duration::from_micros(500));
     }
     tries
 }

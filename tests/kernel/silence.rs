@@ -112,11 +112,7 @@ fn a_device_that_appears_while_the_fault_is_in_force_is_silent_too() {
     ip(&["-n", &client, "link", "set", "eth1", "up"]);
     ip(&["-n", &client, "addr", "add", "10.99.0.3/24", "dev", "eth1"]);
     ip(&["-n", &client, "addr", "add", "fd99::3/64", "dev", "eth1", "nodad"]);
-    let mac = segment.inside(At::Peer, &["cat", "/sys/class/net/eth0/address"]);
-    for target in targets() {
-        let address = target.ip().to_string();
-        ip(&["-n", &client, "neigh", "replace", &address, "lladdr", mac.trim(), "dev", "eth1"]);
-    }
+    segment.pin_neighbours_on("eth1");
     let seen = segment.probe_faulty(At::Client, &targets());
     assert_met(Expect::DeadHost, &seen);
     segment.assert_connects_time_out(targets());

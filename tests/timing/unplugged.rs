@@ -1,5 +1,6 @@
 //! The client's kernel timers under `dead-host`, compared with a machine that is really unplugged.
 
+use std::thread;
 use std::time::Duration;
 
 use playdead::fault::signature::Expect;
@@ -10,6 +11,16 @@ use testkit::net::capture::Capture;
 use testkit::net::places::DEAD_HOST_PLACES;
 use testkit::net::view::{BRIEF, assert_alike, assert_met, assert_only, by};
 use testkit::net::{At, Segment, host_fault, targets};
+
+/// The cases only wait for timers, so they share one turn on the machine.
+#[test]
+fn dead_host_has_the_timers_of_an_unplugged_machine() {
+    thread::scope(|scope| {
+        scope.spawn(connects_time_out_and_syns_go_out_as_for_an_unplugged_machine);
+        a_cold_neighbour_is_looked_for_as_long_as_for_an_unplugged_machine();
+        open_connections_stay_and_retransmit_as_to_an_unplugged_machine();
+    });
+}
 
 /// Where the peer dies: whether behind a router, and by a rule at which place; `None`: for real.
 type Death = (bool, Option<At>);
@@ -53,7 +64,6 @@ fn assert_same_timers(what: &str, simulated: &Observation, real: &Observation) {
 }
 
 /// chaos-mesh#1485: local loss was reported to TCP. comcast#67, kronosnet#178, liboping#48, gpdb#1360: EPERM.
-#[test]
 fn connects_time_out_and_syns_go_out_as_for_an_unplugged_machine() {
     let seen = everywhere(|segment, at| {
         let _server = segment.serve();
@@ -87,7 +97,6 @@ fn connects_time_out_and_syns_go_out_as_for_an_unplugged_machine() {
 }
 
 /// With a cold neighbour entry on one segment the kernel says that nobody is there.
-#[test]
 fn a_cold_neighbour_is_looked_for_as_long_as_for_an_unplugged_machine() {
     let seen = everywhere(|segment, at| {
         let _fault = kill(segment, at);
@@ -104,7 +113,6 @@ fn a_cold_neighbour_is_looked_for_as_long_as_for_an_unplugged_machine() {
 }
 
 /// kubernetes#66312, #46964: open connections hang; toxiproxy#123, #410, #149: the cable pulled in mid-stream.
-#[test]
 fn open_connections_stay_and_retransmit_as_to_an_unplugged_machine() {
     let seen = everywhere(|segment, at| {
         let _server = segment.serve();

@@ -1,18 +1,16 @@
 //! Kernel counters as evidence: a fault's counters for silence, and retransmits for "immediately".
 
 use std::fs;
-use std::process::Command;
 
 use playdead::linux::netns::NetNs;
 
-use crate::cli::stdout_of;
 use crate::eventually;
+use crate::net::run_in;
 
 /// The number of packets that the faults in a namespace have matched, as `nft` reports it.
 pub fn matched_packets(netns: &NetNs) -> u64 {
-    let output = netns.run(|| Command::new("nft").args(["list", "counters"]).output()).unwrap().unwrap();
     let packets = |line: &str| line.trim().strip_prefix("packets ")?.split(' ').next()?.parse::<u64>().ok();
-    stdout_of(&output).lines().filter_map(packets).sum()
+    run_in(netns, &["nft", "list", "counters"]).lines().filter_map(packets).sum()
 }
 
 /// Runs `send`, then waits until a fault in `netns` has matched another packet.

@@ -1,6 +1,6 @@
 //! What the test binaries share: network namespaces, etcd labs, the binary under test, and waiting.
 
-#![allow(missing_docs, reason = "not a published API")]
+#![allow(missing_docs, clippy::new_without_default, reason = "not a published API")]
 
 pub mod cgroup;
 pub mod cli;

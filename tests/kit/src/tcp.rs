@@ -2,11 +2,10 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
-use std::process::Command;
 
 use playdead::linux::netns::NetNs;
 
-use crate::cli::stdout_of;
+use crate::net::run_in;
 use crate::net::view::BRIEF;
 use crate::{DEADLINE, eventually};
 
@@ -44,6 +43,7 @@ pub fn write_after_eof(stream: &mut TcpStream) -> ErrorKind {
 /// Waits until all data sent on the connections of a namespace has been acknowledged.
 #[track_caller]
 pub fn wait_until_acknowledged(netns: &NetNs) {
-    let sockets = || Command::new("ss").args(["-tinH", "state", "established"]).output().unwrap();
-    eventually("all data is acknowledged", || !stdout_of(&netns.run(sockets).unwrap()).contains("unacked:"));
+    eventually("all data is acknowledged", || {
+        !run_in(netns, &["ss", "-tinH", "state", "established"]).contains("unacked:")
+    });
 }

@@ -6,7 +6,7 @@ use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::{At, Segment, ip};
+use super::{At, Segment};
 use crate::cli::{playdead, stdout_of, words};
 use crate::eventually;
 
@@ -33,12 +33,12 @@ impl Segment {
 
     /// The ruleset of a place as `nft -s list` shows it: without counters.
     pub fn listed(&self, at: At) -> String {
-        ip(&["netns", "exec", &self.name(at), "nft", "-s", "list", "ruleset"])
+        self.inside(at, &["nft", "-s", "list", "ruleset"])
     }
 
     /// Loads nft text in a place.
     pub fn nft(&self, at: At, text: &str) {
-        ip(&["netns", "exec", &self.name(at), "nft", text]);
+        self.inside(at, &["nft", text]);
     }
 
     /// What is active in a place, as `status --json` tells.
@@ -76,10 +76,7 @@ impl Segment {
 
     /// The tables there; quick, so that it can be asked often.
     fn tables(&self, at: At) -> String {
-        self.netns(at)
-            .run(|| Command::new("nft").args(["list", "tables"]).output().unwrap())
-            .map(|output| stdout_of(&output))
-            .unwrap()
+        self.inside(at, &["nft", "list", "tables"])
     }
 }
 

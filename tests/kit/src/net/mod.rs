@@ -11,6 +11,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr};
 use std::process::Command;
+use std::process::Stdio;
 
 use playdead::linux::netns::NetNs;
 use playdead::linux::sysctl;
@@ -18,12 +19,15 @@ use playdead::{Fault, InjectedFault, Netns};
 
 use server::Server;
 
+use crate::cli::stdout_of;
 use crate::eventually;
 
 /// The port that faults are about.
 pub const PORT: u16 = 2379;
 /// A port of the same process that they are not about; datagrams are sent back there.
 pub const OTHER_PORT: u16 = 2380;
+
+const PEER_MAC: &str = "02:00:00:00:00:02";
 
 /// The peer by both families.
 pub fn targets() -> [SocketAddr; 2] {
@@ -97,8 +101,7 @@ impl Segment {
         for ns in self.names() {
             create_namespace(&ns);
         }
-        ip(&["-n", &switch, "link", "add", "br0", "type", "bridge", "mcast_snooping", "0"]);
-        ip(&["-n", &switch, "link", "set", "br0", "up"]);
+        ip_batch(&switch, "link set lo up\nlink add br0 up type bridge mcast_snooping 0");
         if self.routed {
             let router = self.name(At::Router);
             plug_in(&router, &switch, "r", 254);
@@ -112,21 +115,16 @@ impl Segment {
     }
 
     fn wire_router(&self, client: &str, router: &str) {
-        ip(&["-n", client, "link", "add", "eth0", "type", "veth", "peer", "name", "eth1", "netns", router]);
-        for (ns, device, number) in [(client, "eth0", 1), (router, "eth1", 254)] {
-            address(ns, device, 98, number);
-        }
-        ip(&["-n", client, "route", "add", "default", "via", "10.98.0.254"]);
-        ip(&["-n", client, "-6", "route", "add", "default", "via", "fd98::254"]);
+        let link = format!("link add eth0 type veth peer name eth1 netns {router}\n");
+        ip_batch(client, &(link + &configure("eth0", 98, 1) + &default_routes(98)));
+        ip_batch(router, &configure("eth1", 98, 254));
         self.sysctl(At::Router, "net.ipv4.ip_forward=1");
         self.sysctl(At::Router, "net.ipv6.conf.all.forwarding=1");
     }
 
     fn lead_peer_back(&self) {
         if self.routed {
-            let peer = self.name(At::Peer);
-            ip(&["-n", &peer, "route", "add", "default", "via", "10.99.0.254"]);
-            ip(&["-n", &peer, "-6", "route", "add", "default", "via", "fd99::254"]);
+            ip_batch(&self.name(At::Peer), &default_routes(99));
         }
     }
 
@@ -139,9 +137,9 @@ impl Segment {
     /// Pings until the bridge forwards and the neighbours are known. A new IPv6 address works a little later than
     /// `ip` returns: a ping that comes too early is lost, and a router may say unreachable at first.
     pub fn ping_until_answered(&self, options: &[&str], target: SocketAddr) {
-        let (client, address) = (self.name(At::Client), target.ip().to_string());
-        let ping = [&["netns", "exec", &client, "ping", "-q", "-c", "1", "-W", "0.2"], options, &[&address]].concat();
-        let answered = || Command::new("ip").args(&ping).output().unwrap().status.success();
+        let mut ping = Command::new("ping");
+        ping.args(["-q", "-c", "1", "-W", "0.2"]).args(options).arg(target.ip().to_string());
+        let answered = || self.client().run(|| ping.output()).unwrap().unwrap().status.success();
         eventually(&format!("{target} answers a ping"), answered);
     }
 
@@ -259,16 +257,16 @@ impl Segment {
     }
 
     pub fn pin_neighbours_on(&self, device: &str) {
-        let shown = self.inside(At::Peer, &["cat", "/sys/class/net/eth0/address"]);
         for target in targets() {
             let address = target.ip().to_string();
             let client = self.name(At::Client);
-            ip(&["-n", &client, "neigh", "replace", &address, "lladdr", shown.trim(), "dev", device]);
+            ip(&["-n", &client, "neigh", "replace", &address, "lladdr", PEER_MAC, "dev", device]);
         }
     }
 
     pub fn sysctl(&self, at: At, setting: &str) {
-        self.inside(at, &["sysctl", "-q", "-w", setting]);
+        let (name, value) = setting.strip_prefix("net.").unwrap().split_once('=').unwrap();
+        sysctl::set(&self.netns(at), &[(&name.replace('.', "/"), value)]).unwrap();
     }
 
     /// Nobody limits how often ICMP errors are sent: for tests that draw more than six in a second.
@@ -317,7 +315,7 @@ impl Segment {
 
     /// Runs a command in a namespace and gives what it prints.
     pub fn inside(&self, at: At, command: &[&str]) -> String {
-        ip(&[&["netns", "exec", &self.name(at)], command].concat())
+        run_in(&self.netns(at), command)
     }
 }
 
@@ -333,7 +331,6 @@ fn create_namespace(name: &str) {
     // A new namespace inherits forwarding from the host. Duplicate address detection would delay IPv6 by up to 2 s.
     let settings = [("ipv4/ip_forward", "0"), ("ipv6/conf/default/accept_dad", "0")];
     sysctl::set(&NetNs::create(name).unwrap(), &settings).unwrap();
-    ip(&["-n", name, "link", "set", "lo", "up"]);
 }
 
 /// The kernel drops what is sent on a device between the moment when it is taken up and the one when it says that it is.
@@ -343,17 +340,37 @@ pub fn wait_until_up(ns: &str, device: &str) {
 
 /// A cable from the switch to a machine, with the same MAC address every time.
 pub fn plug_in(ns: &str, switch: &str, port: &str, number: u8) {
-    let mac = format!("02:00:00:00:00:{number:02x}");
-    ip(&["-n", ns, "link", "add", "eth0", "address", &mac, "type", "veth", "peer", "name", port, "netns", switch]);
+    let link = format!("link add eth0 address 02:00:00:00:00:{number:02x} type veth peer name {port} netns {switch}\n");
+    ip_batch(ns, &(link + &configure("eth0", 99, number)));
     ip(&["-n", switch, "link", "set", port, "master", "br0", "up"]);
-    address(ns, "eth0", 99, number);
 }
 
-/// Gives a device its addresses, and takes it up.
-fn address(ns: &str, device: &str, net: u8, number: u8) {
-    ip(&["-n", ns, "link", "set", device, "up"]);
-    ip(&["-n", ns, "addr", "add", &format!("10.{net}.0.{number}/24"), "dev", device]);
-    ip(&["-n", ns, "addr", "add", &format!("fd{net}::{number}/64"), "dev", device, "nodad"]);
+/// The `ip` commands that bring up `lo` and a device with its addresses.
+fn configure(device: &str, net: u8, number: u8) -> String {
+    format!(
+        "link set lo up\nlink set {device} up\n\
+         addr add 10.{net}.0.{number}/24 dev {device}\naddr add fd{net}::{number}/64 dev {device} nodad\n"
+    )
+}
+
+fn default_routes(net: u8) -> String {
+    format!("route add 0.0.0.0/0 via 10.{net}.0.254\nroute add ::/0 via fd{net}::254\n")
+}
+
+/// Runs `ip` commands, one per line, in a namespace.
+#[track_caller]
+pub fn ip_batch(ns: &str, commands: &str) {
+    let spawn = || Command::new("ip").args(["-batch", "-"]).stdin(Stdio::piped()).spawn();
+    let mut child = NetNs::named(ns).unwrap().run(spawn).unwrap().unwrap();
+    writeln!(child.stdin.take().unwrap(), "{commands}").unwrap();
+    assert!(child.wait().unwrap().success(), "in {ns}:\n{commands}");
+}
+
+/// Runs a command in a network namespace, asserts success and returns its output. Unlike `ip netns exec`, this does not
+/// remount `/sys`.
+#[track_caller]
+pub fn run_in(netns: &NetNs, command: &[&str]) -> String {
+    stdout_of(&netns.run(|| Command::new(command[0]).args(&command[1..]).output()).unwrap().unwrap())
 }
 
 pub fn ip(args: &[&str]) -> String {

@@ -29,15 +29,13 @@ impl Segment {
 
     fn start(&self, at: At, port: u16) -> Process {
         let program = std::env::current_exe().unwrap();
-        let mut child = Command::new("ip")
-            .args(["netns", "exec", &self.name(at)])
-            .arg(program)
+        let mut command = Command::new(program);
+        command
             .args(["--exact", "peer_process", "--ignored", "--nocapture"])
             .env(SERVED, port.to_string())
             .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
+            .stdout(Stdio::piped());
+        let mut child = self.netns(at).run(|| command.spawn()).unwrap().unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
         assert!(lines.any(|line| line.unwrap().contains("listening")), "the peer's process did not start");
         Process { child, lines }

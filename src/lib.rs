@@ -10,7 +10,7 @@
 //!
 //! # Layers
 //!
-//! Each uses only those before it, which `tests/layers` holds.
+//! Each uses only those before it, which `tests/unprivileged/layers` holds.
 //!
 //! - `error`: errors, by what they ask of the caller
 //! - `fault`: what is broken, and what a client must then see. Pure

@@ -1,5 +1,5 @@
-//! What is done with input that may be anything. The fuzzer and `tests/corpus.rs` (which replays what the fuzzer has
-//! found worth keeping) have these in common.
+//! What is done with input that may be anything. The fuzzer and `tests/unprivileged/corpus.rs` (which replays what
+//! the fuzzer has found worth keeping) have these in common.
 
 use std::fmt::{Debug, Display};
 use std::str::FromStr;

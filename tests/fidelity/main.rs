@@ -2,7 +2,7 @@
 //! where its rules can be written. The client must not be able to tell them apart: by outcome, by time, by packet.
 //!
 //! A row is a failure and the location of the peer. `scripts/fidelity` runs every row as a test of its own.
-//! `scripts/test` runs the quick failures one at a time, each as one test of all its rows.
+//! `scripts/test` runs the quick rows as one test, so that they share one turn on the machine.
 
 mod cell;
 mod compare;
@@ -29,6 +29,7 @@ use testkit::concurrently;
 
 use crate::failures::Failure;
 use crate::mutation::Mutation;
+use crate::places::Location;
 
 /// What is to be done: `all` runs all, nothing what is quick, `real` compares each real failure with itself, and
 /// `table` and `json` tell what the last run found.
@@ -46,7 +47,7 @@ fn main() -> ExitCode {
     }
     let mut arguments = Arguments::from_args();
     arguments.test_threads.get_or_insert(ROWS_AT_ONCE);
-    let mut trials = if scope.is_empty() { quick_failures() } else { all_rows() };
+    let mut trials = if scope.is_empty() { vec![quick_rows()] } else { all_rows() };
     trials.push(Trial::test("mutations", || check_all(mutation::ALL, Mutation::check)));
     trials.push(Trial::test("named-differences-are-about-cells", || {
         let cells: Vec<_> = cell::Cell::all().map(|cell| cell.name()).collect();
@@ -55,26 +56,23 @@ fn main() -> ExitCode {
     libtest_mimic::run(&arguments, trials).exit_code()
 }
 
-fn quick_failures() -> Vec<Trial> {
-    let trial = |failure: &'static Failure| {
-        let check = move |location: &_| row::check(failure, *location);
-        Trial::test(failure.name, move || check_all(failure.locations, check))
+fn quick_rows() -> Trial {
+    let quick: Vec<_> = rows().filter(|(failure, _)| failure.fast).collect();
+    Trial::test("quick-rows", move || check_all(&quick, |(failure, location)| row::check(failure, *location)))
+}
+
+fn all_rows() -> Vec<Trial> {
+    let trial = |(failure, location): (&'static Failure, Location)| {
+        Trial::test(failure.row(location), move || row::check(failure, location).map_err(Into::into))
     };
-    failures::ALL.iter().filter(|failure| failure.fast).map(trial).collect()
+    rows().map(trial).collect()
 }
 
 /// The longest rows come first.
-fn all_rows() -> Vec<Trial> {
-    let mut trials = Vec::new();
+fn rows() -> impl Iterator<Item = (&'static Failure, Location)> {
     let mut failures: Vec<_> = failures::ALL.iter().collect();
     failures.sort_by_key(|failure| std::cmp::Reverse(failure.timeout));
-    for failure in failures {
-        for location in failure.locations {
-            trials
-                .push(Trial::test(failure.row(*location), move || row::check(failure, *location).map_err(Into::into)));
-        }
-    }
-    trials
+    failures.into_iter().flat_map(|failure| failure.locations.iter().map(move |location| (failure, *location)))
 }
 
 /// Checks the cases concurrently, unless the CPUs are emulated, and reports all errors.

@@ -8,7 +8,8 @@ use crate::compare::compare;
 use crate::failures::{self, Failure};
 use crate::places::{Family, Location, NetnsFacts, Rig};
 use crate::probes::Probe;
-use crate::row::{run, run_with};
+use crate::record::record;
+use crate::row::run;
 
 /// A way to break the mechanism, and what a client must then see.
 pub(crate) struct Mutation {
@@ -120,7 +121,7 @@ impl Mutation {
         let failure = failures::ALL.iter().find(|failure| failure.name == self.failure).unwrap();
         let (real, broken) = thread::scope(|scope| {
             let real = scope.spawn(|| run(failure, Location::Segment, None));
-            let broken = scope.spawn(|| run_with(failure, Location::Segment, |rig| self.simulate(failure, rig), None));
+            let broken = scope.spawn(|| record(failure, Location::Segment, |rig| self.simulate(failure, rig), None));
             (real.join().unwrap(), broken.join().unwrap())
         });
         let mut green = Vec::new();

@@ -1,6 +1,7 @@
 //! What a client saw in one run: by each probe, and on its link.
 
 use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -8,12 +9,16 @@ use testkit::net::At;
 
 use crate::failures::Failure;
 use crate::pace;
-use crate::places::{Family, Rig};
+use crate::places::{Family, Location, Rig};
 use crate::probes::Probe;
 use crate::wire::Taps;
 
 /// From the event to the probes: what the event sends by itself has arrived.
 const SETTLE: Duration = Duration::from_millis(20);
+
+/// Held from the set-up of a run until its probes have started. Only that part needs much CPU time, and concurrent runs
+/// would delay each other's first packets.
+static STARTING: Mutex<()> = Mutex::new(());
 
 /// What one probe saw by one family. Times are milliseconds since the event was complete, or since the probe began if
 /// that was later.
@@ -40,8 +45,16 @@ pub(crate) type Later<'a> = (Duration, &'a dyn Fn(&Rig));
 /// What one run showed.
 pub(crate) type Record = BTreeMap<(Family, Probe), Seen>;
 
-/// Opens what is to be open, lets the event happen, looks, and gives what was seen.
-pub(crate) fn record(rig: &mut Rig, failure: &Failure, event: impl FnOnce(&mut Rig), later: Option<Later>) -> Record {
+/// Builds a rig for the failure, opens connections, runs the event and returns what the probes observed.
+pub(crate) fn record(
+    failure: &Failure,
+    location: Location,
+    event: impl FnOnce(&mut Rig),
+    later: Option<Later>,
+) -> Record {
+    let starting = STARTING.lock().unwrap_or_else(PoisonError::into_inner);
+    let rig = &mut Rig::new(location, failure.needs_etcd());
+    (failure.prepare)(rig);
     let (probes, timeout) = (failure.probes, failure.timeout + pace::longer());
     let client = rig.segment.netns(At::Client);
     let taps = Taps::start(rig);
@@ -59,6 +72,7 @@ pub(crate) fn record(rig: &mut Rig, failure: &Failure, event: impl FnOnce(&mut R
         thread::sleep(SETTLE);
         let threads: Vec<_> =
             open.into_iter().map(|(probe, open)| (probe, scope.spawn(move || open.finish(zero, happened)))).collect();
+        drop(starting);
         if let Some((after, change)) = later {
             thread::sleep((happened + after).saturating_duration_since(Instant::now()));
             change(rig);

@@ -9,7 +9,7 @@ use crate::failures::Failure;
 use crate::known;
 use crate::pace;
 use crate::places::{Location, NetnsFacts, Rig};
-use crate::record::{Later, Record, record};
+use crate::record::{Record, record};
 
 /// How often a row is measured again, alone, because the outcomes agree and something else differs without a name: the
 /// machine has other things to do, and a difference that is one shows every time.
@@ -54,6 +54,7 @@ fn measure(failure: &'static Failure, location: Location) -> Vec<Result> {
         for (cell, fresh) in fresh {
             let (_, old) = results.iter_mut().find(|(known, _)| *known == cell).unwrap();
             if is_again(old) {
+                eprintln!("measured again: {}: {}", old.cell, old.difference.told.join("; "));
                 *old = Result { repeats: old.repeats + 1, ..fresh };
             }
         }
@@ -105,17 +106,5 @@ pub(crate) fn run(failure: &Failure, location: Location, vantage: Option<NetnsFa
         Some(vantage) => drop(rig.segment.playdead(vantage.at(), "heal")),
     };
     let later = failure.mended_after().map(|after| (after, &mend as &dyn Fn(&Rig)));
-    run_with(failure, location, event, later)
-}
-
-/// What the client sees of whatever happens to a peer that is prepared for this failure.
-pub(crate) fn run_with(
-    failure: &Failure,
-    location: Location,
-    event: impl FnOnce(&mut Rig),
-    later: Option<Later>,
-) -> Record {
-    let mut rig = Rig::new(location, failure.needs_etcd());
-    (failure.prepare)(&mut rig);
-    record(&mut rig, failure, event, later)
+    record(failure, location, event, later)
 }

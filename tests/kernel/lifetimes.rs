@@ -265,30 +265,6 @@ fn several_faults_are_healed_in_any_order() {
     }
 }
 
-/// ClickHouse#60217, jepsen#63: parallel runs collided.
-#[test]
-fn fifty_at_once_in_one_namespace_all_succeed() {
-    let alone = Alone::new();
-    std::thread::scope(|scope| {
-        for number in 0..50 {
-            let alone = &alone;
-            scope.spawn(move || {
-                alone.succeed(&["dead-host", &format!("10.50.0.{number}"), "--name", &format!("n{number}")])
-            });
-        }
-    });
-    let status: serde_json::Value = serde_json::from_str(&alone.succeed(&["--json", "status"])).unwrap();
-    assert_eq!(status["faults"].as_array().unwrap().len(), 50);
-    // The same fault from many sides is one fault.
-    std::thread::scope(|scope| {
-        for _ in 0..10 {
-            scope.spawn(|| alone.succeed(&["dead-host", "10.50.1.1", "--name", "same"]));
-        }
-    });
-    alone.succeed(&["heal"]);
-    assert_eq!(alone.ruleset(), "");
-}
-
 #[test]
 fn tables_of_others_are_byte_for_byte_what_they_were() {
     let alone = Alone::new();

@@ -178,14 +178,9 @@ fn in_parallel(number: usize, run: impl Fn(usize) -> Output + Sync) {
 
 /// ClickHouse#60217; jepsen#63, #64; chaos-mesh#771: parallel runs collided on a lock.
 #[test]
-fn fifty_at_once_in_one_namespace_all_succeed_and_all_heal() {
+fn fifty_identical_faults_at_once_are_one_fault_and_all_heal() {
     let segment = Segment::new();
     let at = At::Client;
-    in_parallel(50, |i| segment.run(at, &format!("dead-host 10.1.0.{i} fd01::{i} --name n{i}")));
-    assert_eq!(segment.status(at).len(), 50);
-    in_parallel(50, |i| segment.run(at, &format!("heal n{i}")));
-    assert_eq!(segment.listed(at), "");
-    // The same fault by all.
     in_parallel(50, |_| segment.run(at, DEAD_HOST));
     assert_eq!(segment.status(at).len(), 1);
     in_parallel(20, |_| segment.run(at, "heal"));

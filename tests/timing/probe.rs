@@ -45,7 +45,9 @@ fn unusual(segment: &Segment, event: impl FnOnce()) -> Vec<Observation> {
 fn assert_ends(seen: &[Observation], probe: Probe, outcome: &Outcome, took: std::ops::Range<f64>) {
     for observation in by(seen, probe) {
         assert_eq!(&observation.outcome, outcome, "{observation:#?}");
-        assert!(took.contains(&observation.took_ms), "{observation:#?}");
+        // The keepalive timer runs from the handshake, which was before the event.
+        let timer_start = if probe == Probe::Keepalive { observation.started_ms } else { 0.0 };
+        assert!(took.contains(&(observation.took_ms - timer_start)), "{observation:#?}");
     }
 }
 

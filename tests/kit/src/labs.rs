@@ -21,10 +21,15 @@ pub struct Lab {
 impl Lab {
     /// With fast elections: a leader that hears nothing is one no more after half a second.
     pub fn up(members: u8) -> Self {
+        Self::with_heartbeat(members, 50)
+    }
+
+    /// The election timeout is ten heartbeats.
+    pub fn with_heartbeat(members: u8, heartbeat_ms: u32) -> Self {
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
         let nanos = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap().subsec_nanos();
         let lab = Self { name: format!("c{}-{nanos:x}-{number}", std::process::id()) };
-        lab.done(&format!("lab up --lab {} --etcd {members} --heartbeat-interval 50", lab.name));
+        lab.done(&format!("lab up --lab {} --etcd {members} --heartbeat-interval {heartbeat_ms}", lab.name));
         lab
     }
 

@@ -8,7 +8,8 @@ use crate::labs::Lab;
 /// Runs a scenario on a new lab and returns its summary. It must pass and leave no fault active.
 #[track_caller]
 pub fn run_shipped(name: &str, members: u8) -> String {
-    let lab = Lab::up(members);
+    // etcd's default, with which users run these scenarios.
+    let lab = Lab::with_heartbeat(members, 100);
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/scenarios").join(name).with_extension("toml");
     let out = lab.file("made", "").replace("made", "out");
     let output = lab.run(&format!("run {} --lab LAB --out {out}", file.display()));

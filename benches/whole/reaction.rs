@@ -1,8 +1,10 @@
-//! How quickly playdead ends connections, gives up a health check, and exits after a signal.
+//! How quickly playdead ends connections, gives up a health check, exits after a signal, writes a long record, and
+//! commits on several hosts.
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::{TcpListener, TcpStream};
 use std::os::fd::OwnedFd;
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
@@ -36,6 +38,9 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
     let nodes = tempfile("reaction-nodes", &["a", "b", "c"].map(hung_node).concat())?;
     let steps = "steps = [{ sleep = \"1ms\" }, { run.command = \"sleep 60\" }]";
     let scenario = tempfile("reaction-scenario", &format!("nodes.a.netns = \"{}\"\n{steps}\n", places.name(0)))?;
+    let repeat = "steps = [{ repeat = { times = 20000, steps = [{ sleep = \"0s\" }] } }]";
+    let long = tempfile("reaction-long", &format!("seed = 1\nnodes.a.netns = \"{}\"\n{repeat}\n", places.name(0)))?;
+    let directory = Path::new(PLAYDEAD).parent().context("playdead has no directory")?.display();
     let sleeper = |signal| time_to_exit("sh", &["-c", "echo; exec sleep 60"], signal);
     let rows = vec![
         compare(
@@ -62,8 +67,21 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
             "sleep",
             &|| sleeper(Signal::SIGTERM),
         )?,
+        compare("run of 20,000 steps with --out", &|| time_with_record(&long), "without --out", &|| {
+            Ok(process::line(PLAYDEAD, &format!("run {long}"))?.ms)
+        })?,
+        compare(
+            "2 remote nodes, first to last cut",
+            &|| {
+                partition_spread(&places, |name| {
+                    format!("via = \"ip netns exec {name} env PATH={directory}:/usr/bin\"")
+                })
+            },
+            "2 local nodes",
+            &|| partition_spread(&places, |name| format!("netns = \"{name}\"")),
+        )?,
     ];
-    [nodes, scenario].iter().try_for_each(std::fs::remove_file)?;
+    [nodes, scenario, long].iter().try_for_each(std::fs::remove_file)?;
     Ok(rows)
 }
 
@@ -103,4 +121,24 @@ fn time_to_exit(program: &str, arguments: &[&str], signal: Signal) -> Result<f64
     kill(Pid::from_raw(child.id().cast_signed()), signal)?;
     child.wait()?;
     Ok(start.elapsed().as_secs_f64() * 1e3)
+}
+
+fn time_with_record(scenario: &str) -> Result<f64> {
+    let record = format!("{scenario}.record");
+    let took = process::line(PLAYDEAD, &format!("run {scenario} --out {record}"))?;
+    std::fs::remove_dir_all(record)?;
+    Ok(took.ms)
+}
+
+/// The `spread_ms` of a partition between two namespaces. `selector` returns a node's entry for a namespace name.
+fn partition_spread(places: &Places, selector: impl Fn(&str) -> String) -> Result<f64> {
+    let nodes = tempfile(
+        "reaction-spread",
+        &format!("nodes.a.{}\nnodes.b.{}\n", selector(places.name(0)), selector(places.name(1))),
+    )?;
+    let (report, _) =
+        process::output(PLAYDEAD, &process::words(&format!("--json --nodes {nodes} partition a b --for 1m")))?;
+    process::line(PLAYDEAD, &format!("--nodes {nodes} heal"))?;
+    std::fs::remove_file(nodes)?;
+    serde_json::from_str::<serde_json::Value>(&report)?["spread_ms"].as_f64().context("no spread_ms")
 }

@@ -164,13 +164,11 @@ impl<'a> Story<'a> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, Instant};
-
     use super::super::{junit, summary, timeline};
     use super::*;
 
     #[test]
-    fn many_steps_are_drawn_in_no_time() {
+    fn every_view_includes_the_last_of_many_steps() {
         let of_step = |number: u32| {
             let begin = Event::Begin { text: "sleep".into(), late_ms: None };
             [begin, Event::End { took_ms: 0.0, failed: None }].map(|event| Stamped {
@@ -181,12 +179,10 @@ mod tests {
             })
         };
         let events: Vec<_> = (0..20_000).flat_map(of_step).collect();
-        let start = Instant::now();
         let story = Story::new(&events);
         let outputs = HashMap::new();
         let drawn = [summary::summary(&story), junit::junit(&story, &outputs).unwrap(), timeline::svg(&story)];
         assert!(drawn.iter().all(|drawn| drawn.contains("1.19999.1")));
-        assert!(start.elapsed() < Duration::from_secs(20), "{:?}", start.elapsed());
     }
 
     #[test]

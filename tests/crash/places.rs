@@ -11,8 +11,7 @@ use playdead::fault::Name;
 use playdead::linux::netns::NetNs;
 use testkit::cli::{playdead, timeless, words};
 use testkit::eventually;
-use testkit::net::ip;
-use testkit::net::run_in;
+use testkit::net::{ip, run_in};
 
 static COUNT: AtomicU32 = AtomicU32::new(0);
 

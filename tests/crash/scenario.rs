@@ -8,8 +8,7 @@ use std::process::Command;
 use libtest_mimic::Trial;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use testkit::cli::playdead;
-use testkit::cli::program;
+use testkit::cli::{playdead, program};
 use testkit::eventually;
 use testkit::process::is_running;
 

@@ -136,6 +136,7 @@ struct Found {
 
 impl Found {
     fn add(&mut self, at: usize, run: &Run, subject: &mut impl Subject) {
+        eprintln!("checking after call {at}: {:?}", run.end);
         match subject.look(run) {
             Ok(left) => *self.left.entry(left).or_default() += usize::from(matches!(run.end, End::Killed(_))),
             Err(wrong) => {

@@ -9,10 +9,9 @@ use playdead::fault::signature::{Expect, judge};
 use playdead::fault::verb;
 use playdead::lab::node;
 use playdead::probe::{Options, Watch};
-use testkit::cli::playdead;
-use testkit::cli::program;
-use testkit::eventually;
+use testkit::cli::{playdead, program};
 use testkit::labs::Lab;
+use testkit::{eventually, tcp};
 
 /// The IPv6 connect to whom a router refuses fails with its first retransmission, after a second, or, if that drew no
 /// error for there were too many, with the second.
@@ -54,6 +53,7 @@ fn look(lab: &Lab, fault: &str) -> Vec<Observation> {
     let options = Options { timeout: PATIENCE, probes: Probe::USUAL.to_vec(), ..Options::default() };
     let agent = agent.namespace().unwrap();
     let mut watch = Watch::open(&agent, &targets, &options).unwrap();
+    tcp::wait_until_accepted(&member.namespace().unwrap());
     watch.event();
     let words = words(lab, fault);
     assert!(std::process::Command::new(&words[0]).args(&words[1..]).status().unwrap().success(), "{words:?}");

@@ -1,8 +1,7 @@
 //! `playdead flap`: a machine or a process that comes and goes, as its client sees it, and at which times.
 
 use std::collections::HashSet;
-use std::io::Write;
-use std::io::{ErrorKind, Read};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Stdio};
 use std::thread::sleep;
@@ -14,9 +13,8 @@ use playdead::linux::netns::NetNs;
 use playdead::linux::timer;
 use serde_json::Value;
 use testkit::cli::playdead;
-use testkit::eventually;
 use testkit::labs::Lab;
-use testkit::tcp;
+use testkit::{eventually, tcp};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -106,7 +104,7 @@ fn a_machine_and_a_process_come_and_go_and_a_client_sees_each_state_as_that_fail
     for (what, failure) in
         [("dead-host etcd1", ErrorKind::TimedOut), ("dead-process etcd1:2379", ErrorKind::ConnectionRefused)]
     {
-        let mut child = start(&lab, &format!("{what} --down 300ms --up 400ms --cycles 4"));
+        let mut child = start(&lab, &format!("{what} --down 800ms --up 400ms --cycles 4"));
         let samples = sample(&lab, &mut child);
         let document = document(child);
         assert!(edges(&document, 8).len() >= 4, "{document}");
@@ -159,7 +157,7 @@ fn a_process_that_dies_again_and_again_takes_no_more_room() {
 }
 
 #[test]
-fn transitions_follow_an_absolute_schedule_and_are_never_early() {
+fn transitions_are_planned_at_even_intervals_and_never_early() {
     let lab = Lab::up(1);
     let document = document(start(&lab, "dead-host etcd1 --down 100ms --up 100ms --for 3s"));
     let edges = edges(&document, 30);
@@ -213,11 +211,11 @@ fn it_ends_with_its_process_with_heal_and_with_its_command() {
 #[test]
 fn the_kernel_ends_what_a_stopped_process_does_not() {
     let lab = Lab::up(1);
-    let mut child = start(&lab, "dead-host etcd1 --down 3s --up 100ms");
+    let mut child = start(&lab, "dead-host etcd1 --down 3s --up 1ms");
     wait_until_down(&lab);
     send(&child, Signal::SIGSTOP);
-    eventually("the down phase has expired", || !lab.is_cut("agent", "etcd1"));
-    assert!(lab.pings("agent", "etcd1"), "still active");
+    lab.wait_until_reachable("agent", "etcd1");
+    assert_ne!(lab.listed("agent"), "", "the stopped process still owns its tables");
     child.kill().unwrap();
     child.wait().unwrap();
 }

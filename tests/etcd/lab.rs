@@ -1,8 +1,9 @@
 //! `playdead lab`, as its users run it: real namespaces, real etcd. Needs root and etcd, and fails without.
 
 use std::fs;
+use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
@@ -238,10 +239,12 @@ fn a_killed_up_leaves_what_down_can_remove_and_an_interrupted_one_nothing() {
             "--etcd-flag=--initial-election-tick-advance=false",
         ];
         // With these flags the first election takes a minute, so `up` cannot finish before the signal.
-        let mut up = Command::new(program()).args(words).spawn().unwrap();
+        let up = Command::new(program()).args(words).stderr(Stdio::piped()).spawn().unwrap();
         std::thread::sleep(Duration::from_millis(ms));
         Command::new("kill").args(["-s", signal, &up.id().to_string()]).status().unwrap();
-        assert!(!up.wait().unwrap().success());
+        let output = up.wait_with_output().unwrap();
+        let was_interrupted = output.status.code() == Some(1) && text(&output.stderr).contains("interrupted");
+        assert!(output.status.signal().is_some() || was_interrupted, "{output:?}");
         if signal == "KILL" {
             lab.done(&["down", "--purge"]);
         }

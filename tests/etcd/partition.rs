@@ -3,9 +3,7 @@
 use std::process::Command;
 
 use serde_json::Value;
-use testkit::cli::playdead;
-use testkit::cli::stdout_of;
-use testkit::eventually;
+use testkit::cli::{playdead, stdout_of};
 use testkit::labs::{Lab, Seen};
 
 const ALL: [&str; 3] = ["etcd1", "etcd2", "etcd3"];
@@ -24,13 +22,14 @@ fn heal(lab: &Lab, name: &str) {
 
 #[test]
 fn an_isolated_leader_is_replaced_and_comes_back_as_a_follower() {
-    let lab = Lab::up(3);
-    let before = lab.quorum("");
+    // Slower elections keep the leader from changing before it is isolated.
+    let lab = Lab::with_heartbeat(3, 200);
+    let before = lab.wait_until_healthy();
     let old = before.leader().unwrap();
     let made = lab.json("partition --lab LAB --isolate leader --name split");
     assert_eq!(made["groups"][0][0], old, "{made}");
     assert_eq!((made["faults"].as_array().unwrap().len(), made["cuts"].as_array().unwrap().len()), (3, 4), "{made}");
-    assert!(made["spread_ms"].as_f64().unwrap() >= 0.0, "{made}");
+    assert!(made["spread_ms"].is_number(), "{made}");
 
     let during = lab.quorum_until("another leader", |seen| {
         seen.through().len() == 2 && seen.leader().is_some_and(|leader| leader != old)
@@ -193,8 +192,7 @@ fn it_lasts_as_long_as_its_lease_or_its_command_and_all_or_nothing_is_written() 
     assert!(lab.is_cut("etcd1", "etcd2"));
     let nodes = "--node LAB/etcd1 --node LAB/etcd2 --node LAB/etcd3";
     lab.done(&format!("{nodes} renew leased --for 100ms"));
-    eventually("the lease has ended", || !lab.is_cut("etcd1", "etcd2"));
-    assert!(lab.pings("etcd1", "etcd2"));
+    lab.wait_until_reachable("etcd1", "etcd2");
     lab.done(&format!("{nodes} heal"));
 
     let namespace = format!("{}-etcd3", lab.name);

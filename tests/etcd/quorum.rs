@@ -1,15 +1,14 @@
 //! `playdead quorum` on real etcd: three answers about every member that must not be mixed up.
 
 use testkit::cli::program;
-use testkit::labs::Lab;
-use testkit::labs::Seen;
+use testkit::labs::{Lab, Seen};
 
 const YES: [&str; 3] = ["yes", "yes", "yes"];
 
 #[test]
 fn a_dead_a_stopped_and_a_lonely_member_are_told_apart() {
     let lab = Lab::up(3);
-    let seen = lab.quorum("");
+    let seen = lab.wait_until_healthy();
     assert_eq!(["etcd1", "etcd2", "etcd3"].map(|member| seen.own(member)), [YES; 3]);
     assert!(seen.leader().is_some_and(|leader| leader.starts_with("etcd")) && seen.term().is_some());
 
@@ -33,7 +32,7 @@ fn a_dead_a_stopped_and_a_lonely_member_are_told_apart() {
     lab.done("lab start LAB/etcd2");
     lab.done("lab start LAB/etcd3");
     lab.done("quorum --lab LAB --wait 60s");
-    assert_eq!(lab.quorum("").own("etcd1"), YES);
+    assert_eq!(lab.wait_until_healthy().own("etcd1"), YES);
 }
 
 #[test]

@@ -9,8 +9,7 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
-use testkit::cli::playdead;
-use testkit::cli::program;
+use testkit::cli::{playdead, program};
 use testkit::eventually;
 use testkit::labs::Lab;
 use testkit::process::is_running;
@@ -409,8 +408,9 @@ fn a_signal_in_the_middle_of_a_look_or_a_command_is_no_result_of_it() {
         ("expectation", "probe = \"10.77.0.99:1 --node agent --only connect,udp --timeout 1h --expect alive\""),
         ("command", "run = { command = \"sleep 3600\" }"),
         ("wait", "wait = { no-quorum = \"all\", within = \"1h\" }"),
-        ("name", "pick = { as = \"x\", command = \"sleep 3600\" }"),
-        ("restart", "restart = { nodes = \"etcd1\", ready.command = \"sleep 3600\", within = \"1h\" }"),
+        // These two commands have timeouts of their own, which must not be what ends them.
+        ("name", "pick = { as = \"x\", command = \"sleep 9; touch outlived\" }"),
+        ("restart", "restart = { nodes = \"etcd1\", ready.command = \"sleep 9; touch outlived\", within = \"1h\" }"),
         ("silent", "pause = \"etcd1\"\n[[steps]]\nwait = { quorum = \"all\", within = \"1h\" }"),
     ] {
         let steps = format!(
@@ -422,6 +422,7 @@ fn a_signal_in_the_middle_of_a_look_or_a_command_is_no_result_of_it() {
         eventually("the last step has begun", || play.read("events.jsonl").matches("\"begin\"").count() == count);
         kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGTERM).unwrap();
         assert_eq!(child.wait().unwrap().code(), Some(1), "{name}");
+        assert!(!play.out.with_file_name("outlived").exists(), "{name}: the signal did not end the command");
         assert_eq!(node_state(&lab, "etcd1"), "runs true", "{name}");
         assert_eq!(of(&play.events(), "finish")[0]["outcome"], "interrupted", "{name}");
     }
@@ -536,14 +537,12 @@ fn a_flap_goes_on_while_the_scenario_does_and_each_edge_is_in_the_record() {
         flap = "dead-process etcd1:2379 --node agent --up 200ms --down 200ms --name shaky"
         [[steps]]
         wait = { command = "[ $(grep -c '\"edge\"' flap/events.jsonl) -ge 4 ]", within = "60s" }
-
-[[steps]]
-expect = { probe = "etcd1:2379 --node agent --only connect --expect dead-process", within = "60s" }
-
-[[steps]]
-heal = "shaky"
         [[steps]]
-        flap = "dead-host etcd1 --node agent --up 50ms --down 500ms --cycles 3 --name short"
+        expect = { probe = "etcd1:2379 --node agent --only connect --expect dead-process", within = "60s" }
+        [[steps]]
+        heal = "shaky"
+        [[steps]]
+        flap = "dead-host etcd1 --node agent --up 50ms --down 1s --cycles 3 --name short"
         [[steps]]
         wait = { command = "grep -q '\"over\"' flap/events.jsonl", within = "60s" }
         [[steps]]

@@ -11,7 +11,7 @@ fn etcdctl(lab: &Lab, from: &str, words: &str) -> String {
 #[test]
 fn an_etcd_follower_that_seems_dead_gets_none_of_the_later_writes() {
     let lab = Lab::up(3);
-    let seen = lab.quorum("");
+    let seen = lab.wait_until_healthy();
     let leader = seen.leader().unwrap();
     let follower = if leader == "etcd1" { "etcd2" } else { "etcd1" };
     let own = || etcdctl(&lab, follower, "--endpoints 127.0.0.1:2379 get k --consistency=s --print-value-only");

@@ -2,7 +2,7 @@
 //! where its rules can be written. The client must not be able to tell them apart: by outcome, by time, by packet.
 //!
 //! A row is a failure and the location of the peer. `scripts/fidelity` runs every row as a test of its own.
-//! `scripts/test` runs the quick rows as one test, so that they share one turn on the machine.
+//! `scripts/test` runs the quick rows concurrently in one test, because nextest runs each of these tests alone.
 
 mod cell;
 mod compare;
@@ -23,8 +23,7 @@ mod wire;
 
 use std::process::ExitCode;
 
-use libtest_mimic::Failed;
-use libtest_mimic::{Arguments, Trial};
+use libtest_mimic::{Arguments, Failed, Trial};
 use testkit::concurrently;
 
 use crate::failures::Failure;

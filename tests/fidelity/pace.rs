@@ -1,10 +1,9 @@
 //! How slow this machine is. On one whose processors are emulated a command takes seconds to start, and two real failures
 //! are farther apart than elsewhere.
 
-use std::env;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{env, thread};
 
 /// As long as this one sleeps.
 const NAP: Duration = Duration::from_millis(5);

@@ -3,8 +3,6 @@
 use std::net::{IpAddr, SocketAddr, TcpStream};
 
 use playdead::linux::netns::NetNs;
-use playdead::linux::sockets::connections;
-use testkit::eventually;
 use testkit::net::{At, Segment, ip};
 use testkit::tcp;
 
@@ -201,8 +199,7 @@ impl Rig {
     /// acknowledged is sent again.
     pub(crate) fn wait_until_quiet(&self) {
         let ns = self.peer();
-        let accepted = || connections(&ns).unwrap().iter().all(|connection| connection.accepted);
-        eventually("every connection is accepted", accepted);
+        tcp::wait_until_accepted(&ns);
         for ns in [self.segment.client(), ns] {
             tcp::wait_until_acknowledged(&ns);
         }

@@ -8,10 +8,9 @@ use std::time::{Duration, Instant};
 use playdead::linux::netns::NetNs;
 use playdead::probe::{Keepalive, Observation, Options, Outcome, Probe as Library, Watch, What};
 
-use crate::etcd;
-use crate::pace;
 use crate::places::{Family, Rig};
 use crate::record::Seen;
+use crate::{etcd, pace};
 
 /// The first port; the probe's number is added.
 const FIRST_PORT: u16 = 2379;
@@ -246,8 +245,14 @@ pub(crate) fn called_back_at(on_loopback: bool) -> u16 {
 }
 
 fn end_of(mut stream: TcpStream, happened: Instant, until: Instant) -> Seen {
-    stream.set_read_timeout(Some(until.saturating_duration_since(Instant::now()))).unwrap();
-    let end = stream.read(&mut [0; 16]);
+    let end = loop {
+        let left = until.saturating_duration_since(Instant::now());
+        stream.set_read_timeout(Some(left.max(Duration::from_millis(1)))).unwrap();
+        match stream.read(&mut [0; 16]) {
+            Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
+            end => break end,
+        }
+    };
     let took_ms = happened.elapsed().as_secs_f64() * 1e3;
     let (outcome, timed) = match end {
         Ok(0) => ("end of file".to_owned(), true),

@@ -8,9 +8,8 @@ use comfy_table::{CellAlignment, Table};
 use serde_json::json;
 
 use crate::cell::{Cell, Result};
-use crate::failures;
 use crate::places::{Family, Location, NetnsFacts};
-use crate::{draw, row};
+use crate::{draw, failures, row};
 
 /// Where the picture goes, if anywhere.
 const PICTURE: &str = "PLAYDEAD_FIDELITY_SVG";

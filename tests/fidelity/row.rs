@@ -6,10 +6,9 @@ use std::thread;
 use crate::cell::{Cell, Result};
 use crate::compare::compare;
 use crate::failures::Failure;
-use crate::known;
-use crate::pace;
 use crate::places::{Location, NetnsFacts, Rig};
 use crate::record::{Record, record};
+use crate::{known, pace};
 
 /// How often a row is measured again, alone, because the outcomes agree and something else differs without a name: the
 /// machine has other things to do, and a difference that is one shows every time.

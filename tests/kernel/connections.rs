@@ -1,19 +1,15 @@
 //! `Connections::Open` and `New`: a NAT, load balancer or firewall that forgot its connections, and one that takes no more.
 
 use std::io::{ErrorKind, Read, Write};
-use std::net::SocketAddr;
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use playdead::{Connections, Fault};
-use socket2::SockRef;
-use socket2::{Domain, Type};
-use testkit::concurrently;
-use testkit::counters::matched_by_fault;
-use testkit::counters::without_retransmits;
+use socket2::{Domain, SockRef, Type};
+use testkit::counters::{matched_by_fault, without_retransmits};
 use testkit::net::view::BRIEF;
 use testkit::net::{At, PORT, Segment, at_port, host_fault, port_fault, targets};
-use testkit::tcp;
+use testkit::{concurrently, receive, tcp};
 
 const EVERYWHERE: [At; 3] = [At::Client, At::Peer, At::Switch];
 
@@ -98,7 +94,7 @@ fn a_connection_that_only_its_ends_can_end_is_not_said_to_have_ended() {
     let listener = segment.netns(At::Peer).run(open).unwrap();
     listener.bind(&target.into()).unwrap();
     listener.listen(1).unwrap();
-    let mut client = segment.client().run(open).unwrap();
+    let client = segment.client().run(open).unwrap();
     client.connect(&target.into()).unwrap();
     let _accepted = listener.accept().unwrap();
     for at in [At::Client, At::Peer] {
@@ -106,8 +102,7 @@ fn a_connection_that_only_its_ends_can_end_is_not_said_to_have_ended() {
         let (said, noted) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
         assert!(!said.contains("ended"), "{at:?}: {said}");
         assert!(noted.contains("open connections that do not end: 1 (MPTCP or TCP-MD5"), "{at:?}: {noted}");
-        client.set_read_timeout(Some(BRIEF)).unwrap();
-        assert_eq!(client.read(&mut [0; 9]).map_err(|error| error.kind()), Err(ErrorKind::WouldBlock), "{at:?}");
+        assert_eq!(receive(&client, BRIEF), Err(ErrorKind::WouldBlock), "{at:?}");
         segment.heal(at);
     }
     // Beside a server without it MPTCP is plain TCP.

@@ -5,13 +5,10 @@ use std::net::{SocketAddr, UdpSocket};
 
 use playdead::fault::signature::Expect;
 use playdead::{Fault, Outcome, Probe};
-use testkit::concurrently;
-use testkit::eventually;
-use testkit::net;
-use testkit::net::view::{ANSWER_TIMEOUT, ICMP_TIMEOUT};
-use testkit::net::view::{BRIEF, assert_alike, assert_met, assert_only, by};
+use testkit::net::view::{ANSWER_TIMEOUT, BRIEF, ICMP_TIMEOUT, assert_alike, assert_met, assert_only, by};
 use testkit::net::{At, PORT, Segment, host_fault, ip, port_fault, targets};
 use testkit::process::Background;
+use testkit::{concurrently, eventually, net, receive};
 
 /// What happens to the device by which the client reaches the peer.
 #[derive(Debug, Clone, Copy)]
@@ -124,9 +121,8 @@ fn a_router_that_says_no_is_heard_whatever_becomes_of_the_device() {
 /// How a datagram of so many bytes ends for its sender; a refusal comes with the next call.
 fn fate_of_datagram(segment: &Segment, target: SocketAddr, length: usize) -> Result<usize, ErrorKind> {
     let socket = segment.datagrams(target);
-    socket.set_read_timeout(Some(BRIEF)).unwrap();
     assert_eq!(socket.send(&vec![0; length]).unwrap(), length);
-    socket.recv(&mut [0; 8]).map_err(|error| error.kind())
+    receive(&socket, BRIEF)
 }
 
 /// A killed process's kernel refuses a datagram once its fragments are together again.

@@ -3,7 +3,7 @@
 use playdead::Fault;
 use playdead::fault::signature::Expect;
 use testkit::cli::playdead;
-use testkit::net::view::{BRIEF, assert_only};
+use testkit::net::view::{ANSWER_TIMEOUT, BRIEF, assert_only};
 use testkit::net::{At, PORT, Segment, host_fault, port_fault};
 
 /// Also a table that is called as ours are, one at our priority in every family, and one that keeps state.
@@ -47,7 +47,8 @@ fn foreign_tables_are_byte_for_byte_what_they_were_and_do_not_blunt_a_fault() {
                     if at == At::Switch && expect == Expect::DeadProcess {
                         continue;
                     }
-                    let (seen, fault) = segment.watch_fault(BRIEF, at, &fault);
+                    let timeout = if expect == Expect::Rebooted { ANSWER_TIMEOUT } else { BRIEF };
+                    let (seen, fault) = segment.watch_fault(timeout, at, &fault);
                     assert_only(expect, &seen);
                     let during = segment.listed(at);
                     before

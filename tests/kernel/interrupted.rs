@@ -1,7 +1,6 @@
 //! How faults end at every place, as the client sees it, and what is left when playdead is interrupted.
 
-use std::process::Command;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::Instant;
 
@@ -118,7 +117,7 @@ fn signals_are_passed_on_to_the_command() {
 fn killed_at_any_moment_it_leaves_the_whole_fault_or_none() {
     let segment = Segment::new();
     let line = format!("{DEAD} --name torn");
-    segment.meet_link_local(At::Client);
+    segment.pin_link_local(At::Client);
     let start = Instant::now();
     segment.playdead(At::Client, &line);
     let usual = start.elapsed();
@@ -130,6 +129,7 @@ fn killed_at_any_moment_it_leaves_the_whole_fault_or_none() {
         if turn >= 60 && seen.iter().all(|count| *count > 5) {
             break;
         }
+        assert!(turn < 300, "the kills miss the commit: {} left the fault, {} nothing", seen[0], seen[1]);
         let mut command = playdead();
         let mut child = command.args(["--netns", &segment.name(At::Client)]).args(words(&line)).spawn().unwrap();
         sleep(delay);

@@ -5,10 +5,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use playdead::{ErrorKind, Fault, InjectedFault, Netns, Partition};
-use testkit::eventually;
-use testkit::net;
-use testkit::net::targets;
-use testkit::net::{At, Segment};
+use testkit::net::{At, Segment, targets};
+use testkit::{eventually, net};
 
 const SERVER: &str = "10.99.0.2:2379";
 

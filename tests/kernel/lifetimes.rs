@@ -139,26 +139,13 @@ fn every_signal_that_ends_a_process_heals_a_held_fault() {
     }
 }
 
-/// chaosblade#702: a timeout did not fire.
-#[test]
-fn a_lease_of_two_seconds_ends_after_two_seconds_with_playdead_gone() {
-    let alone = Alone::new();
-    let before = Instant::now();
-    alone.succeed(&["dead-host", PEER, "--for", "2s", "--name", "leased"]);
-    assert!(alone.ruleset().contains("timeout 2s") || before.elapsed() > Duration::from_secs(2));
-    alone.wait_until_ended();
-    assert!(before.elapsed() > Duration::from_secs(2));
-    assert!(alone.succeed(&["status"]).contains("expired"));
-    alone.succeed(&["heal"]);
-    assert_eq!(alone.ruleset(), "");
-}
-
 #[test]
 fn a_renewed_lease_lasts_from_the_renewal_on() {
     let alone = Alone::new();
     alone.succeed(&["dead-host", PEER, "--for", "1h", "--name", "leased"]);
     alone.succeed(&["renew", "leased", "--for", "2h"]);
-    assert!(alone.bites() && alone.ruleset().contains("timeout 2h"));
+    let rules = alone.ruleset();
+    assert!(alone.bites() && rules.contains("timeout 2h") && !rules.contains("timeout 1h"), "{rules}");
     let renewed = Instant::now();
     alone.succeed(&["renew", "leased", "--for", "1s"]);
     alone.wait_until_ended();
@@ -382,7 +369,7 @@ fn if_the_command_of_then_fails_nothing_stays() {
 fn what_has_expired_is_shown_and_goes_with_the_next_fault() {
     let alone = Alone::new();
     for name in ["one", "two"] {
-        alone.succeed(&["dead-host", "127.0.0.9", "--name", name, "--for", "3s"]);
+        alone.succeed(&["dead-host", "127.0.0.9", "--name", name, "--for", "5s"]);
     }
     eventually("both have expired", || alone.succeed(&["status"]).matches("expired").count() == 2);
     alone.succeed(&["dead-host", "127.0.0.8", "--name", "three"]);

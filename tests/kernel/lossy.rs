@@ -17,6 +17,7 @@ use testkit::net::{At, OTHER_PORT, Segment, at_port, host_fault};
 fn a_fifth_of_the_packets_is_lost_each_way_and_no_sender_hears_of_it() {
     at_all(|segment, at| {
         let _server = segment.serve();
+        segment.freeze_neighbours();
         let _fault = segment.inject(at, &host_fault(|peer| Fault::lossy(peer, 20.0)));
         for target in at_port(OTHER_PORT) {
             let sent = 2000;
@@ -76,6 +77,7 @@ fn the_same_seed_loses_the_same_connections_everywhere_and_for_their_whole_life(
 fn lost_ports(at: At, seed: u32) -> BTreeSet<u16> {
     let segment = Segment::new();
     let _server = segment.serve();
+    segment.freeze_neighbours();
     let half = Kind::Lossy(Loss { per_myriad: 5000, scope: LossScope::Connection { seed } });
     let _fault = segment.inject(at, &host_fault(|peer| Fault::new(half, peer)));
     let ask = |port: u16| {

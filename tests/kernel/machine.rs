@@ -6,9 +6,9 @@ use std::net::{Ipv4Addr, UdpSocket};
 use nix::sys::socket::{setsockopt, sockopt};
 use playdead::Fault;
 use testkit::counters::matched_by_fault;
-use testkit::eventually;
 use testkit::net::view::BRIEF;
 use testkit::net::{At, Segment, host_fault, ip, targets};
+use testkit::{eventually, receive};
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 18);
 
@@ -19,7 +19,6 @@ fn a_machine_that_is_dead_hears_nothing_that_is_sent_to_all() {
     let hearing = |port: u16| {
         let socket = segment.netns(At::Peer).run(|| UdpSocket::bind(("0.0.0.0", port))).unwrap().unwrap();
         socket.join_multicast_v4(&GROUP, &Ipv4Addr::new(10, 99, 0, 2)).unwrap();
-        socket.set_read_timeout(Some(BRIEF)).unwrap();
         socket
     };
     let (group, all) = (hearing(9001), hearing(9002));
@@ -28,7 +27,7 @@ fn a_machine_that_is_dead_hears_nothing_that_is_sent_to_all() {
     let hears = || {
         sender.send_to(b"group", (GROUP, 9001)).unwrap();
         sender.send_to(b"all", "10.99.0.255:9002").unwrap();
-        [&group, &all].map(|socket| socket.recv(&mut [0; 8]).map_err(|error| error.kind()))
+        [&group, &all].map(|socket| receive(socket, BRIEF))
     };
     assert_eq!(hears(), [Ok(5), Ok(3)]);
     let fault = segment.inject(At::Peer, &host_fault(Fault::dead_host));
@@ -48,20 +47,25 @@ fn a_machine_that_is_dead_announces_no_address() {
              own = bytes([2, 0, 0, 0, 0, {last}]); ip = bytes([10, 99, 0, 2]); \
              s.send(b'\\xff' * 6 + own + bytes([8, 6, 0, 1, 8, 0, 6, 4, 0, 2]) + own + ip + own + ip)"
         );
-        segment.inside(At::Peer, &["python3", "-c", &script]);
+        segment.inside(At::Peer, &["/usr/bin/python3", "-c", &script]);
     };
     let is_believed = |last: u8| {
         let known = ip(&["-n", &segment.name(At::Client), "neigh", "show", "10.99.0.2"]);
         known.contains(&format!("02:00:00:00:00:{last:02x}"))
     };
-    announce(0x21);
-    eventually("the client has the new address", || is_believed(0x21));
+    // The client's own ARP requests can restore the real address.
+    let announce_until_believed = |last| {
+        eventually("the client has the new address", || {
+            announce(last);
+            is_believed(last)
+        });
+    };
+    announce_until_believed(0x21);
     let fault = segment.inject(At::Peer, &Fault::dead_host("10.99.0.2"));
     matched_by_fault(&segment.netns(At::Peer), || announce(0x22));
     assert!(!is_believed(0x22));
     segment.heal_fault(At::Peer, fault);
-    announce(0x23);
-    eventually("the client has the new address", || is_believed(0x23));
+    announce_until_believed(0x23);
 }
 
 #[test]
@@ -95,9 +99,8 @@ fn routers_before_a_dead_machine_answer() {
                 setsockopt(&socket, sockopt::Ipv6Ttl, &hops.into()).unwrap();
             }
             socket.connect(target).unwrap();
-            socket.set_read_timeout(Some(BRIEF)).unwrap();
             socket.send(b"probe").unwrap();
-            socket.recv(&mut [0; 8]).map_err(|error| error.kind())
+            receive(&socket, BRIEF)
         })
     };
     let both = |hops| [comes_back(hops), comes_back(64)];

@@ -8,15 +8,11 @@ use std::time::Duration;
 use playdead::fault::signature::Expect;
 use playdead::{Code, Fault, Kind, Loss, LossScope, Outcome, Probe};
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
-use testkit::DEADLINE;
-use testkit::counters::matched_by_fault;
-use testkit::eventually;
-use testkit::net;
+use testkit::counters::{matched_by_fault, without_retransmits};
 use testkit::net::places::at_all;
-use testkit::net::view::ICMP_TIMEOUT;
-use testkit::net::view::{BRIEF, assert_alike, assert_met, assert_only, by};
+use testkit::net::view::{ANSWER_TIMEOUT, BRIEF, ICMP_TIMEOUT, assert_alike, assert_met, assert_only, by};
 use testkit::net::{At, OTHER_PORT, PORT, Segment, at_port, host_fault, nobody, other_port, port_fault, targets};
-use testkit::tcp;
+use testkit::{DEADLINE, eventually, net, tcp};
 
 fn hush(peer: SocketAddr) -> Fault {
     Fault::new(Kind::Hush, peer)
@@ -47,7 +43,7 @@ fn hush_lets_a_living_process_talk() {
     at_all(|segment, at| {
         let _server = segment.serve();
         let _fault = segment.inject(at, &port_fault(PORT, hush));
-        let seen = segment.watch(BRIEF, || {});
+        let seen = segment.watch(ANSWER_TIMEOUT, || {});
         for probe in [Probe::Connect, Probe::Writing, Probe::Ping] {
             for seen in by(&seen, probe) {
                 assert_eq!(seen.outcome, Outcome::Answered, "{at:?}: {seen:#?}");
@@ -127,7 +123,7 @@ fn a_hung_process_takes_no_more_connections_than_wait_for_accept() {
         let hung = Kind::HungProcess((at != At::Peer).then_some(1));
         let _fault = segment.inject(at, &port_fault(BUSY, |peer| Fault::new(hung, peer)));
         for target in at_port(BUSY) {
-            let _queued = [segment.connect(target), segment.connect(target)];
+            let _queued = connect_one_by_one(segment, target, 2);
             segment.assert_connect_is_silent(at, target);
         }
     });
@@ -144,8 +140,18 @@ fn sockets_that_share_a_port_take_as_many_connections_as_all_of_them() {
     let _fault = segment.inject(At::Peer, &port_fault(SHARED, Fault::hung_process));
     // Each socket queues one more than its backlog.
     let [target, _] = at_port(SHARED);
-    let _queued: Vec<_> = (0..5).map(|_| segment.connect(target)).collect();
+    let _queued = connect_one_by_one(&segment, target, 5);
     segment.assert_connect_is_silent(At::Peer, target);
+}
+
+/// Lets the server accept each connection before the next one, so that only the simulated queue fills up.
+fn connect_one_by_one(segment: &Segment, target: SocketAddr, count: usize) -> Vec<TcpStream> {
+    let connect = |_| {
+        let stream = without_retransmits(&segment.client(), || segment.connect(target));
+        segment.wait_until_accepted();
+        stream
+    };
+    (0..count).map(connect).collect()
 }
 
 fn listen(port: u16, backlog: i32) -> Socket {
@@ -433,18 +439,18 @@ fn a_rebooted_machine_resets_who_sends_and_talks_to_who_is_new() {
         let segment = Segment::new();
         let server = segment.serve();
         let mut again = None;
-        segment.watch(BRIEF, || again = Some(segment.reboot(server)))
+        segment.watch(ANSWER_TIMEOUT, || again = Some(segment.reboot(server)))
     };
     assert_only(Expect::Rebooted, &real);
     at_all(|segment, at| {
         let _server = segment.serve();
-        let (seen, _fault) = segment.watch_fault(BRIEF, at, &host_fault(Fault::rebooted));
+        let (seen, _fault) = segment.watch_fault(ANSWER_TIMEOUT, at, &host_fault(Fault::rebooted));
         assert_only(Expect::Rebooted, &seen);
         for (seen, real) in seen.iter().zip(&real) {
             assert_eq!(seen.outcome, real.outcome, "{at:?}: {seen:#?}\n{real:#?}");
         }
         // What was made since stays good.
-        assert_met(Expect::Alive, &segment.watch(BRIEF, || {}));
+        assert_met(Expect::Alive, &segment.watch(ANSWER_TIMEOUT, || {}));
     });
 }
 
@@ -469,7 +475,7 @@ fn a_hung_process_that_goes_on_answers_at_once() {
         for (number, stream) in streams.iter_mut().enumerate() {
             assert!(
                 peer_statistic(segment, stream, "backoff") < 4,
-                "{at:?}, connection {number}: heal undoes the backoff"
+                "{at:?}, connection {number}: heal did not reset the backoff"
             );
             assert_eq!(tcp::read(stream), Ok(3), "{at:?}, connection {number}");
         }

@@ -4,18 +4,16 @@
 //! `PLAYDEAD_PARALLEL=10` goes ten times as many rounds.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::thread;
+use std::{fs, thread};
 
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use playdead::linux::netns::NetNs;
-use testkit::cli::{at_once, refusal, succeeded};
-use testkit::cli::{playdead, stdout_of, words};
+use testkit::cli::{at_once, playdead, refusal, stdout_of, succeeded, words};
 use testkit::eventually;
 use testkit::net::{At, Segment};
 use testkit::process::Background;

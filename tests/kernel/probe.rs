@@ -4,18 +4,15 @@ use std::time::Duration;
 
 use playdead::fault::signature::{Code, Expect, judge};
 use playdead::probe::{Observation, Options, Outcome, Probe, Request, Watch, look};
-use testkit::DEADLINE;
-use testkit::eventually;
-use testkit::net;
 use testkit::net::Segment;
-use testkit::net::view::{ANSWER_TIMEOUT, ICMP_TIMEOUT};
-use testkit::net::view::{BRIEF, assert_met, assert_only, by, everything};
+use testkit::net::view::{ANSWER_TIMEOUT, BRIEF, ICMP_TIMEOUT, assert_met, assert_only, by, everything};
+use testkit::{DEADLINE, eventually, net};
 
 #[test]
 fn a_healthy_peer_answers_in_every_way() {
     let segment = Segment::new();
     let _server = segment.serve();
-    let seen = segment.watch(BRIEF, || {});
+    let seen = segment.watch(ANSWER_TIMEOUT, || {});
     assert_eq!(seen.len(), 12);
     assert_only(Expect::Alive, &seen);
     for observation in by(&seen, Probe::Connect) {
@@ -89,7 +86,7 @@ fn a_rebooted_machine_resets_what_was_open_once_something_is_sent() {
     let segment = Segment::new();
     let server = segment.serve();
     let mut again = None;
-    let seen = segment.watch(BRIEF, || again = Some(segment.reboot(server)));
+    let seen = segment.watch(ANSWER_TIMEOUT, || again = Some(segment.reboot(server)));
     assert_only(Expect::Rebooted, &seen);
     for observation in by(&seen, Probe::Idle) {
         assert_eq!(observation.outcome, Outcome::Silence, "{observation:#?}");

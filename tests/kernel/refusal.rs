@@ -6,12 +6,11 @@ use std::thread;
 use playdead::fault::signature::Expect;
 use playdead::probe::{Observation, Outcome, Probe, What};
 use playdead::{Fault, Kind, OpenConnections};
-use testkit::eventually;
 use testkit::net::capture::Capture;
 use testkit::net::places::at_all;
 use testkit::net::view::{BRIEF, assert_alike, assert_met, assert_only, by};
 use testkit::net::{At, PORT, Segment, other_port, port_fault, targets};
-use testkit::tcp;
+use testkit::{eventually, tcp};
 
 fn observe_kill(routed: bool) -> Vec<Observation> {
     let segment = Segment::of(routed);

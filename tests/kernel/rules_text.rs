@@ -66,7 +66,7 @@ fn loading_the_text_is_the_same_as_applying_for_every_kind_at_every_place() {
             scope.spawn(move || {
                 let segment = Segment::routed();
                 if at == At::Router {
-                    segment.meet_link_local(at);
+                    segment.pin_link_local(at);
                 }
                 for fault in FAULTS {
                     assert_text_is_what_is_applied(&segment, at, fault);
@@ -93,7 +93,7 @@ fn the_text_of_a_held_fault_says_so_and_is_else_the_same() {
 #[test]
 fn whoever_has_no_rights_gets_the_same_text() {
     let segment = Segment::routed();
-    segment.meet_link_local(At::Router);
+    segment.pin_link_local(At::Router);
     for at in [At::Client, At::Peer, At::Router] {
         for fault in FAULTS {
             let line = format!("{fault} --dry-run");

@@ -6,13 +6,11 @@ use std::time::Duration;
 use playdead::Code;
 use playdead::fault::signature::Expect;
 use playdead::probe::{Options, Outcome, Probe, look};
-use testkit::DEADLINE;
 use testkit::counters::matched_by_fault;
-use testkit::net;
 use testkit::net::places::at_all;
-use testkit::net::view::ICMP_TIMEOUT;
-use testkit::net::view::{BRIEF, assert_met};
+use testkit::net::view::{BRIEF, ICMP_TIMEOUT, assert_met};
 use testkit::net::{At, OTHER_PORT, PORT, Segment, ip, targets};
+use testkit::{DEADLINE, net, receive};
 
 const HOST: &str = "10.99.0.2 fd99::2";
 fn client_addresses(segment: &Segment) -> [IpAddr; 2] {
@@ -33,12 +31,11 @@ fn assert_passes(segment: &Segment, at: At, client: IpAddr, peer: IpAddr, expect
         let send = || from.send_to(b"!", to.local_addr().unwrap()).unwrap();
         if is_expected {
             send();
-            to.set_read_timeout(Some(DEADLINE)).unwrap();
+            receive(to, DEADLINE).is_ok()
         } else {
             matched_by_fault(&segment.netns(at), send);
-            to.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
+            receive(to, Duration::from_millis(50)).is_ok()
         }
-        to.recv(&mut [0; 8]).is_ok()
     };
     let seen = (arrives(&here, &there, expected.0), arrives(&there, &here, expected.1));
     assert_eq!(seen, expected, "{what}, from {client} to {peer}");
@@ -92,16 +89,15 @@ fn a_prefix_does_not_mean_who_is_in_it_himself() {
 #[test]
 fn hits_are_counted_by_direction() {
     at_all(|segment, at| {
-        segment.playdead(at, &format!("dead-host {HOST} --direction to --name to"));
-        segment.playdead(at, &format!("dead-host {HOST} --direction from --name from"));
+        segment.playdead(at, &format!("dead-host {HOST} --direction to --proto udp --name to"));
+        segment.playdead(at, &format!("dead-host {HOST} --direction from --proto udp --name from"));
         let before = hits(segment, at);
         for (client, peer) in client_addresses(segment).into_iter().zip(targets()) {
             assert_passes(segment, at, client, peer.ip(), (false, false), &format!("{at:?}"));
         }
         let after = hits(segment, at);
         for (way, hits) in [("to", after.0 - before.0), ("from", after.1 - before.1)] {
-            // One datagram a family, and a question for a neighbour now and then.
-            assert!((2..=6).contains(&hits), "{hits} {way} at {at:?}");
+            assert_eq!(hits, 2, "one datagram per IP version, {way} at {at:?}");
         }
     });
 }

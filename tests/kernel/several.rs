@@ -60,6 +60,7 @@ fn several_faults_are_healed_in_any_order_and_each_alone() {
 #[test]
 fn applied_twice_and_healed_once_nothing_is_left() {
     let segment = Segment::new();
+    segment.pin_link_local(At::Client);
     for at in [At::Client, At::Peer, At::Switch] {
         for line in [DEAD_HOST, DEAD_PROCESS, "hush 10.99.0.2:2379", "lossy 10.99.0.2 --percent 3 --for 1h"] {
             segment.playdead(at, line);

@@ -7,13 +7,11 @@ use std::thread;
 
 use playdead::Fault;
 use playdead::fault::signature::Expect;
-use testkit::concurrently;
-use testkit::counters::matched_by_fault;
-use testkit::counters::without_retransmits;
+use testkit::counters::{matched_by_fault, without_retransmits};
 use testkit::net::places::DEAD_HOST_PLACES;
 use testkit::net::view::assert_met;
 use testkit::net::{At, PORT, Segment, host_fault, ip, other_port, targets};
-use testkit::tcp;
+use testkit::{concurrently, tcp};
 
 /// sts#48, chaosblade#1260, calico#2759: only new connections were cut. toxiproxy#465: healed, and still failing.
 #[test]

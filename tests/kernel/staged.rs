@@ -49,6 +49,7 @@ fn behind_a_shut_gate_no_packet_is_met_and_opened_it_is_the_usual_fault() {
         (Lifetime::Lease(std::time::Duration::from_secs(3600)), " --for 1h", "expired"),
     ] {
         let segment = Segment::new();
+        segment.freeze_neighbours();
         segment.playdead(At::Client, &format!("dead-host 10.99.0.2 fd99::2 --direction from --name staged{typed}"));
         let usual = timeless(&segment.listed(At::Client));
         segment.heal(At::Client);

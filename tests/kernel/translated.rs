@@ -8,9 +8,8 @@ use std::process::Command;
 use playdead::linux::netns::NetNs;
 use playdead::{Fault, InjectedFault, Netns};
 use testkit::counters::matched_by_fault;
-use testkit::eventually;
 use testkit::net::view::BRIEF;
-use testkit::tcp;
+use testkit::{eventually, tcp};
 
 /// The published addresses on the host, and the container's own.
 const PUBLISHED: [&str; 2] = ["10.61.0.1:2379", "[fd61::1]:2379"];

@@ -1,22 +1,19 @@
 //! A process is more than the port that it listens on: it has connections that it opened itself, and its own side of all.
 
-use std::fs;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Command, Stdio};
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use playdead::linux::sockets::connections;
 use playdead::{Fault, Kind, Netns};
-use testkit::DEADLINE;
 use testkit::cgroup::Service;
 use testkit::counters::matched_by_fault;
-use testkit::eventually;
 use testkit::net::server::{DATAGRAM_PORT, Server};
 use testkit::net::view::BRIEF;
 use testkit::net::{At, PORT, Segment, at_port, host_fault, port_fault, targets};
-use testkit::tcp;
+use testkit::{DEADLINE, eventually, receive, tcp};
 
 /// The client's addresses, at the port on which the peer listens as well: they are members of one cluster.
 fn members() -> [SocketAddr; 2] {
@@ -252,16 +249,14 @@ fn connections_that_a_hung_process_opened_are_silent_and_live_again() {
         tcp::assert_no_reply(&mut client);
         let _listener = segment.client().run(|| TcpListener::bind(member)).unwrap().unwrap();
         segment.heal_fault(at, fault);
-        client.set_read_timeout(Some(DEADLINE)).unwrap();
-        assert_eq!(client.read(&mut [0]).unwrap(), 1, "{at:?}");
+        assert_eq!(tcp::read(&mut client), Ok(1), "{at:?}");
     }
 }
 
 fn ask_by_datagram(segment: &Segment, target: SocketAddr) -> Result<(), ErrorKind> {
     let socket = segment.datagrams(target);
-    socket.set_read_timeout(Some(DEADLINE)).unwrap();
     socket.send(b"?").unwrap();
-    socket.recv(&mut [0; 64]).map(drop).map_err(|error| error.kind())
+    receive(&socket, DEADLINE).map(drop)
 }
 
 #[test]

@@ -1,9 +1,8 @@
 //! The Go client: its format, its tests, and the example in its README.md as a module that uses it.
 
-use std::env;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{env, fs};
 
 use testkit::cli::program;
 

@@ -31,7 +31,9 @@ fn a_partition_cuts_three_hosts_at_one_instant_and_heals_by_itself() {
         let (after, uncertain) = (host["committed_ms"].as_f64().unwrap(), host["uncertain_ms"].as_f64().unwrap());
         assert!(after > -uncertain && uncertain > 0.0, "{made}");
     }
-    assert!(spread >= 0.0, "{made}");
+    let commits = || made["hosts"].as_array().unwrap().iter().map(|host| host["committed_ms"].as_f64().unwrap());
+    let first_to_last = commits().reduce(f64::max).unwrap() - commits().reduce(f64::min).unwrap();
+    assert!((spread - first_to_last).abs() < 0.01, "{made}");
     eventually("the lease has ended", || hosts.connects("a", "b").is_ok());
 }
 
@@ -143,7 +145,10 @@ fn killed_before_the_instant_or_after_it_nothing_is_left_but_leases() {
         // The instant may have been told already, and be still to come.
         hosts.wait_for_parts();
         eventually("the lease has ended", || hosts.connects("a", "b").is_ok() && hosts.connects("c", "a").is_ok());
-        assert!(hosts.connects("a", "b").is_ok() && hosts.connects("c", "a").is_ok());
+        for host in THREE {
+            let status = hosts.json("x", &format!("--netns {} status", hosts.ns(host)));
+            assert!(status["faults"].as_array().unwrap().iter().all(|fault| fault["left_ms"].is_u64()), "{status}");
+        }
     }
 }
 
@@ -168,10 +173,10 @@ fn a_login_that_hangs_is_given_up_and_ends_with_who_waits_for_it() {
             ["--node b status", "partition a b --for 9s", "partition --isolate a --for 9s", "quorum --timeout 9s"]
         {
             let waiting = hosts.start("x", &format!("--nodes {nodes} {line}"));
-            eventually("ssh runs", || hosts.has_ssh("x"));
+            eventually(&format!("`{line}` starts ssh"), || hosts.has_ssh("x"));
             let output = waiting.end(signal);
             assert_eq!(output.status.signal(), Some(signal as i32), "{line}: {output:?}");
-            eventually("ssh has ended", || !hosts.has_ssh("x"));
+            eventually(&format!("ssh exits after {signal} to `{line}`"), || !hosts.has_ssh("x"));
         }
     }
 }

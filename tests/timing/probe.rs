@@ -11,7 +11,7 @@ use testkit::net::{self, Segment};
 /// The probes that `playdead probe` runs only on request.
 const UNUSUAL: [Probe; 4] = [Probe::PollConnect, Probe::UserTimeout, Probe::Keepalive, Probe::RawPing];
 
-/// The cases only wait for timers, so they share one turn on the machine.
+/// nextest runs each timing test alone, so these cases, which mostly wait, run concurrently in one test.
 #[test]
 fn probes_report_the_kernel_timers_of_real_failures() {
     let cases: [fn(); 10] = [

@@ -12,7 +12,7 @@ use testkit::net::places::DEAD_HOST_PLACES;
 use testkit::net::view::{BRIEF, assert_alike, assert_met, assert_only, by};
 use testkit::net::{At, Segment, host_fault, targets};
 
-/// The cases only wait for timers, so they share one turn on the machine.
+/// nextest runs each timing test alone, so these cases, which mostly wait, run concurrently in one test.
 #[test]
 fn dead_host_has_the_timers_of_an_unplugged_machine() {
     thread::scope(|scope| {
@@ -118,6 +118,9 @@ fn open_connections_stay_and_retransmit_as_to_an_unplugged_machine() {
         let _server = segment.serve();
         let seen = segment.watch(BRIEF, || kill(segment, at));
         assert_only(Expect::DeadHost, &seen);
+        for silent in by(&seen, Probe::Connect).chain(by(&seen, Probe::Ping)) {
+            assert!((580.0..900.0).contains(&silent.took_ms), "a silent probe ends at its timeout: {silent:#?}");
+        }
         seen
     });
     assert_all_alike(&seen);

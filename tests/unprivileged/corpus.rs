@@ -10,16 +10,18 @@ use std::time::{Duration, Instant};
 
 use proptest::prelude::*;
 
-/// The number of mutants per entry point: 1,000, or as many as fit into `PLAYDEAD_MUTATE` seconds.
-fn rounds() -> Box<dyn Iterator<Item = u64>> {
+/// One seed per mutant: 0 to 999, or new ones for `PLAYDEAD_MUTATE` seconds.
+fn seeds() -> Box<dyn Iterator<Item = u64>> {
     let Ok(seconds) = std::env::var("PLAYDEAD_MUTATE") else { return Box::new(0..1000) };
     let until = Instant::now() + Duration::from_secs(seconds.parse().unwrap());
-    Box::new((0..).take_while(move |_| Instant::now() < until))
+    let first = u64::from(fastrand::u32(..));
+    println!("first seed: {first}");
+    Box::new((first..).take_while(move |_| Instant::now() < until))
 }
 
 fn mutate(inputs: &[Vec<u8>], entry: fn(&[u8])) -> u64 {
     let mut done = 0;
-    for seed in rounds() {
+    for seed in seeds() {
         fastrand::seed(seed);
         let mut input = inputs[fastrand::usize(..inputs.len())].clone();
         for _ in 0..fastrand::usize(1..6) {

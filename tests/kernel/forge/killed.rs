@@ -1,19 +1,15 @@
 //! Side by side with a real `kill -9`: what comes over the wire to the client.
 
-use std::io::ErrorKind;
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::thread;
 
 use etherparse::{NetSlice, SlicedPacket, TcpOptionElement, TcpSlice, TransportSlice};
-use playdead::linux::sockets::connections;
-use playdead::linux::sockets::listeners;
+use playdead::linux::sockets::{connections, listeners};
 use playdead::linux::tcp_kill::{Ending, as_killed};
 use socket2::{Domain, Protocol, Socket, Type};
-use testkit::DEADLINE;
-use testkit::eventually;
-use testkit::tcp;
+use testkit::{DEADLINE, eventually, tcp};
 
 use super::net::{Net, PORT};
 use super::{at, end};

@@ -14,8 +14,7 @@ use playdead::linux::sockets::connections;
 use playdead::linux::tcp_kill::{self, Ending, How, Outcome};
 use playdead::linux::veth::Hops;
 use socket2::SockRef;
-use testkit::DEADLINE;
-use testkit::tcp;
+use testkit::{DEADLINE, tcp};
 
 use self::net::{MARK, Net, PORT};
 
@@ -205,7 +204,9 @@ fn a_peer_that_tells_nothing_is_not_waited_for_and_the_client_is_asked() {
         let (mut client, _server) = net.pair(at(peer));
         net.silence_at_client(at(peer).ip());
         net.deafen_peer();
-        assert_eq!(end(&net.client, &[ending(&client, How::Fin)], DEADLINE)[0].1, Outcome::EndedByChallenge);
+        // Waiting for this limit would exceed the timeout of the test.
+        let limit = Duration::from_secs(3600);
+        assert_eq!(end(&net.client, &[ending(&client, How::Fin)], limit)[0].1, Outcome::EndedByChallenge);
         assert_eq!(tcp::drain(&mut client), (0, Ok(())));
         check_writes(&mut client);
     }

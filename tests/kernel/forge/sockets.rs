@@ -2,13 +2,12 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, UdpSocket};
+use std::os::fd::AsRawFd;
 
 use nix::sys::socket::{AddressFamily, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, getsockname, socket};
 use playdead::linux::process::table_owner;
 use playdead::linux::sockets::{Connection, Protocol, State, connections, listeners, served};
-use playdead::linux::tcp_kill::How;
-use playdead::linux::tcp_kill::as_killed;
-use std::os::fd::AsRawFd;
+use playdead::linux::tcp_kill::{How, as_killed};
 use testkit::eventually;
 
 use super::net::{Net, PORT};

@@ -10,11 +10,10 @@ use testkit::net::{At, Segment};
 
 use super::{Scratch, assert_plain, assert_refused};
 
-/// A scenario that runs a command after that many seconds.
-fn scenario(segment: &Segment, scratch: &Scratch, wait: &str) -> String {
+/// A scenario that runs a command after a first step.
+fn scenario(segment: &Segment, scratch: &Scratch, first_step: &str) -> String {
     let nodes = format!("[nodes.a]\nnetns = \"{}\"\n", segment.name(At::Client));
-    let steps =
-        format!("[[steps]]\nsleep = \"{wait}\"\n[[steps]]\nrun.command = \"echo said; printf '\\\\033[31m'\"\n");
+    let steps = format!("[[steps]]\n{first_step}\n[[steps]]\nrun.command = \"echo said; printf '\\\\033[31m'\"\n");
     scratch.file("scenario.toml", format!("about = \"a\\u001b[31mb\\u009bc\"\n{nodes}{steps}"))
 }
 
@@ -23,7 +22,9 @@ fn no_link_that_somebody_lays_into_a_record_is_followed() {
     let segment = Segment::new();
     for planted in [".junit.xml", ".summary.md", ".timeline.svg", "junit.xml", "output"] {
         let scratch = Scratch::new(&segment);
-        let file = scenario(&segment, &scratch, "1500ms");
+        // The scenario waits for the echo server, which starts once the link is in place.
+        let wait = "wait = { probe = \"10.99.0.2:2379 --node a --only connect --expect alive\", within = \"60s\" }";
+        let file = scenario(&segment, &scratch, wait);
         let (out, victim) = (scratch.0.join("out"), scratch.0.join("victim"));
         let victims = scratch.0.join("victims");
         std::fs::create_dir(&victims).unwrap();
@@ -40,6 +41,7 @@ fn no_link_that_somebody_lays_into_a_record_is_followed() {
         while symlink(target, &link).is_err() {
             let _ = std::fs::remove_file(&link);
         }
+        let _server = segment.serve();
         let output = child.wait_with_output().unwrap();
         assert_eq!(std::fs::read_to_string(&victim).unwrap(), "mine", "{planted}: {output:?}");
         assert_eq!(victims.read_dir().unwrap().count(), 0, "{planted}: {output:?}");
@@ -52,7 +54,7 @@ fn no_link_that_somebody_lays_into_a_record_is_followed() {
 fn the_files_of_a_record_are_plain_and_no_wider_than_the_umask() {
     let segment = Segment::new();
     let scratch = Scratch::new(&segment);
-    let (file, out) = (scenario(&segment, &scratch, "1ms"), scratch.path("out"));
+    let (file, out) = (scenario(&segment, &scratch, "sleep = \"1ms\""), scratch.path("out"));
     let program = playdead().get_program().to_str().unwrap().to_owned();
     let script = format!("umask 027; exec {program} run {file} --out {out} --seed 1");
     let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();

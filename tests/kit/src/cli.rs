@@ -1,8 +1,7 @@
 //! The playdead binary under test, and helpers for its arguments and output.
 
 use std::env;
-use std::process::{Child, Stdio};
-use std::process::{Command, Output};
+use std::process::{Child, Command, Output, Stdio};
 use std::sync::LazyLock;
 
 /// The path of the binary: `PLAYDEAD_TEST_BINARY`, or else the one that cargo built with the running test.

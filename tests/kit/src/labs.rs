@@ -58,6 +58,14 @@ impl Lab {
         Seen(self.json(&format!("quorum --lab LAB {more}")))
     }
 
+    /// Waits until every member has a quorum and there is a leader.
+    #[track_caller]
+    pub fn wait_until_healthy(&self) -> Seen {
+        let is_healthy =
+            |seen: &Seen| seen.leader().is_some() && seen.through().len() == seen.0["views"].as_array().unwrap().len();
+        self.quorum_until("the cluster is healthy", is_healthy)
+    }
+
     /// Looks until it is so.
     #[track_caller]
     pub fn quorum_until(&self, what: &str, so: impl Fn(&Seen) -> bool) -> Seen {
@@ -80,7 +88,7 @@ impl Lab {
         let places = if on_its_machine { vec![node] } else { others.collect() };
         let places: Vec<_> = places.iter().map(|place| format!("--node LAB/{place}")).collect();
         let named = if on_its_machine { &ports[..1] } else { ports };
-        // The test itself asks on that machine.
+        // Loopback stays open for the test's own queries.
         let with = if on_its_machine { "--with 10.77.0.0/24 fd77::/64" } else { "" };
         let peers: Vec<_> = named.iter().map(|port| format!("{node}:{port}")).collect();
         self.done(&format!("{} dead-process {} {with}", places.join(" "), peers.join(" ")));
@@ -107,6 +115,11 @@ impl Lab {
     pub fn is_cut(&self, from: &str, to: &str) -> bool {
         let before = self.matched_packets();
         !self.ping(from, to, "-W1") && self.matched_packets() > before
+    }
+
+    #[track_caller]
+    pub fn wait_until_reachable(&self, from: &str, to: &str) {
+        eventually(&format!("{to} answers a ping from {from}"), || self.ping(from, to, "-W1"));
     }
 
     fn ping(&self, from: &str, to: &str, timeout: &str) -> bool {

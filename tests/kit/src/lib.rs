@@ -1,4 +1,4 @@
-//! What the test binaries share: network namespaces, etcd labs, the binary under test, and waiting.
+//! Shared test helpers: network namespaces, etcd labs, the binary under test, and waiting.
 
 #![allow(missing_docs, clippy::new_without_default, reason = "not a published API")]
 
@@ -17,4 +17,4 @@ mod threads;
 mod wait;
 
 pub use threads::concurrently;
-pub use wait::{Attempt, DEADLINE, eventually};
+pub use wait::{Attempt, DEADLINE, eventually, receive};

@@ -4,15 +4,15 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
 use playdead::linux::netns::NetNs;
+use playdead::linux::sockets::connections;
 
 use crate::net::run_in;
 use crate::net::view::BRIEF;
-use crate::{DEADLINE, eventually};
+use crate::{DEADLINE, eventually, receive};
 
 /// Waits for data, EOF or an error. Returns the number of bytes, which is 0 at EOF.
 pub fn read(stream: &mut TcpStream) -> Result<usize, ErrorKind> {
-    stream.set_read_timeout(Some(DEADLINE)).unwrap();
-    stream.read(&mut [0; 256]).map_err(|error| error.kind())
+    receive(stream, DEADLINE)
 }
 
 /// Reads all that has arrived, without waiting. Returns the number of bytes and what follows them: `Ok` for EOF,
@@ -28,8 +28,7 @@ pub fn drain(stream: &mut TcpStream) -> (usize, Result<(), ErrorKind>) {
 /// Asserts that the connection stays open and that no data arrives for [`BRIEF`].
 #[track_caller]
 pub fn assert_no_reply(stream: &mut TcpStream) {
-    stream.set_read_timeout(Some(BRIEF)).unwrap();
-    assert_eq!(stream.read(&mut [0; 256]).map_err(|error| error.kind()), Err(ErrorKind::WouldBlock), "{stream:?}");
+    assert_eq!(receive(stream, BRIEF), Err(ErrorKind::WouldBlock), "{stream:?}");
 }
 
 /// After the FIN of a dead process, one write succeeds and triggers an RST. Returns the error of the next write.
@@ -46,4 +45,10 @@ pub fn wait_until_acknowledged(netns: &NetNs) {
     eventually("all data is acknowledged", || {
         !run_in(netns, &["ss", "-tinH", "state", "established"]).contains("unacked:")
     });
+}
+
+/// Waits until the servers in a namespace have accepted all their connections.
+#[track_caller]
+pub fn wait_until_accepted(netns: &NetNs) {
+    eventually("every connection is accepted", || connections(netns).unwrap().iter().all(|socket| socket.accepted));
 }

@@ -1,8 +1,12 @@
 //! Waiting for a condition without assuming how fast the machine is.
 
 use std::fmt::Display;
+use std::io::{ErrorKind, Read};
+use std::os::fd::AsFd;
 use std::thread;
 use std::time::{Duration, Instant};
+
+use socket2::SockRef;
 
 /// How long a test waits for something that must happen. Only a failing test waits this long.
 pub const DEADLINE: Duration = Duration::from_secs(60);
@@ -23,6 +27,19 @@ pub fn eventually<A: Attempt>(condition: &str, mut attempt: impl FnMut() -> A) -
             Err(last) => assert!(waited < DEADLINE, "timed out waiting until {condition}; last attempt: {last}"),
         }
         thread::sleep((waited / 4).clamp(MIN_PAUSE, MAX_PAUSE));
+    }
+}
+
+/// Waits for data, EOF or an error on a TCP or UDP socket. Returns the number of bytes, or `WouldBlock` on timeout.
+pub fn receive(socket: &impl AsFd, timeout: Duration) -> Result<usize, ErrorKind> {
+    let socket = SockRef::from(socket);
+    socket.set_read_timeout(Some(timeout)).unwrap();
+    loop {
+        match (&*socket).read(&mut [0; 256]).map_err(|error| error.kind()) {
+            // SIGCHLD interrupts a read with a timeout if it arrives while another thread is spawning a process.
+            Err(ErrorKind::Interrupted) => {}
+            result => return result,
+        }
     }
 }
 

@@ -204,7 +204,7 @@ impl Drop for Machine {
 pub(crate) fn wait_until_served(from: &NetNs, at: SocketAddr) {
     let url = format!("http://{at}/health");
     let answers = || from.run(|| Command::new("curl").args(["-sfm1", &url]).output().unwrap()).unwrap();
-    eventually("the member is healthy", || answers().status.success());
+    eventually(&format!("{at} is healthy"), || answers().status.success());
 }
 
 /// It failed with this code and one line, which says all of this.

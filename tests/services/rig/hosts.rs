@@ -1,14 +1,13 @@
 //! Hosts a, b and c, each a namespace with an sshd, and the controller's namespace x, on one bridge.
 
 use std::fmt::Write;
-use std::fs;
 use std::hash::{BuildHasher, RandomState};
-use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
+use std::{fs, io};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -42,7 +41,7 @@ impl Hosts {
         hosts.prepare_ssh();
         hosts.sshds = HOSTS.iter().map(|host| hosts.sshd(host, &hosts.prepare_etc(host))).collect();
         for host in HOSTS {
-            eventually("sshd listens", || hosts.connect("x", host, 22).is_ok());
+            eventually(&format!("sshd listens on {host}"), || hosts.connect("x", host, 22).is_ok());
         }
         hosts
     }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use playdead::linux::netns::NetNs;
-use testkit::net::{At, PORT, Segment, ip, plug_in};
+use testkit::net::{At, PORT, Segment, freeze_neighbours, ip, plug_in};
 
 /// The other machine on the segment by both families.
 pub(crate) fn bystanders() -> [SocketAddr; 2] {
@@ -29,7 +29,8 @@ impl Rig {
         for target in bystanders() {
             rig.segment.ping_until_answered(&["-n"], target);
         }
-        rig.keep_neighbours();
+        // The entry of a dead host would fail after a few seconds, and senders would get an errno.
+        rig.names().iter().for_each(|name| freeze_neighbours(name));
         rig.segment.unlimited_errors();
         rig
     }
@@ -41,20 +42,6 @@ impl Rig {
     fn names(&self) -> Vec<String> {
         let all = [At::Client, At::Peer, At::Router].into_iter().filter(|at| self.segment.has(*at));
         all.map(|at| self.segment.name(at)).chain([self.neighbour.clone()]).collect()
-    }
-
-    /// A neighbour of a dead host fails after some seconds, and that is an errno.
-    fn keep_neighbours(&self) {
-        for ns in self.names() {
-            for family in ["-4", "-6"] {
-                let shown = ip(&["-n", &ns, family, "neigh", "show"]);
-                let entries = shown.lines().map(|line| line.split(' ').collect::<Vec<_>>());
-                for entry in entries.filter(|entry| entry.get(3) == Some(&"lladdr")) {
-                    let [address, device, mac] = [entry[0], entry[2], entry[4]];
-                    ip(&["-n", &ns, "neigh", "replace", address, "lladdr", mac, "dev", device, "nud", "permanent"]);
-                }
-            }
-        }
     }
 
     /// The datagrams for which a socket here had no room.

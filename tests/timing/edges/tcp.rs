@@ -80,7 +80,7 @@ fn answer(mut stream: TcpStream) {
     stream.set_nonblocking(false).unwrap();
     stream.set_read_timeout(Some(FORGOTTEN)).unwrap();
     let mut byte = [0];
-    while matches!(stream.read(&mut byte), Ok(1)) && stream.write_all(&byte).is_ok() {}
+    while stream.read_exact(&mut byte).is_ok() && stream.write_all(&byte).is_ok() {}
 }
 
 /// Connects, sends this many requests if it succeeds, one after the other, and begins again, until `done`.

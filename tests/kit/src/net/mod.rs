@@ -8,15 +8,13 @@ pub mod server;
 pub mod view;
 
 use std::hash::{BuildHasher, RandomState};
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::{IpAddr, SocketAddr};
-use std::process::Command;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use playdead::linux::netns::NetNs;
 use playdead::linux::sysctl;
 use playdead::{Fault, InjectedFault, Netns};
-
 use server::Server;
 
 use crate::cli::stdout_of;
@@ -188,13 +186,9 @@ impl Segment {
         assert_eq!(self.listed(at), "", "left after heal");
     }
 
-    /// Connections are accepted in order: once a later one is answered, those before it have a process.
-    /// Killing the process would reset the others instead of closing them.
+    /// Killing the peer's process resets the connections that it has not accepted yet, instead of closing them.
     pub fn wait_until_accepted(&self) {
-        let mut later = self.connect(targets()[0]);
-        later.write_all(b"?").unwrap();
-        // The rest of the answer stays unread, so closing resets this connection and leaves nothing of it.
-        later.read_exact(&mut [0]).unwrap();
+        crate::tcp::wait_until_accepted(&self.netns(At::Peer));
     }
 
     /// Pulls the peer's cable at the switch.
@@ -241,10 +235,16 @@ impl Segment {
         self.nft(At::Peer, &format!("table inet probe {{ chain filter {{ {chain} }}; }}"));
     }
 
-    /// Lets `at` know the peer's link-local address now, and not whenever that one asks for a neighbour: it is cut with the
-    /// peer.
-    pub fn meet_link_local(&self, at: At) {
-        self.inside(at, &["ping", "-q", "-c", "1", "-w", "60", "-i", "0.2", "fe80::ff:fe00:2%eth0"]);
+    /// Adds a permanent neighbour entry for the peer's link-local address. `dead-host` includes that address if it is known,
+    /// so without the entry its rules depend on when neighbour discovery last ran.
+    pub fn pin_link_local(&self, at: At) {
+        self.inside(at, &["ip", "neigh", "replace", "fe80::ff:fe00:2", "lladdr", PEER_MAC, "dev", "eth0"]);
+        self.freeze_neighbours();
+    }
+
+    /// Calls [`freeze_neighbours`] for all namespaces.
+    pub fn freeze_neighbours(&self) {
+        self.names().iter().for_each(|name| freeze_neighbours(name));
     }
 
     pub fn forget_neighbours(&self) {
@@ -325,6 +325,17 @@ impl Drop for Segment {
             let _ = NetNs::delete(&ns);
         }
     }
+}
+
+/// Makes the neighbour entries of a namespace permanent, so that its kernel neither probes nor forgets them.
+pub fn freeze_neighbours(ns: &str) {
+    let permanent = |entry: &str| match entry.split(' ').collect::<Vec<_>>()[..] {
+        [address, "dev", device, "lladdr", mac, ..] => {
+            Some(format!("neigh replace {address} lladdr {mac} dev {device} nud permanent\n"))
+        }
+        _ => None,
+    };
+    ip_batch(ns, &ip(&["-n", ns, "neigh", "show"]).lines().filter_map(permanent).collect::<String>());
 }
 
 fn create_namespace(name: &str) {

@@ -1,7 +1,6 @@
 //! What the client sees, and whether two views are the same.
 
-use std::io::ErrorKind;
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
@@ -16,9 +15,9 @@ use crate::counters::{matched_by_fault, syn_retransmits, without_retransmits};
 /// How long a probe watches for silence. TCP retransmits data in this time, but not a SYN.
 pub const BRIEF: Duration = Duration::from_millis(600);
 
-/// The timeout of probes that must get an answer. It is shorter than [`DEADLINE`] because a UDP probe whose ICMP error
-/// was rate-limited waits a quarter of it before it sends again.
-pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(6);
+/// The timeout of probes that must get an answer. It cannot be [`DEADLINE`]: open connections are watched for all of it,
+/// and a UDP probe whose ICMP error was rate-limited waits a quarter of it before it sends again.
+pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The timeout of probes that expect an ICMP error. An IPv6 connect may report it only after the second retransmit.
 pub const ICMP_TIMEOUT: Duration = Duration::from_millis(3500);

@@ -133,7 +133,7 @@ impl Netns {
 /// A failure of a peer, to be made in a network namespace: everybody who talks to the peer from there or through there
 /// sees it.
 ///
-/// ```
+/// ```standalone_crate
 /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kit/doctests.rs"));
 /// # fn main() -> playdead::Result<()> {
 /// # let _netns = namespaces(&["doc-fault"]);
@@ -287,7 +287,7 @@ impl Fault {
 /// Namespaces that no longer hear each other: every namespace drops what comes from those of other groups. It takes two groups
 /// at least. Namespaces in no group still hear all, and are heard.
 ///
-/// ```
+/// ```standalone_crate
 /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kit/doctests.rs"));
 /// # fn main() -> playdead::Result<()> {
 /// # let _nodes = namespaces(&["doc-a", "doc-b"]);

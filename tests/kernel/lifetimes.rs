@@ -164,7 +164,9 @@ fn the_fault_lasts_as_long_as_the_command_whose_exit_code_comes_through() {
         assert_eq!(ran.status.code(), Some(code), "{script}: {ran:?}");
         assert!(!alone.bites(), "{script}");
     }
-    assert_eq!(alone.playdead(&["dead-host", PEER, "--", "no-such-command-anywhere"]).status.code(), Some(127));
+    // A directory in PATH that the command may not search would turn "not found" into "permission denied".
+    let mut missing = alone.command(&["dead-host", PEER, "--", "no-such-command-anywhere"]);
+    assert_eq!(missing.env("PATH", "/usr/bin").output().unwrap().status.code(), Some(127));
     assert_eq!(alone.playdead(&["dead-host", PEER, "--", "/etc/passwd"]).status.code(), Some(126));
     let mut running = alone.hold(&["dead-host", PEER, "--", "cat"]);
     // `wait` closes the input of `cat`.

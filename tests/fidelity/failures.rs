@@ -12,8 +12,8 @@ use crate::probes::{Probe, called_back_at};
 const KERNEL_TIMERS: Duration = Duration::from_millis(4500);
 /// Longer than the keepalive and the user timeout of the probes take.
 const BRIEF: Duration = Duration::from_millis(3500);
-/// Of a failure that heals, how long it lasts.
-const CUT: Duration = Duration::from_secs(2);
+/// How long a failure lasts that heals: midway between the keepalive at 2 s and the datagram at 2.5 s.
+const CUT: Duration = Duration::from_millis(2250);
 
 const WIRED: &[Location] = &[Location::Segment, Location::Routed];
 const ROUTED: &[Location] = &[Location::Routed];
@@ -309,7 +309,7 @@ const REBOOTED: Failure = Failure {
 
 const HEALED: Failure = Failure {
     name: "unplugged-healed",
-    what: "unplugged for two seconds, then plugged in",
+    what: "unplugged for 2.25 s, then plugged in",
     locations: WIRED,
     real: unplug_and_change,
     beside: change,

@@ -32,7 +32,7 @@ fn a_dead_a_stopped_and_a_lonely_member_are_told_apart() {
     lab.done("lab start LAB/etcd2");
     lab.done("lab start LAB/etcd3");
     lab.done("quorum --lab LAB --wait 60s");
-    assert_eq!(lab.wait_until_healthy().own("etcd1"), YES);
+    assert_eq!(lab.quorum("").own("etcd1"), YES);
 }
 
 #[test]

@@ -34,20 +34,27 @@ pub(super) fn junit(story: &Story, outputs: &HashMap<String, Arc<str>>) -> Resul
         let output = step.results().into_iter().chain(printed.map(ToString::to_string)).collect::<Vec<_>>().join("\n");
         add(format!("{} {}", step.id, step.text), status, took, &output);
     }
-    if let Some(outcome) = story.outcome {
-        let begun: HashSet<_> = story.steps.iter().map(|step| step.id).collect();
-        for [id, text] in story.plan.iter().filter(|[id, _]| !begun.contains(id.as_str())) {
-            add(format!("{id} {text}"), TestCaseStatus::skipped(), 0.0, "");
-        }
-        // What a step has failed in is counted there.
-        let rest: Vec<_> = story.failed.iter().filter(|line| !line.starts_with("step ")).cloned().collect();
-        let is_told = outcome == Outcome::Unmet && rest.is_empty();
-        let outcome = if is_told { Outcome::Passed } else { outcome };
-        add("the whole scenario".into(), status(outcome, &rest.join("\n")), story.end, "");
+    let begun: HashSet<_> = story.steps.iter().map(|step| step.id).collect();
+    for [id, text] in story.plan.iter().filter(|[id, _]| !begun.contains(id.as_str())) {
+        add(format!("{id} {text}"), TestCaseStatus::skipped(), 0.0, "");
     }
+    add("the whole scenario".into(), overall_status(story), story.end, "");
     let mut report = Report::new("playdead");
     report.set_time(seconds(story.end)).add_test_suite(suite);
     Ok(report.to_string()?)
+}
+
+/// Carries every failure that no step's test case shows. The file is also written during the run, and a killed run
+/// leaves that version behind.
+fn overall_status(story: &Story) -> TestCaseStatus {
+    let Some(outcome) = story.outcome else { return status(Outcome::Interrupted, "the run did not finish") };
+    // The failures of steps are listed first.
+    let failed_steps = story.steps.iter().filter(|step| step.failed.is_some()).count();
+    let others = story.failed.get(failed_steps..).unwrap_or_default();
+    if outcome == Outcome::Unmet && failed_steps > 0 && others.is_empty() {
+        return TestCaseStatus::success();
+    }
+    status(outcome, &others.join("\n"))
 }
 
 fn status(outcome: Outcome, why: &str) -> TestCaseStatus {

@@ -126,10 +126,7 @@ impl Compiler<'_> {
                     rules.push(syn_ack_to_reset());
                 }
                 if self.ends_open() {
-                    // Bare acknowledgments are not counted: most answer the question that ends a connection.
-                    rules.extend(count_and_drop(way, drop, carries_data()));
-                    rules.extend(count_and_drop(way, drop, vec![has_flags(SYN | FIN)]));
-                    rules.extend(drop_unnoticed(drop, &Ip::BOTH, &[is_tcp()]));
+                    rules.extend(drop_tcp_without_counting_acks(drop));
                 }
                 rules.extend(count_and_drop(way, drop, vec![]));
                 rules
@@ -143,7 +140,7 @@ impl Compiler<'_> {
             Failure::Rebooted => {
                 let mut rules = vec![rule([has_flags(RST), accept()])];
                 rules.extend(known(way, Some(&accept())));
-                rules.extend(count_and_drop(way, drop, vec![is_tcp()]));
+                rules.extend(drop_tcp_without_counting_acks(drop));
                 rules
             }
         }
@@ -196,6 +193,13 @@ impl Compiler<'_> {
         );
         rules
     }
+}
+
+/// Drops TCP from the peer. Bare ACKs are not hits: they answer playdead's own probes for sequence numbers.
+fn drop_tcp_without_counting_acks(drop: DropMethod) -> Vec<Rule> {
+    let data = count_and_drop(Way::From, drop, carries_data());
+    let syn_or_fin = count_and_drop(Way::From, drop, vec![has_flags(SYN | FIN)]);
+    [data, syn_or_fin, drop_unnoticed(drop, &Ip::BOTH, &[is_tcp()])].concat()
 }
 
 /// Turns a SYN-ACK into an RST-ACK.

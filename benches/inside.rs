@@ -29,6 +29,7 @@ fn fault(count: u32) -> Fault {
         lifetime: Lifetime::Open,
         since: "2026-11-30T00:00:00Z".into(),
         members: Vec::new(),
+        partition: None,
     }
 }
 

@@ -9,16 +9,17 @@ use ipnet::IpNet;
 
 use crate::error::{Missing, Usage, is_of};
 use crate::fault::observation::Observation;
+use crate::fault::shares::NodeFacts;
 use crate::fault::{
-    Code, Connections, Direction, FaultRequest, Kind, Lifetime, Loss, LossScope, Name, OpenConnections, PeerSpec,
-    Ports, Proto,
+    Code, Connections, Direction, FaultRequest, Kind, Lifetime, Loss, LossScope, Name, OpenConnections, Overrides,
+    PartitionRequest, PeerSpec, Ports, Proto,
 };
-use crate::inject::{self, InjectedFault as Written, NetnsTarget};
+use crate::inject::{self, Approved, BothHits, Hits, LocalFault, NetnsTarget, PlanOptions, Selector, Sockets};
 use crate::linux::netns::NetNs;
 use crate::probe;
 
 /// Why something could not be done. Its text is one line: what, where, and what to do.
-pub struct Error(pub(crate) anyhow::Error);
+pub struct Error(anyhow::Error);
 
 /// What an [`Error`] asks of the caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,10 +69,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// A network namespace in which faults are made. It stays usable after its name or its last process has gone.
 #[derive(Debug)]
-pub struct Netns {
-    label: String,
-    ns: NetNs,
-}
+pub struct Netns(NetnsTarget);
 
 impl Netns {
     /// That of the calling thread.
@@ -79,7 +77,7 @@ impl Netns {
     /// # Errors
     /// When `/proc` is not mounted.
     pub fn current() -> Result<Self> {
-        Ok(Self { label: "here".into(), ns: NetNs::current()? })
+        Ok(Self(Selector::Here.open()?))
     }
 
     /// The one that `ip netns` calls so.
@@ -87,7 +85,7 @@ impl Netns {
     /// # Errors
     /// When there is none of that name, or it may not be opened.
     pub fn named(name: &str) -> Result<Self> {
-        Ok(Self { label: name.into(), ns: NetNs::named(name)? })
+        Ok(Self(NetnsTarget::named(name)?))
     }
 
     /// That of a running process, a container's for example.
@@ -95,7 +93,7 @@ impl Netns {
     /// # Errors
     /// When there is no such process, or its namespace may not be opened.
     pub fn of_process(pid: u32) -> Result<Self> {
-        Ok(Self { label: format!("pid {pid}"), ns: NetNs::of_pid(pid)? })
+        Ok(Self(Selector::Pid(pid).open()?))
     }
 
     /// The one behind a file such as `/proc/PID/ns/net`.
@@ -103,7 +101,7 @@ impl Netns {
     /// # Errors
     /// When the file does not stand for a network namespace.
     pub fn at(path: &Path) -> Result<Self> {
-        Ok(Self { label: path.display().to_string(), ns: NetNs::open(path)? })
+        Ok(Self(NetnsTarget::new(Selector::NetNs(path.display().to_string()), NetNs::open(path)?)))
     }
 
     /// Runs `f` on a thread inside the namespace. Sockets that it opens and processes that it starts stay inside; the calling
@@ -112,7 +110,7 @@ impl Netns {
     /// # Errors
     /// When the namespace may not be entered: that takes `CAP_SYS_ADMIN`, unless it is the current one.
     pub fn run<T: Send>(&self, f: impl FnOnce() -> T + Send) -> Result<T> {
-        Ok(self.ns.run(f)?)
+        Ok(self.0.ns.run(f)?)
     }
 
     /// Looks at a peer from inside as a client does: by a TCP connection with an HTTP request, UDP, and ping. `timeout`: how
@@ -122,11 +120,7 @@ impl Netns {
     /// Only when the probes cannot be made. What the peer does is in the observations.
     pub fn probe(&self, peer: SocketAddr, timeout: Duration) -> Result<Vec<Observation>> {
         let options = probe::Options { timeout, ..probe::Options::default() };
-        Ok(probe::look(&self.ns, &[peer], &options)?)
-    }
-
-    fn target(&self) -> Result<NetnsTarget> {
-        Ok(NetnsTarget { label: self.label.clone(), ns: self.ns.try_clone()? })
+        Ok(probe::look(&self.0.ns, &[peer], &options)?)
     }
 }
 
@@ -185,10 +179,10 @@ impl Fault {
         Self::new(Kind::Rebooted, peer)
     }
 
-    /// `percent` of the packets are lost, in each direction: 0.01 to 100.
+    /// Drops `percent` of the packets in each direction. [`inject`](Self::inject) rejects a value outside 0.01 to 100.
     pub fn lossy(peer: impl Display, percent: f64) -> Self {
-        #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "bounded before")]
-        let per_myriad = (percent * 100.0).round().clamp(1.0, 10_000.0) as u32;
+        #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the range is checked")]
+        let per_myriad = if (0.01..=100.0).contains(&percent) { (percent * 100.0).round() as u32 } else { 0 };
         Self::new(Kind::Lossy(Loss { per_myriad, scope: LossScope::Packet }), peer)
     }
 
@@ -260,27 +254,29 @@ impl Fault {
         self
     }
 
+    /// Allows the fault to cut the SSH connection from which this process was started.
+    #[must_use]
+    pub fn allow_lockout(mut self) -> Self {
+        self.request.allow_lockout = true;
+        self
+    }
+
     /// Makes it active.
     ///
     /// # Errors
     /// A peer that is no address and no known name, a different fault of the same name, or missing rights (`CAP_NET_ADMIN`).
     /// Nothing is changed then.
     pub fn inject(&self, netns: &Netns) -> Result<InjectedFault> {
-        let request = self.request()?;
-        let target = netns.target()?;
-        let nft = inject::open_socket(&target)?;
-        let peers =
-            request.peers.iter().map(|peer| inject::look_up(&netns.ns, peer)).collect::<anyhow::Result<Vec<_>>>()?;
-        let plan = inject::plan(target, &request, peers.concat(), Some(&nft))?;
-        Ok(InjectedFault::make(vec![(plan, nft)], request.replace)?)
+        let (request, targets) = (self.request()?, vec![netns.0.try_clone()?]);
+        let resolve = |target: &NetnsTarget, peer: &PeerSpec| inject::look_up(&target.ns, peer);
+        let approved = inject::plan_fault(targets, &request, PlanOptions::default(), &mut Sockets::default(), resolve)?;
+        InjectedFault::commit(approved)
     }
 
     fn request(&self) -> anyhow::Result<FaultRequest> {
         let peers = self.peers.iter().map(|peer| peer.parse::<PeerSpec>()).collect::<Result<_, _>>().map_err(Usage)?;
         let name = self.name.as_ref().map(|name| name.parse::<Name>()).transpose().map_err(Usage)?;
-        let request = FaultRequest { peers, name, ..self.request.clone() };
-        request.check().map_err(Usage)?;
-        Ok(request)
+        Ok(FaultRequest { peers, name, ..self.request.clone() })
     }
 }
 
@@ -304,6 +300,8 @@ pub struct Partition<'a> {
     groups: Vec<Vec<&'a Netns>>,
     one_way: bool,
     lease: Option<Duration>,
+    name: Option<String>,
+    overrides: Overrides,
 }
 
 impl<'a> Partition<'a> {
@@ -331,70 +329,71 @@ impl<'a> Partition<'a> {
         Self { lease: Some(lease), ..self }
     }
 
+    /// Sets the name in `playdead status`. By default it is derived from the groups.
+    #[must_use]
+    pub fn name(self, name: impl Into<String>) -> Self {
+        Self { name: Some(name.into()), ..self }
+    }
+
+    /// Replaces faults that have the same name or overlap, unless they are held without a lease.
+    #[must_use]
+    pub fn replace(mut self) -> Self {
+        self.overrides.replace = true;
+        self
+    }
+
+    /// Allows the partition to cut the SSH connection from which this process was started.
+    #[must_use]
+    pub fn allow_lockout(mut self) -> Self {
+        self.overrides.allow_lockout = true;
+        self
+    }
+
     /// Cuts them off from each other, all at the same moment.
     ///
     /// # Errors
     /// Fewer than two groups that differ, a namespace without an address, or missing rights. Nothing is changed then.
     pub fn inject(&self) -> Result<InjectedFault> {
-        let mut all: Vec<(String, &Netns)> = Vec::new();
-        let mut groups = Vec::new();
+        InjectedFault::commit(self.plan()?)
+    }
+
+    fn plan(&self) -> anyhow::Result<Approved> {
+        let (mut nodes, mut targets, mut groups) = (Vec::<NodeFacts>::new(), Vec::new(), Vec::new());
         for group in &self.groups {
             let mut names = Vec::new();
-            for netns in group {
-                let id = netns.ns.id()?;
-                let known = all.iter().find(|(_, other)| other.ns.id().is_ok_and(|other| other == id));
-                let name = if let Some((name, _)) = known {
-                    name.clone()
-                } else {
-                    // Two threads in different namespaces both have a current one.
-                    let mut name = netns.label.clone();
-                    while all.iter().any(|(other, _)| *other == name) {
-                        name.push_str("-other");
-                    }
-                    all.push((name.clone(), netns));
-                    name
-                };
-                names.push(name);
+            for Netns(target) in group {
+                let mut node = inject::node_facts(&target.label, &target.ns)?;
+                if let Some(known) = nodes.iter().find(|known| known.namespace == node.namespace) {
+                    names.push(known.name.clone());
+                    continue;
+                }
+                // `Netns::current` has the same label in every namespace.
+                while nodes.iter().any(|known| known.name == node.name) {
+                    node.name.push_str("-other");
+                }
+                names.push(node.name.clone());
+                nodes.push(node);
+                targets.push(Some(target));
             }
             groups.push(names);
         }
-        let names: Vec<_> = all.iter().map(|(name, _)| name.clone()).collect();
-        let partition = crate::fault::Partition::new(&names, &groups, self.one_way).map_err(Self::usage)?;
-        let lifetime = self.lease.map_or(Lifetime::Held, Lifetime::Lease);
-        let addresses =
-            all.iter().map(|(_, netns)| inject::addresses(&netns.ns)).collect::<anyhow::Result<Vec<_>>>()?;
-        let own = all.iter().zip(&addresses).map(|((_, netns), own)| (Some(&netns.ns), &**own));
-        let link_local = inject::link_local_targets(own)?;
-        let mut plans = Vec::new();
-        for (name, unheard) in partition.blocked_senders() {
-            let number = |name: &str| names.iter().position(|other| other == name);
-            let Some((_, netns)) = number(name).map(|number| &all[number]) else { continue };
-            let mut peers = Vec::new();
-            for other in unheard.into_iter().filter_map(number) {
-                if addresses[other].is_empty() {
-                    let name = &names[other];
-                    return Err(Self::usage(format!("{name} has no address by which others could reach it")));
-                }
-                peers.extend(inject::node_targets(&names[other], &addresses[other])?);
-                peers.extend(link_local[other].iter().cloned());
-            }
-            let target = netns.target()?;
-            let nft = inject::open_socket(&target)?;
-            plans.push((inject::plan_share(target, peers, lifetime, &nft)?, nft));
-        }
-        inject::name_shares(&mut plans, None, &partition);
-        Ok(InjectedFault::make(plans, false)?)
-    }
-
-    fn usage(why: String) -> Error {
-        anyhow::Error::from(Usage(why)).into()
+        let names: Vec<_> = nodes.iter().map(|node| node.name.clone()).collect();
+        let partition = crate::fault::Partition::new(&names, &groups, self.one_way).map_err(Usage)?;
+        let request = PartitionRequest {
+            one_way: self.one_way,
+            name: self.name.as_deref().map(str::parse).transpose().map_err(Usage)?,
+            lifetime: self.lease.map_or(Lifetime::Held, Lifetime::Lease),
+            overrides: self.overrides,
+            ..PartitionRequest::of_groups(groups)
+        };
+        inject::plan_partition(&request, &partition, &nodes, &targets, &mut Sockets::default())
     }
 }
 
 /// An active fault or partition. Healed when dropped: keep it in a variable (`let _ = …` drops it at once).
 #[must_use = "the fault is healed when this is dropped"]
 pub struct InjectedFault {
-    written: Vec<Written>,
+    fault: LocalFault,
     notes: Vec<String>,
 }
 
@@ -417,39 +416,14 @@ pub struct Traffic {
 }
 
 impl InjectedFault {
-    pub(crate) fn make(plans: inject::FaultPlans, replace: bool) -> anyhow::Result<Self> {
-        Ok(Self::of(inject::inject(plans, replace)?.written))
-    }
-
-    pub(crate) fn of(written: Vec<Written>) -> Self {
-        let notes = written.iter().flat_map(Written::notes).collect();
-        Self { written, notes }
-    }
-
-    /// The packets to its peers and from them; `None` if somebody else has removed it.
-    pub(crate) fn packets(&self) -> anyhow::Result<Option<[u64; 2]>> {
-        self.written.iter().try_fold(None, |all, one| Ok(inject::sum(all, one.packets()?)))
-    }
-
-    /// Ends it, unless the kernel is to do that.
-    pub(crate) fn leave(mut self) {
-        self.written.retain(|one| one.planned.fault.lifetime == Lifetime::Held);
-    }
-
-    /// Heals it, and gives the packets that it met.
-    pub(crate) fn release(mut self) -> anyhow::Result<Option<[u64; 2]>> {
-        let written = std::mem::take(&mut self.written);
-        inject::lift(&written).into_iter().try_fold(None, |all, one| Ok(inject::sum(all, one?)))
-    }
-
-    /// Handles on the namespaces that it is in.
-    pub(crate) fn places(&self) -> anyhow::Result<Vec<NetnsTarget>> {
-        self.written.iter().map(|one| one.planned.place.try_clone()).collect()
+    fn commit(approved: Approved) -> Result<Self> {
+        let fault = inject::commit(approved)?;
+        Ok(Self { notes: fault.notes(), fault })
     }
 
     /// Its name in `playdead status`.
     pub fn name(&self) -> String {
-        self.written.first().map(|one| one.planned.fault.name.to_string()).unwrap_or_default()
+        self.fault.name().map(ToString::to_string).unwrap_or_default()
     }
 
     /// In what it differs from the real failure here, and what else is worth knowing; a line each.
@@ -462,15 +436,7 @@ impl InjectedFault {
     /// # Errors
     /// When somebody else has removed it.
     pub fn counters(&self) -> Result<Counters> {
-        let mut all = Counters::default();
-        for one in &self.written {
-            let Some([to, from]) = one.hits()? else {
-                return Err(anyhow::anyhow!("{} was removed by somebody else", self.name()).into());
-            };
-            all.to_peer.add(to);
-            all.from_peer.add(from);
-        }
-        Ok(all)
+        Ok(Counters::new(self.fault.hits()?))
     }
 
     /// Lets a fault with a lease last for this time from now on.
@@ -478,29 +444,24 @@ impl InjectedFault {
     /// # Errors
     /// When it has no lease, has expired, or was removed.
     pub fn renew(&self, lease: Duration) -> Result<()> {
-        let name =
-            self.written.first().map(|one| &one.planned.fault.name).ok_or_else(|| anyhow::anyhow!("no fault"))?;
-        let found = inject::Survey::of(self.places()?.into_iter().map(Ok), false).check()?;
-        let renewed = inject::renew(&found, name, lease)?;
-        if renewed.len() < self.written.len() {
-            return Err(anyhow::anyhow!("{name} was removed by somebody else").into());
-        }
-        Ok(())
+        Ok(self.fault.renew(lease)?)
     }
 
     /// Ends it. Dropping it does the same, but cannot tell of an error.
     ///
     /// # Errors
     /// When the kernel refuses.
-    pub fn heal(self) -> Result<()> {
-        Ok(self.release().map(drop)?)
+    pub fn heal(mut self) -> Result<()> {
+        let healed = self.fault.heal();
+        self.fault.parts.clear();
+        Ok(healed.into_iter().try_for_each(|part| part.map(drop))?)
     }
 }
 
-impl Traffic {
-    fn add(&mut self, hits: inject::Hits) {
-        self.packets += hits.packets;
-        self.bytes += hits.bytes;
+impl Counters {
+    pub(crate) fn new(hits: BothHits) -> Self {
+        let traffic = |Hits { packets, bytes }| Traffic { packets, bytes };
+        Self { to_peer: traffic(hits.to), from_peer: traffic(hits.from) }
     }
 }
 
@@ -513,6 +474,6 @@ impl fmt::Debug for InjectedFault {
 impl Drop for InjectedFault {
     fn drop(&mut self) {
         // What cannot be removed goes with its socket, or with its lease.
-        drop(inject::lift(&self.written));
+        drop(self.fault.heal());
     }
 }

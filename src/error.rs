@@ -14,6 +14,27 @@ pub struct Usage(pub String);
 #[derive(Debug)]
 pub struct Missing(pub String);
 
+/// A container, pod, process or named namespace is known not to be running: exit code 1.
+#[derive(Debug, Clone)]
+pub struct NotRunning {
+    /// The message for the user.
+    pub text: String,
+    /// Whether it exists but is stopped. Otherwise its name may be mistyped.
+    pub exists: bool,
+}
+
+impl NotRunning {
+    pub(crate) fn not_found(text: String) -> Self {
+        Self { text, exists: false }
+    }
+}
+
+impl fmt::Display for NotRunning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
 impl fmt::Display for Usage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
@@ -28,6 +49,7 @@ impl fmt::Display for Missing {
 
 impl std::error::Error for Usage {}
 impl std::error::Error for Missing {}
+impl std::error::Error for NotRunning {}
 
 /// Whether the error, or one that caused it, is of this type.
 pub fn is_of<E: std::error::Error + 'static>(error: &Error) -> bool {

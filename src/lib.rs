@@ -20,6 +20,7 @@
 //! - `probe`: what a client sees of a peer
 //! - `lab`: hosts in namespaces with real etcd
 //! - `cluster`: nodes by name: where each is, its addresses, its health, who leads
+//! - `ops`: the operations, on this host and on others
 //! - `record`, `scenario`: what a story from a file leaves behind; read, check and play it
 //! - `cli`: arguments, requests, text and JSON
 #![cfg_attr(not(feature = "cli"), allow(dead_code, unused_imports, reason = "some of it is only for the command line"))]
@@ -42,11 +43,12 @@ pub mod probe;
 #[doc(hidden)]
 pub mod cli;
 #[cfg(feature = "cli")]
-#[doc(hidden)]
-pub mod cluster;
+mod cluster;
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod lab;
+#[cfg(feature = "cli")]
+mod ops;
 #[cfg(feature = "cli")]
 mod record;
 #[cfg(feature = "cli")]

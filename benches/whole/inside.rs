@@ -44,6 +44,7 @@ fn fault(lifetime: Lifetime) -> Result<Fault> {
         lifetime,
         since,
         members: Vec::new(),
+        partition: None,
     })
 }
 

@@ -9,8 +9,8 @@ use anyhow::Result;
 use serde::Serialize;
 use serde_json::json;
 
-use super::{explain, out, place, shown, table};
-use crate::cli::args::PlaceArgs;
+use super::selection::Selection;
+use super::{explain, out, table};
 use crate::fault::{Fault, Kind, Lifetime, NetnsFacts};
 use crate::inject::{NetnsTarget, is_closed, read_facts};
 use crate::linux::nft::{Nft, Refused};
@@ -69,14 +69,14 @@ impl Finding {
     }
 }
 
-pub(super) fn run(args: &PlaceArgs, json: bool) -> Result<ExitCode> {
+pub(super) fn run(selection: &Selection, json: bool) -> Result<ExitCode> {
     let mut findings = Vec::new();
-    for place in place::resolve(args)? {
+    for place in selection.targets()?.into_local("doctor")? {
         findings.extend(look(&place)?.into_iter().map(|finding| Finding { place: place.label.clone(), ..finding }));
     }
     let usable = findings.iter().all(|finding| finding.state != State::Missing);
     if json {
-        out::print_json(&json!({ "format": shown::FORMAT, "usable": usable, "findings": findings }))?;
+        out::print_json(&json!({ "format": out::FORMAT, "usable": usable, "findings": findings }))?;
     } else {
         out::print(&text(&findings))?;
     }

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use clap::CommandFactory;
 use serde_json::{Value, json};
 
-use super::{out, shown};
+use super::out;
 use crate::cli::args::Cli;
 use crate::fault::observation::Probe;
 use crate::fault::signature::{Expect, allowed};
@@ -30,7 +30,7 @@ fn document(kind: Kind) -> Value {
     let probes =
         verb.parse().map_or_else(|_| Vec::new(), |expect| Probe::ALL.map(|probe| outcomes(expect, probe)).into());
     json!({
-        "format": shown::FORMAT,
+        "format": out::FORMAT,
         "kind": verb,
         "text": text(kind).replace("\n\n", " "),
         "probes": probes,
@@ -86,7 +86,7 @@ pub(super) fn example(kind: Kind) -> Fault {
         crate::fault::Host::Net(net) => Some(Target { net, ports: spec.ports, label: None }),
         _ => None,
     });
-    let share = crate::inject::share(peers.collect(), Lifetime::Open);
+    let share = crate::inject::block_inbound(peers.collect(), Lifetime::Open);
     let mut fault = Fault { kind, direction: Direction::Both, since: "2026-01-01T00:00:00Z".into(), ..share };
     fault.name = crate::fault::Name::made_up(kind, "example", fault.digest());
     fault

@@ -12,9 +12,9 @@ use signal_hook::iterator::exfiltrator::WithOrigin;
 use signal_hook::iterator::{Handle, SignalsInfo};
 use signal_hook::low_level::siginfo::{Cause, Origin};
 
-use super::{Usage, out};
+use super::out;
 use crate::cli::args::CommandArgs;
-use crate::error::shell_code;
+use crate::error::{Usage, shell_code};
 use crate::linux::machine;
 use crate::linux::privilege::{Privilege, in_own_session, is_on_terminal_of_root};
 
@@ -80,13 +80,11 @@ impl Signals {
     }
 }
 
-/// A command that was run while a fault was active.
-pub(super) struct Ran<T> {
-    /// Its exit code, as a shell gives it.
+/// How a command ended.
+pub(super) struct Exit {
+    /// As a shell reports it.
     pub(super) code: u8,
-    /// What came of letting go.
-    pub(super) gone: T,
-    /// Whether a signal ended the fault before the command had ended.
+    /// Whether a signal healed the fault before the command ended.
     pub(super) is_interrupted: bool,
 }
 
@@ -125,21 +123,16 @@ impl Command {
         Self { program: "sh".into(), arguments, privilege: Privilege::Kept, own_session: false }
     }
 
-    /// Runs it, and calls `let_go` once: when it ends, or when a signal tells this process to end.
-    pub(super) fn run_and_let_go<T>(self, signals: &mut Signals, let_go: impl FnOnce() -> T) -> Result<Ran<T>> {
-        let (mut let_go, mut gone) = (Some(let_go), None);
-        let mut end = || {
-            if let Some(let_go) = let_go.take() {
-                gone = Some(let_go());
-            }
-        };
-        let mut is_interrupted = false;
+    /// Runs the command, and calls `heal` once: when the command exits, or at the first terminating signal.
+    pub(super) fn run_then_heal<T>(self, signals: &mut Signals, heal: impl FnOnce() -> T) -> Result<(Exit, T)> {
+        let (mut heal, mut healed_early) = (Some(heal), None);
         let code = self.run(signals, || {
-            is_interrupted = true;
-            end();
+            if let Some(heal) = heal.take() {
+                healed_early = Some(heal());
+            }
         })?;
-        end();
-        Ok(Ran { code, gone: gone.context("nothing was let go")?, is_interrupted })
+        let exit = Exit { code, is_interrupted: healed_early.is_some() };
+        Ok((exit, heal.map(|heal| heal()).or(healed_early).context("the fault was not healed")?))
     }
 
     /// Runs it and passes signals on to it; `at_end` is told of each that tells this process to end. Gives its exit code as a

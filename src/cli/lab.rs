@@ -19,7 +19,7 @@ use crate::linux::machine::{Capability, Rights};
 use crate::linux::thread::at_once;
 
 /// A member without a quorum needs a second to say so; a status should not take longer.
-const PATIENCE: Duration = Duration::from_millis(900);
+const STATUS_TIMEOUT: Duration = Duration::from_millis(900);
 
 pub(super) fn run(args: &LabArgs, json: bool) -> Result<ExitCode> {
     // Without it nothing of a lab can be seen, and all of it would look dead.
@@ -77,7 +77,7 @@ fn run_status(lab: Option<&str>, json: bool) -> Result<ExitCode> {
         None => lab::labs(),
     };
     let look = |lab: String| {
-        let (nodes, seen) = (lab::status(&lab)?, cluster::look_from_agent(&lab, PATIENCE).ok());
+        let (nodes, seen) = (lab::status(&lab)?, cluster::check_from_agent(&lab, STATUS_TIMEOUT).ok());
         Ok(show::Status { lab, nodes, seen })
     };
     let all = labs.into_iter().map(look).collect::<Result<Vec<_>>>()?;

@@ -3,17 +3,21 @@
 //! Names of namespaces, devices, containers and rules are anybody's to choose: what would make a terminal do something is
 //! printed by nobody but [`afresh`].
 
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Context, Error, Result};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::Value;
 
 use crate::error::all_of;
+use crate::ops::SessionReport;
 use crate::record::{self, plain};
+
+/// The version of the JSON documents. It increases when a field is removed or changes its meaning.
+pub(super) const FORMAT: u32 = 1;
 
 /// Prints all of `text`. That nobody reads it any more (`| head`) is the reader's choice; a full disk is an error.
 pub(super) fn print(text: &str) -> Result<()> {
@@ -60,7 +64,7 @@ pub(super) fn watch(
 
 /// In place of what a terminal shows by now.
 fn afresh(text: &str) -> Result<bool> {
-    if super::on_terminal() {
+    if io::stdout().is_terminal() {
         // Clear the screen, and to the top of it.
         written(io::stdout().write_all(b"\x1b[2J\x1b[H"))?;
     }
@@ -80,6 +84,12 @@ pub(super) fn note(text: &str) {
     error(&format!("note: {text}"));
 }
 
+pub(super) fn notes(texts: &[String]) {
+    for text in texts {
+        note(text);
+    }
+}
+
 /// One line on standard error. Where that cannot be written to, the exit code has to do.
 pub(super) fn error(text: &str) {
     let _ = writeln!(io::stderr().lock(), "playdead: {}", record::line(text));
@@ -95,16 +105,8 @@ pub(super) fn json(document: &serde_json::Value) -> String {
     record::json(&document.to_string()) + "\n"
 }
 
-/// What a verb came to: as text, as a document, and what else the user must know. A session gives it as JSON.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Outcome {
-    pub(super) text: String,
-    pub(super) document: Value,
-    #[serde(default)]
-    pub(super) notes: Vec<String>,
-    #[serde(default)]
-    pub(super) code: u8,
-}
+/// The rendered result of a subcommand.
+pub(super) type Outcome = SessionReport<Value>;
 
 impl Outcome {
     /// As expected, and nothing to add.
@@ -118,7 +120,23 @@ impl Outcome {
         } else {
             print(&self.text)?;
         }
-        self.notes.iter().for_each(|note| self::note(note));
+        notes(&self.notes);
         Ok(self.code.into())
     }
+}
+
+/// A report with the `format` field added.
+pub(super) fn document(report: &impl Serialize) -> Value {
+    let mut document = serde_json::json!(report);
+    document["format"] = FORMAT.into();
+    document
+}
+
+/// Prints the result of an operation that may have failed in some namespaces, and then fails with those errors. An
+/// empty result is not printed beside errors, since it would look like success.
+pub(super) fn print_partial(outcome: &Outcome, has_content: bool, errors: Vec<Error>, json: bool) -> Result<ExitCode> {
+    if has_content || errors.is_empty() {
+        outcome.print(json)?;
+    }
+    all_of(errors).map(|()| outcome.code.into())
 }

@@ -1,97 +1,75 @@
-//! `playdead probe`: looks at a peer as a client does, and judges what was seen.
+//! `playdead probe`.
 
-pub(super) mod faults;
 mod text;
 
 use std::ffi::OsString;
 use std::io;
-use std::net::SocketAddr;
 use std::process::{Command, ExitCode};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
-use indicatif::ProgressBar;
+use anyhow::{Context, Result};
+use indicatif::{ProgressBar, ProgressFinish};
+use serde_json::json;
 
-use super::out::Outcome;
-use super::{hold, nodes, place, status};
-use crate::cli::args::{PlaceArgs, ProbeArgs};
-use crate::cluster::socket_addresses;
-use crate::error::{Usage, shell_code};
-use crate::inject::{NetnsTarget, Surveyed};
-use crate::linux::netns::NetNs;
-use crate::probe::{Ran, Report, Watch};
+use super::args::ProbeArgs;
+use super::hold;
+use super::out::{self, FORMAT, Outcome};
+use super::selection::Selection;
+use crate::error::shell_code;
+use crate::inject::{BothHits, NetnsTarget, Selector};
+use crate::lab;
+use crate::ops::{self, FaultVerdict, ProbeRequest, Scope, Targets, VerifyReport};
+use crate::probe::{Ran, Report};
 
-/// So often is looked before something is said to differ that other clients may have caused.
-const LOOKS: usize = 3;
-
-pub(super) fn run(place: &PlaceArgs, typed: &ProbeArgs, json: bool) -> Result<ExitCode> {
-    let typed = ProbeArgs { peers: nodes::peers_of_file(place, &typed.peers)?, ..typed.clone() };
-    if typed.checks_faults() {
-        return faults::outcome(&faults::look(&status::look(place)?.check()?, &typed)?).print(json);
+pub(super) fn run(selection: &Selection, args: &ProbeArgs, json: bool) -> Result<ExitCode> {
+    let request = ProbeRequest { peers: selection.cluster.substitute_nodes(&args.peers, &[])?, ..args.request() };
+    let from = args.from.iter().map(|name| open_from(name)).collect::<Result<Vec<_>>>()?;
+    if request.verifies_faults() {
+        let scope = selection.scope(Scope::Everywhere)?;
+        let report = with_spinner(|| ops::verify(&selection.cluster, scope, &from, &request))?;
+        return out::print_partial(&render_verdicts(&report), !report.faults.is_empty(), report.errors, json);
     }
-    let place = match typed.from.as_slice() {
-        [name] => place::called(name)?,
-        [] => place::single(place, "probe looks at a peer from one place")?,
-        _ => return Err(Usage("probe looks at a peer from one place: name one by --from".into()).into()),
+    let mut targets = selection.targets()?;
+    if !from.is_empty() {
+        targets.require_local("probe --from")?;
+        targets = Targets::Local(from);
+    }
+    let report = if args.command.is_empty() {
+        with_spinner(|| ops::probe(targets, &request))?
+    } else {
+        ops::probe_once(&targets.into_single("probe -- COMMAND")?, &request, || {
+            let ran = run_command(&args.command);
+            sleep(args.settle);
+            Some(ran)
+        })?
     };
-    outcome(&typed, &place)?.print(json)
+    render(&request, &report).print(json)
 }
 
-/// What a session answers: about peers, or about the faults of its place.
-pub(super) fn answer(args: &ProbeArgs, place: NetnsTarget) -> Result<Outcome> {
-    if args.checks_faults() {
-        let found: Vec<Surveyed> = crate::inject::Survey::of(std::iter::once(Ok(place)), false).check()?;
-        return Ok(faults::outcome(&faults::look(&found, args)?));
+/// `--from` takes the name or path of a namespace, or a lab node.
+fn open_from(name: &str) -> Result<NetnsTarget> {
+    match Selector::NetNs(name.to_owned()).open() {
+        Err(_) if !name.starts_with('/') => {
+            let node =
+                lab::find(None, name)?.with_context(|| format!("no namespace and no lab node is called {name:?}"))?;
+            NetnsTarget::named(&node.netns)
+        }
+        target => target,
     }
-    outcome(args, &place)
 }
 
-/// Looks at peers. The exit code is 3 when what was seen is not what was expected, and that of a command that failed.
-/// Errors: the namespace cannot be entered, sockets cannot be made.
-fn outcome(args: &ProbeArgs, place: &NetnsTarget) -> Result<Outcome> {
-    let report = look(args, &place.ns, &socket_addresses(place, &args.peers)?)?;
-    let text = if args.brief { text::brief(&report.observations) } else { text::render(&report) };
-    Ok(Outcome { code: code(&report), ..Outcome::new(text, serde_json::to_value(&report)?) })
+/// The spinner is drawn only if stderr is a terminal.
+fn with_spinner<T>(work: impl FnOnce() -> T) -> T {
+    let spinner = ProgressBar::new_spinner().with_message("probing").with_finish(ProgressFinish::AndClear);
+    spinner.enable_steady_tick(Duration::from_millis(100));
+    work()
 }
 
-/// Looks from inside `ns`, and again while other clients may be why something differs.
-fn look(args: &ProbeArgs, ns: &NetNs, targets: &[SocketAddr]) -> Result<Report> {
-    let mut report = look_once(args, ns, targets)?;
-    for _ in 1..LOOKS {
-        let Some(pause) = report.look_again_after().filter(|_| args.command.is_empty()) else { break };
-        sleep(pause);
-        report = look_once(args, ns, targets)?;
-    }
-    Ok(report)
-}
-
-fn look_once(args: &ProbeArgs, ns: &NetNs, targets: &[SocketAddr]) -> Result<Report> {
-    let mut watch = Watch::open(ns, targets, &args.options())?;
-    watch.event();
-    let command = if args.command.is_empty() { None } else { Some(run_command(&args.command)) };
-    if command.is_some() {
-        sleep(args.settle);
-    }
-    let progress = progress(targets.len(), args.timeout);
-    let observations = watch.finish();
-    progress.finish_and_clear();
-    Ok(Report::new(args.timeout, args.expect, command, observations?))
-}
-
-/// On a terminal only: indicatif draws on standard error and hides itself elsewhere.
-fn progress(targets: usize, timeout: Duration) -> ProgressBar {
-    let bar = ProgressBar::new_spinner();
-    bar.set_message(format!("looking at {targets} address(es), up to {timeout:?} each step"));
-    bar.enable_steady_tick(Duration::from_millis(100));
-    bar
-}
-
-/// Its standard output goes where ours does not: ours carries the result only.
+/// Redirects the command's stdout to stderr, because stdout carries the result.
 fn run_command(argv: &[OsString]) -> Ran {
     let started = Instant::now();
-    let status = Command::new(&argv[0]).args(&argv[1..]).stdout(io::stderr()).status();
-    let exit_code = match status {
+    let exit_code = match Command::new(&argv[0]).args(&argv[1..]).stdout(io::stderr()).status() {
         Ok(status) => shell_code(status),
         Err(error) => hold::not_started(&argv[0], &error),
     };
@@ -99,13 +77,49 @@ fn run_command(argv: &[OsString]) -> Ran {
     Ran { argv, ended_ms: (started.elapsed().as_secs_f64() * 1e6).round() / 1e3, exit_code }
 }
 
-/// A command that failed made no failure to be judged, so its code comes first.
-fn code(report: &Report) -> u8 {
-    match (&report.command, &report.verdict) {
+pub(super) fn render(request: &ProbeRequest, report: &Report) -> Outcome {
+    let text = if request.brief { text::brief(&report.observations) } else { text::render(report) };
+    // If the command failed, there was no failure to judge.
+    let code = match (&report.command, &report.verdict) {
         (Some(ran), _) if ran.exit_code != 0 => ran.exit_code,
         (_, Some(verdict)) if !verdict.met => 3,
         _ => 0,
+    };
+    Outcome { code, ..Outcome::new(text, json!(report)) }
+}
+
+pub(super) fn render_verdicts(VerifyReport { faults, .. }: &VerifyReport) -> Outcome {
+    let code = match () {
+        () if faults.iter().any(|verdict| verdict.as_expected() == Some(false)) => 3,
+        () if faults.iter().any(|verdict| !verdict.not_judged.is_empty()) => 1,
+        () => 0,
+    };
+    let document = |verdict: &FaultVerdict| {
+        let mut document = json!(verdict);
+        document["as_expected"] = verdict.as_expected().into();
+        for (index, look) in verdict.looks.iter().enumerate() {
+            document["looks"][index]["text"] = text::render(&look.report).into();
+        }
+        document
+    };
+    let document = json!({ "format": FORMAT, "faults": faults.iter().map(document).collect::<Vec<_>>() });
+    Outcome { code, ..Outcome::new(faults.iter().map(verdict_text).collect::<Vec<_>>().join("\n"), document) }
+}
+
+fn verdict_text(verdict: &FaultVerdict) -> String {
+    let FaultVerdict { status, looks, differs, not_judged, notes, .. } = verdict;
+    let title = format!("{} ({}) in {}", status.fault.name, status.fault.kind, status.fault.place);
+    let counts = |hits: BothHits| format!("{} packets to the peer, {} from it", hits.to.packets, hits.from.packets);
+    let mut lines: Vec<_> =
+        looks.iter().map(|look| format!("{title}, seen from {}:\n{}", look.from, text::render(&look.report))).collect();
+    lines.push(match verdict.hits_of_look {
+        Some(hits) => format!("matched during the look: {}\n", counts(hits)),
+        None => format!("{title} was not looked at; matched so far: {}\n", counts(status.hits)),
+    });
+    for (label, texts) in [("NOT as expected", differs), ("not judged", not_judged), ("note", notes)] {
+        lines.extend(texts.iter().map(|text| format!("{label}: {text}\n")));
     }
+    lines.concat()
 }
 
 #[cfg(test)]

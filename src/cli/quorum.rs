@@ -1,64 +1,82 @@
-//! `playdead quorum`: who is live, who is able, and whether the cluster answers.
+//! `playdead quorum`.
 
 use std::collections::HashSet;
-use std::fmt::Write;
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
 use serde_json::{Value, json};
 
+use super::args::{QuorumArgs, TlsArgs};
 use super::out::{self, Outcome};
-use super::{Usage, nodes, place, shown, table};
-use crate::cli::args::{PlaceArgs, QuorumArgs, TlsArgs};
-use crate::cluster::{self, Live, Observer, PeerReachability, Quorum, ResolvedNode, Snapshot, View};
-use crate::inject::NetnsTarget;
+use super::selection::Selection;
+use super::table;
+use crate::cluster::{
+    Cluster, EtcdCluster, Live, Node, Observer, OtherNames, PeerReachability, Question, Quorum, Snapshot, View,
+    check_health, poll_health,
+};
+use crate::error::Usage;
+use crate::fault::{Host, PeerSpec};
 
-pub(super) fn run(place: &PlaceArgs, args: &QuorumArgs, json: bool) -> Result<ExitCode> {
-    if args.cluster.is_none() && args.tls != TlsArgs::default() {
+pub(super) fn run(selection: Selection, args: &QuorumArgs, json: bool) -> Result<ExitCode> {
+    if let Some(url) = &args.cluster {
+        return of_etcd_url(&selection, url, args, json);
+    }
+    if args.tls != TlsArgs::default() {
         bail!(Usage("--cacert, --cert and --key are for etcd://HOST:PORT: a node has fields of these names".into()));
     }
-    let all = match &args.cluster {
-        Some(spec) => nodes::of_live(place, spec)?,
-        None => nodes::of(place, args.lab.as_deref())?,
-    };
-    cluster::members(&all).map_err(Usage)?;
-    let seats = cluster::open(&all)?;
-    let places = if args.cluster.is_some() || place::is_named(place) { place::resolve(place)? } else { Vec::new() };
-    let from = from(&args.from, &seats, &places)?;
-    if let Some(limit) = args.wait {
-        let waited = cluster::wait(&seats, &from, |_| args.timeout, limit, Snapshot::is_whole)?;
-        let code = if waited.is_ok() { 0 } else { 3 };
-        return Outcome { code, ..outcome(&waited.unwrap_or_else(|seen| seen)) }.print(json);
+    let mut observers: Vec<_> = args.from.iter().cloned().map(Observer::Node).collect();
+    if !selection.places.is_empty() {
+        observers.extend(selection.targets()?.into_local("quorum --node")?.into_iter().map(Observer::Namespace));
     }
-    out::watch(args.watch, json, || Ok((Some(outcome(&cluster::look(&seats, &from, args.timeout)?)), Vec::new())))
+    let mut labels = HashSet::new();
+    observers.retain(|observer| labels.insert(observer.label().to_owned()));
+
+    let cluster = selection.into_cluster(args.lab.as_deref())?;
+    cluster.require_members()?;
+    if args.wait.is_some() {
+        cluster.possible_voters().try_for_each(|member| member.require(Question::Quorum)).map_err(Usage)?;
+    }
+    args.from.iter().try_for_each(|name| cluster.target(name).map(drop))?;
+    cluster.validate(Node::is_member)?;
+    show(args, json, || check_health(&cluster, &observers, args.timeout))
 }
 
-fn from<'a>(named: &'a [String], seats: &'a [ResolvedNode], places: &'a [NetnsTarget]) -> Result<Vec<Observer<'a>>> {
-    let of_place = |place: &'a NetnsTarget| Observer { label: &place.label, ns: &place.ns };
-    let mut all = cluster::as_places(seats, named)?;
-    all.extend(places.iter().map(of_place));
-    let mut known = HashSet::new();
-    all.retain(|from| known.insert(from.label));
-    Ok(all)
+/// Reads the member list once, and resolves its URLs for every check.
+fn of_etcd_url(selection: &Selection, url: &PeerSpec, args: &QuorumArgs, json: bool) -> Result<ExitCode> {
+    let Host::Etcd { endpoint, which } = &url.host else {
+        bail!(Usage(format!("{}: write etcd://HOST:PORT of a member's client port", url.text)));
+    };
+    let target = selection.targets()?.into_single("quorum etcd://")?;
+    let etcd = EtcdCluster::discover(&target.ns, endpoint)?;
+    let (ids, observers) = (etcd.select(*which)?, [Observer::Namespace(target.try_clone()?)]);
+    show(args, json, || check_health(&Cluster::new(etcd.nodes(&ids).0, OtherNames::Rejected), &observers, args.timeout))
 }
 
-fn outcome(seen: &Snapshot) -> Outcome {
-    Outcome::new(text(seen), document(seen))
+fn show(args: &QuorumArgs, json: bool, check: impl Fn() -> Result<Snapshot>) -> Result<ExitCode> {
+    let Some(limit) = args.wait else {
+        return out::watch(args.watch, json, || Ok((Some(outcome(&check()?)), Vec::new())));
+    };
+    let snapshot = poll_health(limit, check, Snapshot::is_healthy)?;
+    Outcome { code: if snapshot.is_healthy() { 0 } else { 3 }, ..outcome(&snapshot) }.print(json)
+}
+
+fn outcome(snapshot: &Snapshot) -> Outcome {
+    Outcome::new(text(snapshot), document(snapshot))
 }
 
 /// The fields are listed in `docs/json.md`.
-fn document(seen: &Snapshot) -> Value {
+fn document(snapshot: &Snapshot) -> Value {
     json!({
-        "format": shown::FORMAT,
-        "quorum": { "through": seen.with_quorum(), "leader": seen.leader(), "term": seen.term() },
-        "views": seen.views.iter().map(view_document).collect::<Vec<_>>(),
-        "took_ms": seen.took.as_secs_f64() * 1e3,
+        "format": out::FORMAT,
+        "quorum": { "through": snapshot.with_quorum(), "leader": snapshot.leader(), "term": snapshot.term() },
+        "views": snapshot.views.iter().map(view_document).collect::<Vec<_>>(),
+        "took_ms": snapshot.took.as_secs_f64() * 1e3,
     })
 }
 
 fn view_document(view: &View) -> Value {
     let misses = |able: &PeerReachability| {
-        able.misses.iter().map(|(name, why)| json!({ "name": name, "why": why })).collect::<Vec<_>>()
+        able.misses.iter().map(|(name, reason)| json!({ "name": name, "why": reason })).collect::<Vec<_>>()
     };
     json!({
         "member": view.node,
@@ -71,33 +89,24 @@ fn view_document(view: &View) -> Value {
         "quorum": view.answer.quorum,
         "leader": view.answer.leader,
         "term": view.answer.term,
+        "voter": view.is_voter(),
     })
 }
 
-fn text(seen: &Snapshot) -> String {
+fn text(snapshot: &Snapshot) -> String {
     let mut table = table::new(["MEMBER", "SEEN FROM", "LIVE", "ABLE", "QUORUM", "LEADER", "TERM"]);
-    table.add_rows(seen.views.iter().map(row));
-    let mut text = table::text(&table);
-    let took = seen.took.as_secs_f64();
-    let _ = match seen.with_quorum().as_slice() {
-        [] => writeln!(text, "no quorum through any member [{took:.2} s]"),
-        through => {
-            let leader = seen.leader().map(|leader| format!("; the leader is {leader}")).unwrap_or_default();
-            let term = seen.term().map(|term| format!(", term {term}")).unwrap_or_default();
-            writeln!(text, "quorum through {}{leader}{term} [{took:.2} s]", through.join(", "))
-        }
-    };
-    text
+    table.add_rows(snapshot.views.iter().map(row));
+    format!("{}{} [{:.2} s]\n", table::text(&table), snapshot.summary(), snapshot.took.as_secs_f64())
 }
 
 fn row(view: &View) -> [String; 7] {
     let answer = &view.answer;
     [
-        view.node.clone(),
+        if view.is_voter() { view.node.clone() } else { format!("{} (non-voter)", view.node) },
         view.from.clone().unwrap_or_else(|| "itself".into()),
         live(&answer.live),
         view.able.as_ref().map(able).unwrap_or_default(),
-        quorum(&answer.quorum),
+        quorum(&answer.quorum, &answer.live),
         answer.leader.clone().unwrap_or_default(),
         answer.term.map(|term| term.to_string()).unwrap_or_default(),
     ]
@@ -107,22 +116,24 @@ fn live(live: &Live) -> String {
     match live {
         Live::Yes => "yes".into(),
         Live::PeerPort => "peer port only".into(),
-        Live::No(why) => format!("no: {why}"),
-        Live::Unknown(why) => format!("not asked: {why}"),
+        Live::No(reason) => format!("no: {reason}"),
+        Live::Unknown(reason) => format!("unknown: {reason}"),
     }
 }
 
 fn able(able: &PeerReachability) -> String {
     let others = able.reaches.len() + able.misses.len();
     let verdict = if able.is_enough() { "yes" } else { "no" };
-    let own = if able.serves || able.is_enough() { "" } else { ", and does not answer itself" };
+    let own = if able.serves || able.is_enough() { "" } else { ", and does not count itself" };
     format!("{verdict}: reaches {} of {others}{own}", able.reaches.len())
 }
 
-fn quorum(quorum: &Quorum) -> String {
+/// Does not repeat the reason of the LIVE column.
+fn quorum(quorum: &Quorum, live: &Live) -> String {
     match quorum {
+        Quorum::Unknown(reason) if *live == Live::Unknown(reason.clone()) => "unknown".into(),
         Quorum::Yes => "yes".into(),
-        Quorum::No(why) => format!("no: {why}"),
-        Quorum::Unknown(why) => format!("unknown: {why}"),
+        Quorum::No(reason) => format!("no: {reason}"),
+        Quorum::Unknown(reason) => format!("unknown: {reason}"),
     }
 }

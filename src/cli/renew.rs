@@ -1,41 +1,26 @@
-//! `playdead renew`: extends a lease.
+//! `playdead renew`.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
-use anyhow::{Result, bail};
-use serde_json::json;
+use anyhow::Result;
 
-use super::out::Outcome;
-use super::{moment, place, shown};
-use crate::cli::args::{PlaceArgs, RenewArgs};
+use super::args::RenewArgs;
+use super::moment;
+use super::out::{self, Outcome};
+use super::selection::Selection;
 use crate::fault::time;
-use crate::inject::{self, NetnsTarget, Survey};
+use crate::ops::{self, RenewReport, RenewRequest, Scope};
 
-pub(super) fn run(args: &PlaceArgs, renew: &RenewArgs, json: bool) -> Result<ExitCode> {
-    moment::check_and_wait(renew.at)?;
-    let is_named = place::is_named(args);
-    let places = if is_named { place::resolve(args)? } else { place::own()? };
-    let named: Vec<_> =
-        places.iter().filter(|_| is_named && !args.all_of_file).map(|place| place.label.clone()).collect();
-    let (outcome, renewed) = outcome(places, is_named, renew)?;
-    let code = outcome.print(json)?;
-    if let Some(place) = named.iter().find(|place| !renewed.contains(place)) {
-        bail!("no fault is called {} in {place}, so it was not renewed there", renew.name);
-    }
-    Ok(code)
+pub(super) fn run(selection: &Selection, args: &RenewArgs, json: bool) -> Result<ExitCode> {
+    moment::check_and_wait(args.at)?;
+    let report =
+        ops::renew(selection.scope(Scope::Nearby)?, &RenewRequest { name: args.name.clone(), lease: args.lease })?;
+    out::print_partial(&render(&report), !report.places.is_empty(), report.errors, json)
 }
 
-/// Gives the places where it was renewed, too.
-pub(super) fn outcome(places: Vec<NetnsTarget>, is_named: bool, renew: &RenewArgs) -> Result<(Outcome, Vec<String>)> {
-    let found = Survey::of(places.into_iter().map(Ok), !is_named).check()?;
-    let (name, lease) = (&renew.name, renew.lease);
-    let places = inject::renew(&found, name, lease)?;
-    if places.is_empty() {
-        bail!("no fault is called {name} here or in the lab: see playdead status, and name its place");
-    }
-    let left = u64::try_from(lease.as_millis()).unwrap_or(u64::MAX);
-    let document = json!({ "format": shown::FORMAT, "name": name, "left_ms": left, "places": places });
-    let line = |place| format!("renewed {name} in {place}: for {} from now\n", time::text(lease));
-    let text = places.iter().map(line).collect();
-    Ok((Outcome::new(text, document), places))
+pub(super) fn render(report: &RenewReport) -> Outcome {
+    let lease = time::text(Duration::from_millis(report.left_ms));
+    let line = |place: &String| format!("renewed {} in {place}: for {lease} from now\n", report.name);
+    Outcome::new(report.places.iter().map(line).collect(), out::document(report))
 }

@@ -1,6 +1,6 @@
 //! `playdead run`: plays a scenario, and shows what happens.
 
-mod words;
+mod steps;
 
 use std::fmt::Write;
 use std::path::Path;
@@ -11,8 +11,11 @@ use anyhow::Result;
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
-use super::{Usage, hold, nodes, out, place, shown};
-use crate::cli::args::{PlaceArgs, PlayArgs, RunArgs, StormArgs};
+use super::selection::{Selection, find_nodes_file};
+use super::{hold, out, shown};
+use crate::cli::args::{PlayArgs, RunArgs, StormArgs};
+use crate::error::Usage;
+use crate::fault::Overrides;
 use crate::linux::privilege::{Privilege, sudo_user};
 use crate::linux::thread::start;
 use crate::record::{Event, FORMAT, Outcome, Owner, Record, Stamped, plain};
@@ -21,15 +24,12 @@ use crate::scenario::{self, CancelToken, Ended, ScenarioContext, Storm, Writes, 
 /// Signals that come so soon after the first are the same one: timeout(1) sends each to the process and to its group.
 const SAME: Duration = Duration::from_secs(1);
 
-pub(super) fn run(place: &PlaceArgs, args: &RunArgs, json: bool) -> Result<ExitCode> {
-    if place::is_named(place) {
-        return Err(Usage("a scenario's steps say where they happen: name no place beside it".into()).into());
-    }
-    play(place, &args.file, None, &args.play, json)
+pub(super) fn run(selection: &Selection, args: &RunArgs, json: bool) -> Result<ExitCode> {
+    run_plan(selection, &args.file, None, &args.play, json)
 }
 
 /// `playdead storm`: a scenario that a seed writes.
-pub(super) fn storm(place: &PlaceArgs, args: &StormArgs, json: bool) -> Result<ExitCode> {
+pub(super) fn storm(selection: &Selection, args: &StormArgs, json: bool) -> Result<ExitCode> {
     let words = args.command.iter().map(|word| word.to_str().ok_or("a word of COMMAND is not UTF-8"));
     let words: Vec<_> = words.collect::<Result<_, _>>().map_err(|error| Usage(error.into()))?;
     let command = shlex::try_join(words).map_err(|_| Usage("a word of COMMAND has a zero byte".into()))?;
@@ -37,24 +37,34 @@ pub(super) fn storm(place: &PlaceArgs, args: &StormArgs, json: bool) -> Result<E
     let StormArgs { every, lasts, quiet_end, .. } = *args;
     let (node, kinds) = (args.node.clone(), args.kinds.clone());
     let storm = Storm { command, node, kinds, every, lasts, quiet_end };
-    play(place, Path::new("storm"), Some(&storm), &args.play, json)
+    run_plan(selection, Path::new("storm"), Some(&storm), &args.play, json)
 }
 
-fn play(place: &PlaceArgs, file: &Path, storm: Option<&Storm>, args: &PlayArgs, json: bool) -> Result<ExitCode> {
-    let (typed, lab) = (place.file.as_ref(), args.lab.as_deref());
+fn run_plan(
+    selection: &Selection,
+    file: &Path,
+    storm: Option<&Storm>,
+    args: &PlayArgs,
+    json: bool,
+) -> Result<ExitCode> {
     let privilege = if args.privileged { Privilege::Kept } else { Privilege::of_caller()? };
     let options = scenario::Options {
         file,
         storm,
-        nodes: typed,
-        find: &nodes::find,
-        lab,
+        nodes: selection.file.as_ref(),
+        find: &find_nodes_file,
+        lab: args.lab.as_deref(),
         seed: args.seed,
         privilege,
-        reader: words::read,
+        parser: steps::PARSER,
+        overrides: Overrides {
+            replace: false,
+            allow_lockout: args.allow_lockout,
+            allow_host_network: args.allow_host_network,
+        },
     };
     let context = ScenarioContext::load(options)?;
-    if args.pcap && context.has_remote_nodes() {
+    if args.pcap && context.cluster.has_remote_nodes() {
         return Err(Usage("--pcap captures on this machine only, and some nodes are on other hosts".into()).into());
     }
     let checked = scenario::check(file, &context)?;
@@ -73,7 +83,7 @@ fn play(place: &PlaceArgs, file: &Path, storm: Option<&Storm>, args: &PlayArgs, 
     let has_command = storm.is_some_and(|storm| storm.command.is_some());
     let owner = sudo_user()?.map(|user| Owner { user: user.uid, group: user.gid });
     let record = Record::open(args.out.as_deref(), owner, progress(has_command, json))?;
-    let ended = scenario::play(&context, &record, args.pcap, &cancel_on_signals()?)?;
+    let ended = scenario::run(&context, &record, args.pcap, &cancel_on_signals()?)?;
     let written = record.finish();
     let events = record.events();
     out::print_beside(has_command, &report(&context, args.out.as_deref(), &ended, &events, json))?;
@@ -157,7 +167,7 @@ fn report(context: &ScenarioContext, out: Option<&Path>, ended: &Ended, events: 
             _ => None,
         };
         return out::json(&json!({
-            "format": shown::FORMAT,
+            "format": out::FORMAT,
             "scenario": name,
             "seed": seed,
             "outcome": ended.outcome,
@@ -175,7 +185,7 @@ fn report(context: &ScenarioContext, out: Option<&Path>, ended: &Ended, events: 
 
 /// The plan with its times and rules.
 fn print_plan(context: &ScenarioContext, checked: &[Option<Writes>], json: bool) -> Result<()> {
-    let (name, seed, nodes) = (&context.name, context.plan.seed, context.names());
+    let (name, seed, nodes) = (&context.name, context.plan.seed, context.cluster.names());
     let mut page = format!("# {name}, seed {seed}; nodes: {}\n", nodes.join(", "));
     let mut plan = Vec::new();
     for (planned, writes) in context.plan.steps.iter().zip(checked) {
@@ -206,5 +216,5 @@ fn print_plan(context: &ScenarioContext, checked: &[Option<Writes>], json: bool)
     if !json {
         return out::print(&page);
     }
-    out::print_json(&json!({ "format": shown::FORMAT, "scenario": name, "seed": seed, "nodes": nodes, "plan": plan }))
+    out::print_json(&json!({ "format": out::FORMAT, "scenario": name, "seed": seed, "nodes": nodes, "plan": plan }))
 }

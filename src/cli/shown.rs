@@ -1,21 +1,14 @@
-//! How faults are shown, as text and as JSON. The fields of the documents are listed in `docs/json.md`.
+//! Renders planned and injected faults as text and as JSON. The fields are documented in docs/json.md.
 
-use std::fmt;
-use std::process::ExitCode;
-use std::time::Duration;
+use std::fmt::Display;
 
-use anyhow::Result;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::out;
-use crate::fault::{Fault, Lifetime, Name, Partition, list_peers, time};
-use crate::inject::{ActiveFault, Closed, FaultDocument, FaultPlan, Hits, InjectedFault, document};
+use super::out::FORMAT;
+use crate::fault::{Fault, Lifetime, Partition, list_peers, time};
+use crate::inject::FaultDocument;
+use crate::ops::{CommittedPart, FaultHandle, PlannedPart, Prepared, RemoteFault};
 
-/// The version of the JSON documents; it grows when a field changes its meaning or goes.
-pub(super) const FORMAT: u32 = 1;
-
-/// `until healed`, `for 30 s`, ...
 pub(super) fn lifetime(lifetime: Lifetime) -> String {
     match lifetime {
         Lifetime::Open => "until healed".into(),
@@ -24,139 +17,87 @@ pub(super) fn lifetime(lifetime: Lifetime) -> String {
     }
 }
 
-/// The fields are listed in `docs/json.md`.
-pub(super) fn partition(partition: &Partition) -> Value {
+pub(super) fn fault_line(place: &str, fault: &Fault, lifetime: &str) -> String {
+    format!("{} {}: in {place}, {lifetime}, as {}", fault.kind.verb(), list_peers(&fault.peers), fault.name)
+}
+
+pub(super) fn injected_text(handle: &FaultHandle, partition: Option<&Partition>) -> String {
+    let faults = handle.faults();
+    let lifetime = faults.first().map(|fault| lifetime(fault.lifetime)).unwrap_or_default();
+    let extent = match (handle.remote(), faults.len()) {
+        (Some(_), 1) => "on 1 node".to_owned(),
+        (Some(_), count) => format!("on {count} nodes"),
+        (None, 1) => "in 1 namespace".to_owned(),
+        (None, count) => format!("in {count} namespaces"),
+    };
+    let extent = format!("{extent} [{}]\n", handle.accuracy());
+    if let Some(partition) = partition {
+        return format!(
+            "{partition}partition {}: {lifetime}, as {}, {extent}",
+            partition.shown_groups(),
+            handle.name()
+        );
+    }
+    let line = |part: &CommittedPart| {
+        format!(
+            "{}{} [{:.1} ms]\n",
+            fault_line(part.place, part.fault, &lifetime),
+            part.closed,
+            part.took.as_secs_f64() * 1e3
+        )
+    };
+    handle.parts().iter().map(line).chain((handle.remote().is_some() && faults.len() > 1).then_some(extent)).collect()
+}
+
+pub(super) fn injected_document(handle: &FaultHandle, partition: Option<&Partition>) -> Value {
+    let mut document = header(partition);
+    document["name"] = json!(handle.faults().first().map(|fault| &fault.name));
+    document["faults"] = handle.parts().iter().filter(|part| part.has_rules).map(part_document).collect();
+    document["spread_ms"] = handle.spread_ms().into();
+    if let Some(RemoteFault { parts, lease_ends }) = handle.remote() {
+        let hosts = parts.iter().map(|part| {
+            let (committed, uncertain) = (part.committed_ms, part.uncertain_ms());
+            json!({ "node": part.node, "committed_ms": committed, "uncertain_ms": uncertain, "lease_ends": lease_ends })
+        });
+        document["hosts"] = hosts.collect();
+    }
+    document
+}
+
+fn part_document(part: &CommittedPart) -> Value {
+    let mut document = json!(FaultDocument::new(part.place, part.fault));
+    document["lease_ms"] = part.fault.lifetime.lease_ms().into();
+    document["held"] = (part.fault.lifetime == Lifetime::Held).into();
+    document["took_ms"] = (part.took.as_secs_f64() * 1e3).into();
+    document["connections_ended"] = part.closed.ended.into();
+    document["replaced"] = part.replaced.iter().map(|(name, _)| name.to_string()).collect();
+    document
+}
+
+/// The document of `--dry-run`.
+pub(super) fn plan_document(prepared: &Prepared) -> Value {
+    let with_rules = |part: &PlannedPart| {
+        let mut document = json!(FaultDocument::new(part.place, part.fault));
+        document["rules"] = part.rules.to_string().into();
+        document
+    };
+    let mut document = header(prepared.partition.as_ref());
+    document["dry_run"] = prepared.parts().iter().map(with_rules).collect();
+    document
+}
+
+fn header(partition: Option<&Partition>) -> Value {
+    let Some(partition) = partition else { return json!({ "format": FORMAT }) };
     let cuts: Vec<_> = partition.cuts().into_iter().map(|(from, to)| json!({ "from": from, "to": to })).collect();
     json!({ "format": FORMAT, "nodes": partition.nodes(), "groups": partition.groups(), "cuts": cuts })
 }
 
-/// Who hears whom, and what was written.
-pub(super) fn partition_line(partition: &Partition, written: &[InjectedFault], spread_ms: f64) -> String {
-    let name = written.first().map(|one| &one.planned.fault);
-    let name = name.map(|fault| format!("{}, as {}", lifetime(fault.lifetime), fault.name)).unwrap_or_default();
-    let (groups, count) = (partition.shown_groups(), written.len());
-    let namespaces = if count == 1 { "namespace" } else { "namespaces" };
-    format!("{partition}partition {groups}: {name}, in {count} {namespaces} [all within {spread_ms:.2} ms]\n")
-}
-
-/// An active fault, as `status` shows it.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct FaultStatus {
-    #[serde(flatten)]
-    pub(super) fault: FaultDocument,
-    pub(super) active: bool,
-    pub(super) damage: Option<String>,
-    pub(super) late_devices: Vec<String>,
-    pub(super) lease_ms: Option<u64>,
-    pub(super) left_ms: Option<u64>,
-    pub(super) held: bool,
-    pub(super) holder_pid: Option<u32>,
-    pub(super) hits: BothHits,
-}
-
-/// Packets to the peers, and from them.
-#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub(super) struct BothHits {
-    pub(super) to: Hits,
-    pub(super) from: Hits,
-}
-
-impl FaultStatus {
-    pub(super) fn new(place: &str, fault: &ActiveFault, holder_pid: Option<u32>) -> Self {
-        Self {
-            fault: FaultDocument::new(place, &fault.fault()),
-            active: fault.is_active(),
-            damage: fault.damage(),
-            late_devices: fault.late.clone(),
-            lease_ms: fault.meta.lease.and_then(ms),
-            left_ms: fault.left.and_then(ms),
-            held: fault.owner.is_some(),
-            holder_pid,
-            hits: BothHits { to: fault.to, from: fault.from },
-        }
-    }
-
-    /// By which devices it may differ from the real failure, and what to do about it.
-    pub(super) fn late_note(&self) -> Option<String> {
-        let late = (!self.late_devices.is_empty()).then(|| self.late_devices.join(", "))?;
-        Some(format!("{late} came after it: apply it again to have it exact there too"))
-    }
-}
-
-fn ms(duration: Duration) -> Option<u64> {
-    u64::try_from(duration.as_millis()).ok()
-}
-
-/// What is made, where, and for how long.
-pub(super) fn plan_line(place: &str, fault: &Fault, lifetime: &str) -> String {
-    format!("{} {}: in {place}, {lifetime}, as {}", fault.kind.verb(), list_peers(&fault.peers), fault.name)
-}
-
-/// The line that tells of a fault that was made.
-pub(super) fn injected_line(one: &InjectedFault) -> String {
-    line(&one.planned.place.label, &one.planned.fault, one.took, &one.closed)
-}
-
-/// The same of what was made somewhere else.
-pub(super) fn line(place: &str, fault: &Fault, took: Duration, closed: &Closed) -> String {
-    let line = plan_line(place, fault, &lifetime(fault.lifetime));
-    format!("{line}{closed} [{:.1} ms]\n", took.as_secs_f64() * 1e3)
-}
-
-/// The same as a document.
-pub(super) fn injected(one: &InjectedFault) -> Value {
-    let replaced = one.replaced.iter().map(|before| &before.name);
-    made(&one.planned.place.label, &one.planned.fault, one.took, &one.closed, replaced)
-}
-
-/// The same of what was made somewhere else.
-pub(super) fn made<'a>(
-    place: &str,
-    fault: &Fault,
-    took: Duration,
-    closed: &Closed,
-    replaced: impl Iterator<Item = &'a Name>,
-) -> Value {
-    let mut document = document(place, fault);
-    let lease = match fault.lifetime {
-        Lifetime::Lease(lease) => ms(lease),
-        Lifetime::Open | Lifetime::Held => None,
-    };
-    document["lease_ms"] = lease.into();
-    document["held"] = (fault.lifetime == Lifetime::Held).into();
-    document["took_ms"] = (took.as_secs_f64() * 1e3).into();
-    document["connections_ended"] = closed.ended.into();
-    document["replaced"] = replaced.map(ToString::to_string).collect();
-    document
-}
-
-/// A plan as `--dry-run` shows it.
-pub(super) fn plan(plan: &FaultPlan) -> Value {
-    let mut document = document(&plan.place.label, &plan.fault);
-    document["rules"] = plan.rules.to_string().into();
-    document
-}
-
-/// Prints what `--dry-run` found: the documents of plans, added to this document, or their rules behind this comment.
-pub(super) fn print_plans(mut document: Value, comment: &str, plans: Vec<Value>, json: bool) -> Result<ExitCode> {
-    if json {
-        document["dry_run"] = plans.into();
-        out::print_json(&document)?;
-    } else {
-        let text = |plan: &Value, field: &str| plan[field].as_str().unwrap_or_default().to_owned();
-        let rules = plans.iter().map(|plan| rules(text(plan, "name"), &text(plan, "place"), text(plan, "rules")));
-        out::print(&(self::comment(comment) + &rules.collect::<String>()))?;
-    }
-    Ok(ExitCode::SUCCESS)
-}
-
-/// The rules of a fault for `nft -f`, as a dry run prints them.
-pub(super) fn rules(name: impl fmt::Display, place: &str, rules: impl fmt::Display) -> String {
+/// The rules of a fault for `nft -f`, under a heading.
+pub(super) fn rules(name: impl Display, place: &str, rules: impl Display) -> String {
     format!("# {name} in {place}\n{rules}")
 }
 
-/// The same text as a comment among rules.
+/// Turns text into nft comments.
 pub(super) fn comment(text: &str) -> String {
-    let comment = |line| format!("# {line}\n");
-    text.lines().map(comment).collect()
+    text.lines().flat_map(|line| ["# ", line, "\n"]).collect()
 }

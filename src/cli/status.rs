@@ -1,59 +1,29 @@
-//! `playdead status`: what is active, read from the kernel.
+//! `playdead status`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Error, Result};
-use serde_json::json;
+use anyhow::Result;
 
 use super::out::{self, Outcome};
-use super::shown::{self, FaultStatus};
-use super::{place, table};
-use crate::cli::args::PlaceArgs;
+use super::selection::Selection;
+use super::table;
 use crate::fault::{list_peers, time, verb};
-use crate::inject::{ActiveFault, Hits, Peer, Survey, Surveyed, everywhere, faults_of};
-use crate::linux::machine::allow_more_files;
-use crate::linux::process::table_owner;
+use crate::inject::{Hits, Peer};
+use crate::ops::{self, FaultStatus, Scope, StatusReport};
 
-/// Prints what `read` finds: the active faults, and why places could not be read.
-pub(super) fn run(
-    watch: bool,
-    json: bool,
-    read: impl Fn() -> Result<(Vec<FaultStatus>, Vec<Error>)>,
-) -> Result<ExitCode> {
+pub(super) fn run(selection: &Selection, watch: bool, json: bool) -> Result<ExitCode> {
     out::watch(watch, json, || {
-        let (faults, failed) = read()?;
-        // A place that cannot be read must not hide the others.
-        let has_result = failed.is_empty() || !faults.is_empty();
-        Ok((has_result.then(|| outcome(&faults)), failed))
+        let report = ops::status(&selection.cluster, selection.scope(Scope::Everywhere)?)?;
+        let has_result = report.errors.is_empty() || !report.faults.is_empty();
+        Ok((has_result.then(|| render(&report)), report.errors))
     })
 }
 
-/// Reads the faults in the given places, or wherever one can look.
-pub(super) fn look(args: &PlaceArgs) -> Result<Survey> {
-    allow_more_files();
-    if place::is_named(args) {
-        return Ok(Survey::of(place::resolve(args)?.into_iter().map(Ok), false));
-    }
-    Ok(Survey::of(everywhere()?, true))
-}
-
-pub(super) fn of(survey: Survey) -> (Vec<FaultStatus>, Vec<Error>) {
-    (faults(&survey.found), survey.failed)
-}
-
-pub(super) fn faults(found: &[Surveyed]) -> Vec<FaultStatus> {
-    let status = |(surveyed, fault): (&Surveyed, &ActiveFault)| {
-        let holder = fault.owner.and_then(|owner| table_owner(&surveyed.place.ns, owner).ok().flatten());
-        FaultStatus::new(&surveyed.place.label, fault, holder)
-    };
-    faults_of(found).map(status).collect()
-}
-
-pub(super) fn outcome(faults: &[FaultStatus]) -> Outcome {
-    Outcome::new(text(faults), json!({ "format": shown::FORMAT, "faults": faults }))
+pub(super) fn render(report: &StatusReport) -> Outcome {
+    Outcome::new(text(&report.faults), out::document(report))
 }
 
 fn text(faults: &[FaultStatus]) -> String {
@@ -62,7 +32,7 @@ fn text(faults: &[FaultStatus]) -> String {
     }
     let header = ["PLACE", "NAME", "KIND", "PEERS", "SINCE", "ENDS", "HIT TO PEER", "HIT FROM PEER"];
     let mut table = table::new(header);
-    let (shares, others): (Vec<_>, Vec<_>) = faults.iter().partition(|fault| is_share(fault));
+    let (shares, others): (Vec<_>, Vec<_>) = faults.iter().partition(|fault| blocks_inbound(fault));
     table.add_rows(others.into_iter().map(|fault| row(&[fault])));
     // A partition has one name everywhere.
     let mut partitions = BTreeMap::<_, Vec<_>>::new();
@@ -70,14 +40,16 @@ fn text(faults: &[FaultStatus]) -> String {
         partitions.entry(&share.fault.name).or_default().push(share);
     }
     table.add_rows(partitions.values().map(|shares| row(shares)));
-    table::text(&table) + &faults.iter().map(notes).collect::<String>()
+    let stale_line = |status: &FaultStatus| {
+        Some(format!("{} is stale: {}; heal it and apply it again\n", status.fault.name, status.stale.as_ref()?))
+    };
+    let stale: BTreeSet<_> = faults.iter().filter_map(stale_line).collect();
+    table::text(&table) + &stale.into_iter().chain(faults.iter().map(notes)).collect::<String>()
 }
 
-/// Whether it is a node's share of a partition.
-fn is_share(status: &FaultStatus) -> bool {
-    let fault = &status.fault;
-    (fault.kind.as_str(), fault.direction.as_str()) == (verb::DEAD_HOST, "from")
-        && ["all", "ip"].contains(&&*fault.proto)
+/// Such faults with one name form a partition, even if a tool such as Ansible injected them one by one.
+fn blocks_inbound(FaultStatus { fault, .. }: &FaultStatus) -> bool {
+    fault.kind == verb::DEAD_HOST && fault.direction == "from" && ["all", "ip"].contains(&fault.proto.as_str())
 }
 
 /// Below the table, a line each.
@@ -92,7 +64,7 @@ fn notes(status: &FaultStatus) -> String {
 fn row(all: &[&FaultStatus]) -> [String; 8] {
     let (first, fault) = (all[0], &all[0].fault);
     let mut kind = fault.kind.clone();
-    if all.len() > 1 {
+    if first.partition.is_some() || all.len() > 1 {
         kind = "partition".into();
     } else {
         kind.extend(fault.detail.iter().map(|detail| format!(" {}", detail.replace(':', " "))));
@@ -105,6 +77,9 @@ fn row(all: &[&FaultStatus]) -> [String; 8] {
         if fault.connections != "all" {
             let _ = write!(kind, ", only {} connections", fault.connections);
         }
+    }
+    if all.iter().any(|one| one.stale.is_some()) {
+        kind.push_str(" (STALE)");
     }
     let peers: BTreeSet<_> = all.iter().flat_map(|one| &one.fault.peers).map(Peer::target).collect();
     let mut peers = list_peers(&Vec::from_iter(peers));

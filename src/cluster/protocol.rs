@@ -1,97 +1,121 @@
-//! What one playdead says to another's `session`, a line of JSON each.
+//! The messages between a controlling playdead and a remote `playdead session`, one JSON line each.
+//!
+//! Older releases speak the same protocol number. They ignore unknown fields in these types, so a new field needs a default.
 
 use std::net::IpAddr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::nodes::Node;
-use crate::fault::{Fault, FaultRequest, Name};
-use crate::inject::Closed;
+use super::node::Node;
+use crate::fault::shares::NodeFacts;
+use crate::fault::{Fault, FaultRequest, Name, PartitionExtent};
+use crate::inject::{Closed, Packets};
 
-/// What a host is asked: what do you see of yourself?
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Question {
-    pub(super) itself: String,
-    pub(super) members: Vec<Node>,
-    pub(super) patience: Duration,
-}
-
-/// It grows when a side would no longer understand the other.
 pub(crate) const PROTOCOL: u32 = 5;
 
-/// What another playdead asks for. docs/session.md lists what anybody may: `Count`, and all that is `Public`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "kebab-case", rename_all_fields = "kebab-case")]
 pub(crate) enum Request {
-    /// Who is there? Its answers call the place by this name.
+    /// Returns [`Hello`]. Later replies call the session's namespace by this name.
     Hello { name: String },
-    /// What does the monotonic clock show, in nanoseconds?
+    /// Returns the monotonic clock in nanoseconds.
     Clock,
-    /// Compile this and let the kernel check it.
+    /// Compiles a part and lets the kernel validate it. Returns [`Prepared`].
     Prepare(Part),
-    /// Commit it when the monotonic clock there shows this.
+    /// Commits the prepared part at this time of the remote monotonic clock. Returns [`Committed`].
     Commit { at_ns: u64 },
-    /// How many packets has a fault of this session met so far? It ends with that if `heal`.
+    /// Returns the packets that a fault of this session has matched, and optionally heals it.
     Count { name: Name, heal: bool },
-    /// What does a member of the cluster see of itself?
-    Health(Question),
-    /// Something that docs/session.md lists.
+    /// Returns the view of a member from its own namespace.
+    Health(HealthQuery),
+    /// One of the other requests in docs/session.md.
     #[serde(other)]
     Public,
 }
 
-/// One machine's part of what happens on several at one instant.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct HealthQuery {
+    /// The name of the member to check.
+    pub(super) itself: String,
+    pub(super) members: Vec<Node>,
+    #[serde(rename = "patience")]
+    pub(super) timeout: Duration,
+}
+
+/// One host's part of a fault on several hosts.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Part {
-    /// What is broken there, if anything.
+    /// `None` if the part only removes the partitions in `gone`.
     pub(crate) fault: Option<FaultRequest>,
-    /// Faults that make room: another machine's part of the same does.
+    /// Partitions to remove, because another host replaces its share of them.
     pub(crate) gone: Vec<Name>,
+    /// Null for a plain fault. Older controllers omit the field.
+    #[serde(default = "maybe_a_share")]
+    pub(crate) partition: Option<PartitionExtent>,
+    #[serde(default)]
+    pub(crate) allow_host_network: bool,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[expect(clippy::unnecessary_wraps, reason = "serde needs the type of the field")]
+fn maybe_a_share() -> Option<PartitionExtent> {
+    Some(PartitionExtent::Unknown)
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Hello {
     pub(crate) protocol: u32,
     pub(crate) version: String,
+    /// The routable addresses.
     pub(crate) addresses: Vec<IpAddr>,
-    /// The same for two sessions only if they are about one network namespace.
+    /// All addresses, grouped by device. Older hosts omit the field.
+    #[serde(default)]
+    pub(crate) devices: Option<Vec<Vec<IpAddr>>>,
     pub(crate) namespace: String,
-    /// Partitions that are active there, each with those who are not heard.
+    /// The active shares of partitions, with the addresses that each blocks.
     pub(crate) partitions: Vec<(Name, Vec<IpAddr>)>,
+}
+
+impl Hello {
+    pub(crate) fn facts(&self) -> NodeFacts {
+        let devices = self.devices.clone().unwrap_or_else(|| vec![self.addresses.clone()]);
+        NodeFacts { namespace: Some(self.namespace.clone()), devices, ..NodeFacts::default() }
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Prepared {
-    /// As `nft -f` text; empty where something is only removed.
+    /// As text for `nft -f`. Empty if the part only removes faults.
     pub(crate) rules: String,
     pub(crate) fault: Fault,
+    #[serde(default)]
+    pub(crate) notes: Vec<String>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Committed {
-    /// When, by the monotonic clock there.
+    /// The time of the commit, by the remote monotonic clock.
     pub(crate) at_ns: u64,
-    /// To make the transaction and to commit it.
     pub(crate) took: Duration,
     pub(crate) closed: Closed,
     pub(crate) notes: Vec<String>,
-    /// What made room, with the packets that it had met.
-    pub(crate) replaced: Vec<(Name, [u64; 2])>,
+    /// The replaced faults with their final counts.
+    pub(crate) replaced: Vec<(Name, Packets)>,
 }
 
-/// Packets to the peers and from them; `None` if somebody else has removed the fault.
-pub(crate) type Counted = Option<[u64; 2]>;
-
-/// Every answer.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(untagged)]
-pub(crate) enum Answer<T> {
-    // First: where T may be nothing, what has no `ok` would be done, too.
+pub(crate) enum Reply<T> {
+    // Must come first: if `T` is an `Option`, a reply without `ok` would also match `Done`.
     Failed { error: String, code: u8 },
     Done { ok: T },
+}
+
+/// A time of the monotonic clock as it is sent.
+pub(crate) fn nanos(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }

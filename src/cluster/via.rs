@@ -23,7 +23,7 @@ exit $code";
 
 /// The words to which those of a program on the other machine are added.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Via {
+pub(crate) struct Via {
     words: Vec<String>,
     /// Where they are run: relative paths in them begin there.
     directory: PathBuf,
@@ -34,7 +34,7 @@ impl Via {
     ///
     /// # Errors
     /// When there is no program in it.
-    pub fn new(text: &str) -> Result<Self, String> {
+    pub(crate) fn new(text: &str) -> Result<Self, String> {
         let words = shlex::split(text).ok_or_else(|| format!("{text:?} has a quote that is not closed"))?;
         if words.first().is_none_or(String::is_empty) {
             return Err(format!("{text:?} starts no program: write, for example, \"ssh HOST\""));
@@ -54,13 +54,13 @@ impl Via {
     }
 
     /// A shell on the other machine, as the user who logs in, that reads what it is to do.
-    pub fn shell(&self) -> Command {
+    pub(crate) fn shell(&self) -> Command {
         self.command(&["sh"])
     }
 }
 
 /// What such a shell is given: the command with this in its environment. It ends with its standard input.
-pub fn script(command: &str, env: &BTreeMap<String, String>) -> String {
+pub(crate) fn script(command: &str, env: &BTreeMap<String, String>) -> String {
     let quoted = |text: &str| shlex::try_quote(text).unwrap_or_default().into_owned();
     let mut script = "{\n".to_owned();
     for (name, value) in env {

@@ -1,64 +1,69 @@
-//! What one place has seen of a member.
+//! One member as seen from one namespace.
 
 use serde::{Deserialize, Serialize};
 
-use super::ask::{Answer, Live, Quorum};
+use super::check::{Answer, Live, Quorum};
 
-/// Which of the other members' peer ports take a connection from a member's own place.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PeerReachability {
-    /// Those that do.
-    pub reaches: Vec<String>,
-    /// Those that do not, each with the reason.
-    pub misses: Vec<(String, String)>,
-    /// How many members make a quorum, itself counted.
-    pub needs: usize,
-    /// Whether it can be counted: not if its own process does not answer.
-    pub serves: bool,
+/// Which peer ports of the other voters accept a connection from a member's namespace.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PeerReachability {
+    pub(crate) reaches: Vec<String>,
+    /// Names with reasons.
+    pub(crate) misses: Vec<(String, String)>,
+    /// The size of a quorum.
+    pub(crate) needs: usize,
+    /// Whether the member itself counts: it votes and is not down.
+    pub(crate) serves: bool,
 }
 
 impl PeerReachability {
-    /// Whether those that it reaches are enough, with itself if it serves.
-    pub fn is_enough(&self) -> bool {
+    pub(crate) fn is_enough(&self) -> bool {
         self.reaches.len() + usize::from(self.serves) >= self.needs
     }
 }
 
-/// What one place has seen of one member.
+/// The methods return `None` for "unknown".
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct View {
-    /// The member.
-    pub node: String,
-    /// The place; `None`: the member's own.
-    pub from: Option<String>,
-    /// What it answered there; its leader is a name where the name is known.
-    pub answer: Answer,
-    /// Only from its own place, and only where the members' peer ports are known.
-    pub able: Option<PeerReachability>,
+pub(crate) struct View {
+    pub(crate) node: String,
+    /// The observer, or `None` for the member's own namespace.
+    pub(crate) from: Option<String>,
+    pub(crate) answer: Answer,
+    /// Known only from the member's own namespace, and only if all members have a peer port.
+    pub(crate) able: Option<PeerReachability>,
 }
 
 impl View {
-    /// Whether the cluster answered through the member.
-    pub fn has_quorum(&self) -> bool {
-        self.answer.quorum == Quorum::Yes
+    pub(crate) fn live(&self) -> Option<bool> {
+        match self.answer.live {
+            Live::Yes | Live::PeerPort => Some(true),
+            Live::No(_) => Some(false),
+            Live::Unknown(_) => None,
+        }
     }
 
-    /// Why something is not so.
-    pub(super) fn reasons(&self) -> impl Iterator<Item = &String> {
-        let live = match &self.answer.live {
-            Live::No(why) | Live::Unknown(why) => Some(why),
-            Live::Yes | Live::PeerPort => None,
-        };
-        let quorum = match &self.answer.quorum {
-            Quorum::No(why) | Quorum::Unknown(why) => Some(why),
-            Quorum::Yes => None,
-        };
-        let misses = self.able.iter().flat_map(|able| &able.misses).map(|(_, why)| why);
-        live.into_iter().chain(quorum).chain(misses)
+    pub(crate) fn quorum(&self) -> Option<bool> {
+        match self.answer.quorum {
+            Quorum::Yes => Some(true),
+            Quorum::No(_) => Some(false),
+            Quorum::Unknown(_) => None,
+        }
     }
 
-    /// Whether its process serves, if only the other members.
-    pub fn is_live(&self) -> bool {
-        matches!(self.answer.live, Live::Yes | Live::PeerPort)
+    pub(crate) fn able(&self) -> Option<bool> {
+        self.able.as_ref().map(PeerReachability::is_enough)
+    }
+
+    /// A member counts as a voter unless it is known not to be one.
+    pub(crate) fn is_voter(&self) -> bool {
+        self.answer.voter != Some(false)
+    }
+
+    /// Why the member is not known to have a quorum.
+    pub(crate) fn reason(&self) -> Option<&str> {
+        match (&self.answer.quorum, &self.answer.live) {
+            (Quorum::Yes, _) => None,
+            (_, Live::No(reason)) | (Quorum::No(reason) | Quorum::Unknown(reason), _) => Some(reason),
+        }
     }
 }

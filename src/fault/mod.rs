@@ -9,13 +9,14 @@ mod partition;
 mod peer;
 mod request;
 mod spec;
-mod verdict;
 
 pub mod expect;
 pub mod observation;
+pub(crate) mod shares;
 pub mod signature;
 pub mod time;
 pub mod verb;
+pub mod verdict;
 
 pub use code::Code;
 pub use flap::{Edge, FlapSchedule, LatencyStats};
@@ -23,5 +24,5 @@ pub use kind::{Connections, Direction, Kind, Loss, LossScope, OpenConnections, P
 pub use netns_facts::{BridgeReject, ControlGroup, Device, NetnsFacts};
 pub use partition::{Partition, Split};
 pub use peer::{Host, IMPLIED, Members, PeerSpec, Ports, Target, checked, is_single, list_peers, meet, named};
-pub use request::{FaultRequest, PartitionRequest, Sides, parse_prefix, same_family};
-pub use spec::{Fault, Lifetime, MARKER, Member, Meta, Name};
+pub use request::{FaultRequest, Overrides, PartitionRequest, Sides, parse_prefix, same_family};
+pub use spec::{Fault, Lifetime, MARKER, Member, Meta, Name, PartitionExtent};

@@ -5,7 +5,7 @@
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// A way to look at a peer. Each is what some real client does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -94,7 +94,7 @@ impl std::str::FromStr for Probe {
 }
 
 /// How a probe ended.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "kebab-case")]
 pub enum Outcome {
     /// Something came back: bytes, a datagram, an echo reply.
@@ -156,7 +156,7 @@ impl fmt::Display for Outcome {
 }
 
 /// Something that happened on the way to the outcome.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "what", rename_all = "kebab-case")]
 pub enum What {
     /// The connection was made.
@@ -198,7 +198,7 @@ pub enum What {
 }
 
 /// One [`What`] and its time.
-#[derive(Debug, Clone, PartialEq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Step {
     /// Milliseconds since time zero; negative before it.
     pub at_ms: f64,
@@ -208,10 +208,11 @@ pub struct Step {
 }
 
 /// The kernel's own view of a connection at the end of the probe (`TCP_INFO`).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tcp {
     /// `ESTABLISHED`, `CLOSE_WAIT`, ...
-    pub state: &'static str,
+    #[serde(deserialize_with = "tcp_state")]
+    pub state: TcpState,
     /// Segments sent and not acknowledged.
     pub unacked: u32,
     /// Bytes written by the program and never sent.
@@ -225,7 +226,7 @@ pub struct Tcp {
 }
 
 /// An entry of a socket's error queue (`IP_RECVERR`).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueuedError {
     /// Who made the error: `local`, `icmp`, `icmp6` or the number of another origin.
     pub origin: String,
@@ -241,7 +242,7 @@ pub struct QueuedError {
 }
 
 /// What one probe saw of one address of a peer.
-#[derive(Debug, Clone, PartialEq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Observation {
     /// The address looked at; a ping ignores its port.
     pub target: SocketAddr,
@@ -266,7 +267,7 @@ pub struct Observation {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tcp: Option<Tcp>,
     /// What stood in the error queue.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<QueuedError>,
 }
 
@@ -284,4 +285,29 @@ impl Observation {
             outcome => outcome.to_string(),
         }
     }
+}
+
+/// The name of a TCP state. The alias keeps serde from borrowing the name from its input.
+pub type TcpState = &'static str;
+
+/// Indexed by the kernel's number for the state.
+pub(crate) const TCP_STATES: [TcpState; 13] = [
+    "unknown",
+    "ESTABLISHED",
+    "SYN_SENT",
+    "SYN_RECV",
+    "FIN_WAIT1",
+    "FIN_WAIT2",
+    "TIME_WAIT",
+    "CLOSE",
+    "CLOSE_WAIT",
+    "LAST_ACK",
+    "LISTEN",
+    "CLOSING",
+    "NEW_SYN_RECV",
+];
+
+fn tcp_state<'de, D: Deserializer<'de>>(deserializer: D) -> Result<TcpState, D::Error> {
+    let name = String::deserialize(deserializer)?;
+    Ok(TCP_STATES.into_iter().find(|state| *state == name).unwrap_or(TCP_STATES[0]))
 }

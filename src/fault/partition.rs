@@ -96,6 +96,12 @@ impl Partition {
         Self::new(nodes, &groups, one_way)
     }
 
+    /// Adds nodes to the first group, which is the majority of [`Split::Majority`].
+    pub(crate) fn join_first_group(&mut self, names: &[String]) {
+        self.groups[0].extend((0..self.nodes.len()).filter(|node| names.contains(&self.nodes[*node])));
+        self.groups[0].sort_unstable();
+    }
+
     /// The names of all nodes.
     pub fn nodes(&self) -> &[String] {
         &self.nodes

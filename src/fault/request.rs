@@ -45,6 +45,21 @@ pub struct FaultRequest {
     /// Whether it may cut the connection that the caller works by.
     #[serde(default)]
     pub allow_lockout: bool,
+    /// Whether it may be injected in a container that uses the host's network. Not serialized, because older peers of
+    /// protocol 5 reject unknown fields here.
+    #[serde(default, skip_serializing)]
+    pub allow_host_network: bool,
+}
+
+/// Permissions for what playdead refuses by default.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Overrides {
+    /// Replace faults that have the same name or overlap.
+    pub replace: bool,
+    /// Allow cutting the caller's SSH connection.
+    pub allow_lockout: bool,
+    /// Allow a container that uses the host's network.
+    pub allow_host_network: bool,
 }
 
 fn held() -> Lifetime {
@@ -82,7 +97,13 @@ impl FaultRequest {
             lifetime: Lifetime::Open,
             replace: false,
             allow_lockout: false,
+            allow_host_network: false,
         }
+    }
+
+    pub(crate) fn overrides(&self) -> Overrides {
+        let Self { replace, allow_lockout, allow_host_network, .. } = *self;
+        Overrides { replace, allow_lockout, allow_host_network }
     }
 
     /// Checks what can be said before any name is looked up.
@@ -92,6 +113,10 @@ impl FaultRequest {
     pub fn check(&self) -> Result<(), String> {
         if self.peers.is_empty() {
             return Err("name at least one peer".into());
+        }
+        self.lifetime.check()?;
+        if matches!(self.kind, Kind::Lossy(loss) if !(1..=10_000).contains(&loss.per_myriad)) {
+            return Err("lossy needs a percentage from 0.01 to 100".into());
         }
         if self.kind.needs_port()
             && let Some(peer) = self.peers.iter().find(|peer| peer.ports.is_none() && !peer.finds_ports())
@@ -153,10 +178,16 @@ pub struct PartitionRequest {
     pub name: Option<Name>,
     /// How long it lasts.
     pub lifetime: Lifetime,
-    /// Whether faults make room that have this name or break the same nodes.
-    pub replace: bool,
-    /// Whether it may cut the connection that the caller works by.
-    pub allow_lockout: bool,
+    /// Which refusals are turned off.
+    pub overrides: Overrides,
+}
+
+impl PartitionRequest {
+    /// A two-way partition into these groups that lasts as long as this process.
+    pub(crate) fn of_groups(groups: Vec<Vec<String>>) -> Self {
+        let (sides, overrides) = (Sides::Groups(groups), Overrides::default());
+        Self { sides, seed: 0, one_way: false, name: None, lifetime: Lifetime::Held, overrides }
+    }
 }
 
 /// How the nodes are split.

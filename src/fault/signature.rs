@@ -1,12 +1,11 @@
 //! What a client must see of each kind of failure, by each probe.
 //!
-//! The table is [`allowed`], by which [`judge`] judges; what it rests on was measured on real failures
+//! The table is [`allowed`], by which [`judge`](super::verdict::judge) judges; what it rests on was measured on real failures
 //! (`docs/fidelity.md`).
 
 pub use super::code::Code;
 pub use super::expect::Expect;
 use super::observation::{Outcome, Probe};
-pub use super::verdict::{Alternative, Check, Verdict, judge};
 
 /// The outcomes that this probe may have when the peer is what is expected.
 pub fn allowed(expect: Expect, probe: Probe, v6: bool) -> Vec<Outcome> {
@@ -163,7 +162,3 @@ fn timed_out() -> Outcome {
 pub(super) fn no_neighbour() -> Outcome {
     Outcome::errno("EHOSTUNREACH")
 }
-
-#[cfg(test)]
-#[path = "signature_tests.rs"]
-mod tests;

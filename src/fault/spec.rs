@@ -41,7 +41,12 @@ impl Name {
         Self(format!("{}-{}-{:04x}", kind.verb(), first.trim_matches('-'), digest & 0xffff))
     }
 
-    /// The same for a partition into these groups.
+    /// Whether [`made_up`](Self::made_up) gives such names to this kind.
+    pub(crate) fn is_default_of(&self, kind: Kind) -> bool {
+        self.0.trim_start_matches("flap-").starts_with(kind.verb())
+    }
+
+    /// The default name of a partition into these groups.
     pub fn of_partition(groups: &str, digest: u32) -> Self {
         let plain = |c: char| match c {
             ',' => '.',
@@ -89,6 +94,20 @@ pub enum Lifetime {
     Held,
 }
 
+impl Lifetime {
+    pub(crate) fn lease_ms(self) -> Option<u64> {
+        if let Self::Lease(lease) = self { u64::try_from(lease.as_millis()).ok() } else { None }
+    }
+
+    /// nftables counts in milliseconds, and treats a timeout of 0 as no timeout.
+    pub(crate) fn check(self) -> Result<(), String> {
+        match self {
+            Self::Lease(lease) if lease.as_millis() == 0 => Err("a lease must be above zero: at least 1ms".into()),
+            _ => Ok(()),
+        }
+    }
+}
+
 /// In JSON the duration of a lease, and nothing for a fault that ends with its process.
 impl Serialize for Lifetime {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -120,6 +139,18 @@ pub struct Member {
     pub unheard: Vec<u32>,
 }
 
+/// The number of namespaces in which a partition has rules. Each of them stores it, so `status` notices a missing one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum PartitionExtent {
+    /// All are on this host.
+    Local(usize),
+    /// They were reached through sessions, and may be on several hosts.
+    Hosts(usize),
+    /// The release that injected the partition did not store the number.
+    Unknown,
+}
+
 /// What one fault is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
@@ -146,6 +177,9 @@ pub struct Fault {
     /// The members of a partition that are processes of this namespace; else none. Nothing reads them back.
     #[serde(skip)]
     pub members: Vec<Member>,
+    /// Set if the fault is a share of a partition.
+    #[serde(default)]
+    pub partition: Option<PartitionExtent>,
 }
 
 impl Fault {
@@ -163,12 +197,18 @@ impl Fault {
             },
             digest: self.digest(),
             tables,
+            partition: self.partition,
         }
     }
 
-    /// Whether it is a node's share of a partition: silence of what comes from the others.
+    /// Whether it is one namespace's share of a partition.
     pub fn is_share(&self) -> bool {
-        is_share(self.kind, self.direction, self.proto)
+        self.partition.is_some()
+    }
+
+    /// Whether it drops everything from the peers and nothing to them, as a share does.
+    pub(crate) fn is_inbound_block(&self) -> bool {
+        is_inbound_block(self.kind, self.direction, self.proto)
     }
 
     /// Whether it is about the traffic of this peer with that other end.
@@ -238,12 +278,28 @@ pub struct Meta {
     pub digest: u32,
     /// How many tables it has. One that has fewer was damaged by somebody.
     pub tables: usize,
+    /// [`Fault::partition`].
+    pub partition: Option<PartitionExtent>,
 }
 
 impl Meta {
     /// [`Fault::is_share`].
     pub fn is_share(&self) -> bool {
-        is_share(self.kind, self.direction, self.proto)
+        self.partition.is_some()
+    }
+
+    pub(crate) fn is_inbound_block(&self) -> bool {
+        is_inbound_block(self.kind, self.direction, self.proto)
+    }
+
+    /// Distinguishes a share from `dead-host --direction from`. Older releases ignore a suffix of `dead-host`.
+    fn kind_suffix(&self) -> String {
+        match self.partition {
+            Some(PartitionExtent::Local(shares)) => format!(":shares={shares}"),
+            Some(PartitionExtent::Hosts(shares)) => format!(":hosts={shares}"),
+            None if self.is_inbound_block() => ":plain".into(),
+            None | Some(PartitionExtent::Unknown) => String::new(),
+        }
     }
 }
 
@@ -255,7 +311,15 @@ fn protocol(proto: Proto, connections: Connections) -> String {
     }
 }
 
-fn is_share(kind: Kind, direction: Direction, proto: Proto) -> bool {
+/// The inverse of [`Meta::kind_suffix`], for the kind of an inbound block.
+fn parse_extent(kind: &str) -> Option<PartitionExtent> {
+    let count = |prefix: &str| kind.strip_prefix(prefix)?.parse().ok();
+    let local = count("dead-host:shares=").map(PartitionExtent::Local);
+    let hosts = count("dead-host:hosts=").map(PartitionExtent::Hosts);
+    (kind != "dead-host:plain").then(|| local.or(hosts).unwrap_or(PartitionExtent::Unknown))
+}
+
+fn is_inbound_block(kind: Kind, direction: Direction, proto: Proto) -> bool {
     (kind, direction) == (Kind::DeadHost, Direction::From) && proto.is_every()
 }
 
@@ -263,7 +327,8 @@ impl fmt::Display for Meta {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (direction, proto) = (self.direction.name(), protocol(self.proto, self.connections));
         let Self { kind, digest, since, tables, .. } = self;
-        write!(f, "{MARKER}{kind} {direction} {proto} {digest:08x} since {since} of {tables}")?;
+        let suffix = self.kind_suffix();
+        write!(f, "{MARKER}{kind}{suffix} {direction} {proto} {digest:08x} since {since} of {tables}")?;
         match self.lease {
             Some(lease) => write!(f, " for {}ms", lease.as_millis()),
             None => Ok(()),
@@ -289,7 +354,7 @@ impl FromStr for Meta {
             _ => return Err(()),
         };
         let (proto, connections) = proto.split_once(':').unwrap_or((proto, "all"));
-        Ok(Self {
+        let meta = Self {
             kind: kind.parse()?,
             direction: Direction::from_name(direction).ok_or(())?,
             proto: Proto::from_name(proto).ok_or(())?,
@@ -298,7 +363,9 @@ impl FromStr for Meta {
             lease: lease.map(Duration::from_millis),
             digest: u32::from_str_radix(digest, 16).map_err(drop)?,
             tables: tables.parse().map_err(drop)?,
-        })
+            partition: None,
+        };
+        Ok(Self { partition: parse_extent(kind).filter(|_| meta.is_inbound_block()), ..meta })
     }
 }
 
@@ -335,10 +402,27 @@ mod tests {
                 lease: Some(Duration::from_secs(366 * 86_400)),
                 digest: u32::MAX,
                 tables: 4,
+                partition: None,
             };
             let comment = meta.to_string();
             assert!(comment.len() < 127, "{comment} has {} bytes", comment.len());
             assert_eq!(comment.parse(), Ok(meta), "{comment}");
+        }
+    }
+
+    #[test]
+    fn the_comment_distinguishes_a_share_from_a_plain_fault() {
+        for (suffix, expected) in [
+            ("", Some(PartitionExtent::Unknown)),
+            (":plain", None),
+            (":shares=10000", Some(PartitionExtent::Local(10_000))),
+            (":hosts=3", Some(PartitionExtent::Hosts(3))),
+        ] {
+            let rest = "from all ffffffff since 2026-11-30T05:00:00.123456789Z of 4 for 31622400000ms";
+            let comment = format!("playdead 1 dead-host{suffix} {rest}");
+            let meta: Meta = comment.parse().unwrap();
+            assert!(comment.len() < 127);
+            assert_eq!((meta.partition, meta.to_string()), (expected, comment));
         }
     }
 

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::net::SocketAddr;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::code::Code;
 use super::expect::Expect;
@@ -11,7 +11,7 @@ use super::observation::{Observation, Outcome, Probe, QueuedError};
 use super::signature::{allowed, no_neighbour};
 
 /// One observation, judged.
-#[derive(Debug, Clone, PartialEq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Check {
     /// The address that was looked at.
     pub target: SocketAddr,
@@ -29,7 +29,7 @@ pub struct Check {
 }
 
 /// Something else that a peer may be, as far as was looked.
-#[derive(Debug, Clone, PartialEq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Alternative {
     /// What it may be.
     pub expect: Expect,
@@ -38,7 +38,7 @@ pub struct Alternative {
 }
 
 /// Whether a peer is what was expected of it.
-#[derive(Debug, Clone, PartialEq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Verdict {
     /// What was expected.
     pub expect: Expect,
@@ -221,3 +221,7 @@ fn caveat(expect: Expect, seen: &Observation) -> Option<&'static str> {
         _ => return None,
     })
 }
+
+#[cfg(test)]
+#[path = "verdict_tests.rs"]
+mod tests;

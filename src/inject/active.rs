@@ -7,39 +7,17 @@ use anyhow::{Error, Result};
 use ipnet::IpNet;
 use nix::time::{ClockId, clock_gettime};
 
+use super::counters::{BothHits, Hits};
 use super::facts;
-use super::target::{HERE, NetnsTarget};
+use super::target::{NetnsTarget, Selector};
 use crate::error::{Missing, all_of, is_of};
-use crate::fault::{Fault, Lifetime, Meta, Name, Target};
+use crate::fault::{Fault, Lifetime, Meta, Name, PartitionExtent, Target};
 use crate::linux::nft::Nft;
 use crate::nft::encode::{
     ElementInfo, HEALING, TableInfo, family, parse_chain, parse_counter, parse_elements, parse_set, parse_table,
     request_chains, request_counters, request_elements, request_sets, request_tables,
 };
 use crate::nft::{COVERED_SET, Family, GATE_SET, READ_BACK, disjoint, read_back, uncovered};
-
-/// Packets and bytes.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub(crate) struct Hits {
-    pub(crate) packets: u64,
-    pub(crate) bytes: u64,
-}
-
-impl Hits {
-    /// What came since then.
-    pub(crate) fn since(self, then: Self) -> Self {
-        let Self { packets, bytes } = then;
-        Self { packets: self.packets.saturating_sub(packets), bytes: self.bytes.saturating_sub(bytes) }
-    }
-}
-
-/// Packets to the peers and from them, of two that may not be known.
-pub(crate) fn sum(one: Option<[u64; 2]>, other: Option<[u64; 2]>) -> Option<[u64; 2]> {
-    match (one, other) {
-        (Some([to, from]), Some([more_to, more_from])) => Some([to + more_to, from + more_from]),
-        (one, other) => one.or(other),
-    }
-}
 
 /// A fault as the kernel has it.
 #[derive(Debug, Clone)]
@@ -65,6 +43,10 @@ pub(crate) struct ActiveFault {
 }
 
 impl ActiveFault {
+    pub(crate) fn hits(&self) -> BothHits {
+        BothHits { to: self.to, from: self.from }
+    }
+
     /// Whether its rules still apply.
     pub(crate) fn is_active(&self) -> bool {
         self.with_rules > 0 && !self.is_shut && self.left.is_none_or(|left| !left.is_zero())
@@ -115,6 +97,7 @@ impl ActiveFault {
             lifetime,
             since: self.meta.since.clone(),
             members: Vec::new(),
+            partition: self.meta.partition,
         }
     }
 }
@@ -160,8 +143,10 @@ impl Tables {
 }
 
 fn meta_of(table: &TableInfo) -> Option<(Name, Meta)> {
-    let meta = table.comment.as_ref()?.parse().ok()?;
-    Some((Name::of_table(&table.name)?, meta))
+    let (name, mut meta) = (Name::of_table(&table.name)?, table.comment.as_ref()?.parse::<Meta>().ok()?);
+    // In tables of older releases, only the name distinguishes `dead-host --direction from` from a share.
+    meta.partition.take_if(|extent| *extent == PartitionExtent::Unknown && name.is_default_of(meta.kind));
+    Some((name, meta))
 }
 
 /// All faults of the namespace behind `nft`, by name: only what their tables say, which is cheap.
@@ -260,7 +245,7 @@ fn read_sets(nft: &Nft, fault: &mut ActiveFault, sets: &HashMap<String, Family>)
 }
 
 fn read_gate(nft: &Nft, fault: &mut ActiveFault) -> Result<()> {
-    if fault.meta.lease.is_none() && !fault.meta.is_share() {
+    if fault.meta.lease.is_none() && !fault.meta.is_inbound_block() {
         return Ok(());
     }
     let mut gate = Vec::new();
@@ -385,7 +370,7 @@ impl Survey {
                 Ok((_, faults)) if faults.is_empty() => {}
                 Ok((nft, faults)) => survey.found.push(Surveyed { place, nft, faults }),
                 // A namespace of somebody else that nobody named.
-                Err(error) if lenient && place.label != HERE && is_closed(&error) => {}
+                Err(error) if lenient && place.origin != Selector::Here && is_closed(&error) => {}
                 Err(error) => survey.failed.push(error.context(format!("place {}", place.label))),
             }
         }

@@ -11,8 +11,9 @@ use anyhow::{Error, Result};
 use super::active::{ActiveFault, read};
 use super::connections::Closed;
 use super::facts;
-use super::injected::{InjectedFault, end_connections, take_back, unchanged};
+use super::injected::{LocalFault, LocalPart, describe_rollback};
 use super::plan::{FaultPlan, FaultPlans};
+use super::preflight::Approved;
 use super::transaction::{self, PATIENCE, is_active, is_met, own, undo};
 use crate::error::is_of;
 use crate::fault::{Device, Kind, Name, NetnsFacts};
@@ -21,15 +22,6 @@ use crate::linux::thread::at_most;
 use crate::nft::compile;
 use crate::nft::encode::{Builder, Finalized};
 
-/// What was written.
-pub(crate) struct CommitReport {
-    pub(crate) written: Vec<InjectedFault>,
-    /// From the first to the last moment at which a kernel said that it was done.
-    pub(crate) spread: Duration,
-    /// The last of them; `None` if there was nothing to write.
-    pub(crate) last: Option<Instant>,
-}
-
 /// So many places are prepared at once: a kernel that only checks a transaction waits for a grace period of RCU.
 const PREPARED_AT_ONCE: usize = 32;
 /// How long all is made anew behind the instant of several hosts: whoever told it does not listen for much longer.
@@ -37,13 +29,9 @@ const BEHIND_INSTANT: Duration = Duration::from_secs(1);
 /// At most so long is waited before that, each time another while, so that two who meet do not meet again.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Makes a fault in all namespaces at one moment, and ends the connections that it is to end; or changes nothing.
-pub(crate) fn inject(planned: FaultPlans, replace: bool) -> Result<CommitReport> {
-    let mut report = write(planned, replace)?;
-    match end_connections(&mut report.written) {
-        Ok(()) => Ok(report),
-        Err(error) => Err(take_back(&report.written, error)),
-    }
+/// Activates the fault in all namespaces at the same time and ends the affected connections, or changes nothing.
+pub(crate) fn commit(approved: Approved) -> Result<LocalFault> {
+    commit_rules(approved)?.end_connections()
 }
 
 /// Lets each kernel check its part, and only then commits all of them at once, by a thread for each processor. If one
@@ -55,13 +43,14 @@ pub(crate) fn inject(planned: FaultPlans, replace: bool) -> Result<CommitReport>
 ///
 /// # Errors
 /// The first refusal; nothing has changed then.
-pub(crate) fn write(mut planned: FaultPlans, replace: bool) -> Result<CommitReport> {
+pub(super) fn commit_rules(approved: Approved) -> Result<LocalFault> {
+    let (replace, mut planned) = (approved.replaces(), approved.into_plans());
     let alone = planned.len() == 1;
     loop {
         let writer = Writer { planned: &planned, replace, elsewhere: &BTreeSet::new(), alone, stages: !alone };
         let done = patiently(PATIENCE, || writer.commit(writer.prepare()?));
         match done {
-            Ok(done) => return Ok(CommitReport::of(planned, done)),
+            Ok(done) => return Ok(committed(planned, done)),
             // Rules name the devices that were there when they were compiled.
             Err(error) => {
                 if !follow_devices(&mut planned)? {
@@ -94,12 +83,12 @@ fn follow_devices(planned: &mut FaultPlans) -> Result<bool> {
 ///
 /// # Errors
 /// The first refusal, or that of `ready`; nothing has changed then.
-pub(crate) fn write_when(
-    planned: FaultPlans,
-    replace: bool,
+pub(crate) fn commit_when(
+    approved: Approved,
     gone: &BTreeSet<Name>,
     ready: impl FnOnce() -> Result<()>,
-) -> Result<CommitReport> {
+) -> Result<LocalFault> {
+    let (replace, planned) = (approved.replaces(), approved.into_plans());
     let writer = Writer { planned: &planned, replace, elsewhere: gone, alone: false, stages: false };
     let prepared = patiently(PATIENCE, || writer.prepare())?;
     if let Err(error) = ready() {
@@ -107,14 +96,15 @@ pub(crate) fn write_when(
     }
     let mut prepared = Some(prepared);
     let done = patiently(BEHIND_INSTANT, || writer.commit(prepared.take().map_or_else(|| writer.prepare(), Ok)?))?;
-    Ok(CommitReport::of(planned, done))
+    committed(planned, done).end_connections()
 }
 
 /// Lets each kernel check its part, and changes nothing.
 ///
 /// # Errors
 /// The first refusal.
-pub(crate) fn check(planned: &FaultPlans, replace: bool) -> Result<()> {
+pub(crate) fn validate(approved: &Approved) -> Result<()> {
+    let (planned, replace) = (approved.with_sockets(), approved.replaces());
     let writer = Writer { planned, replace, elsewhere: &BTreeSet::new(), alone: false, stages: false };
     patiently(PATIENCE, || writer.prepare()).map(drop)
 }
@@ -168,19 +158,18 @@ impl Prepared {
     }
 }
 
-impl CommitReport {
-    fn of(planned: FaultPlans, done: Vec<Option<Prepared>>) -> Self {
-        let (mut written, mut ends) = (Vec::new(), Vec::new());
-        for ((planned, nft), done) in planned.into_iter().zip(done) {
-            let Some(Prepared { replaced, took, committed: Some(committed), .. }) = done else { continue };
-            let took = took + committed.took;
-            written.push(InjectedFault { planned, nft, replaced, took, closed: Closed::default() });
-            ends.push(committed.at);
-        }
-        let last = ends.iter().max().copied();
-        let spread = last.zip(ends.iter().min()).map_or(Duration::ZERO, |(last, first)| last - *first);
-        Self { written, spread, last }
+fn committed(plans: FaultPlans, transactions: Vec<Option<Prepared>>) -> LocalFault {
+    let (mut parts, mut times) = (Vec::new(), Vec::new());
+    for ((plan, nft), transaction) in plans.into_iter().zip(transactions) {
+        let Some(Prepared { replaced, took, committed: Some(committed), .. }) = transaction else { continue };
+        let took = took + committed.took;
+        log::debug!("committed {} in {} ({took:.1?})", plan.fault.name, plan.place.label);
+        parts.push(LocalPart { plan, nft, replaced, took, closed: Closed::default() });
+        times.push(committed.at);
     }
+    let last_commit = times.iter().max().copied();
+    let spread = last_commit.zip(times.iter().min()).map_or(Duration::ZERO, |(last, first)| last - *first);
+    LocalFault { parts, spread, last_commit }
 }
 
 /// How it is tried, as often as it takes.
@@ -199,7 +188,7 @@ impl Writer<'_> {
     /// What is to be committed in each place, checked by its kernel; `None` where there is nothing to write and nothing
     /// to take away.
     fn prepare(&self) -> Result<Vec<Option<Prepared>>> {
-        let gone = self.partitions_met().map_err(|error| unchanged(error, "", std::iter::empty()))?;
+        let gone = self.partitions_met().map_err(|error| describe_rollback(error, "", std::iter::empty()))?;
         let gone = &gone;
         let prepare = self.planned.iter().map(|(planned, nft)| move || self.prepare_one(planned, nft, gone));
         match apart(at_most(PREPARED_AT_ONCE, prepare.collect())) {
@@ -268,7 +257,7 @@ impl Writer<'_> {
             undo(planned, nft, &there.replaced).err()
         });
         let was_in_force = prepared.iter().flatten().any(|one| one.committed.is_some());
-        unchanged(error, if was_in_force { " (what was written is undone)" } else { "" }, left)
+        describe_rollback(error, if was_in_force { " (the fault was rolled back)" } else { "" }, left)
     }
 }
 

@@ -10,6 +10,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use super::active::ActiveFault;
+use super::counters::Packets;
 use super::plan::FaultPlan;
 use super::target::{NetnsTarget, everywhere};
 use super::{facts, processes};
@@ -28,7 +29,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 const ROUNDS: usize = 3;
 
 /// What became of the open connections.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Closed {
     /// How many were ended.
     pub(crate) ended: usize,
@@ -41,6 +42,11 @@ pub(crate) struct Closed {
 }
 
 impl Closed {
+    /// The FIN or RST that ended a connection is a hit, because the client received it. `rebooted` sends clients nothing.
+    pub(crate) fn hits(&self, kind: Kind) -> Packets {
+        Packets { to: 0, from: if kind == Kind::Rebooted { 0 } else { self.ended as u64 } }
+    }
+
     pub(crate) fn add(&mut self, more: &Self) {
         self.ended += more.ended;
         self.challenged += more.challenged;

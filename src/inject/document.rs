@@ -2,7 +2,6 @@
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::fault::{Fault, Ports, Target};
 
@@ -58,9 +57,4 @@ impl FaultDocument {
             since: fault.since.split_once('.').map_or(fault.since.clone(), |(second, _)| format!("{second}Z")),
         }
     }
-}
-
-/// The same without a type, for documents that have more fields.
-pub(crate) fn document(place: &str, fault: &Fault) -> Value {
-    serde_json::to_value(FaultDocument::new(place, fault)).unwrap_or_default()
 }

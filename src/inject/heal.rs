@@ -13,10 +13,10 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::active::{ActiveFault, Survey, Surveyed, complete, outline};
-use super::injected::also_broken;
+use super::injected::overlap_note;
 use super::removal::{READING, Removed, Site, remove};
-use super::target::NetnsTarget;
-use crate::error::all_of;
+use super::target::{NetnsTarget, Selector};
+
 use crate::fault::{Name, Target, meet};
 use crate::linux::nft::Nft;
 use crate::linux::process::{program, table_owner};
@@ -26,12 +26,12 @@ const PAUSE: Duration = Duration::from_millis(5);
 
 /// What came of healing.
 #[derive(Default)]
-pub(crate) struct HealReport {
+pub(crate) struct LocalHeal {
     /// What is gone, with its place.
     pub(crate) healed: Vec<(String, Name)>,
     /// What the user must know, a line each.
     pub(crate) notes: Vec<String>,
-    /// Names and peers for which no fault was found: [`unknown`] says so.
+    /// Names and peers for which no fault was found.
     pub(crate) unknown: Vec<String>,
     /// Whether faults are left that were not meant.
     pub(crate) others_stay: bool,
@@ -48,8 +48,8 @@ pub(crate) fn heal(
     names: &[String],
     lenient: bool,
     deadline: Instant,
-) -> HealReport {
-    let Survey { found, failed } = look(targets, lenient, deadline);
+) -> LocalHeal {
+    let Survey { found, failed } = outlines(targets, lenient, deadline);
     // Who names none needs to know no more of them than their names.
     let all =
         if names.is_empty() { Vec::new() } else { found.iter().flat_map(|one| with_peers(one, deadline)).collect() };
@@ -61,12 +61,12 @@ pub(crate) fn heal(
         all.iter().any(|gone| is_gone(gone) && meet(&one.peers, &gone.peers))
     };
     let left: Vec<_> = stays.iter().filter(|one| meets(one, &is_meant) && !choice.is_shared(&one.name)).collect();
-    let notes = left.iter().map(|fault| also_broken(fault)).chain(choice.notes()).collect();
+    let notes = left.iter().map(|fault| overlap_note(fault)).chain(choice.notes()).collect();
     // Who names a fault wants no more than that it is gone; who names a peer wants it back.
     let by_peer = |fault: &ActiveFault| is_meant(fault) && !names.contains(&fault.name.to_string());
     let peer_stays = !choice.shared.is_empty() || left.iter().any(|one| meets(one, &by_peer));
     let others_stay = !stays.is_empty();
-    HealReport { healed, notes, unknown: choice.unknown, others_stay, peer_stays, failed }
+    LocalHeal { healed, notes, unknown: choice.unknown, others_stay, peer_stays, failed }
 }
 
 /// The active faults of these names or about these peers, maybe among others; with no names, all.
@@ -74,18 +74,18 @@ pub(crate) fn find_active(
     targets: impl Iterator<Item = Result<NetnsTarget>>,
     names: &[String],
     deadline: Instant,
-) -> Vec<(String, ActiveFault)> {
-    let Survey { found, .. } = look(targets, true, deadline);
+) -> Vec<(Selector, ActiveFault)> {
+    let Survey { found, .. } = outlines(targets, true, deadline);
     let is_meant = |fault: &ActiveFault| names.is_empty() || names.iter().any(|text| concerns(fault, text));
     let active = |one: &Surveyed| {
         let faults = with_peers(one, deadline).into_iter().filter(|fault| fault.is_active() && is_meant(fault));
-        faults.map(|fault| (one.place.label.clone(), fault)).collect::<Vec<_>>()
+        faults.map(|fault| (one.place.origin.clone(), fault)).collect::<Vec<_>>()
     };
     found.iter().flat_map(active).collect()
 }
 
 /// Reads which faults there are, without their peers.
-fn look(places: impl Iterator<Item = Result<NetnsTarget>>, lenient: bool, deadline: Instant) -> Survey {
+pub(crate) fn outlines(places: impl Iterator<Item = Result<NetnsTarget>>, lenient: bool, deadline: Instant) -> Survey {
     Survey::by(places, lenient, || deadline.min(Instant::now() + READING), |_, nft| outline(nft))
 }
 
@@ -136,17 +136,6 @@ impl Choice {
     }
 }
 
-/// That nothing has this name; `others_stay`: which may be a slip of the pen.
-pub(crate) fn unknown(text: &str, others_stay: bool) -> String {
-    if others_stay {
-        return format!("no fault is called {text}, but others are active: see playdead status");
-    }
-    format!(
-        "no fault is called {text}: never applied, expired, or removed by somebody else, as `systemctl reload nftables` \
-         does"
-    )
-}
-
 /// Whether it has this name, or is about this peer and no others than `all` of these. A partition is about several nodes, also
 /// where one of them is all that a share has.
 pub(crate) fn is_about(fault: &ActiveFault, text: &str, all: &[String]) -> bool {
@@ -168,13 +157,6 @@ fn is_called(peer: &Target, text: &str) -> bool {
         [Some(label.clone()), port].into_iter().flatten()
     });
     label.chain([machine.to_string(), peer.to_string(), peer.whole().to_string()]).any(|name| name == text)
-}
-
-/// Heals all that is in these places, whoever made it, and gives where each fault was.
-pub(crate) fn heal_places(places: Vec<NetnsTarget>, deadline: Instant) -> Result<Vec<(String, Name)>> {
-    let Survey { found, failed } = look(places.into_iter().map(Ok), false, deadline);
-    let (healed, failed) = heal_found(&found, failed, &|_| true, deadline);
-    all_of(failed).map(|()| healed)
 }
 
 /// Takes away what it can itself, in all places at the same moment, and has those let go who hold the rest. Gives where each

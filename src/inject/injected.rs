@@ -1,180 +1,219 @@
-//! Faults that this process has put in force: what is told of them, what they meet, and their end.
+//! A fault that this process has committed on this host: its notes, counters, lease and removal.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Error, Result};
+use anyhow::{Context, Error, Result, bail};
 use ipnet::IpNet;
 
-use super::active::{ActiveFault, Hits, complete, counted, outline};
-use super::connections;
+use super::active::{ActiveFault, Survey, complete, counted, outline};
+use super::connections::{self, Closed};
+use super::counters::{BothHits, Packets};
+use super::partition::cgroup_of;
 use super::plan::FaultPlan;
 use super::removal::{Removed, Site, remove};
+use super::renew::renew;
 use super::target::NetnsTarget;
 use super::transaction::{is_met, own, undo};
-use crate::fault::{Fault, Target, list_peers};
+use crate::fault::{Fault, Name, Target, list_peers};
 use crate::linux::nft::Nft;
 
-/// How long other faults may take to be read for what is only told.
-const OVERLAPS: Duration = Duration::from_secs(2);
+/// Time limit for reading the other faults of a namespace, which only affects notes.
+const OVERLAP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A socket of its own for each namespace: what is held ends with it.
-pub(crate) fn open_socket(target: &NetnsTarget) -> Result<Arc<Nft>> {
-    Nft::open(&target.ns).map(Arc::new)
+/// A committed fault, in all of its namespaces. Dropping it heals nothing, except that a held fault ends with its sockets.
+pub(crate) struct LocalFault {
+    pub(crate) parts: Vec<LocalPart>,
+    /// The time between the first commit and the last.
+    pub(crate) spread: Duration,
+    pub(crate) last_commit: Option<Instant>,
 }
 
-/// What follows the writing. Whoever is told that it failed must not be left with half of a fault.
-pub(crate) fn end_connections(written: &mut [InjectedFault]) -> Result<()> {
-    for one in written.iter_mut() {
-        let place = format!("place {}", one.planned.place.label);
-        one.closed = connections::close(&one.planned, &one.replaced).context(place)?;
-    }
-    Ok(())
-}
-
-/// One socket a namespace for all faults of a scenario or session: they are its own, and so one can replace another.
-#[derive(Default)]
-pub(crate) struct Sockets(HashMap<(u64, u64), Arc<Nft>>);
-
-impl Sockets {
-    pub(crate) fn open(&mut self, place: &NetnsTarget) -> Result<Arc<Nft>> {
-        let id = place.ns.id()?;
-        if let Some(nft) = self.0.get(&id) {
-            return Ok(Arc::clone(nft));
-        }
-        let nft = open_socket(place)?;
-        self.0.insert(id, Arc::clone(&nft));
-        Ok(nft)
-    }
-}
-
-/// A place in which it was written.
-pub(crate) struct InjectedFault {
-    pub(crate) planned: FaultPlan,
-    pub(crate) nft: Arc<Nft>,
-    /// What was there before and made room.
+/// The fault in one namespace. A part without rules has only replaced other faults.
+pub(crate) struct LocalPart {
+    pub(crate) plan: FaultPlan,
+    pub(super) nft: Arc<Nft>,
     pub(crate) replaced: Vec<ActiveFault>,
-    /// To make the transaction and to commit it.
+    /// The time to build and commit the transaction.
     pub(crate) took: Duration,
-    pub(crate) closed: connections::Closed,
+    pub(crate) closed: Closed,
 }
 
-impl InjectedFault {
-    /// What it has met so far, to its peers and from them; `None` if somebody else has taken it away.
-    pub(crate) fn hits(&self) -> Result<Option<[Hits; 2]>> {
-        let there = own(&self.planned, &self.nft)?;
-        let there = counted(&self.nft, there.into_iter().collect())?.pop();
-        Ok(there.map(|there| [there.to, there.from]))
+impl LocalFault {
+    /// The parts that have rules.
+    pub(crate) fn active_parts(&self) -> impl Iterator<Item = &LocalPart> {
+        self.parts.iter().filter(|part| part.plan.has_rules())
     }
 
-    /// Only the packets.
-    pub(crate) fn packets(&self) -> Result<Option<[u64; 2]>> {
-        Ok(self.hits()?.map(|hits| hits.map(|hits| hits.packets)))
+    pub(crate) fn name(&self) -> Option<&Name> {
+        self.parts.first().map(|part| &part.plan.fault.name)
     }
 
-    /// What the user must know of it.
+    /// Warnings for the user, without duplicates.
     pub(crate) fn notes(&self) -> Vec<String> {
-        let made_room = self.replaced.iter().filter_map(|before| made_room(before, &self.planned.fault));
-        let notes = self.closed.warnings().into_iter().chain(self.planned.notes.clone()).chain(made_room);
-        notes.chain(self.overlaps().unwrap_or_default()).collect()
+        let mut notes = Vec::new();
+        for note in self.active_parts().flat_map(LocalPart::notes) {
+            if !notes.contains(&note) {
+                notes.push(note);
+            }
+        }
+        notes
     }
 
-    /// Other faults that are about some of the same packets.
-    fn overlaps(&self) -> Result<Vec<String>> {
-        let fault = &self.planned.fault;
-        // A note is not worth a longer wait. This socket holds the fault, and is needed later.
-        let nft = Nft::open_until(&self.planned.place.ns, Instant::now() + OVERLAPS)?;
+    pub(crate) fn targets(&self) -> Result<Vec<NetnsTarget>> {
+        self.active_parts().map(|part| part.plan.place.try_clone()).collect()
+    }
+
+    /// The sum over all namespaces. Fails if the fault is gone from any of them.
+    pub(crate) fn hits(&self) -> Result<BothHits> {
+        self.active_parts().try_fold(BothHits::default(), |sum, part| {
+            let hits =
+                part.hits()?.with_context(|| format!("{} was removed by another process", part.plan.fault.name))?;
+            Ok(sum + hits)
+        })
+    }
+
+    /// The sum over the namespaces that still have the fault.
+    pub(crate) fn packets(&self) -> Result<Option<Packets>> {
+        let counts = self.active_parts().map(|part| Ok(part.hits()?.map(BothHits::packets)));
+        Ok(Packets::sum(counts.collect::<Result<Vec<_>>>()?))
+    }
+
+    /// Sets the remaining lease.
+    pub(crate) fn renew(&self, lease: Duration) -> Result<()> {
+        let name = self.name().context("the fault has been healed")?;
+        let found = Survey::of(self.targets()?.into_iter().map(Ok), false).check()?;
+        if renew(&found, name, lease)?.len() < self.active_parts().count() {
+            bail!("{name} was removed by another process");
+        }
+        Ok(())
+    }
+
+    /// Heals all namespaces at the same time. Returns the final count of each active part, or `None` for a part that
+    /// was already gone.
+    pub(crate) fn heal(&self) -> Vec<Result<Option<Packets>>> {
+        let mut sites = Vec::new();
+        for LocalPart { plan, nft, .. } in self.active_parts() {
+            // Another fault may have taken over the name.
+            let is_own = |found: &ActiveFault| found.name == plan.fault.name && found.meta.since == plan.fault.since;
+            sites.push(Site { ns: &plan.place.ns, nft, is_meant: Box::new(is_own) });
+        }
+        let count = |(part, Removed { mut faults, failed }): (&LocalPart, Removed)| match failed {
+            Some(error) => Err(error.context(format!("place {}", part.plan.place.label))),
+            None => Ok(faults.pop().map(|gone| gone.hits().packets() + part.closed.hits(gone.meta.kind))),
+        };
+        self.active_parts().zip(remove(&sites)).map(count).collect()
+    }
+
+    /// Ends the open connections that the kind of fault ends. Rolls the fault back if that fails.
+    pub(super) fn end_connections(mut self) -> Result<Self> {
+        let ended = self.parts.iter_mut().try_for_each(|part| {
+            let closed = connections::close(&part.plan, &part.replaced);
+            part.closed = closed.with_context(|| format!("place {}", part.plan.place.label))?;
+            Ok(())
+        });
+        match ended {
+            Ok(()) => Ok(self),
+            Err(error) => Err(self.roll_back(error)),
+        }
+    }
+
+    /// Removes the fault and restores those that it replaced. Returns `cause` with the result added.
+    pub(crate) fn roll_back(&self, cause: Error) -> Error {
+        let failures = self.parts.iter().filter_map(|part| undo(&part.plan, &part.nft, &part.replaced).err());
+        let ended: usize = self.parts.iter().map(|part| part.closed.ended).sum();
+        let ended = if ended > 0 { format!(", but {ended} connections were ended") } else { String::new() };
+        describe_rollback(cause, &format!(" (the fault was rolled back{ended})"), failures)
+    }
+}
+
+impl LocalPart {
+    /// `None` if another process has removed the fault.
+    pub(crate) fn hits(&self) -> Result<Option<BothHits>> {
+        self.hits_by(&self.nft)
+    }
+
+    pub(super) fn hits_by(&self, nft: &Nft) -> Result<Option<BothHits>> {
+        let found = own(&self.plan, nft)?;
+        Ok(counted(nft, found.into_iter().collect())?.first().map(ActiveFault::hits))
+    }
+
+    /// The names and final counts of the replaced faults.
+    pub(crate) fn replaced_counts(&self) -> Vec<(Name, Packets)> {
+        self.replaced.iter().map(|old| (old.name.clone(), old.hits().packets())).collect()
+    }
+
+    /// The partitioned processes that have restarted into a cgroup which the rules do not match.
+    pub(crate) fn restarted_processes(&self) -> impl Iterator<Item = &str> {
+        let restarted = self.plan.fault.members.iter().filter(|member| {
+            cgroup_of(&self.plan.place.ns, &member.name, &member.serves).is_ok_and(|cgroup| cgroup != member.group)
+        });
+        restarted.map(|member| member.name.as_str())
+    }
+
+    fn notes(&self) -> Vec<String> {
+        let replaced = self.replaced.iter().filter_map(|old| replacement_note(old, &self.plan.fault));
+        let notes = self.closed.warnings().into_iter().chain(self.plan.notes.clone()).chain(replaced);
+        notes.chain(self.overlap_notes().unwrap_or_default()).collect()
+    }
+
+    fn overlap_notes(&self) -> Result<Vec<String>> {
+        let fault = &self.plan.fault;
+        // A timeout would leave the socket that owns the fault unusable.
+        let nft = Nft::open_until(&self.plan.place.ns, Instant::now() + OVERLAP_TIMEOUT)?;
         let mut others = outline(&nft)?;
         others.retain(|other| other.name != fault.name);
         let others = complete(&nft, others)?.into_iter().filter(|other| other.is_active() && is_met(other, fault));
-        Ok(others.map(|other| also_broken(&other)).collect())
+        Ok(others.map(|other| overlap_note(&other)).collect())
     }
 }
 
-/// That healing another fault does not make these peers healthy.
-pub(crate) fn also_broken(other: &ActiveFault) -> String {
-    // Each share of a partition has other peers.
-    let what = if other.meta.is_share() {
+/// Warns that `other` affects the same peer.
+pub(crate) fn overlap_note(other: &ActiveFault) -> String {
+    // The peers of a partition differ between namespaces.
+    let details = if other.meta.is_share() {
         String::new()
     } else {
         format!(" ({} {})", other.meta.kind.verb(), list_peers(&other.peers))
     };
-    format!("{}{what} is active as well: the peer is back only without it", other.name)
+    format!("{}{details} is active as well: the peer is back only without it", other.name)
 }
 
-/// Takes them away, all from the same moment on. Gives of each the packets that it met, to its peers and from them, with those
-/// that ended open connections; `None` if somebody else has taken it away before.
-pub(crate) fn lift(written: &[InjectedFault]) -> Vec<Result<Option<[u64; 2]>>> {
-    let mut sites = Vec::new();
-    for InjectedFault { planned, nft, .. } in written {
-        // Another one may have got its name.
-        let is_own = |there: &ActiveFault| there.name == planned.fault.name && there.meta.since == planned.fault.since;
-        sites.push(Site { ns: &planned.place.ns, nft, is_meant: Box::new(is_own) });
+/// Describes the side effects of replacing `old` by `new`, if there are any.
+fn replacement_note(old: &ActiveFault, new: &Fault) -> Option<String> {
+    let name = &old.name;
+    if old.meta.is_share() {
+        let remaining = "those in namespaces that were not named stay";
+        return (!new.is_share())
+            .then(|| format!("a share of {name} was replaced; {remaining}: `playdead heal {name}`"));
     }
-    let removed = remove(&sites);
-    let packets = |Removed { mut faults, failed }: Removed, closed: &connections::Closed| match failed {
-        Some(error) => Err(error),
-        None => Ok(faults.pop().map(|gone| [gone.to.packets, gone.from.packets + closed.ended as u64])),
-    };
-    written
-        .iter()
-        .zip(removed)
-        .map(|(one, removed)| packets(removed, &one.closed).context(format!("place {}", one.planned.place.label)))
-        .collect()
-}
-
-/// What else is healed, or goes on elsewhere, since that had to make room.
-fn made_room(before: &ActiveFault, fault: &Fault) -> Option<String> {
-    let name = &before.name;
-    if before.meta.is_share() {
-        let stay = "those in namespaces that were not named stay";
-        return (!fault.is_share()).then(|| format!("a share of {name} was replaced; {stay}: `playdead heal {name}`"));
-    }
-    let ended = |peers: &[Target], beyond: &str| {
-        let (verb, peers) = (before.meta.kind.verb(), list_peers(peers));
-        Some(format!("{name} was replaced: {verb} {peers} has ended{beyond}"))
-    };
-    if !before.is_active() {
+    if !old.is_active() {
         return None;
     }
-    // A machine on which a process is dead instead is the failure that was asked for.
-    let is_covered = |peer: &Target| {
-        let is_machine = peer.ports.is_none();
-        fault.peers.iter().any(|new| new.covers(peer) || (is_machine && new.net.contains(&peer.net)))
+    let ended = |peers: &[Target], scope: &str| {
+        format!("{name} was replaced: {} {} has ended{scope}", old.meta.kind.verb(), list_peers(peers))
     };
-    let others: Vec<_> = before.peers.iter().filter(|peer| !is_covered(peer)).cloned().collect();
-    let is_within = |end: &IpNet| fault.with.iter().any(|with| with.contains(end));
-    match () {
-        () if !others.is_empty() => ended(&others, ""),
-        () if !fault.with.is_empty() && (before.with.is_empty() || !before.with.iter().all(is_within)) => {
-            ended(&before.peers, " where it was not --with these")
-        }
-        () => None,
+    // Replacing a dead host by a dead process on that host is intended.
+    let is_covered = |peer: &Target| {
+        new.peers.iter().any(|new| new.covers(peer) || (peer.ports.is_none() && new.net.contains(&peer.net)))
+    };
+    let healed: Vec<_> = old.peers.iter().filter(|peer| !is_covered(peer)).cloned().collect();
+    if !healed.is_empty() {
+        return Some(ended(&healed, ""));
     }
+    let is_within = |end: &IpNet| new.with.iter().any(|with| with.contains(end));
+    let is_narrower = !new.with.is_empty() && (old.with.is_empty() || !old.with.iter().all(is_within));
+    is_narrower.then(|| ended(&old.peers, " where it was not --with these"))
 }
 
-/// Undoes what was written, and puts back what was there; gives what could not be undone.
-pub(crate) fn undo_all(written: &[InjectedFault]) -> impl Iterator<Item = Error> {
-    written.iter().filter_map(|one| undo(&one.planned, &one.nft, &one.replaced).err())
-}
-
-/// Undoes what was written, and says so beside the error that is the reason.
-pub(crate) fn take_back(written: &[InjectedFault], error: Error) -> Error {
-    let left = undo_all(written);
-    let ended: usize = written.iter().map(|one| one.closed.ended).sum();
-    let ended = if ended > 0 { format!(", but for {ended} connections that were ended") } else { String::new() };
-    unchanged(error, &format!(" (what was written is undone{ended})"), left)
-}
-
-/// Says beside the error, which is the reason, that nothing was changed, or what could not be undone.
-pub(crate) fn unchanged(error: Error, how: &str, left: impl Iterator<Item = Error>) -> Error {
-    let left: Vec<_> = left.map(|error| format!("{error:#}")).collect();
-    if left.is_empty() {
-        return error.context(format!("nothing was changed{how}"));
+/// Adds to `cause` that nothing was changed, or which rollbacks failed.
+pub(super) fn describe_rollback(cause: Error, details: &str, failures: impl Iterator<Item = Error>) -> Error {
+    let failures: Vec<_> = failures.map(|error| format!("{error:#}")).collect();
+    if failures.is_empty() {
+        return cause.context(format!("nothing was changed{details}"));
     }
-    error.context(format!(
+    cause.context(format!(
         "the fault may be active (see playdead status), since it could not be undone: {}",
-        left.join("; ")
+        failures.join("; ")
     ))
 }

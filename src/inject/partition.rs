@@ -1,148 +1,113 @@
-//! A partition is a fault in each namespace: it drops what comes from those that are no longer heard.
+//! Turns the shares of a partition into faults, and compiles them for namespaces of this host.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
-use ipnet::IpNet;
 
 use super::active::readable;
-use super::plan::{FaultPlan, FaultPlans, now};
+use super::plan::{FaultPlan, now};
+use super::preflight::{Approved, preflight};
+use super::sockets::Sockets;
 use super::target::NetnsTarget;
 use super::{facts, processes};
 use crate::error::Usage;
+use crate::fault::shares::{Blocked, NodeFacts, Process, plan_shares};
 use crate::fault::{
-    Connections, ControlGroup, Direction, Fault, Kind, Lifetime, Member, Name, Partition, Proto, Target,
+    Connections, ControlGroup, Direction, Fault, Kind, Lifetime, Member, Name, Overrides, Partition, PartitionExtent,
+    PartitionRequest, Proto, Target,
 };
 use crate::linux::netns::NetNs;
 use crate::linux::nft::Nft;
 use crate::linux::route;
 use crate::nft::{Ruleset, compile};
 
-/// By which addresses of a namespace others may reach it.
-///
-/// # Errors
-/// When the kernel cannot be asked.
-pub(crate) fn addresses(ns: &NetNs) -> Result<Vec<IpAddr>> {
-    let all = route::addresses(ns)?.into_iter().map(|(_, net)| net.addr());
-    Ok(all.filter(|address| !is_local(address)).collect())
-}
-
-/// The link-local addresses on the devices of a namespace that have one of these: IPv6 multicast comes from them.
-fn link_local(ns: &NetNs, addresses: &[IpAddr]) -> Result<Vec<IpAddr>> {
-    let own = route::addresses(ns)?;
-    let has_one = |index: u32| own.iter().any(|(other, net)| *other == index && addresses.contains(&net.addr()));
-    let all = own.iter().filter(|(index, _)| has_one(*index)).map(|(_, net)| net.addr());
-    Ok(all.filter(route::is_link_local).collect())
-}
-
-/// The same of several nodes, as peers of others.
-///
-/// # Errors
-/// When the kernel cannot be asked.
-pub(crate) fn link_local_targets<'a>(
-    nodes: impl Iterator<Item = (Option<&'a NetNs>, &'a [IpAddr])>,
-) -> Result<Vec<Vec<Target>>> {
-    let of = |(ns, addresses): (Option<&NetNs>, &[IpAddr])| ns.map_or(Ok(Vec::new()), |ns| link_local(ns, addresses));
-    let mut all = nodes.map(of).collect::<Result<Vec<_>>>()?;
-    drop_shared(all.iter_mut().collect());
-    Ok(all.into_iter().map(|own| own.into_iter().map(Target::implied).collect()).collect())
-}
-
-/// An address that several hosts have, as machines behind address translation do, or with bridges of the same program,
-/// is none by which one of them could be meant.
-pub(crate) fn drop_shared(hosts: Vec<&mut Vec<IpAddr>>) {
-    let all: Vec<IpAddr> = hosts.iter().flat_map(|addresses| addresses.iter().copied()).collect();
-    for addresses in hosts {
-        addresses.retain(|address| all.iter().filter(|other| *other == address).count() == 1);
+/// Reads the identity and the addresses of a namespace.
+pub(crate) fn node_facts(name: &str, ns: &NetNs) -> Result<NodeFacts> {
+    let mut devices = BTreeMap::<u32, Vec<IpAddr>>::new();
+    for (index, net) in route::addresses(ns)? {
+        devices.entry(index).or_default().push(net.addr());
     }
+    let (namespace, devices) = (Some(ns.global_id()?), devices.into_values().collect());
+    Ok(NodeFacts { name: name.to_owned(), namespace, devices, ..NodeFacts::default() })
 }
 
-/// An address by which no other machine could be reached without naming a device.
-pub(crate) fn is_local(address: &IpAddr) -> bool {
-    address.is_loopback() || route::is_link_local(address)
-}
-
-/// A node as a peer of others.
-///
-/// # Errors
-/// When it has a loopback address, which every machine has: a cut by it would be one of every other machine from itself.
-pub(crate) fn node_targets(name: &str, addresses: &[IpAddr]) -> Result<Vec<Target>> {
-    if let Some(own) = addresses.iter().find(|address| address.is_loopback()) {
-        bail!(Usage(format!("by the address {own} no other machine reaches the node {name}: give another, or none")));
-    }
-    let target = |address: &IpAddr| Target { net: IpNet::from(*address), ports: None, label: Some(name.to_owned()) };
-    Ok(addresses.iter().map(target).collect())
-}
-
-/// No rules yet; none at all without peers.
-pub(crate) fn plan_share(place: NetnsTarget, peers: Vec<Target>, lifetime: Lifetime, nft: &Nft) -> Result<FaultPlan> {
-    let facts = facts::read(&place.ns, readable(nft)).with_context(|| format!("place {}", place.label))?;
-    let (fault, rules) = (share(peers, lifetime), Ruleset { tables: Vec::new() });
-    // Processes that share a namespace are told apart where packets arrive, not where they pass.
-    let has_machines = fault.peers.iter().any(|peer| peer.ports.is_none());
-    let passes_on = has_machines && (!facts.ports.is_empty() || facts::forwards(&place.ns)?);
-    let note = || {
-        format!(
-            "{} passes packets on for others: a node that is cut off from it reaches nobody through it",
-            place.label
-        )
-    };
-    let notes = passes_on.then(note).into_iter().collect();
-    Ok(FaultPlan { place, fault, facts, rules, open: Vec::new(), theirs: HashSet::new(), notes })
-}
-
-/// The control group of the process that serves these addresses of a place, which it shares with others.
-///
-/// # Errors
-/// When nothing listens at one of them, or the process has no control group of its own.
-pub(crate) fn group_of(ns: &NetNs, name: &str, serves: &[SocketAddr]) -> Result<ControlGroup> {
-    let wrong = |why: String| Usage(format!("{name} is in one network namespace with others, and {why}"));
-    let mut own = None;
-    for at in serves {
-        let target = processes::target(at.ip(), at.port(), name);
-        let found = processes::find(ns, std::slice::from_ref(&target), &[target.net])?;
-        if found.sockets.is_empty() {
-            bail!(wrong(format!("nothing listens at {at}, by which its process would be found")));
-        }
-        let Some(group) = found.group.filter(|group| own.as_ref().is_none_or(|own| own == group)) else {
-            bail!(wrong(format!(
-                "what listens at {at} shares its control group with other processes: start it in its own, as `systemd-run --scope` \
-                 does"
-            )));
+/// Returns the fault for each namespace, with the index of a node in it. `targets` has the namespace of each node that
+/// is on this host.
+pub(crate) fn partition_faults(
+    request: &PartitionRequest,
+    partition: &Partition,
+    nodes: &[NodeFacts],
+    targets: &[Option<&NetnsTarget>],
+) -> Result<Vec<(usize, Fault)>> {
+    request.lifetime.check().map_err(Usage)?;
+    let empty = Fault { proto: partition.proto(), ..block_inbound(Vec::new(), request.lifetime) };
+    let mut faults = Vec::new();
+    for share in plan_shares(partition, nodes).map_err(Usage)? {
+        let fault = match share.blocked {
+            Blocked::Addresses(peers) => Fault { peers, ..empty.clone() },
+            Blocked::Processes(processes) => {
+                let members = find_cgroups(targets[share.node], processes)?;
+                Fault { peers: blocked_ports(&members), members, ..empty.clone() }
+            }
         };
-        own = Some(group);
+        faults.push((share.node, fault));
     }
-    Ok(own.ok_or_else(|| wrong("it has no client-port or peer-port, by which its process would be found".into()))?)
+    let digest = faults.iter().fold(0u32, |digest, (_, fault)| digest.rotate_left(5) ^ fault.digest());
+    let name = request.name.clone().unwrap_or_else(|| Name::of_partition(&partition.shown_groups(), digest));
+    let shares = faults.iter().filter(|(_, fault)| !fault.peers.is_empty()).count();
+    let is_local = faults.iter().all(|(node, _)| targets[*node].is_some());
+    let extent = if is_local { PartitionExtent::Local(shares) } else { PartitionExtent::Hosts(shares) };
+    for (_, fault) in &mut faults {
+        (fault.name, fault.partition) = (name.clone(), Some(extent));
+    }
+    Ok(faults)
 }
 
-/// [`plan_share`] for all nodes of a place at once, which are processes that share its addresses.
-pub(crate) fn plan_processes(
-    place: NetnsTarget,
-    members: Vec<Member>,
-    lifetime: Lifetime,
-    nft: &Nft,
-) -> Result<FaultPlan> {
-    let mut peers = Vec::new();
-    for (number, Member { name, serves, .. }) in (0..).zip(&members) {
-        let deaf = members.iter().filter(|other| other.unheard.contains(&number));
-        let deaf: Vec<_> = deaf.map(|other| other.name.as_str()).collect();
-        if !deaf.is_empty() {
-            // A comment of nftables has room for 127 bytes.
-            let by = if deaf.len() > 3 { format!("{} others", deaf.len()) } else { deaf.join(",") };
-            let label = format!("{name} unheard by {by}");
-            peers.extend(serves.iter().map(|at| processes::target(at.ip(), at.port(), &label)));
-        }
+/// Plans a partition between namespaces of this host and runs the safety checks. Applies nothing.
+pub(crate) fn plan_partition(
+    request: &PartitionRequest,
+    partition: &Partition,
+    nodes: &[NodeFacts],
+    targets: &[Option<&NetnsTarget>],
+    sockets: &mut Sockets,
+) -> Result<Approved> {
+    let mut plans = Vec::new();
+    for (node, fault) in partition_faults(request, partition, nodes, targets)? {
+        let target = targets[node].with_context(|| format!("node {} is not on this host", nodes[node].name))?;
+        plans.push(compile_share(target.try_clone()?, fault, sockets)?);
     }
-    let planned = plan_share(place, peers, lifetime, nft)?;
-    Ok(FaultPlan { fault: Fault { members, ..planned.fault }, ..planned })
+    preflight(plans, request.overrides)
 }
 
-/// A node's share: it hears nothing of these.
-pub(crate) fn share(mut peers: Vec<Target>, lifetime: Lifetime) -> Fault {
+/// Compiles one share that another host has planned, and runs the safety checks.
+pub(crate) fn plan_share(
+    target: NetnsTarget,
+    share: Fault,
+    overrides: Overrides,
+    sockets: &mut Sockets,
+) -> Result<Approved> {
+    preflight(vec![compile_share(target, share, sockets)?], overrides)
+}
+
+fn compile_share(target: NetnsTarget, fault: Fault, sockets: &mut Sockets) -> Result<(FaultPlan, Arc<Nft>)> {
+    let nft = sockets.open(&target)?;
+    let facts = facts::read(&target.ns, readable(&nft)).with_context(|| format!("place {}", target.label))?;
+    let rules = if fault.peers.is_empty() { Ruleset { tables: Vec::new() } } else { compile(&fault, &facts) };
+    let blocks_hosts = fault.peers.iter().any(|peer| peer.ports.is_none());
+    let mut notes = Vec::new();
+    if blocks_hosts && (!facts.ports.is_empty() || facts::forwards(&target.ns)?) {
+        notes
+            .push(format!("{} forwards packets: a node that is cut off from it cannot route through it", target.label));
+    }
+    Ok((FaultPlan { place: target, fault, facts, rules, open: Vec::new(), theirs: HashSet::new(), notes }, nft))
+}
+
+/// A fault that drops all packets from `peers`. Its name is a placeholder.
+pub(crate) fn block_inbound(mut peers: Vec<Target>, lifetime: Lifetime) -> Fault {
     peers.sort();
     Fault {
-        // Until the digests of all are known.
         name: Name::of_partition("", 0),
         kind: Kind::DeadHost,
         peers,
@@ -154,29 +119,57 @@ pub(crate) fn share(mut peers: Vec<Target>, lifetime: Lifetime) -> Fault {
         lifetime,
         since: now(),
         members: Vec::new(),
+        partition: None,
     }
 }
 
-/// The name that was given, else one made of the groups and of all shares.
-pub(crate) fn name_partition<'a>(
-    given: Option<&Name>,
-    partition: &Partition,
-    shares: impl Iterator<Item = &'a Fault>,
-) -> Name {
-    let digest = shares.fold(0u32, |digest, share| digest.rotate_left(5) ^ share.digest());
-    given.cloned().unwrap_or_else(|| Name::of_partition(&partition.shown_groups(), digest))
+fn find_cgroups(target: Option<&NetnsTarget>, processes: Vec<Process>) -> Result<Vec<Member>> {
+    let Some(target) = target else {
+        let names = processes.iter().map(|process| process.name.as_str()).collect::<Vec<_>>().join(", ");
+        bail!(Usage(format!("{names} are in one network namespace; separate them on their own host, without via")));
+    };
+    let mut members: Vec<Member> = Vec::new();
+    for Process { name, listens_at, blocked } in processes {
+        let group = cgroup_of(&target.ns, &name, &listens_at)?;
+        if let Some(same) = members.iter().find(|other| other.group == group) {
+            bail!(Usage(format!("{} and {name} are the same process; check their ports", same.name)));
+        }
+        members.push(Member { name, group, serves: listens_at, unheard: blocked });
+    }
+    Ok(members)
 }
 
-/// Gives all shares their name and compiles them. One without peers has no rules.
-pub(crate) fn name_shares(plans: &mut FaultPlans, given: Option<&Name>, partition: &Partition) {
-    for (plan, _) in &mut *plans {
-        plan.fault.proto = partition.proto();
+/// The cgroup of the process that listens at these addresses. Fails unless the process is alone in it.
+pub(super) fn cgroup_of(ns: &NetNs, name: &str, listens_at: &[SocketAddr]) -> Result<ControlGroup> {
+    let refusal = |reason: String| Usage(format!("{name} is in one network namespace with other nodes, and {reason}"));
+    let mut cgroup = None;
+    for address in listens_at {
+        let target = processes::target(address.ip(), address.port(), name);
+        let found = processes::find(ns, std::slice::from_ref(&target), &[target.net])?;
+        if found.sockets.is_empty() {
+            bail!(refusal(format!("nothing listens at {address}, so its process cannot be found")));
+        }
+        let Some(group) = found.group.filter(|group| cgroup.as_ref().is_none_or(|known| known == group)) else {
+            bail!(refusal(format!("the process at {address} shares its cgroup; start it with `systemd-run --scope`")));
+        };
+        cgroup = Some(group);
     }
-    let name = name_partition(given, partition, plans.iter().map(|(plan, _)| &plan.fault));
-    for (plan, _) in plans {
-        plan.fault.name = name.clone();
-        if !plan.fault.peers.is_empty() {
-            plan.rules = compile(&plan.fault, &plan.facts);
+    Ok(cgroup.ok_or_else(|| refusal("has no client-port or peer-port to identify its process".into()))?)
+}
+
+/// The listening addresses of the blocked processes, labelled for `status`.
+fn blocked_ports(members: &[Member]) -> Vec<Target> {
+    let mut peers = Vec::new();
+    for (index, Member { name, serves, .. }) in (0..).zip(members) {
+        let receivers = members.iter().filter(|other| other.unheard.contains(&index));
+        let receivers: Vec<_> = receivers.map(|other| other.name.as_str()).collect();
+        if !receivers.is_empty() {
+            // An nftables comment holds 127 bytes.
+            let by = if receivers.len() > 3 { format!("{} others", receivers.len()) } else { receivers.join(",") };
+            let label = format!("{name} unheard by {by}");
+            peers.extend(serves.iter().map(|address| processes::target(address.ip(), address.port(), &label)));
         }
     }
+    peers.sort();
+    peers
 }

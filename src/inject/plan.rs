@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use jiff::{SignedDuration, Timestamp};
 
 use super::facts::{self, Ways};
-use super::lockout;
+
 use super::processes::{self, Processes};
 use super::target::NetnsTarget;
 use crate::error::Usage;
@@ -39,12 +39,24 @@ pub(crate) struct FaultPlan {
     pub(crate) notes: Vec<String>,
 }
 
+impl FaultPlan {
+    /// False for an empty share of a partition.
+    pub(crate) fn has_rules(&self) -> bool {
+        !self.rules.tables.is_empty()
+    }
+
+    pub(super) fn rename(&mut self, name: Name) {
+        self.rules.tables.iter_mut().for_each(|table| table.name = name.table());
+        self.fault.name = name;
+    }
+}
+
 /// What is to be written in each place, and by which socket: only the one that made a held fault can replace it.
 pub(crate) type FaultPlans = Vec<(FaultPlan, Arc<Nft>)>;
 
 /// Compiles a fault for a namespace, about peers that were looked up there. Without `nft` (a dry run without rights) the
 /// kernel's abilities are taken for granted.
-pub(crate) fn plan(
+pub(super) fn plan(
     target: NetnsTarget,
     request: &FaultRequest,
     peers: Vec<Target>,
@@ -86,12 +98,11 @@ pub(crate) fn plan(
         lifetime: request.lifetime,
         since: now(),
         members: Vec::new(),
+        partition: None,
     };
     fault.peers.extend(opened);
     fault.name = request.name.clone().unwrap_or_else(|| Name::made_up(kind, &first, fault.digest()));
-    if !request.allow_lockout {
-        lockout::check(&target.ns, &fault)?;
-    }
+
     let mut facts = facts::read(&target.ns, nft)?;
     // What is said in the peer's name to a socket of this namespace comes by its loopback device.
     if !facts.loopback_is_up && (kind.refuses() || matches!(kind, Kind::HungProcess(_))) {
@@ -143,17 +154,6 @@ pub(crate) fn plan(
     Ok(FaultPlan { place: target, fault, facts, rules, open, theirs, notes })
 }
 
-/// Refuses a partition that cuts the caller off, unless they say that it is meant.
-///
-/// # Errors
-/// As [`lockout::check`].
-pub(crate) fn check_lockout(planned: &FaultPlans, allowed: bool) -> Result<()> {
-    if allowed {
-        return Ok(());
-    }
-    planned.iter().try_for_each(|(plan, _)| lockout::check(&plan.place.ns, &plan.fault))
-}
-
 /// To the microsecond, by which two faults of one name are told apart.
 pub(crate) fn now() -> String {
     stamp(Timestamp::now())
@@ -161,20 +161,10 @@ pub(crate) fn now() -> String {
 
 /// Each process knows its own fault by this, also beside others of the same name and moment: below a millisecond the digits
 /// are random.
-fn stamp(at: Timestamp) -> String {
+pub(super) fn stamp(at: Timestamp) -> String {
     let chance = SignedDuration::from_nanos(fastrand::i64(0..1_000_000));
     let whole = Timestamp::from_millisecond(at.as_millisecond()).unwrap_or(at);
     format!("{:.9}", whole.checked_add(chance).unwrap_or(at))
-}
-
-/// Has them begin then, and not now.
-pub(crate) fn begin_at(plans: &mut FaultPlans, at: Timestamp) {
-    for (plan, _) in plans {
-        plan.fault.since = stamp(at);
-        if !plan.rules.tables.is_empty() {
-            plan.rules = compile(&plan.fault, &plan.facts);
-        }
-    }
 }
 
 /// A machine that has died has lost all of its addresses.

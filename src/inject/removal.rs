@@ -115,7 +115,8 @@ impl<'a> Round<'a> {
         let _ = send_answers(self.ns, self.nft, &faults);
         let names = || faults.iter().map(|fault| fault.name.to_string()).collect::<Vec<_>>().join(", ");
         self.nft.commit(&self.delete).with_context(|| format!("cannot heal {}", names()))?;
-        // Nobody has asked for that.
+        log::debug!("deleted the tables of {}", names());
+        // Removing expired faults is optional.
         let _ = sweep(self.nft);
         Ok(faults)
     }

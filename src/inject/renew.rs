@@ -6,13 +6,15 @@ use anyhow::{Context, Result, bail};
 
 use super::active::{ActiveFault, Surveyed, faults_of, outline};
 use super::removal::sweep;
-use crate::fault::Name;
+use crate::error::Usage;
+use crate::fault::{Lifetime, Name};
 use crate::linux::nft::is_race;
 use crate::nft::encode::Builder;
 use crate::nft::renewed;
 
 /// Lets the faults of this name last for `lease` from now on; gives the places where they are.
 pub(crate) fn renew(found: &[Surveyed], name: &Name, lease: Duration) -> Result<Vec<String>> {
+    Lifetime::Lease(lease).check().map_err(Usage)?;
     let meant = || faults_of(found).filter(|(_, fault)| fault.name == *name);
     // Each time that a fault comes and goes is a lease, too, but its process's own.
     let is_ours = |fault: &ActiveFault| fault.meta.lease.is_some() && fault.owner.is_none();

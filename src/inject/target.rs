@@ -1,43 +1,94 @@
-//! Network namespaces, each with the name that people call it by.
+//! The network namespaces in which faults are injected, and how they are selected.
 
 use std::collections::HashSet;
-use std::io;
+use std::fmt;
 use std::net::IpAddr;
+use std::path::Path;
 
 use anyhow::{Error, Result};
 use ipnet::IpNet;
-use nix::errno::Errno;
 
 use super::processes;
 use crate::error::Usage;
 use crate::fault::{Host, PeerSpec, Target, checked};
 use crate::linux::netns::NetNs;
-use crate::linux::{cgroup, process, resolve};
+use crate::linux::{cgroup, container, is_out_of_resources, pod, process, resolve};
 
-/// What the namespace is called that this process runs in.
-pub(crate) const HERE: &str = "here";
+/// Selects a network namespace of this host. After a restart, the same selector can lead to another namespace.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Selector {
+    /// The namespace of the calling thread.
+    Here,
+    /// A name of `ip netns`, or an absolute path.
+    NetNs(String),
+    Pid(u32),
+    Container(String),
+    Pod(String),
+}
 
-/// A namespace in which faults are made, listed or healed.
+impl Selector {
+    /// Fails with [`NotRunning`](crate::error::NotRunning) if there is no such namespace now.
+    pub(crate) fn open(&self) -> Result<NetnsTarget> {
+        let ns = match self {
+            Self::Here => NetNs::current(),
+            Self::NetNs(path) if path.starts_with('/') => NetNs::open(Path::new(path)),
+            Self::NetNs(name) => NetNs::named(name),
+            Self::Pid(pid) => NetNs::of_pid(*pid),
+            Self::Container(name) => container::namespace(name),
+            Self::Pod(name) => pod::namespace(name),
+        }?;
+        log::debug!("{self} is network namespace {}", ns.id()?.1);
+        Ok(NetnsTarget::new(self.clone(), ns))
+    }
+
+    /// Whether this is a container or a pod.
+    pub(crate) fn is_container(&self) -> bool {
+        matches!(self, Self::Container(_) | Self::Pod(_))
+    }
+}
+
+impl fmt::Display for Selector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Here => f.write_str("here"),
+            Self::NetNs(name) => f.write_str(name),
+            Self::Pid(pid) => write!(f, "pid {pid}"),
+            Self::Container(name) => write!(f, "container {name}"),
+            Self::Pod(name) => write!(f, "pod {name}"),
+        }
+    }
+}
+
+/// An open network namespace.
 #[derive(Debug)]
 pub(crate) struct NetnsTarget {
+    /// Its name in messages and JSON.
     pub(crate) label: String,
+    pub(crate) origin: Selector,
     pub(crate) ns: NetNs,
 }
 
 impl NetnsTarget {
-    /// The namespace of the calling thread.
-    pub(crate) fn here() -> Result<Self> {
-        Ok(Self { label: HERE.into(), ns: NetNs::current()? })
+    pub(crate) fn new(origin: Selector, ns: NetNs) -> Self {
+        Self { label: origin.to_string(), origin, ns }
     }
 
-    /// Another handle on the same namespace.
+    /// Opens a namespace by its `ip netns` name. Unlike [`Selector::NetNs`], this rejects paths.
+    pub(crate) fn named(name: &str) -> Result<Self> {
+        Ok(Self::new(Selector::NetNs(name.to_owned()), NetNs::named(name)?))
+    }
+
     pub(crate) fn try_clone(&self) -> Result<Self> {
-        Ok(Self { label: self.label.clone(), ns: self.ns.try_clone()? })
+        Ok(Self { label: self.label.clone(), origin: self.origin.clone(), ns: self.ns.try_clone()? })
+    }
+
+    /// Whether the selector now leads to another namespace. Fails if it leads to none.
+    pub(crate) fn is_replaced(&self) -> Result<bool> {
+        Ok(!self.ns.is_still_at_path() && self.origin.open()?.ns.id()? != self.ns.id()?)
     }
 }
 
-/// The addresses of a peer, as the namespace knows them. What a name stands for is checked as what is typed is: `0.0.0.0
-/// ads.example` in a hosts file names no machine.
+/// Resolves a peer inside the namespace. Rejects the same addresses as the parser, such as `0.0.0.0` from a hosts file.
 pub(crate) fn look_up(ns: &NetNs, peer: &PeerSpec) -> Result<Vec<Target>> {
     let (name, addresses) = match &peer.host {
         Host::Net(net) => return Ok(vec![Target { net: *net, ports: peer.ports, label: None }]),
@@ -54,66 +105,35 @@ pub(crate) fn look_up(ns: &NetNs, peer: &PeerSpec) -> Result<Vec<Target>> {
     addresses.iter().map(target).collect()
 }
 
-/// Each namespace once.
-pub(crate) fn without_doubles(places: Vec<NetnsTarget>) -> Result<Vec<NetnsTarget>> {
+/// Keeps the first target of each namespace.
+pub(crate) fn deduplicate(targets: Vec<NetnsTarget>) -> Result<Vec<NetnsTarget>> {
     let mut seen = HashSet::new();
     let mut kept = Vec::new();
-    for place in places {
-        if seen.insert(place.ns.id()?) {
-            kept.push(place);
+    for target in targets {
+        if seen.insert(target.ns.id()?) {
+            kept.push(target);
         }
     }
     Ok(kept)
 }
 
-/// Refuses containers and pods, each with its name, that have the network of the whole machine: a fault there cuts all of it.
-pub(crate) fn check_containers<'a>(
-    containers: impl Iterator<Item = (&'a str, &'a NetNs)>,
-    allowed: bool,
-) -> Result<()> {
-    // That of the first process is not ours to see in a container.
-    let machine = [NetNs::current()?.id().ok(), NetNs::id_at(&NetNs::path_of_pid(1)).ok()];
-    for (name, ns) in containers {
-        if !allowed && machine.contains(&Some(ns.id()?)) {
-            let text = format!(
-                "{name} has the network of the whole machine, which the fault would cut: say \
-                 --allow-host-network if you mean that"
-            );
-            return Err(Usage(text).into());
-        }
-    }
-    Ok(())
-}
-
-/// Those of the places that are containers or pods, by whatever option or file they were named.
-pub(crate) fn containers<'a>(
-    places: impl Iterator<Item = &'a NetnsTarget>,
-) -> impl Iterator<Item = (&'a str, &'a NetNs)> {
-    let is_one = |place: &&NetnsTarget| ["container ", "pod "].iter().any(|kind| place.label.starts_with(kind));
-    places.filter(is_one).map(|place| (&*place.label, &place.ns))
-}
-
-/// Every namespace that can be reached from here: the current one, those with a name, and those of processes. Each is opened
-/// when it is asked for: there may be more than a process may have files open.
+/// The current namespace, the named ones, and those of all processes. They are opened lazily, because there may be more
+/// than the limit of open files.
 pub(crate) fn everywhere() -> Result<impl Iterator<Item = Result<NetnsTarget>>> {
-    let here = NetNs::current()?;
-    let mut seen = HashSet::from([here.id()?]);
-    let named = NetNs::names().into_iter().filter_map(|name| Some((NetNs::path_of_name(&name).ok()?, name)));
-    let of_processes = process::all().map(|pid| (NetNs::path_of_pid(pid), format!("pid {pid}")));
-    let others = named.chain(of_processes).filter_map(move |(path, label)| {
-        // Processes come and go, and others' namespaces may be closed to us: that is no error. No more room for open
-        // files is one, since what is not looked at is not healed.
+    let here = NetnsTarget::new(Selector::Here, NetNs::current()?);
+    let mut seen = HashSet::from([here.ns.id()?]);
+    let named =
+        NetNs::names().into_iter().filter_map(|name| Some((NetNs::path_of_name(&name).ok()?, Selector::NetNs(name))));
+    let of_processes = process::all().map(|pid| (NetNs::path_of_pid(pid), Selector::Pid(pid)));
+    let others = named.chain(of_processes).filter_map(move |(path, origin)| {
         NetNs::id_at(&path).is_ok_and(|id| seen.insert(id)).then_some(())?;
         match NetNs::open(&path) {
-            Ok(ns) => Some(Ok(NetnsTarget { label, ns })),
-            Err(error) if is_out_of_files(&error) => Some(Err(error)),
+            Ok(ns) => Some(Ok(NetnsTarget::new(origin, ns))),
+            // Skipping this namespace would leave its faults unhealed.
+            Err(error) if is_out_of_resources(&error) => Some(Err(error)),
+            // The process has exited, or belongs to another user.
             Err(_) => None,
         }
     });
-    Ok(std::iter::once(Ok(NetnsTarget { label: HERE.into(), ns: here })).chain(others))
-}
-
-fn is_out_of_files(error: &anyhow::Error) -> bool {
-    let errno = error.chain().find_map(|cause| cause.downcast_ref::<io::Error>()).and_then(io::Error::raw_os_error);
-    [Errno::EMFILE, Errno::ENFILE, Errno::ENOMEM].iter().any(|full| errno == Some(*full as i32))
+    Ok(std::iter::once(Ok(here)).chain(others))
 }

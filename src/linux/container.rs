@@ -11,9 +11,9 @@ use nix::unistd::{User, geteuid};
 use serde_json::Value;
 
 use super::netns::NetNs;
-use super::pod;
+
 use super::privilege::{Privilege, sudo_user};
-use crate::error::{Missing, last_line};
+use crate::error::{Missing, NotRunning, last_line};
 
 /// Variables that make an engine's command ask an engine on another machine.
 const REMOTE_ENGINE: [&str; 4] = ["DOCKER_HOST", "DOCKER_CONTEXT", "CONTAINER_HOST", "CONTAINER_CONNECTION"];
@@ -38,7 +38,7 @@ pub fn namespace(name: &str) -> Result<NetNs> {
     NetNs::of_container(container.pid).with_context(|| format!("container {name:?}"))
 }
 
-/// A running container of a Docker Compose project.
+/// A container of a Docker Compose project.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Service {
     /// What the project calls it.
@@ -51,9 +51,15 @@ pub struct Service {
     pub program: String,
     /// The ports that it exposes, as `2379/tcp`.
     pub ports: Vec<String>,
+    /// The arguments of the program.
+    pub arguments: Vec<String>,
+    /// Whether it has exited with code 0.
+    pub has_succeeded: bool,
+    is_running: bool,
+    project: String,
 }
 
-/// The running containers of the Docker Compose project in a directory, by the labels that `docker compose` and
+/// The running and stopped containers of the Docker Compose project in a directory, by the labels that `docker compose` and
 /// `podman-compose` set; also of a rootless engine of the user who called sudo.
 ///
 /// # Errors
@@ -64,7 +70,7 @@ pub fn of_compose(directory: &Path) -> Result<Vec<Service>> {
     for user in std::iter::once(None).chain(sudo_user()?.map(Some)) {
         for program in ["docker", "podman"] {
             let ask = |words: &[&str]| engine(program, user.as_ref()).args(words).output();
-            let Ok(listed) = ask(&["ps", "-q", "--no-trunc", "--filter", &format!("label={COMPOSE}.service")]) else {
+            let Ok(listed) = ask(&["ps", "-aq", "--no-trunc", "--filter", &format!("label={COMPOSE}.service")]) else {
                 continue;
             };
             has_engine = true;
@@ -88,6 +94,9 @@ pub fn of_compose(directory: &Path) -> Result<Vec<Service>> {
         let reasons = if reasons.is_empty() { reasons } else { format!(" ({reasons})") };
         bail!("no service of {project} is running: start it there{reasons}");
     }
+    // The directory may also have stopped containers of earlier projects with other names.
+    let running: HashSet<_> = services.iter().filter(|one| one.is_running).map(|one| one.project.clone()).collect();
+    services.retain(|one| running.is_empty() || running.contains(&one.project));
     services.sort();
     Ok(services)
 }
@@ -109,16 +118,11 @@ fn service(container: &Value, directory: &Path, is_of_user: bool) -> Option<Serv
         container: name,
         program: container["Path"].as_str().unwrap_or_default().to_owned(),
         ports,
+        arguments: serde_json::from_value(container["Args"].clone()).unwrap_or_default(),
+        has_succeeded: container["State"]["Pid"] == 0 && container["State"]["ExitCode"] == 0,
+        is_running: container["State"]["Pid"] != 0,
+        project: label("project").unwrap_or_default().to_owned(),
     })
-}
-
-/// The same by what a place is called: `container NAME`, or `pod NAME`. `None`: it is neither.
-pub fn of_label(label: &str) -> Option<Result<NetNs>> {
-    match label.split_once(' ')? {
-        ("container", name) => Some(namespace(name)),
-        ("pod", name) => Some(pod::namespace(name)),
-        _ => None,
-    }
 }
 
 /// A running container.
@@ -156,6 +160,8 @@ struct Found {
     is_stopped: bool,
     /// Why the other engines have none.
     reasons: Vec<String>,
+    /// Whether an engine could not be queried, so that the container may be running there.
+    is_uncertain: bool,
 }
 
 impl Found {
@@ -174,7 +180,13 @@ impl Found {
                 // Docker's command may be Podman's under another name, or ask Podman's socket.
                 Some((Ok(_), id)) if self.running.iter().any(|known| known.id == id) => {}
                 Some((Ok(pid), id)) => self.running.push(Container { engine, id: id.to_owned(), pid }),
-                _ => self.reasons.push(format!("{engine}: {}", reason(&output.stderr))),
+                _ => {
+                    // The engines use the same exit code for an unknown name and for an unreachable daemon.
+                    let reason = reason(&output.stderr);
+                    let not_found = ["no such container", "no such object"];
+                    self.is_uncertain |= !not_found.iter().any(|text| reason.to_lowercase().contains(text));
+                    self.reasons.push(format!("{engine}: {reason}"));
+                }
             }
         }
         Ok(())
@@ -187,18 +199,22 @@ impl Found {
                 let [one, other] = [one, other].map(|one| format!("{:.12} ({})", one.id, one.engine));
                 bail!("two engines run a container {name:?}: name one by its id, {other} or {one}")
             }
-            (None, _) if self.is_stopped => bail!("the container {name:?} is not running: start it first"),
-            (None, _) => Err(none_found(name, &self.reasons.join("; "))),
+            (None, _) if self.is_stopped => {
+                bail!(NotRunning { text: format!("the container {name:?} is not running"), exists: true })
+            }
+            (None, _) => Err(none_found(name, &self)),
         }
     }
 }
 
-fn none_found(name: &str, reasons: &str) -> Error {
+fn none_found(name: &str, found: &Found) -> Error {
+    let reasons = &found.reasons.join("; ");
     if let Err(error) = no_engine(&format!("the container {name:?}"), !reasons.is_empty(), reasons) {
         return error;
     }
     let hint = if geteuid().is_root() { "; root does not see those of other users' rootless engines" } else { "" };
-    anyhow!("no running container is called {name:?} ({reasons}{hint})")
+    let text = format!("no running container is called {name:?} ({reasons}{hint})");
+    if found.is_uncertain { anyhow!(text) } else { NotRunning::not_found(text).into() }
 }
 
 /// Errors: it cannot be looked for.

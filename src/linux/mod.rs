@@ -32,3 +32,11 @@ use nix::errno::Errno;
 pub fn reason(error: &io::Error) -> String {
     error.raw_os_error().map_or_else(|| error.to_string(), |errno| Errno::from_raw(errno).desc().to_owned())
 }
+
+/// Whether this process has run out of file descriptors or memory.
+pub fn is_out_of_resources(error: &anyhow::Error) -> bool {
+    error.chain().any(|cause| {
+        let from_io = cause.downcast_ref().and_then(io::Error::raw_os_error).map(Errno::from_raw);
+        matches!(from_io.or(cause.downcast_ref().copied()), Some(Errno::EMFILE | Errno::ENFILE | Errno::ENOMEM))
+    })
+}

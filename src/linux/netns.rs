@@ -16,7 +16,7 @@ use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::statfs::{NSFS_MAGIC, fstatfs};
 
 use super::file;
-use crate::error::Missing;
+use crate::error::{Missing, NotRunning};
 
 /// Where `ip netns` keeps its names; ours are compatible with it.
 pub const NAMES: &str = "/run/netns";
@@ -40,6 +40,8 @@ const FIRST_USER_NAMESPACE: u64 = 0xefff_fffd;
 #[derive(Debug)]
 pub struct NetNs {
     file: File,
+    /// The path from which it was opened.
+    path: PathBuf,
     /// The directory with files that replace those of `/etc` for programs and look-ups inside, as for `ip netns exec`.
     etc: Option<PathBuf>,
     /// The same of a container, by name and content: mounts of another mount namespace cannot be mounted here.
@@ -55,7 +57,10 @@ impl NetNs {
     /// The namespace that `ip netns` calls `name`. Errors say whether the name or the namespace is bad.
     pub fn named(name: &str) -> Result<Self> {
         let path = Self::path_of_name(name)?;
-        ensure!(path.exists(), "no network namespace is named {name:?}: there is no {}", path.display());
+        if matches!(path.try_exists(), Ok(false)) {
+            let text = format!("no network namespace is named {name:?}: there is no {}", path.display());
+            bail!(NotRunning::not_found(text));
+        }
         let mut ns = Self::open(&path)?;
         ns.etc = Some(Path::new(ETC).join(name)).filter(|etc| etc.is_dir());
         Ok(ns)
@@ -63,7 +68,9 @@ impl NetNs {
 
     /// The namespace of a running process.
     pub fn of_pid(pid: u32) -> Result<Self> {
-        ensure!(!has_proc() || Path::new("/proc").join(pid.to_string()).exists(), "no process has the id {pid}");
+        if has_proc() && matches!(Self::path_of_pid(pid).try_exists(), Ok(false)) {
+            bail!(NotRunning::not_found(format!("no process has the id {pid}")));
+        }
         Self::open(&Self::path_of_pid(pid))
     }
 
@@ -88,7 +95,9 @@ impl NetNs {
         #[expect(unsafe_code, reason = "the ioctl has no safe wrapper")]
         let kind = unsafe { ns_get_nstype(file.as_raw_fd()) };
         match kind {
-            Ok(kind) if kind == CloneFlags::CLONE_NEWNET.bits() => Ok(Self { file, etc: None, etc_copies: Vec::new() }),
+            Ok(kind) if kind == CloneFlags::CLONE_NEWNET.bits() => {
+                Ok(Self { file, path: path.to_owned(), etc: None, etc_copies: Vec::new() })
+            }
             Ok(_) => bail!("{} is a namespace, but not a network namespace", path.display()),
             Err(_) => bail!("{} is not a network namespace", path.display()),
         }
@@ -108,7 +117,19 @@ impl NetNs {
         Ok((meta.dev(), meta.ino()))
     }
 
-    /// The same of the namespace behind a path, without opening it: a host has more processes than one process may
+    /// An identity that is unique across hosts.
+    pub fn global_id(&self) -> Result<String> {
+        let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").context("cannot read the boot id")?;
+        let (device, inode) = self.id()?;
+        Ok(format!("{} {device} {inode}", boot.trim()))
+    }
+
+    /// Whether the name or process by which the namespace was opened still leads to it.
+    pub fn is_still_at_path(&self) -> bool {
+        Self::id_at(&self.path).is_ok_and(|id| self.id().is_ok_and(|own| own == id))
+    }
+
+    /// The [`id`](Self::id) of the namespace behind a path, without opening it: a host has more processes than one process may
     /// have files open.
     pub fn id_at(path: &Path) -> std::io::Result<(u64, u64)> {
         let meta = path.metadata()?;
@@ -133,7 +154,12 @@ impl NetNs {
 
     /// Another handle on the same namespace.
     pub fn try_clone(&self) -> Result<Self> {
-        Ok(Self { file: self.file.try_clone()?, etc: self.etc.clone(), etc_copies: self.etc_copies.clone() })
+        Ok(Self {
+            file: self.file.try_clone()?,
+            path: self.path.clone(),
+            etc: self.etc.clone(),
+            etc_copies: self.etc_copies.clone(),
+        })
     }
 
     /// The descriptor, for requests that name a namespace by one (moving a link, say).

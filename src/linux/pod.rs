@@ -11,7 +11,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use serde::Deserialize;
 
 use super::netns::NetNs;
-use crate::error::{Missing, Usage};
+use crate::error::{Missing, NotRunning, Usage};
 
 /// The root directory of the machine, also for a playdead in a pod that sees the machine's processes (`hostPID`).
 const MACHINE: &str = "/proc/1/root";
@@ -59,10 +59,13 @@ pub fn namespace(name: &str) -> Result<NetNs> {
     let found: Vec<_> = pods.keys().filter(is_meant).collect();
     match found.as_slice() {
         [pod] => NetNs::of_container(pods[*pod].1).with_context(|| format!("pod {pod}")),
-        [] if pods.is_empty() => bail!("no pod runs on this machine: run playdead on the node of the pod"),
+        [] if pods.is_empty() => {
+            let text = "no pod runs on this machine: run playdead on the node of the pod";
+            bail!(NotRunning::not_found(text.into()))
+        }
         [] => {
             let all: Vec<_> = pods.keys().map(String::as_str).collect();
-            Err(anyhow!("no pod {name:?} runs here: those that do are {}", all.join(", ")))
+            bail!(NotRunning::not_found(format!("no pod {name:?} runs here: those that do are {}", all.join(", "))))
         }
         several => {
             let all: Vec<_> = several.iter().map(|pod| pod.as_str()).collect();

@@ -172,7 +172,7 @@ pub(super) fn gate(name: &'static str, timeout: Option<Duration>, ether_types: &
 pub(super) fn gate_of(fault: &Fault) -> Option<Set> {
     match fault.lifetime {
         Lifetime::Lease(lease) => Some(renewed(lease)),
-        Lifetime::Open | Lifetime::Held => fault.is_share().then(|| gate(GATE_SET, None, &EVERY_PROTOCOL)),
+        Lifetime::Open | Lifetime::Held => fault.is_inbound_block().then(|| gate(GATE_SET, None, &EVERY_PROTOCOL)),
     }
 }
 

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::fault::observation::{Observation, Probe};
-use crate::fault::signature::{Check, Expect, Verdict, judge};
+use crate::fault::signature::Expect;
+use crate::fault::verdict::{Check, Verdict, judge};
 
 /// After so long without any, a host may be sent six ICMP errors at once again (`XRLIM_BURST_FACTOR`, `icmp_ratelimit`).
 const ICMP_REST: Duration = Duration::from_secs(6);
@@ -14,9 +15,9 @@ const FORMAT: &str = "playdead-probe/1";
 
 /// The result of `playdead probe`, also as its JSON document. Times are milliseconds since time zero: the start of the
 /// command that makes the failure, or else of the probes.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Report {
-    format: &'static str,
+    format: String,
     timeout_ms: f64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) command: Option<Ran>,
@@ -26,7 +27,7 @@ pub(crate) struct Report {
 }
 
 /// The command that made the failure: it started at time zero.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Ran {
     pub(crate) argv: Vec<String>,
     pub(crate) ended_ms: f64,
@@ -42,7 +43,7 @@ impl Report {
         observations: Vec<Observation>,
     ) -> Self {
         let verdict = expect.map(|expect| judge(expect, &observations));
-        Self { format: FORMAT, timeout_ms: timeout.as_secs_f64() * 1e3, command, observations, verdict }
+        Self { format: FORMAT.into(), timeout_ms: timeout.as_secs_f64() * 1e3, command, observations, verdict }
     }
 
     /// When to look again, if other clients may be why it differs. A neighbour that one of them had just asked for is given

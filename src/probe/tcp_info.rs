@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use nix::sys::socket::getsockopt;
 
 use super::Tcp;
+use crate::fault::observation::TCP_STATES;
 
 /// The beginning of the kernel's `struct tcp_info`, as far as Linux 4.6 has it. The kernel fills as much as is
 /// asked for; libc's longer struct would be filled only in part by older kernels, which nix takes for a mistake.
@@ -57,22 +58,7 @@ pub(super) fn tcp_info(socket: &impl AsFd) -> Result<Tcp> {
 
 /// The names of `include/net/tcp_states.h`.
 fn state_name(state: u8) -> &'static str {
-    const NAMES: [&str; 13] = [
-        "unknown",
-        "ESTABLISHED",
-        "SYN_SENT",
-        "SYN_RECV",
-        "FIN_WAIT1",
-        "FIN_WAIT2",
-        "TIME_WAIT",
-        "CLOSE",
-        "CLOSE_WAIT",
-        "LAST_ACK",
-        "LISTEN",
-        "CLOSING",
-        "NEW_SYN_RECV",
-    ];
-    NAMES.get(usize::from(state)).copied().unwrap_or("unknown")
+    TCP_STATES.get(usize::from(state)).copied().unwrap_or("unknown")
 }
 
 #[cfg(test)]

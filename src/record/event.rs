@@ -46,8 +46,10 @@ pub(crate) enum Event {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum State {
+    /// The check could not be made.
+    Unknown,
     Silent,
-    /// Its process serves, but the cluster does not answer through it.
+    /// Its process responds, but it is not known to have a quorum.
     Live,
     /// The cluster answers through it.
     Quorum,

@@ -21,8 +21,8 @@ pub(super) fn summary(story: &Story) -> String {
                 | --- | --- | --- | ---: | ---: | --- |";
     text.push_str(&table("## Faults\n\n", head, faults(story)));
     text.push_str(&table("## Leaders\n\n", "| since | leader | term |\n| ---: | --- | ---: |", leaders(story)));
-    let head = "| member | seen from | with quorum | serves, no quorum | silent |\n\
-                | --- | --- | ---: | ---: | ---: |";
+    let head = "| member | seen from | with quorum | live, no quorum seen | silent | unknown |\n\
+                | --- | --- | ---: | ---: | ---: | ---: |";
     text + &table("## Members\n\n", head, members(story))
 }
 
@@ -85,15 +85,16 @@ fn leaders(story: &Story) -> Vec<[String; 3]> {
 }
 
 /// For how long the cluster answered through each member, seen from each place.
-fn members(story: &Story) -> Vec<[String; 5]> {
+fn members(story: &Story) -> Vec<[String; 6]> {
     let row = |view: &super::story::MemberView| {
         let spans = story.spans(view);
-        let [quorum, live, silent] = [State::Quorum, State::Live, State::Silent].map(|wanted| {
-            let spans = spans.iter().filter(|(_, _, state)| *state == wanted);
-            // An empty sum of floats is -0.
-            format!("{:.1} s", spans.fold(0.0, |sum, (from, to, _)| sum + to - from) / 1e3)
-        });
-        [view.node.to_owned(), view.from.unwrap_or("itself").to_owned(), quorum, live, silent]
+        let [quorum, live, silent, unknown] =
+            [State::Quorum, State::Live, State::Silent, State::Unknown].map(|wanted| {
+                let spans = spans.iter().filter(|(_, _, state)| *state == wanted);
+                // An empty sum of floats is -0.
+                format!("{:.1} s", spans.fold(0.0, |sum, (from, to, _)| sum + to - from) / 1e3)
+            });
+        [view.node.to_owned(), view.from.unwrap_or("itself").to_owned(), quorum, live, silent, unknown]
     };
     story.members.iter().map(row).collect()
 }

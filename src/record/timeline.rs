@@ -208,15 +208,16 @@ impl Page {
         self.y += 18.0;
         let mut x = 12.0;
         let states = [
-            (State::Quorum, "the cluster answers through it"),
-            (State::Live, "serves, but has no quorum"),
+            (State::Quorum, "quorum"),
+            (State::Live, "live, no quorum seen"),
             (State::Silent, "silent"),
+            (State::Unknown, "unknown"),
         ];
         for (state, text) in states {
             let (height, fill) = look_of(state);
             self.add(rectangle(x, self.y - height, 22.0, height, fill));
             self.text(x + 28.0, self.y, text, INK, &[]);
-            x += 240.0;
+            x += 180.0;
         }
         for (paint, text) in [(FAULT, "fault"), (REAL, "for real"), (LEADS, "leads"), (LOOK, "looks and commands")] {
             self.add(paint.bar(x, self.y - 10.0, 22.0, 12.0));
@@ -260,6 +261,7 @@ fn look_of(state: State) -> (f64, &'static str) {
         State::Quorum => (STRIP, "#5fae6e"),
         State::Live => (STRIP / 2.0, "#e0a030"),
         State::Silent => (1.5, BAD),
+        State::Unknown => (STRIP / 4.0, "#b0b0b0"),
     }
 }
 

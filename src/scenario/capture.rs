@@ -33,7 +33,8 @@ pub(crate) fn check() -> Result<()> {
 
 /// Starts a capture on every node that has a place. Each ends when it is dropped.
 pub(super) fn start(context: &ScenarioContext, record: &Record, guard: &Guard) -> Result<Vec<Job>> {
-    let nodes = context.nodes.iter().filter(|node| node.ns.is_some()).map(|node| node.node.name.as_str());
+    let targets = context.running_targets()?;
+    let nodes = targets.iter().map(|target| &target.label);
     nodes.map(|node| capture(context, record, guard, node).with_context(|| format!("capture on {node}"))).collect()
 }
 
@@ -64,8 +65,8 @@ pub(super) struct Logs(Vec<(Node, PathBuf, u64)>);
 
 impl Logs {
     pub(super) fn mark(context: &ScenarioContext) -> Self {
-        let logs = context.nodes.iter().filter_map(|node| {
-            let (node, path) = (node.node.clone(), node.node.log.clone()?);
+        let logs = context.cluster.nodes().iter().filter_map(|node| {
+            let (node, path) = (node.clone(), node.log.clone()?);
             // One that is not there yet may be written by a process that is started meanwhile.
             let length = open(&node, &path).and_then(|log| Ok(log.metadata()?.len())).unwrap_or(0);
             Some((node, path, length))

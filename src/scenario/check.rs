@@ -1,4 +1,4 @@
-//! Checks a plan before anything starts.
+//! Validates a plan before anything starts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -6,15 +6,17 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 
+use super::claims;
 use super::context::ScenarioContext;
-use super::file::{Action, Claim, ClusterTest, Names, Pick, Test, Verb};
-use super::plan::{LIVE, PlannedStep};
-use super::prepare::{Part, Prepared};
-use super::request::Request;
-use crate::cluster::{Node, NotAll, socket_addresses};
+use super::file::{Action, Inject, Names, Pick, Test, Verb};
+use super::plan::PlannedStep;
+use super::prepare::Part;
+use super::request::{Injection, Then};
+use crate::cluster::{Question, Role, socket_addresses};
 use crate::error::{Missing, Usage, is_of};
 use crate::fault::{Host, Partition};
-use crate::inject::open_socket;
+use crate::inject::Sockets;
+use crate::ops::NodeFailures;
 
 /// What a step would write.
 #[derive(Default)]
@@ -37,7 +39,7 @@ pub(crate) fn check(file: &Path, context: &ScenarioContext) -> Result<Vec<Option
         checker.check(planned).map_err(|error| {
             let line = if planned.line == 0 { String::new() } else { format!("{}:{}: ", file.display(), planned.line) };
             let at = format!("{line}{}.{}", planned.path, planned.step.key);
-            if is_of::<Missing>(&error) || is_of::<NotAll>(&error) {
+            if is_of::<Missing>(&error) || is_of::<NodeFailures>(&error) {
                 return error.context(at);
             }
             Usage(format!("{at}: {error:#}")).into()
@@ -58,8 +60,8 @@ impl Checker<'_> {
     fn check(&mut self, planned: &PlannedStep) -> Result<Option<Writes>> {
         let step = planned.filled(&self.live).map_err(Usage)?;
         match &step.action {
-            Action::Inject(words) => {
-                let writes = self.inject(words, step.lasts)?;
+            Action::Inject(inject) => {
+                let writes = self.inject(inject, step.lasts)?;
                 // What depends on somebody that is not known yet was only tried.
                 return Ok(writes.filter(|_| planned.filled(&BTreeMap::new()).is_ok()));
             }
@@ -68,9 +70,9 @@ impl Checker<'_> {
             Action::Do(verb, nodes) => self.act_on_nodes(nodes, *verb)?,
             Action::Restart(how) => {
                 self.act_on_nodes(&how.nodes, Verb::Start)?;
-                // Any member will do in the place of whoever leads.
-                let named = self.context.meant(&how.nodes).into_iter().filter(|node| !LIVE.contains(&node.as_str()));
-                named.into_iter().try_for_each(|node| self.test(&how.ready.test(&node)))?;
+                for name in self.context.expand_all(&how.nodes) {
+                    self.test(&how.ready.test(&self.candidates(&name)?[0]))?;
+                }
             }
             Action::Run(run) => self.command(&run.command, run.node.as_deref())?,
             Action::Probe(words) => self.probe(words, false)?,
@@ -81,18 +83,36 @@ impl Checker<'_> {
         Ok(Some(Writes::default()))
     }
 
-    fn inject(&mut self, words: &str, lasts: Option<Duration>) -> Result<Option<Writes>> {
-        let request = self.context.request(words, lasts)?;
-        self.faults.extend(request.name());
-        let prepared = match &request {
-            Request::Fault(step) => self.context.prepare_fault(step, true, open_socket)?,
-            Request::Partition(_) if request.is_live() => return Ok(None),
-            Request::Partition(partition) => self.context.prepare_partition(partition, open_socket)?,
-            Request::Probe(_) => bail!(Usage("a fault begins with its kind: dead-host, dead-process, ...".into())),
-        };
-        let Prepared { partition, parts, .. } = prepared;
+    fn inject(&mut self, inject: &Inject, lasts: Option<Duration>) -> Result<Option<Writes>> {
+        let injection = self.context.injection(inject, lasts)?;
+        self.faults.extend(injection.name().map(ToString::to_string));
+        if let Some(Then::Kill(node)) = injection.then() {
+            self.act_on_nodes(&Names(vec![node.clone()]), Verb::Kill)?;
+        }
+        if injection.depends_on_cluster() {
+            return match &injection {
+                Injection::Fault(step) => self.context.fault_targets(step).map(|_| None),
+                Injection::Partition(_) => Role::require_support(&self.context.cluster).map(|()| None),
+            };
+        }
+        let prepared = self.context.prepare(&injection, true, &mut Sockets::default())?;
+        let parts: Vec<_> = prepared.parts().iter().map(Part::from).collect();
         self.faults.extend(parts.iter().map(|part| part.name.clone()));
-        Ok((!request.is_live()).then_some(Writes { partition, parts }))
+        Ok(Some(Writes { partition: prepared.partition, parts }))
+    }
+
+    /// The nodes that a name can turn out to mean. There are several for `leader` and `a-follower`.
+    fn candidates(&self, name: &str) -> Result<Vec<String>> {
+        if Role::parse(name).is_none() {
+            return Ok(vec![name.to_owned()]);
+        }
+        let cluster = &self.context.cluster;
+        Role::require_support(cluster)?;
+        Ok(cluster
+            .members()
+            .filter(|member| member.can_answer(Question::Leader))
+            .map(|member| member.name.clone())
+            .collect())
     }
 
     fn fault(&self, name: &str) -> Result<()> {
@@ -105,29 +125,19 @@ impl Checker<'_> {
     }
 
     fn act_on_nodes(&self, names: &Names, verb: Verb) -> Result<()> {
-        let (nodes, members) = (self.context.meant(names), self.context.members());
+        let nodes = self.context.expand_all(names);
         for (index, node) in nodes.iter().enumerate() {
             if nodes[..index].contains(node) {
                 bail!(Usage(format!("{node} is named twice")));
             }
-            // Any member will do in the place of whoever leads.
-            let node = if LIVE.contains(&node.as_str()) { members.first().unwrap_or(node) } else { node };
+            let node = &self.candidates(node)?[0];
             if !self.context.is_node(node) {
-                bail!("no node is called {node:?}: the nodes are {}", self.context.names().join(", "));
+                bail!("no node is called {node:?}: the nodes are {}", self.context.cluster.names().join(", "));
             }
             self.context.action(node, verb)?;
             verb.undone_by().map(|undo| self.context.action(node, undo)).transpose()?;
         }
         Ok(())
-    }
-
-    /// Of those that are members.
-    fn ports(&self, named: &[String], port: fn(&Node) -> Option<u16>, why: &str) -> Result<()> {
-        let mut nodes = self.context.nodes.iter().map(|node| &node.node);
-        match nodes.find(|node| node.check.is_some() && named.contains(&node.name) && port(node).is_none()) {
-            Some(node) => bail!(Usage(format!("{} {why}", node.name))),
-            None => Ok(()),
-        }
     }
 
     /// Commands are run on other machines, too.
@@ -137,7 +147,7 @@ impl Checker<'_> {
     }
 
     fn probe(&self, words: &str, must_expect: bool) -> Result<()> {
-        let (step, place) = self.context.probe(self.context.request(words, None)?)?;
+        let (step, place) = self.context.prepare_probe(words)?;
         if must_expect && step.expect.is_none() {
             bail!(Usage("say what is expected: --expect KIND or --expect alive".into()));
         }
@@ -147,57 +157,25 @@ impl Checker<'_> {
 
     fn test(&self, test: &Test) -> Result<()> {
         match test {
-            Test::Cluster(test) => self.cluster(test),
+            Test::Cluster(test) => claims::validate(test, &self.context.cluster),
+            Test::Recovered(_) => claims::validate_recovery(&self.context.cluster),
             Test::Probe(words) => self.probe(words, true),
             Test::Command(test) => self.command(&test.command, test.node.as_deref()),
             Test::Hits { fault, .. } => self.fault(fault),
         }
     }
 
-    fn cluster(&self, test: &ClusterTest) -> Result<()> {
-        let members = self.context.members();
-        if members.is_empty() {
-            bail!(Usage("none of the nodes is a member of a cluster: give them a check".into()));
-        }
-        for (claim, names) in &test.claims {
-            if let Some(name) = self.context.meant(names).iter().find(|name| !members.contains(name)) {
-                bail!(Usage(format!("{name:?} is no member of the cluster: those are {}", members.join(", "))));
-            }
-            match claim {
-                Claim::Live | Claim::NotLive => {
-                    let why = "has no client-port, so nobody can tell if it is live";
-                    self.ports(&self.context.meant(names), |node| node.client_port, why)?;
-                }
-                Claim::Able | Claim::NotAble if test.from.is_some() => {
-                    bail!(Usage("who is able is asked from each member's own place: leave out from".into()));
-                }
-                Claim::Able | Claim::NotAble => {
-                    self.ports(&members, |node| node.peer_port, "has no peer-port, so nobody can tell who is able")?;
-                }
-                Claim::Quorum | Claim::NoQuorum | Claim::Leader | Claim::NotLeader => {}
-            }
-        }
-        test.from.as_ref().map_or(Ok(()), |from| self.context.target(from).map(drop))
-    }
-
     fn pick(&mut self, pick: &Pick) -> Result<()> {
         self.command(pick.command.as_deref().unwrap_or_default(), pick.node.as_deref())?;
-        let members = self.context.members();
-        let value = match pick.of.0.first() {
-            Some(drawn) if !LIVE.contains(&drawn.as_str()) => drawn.clone(),
-            Some(drawn) if members.is_empty() => {
-                bail!(Usage(format!("none of the nodes is a member of a cluster, so there is no {drawn}")))
-            }
-            // What a command will print is tried with the name of somebody. Somebody else for each name, so that a
-            // partition of them is one.
-            _ => {
-                let among = if members.is_empty() { self.context.names() } else { members };
-                let next = self.live.keys().filter(|known| **known != pick.name).count();
-                let Some(one) = among.get(next % among.len().max(1)) else { return Ok(()) };
-                one.clone()
-            }
+        let cluster = &self.context.cluster;
+        let candidates = match pick.of.0.first() {
+            Some(drawn) => self.candidates(drawn)?,
+            None if cluster.members().next().is_some() => cluster.member_names(),
+            None => cluster.names(),
         };
-        self.live.insert(pick.name.clone(), value);
+        // Each variable gets another stand-in, so that a partition between two of them is valid.
+        let index = self.live.keys().filter(|name| **name != pick.name).count();
+        self.live.extend(candidates.into_iter().cycle().nth(index).map(|value| (pick.name.clone(), value)));
         Ok(())
     }
 }

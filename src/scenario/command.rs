@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-use super::condition::Seen;
 use super::context::ScenarioContext;
 use super::file::{Pick, Run};
 use super::guard::Guard;
 use super::job::{Job, read_all};
-use super::player::{Failure, PATIENCE, Player};
+use super::runner::{Failure, Runner, Verdict};
 use crate::error;
 use crate::linux::child::unnamed_file;
 use crate::linux::file::reopen;
 use crate::record::{Event, Record, plain};
+
+const PICK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A command of a step, with what it prints.
 pub(super) struct StepCommand {
@@ -82,7 +83,7 @@ impl StepCommand {
     }
 
     /// Whether it did what it had to.
-    pub(super) fn judge(&self, run: &Run) -> Seen {
+    pub(super) fn judge(&self, run: &Run) -> Verdict {
         let said = self.last_line();
         let said = if said.is_empty() { said } else { format!(", it said: {said}") };
         let exit = run.exit.unwrap_or(0);
@@ -97,48 +98,26 @@ impl StepCommand {
     }
 }
 
-impl Player<'_> {
+impl Runner<'_> {
     /// Runs a command to its end, for at most that time.
     pub(super) fn run_command(&self, command: &str, node: Option<&str>, within: Duration) -> Result<StepCommand> {
-        let mut command = StepCommand::start(self.context, &self.guard, command, node, false)?;
+        let mut command = StepCommand::start(self.context, self.guard, command, node, false)?;
         command.job.wait(within, self.cancel)?;
         Ok(command)
     }
 
-    pub(super) fn run(&mut self, run: &Run) -> Result<(), Failure> {
+    pub(super) fn run(&self, run: &Run) -> Result<(), Failure> {
         let node = run.node.as_deref();
-        if run.background {
-            let command = StepCommand::start(self.context, &self.guard, &run.command, node, run.is_shown)?;
-            self.background.push((self.step.clone(), command, run.clone()));
-            return Ok(());
-        }
+
         let command = self.run_command(&run.command, node, run.within.0)?;
         command.record(&self.step, self.record);
         command.judge(run).map(drop).map_err(Failure::Unmet)
     }
 
-    /// Ends what runs in the background. What has ended by itself must have ended well.
-    pub(super) fn end_background(&mut self) -> Result<()> {
-        for (step, mut command, run) in std::mem::take(&mut self.background) {
-            command.job.has_ended()?;
-            command.job.end()?;
-            self.record.set_step(Some(&step));
-            command.record(&step, self.record);
-            if command.job.exit.is_none() && !run.is_shown {
-                // It had to be ended: only what it printed counts.
-                command.job.exit = run.exit.or(Some(0));
-            }
-            if let Err(why) = command.judge(&run) {
-                self.failed.push(format!("step {step}, {}: {why}", run.command.trim()));
-            }
-        }
-        Ok(())
-    }
-
     pub(super) fn pick(&mut self, pick: &Pick) -> Result<()> {
         let value = match (&pick.command, pick.of.0.as_slice()) {
             (Some(command), _) => {
-                let command = self.run_command(command, pick.node.as_deref(), PATIENCE)?;
+                let command = self.run_command(command, pick.node.as_deref(), PICK_TIMEOUT)?;
                 command.record(&self.step, self.record);
                 let said = command.last_line();
                 // Whatever else it printed would become words of later steps, which may run as root.
@@ -150,8 +129,44 @@ impl Player<'_> {
             (None, [drawn]) => self.node(drawn)?,
             (None, _) => bail!("nothing was drawn"),
         };
-        self.live.insert(pick.name.clone(), value.clone());
+        self.picked.insert(pick.name.clone(), value.clone());
         self.record.add(Event::Picked { name: pick.name.clone(), value });
+        Ok(())
+    }
+}
+
+/// The commands that run in the background, each with the number of its step.
+#[derive(Default)]
+pub(super) struct Background(Vec<(String, StepCommand, Run)>);
+
+impl Background {
+    pub(super) fn start(&mut self, runner: &Runner, run: &Run) -> Result<()> {
+        let command =
+            StepCommand::start(runner.context, runner.guard, &run.command, run.node.as_deref(), run.is_shown)?;
+        self.0.push((runner.step.clone(), command, run.clone()));
+        Ok(())
+    }
+
+    /// Whether there are commands, and all have exited.
+    pub(super) fn has_ended(&mut self) -> bool {
+        !self.0.is_empty() && self.0.iter_mut().all(|(_, command, _)| command.has_ended())
+    }
+
+    /// Stops the commands, and adds a line to `failures` for each that has failed.
+    pub(super) fn end(&mut self, record: &Record, failures: &mut Vec<String>) -> Result<()> {
+        for (step, mut command, run) in std::mem::take(&mut self.0) {
+            command.job.has_ended()?;
+            command.job.end()?;
+            record.set_step(Some(&step));
+            command.record(&step, record);
+            if command.job.exit.is_none() && !run.is_shown {
+                // playdead stopped the command, so only its output counts.
+                command.job.exit = run.exit.or(Some(0));
+            }
+            if let Err(reason) = command.judge(&run) {
+                failures.push(format!("step {step}, {}: {reason}", run.command.trim()));
+            }
+        }
         Ok(())
     }
 }

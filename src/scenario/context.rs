@@ -6,27 +6,26 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
 
 use super::cancel::CancelToken;
 use super::file::{Names, Scenario, Verb, parse};
-use super::guard::{CleanupAction, Guard};
-use super::job::Script;
+use super::guard::{CleanupAction, Guard, Script};
+
 use super::plan::{Plan, line, plan};
-use super::request::{Reader, Request};
+use super::request::StepParser;
 use super::storm::Storm;
-use crate::cluster::{self, Check, Commands, Node, NodeLocation, NodesFile, ResolvedNode, Snapshot, as_places};
+use crate::cluster::{
+    self, Cluster, Commands, Location, Node, NodesFile, Observer, OtherNames, ResolvedNode, Snapshot, State,
+};
 use crate::error::Usage;
-use crate::fault::Lifetime;
-use crate::inject::{NetnsTarget, without_doubles};
+use crate::fault::Overrides;
+use crate::inject::NetnsTarget;
 use crate::lab;
 use crate::linux::file::read_text;
 use crate::linux::machine::{Capability, Rights};
 use crate::linux::netns::NetNs;
 use crate::linux::privilege::Privilege;
-
-/// How much longer another machine keeps a fault that it is not told to heal.
-const MARGIN: Duration = Duration::from_secs(1);
 
 /// What the caller decides.
 pub(crate) struct Options<'a> {
@@ -42,7 +41,9 @@ pub(crate) struct Options<'a> {
     pub(crate) seed: Option<u64>,
     /// What the commands of steps keep of this process's rights.
     pub(crate) privilege: Privilege,
-    pub(crate) reader: Reader,
+    pub(crate) parser: StepParser,
+    /// Added to those of each step.
+    pub(crate) overrides: Overrides,
 }
 
 /// A scenario that was read and planned, with its nodes.
@@ -50,9 +51,9 @@ pub(crate) struct ScenarioContext {
     pub(crate) name: String,
     pub(crate) scenario: Scenario,
     pub(crate) plan: Plan,
-    reader: Reader,
-    /// Each with its place open and its addresses known.
-    pub(super) nodes: Arc<[ResolvedNode]>,
+    pub(super) parser: StepParser,
+    pub(super) overrides: Overrides,
+    pub(crate) cluster: Arc<Cluster>,
     /// The lab whose nodes these are, if the file names none of its own.
     lab: Option<String>,
     /// Exists while the scenario plays, for what its commands have to tell each other.
@@ -69,7 +70,7 @@ impl ScenarioContext {
     /// # Errors
     /// A [`Usage`] error with file, line and field where the file is wrong.
     pub(crate) fn load(options: Options) -> Result<Self> {
-        let Options { file, storm, nodes, find, lab, seed, privilege, reader } = options;
+        let Options { file, storm, nodes, find, lab, seed, privilege, parser, overrides } = options;
         let wrong_usage = |error: anyhow::Error| Usage(format!("{error:#}"));
         let wrong = |error| Usage(format!("{}:{error}", file.display()));
         let (text, scenario, directory) = if let Some(storm) = storm {
@@ -91,39 +92,31 @@ impl ScenarioContext {
             (None, Some(other)) => (other.nodes, None),
             (None, None) => {
                 let lab = lab::choose(lab).with_context(|| file.display().to_string())?;
-                (cluster::of_lab(Some(&lab))?, Some(lab))
+                (cluster::lab_nodes(Some(&lab))?, Some(lab))
             }
         };
         let found = found.into_iter().map(|node| in_its_lab(node, lab)).collect::<Result<Vec<_>>>();
-        let nodes = found.and_then(|found| cluster::open(&found)).with_context(|| file.display().to_string())?;
+        let cluster =
+            found.and_then(|found| open_cluster(found, of_lab.clone())).with_context(|| file.display().to_string())?;
         let from = &scenario.telemetry.from;
-        as_places(&nodes, &from.get_ref().0)
+        from.get_ref()
+            .0
+            .iter()
+            .try_for_each(|name| cluster.target(name).map(drop))
             .map_err(|error| wrong(format!("{}: telemetry.from: {error:#}", line(&text, from))))?;
         let name = file.file_stem().unwrap_or(file.as_os_str()).to_string_lossy().into_owned();
         // A name that nobody else can have taken before.
         let work = format!("playdead-run-{}-{:08x}", std::process::id(), fastrand::u32(..));
-        let (nodes, work) = (nodes.into(), std::env::temp_dir().join(work));
-        let mut context = Self { name, scenario, plan, reader, nodes, lab: of_lab, work, directory, privilege };
+        let (cluster, work) = (Arc::new(cluster), std::env::temp_dir().join(work));
+        let mut context =
+            Self { name, scenario, plan, parser, overrides, cluster, lab: of_lab, work, directory, privilege };
         if let Some(storm) = storm {
-            let members = context.members();
-            let can = |verb| members.iter().all(|member| context.action(member, verb).is_ok());
+            context.cluster.require_members()?;
+            let members: Vec<_> = context.cluster.members().collect();
+            let can = |verb| members.iter().all(|member| context.action(&member.name, verb).is_ok());
             context.plan = storm.plan(&members, can(Verb::Kill) && can(Verb::Start), seed).map_err(Usage)?;
         }
         Ok(context)
-    }
-
-    /// Reads the words of a step that `lasts` so long. Other machines end it themselves, should they not be reached by then.
-    pub(super) fn request(&self, words: &str, lasts: Option<Duration>) -> Result<Request> {
-        let mut request = (self.reader)(words, self.plan.seed)?;
-        let lifetime = match &mut request {
-            Request::Fault(step) => &mut step.fault.lifetime,
-            Request::Partition(partition) => &mut partition.lifetime,
-            Request::Probe(_) => return Ok(request),
-        };
-        if let (Lifetime::Held, Some(lasts), true) = (&lifetime, lasts, self.has_remote_nodes()) {
-            *lifetime = Lifetime::Lease(lasts + MARGIN);
-        }
-        Ok(request)
     }
 
     /// Makes the directory for the commands, which nobody else can look into.
@@ -139,37 +132,40 @@ impl ScenarioContext {
         Ok(user.map_or(Ok(()), |(uid, gid)| chown(&self.work, Some(uid), Some(gid)))?)
     }
 
-    pub(crate) fn names(&self) -> Vec<String> {
-        self.nodes.iter().map(|node| node.node.name.clone()).collect()
-    }
-
-    /// The names of those that are members of the cluster.
-    pub(super) fn members(&self) -> Vec<String> {
-        self.nodes.iter().filter(|node| node.node.check.is_some()).map(|node| node.node.name.clone()).collect()
-    }
-
     fn node(&self, name: &str) -> Option<&Node> {
-        self.nodes.iter().map(|node| &node.node).find(|node| node.name == name)
+        self.cluster.node(name).ok()
     }
 
-    /// Asks the members, from each one's own place and from these nodes. Fails if the end is asked for meanwhile.
-    pub(super) fn check_health(&self, from: &[String], patience: Duration, cancel: &CancelToken) -> Result<Snapshot> {
-        let (nodes, from) = (Arc::clone(&self.nodes), from.to_vec());
-        let look = move || cluster::look(&nodes, &as_places(&nodes, &from)?, patience);
-        // What a check has started must not outlive this process, and so is waited for.
-        let is_waited_for = self.nodes.iter().any(|node| matches!(node.node.check, Some(Check::Command(_))));
-        if is_waited_for { look() } else { cancel.run(look)? }
+    /// Also refreshes the last known addresses. Remote nodes are refreshed by the health checks.
+    pub(super) fn resolve_local_nodes(&self) -> Result<Vec<ResolvedNode>> {
+        self.cluster.resolve(|node| node.via().is_none())
     }
 
-    /// The network namespace of a node. A lab's switch and router count as nodes here.
-    pub(super) fn target(&self, name: &str) -> Result<NetnsTarget> {
-        let label = name.to_owned();
-        if let (None, Some(lab)) = (self.node(name), &self.lab) {
-            return Ok(NetnsTarget { label, ns: lab::node(Some(lab), name)?.namespace()? });
+    /// The namespaces of the running nodes of this host.
+    pub(super) fn running_targets(&self) -> Result<Vec<NetnsTarget>> {
+        self.resolve_local_nodes()?
+            .iter()
+            .filter(|node| node.target().is_some())
+            .map(|node| self.target(&node.node.name))
+            .collect()
+    }
+
+    /// Checks the members from their own namespaces and from these nodes. Fails if the run is cancelled meanwhile.
+    pub(super) fn check_health(&self, from: &[String], timeout: Duration, cancel: &CancelToken) -> Result<Snapshot> {
+        let (cluster, observers) =
+            (Arc::clone(&self.cluster), from.iter().cloned().map(Observer::Node).collect::<Vec<_>>());
+        let check = move || cluster::check_health(&cluster, &observers, timeout);
+        // A check command must not outlive this process, so it cannot be abandoned.
+        if self.cluster.members().any(|member| member.check_command().is_some()) {
+            check()
+        } else {
+            cancel.run(check)?
         }
-        let place = &cluster::seat(&self.nodes, name).map_err(Usage)?.node.place;
-        let place = place.as_ref().with_context(|| format!("the node {name} has no place, only addresses"))?;
-        Ok(NetnsTarget { label, ns: place.open()? })
+    }
+
+    /// The current namespace of a node, labelled with the node's name.
+    pub(super) fn target(&self, name: &str) -> Result<NetnsTarget> {
+        Ok(NetnsTarget { label: name.to_owned(), ..self.cluster.target(name)? })
     }
 
     /// The network namespace of a node, or the one that playdead runs in, for a command that may name nodes.
@@ -179,67 +175,25 @@ impl ScenarioContext {
         if !Rights::read()?.has(Capability::SysAdmin) {
             return Ok(ns);
         }
-        let lines = self.nodes.iter().flat_map(|ResolvedNode { node, .. }| {
-            node.addresses.iter().map(|address| format!("{address} {}\n", node.name))
+        self.resolve_local_nodes()?;
+        let lines = self.cluster.nodes().iter().flat_map(|node| {
+            self.cluster
+                .last_known_addresses(&node.name)
+                .into_iter()
+                .map(|address| format!("{address} {}\n", node.name))
         });
         Ok(ns.with_hosts(&lines.collect::<String>()))
     }
 
-    /// The network namespaces that the words of a step name.
-    pub(super) fn targets(&self, places: &[NodeLocation]) -> Result<Vec<NetnsTarget>> {
-        if places.is_empty() {
-            bail!(Usage("say where: --node NODE, or --netns, --pid, --container, --pod".into()));
-        }
-        let target = |place: &NodeLocation| match place {
-            NodeLocation::Node(name) => self.target(name),
-            other => Ok(NetnsTarget { label: other.to_string(), ns: other.open()? }),
-        };
-        without_doubles(places.iter().map(target).collect::<Result<_>>()?)
-    }
-
-    /// The nodes that the words of a step name, if some of them are on other machines.
-    pub(super) fn remote_nodes(&self, places: &[NodeLocation]) -> Result<Option<Vec<Node>>> {
-        let is_remote = |place: &NodeLocation| match place {
-            NodeLocation::Node(name) => self.node(name).is_some_and(|node| node.via().is_some()),
-            _ => false,
-        };
-        if !places.iter().any(is_remote) {
-            return Ok(None);
-        }
-        let node = |place: &NodeLocation| match place {
-            NodeLocation::Node(name) => Ok(cluster::seat(&self.nodes, name).map_err(Usage)?.node.clone()),
-            _ => bail!(Usage("beside nodes on other hosts only nodes can be named".into())),
-        };
-        places.iter().map(node).collect::<Result<_>>().map(Some)
-    }
-
-    /// Whether some nodes are on other machines.
-    pub(crate) fn has_remote_nodes(&self) -> bool {
-        self.nodes.iter().any(|node| node.node.via().is_some())
-    }
-
-    /// The members that are meant: those named, or all.
-    pub(super) fn meant(&self, names: &Names) -> Vec<String> {
-        if names.is_all() { self.members() } else { names.0.clone() }
+    /// Replaces `all` by the names of the members.
+    pub(super) fn expand_all(&self, names: &Names) -> Vec<String> {
+        if names.is_all() { self.cluster.member_names() } else { names.0.clone() }
     }
 
     /// Whether a node is called so. A lab's switch and router count as nodes here.
     pub(super) fn is_node(&self, name: &str) -> bool {
         let is_of_lab = |lab: &str| lab::find(Some(lab), name).ok().flatten().is_some();
         self.node(name).is_some() || self.lab.as_deref().is_some_and(is_of_lab)
-    }
-
-    /// Who is the leader, or a follower, by what the members answered.
-    pub(super) fn choose(&self, which: &str, seen: &Snapshot) -> Result<String> {
-        let leader = seen.leader().ok_or_else(|| anyhow!("no member names a leader now"))?;
-        if !self.members().iter().any(|member| member == leader) {
-            bail!("the leader {leader} is none of the nodes {}", self.members().join(", "));
-        }
-        if which == "leader" {
-            return Ok(leader.to_owned());
-        }
-        let follower = seen.with_quorum().into_iter().find(|name| *name != leader);
-        follower.map(str::to_owned).ok_or_else(|| anyhow!("no member follows the leader {leader} now"))
     }
 
     /// A command of a step, to be run on a node or where playdead runs.
@@ -249,9 +203,12 @@ impl ScenarioContext {
         }
         let node = node.and_then(|name| self.node(name));
         let via = node.and_then(Node::via).cloned();
+        if let Some(node) = node.filter(|node| via.is_none() && node.addresses.is_empty()) {
+            self.cluster.resolve(|other| other == node)?;
+        }
         let of_node = node.into_iter().flat_map(|node| {
-            let netns = node.place.as_ref().and_then(NodeLocation::netns);
-            let address = node.addresses.first().map(ToString::to_string);
+            let netns = node.location.as_ref().and_then(Location::netns_name);
+            let address = self.cluster.last_known_addresses(&node.name).first().map(ToString::to_string);
             let name = Some(node.name.clone());
             [("PLAYDEAD_NODE", name), ("PLAYDEAD_ADDRESS", address), ("PLAYDEAD_NETNS", netns)]
         });
@@ -279,18 +236,16 @@ impl ScenarioContext {
             }
             return Ok(CleanupAction::Lab(node, verb));
         }
-        let file = &own.with_context(|| format!("no node is called {name:?}"))?.file;
-        let (verb, at) = (verb.name(), if file.as_os_str().is_empty() { "" } else { " in " });
-        bail!(
-            "how to {verb} the node {name} is not said: give [nodes.{name}.commands] {verb} = \"...\"{at}{}",
-            file.display()
-        )
+        let file =
+            self.cluster.node(name)?.file.as_ref().map(|file| format!(" in {}", file.display())).unwrap_or_default();
+        let verb = verb.name();
+        bail!("node {name} has no {verb} command: give [nodes.{name}.commands] {verb} = \"...\"{file}")
     }
 
     /// What would put the lab's own nodes right that are paused, unplugged or dead.
     pub(super) fn repairs(&self) -> Result<Vec<(String, Verb)>> {
         let names: BTreeMap<_, _> =
-            self.nodes.iter().filter_map(|node| Some((lab_name(&node.node)?, &node.node.name))).collect();
+            self.cluster.nodes().iter().filter_map(|node| Some((lab_name(node)?, &node.name))).collect();
         let mut labs: Vec<_> = names.keys().filter_map(|name| Some(name.split_once('/')?.0)).collect();
         labs.dedup();
         let mut repairs = Vec::new();
@@ -311,9 +266,21 @@ impl ScenarioContext {
     }
 }
 
+/// Every node must exist at the start, although a container may be stopped. Otherwise a mistyped name would satisfy
+/// `not-live` and `no-quorum`.
+fn open_cluster(nodes: Vec<Node>, lab: Option<String>) -> Result<Cluster> {
+    let cluster = Cluster::new(nodes, lab.map_or(OtherNames::Rejected, |lab| OtherNames::InLab(Some(lab))));
+    for node in cluster.validate(|_| true)? {
+        if !matches!(&node.state, State::NotRunning(reason) if reason.exists) {
+            node.require_running()?;
+        }
+    }
+    Ok(cluster)
+}
+
 /// A lab's node is in that lab where it does not say in which, and so is its log where it says only the rest of the path.
 fn in_its_lab(mut node: Node, lab: Option<&str>) -> Result<Node> {
-    if let Some(NodeLocation::Node(name)) = &mut node.place {
+    if let Some(Location::Lab(name)) = &mut node.location {
         if !name.contains('/') {
             *name = format!("{}/{name}", lab::choose(lab)?);
         }
@@ -339,7 +306,7 @@ fn command_for(commands: &Commands, verb: Verb) -> Option<&str> {
 
 /// `LAB/NODE` of a node that is a lab's.
 fn lab_name(node: &Node) -> Option<String> {
-    let Some(NodeLocation::Node(name)) = &node.place else { return None };
+    let Some(Location::Lab(name)) = &node.location else { return None };
     let node = lab::node(None, name).ok()?;
     Some(format!("{}/{}", node.lab, node.name))
 }

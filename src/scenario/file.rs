@@ -8,6 +8,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use toml::Spanned;
 
+use super::request::Injection;
 use crate::cluster::Nodes;
 use crate::fault::time;
 
@@ -38,8 +39,8 @@ pub(crate) struct Telemetry {
     #[serde(deserialize_with = "some_time")]
     pub(crate) every: Time,
     /// How long a member may take to answer.
-    #[serde(deserialize_with = "some_time")]
-    pub(crate) patience: Time,
+    #[serde(rename = "patience", deserialize_with = "some_time")]
+    pub(crate) timeout: Time,
     /// From which nodes, besides each member's own.
     pub(crate) from: Spanned<Names>,
     pub(crate) on: bool,
@@ -49,7 +50,7 @@ impl Default for Telemetry {
     fn default() -> Self {
         let time = |ms| Time(Duration::from_millis(ms));
         let from = Spanned::new(0..0, Names::default());
-        Self { every: time(250), patience: time(1000), from, on: true }
+        Self { every: time(250), timeout: time(1000), from, on: true }
     }
 }
 
@@ -72,8 +73,7 @@ pub(crate) struct Step {
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Action {
-    /// A fault, a flap or a partition, in the words of the command line.
-    Inject(String),
+    Inject(Inject),
     /// Faults of these names, or `all`.
     Heal(Names),
     /// Something is done to the processes or cables of nodes.
@@ -89,6 +89,15 @@ pub(crate) enum Action {
     Pick(Pick),
     Repeat(Repeat),
     OneOf(Vec<Branch>),
+}
+
+/// A fault, a flap or a partition.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Inject {
+    /// Command-line syntax from a file. It is parsed after `{{NAME}}` has been substituted.
+    Arguments(String),
+    /// From a generator such as `storm`.
+    Request(Box<Injection>),
 }
 
 /// What is done to a node.
@@ -259,9 +268,15 @@ pub(crate) struct Condition {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Test {
     Cluster(ClusterTest),
+    /// Every member has been as healthy as its check can show, for this long and under one leader.
+    Recovered(Duration),
     Probe(String),
     Command(Run),
-    Hits { fault: String, at_least: u64, at_most: Option<u64> },
+    Hits {
+        fault: String,
+        at_least: u64,
+        at_most: Option<u64>,
+    },
 }
 
 /// What the members answer; all of it must be so.
@@ -312,6 +327,10 @@ impl TryFrom<OneOrMore> for Names {
 }
 
 impl Names {
+    pub(crate) fn all() -> Self {
+        Self(vec!["all".into()])
+    }
+
     pub(crate) fn is_all(&self) -> bool {
         self.0 == ["all"]
     }
@@ -423,10 +442,11 @@ impl TryFrom<Raw> for Step {
     fn try_from(raw: Raw) -> Result<Self, String> {
         let verb = |verb: Verb, nodes: Option<Names>| (verb.name(), nodes.map(|nodes| Action::Do(verb, nodes)));
         let words = |key, words: Option<String>| words.map(|words| format!("{key} {words}"));
+        let inject = |text| Action::Inject(Inject::Arguments(text));
         let actions = [
-            ("fault", raw.fault.map(Action::Inject)),
-            ("flap", words("flap", raw.flap).map(Action::Inject)),
-            ("partition", words("partition", raw.partition).map(Action::Inject)),
+            ("fault", raw.fault.map(inject)),
+            ("flap", words("flap", raw.flap).map(inject)),
+            ("partition", words("partition", raw.partition).map(inject)),
             ("heal", raw.heal.map(Action::Heal)),
             verb(Verb::Kill, raw.kill),
             verb(Verb::Stop, raw.stop),
@@ -571,7 +591,7 @@ mod tests {
         "#;
         let scenario = parse(text).unwrap();
         let actions: Vec<_> = scenario.steps.iter().map(|step| &step.get_ref().action).collect();
-        assert_eq!(*actions[0], Action::Inject("dead-host etcd1 --node agent".into()));
+        assert_eq!(*actions[0], Action::Inject(Inject::Arguments("dead-host etcd1 --node agent".into())));
         assert_eq!(scenario.steps[0].get_ref().at, Some(Duration::from_secs(2)));
         assert_eq!(*actions[1], Action::Do(Verb::Kill, Names(vec!["etcd1".into()])));
         assert!(matches!(actions[2], Action::Repeat(Repeat { times, steps }) if times.get() == 2 && steps.len() == 1));

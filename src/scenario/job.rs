@@ -1,20 +1,17 @@
 //! Commands that people wrote for a shell. Each ends with the scenario, however that ends.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
-use std::path::PathBuf;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
-use serde::{Deserialize, Serialize};
 
 use super::cancel::CancelToken;
-use super::guard::{CleanupAction, Guard};
-use crate::cluster::{self, Via};
+use super::guard::{CleanupAction, Guard, Script};
+use crate::cluster::{self};
 use crate::error::shell_code;
 use crate::linux::child::{kill_group, poll_until, wait};
 use crate::linux::privilege::{Privilege, in_own_session};
@@ -23,18 +20,6 @@ use crate::linux::privilege::{Privilege, in_own_session};
 const LIMIT: Duration = Duration::from_secs(30);
 /// How long a command may take to end when it is asked to.
 const LEAVING: Duration = Duration::from_secs(2);
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Script {
-    /// Given to `sh -c`.
-    pub(super) command: String,
-    pub(super) env: BTreeMap<String, String>,
-    pub(super) directory: PathBuf,
-    /// On another machine, as the user who logs in there.
-    pub(super) via: Option<Via>,
-    /// Whether it, or the program of `via`, is run as the user who called sudo.
-    pub(super) as_caller: bool,
-}
 
 impl Script {
     /// Runs it for at most 30 s.

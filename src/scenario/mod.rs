@@ -1,12 +1,13 @@
-//! What is to happen to a distributed system, in which order, and what must then be seen.
+//! Scenarios: steps that happen to a distributed system, and what must then be true.
 //!
-//! `file` is what an author wrote, checked as far as words alone can be. `plan` takes the dice out of it: the same
-//! file and the same seed are the same list of steps. `check` compiles all of them, and `player` plays them. The words of
-//! a step are those of the command line, whose parser comes with `Options`.
+//! `file` parses a scenario, and `plan` makes its random choices; `storm` generates a plan directly. `check` validates a
+//! plan before anything starts, and `run` executes it. `runner` holds the state of a run; `steps`, `command`, `condition`
+//! and `restart` implement the steps on it.
 
 mod cancel;
 mod capture;
 mod check;
+mod claims;
 mod command;
 mod condition;
 mod context;
@@ -15,10 +16,13 @@ mod file;
 mod guard;
 mod job;
 mod plan;
-mod player;
 mod prepare;
 mod request;
 mod restart;
+mod restore;
+mod run;
+mod runner;
+mod steps;
 mod storm;
 mod telemetry;
 mod text;
@@ -29,10 +33,10 @@ pub(crate) use capture::check as check_capture;
 pub(crate) use check::{Writes, check};
 pub(crate) use context::{Options, ScenarioContext};
 pub use file::{Scenario, parse};
-pub(crate) use guard::guard;
 pub use plan::{Plan, PlannedStep, plan};
-pub(crate) use player::{Ended, play};
 pub(crate) use prepare::Part;
-pub(crate) use request::{FaultStep, ProbeStep, Request};
+pub(crate) use request::{FaultStep, Injection, ProbeStep, StepParser, Then};
+pub(crate) use restore::guard;
+pub(crate) use run::{Ended, run};
 pub(crate) use storm::{Storm, StormKind};
 pub(crate) use text::{describe, time};

@@ -8,12 +8,10 @@ use toml::Spanned;
 
 use super::file::{Action, Pick, Scenario, Sleep, Step};
 use super::texts::{fill, is_name};
+use crate::cluster::Role;
 
 /// As many steps as a plan may have: a thousand rounds of a thousand steps are a slip of the pen.
 const MOST_STEPS: usize = 100_000;
-
-/// Names of nodes that only the live cluster can tell.
-pub(crate) const LIVE: [&str; 2] = ["leader", "a-follower"];
 
 /// What will happen.
 #[derive(Debug, Clone, PartialEq)]
@@ -151,7 +149,7 @@ impl Planner<'_> {
             None => live,
             Some(drawn) => {
                 pick.of.0 = vec![pick.of.0.swap_remove(drawn)];
-                if LIVE.contains(&pick.of.0[0].as_str()) { live } else { pick.of.0[0].clone() }
+                if Role::parse(&pick.of.0[0]).is_some() { live } else { pick.of.0[0].clone() }
             }
         };
         self.values.insert(pick.name.clone(), value);

@@ -1,190 +1,149 @@
-//! From what a step asks for to compiled rules. Nothing is written yet: the check before the start ends here.
+//! Turns a step into a prepared operation, and describes it for the record. Nothing is applied here.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use serde_json::Value;
+use serde_json::json;
 
 use super::context::ScenarioContext;
-use super::plan::LIVE;
-use super::request::{FaultStep, Request};
-use crate::cluster::{self, Node, ReadyNode, ResolvedNode, as_peers, prepare_fault, prepare_partition, require_lease};
+use super::file::Inject;
+use super::request::{FaultStep, Injection, Then};
+use crate::cluster::Node;
 use crate::error::Usage;
-use crate::fault::{Fault, FaultRequest, Lifetime, Partition, PartitionRequest, Sides};
-use crate::inject::{FaultPlan, FaultPlans, NetnsTarget, check_lockout, document};
-use crate::linux::netns::NetNs;
-use crate::linux::nft::Nft;
+use crate::fault::{Lifetime, Target};
+use crate::inject::{FaultDocument, NetnsTarget, PlanOptions, Sockets};
+use crate::ops::{self, Place, PlannedPart, Prepared, ProbeRequest, Targets};
 use crate::record::{Event, Record};
 
-/// What a step is to write, compiled and checked in every place.
-pub(super) struct Prepared {
-    pub(super) plans: Plans,
-    pub(super) replace: bool,
-    /// Of a partition.
-    pub(super) partition: Option<Partition>,
-    /// In each place that gets rules.
-    pub(super) parts: Vec<Part>,
-}
+/// How much longer than planned a remote fault lasts if its host cannot be reached.
+const LEASE_MARGIN: Duration = Duration::from_secs(1);
 
-pub(super) enum Plans {
-    Here(FaultPlans),
-    /// On other machines, with leases.
-    Remote(Vec<ReadyNode>, Duration),
-}
-
+/// The rules of a step for one namespace.
 pub(crate) struct Part {
     pub(crate) place: String,
     pub(crate) name: String,
-    /// As `nft -f` reads them.
     pub(crate) rules: String,
-    node: String,
-    /// The nodes that it is about, or the place if it is about none.
-    peers: Vec<String>,
-    document: Value,
 }
 
-impl Request {
-    /// Whether the live cluster must be asked, so that the rules are known only when it happens.
-    pub(super) fn is_live(&self) -> bool {
-        match self {
-            Self::Fault(step) => step.fault.is_live(),
-            Self::Partition(PartitionRequest { sides: Sides::Isolate(node), .. }) => LIVE.contains(&node.as_str()),
-            Self::Partition(_) | Self::Probe(_) => false,
-        }
-    }
-
-    /// The name that it gives to a fault.
-    pub(super) fn name(&self) -> Option<String> {
-        let name = match self {
-            Self::Fault(step) => &step.fault.name,
-            Self::Partition(request) => &request.name,
-            Self::Probe(_) => &None,
-        };
-        name.as_ref().map(ToString::to_string)
+impl From<&PlannedPart<'_>> for Part {
+    fn from(part: &PlannedPart) -> Self {
+        Self { place: part.place.to_owned(), name: part.fault.name.to_string(), rules: part.rules.to_string() }
     }
 }
 
 impl ScenarioContext {
-    /// Compiles a fault. `dry_run`: also without the right to ask the kernel what it can do.
-    pub(super) fn prepare_fault(
-        &self,
-        step: &FaultStep,
-        dry_run: bool,
-        socket: impl FnMut(&NetnsTarget) -> Result<Arc<Nft>>,
-    ) -> Result<Prepared> {
-        let request = FaultRequest { peers: as_peers(&step.fault.peers, &self.nodes), ..step.fault.clone() };
-        if step.schedule.is_none()
-            && let Some(nodes) = self.remote_nodes(&step.places)?
-        {
-            if step.then.is_some() {
-                bail!(Usage("--then is not run on another machine: make it a step of its own".into()));
+    /// The request of a step, with the options of the run applied.
+    pub(super) fn injection(&self, inject: &Inject, lasts: Option<Duration>) -> Result<Injection> {
+        let mut injection = match inject {
+            Inject::Arguments(text) => (self.parser.injection)(text, self.plan.seed)?,
+            Inject::Request(injection) => (**injection).clone(),
+        };
+        let (lifetime, allow_lockout, allow_host_network) = match &mut injection {
+            Injection::Fault(FaultStep { request, .. }) => {
+                (&mut request.lifetime, &mut request.allow_lockout, &mut request.allow_host_network)
             }
-            let lease = require_lease(request.lifetime)?;
-            let ready = if dry_run && request.is_live() { Vec::new() } else { prepare_fault(&nodes, &request)? };
-            return Ok(self.remote(ready, lease, request.replace, None));
+            Injection::Partition(request) => {
+                (&mut request.lifetime, &mut request.overrides.allow_lockout, &mut request.overrides.allow_host_network)
+            }
+        };
+        *allow_lockout |= self.overrides.allow_lockout;
+        *allow_host_network |= self.overrides.allow_host_network;
+        // Unlike a held fault, one with a lease may cut the connection to its host.
+        if let (Lifetime::Held, Some(lasts), true) = (&lifetime, lasts, self.cluster.has_remote_nodes()) {
+            *lifetime = Lifetime::Lease(lasts + LEASE_MARGIN);
         }
+        Ok(injection)
+    }
+
+    pub(super) fn prepare(&self, injection: &Injection, dry_run: bool, sockets: &mut Sockets) -> Result<Prepared> {
+        match injection {
+            Injection::Partition(request) => ops::prepare_partition(&self.cluster, request, None, sockets),
+            Injection::Fault(step) => {
+                let options = PlanOptions { dry_run, flap: step.flap };
+                ops::prepare_fault(&self.cluster, self.fault_targets(step)?, &step.request, options, sockets)
+            }
+        }
+    }
+
+    pub(super) fn fault_targets(&self, step: &FaultStep) -> Result<Targets> {
         let targets = self.targets(&step.places)?;
-        let plans = match &step.schedule {
-            _ if dry_run && request.is_live() => Vec::new(),
-            Some(_) => cluster::plan_flap(targets, &request, dry_run)?,
-            None => cluster::plan_fault(targets, &request, dry_run, socket)?,
-        };
-        let mut prepared = self.here(plans, request.replace, None);
-        if step.schedule.is_some() {
-            // It is that of each cycle.
-            prepared.parts.iter_mut().for_each(|part| part.document["lease_ms"] = Value::Null);
+        if matches!(step.then, Some(Then::Run(_))) {
+            targets.require_local("--then")?;
         }
-        Ok(prepared)
+        Ok(targets)
     }
 
-    pub(super) fn prepare_partition(
+    pub(super) fn prepare_probe(&self, text: &str) -> Result<(ProbeRequest, NetnsTarget)> {
+        let step = (self.parser.probe)(text)?;
+        let target = self.targets(&step.places)?.into_single("a probe step")?;
+        Ok((ProbeRequest { peers: self.cluster.substitute_nodes(&step.request.peers, &[])?, ..step.request }, target))
+    }
+
+    fn targets(&self, places: &[Place]) -> Result<Targets> {
+        if places.is_empty() {
+            bail!(Usage("say where: --node NODE, or --netns, --pid, --container, --pod".into()));
+        }
+        Targets::locate(&self.cluster, places, |place| match place {
+            Place::Node(name) => self.target(name),
+            Place::Namespace(selector) => selector.open(),
+        })
+    }
+
+    /// Writes the rules into the record, and returns the events to add after the commit. The timeline shows a fault on
+    /// its peers, and a partition on the nodes that drop packets.
+    pub(super) fn fault_events(
         &self,
-        request: &PartitionRequest,
-        socket: impl FnMut(&NetnsTarget) -> Result<Arc<Nft>>,
-    ) -> Result<Prepared> {
-        let nodes: Vec<Node> = self.nodes.iter().map(|node| node.node.clone()).collect();
-        let lease = self.has_remote_nodes().then(|| require_lease(request.lifetime)).transpose()?;
-        let partition = cluster::resolve_partition(request, &self.nodes)?;
-        if let Some(lease) = lease {
-            let ready = prepare_partition(request, &partition, &nodes, lease)?;
-            return Ok(self.remote(ready, lease, request.replace, Some(partition)));
-        }
-        // Opened once more: the places are called as their namespaces are.
-        let (opened, name) = (cluster::open(&nodes)?, request.name.as_ref());
-        let plans = cluster::plan_partition(opened, &partition, name, request.lifetime, socket)?;
-        check_lockout(&plans, request.allow_lockout)?;
-        Ok(self.here(plans, request.replace, Some(partition)))
-    }
-
-    fn here(&self, plans: FaultPlans, replace: bool, partition: Option<Partition>) -> Prepared {
-        let id = |ns: &NetNs| ns.id().ok();
-        let part = |FaultPlan { place, fault, rules, .. }: &FaultPlan| {
-            let is_there = |node: &&ResolvedNode| node.ns.as_ref().is_some_and(|ns| id(ns) == id(&place.ns));
-            let node = self.nodes.iter().find(is_there).map_or(&place.label, |node| &node.node.name);
-            self.part([&place.label, node], rules.to_string(), fault)
-        };
-        let with_rules = plans.iter().map(|(plan, _)| plan).filter(|plan| !plan.rules.tables.is_empty());
-        let parts = with_rules.map(part).collect();
-        Prepared { plans: Plans::Here(plans), replace, partition, parts }
-    }
-
-    fn remote(&self, ready: Vec<ReadyNode>, lease: Duration, replace: bool, partition: Option<Partition>) -> Prepared {
-        let part = |one: &ReadyNode| self.part([one.node(); 2], one.rules.clone(), &one.fault);
-        let parts = ready.iter().filter(|one| one.has_rules()).map(part).collect();
-        Prepared { plans: Plans::Remote(ready, lease), replace, partition, parts }
-    }
-
-    fn part(&self, [place, node]: [&str; 2], rules: String, fault: &Fault) -> Part {
-        let is_peer = |node: &&ResolvedNode| {
-            fault.peers.iter().any(|peer| {
-                peer.label.as_deref() == Some(&node.node.name)
-                    || node.node.addresses.iter().any(|address| peer.net.contains(address))
-            })
-        };
-        let mut peers: Vec<_> = self.nodes.iter().filter(is_peer).map(|node| node.node.name.clone()).collect();
-        if peers.is_empty() {
-            peers.push(place.to_owned());
-        }
-        let mut document = document(place, fault);
-        if let Lifetime::Lease(lease) = fault.lifetime {
-            document["lease_ms"] = u64::try_from(lease.as_millis()).ok().into();
-        }
-        let (place, node, name) = (place.to_owned(), node.to_owned(), fault.name.to_string());
-        Part { place, name, rules, node, peers, document }
-    }
-}
-
-impl Prepared {
-    pub(super) fn name(&self) -> String {
-        self.parts.first().map(|part| part.name.clone()).unwrap_or_default()
-    }
-
-    /// What the record says of it, with its rules as files. It is its peers that seem broken, but of a partition the nodes
-    /// themselves.
-    pub(super) fn events(&self, step: &str, title: &str, record: &Record) -> Vec<Event> {
-        let mut events: Vec<Event> = Vec::new();
-        for part in &self.parts {
-            let file = format!("rules/{step}.{}.{}.nft", part.name, part.place.replace(['/', ' '], "-"));
-            let file = record.file(file, part.rules.as_bytes());
-            let (text, nodes) = if self.partition.is_some() {
-                (format!("hears nothing of {}", part.peers.join(", ")), vec![part.node.clone()])
+        prepared: &Prepared,
+        step: &str,
+        title: &str,
+        record: &Record,
+    ) -> Result<Vec<Event>> {
+        let (local_nodes, mut events) = (self.resolve_local_nodes()?, Vec::new());
+        for PlannedPart { place, namespace, fault, rules, .. } in prepared.parts() {
+            let file = format!("rules/{step}.{}.{}.nft", fault.name, place.replace(['/', ' '], "-"));
+            let file = record.file(file, rules.to_string().as_bytes());
+            let mut document = json!(FaultDocument::new(place, fault));
+            if let Some(lease_ms) = fault.lifetime.lease_ms() {
+                // The lease of a flap covers only one cycle.
+                document["lease_ms"] = prepared.flap.is_none().then_some(lease_ms).into();
+            }
+            let peers = self.nodes_among(&fault.peers).unwrap_or_else(|| vec![place.to_owned()]);
+            let (text, nodes) = if prepared.partition.is_some() {
+                let receiver = local_nodes.iter().find(|node| namespace.is_some() && node.facts.namespace == namespace);
+                (
+                    format!("hears nothing of {}", peers.join(", ")),
+                    vec![receiver.map_or(place, |node| &node.node.name).to_owned()],
+                )
             } else {
-                (title.to_owned(), part.peers.clone())
+                (title.to_owned(), peers)
             };
             match events.last_mut() {
-                Some(Event::Fault { text: same, nodes: others, rules, faults, .. })
-                    if *same == text && *others == nodes =>
+                Some(Event::Fault { text: last_text, nodes: last_nodes, rules, faults, .. })
+                    if *last_text == text && *last_nodes == nodes =>
                 {
                     rules.push(file);
-                    faults.push(part.document.clone());
+                    faults.push(document);
                 }
-                _ => {
-                    let (name, faults) = (part.name.clone(), vec![part.document.clone()]);
-                    events.push(Event::Fault { name, text, nodes, rules: vec![file], faults });
-                }
+                _ => events.push(Event::Fault {
+                    name: fault.name.to_string(),
+                    text,
+                    nodes,
+                    rules: vec![file],
+                    faults: vec![document],
+                }),
             }
         }
-        events
+        Ok(events)
+    }
+
+    fn nodes_among(&self, peers: &[Target]) -> Option<Vec<String>> {
+        let is_peer = |node: &&Node| {
+            let addresses = self.cluster.last_known_addresses(&node.name);
+            peers.iter().any(|peer| {
+                peer.label.as_ref() == Some(&node.name) || addresses.iter().any(|address| peer.net.contains(address))
+            })
+        };
+        let names: Vec<_> = self.cluster.nodes().iter().filter(is_peer).map(|node| node.name.clone()).collect();
+        (!names.is_empty()).then_some(names)
     }
 }

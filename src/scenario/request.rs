@@ -1,34 +1,64 @@
-//! What the words of a step ask for. They are those of the command line, which reads them.
+//! The typed requests of fault, partition and probe steps.
 
 use anyhow::Result;
 
-use crate::cluster::NodeLocation;
-use crate::fault::signature::Expect;
-use crate::fault::{FaultRequest, FlapSchedule, PartitionRequest, PeerSpec};
-use crate::probe::Options;
+use crate::cluster::Role;
+use crate::fault::{FaultRequest, FlapSchedule, Name, PartitionRequest, Sides};
+use crate::ops::{Place, ProbeRequest};
 
-/// Reads words. The seed is for random choices that they leave open. Without a lease a fault is held by this process.
-pub(crate) type Reader = fn(words: &str, seed: u64) -> Result<Request>;
-
-pub(crate) enum Request {
-    Fault(FaultStep),
-    Partition(PartitionRequest),
-    Probe(ProbeStep),
+/// Parses the command-line syntax of scenario files. The command line provides it.
+#[derive(Clone, Copy)]
+pub(crate) struct StepParser {
+    /// The seed is for random choices that the text leaves open.
+    pub(crate) injection: fn(text: &str, seed: u64) -> Result<Injection>,
+    pub(crate) probe: fn(text: &str) -> Result<ProbeStep>,
 }
 
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Injection {
+    Fault(FaultStep),
+    Partition(PartitionRequest),
+}
+
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) struct FaultStep {
-    pub(crate) fault: FaultRequest,
-    /// When it comes and goes, if it does.
-    pub(crate) schedule: Option<FlapSchedule>,
-    /// What is run by `sh -c` once it is active: it stops the process that the fault is about.
-    pub(crate) then: Option<String>,
-    /// Those called [`NodeLocation::Node`] are nodes of the scenario.
-    pub(crate) places: Vec<NodeLocation>,
+    pub(crate) request: FaultRequest,
+    pub(crate) flap: Option<FlapSchedule>,
+    pub(crate) then: Option<Then>,
+    pub(crate) places: Vec<Place>,
+}
+
+/// How the real process is stopped once `hush` is active.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Then {
+    /// A shell command.
+    Run(String),
+    /// Kills this node, and starts it again at the end of the step.
+    Kill(String),
 }
 
 pub(crate) struct ProbeStep {
-    pub(crate) peers: Vec<PeerSpec>,
-    pub(crate) options: Options,
-    pub(crate) expect: Option<Expect>,
-    pub(crate) places: Vec<NodeLocation>,
+    pub(crate) request: ProbeRequest,
+    pub(crate) places: Vec<Place>,
+}
+
+impl Injection {
+    /// Whether the rules depend on the state of the cluster at the time of the step.
+    pub(super) fn depends_on_cluster(&self) -> bool {
+        match self {
+            Self::Fault(step) => step.request.is_live(),
+            Self::Partition(request) => matches!(&request.sides, Sides::Isolate(name) if Role::parse(name).is_some()),
+        }
+    }
+
+    pub(super) fn name(&self) -> Option<&Name> {
+        match self {
+            Self::Fault(step) => step.request.name.as_ref(),
+            Self::Partition(request) => request.name.as_ref(),
+        }
+    }
+
+    pub(super) fn then(&self) -> Option<&Then> {
+        if let Self::Fault(step) = self { step.then.as_ref() } else { None }
+    }
 }

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::condition::Steady;
+use super::claims::Steady;
 use super::file::{Order, ReadyCheck, Restart, Verb};
-use super::player::{Failure, Player};
+use super::runner::{Failure, Runner};
 use super::text;
 use crate::cluster::View;
 use crate::record::Event;
@@ -17,8 +17,8 @@ const DYING: Duration = Duration::from_secs(5);
 /// How long a command may take that says whether a node is ready.
 const ONE_CHECK: Duration = Duration::from_secs(10);
 
-impl Player<'_> {
-    pub(super) fn restart(&mut self, how: &Restart) -> Result<(), Failure> {
+impl Runner<'_> {
+    pub(super) fn restart(&self, how: &Restart) -> Result<(), Failure> {
         let (nodes, start) = (self.nodes(&how.nodes)?, Instant::now());
         match (self.bring_back(how, &nodes), how.deadlock) {
             (Err(Failure::Deadlock(why)), true) => {
@@ -32,7 +32,7 @@ impl Player<'_> {
         }
     }
 
-    fn bring_back(&mut self, how: &Restart, nodes: &[String]) -> Result<(), Failure> {
+    fn bring_back(&self, how: &Restart, nodes: &[String]) -> Result<(), Failure> {
         // Where none is down, all are to be restarted; else those that run stay as they are.
         let is_rolling = self.down_by_now(nodes)?.is_empty();
         if how.order == Order::AllAtOnce {
@@ -46,7 +46,7 @@ impl Player<'_> {
         Ok(())
     }
 
-    fn start_again(&mut self, nodes: &[String], is_rolling: bool) -> Result<()> {
+    fn start_again(&self, nodes: &[String], is_rolling: bool) -> Result<()> {
         if is_rolling {
             self.act_on_nodes(nodes, Verb::Stop)?;
         }
@@ -60,32 +60,37 @@ impl Player<'_> {
     /// Those that are down, once what was stopped here has ended: a process that was killed answers until all of its threads have.
     fn down_by_now(&self, nodes: &[String]) -> Result<Vec<String>> {
         let start = Instant::now();
-        let was_stopped = |node: &str| self.context.action(node, Verb::Start).is_ok_and(|start| self.guard.has(&start));
+
         loop {
             let down = self.down(nodes)?;
-            let is_dying = nodes.iter().any(|node| !down.contains(node) && was_stopped(node));
+            let is_dying = nodes.iter().any(|node| !down.contains(node) && self.was_stopped(node));
             if !is_dying || start.elapsed() >= DYING || !self.cancel.sleep(PAUSE) {
                 return Ok(down);
             }
         }
     }
 
-    /// Those of the nodes whose process does not serve, as far as they are members.
+    /// Whether this run has killed or stopped the node, and not started it since.
+    fn was_stopped(&self, node: &str) -> bool {
+        self.context.action(node, Verb::Start).is_ok_and(|start| self.guard.is_pending(&start))
+    }
+
+    /// The nodes that are not known to be live. This decides what to start, and is no evidence for a verdict.
     fn down(&self, nodes: &[String]) -> Result<Vec<String>> {
-        if self.context.members().is_empty() {
+        if self.context.cluster.members().next().is_none() {
             return Ok(nodes.to_vec());
         }
         let seen = self.check_health(&[])?;
-        let is_down = |node: &&String| !seen.view(node, None).is_some_and(View::is_live);
+        let is_down = |node: &&String| seen.view(node, None).and_then(View::live) != Some(true);
         Ok(nodes.iter().filter(is_down).cloned().collect())
     }
 
     /// Of all that come back, `later` do only after this one is ready.
-    fn wait_ready(&mut self, how: &Restart, node: &str, all: &[String], later: &[String]) -> Result<(), Failure> {
+    fn wait_ready(&self, how: &Restart, node: &str, all: &[String], later: &[String]) -> Result<(), Failure> {
         let (start, test, ready) = (Instant::now(), how.ready.test(node), text::ready(&how.ready));
         loop {
             let left = how.within.0.saturating_sub(start.elapsed());
-            let seen = self.look_once(&test, &mut Steady::default(), left.min(ONE_CHECK))?;
+            let seen = self.evaluate(&test, &mut Steady::default(), left.min(ONE_CHECK))?;
             let Err(why) = &seen else {
                 self.record_expectation(format!("{node} {ready}"), &seen, start);
                 return Ok(());
@@ -120,8 +125,16 @@ impl Player<'_> {
                 (format!("ready.command = {command:?}"), "has not passed in its time", perhaps)
             }
         };
-        let members = self.context.members();
-        let down = self.down(&members)?;
+        let mut members = self.context.cluster.member_names();
+        if members.is_empty() {
+            return Ok(None);
+        }
+        let snapshot = self.check_health(&[])?;
+        members.retain(|name| snapshot.is_voter(name));
+        let is_down = |name: &&String| {
+            snapshot.view(name, None).and_then(View::live).map_or_else(|| self.was_stopped(name), |live| !live)
+        };
+        let down: Vec<_> = members.iter().filter(is_down).cloned().collect();
         let missing: Vec<_> = later.iter().filter(|name| down.contains(name)).map(String::as_str).collect();
         let absent: Vec<_> = down.iter().filter(|name| !all.contains(name)).map(String::as_str).collect();
         let needs = members.len() / 2 + 1;

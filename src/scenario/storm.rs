@@ -4,9 +4,15 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use super::file::{Action, ClusterTest, Condition, Names, Run, Sleep, Step, Test, Verb};
+use super::file::{Action, Condition, Inject, Names, Run, Sleep, Step, Test, Verb};
 use super::plan::{Plan, PlannedStep};
+use super::request::{FaultStep, Injection, Then};
 use super::text;
+use crate::cluster::Node;
+use crate::fault::{
+    Code, FaultRequest, Host, Kind, Lifetime, Loss, LossScope, OpenConnections, PartitionRequest, PeerSpec, Ports,
+};
+use crate::ops::Place;
 
 /// How long the cluster has to keep its leader, to have recovered.
 const STEADY: Duration = Duration::from_secs(1);
@@ -20,6 +26,16 @@ const MOST: u128 = 100_000;
 pub(crate) enum StormKind {
     /// A member looks as if it had lost power.
     DeadHost,
+    /// A member's ports refuse connections, as if its process had been killed.
+    DeadProcess,
+    /// A member accepts connections but never answers.
+    HungProcess,
+    /// A member is killed while its RST, FIN and ICMP errors are dropped, and is started again.
+    Hush,
+    /// Packets to a member get "host unreachable".
+    Unreachable,
+    /// A member forgets its open connections.
+    Rebooted,
     /// A member loses 30 % of its packets.
     Lossy,
     /// The members are in two groups that do not hear each other.
@@ -54,10 +70,7 @@ impl Storm {
     }
 
     /// The same seed, members and kinds give the same faults at the same times. Fails if there are too few members.
-    pub(super) fn plan(&self, members: &[String], can_kill: bool, seed: u64) -> Result<Plan, String> {
-        if members.is_empty() {
-            return Err("none of the nodes is a member of a cluster: give them a check".into());
-        }
+    pub(super) fn plan(&self, members: &[&Node], can_kill: bool, seed: u64) -> Result<Plan, String> {
         if self.lasts <= self.every {
             return Err("no fault would begin: --for is not longer than --every".into());
         }
@@ -65,7 +78,7 @@ impl Storm {
             return Err(format!("more than {MOST} faults: choose a longer --every or a shorter --for"));
         }
         if members.len() == 1 && self.kinds.contains(&StormKind::Partition) {
-            return Err(format!("{} is the only member: choose --kinds without partition", members[0]));
+            return Err(format!("{} is the only member: choose --kinds without partition", members[0].name));
         }
         let mut kinds = self.kinds.clone();
         if kinds.is_empty() {
@@ -83,7 +96,7 @@ impl Storm {
             steps.push(step("run", Action::Run(run)));
         }
         for at in (1..).map(|round| self.every * round).take_while(|at| *at < self.lasts) {
-            let (key, action) = draw(&kinds, members, &mut rng);
+            let (key, action) = draw(&kinds, members, &mut rng)?;
             // The rest is to recover in.
             let lasts = Some(self.every.mul_f64(0.25 + rng.f64() / 2.0));
             steps.push(Step { at: Some(at), lasts, while_running: true, ..step(key, action) });
@@ -95,7 +108,7 @@ impl Storm {
         let over = Action::Run(run(": >\"$PLAYDEAD_WORK/quiet\""));
         steps.extend(to_the_end(self.lasts, "no more faults", "run", over));
         if !self.quiet_end.is_zero() {
-            let test = Test::Cluster(ClusterTest { steady: Some(STEADY), ..ClusterTest::default() });
+            let test = Test::Recovered(STEADY);
             steps.push(step("wait", Action::Wait(Condition { test, within: Some(self.quiet_end) })));
         }
         let none = Action::Sleep(Sleep { least: Duration::ZERO, most: Duration::ZERO });
@@ -111,22 +124,51 @@ impl Storm {
     }
 }
 
-fn draw(kinds: &[StormKind], members: &[String], rng: &mut Rng) -> (&'static str, Action) {
+fn draw(kinds: &[StormKind], members: &[&Node], rng: &mut Rng) -> Result<(&'static str, Action), String> {
     let mut members = members.to_vec();
     rng.shuffle(&mut members);
-    let (victim, kind) = (members[0].clone(), kinds[rng.usize(..kinds.len())]);
-    // A partition is drawn for every kind, so that those behind a fault are the same whatever its kind.
-    let (some, others) = members.split_at(1.max(rng.usize(..members.len())));
-    let act = |verb: Verb| (verb.name(), Action::Do(verb, Names(vec![victim.clone()])));
+    let (victim, kind) = (members[0], kinds[rng.usize(..kinds.len())]);
+    // The sides are drawn for every kind, so that later choices do not depend on this one.
+    let sides: [_; 2] = members.split_at(1.max(rng.usize(..members.len()))).into();
+    let inject = |key, injection| (key, Action::Inject(Inject::Request(Box::new(injection))));
+    let fault = |kind: Kind| fault_on(victim, kind).map(|step| inject("fault", Injection::Fault(step)));
+    let act = |verb: Verb| Ok((verb.name(), Action::Do(verb, Names(vec![victim.name.clone()]))));
     match kind {
-        StormKind::DeadHost => ("fault", Action::Inject(format!("dead-host {victim} --node {victim}"))),
-        StormKind::Lossy => ("fault", Action::Inject(format!("lossy {victim} --percent 30 --node {victim}"))),
+        StormKind::DeadHost => fault(Kind::DeadHost),
+        StormKind::DeadProcess => fault(Kind::DeadProcess(OpenConnections::Fin)),
+        StormKind::HungProcess => fault(Kind::HungProcess(None)),
+        StormKind::Hush => fault(Kind::Hush),
+        StormKind::Unreachable => fault(Kind::Unreachable(Code::Host)),
+        StormKind::Rebooted => fault(Kind::Rebooted),
+        StormKind::Lossy => fault(Kind::Lossy(Loss { per_myriad: 3000, scope: LossScope::Packet })),
         StormKind::Partition => {
-            ("partition", Action::Inject(format!("partition {} {}", some.join(","), others.join(","))))
+            let groups = sides.map(|side| side.iter().map(|member| member.name.clone()).collect());
+            Ok(inject("partition", Injection::Partition(PartitionRequest::of_groups(groups.into()))))
         }
         StormKind::Kill => act(Verb::Kill),
         StormKind::Pause => act(Verb::Pause),
     }
+}
+
+/// A fault in the victim's own namespace, where all other nodes see it.
+fn fault_on(victim: &Node, kind: Kind) -> Result<FaultStep, String> {
+    let name = &victim.name;
+    let host = PeerSpec { text: name.clone(), host: Host::Name(name.clone()), ports: None };
+    let at_port = |port: u16| PeerSpec {
+        text: format!("{name}:{port}"),
+        ports: Some(Ports { first: port, last: port }),
+        ..host.clone()
+    };
+    let peers = if kind.needs_port() { victim.ports().into_iter().map(at_port).collect() } else { vec![host] };
+    if peers.is_empty() {
+        return Err(format!("{} needs a port: give node {name} a client-port", kind.verb()));
+    }
+    Ok(FaultStep {
+        request: FaultRequest { lifetime: Lifetime::Held, ..FaultRequest::new(kind, peers) },
+        flap: None,
+        then: (kind == Kind::Hush).then(|| Then::Kill(name.clone())),
+        places: vec![Place::Node(name.clone())],
+    })
 }
 
 #[cfg(test)]
@@ -143,8 +185,14 @@ mod tests {
             lasts: Duration::from_secs(60),
             quiet_end: Duration::from_secs(30),
         };
-        let members = ["a", "b", "c"].map(str::to_owned);
-        storm.plan(&members, true, seed).unwrap().steps.iter().map(|planned| describe(&planned.step)).collect()
+        let members = ["a", "b", "c"].map(|name| Node::new(name.into(), None, None));
+        storm
+            .plan(&members.each_ref(), true, seed)
+            .unwrap()
+            .steps
+            .iter()
+            .map(|planned| describe(&planned.step))
+            .collect()
     }
 
     #[test]

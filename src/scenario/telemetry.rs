@@ -8,7 +8,7 @@ use anyhow::Result;
 use super::cancel::CancelToken;
 use super::context::ScenarioContext;
 use super::file::Telemetry;
-use crate::cluster::{Live, PeerReachability, Quorum, Snapshot, View};
+use crate::cluster::{Snapshot, View};
 use crate::record::{Event, Record, State};
 
 pub(super) struct Watch<'a> {
@@ -47,7 +47,7 @@ impl<'a> Watch<'a> {
 
     fn look(&mut self) -> Result<()> {
         self.looked = Instant::now();
-        match self.context.check_health(&self.how.from.get_ref().0, self.how.patience.0, self.cancel) {
+        match self.context.check_health(&self.how.from.get_ref().0, self.how.timeout.0, self.cancel) {
             Ok(seen) => self.record_changes(&seen),
             Err(_) if self.cancel.is_cancelled() => {}
             Err(error) => return Err(error),
@@ -58,11 +58,14 @@ impl<'a> Watch<'a> {
     fn record_changes(&mut self, seen: &Snapshot) {
         let asked_ms = self.record.ms(self.looked);
         for view in &seen.views {
-            let now = (state(view), view.able.as_ref().map(PeerReachability::is_enough));
+            let now = (state(view), view.able());
             let (node, from) = (view.node.clone(), view.from.clone());
             if self.members.insert((node.clone(), from.clone()), now) != Some(now) {
                 let (state, able) = now;
-                self.record.add_to(None, Event::Member { node, from, state, asked_ms, able, why: why(view) });
+                self.record.add_to(
+                    None,
+                    Event::Member { node, from, state, asked_ms, able, why: view.reason().map(str::to_owned) },
+                );
             }
         }
         let leads = (seen.leader().map(str::to_owned), seen.term());
@@ -74,17 +77,10 @@ impl<'a> Watch<'a> {
 }
 
 fn state(view: &View) -> State {
-    match () {
-        () if view.has_quorum() => State::Quorum,
-        () if view.is_live() => State::Live,
-        () => State::Silent,
-    }
-}
-
-/// Why it is not better.
-pub(super) fn why(view: &View) -> Option<String> {
-    match (&view.answer.quorum, &view.answer.live) {
-        (Quorum::Yes, _) => None,
-        (_, Live::No(why)) | (Quorum::No(why) | Quorum::Unknown(why), _) => Some(why.clone()),
+    match (view.quorum(), view.live()) {
+        (Some(true), _) => State::Quorum,
+        (_, Some(true)) => State::Live,
+        (None, None) => State::Unknown,
+        (Some(false), _) | (_, Some(false)) => State::Silent,
     }
 }

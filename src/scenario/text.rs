@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use super::file::{Action, Claim, ClusterTest, Condition, Names, Order, ReadyCheck, Restart, Step, Test};
+use super::file::{Action, Claim, ClusterTest, Condition, Inject, Names, Order, ReadyCheck, Restart, Step, Test};
+use super::request::Injection;
+use crate::fault::Sides;
 
 /// What a step does, in a line. A command that has a name is called by it: scripts are no names.
 pub(crate) fn describe(step: &Step) -> String {
@@ -17,7 +19,8 @@ pub(crate) fn describe(step: &Step) -> String {
 
 fn describe_action(action: &Action) -> String {
     match action {
-        Action::Inject(words) | Action::Probe(words) => words.clone(),
+        Action::Inject(what) => inject(what),
+        Action::Probe(words) => words.clone(),
         Action::Heal(names) => format!("heal {}", list(names)),
         Action::Do(verb, nodes) => format!("{} {}", verb.name(), list(nodes)),
         Action::Restart(how) => restart(how),
@@ -36,6 +39,24 @@ fn describe_action(action: &Action) -> String {
         // Blocks have been rolled out.
         Action::Repeat(_) | Action::OneOf(_) => "a block".into(),
     }
+}
+
+pub(super) fn inject(inject: &Inject) -> String {
+    let injection = match inject {
+        Inject::Arguments(text) => return text.clone(),
+        Inject::Request(injection) => &**injection,
+    };
+    let (subcommand, arguments) = match injection {
+        Injection::Fault(step) => {
+            (step.request.kind.verb(), step.request.peers.iter().map(|peer| peer.text.clone()).collect())
+        }
+        Injection::Partition(request) => match &request.sides {
+            Sides::Groups(groups) => ("partition", groups.iter().map(|group| group.join(",")).collect()),
+            Sides::Isolate(node) => ("partition --isolate", vec![node.clone()]),
+            Sides::Split(how) => ("partition --split", vec![format!("{how:?}").to_lowercase()]),
+        },
+    };
+    format!("{subcommand} {}", arguments.join(" "))
 }
 
 fn first_line(script: &str) -> String {
@@ -66,6 +87,7 @@ pub(super) fn ready(ready: &ReadyCheck) -> String {
 pub(super) fn condition(condition: &Condition) -> String {
     let what = match &condition.test {
         Test::Cluster(test) => cluster(test),
+        Test::Recovered(duration) => format!("a steady cluster for {}", time(*duration)),
         Test::Probe(words) => words.clone(),
         Test::Command(run) => {
             let (command, exit) = (first_line(&run.command), run.exit.unwrap_or(0));

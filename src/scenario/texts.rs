@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::file::{Action, ReadyCheck, Run, Step, Test};
+use super::file::{Action, Inject, ReadyCheck, Run, Step, Test};
 
 /// Puts values for names into every text of a step.
 ///
@@ -40,7 +40,7 @@ pub(super) fn is_name(name: &str) -> bool {
 
 fn texts(step: &mut Step) -> Vec<&mut String> {
     let mut texts: Vec<_> = match &mut step.action {
-        Action::Inject(words) | Action::Probe(words) => vec![words],
+        Action::Inject(Inject::Arguments(words)) | Action::Probe(words) => vec![words],
         Action::Heal(names) | Action::Do(_, names) => names.0.iter_mut().collect(),
         Action::Restart(restart) => {
             let command = if let ReadyCheck::Command(command) = &mut restart.ready { Some(command) } else { None };
@@ -51,13 +51,14 @@ fn texts(step: &mut Step) -> Vec<&mut String> {
         Action::Run(run) => run_texts(run),
         Action::Wait(condition) | Action::Expect(condition) => match &mut condition.test {
             Test::Probe(text) | Test::Hits { fault: text, .. } => vec![text],
+            Test::Recovered(_) => Vec::new(),
             Test::Command(run) => run_texts(run),
             Test::Cluster(test) => {
                 test.claims.iter_mut().flat_map(|(_, names)| &mut names.0).chain(&mut test.from).collect()
             }
         },
         Action::Pick(pick) => pick.of.0.iter_mut().chain(&mut pick.command).chain(&mut pick.node).collect(),
-        Action::Sleep(_) | Action::Repeat(_) | Action::OneOf(_) => Vec::new(),
+        Action::Inject(Inject::Request(_)) | Action::Sleep(_) | Action::Repeat(_) | Action::OneOf(_) => Vec::new(),
     };
     texts.extend(&mut step.name);
     texts

@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use playdead::fault::observation::{Observation, Probe};
-use playdead::fault::signature::{Expect, judge};
+use playdead::fault::signature::Expect;
 use playdead::fault::verb;
+use playdead::fault::verdict::judge;
 use playdead::lab::node;
 use playdead::probe::{Options, Watch};
 use testkit::cli::{playdead, program};

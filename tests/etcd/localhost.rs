@@ -95,7 +95,7 @@ fn members_that_share_a_control_group_cannot_be_parted() {
     lab.until(&format!("quorum --nodes {file}"), "a quorum of all", |seen| seen.through() == ALL);
     let refused = lab.run(&format!("partition --nodes {file} e1 e2,e3"));
     let said = String::from_utf8_lossy(&refused.stderr);
-    assert!(refused.status.code() == Some(2) && said.contains("shares its control group"), "{said}");
+    assert!(refused.status.code() == Some(2) && said.contains("shares its cgroup"), "{said}");
     assert_eq!(lab.listed("agent"), "");
 }
 

@@ -59,10 +59,10 @@ fn a_member_whose_process_is_dead_is_no_quorum_of_one() {
     lab.done("lab kill LAB/etcd1");
     assert_eq!(lab.quorum("").own("etcd1"), ["no", "no", "no"]);
     let text = lab.done("quorum --lab LAB");
-    assert!(text.contains("no: reaches 0 of 0, and does not answer itself"), "{text}");
+    assert!(text.contains("no: reaches 0 of 0, and does not count itself"), "{text}");
     let file = lab.file("nodes.toml", "[nodes.a]\nnode = \"LAB/etcd1\"\ncheck.command = \"true\"\n");
     let text = lab.done(&format!("--nodes {file} quorum"));
-    assert!(text.contains("not asked: no client-port"), "{text}");
+    assert!(text.contains("unknown: no client-port"), "{text}");
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn nodes_of_a_file_are_places_and_may_be_checked_by_anything() {
     for (member, live, quorum) in [
         ("lab", "yes", "yes"),
         ("http", "yes", "yes"),
-        ("missing", "yes", "no"),
+        ("missing", "yes", "unknown"),
         ("tcp", "yes", "unknown"),
         ("closed", "no", "unknown"),
         ("command", "unknown", "yes"),

@@ -31,13 +31,13 @@ const SCRIPT: &str = r#"
     ends 0 playdead quorum --netns agent etcd://10.0.0.2:2379 --cacert ca.crt $ours --wait 30s
     says "quorum through cp1; the leader is cp1"
 
-    ends 1 playdead dead-host "$leader" --netns agent;                              says "name cacert, cert and key"
+    ends 1 playdead dead-host "$leader" --netns agent;                              says "set cacert, cert and key"
     ends 1 playdead dead-host "$leader" --netns agent --cacert ca.crt;              says "certificate"
     ends 1 playdead dead-host "$leader" --netns agent --cacert other.crt $ours;     says "UnknownIssuer"
-    ends 2 playdead dead-host "$leader" --netns agent --cacert ca.key $ours;        says "ca.key: there is no certificate in it"
+    ends 2 playdead dead-host "$leader" --netns agent --cacert ca.key $ours;        says "ca.key: the file contains no certificate"
     ends 2 playdead dead-host "$leader" --netns agent --cacert ca.crt --cert healthcheck-client.crt --key server.key
-    says "server.key: it is not the key of the certificate"
-    ends 2 playdead dead-host "$leader" --netns agent --cert server.crt;            says "name cert and key"
+    says "server.key: the key does not match the certificate"
+    ends 2 playdead dead-host "$leader" --netns agent --cert server.crt;            says "needs both cert and key"
     ends 0 env ETCDCTL_CACERT=ca.crt ETCDCTL_CERT=healthcheck-client.crt ETCDCTL_KEY=healthcheck-client.key \
         "$PLAYDEAD" dead-host "$leader" --netns agent
     says "dead-host cp1 (10.0.0.2)"

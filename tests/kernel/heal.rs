@@ -54,7 +54,7 @@ fn a_peer_stands_for_the_faults_that_are_about_it_alone() {
         says "no fault is called boht, but others are active"
         ends 0 in_one heal both
         ends 0 in_one heal both
-        says "never applied, expired, or removed by somebody else"
+        says "never applied, expired, or removed, for example by"
         "#,
     );
 }
@@ -192,5 +192,29 @@ fn a_fault_that_may_lock_out_has_an_end_and_a_holder_says_who_ended_it() {
         wait "$holder"
         grep "process .* has ended this, as .playdead heal. does" /run/held
         "#,
+    );
+}
+
+#[test]
+fn a_peer_heals_a_fault_in_one_direction_but_not_a_partition() {
+    testkit::own_machine::run_cluster(
+        r#"
+hosts 2; nodes 2
+for name in "" "--name x"; do
+  playdead dead-host 10.0.0.2 --direction from --netns n1 $name
+  ends 0 playdead heal 10.0.0.2 --netns n1; says "healed"
+done
+playdead partition n1 n2 --nodes nodes.toml --name split
+ends 3 playdead heal 10.0.0.2 --netns n1; says "heal split"
+playdead heal --everywhere
+
+# Older releases did not mark either in the table's comment.
+as_older_release() { playdead "$@" --dry-run | sed -E 's/dead-host:(plain|shares=1)/dead-host/' | ip netns exec n1 nft -f -; }
+as_older_release dead-host 10.0.0.2 --direction from --netns n1
+ends 0 playdead heal 10.0.0.2 --netns n1; says "healed"
+as_older_release partition n1 n2 --one-way --nodes nodes.toml --name split
+ends 3 playdead heal 10.0.0.2 --netns n1
+ends 0 playdead heal split --netns n1; says "healed"
+"#,
     );
 }

@@ -123,3 +123,13 @@ fn a_lease_can_be_renewed_and_errors_say_what_to_do() {
     let mute = Fault::dead_process(SERVER).inject(&client).unwrap_err().to_string();
     assert!(mute.contains("ip link set lo up"), "{mute}");
 }
+
+#[test]
+fn a_lease_cannot_be_renewed_to_zero() {
+    let segment = Segment::new();
+    let fault = Fault::dead_host("10.99.0.2").lease(Duration::from_secs(3600)).inject(&client(&segment)).unwrap();
+    for lease in [Duration::ZERO, Duration::from_micros(999)] {
+        assert_eq!(fault.renew(lease).unwrap_err().kind(), ErrorKind::Usage);
+    }
+    assert!(segment.status(At::Client)[0]["left_ms"].as_u64() > Some(3_000_000));
+}

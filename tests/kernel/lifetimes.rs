@@ -354,7 +354,7 @@ fn if_the_command_of_then_fails_nothing_stays() {
     let alone = Alone::new();
     for lifetime in [&[][..], &["--hold"], &["--for", "1m"]] {
         let failed = alone.playdead(&[&["hush", "127.0.0.1:9", "--then", "exit 5"], lifetime].concat());
-        let expected = "the command of --then failed with exit code 5: the fault was healed";
+        let expected = "(the fault was rolled back): the command of --then failed with exit code 5";
         assert!(failed.status.code() == Some(1) && said(&failed).contains(expected), "{lifetime:?}: {failed:?}");
         assert_eq!(alone.ruleset(), "", "{lifetime:?}");
     }

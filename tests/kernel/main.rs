@@ -3,9 +3,11 @@
 mod connections;
 mod devices;
 mod doctor;
+mod entry_points;
 mod foreign;
 mod forge;
 mod heal;
+mod hits;
 mod hostile;
 mod interrupted;
 mod isolation;
@@ -20,6 +22,8 @@ mod probe;
 mod probe_faults;
 mod python;
 mod refusal;
+mod remote_hold;
+mod restarts;
 mod rootless;
 mod rules_text;
 mod scope;
@@ -29,6 +33,7 @@ mod silence;
 mod staged;
 mod translated;
 mod undone;
+mod verdicts;
 mod whole_process;
 mod wrong_input;
 

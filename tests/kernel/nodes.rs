@@ -86,7 +86,7 @@ fn a_file_is_found_by_the_environment_and_one_of_somebody_else_is_ignored() {
     std::os::unix::fs::chown(&file, Some(65534), None).unwrap();
     for output in [elsewhere(), project.run("partition near far")] {
         let said = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && said.contains("others than you and root may write"), "{said}");
+        assert!(!output.status.success() && said.contains("other users can write"), "{said}");
     }
     // Who names it trusts it.
     let output = project.run("partition near far --for 1s --nodes ../playdead.toml");

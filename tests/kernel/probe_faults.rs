@@ -196,7 +196,7 @@ fn a_loopback_peer_is_looked_at_where_it_is() {
 #[test]
 fn a_range_of_ports_is_refused_with_what_to_write() {
     let output = playdead().args(words("probe 127.0.0.1:80-85")).output().unwrap();
-    assert_exit(&output, 2, "127.0.0.1:80-85: a probe looks at one port, not at a range: write 127.0.0.1:80\n");
+    assert_exit(&output, 2, "127.0.0.1:80-85: a probe needs one port, not a range: write 127.0.0.1:80\n");
 }
 
 #[test]

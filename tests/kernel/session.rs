@@ -177,3 +177,17 @@ fn errors_are_lines_and_the_session_goes_on() {
     assert_eq!(session.done(&json!({ "do": "status" }))["text"], "nothing is active\n");
     assert_eq!(segment.listed(At::Client), "");
 }
+
+#[test]
+fn a_session_replaces_its_own_partition() {
+    let segment = Segment::routed();
+    let mut session = Session::in_place(&segment);
+    let [client, peer, router] = [At::Client, At::Peer, At::Router].map(|at| segment.name(at));
+    let first = json!({ "do": "partition", "groups": [[client], [peer, router]] });
+    assert_eq!(session.done(&first)["name"], session.done(&first)["name"]);
+    assert_eq!(segment.status(At::Router)[0]["active"], true);
+
+    session.done(&json!({ "do": "partition", "groups": [[client], [peer]], "name": "second", "replace": true }));
+    let names = |at| segment.status(at).iter().map(|fault| fault["name"].clone()).collect::<Value>();
+    assert_eq!([At::Client, At::Peer, At::Router].map(names), [json!(["second"]), json!(["second"]), json!([])]);
+}

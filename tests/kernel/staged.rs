@@ -38,6 +38,7 @@ fn rules(segment: &Segment, lifetime: Lifetime) -> Ruleset {
         lifetime,
         since: "2026-11-30T00:00:00Z".into(),
         members: Vec::new(),
+        partition: None,
     };
     compile(&fault, &vantage)
 }

@@ -248,7 +248,7 @@ fn a_container_is_called_by_its_name_or_id_and_whatever_is_unclear_is_told() {
     machine.done("podman stop -t 0 both");
     machine.playdead("--container both status");
     machine.done("docker stop -t 0 both");
-    machine.refuses("--container both status", 1, &["\"both\" is not running: start it"]);
+    machine.refuses("--container both status", 1, &["\"both\" is not running"]);
     machine.refuses("--container=-x status", 1, &["no running container is called \"-x\"", "docker: ", "podman: "]);
     machine.refuses("--container both\" status", 1, &["no running container"]);
     machine.refuses("--container ../both status", 1, &["no running container"]);
@@ -292,7 +292,7 @@ fn a_restarted_container_has_no_fault(machine: &Machine, name: &str) {
     assert_eq!(healed, "");
     let ended = held.wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&ended.stderr);
-    assert!(ended.status.success() && said.contains("the fault ended with its former network"), "{ended:?}");
+    assert!(ended.status.success() && said.contains("restarted with a new network namespace"), "{ended:?}");
 }
 
 #[test]

@@ -226,15 +226,13 @@ fn what_a_host_prints_does_nothing_to_a_terminal() {
         r#"read -r hello
         printf '%s\n' '{"ok":{"protocol":5,"version":"x","addresses":[],"namespace":"x","partitions":[]}}'
         read -r ask
-        printf '%s\n' '{"ok":{"text":"a\u001b[31mb\n","document":{},"notes":["c\u001b[31md"],"code":0}}'
+        printf '%s\n' '{"ok":{"text":"","document":{"healed":[{"name":"x","place":"a\u001b[31mb"}]},"notes":["c\u001b[31md"],"code":0}}'
         "#,
     );
-    for line in ["probe 10.97.0.9:9", "heal"] {
-        let output = hosts.run("x", &format!("--nodes {nodes} --node a {line}"));
-        assert!(output.status.success(), "{line}: {output:?}");
-        let [said, noted] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).into_owned());
-        assert_eq!((&*said, &*noted), ("a\u{fffd}[31mb\n", "playdead: note: a: c\u{fffd}[31md\n"), "{line}");
-    }
+    let output = hosts.run("x", &format!("--nodes {nodes} --node a heal"));
+    assert!(output.status.success(), "{output:?}");
+    let [said, noted] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).into_owned());
+    assert_eq!((&*said, &*noted), ("healed x in a\u{fffd}[31mb\n", "playdead: note: a: c\u{fffd}[31md\n"));
 }
 
 #[test]
@@ -293,9 +291,10 @@ fn a_user_with_sudo_takes_part_and_an_address_that_all_have_is_nobodys() {
     let nodes = hosts.nodes(more);
     let made = hosts.json("x", &format!("--nodes {nodes} partition a able --for 60s --name split"));
     let peers = |index: usize| -> Vec<&str> {
-        made["faults"][index]["peers"].as_array().unwrap().iter().map(|peer| peer["peer"].as_str().unwrap()).collect()
+        let all = made["faults"][index]["peers"].as_array().unwrap().iter().map(|peer| peer["peer"].as_str().unwrap());
+        all.map(|peer| if peer.starts_with("fe80:") { "link-local" } else { peer }).collect()
     };
-    assert_eq!([peers(0), peers(1)], [vec!["10.97.0.2"], vec!["10.97.0.1"]], "{made}");
+    assert_eq!([peers(0), peers(1)], [["10.97.0.2", "link-local"], ["10.97.0.1", "link-local"]], "{made}");
     assert!(hosts.done("x", &format!("--nodes {nodes} --node able heal")).contains("healed split"));
     assert_eq!(hosts.listed("b"), "");
     hosts.heal(&THREE);
@@ -321,7 +320,6 @@ fn what_needs_a_lease_or_cannot_be_parted_is_wrong_usage() {
     let nodes = hosts.nodes("[nodes.twin]\nvia = \"ssh -F CONFIG a\"\n");
     for (line, what) in [
         ("partition a b", "--for D"),
-        ("partition a b --hold", "--for D"),
         ("partition a twin --for 9s", "one network namespace"),
         ("partition a nobody --for 9s", "no node is called"),
     ] {
@@ -376,11 +374,12 @@ fn verbs_are_done_on_the_hosts_of_their_nodes() {
 
     for (line, code, what) in [
         ("dead-host 10.97.0.3", 2, "--for D"),
-        ("dead-host 10.97.0.3 --hold", 2, "--for D"),
+        // The renewals need the connection to the controller.
+        ("dead-host 10.97.0.4 -- true", 2, "would cut off the SSH connection"),
         ("dead-process 10.97.0.3 --for 9s", 2, "name its port"),
         ("hush 10.97.0.3:1 --for 9s --then true", 2, "--then"),
-        ("flap dead-host 10.97.0.3 --up 1s --down 1s", 2, "not done on another machine"),
-        ("probe 10.97.0.3:7000 -- true", 2, "-- COMMAND runs here"),
+        ("flap dead-host 10.97.0.3 --up 1s --down 1s", 2, "flapping cannot be done on another machine"),
+        ("probe 10.97.0.3:7000 -- true", 2, "-- COMMAND cannot be done on another machine"),
         ("probe 10.97.0.3:7000", 2, "name one"),
         ("--netns x status", 2, "only nodes can be named"),
         ("renew nothing --for 9s", 1, "no fault is called nothing"),
@@ -421,7 +420,7 @@ fn a_host_that_has_no_share_of_what_is_healed_does_not_say_so() {
     let mistyped = "playdead: note: no fault is called splat, but others are active: see playdead status\n";
     assert_eq!(heal("splat"), (Some(3), mistyped.into(), 0));
     assert_eq!(heal("split 10.97.0.9"), (Some(0), String::new(), 3));
-    assert_eq!(hosts.done("x", &format!("--nodes {nodes} heal")).matches("nothing to heal").count(), 3);
+    assert_eq!(hosts.done("x", &format!("--nodes {nodes} heal")), "nothing to heal\n");
 }
 
 #[test]
@@ -565,10 +564,8 @@ fn of_a_scenario_that_is_killed_only_leases_are_left() {
 fn what_a_scenario_cannot_do_on_other_hosts_is_told_with_its_line() {
     let hosts = Hosts::up();
     for (step, what) in [
-        ("fault = \"dead-host c --node a\"", "--for D"),
         ("fault = \"hush c:1 --node a --for 9s --then true\"", "--then"),
         ("fault = \"dead-host c --node a --netns x --for 9s\"", "only nodes can be named"),
-        ("partition = \"a b\"", "--for D"),
         ("flap = \"dead-host c --node a --up 1s --down 1s\"", "cannot be done on another machine"),
         ("probe = \"c:7000 --node a\"", "cannot be done on another machine"),
         ("pause = \"c\"", "[nodes.c.commands] pause"),
@@ -603,7 +600,7 @@ fn a_fault_that_cuts_the_session_by_which_it_is_made_is_refused() {
     ip(&format!("-n {a} route add default via 10.96.0.254 dev e1"));
     for (fault, whom) in [
         ("dead-host 10.97.0.4", "the SSH connection from 10.97.0.4:"),
-        ("dead-host 10.97.0.1 --hold", "to 10.97.0.1:22 that you work by"),
+        ("dead-host 10.97.0.1 --hold", "to 10.97.0.1:22;"),
         ("dead-process 10.97.0.1:20-30 --for 1s", "the SSH connection"),
         ("flap lossy 10.97.0.0/29 --percent 50 --up 1s --down 1s", "the SSH connection"),
         ("dead-host 10.96.0.0/24", "the default gateway 10.96.0.254"),

@@ -1,6 +1,7 @@
-//! Tests that need container engines, an SSH server, ZooKeeper, Redis, NATS, Ansible or Go. `scripts/test --all` runs them.
+//! Tests that need container engines, an SSH server, servers other than etcd, Ansible or Go. `scripts/test --all` runs them.
 
 mod ansible;
+mod container_nodes;
 mod containers;
 mod go;
 mod hosts;
@@ -8,4 +9,5 @@ mod pods;
 mod redis;
 mod rig;
 mod shipped;
+mod systems;
 mod zookeeper;

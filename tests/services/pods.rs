@@ -56,4 +56,15 @@ const SCRIPT: &str = r#"
     ends 1 playdead status --pod web;   says "several pods" "default/web, kube-system/web"
     ends 1 playdead status --pod other; says "default/api, default/db, default/web, kube-system/etcd-cp1, kube-system/web"
     ends 2 playdead dead-host 10.0.0.9 --pod etcd-cp1; says "the network of the whole machine" "--allow-host-network"
+
+# A deleted pod is a row, and its successor is found. The check succeeds only in a namespace with the device "ready".
+echo 'nodes.db = { pod = "default/db", check.command = "ip link show ready" }' >/run/nodes.toml
+playdead quorum -v --nodes /run/nodes.toml --wait 60s 2>/run/waiting.log & waiting=$!
+eventually grep -q "db from itself" /run/waiting.log
+ctr --namespace k8s.io task delete --force default-db-sandbox; ctr --namespace k8s.io container delete default-db-sandbox
+ends 3 playdead quorum --nodes /run/nodes.toml --wait 1ms; says "no: not running"
+eventually grep -q "not running" /run/waiting.log
+ip netns add successor; ip -n successor link add ready type bridge
+pod default db sandbox --with-ns network:/run/netns/successor
+wait $waiting
 "#;

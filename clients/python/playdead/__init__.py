@@ -154,11 +154,16 @@ class Session:
         groups: Sequence[Sequence[str]],
         *,
         one_way: bool = False,
+        name: str | None = None,
+        replace: bool | None = None,
+        allow_lockout: bool | None = None,
         for_: Duration | None = None,
         require_hits: bool | None = None,
     ) -> Fault:
         """Cuts groups of network namespaces off from each other. `one_way`: only later groups hear earlier ones."""
-        answer = self.request("partition", groups=groups, one_way=one_way, for_=for_)
+        answer = self.request(
+            "partition", groups=groups, one_way=one_way, name=name, replace=replace, allow_lockout=allow_lockout, for_=for_
+        )
         members = {member for group in groups for member in group}
         # A member that hears all others has no rules.
         places: list[str | None] = [

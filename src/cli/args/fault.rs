@@ -7,7 +7,7 @@ use clap::Args;
 use ipnet::IpNet;
 use jiff::Timestamp;
 
-use super::{PlaceArgs, TlsArgs};
+use super::common::{PlaceArgs, TlsArgs};
 use crate::error::Usage;
 use crate::fault::time::duration;
 use crate::fault::{
@@ -63,6 +63,7 @@ impl FaultArgs {
             lifetime: self.commit.lifetime(),
             replace: self.commit.replace,
             allow_lockout: self.commit.may_lock_out(),
+            allow_host_network: self.commit.allow_host_network,
         }
     }
 }
@@ -88,7 +89,7 @@ pub(crate) struct CommitArgs {
     pub(crate) hold: bool,
     /// Check everything now, but commit at this time (2026-12-31T23:59:00Z), so that several machines change at once.
     /// --for counts from then on, and COMMAND starts then.
-    #[arg(long, value_name = "TIME", value_parser = super::moment)]
+    #[arg(long, value_name = "TIME", value_parser = super::common::moment)]
     pub(crate) at: Option<Timestamp>,
     /// Allow a fault that cuts your own SSH connection, the default gateway or the name server. Unless you say how
     /// long it lasts, it ends after 10 minutes.

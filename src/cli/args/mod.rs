@@ -1,5 +1,6 @@
 //! What can be typed. What it means is for the other modules to find out.
 
+mod common;
 mod fault;
 mod lab;
 mod partition;
@@ -8,17 +9,17 @@ mod quorum;
 mod run;
 mod storm;
 
+use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 use jiff::Timestamp;
-use serde::de::Error;
-use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::cluster::NodesFile;
+use self::common::moment;
 use crate::fault::time::duration;
-use crate::fault::{Name, PeerSpec, time, verb};
+use crate::fault::{Kind, Name, PeerSpec, verb};
+pub(crate) use common::{PlaceArgs, TlsArgs};
 pub(crate) use fault::{
     CommandArgs, CommitArgs, DeadProcessArgs, FaultArgs, HungProcessArgs, HushArgs, LossyArgs, UnreachableArgs,
 };
@@ -51,59 +52,12 @@ pub(crate) struct Cli {
     /// Print one JSON document instead of text.
     #[arg(long, global = true, display_order = 900)]
     pub(crate) json: bool,
+    /// Log lookups, health checks and commits to stderr.
+    #[arg(short, long, global = true, display_order = 901)]
+    pub(crate) verbose: bool,
 
     #[command(subcommand)]
     pub(crate) verb: Verb,
-
-    /// The place options of the command.
-    #[arg(skip)]
-    pub(crate) place: PlaceArgs,
-}
-
-/// The network namespaces in which a command acts [default: the one that playdead runs in].
-#[derive(Debug, Default, Clone, Args)]
-#[command(next_help_heading = "Place")]
-pub(crate) struct PlaceArgs {
-    /// In this network namespace: a name of `ip netns`, or an absolute path [repeatable].
-    #[arg(long, value_name = "NAME|PATH")]
-    pub(crate) netns: Vec<String>,
-    /// In the network namespace of this process [repeatable].
-    #[arg(long, value_name = "PID")]
-    pub(crate) pid: Vec<u32>,
-    /// In the network namespace of this Docker or Podman container [repeatable].
-    #[arg(long, value_name = "NAME")]
-    pub(crate) container: Vec<String>,
-    /// In the network namespace of this Kubernetes pod of this machine [repeatable].
-    #[arg(long, value_name = "NAMESPACE/NAME")]
-    pub(crate) pod: Vec<String>,
-    /// On this node of the lab (NODE or LAB/NODE), or of the file of --nodes [repeatable].
-    #[arg(long, value_name = "NODE")]
-    pub(crate) node: Vec<String>,
-    /// A file whose [nodes] table says where each node is, or the directory of a running Docker Compose project. Without another place, a fault is made on the nodes that are
-    /// its peers; `heal`, `renew`, `status`, and `probe` without a peer act on all nodes.
-    #[arg(id = "nodes-file", long = "nodes", visible_alias = "compose", value_name = "FILE|DIR")]
-    pub(crate) nodes: Option<PathBuf>,
-    /// What it contains, or another file that was found.
-    #[arg(skip)]
-    pub(crate) file: Option<NodesFile>,
-    /// Whether `node` is all that the file has, and not what was typed.
-    #[arg(skip)]
-    pub(crate) all_of_file: bool,
-}
-
-/// How an etcd behind TLS is asked.
-#[derive(Debug, Default, Clone, PartialEq, Eq, Args)]
-#[command(next_help_heading = "etcd://HOST:PORT behind TLS")]
-pub(crate) struct TlsArgs {
-    /// Trust members whose certificates these sign [default: `$ETCDCTL_CACERT`].
-    #[arg(long, value_name = "FILE")]
-    pub(crate) cacert: Option<PathBuf>,
-    /// Show them this certificate [default: `$ETCDCTL_CERT`].
-    #[arg(long, value_name = "FILE")]
-    pub(crate) cert: Option<PathBuf>,
-    /// The private key of the certificate [default: `$ETCDCTL_KEY`].
-    #[arg(long, value_name = "FILE")]
-    pub(crate) key: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -303,53 +257,90 @@ pub(crate) enum Verb {
     },
 }
 
-#[derive(Debug, Parser, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+/// A subcommand that injects a fault.
+pub(crate) struct FaultCommand<'a> {
+    pub(crate) kind: Kind,
+    pub(crate) args: &'a FaultArgs,
+    /// The command of `--then`.
+    pub(crate) then: Option<&'a OsStr>,
+}
+
+impl Verb {
+    pub(crate) fn fault(&self) -> Option<FaultCommand<'_>> {
+        let (kind, args, then) = match self {
+            Self::DeadHost(args) => (Kind::DeadHost, args, None),
+            Self::DeadProcess(args) => (Kind::DeadProcess(args.open_connections), &args.fault, None),
+            Self::Hush(args) => (Kind::Hush, &args.fault, args.then.as_deref()),
+            Self::HungProcess(args) => (Kind::HungProcess(args.backlog), &args.fault, None),
+            Self::Unreachable(args) => (Kind::Unreachable(args.code), &args.fault, None),
+            Self::Lossy(args) => (args.kind(), &args.fault, None),
+            Self::Rebooted(args) => (Kind::Rebooted, args, None),
+            _ => return None,
+        };
+        Some(FaultCommand { kind, args, then })
+    }
+
+    pub(crate) fn place(&self) -> PlaceArgs {
+        let nodes_only = |nodes: &Option<PathBuf>| PlaceArgs { nodes: nodes.clone(), ..PlaceArgs::default() };
+        match self {
+            Self::Partition(args) => nodes_only(&args.nodes),
+            Self::Run(args) => nodes_only(&args.play.nodes),
+            Self::Storm(args) => nodes_only(&args.play.nodes),
+            Self::Heal(args) => args.place.clone(),
+            Self::Renew(args) => args.place.clone(),
+            Self::Status(args) => args.place.clone(),
+            Self::Probe(args) => args.place.clone(),
+            Self::Quorum(args) => args.place.clone(),
+            Self::Session(place) | Self::Doctor(place) => place.clone(),
+            _ => self.fault().map(|fault| fault.args.place.clone()).unwrap_or_default(),
+        }
+    }
+
+    pub(crate) fn tls(&self) -> Option<&TlsArgs> {
+        Some(match self {
+            Self::Probe(args) => &args.tls,
+            Self::Quorum(args) => &args.tls,
+            Self::Run(args) => &args.play.tls,
+            Self::Storm(args) => &args.play.tls,
+            _ => &self.fault()?.args.tls,
+        })
+    }
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct HealArgs {
     /// Do it at this time (2026-12-31T23:59:00Z), so that several machines change at once.
     #[arg(long, value_name = "TIME", value_parser = moment)]
-    #[serde(skip)]
     pub(crate) at: Option<Timestamp>,
     /// Names of faults, or peers [default: all faults].
     #[arg(value_name = "NAME|PEER", conflicts_with = "all", value_parser = fault_or_peer)]
-    #[serde(deserialize_with = "some", skip_serializing_if = "Vec::is_empty")]
     pub(crate) names: Vec<String>,
     /// All faults, which is also the default.
     #[arg(long)]
     pub(crate) all: bool,
     /// In every network namespace of this machine, whoever made the faults.
     #[arg(long)]
-    #[serde(skip)]
     pub(crate) everywhere: bool,
     /// How long to wait for processes that hold a fault.
     #[arg(long, value_name = "D", default_value = "10s", value_parser = duration)]
-    #[serde(with = "time::in_json")]
     pub(crate) wait: Duration,
-    /// Whether other machines are asked, too: then a name that means no fault on this one may be known there.
-    #[arg(skip)]
-    #[serde(skip_serializing)]
-    pub(crate) among_others: bool,
+
     #[command(flatten)]
-    #[serde(skip)]
     pub(crate) place: PlaceArgs,
 }
 
-#[derive(Debug, Args, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Debug, Args)]
 pub(crate) struct RenewArgs {
     /// Do it at this time (2026-12-31T23:59:00Z), so that several machines change at once.
     #[arg(long, value_name = "TIME", value_parser = moment)]
-    #[serde(skip)]
     pub(crate) at: Option<Timestamp>,
     /// The name of the fault.
     #[arg(value_name = "NAME")]
     pub(crate) name: Name,
     /// How long it lasts from now on (500ms, 30s, 2m).
     #[arg(long = "for", value_name = "D", value_parser = duration)]
-    #[serde(rename = "for", with = "time::in_json")]
     pub(crate) lease: Duration,
     #[command(flatten)]
-    #[serde(skip)]
     pub(crate) place: PlaceArgs,
 }
 
@@ -382,23 +373,6 @@ pub(crate) enum Generate {
         #[arg(value_enum)]
         shell: clap_complete::Shell,
     },
-}
-
-fn moment(text: &str) -> Result<Timestamp, String> {
-    text.parse().map_err(|_| format!("{text:?} is not a time: write it as 2026-12-31T23:59:00Z"))
-}
-
-/// A list that is left out means all, so that an empty one must not.
-fn some<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
-    let list = Vec::deserialize(deserializer)?;
-    if list.is_empty() { Err(D::Error::custom("an empty list of names: leave it out to mean all")) } else { Ok(list) }
-}
-
-/// What a request leaves out is as on the command line.
-impl Default for HealArgs {
-    fn default() -> Self {
-        Self::parse_from([""])
-    }
 }
 
 fn fault_or_peer(text: &str) -> Result<String, String> {

@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args};
 
 use super::fault::CommitArgs;
 use super::lab::lab_name;
-use crate::fault::{PartitionRequest, Sides, Split};
+use crate::fault::{Overrides, PartitionRequest, Sides, Split};
 
 #[derive(Debug, Clone, Args)]
 #[command(group = ArgGroup::new("how").args(["groups", "isolate", "split"]).required(true))]
@@ -49,8 +49,11 @@ impl PartitionArgs {
             one_way: self.one_way,
             name: self.commit.name.clone(),
             lifetime: self.commit.lifetime(),
-            replace: self.commit.replace,
-            allow_lockout: self.commit.allow_lockout,
+            overrides: Overrides {
+                replace: self.commit.replace,
+                allow_lockout: self.commit.may_lock_out(),
+                allow_host_network: self.commit.allow_host_network,
+            },
         }
     }
 

@@ -5,18 +5,17 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use clap::Parser;
-use serde::{Deserialize, Serialize};
 
-use super::{PlaceArgs, TlsArgs};
+use super::common::{PlaceArgs, TlsArgs};
 use crate::fault::observation::Probe;
 use crate::fault::signature::Expect;
 use crate::fault::time::{duration, pause};
-use crate::fault::{Name, PeerSpec, time};
-use crate::probe::{Keepalive, Options, Request};
+use crate::fault::{Name, PeerSpec};
+use crate::ops::ProbeRequest;
+use crate::probe::{Keepalive, Request};
 
 /// Look at peers as a client does: TCP connect and request, UDP, ping, and open connections.
-#[derive(Debug, Clone, Parser, Serialize, Deserialize)]
-#[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
+#[derive(Debug, Clone, Parser)]
 pub(crate) struct ProbeArgs {
     /// The peers, each with a port [default: those of the active faults].
     #[arg(value_name = "PEER:PORT")]
@@ -29,7 +28,6 @@ pub(crate) struct ProbeArgs {
     /// Look at active faults from here: a lab node, or a network namespace by name or absolute path [repeatable;
     /// default: where the fault is].
     #[arg(long, value_name = "NAME|PATH")]
-    #[serde(skip)]
     pub(crate) from: Vec<String>,
 
     /// Also watch two connections that are opened first: one idle, one that sends.
@@ -38,7 +36,6 @@ pub(crate) struct ProbeArgs {
 
     /// How long each probe waits.
     #[arg(long, value_name = "D", default_value = "2s", value_parser = duration)]
-    #[serde(with = "time::in_json")]
     pub(crate) timeout: Duration,
 
     /// Exit with 3 unless the peer looks like this kind of failure, `unreachable:CODE`, or `alive`.
@@ -59,7 +56,6 @@ pub(crate) struct ProbeArgs {
 
     /// `TCP_USER_TIMEOUT` of the probe user-timeout, which watches at least twice so long.
     #[arg(long, value_name = "D", default_value = "1s", value_parser = duration)]
-    #[serde(with = "time::in_json")]
     pub(crate) user_timeout: Duration,
 
     /// `TCP_KEEPIDLE`, `TCP_KEEPINTVL` (both in whole seconds) and `TCP_KEEPCNT` of the probe keepalive, which watches
@@ -74,44 +70,30 @@ pub(crate) struct ProbeArgs {
 
     /// How long to wait between the end of COMMAND and the probes: `kill` returns before a process is gone.
     #[arg(long, value_name = "D", default_value = "50ms", value_parser = pause, requires = "command")]
-    #[serde(skip)]
     pub(crate) settle: Duration,
 
     /// The command that makes the failure. Connections are opened first; the probes begin when it has ended.
     #[arg(last = true, value_name = "COMMAND", requires = "peers", conflicts_with = "fault")]
-    #[serde(skip)]
     pub(crate) command: Vec<OsString>,
     #[command(flatten)]
-    #[serde(skip)]
     pub(crate) tls: TlsArgs,
     #[command(flatten)]
-    #[serde(skip)]
     pub(crate) place: PlaceArgs,
 }
 
-/// What a request leaves out is as on the command line.
-impl Default for ProbeArgs {
-    fn default() -> Self {
-        Self::parse_from([""])
-    }
-}
-
 impl ProbeArgs {
-    /// Whether active faults are checked, and not any peers.
-    pub(crate) fn checks_faults(&self) -> bool {
-        self.peers.is_empty() || !self.fault.is_empty()
-    }
-
-    /// What was typed, as what it means to the probes.
-    pub(crate) fn options(&self) -> Options {
-        let open = self.established || !self.command.is_empty();
-        let usual = Probe::USUAL.into_iter().filter(|probe| open || !probe.opens_before());
-        Options {
+    pub(crate) fn request(&self) -> ProbeRequest {
+        ProbeRequest {
+            peers: self.peers.clone(),
+            fault: self.fault.clone(),
+            established: self.established || !self.command.is_empty(),
             timeout: self.timeout,
-            probes: if self.only.is_empty() { usual.collect() } else { self.only.clone() },
-            request: self.request.clone().unwrap_or(Request::HealthOverHttp),
+            expect: self.expect,
+            request: self.request.clone(),
+            only: self.only.clone(),
             user_timeout: self.user_timeout,
             keepalive: self.keepalive,
+            brief: self.brief,
         }
     }
 }
@@ -160,8 +142,13 @@ mod tests {
     }
 
     #[test]
+    fn a_session_request_has_the_defaults_of_the_command_line() {
+        assert_eq!(parse("probe").unwrap().request(), ProbeRequest::default());
+    }
+
+    #[test]
     fn open_connections_are_made_on_request_and_before_a_command() {
-        let probes = |line| parse(line).unwrap().options().probes;
+        let probes = |line| parse(line).unwrap().request().options().probes;
         assert!(!probes("probe a:1").contains(&Probe::Idle));
         assert!(probes("probe a:1 --established").contains(&Probe::Idle));
         assert!(probes("probe a:1 -- kill -9 1").contains(&Probe::Writing));

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use super::common::{PlaceArgs, TlsArgs};
 use super::lab::lab_name;
-use super::{PlaceArgs, TlsArgs};
 use crate::fault::PeerSpec;
 use crate::fault::time::duration;
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::TlsArgs;
+use super::common::TlsArgs;
 use super::lab::lab_name;
 
 #[derive(Debug, Clone, Args)]
@@ -16,7 +16,8 @@ pub(crate) struct RunArgs {
     pub(crate) play: PlayArgs,
 }
 
-/// How steps are played.
+/// The options that `run` and `storm` share.
+#[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 #[derive(Debug, Clone, Args)]
 pub(crate) struct PlayArgs {
     /// Leave a record in this directory, which must be empty or new.
@@ -42,6 +43,12 @@ pub(crate) struct PlayArgs {
     /// Capture the traffic of the nodes into the record, by tcpdump.
     #[arg(long, requires = "out")]
     pub(crate) pcap: bool,
+    /// Allow faults that cut your own SSH connection, the default gateway or the name server.
+    #[arg(long)]
+    pub(crate) allow_lockout: bool,
+    /// Allow faults in containers that use the host's network.
+    #[arg(long)]
+    pub(crate) allow_host_network: bool,
     #[command(flatten)]
     pub(crate) tls: TlsArgs,
 }

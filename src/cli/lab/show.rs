@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::cli::out::FORMAT;
 use crate::cli::out::Outcome;
-use crate::cli::shown::FORMAT;
 use crate::cli::table;
-use crate::cluster::{Live, Snapshot};
+use crate::cluster::{Live, Snapshot, View};
 use crate::lab::{self, EtcdStatus, Node, NodeStatus, Removed};
 
 /// A lab as it is now.
@@ -28,11 +28,12 @@ impl Status {
     /// What the agent sees of a member: one word, and more where it does not answer.
     fn health(&self, member: &str) -> (&'static str, Option<&str>) {
         let view = self.seen.as_ref().and_then(|seen| seen.view(member, Some("agent")));
-        match view.map(|view| (&view.answer.live, view.has_quorum())) {
+        match view.map(|view| (&view.answer.live, view.quorum())) {
             None => ("silent", Some("there is no agent to ask from")),
-            Some((_, true)) => ("healthy", None),
-            Some((Live::No(why) | Live::Unknown(why), _)) => ("silent", Some(why)),
-            Some((Live::Yes | Live::PeerPort, _)) => ("no-quorum", None),
+            Some((_, Some(true))) => ("healthy", None),
+            Some((Live::No(why), _)) => ("silent", Some(why)),
+            Some((_, Some(false))) => ("no-quorum", None),
+            Some((_, None)) => ("unknown", view.and_then(View::reason)),
         }
     }
 }

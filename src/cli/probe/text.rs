@@ -7,7 +7,7 @@ use comfy_table::CellAlignment;
 
 use crate::cli::table;
 use crate::fault::observation::{Observation, Outcome, Probe, QueuedError, What};
-use crate::fault::signature::Verdict;
+use crate::fault::verdict::Verdict;
 use crate::probe::Report;
 
 /// Everything that is printed.

@@ -318,7 +318,7 @@ fn by_sudo_a_file_that_is_found_can_do_what_its_user_can() {
         format!(
             "[nodes.a]\nnetns = \"{place}\"\nlog = \"{secret}\"\ncheck = {{ command = \"id -un >>check\" }}\n\
              commands = {{ pause = \"id -un >>pause\", resume = \"id -un >>pause\" }}\n\
-             [nodes.b]\nvia = \"sh -c 'id -un >>via'\"\n[nodes.c]\nnetns = \"{place}\"\nkey = \"{secret}\"\n\
+             [nodes.b]\nvia = \"sh -c 'id -un >>via'\"\n[nodes.c]\nnetns = \"{place}\"\ncheck = \"etcd\"\nkey = \"{secret}\"\n\
              cert = \"{secret}\"\n"
         ),
     );
@@ -329,7 +329,7 @@ fn by_sudo_a_file_that_is_found_can_do_what_its_user_can() {
     assert_eq!([who("check"), who("pause"), who("via")], ["", "", ""]);
     let refused = user.sudo(&["dead-host", "b", "--for", "1s"]);
     assert!(!refused.status.success() && who("via") == format!("{}\n", user.name), "{refused:?}");
-    let refused = user.sudo(&["dead-host", "c", "--for", "1s"]);
+    let refused = user.sudo(&["quorum"]);
     assert!(String::from_utf8_lossy(&refused.stderr).contains("Permission denied"), "{refused:?}");
     let own = std::fs::read_to_string(format!("{}/playdead.toml", user.home)).unwrap();
     home("playdead.toml", own.split("[nodes.b]").next().unwrap().to_owned());

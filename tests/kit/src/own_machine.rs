@@ -48,3 +48,9 @@ pub fn run(user: bool, script: &str) {
     let (said, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success() && said.ends_with("all done\n"), "{said}{errors}");
 }
+
+/// Like [`run`] as root, in an empty working directory and with the helpers of `cluster.sh`.
+#[track_caller]
+pub fn run_cluster(script: &str) {
+    run(false, &[include_str!("cluster.sh"), script].concat());
+}

@@ -1,15 +1,6 @@
 #!/usr/bin/env bash
-# Starts real clusters in the namespaces n1..n4, which have the addresses 10.0.0.1..4 on one bridge. Needs root, a
-# private /run and `eventually`. The functions return before the cluster is ready.
-
-# spawn N NAME COMMAND...: starts a server in nN, with its log in /run/nN-NAME.log. /run/nN.pid holds the pid of the
-# server that was started last.
-spawn() {
-  ip netns exec "n$1" "${@:3}" </dev/null >"/run/n$1-$2.log" 2>&1 &
-  echo $! >"/run/n$1.pid"
-  # Otherwise a plain `wait` would hang.
-  disown
-}
+# Starts real clusters in the namespaces n1..n4, which have the addresses 10.0.0.1..4 on one bridge. Needs the
+# helpers of tests/kit/src/cluster.sh. The functions return before the cluster is ready.
 
 # Servers consul1..3 and the client agent consul4. n3 serves HTTP on 127.0.0.1 only, which is Consul's default.
 # By default, autopilot would remove an isolated server from the voters.
@@ -117,5 +108,18 @@ start_patroni() {
     # PostgreSQL refuses to run as root. The IPC namespace frees its System V shared memory when it is killed.
     spawn "$i" patroni unshare --ipc --wd "/run/patroni$i" \
       setpriv --reuid postgres --regid postgres --clear-groups --reset-env patroni patroni.yml
+  done
+}
+
+# Two voters and the observer n3. A server without a quorum switches to read-only mode.
+start_zookeeper() {
+  local i
+  for i in 1 2 3; do
+    mkdir "/run/zk$i"
+    echo "$i" >"/run/zk$i/myid"
+    printf '%s\n' tickTime=500 initLimit=50 syncLimit=10 clientPort=2181 admin.enableServer=false "dataDir=/run/zk$i" \
+      server.1=10.0.0.1:2888:3888 server.2=10.0.0.2:2888:3888 server.3=10.0.0.3:2888:3888:observer >"/run/zk$i/zoo.cfg"
+    spawn "$i" zookeeper java -Xmx64m -XX:TieredStopAtLevel=1 -XX:-UsePerfData -Dreadonlymode.enabled=true \
+      -cp /usr/share/java/zookeeper.jar org.apache.zookeeper.server.quorum.QuorumPeerMain "/run/zk$i/zoo.cfg"
   done
 }

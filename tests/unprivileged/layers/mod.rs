@@ -1,12 +1,13 @@
 //! The arrows that are never drawn, read from every path that the sources write, and the few other things that only
 //! certain files may do.
 
+mod cycles;
 mod paths;
 
 use paths::{Found, Source, blank, sources};
 
 /// Each layer, and those of the others that it may use; `error` is for all. `cli` is where all of them meet.
-const LAYERS: [(&str, &[&str]); 12] = [
+const LAYERS: [(&str, &[&str]); 13] = [
     ("error", &[]),
     ("fault", &[]),
     ("nft", &["fault"]),
@@ -16,9 +17,10 @@ const LAYERS: [(&str, &[&str]); 12] = [
     ("api", &["fault", "inject", "linux", "nft", "probe"]),
     ("lab", &["linux"]),
     ("cluster", &["fault", "inject", "lab", "linux", "nft"]),
+    ("ops", &["cluster", "fault", "inject", "lab", "linux", "probe"]),
     ("record", &["linux"]),
-    ("scenario", &["cluster", "fault", "inject", "lab", "linux", "probe", "record"]),
-    ("cli", &["api", "cluster", "fault", "inject", "lab", "linux", "nft", "probe", "record", "scenario"]),
+    ("scenario", &["cluster", "fault", "inject", "lab", "linux", "ops", "record"]),
+    ("cli", &["api", "cluster", "fault", "inject", "lab", "linux", "nft", "ops", "probe", "record", "scenario"]),
 ];
 
 /// What reads, writes, starts or waits for something outside the process.
@@ -151,7 +153,7 @@ fn no_other_program_writes_rules_or_links_for_us() {
 /// `--then`, the commands of scenarios and of nodes, and checks: what people wrote for a shell, in their words alone.
 #[test]
 fn a_shell_is_started_only_for_what_was_written_for_one() {
-    let expected = ["cli/hold.rs", "cluster/command.rs", "cluster/via.rs", "scenario/job.rs"];
+    let expected = ["cli/hold.rs", "cluster/health/command.rs", "cluster/via.rs", "scenario/job.rs"];
     let expected = expected.map(|file| format!("src/{file}"));
     let starts = |source: &Source| {
         let text = blank(&source.text, false);

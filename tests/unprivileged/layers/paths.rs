@@ -65,7 +65,7 @@ impl Source {
     }
 
     /// The module that this file is, from `crate` on.
-    fn module(&self) -> Vec<String> {
+    pub(crate) fn module(&self) -> Vec<String> {
         let name = self.name.trim_start_matches("src/").trim_end_matches(".rs");
         let words = name.split('/').filter(|word| !["mod", "lib", "main"].contains(word));
         std::iter::once("crate").chain(words).map(str::to_owned).collect()

@@ -1,0 +1,89 @@
+//! Parses the steps of a scenario that use command-line syntax.
+
+use std::ffi::OsString;
+
+use anyhow::{Result, bail};
+
+use crate::cli::args::{CommitArgs, FaultCommand, TlsArgs, Verb};
+use crate::cli::parse::{one_line, parse};
+use crate::error::Usage;
+use crate::fault::{Lifetime, PartitionRequest};
+use crate::scenario::{FaultStep, Injection, ProbeStep, StepParser, Then};
+
+pub(super) const PARSER: StepParser = StepParser { injection, probe };
+
+fn injection(text: &str, seed: u64) -> Result<Injection> {
+    let not_a_fault = || Usage("a fault begins with its kind: dead-host, dead-process, ...".into());
+    let verb = parse_step(text, None)?;
+    if !matches!(verb, Verb::Partition(_)) && verb.fault().is_none() {
+        bail!(not_a_fault());
+    }
+    let verb = parse_step(text, Some(seed))?;
+    if let Verb::Partition(args) = &verb {
+        let lifetime = lifetime(&args.commit)?;
+        if args.commit.schedule().is_some() {
+            bail!(unsupported("--up", "repeat the partition step instead"));
+        }
+        if args.lab.is_some() || args.nodes.is_some() {
+            bail!(Usage("a partition is between the nodes of the scenario: name no others".into()));
+        }
+        return Ok(Injection::Partition(PartitionRequest { lifetime, ..args.request() }));
+    }
+    let FaultCommand { kind, args, then } = verb.fault().ok_or_else(not_a_fault)?;
+    let (mut request, lifetime, flap) = (args.request(kind), lifetime(&args.commit)?, args.commit.schedule());
+    match flap {
+        Some(_) if !args.commit.flap.flap => bail!(unsupported("--up", "write `flap = \"KIND PEER...\"`")),
+        Some(_) => {}
+        None => request.lifetime = lifetime,
+    }
+    request.check().map_err(Usage)?;
+    let then = then.map(|command| Then::Run(command.to_string_lossy().into_owned()));
+    Ok(Injection::Fault(FaultStep { request, flap, then, places: args.place.places() }))
+}
+
+fn probe(text: &str) -> Result<ProbeStep> {
+    let Verb::Probe(args) = parse_step(text, None)? else {
+        bail!(Usage("write PEER:PORT and the options of probe".into()))
+    };
+    if !args.command.is_empty() || args.brief {
+        bail!(Usage("-- COMMAND and --brief are not allowed in a step".into()));
+    }
+    let request = args.request();
+    if request.verifies_faults() {
+        bail!(Usage("a probe step needs PEER:PORT".into()));
+    }
+    Ok(ProbeStep { request, places: args.place.places() })
+}
+
+/// Splits the text as a shell does. A `--seed` in the text overrides `seed`.
+fn parse_step(text: &str, seed: Option<u64>) -> Result<Verb> {
+    let arguments = shlex::split(text).ok_or_else(|| Usage("a quotation mark is not closed".into()))?;
+    if arguments.is_empty() {
+        bail!(Usage("it is empty".into()));
+    }
+    let seed = seed.map(|seed| format!("--seed={}", seed & u64::from(u32::MAX)));
+    let arguments = std::iter::once("playdead".to_owned()).chain(seed).chain(arguments);
+    let verb = parse(arguments.map(OsString::from)).map_err(|error| Usage(one_line(&error)))?.verb;
+    if verb.tls().is_some_and(|tls| *tls != TlsArgs::default()) {
+        bail!(Usage("--cacert, --cert and --key are not allowed in a step: give them to run".into()));
+    }
+    Ok(verb)
+}
+
+/// Rejects the lifetime options that a scenario expresses in its own way.
+fn lifetime(args: &CommitArgs) -> Result<Lifetime> {
+    let options = [
+        (args.dry_run, "--dry-run", "give it to run"),
+        (args.hold, "--hold", "a scenario holds its faults anyway"),
+        (args.at.is_some(), "--at", "give the step an at"),
+        (!args.run.command.is_empty(), "-- COMMAND", "make it a step of its own"),
+    ];
+    match options.iter().find(|(is_given, ..)| *is_given) {
+        Some((_, option, advice)) => bail!(unsupported(option, advice)),
+        None => Ok(args.lease.map_or(Lifetime::Held, Lifetime::Lease)),
+    }
+}
+
+fn unsupported(option: &str, advice: &str) -> Usage {
+    Usage(format!("{option} is not allowed in this step: {advice}"))
+}

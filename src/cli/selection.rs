@@ -1,0 +1,127 @@
+//! The nodes and namespaces that a command line selects.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Error, Result, bail};
+
+use super::args::{PlaceArgs, Verb};
+use super::out;
+use crate::cluster::{self, Cluster, NodesFile, OtherNames};
+use crate::error::Usage;
+use crate::fault::{Host, PeerSpec};
+use crate::linux::machine::allow_more_files;
+use crate::ops::{Place, Scope, Targets};
+
+pub(super) struct Selection {
+    pub(super) file: Option<NodesFile>,
+    /// The nodes of the file.
+    pub(super) cluster: Cluster,
+    pub(super) places: Vec<Place>,
+}
+
+impl Selection {
+    pub(super) fn of(verb: &Verb) -> Result<Self> {
+        let args = verb.place();
+        let file = match &args.nodes {
+            Some(path) => Some(NodesFile::read(path).map_err(|error| as_usage_error(path, error))?),
+            None if needs_nodes(verb, &args) => find_nodes_file()?,
+            None => None,
+        };
+        let other_names = if args.nodes.is_some() { OtherNames::Rejected } else { OtherNames::InLab(None) };
+        let cluster = Cluster::new(file.iter().flat_map(|file| file.nodes.clone()).collect(), other_names);
+        Ok(Self { file, cluster, places: args.places() })
+    }
+
+    /// The nodes of the file, or else of a lab.
+    pub(super) fn into_cluster(self, lab: Option<&str>) -> Result<Cluster> {
+        if self.file.is_some() {
+            Ok(self.cluster)
+        } else {
+            Ok(Cluster::new(cluster::lab_nodes(lab)?, OtherNames::Rejected))
+        }
+    }
+
+    /// The named places, or else the current namespace.
+    pub(super) fn targets(&self) -> Result<Targets> {
+        self.locate(&self.places)
+    }
+
+    fn locate(&self, places: &[Place]) -> Result<Targets> {
+        Targets::locate(&self.cluster, places, |place| place.open(&self.cluster))
+    }
+
+    /// The file of `--nodes`, if no place is named. A file that was only found never decides where a command acts.
+    fn implied_by_file(&self) -> Option<&NodesFile> {
+        self.file.as_ref().filter(|file| !file.is_found && self.places.is_empty())
+    }
+
+    /// With `--nodes` and no place, a fault is injected on the nodes that are its peers.
+    pub(super) fn fault_targets(&self, peers: &[PeerSpec]) -> Result<Targets> {
+        let Some(file) = self.implied_by_file() else { return self.targets() };
+        let node = |peer: &PeerSpec| match &peer.host {
+            Host::Name(name) => file.nodes.iter().find(|node| node.name == *name && node.location.is_some()),
+            _ => None,
+        };
+        let mut places: Vec<_> = peers.iter().filter_map(node).map(|node| Place::Node(node.name.clone())).collect();
+        if !places.is_empty() && places.len() < peers.len() {
+            bail!(Usage("only some of the peers are nodes; choose where to inject the fault with --node NODE".into()));
+        }
+        places.dedup();
+        self.locate(&places)
+    }
+
+    /// Where to look for existing faults: the named places, else the running nodes of `--nodes`, else `default`.
+    pub(super) fn scope(&self, default: Scope) -> Result<Scope> {
+        allow_more_files();
+        let Some(file) = self.implied_by_file() else {
+            return if self.places.is_empty() { Ok(default) } else { self.targets().map(Scope::Named) };
+        };
+        let mut places = Vec::new();
+        for node in &file.nodes {
+            match self.cluster.target(&node.name) {
+                Err(error) if node.via().is_none() => out::note(&format!("left out: {error:#}")),
+                _ => places.push(Place::Node(node.name.clone())),
+            }
+        }
+        if places.is_empty() {
+            bail!("none of the nodes in {} exists now", file.path.display());
+        }
+        self.locate(&places).map(Scope::AllNodes)
+    }
+}
+
+/// Reads `$PLAYDEAD_NODES`, or else `playdead.toml` in this directory or a parent.
+pub(super) fn find_nodes_file() -> Result<Option<NodesFile>> {
+    let from_env = std::env::var_os("PLAYDEAD_NODES").filter(|path| !path.is_empty()).map(PathBuf::from);
+    let found = from_env.or_else(|| {
+        let directory = std::env::current_dir().ok()?;
+        directory.ancestors().map(|directory| directory.join("playdead.toml")).find(|path| path.is_file())
+    });
+    let Some(path) = found else { return Ok(None) };
+    log::debug!("found the nodes file {}", path.display());
+    let file = NodesFile::read_found(&path).map_err(|error| as_usage_error(&path, error))?;
+    if file.is_none() {
+        let path = path.display();
+        out::note(&format!("ignored: other users can write {path}; if you trust it, use --nodes {path}"));
+    }
+    Ok(file)
+}
+
+/// Whether to search for a nodes file. `heal` and `status` must not depend on the working directory.
+fn needs_nodes(verb: &Verb, place: &PlaceArgs) -> bool {
+    let has_name = |peers: &[PeerSpec]| peers.iter().any(|peer| matches!(peer.host, Host::Name(_)));
+    let names_node = !place.node.is_empty();
+    match verb {
+        Verb::Partition(args) => args.lab.is_none(),
+        Verb::Quorum(args) => args.lab.is_none() && (args.cluster.is_none() || names_node),
+        // A session reads no files, and a scenario searches only if it has no nodes.
+        Verb::Session(_) | Verb::Run(_) | Verb::Storm(_) => false,
+        Verb::Probe(args) => names_node || has_name(&args.peers),
+        verb => names_node || verb.fault().is_some_and(|fault| has_name(&fault.args.peers)),
+    }
+}
+
+/// A Compose project that is not running is not a mistake in the arguments.
+fn as_usage_error(path: &Path, error: Error) -> Error {
+    if cluster::is_compose(path) { error } else { Usage(format!("{error:#}")).into() }
+}

@@ -1,0 +1,82 @@
+//! The stdin and stdout of a session.
+
+use std::io::{BufRead, BufReader, Read};
+use std::os::fd::AsFd;
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::time::Duration;
+
+use anyhow::Result;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use serde_json::{Map, Value, json};
+
+use crate::cli::out;
+use crate::cluster::protocol::Reply;
+use crate::error::{Usage, exit_code};
+use crate::linux::thread::start;
+use crate::record;
+
+const MAX_LINE_BYTES: u64 = 1 << 24;
+
+pub(super) struct Channel {
+    lines: Receiver<Vec<u8>>,
+    /// The `id` of the last request, which its reply repeats.
+    id: Option<Value>,
+    exits_with_reader: bool,
+}
+
+impl Channel {
+    /// Reads on a thread, so that receiving can time out.
+    pub(super) fn open() -> Result<Self> {
+        let (send, lines) = sync_channel(16);
+        start(move || {
+            let mut input = BufReader::new(std::io::stdin());
+            loop {
+                let mut line = Vec::new();
+                let read = input.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut line);
+                if !read.is_ok_and(|length| length > 0) || (!line.trim_ascii().is_empty() && send.send(line).is_err()) {
+                    return;
+                }
+            }
+        })?;
+        Ok(Self { lines, id: None, exits_with_reader: false })
+    }
+
+    /// Returns `None` at EOF or on timeout.
+    pub(super) fn receive(&mut self, timeout: Option<Duration>) -> Option<Result<Map<String, Value>, Usage>> {
+        let line = timeout.map_or_else(|| self.lines.recv().ok(), |timeout| self.lines.recv_timeout(timeout).ok())?;
+        let mut request = serde_json::from_slice::<Map<String, Value>>(&line).map_err(|error| invalid(&error));
+        self.id = request.as_mut().ok().and_then(|request| request.remove("id"));
+        Some(request)
+    }
+
+    /// Returns whether the client still reads.
+    pub(super) fn reply(&self, result: Result<Value>) -> Result<bool> {
+        let reply = match result {
+            Ok(ok) => Reply::Done { ok },
+            Err(error) => Reply::Failed { error: record::line(&format!("{error:#}")), code: exit_code(&error) },
+        };
+        let mut reply = json!(reply);
+        if let Some(id) = &self.id {
+            reply["id"] = id.clone();
+        }
+        out::print_while_read(&out::json(&reply))
+    }
+
+    /// From now on, the process exits as soon as the client closes stdout. The kernel then removes the held faults.
+    pub(super) fn exit_with_reader(&mut self) -> Result<()> {
+        if !std::mem::replace(&mut self.exits_with_reader, true) {
+            start(|| {
+                let stdout = std::io::stdout();
+                // `poll` always reports errors and hangups.
+                let mut reader = [PollFd::new(stdout.as_fd(), PollFlags::empty())];
+                while !matches!(poll(&mut reader, PollTimeout::NONE), Ok(1..)) {}
+                std::process::exit(0);
+            })?;
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn invalid(error: &serde_json::Error) -> Usage {
+    Usage(format!("invalid request: {error}"))
+}

@@ -1,0 +1,88 @@
+//! The result of a health check. Every question has three answers: yes, no and unknown.
+//!
+//! "No" needs evidence from the member or the network. A query that could not be made or understood is "unknown".
+
+use serde::{Deserialize, Serialize};
+
+use super::endpoint::QueryError;
+
+/// Whether a member's process responds. The text is the reason, for display only.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", tag = "answer", content = "why")]
+pub(crate) enum Live {
+    Yes,
+    /// Only its peer port responds, as with an etcd that has restarted and has not yet found a quorum.
+    PeerPort,
+    No(String),
+    Unknown(String),
+}
+
+/// Whether the cluster has a quorum that includes a member. The text is the reason, for display only.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", tag = "answer", content = "why")]
+pub(crate) enum Quorum {
+    Yes,
+    No(String),
+    Unknown(String),
+}
+
+/// What one member reported. It refers to other members by id, name or `IP:PORT`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Answer {
+    pub(crate) live: Live,
+    pub(crate) quorum: Quorum,
+    /// The member's own id in the cluster.
+    pub(crate) id: Option<String>,
+    pub(crate) leader: Option<String>,
+    /// The term or epoch of that leader.
+    pub(crate) term: Option<u64>,
+    /// Whether the member counts towards a quorum.
+    #[serde(default)]
+    pub(crate) voter: Option<bool>,
+    /// The members that it knows to have no vote.
+    #[serde(default)]
+    pub(crate) non_voters: Vec<String>,
+    /// Its quorum answer may come from a cache, and counts only while the member reaches the leader.
+    #[serde(default)]
+    pub(crate) must_reach_leader: bool,
+}
+
+impl Answer {
+    pub(crate) fn new(live: Live, quorum: Quorum) -> Self {
+        Self {
+            live,
+            quorum,
+            id: None,
+            leader: None,
+            term: None,
+            voter: None,
+            non_voters: Vec::new(),
+            must_reach_leader: false,
+        }
+    }
+
+    pub(crate) fn down(reason: String) -> Self {
+        Self::new(Live::No(reason.clone()), Quorum::No(reason))
+    }
+
+    pub(crate) fn unknown(reason: String) -> Self {
+        Self::new(Live::Unknown(reason.clone()), Quorum::Unknown(reason))
+    }
+
+    /// The answer when the first request to a member fails.
+    pub(crate) fn from_error(error: &QueryError) -> Self {
+        let reason = error.to_string();
+        match error {
+            QueryError::Refused | QueryError::Unreachable(_) | QueryError::Timeout(_) => Self::down(reason),
+            QueryError::Tls(_) | QueryError::Unexpected(_) => Self::new(Live::Yes, Quorum::Unknown(reason)),
+            QueryError::Closed(_) | QueryError::Local(_) => Self::unknown(reason),
+        }
+    }
+}
+
+impl Quorum {
+    /// The answer when the request that tests the quorum fails. A local error stays an error.
+    pub(super) fn from_error(error: QueryError) -> Result<Self, QueryError> {
+        if matches!(error, QueryError::Local(_)) { Err(error) } else { Ok(Answer::from_error(&error).quorum) }
+    }
+}

@@ -1,0 +1,23 @@
+//! Health checks: how one member of each supported system is queried.
+//!
+//! A new check is a file that implements `Driver`, and an entry in `registry`.
+
+mod answer;
+mod driver;
+mod endpoint;
+mod http;
+mod http_client;
+mod presets;
+mod registry;
+mod sentinel;
+mod tcp;
+mod tls;
+mod zookeeper;
+
+pub(super) mod etcd;
+
+pub(crate) use answer::{Answer, Live, Quorum};
+pub(crate) use driver::Question;
+pub(crate) use endpoint::{Access, Endpoint, QueryError, first_to_accept};
+pub(crate) use registry::Check;
+pub(crate) use tls::TlsFiles;

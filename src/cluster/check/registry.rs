@@ -1,0 +1,43 @@
+//! The list of health checks.
+
+use serde::{Deserialize, Serialize};
+
+use super::driver::{Driver, Question};
+use super::{etcd, http, presets, sentinel, tcp, zookeeper};
+
+/// The `check` of a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Check {
+    Etcd,
+    Zookeeper,
+    Consul,
+    Cockroachdb,
+    Patroni,
+    Nats,
+    RedisSentinel,
+    Tcp,
+    Http(http::Paths),
+    /// A shell command that succeeds if there is a quorum. Liveness is checked as for `Tcp`.
+    Command(String),
+}
+
+impl Check {
+    pub(crate) fn driver(&self) -> &dyn Driver {
+        match self {
+            Self::Etcd => &etcd::Etcd,
+            Self::Zookeeper => &zookeeper::Zookeeper,
+            Self::Consul => &presets::CONSUL,
+            Self::Cockroachdb => &presets::COCKROACHDB,
+            Self::Patroni => &presets::PATRONI,
+            Self::Nats => &presets::NATS,
+            Self::RedisSentinel => &sentinel::Sentinel,
+            Self::Tcp | Self::Command(_) => &tcp::Tcp,
+            Self::Http(paths) => paths,
+        }
+    }
+
+    pub(crate) fn can_answer(&self, question: Question) -> bool {
+        matches!((self, question), (Self::Command(_), Question::Quorum)) || self.driver().can_answer(question)
+    }
+}

@@ -1,0 +1,126 @@
+//! The Redis Sentinel check. The leader is the node that runs the Redis master.
+
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Take};
+use std::net::{IpAddr, SocketAddr};
+
+use super::answer::{Answer, Live, Quorum};
+use super::driver::{DefaultPorts, Driver, Question};
+use super::endpoint::{Credentials, Endpoint, QueryError, Stream};
+
+const MAX_RESPONSE_BYTES: u64 = 1 << 20;
+
+pub(super) struct Sentinel;
+
+impl Driver for Sentinel {
+    fn can_answer(&self, question: Question) -> bool {
+        question != Question::Voter
+    }
+
+    fn query(&self, endpoint: &Endpoint) -> Result<Answer, QueryError> {
+        let mut client = Client { stream: BufReader::new(endpoint.connect()?.take(MAX_RESPONSE_BYTES)), endpoint };
+        if let (Reply::Error(_), Some(credentials)) = (client.call(&["PING"])?, &endpoint.access.credentials) {
+            client.call(&["AUTH", &credentials.password])?.values()?;
+        }
+        let name = match &endpoint.access.master_name {
+            Some(name) => name.clone(),
+            None => only_master(&client.call(&["SENTINEL", "MASTERS"])?.values()?)?,
+        };
+        let quorum = match client.call(&["SENTINEL", "CKQUORUM", &name])? {
+            Reply::Error(error) if error.starts_with("NOQUORUM") => {
+                Quorum::No(error.split('.').next().unwrap_or(&error).to_owned())
+            }
+            reply => reply.values().map(|_| Quorum::Yes)?,
+        };
+        let master = client.call(&["SENTINEL", "MASTER", &name])?.values()?;
+        let term = fields(&master, "config-epoch").next().and_then(|epoch| epoch.parse().ok());
+        Ok(Answer { leader: working_master(&master), term, ..Answer::new(Live::Yes, quorum) })
+    }
+
+    fn default_ports(&self) -> DefaultPorts {
+        DefaultPorts { client: Some(26379), peer: Some(26379) }
+    }
+
+    fn credentials_from_env(&self) -> Option<Credentials> {
+        Some(Credentials { user: None, password: std::env::var("REDISCLI_AUTH").ok()? })
+    }
+}
+
+/// The values of a key in a list of alternating keys and values.
+fn fields<'a>(list: &'a [String], key: &str) -> impl Iterator<Item = &'a str> {
+    list.chunks_exact(2).filter(move |pair| pair[0] == key).map(|pair| pair[1].as_str())
+}
+
+fn only_master(masters: &[String]) -> Result<String, QueryError> {
+    match fields(masters, "name").collect::<Vec<_>>()[..] {
+        [name] => Ok(name.to_owned()),
+        [] => Err(QueryError::Unexpected("the sentinel monitors no master".into())),
+        ref names => Err(QueryError::Unexpected(format!("set master-name to one of {}", names.join(", ")))),
+    }
+}
+
+/// A sentinel keeps reporting a master that is down until the failover has finished.
+fn working_master(master: &[String]) -> Option<String> {
+    let field = |key: &str| fields(master, key).next();
+    let (host, port) = (field("ip")?, field("port")?.parse().ok()?);
+    let address = host.parse::<IpAddr>().map_or_else(|_| host.to_owned(), |ip| SocketAddr::new(ip, port).to_string());
+    (field("flags")? == "master").then_some(address)
+}
+
+/// A RESP2 reply, with arrays flattened.
+enum Reply {
+    Values(Vec<String>),
+    Error(String),
+}
+
+impl Reply {
+    fn values(self) -> Result<Vec<String>, QueryError> {
+        match self {
+            Self::Values(values) => Ok(values),
+            Self::Error(error) if error.starts_with("NOAUTH") => {
+                Err(QueryError::Unexpected("the sentinel needs a password; set REDISCLI_AUTH".into()))
+            }
+            Self::Error(error) => Err(QueryError::Unexpected(format!("{error:.200}"))),
+        }
+    }
+}
+
+struct Client<'a> {
+    stream: BufReader<Take<Box<dyn Stream>>>,
+    endpoint: &'a Endpoint<'a>,
+}
+
+impl Client<'_> {
+    fn call(&mut self, command: &[&str]) -> Result<Reply, QueryError> {
+        let arguments: Vec<_> =
+            command.iter().map(|argument| format!("${}\r\n{argument}\r\n", argument.len())).collect();
+        let request = format!("*{}\r\n{}", command.len(), arguments.concat());
+        let sent = self.stream.get_mut().get_mut().write_all(request.as_bytes());
+        sent.and_then(|()| self.read_reply()).map_err(|error| self.endpoint.classify(&error))
+    }
+
+    /// No value in the replies to our commands contains a line break.
+    fn read_reply(&mut self) -> io::Result<Reply> {
+        let invalid = || io::Error::other("the server does not speak the Redis protocol");
+        let (mut values, mut remaining) = (Vec::new(), 1u64);
+        while remaining > 0 {
+            remaining -= 1;
+            match self.read_line()?.split_at_checked(1).ok_or_else(invalid)? {
+                ("-", error) => return Ok(Reply::Error(error.to_owned())),
+                ("+" | ":", value) => values.push(value.to_owned()),
+                ("$" | "*", "-1") => values.push(String::new()),
+                ("$", _) => values.push(self.read_line()?),
+                ("*", count) => remaining += u64::from(count.parse::<u32>().map_err(|_| invalid())?),
+                _ => return Err(invalid()),
+            }
+        }
+        Ok(Reply::Values(values))
+    }
+
+    fn read_line(&mut self) -> io::Result<String> {
+        let mut line = String::new();
+        if self.stream.read_line(&mut line)? == 0 {
+            return Err(ErrorKind::UnexpectedEof.into());
+        }
+        Ok(line.trim_end().to_owned())
+    }
+}

@@ -1,0 +1,56 @@
+//! The quorum answer of `check = { command = ... }`.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::process::{Command, ExitStatus, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+
+use crate::cluster::check::{QueryError, Quorum};
+use crate::cluster::node::Node;
+use crate::cluster::via::{Via, script};
+use crate::linux::child::{kill_group, wait};
+use crate::linux::privilege::in_own_session;
+
+/// Runs the command in the namespace of the calling thread, or on the host of a `via` node.
+pub(super) fn quorum(node: &Node, command: &str, timeout: Duration) -> Quorum {
+    let status = match run(node, command, timeout) {
+        Ok(Some(status)) => status,
+        Ok(None) => return Quorum::No(format!("the check gave {}", QueryError::Timeout(timeout))),
+        Err(error) => return Quorum::Unknown(format!("{error:#}")),
+    };
+    match (status.code(), node.via()) {
+        (Some(0), _) => Quorum::Yes,
+        (Some(126 | 127), _) => {
+            Quorum::Unknown(format!("the check command was not found or is not executable ({status})"))
+        }
+        (Some(255), Some(via)) => Quorum::Unknown(format!("{via} failed ({status})")),
+        _ => Quorum::No(format!("the check ended with {status}")),
+    }
+}
+
+/// Returns `None` after killing a command that timed out.
+fn run(node: &Node, command: &str, timeout: Duration) -> Result<Option<ExitStatus>> {
+    let env = BTreeMap::from([
+        ("PLAYDEAD_NODE".to_owned(), node.name.clone()),
+        ("PLAYDEAD_ADDRESS".to_owned(), node.addresses.first().map_or_else(String::new, ToString::to_string)),
+        ("PLAYDEAD_PORT".to_owned(), node.client_port.map_or_else(String::new, |port| port.to_string())),
+    ]);
+    let mut shell = node.via().map_or_else(|| Command::new("sh"), Via::shell);
+    if node.via().is_none() {
+        in_own_session(shell.args(["-c", command]).envs(&env).current_dir(&node.directory));
+    }
+    node.privilege()?.apply(shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()));
+    let mut child = shell.spawn().context("cannot run sh")?;
+    // A remote command is killed when its stdin closes.
+    let mut stdin = child.stdin.take().filter(|_| node.via().is_some());
+    if let Some(stdin) = &mut stdin {
+        stdin.write_all(script(command, &env).as_bytes()).context("cannot send the command to sh")?;
+    }
+    let status = wait(&mut child, Instant::now() + timeout)?;
+    if status.is_none() {
+        kill_group(&mut child);
+    }
+    Ok(status)
+}

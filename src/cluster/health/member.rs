@@ -1,0 +1,183 @@
+//! Checks one member from a namespace of this host.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, bail};
+
+use super::command;
+use crate::cluster::check::{Answer, Check, Endpoint, Live, QueryError, Question, Quorum, first_to_accept};
+use crate::cluster::node::{Location, Node};
+use crate::cluster::protocol::HealthQuery;
+use crate::cluster::view::{PeerReachability, View};
+use crate::error::Usage;
+use crate::fault::shares::{NodeFacts, is_routable};
+use crate::inject::node_facts;
+use crate::linux::netns::NetNs;
+use crate::linux::thread::{at_once, start_in};
+
+/// The remote side of a health check: the view of the member that lives in `ns`.
+pub(crate) fn answer_query(ns: &NetNs, query: &HealthQuery) -> Result<View> {
+    if query.members.iter().any(|member| member.check_command().is_some()) {
+        bail!(Usage("a session runs no commands".into()));
+    }
+    let node = query.members.iter().find(|member| member.name == query.itself).context("unknown member")?;
+    own_view(node, ns, &node_facts(&node.name, ns)?, &query.members, query.timeout)
+}
+
+/// Checks a member from its own namespace.
+pub(super) fn own_view(
+    node: &Node,
+    ns: &NetNs,
+    facts: &NodeFacts,
+    members: &[Node],
+    timeout: Duration,
+) -> Result<View> {
+    let others: Vec<_> = members.iter().filter(|other| other.name != node.name).collect();
+    let has_address_here =
+        |node: &Node| node.addresses.iter().any(|address| !is_routable(address) || facts.has_address(address));
+    let mut node = node.clone();
+    if node.addresses.is_empty() {
+        node.addresses = facts.detected().into_iter().chain([Ipv4Addr::LOCALHOST.into()]).collect();
+    }
+    let owns_loopback = has_address_here(&node) && !others.iter().any(|other| has_address_here(other));
+    let query = MemberQuery { node: &node, server_ns: Some(ns), timeout, vantage: Vantage::Own { owns_loopback } };
+    let (mut answer, able) = both(|| query.run_in(ns), || ns.run(|| reach(&others, timeout))?)?;
+
+    let is_down = matches!(answer.live, Live::No(_));
+    let is_container = matches!(&node.location, Some(Location::Local(selector)) if selector.is_container());
+    if is_down && is_container && !has_address_here(&node) && !facts.detected().is_empty() {
+        answer =
+            Answer::unknown("the container does not have the node's addresses; omit them to follow restarts".into());
+    }
+    let able = able.map(|able| PeerReachability { serves: !is_down, needs: members.len() / 2 + 1, ..able });
+    Ok(View { node: node.name, from: None, answer, able })
+}
+
+/// Checks a member from the namespace of an observer.
+pub(super) fn observe(node: &Node, from: &NetNs, server_ns: Option<&NetNs>, timeout: Duration) -> Result<Answer> {
+    MemberQuery { node, server_ns, timeout, vantage: Vantage::Observer }.run_in(from)
+}
+
+/// Connects to the peer ports of the other members. Returns `None` if one of them has none.
+fn reach(others: &[&Node], timeout: Duration) -> Result<Option<PeerReachability>> {
+    if others.iter().any(|other| other.peer_port.is_none()) {
+        return Ok(None);
+    }
+    let results =
+        at_once(others.iter().map(|other| || Ok(first_to_accept(&other.peer_addresses(), timeout))).collect());
+    let mut able = PeerReachability::default();
+    for (other, result) in others.iter().zip(results) {
+        match result? {
+            Ok(_) => able.reaches.push(other.name.clone()),
+            Err(error @ QueryError::Local(_)) => bail!(error),
+            Err(error) => able.misses.push((other.name.clone(), error.to_string())),
+        }
+    }
+    Ok(Some(able))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Vantage {
+    /// `owns_loopback`: no other member is in the namespace, so a server on loopback can only be this one.
+    Own {
+        owns_loopback: bool,
+    },
+    Observer,
+}
+
+struct MemberQuery<'a> {
+    node: &'a Node,
+    server_ns: Option<&'a NetNs>,
+    timeout: Duration,
+    vantage: Vantage,
+}
+
+impl MemberQuery<'_> {
+    fn run_in(&self, ns: &NetNs) -> Result<Answer> {
+        let check = self.node.check.as_ref().context("the node has no check")?;
+        let over_network = || ns.run(|| self.query_ports(check))?;
+        if let Some(text) = self.node.check_command() {
+            let (answer, quorum) =
+                both(over_network, || ns.run_with_etc(|| command::quorum(self.node, text, self.timeout)))?;
+            return Ok(Answer { quorum, ..answer });
+        }
+        let mut answer = over_network()?;
+        if let (Err(reason), Quorum::No(_)) = (self.node.require(Question::Quorum), &answer.quorum) {
+            answer.quorum = Quorum::Unknown(reason);
+        }
+        Ok(answer)
+    }
+
+    fn query_ports(&self, check: &Check) -> Result<Answer> {
+        let listing = self.node.listing.as_ref();
+        if let Some(error) = listing.and_then(|listing| listing.error.clone()) {
+            return Ok(Answer::unknown(error));
+        }
+        let Some(port) = self.node.client_port else { return Ok(Answer::unknown("no client-port".into())) };
+        let query_peer_port = || {
+            let address = first_to_accept(&self.node.peer_addresses(), self.timeout).ok();
+            Ok((
+                address.is_some(),
+                address.is_some_and(|address| check.driver().responds_to_peers(&self.endpoint(address))),
+            ))
+        };
+        let (mut result, (peer_port_is_open, responds_to_peers)) =
+            both(|| Ok(self.query_client_port(check, &self.node.client_addresses())), query_peer_port)?;
+
+        // If only the client port refuses, the server probably listens for clients elsewhere. For an observer the
+        // refusal is the answer, since a client there gets the same.
+        let may_listen_elsewhere = peer_port_is_open
+            && (self.vantage != Vantage::Observer || listing.is_some_and(|listing| listing.is_guessed));
+        if may_listen_elsewhere
+            && result == Err(QueryError::Refused)
+            && self.vantage == (Vantage::Own { owns_loopback: true })
+        {
+            result = self.query_client_port(check, &[(Ipv4Addr::LOCALHOST, port).into()]);
+        }
+        let mut answer = match result {
+            Ok(answer) => return Ok(self.verify_identity(answer)),
+            Err(error @ QueryError::Local(_)) => bail!(error),
+            Err(QueryError::Refused) if may_listen_elsewhere => Answer::unknown(format!(
+                "the peer port is open, but client port {port} refuses; check where the server listens"
+            )),
+            Err(error) => Answer::from_error(&error),
+        };
+        if responds_to_peers && answer.live != Live::Yes {
+            answer.live = Live::PeerPort;
+        }
+        Ok(answer)
+    }
+
+    fn query_client_port(&self, check: &Check, addresses: &[SocketAddr]) -> Result<Answer, QueryError> {
+        let attempt = || check.driver().query(&self.endpoint(first_to_accept(addresses, self.timeout)?));
+        match attempt() {
+            // The process may have been exiting. Then the second attempt is refused.
+            Err(QueryError::Closed(_)) => attempt(),
+            result => result,
+        }
+    }
+
+    fn verify_identity(&self, answer: Answer) -> Answer {
+        match (&self.node.listing, &answer.id) {
+            (Some(listing), Some(id)) if listing.id != *id => {
+                Answer::unknown(format!("another member ({id}) answers at its client URL"))
+            }
+            _ => answer,
+        }
+    }
+
+    fn endpoint(&self, address: SocketAddr) -> Endpoint<'_> {
+        let Self { node, server_ns, timeout, .. } = *self;
+        Endpoint { name: &node.name, address, access: &node.access, timeout, server_ns }
+    }
+}
+
+/// Runs two tasks concurrently, both in the namespace of the calling thread.
+fn both<A, B: Send>(first: impl FnOnce() -> Result<A>, second: impl FnOnce() -> Result<B> + Send) -> Result<(A, B)> {
+    thread::scope(|scope| {
+        let second = start_in(scope, second)?;
+        Ok((first()?, second.join().map_err(|_| anyhow!("a thread panicked"))??))
+    })
+}

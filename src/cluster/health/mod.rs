@@ -1,0 +1,16 @@
+//! Checks all members concurrently. Three questions are kept apart:
+//!
+//! - *live*: does the member's process respond?
+//! - *able*: does it reach enough voters to form a quorum?
+//! - *quorum*: does the cluster answer through it?
+
+mod command;
+mod member;
+mod monitor;
+mod role;
+mod snapshot;
+
+pub(crate) use member::answer_query;
+pub(crate) use monitor::{HEALTH_TIMEOUT, Observer, check_health, poll_health};
+pub(crate) use role::Role;
+pub(crate) use snapshot::Snapshot;

@@ -1,0 +1,165 @@
+//! Checks every member from its own namespace and from each observer.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+
+use super::snapshot::Snapshot;
+use super::{command, member};
+use crate::cluster::check::{Access, Answer, Check};
+use crate::cluster::node::Node;
+use crate::cluster::protocol::{HealthQuery, Request};
+use crate::cluster::remote::REPLY_TIMEOUT;
+use crate::cluster::resolve::{Cluster, ResolvedNode, State};
+use crate::cluster::view::{PeerReachability, View};
+use crate::inject::NetnsTarget;
+use crate::linux::thread::at_once;
+
+/// The default time limit of each request. A member with a quorum answers in milliseconds.
+pub(crate) const HEALTH_TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// A namespace from which all members are checked.
+pub(crate) enum Observer {
+    Node(String),
+    Namespace(NetnsTarget),
+}
+
+impl Observer {
+    pub(crate) fn label(&self) -> &str {
+        match self {
+            Self::Node(name) => name,
+            Self::Namespace(target) => &target.label,
+        }
+    }
+
+    fn open(&self, cluster: &Cluster) -> Result<NetnsTarget> {
+        match self {
+            Self::Node(name) => cluster.target(name),
+            Self::Namespace(target) if target.ns.is_still_at_path() => target.try_clone(),
+            Self::Namespace(target) => target.origin.open(),
+        }
+    }
+}
+
+/// Resolves and checks all members. Fails only if playdead itself lacks something; a member's failure is an answer.
+pub(crate) fn check_health(cluster: &Cluster, observers: &[Observer], timeout: Duration) -> Result<Snapshot> {
+    let start = Instant::now();
+    if observers.is_empty() && cluster.members().all(|member| member.location.is_none()) {
+        bail!("no member can be checked: give the nodes a check and a netns, pid, container, pod, node or via");
+    }
+    // The leader may be a node without a check, as with Redis Sentinel. Remote ones are not worth a login.
+    let mut resolved =
+        cluster.resolve(|node| node.is_member() || node.via().is_none() || !node.addresses.is_empty())?;
+    for one in &mut resolved {
+        one.node.access = cluster.access(&one.node.name)?;
+        if matches!(one.state, State::NotRunning(_)) {
+            // Another container may have taken over its address.
+            one.node.addresses.clear();
+        }
+    }
+    let nodes: Vec<_> = resolved.iter().map(|one| one.node.clone()).collect();
+    resolved.retain(|one| one.node.is_member());
+    let round = &Round { cluster, members: resolved.iter().map(|one| one.node.clone()).collect(), timeout };
+    let observers: Vec<_> = observers.iter().map(|observer| (observer.label(), observer.open(cluster))).collect();
+
+    let own = resolved.iter().filter(|member| member.node.location.is_some() || observers.is_empty());
+    let observed = observers.iter().flat_map(|observer| resolved.iter().map(move |member| (member, Some(observer))));
+    let tasks = own.map(|member| (member, None)).chain(observed).map(|(member, observer)| {
+        move || match observer {
+            None => round.own_view(member),
+            Some((label, target)) => Ok(view(member, Some(label), round.observe(member, target)?)),
+        }
+    });
+    let views = at_once(tasks.collect()).into_iter().collect::<Result<Vec<_>>>()?;
+    let mut snapshot = Snapshot::new(views, &nodes, start.elapsed(), |name, voter| cluster.remember_voter(name, voter));
+
+    let is_unlocated = |one: &ResolvedNode| matches!(one.state, State::Unknown(_)) && one.node.addresses.is_empty();
+    for view in &mut snapshot.views {
+        // A member whose address is unknown may be the one that is missing for a quorum.
+        view.able.take_if(|able| !able.is_enough() && resolved.iter().any(is_unlocated));
+        log::debug!("{} from {}: {:?}", view.node, view.from.as_deref().unwrap_or("itself"), view.answer);
+    }
+    Ok(snapshot)
+}
+
+/// Repeats `check` until `is_done` or until `limit` has passed, and returns the last snapshot.
+pub(crate) fn poll_health(
+    limit: Duration,
+    check: impl Fn() -> Result<Snapshot>,
+    is_done: impl Fn(&Snapshot) -> bool,
+) -> Result<Snapshot> {
+    let start = Instant::now();
+    loop {
+        let snapshot = check()?;
+        if is_done(&snapshot) || start.elapsed() > limit {
+            return Ok(snapshot);
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+}
+
+fn view(member: &ResolvedNode, from: Option<&str>, answer: Answer) -> View {
+    View { node: member.node.name.clone(), from: from.map(str::to_owned), answer, able: None }
+}
+
+fn not_running() -> Answer {
+    Answer::down("not running".into())
+}
+
+struct Round<'a> {
+    cluster: &'a Cluster,
+    members: Vec<Node>,
+    timeout: Duration,
+}
+
+impl Round<'_> {
+    fn own_view(&self, member: &ResolvedNode) -> Result<View> {
+        let unknown = |reason: String| view(member, None, Answer::unknown(reason));
+        Ok(match &member.state {
+            State::Local(target) => {
+                member::own_view(&member.node, &target.ns, &member.facts, &self.members, self.timeout)?
+            }
+            State::Elsewhere if member.node.via().is_none() => {
+                unknown("the node has only addresses; check it from another node".into())
+            }
+            State::Elsewhere => self.remote_view(&member.node).unwrap_or_else(|error| unknown(format!("{error:#}"))),
+            State::NotRunning(_) => {
+                View { able: Some(PeerReachability::default()), ..view(member, None, not_running()) }
+            }
+            State::Unknown(error) => unknown(format!("{error:#}")),
+        })
+    }
+
+    fn observe(&self, member: &ResolvedNode, observer: &Result<NetnsTarget>) -> Result<Answer> {
+        let has_no_address = member.node.addresses.is_empty();
+        Ok(match (&member.state, observer) {
+            (_, Err(error)) => Answer::unknown(format!("{error:#}")),
+            (State::NotRunning(_), _) => not_running(),
+            (State::Unknown(error), _) if has_no_address => Answer::unknown(format!("{error:#}")),
+            _ if has_no_address && !member.facts.detected().is_empty() => {
+                Answer::unknown("the node has no address of its own".into())
+            }
+            (_, Ok(from)) => {
+                member::observe(&member.node, &from.ns, member.target().map(|target| &target.ns), self.timeout)?
+            }
+        })
+    }
+
+    /// A session runs no commands, so a check command gets its own login.
+    fn remote_view(&self, node: &Node) -> Result<View> {
+        let mut members = self.members.clone();
+        // A host gets only its own keys and passwords.
+        for member in members.iter_mut().filter(|member| member.name != node.name || node.check_command().is_some()) {
+            (member.check, member.access) = (Some(Check::Tcp), Access::default());
+        }
+        let query = Request::Health(HealthQuery { itself: node.name.clone(), members, timeout: self.timeout });
+        // Two requests of a check may time out in turn.
+        let mut view: View = self.cluster.call(node, &query, 2 * self.timeout + REPLY_TIMEOUT)?;
+        if let Some(text) = node.check_command() {
+            view.answer.quorum = command::quorum(node, text, self.timeout + REPLY_TIMEOUT);
+        }
+        Ok(view)
+    }
+}

@@ -1,0 +1,60 @@
+//! Selects a node by its current role: `leader` or `a-follower`.
+
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+
+use super::monitor::poll_health;
+use super::snapshot::Snapshot;
+use crate::cluster::check::Question;
+use crate::cluster::resolve::Cluster;
+use crate::error::Usage;
+
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Leader,
+    /// A voter with a quorum, other than the leader.
+    Follower,
+}
+
+impl Role {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        match name {
+            "leader" => Some(Self::Leader),
+            "a-follower" => Some(Self::Follower),
+            _ => None,
+        }
+    }
+
+    /// Rejects a cluster whose checks can never name a leader.
+    pub(crate) fn require_support(cluster: &Cluster) -> Result<()> {
+        cluster.require_members()?;
+        let any = cluster.members().map(|member| member.require(Question::Leader)).reduce(|first, next| next.or(first));
+        Ok(any.unwrap_or(Ok(())).map_err(Usage)?)
+    }
+
+    /// The nodes that have the role, at least one. Waits for a running election.
+    pub(crate) fn find(self, cluster: &Cluster, check: impl Fn() -> Result<Snapshot>) -> Result<Vec<String>> {
+        Self::require_support(cluster)?;
+        let snapshot = poll_health(ELECTION_TIMEOUT, check, |snapshot| self.holders(cluster, snapshot).is_ok())?;
+        self.holders(cluster, &snapshot)
+    }
+
+    fn holders(self, cluster: &Cluster, snapshot: &Snapshot) -> Result<Vec<String>> {
+        let Some(leader) = snapshot.leader() else { bail!("{}; see playdead quorum", snapshot.why_no_leader()) };
+        ensure!(
+            cluster.node(leader).is_ok(),
+            "the leader {leader} is none of the nodes {}",
+            cluster.names().join(", ")
+        );
+        if self == Self::Leader {
+            return Ok(vec![leader.to_owned()]);
+        }
+        let followers = snapshot.with_quorum().into_iter().filter(|name| *name != leader && snapshot.is_voter(name));
+        let followers: Vec<_> = followers.map(str::to_owned).collect();
+        ensure!(!followers.is_empty(), "no member follows the leader {leader}; see playdead quorum");
+        Ok(followers)
+    }
+}

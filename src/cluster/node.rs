@@ -1,0 +1,221 @@
+//! A node as its source describes it.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, bail};
+use serde::{Deserialize, Serialize};
+
+use super::check::{Access, Check, Question, TlsFiles};
+use super::via::Via;
+use crate::fault::shares::NodeFacts;
+use crate::inject::{NetnsTarget, Selector};
+use crate::lab;
+use crate::linux::privilege::{Privilege, as_caller};
+
+/// A member of the cluster, or one of its clients. The serialized fields are what a remote host needs for a health check.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Node {
+    pub(crate) name: String,
+    /// `None` if the node is known only by its addresses.
+    #[serde(skip)]
+    pub(crate) location: Option<Location>,
+    /// Where the other nodes reach it. If empty, the addresses are detected.
+    pub(crate) addresses: Vec<IpAddr>,
+    pub(crate) client_port: Option<u16>,
+    pub(crate) peer_port: Option<u16>,
+    /// `None` if the node is not a member.
+    pub(crate) check: Option<Check>,
+    #[serde(flatten)]
+    pub(crate) access: Access,
+    /// Overrides what the check reports.
+    #[serde(skip)]
+    pub(crate) voter: Option<bool>,
+    /// Set if the node comes from a cluster's own member list.
+    #[serde(skip)]
+    pub(crate) listing: Option<Listing>,
+    #[serde(skip)]
+    pub(crate) tls_files: TlsFiles,
+    #[serde(skip)]
+    pub(crate) commands: Commands,
+    #[serde(skip)]
+    pub(crate) log: Option<PathBuf>,
+    /// The working directory of its commands.
+    #[serde(skip)]
+    pub(crate) directory: PathBuf,
+    /// The file that defines it.
+    #[serde(skip)]
+    pub(crate) file: Option<PathBuf>,
+    /// Whether its commands and files are used with the privileges of the user who called sudo.
+    #[serde(skip)]
+    pub(crate) as_caller: bool,
+}
+
+/// A node's entry in the member list of a running cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Listing {
+    /// A response with another id is from another member.
+    pub(crate) id: String,
+    pub(crate) client_addresses: Vec<SocketAddr>,
+    pub(crate) peer_addresses: Vec<SocketAddr>,
+    /// Whether the member advertises only a local client URL, and may not listen at `client_addresses`.
+    pub(crate) is_guessed: bool,
+    /// Why an advertised URL could not be resolved.
+    pub(crate) error: Option<String>,
+}
+
+/// Shell commands that cause and undo real failures. They run where playdead runs, or on the host of a `via` node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
+pub(crate) struct Commands {
+    pub(crate) kill: Option<String>,
+    pub(crate) stop: Option<String>,
+    pub(crate) start: Option<String>,
+    pub(crate) pause: Option<String>,
+    pub(crate) resume: Option<String>,
+    pub(crate) unplug: Option<String>,
+    pub(crate) plug: Option<String>,
+}
+
+/// How a node's network namespace is found.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Location {
+    Local(Selector),
+    /// A lab node, as `NODE` or `LAB/NODE`.
+    Lab(String),
+    /// The namespace in which a remote session starts.
+    Via(Via),
+}
+
+impl Location {
+    /// The name for `ip netns`, if there is one.
+    pub(crate) fn netns_name(&self) -> Option<String> {
+        match self {
+            Self::Local(Selector::NetNs(name)) => Some(name.clone()),
+            Self::Lab(name) => Some(name.replace('/', "-")),
+            Self::Local(_) | Self::Via(_) => None,
+        }
+    }
+
+    pub(crate) fn open(&self) -> Result<NetnsTarget> {
+        match self {
+            Self::Local(selector) => selector.open(),
+            Self::Lab(name) => {
+                Ok(NetnsTarget { label: name.replace('/', "-"), ..NetnsTarget::named(&lab::node(None, name)?.netns)? })
+            }
+            Self::Via(via) => bail!("this cannot be done on another machine ({via})"),
+        }
+    }
+}
+
+impl Node {
+    /// A node with the default ports of its check.
+    pub(crate) fn new(name: String, location: Option<Location>, check: Option<Check>) -> Self {
+        let ports = check.as_ref().map(|check| check.driver().default_ports()).unwrap_or_default();
+        Self { name, location, check, client_port: ports.client, peer_port: ports.peer, ..Self::default() }
+    }
+
+    pub(crate) fn is_member(&self) -> bool {
+        self.check.is_some()
+    }
+
+    pub(crate) fn can_answer(&self, question: Question) -> bool {
+        self.check.as_ref().is_some_and(|check| check.can_answer(question))
+    }
+
+    /// Rejects a question that the node's check can never answer.
+    pub(crate) fn require(&self, question: Question) -> Result<(), String> {
+        let subject = match question {
+            Question::Quorum => "whether there is a quorum",
+            Question::Leader => "which member is the leader",
+            Question::Voter => "which members vote",
+        };
+        if self.can_answer(question) {
+            Ok(())
+        } else {
+            Err(format!("the check of node {} cannot tell {subject}", self.name))
+        }
+    }
+
+    pub(crate) fn check_command(&self) -> Option<&str> {
+        if let Some(Check::Command(command)) = &self.check { Some(command) } else { None }
+    }
+
+    pub(crate) fn via(&self) -> Option<&Via> {
+        if let Some(Location::Via(via)) = &self.location { Some(via) } else { None }
+    }
+
+    pub(crate) fn require_location(&self) -> Result<&Location> {
+        self.location.as_ref().with_context(|| {
+            format!("node {} has only addresses; give its netns, pid, container, pod, node or via", self.name)
+        })
+    }
+
+    /// Adds the node's definition to what was found in its namespace.
+    pub(crate) fn facts(&self, found: NodeFacts) -> NodeFacts {
+        let declared_in = self.file.as_ref().map(|file| file.display().to_string());
+        NodeFacts {
+            name: self.name.clone(),
+            declared: self.addresses.clone(),
+            declared_in,
+            ports: self.ports(),
+            ..found
+        }
+    }
+
+    pub(crate) fn ports(&self) -> Vec<u16> {
+        let mut ports: Vec<_> = self.client_port.into_iter().chain(self.peer_port).collect();
+        ports.dedup();
+        ports
+    }
+
+    pub(super) fn client_addresses(&self) -> Vec<SocketAddr> {
+        self.listing.as_ref().map_or_else(|| self.at(self.client_port), |listing| listing.client_addresses.clone())
+    }
+
+    pub(super) fn peer_addresses(&self) -> Vec<SocketAddr> {
+        self.listing.as_ref().map_or_else(|| self.at(self.peer_port), |listing| listing.peer_addresses.clone())
+    }
+
+    fn at(&self, port: Option<u16>) -> Vec<SocketAddr> {
+        self.addresses.iter().filter_map(|address| Some(SocketAddr::new(*address, port?))).collect()
+    }
+
+    /// The privileges of the node's commands.
+    pub(super) fn privilege(&self) -> Result<Privilege> {
+        Privilege::of_caller_if(self.as_caller)
+    }
+
+    /// Runs `open` with the privileges that apply to the node's files.
+    pub(crate) fn open_files<T: Send>(&self, open: impl FnOnce() -> T + Send) -> Result<T> {
+        if self.as_caller { as_caller(open) } else { Ok(open()) }
+    }
+
+    /// Returns `access` with the TLS files and the credentials loaded.
+    pub(super) fn load_access(&self) -> Result<Access> {
+        let mut access = self.access.clone();
+        if access.tls.is_none() {
+            access.tls = self.open_files(|| self.tls_files.read())??;
+        }
+        access.credentials = self.check.as_ref().and_then(|check| check.driver().credentials_from_env());
+        Ok(access)
+    }
+}
+
+pub(crate) fn by_name<'a>(nodes: &'a [Node], name: &str) -> Result<&'a Node, String> {
+    nodes.iter().find(|node| node.name == name).ok_or_else(|| {
+        let names: Vec<_> = nodes.iter().map(|node| node.name.as_str()).collect();
+        format!("no node is called {name:?}: the nodes are {}", names.join(", "))
+    })
+}
+
+pub(super) fn check_name(name: &str) -> Result<(), String> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    if name.is_empty() || name.starts_with('-') || !name.chars().all(is_plain) {
+        return Err(format!("{name:?} is not a node's name: use letters, digits, '-', '_' or '.'"));
+    }
+    if ["leader", "a-follower", "itself"].contains(&name) {
+        return Err(format!("a node cannot be called {name}: the name is reserved"));
+    }
+    Ok(())
+}

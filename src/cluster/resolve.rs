@@ -1,0 +1,288 @@
+//! Looks up the current namespace and addresses of nodes. A restarted container or pod has new ones.
+
+use std::net::IpAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use anyhow::{Context, Error, Result, bail};
+use serde::de::DeserializeOwned;
+
+use super::check::Access;
+use super::node::{Location, Node, by_name};
+use super::protocol::{Hello, Request};
+use super::remote::{LOGIN_TIMEOUT, REPLY_TIMEOUT, RemoteSession};
+use crate::error::{Missing, NotRunning, Usage, is_of};
+use crate::fault::shares::NodeFacts;
+use crate::fault::{Host, PeerSpec};
+use crate::inject::{NetnsTarget, Selector, everywhere, node_facts};
+use crate::lab;
+use crate::linux::is_out_of_resources;
+use crate::linux::thread::at_once;
+
+/// A set of nodes. It caches only lookups that it can cheaply verify to be still valid.
+pub(crate) struct Cluster {
+    nodes: Vec<Node>,
+    caches: Vec<Mutex<Cache>>,
+    other_names: OtherNames,
+}
+
+/// What a node name means that is not in the cluster.
+pub(crate) enum OtherNames {
+    Rejected,
+    /// A node of this lab, or of the default lab. This includes its switch and router.
+    InLab(Option<String>),
+}
+
+#[derive(Default)]
+struct Cache {
+    was_resolved: bool,
+    target: Option<NetnsTarget>,
+    /// Valid while no session to the node has failed.
+    hello: Option<Hello>,
+    /// Outlives `hello`, so that an unreachable host can still be checked from other nodes.
+    last_remote_facts: NodeFacts,
+    last_addresses: Vec<IpAddr>,
+    idle_sessions: Vec<RemoteSession>,
+    access: Option<Access>,
+    voter: Option<bool>,
+}
+
+/// A node as it is now.
+pub(crate) struct ResolvedNode {
+    /// With its current addresses, if it has any.
+    pub(crate) node: Node,
+    pub(crate) facts: NodeFacts,
+    pub(crate) state: State,
+}
+
+pub(crate) enum State {
+    Local(NetnsTarget),
+    /// The node has a `via`, or only addresses.
+    Elsewhere,
+    NotRunning(NotRunning),
+    /// The lookup failed, so the node may or may not be running.
+    Unknown(Error),
+}
+
+impl ResolvedNode {
+    pub(crate) fn target(&self) -> Option<&NetnsTarget> {
+        if let State::Local(target) = &self.state { Some(target) } else { None }
+    }
+
+    /// Fails unless the node was found.
+    pub(crate) fn require_running(&self) -> Result<()> {
+        let name = &self.node.name;
+        match &self.state {
+            State::Local(_) | State::Elsewhere => Ok(()),
+            State::NotRunning(reason) => Err(Error::new(reason.clone()).context(format!("node {name}"))),
+            State::Unknown(error) if is_of::<Missing>(error) => bail!(Missing(format!("node {name}: {error:#}"))),
+            State::Unknown(error) if is_of::<Usage>(error) => bail!(Usage(format!("node {name}: {error:#}"))),
+            State::Unknown(error) => bail!("node {name}: {error:#}"),
+        }
+    }
+}
+
+impl Cluster {
+    pub(crate) fn new(nodes: Vec<Node>, other_names: OtherNames) -> Self {
+        Self { caches: nodes.iter().map(|_| Mutex::default()).collect(), nodes, other_names }
+    }
+
+    pub(crate) fn nodes(&self) -> &[Node] {
+        &self.nodes
+    }
+
+    pub(crate) fn node(&self, name: &str) -> Result<&Node> {
+        Ok(by_name(&self.nodes, name).map_err(Usage)?)
+    }
+
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.nodes.iter().map(|node| node.name.clone()).collect()
+    }
+
+    /// The nodes that have a health check.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|node| node.is_member())
+    }
+
+    /// The members that are not declared to be non-voters.
+    pub(crate) fn possible_voters(&self) -> impl Iterator<Item = &Node> {
+        self.members().filter(|member| member.voter != Some(false))
+    }
+
+    pub(crate) fn member_names(&self) -> Vec<String> {
+        self.members().map(|node| node.name.clone()).collect()
+    }
+
+    pub(crate) fn require_members(&self) -> Result<()> {
+        if self.members().next().is_none() {
+            let names = self.names().join(", ");
+            bail!(Usage(format!(
+                "none of the nodes ({names}) is a member of the cluster: give them a check, like check = \"etcd\""
+            )));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn has_remote_nodes(&self) -> bool {
+        self.nodes.iter().any(|node| node.via().is_some())
+    }
+
+    /// Reports mistakes in the definitions: unreadable TLS files, and lookups that fail for a reason other than a node
+    /// or host being down. Returns the resolved nodes.
+    pub(crate) fn validate(&self, wanted: impl Fn(&Node) -> bool) -> Result<Vec<ResolvedNode>> {
+        let resolved = self.resolve(wanted)?;
+        for one in &resolved {
+            self.access(&one.node.name)?;
+            if matches!(&one.state, State::Unknown(error) if one.node.via().is_none() || is_of::<Missing>(error)) {
+                one.require_running()?;
+            }
+        }
+        Ok(resolved)
+    }
+
+    /// The current namespace of a node on this host.
+    pub(crate) fn target(&self, name: &str) -> Result<NetnsTarget> {
+        match (self.node(name), &self.other_names) {
+            (Ok(node), _) => self.cache(name)?.open(node.require_location()?).with_context(|| format!("node {name}")),
+            (Err(_), OtherNames::InLab(lab)) => NetnsTarget::named(&lab::node(lab.as_deref(), name)?.netns),
+            (Err(error), OtherNames::Rejected) => Err(error),
+        }
+    }
+
+    /// Looks up the wanted nodes concurrently.
+    pub(crate) fn resolve(&self, wanted: impl Fn(&Node) -> bool) -> Result<Vec<ResolvedNode>> {
+        // Other nodes reveal shared addresses, so they are included if that is cheap.
+        let is_cached = |node: &Node| self.cache(&node.name).is_ok_and(|mut cache| cache.is_current());
+        let nodes = self.nodes.iter().filter(|node| wanted(node) || is_cached(node));
+        let resolved = at_once(nodes.map(|node| || self.resolve_one(node)).collect());
+        let mut resolved = resolved.into_iter().collect::<Result<Vec<_>>>()?;
+        let all: Vec<_> = resolved.iter().map(|one| one.facts.clone()).collect();
+        resolved.retain(|one| wanted(&one.node));
+        for one in &mut resolved {
+            one.node.addresses = one.facts.own_addresses(&all);
+            if !one.node.addresses.is_empty() {
+                self.cache(&one.node.name)?.last_addresses.clone_from(&one.node.addresses);
+            }
+        }
+        Ok(resolved)
+    }
+
+    /// The addresses from the last lookup that found any.
+    pub(crate) fn last_known_addresses(&self, name: &str) -> Vec<IpAddr> {
+        self.cache(name).map(|cache| cache.last_addresses.clone()).unwrap_or_default()
+    }
+
+    fn resolve_one(&self, node: &Node) -> Result<ResolvedNode> {
+        let found = match &node.location {
+            Some(Location::Via(_)) if node.addresses.is_empty() => {
+                self.hello(node).map(|hello| (State::Elsewhere, hello.facts()))
+            }
+            Some(Location::Via(_)) | None => Ok((State::Elsewhere, NodeFacts::default())),
+            Some(location) => self.cache(&node.name)?.open(location).and_then(|target| {
+                let facts = node_facts(&node.name, &target.ns)?;
+                Ok((State::Local(target), facts))
+            }),
+        };
+        let (state, facts) = match found.map_err(Error::downcast) {
+            Ok(found) => found,
+            Err(Ok(not_running)) => (State::NotRunning(not_running), NodeFacts::default()),
+            Err(Err(error)) if is_out_of_resources(&error) => return Err(error),
+            Err(Err(error)) => (State::Unknown(error), self.cache(&node.name)?.last_remote_facts.clone()),
+        };
+        Ok(ResolvedNode { node: node.clone(), facts: node.facts(facts), state })
+    }
+
+    /// Replaces peers that are node names by the current addresses of those nodes. An address that one of the `users`
+    /// also has is left out. A node that has stopped keeps its last addresses.
+    pub(crate) fn substitute_nodes(&self, peers: &[PeerSpec], users: &[Node]) -> Result<Vec<PeerSpec>> {
+        let is_named = |peer: &PeerSpec, node: &Node| matches!(&peer.host, Host::Name(name) if *name == node.name);
+        let is_peer = |node: &Node| peers.iter().any(|peer| is_named(peer, node));
+        let detects = self.nodes.iter().any(|node| is_peer(node) && node.addresses.is_empty());
+        let resolved = self.resolve(|node| is_peer(node) || (detects && users.contains(node)))?;
+        let substitute = |peer: &PeerSpec| {
+            let Some(found) = resolved.iter().find(|one| is_named(peer, &one.node)) else { return Ok(peer.clone()) };
+            let (name, addresses) = (found.node.name.clone(), self.last_known_addresses(&found.node.name));
+            if addresses.is_empty() {
+                found.require_running()?;
+                bail!("node {name} has no address of its own");
+            }
+            Ok(PeerSpec { host: Host::Node { name, addresses }, ..peer.clone() })
+        };
+        peers.iter().map(substitute).collect()
+    }
+
+    fn cache(&self, name: &str) -> Result<MutexGuard<'_, Cache>> {
+        let index = self.nodes.iter().position(|node| node.name == name).with_context(|| format!("no node {name}"))?;
+        Ok(self.caches[index].lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn hello(&self, node: &Node) -> Result<Hello> {
+        let mut cache = self.cache(&node.name)?;
+        cache.drop_dead_sessions();
+        if let Some(hello) = &cache.hello {
+            return Ok(hello.clone());
+        }
+        // A host that is down must not delay every health check by the full login timeout.
+        let timeout = if std::mem::replace(&mut cache.was_resolved, true) { REPLY_TIMEOUT } else { LOGIN_TIMEOUT };
+        drop(cache);
+        let (session, hello) = RemoteSession::open(node, timeout)?;
+        let mut cache = self.cache(&node.name)?;
+        (cache.hello, cache.last_remote_facts) = (Some(hello.clone()), hello.facts());
+        cache.idle_sessions.push(session);
+        Ok(hello)
+    }
+
+    /// Sends a request to a `via` node, and keeps the session for the next one.
+    pub(super) fn call<T: DeserializeOwned>(&self, node: &Node, request: &Request, timeout: Duration) -> Result<T> {
+        let idle = {
+            let mut cache = self.cache(&node.name)?;
+            cache.drop_dead_sessions();
+            cache.idle_sessions.pop()
+        };
+        let mut session = idle.map_or_else(|| RemoteSession::start(node), Ok)?;
+        let reply = session.call(request, timeout);
+        self.cache(&node.name)?.idle_sessions.push(session);
+        reply
+    }
+
+    /// Reads a node's TLS files on first use, so that `heal` works without them.
+    pub(super) fn access(&self, name: &str) -> Result<Access> {
+        let mut cache = self.cache(name)?;
+        let access = cache.access.take().map_or_else(|| self.node(name)?.load_access(), Ok);
+        Ok(cache.access.insert(access.with_context(|| format!("node {name}"))?).clone())
+    }
+
+    /// Returns the last known answer to whether a member votes. A member that is down cannot report it.
+    pub(super) fn remember_voter(&self, name: &str, reported: Option<bool>) -> Option<bool> {
+        let mut cache = self.cache(name).ok()?;
+        cache.voter = reported.or(cache.voter);
+        cache.voter
+    }
+}
+
+impl Cache {
+    fn is_current(&mut self) -> bool {
+        self.drop_dead_sessions();
+        self.hello.is_some() || self.target.as_ref().is_some_and(|target| target.ns.is_still_at_path())
+    }
+
+    fn drop_dead_sessions(&mut self) {
+        if self.idle_sessions.iter_mut().any(RemoteSession::is_unresponsive) {
+            self.idle_sessions.clear();
+            self.hello = None;
+        }
+    }
+
+    fn open(&mut self, location: &Location) -> Result<NetnsTarget> {
+        // A restarted process has a new pid, but usually the same namespace.
+        let is_valid = |target: &NetnsTarget| {
+            target.ns.is_still_at_path() || (matches!(target.origin, Selector::Pid(_)) && is_in_use(target))
+        };
+        let target = self.target.take().filter(is_valid).map_or_else(|| location.open(), Ok)?;
+        self.target.insert(target).try_clone()
+    }
+}
+
+fn is_in_use(target: &NetnsTarget) -> bool {
+    everywhere().into_iter().flatten().flatten().any(|other| other.ns.id().ok() == target.ns.id().ok())
+}

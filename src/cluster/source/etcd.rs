@@ -1,0 +1,199 @@
+//! The members of a running etcd cluster, for `etcd://HOST:PORT`.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use anyhow::{Context, Error, Result, bail, ensure};
+
+use super::lab::look_up_host;
+use crate::cluster::check::etcd::{Client, Member, Status, authority};
+use crate::cluster::check::{Access, Check, Endpoint, TlsFiles, first_to_accept};
+use crate::cluster::node::{Listing, Node};
+use crate::fault::Members;
+use crate::inject::node_facts;
+use crate::linux::netns::NetNs;
+use crate::linux::thread::at_once;
+
+const LIST_TIMEOUT: Duration = Duration::from_secs(5);
+/// For the members other than the one in the URL, which may be down.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A member list, and the namespace from which it was read.
+pub(crate) struct EtcdCluster<'a> {
+    ns: &'a NetNs,
+    own_addresses: Vec<IpAddr>,
+    access: Access,
+    /// The `HOST:PORT` in the URL, and the status of the member there.
+    contact: Url,
+    contact_status: Status,
+    members: Vec<Member>,
+}
+
+#[derive(Clone)]
+struct Url {
+    host: String,
+    port: u16,
+}
+
+impl Url {
+    fn parse(url: &str) -> Result<Self> {
+        let parts = authority(url).rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
+        let (host, port) = parts.with_context(|| format!("{url} has no host and port"))?;
+        Ok(Self { host: host.trim_matches(['[', ']']).to_owned(), port })
+    }
+
+    fn is_wildcard(&self) -> bool {
+        self.host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified())
+    }
+
+    /// Whether the URL means something else on every host.
+    fn is_host_local(&self) -> bool {
+        self.is_wildcard() || self.host == "localhost" || self.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+    }
+
+    fn resolve(&self, ns: &NetNs) -> Result<Vec<SocketAddr>> {
+        if self.is_wildcard() {
+            return Ok(vec![(Ipv4Addr::LOCALHOST, self.port).into()]);
+        }
+        let targets = look_up_host(ns, &self.host.parse().map_err(Error::msg)?)?;
+        Ok(targets.iter().map(|target| SocketAddr::new(target.net.addr(), self.port)).collect())
+    }
+}
+
+impl<'a> EtcdCluster<'a> {
+    /// Reads the member list from the member at `contact`.
+    pub(crate) fn discover(ns: &'a NetNs, contact: &str) -> Result<Self> {
+        let url = Url::parse(contact)?;
+        let access = Access {
+            tls: TlsFiles::for_etcd_urls().read()?,
+            credentials: Check::Etcd.driver().credentials_from_env(),
+            server_names: vec![url.host.clone()],
+            master_name: None,
+        };
+        let query = || -> Result<_> {
+            let address = first_to_accept(&url.resolve(ns)?, LIST_TIMEOUT)?;
+            let endpoint = Endpoint { name: contact, address, access: &access, timeout: LIST_TIMEOUT, server_ns: None };
+            let mut client = Client::new(&endpoint);
+            let status = client.status()?;
+            Ok((client.members(&status.id)?, status))
+        };
+        let (members, contact_status) =
+            ns.run(query)?.with_context(|| format!("cannot list the etcd members at {contact}"))?;
+        let own_addresses = node_facts("", ns)?.detected();
+        Ok(Self { ns, own_addresses, access, contact: url, contact_status, members })
+    }
+
+    /// The ids of the selected members.
+    pub(crate) fn select(&self, which: Members) -> Result<Vec<String>> {
+        let mut ids: Vec<_> = self.members.iter().map(|member| member.id.clone()).collect();
+        match which {
+            Members::All => {}
+            Members::Leader | Members::Followers => {
+                let leader = self.leader()?;
+                ids.retain(|id| (*id == leader) == (which == Members::Leader));
+            }
+            Members::Others => ids.retain(|id| *id != self.contact_status.id),
+        }
+        ensure!(!ids.is_empty(), "the cluster has no such member now");
+        Ok(ids)
+    }
+
+    /// Resolves the advertised URLs. Returns the members with these ids, and the others.
+    pub(crate) fn nodes(&self, ids: &[String]) -> (Vec<Node>, Vec<Node>) {
+        let (selected, others): (Vec<_>, Vec<_>) = self.members.iter().partition(|member| ids.contains(&member.id));
+        [selected, others].map(|members| members.into_iter().map(|member| self.node(member)).collect()).into()
+    }
+
+    /// If the contact does not name the leader, exactly one member must claim the role.
+    fn leader(&self) -> Result<String> {
+        if let Some(leader) = &self.contact_status.leader {
+            return Ok(leader.clone());
+        }
+        let claim = |member: &Member| -> Result<Option<String>> {
+            let node = self.node(member);
+            Ok(self.status_at(&node.client_addresses(), &node.access)?.leader.filter(|leader| *leader == member.id))
+        };
+        let claims = at_once(self.members.iter().map(|member| || claim(member)).collect());
+        match &claims.into_iter().flatten().flatten().collect::<Vec<_>>()[..] {
+            [leader] => Ok(leader.clone()),
+            _ => bail!("the cluster has no leader now"),
+        }
+    }
+
+    fn status_at(&self, addresses: &[SocketAddr], access: &Access) -> Result<Status> {
+        let query = || {
+            let address = first_to_accept(addresses, STATUS_TIMEOUT)?;
+            Client::new(&Endpoint { name: "", address, access, timeout: STATUS_TIMEOUT, server_ns: None }).status()
+        };
+        Ok(self.ns.run(query)??)
+    }
+
+    fn node(&self, member: &Member) -> Node {
+        let urls = member.client_urls.iter().chain(&member.peer_urls).filter_map(|url| Url::parse(url).ok());
+        let server_names = urls.chain([self.contact.clone()]).map(|url| url.host).collect();
+        let access = Access { server_names, ..self.access.clone() };
+        let listing = self.listing(member, &access).unwrap_or_else(|error| Listing {
+            id: member.id.clone(),
+            error: Some(format!("{error:#}")),
+            ..Listing::default()
+        });
+        let mut addresses: Vec<_> =
+            listing.client_addresses.iter().chain(&listing.peer_addresses).map(SocketAddr::ip).collect();
+        addresses.sort();
+        addresses.dedup();
+        // Loopback belongs to the caller, unless the whole cluster runs on it.
+        if !addresses.iter().all(IpAddr::is_loopback) {
+            addresses.retain(|address| !address.is_loopback());
+        }
+        Node {
+            addresses,
+            access,
+            client_port: listing.client_addresses.first().map(SocketAddr::port),
+            peer_port: listing.peer_addresses.first().map(SocketAddr::port),
+            voter: Some(!member.is_learner),
+            listing: Some(listing),
+            ..Node::new(sanitize(&member.name), None, Some(Check::Etcd))
+        }
+    }
+
+    fn listing(&self, member: &Member, access: &Access) -> Result<Listing> {
+        let parse = |urls: &[String]| urls.iter().map(|url| Url::parse(url)).collect::<Result<Vec<_>>>();
+        let (client_urls, peer_urls) = (parse(&member.client_urls)?, parse(&member.peer_urls)?);
+        // Members that advertise only local URLs are all on the contact's host.
+        let public = peer_urls.iter().chain(&client_urls).find(|url| !url.is_host_local()).unwrap_or(&self.contact);
+        let host: Vec<_> = public.resolve(self.ns)?.iter().map(SocketAddr::ip).collect();
+        let is_here = host.iter().any(|ip| ip.is_loopback() || self.own_addresses.contains(ip));
+
+        let resolve = |urls: &[Url], leads_to_member: &dyn Fn(&[SocketAddr]) -> bool| -> Result<Vec<SocketAddr>> {
+            let mut addresses = Vec::new();
+            for url in urls {
+                let advertised = url.resolve(self.ns)?;
+                if !url.is_host_local() || leads_to_member(&advertised) {
+                    addresses.extend(advertised);
+                }
+                if urls.iter().all(Url::is_host_local) {
+                    addresses
+                        .extend(host.iter().filter(|ip| !ip.is_loopback()).map(|ip| SocketAddr::new(*ip, url.port)));
+                }
+            }
+            Ok(addresses)
+        };
+        // A container may publish its client port on our loopback.
+        let has_id =
+            |addresses: &[SocketAddr]| self.status_at(addresses, access).is_ok_and(|status| status.id == member.id);
+        Ok(Listing {
+            id: member.id.clone(),
+            client_addresses: resolve(&client_urls, &|addresses| is_here || has_id(addresses))?,
+            peer_addresses: resolve(&peer_urls, &|_| is_here)?,
+            is_guessed: client_urls.iter().all(Url::is_host_local),
+            error: None,
+        })
+    }
+}
+
+/// Makes a name from the server safe for nftables comments and terminals.
+fn sanitize(name: &str) -> String {
+    let plain = |c: char| if c.is_ascii_alphanumeric() || "-_.".contains(c) { c } else { '_' };
+    let name = if name.is_empty() { "unnamed" } else { name };
+    name.chars().take(60).map(plain).collect()
+}

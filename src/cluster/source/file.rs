@@ -1,0 +1,267 @@
+//! The `[nodes]` table of a nodes file or a scenario.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::net::IpAddr;
+use std::num::NonZeroU16;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, anyhow};
+use nix::unistd::{getegid, geteuid};
+use serde::{Deserialize, Deserializer};
+
+use super::{compose, lab, toml_errors};
+use crate::cluster::check::{Access, Check, TlsFiles};
+use crate::cluster::node::{Commands, Location, Node, check_name};
+use crate::cluster::via::Via;
+use crate::inject::Selector;
+use crate::linux::file::{open_path, path_of, read_found};
+use crate::linux::privilege::{as_caller, sudo_user};
+
+/// A `[nodes]` table, sorted by name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Nodes(pub(crate) Vec<Node>);
+
+impl<'de> Deserialize<'de> for Nodes {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let table = BTreeMap::<Name, Entry>::deserialize(deserializer)?;
+        Ok(Self(table.into_iter().map(|(Name(name), Entry(node))| Node { name, ..node }).collect()))
+    }
+}
+
+#[derive(Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+#[serde(try_from = "String")]
+struct Name(String);
+
+impl TryFrom<String> for Name {
+    type Error = String;
+
+    fn try_from(name: String) -> Result<Self, String> {
+        check_name(&name).map(|()| Self(name))
+    }
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields, expecting = "a table, such as { netns = \"NAME\" }")]
+struct Raw {
+    netns: Option<String>,
+    pid: Option<u32>,
+    container: Option<String>,
+    pod: Option<String>,
+    node: Option<String>,
+    via: Option<String>,
+    #[serde(default)]
+    addresses: Vec<IpAddr>,
+    client_port: Option<NonZeroU16>,
+    peer_port: Option<NonZeroU16>,
+    check: Option<Check>,
+    voter: Option<bool>,
+    master_name: Option<String>,
+    server_name: Option<String>,
+    cacert: Option<PathBuf>,
+    cert: Option<PathBuf>,
+    key: Option<PathBuf>,
+    #[serde(default)]
+    commands: Commands,
+    log: Option<PathBuf>,
+}
+
+/// A node without its name.
+#[derive(Debug, Deserialize)]
+#[serde(try_from = "Raw")]
+struct Entry(Node);
+
+impl TryFrom<Raw> for Entry {
+    type Error = String;
+
+    fn try_from(raw: Raw) -> Result<Self, String> {
+        if raw.log.is_some() && raw.via.is_some() {
+            return Err("log cannot be copied from a node with via".into());
+        }
+        let selectors = [
+            raw.netns.map(Selector::NetNs),
+            raw.pid.map(Selector::Pid),
+            raw.container.map(Selector::Container),
+            raw.pod.map(Selector::Pod),
+        ];
+        let via = raw.via.map(|via| Via::new(&via)).transpose()?;
+        let mut locations = selectors
+            .into_iter()
+            .flatten()
+            .map(Location::Local)
+            .chain(raw.node.map(Location::Lab))
+            .chain(via.map(Location::Via));
+        let location = locations.next();
+        if locations.next().is_some() {
+            return Err("give only one of netns, pid, container, pod, node and via".into());
+        }
+        if location.is_none() && raw.addresses.is_empty() {
+            return Err("give netns, pid, container, pod, node or via, or at least addresses".into());
+        }
+        let check = raw.check.or_else(|| location.as_ref().and_then(lab::default_check));
+        if raw.master_name.is_some() && check != Some(Check::RedisSentinel) {
+            return Err("master-name needs check = \"redis-sentinel\"".into());
+        }
+        if raw.voter.is_some() && check.is_none() {
+            return Err("voter needs a check".into());
+        }
+        if raw.server_name.is_some() && raw.cacert.is_none() && raw.cert.is_none() {
+            return Err("server-name needs cacert or cert".into());
+        }
+        let defaults = Node::new(String::new(), location, check);
+        let client_port = raw.client_port.map(NonZeroU16::get).or(defaults.client_port);
+        if client_port.is_none() && defaults.is_member() && defaults.check_command().is_none() {
+            return Err("this check needs a client-port".into());
+        }
+        // Patroni and Redis Sentinel use one port for clients and peers.
+        let has_one_port = defaults.peer_port.is_some() && defaults.peer_port == defaults.client_port;
+        Ok(Self(Node {
+            addresses: raw.addresses,
+            client_port,
+            peer_port: raw.peer_port.map(NonZeroU16::get).or(if has_one_port {
+                client_port
+            } else {
+                defaults.peer_port
+            }),
+            voter: raw.voter,
+            access: Access {
+                server_names: raw.server_name.into_iter().collect(),
+                master_name: raw.master_name,
+                ..Access::default()
+            },
+            tls_files: TlsFiles { cacert: raw.cacert, cert: raw.cert, key: raw.key },
+            commands: raw.commands,
+            log: raw.log,
+            ..defaults
+        }))
+    }
+}
+
+/// The nodes of `--nodes` or `--compose`.
+#[derive(Debug, Clone)]
+pub(crate) struct NodesFile {
+    pub(crate) path: PathBuf,
+    pub(crate) nodes: Vec<Node>,
+    /// Whether playdead found the file by itself.
+    pub(crate) is_found: bool,
+}
+
+impl NodesFile {
+    /// Reads the `[nodes]` table of any TOML file, or the containers of a Compose project.
+    pub(crate) fn read(path: &Path) -> Result<Self> {
+        Self::read_open(path, open_file(path)?)
+    }
+
+    /// Reads a file that the user did not name. It gets only the privileges of the user who called sudo. Returns `None`
+    /// if anyone except that user and root can write it.
+    pub(crate) fn read_found(path: &Path) -> Result<Option<Self>> {
+        let caller = sudo_user()?;
+        let (uid, gid) = caller.as_ref().map_or_else(|| (geteuid(), getegid()), |user| (user.uid, user.gid));
+        let open = as_caller(|| open_file(path))??;
+        let found = open.metadata()?;
+        let is_own = |id: u32, own: u32| id == 0 || id == own;
+        let by_group = found.mode() & 0o020 != 0 && !is_own(found.gid(), gid.as_raw());
+        if !is_own(found.uid(), uid.as_raw()) || by_group || found.mode() & 0o002 != 0 {
+            return Ok(None);
+        }
+        let mut file = Self { is_found: true, ..as_caller(|| Self::read_open(path, open))?? };
+        file.nodes.iter_mut().for_each(|node| node.as_caller = caller.is_some());
+        Ok(Some(file))
+    }
+
+    fn read_open(path: &Path, open: File) -> Result<Self> {
+        #[derive(Deserialize)]
+        struct Content {
+            nodes: Nodes,
+        }
+        let directory = directory_of(&path_of(&open));
+        let nodes = if compose::is_compose(path) {
+            compose::nodes(&if path.is_dir() { path.canonicalize()? } else { directory })?
+        } else {
+            let text = read_found(open).with_context(|| format!("cannot read {}", path.display()))?;
+            let Content { nodes } = toml_errors::parse(&text).map_err(|wrong| anyhow!("{}:{wrong}", path.display()))?;
+            in_file(path, &directory, nodes.0)
+        };
+        Ok(Self { path: path.to_owned(), nodes, is_found: false })
+    }
+}
+
+fn open_file(path: &Path) -> Result<File> {
+    open_path(path).with_context(|| format!("cannot read {}", path.display()))
+}
+
+/// The base of relative paths in a file: its directory, or `/` for a pipe.
+pub(crate) fn directory_of(path: &Path) -> PathBuf {
+    let regular = path.canonicalize().ok().filter(|path| path.is_file());
+    regular.as_deref().and_then(Path::parent).unwrap_or(Path::new("/")).to_owned()
+}
+
+/// Makes the paths of nodes relative to their file. The working directory is not safe, since a sudo user chooses it.
+pub(crate) fn in_file(path: &Path, directory: &Path, mut nodes: Vec<Node>) -> Vec<Node> {
+    for node in &mut nodes {
+        node.file = Some(path.to_owned());
+        directory.clone_into(&mut node.directory);
+        node.tls_files = std::mem::take(&mut node.tls_files).relative_to(directory);
+        match &mut node.location {
+            // Its log is relative to the lab's log directory.
+            Some(Location::Lab(_)) => {}
+            Some(Location::Via(via)) => via.relative_to(directory),
+            _ => node.log = node.log.take().map(|log| directory.join(log)),
+        }
+    }
+    nodes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Result<Vec<Node>, String> {
+        #[derive(Debug, Deserialize)]
+        struct File {
+            nodes: Nodes,
+        }
+        toml_errors::parse::<File>(text).map(|file| file.nodes.0)
+    }
+
+    #[test]
+    fn a_table_of_nodes_is_read_with_the_usual_ports_of_each_check() {
+        let nodes = parse(
+            "[steps]\n[nodes.b]\nnetns = \"x\"\ncheck = \"zookeeper\"\n[nodes.a]\nnode = \"lab/etcd1\"\n\
+             [nodes.c]\naddresses = [\"10.0.0.1\", \"fd00::1\"]\nclient-port = 80\ncheck = { http = \"/healthz\" }\n\
+             [nodes.client]\npid = 7\n",
+        );
+        let nodes = nodes.unwrap();
+        let shown = nodes.iter().map(|n| (n.name.as_str(), n.client_port, n.peer_port, n.check.clone()));
+        let expected = [
+            ("a", Some(2379), Some(2380), Some(Check::Etcd)),
+            ("b", Some(2181), Some(3888), Some(Check::Zookeeper)),
+            ("c", Some(80), None, Some(serde_json::from_str(r#"{"http":"/healthz"}"#).unwrap())),
+            ("client", None, None, None),
+        ];
+        assert_eq!(shown.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn what_is_wrong_is_told_with_its_line_and_its_field() {
+        for (text, line, field, what) in [
+            ("[nodes.a]\nnetns = \"x\"\nclient-port = \"y\"", 3, "nodes.a.client-port", "expected a nonzero u16"),
+            ("[nodes.a]\nnetns = \"x\"\npeer-port = 0", 3, "nodes.a.peer-port", "expected a nonzero u16"),
+            ("[nodes.a]\nnetns = \"x\"\nport = 1", 3, "nodes.a.port", "unknown field `port`"),
+            ("\n[nodes.a]\nnetns = \"x\"\npid = 1", 2, "nodes.a", "only one of"),
+            ("[nodes.a]\ncheck = \"tcp\"\nnetns = \"x\"", 1, "nodes.a", "client-port"),
+            ("[nodes.a]\nnetns = \"x\"\n[nodes.b]\n", 3, "nodes.b", "addresses"),
+            ("[nodes.a]\nnode = \"x\"\ncheck = \"etdc\"", 3, "nodes.a.check", "unknown variant `etdc`"),
+            ("[nodes.a]\naddresses = [\"10.0.0.1\",\n\"10.0.0\"]", 3, "nodes.a.addresses[1]", "invalid IP address"),
+            ("[nodes.a]\nvia = \"'\"", 1, "nodes.a", "quote that is not closed"),
+            ("[nodes.a]\nvia = \"\"", 1, "nodes.a", "starts no program"),
+            ("[nodes.leader]\nnetns = \"x\"", 1, "nodes.leader", "cannot be called leader"),
+            ("[nodes.a\nnetns = \"x\"", 1, "", "unclosed table"),
+        ] {
+            let error = parse(text).unwrap_err();
+            let start = if field.is_empty() { format!("{line}: ") } else { format!("{line}: {field}: ") };
+            assert!(error.starts_with(&start) && error.contains(what) && !error.contains('\n'), "{text:?}: {error}");
+        }
+    }
+}

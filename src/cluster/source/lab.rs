@@ -1,0 +1,42 @@
+//! The nodes of a lab.
+
+use anyhow::Result;
+
+use crate::cluster::check::Check;
+use crate::cluster::node::{Location, Node};
+use crate::fault::{Host, PeerSpec, Target};
+use crate::inject::look_up;
+use crate::lab;
+use crate::linux::netns::NetNs;
+
+/// The nodes that have addresses, of the named lab or the default one.
+pub(crate) fn lab_nodes(name: Option<&str>) -> Result<Vec<Node>> {
+    let node = |node: lab::Node| {
+        let location = Location::Lab(format!("{}/{}", node.lab, node.name));
+        Node {
+            log: Some(lab::log_directory(&node.lab).join(&node.name).join("log")),
+            addresses: node.addresses,
+            directory: "/".into(),
+            ..Node::new(node.name, Some(location), node.role.is_etcd().then_some(Check::Etcd))
+        }
+    };
+    Ok(lab::nodes(&lab::choose(name)?).into_iter().filter(|node| !node.addresses.is_empty()).map(node).collect())
+}
+
+/// The name of a lab node shows whether it runs etcd.
+pub(super) fn default_check(location: &Location) -> Option<Check> {
+    let Location::Lab(name) = location else { return None };
+    lab::Role::named(name.rsplit('/').next()?).filter(|role| role.is_etcd()).map(|_| Check::Etcd)
+}
+
+/// Resolves a peer inside the namespace. The names of lab nodes work in every namespace.
+pub(crate) fn look_up_host(ns: &NetNs, peer: &PeerSpec) -> Result<Vec<Target>> {
+    let found = look_up(ns, peer);
+    if let (Err(_), Host::Name(name)) = (&found, &peer.host)
+        && let Some(node) = lab::find(None, name)?
+    {
+        let host = Host::Node { name: name.clone(), addresses: node.addresses };
+        return look_up(ns, &PeerSpec { host, ..peer.clone() });
+    }
+    found
+}

@@ -1,0 +1,13 @@
+//! Where nodes come from: a nodes file, a Compose project, a lab, or the member list of a running etcd.
+
+mod compose;
+mod etcd;
+mod file;
+mod lab;
+mod toml_errors;
+
+pub(crate) use compose::is_compose;
+pub(crate) use etcd::EtcdCluster;
+pub(crate) use file::{Nodes, NodesFile, directory_of, in_file};
+pub(crate) use lab::{lab_nodes, look_up_host};
+pub(crate) use toml_errors::parse as parse_toml;

@@ -1,0 +1,20 @@
+//! Parses TOML with errors that name the line and the field.
+
+use serde::de::DeserializeOwned;
+
+/// The error is `LINE: FIELD: what is wrong`.
+pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    let whole = toml::Deserializer::parse(text).map_err(|error| at(text, None, &error))?;
+    serde_path_to_error::deserialize(whole).map_err(|error| {
+        // `Spanned` looks like a struct to serde.
+        let field = error.path().to_string().replace(".$__serde_spanned_private_value", "");
+        at(text, Some(field.as_str()).filter(|field| *field != "."), error.inner())
+    })
+}
+
+fn at(text: &str, field: Option<&str>, error: &toml::de::Error) -> String {
+    let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+    let line = before.matches('\n').count() + 1;
+    let field = field.map(|field| format!("{field}: ")).unwrap_or_default();
+    format!("{line}: {field}{}", error.message().replace('\n', "; "))
+}

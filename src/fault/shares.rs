@@ -1,0 +1,293 @@
+//! The partition planner: decides what each namespace blocks.
+//!
+//! A namespace's part of a partition is its *share*. Packets are dropped where they arrive, so a sender sees only what
+//! it would see with a broken link.
+
+use std::net::{IpAddr, SocketAddr};
+
+use super::partition::Partition;
+use super::peer::Target;
+
+/// What the planner knows about a node.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct NodeFacts {
+    pub(crate) name: String,
+    /// Equal for nodes in the same network namespace. `None` if the node is known only by its addresses.
+    pub(crate) namespace: Option<String>,
+    /// The addresses of the namespace, grouped by device.
+    pub(crate) devices: Vec<Vec<IpAddr>>,
+    /// The addresses that the user gave. If empty, those of the devices are used.
+    pub(crate) declared: Vec<IpAddr>,
+    /// The file that `declared` comes from. Only addresses from a file are verified.
+    pub(crate) declared_in: Option<String>,
+    /// The ports that identify the node's process in a shared namespace.
+    pub(crate) ports: Vec<u16>,
+}
+
+/// One namespace's part of a partition.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Share {
+    /// The index of a node in that namespace.
+    pub(crate) node: usize,
+    pub(crate) blocked: Blocked,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Blocked {
+    /// Packets from these addresses. An empty share writes no rules, but can replace an older partition.
+    Addresses(Vec<Target>),
+    /// Packets between processes of the namespace.
+    Processes(Vec<Process>),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Process {
+    pub(crate) name: String,
+    pub(crate) listens_at: Vec<SocketAddr>,
+    /// Indices of the processes whose packets it does not receive.
+    pub(crate) blocked: Vec<u32>,
+}
+
+/// Whether another host can reach the address without naming a device.
+pub(crate) fn is_routable(address: &IpAddr) -> bool {
+    !address.is_loopback() && !is_link_local(address)
+}
+
+fn is_link_local(address: &IpAddr) -> bool {
+    matches!(address, IpAddr::V6(address) if address.is_unicast_link_local())
+}
+
+impl NodeFacts {
+    pub(crate) fn has_address(&self, address: &IpAddr) -> bool {
+        self.devices.iter().any(|device| device.contains(address))
+    }
+
+    /// The addresses that identify the node among `all`. A detected address that another namespace also has, such as
+    /// that of `docker0`, is left out.
+    pub(crate) fn own_addresses(&self, all: &[Self]) -> Vec<IpAddr> {
+        let others: Vec<_> = all.iter().filter(|other| other.namespace != self.namespace).collect();
+        self.addresses_not_of(&others)
+    }
+
+    fn addresses_not_of(&self, others: &[&Self]) -> Vec<IpAddr> {
+        if !self.declared.is_empty() {
+            return self.declared.clone();
+        }
+        let mut addresses = self.detected();
+        addresses.retain(|address| !others.iter().any(|other| other.has_address(address)));
+        addresses
+    }
+
+    /// The routable addresses of the namespace, IPv4 first.
+    pub(crate) fn detected(&self) -> Vec<IpAddr> {
+        let mut addresses: Vec<_> = self.devices.iter().flatten().copied().filter(is_routable).collect();
+        addresses.sort_by_key(IpAddr::is_ipv6);
+        addresses
+    }
+
+    /// Blocking an address that the node does not have would cut nothing.
+    fn verify_declared(&self) -> Result<(), String> {
+        let wrong = self.declared.iter().find(|address| is_routable(address) && !self.has_address(address));
+        let (Some(wrong), Some(file), Some(_)) = (wrong, &self.declared_in, &self.namespace) else { return Ok(()) };
+        let actual: Vec<_> = self.detected().iter().map(ToString::to_string).collect();
+        let actual = if actual.is_empty() { "none".to_owned() } else { actual.join(", ") };
+        Err(format!("node {}: {file} gives it the address {wrong}, but it has {actual}", self.name))
+    }
+
+    /// The addresses that block this node without blocking any of the `connected` nodes.
+    fn targets(&self, connected: &[&Self]) -> Result<Vec<Target>, String> {
+        let (name, addresses) = (&self.name, self.addresses_not_of(connected));
+        if addresses.is_empty() {
+            return Err(format!("node {name} has no address of its own"));
+        }
+        if let Some(loopback) = addresses.iter().find(|address| address.is_loopback()) {
+            return Err(format!("other hosts cannot reach node {name} at {loopback}; give another address, or none"));
+        }
+        // IPv6 multicast is sent from the link-local address of the same device.
+        let devices = self.devices.iter().filter(|device| addresses.iter().any(|address| device.contains(address)));
+        let link_local = devices.flatten().filter(|address| is_link_local(address));
+        let link_local = link_local.filter(|address| !connected.iter().any(|other| other.has_address(address)));
+        let named = |address: &IpAddr| Target { net: (*address).into(), ports: None, label: Some(name.clone()) };
+        Ok(addresses.iter().map(named).chain(link_local.copied().map(Target::implied)).collect())
+    }
+}
+
+/// Returns one share per namespace, the empty ones last.
+pub(crate) fn plan_shares(partition: &Partition, nodes: &[NodeFacts]) -> Result<Vec<Share>, String> {
+    let planner = Planner { cuts: partition.cuts(), nodes };
+    nodes.iter().filter(|node| planner.is_blocked(node)).try_for_each(NodeFacts::verify_declared)?;
+    let mut shares: Vec<_> = planner.between_processes().into_iter().collect();
+    let separates_processes = !shares.is_empty();
+
+    let mut receivers: Vec<_> = (0..nodes.len()).map(|index| (index, planner.senders_to(&nodes[index]))).collect();
+    receivers.sort_by_key(|(_, senders)| senders.is_empty());
+    for (index, senders) in receivers {
+        let node = &nodes[index];
+        if node.namespace.is_none() {
+            if senders.is_empty() {
+                continue;
+            }
+            return Err(format!(
+                "node {} has only addresses; give its netns, pid, container, pod, node or via",
+                node.name
+            ));
+        }
+        match shares.iter().map(|share| &nodes[share.node]).find(|other| other.namespace == node.namespace) {
+            None => shares.push(Share { node: index, blocked: Blocked::Addresses(planner.targets(&senders)?) }),
+            Some(other)
+                if !separates_processes && planner.is_affected(node) && senders != planner.senders_to(other) =>
+            {
+                return Err(format!(
+                    "{} and {} are in one network namespace, and can be separated only if all partitioned nodes are in it",
+                    other.name, node.name
+                ));
+            }
+            Some(_) => {}
+        }
+    }
+    Ok(shares)
+}
+
+struct Planner<'a> {
+    /// Pairs of sender and receiver.
+    cuts: Vec<(&'a str, &'a str)>,
+    nodes: &'a [NodeFacts],
+}
+
+impl Planner<'_> {
+    fn is_cut(&self, sender: &NodeFacts, receiver: &NodeFacts) -> bool {
+        self.cuts.contains(&(&sender.name, &receiver.name))
+    }
+
+    fn is_blocked(&self, node: &NodeFacts) -> bool {
+        self.cuts.iter().any(|(sender, _)| *sender == node.name)
+    }
+
+    fn is_affected(&self, node: &NodeFacts) -> bool {
+        self.cuts.iter().any(|(sender, receiver)| *sender == node.name || *receiver == node.name)
+    }
+
+    /// Indices of the nodes whose packets `receiver` drops.
+    fn senders_to(&self, receiver: &NodeFacts) -> Vec<usize> {
+        let blocked: Vec<_> = self.cuts.iter().filter(|(_, to)| *to == receiver.name).map(|(from, _)| *from).collect();
+        (0..self.nodes.len()).filter(|index| blocked.contains(&self.nodes[*index].name.as_str())).collect()
+    }
+
+    fn targets(&self, senders: &[usize]) -> Result<Vec<Target>, String> {
+        let senders: Vec<_> = senders.iter().map(|index| &self.nodes[*index]).collect();
+        let is_connected = |node: &&NodeFacts| senders.iter().all(|sender| sender.namespace != node.namespace);
+        let connected: Vec<_> = self.nodes.iter().filter(is_connected).collect();
+        let targets = senders.iter().map(|sender| sender.targets(&connected));
+        let mut targets = targets.collect::<Result<Vec<_>, _>>()?.concat();
+        targets.sort();
+        targets.dedup();
+        Ok(targets)
+    }
+
+    /// The only share with rules, if all affected nodes are processes in one namespace.
+    fn between_processes(&self) -> Option<Share> {
+        let first = self.nodes.iter().position(|node| self.is_affected(node))?;
+        let namespace = self.nodes[first].namespace.as_ref()?;
+        let affected: Vec<_> = self.nodes.iter().filter(|node| self.is_affected(node)).collect();
+        if affected.iter().any(|node| node.namespace.as_ref() != Some(namespace)) {
+            return None;
+        }
+        let process = |node: &&NodeFacts| {
+            let addresses = node.addresses_not_of(&[]);
+            let at_port = |port: u16| addresses.iter().map(move |address| SocketAddr::new(*address, port));
+            let blocked = (0..).zip(&affected).filter(|(_, sender)| self.is_cut(sender, node));
+            Process {
+                name: node.name.clone(),
+                listens_at: node.ports.iter().copied().flat_map(at_port).collect(),
+                blocked: blocked.map(|(index, _)| index).collect(),
+            }
+        };
+        Some(Share { node: first, blocked: Blocked::Processes(affected.iter().map(process).collect()) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn addresses(text: &str) -> Vec<IpAddr> {
+        text.split_whitespace().map(|address| address.parse().unwrap()).collect()
+    }
+
+    /// A node in its own namespace. `|` separates its devices.
+    fn host(name: &str, devices: &str) -> NodeFacts {
+        let devices = devices.split('|').chain(["127.0.0.1 ::1"]).map(addresses).collect();
+        NodeFacts { name: name.into(), namespace: Some(name.into()), devices, ..NodeFacts::default() }
+    }
+
+    fn declaring(declared: &str, node: NodeFacts) -> NodeFacts {
+        NodeFacts { declared: addresses(declared), declared_in: Some("nodes.toml".into()), ..node }
+    }
+
+    fn plan(groups: &str, one_way: bool, nodes: &[NodeFacts]) -> Result<Vec<String>, String> {
+        let names: Vec<_> = nodes.iter().map(|node| node.name.clone()).collect();
+        let groups: Vec<_> = groups.split(' ').map(|group| group.split(',').map(Into::into).collect()).collect();
+        let describe = |share: Share| {
+            let blocked: Vec<_> = match share.blocked {
+                Blocked::Addresses(targets) => targets.iter().map(ToString::to_string).collect(),
+                Blocked::Processes(all) => {
+                    all.iter().map(|one| format!("{:?}{:?}", one.listens_at, one.blocked)).collect()
+                }
+            };
+            format!("{}: {}", names[share.node], blocked.join(" "))
+        };
+        Ok(plan_shares(&Partition::new(&names, &groups, one_way)?, nodes)?.into_iter().map(describe).collect())
+    }
+
+    #[test]
+    fn each_namespace_blocks_the_other_groups_with_their_link_local_addresses() {
+        let nodes = [host("x", "10.0.0.9"), host("a", "10.0.0.1 fe80::1"), host("b", "10.0.0.2 fe80::2 | fe80::22")];
+        assert_eq!(plan("a b", false, &nodes).unwrap(), ["a: 10.0.0.2 fe80::2", "b: 10.0.0.1 fe80::1", "x: "]);
+        assert_eq!(plan("a b", true, &nodes).unwrap(), ["a: 10.0.0.2 fe80::2", "x: ", "b: "]);
+    }
+
+    #[test]
+    fn a_shared_address_is_blocked_only_if_all_of_its_owners_are() {
+        let nodes = [
+            host("a", "10.0.0.1 fe80::1 | 172.17.0.1"),
+            host("b", "10.0.0.2 10.0.0.100 fe80::1 | 172.17.0.1"),
+            host("c", "10.0.0.3 10.0.0.100 | 172.17.0.1"),
+        ];
+        assert_eq!(plan("a b", false, &nodes).unwrap(), ["a: 10.0.0.2", "b: 10.0.0.1", "c: "]);
+        assert!(plan("a b,c", false, &nodes).unwrap()[0].contains("10.0.0.100"));
+        assert_eq!(nodes[1].own_addresses(&nodes), addresses("10.0.0.2"));
+    }
+
+    #[test]
+    fn declared_addresses_select_one_network() {
+        let nodes = [host("a", "10.0.0.1"), declaring("10.1.0.2", host("b", "10.0.0.2 fe80::2 | 10.1.0.2 fe80::3"))];
+        assert_eq!(plan("a b", false, &nodes).unwrap()[0], "a: 10.1.0.2 fe80::3");
+    }
+
+    #[test]
+    fn nodes_in_one_namespace_are_separated_as_processes() {
+        let process = |name: &str, port| NodeFacts {
+            name: name.into(),
+            ports: vec![port],
+            ..declaring("127.0.0.1", host("h", ""))
+        };
+        let nodes = [process("a", 1), process("b", 2), process("c", 3)];
+        assert_eq!(plan("a c", true, &nodes).unwrap(), ["a: [127.0.0.1:1][1] [127.0.0.1:3][]"]);
+    }
+
+    #[test]
+    fn a_partition_that_cannot_be_exact_is_refused() {
+        let a = || host("a", "10.0.0.1");
+        for (b, expected) in [
+            (host("b", ""), "node b has no address of its own"),
+            (host("b", "10.0.0.1"), "node b has no address of its own"),
+            (declaring("10.0.0.7", host("b", "10.0.0.2")), "gives it the address 10.0.0.7, but it has 10.0.0.2"),
+            (declaring("127.0.0.1", host("b", "10.0.0.2")), "cannot reach node b at 127.0.0.1"),
+            (NodeFacts { namespace: None, ..declaring("10.0.0.2", host("b", "")) }, "node b has only addresses"),
+            (NodeFacts { name: "b".into(), ..a() }, "a and b are in one network namespace"),
+        ] {
+            let error = plan("a b,c", false, &[a(), b, host("c", "10.0.0.3")]).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+}

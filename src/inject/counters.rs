@@ -1,0 +1,80 @@
+//! The traffic that a fault has matched.
+
+use std::ops::Add;
+
+use serde::{Deserialize, Serialize};
+
+/// One nftables counter.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Hits {
+    pub(crate) packets: u64,
+    pub(crate) bytes: u64,
+}
+
+impl Hits {
+    /// The increase over an earlier reading.
+    pub(crate) fn since(self, earlier: Self) -> Self {
+        Self { packets: self.packets.saturating_sub(earlier.packets), bytes: self.bytes.saturating_sub(earlier.bytes) }
+    }
+}
+
+/// The counters for traffic to the peers and from them.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct BothHits {
+    pub(crate) to: Hits,
+    pub(crate) from: Hits,
+}
+
+impl BothHits {
+    pub(crate) fn packets(self) -> Packets {
+        Packets { to: self.to.packets, from: self.from.packets }
+    }
+}
+
+impl Add for BothHits {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        let sum = |a: Hits, b: Hits| Hits { packets: a.packets + b.packets, bytes: a.bytes + b.bytes };
+        Self { to: sum(self.to, other.to), from: sum(self.from, other.from) }
+    }
+}
+
+/// Packets to the peers and from them. In JSON, a list of the two numbers.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "[u64; 2]", into = "[u64; 2]")]
+pub(crate) struct Packets {
+    pub(crate) to: u64,
+    pub(crate) from: u64,
+}
+
+impl Packets {
+    pub(crate) fn total(self) -> u64 {
+        self.to + self.from
+    }
+
+    /// The sum of the known counts, or `None` if none is known.
+    pub(crate) fn sum(counts: impl IntoIterator<Item = Option<Self>>) -> Option<Self> {
+        counts.into_iter().flatten().reduce(Add::add)
+    }
+}
+
+impl Add for Packets {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self { to: self.to + other.to, from: self.from + other.from }
+    }
+}
+
+impl From<[u64; 2]> for Packets {
+    fn from([to, from]: [u64; 2]) -> Self {
+        Self { to, from }
+    }
+}
+
+impl From<Packets> for [u64; 2] {
+    fn from(packets: Packets) -> Self {
+        [packets.to, packets.from]
+    }
+}

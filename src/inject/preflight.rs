@@ -1,0 +1,139 @@
+//! The safety checks before a commit: a fault must not cut the caller's SSH connection or, through a container, the
+//! whole host.
+
+use std::fs;
+use std::net::IpAddr;
+
+use anyhow::{Error, Result, bail};
+use jiff::Timestamp;
+
+use super::plan::{FaultPlan, FaultPlans, stamp};
+use super::target::NetnsTarget;
+use crate::error::Usage;
+use crate::fault::shares::NodeFacts;
+use crate::fault::{Fault, Kind, Overrides, Target, is_single};
+use crate::linux::netns::NetNs;
+use crate::linux::route::RouteSocket;
+use crate::linux::session;
+use crate::linux::sockets::Connection;
+use crate::nft::{Ruleset, compile};
+
+/// Documentation addresses (RFC 5737, RFC 3849), used to look up the default routes.
+const BEHIND_DEFAULT_ROUTE: [&str; 2] = ["198.51.100.1", "2001:db8::1"];
+
+/// Plans that passed the safety checks. Only [`preflight`] creates this type, and a commit accepts no other.
+pub(crate) struct Approved {
+    plans: FaultPlans,
+    replace: bool,
+}
+
+impl Approved {
+    pub(crate) fn plans(&self) -> impl Iterator<Item = &FaultPlan> {
+        self.plans.iter().map(|(plan, _)| plan)
+    }
+
+    /// Records a scheduled commit time as the start of the fault.
+    pub(crate) fn set_start(&mut self, start: Timestamp) {
+        let since = stamp(start);
+        for (plan, _) in self.plans.iter_mut().filter(|(plan, _)| plan.has_rules()) {
+            plan.fault.since.clone_from(&since);
+            plan.rules = compile(&plan.fault, &plan.facts);
+        }
+    }
+
+    pub(super) fn replaces(&self) -> bool {
+        self.replace
+    }
+
+    pub(super) fn with_sockets(&self) -> &FaultPlans {
+        &self.plans
+    }
+
+    pub(super) fn rules_mut(&mut self) -> impl Iterator<Item = &mut Ruleset> {
+        self.plans.iter_mut().map(|(plan, _)| &mut plan.rules)
+    }
+
+    pub(super) fn into_plans(self) -> FaultPlans {
+        self.plans
+    }
+}
+
+/// Runs every safety check that `overrides` does not turn off. A refusal is a usage error.
+pub(super) fn preflight(plans: FaultPlans, overrides: Overrides) -> Result<Approved> {
+    for (plan, _) in plans.iter().filter(|(plan, _)| plan.has_rules()) {
+        if !overrides.allow_host_network {
+            check_host_network(&plan.place)?;
+        }
+        if !overrides.allow_lockout {
+            check_lockout(&plan.place.ns, &plan.fault)?;
+        }
+        log::debug!("{} in {} passed the safety checks", plan.fault.name, plan.place.label);
+    }
+    Ok(Approved { plans, replace: overrides.replace })
+}
+
+/// The part of the preflight that a remote node cannot run, because it does not know the caller's SSH connection. The
+/// node may be at either end of that connection.
+pub(crate) fn check_remote_lockout(node: &NodeFacts, fault: &Fault) -> Result<()> {
+    let here = NetNs::current()?;
+    if node.namespace == Some(here.global_id()?) {
+        return check_lockout(&here, fault);
+    }
+    let mut logins = session::connections(&here)?;
+    logins.retain(|login| !login.remote.ip().is_loopback() && node.has_address(&login.remote.ip()));
+    check_logins(&logins, fault)
+}
+
+fn check_host_network(target: &NetnsTarget) -> Result<()> {
+    if !target.origin.is_container() {
+        return Ok(());
+    }
+    // The namespace of PID 1 may not be readable.
+    let host = [NetNs::current()?.id().ok(), NetNs::id_at(&NetNs::path_of_pid(1)).ok()];
+    if host.contains(&Some(target.ns.id()?)) {
+        bail!(Usage(format!(
+            "{} uses the network of the whole machine; use --allow-host-network to inject the fault there",
+            target.origin
+        )));
+    }
+    Ok(())
+}
+
+/// During an SSH login, also refuses a prefix that contains the default gateway or a name server.
+fn check_lockout(ns: &NetNs, fault: &Fault) -> Result<()> {
+    let logins = session::connections(ns)?;
+    if logins.is_empty() {
+        return Ok(());
+    }
+    check_logins(&logins, fault)?;
+    let routes = RouteSocket::open(ns)?;
+    let gateways = BEHIND_DEFAULT_ROUTE.iter().filter_map(|address| routes.gateway_to(address.parse().ok()?));
+    let gateways = gateways.map(|address| ("default gateway", address));
+    let servers = name_servers().into_iter().map(|address| ("name server", address));
+    match gateways.chain(servers).find(|(_, address)| fault.peers.iter().any(|peer| is_in_prefix(peer, *address))) {
+        Some((role, address)) => Err(lockout(&format!("the {role} {address}"))),
+        None => Ok(()),
+    }
+}
+
+fn check_logins(logins: &[Connection], fault: &Fault) -> Result<()> {
+    // `hush` drops only packets that end a connection.
+    match logins.iter().find(|login| fault.kind != Kind::Hush && fault.is_about(login.local, login.remote)) {
+        Some(login) => Err(lockout(&format!("the SSH connection from {} to {}", login.remote, login.local))),
+        None => Ok(()),
+    }
+}
+
+fn lockout(victim: &str) -> Error {
+    Usage(format!("this fault would cut off {victim}; narrow the fault, or use --allow-lockout")).into()
+}
+
+fn is_in_prefix(peer: &Target, address: IpAddr) -> bool {
+    let peer = peer.whole();
+    peer.ports.is_none() && !is_single(&peer.net) && peer.net.contains(&address)
+}
+
+fn name_servers() -> Vec<IpAddr> {
+    let text = fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
+    text.lines().filter_map(|line| line.strip_prefix("nameserver")?.trim().parse().ok()).collect()
+}

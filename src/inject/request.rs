@@ -1,0 +1,47 @@
+//! Plans a fault request for namespaces of this host.
+
+use anyhow::Result;
+
+use super::active::readable;
+use super::plan::plan;
+use super::preflight::{Approved, preflight};
+use super::sockets::Sockets;
+use super::target::NetnsTarget;
+use crate::error::Usage;
+use crate::fault::{FaultRequest, FlapSchedule, PeerSpec, Target};
+
+/// How a plan will be used.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct PlanOptions {
+    /// The plan is only shown, so it must also work without privileges.
+    pub(crate) dry_run: bool,
+    pub(crate) flap: Option<FlapSchedule>,
+}
+
+/// Validates the request, compiles it for each namespace and runs the safety checks. Applies nothing.
+pub(crate) fn plan_fault(
+    targets: Vec<NetnsTarget>,
+    request: &FaultRequest,
+    options: PlanOptions,
+    sockets: &mut Sockets,
+    resolve_peer: impl Fn(&NetnsTarget, &PeerSpec) -> Result<Vec<Target>>,
+) -> Result<Approved> {
+    request.check().map_err(Usage)?;
+    let mut plans = Vec::new();
+    for target in targets {
+        let nft = sockets.open(&target)?;
+        let mut peers = Vec::new();
+        for peer in &request.peers {
+            peers.extend(resolve_peer(&target, peer)?);
+        }
+        peers.sort();
+        peers.dedup();
+        let mut plan = plan(target, request, peers, if options.dry_run { readable(&nft) } else { Some(&nft) })?;
+        // The same fault may also be active without flapping.
+        if options.flap.is_some() && request.name.is_none() {
+            plan.rename(format!("flap-{}", plan.fault.name).parse().map_err(Usage)?);
+        }
+        plans.push((plan, nft));
+    }
+    preflight(plans, request.overrides())
+}

@@ -1,0 +1,37 @@
+//! Prepares a fault.
+
+use anyhow::Result;
+
+use super::prepared::{Plans, Prepared};
+use super::remote;
+use super::targets::Targets;
+use crate::cluster::{Cluster, resolve_peer};
+use crate::error::Usage;
+use crate::fault::{FaultRequest, PeerSpec};
+use crate::inject::{NetnsTarget, PlanOptions, Sockets, plan_fault};
+
+/// Resolves the peers, compiles the fault for each target and runs the safety checks. Changes nothing.
+pub(crate) fn prepare_fault(
+    cluster: &Cluster,
+    targets: Targets,
+    request: &FaultRequest,
+    options: PlanOptions,
+    sockets: &mut Sockets,
+) -> Result<Prepared> {
+    request.check().map_err(Usage)?;
+    if options.flap.is_some() {
+        targets.require_local("flapping")?;
+    }
+    let remote_nodes = if let Targets::Remote(nodes) = &targets { &nodes[..] } else { &[] };
+    let request = FaultRequest { peers: cluster.substitute_nodes(&request.peers, remote_nodes)?, ..request.clone() };
+    let plans = match targets {
+        Targets::Remote(nodes) => Plans::Remote(remote::prepare_fault(&nodes, &request)?),
+        Targets::Local(targets) => {
+            // A flap runs on its own thread, and two threads cannot share a netlink socket.
+            let sockets = if options.flap.is_some() { &mut Sockets::default() } else { sockets };
+            let resolve = |target: &NetnsTarget, peer: &PeerSpec| resolve_peer(target, peer, request.kind.needs_port());
+            Plans::Local(plan_fault(targets, &request, options, sockets, resolve)?)
+        }
+    };
+    Ok(Prepared { plans, flap: options.flap, partition: None, left_out: Vec::new(), notes: Vec::new() })
+}

@@ -1,0 +1,138 @@
+//! Removes faults, whichever process injected them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use anyhow::{Error, Result};
+use serde::{Deserialize, Serialize};
+
+use super::remote::{Operation, call_all};
+use super::request::HealRequest;
+use super::targets::{Scope, nearby};
+use crate::cluster::{LOGIN_TIMEOUT, Node};
+use crate::fault::Name;
+use crate::inject::{self, ActiveFault, Selector, concerns, everywhere, find_active};
+
+/// Maximum number of faults outside the scope that get their own note.
+const MAX_LISTED: usize = 8;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct HealReport {
+    pub(crate) healed: Vec<FaultLocation>,
+    /// Active faults outside the scope.
+    elsewhere: Vec<FaultLocation>,
+    unknown: Vec<UnknownName>,
+    #[serde(skip)]
+    pub(crate) notes: Vec<String>,
+    /// Whether something that the user named may still be broken.
+    #[serde(skip)]
+    pub(crate) is_incomplete: bool,
+    /// Healing continues after an error.
+    #[serde(skip)]
+    pub(crate) errors: Vec<Error>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct FaultLocation {
+    pub(crate) place: String,
+    pub(crate) name: Name,
+}
+
+/// A name or peer that matches no fault.
+#[derive(Serialize, Deserialize)]
+struct UnknownName {
+    name: String,
+    /// If other faults are active, the name may be mistyped.
+    others_active: bool,
+}
+
+pub(crate) fn heal(scope: Scope, request: &HealRequest) -> Result<HealReport> {
+    let mut report = match scope.remote_nodes() {
+        Some(nodes) => heal_remote(nodes, request),
+        None => heal_local(scope, request)?,
+    };
+    for UnknownName { name, others_active } in report.unknown.iter().filter(|_| !request.among_others) {
+        report.is_incomplete |= others_active;
+        report.notes.push(if *others_active {
+            format!("no fault is called {name}, but others are active: see playdead status")
+        } else {
+            format!("no fault is called {name}: never applied, expired, or removed, for example by `systemctl reload nftables`")
+        });
+    }
+    Ok(report)
+}
+
+fn heal_local(scope: Scope, request: &HealRequest) -> Result<HealReport> {
+    let (names, deadline) = (&request.names, Instant::now() + request.wait);
+    let (lenient, is_default_scope) = (scope.is_lenient(), matches!(scope, Scope::Nearby));
+    let local = inject::heal(scope.namespaces()?, names, lenient, deadline);
+
+    // A healed partition may have more shares outside the scope.
+    let healed_names = local.healed.iter().filter(|_| !names.is_empty()).map(|(_, name)| name.to_string());
+    let sought: Vec<_> = local.unknown.iter().cloned().chain(healed_names).collect();
+    let searches = is_default_scope && (names.is_empty() || !sought.is_empty());
+    let elsewhere = if searches { find_elsewhere(&sought, deadline)? } else { Vec::new() };
+
+    let is_elsewhere = |name: &str| elsewhere.iter().any(|(_, fault)| concerns(fault, name));
+    let unknown: BTreeSet<_> = local.unknown.iter().filter(|name| !is_elsewhere(name)).cloned().collect();
+    let location = |(origin, fault): &(Selector, ActiveFault)| FaultLocation {
+        place: origin.to_string(),
+        name: fault.name.clone(),
+    };
+    Ok(HealReport {
+        healed: local.healed.into_iter().map(|(place, name)| FaultLocation { place, name }).collect(),
+        elsewhere: elsewhere.iter().map(location).collect(),
+        unknown: unknown.into_iter().map(|name| UnknownName { name, others_active: local.others_stay }).collect(),
+        notes: [elsewhere_notes(&elsewhere), local.notes].concat(),
+        is_incomplete: local.peer_stays || (!local.unknown.is_empty() && !elsewhere.is_empty()),
+        errors: local.failed,
+    })
+}
+
+fn find_elsewhere(names: &[String], deadline: Instant) -> Result<Vec<(Selector, ActiveFault)>> {
+    let healed: Vec<_> = nearby()?.iter().filter_map(|target| target.ns.id().ok()).collect();
+    let others = everywhere()?.flatten().filter(|target| target.ns.id().is_ok_and(|id| !healed.contains(&id)));
+    Ok(find_active(others.map(Ok), names, deadline))
+}
+
+fn elsewhere_notes(elsewhere: &[(Selector, ActiveFault)]) -> Vec<String> {
+    let mut by_name: BTreeMap<&Name, Vec<&Selector>> = BTreeMap::new();
+    for (origin, fault) in elsewhere {
+        by_name.entry(&fault.name).or_default().push(origin);
+    }
+    let mut notes = Vec::new();
+    for (name, origins) in by_name.iter().take(MAX_LISTED) {
+        let (verb, option) = match origins[..] {
+            [Selector::Pid(pid)] => ("was", format!("--pid {pid}")),
+            [Selector::NetNs(netns)] => ("was", format!("--netns {netns}")),
+            _ => ("were", "--everywhere".into()),
+        };
+        let places = origins.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        notes.push(format!("{name} is active in {places}, which {verb} left alone: `playdead heal {name} {option}`"));
+    }
+    if by_name.len() > MAX_LISTED {
+        let more = by_name.len() - MAX_LISTED;
+        notes.push(format!("and {more} more elsewhere: `playdead heal --everywhere` heals the faults of all users"));
+    }
+    notes
+}
+
+fn heal_remote(nodes: &[Node], request: &HealRequest) -> HealReport {
+    let request = HealRequest { among_others: true, ..request.clone() };
+    let (replies, errors) = call_all::<HealReport>(nodes, &Operation::Heal(&request), LOGIN_TIMEOUT + request.wait);
+    let (mut report, mut unknown) = (HealReport { errors, ..HealReport::default() }, BTreeMap::<_, Vec<_>>::new());
+    for reply in replies {
+        report.healed.extend(reply.document.healed);
+        report.notes.extend(reply.notes);
+        report.is_incomplete |= reply.code != 0;
+        for UnknownName { name, others_active } in reply.document.unknown {
+            unknown.entry(name).or_default().push(others_active);
+        }
+    }
+    unknown.retain(|_, per_node| per_node.len() == nodes.len());
+    report.unknown.extend(
+        unknown.into_iter().map(|(name, per_node)| UnknownName { name, others_active: per_node.contains(&true) }),
+    );
+    report
+}

@@ -1,0 +1,59 @@
+//! Sends one operation to remote nodes.
+
+use std::time::Duration;
+
+use anyhow::{Context, Error, Result};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::{LOGIN_TIMEOUT, Node, RemoteSession};
+use crate::linux::thread::at_once;
+use crate::ops::request::{HealRequest, ProbeRequest, RenewRequest};
+
+#[derive(Serialize)]
+#[serde(tag = "do", rename_all = "kebab-case")]
+pub(crate) enum Operation<'a> {
+    Heal(&'a HealRequest),
+    Renew(&'a RenewRequest),
+    Status {},
+    Probe(&'a ProbeRequest),
+}
+
+/// A session's reply to an operation: what the subcommand would print, and its exit code.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SessionReport<Document> {
+    pub(crate) text: String,
+    pub(crate) document: Document,
+    #[serde(default)]
+    pub(crate) notes: Vec<String>,
+    #[serde(default)]
+    pub(crate) code: u8,
+}
+
+/// Adds the node's name to notes and errors.
+pub(crate) fn call<D: DeserializeOwned>(
+    node: &Node,
+    operation: &Operation,
+    timeout: Duration,
+) -> Result<SessionReport<D>> {
+    let reply = RemoteSession::open(node, LOGIN_TIMEOUT).and_then(|(mut session, _)| session.call(operation, timeout));
+    let mut report: SessionReport<D> = reply.with_context(|| node.name.clone())?;
+    report.notes.iter_mut().for_each(|note| *note = format!("{}: {note}", node.name));
+    Ok(report)
+}
+
+/// Calls all nodes concurrently, and returns the replies and the failures.
+pub(crate) fn call_all<D: DeserializeOwned + Send>(
+    nodes: &[Node],
+    operation: &Operation,
+    timeout: Duration,
+) -> (Vec<SessionReport<D>>, Vec<Error>) {
+    let (mut replies, mut errors) = (Vec::new(), Vec::new());
+    for result in at_once(nodes.iter().map(|node| || call(node, operation, timeout)).collect()) {
+        match result {
+            Ok(reply) => replies.push(reply),
+            Err(error) => errors.push(error),
+        }
+    }
+    (replies, errors)
+}

@@ -1,0 +1,91 @@
+//! Logs in to the hosts of a fault, and measures their clocks.
+
+use std::fmt;
+use std::time::Duration;
+
+use anyhow::Result;
+
+use crate::cluster::protocol::{Hello, Request, nanos};
+use crate::cluster::{LOGIN_TIMEOUT, Node, REPLY_TIMEOUT, RemoteSession};
+use crate::error::{Missing, Usage, is_of};
+use crate::linux::thread::at_once;
+use crate::linux::timer;
+
+const CLOCK_SAMPLES: usize = 5;
+
+pub(super) struct Host {
+    pub(super) session: RemoteSession,
+    pub(super) hello: Hello,
+    pub(super) clock: Clock,
+}
+
+/// A remote monotonic clock. The offset is accurate to half of the round trip.
+#[derive(Clone, Copy)]
+pub(super) struct Clock {
+    pub(super) ahead_ns: i128,
+    pub(super) round_trip: Duration,
+}
+
+impl Host {
+    pub(super) fn connect_all(nodes: &[Node]) -> Result<Vec<Self>> {
+        on_all(nodes.iter().map(|node| (node.name.clone(), || Self::connect(node))))
+    }
+
+    fn connect(node: &Node) -> Result<Self> {
+        let (mut session, hello) = RemoteSession::open(node, LOGIN_TIMEOUT)?;
+        let mut clock = Clock { ahead_ns: 0, round_trip: Duration::MAX };
+        for _ in 0..CLOCK_SAMPLES {
+            let sent = timer::now()?;
+            let remote: u64 = session.call(&Request::Clock, REPLY_TIMEOUT)?;
+            let round_trip = timer::now()?.saturating_sub(sent);
+            if round_trip < clock.round_trip {
+                clock = Clock { ahead_ns: i128::from(remote) - i128::from(nanos(sent + round_trip / 2)), round_trip };
+            }
+        }
+        log::debug!("{}: playdead {}, round trip {:.1?}", node.name, hello.version, clock.round_trip);
+        Ok(Self { session, hello, clock })
+    }
+}
+
+/// Some nodes cannot take part in a fault, so nothing was changed anywhere.
+#[derive(Debug)]
+pub(crate) struct NodeFailures {
+    summary: String,
+    /// One line per node.
+    pub(crate) lines: Vec<String>,
+    pub(crate) exit_code: u8,
+}
+
+impl fmt::Display for NodeFailures {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.summary)
+    }
+}
+
+impl std::error::Error for NodeFailures {}
+
+/// Runs a task per node name concurrently. Fails with [`NodeFailures`] unless all succeed.
+pub(super) fn on_all<T: Send>(
+    tasks: impl Iterator<Item = (String, impl FnOnce() -> Result<T> + Send)>,
+) -> Result<Vec<T>> {
+    let (names, tasks): (Vec<_>, Vec<_>) = tasks.unzip();
+    let (mut values, mut failed) = (Vec::new(), Vec::new());
+    for (name, result) in names.iter().zip(at_once(tasks)) {
+        match result {
+            Ok(value) => values.push(value),
+            Err(error) => failed.push((name.as_str(), error)),
+        }
+    }
+    if failed.is_empty() {
+        return Ok(values);
+    }
+    let list = failed.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
+    let summary = format!("nothing was changed: {} of {} nodes cannot take part: {list}", failed.len(), names.len());
+    let lines = failed.iter().map(|(name, error)| format!("{name}: {error:#}")).collect();
+    let exit_code = match () {
+        () if failed.iter().any(|(_, error)| is_of::<Missing>(error)) => 4,
+        () if failed.iter().all(|(_, error)| is_of::<Usage>(error)) => 2,
+        () => 1,
+    };
+    Err(NodeFailures { summary, lines, exit_code }.into())
+}

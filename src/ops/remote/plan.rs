@@ -1,0 +1,118 @@
+//! Lets remote hosts compile and validate their parts of a fault.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+
+use super::fault::{HELD_LEASE, RemoteFault, RemotePart};
+use super::host::{Host, on_all};
+use super::part::share_as_request;
+use crate::cluster::Node;
+use crate::cluster::protocol::{Part, Prepared, Request};
+use crate::error::Usage;
+use crate::fault::{FaultRequest, Lifetime, Partition, PartitionRequest};
+use crate::inject::{check_remote_lockout, partition_faults};
+
+/// Includes the time for name lookups.
+const PREPARE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Parts that have passed the safety checks of their hosts and of this one. Dropping the plan changes nothing.
+pub(crate) struct RemotePlan {
+    parts: Vec<RemotePart>,
+    lease: Duration,
+}
+
+impl RemotePlan {
+    /// The nodes that get rules, with their plans.
+    pub(crate) fn plans(&self) -> impl Iterator<Item = (&str, &Prepared)> {
+        self.parts.iter().filter(|part| part.has_rules()).map(|part| (part.node.as_str(), &part.plan))
+    }
+
+    pub(crate) fn commit(self, is_interrupted: impl FnMut() -> bool) -> Result<RemoteFault> {
+        RemoteFault::commit(self.parts, self.lease, is_interrupted)
+    }
+}
+
+pub(crate) fn prepare_fault(nodes: &[Node], request: &FaultRequest) -> Result<RemotePlan> {
+    let lease = lease_for(request.lifetime)?;
+    let (mut hosts, mut namespaces) = (Host::connect_all(nodes)?, HashSet::new());
+    hosts.retain(|host| namespaces.insert(host.hello.namespace.clone()));
+    let allow_host_network = request.allow_host_network;
+    let part = Part { fault: Some(request.clone()), gone: Vec::new(), partition: None, allow_host_network };
+    prepare_all(hosts.into_iter().map(|host| (host, part.clone())).collect(), request.lifetime, lease)
+}
+
+pub(crate) fn prepare_partition(
+    nodes: &[Node],
+    request: &PartitionRequest,
+    partition: &Partition,
+) -> Result<RemotePlan> {
+    let (lease, overrides, cuts) = (lease_for(request.lifetime)?, request.overrides, partition.cuts());
+    // A sender with declared addresses needs no login, so it may be down.
+    let needs_login = |node: &&Node| {
+        let is_involved =
+            |(from, to): &(&str, &str)| *to == node.name || (*from == node.name && node.addresses.is_empty());
+        node.location.is_some() && (overrides.replace || cuts.iter().any(is_involved))
+    };
+    let mut hosts = Host::connect_all(&nodes.iter().filter(needs_login).cloned().collect::<Vec<_>>())?;
+    let found = |node: &Node| hosts.iter().find(|host| host.session.node == *node).map(|host| host.hello.facts());
+    let facts: Vec<_> = nodes.iter().map(|node| node.facts(found(node).unwrap_or_default())).collect();
+    let mut shares = Vec::new();
+    for (node, share) in partition_faults(request, partition, &facts, &vec![None; nodes.len()])? {
+        shares.extend(hosts.extract_if(.., |host| host.session.node == nodes[node]).map(|host| (host, share.clone())));
+    }
+
+    // If one share of an older partition is replaced, its other shares go too.
+    let mut replaced = Vec::new();
+    for (host, share) in shares.iter().filter(|_| overrides.replace) {
+        let overlapping = host
+            .hello
+            .partitions
+            .iter()
+            .filter(|(_, blocked)| share.peers.iter().any(|peer| blocked.contains(&peer.net.addr())));
+        replaced.extend(overlapping.map(|(name, _)| name.clone()));
+    }
+    let mut parts = Vec::new();
+    for (host, share) in shares {
+        let fault = (!share.peers.is_empty()).then(|| share_as_request(&share, overrides));
+        let gone: Vec<_> = replaced.iter().cloned().chain(fault.is_none().then_some(share.name)).collect();
+        if fault.is_some() || host.hello.partitions.iter().any(|(name, _)| gone.contains(name)) {
+            let allow_host_network = overrides.allow_host_network;
+            parts.push((host, Part { fault, gone, partition: share.partition, allow_host_network }));
+        }
+    }
+    prepare_all(parts, request.lifetime, lease)
+}
+
+fn lease_for(lifetime: Lifetime) -> Result<Duration> {
+    match lifetime {
+        Lifetime::Lease(lease) => Ok(lease),
+        Lifetime::Held => Ok(HELD_LEASE),
+        Lifetime::Open => {
+            bail!(Usage("a fault on another machine needs an end: use --for D, --hold or -- COMMAND".into()))
+        }
+    }
+}
+
+fn prepare_all(parts: Vec<(Host, Part)>, lifetime: Lifetime, lease: Duration) -> Result<RemotePlan> {
+    let tasks = parts
+        .into_iter()
+        .map(|(host, part)| (host.session.node.name.clone(), move || prepare(host, part, lifetime, lease)));
+    Ok(RemotePlan { parts: on_all(tasks)?, lease })
+}
+
+fn prepare(mut host: Host, mut part: Part, lifetime: Lifetime, lease: Duration) -> Result<RemotePart> {
+    let guards_caller = part.fault.as_ref().is_some_and(|request| !request.allow_lockout);
+    if let Some(request) = &mut part.fault {
+        request.lifetime = Lifetime::Lease(lease);
+        // The host's own guard protects the connection of `via`. Only a held fault needs that, for its renewals.
+        request.allow_lockout |= host.session.node.via().is_some() && lifetime != Lifetime::Held;
+    }
+    let mut plan: Prepared = host.session.call(&Request::Prepare(part), PREPARE_TIMEOUT)?;
+    plan.fault.lifetime = lifetime;
+    if guards_caller {
+        check_remote_lockout(&host.hello.facts(), &plan.fault)?;
+    }
+    Ok(RemotePart::new(host, plan))
+}

@@ -1,0 +1,52 @@
+//! Extends the lease of a fault.
+
+use anyhow::{Error, Result, anyhow, bail};
+use serde::{Deserialize, Serialize};
+
+use super::remote::{Operation, call_all};
+use super::request::RenewRequest;
+use super::status::remote_status;
+use super::targets::{Scope, Targets};
+use crate::cluster::LOGIN_TIMEOUT;
+use crate::fault::Name;
+use crate::inject;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RenewReport {
+    pub(crate) name: Name,
+    pub(crate) left_ms: u64,
+    /// Where the fault was renewed.
+    pub(crate) places: Vec<String>,
+    #[serde(skip)]
+    pub(crate) errors: Vec<Error>,
+}
+
+pub(crate) fn renew(scope: Scope, request: &RenewRequest) -> Result<RenewReport> {
+    let (name, left_ms) = (&request.name, u64::try_from(request.lease.as_millis()).unwrap_or(u64::MAX));
+    let mut report = RenewReport { name: name.clone(), left_ms, places: Vec::new(), errors: Vec::new() };
+    if let Some(nodes) = scope.remote_nodes() {
+        let mut nodes = nodes.to_vec();
+        if matches!(scope, Scope::AllNodes(_)) {
+            let status = remote_status(&nodes, true);
+            nodes = status.nodes_with(&nodes, std::slice::from_ref(name))?;
+            report.errors = status.errors;
+        }
+        let (replies, errors) = call_all::<RenewReport>(&nodes, &Operation::Renew(request), LOGIN_TIMEOUT);
+        report.places.extend(replies.into_iter().flat_map(|reply| reply.document.places));
+        report.errors.extend(errors);
+        return Ok(report);
+    }
+    let mut required = Vec::new();
+    if let Scope::Named(Targets::Local(targets)) = &scope {
+        required.extend(targets.iter().map(|target| target.label.clone()));
+    }
+    report.places = inject::renew(&scope.survey()?.check()?, name, request.lease)?;
+    if report.places.is_empty() {
+        bail!("no fault is called {name} here or in the lab: see playdead status, and name its place");
+    }
+    let missed = required.iter().find(|place| !report.places.contains(place));
+    report
+        .errors
+        .extend(missed.map(|place| anyhow!("no fault is called {name} in {place}, so it was not renewed there")));
+    Ok(report)
+}

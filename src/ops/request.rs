@@ -1,0 +1,100 @@
+//! The requests about existing faults and peers. Their JSON form is that of docs/session.md.
+
+use std::time::Duration;
+
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize};
+
+use crate::fault::observation::Probe;
+use crate::fault::signature::Expect;
+use crate::fault::{Name, PeerSpec, time};
+use crate::probe::{Keepalive, Options, Request};
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct HealRequest {
+    /// Names of faults, or peers. Empty means all faults.
+    #[serde(deserialize_with = "not_empty", skip_serializing_if = "Vec::is_empty")]
+    pub(crate) names: Vec<String>,
+    /// Accepted for compatibility. It has no effect.
+    pub(crate) all: bool,
+    /// How long a process that holds a fault may take to release it.
+    #[serde(with = "time::in_json")]
+    pub(crate) wait: Duration,
+    /// Other hosts get the same request, so a name that is unknown here is not yet a mistake.
+    pub(crate) among_others: bool,
+}
+
+impl Default for HealRequest {
+    fn default() -> Self {
+        Self { names: Vec::new(), all: false, wait: Duration::from_secs(10), among_others: false }
+    }
+}
+
+/// An empty list is probably an accident, and would heal everything.
+fn not_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+    let names = Vec::deserialize(deserializer)?;
+    if names.is_empty() { Err(D::Error::custom("an empty list of names: leave it out to mean all")) } else { Ok(names) }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RenewRequest {
+    pub(crate) name: Name,
+    #[serde(rename = "for", with = "time::in_json")]
+    pub(crate) lease: Duration,
+}
+
+/// The fields are the options of `playdead probe`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
+pub(crate) struct ProbeRequest {
+    pub(crate) peers: Vec<PeerSpec>,
+    pub(crate) fault: Vec<Name>,
+    pub(crate) established: bool,
+    #[serde(with = "time::in_json")]
+    pub(crate) timeout: Duration,
+    pub(crate) expect: Option<Expect>,
+    pub(crate) request: Option<Request>,
+    pub(crate) only: Vec<Probe>,
+    #[serde(with = "time::in_json")]
+    pub(crate) user_timeout: Duration,
+    pub(crate) keepalive: Keepalive,
+    pub(crate) brief: bool,
+}
+
+impl Default for ProbeRequest {
+    fn default() -> Self {
+        let Options { timeout, user_timeout, keepalive, .. } = Options::default();
+        Self {
+            peers: Vec::new(),
+            fault: Vec::new(),
+            established: false,
+            timeout,
+            expect: None,
+            request: None,
+            only: Vec::new(),
+            user_timeout,
+            keepalive,
+            brief: false,
+        }
+    }
+}
+
+impl ProbeRequest {
+    /// Whether the request is to verify active faults, rather than to probe any peer.
+    pub(crate) fn verifies_faults(&self) -> bool {
+        self.peers.is_empty() || !self.fault.is_empty()
+    }
+
+    pub(crate) fn options(&self) -> Options {
+        let usual = Probe::USUAL.into_iter().filter(|probe| self.established || !probe.opens_before());
+        Options {
+            timeout: self.timeout,
+            probes: if self.only.is_empty() { usual.collect() } else { self.only.clone() },
+            request: self.request.clone().unwrap_or(Request::HealthOverHttp),
+            user_timeout: self.user_timeout,
+            keepalive: self.keepalive,
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Lists the faults that the kernels have.
+
+use std::cell::LazyCell;
+use std::time::Duration;
+
+use anyhow::{Error, Result};
+use serde::{Deserialize, Serialize};
+
+use super::remote::{Operation, call_all};
+use super::stale::{missing_local_shares, missing_shares, moved_peers, search_host};
+use super::targets::Scope;
+use crate::cluster::{Cluster, LOGIN_TIMEOUT, Node};
+use crate::fault::{Name, PartitionExtent};
+use crate::inject::{ActiveFault, BothHits, FaultDocument, Surveyed, faults_of};
+use crate::linux::process::table_owner;
+
+/// The fields are documented in docs/json.md.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct FaultStatus {
+    #[serde(flatten)]
+    pub(crate) fault: FaultDocument,
+    pub(crate) active: bool,
+    pub(crate) damage: Option<String>,
+    pub(crate) stale: Option<String>,
+    pub(crate) partition: Option<PartitionExtent>,
+    pub(crate) late_devices: Vec<String>,
+    pub(crate) lease_ms: Option<u64>,
+    pub(crate) left_ms: Option<u64>,
+    pub(crate) held: bool,
+    pub(crate) holder_pid: Option<u32>,
+    pub(crate) hits: BothHits,
+}
+
+impl FaultStatus {
+    pub(super) fn new(place: &str, fault: &ActiveFault) -> Self {
+        let ms = |duration: Duration| u64::try_from(duration.as_millis()).ok();
+        Self {
+            fault: FaultDocument::new(place, &fault.fault()),
+            active: fault.is_active(),
+            damage: fault.damage(),
+            stale: None,
+            partition: fault.meta.partition,
+            late_devices: fault.late.clone(),
+            lease_ms: fault.meta.lease.and_then(ms),
+            left_ms: fault.left.and_then(ms),
+            held: fault.owner.is_some(),
+            holder_pid: None,
+            hits: fault.hits(),
+        }
+    }
+
+    /// Warns about devices that were added after the fault.
+    pub(crate) fn late_note(&self) -> Option<String> {
+        let late = (!self.late_devices.is_empty()).then(|| self.late_devices.join(", "))?;
+        Some(format!("{late} came after it: apply it again to have it exact there too"))
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct StatusReport {
+    pub(crate) faults: Vec<FaultStatus>,
+    /// A namespace that cannot be read does not hide the others.
+    #[serde(skip)]
+    pub(crate) errors: Vec<Error>,
+}
+
+pub(crate) fn status(cluster: &Cluster, scope: Scope) -> Result<StatusReport> {
+    if let Some(nodes) = scope.remote_nodes() {
+        return Ok(remote_status(nodes, matches!(scope, Scope::AllNodes(_))));
+    }
+    let survey = scope.survey()?;
+    Ok(StatusReport { faults: describe(cluster, &survey.found), errors: survey.failed })
+}
+
+pub(super) fn describe(cluster: &Cluster, surveyed: &[Surveyed]) -> Vec<FaultStatus> {
+    let whole_host = LazyCell::new(search_host);
+    let describe = |(Surveyed { place, .. }, fault): (&Surveyed, &ActiveFault)| {
+        let mut status = FaultStatus::new(&place.label, fault);
+        status.holder_pid = fault.owner.and_then(|owner| table_owner(&place.ns, owner).ok().flatten());
+        if !fault.has_expired() {
+            let missing = missing_local_shares(fault, surveyed, || whole_host.as_deref());
+            status.stale = missing.or_else(|| moved_peers(cluster, &fault.peers).pop());
+        }
+        status
+    };
+    faults_of(surveyed).map(describe).collect()
+}
+
+/// Only with `is_whole_cluster` can a missing share be told from one on a node that was not queried.
+pub(super) fn remote_status(nodes: &[Node], is_whole_cluster: bool) -> StatusReport {
+    let (replies, errors) = call_all::<StatusReport>(nodes, &Operation::Status {}, LOGIN_TIMEOUT);
+    let mut faults: Vec<_> = replies.into_iter().flat_map(|reply| reply.document.faults).collect();
+    let names: Vec<_> = faults.iter().map(|status| status.fault.name.clone()).collect();
+    for status in faults.iter_mut().filter(|status| status.active && is_whole_cluster && errors.is_empty()) {
+        if let Some(PartitionExtent::Hosts(expected)) = status.partition {
+            status.stale = missing_shares(names.iter().filter(|name| **name == status.fault.name).count(), expected);
+        }
+    }
+    StatusReport { faults, errors }
+}
+
+impl StatusReport {
+    /// Those of the queried remote nodes that have one of these faults, or any fault if `names` is empty.
+    pub(super) fn nodes_with(&self, queried: &[Node], names: &[Name]) -> Result<Vec<Node>> {
+        let is_wanted =
+            |fault: &FaultDocument| names.is_empty() || names.iter().any(|name| name.to_string() == fault.name);
+        let has_one =
+            |node: &&Node| self.faults.iter().any(|status| status.fault.place == node.name && is_wanted(&status.fault));
+        let nodes: Vec<_> = queried.iter().filter(has_one).cloned().collect();
+        anyhow::ensure!(!nodes.is_empty() || !self.errors.is_empty(), "no node has such a fault: see playdead status");
+        Ok(nodes)
+    }
+}

@@ -1,0 +1,132 @@
+//! Where an operation acts.
+
+use anyhow::{Result, bail};
+
+use crate::cluster::{Cluster, Node};
+use crate::error::Usage;
+use crate::inject::{NetnsTarget, Selector, Survey, deduplicate, everywhere};
+use crate::lab;
+
+/// A namespace as the user named it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Place {
+    Namespace(Selector),
+    Node(String),
+}
+
+impl Place {
+    /// Fails for a node on another host.
+    pub(crate) fn open(&self, cluster: &Cluster) -> Result<NetnsTarget> {
+        match self {
+            Self::Namespace(selector) => selector.open(),
+            Self::Node(name) => cluster.target(name),
+        }
+    }
+}
+
+pub(crate) enum Targets {
+    Local(Vec<NetnsTarget>),
+    /// Nodes that are reached through sessions, because at least one of them has a `via`.
+    Remote(Vec<Node>),
+}
+
+impl Targets {
+    /// `open` opens a local place and chooses its label. No places means the current namespace.
+    pub(crate) fn locate(
+        cluster: &Cluster,
+        places: &[Place],
+        open: impl Fn(&Place) -> Result<NetnsTarget>,
+    ) -> Result<Self> {
+        let node = |place: &Place| match place {
+            Place::Node(name) => cluster.node(name).cloned(),
+            Place::Namespace(_) => bail!(Usage(
+                "beside nodes on other machines only nodes can be named: put the others into the file".into()
+            )),
+        };
+        if places.iter().any(|place| node(place).is_ok_and(|node| node.via().is_some())) {
+            return places.iter().map(node).collect::<Result<_>>().map(Self::Remote);
+        }
+        if places.is_empty() {
+            return Ok(Self::Local(vec![Selector::Here.open()?]));
+        }
+        deduplicate(places.iter().map(open).collect::<Result<_>>()?).map(Self::Local)
+    }
+
+    /// Refuses a `feature` that works only on this host.
+    pub(crate) fn require_local(&self, feature: &str) -> Result<()> {
+        match self {
+            Self::Local(_) => Ok(()),
+            Self::Remote(nodes) => Err(not_remote(feature, nodes).into()),
+        }
+    }
+
+    pub(crate) fn into_local(self, feature: &str) -> Result<Vec<NetnsTarget>> {
+        match self {
+            Self::Local(targets) => Ok(targets),
+            Self::Remote(nodes) => Err(not_remote(feature, &nodes).into()),
+        }
+    }
+
+    pub(crate) fn into_single(self, feature: &str) -> Result<NetnsTarget> {
+        only(self.into_local(feature)?, feature)
+    }
+}
+
+pub(super) fn not_remote(feature: &str, nodes: &[Node]) -> Usage {
+    let via = nodes.iter().find_map(Node::via).map(ToString::to_string).unwrap_or_default();
+    Usage(format!("{feature} cannot be done on another machine ({via}): run playdead there"))
+}
+
+pub(super) fn only<T>(targets: Vec<T>, feature: &str) -> Result<T> {
+    let [only] = targets.try_into().map_err(|_| Usage(format!("{feature} works in one namespace: name one")))?;
+    Ok(only)
+}
+
+/// Where to look for existing faults.
+pub(crate) enum Scope {
+    Named(Targets),
+    /// All running nodes of the cluster. A fault need not be on each of them.
+    AllNodes(Targets),
+    /// The current namespace and the default lab.
+    Nearby,
+    /// Every namespace of this host.
+    Everywhere,
+}
+
+impl Scope {
+    pub(crate) fn single(target: NetnsTarget) -> Self {
+        Self::Named(Targets::Local(vec![target]))
+    }
+
+    pub(super) fn remote_nodes(&self) -> Option<&[Node]> {
+        match self {
+            Self::Named(Targets::Remote(nodes)) | Self::AllNodes(Targets::Remote(nodes)) => Some(nodes),
+            _ => None,
+        }
+    }
+
+    /// Whether namespaces that this process may not read are skipped, because the user did not name them.
+    pub(super) fn is_lenient(&self) -> bool {
+        matches!(self, Self::Nearby | Self::Everywhere)
+    }
+
+    pub(super) fn namespaces(self) -> Result<Box<dyn Iterator<Item = Result<NetnsTarget>>>> {
+        Ok(match self {
+            Self::Named(targets) | Self::AllNodes(targets) => Box::new(targets.into_local("this")?.into_iter().map(Ok)),
+            Self::Nearby => Box::new(nearby()?.into_iter().map(Ok)),
+            Self::Everywhere => Box::new(everywhere()?),
+        })
+    }
+
+    pub(super) fn survey(self) -> Result<Survey> {
+        let lenient = self.is_lenient();
+        Ok(Survey::of(self.namespaces()?, lenient))
+    }
+}
+
+pub(super) fn nearby() -> Result<Vec<NetnsTarget>> {
+    // With no lab, or with several, there is no default lab.
+    let lab_nodes = lab::choose(None).map(|lab| lab::nodes(&lab)).unwrap_or_default();
+    let in_lab = lab_nodes.iter().filter_map(|node| NetnsTarget::named(&node.netns).ok());
+    deduplicate(std::iter::once(Selector::Here.open()?).chain(in_lab).collect())
+}

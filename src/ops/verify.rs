@@ -1,0 +1,338 @@
+//! Verifies active faults: probes their peers, and compares the result with what the kind of fault promises.
+
+use std::net::SocketAddr;
+
+use anyhow::{Error, Result, bail};
+use serde::{Deserialize, Serialize};
+
+use super::probe::{REMOTE_TIMEOUT, probe_addresses};
+use super::remote::{Operation, call_all};
+use super::request::ProbeRequest;
+use super::status::{FaultStatus, describe, remote_status};
+use super::targets::{Scope, not_remote};
+use crate::cluster::{Cluster, Node, resolve_peer};
+use crate::error::Usage;
+use crate::fault::observation::Probe;
+use crate::fault::signature::Expect;
+use crate::fault::{Connections, Direction, Kind, PeerSpec, Proto, Target, is_single, named};
+use crate::inject::{
+    ActiveFault, BothHits, NetnsTarget, Surveyed, faults_of, is_met, not_affected, overlap_note, read,
+};
+use crate::linux::sockets::connections;
+use crate::probe::{Report, source_address};
+
+/// The port of a peer without one, where any will do: discard.
+const ANY_PORT: u16 = 9;
+
+/// So many addresses of a fault are looked at unless some are named.
+const MAX_ADDRESSES: usize = 8;
+
+/// Nothing came that the fault could have dropped. In a partition the peer does not hear the question.
+const NO_INBOUND_PACKET: &str = "no probe packet matched its rules: the peer sent none, as it may not hear this side either: \
+                       probe all nodes of a partition at once";
+
+#[derive(Deserialize)]
+pub(crate) struct VerifyReport {
+    pub(crate) faults: Vec<FaultVerdict>,
+    /// Remote nodes that could not be verified.
+    #[serde(skip)]
+    pub(crate) errors: Vec<Error>,
+}
+
+/// The fields are documented in docs/json.md.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct FaultVerdict {
+    /// From before the probes.
+    #[serde(flatten)]
+    pub(crate) status: FaultStatus,
+    pub(crate) looks: Vec<Look>,
+    /// What the probes added to the counters. `None` if there were no probes.
+    pub(crate) hits_of_look: Option<BothHits>,
+    /// Mismatches besides those in the probes' verdicts.
+    pub(crate) differs: Vec<String>,
+    pub(crate) not_judged: Vec<String>,
+    pub(crate) notes: Vec<String>,
+}
+
+/// The probes from one namespace.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Look {
+    pub(crate) from: String,
+    #[serde(flatten)]
+    pub(crate) report: Report,
+}
+
+impl FaultVerdict {
+    /// `None` if nothing differs, but not everything could be judged.
+    pub(crate) fn as_expected(&self) -> Option<bool> {
+        let is_met = |look: &Look| look.report.verdict.as_ref().is_some_and(|verdict| verdict.met);
+        let is_judged = self.not_judged.is_empty() && !self.looks.is_empty();
+        if self.differs.is_empty() && self.looks.iter().all(is_met) { is_judged.then_some(true) } else { Some(false) }
+    }
+}
+
+/// Probes from each namespace in `from`, or else from where the fault is. Fails if there is no such fault.
+pub(crate) fn verify(
+    cluster: &Cluster,
+    scope: Scope,
+    from: &[NetnsTarget],
+    request: &ProbeRequest,
+) -> Result<VerifyReport> {
+    match scope.remote_nodes() {
+        Some(nodes) if !from.is_empty() => bail!(not_remote("probe --from", nodes)),
+        Some(nodes) => verify_remote(nodes, matches!(scope, Scope::AllNodes(_)), request),
+        None => {
+            let faults = verify_local(cluster, &scope.survey()?.check()?, from, request)?;
+            Ok(VerifyReport { faults, errors: Vec::new() })
+        }
+    }
+}
+
+fn verify_remote(nodes: &[Node], is_whole_cluster: bool, request: &ProbeRequest) -> Result<VerifyReport> {
+    let before = remote_status(nodes, is_whole_cluster);
+    let nodes = before.nodes_with(nodes, &request.fault)?;
+    let (replies, mut errors) = call_all::<VerifyReport>(&nodes, &Operation::Probe(request), REMOTE_TIMEOUT);
+    let mut faults: Vec<_> = replies.into_iter().flat_map(|reply| reply.document.faults).collect();
+    // A single host cannot see that a share is missing on another.
+    for FaultVerdict { status, differs, .. } in faults.iter_mut().filter(|verdict| verdict.status.stale.is_none()) {
+        let shares = before.faults.iter().filter(|other| other.fault.name == status.fault.name);
+        status.stale = shares.filter(|share| share.partition.is_some()).find_map(|share| share.stale.clone());
+        differs.extend(status.stale.clone());
+    }
+    judge_partitions(&mut faults, &before.faults, &remote_status(&nodes, false).faults);
+    errors.extend(before.errors);
+    Ok(VerifyReport { faults, errors })
+}
+
+fn verify_local(
+    cluster: &Cluster,
+    all: &[Surveyed],
+    from: &[NetnsTarget],
+    request: &ProbeRequest,
+) -> Result<Vec<FaultVerdict>> {
+    if let Some(name) = request.fault.iter().find(|name| !faults_of(all).any(|(_, fault)| fault.name == **name)) {
+        bail!("no fault called {name} is active there (playdead status lists those that are)");
+    }
+    if faults_of(all).next().is_none() {
+        bail!("no fault is active there: name a PEER to look at");
+    }
+    let before = describe(cluster, all);
+    let mut reports = Vec::new();
+    for ((surveyed, fault), status) in faults_of(all).zip(&before) {
+        if request.fault.is_empty() || request.fault.contains(&fault.name) {
+            reports.push(verify_fault(surveyed, fault, status, from, request)?);
+        }
+    }
+    let mut after = Vec::new();
+    for Surveyed { place, nft, .. } in all {
+        after.extend(read(nft)?.iter().map(|fault| FaultStatus::new(&place.label, fault)));
+    }
+    judge_partitions(&mut reports, &before, &after);
+    Ok(reports)
+}
+
+/// Where the peer does not hear the question, its own share of the partition has dropped it.
+fn judge_partitions(reports: &mut [FaultVerdict], before: &[FaultStatus], after: &[FaultStatus]) {
+    for report in reports {
+        let own = &report.status.fault;
+        let dropped = |faults: &[FaultStatus]| -> u64 {
+            let shares = faults.iter().filter(|share| share.fault.name == own.name && share.fault.place != own.place);
+            shares.map(|share| share.hits.from.packets).sum()
+        };
+        if dropped(after) > dropped(before) {
+            report.not_judged.retain(|why| why != NO_INBOUND_PACKET);
+        }
+    }
+}
+
+fn verify_fault(
+    surveyed: &Surveyed,
+    fault: &ActiveFault,
+    status: &FaultStatus,
+    from: &[NetnsTarget],
+    request: &ProbeRequest,
+) -> Result<FaultVerdict> {
+    let (looks, differs, not_judged, notes) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut report = FaultVerdict { status: status.clone(), looks, hits_of_look: None, differs, not_judged, notes };
+    report.differs.extend(fault.damage().or_else(|| status.stale.clone()));
+    if !fault.is_active() {
+        match fault.owner {
+            _ if !report.differs.is_empty() => {}
+            Some(_) => report.not_judged.push("it comes and goes, and is away just now: look again".into()),
+            None => report.differs.push("it has expired: its rules apply no more".into()),
+        }
+        return Ok(report);
+    }
+    report.notes.extend(status.late_note());
+    if fault.separates_processes() {
+        let why = "it separates processes of one namespace, and a probe comes from none of them: `playdead quorum` tells who has a \
+                   quorum";
+        report.not_judged.push(why.into());
+        return Ok(report);
+    }
+    let (expect, probes) = match expected(fault) {
+        Ok(expected) => expected,
+        Err(why) => {
+            report.notes.push(why.into());
+            return Ok(report);
+        }
+    };
+    let is_over = |other: &&ActiveFault| other.name != fault.name && other.is_active() && is_met(other, &fault.fault());
+    report.notes.extend(surveyed.faults.iter().filter(is_over).map(overlap_note));
+    if matches!(fault.meta.kind, Kind::DeadProcess(_) | Kind::HungProcess(_)) {
+        let ns = &surveyed.place.ns;
+        report.notes.extend(not_affected(ns, &connections(ns)?, &fault.fault())?);
+    }
+    let how = ProbeRequest { expect: Some(expect), only: probes, ..request.clone() };
+    let targets = targets(surveyed, fault, &request.peers, &mut report)?;
+    for from in if from.is_empty() { std::slice::from_ref(&surveyed.place) } else { from } {
+        let targets = judgeable(from, &surveyed.place, fault, &targets, &mut report)?;
+        if !targets.is_empty() {
+            report.looks.push(Look { from: from.label.clone(), report: probe_addresses(&from.ns, &targets, &how)? });
+        }
+    }
+    if !report.looks.is_empty() {
+        count_hits(surveyed, fault, &mut report)?;
+    }
+    Ok(report)
+}
+
+/// What its peers must look like, and the probes that tell; or why no look can tell. Only probes that need no connection from
+/// before the fault.
+fn expected(fault: &ActiveFault) -> Result<(Expect, Vec<Probe>), &'static str> {
+    let (kind, direction, proto) = (fault.meta.kind, fault.meta.direction, fault.meta.proto);
+    if fault.meta.connections == Connections::Open {
+        return Err("one look cannot judge connections that were open before: see its counters");
+    }
+    let expect = match (kind, direction) {
+        (Kind::Lossy(_), _) => return Err("one look cannot judge a share of lost packets: see its counters"),
+        (Kind::DeadHost, _) => Expect::DeadHost,
+        (Kind::Hush, Direction::Both | Direction::From) => Expect::Hush,
+        (Kind::HungProcess(_), Direction::Both | Direction::From) => Expect::HungProcess,
+        (Kind::DeadProcess(_), Direction::Both) => Expect::DeadProcess,
+        (Kind::Unreachable(code), Direction::Both) => Expect::Unreachable(Some(code)),
+        (Kind::Rebooted, Direction::Both) => {
+            return Err("one look cannot judge connections that were open before: see its counters");
+        }
+        (Kind::Hush | Kind::HungProcess(_), Direction::To)
+        | (Kind::DeadProcess(_) | Kind::Unreachable(_) | Kind::Rebooted, Direction::To | Direction::From) => {
+            return Err("one look cannot judge one direction of this kind: see its counters");
+        }
+    };
+    // Any port of a machine that is gone will do, but not of one that is back.
+    let has_ports = fault.peers.iter().all(|peer| peer.ports.is_some());
+    let by_port = has_ports || matches!(kind, Kind::DeadHost | Kind::Unreachable(_));
+    // A machine is dead, but if only some of its ports are, it answers pings.
+    let is_whole = kind != Kind::DeadHost || fault.peers.iter().all(|peer| peer.ports.is_none());
+    let is_about = |probe: &Probe| match probe {
+        Probe::Connect => by_port && proto != Proto::Udp,
+        Probe::Udp | Probe::UdpRecverr => by_port && proto != Proto::Tcp,
+        Probe::Ping => is_whole && proto.is_every(),
+        _ => false,
+    };
+    let probes: Vec<_> = Probe::USUAL.into_iter().filter(is_about).collect();
+    if probes.is_empty() {
+        Err("one look cannot judge it without a port: see its counters")
+    } else {
+        Ok((expect, probes))
+    }
+}
+
+/// The addresses to look at, each with a port.
+fn targets(
+    surveyed: &Surveyed,
+    fault: &ActiveFault,
+    peers: &[PeerSpec],
+    report: &mut FaultVerdict,
+) -> Result<Vec<SocketAddr>> {
+    let is_named = !peers.is_empty();
+    // What belongs to a peer besides may be out of reach from here.
+    let peers = if is_named { selected_peers(surveyed, fault, peers)? } else { named(&fault.peers) };
+    let single = |peer: &&Target| is_single(&peer.net);
+    for prefix in peers.iter().filter(|peer| !single(peer)) {
+        let name = &fault.name;
+        report.not_judged.push(format!("{prefix} is a prefix: name an address of it: probe ADDR:PORT --fault {name}"));
+    }
+    let address = |peer: &Target| SocketAddr::new(peer.net.addr(), peer.ports.map_or(ANY_PORT, |ports| ports.first));
+    let mut targets: Vec<_> = peers.iter().filter(single).map(address).collect();
+    targets.dedup();
+    if !is_named && targets.len() > MAX_ADDRESSES {
+        report
+            .notes
+            .push(format!("{MAX_ADDRESSES} of {} addresses were looked at: name others as PEER", targets.len()));
+        targets.truncate(MAX_ADDRESSES);
+    }
+    Ok(targets)
+}
+
+/// Those that were named and are peers of the fault; without a port, by the fault's first.
+fn selected_peers(surveyed: &Surveyed, fault: &ActiveFault, specs: &[PeerSpec]) -> Result<Vec<Target>> {
+    let mut named = Vec::new();
+    let resolved = specs.iter().map(|peer| resolve_peer(&surveyed.place, peer, false));
+    for mut target in resolved.collect::<Result<Vec<_>>>()?.concat() {
+        let is_meant = |peer: &&Target| {
+            peer.meets(&target) && target.ports.is_none_or(|own| peer.names(target.net.addr(), own.first))
+        };
+        let Some(peer) = fault.peers.iter().find(is_meant) else {
+            return Err(Usage(format!("{target} is no peer of {}", fault.name)).into());
+        };
+        target.ports = target.ports.or(peer.ports);
+        named.push(target);
+    }
+    Ok(named)
+}
+
+/// Those that can be judged from here: neither this very machine, nor out of reach, nor out of the fault's scope.
+fn judgeable(
+    from: &NetnsTarget,
+    place: &NetnsTarget,
+    fault: &ActiveFault,
+    targets: &[SocketAddr],
+    report: &mut FaultVerdict,
+) -> Result<Vec<SocketAddr>> {
+    let (mut seen, is_elsewhere) = (Vec::new(), from.ns.id()? != place.ns.id()?);
+    for target in targets {
+        let label = &from.label;
+        let why = match source_address(&from.ns, *target)? {
+            // There it is another machine's own.
+            _ if is_elsewhere && target.ip().is_loopback() => {
+                if targets.iter().any(|other| !other.ip().is_loopback()) {
+                    continue;
+                }
+                format!("{} is only reached in {}", target.ip(), place.label)
+            }
+            None => format!("{label} has no route to {}", target.ip()),
+            Some(own) if own == target.ip() && !own.is_loopback() => format!("{label} is {} itself", target.ip()),
+            Some(own) if !fault.with.is_empty() && !fault.with.iter().any(|with| with.contains(&own)) => {
+                format!("it is not about what {label} ({own}) sends to {}", target.ip())
+            }
+            Some(_) => {
+                seen.push(*target);
+                continue;
+            }
+        };
+        report.not_judged.push(format!("{why}: name a place to look from by --from"));
+    }
+    Ok(seen)
+}
+
+/// A fault that matched nothing of what was looked at is not what was seen. One that is about connections from before matches
+/// only those.
+fn count_hits(surveyed: &Surveyed, fault: &ActiveFault, report: &mut FaultVerdict) -> Result<()> {
+    let Some(after) = read(&surveyed.nft)?.into_iter().find(|after| after.name == fault.name) else {
+        report.differs.push("it was healed during the look".into());
+        return Ok(());
+    };
+    if !after.is_active() {
+        report.differs.push("it expired during the look".into());
+    }
+    let (to, from) = (after.to.since(fault.to), after.from.since(fault.from));
+    if to.packets + from.packets == 0 && fault.meta.kind != Kind::Rebooted {
+        match fault.meta.direction {
+            Direction::From => report.not_judged.push(NO_INBOUND_PACKET.into()),
+            _ => report.differs.push("no probe packet matched its rules".into()),
+        }
+    }
+    report.hits_of_look = Some(BothHits { to, from });
+    Ok(())
+}

@@ -1,0 +1,150 @@
+//! Verdicts on etcd clusters that are not configured like the lab.
+
+use testkit::own_machine::run_cluster;
+
+/// Expects a healthy cluster of three, by nodes file and by URL, and isolates its leader.
+const ISOLATE_THE_LEADER: &str = r#"
+nodes 3 'check = "etcd"'
+becomes "m1:yes/yes m2:yes/yes m3:yes/yes leader:m" etcd://10.0.0.1:2379
+ends 3 scenario 'wait.quorum = "all"' 'expect.no-quorum = "all"'; says "has a quorum"
+has_two_followers() { playdead dead-host "etcd://10.0.0.$1:2379?followers" --dry-run --json | jq -e '.dry_run[0].peers | length == 2'; }
+for i in 1 2 3; do eventually has_two_followers $i; done
+old=$(playdead partition --nodes nodes.toml --isolate leader --json | jq -r '.groups[0][0]')
+becomes "$old:yes/no .*leader:n[^u${old#n}]"
+"#;
+
+#[test]
+fn a_cluster_with_auth_has_a_quorum_with_or_without_credentials() {
+    let setup = r#"
+hosts 3
+for i in 1 2 3; do start_etcd $i 3 --bcrypt-cost 4; done
+ctl="etcdctl --endpoints 10.0.0.1:2379 --command-timeout 60s"
+eventually $ctl endpoint health
+$ctl user add root:secret; $ctl user grant-role root root; $ctl auth enable
+for credentials in "ETCDCTL_USER=root:secret" "ETCDCTL_USER=root ETCDCTL_PASSWORD=secret"; do
+  ends 0 env $credentials playdead quorum -v etcd://10.0.0.1:2379 --wait 60s --timeout 60s; says "/v3/kv/range returned 200"
+  [[ $said != *secret* ]]
+done
+ends 0 env ETCDCTL_USER=root:wrong playdead quorum -v etcd://10.0.0.1:2379 --wait 60s; says "/health?exclude"
+"#;
+    run_cluster(&[setup, ISOLATE_THE_LEADER].concat());
+}
+
+#[test]
+fn a_cluster_without_the_gateway_has_a_quorum() {
+    let setup = "hosts 3; for i in 1 2 3; do start_etcd $i 3 --enable-grpc-gateway=false; done";
+    run_cluster(&[setup, ISOLATE_THE_LEADER].concat());
+}
+
+#[test]
+fn a_learner_does_not_count() {
+    run_cluster(
+        r#"
+hosts 4; nodes 4 'check = "etcd"'
+for i in 1 2 3; do start_etcd $i 3 --strict-reconfig-check=false; done
+eventually etcdctl --endpoints 10.0.0.1:2379 --command-timeout 60s member add m4 --learner --peer-urls http://10.0.0.4:2380
+ends 0 playdead quorum etcd://10.0.0.1:2379 --wait 60s; says "(non-voter)"
+start_etcd 4 4 --initial-cluster-state existing
+becomes "n4:yes/unknown"
+ends 0 playdead quorum --nodes nodes.toml --wait 60s; says "n4 (non-voter)" "reaches 2 of 2"
+ends 0 scenario 'wait = { quorum = "all", able = "all", live = "all", steady = "1ms" }'
+for seed in 1 2 3 4 5 6 7 8; do
+  playdead partition --nodes nodes.toml --split majority --seed $seed --dry-run --json |
+    jq -e '.groups | map(. - ["n4"] | length) == [2, 1] and (.[0] | index("n4"))'
+done
+signal KILL 4
+ends 0 playdead quorum --nodes nodes.toml --wait 60s
+signal KILL 3; becomes "n3:no/no"
+ends 3 playdead quorum --nodes nodes.toml --wait 1ms
+"#,
+    );
+}
+
+#[test]
+fn members_that_advertise_local_client_urls_are_found_by_their_peer_urls() {
+    for host in ["localhost", "0.0.0.0"] {
+        run_cluster(&r#"
+hosts 3
+for i in 1 2 3; do start_etcd $i 3 --advertise-client-urls http://HOST:2379; done
+peers() { playdead "$@" --dry-run --json | jq -r '[.dry_run[0].peers[] | select(.name | test("^m")).peer] | join(" ")'; }
+for from in "etcd://10.0.0.1:2379" "--netns n1 etcd://127.0.0.1:2379"; do
+  becomes "m1:yes/yes m2:yes/yes m3:yes/yes" $from
+  [ "$(peers dead-host $from)" = "10.0.0.1 10.0.0.2 10.0.0.3" ]
+  [ "$(peers dead-process $from?others)" = "10.0.0.2:2379 10.0.0.2:2380 10.0.0.3:2379 10.0.0.3:2380" ]
+done
+signal KILL 3
+becomes "m1:yes/yes m2:yes/yes m3:no/no" --netns n1 etcd://127.0.0.1:2379
+"#.replace("HOST", host));
+    }
+}
+
+#[test]
+fn another_server_at_a_members_url_or_a_wrong_port_gives_no_verdict() {
+    run_cluster(
+        r#"
+hosts 3; nodes 3 'check = "etcd"'
+start_etcd 1 3
+start_etcd 2 3 --advertise-client-urls http://10.0.0.1:2379
+start_etcd 3 3 --advertise-client-urls http://localhost:2379 --listen-client-urls http://127.0.0.1:2379
+becomes "m1:yes/yes m2:unknown/unknown m3:peer-port/unknown" etcd://10.0.0.1:2379
+grep -q "another member" /run/health.json
+becomes "n1:yes/yes n2:yes/yes n3:yes/yes"
+nodes 3 'check = "etcd", client-port = 2397'
+ends 3 scenario 'expect.no-quorum = "all"'; says "client port 2397 refuses"
+"#,
+    );
+}
+
+#[test]
+fn followers_are_refused_while_no_leader_is_known() {
+    run_cluster(
+        r#"
+hosts 2; start_etcd 1 2; start_etcd 2 2
+becomes "leader:m" etcd://10.0.0.1:2379
+signal KILL 2
+has_no_leader() { curl -s 10.0.0.1:2379/metrics | grep -q '^etcd_server_has_leader 0'; }
+eventually has_no_leader
+for role in followers leader; do ends 1 playdead dead-host "etcd://10.0.0.1:2379?$role"; says "no leader"; done
+ends 0 playdead status; says "nothing is active"
+"#,
+    );
+}
+
+#[test]
+fn certificates_work_as_in_etcdctl_or_the_error_names_the_cause() {
+    run_cluster(
+        r#"
+hosts 1
+echo "10.0.0.1 db.test" >hosts; mount --bind hosts /etc/hosts
+key() { echo "-newkey ec -pkeyopt ec_paramgen_curve:$2 -nodes -keyout $1.key -subj /CN=$1"; }
+for ca in ca other; do openssl req -x509 $(key $ca P-256) -out $ca.crt; done 2>/dev/null
+issue() { openssl req $(key $1 $2) | openssl x509 -req -CA ca.crt -CAkey ca.key -out $1.crt "${@:3}"; } 2>/dev/null
+echo subjectAltName=DNS:db.test >names
+issue server P-256 -extfile names; issue p521 P-521 -extfile names
+# OpenSSL 3.2 and later need an option to write version 1.
+openssl req -x509v1 $(key v1 P-256) -CA ca.crt -CAkey ca.key -config /dev/null -out v1.crt 2>/dev/null || issue v1 P-256
+openssl x509 -in v1.crt -text | grep -q "Version: 1"
+serve() {
+  start_etcd 1 1 --listen-client-urls https://0.0.0.0:2379 --advertise-client-urls https://db.test:2379 \
+    --cert-file $1.crt --key-file $1.key --trusted-ca-file ca.crt --client-cert-auth
+  eventually etcdctl --endpoints https://db.test:2379 $tls endpoint health
+}
+tls="--cacert ca.crt --cert v1.crt --key v1.key"
+serve server
+becomes "m1:yes/yes" etcd://db.test:2379 $tls
+fields='check = "etcd", cacert = "ca.crt", cert = "v1.crt", key = "v1.key"'
+nodes 1 "$fields, server-name = 'db.test'"; becomes "n1:yes/yes"
+
+unknown() { nodes 1 "$1"; echo 'telemetry.patience = "60s"' >>nodes.toml; ends 3 scenario 'expect.no-quorum = "all"'; says "cannot tell" "$2"; }
+unknown "$fields" "server-name"
+unknown "$fields, server-name = 'other.test'" "not valid for name"
+unknown "${fields/ca.crt/other.crt}" "check cacert"
+unknown 'check = "etcd", cacert = "ca.crt", server-name = "db.test"' "client certificate"
+unknown 'check = "etcd"' "if it uses TLS"
+
+ends 2 playdead quorum etcd://db.test:2379 --cacert ca.crt --cert p521.crt --key p521.key; says "p521.key: unsupported key" "P-521"
+signal KILL 1; becomes "n1:no/no"; serve p521
+ends 1 playdead quorum etcd://db.test:2379 $tls; says "P-521"
+"#,
+    );
+}

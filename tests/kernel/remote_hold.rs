@@ -1,0 +1,52 @@
+//! `-- COMMAND` on remote nodes, where the fault has a short lease that playdead renews.
+
+use testkit::own_machine::run_cluster;
+
+const SETUP: &str = r#"
+hosts 2; nodes 2
+sed -i 's/netns = "/via = "ip netns exec /' nodes.toml
+ping="ip netns exec n1 ping -c 1 -W 0.2 10.0.0.2"
+under() { ends "$1" playdead partition n1 n2 --nodes nodes.toml --privileged "${@:3}" -- sh -c "$2"; }
+"#;
+
+#[track_caller]
+fn run(script: &str) {
+    run_cluster(&[SETUP, script].concat());
+}
+
+#[test]
+fn a_remote_fault_outlasts_its_lease_and_ends_with_the_command() {
+    run(r#"
+under 0 "sleep 11; ! $ping" --require-hits; says "matched"
+ends 0 playdead status; says "nothing is active"
+under 7 "exit 7"
+ends 3 playdead dead-host 10.0.0.9 --node n1 --nodes nodes.toml --require-hits -- true; says "matched no packet"
+ends 0 scenario 'partition = "n1 n2"' "run.command = '! $ping'" 'heal = "all"' "wait.command = '$ping'"
+"#);
+}
+
+#[test]
+fn a_command_fails_if_its_remote_fault_could_not_be_renewed() {
+    run(r#"
+sessions='$(ip netns pids n1; ip netns pids n2)'
+under 3 "kill -STOP $sessions; until $ping; do :; done; kill -CONT $sessions"; says "ended early"
+"#);
+}
+
+#[test]
+fn a_remote_fault_expires_after_its_controller_is_killed() {
+    run(r#"
+under 137 "$ping || kill -9 \$PPID"
+eventually $ping
+"#);
+}
+
+#[test]
+fn notes_of_remote_nodes_are_printed_with_json() {
+    run(r#"
+ip netns exec n1 sysctl -qw net.ipv4.ip_forward=1
+for option in --dry-run ""; do
+  ends 0 playdead partition n1 n2 --nodes nodes.toml --for 1m --json $option; says "n1 forwards packets"
+done
+"#);
+}

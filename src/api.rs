@@ -1,4 +1,4 @@
-//! Faults for test suites: see the examples of [`Fault`] and [`Partition`].
+//! The library API for test suites. See [`Fault`] and [`Partition`] for examples.
 
 use std::fmt::{self, Display};
 use std::net::SocketAddr;
@@ -18,23 +18,23 @@ use crate::inject::{self, Approved, BothHits, Hits, LocalFault, NetnsTarget, Pla
 use crate::linux::netns::NetNs;
 use crate::probe;
 
-/// Why something could not be done. Its text is one line: what, where, and what to do.
+/// An error from this library. It displays as one line: what failed, where, and how to fix it.
 pub struct Error(anyhow::Error);
 
-/// What an [`Error`] asks of the caller.
+/// The category of an [`Error`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// The request makes no sense.
+    /// The request is invalid, or a safety check refused it.
     Usage,
-    /// Rights or a part of the kernel are missing.
+    /// A required privilege or kernel feature is missing.
     Missing,
-    /// It was tried, and failed.
+    /// The operation was attempted and failed.
     Failed,
 }
 
 impl Error {
-    /// What it asks of the caller.
+    /// Returns the category of this error.
     pub fn kind(&self) -> ErrorKind {
         match () {
             () if is_of::<Usage>(&self.0) => ErrorKind::Usage,
@@ -64,68 +64,68 @@ impl From<anyhow::Error> for Error {
     }
 }
 
-/// The result of a call of this library.
+/// The result type of this library.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// A network namespace in which faults are made. It stays usable after its name or its last process has gone.
+/// A handle to a network namespace. It stays valid after the namespace's name is deleted or its last process exits.
 #[derive(Debug)]
 pub struct Netns(NetnsTarget);
 
 impl Netns {
-    /// That of the calling thread.
+    /// Opens the calling thread's namespace.
     ///
     /// # Errors
-    /// When `/proc` is not mounted.
+    /// Fails if `/proc` is not mounted.
     pub fn current() -> Result<Self> {
         Ok(Self(Selector::Here.open()?))
     }
 
-    /// The one that `ip netns` calls so.
+    /// Opens a namespace by its `ip netns` name.
     ///
     /// # Errors
-    /// When there is none of that name, or it may not be opened.
+    /// Fails if the namespace does not exist or permission is denied.
     pub fn named(name: &str) -> Result<Self> {
         Ok(Self(NetnsTarget::named(name)?))
     }
 
-    /// That of a running process, a container's for example.
+    /// Opens the namespace of a running process, such as one in a container.
     ///
     /// # Errors
-    /// When there is no such process, or its namespace may not be opened.
+    /// Fails if the process does not exist or permission is denied.
     pub fn of_process(pid: u32) -> Result<Self> {
         Ok(Self(Selector::Pid(pid).open()?))
     }
 
-    /// The one behind a file such as `/proc/PID/ns/net`.
+    /// Opens a namespace file such as `/proc/PID/ns/net`.
     ///
     /// # Errors
-    /// When the file does not stand for a network namespace.
+    /// Fails if the file does not refer to a network namespace.
     pub fn at(path: &Path) -> Result<Self> {
         Ok(Self(NetnsTarget::new(Selector::NetNs(path.display().to_string()), NetNs::open(path)?)))
     }
 
-    /// Runs `f` on a thread inside the namespace. Sockets that it opens and processes that it starts stay inside; the calling
-    /// thread does not change its namespace.
+    /// Runs `f` on a thread inside the namespace. Sockets and processes that `f` creates stay in the namespace. The
+    /// calling thread's namespace does not change.
     ///
     /// # Errors
-    /// When the namespace may not be entered: that takes `CAP_SYS_ADMIN`, unless it is the current one.
+    /// Fails if the namespace cannot be entered. Entering any but the current one requires `CAP_SYS_ADMIN`.
     pub fn run<T: Send>(&self, f: impl FnOnce() -> T + Send) -> Result<T> {
         Ok(self.0.ns.run(f)?)
     }
 
-    /// Looks at a peer from inside as a client does: by a TCP connection with an HTTP request, UDP, and ping. `timeout`: how
-    /// long each may wait.
+    /// Probes a peer from this namespace over TCP (with an HTTP request), UDP and ping. `timeout` applies to each
+    /// probe.
     ///
     /// # Errors
-    /// Only when the probes cannot be made. What the peer does is in the observations.
+    /// Fails only if the probes cannot be run. An unresponsive peer is reported in the observations.
     pub fn probe(&self, peer: SocketAddr, timeout: Duration) -> Result<Vec<Observation>> {
         let options = probe::Options { timeout, ..probe::Options::default() };
         Ok(probe::look(&self.0.ns, &[peer], &options)?)
     }
 }
 
-/// A failure of a peer, to be made in a network namespace: everybody who talks to the peer from there or through there
-/// sees it.
+/// A builder for a simulated peer failure. The fault affects every client whose traffic to the peer starts in or passes
+/// through the namespace where it is injected.
 ///
 /// ```standalone_crate
 /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kit/doctests.rs"));
@@ -146,35 +146,37 @@ impl Netns {
 /// Without [`lease`](Self::lease) the kernel removes the fault when this process ends, however it ends.
 #[derive(Debug, Clone)]
 pub struct Fault {
-    /// All but the peers and the name, which are read when the fault is made.
+    /// Excludes the peers and the name, which are parsed at injection time.
     request: FaultRequest,
     peers: Vec<String>,
     name: Option<String>,
 }
 
 impl Fault {
-    /// All traffic to and from the peer is dropped, ARP and neighbour discovery too, as if it had lost its power. `peer`, here
-    /// and below: `ADDR`, `ADDR/PREFIX`, `ADDR:PORT`, `[ADDR6]:PORT` or `NAME:PORT`.
+    /// Drops all traffic to and from the peer, including ARP and neighbour discovery, as if it had lost power.
+    ///
+    /// In every constructor, `peer` is `ADDR`, `ADDR/PREFIX`, `ADDR:PORT`, `[ADDR6]:PORT` or `NAME:PORT`.
     pub fn dead_host(peer: impl Display) -> Self {
         Self::new(Kind::DeadHost, peer)
     }
 
-    /// TCP is refused by RST, UDP by an ICMP error, and open connections end as by `kill -9`. The peer needs a port.
+    /// Refuses TCP with RST and UDP with an ICMP error, and closes open connections as `kill -9` would. The peer needs
+    /// a port.
     pub fn dead_process(peer: impl Display) -> Self {
         Self::new(Kind::DeadProcess(OpenConnections::Fin), peer)
     }
 
-    /// Connections are accepted and data is acknowledged, but nothing answers. The peer needs a port.
+    /// Accepts connections and acknowledges data, but never replies. The peer needs a port.
     pub fn hung_process(peer: impl Display) -> Self {
         Self::new(Kind::HungProcess(None), peer)
     }
 
-    /// A router answers every packet with "host unreachable".
+    /// Answers every packet to the peer with ICMP "host unreachable", as a router would.
     pub fn unreachable(peer: impl Display) -> Self {
         Self::new(Kind::Unreachable(Code::Host), peer)
     }
 
-    /// Open connections are reset when they send; new ones work.
+    /// Resets open connections when they next send data. New connections work.
     pub fn rebooted(peer: impl Display) -> Self {
         Self::new(Kind::Rebooted, peer)
     }
@@ -186,68 +188,70 @@ impl Fault {
         Self::new(Kind::Lossy(Loss { per_myriad, scope: LossScope::Packet }), peer)
     }
 
-    /// Any kind, with its options.
+    /// Creates a fault of any [`Kind`], for options that the other constructors do not expose.
     pub fn new(kind: Kind, peer: impl Display) -> Self {
         let request = FaultRequest { lifetime: Lifetime::Held, ..FaultRequest::new(kind, Vec::new()) };
         Self { request, peers: vec![peer.to_string()], name: None }
     }
 
-    /// One more peer.
+    /// Adds another peer.
     #[must_use]
     pub fn and(mut self, peer: impl Display) -> Self {
         self.peers.push(peer.to_string());
         self
     }
 
-    /// Only traffic between the peers and this other end.
+    /// Limits the fault to traffic between the peers and `other`. Repeat the call to add more networks.
     #[must_use]
     pub fn with(mut self, other: IpNet) -> Self {
         self.request.with.push(other);
         self
     }
 
-    /// Only packets to the peer, or only those from it.
+    /// Limits the fault to packets to the peer, or to packets from it.
     #[must_use]
     pub fn direction(mut self, direction: Direction) -> Self {
         self.request.direction = direction;
         self
     }
 
-    /// Only this protocol.
+    /// Limits the fault to one protocol.
     #[must_use]
     pub fn proto(mut self, proto: Proto) -> Self {
         self.request.proto = proto;
         self
     }
 
-    /// Only TCP connections that are open now, or only those that are opened later.
+    /// Limits the fault to TCP connections that are already open, or to new ones.
     #[must_use]
     pub fn connections(mut self, connections: Connections) -> Self {
         self.request.connections = connections;
         self
     }
 
-    /// A port of others to which the process connects itself. Without any: the port on which it listens.
+    /// Adds a destination port of the peer process's outgoing connections, which the fault also affects. The default is
+    /// the port that the process listens on.
     #[must_use]
     pub fn connects_to(mut self, port: u16) -> Self {
         self.request.connects_to.get_or_insert_default().push(Ports { first: port, last: port });
         self
     }
 
-    /// Its name in `playdead status`; without one it is made of the kind and the peers.
+    /// Sets the name in `playdead status`. By default it is derived from the kind and the peers.
     #[must_use]
     pub fn name(self, name: impl Into<String>) -> Self {
         Self { name: Some(name.into()), ..self }
     }
 
-    /// The kernel ends the fault after this time, and not with this process.
+    /// Makes the kernel end the fault after `lease` instead of when this process exits. Dropping the [`InjectedFault`]
+    /// still heals it. [`inject`](Self::inject) rejects a lease under 1 ms with [`ErrorKind::Usage`].
     #[must_use]
     pub fn lease(mut self, lease: Duration) -> Self {
         self.request.lifetime = Lifetime::Lease(lease);
         self
     }
 
-    /// Replaces faults of the same name, and those that are about some of the same packets.
+    /// Replaces faults that have the same name or match some of the same packets.
     #[must_use]
     pub fn replace(mut self) -> Self {
         self.request.replace = true;
@@ -261,11 +265,16 @@ impl Fault {
         self
     }
 
-    /// Makes it active.
+    /// Injects the fault into `netns`.
     ///
     /// # Errors
-    /// A peer that is no address and no known name, a different fault of the same name, or missing rights (`CAP_NET_ADMIN`).
-    /// Nothing is changed then.
+    /// Fails without changing anything if:
+    ///
+    /// - a peer is neither an address nor a resolvable name
+    /// - a different fault has the same name
+    /// - the lease is under 1 ms ([`ErrorKind::Usage`])
+    /// - the fault would cut the caller's SSH connection, unless [`allow_lockout`](Self::allow_lockout) is set
+    /// - the caller lacks `CAP_NET_ADMIN`
     pub fn inject(&self, netns: &Netns) -> Result<InjectedFault> {
         let (request, targets) = (self.request()?, vec![netns.0.try_clone()?]);
         let resolve = |target: &NetnsTarget, peer: &PeerSpec| inject::look_up(&target.ns, peer);
@@ -280,8 +289,8 @@ impl Fault {
     }
 }
 
-/// Namespaces that no longer hear each other: every namespace drops what comes from those of other groups. It takes two groups
-/// at least. Namespaces in no group still hear all, and are heard.
+/// A builder for a network partition between two or more groups of namespaces. Each namespace drops packets from the
+/// other groups. Namespaces in no group keep full connectivity.
 ///
 /// ```standalone_crate
 /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kit/doctests.rs"));
@@ -305,25 +314,27 @@ pub struct Partition<'a> {
 }
 
 impl<'a> Partition<'a> {
-    /// Nobody is cut off yet.
+    /// Creates a partition with no groups.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Namespaces that go on hearing each other. One that is in several groups hears all of them.
+    /// Adds a group of namespaces that stay connected to each other. A namespace in several groups stays connected to
+    /// all of them.
     #[must_use]
     pub fn group(mut self, group: impl IntoIterator<Item = &'a Netns>) -> Self {
         self.groups.push(group.into_iter().collect());
         self
     }
 
-    /// An earlier group hears nothing of the later ones, but what it says still arrives.
+    /// Blocks only packets from later groups to earlier ones.
     #[must_use]
     pub fn one_way(self) -> Self {
         Self { one_way: true, ..self }
     }
 
-    /// The kernel ends the partition after this time, and not with this process.
+    /// Makes the kernel end the partition after `lease` instead of when this process exits. Dropping the
+    /// [`InjectedFault`] still heals it. [`inject`](Self::inject) rejects a lease under 1 ms with [`ErrorKind::Usage`].
     #[must_use]
     pub fn lease(self, lease: Duration) -> Self {
         Self { lease: Some(lease), ..self }
@@ -349,10 +360,16 @@ impl<'a> Partition<'a> {
         self
     }
 
-    /// Cuts them off from each other, all at the same moment.
+    /// Injects the partition into all namespaces at the same time.
     ///
     /// # Errors
-    /// Fewer than two groups that differ, a namespace without an address, or missing rights. Nothing is changed then.
+    /// Fails without changing anything if:
+    ///
+    /// - there are fewer than two distinct groups
+    /// - a namespace has no address
+    /// - the lease is under 1 ms ([`ErrorKind::Usage`])
+    /// - the partition would cut the caller's SSH connection, unless [`allow_lockout`](Self::allow_lockout) is set
+    /// - the caller lacks the required privileges
     pub fn inject(&self) -> Result<InjectedFault> {
         InjectedFault::commit(self.plan()?)
     }
@@ -397,21 +414,21 @@ pub struct InjectedFault {
     notes: Vec<String>,
 }
 
-/// What a fault met so far.
+/// The traffic that a fault has matched so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Counters {
-    /// On its way to the peers.
+    /// Traffic sent to the peers.
     pub to_peer: Traffic,
-    /// On its way from the peers.
+    /// Traffic sent by the peers.
     pub from_peer: Traffic,
 }
 
-/// Packets, and their bytes.
+/// Packet and byte counts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Traffic {
-    /// How many packets.
+    /// Number of packets.
     pub packets: u64,
-    /// Their bytes on the network layer.
+    /// Number of bytes, measured at the network layer.
     pub bytes: u64,
 }
 
@@ -421,36 +438,37 @@ impl InjectedFault {
         Ok(Self { notes: fault.notes(), fault })
     }
 
-    /// Its name in `playdead status`.
+    /// Returns the name shown in `playdead status`.
     pub fn name(&self) -> String {
         self.fault.name().map(ToString::to_string).unwrap_or_default()
     }
 
-    /// In what it differs from the real failure here, and what else is worth knowing; a line each.
+    /// Returns one-line caveats, such as how the fault differs from the real failure in this environment.
     pub fn notes(&self) -> &[String] {
         &self.notes
     }
 
-    /// What it met so far, in all namespaces together.
+    /// Returns the traffic matched so far, summed over all namespaces.
     ///
     /// # Errors
-    /// When somebody else has removed it.
+    /// Fails if the fault was removed externally.
     pub fn counters(&self) -> Result<Counters> {
         Ok(Counters::new(self.fault.hits()?))
     }
 
-    /// Lets a fault with a lease last for this time from now on.
+    /// Resets the lease so that it expires `lease` from now.
     ///
     /// # Errors
-    /// When it has no lease, has expired, or was removed.
+    /// Fails if the fault has no lease, has expired or was removed. A lease under 1 ms is an [`ErrorKind::Usage`]
+    /// error.
     pub fn renew(&self, lease: Duration) -> Result<()> {
         Ok(self.fault.renew(lease)?)
     }
 
-    /// Ends it. Dropping it does the same, but cannot tell of an error.
+    /// Heals the fault. Unlike dropping it, this reports errors.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// Fails if the kernel rejects the removal.
     pub fn heal(mut self) -> Result<()> {
         let healed = self.fault.heal();
         self.fault.parts.clear();
@@ -473,7 +491,7 @@ impl fmt::Debug for InjectedFault {
 
 impl Drop for InjectedFault {
     fn drop(&mut self) {
-        // What cannot be removed goes with its socket, or with its lease.
+        // If healing fails, the fault still ends when its netlink socket closes or its lease expires.
         drop(self.fault.heal());
     }
 }

@@ -1,28 +1,28 @@
-//! Make a peer of a distributed system look dead, exactly.
+//! Network fault injection that makes a peer of a distributed system look dead.
 //!
-//! A test suite makes a [`Fault`] in a network namespace, or a [`Partition`] of several, and its clients see what they would
-//! see of the real failure. What every kind of fault promises stands in `docs/fidelity.md`.
+//! A test suite injects a [`Fault`] into a network namespace, or a [`Partition`] between several, and clients observe
+//! the same symptoms as in the real failure. `docs/fidelity.md` lists the guarantees of each fault kind.
 //!
-//! Every call works from any thread, in an async program too (it may take some milliseconds), and never changes the
-//! namespace of the caller. It takes root's rights over the namespace, those that `sudo` or `unshare -Urn` give.
+//! Calls work from any thread and never change the caller's namespace. They also work in async programs, but may block
+//! for a few milliseconds. They require root privileges over the namespace, as given by `sudo` or `unshare -Urn`.
 //!
-//! The command line tool is in the default feature `cli`: a test suite needs `default-features = false` only.
+//! The default feature `cli` builds the command line tool. Test suites can set `default-features = false`.
 //!
 //! # Layers
 //!
-//! Each uses only those before it, which `tests/unprivileged/layers` holds.
+//! Each layer depends only on those listed before it. `tests/unprivileged/layers` enforces this.
 //!
-//! - `error`: errors, by what they ask of the caller
-//! - `fault`: what is broken, and what a client must then see. Pure
-//! - `nft`: from a fault to a ruleset, and to netlink messages. Pure
-//! - `linux`: the only side effects: namespaces, netlink, sockets, processes. Knows no faults
-//! - `inject`: plan, commit, list, renew, heal, flap, partition
-//! - `probe`: what a client sees of a peer
-//! - `lab`: hosts in namespaces with real etcd
-//! - `cluster`: nodes by name: where each is, its addresses, its health, who leads
-//! - `ops`: the operations, on this host and on others
-//! - `record`, `scenario`: what a story from a file leaves behind; read, check and play it
-//! - `cli`: arguments, requests, text and JSON
+//! - `error`: error categories
+//! - `fault`: the fault model and the symptoms that clients must observe (pure)
+//! - `nft`: compiles faults to rulesets and netlink messages (pure)
+//! - `linux`: all side effects (namespaces, netlink, sockets, processes), independent of the fault model
+//! - `inject`: plans, commits, lists, renews, heals and flaps faults and partitions
+//! - `probe`: tests connectivity to a peer
+//! - `lab`: simulated hosts in namespaces, running real etcd
+//! - `cluster`: named nodes with their locations, addresses, health and leader
+//! - `ops`: operations on local and remote hosts
+//! - `record`, `scenario`: records of runs; parsing, validating and running scenarios
+//! - `cli`: argument parsing, and text and JSON output
 #![cfg_attr(not(feature = "cli"), allow(dead_code, unused_imports, reason = "some of it is only for the command line"))]
 
 mod api;

@@ -11,8 +11,8 @@ use crate::fault::{Edge, FlapSchedule, LatencyStats, Lifetime, list_peers, time}
 use crate::inject::{BothHits, FlapReport, Transition};
 use crate::ops::{CommittedPart, FaultHandle};
 
-/// As many edges are shown as text, and by a dry run; `--json` has all.
-const SHOWN: usize = 20;
+/// Maximum number of transitions in text output and dry runs. The final JSON report lists all of them.
+const MAX_EDGES_SHOWN: usize = 20;
 
 /// Describes the fault for the final report.
 pub(super) fn subject(handle: &FaultHandle) -> String {
@@ -29,16 +29,16 @@ pub(super) fn announcement(handle: &FaultHandle, schedule: &FlapSchedule) -> Str
     handle.parts().iter().filter(|part| part.has_rules).map(line).collect()
 }
 
-/// The first edges, as a dry run shows them.
+/// Renders the first scheduled transitions as JSON, for a dry run.
 pub(super) fn edges(schedule: &FlapSchedule) -> Value {
     let edge = |edge: Edge| json!({ "edge": name_of(edge), "planned_ms": ms(edge.at) });
-    schedule.edges().take(SHOWN).map(edge).collect()
+    schedule.edges().take(MAX_EDGES_SHOWN).map(edge).collect()
 }
 
-/// The same as text, a line each.
+/// Renders the first scheduled transitions as text, one per line.
 pub(super) fn edges_text(schedule: &FlapSchedule) -> String {
     let line = |edge: Edge| format!("{} at {:.3} s\n", name_of(edge), edge.at.as_secs_f64());
-    schedule.edges().take(SHOWN).map(line).collect()
+    schedule.edges().take(MAX_EDGES_SHOWN).map(line).collect()
 }
 
 fn name_of(edge: Edge) -> &'static str {
@@ -77,7 +77,7 @@ pub(super) fn document(name: &str, report: &FlapReport, schedule: &FlapSchedule)
 
 pub(super) fn text(subject: &str, report: &FlapReport) -> String {
     let mut table = table::new(["EDGE", "PLANNED", "ACTUAL", "LATE", "OF THAT THE TIMER"]);
-    for transition in report.transitions.iter().take(SHOWN) {
+    for transition in report.transitions.iter().take(MAX_EDGES_SHOWN) {
         let second = |time: Duration| format!("{:.6} s", time.as_secs_f64());
         let late = |time: Duration| format!("{:.3} ms", ms(time.saturating_sub(transition.edge.at)));
         let [planned, done] = [transition.edge.at, transition.done].map(second);
@@ -85,7 +85,7 @@ pub(super) fn text(subject: &str, report: &FlapReport) -> String {
     }
     table.column_iter_mut().skip(1).for_each(|column| column.set_cell_alignment(CellAlignment::Right));
     let mut text = table::text(&table);
-    if let Some(more) = report.transitions.len().checked_sub(SHOWN).filter(|more| *more > 0) {
+    if let Some(more) = report.transitions.len().checked_sub(MAX_EDGES_SHOWN).filter(|more| *more > 0) {
         let _ = writeln!(text, "and {more} more (--json has them all)");
     }
     let (late, timer) = (report.late(), report.timer());

@@ -1,4 +1,4 @@
-//! Faults that last as long as this process or a command: signals, the command's end, its exit code.
+//! Signal handling and child processes for faults that last as long as this process or a command.
 
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -18,60 +18,64 @@ use crate::error::{Usage, shell_code};
 use crate::linux::machine;
 use crate::linux::privilege::{Privilege, in_own_session, is_on_terminal_of_root};
 
-/// Signals that end a hold.
-const ENDING: [i32; 4] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT];
+const TERMINATING_SIGNALS: [i32; 4] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT];
 
-/// Which of them are caught: who started this under `nohup` wants it to outlive the terminal.
+/// The terminating signals to catch. An ignored SIGHUP stays ignored, so that `nohup` works.
 pub(super) fn ending() -> impl Iterator<Item = i32> {
-    ENDING.into_iter().filter(|signal| *signal != SIGHUP || !machine::ignores(SIGHUP))
+    TERMINATING_SIGNALS.into_iter().filter(|signal| *signal != SIGHUP || !machine::ignores(SIGHUP))
 }
 
-/// Signals, caught from the moment on at which there is something to undo.
+/// Catches signals so that the process can clean up before it exits.
 pub(super) struct Signals(SignalsInfo<WithOrigin>);
 
 impl Signals {
-    /// From now on they are collected instead of ending the process.
+    /// Installs handlers that queue signals instead of terminating the process.
     pub(super) fn catch() -> Result<Self> {
         let caught: Vec<_> = ending().chain([SIGCHLD, SIGUSR1, SIGUSR2]).collect();
         let signals = SignalsInfo::new(&caught).context("cannot catch signals")?;
-        // Whoever started this process may have blocked them, which it inherits.
+        // The signal mask inherited from the parent may block them.
         let unblocked: SigSet = caught.into_iter().filter_map(|signal| Signal::try_from(signal).ok()).collect();
         unblocked.thread_unblock().context("cannot unblock signals")?;
         Ok(Self(signals))
     }
 
-    /// Whether one that ends a hold has come meanwhile.
+    /// Drains the pending signals and returns whether one was a terminating signal.
     pub(super) fn have_ended(&mut self) -> bool {
-        self.0.pending().any(|origin| ENDING.contains(&origin.signal))
+        self.0.pending().any(|origin| TERMINATING_SIGNALS.contains(&origin.signal))
     }
 
-    /// What ends [`wait`](Self::wait) as a signal would.
+    /// Returns a handle that interrupts [`wait`](Self::wait) when closed.
     pub(super) fn closer(&self) -> Handle {
         self.0.handle()
     }
 
-    /// Tells each that ends a hold, for ever.
-    pub(super) fn each(mut self, mut tell: impl FnMut()) {
-        self.0.forever().filter(|origin| ENDING.contains(&origin.signal)).for_each(|_| tell());
+    /// Blocks forever, calling `on_terminate` for each terminating signal.
+    pub(super) fn each(mut self, mut on_terminate: impl FnMut()) {
+        self.0.forever().filter(|origin| TERMINATING_SIGNALS.contains(&origin.signal)).for_each(|_| on_terminate());
     }
 
-    /// Waits for the first that ends a hold, and says which process has sent it: who waits would not know why it ended.
+    /// Waits for a terminating signal, and prints the sender's PID so that the user knows why the fault ended.
     pub(super) fn wait(&mut self) {
-        let first = self.0.forever().find(|origin| ENDING.contains(&origin.signal));
+        let first = self.0.forever().find(|origin| TERMINATING_SIGNALS.contains(&origin.signal));
         if let Some(process) = first.and_then(|origin| origin.process) {
             out::note(&format!("process {} has ended this, as `playdead heal` does", process.pid));
         }
     }
 
-    /// Waits for the end of a child and passes signals on to it; `at_end` is told at the first that ends a hold: whatever the
-    /// child does with it, who ends playdead wants the fault gone now.
-    fn wait_for(&mut self, child: &mut Child, own_session: bool, mut at_end: impl FnMut()) -> io::Result<ExitStatus> {
+    /// Waits for the child to exit and forwards signals to it. Terminating signals call `on_terminate` first, because
+    /// the fault must be healed immediately even if the child ignores them.
+    fn wait_for(
+        &mut self,
+        child: &mut Child,
+        own_session: bool,
+        mut on_terminate: impl FnMut(),
+    ) -> io::Result<ExitStatus> {
         loop {
             for origin in self.0.wait().collect::<Vec<_>>() {
-                if ENDING.contains(&origin.signal) {
-                    at_end();
+                if TERMINATING_SIGNALS.contains(&origin.signal) {
+                    on_terminate();
                 }
-                pass_on(child, &origin, own_session);
+                forward_signal(child, &origin, own_session);
             }
             if let Some(status) = child.try_wait()? {
                 return Ok(status);
@@ -82,7 +86,7 @@ impl Signals {
 
 /// How a command ended.
 pub(super) struct Exit {
-    /// As a shell reports it.
+    /// The exit code as a shell would report it.
     pub(super) code: u8,
     /// Whether a signal healed the fault before the command ended.
     pub(super) is_interrupted: bool,
@@ -93,31 +97,31 @@ pub(super) struct Command {
     program: OsString,
     arguments: Vec<OsString>,
     privilege: Privilege,
-    /// Whether it has a session of its own, and so no terminal of ours.
+    /// Whether the command runs in a new session, detached from playdead's terminal.
     own_session: bool,
 }
 
 impl Command {
-    /// The words after `--`, if any. Fails if the user is not known.
-    pub(super) fn new(typed: &CommandArgs) -> Result<Option<Self>> {
-        let Some((program, arguments)) = typed.command.split_first() else {
-            // Clap does not ask for what conflicts with `--for`.
-            if typed.require_hits || typed.privileged || typed.user.is_some() {
-                let why = "--require-hits, --user and --privileged are about a COMMAND: give one behind --";
-                return Err(Usage(why.into()).into());
+    /// Builds the command from the arguments after `--`, if any. Fails if `--user` is unknown.
+    pub(super) fn new(args: &CommandArgs) -> Result<Option<Self>> {
+        let Some((program, arguments)) = args.command.split_first() else {
+            // Clap does not enforce `requires = "command"` when the conflicting `--for` is present.
+            if args.require_hits || args.privileged || args.user.is_some() {
+                let message = "--require-hits, --user and --privileged are about a COMMAND: give one behind --";
+                return Err(Usage(message.into()).into());
             }
             return Ok(None);
         };
         if program.is_empty() {
             return Err(Usage("the command after -- is empty".into()).into());
         }
-        let (program, arguments, privilege) = (program.clone(), arguments.to_vec(), privilege(typed)?);
-        // Else it could type into the shell of root that this was typed in.
-        let own_session = typed.user.is_some() || (privilege.user().is_some() && is_on_terminal_of_root());
+        let (program, arguments, privilege) = (program.clone(), arguments.to_vec(), privilege(args)?);
+        // On a shared terminal, an unprivileged command could inject input into the calling root shell.
+        let own_session = args.user.is_some() || (privilege.user().is_some() && is_on_terminal_of_root());
         Ok(Some(Self { program, arguments, privilege, own_session }))
     }
 
-    /// What is given to `--then`: it stops the process that the fault is about, and so has the rights of playdead.
+    /// Builds the `--then` command. It keeps playdead's privileges because it has to stop the peer process.
     pub(super) fn shell(command: &OsStr) -> Self {
         let arguments = vec!["-c".into(), command.to_owned()];
         Self { program: "sh".into(), arguments, privilege: Privilege::Kept, own_session: false }
@@ -135,11 +139,11 @@ impl Command {
         Ok((exit, heal.map(|heal| heal()).or(healed_early).context("the fault was not healed")?))
     }
 
-    /// Runs it and passes signals on to it; `at_end` is told of each that tells this process to end. Gives its exit code as a
-    /// shell would.
-    pub(super) fn run(self, signals: &mut Signals, at_end: impl FnMut()) -> Result<u8> {
+    /// Runs the command, forwards signals to it and calls `on_terminate` for each terminating signal. Returns the exit
+    /// code as a shell would report it.
+    pub(super) fn run(self, signals: &mut Signals, on_terminate: impl FnMut()) -> Result<u8> {
         match self.spawn() {
-            Ok(mut child) => Ok(shell_code(signals.wait_for(&mut child, self.own_session, at_end)?)),
+            Ok(mut child) => Ok(shell_code(signals.wait_for(&mut child, self.own_session, on_terminate)?)),
             Err(error) => Ok(not_started(&self.program, &error)),
         }
     }
@@ -154,10 +158,10 @@ impl Command {
     }
 }
 
-/// What COMMAND keeps: no more than the user who stands behind it, unless asked.
-fn privilege(typed: &CommandArgs) -> Result<Privilege> {
-    Ok(match &typed.user {
-        _ if typed.privileged => Privilege::Kept,
+/// COMMAND gets only the invoking user's privileges, unless `--user` or `--privileged` is given.
+fn privilege(args: &CommandArgs) -> Result<Privilege> {
+    Ok(match &args.user {
+        _ if args.privileged => Privilege::Kept,
         Some(name) => Privilege::Dropped(Some(find_user(name)?)),
         None => Privilege::of_caller()?,
     })
@@ -169,20 +173,20 @@ fn find_user(name: &str) -> Result<User> {
     found.ok_or_else(|| Usage(format!("--user {name}: there is no such user")).into())
 }
 
-/// What a terminal sends goes to the whole foreground group, so a command of the same session has had it already.
-fn pass_on(child: &Child, origin: &Origin, own_session: bool) {
+/// Terminal signals go to the whole foreground process group, so a child in the same session has already received them.
+fn forward_signal(child: &Child, origin: &Origin, own_session: bool) {
     let is_from_terminal = matches!(origin.cause, Cause::Kernel);
     if origin.signal == SIGCHLD || (is_from_terminal && !own_session) {
         return;
     }
     if let Ok(signal) = Signal::try_from(origin.signal) {
         let pid = Pid::from_raw(child.id().cast_signed());
-        // It may just have ended, and has not been waited for, so its id is still its own.
+        // The child may have exited, but it has not been reaped, so its PID cannot have been reused.
         let _ = if is_from_terminal { killpg(pid, signal) } else { kill(pid, signal) };
     }
 }
 
-/// Says why, and gives the code of a shell for a command that it cannot run.
+/// Reports a spawn error and returns the exit code that a shell would use for it.
 pub(super) fn not_started(program: &OsString, error: &io::Error) -> u8 {
     out::error(&format!("cannot run {}: {error}", program.display()));
     if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 }

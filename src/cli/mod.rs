@@ -35,15 +35,15 @@ use crate::error::{Missing, Usage, exit_code, is_of};
 use crate::linux::privilege;
 use crate::ops::NodeFailures;
 
-/// Why sudo is no help.
-const BOUND: &str = " (this process may get no rights that it does not have, by sudo neither: in the COMMAND of another \
-                     playdead, give that one --privileged)";
+/// Appended to an error when `no_new_privs` prevents sudo from working.
+const NO_NEW_PRIVS_HINT: &str = " (this process may get no rights that it does not have, by sudo neither: in the \
+                     COMMAND of another playdead, give that one --privileged)";
 
-/// For who may not use sudo.
-const ASK: &str = " (or ask the administrator of this machine for a sudo rule: /usr/share/doc/playdead/examples/sudoers is an \
-                   example)";
+/// Appended to an error that suggests sudo, which the user may not be allowed to run.
+const SUDO_RULE_HINT: &str = " (or ask the administrator of this machine for a sudo rule: \
+                   /usr/share/doc/playdead/examples/sudoers is an example)";
 
-/// Parses the command line, does what it says and gives the exit code of the contract.
+/// Parses the command line, runs the subcommand and returns its exit code.
 pub fn run() -> ExitCode {
     if has_empty_command(std::env::args_os()) {
         out::error("nothing is behind `--`: is a variable empty? write a COMMAND, or leave `--` out");
@@ -53,18 +53,18 @@ pub fn run() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return wrong_usage(&error),
     };
-    let done = dispatch(cli);
-    done.unwrap_or_else(|error| {
+    let result = dispatch(cli);
+    result.unwrap_or_else(|error| {
         let failures = error.chain().find_map(|cause| cause.downcast_ref::<NodeFailures>());
         failures.into_iter().flat_map(|failures| &failures.lines).for_each(|failure| out::error(failure));
-        let bound = is_of::<Missing>(&error) && privilege::has_no_new_privs();
+        let cannot_elevate = is_of::<Missing>(&error) && privilege::has_no_new_privs();
         let text = format!("{error:#}");
-        let more = match () {
-            () if bound => BOUND,
-            () if text.contains("use sudo") && !geteuid().is_root() => ASK,
+        let hint = match () {
+            () if cannot_elevate => NO_NEW_PRIVS_HINT,
+            () if text.contains("use sudo") && !geteuid().is_root() => SUDO_RULE_HINT,
             () => "",
         };
-        out::error(&format!("{text}{more}"));
+        out::error(&format!("{text}{hint}"));
         failures.map_or_else(|| exit_code(&error), |failures| failures.exit_code).into()
     })
 }

@@ -1,7 +1,7 @@
-//! Standard output: the result only, and a reader that has gone away is no error.
+//! Output helpers. Stdout carries only results, and a broken pipe is not an error.
 //!
-//! Names of namespaces, devices, containers and rules are anybody's to choose: what would make a terminal do something is
-//! printed by nobody but [`afresh`].
+//! Names of namespaces, devices, containers and rules are untrusted, so all text is sanitized. Only [`redraw`] emits
+//! terminal control sequences.
 
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::process::ExitCode;
@@ -19,12 +19,12 @@ use crate::record::{self, plain};
 /// The version of the JSON documents. It increases when a field is removed or changes its meaning.
 pub(super) const FORMAT: u32 = 1;
 
-/// Prints all of `text`. That nobody reads it any more (`| head`) is the reader's choice; a full disk is an error.
+/// Prints to stdout. Ignores a broken pipe (`| head`), but fails on other errors such as a full disk.
 pub(super) fn print(text: &str) -> Result<()> {
     print_while_read(text).map(drop)
 }
 
-/// The same where a COMMAND runs meanwhile, whose standard output is its own: to standard error then.
+/// Like [`print`], but uses stderr if `command` is set, because stdout then belongs to COMMAND.
 pub(super) fn print_beside(command: bool, text: &str) -> Result<()> {
     if !command {
         return print(text);
@@ -32,27 +32,27 @@ pub(super) fn print_beside(command: bool, text: &str) -> Result<()> {
     written(io::stderr().lock().write_all(plain(text).as_bytes())).map(drop)
 }
 
-/// The same as [`print`], and tells whether somebody still reads.
+/// Like [`print`], but returns false if the reader has closed the pipe.
 pub(super) fn print_while_read(text: &str) -> Result<bool> {
     let mut out = io::stdout().lock();
     written(out.write_all(plain(text).as_bytes()).and_then(|()| out.flush()))
 }
 
-/// Prints what `look` sees, and why it could not see all: once, or with `again` every second while somebody reads it.
+/// Prints the outcome of `query` and reports its errors. With `repeat`, does so every second until stdout is closed.
 pub(super) fn watch(
-    again: bool,
+    repeat: bool,
     json: bool,
-    look: impl Fn() -> Result<(Option<Outcome>, Vec<Error>)>,
+    query: impl Fn() -> Result<(Option<Outcome>, Vec<Error>)>,
 ) -> Result<ExitCode> {
     loop {
-        let (seen, failed) = look()?;
-        let is_read = match seen {
-            Some(seen) if json => print_while_read(&self::json(&seen.document))?,
-            Some(seen) if again => afresh(&seen.text)?,
-            Some(seen) => print_while_read(&seen.text)?,
+        let (outcome, failed) = query()?;
+        let is_open = match outcome {
+            Some(outcome) if json => print_while_read(&self::json(&outcome.document))?,
+            Some(outcome) if repeat => redraw(&outcome.text)?,
+            Some(outcome) => print_while_read(&outcome.text)?,
             None => true,
         };
-        if !is_read || !again {
+        if !is_open || !repeat {
             return all_of(failed).map(|()| ExitCode::SUCCESS);
         }
         for failed in failed {
@@ -62,16 +62,16 @@ pub(super) fn watch(
     }
 }
 
-/// In place of what a terminal shows by now.
-fn afresh(text: &str) -> Result<bool> {
+/// Prints `text`, replacing the screen contents if stdout is a terminal.
+fn redraw(text: &str) -> Result<bool> {
     if io::stdout().is_terminal() {
-        // Clear the screen, and to the top of it.
+        // Clear the screen and move the cursor to the top left.
         written(io::stdout().write_all(b"\x1b[2J\x1b[H"))?;
     }
     print_while_read(text)
 }
 
-/// Whether somebody still reads what was written there.
+/// Maps a successful write to true and a broken pipe to false.
 pub(super) fn written(result: io::Result<()>) -> Result<bool> {
     match result {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
@@ -79,7 +79,7 @@ pub(super) fn written(result: io::Result<()>) -> Result<bool> {
     }
 }
 
-/// Tells the user something beside the result.
+/// Prints a note to stderr.
 pub(super) fn note(text: &str) {
     error(&format!("note: {text}"));
 }
@@ -90,7 +90,7 @@ pub(super) fn notes(texts: &[String]) {
     }
 }
 
-/// One line on standard error. Where that cannot be written to, the exit code has to do.
+/// Prints one line to stderr. If that fails, only the exit code reports the error.
 pub(super) fn error(text: &str) {
     let _ = writeln!(io::stderr().lock(), "playdead: {}", record::line(text));
 }
@@ -100,7 +100,7 @@ pub(super) fn print_json(document: &serde_json::Value) -> Result<()> {
     print(&json(document))
 }
 
-/// One JSON document as it is printed.
+/// Formats a JSON document as one line of output.
 pub(super) fn json(document: &serde_json::Value) -> String {
     record::json(&document.to_string()) + "\n"
 }
@@ -109,7 +109,7 @@ pub(super) fn json(document: &serde_json::Value) -> String {
 pub(super) type Outcome = SessionReport<Value>;
 
 impl Outcome {
-    /// As expected, and nothing to add.
+    /// Creates a successful outcome without notes.
     pub(super) fn new(text: String, document: Value) -> Self {
         Self { text, document, notes: Vec::new(), code: 0 }
     }

@@ -11,40 +11,41 @@ use super::args::Cli;
 use super::out;
 
 pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
-    Cli::try_parse_from(command_first(arguments.into_iter().collect()))
+    Cli::try_parse_from(move_subcommand_first(arguments.into_iter().collect()))
 }
 
-/// Options of a command may stand before it, where clap does not know them: they are moved behind it. So is the word `flap`,
-/// as an option of the kind that follows it.
-fn command_first(mut words: Vec<OsString>) -> Vec<OsString> {
+/// Moves the subcommand ahead of any options that precede it, where clap would reject them. Also rewrites `flap KIND`
+/// as `KIND --flap`.
+fn move_subcommand_first(mut args: Vec<OsString>) -> Vec<OsString> {
     let mut command = 1;
-    while let Some(word) = words.get(command).and_then(|word| word.to_str()) {
-        let (name, has_value) = word.split_once('=').map_or((word, false), |(name, _)| (name, true));
+    while let Some(arg) = args.get(command).and_then(|arg| arg.to_str()) {
+        let (name, has_value) = arg.split_once('=').map_or((arg, false), |(name, _)| (name, true));
         command += match name {
             "--json" | "-v" | "--verbose" => 1,
             "--netns" | "--pid" | "--container" | "--pod" | "--node" | "--nodes" | "--compose" | "--seed" => {
                 2 - usize::from(has_value)
             }
-            "flap" if words.get(command + 1).is_some_and(|next| next != "-h" && next != "--help") => {
-                words[command] = "--flap".into();
+            "flap" if args.get(command + 1).is_some_and(|next| next != "-h" && next != "--help") => {
+                args[command] = "--flap".into();
                 1
             }
             _ => break,
         };
     }
-    if command < words.len() {
-        words[1..=command].rotate_right(1);
+    if command < args.len() {
+        args[1..=command].rotate_right(1);
     }
-    words
+    args
 }
 
-/// Clap takes `--` with nothing behind it for no `--` at all, and a fault that was to last as long as `$CMD` would stay.
-pub(super) fn has_empty_command(words: impl ExactSizeIterator<Item = OsString>) -> bool {
-    let last = words.len().checked_sub(1);
-    words.enumerate().find(|(_, word)| word == "--").is_some_and(|(index, _)| Some(index) == last)
+/// Detects `--` with no command after it. Clap ignores that, so `-- $CMD` with an empty variable would inject a
+/// permanent fault.
+pub(super) fn has_empty_command(args: impl ExactSizeIterator<Item = OsString>) -> bool {
+    let last = args.len().checked_sub(1);
+    args.enumerate().find(|(_, arg)| arg == "--").is_some_and(|(index, _)| Some(index) == last)
 }
 
-/// Help goes to standard output as clap prints it; an error is one line, as all of ours are.
+/// Prints help and version output unchanged, and errors as one line like all other playdead errors.
 pub(super) fn wrong_usage(error: &clap::Error) -> ExitCode {
     if matches!(
         error.kind(),
@@ -63,23 +64,23 @@ pub(super) fn wrong_usage(error: &clap::Error) -> ExitCode {
     ExitCode::from(2)
 }
 
-/// What clap takes a mistyped word for.
+/// Formats clap's suggestion for a mistyped argument, if any.
 fn suggestion(error: &clap::Error) -> String {
     let kinds = [ContextKind::SuggestedSubcommand, ContextKind::SuggestedArg, ContextKind::SuggestedValue];
-    let meant = kinds.into_iter().find_map(|kind| match error.get(kind)? {
-        ContextValue::String(meant) => Some(meant),
-        // The best comes last.
+    let suggested = kinds.into_iter().find_map(|kind| match error.get(kind)? {
+        ContextValue::String(suggested) => Some(suggested),
+        // Clap sorts the best match last.
         ContextValue::Strings(all) => all.last(),
         _ => None,
     });
-    meant.map_or_else(String::new, |meant| format!(": did you mean {meant}?"))
+    suggested.map_or_else(String::new, |suggested| format!(": did you mean {suggested}?"))
 }
 
-/// What clap has to say, without what it says about the usage.
+/// Joins clap's error message into one line, without the usage text and tips.
 pub(super) fn one_line(error: &clap::Error) -> String {
     let text = error.to_string();
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-    let said: Vec<_> =
+    let message: Vec<_> =
         lines.take_while(|line| !["Usage:", "For more", "tip:"].iter().any(|end| line.starts_with(end))).collect();
-    said.join(" ").trim_start_matches("error: ").to_owned()
+    message.join(" ").trim_start_matches("error: ").to_owned()
 }

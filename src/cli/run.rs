@@ -1,4 +1,4 @@
-//! `playdead run`: plays a scenario, and shows what happens.
+//! `playdead run` and `playdead storm`: run a scenario and report its progress.
 
 mod steps;
 
@@ -21,18 +21,19 @@ use crate::linux::thread::start;
 use crate::record::{Event, FORMAT, Outcome, Owner, Record, Stamped, plain};
 use crate::scenario::{self, CancelToken, Ended, ScenarioContext, Storm, Writes, describe, time};
 
-/// Signals that come so soon after the first are the same one: timeout(1) sends each to the process and to its group.
-const SAME: Duration = Duration::from_secs(1);
+/// Signals this soon after the first are treated as duplicates, because timeout(1) signals both the process and its
+/// group.
+const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);
 
 pub(super) fn run(selection: &Selection, args: &RunArgs, json: bool) -> Result<ExitCode> {
     run_plan(selection, &args.file, None, &args.play, json)
 }
 
-/// `playdead storm`: a scenario that a seed writes.
+/// Runs a scenario generated from a seed.
 pub(super) fn storm(selection: &Selection, args: &StormArgs, json: bool) -> Result<ExitCode> {
-    let words = args.command.iter().map(|word| word.to_str().ok_or("a word of COMMAND is not UTF-8"));
-    let words: Vec<_> = words.collect::<Result<_, _>>().map_err(|error| Usage(error.into()))?;
-    let command = shlex::try_join(words).map_err(|_| Usage("a word of COMMAND has a zero byte".into()))?;
+    let command_line = args.command.iter().map(|arg| arg.to_str().ok_or("a word of COMMAND is not UTF-8"));
+    let command_line: Vec<_> = command_line.collect::<Result<_, _>>().map_err(|error| Usage(error.into()))?;
+    let command = shlex::try_join(command_line).map_err(|_| Usage("a word of COMMAND has a zero byte".into()))?;
     let command = Some(command).filter(|command| !command.is_empty());
     let StormArgs { every, lasts, quiet_end, .. } = *args;
     let (node, kinds) = (args.node.clone(), args.kinds.clone());
@@ -79,7 +80,7 @@ fn run_plan(
     if args.pcap {
         scenario::check_capture()?;
     }
-    // Standard output is its own.
+    // With a COMMAND, stdout is reserved for its output.
     let has_command = storm.is_some_and(|storm| storm.command.is_some());
     let owner = sudo_user()?.map(|user| Owner { user: user.uid, group: user.gid });
     let record = Record::open(args.out.as_deref(), owner, progress(has_command, json))?;
@@ -106,7 +107,7 @@ fn run_plan(
     })
 }
 
-/// The helper of a scenario: what it cannot put right is said on standard error.
+/// Runs the cleanup process of a scenario, and reports on stderr what it could not restore.
 pub(super) fn guard() -> ExitCode {
     for error in scenario::guard() {
         out::error(&format!("after the end of a scenario: {error:#}"));
@@ -114,21 +115,22 @@ pub(super) fn guard() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// From now on a signal asks for the end instead of being the end.
+/// Makes terminating signals cancel the returned token instead of killing the process.
 fn cancel_on_signals() -> Result<CancelToken> {
     let (signals, cancel, mut first) = (hold::Signals::catch()?, CancelToken::new(), None);
-    let asked = cancel.clone();
-    let ask = move || {
-        if first.is_none_or(|first: Instant| first.elapsed() > SAME) {
+    let token = cancel.clone();
+    let on_signal = move || {
+        if first.is_none_or(|first: Instant| first.elapsed() > SIGNAL_DEBOUNCE) {
             first.get_or_insert_with(Instant::now);
-            asked.cancel();
+            token.cancel();
         }
     };
-    start(move || signals.each(ask))?;
+    start(move || signals.each(on_signal))?;
     Ok(cancel)
 }
 
-/// Shows each step when it has ended, unless there is to be one document at the end, and on a terminal what happens now.
+/// Returns an event handler that prints each finished step (except with `json`) and, on a terminal, shows a spinner for
+/// the current step.
 fn progress(has_command: bool, json: bool) -> impl FnMut(&Stamped) + Send {
     let bar = ProgressBar::new_spinner();
     bar.enable_steady_tick(Duration::from_millis(100));
@@ -137,15 +139,15 @@ fn progress(has_command: bool, json: bool) -> impl FnMut(&Stamped) + Send {
         let id = step.as_deref().unwrap_or_default();
         match event {
             Event::Start { plan, .. } => count = plan.len(),
-            Event::Begin { text: begun, .. } => {
-                text.clone_from(begun);
+            Event::Begin { text: description, .. } => {
+                text.clone_from(description);
                 bar.set_message(plain(&format!("step {id} of {count}: {text}")));
             }
             Event::End { took_ms, failed } if !json => {
                 bar.set_message("until the next step");
-                let result = failed.as_ref().map_or("ok".to_owned(), |why| format!("FAILED: {why}"));
+                let result = failed.as_ref().map_or("ok".to_owned(), |reason| format!("FAILED: {reason}"));
                 let line = format!("{id:>5}  {text}: {result} [{:.2} s]\n", took_ms / 1e3);
-                // Whoever reads no more has ended the result, not the scenario.
+                // A closed output must not abort the scenario.
                 let _ = bar.suspend(|| out::print_beside(has_command, &line));
             }
             Event::Note { text } if step.is_some() => bar.suspend(|| out::note(text)),
@@ -155,7 +157,7 @@ fn progress(has_command: bool, json: bool) -> impl FnMut(&Stamped) + Send {
     }
 }
 
-/// The result: a line with the verdict, or one document.
+/// Renders the final result: the failures and a verdict line, or a JSON document.
 fn report(context: &ScenarioContext, out: Option<&Path>, ended: &Ended, events: &[Stamped], json: bool) -> String {
     let took = events.last().map_or(0.0, |last| last.ms);
     let (name, seed) = (&context.name, context.plan.seed);
@@ -183,7 +185,7 @@ fn report(context: &ScenarioContext, out: Option<&Path>, ended: &Ended, events: 
     failed.chain([verdict]).collect::<Vec<_>>().join("\n")
 }
 
-/// The plan with its times and rules.
+/// Prints the steps of a dry run with their times and rules.
 fn print_plan(context: &ScenarioContext, checked: &[Option<Writes>], json: bool) -> Result<()> {
     let (name, seed, nodes) = (&context.name, context.plan.seed, context.cluster.names());
     let mut page = format!("# {name}, seed {seed}; nodes: {}\n", nodes.join(", "));

@@ -34,7 +34,7 @@ fn text(faults: &[FaultStatus]) -> String {
     let mut table = table::new(header);
     let (shares, others): (Vec<_>, Vec<_>) = faults.iter().partition(|fault| blocks_inbound(fault));
     table.add_rows(others.into_iter().map(|fault| row(&[fault])));
-    // A partition has one name everywhere.
+    // All shares of a partition have the same name.
     let mut partitions = BTreeMap::<_, Vec<_>>::new();
     for share in shares {
         partitions.entry(&share.fault.name).or_default().push(share);
@@ -47,12 +47,12 @@ fn text(faults: &[FaultStatus]) -> String {
     table::text(&table) + &stale.into_iter().chain(faults.iter().map(notes)).collect::<String>()
 }
 
-/// Such faults with one name form a partition, even if a tool such as Ansible injected them one by one.
+/// Inbound blocks with the same name form a partition, even if a tool such as Ansible injected them one by one.
 fn blocks_inbound(FaultStatus { fault, .. }: &FaultStatus) -> bool {
     fault.kind == verb::DEAD_HOST && fault.direction == "from" && ["all", "ip"].contains(&fault.proto.as_str())
 }
 
-/// Below the table, a line each.
+/// Renders a fault's warnings, which appear below the table.
 fn notes(status: &FaultStatus) -> String {
     let damage = status.damage.as_ref().map(|damage| format!("INCOMPLETE: {damage}: apply it again"));
     let (name, place) = (&status.fault.name, &status.fault.place);
@@ -60,7 +60,7 @@ fn notes(status: &FaultStatus) -> String {
     damage.into_iter().chain(status.late_note()).map(line).collect()
 }
 
-/// A fault in one place, or all shares of a partition.
+/// Renders one row for a single fault, or for all shares of a partition.
 fn row(all: &[&FaultStatus]) -> [String; 8] {
     let (first, fault) = (all[0], &all[0].fault);
     let mut kind = fault.kind.clone();
@@ -105,10 +105,10 @@ fn row(all: &[&FaultStatus]) -> [String; 8] {
 
 fn ends(fault: &FaultStatus) -> String {
     // A fault that flaps keeps its tables while its peer is healthy.
-    let away = if fault.active { "" } else { ", away just now" };
+    let inactive_suffix = if fault.active { "" } else { ", away just now" };
     match (fault.held, fault.holder_pid, fault.left_ms) {
-        (true, Some(pid), _) => format!("with process {pid}{away}"),
-        (true, None, _) => format!("with a process that is not visible here{away}"),
+        (true, Some(pid), _) => format!("with process {pid}{inactive_suffix}"),
+        (true, None, _) => format!("with a process that is not visible here{inactive_suffix}"),
         (false, _, Some(0)) => "expired".into(),
         (false, _, Some(left)) => format!("in {}", time::text(Duration::from_millis(left))),
         (false, _, None) => "when healed".into(),

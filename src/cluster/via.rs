@@ -1,5 +1,6 @@
-//! How a program is started on another machine: `ssh etcd1`, `vagrant ssh NAME --`, `docker exec -i NAME`, `kubectl exec -i
-//! POD --`.
+//! Runs programs on a remote node through a command prefix.
+//!
+//! Examples: `ssh etcd1`, `vagrant ssh NAME --`, `docker exec -i NAME`, `kubectl exec -i POD --`.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
@@ -10,10 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::linux::privilege::in_own_session;
 
-/// Ends what it has started when its standard input ends, as it does with the connection. A shell gives what is in the
-/// background no standard input, but any other descriptor. It is one command, so that the shell reads all of it before it
-/// runs any.
-const SUPERVISED: &str = "exec 3<&0
+/// Runs `$command` and kills its process group at EOF on stdin, which occurs when the connection closes. Stdin is
+/// duplicated to descriptor 3 because background jobs inherit every descriptor except stdin. [`script`] wraps this in
+/// braces so that the shell reads all of it before running any of it.
+const SUPERVISOR_SCRIPT: &str = "exec 3<&0
 setsid sh -c \"$command\" 3<&- </dev/null & child=$!
 { cat <&3; kill -s TERM -- -$child; sleep 2; kill -s KILL -- -$child; } >/dev/null 2>&1 & watch=$!
 exec 3<&-
@@ -21,19 +22,19 @@ wait $child; code=$?
 kill $watch
 exit $code";
 
-/// The words to which those of a program on the other machine are added.
+/// A command prefix that runs its remaining arguments on a remote node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Via {
     words: Vec<String>,
-    /// Where they are run: relative paths in them begin there.
+    /// The local working directory, against which relative paths in the prefix resolve.
     directory: PathBuf,
 }
 
 impl Via {
-    /// Splits as a shell does.
+    /// Parses a prefix using shell quoting rules.
     ///
     /// # Errors
-    /// When there is no program in it.
+    /// Fails if a quote is unclosed or the program name is missing.
     pub(crate) fn new(text: &str) -> Result<Self, String> {
         let words = shlex::split(text).ok_or_else(|| format!("{text:?} has a quote that is not closed"))?;
         if words.first().is_none_or(String::is_empty) {
@@ -46,27 +47,27 @@ impl Via {
         directory.clone_into(&mut self.directory);
     }
 
-    /// A program on the other machine. It has no terminal: nobody is there to be asked for a password.
-    pub(super) fn command(&self, words: &[&str]) -> Command {
+    /// Builds a remote command. It has no controlling terminal, because no user is there to answer a password prompt.
+    pub(super) fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(&self.words[0]);
-        in_own_session(command.args(&self.words[1..]).args(words).current_dir(&self.directory));
+        in_own_session(command.args(&self.words[1..]).args(args).current_dir(&self.directory));
         command
     }
 
-    /// A shell on the other machine, as the user who logs in, that reads what it is to do.
+    /// Builds a remote shell that runs as the login user and reads its script from stdin.
     pub(crate) fn shell(&self) -> Command {
         self.command(&["sh"])
     }
 }
 
-/// What such a shell is given: the command with this in its environment. It ends with its standard input.
+/// Builds the input for [`Via::shell`]: a script that runs `command` with `env` and kills it at EOF on stdin.
 pub(crate) fn script(command: &str, env: &BTreeMap<String, String>) -> String {
     let quoted = |text: &str| shlex::try_quote(text).unwrap_or_default().into_owned();
     let mut script = "{\n".to_owned();
     for (name, value) in env {
         let _ = writeln!(script, "export {name}={}", quoted(value));
     }
-    let _ = writeln!(script, "command={}\n{SUPERVISED}\n}}", quoted(command));
+    let _ = writeln!(script, "command={}\n{SUPERVISOR_SCRIPT}\n}}", quoted(command));
     script
 }
 
@@ -84,10 +85,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_script_reaches_the_shell_as_it_is() {
+    fn script_preserves_quoting_and_exit_code() {
         let env = BTreeMap::from([("WHO".to_owned(), "it's $me".to_owned())]);
         let mut shell = Command::new("sh").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        // Held until the end: what the shell has started would end with it.
+        // Keep stdin open, because EOF would kill the command.
         let mut stdin = shell.stdin.take().unwrap();
         stdin.write_all(script("echo \"$WHO\"; exit 3", &env).as_bytes()).unwrap();
         let output = shell.wait_with_output().unwrap();
@@ -96,9 +97,9 @@ mod tests {
     }
 
     #[test]
-    fn what_starts_no_program_is_refused() {
-        for wrong in ["", " ", "'", "''"] {
-            assert!(Via::new(wrong).is_err(), "{wrong:?}");
+    fn empty_or_malformed_command_is_rejected() {
+        for invalid in ["", " ", "'", "''"] {
+            assert!(Via::new(invalid).is_err(), "{invalid:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What somebody asks for: the same value from the command line, a scenario, a session and the library.
+//! Fault and partition requests, shared by the command line, scenarios, sessions and the library.
 
 use ipnet::IpNet;
 use serde::de::Error;
@@ -9,40 +9,40 @@ use super::partition::Split;
 use super::peer::{Host, PeerSpec, Ports};
 use super::spec::{Lifetime, Name};
 
-/// A fault to be made in one or more network namespaces.
+/// A request to inject a fault into one or more network namespaces.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct FaultRequest {
-    /// What happens.
+    /// The failure to simulate.
     pub kind: Kind,
-    /// To whom.
+    /// The peers that appear to fail.
     pub peers: Vec<PeerSpec>,
-    /// Of a process: the ports of others that it connects to itself. `None`: its own ports, since the members of a cluster
-    /// listen on the same ones.
+    /// For process faults, the destination ports of the process's outgoing connections. Defaults to its listening
+    /// ports, because cluster members listen on the same ones.
     #[serde(default)]
     pub connects_to: Option<Vec<Ports>>,
-    /// Only traffic with these other ends; empty: with everybody.
+    /// Limits the fault to traffic between the peers and these networks. Empty means no limit.
     #[serde(default, deserialize_with = "prefixes")]
     pub with: Vec<IpNet>,
-    /// Which way.
+    /// The affected direction.
     #[serde(default)]
     pub direction: Direction,
-    /// Which protocols.
+    /// The affected protocols.
     #[serde(default)]
     pub proto: Proto,
-    /// Which TCP connections.
+    /// The affected TCP connections.
     #[serde(default)]
     pub connections: Connections,
-    /// `None`: a name made of the kind and the peers.
+    /// Defaults to a name derived from the kind and the peers.
     #[serde(default)]
     pub name: Option<Name>,
-    /// How long it lasts.
+    /// When the fault ends.
     #[serde(rename = "for", default = "held")]
     pub lifetime: Lifetime,
-    /// Whether faults make room that have this name, or are about some of the same packets.
+    /// Whether to replace faults that have the same name or overlap.
     #[serde(default)]
     pub replace: bool,
-    /// Whether it may cut the connection that the caller works by.
+    /// Whether the fault may cut the caller's SSH connection.
     #[serde(default)]
     pub allow_lockout: bool,
     /// Whether it may be injected in a container that uses the host's network. Not serialized, because older peers of
@@ -71,10 +71,10 @@ fn prefixes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<IpNet>, D:
     texts.iter().map(|text| parse_prefix(text)).collect::<Result<_, _>>().map_err(D::Error::custom)
 }
 
-/// An address or a prefix.
+/// Parses an address or a CIDR prefix.
 ///
 /// # Errors
-/// When it is something else, or has a port.
+/// Fails if `text` is neither, or includes a port.
 pub fn parse_prefix(text: &str) -> Result<IpNet, String> {
     match text.parse::<PeerSpec>()? {
         PeerSpec { host: Host::Net(net), ports: None, .. } => Ok(net),
@@ -83,7 +83,7 @@ pub fn parse_prefix(text: &str) -> Result<IpNet, String> {
 }
 
 impl FaultRequest {
-    /// All traffic of the peers, until healed.
+    /// Creates a request that affects all traffic of the peers until it is healed.
     pub fn new(kind: Kind, peers: Vec<PeerSpec>) -> Self {
         Self {
             kind,
@@ -106,10 +106,11 @@ impl FaultRequest {
         Overrides { replace, allow_lockout, allow_host_network }
     }
 
-    /// Checks what can be said before any name is looked up.
+    /// Validates the request without resolving names.
     ///
     /// # Errors
-    /// No peer, a peer without the port that the kind needs, or `with` of another address family.
+    /// Fails if there is no peer, a required port is missing, a value is out of range, an option does not apply to the
+    /// kind, or `with` has no address in a peer's family.
     pub fn check(&self) -> Result<(), String> {
         if self.peers.is_empty() {
             return Err("name at least one peer".into());
@@ -125,20 +126,20 @@ impl FaultRequest {
             let with_port = if text.contains(':') { format!("[{text}]:PORT") } else { format!("{text}:PORT") };
             return Err(format!("{text}: {verb} happens to a process: name its port, {with_port}"));
         }
-        let is_of_tcp = matches!(
+        let is_tcp_only = matches!(
             self.kind,
             Kind::Rebooted | Kind::DeadProcess(OpenConnections::Reset) | Kind::HungProcess(Some(_))
         );
-        if self.proto == Proto::Udp && is_of_tcp {
+        if self.proto == Proto::Udp && is_tcp_only {
             return Err(format!("{} is about TCP connections, and UDP has none", self.kind));
         }
         if self.connects_to.is_some() && !self.kind.needs_port() {
             return Err(format!("--connects-to is about a process, and {} happens to a machine", self.kind.verb()));
         }
         if self.connections != Connections::All {
-            let has_none = matches!(self.kind, Kind::Hush | Kind::Lossy(_) | Kind::Rebooted);
-            if has_none || self.proto == Proto::Udp {
-                let what = if has_none { self.kind.verb() } else { "UDP" };
+            let ignores_connections = matches!(self.kind, Kind::Hush | Kind::Lossy(_) | Kind::Rebooted);
+            if ignores_connections || self.proto == Proto::Udp {
+                let what = if ignores_connections { self.kind.verb() } else { "UDP" };
                 return Err(format!("--connections chooses TCP connections, which {what} does not"));
             }
         }
@@ -154,7 +155,7 @@ impl FaultRequest {
         Ok(())
     }
 
-    /// Whether the peers are asked of a live cluster, and so are known only when the fault is made.
+    /// Whether the peers are queried from a live cluster, and so are unknown until injection.
     pub fn is_live(&self) -> bool {
         self.peers.iter().any(|peer| matches!(peer.host, Host::Etcd { .. }))
     }
@@ -168,17 +169,17 @@ pub fn same_family(one: IpNet, other: IpNet) -> bool {
 /// A partition of the nodes of a cluster.
 #[derive(Debug, Clone, PartialEq)]
 pub struct PartitionRequest {
-    /// Who is on which side.
+    /// How nodes are assigned to groups.
     pub sides: Sides,
-    /// The same seed chooses the same members.
+    /// Seed for the random choice of members.
     pub seed: u64,
-    /// The earlier group hears nothing of the later ones, but what it says still arrives.
+    /// Whether to block only packets from later groups to earlier ones.
     pub one_way: bool,
-    /// `None`: a name made of the groups.
+    /// Defaults to a name derived from the groups.
     pub name: Option<Name>,
-    /// How long it lasts.
+    /// When the partition ends.
     pub lifetime: Lifetime,
-    /// Which refusals are turned off.
+    /// The safety checks to skip.
     pub overrides: Overrides,
 }
 
@@ -193,10 +194,10 @@ impl PartitionRequest {
 /// How the nodes are split.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Sides {
-    /// Into these groups of names.
+    /// Explicit groups of node names.
     Groups(Vec<Vec<String>>),
-    /// This member from the others: a name, `leader` or `a-follower`.
+    /// One member is isolated from the rest: a node name, `leader` or `a-follower`.
     Isolate(String),
-    /// As drawn by the seed.
+    /// A random split, determined by the seed.
     Split(Split),
 }

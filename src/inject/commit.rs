@@ -1,4 +1,4 @@
-//! Puts a fault in force, in one place or in many at the same moment: in all of them, or nothing has changed.
+//! Commits a fault to one or more namespaces at the same time. If any commit fails, the others are rolled back.
 
 use std::collections::BTreeSet;
 use std::num::NonZero;
@@ -22,38 +22,44 @@ use crate::linux::thread::at_most;
 use crate::nft::compile;
 use crate::nft::encode::{Builder, Finalized};
 
-/// So many places are prepared at once: a kernel that only checks a transaction waits for a grace period of RCU.
-const PREPARED_AT_ONCE: usize = 32;
-/// How long all is made anew behind the instant of several hosts: whoever told it does not listen for much longer.
-const BEHIND_INSTANT: Duration = Duration::from_secs(1);
-/// At most so long is waited before that, each time another while, so that two who meet do not meet again.
-const PAUSE: Duration = Duration::from_millis(20);
+/// Namespaces are prepared in parallel because each dry-run transaction waits for an RCU grace period.
+const MAX_PARALLEL_PREPARES: usize = 32;
+/// How long to retry after a commit time scheduled across hosts. The coordinator does not wait much longer.
+const SCHEDULED_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
+/// The delay between retries is random, so that two racing processes do not collide again.
+const MAX_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Activates the fault in all namespaces at the same time and ends the affected connections, or changes nothing.
 pub(crate) fn commit(approved: Approved) -> Result<LocalFault> {
     commit_rules(approved)?.end_connections()
 }
 
-/// Lets each kernel check its part, and only then commits all of them at once, by a thread for each processor. If one
-/// fails after all, the others are undone. A plan without rules only takes away what is replaced.
+/// Has the kernel validate every namespace's transaction, then commits them in parallel with one thread per CPU. A plan
+/// without rules only removes the faults that it replaces. A single namespace needs no separate validation.
 ///
-/// Silence that replaces nothing is written before the moment, with shut gates; what is left for it is to open them,
-/// a tenth of the work. Whoever is killed in between leaves what applies to no packet, is listed and can be healed.
-/// One alone is checked by being committed.
+/// A gated `dead-host` fault that replaces nothing is staged: its tables are added in advance with closed gates. The
+/// commit then only opens the gates, which is a tenth of the work. If the process is killed in between, the staged
+/// tables match no packets and can be listed and healed.
 ///
 /// # Errors
-/// The first refusal; nothing has changed then.
+/// Returns the first error, after rolling back.
 pub(super) fn commit_rules(approved: Approved) -> Result<LocalFault> {
     let (replace, mut planned) = (approved.replaces(), approved.into_plans());
-    let alone = planned.len() == 1;
+    let is_single = planned.len() == 1;
     loop {
-        let writer = Writer { planned: &planned, replace, elsewhere: &BTreeSet::new(), alone, stages: !alone };
-        let done = patiently(PATIENCE, || writer.commit(writer.prepare()?));
+        let committer = Committer {
+            planned: &planned,
+            replace,
+            replaced_remotely: &BTreeSet::new(),
+            is_single,
+            may_stage: !is_single,
+        };
+        let done = retry_on_race(PATIENCE, || committer.commit(committer.prepare()?));
         match done {
             Ok(done) => return Ok(committed(planned, done)),
-            // Rules name the devices that were there when they were compiled.
+            // The rules may refer to a device that was removed after they were compiled.
             Err(error) => {
-                if !follow_devices(&mut planned)? {
+                if !recompile_for_removed_devices(&mut planned)? {
                     return Err(error);
                 }
             }
@@ -61,12 +67,12 @@ pub(super) fn commit_rules(approved: Approved) -> Result<LocalFault> {
     }
 }
 
-/// Compiles anew for each namespace in which a device has gone meanwhile; false if there is none.
-fn follow_devices(planned: &mut FaultPlans) -> Result<bool> {
+/// Recompiles the rules of each namespace that has lost a device. Returns whether any were recompiled.
+fn recompile_for_removed_devices(planned: &mut FaultPlans) -> Result<bool> {
     let mut has_changed = false;
     for (plan, nft) in planned {
         let now = facts::devices(&plan.place.ns, Some(nft), plan.fault.kind.refuses())?;
-        let is_gone = |device: &Device| ![&now.devices, &now.ports].iter().any(|there| there.contains(device));
+        let is_gone = |device: &Device| ![&now.devices, &now.ports].iter().any(|existing| existing.contains(device));
         if plan.facts.devices.iter().chain(&plan.facts.ports).any(is_gone) && !plan.rules.tables.is_empty() {
             let (devices, unnamed, ports) = (now.devices, now.unnamed, now.ports);
             plan.facts = NetnsFacts { devices, unnamed, ports, ..plan.facts.clone() };
@@ -77,66 +83,70 @@ fn follow_devices(planned: &mut FaultPlans) -> Result<bool> {
     Ok(has_changed)
 }
 
-/// The same, but shares of partitions with the names in `gone`, which is of another host's, go as well; and once all is
-/// compiled and checked, `ready` is called before it is committed. Until then nothing is written: it may take long, and
-/// who is killed meanwhile is to leave nothing.
+/// Like [`commit`], but calls `ready` between validation and commit. Also removes the local shares of the `obsolete`
+/// partitions, which are being replaced on another host.
+///
+/// Nothing is staged, because `ready` may block for a long time and a process killed meanwhile must leave no rules.
 ///
 /// # Errors
-/// The first refusal, or that of `ready`; nothing has changed then.
+/// Returns the first error from the kernel or from `ready`, after rolling back.
 pub(crate) fn commit_when(
     approved: Approved,
-    gone: &BTreeSet<Name>,
+    obsolete: &BTreeSet<Name>,
     ready: impl FnOnce() -> Result<()>,
 ) -> Result<LocalFault> {
     let (replace, planned) = (approved.replaces(), approved.into_plans());
-    let writer = Writer { planned: &planned, replace, elsewhere: gone, alone: false, stages: false };
-    let prepared = patiently(PATIENCE, || writer.prepare())?;
+    let committer =
+        Committer { planned: &planned, replace, replaced_remotely: obsolete, is_single: false, may_stage: false };
+    let prepared = retry_on_race(PATIENCE, || committer.prepare())?;
     if let Err(error) = ready() {
-        return Err(writer.undo(&prepared, error));
+        return Err(committer.undo(&prepared, error));
     }
     let mut prepared = Some(prepared);
-    let done = patiently(BEHIND_INSTANT, || writer.commit(prepared.take().map_or_else(|| writer.prepare(), Ok)?))?;
+    let done = retry_on_race(SCHEDULED_RETRY_TIMEOUT, || {
+        committer.commit(prepared.take().map_or_else(|| committer.prepare(), Ok)?)
+    })?;
     committed(planned, done).end_connections()
 }
 
-/// Lets each kernel check its part, and changes nothing.
+/// Has the kernel validate every namespace's transaction without committing it.
 ///
 /// # Errors
-/// The first refusal.
+/// Returns the first rejection.
 pub(crate) fn validate(approved: &Approved) -> Result<()> {
     let (planned, replace) = (approved.with_sockets(), approved.replaces());
-    let writer = Writer { planned, replace, elsewhere: &BTreeSet::new(), alone: false, stages: false };
-    patiently(PATIENCE, || writer.prepare()).map(drop)
+    let committer =
+        Committer { planned, replace, replaced_remotely: &BTreeSet::new(), is_single: false, may_stage: false };
+    retry_on_race(PATIENCE, || committer.prepare()).map(drop)
 }
 
-/// Tries it again as long as somebody else is faster.
-fn patiently<T>(patience: Duration, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let until = Instant::now() + patience;
+/// Retries `attempt` until `timeout` while it fails because of concurrent ruleset changes.
+fn retry_on_race<T>(timeout: Duration, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let deadline = Instant::now() + timeout;
     loop {
         match attempt() {
-            Err(error) if is_race(&error) && Instant::now() < until => {}
+            Err(error) if is_race(&error) && Instant::now() < deadline => {}
             other => return other,
         }
-        thread::sleep(PAUSE.mul_f64(fastrand::f64()));
+        thread::sleep(MAX_RETRY_DELAY.mul_f64(fastrand::f64()));
     }
 }
 
-/// Where, of an error of the kernel's.
-fn in_place(planned: &FaultPlan, error: Error) -> Error {
+fn with_target_context(planned: &FaultPlan, error: Error) -> Error {
     let (place, name) = (&planned.place.label, &planned.fault.name);
     let is_race = is_race(&error);
-    let why =
+    let reason =
         if is_race { format!(": other processes change {name} faster than it can be written") } else { String::new() };
-    error.context(format!("place {place}{why}"))
+    error.context(format!("place {place}{reason}"))
 }
 
-/// What is committed in a place.
+/// The transaction for one namespace.
 struct Prepared {
     batch: Finalized,
     replaced: Vec<ActiveFault>,
-    /// The tables are there already, their gates shut.
+    /// The tables already exist with closed gates, and `batch` only opens them.
     staged: bool,
-    /// How long it took to make the transaction.
+    /// Time spent building the transaction.
     took: Duration,
     committed: Option<Committed>,
 }
@@ -153,7 +163,7 @@ impl Prepared {
         let done = if self.staged { open(planned, nft, &self.batch) } else { nft.commit(&self.batch) };
         let is_done = |error: &Error| error.is::<Unanswered>() && is_active(planned, nft).unwrap_or(false);
         let done = done.or_else(|error| if is_done(&error) { Ok(()) } else { Err(error) });
-        done.map_err(|error| in_place(planned, error))?;
+        done.map_err(|error| with_target_context(planned, error))?;
         Ok(Committed { took: start.elapsed(), at: Instant::now() })
     }
 }
@@ -172,59 +182,60 @@ fn committed(plans: FaultPlans, transactions: Vec<Option<Prepared>>) -> LocalFau
     LocalFault { parts, spread, last_commit }
 }
 
-/// How it is tried, as often as it takes.
-struct Writer<'a> {
+/// The inputs shared by all attempts at a commit.
+struct Committer<'a> {
     planned: &'a [(FaultPlan, Arc<Nft>)],
     replace: bool,
-    /// Partitions that have to make room on another host.
-    elsewhere: &'a BTreeSet<Name>,
-    /// There is one place only, and no moment to wait for.
-    alone: bool,
-    /// What can be is written before the moment, with shut gates.
-    stages: bool,
+    /// Partitions that are being replaced on another host.
+    replaced_remotely: &'a BTreeSet<Name>,
+    /// There is one namespace and no scheduled commit time, so the dry run can be skipped.
+    is_single: bool,
+    /// Whether tables may be added in advance with closed gates.
+    may_stage: bool,
 }
 
-impl Writer<'_> {
-    /// What is to be committed in each place, checked by its kernel; `None` where there is nothing to write and nothing
-    /// to take away.
+impl Committer<'_> {
+    /// Builds and validates each namespace's transaction. An entry is `None` if there is nothing to add or remove.
     fn prepare(&self) -> Result<Vec<Option<Prepared>>> {
-        let gone = self.partitions_met().map_err(|error| describe_rollback(error, "", std::iter::empty()))?;
-        let gone = &gone;
-        let prepare = self.planned.iter().map(|(planned, nft)| move || self.prepare_one(planned, nft, gone));
-        match apart(at_most(PREPARED_AT_ONCE, prepare.collect())) {
+        let obsolete =
+            self.partitions_to_replace().map_err(|error| describe_rollback(error, "", std::iter::empty()))?;
+        let obsolete = &obsolete;
+        let prepare = self.planned.iter().map(|(planned, nft)| move || self.prepare_one(planned, nft, obsolete));
+        match split_first_error(at_most(MAX_PARALLEL_PREPARES, prepare.collect())) {
             (prepared, None) => Ok(prepared),
             (prepared, Some(error)) => Err(self.undo(&prepared, error)),
         }
     }
 
-    /// The partitions of which some share has to make room: half of one would be something that nobody has asked for, so
-    /// their other shares go, too.
-    fn partitions_met(&self) -> Result<BTreeSet<Name>> {
-        let mut gone = self.elsewhere.clone();
-        for (planned, nft) in self.planned.iter().filter(|_| self.replace && !self.alone) {
-            let there = read(nft)?.into_iter();
-            gone.extend(there.filter(|one| one.meta.is_share() && is_met(one, &planned.fault)).map(|one| one.name));
+    /// Finds the partitions that lose a share to the new fault. Their other shares are removed too, because a partial
+    /// partition is a topology that the user never requested.
+    fn partitions_to_replace(&self) -> Result<BTreeSet<Name>> {
+        let mut obsolete = self.replaced_remotely.clone();
+        for (planned, nft) in self.planned.iter().filter(|_| self.replace && !self.is_single) {
+            let existing = read(nft)?.into_iter();
+            obsolete
+                .extend(existing.filter(|one| one.meta.is_share() && is_met(one, &planned.fault)).map(|one| one.name));
         }
-        Ok(gone)
+        Ok(obsolete)
     }
 
-    fn prepare_one(&self, planned: &FaultPlan, nft: &Nft, gone: &BTreeSet<Name>) -> Result<Option<Prepared>> {
+    fn prepare_one(&self, planned: &FaultPlan, nft: &Nft, obsolete: &BTreeSet<Name>) -> Result<Option<Prepared>> {
         let start = Instant::now();
-        let (mut batch, replaced) = transaction::make(planned, nft, self.replace, gone)?;
+        let (mut batch, replaced) = transaction::make(planned, nft, self.replace, obsolete)?;
         if planned.rules.tables.is_empty() && replaced.is_empty() {
             return Ok(None);
         }
         let took = start.elapsed();
-        // Of other kinds more counts from the moment at which it is written.
+        // Other kinds depend on more than the gate: the time at which their tables are added also matters.
         let staged =
-            self.stages && replaced.is_empty() && planned.fault.kind == Kind::DeadHost && planned.rules.has_gates();
+            self.may_stage && replaced.is_empty() && planned.fault.kind == Kind::DeadHost && planned.rules.has_gates();
         let batch = if staged {
             stage(batch, planned, nft).inspect_err(|_| drop(undo(planned, nft, &[])))
         } else {
             batch.add(&planned.rules);
-            if self.alone { Ok(batch.finalize()) } else { checked(batch, nft) }
+            if self.is_single { Ok(batch.finalize()) } else { checked(batch, nft) }
         };
-        let batch = batch.map_err(|error| in_place(planned, error))?;
+        let batch = batch.map_err(|error| with_target_context(planned, error))?;
         Ok(Some(Prepared { batch, replaced, staged, took, committed: None }))
     }
 
@@ -234,9 +245,9 @@ impl Writer<'_> {
             .iter()
             .zip(&prepared)
             .map(|((planned, nft), one)| move || one.as_ref().map(|one| one.commit(planned, nft)).transpose());
-        // More threads than processors only take them from each other.
+        // More threads than CPUs would only add contention.
         let processors = thread::available_parallelism().map_or(1, NonZero::get);
-        let (committed, failed) = apart(at_most(processors, commit.collect()));
+        let (committed, failed) = split_first_error(at_most(processors, commit.collect()));
         for (one, committed) in prepared.iter_mut().zip(committed) {
             if let Some(one) = one {
                 one.committed = committed;
@@ -248,28 +259,29 @@ impl Writer<'_> {
         }
     }
 
-    /// Takes away what was staged and what was committed, for this reason.
+    /// Rolls back staged and committed transactions, and adds the outcome to `error`.
     fn undo(&self, prepared: &[Option<Prepared>], error: Error) -> Error {
-        // Nobody knows what came of it.
+        // Without a reply from the kernel, the transaction may have been committed.
         let is_unanswered = is_of::<Unanswered>(&error);
-        let left = self.planned.iter().zip(prepared).filter_map(|((planned, nft), one)| {
-            let there = one.as_ref().filter(|one| one.staged || one.committed.is_some() || is_unanswered)?;
-            undo(planned, nft, &there.replaced).err()
+        let rollback_errors = self.planned.iter().zip(prepared).filter_map(|((planned, nft), one)| {
+            let existing = one.as_ref().filter(|one| one.staged || one.committed.is_some() || is_unanswered)?;
+            undo(planned, nft, &existing.replaced).err()
         });
-        let was_in_force = prepared.iter().flatten().any(|one| one.committed.is_some());
-        describe_rollback(error, if was_in_force { " (the fault was rolled back)" } else { "" }, left)
+        let was_active = prepared.iter().flatten().any(|one| one.committed.is_some());
+        describe_rollback(error, if was_active { " (the fault was rolled back)" } else { "" }, rollback_errors)
     }
 }
 
-/// Writes it with shut gates, and gives what opens them. That the kernel takes it is the check.
-fn stage(mut shut: Builder, planned: &FaultPlan, nft: &Nft) -> Result<Finalized> {
-    shut.add_shut(&planned.rules);
-    nft.commit(&shut.finalize())?;
-    opening(planned, nft)
+/// Adds the tables with closed gates, which also validates them. Returns the batch that opens the gates.
+fn stage(mut batch: Builder, planned: &FaultPlan, nft: &Nft) -> Result<Finalized> {
+    batch.add_shut(&planned.rules);
+    nft.commit(&batch.finalize())?;
+    gate_opening_batch(planned, nft)
 }
 
-/// What opens its gates, unless something else changes before: they are known by name only, and could be another's then.
-fn opening(planned: &FaultPlan, nft: &Nft) -> Result<Finalized> {
+/// The batch is tied to the current ruleset generation. Gates are addressed only by name, so after a concurrent change
+/// they could belong to another fault.
+fn gate_opening_batch(planned: &FaultPlan, nft: &Nft) -> Result<Finalized> {
     let mut open = Builder::new(planned.facts.loopback);
     open.only_in(nft.generation()?);
     open.open(&planned.rules);
@@ -279,11 +291,11 @@ fn opening(planned: &FaultPlan, nft: &Nft) -> Result<Finalized> {
     }
 }
 
-fn open(planned: &FaultPlan, nft: &Nft, opening_first: &Finalized) -> Result<()> {
-    let until = Instant::now() + PATIENCE;
-    let mut done = nft.commit(opening_first);
-    while done.as_ref().is_err_and(is_race) && Instant::now() < until {
-        done = nft.commit(&opening(planned, nft)?);
+fn open(planned: &FaultPlan, nft: &Nft, first_batch: &Finalized) -> Result<()> {
+    let deadline = Instant::now() + PATIENCE;
+    let mut done = nft.commit(first_batch);
+    while done.as_ref().is_err_and(is_race) && Instant::now() < deadline {
+        done = nft.commit(&gate_opening_batch(planned, nft)?);
     }
     done
 }
@@ -295,14 +307,14 @@ fn checked(batch: Builder, nft: &Nft) -> Result<Finalized> {
     }
 }
 
-/// What came of each, and the first error.
-fn apart<T>(results: Vec<Result<Option<T>>>) -> (Vec<Option<T>>, Option<Error>) {
+/// Replaces failed results with `None` and returns the first error separately.
+fn split_first_error<T>(results: Vec<Result<Option<T>>>) -> (Vec<Option<T>>, Option<Error>) {
     let mut first = None;
-    let fine = results.into_iter().map(|result| {
+    let values = results.into_iter().map(|result| {
         result.unwrap_or_else(|error| {
             first.get_or_insert(error);
             None
         })
     });
-    (fine.collect(), first)
+    (values.collect(), first)
 }

@@ -1,4 +1,4 @@
-//! Takes faults away, whoever made them, and says so only when the kernel shows them gone.
+//! Heals faults regardless of which process injected them. A fault counts as healed only once the kernel confirms it.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -21,28 +21,28 @@ use crate::fault::{Name, Target, meet};
 use crate::linux::nft::Nft;
 use crate::linux::process::{program, table_owner};
 
-/// How often the kernel is asked whether a held fault is gone.
-const PAUSE: Duration = Duration::from_millis(5);
+/// Interval between checks for whether a held fault has been released.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// What came of healing.
+/// The result of healing on this host.
 #[derive(Default)]
 pub(crate) struct LocalHeal {
-    /// What is gone, with its place.
+    /// The namespace label and name of each healed fault.
     pub(crate) healed: Vec<(String, Name)>,
-    /// What the user must know, a line each.
+    /// One-line notes for the user.
     pub(crate) notes: Vec<String>,
     /// Names and peers for which no fault was found.
     pub(crate) unknown: Vec<String>,
-    /// Whether faults are left that were not meant.
+    /// Whether unselected faults are still active.
     pub(crate) others_stay: bool,
-    /// Whether a peer that was named stays broken, by another fault.
+    /// Whether another fault still affects a requested peer.
     pub(crate) peer_stays: bool,
-    /// What could not be read or healed.
+    /// Errors from reading namespaces or removing faults.
     pub(crate) failed: Vec<Error>,
 }
 
-/// Heals the faults of these names, or about these peers alone; with no names, all. `lenient`: namespaces that this process
-/// may not look into are left out.
+/// Heals the faults that `names` selects (see [`is_about`]), or all faults if it is empty. With `lenient`, skips
+/// namespaces that this process has no permission to read.
 pub(crate) fn heal(
     targets: impl Iterator<Item = Result<NetnsTarget>>,
     names: &[String],
@@ -50,83 +50,84 @@ pub(crate) fn heal(
     deadline: Instant,
 ) -> LocalHeal {
     let Survey { found, failed } = outlines(targets, lenient, deadline);
-    // Who names none needs to know no more of them than their names.
+    // Healing everything does not require reading the peers.
     let all =
         if names.is_empty() { Vec::new() } else { found.iter().flat_map(|one| with_peers(one, deadline)).collect() };
-    let choice = Choice::of(names, &all);
-    let is_meant = |fault: &ActiveFault| names.is_empty() || choice.meant.contains(&fault.name);
-    let (healed, failed) = heal_found(&found, failed, &is_meant, deadline);
-    let stays: Vec<_> = all.iter().filter(|fault| fault.is_active() && !is_meant(fault)).collect();
-    let meets = |one: &ActiveFault, is_gone: &dyn Fn(&ActiveFault) -> bool| {
+    let selection = HealSelection::of(names, &all);
+    let is_selected = |fault: &ActiveFault| names.is_empty() || selection.selected.contains(&fault.name);
+    let (healed, failed) = heal_found(&found, failed, &is_selected, deadline);
+    let remaining: Vec<_> = all.iter().filter(|fault| fault.is_active() && !is_selected(fault)).collect();
+    let overlaps = |one: &ActiveFault, is_gone: &dyn Fn(&ActiveFault) -> bool| {
         all.iter().any(|gone| is_gone(gone) && meet(&one.peers, &gone.peers))
     };
-    let left: Vec<_> = stays.iter().filter(|one| meets(one, &is_meant) && !choice.is_shared(&one.name)).collect();
-    let notes = left.iter().map(|fault| overlap_note(fault)).chain(choice.notes()).collect();
-    // Who names a fault wants no more than that it is gone; who names a peer wants it back.
-    let by_peer = |fault: &ActiveFault| is_meant(fault) && !names.contains(&fault.name.to_string());
-    let peer_stays = !choice.shared.is_empty() || left.iter().any(|one| meets(one, &by_peer));
-    let others_stay = !stays.is_empty();
-    LocalHeal { healed, notes, unknown: choice.unknown, others_stay, peer_stays, failed }
+    let left: Vec<_> =
+        remaining.iter().filter(|one| overlaps(one, &is_selected) && !selection.is_shared(&one.name)).collect();
+    let notes = left.iter().map(|fault| overlap_note(fault)).chain(selection.notes()).collect();
+    // Healing by fault name only has to remove that fault. Healing by peer has to make the peer reachable again.
+    let by_peer = |fault: &ActiveFault| is_selected(fault) && !names.contains(&fault.name.to_string());
+    let peer_stays = !selection.shared.is_empty() || left.iter().any(|one| overlaps(one, &by_peer));
+    let others_stay = !remaining.is_empty();
+    LocalHeal { healed, notes, unknown: selection.unknown, others_stay, peer_stays, failed }
 }
 
-/// The active faults of these names or about these peers, maybe among others; with no names, all.
+/// Finds the active faults whose name or any peer is in `names`, or all active faults if it is empty.
 pub(crate) fn find_active(
     targets: impl Iterator<Item = Result<NetnsTarget>>,
     names: &[String],
     deadline: Instant,
 ) -> Vec<(Selector, ActiveFault)> {
     let Survey { found, .. } = outlines(targets, true, deadline);
-    let is_meant = |fault: &ActiveFault| names.is_empty() || names.iter().any(|text| concerns(fault, text));
+    let is_selected = |fault: &ActiveFault| names.is_empty() || names.iter().any(|text| concerns(fault, text));
     let active = |one: &Surveyed| {
-        let faults = with_peers(one, deadline).into_iter().filter(|fault| fault.is_active() && is_meant(fault));
+        let faults = with_peers(one, deadline).into_iter().filter(|fault| fault.is_active() && is_selected(fault));
         faults.map(|fault| (one.place.origin.clone(), fault)).collect::<Vec<_>>()
     };
     found.iter().flat_map(active).collect()
 }
 
-/// Reads which faults there are, without their peers.
+/// Lists the faults in each namespace without reading their peers.
 pub(crate) fn outlines(places: impl Iterator<Item = Result<NetnsTarget>>, lenient: bool, deadline: Instant) -> Survey {
     Survey::by(places, lenient, || deadline.min(Instant::now() + READING), |_, nft| outline(nft))
 }
 
-/// With their peers. A place that cannot be read so far is healed by the names of its faults.
+/// Reads the faults' peers. Falls back to the outlines on error, so that the faults can still be healed by name.
 fn with_peers(one: &Surveyed, deadline: Instant) -> Vec<ActiveFault> {
     let nft = Nft::open_until(&one.place.ns, deadline.min(Instant::now() + READING));
     nft.and_then(|nft| complete(&nft, one.faults.clone())).unwrap_or_else(|_| one.faults.clone())
 }
 
-/// What the names mean that were typed.
-struct Choice {
-    meant: Vec<Name>,
-    /// Those that mean no fault.
+/// The faults that the arguments of `heal` select.
+struct HealSelection {
+    selected: Vec<Name>,
+    /// Arguments that match no fault.
     unknown: Vec<String>,
-    /// Peers that stay broken by faults which are about others, too.
+    /// Requested peers, each with the faults that stay active because they also cover other peers.
     shared: Vec<(String, BTreeSet<Name>)>,
 }
 
-impl Choice {
-    fn of(typed: &[String], all: &[ActiveFault]) -> Self {
-        let mut choice = Self { meant: Vec::new(), unknown: Vec::new(), shared: Vec::new() };
-        for text in typed {
-            let (meant, others): (Vec<_>, Vec<_>) = all.iter().partition(|fault| is_about(fault, text, typed));
-            let among = others.into_iter().filter(|fault| fault.is_active() && concerns(fault, text));
-            // A partition has one name in many places.
-            let among: BTreeSet<_> = among.map(|fault| fault.name.clone()).collect();
-            if !among.is_empty() {
-                choice.shared.push((text.clone(), among));
-            } else if meant.is_empty() {
-                choice.unknown.push(text.clone());
+impl HealSelection {
+    fn of(arguments: &[String], all: &[ActiveFault]) -> Self {
+        let mut selection = Self { selected: Vec::new(), unknown: Vec::new(), shared: Vec::new() };
+        for text in arguments {
+            let (selected, others): (Vec<_>, Vec<_>) = all.iter().partition(|fault| is_about(fault, text, arguments));
+            let sharing = others.into_iter().filter(|fault| fault.is_active() && concerns(fault, text));
+            // Deduplicate: all shares of a partition have the same name.
+            let sharing: BTreeSet<_> = sharing.map(|fault| fault.name.clone()).collect();
+            if !sharing.is_empty() {
+                selection.shared.push((text.clone(), sharing));
+            } else if selected.is_empty() {
+                selection.unknown.push(text.clone());
             }
-            choice.meant.extend(meant.into_iter().map(|fault| fault.name.clone()));
+            selection.selected.extend(selected.into_iter().map(|fault| fault.name.clone()));
         }
-        choice
+        selection
     }
 
     fn is_shared(&self, name: &Name) -> bool {
         self.shared.iter().any(|(_, faults)| faults.contains(name))
     }
 
-    /// What was not healed, and why.
+    /// Explains why the faults in `shared` were not healed.
     fn notes(&self) -> impl Iterator<Item = String> {
         self.shared.iter().map(|(text, faults)| {
             let faults: Vec<_> = faults.iter().map(ToString::to_string).collect();
@@ -136,21 +137,21 @@ impl Choice {
     }
 }
 
-/// Whether it has this name, or is about this peer and no others than `all` of these. A partition is about several nodes, also
-/// where one of them is all that a share has.
+/// Whether `text` selects the fault: it is the fault's name, or it is a peer and `all` lists every named peer of the
+/// fault. A partition is selected only by name, because it involves several nodes even if a share has one peer.
 pub(crate) fn is_about(fault: &ActiveFault, text: &str, all: &[String]) -> bool {
-    let is_among = |peer: &Target| all.iter().any(|text| is_called(peer, text));
-    let alone = || fault.peers.iter().filter(|peer| peer.is_named()).all(is_among);
-    fault.name.to_string() == text || (!fault.meta.is_share() && concerns(fault, text) && alone())
+    let is_among = |peer: &Target| all.iter().any(|text| peer_matches(peer, text));
+    let covers_all_peers = || fault.peers.iter().filter(|peer| peer.is_named()).all(is_among);
+    fault.name.to_string() == text || (!fault.meta.is_share() && concerns(fault, text) && covers_all_peers())
 }
 
-/// Whether it has this name, or this peer is one of its own.
+/// Whether `text` is the fault's name or one of its peers.
 pub(crate) fn concerns(fault: &ActiveFault, text: &str) -> bool {
-    fault.name.to_string() == text || fault.peers.iter().any(|peer| is_called(peer, text))
+    fault.name.to_string() == text || fault.peers.iter().any(|peer| peer_matches(peer, text))
 }
 
-/// By its name or address, each with its port or without.
-fn is_called(peer: &Target, text: &str) -> bool {
+/// Whether `text` is the peer's name or address, with or without the port.
+fn peer_matches(peer: &Target, text: &str) -> bool {
     let machine = Target { ports: None, label: None, ..peer.clone() };
     let label = peer.label.iter().flat_map(|label| {
         let port = peer.ports.map(|ports| format!("{label}:{ports}"));
@@ -159,22 +160,22 @@ fn is_called(peer: &Target, text: &str) -> bool {
     label.chain([machine.to_string(), peer.to_string(), peer.whole().to_string()]).any(|name| name == text)
 }
 
-/// Takes away what it can itself, in all places at the same moment, and has those let go who hold the rest. Gives where each
-/// fault was, and adds what failed.
+/// Removes unheld faults from all namespaces at the same time, then signals the holders of the rest. Returns the healed
+/// faults with their namespace labels, and `failed` extended by any new errors.
 fn heal_found(
     found: &[Surveyed],
     mut failed: Vec<Error>,
-    is_meant: &(dyn Fn(&ActiveFault) -> bool + Sync),
+    is_selected: &(dyn Fn(&ActiveFault) -> bool + Sync),
     deadline: Instant,
 ) -> (Vec<(String, Name)>, Vec<Error>) {
     let sites: Vec<_> =
-        found.iter().map(|one| Site { ns: &one.place.ns, nft: &one.nft, is_meant: Box::new(is_meant) }).collect();
+        found.iter().map(|one| Site { ns: &one.place.ns, nft: &one.nft, is_meant: Box::new(is_selected) }).collect();
     let mut removed = remove(&sites);
-    let mut asked = Vec::new();
-    // All are asked before any is waited for.
+    let mut signalled = Vec::new();
+    // Signal all holders before waiting for any of them.
     for until in [None, Some(deadline)] {
         for (one, removed) in found.iter().zip(&mut removed).filter(|(_, removed)| removed.failed.is_none()) {
-            match have_let_go(one, is_meant, &mut asked, until) {
+            match release_held(one, is_selected, &mut signalled, until) {
                 Ok(held) => removed.faults.extend(held),
                 Err(error) => removed.failed = Some(error),
             }
@@ -188,14 +189,14 @@ fn heal_found(
     (healed, failed)
 }
 
-/// Asks those who hold faults to let go; with a deadline also waits until they have, and gives what they held.
-fn have_let_go(
+/// Signals the holders of the selected faults. With a deadline, also waits for the release and returns the faults.
+fn release_held(
     one: &Surveyed,
-    is_meant: &(dyn Fn(&ActiveFault) -> bool + Sync),
-    asked: &mut Vec<(Name, u32)>,
+    is_selected: &(dyn Fn(&ActiveFault) -> bool + Sync),
+    signalled: &mut Vec<(Name, u32)>,
     deadline: Option<Instant>,
 ) -> Result<Vec<ActiveFault>> {
-    let is_held = |fault: &ActiveFault| fault.owner.is_some() && is_meant(fault);
+    let is_held = |fault: &ActiveFault| fault.owner.is_some() && is_selected(fault);
     let was_held = one.faults.iter().filter(|fault| is_held(fault)).cloned().collect();
     loop {
         let mut left = outline(&one.nft)?;
@@ -203,25 +204,25 @@ fn have_let_go(
         let Some(first) = left.first() else { return Ok(was_held) };
         for fault in &left {
             let holder = (fault.name.clone(), fault.owner.unwrap_or_default());
-            if !asked.contains(&holder) && ask(&one.place, fault, holder.1)? {
-                asked.push(holder);
+            if !signalled.contains(&holder) && signal_holder(&one.place, fault, holder.1)? {
+                signalled.push(holder);
             }
         }
         let Some(deadline) = deadline else { return Ok(Vec::new()) };
         if Instant::now() > deadline {
             let name = &first.name;
-            if asked.iter().all(|(asked, _)| asked != name) {
+            if signalled.iter().all(|(signalled, _)| signalled != name) {
                 bail!("{name} is still active: the process that holds it is not visible from here; end it where it is");
             }
             bail!("{name} is still active: the process that holds it does not let go; end it by hand");
         }
-        sleep(PAUSE);
+        sleep(POLL_INTERVAL);
     }
 }
 
-/// Only the owner of a table can delete it, so the process is asked to let go. Gives whether it could be asked: it may
-/// just be ending, or live in a process namespace that is not visible from here.
-fn ask(place: &NetnsTarget, fault: &ActiveFault, owner: u32) -> Result<bool> {
+/// Sends SIGTERM to the holder, because only a table's owner can delete it. Returns false if the holder is not found:
+/// it may be exiting, or in a PID namespace that is not visible.
+fn signal_holder(place: &NetnsTarget, fault: &ActiveFault, owner: u32) -> Result<bool> {
     let Some(pid) = table_owner(&place.ns, owner)? else { return Ok(false) };
     if pid == process::id() {
         return Ok(true);
@@ -234,7 +235,7 @@ fn ask(place: &NetnsTarget, fault: &ActiveFault, owner: u32) -> Result<bool> {
         );
     }
     let pid = i32::try_from(pid).map_err(|_| anyhow!("{pid} is not a process id"))?;
-    // One that was stopped (Ctrl-Z) hears of nothing before it goes on.
+    // A stopped process (Ctrl-Z) does not handle SIGTERM until it is continued.
     for signal in [Signal::SIGTERM, Signal::SIGCONT] {
         match kill(Pid::from_raw(pid), signal) {
             Ok(()) | Err(Errno::ESRCH) => {}
@@ -246,12 +247,13 @@ fn ask(place: &NetnsTarget, fault: &ActiveFault, owner: u32) -> Result<bool> {
     Ok(true)
 }
 
-/// Whoever embeds the library has signals of its own. A running playdead whose file was replaced is `(deleted)`.
+/// Programs that embed the library have their own signal handling and must not be signalled. The kernel appends
+/// `(deleted)` to the path of a running executable that was replaced.
 fn is_playdead(program: &Path) -> bool {
     let name = program.file_name().and_then(OsStr::to_str).unwrap_or_default();
-    name.trim_end_matches(" (deleted)") == env!("CARGO_PKG_NAME") || process_file().is_some_and(|own| own == program)
+    name.trim_end_matches(" (deleted)") == env!("CARGO_PKG_NAME") || own_executable().is_some_and(|own| own == program)
 }
 
-fn process_file() -> Option<PathBuf> {
+fn own_executable() -> Option<PathBuf> {
     program(process::id())
 }

@@ -1,4 +1,4 @@
-//! The transaction that puts a fault in force in one place, and the one that takes it back.
+//! Builds the transactions that inject a fault into one namespace and roll it back.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -15,16 +15,18 @@ use crate::linux::process::table_owner;
 use crate::nft::compile;
 use crate::nft::encode::Builder;
 
-/// How long a transaction is made anew because somebody else changes the same in between.
+/// How long to retry a transaction that races with concurrent ruleset changes.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The begin of the one that puts the fault in force, to which its rules are still to be added, and the faults that it takes
-/// away for it: with `replace` those that it meets, and shares of the partitions in `gone`. What has expired goes as well.
+/// Starts the injection transaction, to which the caller adds the rules. Also returns the faults that it replaces.
+///
+/// The transaction deletes expired faults and the fault of the same name. With `replace`, it also deletes overlapping
+/// faults and the shares of the `obsolete` partitions.
 pub(crate) fn make(
     plan: &FaultPlan,
     nft: &Nft,
     replace: bool,
-    gone: &BTreeSet<Name>,
+    obsolete: &BTreeSet<Name>,
 ) -> Result<(Builder, Vec<ActiveFault>)> {
     let fault = &plan.fault;
     let mut batch = Builder::new(plan.facts.loopback);
@@ -34,34 +36,35 @@ pub(crate) fn make(
         let table = fault.name.table();
         bail!("a table {table} that is not playdead's is in {}: use another --name", plan.place.label);
     }
-    let (there, others) = tables.outline().into_iter().partition(|other| replace || other.name == fault.name);
-    let makes_room =
-        |other: &ActiveFault| is_met(other, fault) || (gone.contains(&other.name) && other.meta.is_share());
-    let (there, apart): (Vec<_>, Vec<_>) = complete(nft, there)?.into_iter().partition(makes_room);
-    for other in &there {
+    let (existing, others) = tables.outline().into_iter().partition(|other| replace || other.name == fault.name);
+    let must_replace =
+        |other: &ActiveFault| is_met(other, fault) || (obsolete.contains(&other.name) && other.meta.is_share());
+    let (existing, disjoint): (Vec<_>, Vec<_>) = complete(nft, existing)?.into_iter().partition(must_replace);
+    for other in &existing {
         check_replaceable(plan, nft, other, replace)?;
     }
     let mut expired = expired(nft, others)?;
-    expired.extend(apart.into_iter().filter(ActiveFault::has_expired));
-    if replace || !there.is_empty() || !expired.is_empty() {
-        // What it makes room for may have come, have become another's or have been renewed since it was read.
+    expired.extend(disjoint.into_iter().filter(ActiveFault::has_expired));
+    if replace || !existing.is_empty() || !expired.is_empty() {
+        // Since the ruleset was read, a fault may have been added, replaced or renewed.
         batch.only_in(generation);
     }
-    for other in there.iter().chain(&expired) {
+    for other in existing.iter().chain(&expired) {
         other.families.iter().for_each(|family| batch.delete_table(*family, &other.name.table()));
     }
-    Ok((batch, there))
+    Ok((batch, existing))
 }
 
-/// Whether it has to make room: it has the same name, or is about some of the same packets.
+/// Whether the faults conflict: they have the same name or match some of the same packets.
 pub(crate) fn is_met(other: &ActiveFault, fault: &Fault) -> bool {
-    let apart = |one: &IpNet| fault.with.iter().all(|with| !with.contains(one) && !one.contains(with));
-    let same_ends = other.with.is_empty() || fault.with.is_empty() || !other.with.iter().all(apart);
-    other.name == fault.name || (other.meta.proto.meets(fault.proto) && same_ends && meet(&other.peers, &fault.peers))
+    let disjoint = |one: &IpNet| fault.with.iter().all(|with| !with.contains(one) && !one.contains(with));
+    let endpoints_overlap = other.with.is_empty() || fault.with.is_empty() || !other.with.iter().all(disjoint);
+    other.name == fault.name
+        || (other.meta.proto.meets(fault.proto) && endpoints_overlap && meet(&other.peers, &fault.peers))
 }
 
-/// The same fault again is not an error, and does not double: it starts anew. But one that was to stay must not end
-/// because somebody else wanted the same for a while.
+/// Injecting an identical fault again restarts it. The type of lifetime must match, so that a temporary request cannot
+/// end a fault that was intended to stay.
 fn check_replaceable(plan: &FaultPlan, nft: &Nft, other: &ActiveFault, replace: bool) -> Result<()> {
     let (name, place) = (&other.name, &plan.place.label);
     if let Some(portid) = other.owner
@@ -79,7 +82,7 @@ fn check_replaceable(plan: &FaultPlan, nft: &Nft, other: &ActiveFault, replace: 
     }
     let ends = match (other.meta.lease, plan.fault.lifetime) {
         (Some(_), Lifetime::Lease(_)) | (None, Lifetime::Open) => return Ok(()),
-        // It is our own, or we should not be here.
+        // The owner check above has established that this socket holds the fault.
         (None, Lifetime::Held) if other.owner.is_some() => return Ok(()),
         (Some(_), _) => "has a lease",
         (None, _) => "lasts until it is healed",
@@ -87,32 +90,31 @@ fn check_replaceable(plan: &FaultPlan, nft: &Nft, other: &ActiveFault, replace: 
     bail!("{name} is active in {place} and {ends}: use --replace to give it another lifetime, or another --name")
 }
 
-/// What is there of the fault as it was written by this plan; nothing once somebody else has taken it away, or has put
-/// another one of that name in its place.
+/// Finds the fault that this plan committed. Returns `None` if it was removed, or replaced by one of the same name.
 pub(crate) fn own(plan: &FaultPlan, nft: &Nft) -> Result<Option<ActiveFault>> {
-    let is_own = |there: &ActiveFault| there.name == plan.fault.name && there.meta.since == plan.fault.since;
+    let is_own = |existing: &ActiveFault| existing.name == plan.fault.name && existing.meta.since == plan.fault.since;
     Ok(Tables::read(nft)?.outline().into_iter().find(is_own))
 }
 
-/// Whether it is active, when the kernel's answer to the transaction that was to make it so was lost.
+/// Whether the plan's fault is active. Used when the kernel's reply to the commit was lost.
 pub(crate) fn is_active(plan: &FaultPlan, nft: &Nft) -> Result<bool> {
     Ok(complete(nft, own(plan, nft)?.into_iter().collect())?.iter().any(ActiveFault::is_active))
 }
 
-/// Takes back what was written, and puts back what was there. What is another's by now stays.
+/// Removes the plan's fault and restores `replaced`. Does nothing if the fault has since been removed or replaced.
 pub(crate) fn undo(plan: &FaultPlan, nft: &Nft, replaced: &[ActiveFault]) -> Result<()> {
-    let until = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + PATIENCE;
     loop {
         let mut batch = Builder::new(plan.facts.loopback);
         batch.only_in(nft.generation()?);
-        let Some(there) = own(plan, nft)? else { return Ok(()) };
-        there.families.iter().for_each(|family| batch.delete_table(*family, &there.name.table()));
+        let Some(existing) = own(plan, nft)? else { return Ok(()) };
+        existing.families.iter().for_each(|family| batch.delete_table(*family, &existing.name.table()));
         let before = replaced.iter().filter(|before| before.is_active());
         for before in before.map(ActiveFault::fault) {
             batch.add(&compile(&before, &facts::of_fault(&plan.place.ns, &before, &plan.facts)?));
         }
         match nft.commit(&batch.finalize()) {
-            Err(error) if is_race(&error) && Instant::now() < until => {}
+            Err(error) if is_race(&error) && Instant::now() < deadline => {}
             done => return done.with_context(|| format!("place {}", plan.place.label)),
         }
     }

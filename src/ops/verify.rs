@@ -21,15 +21,15 @@ use crate::inject::{
 use crate::linux::sockets::connections;
 use crate::probe::{Report, source_address};
 
-/// The port of a peer without one, where any will do: discard.
-const ANY_PORT: u16 = 9;
+/// The port to probe when the peer has none and any port will do.
+const DISCARD_PORT: u16 = 9;
 
-/// So many addresses of a fault are looked at unless some are named.
+/// Maximum number of addresses probed per fault, unless the user lists peers.
 const MAX_ADDRESSES: usize = 8;
 
-/// Nothing came that the fault could have dropped. In a partition the peer does not hear the question.
-const NO_INBOUND_PACKET: &str = "no probe packet matched its rules: the peer sent none, as it may not hear this side either: \
-                       probe all nodes of a partition at once";
+/// Reported when no packet arrived for the fault to drop. In a partition, the peer never receives the probe.
+const NO_INBOUND_PACKET: &str = "no probe packet matched its rules: the peer sent none, as it may not hear this side \
+                       either: probe all nodes of a partition at once";
 
 #[derive(Deserialize)]
 pub(crate) struct VerifyReport {
@@ -42,7 +42,7 @@ pub(crate) struct VerifyReport {
 /// The fields are documented in docs/json.md.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct FaultVerdict {
-    /// From before the probes.
+    /// The status before probing.
     #[serde(flatten)]
     pub(crate) status: FaultStatus,
     pub(crate) looks: Vec<Look>,
@@ -65,7 +65,7 @@ pub(crate) struct Look {
 impl FaultVerdict {
     /// `None` if nothing differs, but not everything could be judged.
     pub(crate) fn as_expected(&self) -> Option<bool> {
-        let is_met = |look: &Look| look.report.verdict.as_ref().is_some_and(|verdict| verdict.met);
+        let is_met = |probed: &Look| probed.report.verdict.as_ref().is_some_and(|verdict| verdict.met);
         let is_judged = self.not_judged.is_empty() && !self.looks.is_empty();
         if self.differs.is_empty() && self.looks.iter().all(is_met) { is_judged.then_some(true) } else { Some(false) }
     }
@@ -131,7 +131,7 @@ fn verify_local(
     Ok(reports)
 }
 
-/// Where the peer does not hear the question, its own share of the partition has dropped it.
+/// Clears [`NO_INBOUND_PACKET`] if the counters show that another share of the partition dropped the probe.
 fn judge_partitions(reports: &mut [FaultVerdict], before: &[FaultStatus], after: &[FaultStatus]) {
     for report in reports {
         let own = &report.status.fault;
@@ -140,7 +140,7 @@ fn judge_partitions(reports: &mut [FaultVerdict], before: &[FaultStatus], after:
             shares.map(|share| share.hits.from.packets).sum()
         };
         if dropped(after) > dropped(before) {
-            report.not_judged.retain(|why| why != NO_INBOUND_PACKET);
+            report.not_judged.retain(|reason| reason != NO_INBOUND_PACKET);
         }
     }
 }
@@ -165,30 +165,33 @@ fn verify_fault(
     }
     report.notes.extend(status.late_note());
     if fault.separates_processes() {
-        let why = "it separates processes of one namespace, and a probe comes from none of them: `playdead quorum` tells who has a \
-                   quorum";
-        report.not_judged.push(why.into());
+        let reason = "it separates processes of one namespace, and a probe comes from none of them: `playdead quorum` \
+                   tells who has a quorum";
+        report.not_judged.push(reason.into());
         return Ok(report);
     }
     let (expect, probes) = match expected(fault) {
         Ok(expected) => expected,
-        Err(why) => {
-            report.notes.push(why.into());
+        Err(reason) => {
+            report.notes.push(reason.into());
             return Ok(report);
         }
     };
-    let is_over = |other: &&ActiveFault| other.name != fault.name && other.is_active() && is_met(other, &fault.fault());
-    report.notes.extend(surveyed.faults.iter().filter(is_over).map(overlap_note));
+    let overlaps =
+        |other: &&ActiveFault| other.name != fault.name && other.is_active() && is_met(other, &fault.fault());
+    report.notes.extend(surveyed.faults.iter().filter(overlaps).map(overlap_note));
     if matches!(fault.meta.kind, Kind::DeadProcess(_) | Kind::HungProcess(_)) {
         let ns = &surveyed.place.ns;
         report.notes.extend(not_affected(ns, &connections(ns)?, &fault.fault())?);
     }
-    let how = ProbeRequest { expect: Some(expect), only: probes, ..request.clone() };
+    let probe_request = ProbeRequest { expect: Some(expect), only: probes, ..request.clone() };
     let targets = targets(surveyed, fault, &request.peers, &mut report)?;
     for from in if from.is_empty() { std::slice::from_ref(&surveyed.place) } else { from } {
-        let targets = judgeable(from, &surveyed.place, fault, &targets, &mut report)?;
+        let targets = verifiable_targets(from, &surveyed.place, fault, &targets, &mut report)?;
         if !targets.is_empty() {
-            report.looks.push(Look { from: from.label.clone(), report: probe_addresses(&from.ns, &targets, &how)? });
+            report
+                .looks
+                .push(Look { from: from.label.clone(), report: probe_addresses(&from.ns, &targets, &probe_request)? });
         }
     }
     if !report.looks.is_empty() {
@@ -197,8 +200,8 @@ fn verify_fault(
     Ok(report)
 }
 
-/// What its peers must look like, and the probes that tell; or why no look can tell. Only probes that need no connection from
-/// before the fault.
+/// Returns the expected symptoms and the probes that test for them, or the reason why probing cannot verify the fault.
+/// Excludes probes that need a connection opened before the fault.
 fn expected(fault: &ActiveFault) -> Result<(Expect, Vec<Probe>), &'static str> {
     let (kind, direction, proto) = (fault.meta.kind, fault.meta.direction, fault.meta.proto);
     if fault.meta.connections == Connections::Open {
@@ -219,18 +222,18 @@ fn expected(fault: &ActiveFault) -> Result<(Expect, Vec<Probe>), &'static str> {
             return Err("one look cannot judge one direction of this kind: see its counters");
         }
     };
-    // Any port of a machine that is gone will do, but not of one that is back.
+    // A dead or unreachable host behaves the same on every port. A running host does not.
     let has_ports = fault.peers.iter().all(|peer| peer.ports.is_some());
-    let by_port = has_ports || matches!(kind, Kind::DeadHost | Kind::Unreachable(_));
-    // A machine is dead, but if only some of its ports are, it answers pings.
-    let is_whole = kind != Kind::DeadHost || fault.peers.iter().all(|peer| peer.ports.is_none());
-    let is_about = |probe: &Probe| match probe {
-        Probe::Connect => by_port && proto != Proto::Udp,
-        Probe::Udp | Probe::UdpRecverr => by_port && proto != Proto::Tcp,
-        Probe::Ping => is_whole && proto.is_every(),
+    let can_use_port = has_ports || matches!(kind, Kind::DeadHost | Kind::Unreachable(_));
+    // A `dead-host` fault that is limited to some ports does not block ping.
+    let can_use_ping = kind != Kind::DeadHost || fault.peers.iter().all(|peer| peer.ports.is_none());
+    let applies = |probe: &Probe| match probe {
+        Probe::Connect => can_use_port && proto != Proto::Udp,
+        Probe::Udp | Probe::UdpRecverr => can_use_port && proto != Proto::Tcp,
+        Probe::Ping => can_use_ping && proto.is_every(),
         _ => false,
     };
-    let probes: Vec<_> = Probe::USUAL.into_iter().filter(is_about).collect();
+    let probes: Vec<_> = Probe::USUAL.into_iter().filter(applies).collect();
     if probes.is_empty() {
         Err("one look cannot judge it without a port: see its counters")
     } else {
@@ -238,7 +241,7 @@ fn expected(fault: &ActiveFault) -> Result<(Expect, Vec<Probe>), &'static str> {
     }
 }
 
-/// The addresses to look at, each with a port.
+/// Chooses the socket addresses to probe.
 fn targets(
     surveyed: &Surveyed,
     fault: &ActiveFault,
@@ -246,14 +249,15 @@ fn targets(
     report: &mut FaultVerdict,
 ) -> Result<Vec<SocketAddr>> {
     let is_named = !peers.is_empty();
-    // What belongs to a peer besides may be out of reach from here.
+    // Skip a peer's additional addresses, which may not be reachable from this namespace.
     let peers = if is_named { selected_peers(surveyed, fault, peers)? } else { named(&fault.peers) };
     let single = |peer: &&Target| is_single(&peer.net);
     for prefix in peers.iter().filter(|peer| !single(peer)) {
         let name = &fault.name;
         report.not_judged.push(format!("{prefix} is a prefix: name an address of it: probe ADDR:PORT --fault {name}"));
     }
-    let address = |peer: &Target| SocketAddr::new(peer.net.addr(), peer.ports.map_or(ANY_PORT, |ports| ports.first));
+    let address =
+        |peer: &Target| SocketAddr::new(peer.net.addr(), peer.ports.map_or(DISCARD_PORT, |ports| ports.first));
     let mut targets: Vec<_> = peers.iter().filter(single).map(address).collect();
     targets.dedup();
     if !is_named && targets.len() > MAX_ADDRESSES {
@@ -265,15 +269,15 @@ fn targets(
     Ok(targets)
 }
 
-/// Those that were named and are peers of the fault; without a port, by the fault's first.
+/// Resolves `specs` and checks that each is a peer of the fault. A spec without a port inherits that peer's ports.
 fn selected_peers(surveyed: &Surveyed, fault: &ActiveFault, specs: &[PeerSpec]) -> Result<Vec<Target>> {
     let mut named = Vec::new();
     let resolved = specs.iter().map(|peer| resolve_peer(&surveyed.place, peer, false));
     for mut target in resolved.collect::<Result<Vec<_>>>()?.concat() {
-        let is_meant = |peer: &&Target| {
+        let covers_target = |peer: &&Target| {
             peer.meets(&target) && target.ports.is_none_or(|own| peer.names(target.net.addr(), own.first))
         };
-        let Some(peer) = fault.peers.iter().find(is_meant) else {
+        let Some(peer) = fault.peers.iter().find(covers_target) else {
             return Err(Usage(format!("{target} is no peer of {}", fault.name)).into());
         };
         target.ports = target.ports.or(peer.ports);
@@ -282,20 +286,21 @@ fn selected_peers(surveyed: &Surveyed, fault: &ActiveFault, specs: &[PeerSpec]) 
     Ok(named)
 }
 
-/// Those that can be judged from here: neither this very machine, nor out of reach, nor out of the fault's scope.
-fn judgeable(
+/// Filters out targets that are local to `from`, have no route from it, or are outside the fault's scope. Adds the
+/// reasons to `report`.
+fn verifiable_targets(
     from: &NetnsTarget,
     place: &NetnsTarget,
     fault: &ActiveFault,
     targets: &[SocketAddr],
     report: &mut FaultVerdict,
 ) -> Result<Vec<SocketAddr>> {
-    let (mut seen, is_elsewhere) = (Vec::new(), from.ns.id()? != place.ns.id()?);
+    let (mut usable, is_other_namespace) = (Vec::new(), from.ns.id()? != place.ns.id()?);
     for target in targets {
         let label = &from.label;
-        let why = match source_address(&from.ns, *target)? {
-            // There it is another machine's own.
-            _ if is_elsewhere && target.ip().is_loopback() => {
+        let reason = match source_address(&from.ns, *target)? {
+            // In another namespace, a loopback address refers to a different host.
+            _ if is_other_namespace && target.ip().is_loopback() => {
                 if targets.iter().any(|other| !other.ip().is_loopback()) {
                     continue;
                 }
@@ -307,17 +312,17 @@ fn judgeable(
                 format!("it is not about what {label} ({own}) sends to {}", target.ip())
             }
             Some(_) => {
-                seen.push(*target);
+                usable.push(*target);
                 continue;
             }
         };
-        report.not_judged.push(format!("{why}: name a place to look from by --from"));
+        report.not_judged.push(format!("{reason}: name a place to look from by --from"));
     }
-    Ok(seen)
+    Ok(usable)
 }
 
-/// A fault that matched nothing of what was looked at is not what was seen. One that is about connections from before matches
-/// only those.
+/// Checks that the probes hit the fault's rules. If not, something else caused the symptoms. `rebooted` is exempt
+/// because it matches only connections opened before the fault.
 fn count_hits(surveyed: &Surveyed, fault: &ActiveFault, report: &mut FaultVerdict) -> Result<()> {
     let Some(after) = read(&surveyed.nft)?.into_iter().find(|after| after.name == fault.name) else {
         report.differs.push("it was healed during the look".into());

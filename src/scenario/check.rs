@@ -18,17 +18,17 @@ use crate::fault::{Host, Partition};
 use crate::inject::Sockets;
 use crate::ops::NodeFailures;
 
-/// What a step would write.
+/// The rules that a step would commit.
 #[derive(Default)]
 pub(crate) struct Writes {
     pub(crate) partition: Option<Partition>,
     pub(crate) parts: Vec<Part>,
 }
 
-/// Reads every word of every step and compiles every fault. Gives what each step would write; `None` where only the live
-/// cluster can tell.
+/// Validates every step and compiles every fault. Returns each step's rules, or `None` for a step whose rules depend on
+/// the cluster's state at run time.
 pub(crate) fn check(file: &Path, context: &ScenarioContext) -> Result<Vec<Option<Writes>>> {
-    let mut checker = Checker { context, faults: BTreeSet::new(), live: BTreeMap::new() };
+    let mut checker = Checker { context, faults: BTreeSet::new(), stand_ins: BTreeMap::new() };
     let mut known = Vec::new();
     let mut check = |planned: &PlannedStep| {
         // A storm has thousands of steps, but only a few different ones.
@@ -50,19 +50,19 @@ pub(crate) fn check(file: &Path, context: &ScenarioContext) -> Result<Vec<Option
 
 struct Checker<'a> {
     context: &'a ScenarioContext,
-    /// The names of those that there are by then.
+    /// Names of the faults injected by the steps checked so far.
     faults: BTreeSet<String>,
-    /// Somebody, for whoever the live cluster will name.
-    live: BTreeMap<String, String>,
+    /// Placeholder values for variables that are picked at run time.
+    stand_ins: BTreeMap<String, String>,
 }
 
 impl Checker<'_> {
     fn check(&mut self, planned: &PlannedStep) -> Result<Option<Writes>> {
-        let step = planned.filled(&self.live).map_err(Usage)?;
+        let step = planned.filled(&self.stand_ins).map_err(Usage)?;
         match &step.action {
             Action::Inject(inject) => {
                 let writes = self.inject(inject, step.lasts)?;
-                // What depends on somebody that is not known yet was only tried.
+                // Rules compiled from stand-ins serve only as validation and may differ from the real ones.
                 return Ok(writes.filter(|_| planned.filled(&BTreeMap::new()).is_ok()));
             }
             Action::Heal(names) if names.is_all() => {}
@@ -75,7 +75,7 @@ impl Checker<'_> {
                 }
             }
             Action::Run(run) => self.command(&run.command, run.node.as_deref())?,
-            Action::Probe(words) => self.probe(words, false)?,
+            Action::Probe(arguments) => self.probe(arguments, false)?,
             Action::Wait(condition) | Action::Expect(condition) => self.test(&condition.test)?,
             Action::Pick(pick) => self.pick(pick)?,
             Action::Sleep(_) | Action::Repeat(_) | Action::OneOf(_) => {}
@@ -101,7 +101,7 @@ impl Checker<'_> {
         Ok(Some(Writes { partition: prepared.partition, parts }))
     }
 
-    /// The nodes that a name can turn out to mean. There are several for `leader` and `a-follower`.
+    /// The nodes that `name` may resolve to. There are several for `leader` and `a-follower`.
     fn candidates(&self, name: &str) -> Result<Vec<String>> {
         if Role::parse(name).is_none() {
             return Ok(vec![name.to_owned()]);
@@ -140,26 +140,26 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// Commands are run on other machines, too.
+    /// Only a local node needs a namespace. Commands for remote nodes run through `via`.
     fn command(&self, command: &str, node: Option<&str>) -> Result<()> {
         let script = self.context.script(command, node)?;
         node.filter(|_| script.via.is_none()).map_or(Ok(()), |node| self.context.target(node).map(drop))
     }
 
-    fn probe(&self, words: &str, must_expect: bool) -> Result<()> {
-        let (step, place) = self.context.prepare_probe(words)?;
+    fn probe(&self, arguments: &str, must_expect: bool) -> Result<()> {
+        let (step, target) = self.context.prepare_probe(arguments)?;
         if must_expect && step.expect.is_none() {
             bail!(Usage("say what is expected: --expect KIND or --expect alive".into()));
         }
         let fixed: Vec<_> = step.peers.into_iter().filter(|peer| !matches!(peer.host, Host::Etcd { .. })).collect();
-        socket_addresses(&place, &fixed).map(drop)
+        socket_addresses(&target, &fixed).map(drop)
     }
 
     fn test(&self, test: &Test) -> Result<()> {
         match test {
             Test::Cluster(test) => claims::validate(test, &self.context.cluster),
             Test::Recovered(_) => claims::validate_recovery(&self.context.cluster),
-            Test::Probe(words) => self.probe(words, true),
+            Test::Probe(arguments) => self.probe(arguments, true),
             Test::Command(test) => self.command(&test.command, test.node.as_deref()),
             Test::Hits { fault, .. } => self.fault(fault),
         }
@@ -169,13 +169,13 @@ impl Checker<'_> {
         self.command(pick.command.as_deref().unwrap_or_default(), pick.node.as_deref())?;
         let cluster = &self.context.cluster;
         let candidates = match pick.of.0.first() {
-            Some(drawn) => self.candidates(drawn)?,
+            Some(chosen) => self.candidates(chosen)?,
             None if cluster.members().next().is_some() => cluster.member_names(),
             None => cluster.names(),
         };
-        // Each variable gets another stand-in, so that a partition between two of them is valid.
-        let index = self.live.keys().filter(|name| **name != pick.name).count();
-        self.live.extend(candidates.into_iter().cycle().nth(index).map(|value| (pick.name.clone(), value)));
+        // Each variable gets a different stand-in, so that a partition between two of them is valid.
+        let index = self.stand_ins.keys().filter(|name| **name != pick.name).count();
+        self.stand_ins.extend(candidates.into_iter().cycle().nth(index).map(|value| (pick.name.clone(), value)));
         Ok(())
     }
 }

@@ -18,7 +18,7 @@ use crate::record::{Event, Record, plain};
 
 const PICK_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A command of a step, with what it prints.
+/// A step's command and its captured output.
 pub(super) struct StepCommand {
     command: String,
     node: Option<String>,
@@ -34,13 +34,13 @@ impl StepCommand {
         node: Option<&str>,
         is_shown: bool,
     ) -> Result<Self> {
-        let writes = unnamed_file().context("no room for its output")?;
-        // An offset of its own: what is read must not move where the next word is written.
-        let (output, script) = (reopen(&writes)?, context.script(command, node)?);
+        let writer = unnamed_file().context("no room for its output")?;
+        // Reopen the file to get a separate offset, so that reading does not move the command's write position.
+        let (output, script) = (reopen(&writer)?, context.script(command, node)?);
         let ns = if script.via.is_none() { Some(context.with_node_names(node)?) } else { None };
         let job = Job::start(&script, Some(guard), |shell| {
             if !is_shown {
-                shell.stdout(writes.try_clone()?).stderr(writes);
+                shell.stdout(writer.try_clone()?).stderr(writer);
             }
             Ok(match &ns {
                 Some(ns) => {
@@ -57,16 +57,16 @@ impl StepCommand {
         matches!(self.job.has_ended(), Ok(true))
     }
 
-    fn printed(&self) -> String {
+    fn read_output(&self) -> String {
         read_all(&self.output)
     }
 
-    /// The last line that says something, as far as anyone reads.
+    /// The last non-empty line of output, sanitized and truncated for display.
     fn last_line(&self) -> String {
-        plain(error::last_line(&self.printed())).chars().take(200).collect()
+        plain(error::last_line(&self.read_output())).chars().take(200).collect()
     }
 
-    /// Keeps its output as a file of the record; gives the name.
+    /// Saves the output in the record and returns the file name.
     pub(super) fn keep_output(&self, step: &str, record: &Record) -> String {
         record.output(step, &self.output)
     }
@@ -82,27 +82,31 @@ impl StepCommand {
         });
     }
 
-    /// Whether it did what it had to.
+    /// Checks the exit code and output against the expectations in `run`.
     pub(super) fn judge(&self, run: &Run) -> Verdict {
-        let said = self.last_line();
-        let said = if said.is_empty() { said } else { format!(", it said: {said}") };
+        let last_line = self.last_line();
+        let last_line = if last_line.is_empty() { last_line } else { format!(", it said: {last_line}") };
         let exit = run.exit.unwrap_or(0);
         match self.job.exit {
-            None => Err(format!("not ended after {:.1} s{said}", self.job.started.elapsed().as_secs_f64())),
-            Some(code) if code != exit && !run.any_exit => Err(format!("exit code {code} instead of {exit}{said}")),
+            None => Err(format!("not ended after {:.1} s{last_line}", self.job.started.elapsed().as_secs_f64())),
+            Some(code) if code != exit && !run.any_exit => {
+                Err(format!("exit code {code} instead of {exit}{last_line}"))
+            }
             Some(code) => match &run.output {
-                Some(wanted) if !self.printed().contains(wanted) => Err(format!("its output has no {wanted:?}{said}")),
-                _ => Ok(format!("exit code {code}{said}")),
+                Some(wanted) if !self.read_output().contains(wanted) => {
+                    Err(format!("its output has no {wanted:?}{last_line}"))
+                }
+                _ => Ok(format!("exit code {code}{last_line}")),
             },
         }
     }
 }
 
 impl Runner<'_> {
-    /// Runs a command to its end, for at most that time.
-    pub(super) fn run_command(&self, command: &str, node: Option<&str>, within: Duration) -> Result<StepCommand> {
+    /// Runs a command until it exits, and kills it after `timeout`.
+    pub(super) fn run_command(&self, command: &str, node: Option<&str>, timeout: Duration) -> Result<StepCommand> {
         let mut command = StepCommand::start(self.context, self.guard, command, node, false)?;
-        command.job.wait(within, self.cancel)?;
+        command.job.wait(timeout, self.cancel)?;
         Ok(command)
     }
 
@@ -119,14 +123,16 @@ impl Runner<'_> {
             (Some(command), _) => {
                 let command = self.run_command(command, pick.node.as_deref(), PICK_TIMEOUT)?;
                 command.record(&self.step, self.record);
-                let said = command.last_line();
-                // Whatever else it printed would become words of later steps, which may run as root.
-                if command.job.exit != Some(0) || !(self.context.is_node(&said) || said.parse::<IpAddr>().is_ok()) {
-                    bail!("the command must print the name of a node or an address; it said: {said:?}");
+                let last_line = command.last_line();
+                // The value is substituted into later steps, which may run as root, so reject arbitrary text.
+                if command.job.exit != Some(0)
+                    || !(self.context.is_node(&last_line) || last_line.parse::<IpAddr>().is_ok())
+                {
+                    bail!("the command must print the name of a node or an address; it said: {last_line:?}");
                 }
-                said
+                last_line
             }
-            (None, [drawn]) => self.node(drawn)?,
+            (None, [chosen]) => self.node(chosen)?,
             (None, _) => bail!("nothing was drawn"),
         };
         self.picked.insert(pick.name.clone(), value.clone());

@@ -1,4 +1,4 @@
-//! Who takes part in a scenario, and what can be done to them.
+//! Loads a scenario, and resolves its nodes and the actions available on them.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::{DirBuilderExt, chown};
@@ -27,22 +27,22 @@ use crate::linux::machine::{Capability, Rights};
 use crate::linux::netns::NetNs;
 use crate::linux::privilege::Privilege;
 
-/// What the caller decides.
+/// Options for [`ScenarioContext::load`].
 pub(crate) struct Options<'a> {
     pub(crate) file: &'a Path,
-    /// Instead of what is in the file, which then is only a name.
+    /// Generates the plan instead of reading `file`, which then only provides the name.
     pub(crate) storm: Option<&'a Storm>,
-    /// Those of a scenario that has none.
+    /// The nodes to use if the scenario defines none.
     pub(crate) nodes: Option<&'a NodesFile>,
-    /// Finds others, for one without a lab's name.
+    /// Searches for a nodes file. Called only if neither nodes nor a lab are specified.
     pub(crate) find: &'a dyn Fn() -> Result<Option<NodesFile>>,
     pub(crate) lab: Option<&'a str>,
-    /// `None`: that of the file, else a random one.
+    /// Defaults to the scenario's seed, or else a random one.
     pub(crate) seed: Option<u64>,
-    /// What the commands of steps keep of this process's rights.
+    /// The privileges that step commands run with.
     pub(crate) privilege: Privilege,
     pub(crate) parser: StepParser,
-    /// Added to those of each step.
+    /// Applied in addition to each step's own overrides.
     pub(crate) overrides: Overrides,
 }
 
@@ -54,40 +54,40 @@ pub(crate) struct ScenarioContext {
     pub(super) parser: StepParser,
     pub(super) overrides: Overrides,
     pub(crate) cluster: Arc<Cluster>,
-    /// The lab whose nodes these are, if the file names none of its own.
+    /// The lab that provides the nodes, if no file defines them.
     lab: Option<String>,
-    /// Exists while the scenario plays, for what its commands have to tell each other.
+    /// `$PLAYDEAD_WORK`: a temporary directory that the commands share during the run.
     work: PathBuf,
-    /// That of the file, where the commands of steps run.
+    /// The working directory of step commands, which is the directory of the scenario file.
     directory: PathBuf,
     pub(super) privilege: Privilege,
 }
 
 impl ScenarioContext {
-    /// Reads a file, draws what is left to chance, and opens the places of its nodes: its own, else those of the other file,
-    /// else those of the lab that is named, else of the usual one.
+    /// Reads the scenario, makes its random choices and resolves its nodes. The nodes come from the first available of:
+    /// the scenario, the nodes file, the named lab, the default lab.
     ///
     /// # Errors
-    /// A [`Usage`] error with file, line and field where the file is wrong.
+    /// An invalid scenario gives a [`Usage`] error with the file, line and field.
     pub(crate) fn load(options: Options) -> Result<Self> {
         let Options { file, storm, nodes, find, lab, seed, privilege, parser, overrides } = options;
-        let wrong_usage = |error: anyhow::Error| Usage(format!("{error:#}"));
-        let wrong = |error| Usage(format!("{}:{error}", file.display()));
+        let usage_error = |error: anyhow::Error| Usage(format!("{error:#}"));
+        let file_error = |error| Usage(format!("{}:{error}", file.display()));
         let (text, scenario, directory) = if let Some(storm) = storm {
             (String::new(), Scenario { about: storm.about(), ..Scenario::default() }, std::env::current_dir()?)
         } else {
-            let text = read_text(file).map_err(wrong_usage)?;
-            let scenario = parse(&text).map_err(wrong)?;
+            let text = read_text(file).map_err(usage_error)?;
+            let scenario = parse(&text).map_err(file_error)?;
             (text, scenario, cluster::directory_of(file))
         };
         let seed = seed.or(scenario.seed).unwrap_or_else(|| fastrand::u32(..).into());
-        let plan = plan(&scenario, &text, seed).map_err(wrong)?;
+        let plan = plan(&scenario, &text, seed).map_err(file_error)?;
         let lab = lab.or(scenario.lab.as_deref());
         let other = match nodes {
             None if scenario.nodes.is_none() && lab.is_none() => find()?,
             nodes => nodes.cloned(),
         };
-        let (found, of_lab) = match (&scenario.nodes, other) {
+        let (found, source_lab) = match (&scenario.nodes, other) {
             (Some(own), _) => (cluster::in_file(file, &directory, own.0.clone()), None),
             (None, Some(other)) => (other.nodes, None),
             (None, None) => {
@@ -95,21 +95,22 @@ impl ScenarioContext {
                 (cluster::lab_nodes(Some(&lab))?, Some(lab))
             }
         };
-        let found = found.into_iter().map(|node| in_its_lab(node, lab)).collect::<Result<Vec<_>>>();
-        let cluster =
-            found.and_then(|found| open_cluster(found, of_lab.clone())).with_context(|| file.display().to_string())?;
+        let found = found.into_iter().map(|node| qualify_lab_node(node, lab)).collect::<Result<Vec<_>>>();
+        let cluster = found
+            .and_then(|found| open_cluster(found, source_lab.clone()))
+            .with_context(|| file.display().to_string())?;
         let from = &scenario.telemetry.from;
         from.get_ref()
             .0
             .iter()
             .try_for_each(|name| cluster.target(name).map(drop))
-            .map_err(|error| wrong(format!("{}: telemetry.from: {error:#}", line(&text, from))))?;
+            .map_err(|error| file_error(format!("{}: telemetry.from: {error:#}", line(&text, from))))?;
         let name = file.file_stem().unwrap_or(file.as_os_str()).to_string_lossy().into_owned();
-        // A name that nobody else can have taken before.
+        // The random suffix keeps other users from creating the directory first.
         let work = format!("playdead-run-{}-{:08x}", std::process::id(), fastrand::u32(..));
         let (cluster, work) = (Arc::new(cluster), std::env::temp_dir().join(work));
         let mut context =
-            Self { name, scenario, plan, parser, overrides, cluster, lab: of_lab, work, directory, privilege };
+            Self { name, scenario, plan, parser, overrides, cluster, lab: source_lab, work, directory, privilege };
         if let Some(storm) = storm {
             context.cluster.require_members()?;
             let members: Vec<_> = context.cluster.members().collect();
@@ -119,12 +120,12 @@ impl ScenarioContext {
         Ok(context)
     }
 
-    /// Makes the directory for the commands, which nobody else can look into.
+    /// Creates the work directory, accessible only to the user who runs the step commands.
     pub(super) fn make_work(&self, guard: &Guard) -> Result<()> {
         let remove = CleanupAction::Remove(self.work.clone());
         guard.add(remove.clone())?;
         if let Err(error) = std::fs::DirBuilder::new().mode(0o700).create(&self.work) {
-            // One that is there already is somebody else's.
+            // An existing directory does not belong to this run, so the guard must not remove it.
             guard.done(&remove)?;
             return Err(error).with_context(|| format!("cannot make {}", self.work.display()));
         }
@@ -168,10 +169,10 @@ impl ScenarioContext {
         Ok(NetnsTarget { label: name.to_owned(), ..self.cluster.target(name)? })
     }
 
-    /// The network namespace of a node, or the one that playdead runs in, for a command that may name nodes.
+    /// Returns the namespace of `node` (by default the current one), with a hosts file that resolves node names.
     pub(super) fn with_node_names(&self, node: Option<&str>) -> Result<NetNs> {
         let ns = node.map_or_else(NetNs::current, |node| Ok(self.target(node)?.ns))?;
-        // Without it there is no mount namespace in which /etc/hosts could be another file.
+        // Overriding /etc/hosts needs a mount namespace, which requires CAP_SYS_ADMIN.
         if !Rights::read()?.has(Capability::SysAdmin) {
             return Ok(ns);
         }
@@ -190,13 +191,13 @@ impl ScenarioContext {
         if names.is_all() { self.cluster.member_names() } else { names.0.clone() }
     }
 
-    /// Whether a node is called so. A lab's switch and router count as nodes here.
+    /// Whether `name` is a node. A lab's switch and router count as nodes here.
     pub(super) fn is_node(&self, name: &str) -> bool {
-        let is_of_lab = |lab: &str| lab::find(Some(lab), name).ok().flatten().is_some();
-        self.node(name).is_some() || self.lab.as_deref().is_some_and(is_of_lab)
+        let is_in_lab = |lab: &str| lab::find(Some(lab), name).ok().flatten().is_some();
+        self.node(name).is_some() || self.lab.as_deref().is_some_and(is_in_lab)
     }
 
-    /// A command of a step, to be run on a node or where playdead runs.
+    /// Builds the script and environment for a step command that runs on `node`, or locally if that is `None`.
     pub(super) fn script(&self, command: &str, node: Option<&str>) -> Result<Script> {
         if command.contains('\0') {
             bail!(Usage("a command has a zero byte".into()));
@@ -206,22 +207,22 @@ impl ScenarioContext {
         if let Some(node) = node.filter(|node| via.is_none() && node.addresses.is_empty()) {
             self.cluster.resolve(|other| other == node)?;
         }
-        let of_node = node.into_iter().flat_map(|node| {
+        let node_env = node.into_iter().flat_map(|node| {
             let netns = node.location.as_ref().and_then(Location::netns_name);
             let address = self.cluster.last_known_addresses(&node.name).first().map(ToString::to_string);
             let name = Some(node.name.clone());
             [("PLAYDEAD_NODE", name), ("PLAYDEAD_ADDRESS", address), ("PLAYDEAD_NETNS", netns)]
         });
-        // A directory of this machine.
+        // The work directory does not exist on remote nodes.
         let work = via.is_none().then(|| self.work.display().to_string());
-        let own = [("PLAYDEAD_WORK", work)].into_iter().chain(of_node);
+        let own = [("PLAYDEAD_WORK", work)].into_iter().chain(node_env);
         let own = own.filter_map(|(name, value)| Some((name.to_owned(), value?)));
         let env = self.scenario.env.clone().into_iter().chain(own).collect();
         let as_caller = via.is_some() && node.is_some_and(|node| node.as_caller);
         Ok(Script { command: command.to_owned(), env, directory: self.directory.clone(), via, as_caller })
     }
 
-    /// How something is done to a node, also by whoever comes after a crash.
+    /// Returns the action that applies `verb` to a node, in a form that the guard can also run after a crash.
     pub(super) fn action(&self, name: &str, verb: Verb) -> Result<CleanupAction> {
         let own = self.node(name);
         if let Some((node, command)) = own.and_then(|node| Some((node, command_for(&node.commands, verb)?))) {
@@ -242,7 +243,7 @@ impl ScenarioContext {
         bail!("node {name} has no {verb} command: give [nodes.{name}.commands] {verb} = \"...\"{file}")
     }
 
-    /// What would put the lab's own nodes right that are paused, unplugged or dead.
+    /// Lists the actions needed to restore lab nodes that are paused, unplugged or dead.
     pub(super) fn repairs(&self) -> Result<Vec<(String, Verb)>> {
         let names: BTreeMap<_, _> =
             self.cluster.nodes().iter().filter_map(|node| Some((lab_name(node)?, &node.name))).collect();
@@ -253,13 +254,13 @@ impl ScenarioContext {
             for status in lab::status(lab)? {
                 let Some(name) = names.get(&format!("{lab}/{}", status.node.name)) else { continue };
                 let etcd = status.etcd.as_ref();
-                let wrong = [
+                let needed = [
                     (status.plugged == Some(false), Verb::Plug),
                     (etcd.is_some_and(|etcd| etcd.paused), Verb::Resume),
                     (etcd.is_some_and(|etcd| etcd.pid.is_none()), Verb::Start),
                 ];
-                let wrong = wrong.into_iter().filter(|(is_wrong, _)| *is_wrong);
-                repairs.extend(wrong.map(|(_, verb)| ((*name).clone(), verb)));
+                let needed = needed.into_iter().filter(|(is_needed, _)| *is_needed);
+                repairs.extend(needed.map(|(_, verb)| ((*name).clone(), verb)));
             }
         }
         Ok(repairs)
@@ -278,14 +279,14 @@ fn open_cluster(nodes: Vec<Node>, lab: Option<String>) -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// A lab's node is in that lab where it does not say in which, and so is its log where it says only the rest of the path.
-fn in_its_lab(mut node: Node, lab: Option<&str>) -> Result<Node> {
+/// Expands a lab node's location to `LAB/NODE`, and resolves its log path against the lab's log directory.
+fn qualify_lab_node(mut node: Node, lab: Option<&str>) -> Result<Node> {
     if let Some(Location::Lab(name)) = &mut node.location {
         if !name.contains('/') {
             *name = format!("{}/{name}", lab::choose(lab)?);
         }
         let directory = lab::log_directory(name.split('/').next().unwrap_or_default());
-        // An absolute path stays as it is.
+        // `join` leaves an absolute path unchanged.
         node.log = node.log.map(|log| directory.join(log));
     }
     Ok(node)
@@ -304,7 +305,7 @@ fn command_for(commands: &Commands, verb: Verb) -> Option<&str> {
     command.as_deref()
 }
 
-/// `LAB/NODE` of a node that is a lab's.
+/// Returns `LAB/NODE` if the node belongs to a lab.
 fn lab_name(node: &Node) -> Option<String> {
     let Some(Location::Lab(name)) = &node.location else { return None };
     let node = lab::node(None, name).ok()?;

@@ -1,4 +1,4 @@
-//! Commands that people wrote for a shell. Each ends with the scenario, however that ends.
+//! Runs user-supplied shell commands and ensures that they end with the scenario, even after a crash.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
@@ -16,40 +16,40 @@ use crate::error::shell_code;
 use crate::linux::child::{kill_group, poll_until, wait};
 use crate::linux::privilege::{Privilege, in_own_session};
 
-/// How long a command may take that does something to a node.
-const LIMIT: Duration = Duration::from_secs(30);
-/// How long a command may take to end when it is asked to.
-const LEAVING: Duration = Duration::from_secs(2);
+/// Timeout for a node's commands, such as `kill` and `start`.
+const NODE_COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time between SIGTERM and SIGKILL.
+const TERM_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 impl Script {
-    /// Runs it for at most 30 s.
+    /// Runs the script. Fails unless it exits with 0 within [`NODE_COMMAND_TIMEOUT`].
     pub(super) fn run(&self, guard: Option<&Guard>, cancel: &CancelToken) -> Result<()> {
-        // Standard output is the result's.
+        // Stdout is reserved for playdead's result.
         let mut job = Job::start(self, guard, |shell| Ok(shell.stdout(std::io::stderr()).spawn()?))?;
-        let why = match job.wait(LIMIT, cancel)? {
+        let reason = match job.wait(NODE_COMMAND_TIMEOUT, cancel)? {
             Some(0) => return Ok(()),
             Some(code) => format!("failed with exit code {code}"),
             None if cancel.is_cancelled() => "did not end at a signal and was killed".into(),
-            None => format!("did not end in {} s and was killed", LIMIT.as_secs()),
+            None => format!("did not end in {} s and was killed", NODE_COMMAND_TIMEOUT.as_secs()),
         };
-        bail!("`{}` {why}", self.command)
+        bail!("`{}` {reason}", self.command)
     }
 }
 
-/// A command that runs, with all that it has started: a process group. It is killed when dropped.
+/// A command in its own process group. Dropping a running job kills the group.
 pub(super) struct Job {
     child: Child,
-    /// A shell on another machine ends with its standard input.
+    /// Kept open because a remote shell kills the command at EOF.
     _stdin: ChildStdin,
     guard: Option<Guard>,
     pub(super) started: Instant,
-    /// As a shell gives it, once it has ended by itself.
+    /// The shell-style exit code, set only if the command exited by itself.
     pub(super) exit: Option<u8>,
 }
 
 impl Job {
-    /// Starts a command, by a shell that does nothing before the guard knows how to end it: should this process end before,
-    /// its standard input does, and so does the shell. It has no terminal of ours, as it may be another user's.
+    /// Starts a shell, registers it with the guard, and only then sends it the command. If this process dies before
+    /// that, the shell reads EOF and exits. The shell has no controlling terminal, because it may run as another user.
     pub(super) fn start(
         script: &Script,
         guard: Option<&Guard>,
@@ -70,12 +70,12 @@ impl Job {
         if let Some(guard) = &guard {
             guard.add(CleanupAction::End(child.id()))?;
         }
-        // That it has been killed meanwhile is seen when it is waited for.
+        // If the shell was killed meanwhile, waiting for it reports that.
         let _ = stdin.write_all(text.as_bytes());
         Ok(Self { child, _stdin: stdin, guard, started, exit: None })
     }
 
-    /// Whether it has ended by itself.
+    /// Checks without blocking whether the command has exited.
     pub(super) fn has_ended(&mut self) -> Result<bool> {
         if self.exit.is_none() {
             self.exit = self.child.try_wait()?.map(shell_code);
@@ -83,20 +83,20 @@ impl Job {
         Ok(self.exit.is_some())
     }
 
-    /// Waits for its exit code. After that time since its start, or when the scenario is to end, it is killed: `None`.
-    pub(super) fn wait(&mut self, within: Duration, cancel: &CancelToken) -> Result<Option<u8>> {
-        poll_until(self.started + within, || cancel.is_cancelled() || !matches!(self.has_ended(), Ok(false)));
+    /// Waits for the exit code. Kills the job and returns `None` on cancellation, or once it has run for `timeout`.
+    pub(super) fn wait(&mut self, timeout: Duration, cancel: &CancelToken) -> Result<Option<u8>> {
+        poll_until(self.started + timeout, || cancel.is_cancelled() || !matches!(self.has_ended(), Ok(false)));
         if !self.has_ended()? {
             kill_group(&mut self.child);
         }
         Ok(self.exit)
     }
 
-    /// Asks it to end, waits a little, and kills it.
+    /// Sends SIGTERM to the process group, then SIGKILL after at most [`TERM_GRACE_PERIOD`].
     pub(super) fn end(&mut self) -> Result<()> {
         let _ = killpg(Pid::from_raw(self.child.id().cast_signed()), Signal::SIGTERM);
-        wait(&mut self.child, Instant::now() + LEAVING)?;
-        // What it has started may still run.
+        wait(&mut self.child, Instant::now() + TERM_GRACE_PERIOD)?;
+        // The command's children may still be running.
         kill_group(&mut self.child);
         Ok(())
     }
@@ -111,7 +111,7 @@ impl Drop for Job {
     }
 }
 
-/// What a program has written into a file so far.
+/// Reads all output captured in the file so far.
 pub(super) fn read_all(mut output: &File) -> String {
     let mut bytes = Vec::new();
     let _ = output.seek(SeekFrom::Start(0)).and_then(|_| output.read_to_end(&mut bytes));

@@ -1,4 +1,4 @@
-//! Nodes come back in an order, and what can never come back is found at once.
+//! The `restart` step: restarts nodes in order and detects readiness deadlocks early.
 
 use std::time::{Duration, Instant};
 
@@ -11,20 +11,20 @@ use super::text;
 use crate::cluster::View;
 use crate::record::Event;
 
-const PAUSE: Duration = Duration::from_millis(20);
-/// How long a process that was killed may go on answering. One that answers then was started again by others.
-const DYING: Duration = Duration::from_secs(5);
-/// How long a command may take that says whether a node is ready.
-const ONE_CHECK: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How long a killed process may keep responding. After that, it is assumed to have been restarted externally.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for one run of a readiness command.
+const READY_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Runner<'_> {
-    pub(super) fn restart(&self, how: &Restart) -> Result<(), Failure> {
-        let (nodes, start) = (self.nodes(&how.nodes)?, Instant::now());
-        match (self.bring_back(how, &nodes), how.deadlock) {
-            (Err(Failure::Deadlock(why)), true) => {
-                self.record.add(Event::Note { text: format!("as was to be found: {why}") });
-                // In the picture, too: how the nodes waited is what such a scenario is about.
-                self.record_expectation(format!("deadlock: none {}", text::ready(&how.ready)), &Ok(why), start);
+    pub(super) fn restart(&self, spec: &Restart) -> Result<(), Failure> {
+        let (nodes, start) = (self.nodes(&spec.nodes)?, Instant::now());
+        match (self.restart_in_order(spec, &nodes), spec.deadlock) {
+            (Err(Failure::Deadlock(reason)), true) => {
+                self.record.add(Event::Note { text: format!("as was to be found: {reason}") });
+                // Also show the wait in the timeline, since the deadlock is the point of such a scenario.
+                self.record_expectation(format!("deadlock: none {}", text::ready(&spec.ready)), &Ok(reason), start);
                 Ok(())
             }
             (Ok(()), true) => Err(Failure::Unmet("the nodes came back, and a deadlock was to be found".into())),
@@ -32,39 +32,40 @@ impl Runner<'_> {
         }
     }
 
-    fn bring_back(&self, how: &Restart, nodes: &[String]) -> Result<(), Failure> {
-        // Where none is down, all are to be restarted; else those that run stay as they are.
-        let is_rolling = self.down_by_now(nodes)?.is_empty();
-        if how.order == Order::AllAtOnce {
-            self.start_again(nodes, is_rolling)?;
-            return nodes.iter().try_for_each(|node| self.wait_ready(how, node, nodes, &[]));
+    fn restart_in_order(&self, spec: &Restart, nodes: &[String]) -> Result<(), Failure> {
+        // If all nodes are running, restart them all. Otherwise start only those that are down.
+        let is_rolling = self.down_after_exit(nodes)?.is_empty();
+        if spec.order == Order::AllAtOnce {
+            self.restart_nodes(nodes, is_rolling)?;
+            return nodes.iter().try_for_each(|node| self.wait_ready(spec, node, nodes, &[]));
         }
         for (index, node) in nodes.iter().enumerate() {
-            self.start_again(std::slice::from_ref(node), is_rolling)?;
-            self.wait_ready(how, node, nodes, if is_rolling { &[] } else { &nodes[index + 1..] })?;
+            self.restart_nodes(std::slice::from_ref(node), is_rolling)?;
+            self.wait_ready(spec, node, nodes, if is_rolling { &[] } else { &nodes[index + 1..] })?;
         }
         Ok(())
     }
 
-    fn start_again(&self, nodes: &[String], is_rolling: bool) -> Result<()> {
+    fn restart_nodes(&self, nodes: &[String], is_rolling: bool) -> Result<()> {
         if is_rolling {
             self.act_on_nodes(nodes, Verb::Stop)?;
         }
-        let down = self.down_by_now(nodes)?;
+        let down = self.down_after_exit(nodes)?;
         for node in nodes.iter().filter(|node| !down.contains(node)) {
             self.record.add(Event::Note { text: format!("{node} runs already") });
         }
         self.act_on_nodes(&down, Verb::Start)
     }
 
-    /// Those that are down, once what was stopped here has ended: a process that was killed answers until all of its threads have.
-    fn down_by_now(&self, nodes: &[String]) -> Result<Vec<String>> {
+    /// Returns the nodes that are down, after waiting for those stopped by this run to exit. A killed process keeps
+    /// responding until all of its threads have exited.
+    fn down_after_exit(&self, nodes: &[String]) -> Result<Vec<String>> {
         let start = Instant::now();
 
         loop {
             let down = self.down(nodes)?;
-            let is_dying = nodes.iter().any(|node| !down.contains(node) && self.was_stopped(node));
-            if !is_dying || start.elapsed() >= DYING || !self.cancel.sleep(PAUSE) {
+            let is_exiting = nodes.iter().any(|node| !down.contains(node) && self.was_stopped(node));
+            if !is_exiting || start.elapsed() >= EXIT_TIMEOUT || !self.cancel.sleep(POLL_INTERVAL) {
                 return Ok(down);
             }
         }
@@ -80,49 +81,49 @@ impl Runner<'_> {
         if self.context.cluster.members().next().is_none() {
             return Ok(nodes.to_vec());
         }
-        let seen = self.check_health(&[])?;
-        let is_down = |node: &&String| seen.view(node, None).and_then(View::live) != Some(true);
+        let observed = self.check_health(&[])?;
+        let is_down = |node: &&String| observed.view(node, None).and_then(View::live) != Some(true);
         Ok(nodes.iter().filter(is_down).cloned().collect())
     }
 
-    /// Of all that come back, `later` do only after this one is ready.
-    fn wait_ready(&self, how: &Restart, node: &str, all: &[String], later: &[String]) -> Result<(), Failure> {
-        let (start, test, ready) = (Instant::now(), how.ready.test(node), text::ready(&how.ready));
+    /// Waits until `node` is ready. `all` lists the nodes of the step, and `later` those that start only after `node`.
+    fn wait_ready(&self, spec: &Restart, node: &str, all: &[String], later: &[String]) -> Result<(), Failure> {
+        let (start, test, ready) = (Instant::now(), spec.ready.test(node), text::ready(&spec.ready));
         loop {
-            let left = how.within.0.saturating_sub(start.elapsed());
-            let seen = self.evaluate(&test, &mut Steady::default(), left.min(ONE_CHECK))?;
-            let Err(why) = &seen else {
-                self.record_expectation(format!("{node} {ready}"), &seen, start);
+            let remaining = spec.within.0.saturating_sub(start.elapsed());
+            let observed = self.evaluate(&test, &mut Steady::default(), remaining.min(READY_CHECK_TIMEOUT))?;
+            let Err(reason) = &observed else {
+                self.record_expectation(format!("{node} {ready}"), &observed, start);
                 return Ok(());
             };
-            let is_over = start.elapsed() >= how.within.0;
-            // A command may be about anything: only once its time is over is its need of a quorum a good guess.
-            if (is_over || !matches!(how.ready, ReadyCheck::Command(_)))
-                && let Some(deadlock) = self.find_deadlock(&how.ready, node, [all, later])?
+            let timed_out = start.elapsed() >= spec.within.0;
+            // A custom command may not need a quorum, so suspect a deadlock only after the timeout.
+            if (timed_out || !matches!(spec.ready, ReadyCheck::Command(_)))
+                && let Some(deadlock) = self.find_deadlock(&spec.ready, node, [all, later])?
             {
                 return Err(Failure::Deadlock(deadlock));
             }
-            if is_over || !self.cancel.sleep(PAUSE) {
-                let took = how.within.0.as_secs_f64();
+            if timed_out || !self.cancel.sleep(POLL_INTERVAL) {
+                let took = spec.within.0.as_secs_f64();
                 return Err(Failure::Unmet(format!(
-                    "{node} was started, but is not ready within {took:.1} s: it never {ready} ({why})"
+                    "{node} was started, but is not ready within {took:.1} s: it never {ready} ({reason})"
                 )));
             }
         }
     }
 
-    /// Those that are down and come later, or do not come back at all, cannot be part of the quorum that this one waits
-    /// for. If the others are not enough for one, it waits for ever: those that come later wait for it.
+    /// Describes the deadlock if `node` waits for a quorum that cannot form. Voters that are down cannot contribute if
+    /// they start only after `node` is ready, or if this step does not restart them.
     fn find_deadlock(&self, ready: &ReadyCheck, node: &str, [all, later]: [&[String]; 2]) -> Result<Option<String>> {
-        let (check, demands, perhaps) = match ready {
+        let (check, demands, qualifier) = match ready {
             ReadyCheck::Live => return Ok(None),
             ReadyCheck::Quorum => ("ready = \"quorum\"".to_owned(), "demands a quorum", ""),
             ReadyCheck::Able => {
                 ("ready = \"able\"".to_owned(), "demands that it reaches enough others for a quorum", "")
             }
             ReadyCheck::Command(command) => {
-                let perhaps = "if it demands a quorum, this is ";
-                (format!("ready.command = {command:?}"), "has not passed in its time", perhaps)
+                let qualifier = "if it demands a quorum, this is ";
+                (format!("ready.command = {command:?}"), "has not passed in its time", qualifier)
             }
         };
         let mut members = self.context.cluster.member_names();
@@ -137,19 +138,19 @@ impl Runner<'_> {
         let down: Vec<_> = members.iter().filter(is_down).cloned().collect();
         let missing: Vec<_> = later.iter().filter(|name| down.contains(name)).map(String::as_str).collect();
         let absent: Vec<_> = down.iter().filter(|name| !all.contains(name)).map(String::as_str).collect();
-        let needs = members.len() / 2 + 1;
-        if members.len() - missing.len() - absent.len() >= needs || missing.is_empty() {
+        let quorum_size = members.len() / 2 + 1;
+        if members.len() - missing.len() - absent.len() >= quorum_size || missing.is_empty() {
             return Ok(None);
         }
         let absent = match absent.as_slice() {
             [] => String::new(),
             absent => format!(", and {}, down and not restarted here", absent.join(" and ")),
         };
-        let (missing, of) = (missing.join(" and "), members.len());
+        let (missing, voters) = (missing.join(" and "), members.len());
         Ok(Some(format!(
-            "{perhaps}a deadlock: {node} is waited for by {check}, which {demands} ({needs} of {of} members); missing \
-             are {missing}, which are down and are started only after {node} is ready{absent}: use a check of the process \
-             alone (ready = \"live\"), or order = \"all-at-once\""
+            "{qualifier}a deadlock: {node} is waited for by {check}, which {demands} ({quorum_size} of {voters} \
+             members); missing are {missing}, which are down and are started only after {node} is ready{absent}: use a \
+             check of the process alone (ready = \"live\"), or order = \"all-at-once\""
         )))
     }
 }

@@ -1,4 +1,4 @@
-//! Faults at random while a command runs: a scenario that a seed writes.
+//! Generates a scenario of random faults from a seed.
 
 use std::time::Duration;
 
@@ -14,13 +14,13 @@ use crate::fault::{
 };
 use crate::ops::Place;
 
-/// How long the cluster has to keep its leader, to have recovered.
-const STEADY: Duration = Duration::from_secs(1);
+/// How long the cluster must keep the same leader to count as recovered.
+const STABLE_LEADER_PERIOD: Duration = Duration::from_secs(1);
 
-/// Nobody waits for more faults than these.
-const MOST: u128 = 100_000;
+/// Limits the plan size. No practical run needs more faults.
+const MAX_FAULTS: u128 = 100_000;
 
-/// What can happen to a member, or to all of them.
+/// The failures that a storm can choose from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
 pub(crate) enum StormKind {
@@ -38,7 +38,7 @@ pub(crate) enum StormKind {
     Rebooted,
     /// A member loses 30 % of its packets.
     Lossy,
-    /// The members are in two groups that do not hear each other.
+    /// The members are split into two groups that cannot reach each other.
     Partition,
     /// A member is killed, and started again.
     Kill,
@@ -46,27 +46,27 @@ pub(crate) enum StormKind {
     Pause,
 }
 
-/// One fault after the other, and then none.
+/// A sequence of random faults followed by a quiet period.
 pub(crate) struct Storm {
-    /// For `sh -c`; it runs from the first fault to the end.
+    /// A shell command that runs in the background throughout the storm.
     pub(crate) command: Option<String>,
-    /// Where the command runs; `None`: where playdead does.
+    /// The node on which the command runs. Defaults to playdead's own namespace.
     pub(crate) node: Option<String>,
-    /// Empty: `dead-host`, and `partition` and `kill` where they are possible.
+    /// If empty, defaults to `dead-host`, plus `partition` and `kill` where possible.
     pub(crate) kinds: Vec<StormKind>,
-    /// From the beginning of one fault to that of the next.
+    /// Interval between the starts of consecutive faults.
     pub(crate) every: Duration,
-    /// How long there are faults, unless the command ends before.
+    /// How long to inject faults, unless the command exits first.
     pub(crate) lasts: Duration,
-    /// How long the cluster has to recover, and the command to check what it did.
+    /// Time for the cluster to recover and for the command to check its results.
     pub(crate) quiet_end: Duration,
 }
 
 impl Storm {
-    /// For the record.
+    /// Describes the storm for the record.
     pub(super) fn about(&self) -> String {
-        let meanwhile = self.command.as_ref().map(|command| format!(" while `{command}` ran")).unwrap_or_default();
-        format!("A random fault every {}{meanwhile}.", text::time(self.every))
+        let suffix = self.command.as_ref().map(|command| format!(" while `{command}` ran")).unwrap_or_default();
+        format!("A random fault every {}{suffix}.", text::time(self.every))
     }
 
     /// The same seed, members and kinds give the same faults at the same times. Fails if there are too few members.
@@ -74,8 +74,8 @@ impl Storm {
         if self.lasts <= self.every {
             return Err("no fault would begin: --for is not longer than --every".into());
         }
-        if self.lasts.as_nanos() / self.every.as_nanos().max(1) > MOST {
-            return Err(format!("more than {MOST} faults: choose a longer --every or a shorter --for"));
+        if self.lasts.as_nanos() / self.every.as_nanos().max(1) > MAX_FAULTS {
+            return Err(format!("more than {MAX_FAULTS} faults: choose a longer --every or a shorter --for"));
         }
         if members.len() == 1 && self.kinds.contains(&StormKind::Partition) {
             return Err(format!("{} is the only member: choose --kinds without partition", members[0].name));
@@ -96,23 +96,23 @@ impl Storm {
             steps.push(step("run", Action::Run(run)));
         }
         for at in (1..).map(|round| self.every * round).take_while(|at| *at < self.lasts) {
-            let (key, action) = draw(&kinds, members, &mut rng)?;
-            // The rest is to recover in.
+            let (key, action) = random_action(&kinds, members, &mut rng)?;
+            // Leave the rest of the interval for recovery.
             let lasts = Some(self.every.mul_f64(0.25 + rng.f64() / 2.0));
             steps.push(Step { at: Some(at), lasts, while_running: true, ..step(key, action) });
         }
-        let to_the_end = |at, name: &str, key, action| {
+        let closing_step = |at, name: &str, key, action| {
             let (at, name) = (Some(at), Some(name.to_owned()));
             self.command.as_ref().map(|_| Step { at, name, while_running: true, ..step(key, action) })
         };
-        let over = Action::Run(run(": >\"$PLAYDEAD_WORK/quiet\""));
-        steps.extend(to_the_end(self.lasts, "no more faults", "run", over));
+        let mark_quiet = Action::Run(run(": >\"$PLAYDEAD_WORK/quiet\""));
+        steps.extend(closing_step(self.lasts, "no more faults", "run", mark_quiet));
         if !self.quiet_end.is_zero() {
-            let test = Test::Recovered(STEADY);
+            let test = Test::Recovered(STABLE_LEADER_PERIOD);
             steps.push(step("wait", Action::Wait(Condition { test, within: Some(self.quiet_end) })));
         }
-        let none = Action::Sleep(Sleep { least: Duration::ZERO, most: Duration::ZERO });
-        steps.extend(to_the_end(self.lasts + self.quiet_end, "the end", "sleep", none));
+        let no_op = Action::Sleep(Sleep { least: Duration::ZERO, most: Duration::ZERO });
+        steps.extend(closing_step(self.lasts + self.quiet_end, "the end", "sleep", no_op));
         let planned = |(index, step): (usize, Step)| PlannedStep {
             id: (index + 1).to_string(),
             line: 0,
@@ -124,7 +124,7 @@ impl Storm {
     }
 }
 
-fn draw(kinds: &[StormKind], members: &[&Node], rng: &mut Rng) -> Result<(&'static str, Action), String> {
+fn random_action(kinds: &[StormKind], members: &[&Node], rng: &mut Rng) -> Result<(&'static str, Action), String> {
     let mut members = members.to_vec();
     rng.shuffle(&mut members);
     let (victim, kind) = (members[0], kinds[rng.usize(..kinds.len())]);
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_repeats_the_faults_of_a_storm_and_they_are_of_all_kinds() {
+    fn plan_is_deterministic_and_uses_all_requested_kinds() {
         let steps = plan(7);
         assert_eq!(steps, plan(7));
         assert_ne!(steps, plan(8));

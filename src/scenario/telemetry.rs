@@ -1,4 +1,4 @@
-//! Watches the cluster while the scenario plays, and records whatever changes.
+//! Polls the cluster's health during a scenario and records changes.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -13,51 +13,51 @@ use crate::record::{Event, Record, State};
 
 pub(super) struct Watch<'a> {
     context: &'a ScenarioContext,
-    how: &'a Telemetry,
+    config: &'a Telemetry,
     record: &'a Record,
     cancel: &'a CancelToken,
-    looked: Instant,
-    /// What was recorded last of each member, by the place that it was seen from.
+    last_poll: Instant,
+    /// The last recorded state, keyed by member and observer.
     members: HashMap<(String, Option<String>), (State, Option<bool>)>,
     leader: Option<(Option<String>, Option<u64>)>,
 }
 
 impl<'a> Watch<'a> {
-    /// Takes the first look.
+    /// Runs the first health check and records the initial state.
     pub(super) fn begin(
         context: &'a ScenarioContext,
-        how: &'a Telemetry,
+        config: &'a Telemetry,
         record: &'a Record,
         cancel: &'a CancelToken,
     ) -> Result<Self> {
-        let (looked, members) = (Instant::now(), HashMap::new());
-        let mut watch = Self { context, how, record, cancel, looked, members, leader: None };
-        watch.look()?;
+        let (last_poll, members) = (Instant::now(), HashMap::new());
+        let mut watch = Self { context, config, record, cancel, last_poll, members, leader: None };
+        watch.poll()?;
         Ok(watch)
     }
 
-    /// Looks again and again until it is over; the last look ends in its own time, unless a signal comes.
-    pub(super) fn run(mut self, over: &CancelToken) -> Result<()> {
-        let every = self.how.every.0.max(Duration::from_millis(10));
-        while over.sleep(every.saturating_sub(self.looked.elapsed())) {
-            self.look()?;
+    /// Polls until `stop` is cancelled. A health check in progress runs to completion unless a signal cancels the run.
+    pub(super) fn run(mut self, stop: &CancelToken) -> Result<()> {
+        let every = self.config.every.0.max(Duration::from_millis(10));
+        while stop.sleep(every.saturating_sub(self.last_poll.elapsed())) {
+            self.poll()?;
         }
         Ok(())
     }
 
-    fn look(&mut self) -> Result<()> {
-        self.looked = Instant::now();
-        match self.context.check_health(&self.how.from.get_ref().0, self.how.timeout.0, self.cancel) {
-            Ok(seen) => self.record_changes(&seen),
+    fn poll(&mut self) -> Result<()> {
+        self.last_poll = Instant::now();
+        match self.context.check_health(&self.config.from.get_ref().0, self.config.timeout.0, self.cancel) {
+            Ok(snapshot) => self.record_changes(&snapshot),
             Err(_) if self.cancel.is_cancelled() => {}
             Err(error) => return Err(error),
         }
         Ok(())
     }
 
-    fn record_changes(&mut self, seen: &Snapshot) {
-        let asked_ms = self.record.ms(self.looked);
-        for view in &seen.views {
+    fn record_changes(&mut self, snapshot: &Snapshot) {
+        let asked_ms = self.record.ms(self.last_poll);
+        for view in &snapshot.views {
             let now = (state(view), view.able());
             let (node, from) = (view.node.clone(), view.from.clone());
             if self.members.insert((node.clone(), from.clone()), now) != Some(now) {
@@ -68,10 +68,10 @@ impl<'a> Watch<'a> {
                 );
             }
         }
-        let leads = (seen.leader().map(str::to_owned), seen.term());
-        if self.leader.as_ref() != Some(&leads) {
-            self.leader = Some(leads.clone());
-            self.record.add_to(None, Event::Leader { leader: leads.0, term: leads.1, asked_ms });
+        let leadership = (snapshot.leader().map(str::to_owned), snapshot.term());
+        if self.leader.as_ref() != Some(&leadership) {
+            self.leader = Some(leadership.clone());
+            self.record.add_to(None, Event::Leader { leader: leadership.0, term: leadership.1, asked_ms });
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Steps in words, for the plan, the terminal and the record.
+//! Describes steps for the plan, the progress output and the record.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use super::file::{Action, Claim, ClusterTest, Condition, Inject, Names, Order, R
 use super::request::Injection;
 use crate::fault::Sides;
 
-/// What a step does, in a line. A command that has a name is called by it: scripts are no names.
+/// Describes a step in one line. A named command step shows only its name, because scripts make poor labels.
 pub(crate) fn describe(step: &Step) -> String {
     let lasts = step.lasts.map(|lasts| format!(" for {}", time(lasts))).unwrap_or_default();
     let what = describe_action(&step.action) + &lasts;
@@ -20,10 +20,10 @@ pub(crate) fn describe(step: &Step) -> String {
 fn describe_action(action: &Action) -> String {
     match action {
         Action::Inject(what) => inject(what),
-        Action::Probe(words) => words.clone(),
+        Action::Probe(arguments) => arguments.clone(),
         Action::Heal(names) => format!("heal {}", list(names)),
         Action::Do(verb, nodes) => format!("{} {}", verb.name(), list(nodes)),
-        Action::Restart(how) => restart(how),
+        Action::Restart(spec) => restart(spec),
         Action::Run(run) => {
             let rest = if run.background { ", in the background" } else { "" };
             format!("run{}{rest}: {}", on(run.node.as_ref()), first_line(&run.command))
@@ -36,7 +36,7 @@ fn describe_action(action: &Action) -> String {
             let of = pick.command.as_ref().map_or_else(|| list(&pick.of), printed);
             format!("pick {{{{{}}}}}: {of}", pick.name)
         }
-        // Blocks have been rolled out.
+        // Planning has already expanded blocks into steps.
         Action::Repeat(_) | Action::OneOf(_) => "a block".into(),
     }
 }
@@ -53,7 +53,7 @@ pub(super) fn inject(inject: &Inject) -> String {
         Injection::Partition(request) => match &request.sides {
             Sides::Groups(groups) => ("partition", groups.iter().map(|group| group.join(",")).collect()),
             Sides::Isolate(node) => ("partition --isolate", vec![node.clone()]),
-            Sides::Split(how) => ("partition --split", vec![format!("{how:?}").to_lowercase()]),
+            Sides::Split(spec) => ("partition --split", vec![format!("{spec:?}").to_lowercase()]),
         },
     };
     format!("{subcommand} {}", arguments.join(" "))
@@ -64,16 +64,16 @@ fn first_line(script: &str) -> String {
     script.split_once('\n').map_or_else(|| script.to_owned(), |(first, _)| format!("{first} ..."))
 }
 
-fn restart(how: &Restart) -> String {
-    let order = match how.order {
+fn restart(spec: &Restart) -> String {
+    let order = match spec.order {
         Order::OneByOne => "one by one, each once the last",
         Order::AllAtOnce => "all at once, until each",
     };
-    let known = if how.deadlock { "; this must be found to be a deadlock" } else { "" };
-    format!("restart {} {order} {}{known}", list(&how.nodes), ready(&how.ready))
+    let deadlock_note = if spec.deadlock { "; this must be found to be a deadlock" } else { "" };
+    format!("restart {} {order} {}{deadlock_note}", list(&spec.nodes), ready(&spec.ready))
 }
 
-/// `has a quorum`, ...
+/// Describes a readiness check as a verb phrase, such as `has a quorum`.
 pub(super) fn ready(ready: &ReadyCheck) -> String {
     match ready {
         ReadyCheck::Quorum => "has a quorum".into(),
@@ -83,16 +83,17 @@ pub(super) fn ready(ready: &ReadyCheck) -> String {
     }
 }
 
-/// What must be so.
+/// Describes the condition of a `wait` or `expect` step.
 pub(super) fn condition(condition: &Condition) -> String {
     let what = match &condition.test {
         Test::Cluster(test) => cluster(test),
         Test::Recovered(duration) => format!("a steady cluster for {}", time(*duration)),
-        Test::Probe(words) => words.clone(),
+        Test::Probe(arguments) => arguments.clone(),
         Test::Command(run) => {
             let (command, exit) = (first_line(&run.command), run.exit.unwrap_or(0));
-            let says = run.output.as_ref().map(|output| format!(" and to say {output:?}")).unwrap_or_default();
-            format!("`{command}`{} to end with {exit}{says}", on(run.node.as_ref()))
+            let expected_output =
+                run.output.as_ref().map(|output| format!(" and to say {output:?}")).unwrap_or_default();
+            format!("`{command}`{} to end with {exit}{expected_output}", on(run.node.as_ref()))
         }
         Test::Hits { fault, at_least, at_most } => {
             let most = at_most.map(|most| format!(" and at most {most}")).unwrap_or_default();
@@ -129,7 +130,7 @@ fn list(names: &Names) -> String {
     names.0.join(", ")
 }
 
-/// `2.00 s`
+/// Formats a duration like `2.00 s`.
 pub(crate) fn time(time: Duration) -> String {
     format!("{:.2} s", time.as_secs_f64())
 }

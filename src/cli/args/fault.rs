@@ -81,7 +81,8 @@ pub(crate) struct CommitArgs {
     /// Print the rules for `nft -f`, and change nothing. With --at, fail if the fault itself would be refused now.
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// End the fault after this time (500ms, 30s, 2m). The kernel does that, even if playdead is gone.
+    /// End the fault after this time (500ms, 30s, 2m), even if playdead has exited. Faults on remote nodes need one of
+    /// --for, --hold and -- COMMAND.
     #[arg(long = "for", value_name = "D", value_parser = duration, conflicts_with_all = ["hold", "command"])]
     pub(crate) lease: Option<Duration>,
     /// End the fault when this process ends, however it ends. Under nohup, SIGHUP does not end it.
@@ -195,7 +196,8 @@ pub(crate) struct CommandArgs {
     /// Run COMMAND with all rights of playdead, for `ip netns exec` or `playdead lab exec`.
     #[arg(long, requires = "command", conflicts_with = "user")]
     pub(crate) privileged: bool,
-    /// Exit with 3 if COMMAND succeeds but no packet matched the fault, or the fault ended before COMMAND did.
+    /// Exit with 3 if COMMAND succeeds but no packet matched the fault, or the fault ended early, for example because a
+    /// node restarted.
     #[arg(long, requires = "command")]
     pub(crate) require_hits: bool,
 }

@@ -52,7 +52,7 @@ pub(crate) struct Cli {
     /// Print one JSON document instead of text.
     #[arg(long, global = true, display_order = 900)]
     pub(crate) json: bool,
-    /// Log lookups, health checks and commits to stderr.
+    /// Log lookups, health checks, steps and commits to stderr.
     #[arg(short, long, global = true, display_order = 901)]
     pub(crate) verbose: bool,
 
@@ -166,7 +166,10 @@ pub(crate) enum Verb {
   playdead renew split --for 5m
   playdead renew split --for 5m --nodes cluster.toml")]
     Renew(RenewArgs),
-    /// List the active faults, as the kernel has them.
+    /// List the active faults, as read from the kernel.
+    ///
+    /// A fault is marked STALE if a node has changed its address or a partition has lost its rules on some nodes,
+    /// usually after a restart. Heal a stale fault and inject it again.
     #[command(aliases = ["list", "ls"])]
     #[command(after_help = "Examples:
   playdead status
@@ -189,11 +192,17 @@ pub(crate) enum Verb {
   playdead probe db1:5432 -- systemctl stop postgresql
   playdead probe")]
     Probe(ProbeArgs),
-    /// Show for each member of a cluster whether it lives, and whether there is a quorum.
+    /// Check whether each cluster member is live and has a quorum.
     ///
-    /// Each member is asked from its own network, and from every place that you name. LIVE: its process answers.
-    /// ABLE: it reaches the peer ports of enough others for a quorum, counting itself. QUORUM: the cluster answers a
-    /// linearizable read through it (ZooKeeper: the server says that it serves).
+    /// Each member is checked from its own network and from any namespaces or nodes that you select. The answers are
+    /// yes, no or unknown. A stopped container or a missing pod is shown as "not running".
+    ///
+    /// LIVE: the process responds. ABLE: the member reaches the peer ports of enough voters for a quorum, counting
+    /// itself if it votes. QUORUM: its health check confirms a quorum (for etcd, by a linearizable read).
+    ///
+    /// The supported checks are etcd, zookeeper, consul, cockroachdb, patroni, nats, redis-sentinel, tcp, http and
+    /// command (docs/health.md). Credentials are read from `ETCDCTL_USER` and `ETCDCTL_PASSWORD` for etcd, and from
+    /// `REDISCLI_AUTH` for redis-sentinel.
     #[command(after_help = "Examples:
   playdead quorum
   playdead quorum --wait 30s --nodes cluster.toml
@@ -201,9 +210,9 @@ pub(crate) enum Verb {
     Quorum(QuorumArgs),
     /// Run a scenario from a file, and keep a record.
     ///
-    /// Everything is checked before anything starts. At the end all faults are healed, and nodes that were paused,
-    /// unplugged or killed are restored, even if this process is killed. Faults on other machines need a lease
-    /// (--for). Exits with 3 when an expectation is not met.
+    /// The whole scenario is validated before the first step. At the end, all faults are healed and paused, unplugged
+    /// or killed nodes are restored, even if this process is killed. Faults on remote nodes do not need --for. Exits
+    /// with 3 if an expectation is not met.
     #[command(after_help = "Examples:
   playdead run leader-isolated.toml --out record
   playdead run leader-isolated.toml --dry-run")]

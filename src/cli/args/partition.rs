@@ -17,7 +17,7 @@ pub(crate) struct PartitionArgs {
     /// Cut this member off from the others: a name, `leader` or `a-follower`.
     #[arg(long, value_name = "NODE")]
     pub(crate) isolate: Option<String>,
-    /// Split the members.
+    /// Divide the voters into groups at random. Non-voters join the first group.
     #[arg(long, value_enum, value_name = "HOW")]
     pub(crate) split: Option<Split>,
     /// Cut one direction only: an earlier group (with --isolate: the node) hears nothing from later ones, but they

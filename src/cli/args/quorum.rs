@@ -18,10 +18,10 @@ pub(crate) struct QuorumArgs {
     /// Also ask from this node [repeatable].
     #[arg(long, value_name = "NODE")]
     pub(crate) from: Vec<String>,
-    /// How long a member may take to answer.
+    /// Timeout for each request to a member.
     #[arg(long, value_name = "D", default_value = "1s", value_parser = duration)]
     pub(crate) timeout: Duration,
-    /// Wait until the cluster answers through every member; exit with 3 if it does not within this time.
+    /// Wait up to this long for every voter to have a quorum; exit with 3 on timeout.
     #[arg(long, value_name = "D", value_parser = duration, conflicts_with = "watch")]
     pub(crate) wait: Option<Duration>,
     /// Print it again every second, until interrupted.

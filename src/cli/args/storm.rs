@@ -11,8 +11,9 @@ use crate::scenario::StormKind;
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct StormArgs {
-    /// The faults to choose from. Unless given: `dead-host`, `partition` if there are several members, and `kill` if
-    /// playdead can kill and start each of them.
+    /// Failures to choose from: any of the seven fault kinds, `partition`, `kill` and `pause`. The default is
+    /// `dead-host`, plus `partition` if there are several members, and `kill` if playdead can kill and start each of
+    /// them.
     #[arg(long, value_enum, value_name = "KIND", value_delimiter = ',')]
     pub(crate) kinds: Vec<StormKind>,
     /// Begin a fault each time that this time has passed. It lasts for a quarter to three quarters of it.

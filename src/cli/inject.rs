@@ -133,8 +133,7 @@ impl Injection<'_> {
         }
         let Some(exit) = exit else { return Ok(ExitCode::SUCCESS) };
         let has_tested = report_hits(&name, &healed, exit.is_interrupted);
-        // A remote fault ends when its lease cannot be renewed. That failure is playdead's own, so it must never pass.
-        let must_test = self.args.run.require_hits || (is_remote && !healed.early_ends.is_empty());
+        let must_test = self.args.run.require_hits || healed.was_lost;
         Ok(if exit.code == 0 && must_test && !has_tested { 3 } else { exit.code }.into())
     }
 

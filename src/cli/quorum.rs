@@ -11,10 +11,10 @@ use super::out::{self, Outcome};
 use super::selection::Selection;
 use super::table;
 use crate::cluster::{
-    Cluster, EtcdCluster, Live, Node, Observer, OtherNames, PeerReachability, Question, Quorum, Snapshot, View,
+    Cluster, EtcdCluster, Live, Node, Observer, OtherNames, PeerReachability, Question, Quorum, Snapshot, State, View,
     check_health, poll_health,
 };
-use crate::error::Usage;
+use crate::error::{NotRunning, Usage};
 use crate::fault::{Host, PeerSpec};
 
 pub(super) fn run(selection: Selection, args: &QuorumArgs, json: bool) -> Result<ExitCode> {
@@ -37,7 +37,12 @@ pub(super) fn run(selection: Selection, args: &QuorumArgs, json: bool) -> Result
         cluster.possible_voters().try_for_each(|member| member.require(Question::Quorum)).map_err(Usage)?;
     }
     args.from.iter().try_for_each(|name| cluster.target(name).map(drop))?;
-    cluster.validate(Node::is_member)?;
+    for member in cluster.validate(Node::is_member)? {
+        // The name may be mistyped.
+        if let State::NotRunning(NotRunning { text, exists: false }) = member.state {
+            out::note(&format!("node {}: {text}", member.node.name));
+        }
+    }
     show(args, json, || check_health(&cluster, &observers, args.timeout))
 }
 
@@ -57,7 +62,11 @@ fn show(args: &QuorumArgs, json: bool, check: impl Fn() -> Result<Snapshot>) -> 
         return out::watch(args.watch, json, || Ok((Some(outcome(&check()?)), Vec::new())));
     };
     let snapshot = poll_health(limit, check, Snapshot::is_healthy)?;
-    Outcome { code: if snapshot.is_healthy() { 0 } else { 3 }, ..outcome(&snapshot) }.print(json)
+    if snapshot.is_healthy() {
+        return outcome(&snapshot).print(json);
+    }
+    let text = text(&snapshot) + "timed out: not every voter has a quorum\n";
+    Outcome { code: 3, ..Outcome::new(text, document(&snapshot)) }.print(json)
 }
 
 fn outcome(snapshot: &Snapshot) -> Outcome {

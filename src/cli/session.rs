@@ -75,7 +75,9 @@ impl Session {
                 let operation = serde_json::from_value(request.into()).map_err(|error| invalid(&error))?;
                 // A scheduled commit must outlive its controller, but an operation such as a long probe must not.
                 self.channel.exit_with_reader()?;
-                self.faults.run(operation, target)?
+                let reply = self.faults.run(operation, target);
+                self.faults.sockets.close_unused();
+                reply?
             }
             Request::Hello { name } => {
                 self.home.label = name;

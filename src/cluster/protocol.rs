@@ -21,7 +21,7 @@ pub(crate) enum Request {
     Hello { name: String },
     /// Returns the monotonic clock in nanoseconds.
     Clock,
-    /// Compiles a part and lets the kernel validate it. Returns [`Prepared`].
+    /// Compiles a part and lets the kernel validate it. Returns [`PrepareReply`].
     Prepare(Part),
     /// Commits the prepared part at this time of the remote monotonic clock. Returns [`Committed`].
     Commit { at_ns: u64 },
@@ -87,7 +87,7 @@ impl Hello {
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) struct Prepared {
+pub(crate) struct PrepareReply {
     /// As text for `nft -f`. Empty if the part only removes faults.
     pub(crate) rules: String,
     pub(crate) fault: Fault,

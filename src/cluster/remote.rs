@@ -181,7 +181,7 @@ fn explain_exit(node: &Node, status: ExitStatus, stderr: &str) -> Error {
         Some(4) => Missing(format!("{via}{message}")).into(),
         Some(2) => {
             let own = env!("CARGO_PKG_VERSION");
-            Missing(format!("{via}the playdead there knows no `session` ({message}): install {own}")).into()
+            Missing(format!("{via}the playdead there does not support `session` ({message}): install {own}")).into()
         }
         Some(0) => anyhow!("{via}the connection was lost"),
         _ => anyhow!("{via}{message} ({status})"),

@@ -203,7 +203,7 @@ fn replacement_note(old: &ActiveFault, new: &Fault) -> Option<String> {
     }
     let is_within = |end: &IpNet| new.with.iter().any(|with| with.contains(end));
     let is_narrower = !new.with.is_empty() && (old.with.is_empty() || !old.with.iter().all(is_within));
-    is_narrower.then(|| ended(&old.peers, " where it was not --with these"))
+    is_narrower.then(|| ended(&old.peers, " outside the new --with addresses"))
 }
 
 /// Adds to `cause` that nothing was changed, or which rollbacks failed.

@@ -9,6 +9,7 @@ use super::flap::{Flap, FlapEvent};
 use super::remote::RemoteFault;
 use super::stale::moved_peers;
 use crate::cluster::Cluster;
+use crate::error::NotRunning;
 use crate::fault::{Fault, Lifetime, Name};
 use crate::inject::{Closed, FlapReport, LocalFault, LocalPart, Packets};
 
@@ -22,6 +23,8 @@ pub(crate) struct FaultHandle {
     left_out: Vec<String>,
     notes: Vec<String>,
     early_ends: BTreeSet<String>,
+    /// Set once the lease or flap is known to have ended. Later restarts do not count.
+    is_over: bool,
 }
 
 pub(super) enum Backend {
@@ -49,6 +52,8 @@ pub(crate) struct HealedFault {
     pub(crate) packets: Option<Packets>,
     /// The ways in which the fault ended before it was healed.
     pub(crate) early_ends: Vec<String>,
+    /// A lease that playdead had to renew was lost. That failure is playdead's own, so the test must not pass.
+    pub(crate) was_lost: bool,
     pub(crate) notes: Vec<String>,
     pub(crate) flap: Option<FlapReport>,
     pub(crate) errors: Vec<Error>,
@@ -63,7 +68,16 @@ impl FaultHandle {
             _ => None,
         };
         let name = Vec::from_iter(names).join(", ");
-        Self { name, backend, lease_end, replaced_packets: None, left_out, notes, early_ends: BTreeSet::new() }
+        Self {
+            name,
+            backend,
+            lease_end,
+            replaced_packets: None,
+            left_out,
+            notes,
+            early_ends: BTreeSet::new(),
+            is_over: false,
+        }
     }
 
     /// The name for messages. Default names can differ between namespaces; then they are all listed.
@@ -138,7 +152,7 @@ impl FaultHandle {
     }
 
     /// Gives up the namespaces in which `newer` has replaced this fault.
-    pub(crate) fn yield_to(&mut self, newer: &Self) {
+    pub(crate) fn drop_replaced_parts(&mut self, newer: &Self) {
         for CommittedPart { namespace, replaced, .. } in newer.parts() {
             for (name, packets) in replaced {
                 let is_replaced = |fault: &Fault, id: Option<String>| fault.name == name && id == namespace;
@@ -167,6 +181,13 @@ impl FaultHandle {
         }
     }
 
+    /// Checks for restarts one last time if the lease or flap has just ended. Cheap enough to poll.
+    pub(crate) fn check_planned_end(&mut self, cluster: &Cluster) {
+        if self.has_run_out() && !std::mem::replace(&mut self.is_over, true) {
+            self.record_restarts(cluster);
+        }
+    }
+
     fn has_run_out(&self) -> bool {
         let has_expired = self.lease_end.is_some_and(|end| end <= Instant::now());
         has_expired || matches!(&self.backend, Backend::Flap(flap) if flap.has_finished())
@@ -179,8 +200,10 @@ impl FaultHandle {
             let origin = &part.plan.place.origin;
             match part.plan.place.is_replaced() {
                 Ok(true) => restarts.push(format!("{origin} restarted with a new network namespace")),
-                Err(_) if origin.is_container() => notes.push(format!("{origin} has stopped")),
-                Ok(false) | Err(_) => {}
+                Ok(false) => {}
+                Err(_) if !origin.is_container() => {}
+                Err(error) if error.is::<NotRunning>() => notes.push(format!("{origin} has stopped")),
+                Err(error) => restarts.push(format!("{origin} has stopped and may have restarted ({error:#})")),
             }
             restarts.extend(part.restarted_processes().map(|node| format!("node {node} restarted in a new cgroup")));
         }
@@ -193,7 +216,19 @@ impl FaultHandle {
 
     /// Heals the fault in every namespace that can be reached.
     pub(crate) fn heal(mut self, cluster: &Cluster) -> HealedFault {
-        let (mut healed, has_run_out) = (HealedFault::default(), self.has_run_out());
+        let healed = self.remove_rules();
+        self.add_restarts(healed, cluster)
+    }
+
+    /// Heals all faults before it looks for restarts, which can be slow.
+    pub(crate) fn heal_all(mut handles: Vec<Self>, cluster: &Cluster) -> Vec<HealedFault> {
+        let healed: Vec<_> = handles.iter_mut().map(Self::remove_rules).collect();
+        handles.into_iter().zip(healed).map(|(handle, healed)| handle.add_restarts(healed, cluster)).collect()
+    }
+
+    fn remove_rules(&mut self) -> HealedFault {
+        let mut healed = HealedFault::default();
+        self.is_over = self.has_run_out();
         let label = |part: &LocalPart| part.plan.place.label.clone();
         let counts: Vec<_> = match &mut self.backend {
             Backend::Local(fault) => fault.active_parts().map(label).zip(fault.heal()).collect(),
@@ -206,8 +241,9 @@ impl FaultHandle {
         healed.packets = self.replaced_packets;
         for (place, count) in counts {
             match count {
-                Ok(None) if has_run_out => {}
+                Ok(None) if self.is_over => {}
                 Ok(None) if self.remote().is_some() => {
+                    healed.was_lost = self.lease_end.is_none();
                     healed.early_ends.push(format!("it was removed from {place}, or contact with that node was lost"));
                 }
                 Ok(None) => healed.early_ends.push(format!("another process removed it from {place}")),
@@ -215,8 +251,14 @@ impl FaultHandle {
                 Err(error) => healed.errors.push(error),
             }
         }
-        if !has_run_out {
+        healed
+    }
+
+    fn add_restarts(mut self, mut healed: HealedFault, cluster: &Cluster) -> HealedFault {
+        if !self.is_over {
             healed.notes = self.record_restarts(cluster);
+            let restarted = self.remote().into_iter().flat_map(RemoteFault::restarted_nodes);
+            healed.early_ends.extend(restarted.map(|node| format!("{node} restarted with a new network namespace")));
         }
         healed.notes.extend(healed.flap.iter().flat_map(|report| report.notes.clone()));
         healed.early_ends.extend(self.early_ends);

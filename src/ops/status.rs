@@ -52,7 +52,7 @@ impl FaultStatus {
     /// Warns about devices that were added after the fault.
     pub(crate) fn late_note(&self) -> Option<String> {
         let late = (!self.late_devices.is_empty()).then(|| self.late_devices.join(", "))?;
-        Some(format!("{late} came after it: apply it again to have it exact there too"))
+        Some(format!("{late} appeared after the fault; inject the fault again to make it exact there"))
     }
 }
 

@@ -40,7 +40,7 @@ impl Targets {
         let node = |place: &Place| match place {
             Place::Node(name) => cluster.node(name).cloned(),
             Place::Namespace(_) => bail!(Usage(
-                "beside nodes on other machines only nodes can be named: put the others into the file".into()
+                "remote nodes can be combined only with --node; add the other targets to the nodes file".into()
             )),
         };
         if places.iter().any(|place| node(place).is_ok_and(|node| node.via().is_some())) {

@@ -332,7 +332,7 @@ fn count_hits(surveyed: &Surveyed, fault: &ActiveFault, report: &mut FaultVerdic
         report.differs.push("it expired during the look".into());
     }
     let (to, from) = (after.to.since(fault.to), after.from.since(fault.from));
-    if to.packets + from.packets == 0 && fault.meta.kind != Kind::Rebooted {
+    if to.packets + from.packets == 0 {
         match fault.meta.direction {
             Direction::From => report.not_judged.push(NO_INBOUND_PACKET.into()),
             _ => report.differs.push("no probe packet matched its rules".into()),

@@ -108,11 +108,10 @@ impl Checker<'_> {
         }
         let cluster = &self.context.cluster;
         Role::require_support(cluster)?;
-        Ok(cluster
-            .members()
-            .filter(|member| member.can_answer(Question::Leader))
-            .map(|member| member.name.clone())
-            .collect())
+        let members = cluster.members().filter(|member| member.can_answer(Question::Leader));
+        // With Redis Sentinel, the leader can be a node without a check.
+        let servers = cluster.nodes().iter().filter(|node| !node.is_member() && node.client_port.is_some());
+        Ok(members.chain(servers).map(|node| node.name.clone()).collect())
     }
 
     fn fault(&self, name: &str) -> Result<()> {
@@ -130,14 +129,18 @@ impl Checker<'_> {
             if nodes[..index].contains(node) {
                 bail!(Usage(format!("{node} is named twice")));
             }
-            let node = &self.candidates(node)?[0];
-            if !self.context.is_node(node) {
-                bail!("no node is called {node:?}: the nodes are {}", self.context.cluster.names().join(", "));
-            }
-            self.context.action(node, verb)?;
-            verb.undone_by().map(|undo| self.context.action(node, undo)).transpose()?;
+            let results = self.candidates(node)?.into_iter().map(|candidate| self.act_on_node(&candidate, verb));
+            results.reduce(|first, next| next.or(first)).transpose()?;
         }
         Ok(())
+    }
+
+    fn act_on_node(&self, node: &str, verb: Verb) -> Result<()> {
+        if !self.context.is_node(node) {
+            bail!("no node is called {node:?}: the nodes are {}", self.context.cluster.names().join(", "));
+        }
+        self.context.action(node, verb)?;
+        verb.undone_by().map(|undo| self.context.action(node, undo)).transpose().map(drop)
     }
 
     /// Only a local node needs a namespace. Commands for remote nodes run through `via`.

@@ -1,11 +1,12 @@
 //! Judges claims about the cluster. An unknown answer satisfies neither a claim nor its opposite.
 
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
 use super::file::{Claim, ClusterTest, Names};
-use crate::cluster::{Cluster, Live, Node, Question, Role, Snapshot, View};
+use crate::cluster::{Check, Cluster, Live, Node, Question, Role, Snapshot, View};
 use crate::error::Usage;
 
 /// Rejects claims that the nodes' checks can never answer.
@@ -35,8 +36,9 @@ fn validate_claim(claim: Claim, name: &str, has_observer: bool, cluster: &Cluste
     let Some(node) = cluster.members().find(|member| member.name == name) else {
         return Err(format!("{name:?} is no member of the cluster: those are {}", cluster.member_names().join(", ")));
     };
+    let can_confirm = matches!(claim, Claim::Quorum | Claim::Live) && has_located_member(cluster);
     match claim {
-        _ if node.location.is_none() && !has_observer => {
+        _ if node.location.is_none() && !has_observer && !can_confirm => {
             Err(format!("{name} has only addresses; check it with from = NODE"))
         }
         Claim::Quorum | Claim::NoQuorum => node.require(Question::Quorum),
@@ -56,10 +58,14 @@ fn validate_claim(claim: Claim, name: &str, has_observer: bool, cluster: &Cluste
 
 /// Rejects a cluster whose recovery can never be observed.
 pub(super) fn validate_recovery(cluster: &Cluster) -> Result<()> {
-    if let Some(member) = cluster.members().find(|member| member.location.is_none()) {
+    if let Some(member) = cluster.members().next().filter(|_| !has_located_member(cluster)) {
         bail!(Usage(format!("{} has only addresses, so its recovery cannot be checked", member.name)));
     }
     Ok(())
+}
+
+fn has_located_member(cluster: &Cluster) -> bool {
+    cluster.members().any(|member| member.location.is_some())
 }
 
 /// The nodes that a claim is about. For claims about the quorum, `all` means the voters.
@@ -93,6 +99,7 @@ pub(super) fn unmet(test: &ClusterTest, cluster: &Cluster, snapshot: &Snapshot, 
         if problems.is_empty() && !snapshot.is_healthy() {
             problems.push("no member is a voter".into());
         }
+        problems.extend(missing_leader(cluster, snapshot));
         unmet.extend(steady.observe(snapshot, problems, duration));
     }
     unmet
@@ -105,7 +112,15 @@ pub(super) fn unrecovered(cluster: &Cluster, snapshot: &Snapshot) -> Vec<String>
         let needs_quorum = node.can_answer(Question::Quorum) && (view.is_voter() || node.client_port.is_none());
         judge(if needs_quorum { Claim::Quorum } else { Claim::Live }, view)
     };
-    snapshot.views.iter().filter_map(judge_member).collect()
+    snapshot.views.iter().filter_map(judge_member).chain(missing_leader(cluster, snapshot)).collect()
+}
+
+/// In etcd and ZooKeeper a quorum implies a single leader, even if it is none of the nodes. Other checks must name it.
+fn missing_leader(cluster: &Cluster, snapshot: &Snapshot) -> Option<String> {
+    let must_name = |member: &Node| {
+        member.can_answer(Question::Leader) && !matches!(member.check, Some(Check::Etcd | Check::Zookeeper))
+    };
+    (snapshot.leader().is_none() && cluster.members().any(must_name)).then(|| snapshot.why_no_leader())
 }
 
 /// Returns why the claim does not hold for this member, if it does not.
@@ -131,9 +146,10 @@ fn judge(claim: Claim, view: &View) -> Option<String> {
 
 fn judge_leader(must_be_among: bool, names: &[String], cluster: &Cluster, snapshot: &Snapshot) -> Option<String> {
     let Some(leader) = snapshot.leader() else { return Some(snapshot.why_no_leader()) };
-    // A leader that matches no node may be a member that could not report its id.
+    // A leader that matches no node may be a member at another address, or one that could not report its id.
     let has_id = |name: &String| snapshot.views.iter().any(|view| view.node == *name && view.answer.id.is_some());
-    if cluster.node(leader).is_err() && !names.iter().all(has_id) {
+    let is_address = leader.parse::<SocketAddr>().is_ok();
+    if cluster.node(leader).is_err() && (is_address || !names.iter().all(has_id)) {
         return Some(format!("cannot tell which node the leader {leader} is"));
     }
     (names.iter().any(|name| name == leader) != must_be_among).then(|| format!("the leader is {leader}"))

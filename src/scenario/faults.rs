@@ -27,8 +27,10 @@ struct State {
     active: Vec<Active>,
     /// The names and final counts of healed faults.
     healed: Vec<(String, Option<Packets>)>,
-    /// Reasons why a fault may have tested nothing.
-    doubts: Vec<String>,
+    /// Reasons why a fault may have tested nothing. They fail the run under `require-hits`.
+    hit_failures: Vec<String>,
+    /// Remote faults that could not be renewed. They always fail the run.
+    lost: Vec<String>,
 }
 
 pub(super) struct Active {
@@ -58,9 +60,11 @@ impl<'a> Faults<'a> {
         let mut handle = prepared.commit(|| self.cancel.is_cancelled())?;
         let mut state = state.unwrap_or_else(|| self.lock());
 
-        state.active.iter_mut().for_each(|older| older.handle.yield_to(&handle));
+        state.active.iter_mut().for_each(|older| older.handle.drop_replaced_parts(&handle));
         let replaced = self.heal_locked(&mut state, |older| older.handle.faults().is_empty());
-        events.into_iter().for_each(|event| self.record.add(event));
+        for event in events {
+            self.record.add(event);
+        }
         let started = handle.start_flapping(self.flap_recorder(step, &name));
         let accuracy =
             partition.map(|partition| format!("partition {}, {}", partition.shown_groups(), handle.accuracy()));
@@ -107,7 +111,7 @@ impl<'a> Faults<'a> {
         packets.with_context(|| format!("{name} was removed, so its counters are unknown"))
     }
 
-    /// Called after each step, because a lease may have expired by the time its fault is healed.
+    /// Called after each step, because a node may have stopped again by the time the fault is healed.
     pub(super) fn check_restarts(&self) {
         self.lock().active.iter_mut().for_each(|fault| fault.handle.check_restarts(self.cluster));
     }
@@ -121,14 +125,15 @@ impl<'a> Faults<'a> {
         let mut selected: Vec<_> = state.active.extract_if(.., |fault| is_selected(fault)).collect();
         // Remote hosts and the reader of the record may be slow, so they come last.
         selected.sort_by_key(|fault| fault.handle.remote().is_some());
-        let healed: Vec<_> =
-            selected.into_iter().map(|fault| (fault.name, fault.step, fault.handle.heal(self.cluster))).collect();
+        let (labels, handles): (Vec<_>, _) =
+            selected.into_iter().map(|fault| ((fault.name, fault.step), fault.handle)).unzip();
         let mut errors = Vec::new();
-        for (name, step, healed) in healed {
-            let doubts = doubts(&name, &healed);
+        for ((name, step), healed) in labels.into_iter().zip(FaultHandle::heal_all(handles, self.cluster)) {
+            let reasons = hit_failures(&name, &healed);
             self.record.add(Event::Healed { name: name.clone(), packets: healed.packets.map(Into::into) });
-            state.doubts.extend(doubts.iter().map(|doubt| format!("step {step}: {doubt}")));
-            healed.notes.into_iter().chain(doubts).for_each(|text| self.record.add(Event::Note { text }));
+            let failures = if healed.was_lost { &mut state.lost } else { &mut state.hit_failures };
+            failures.extend(reasons.iter().map(|reason| format!("step {step}: {reason}")));
+            healed.notes.into_iter().chain(reasons).for_each(|text| self.record.add(Event::Note { text }));
             state.healed.push((name, healed.packets));
             errors.extend(healed.errors);
         }
@@ -136,23 +141,26 @@ impl<'a> Faults<'a> {
     }
 
     /// Heals everything as soon as the run is cancelled or `finished`, whatever the current step is waiting for.
+    /// Until then, it watches for leases that end in the middle of a step.
     pub(super) fn heal_on_cancel(&self, finished: &CancelToken) -> Result<()> {
-        while !self.cancel.is_cancelled() && finished.sleep(POLL_INTERVAL) {}
+        while !self.cancel.is_cancelled() && finished.sleep(POLL_INTERVAL) {
+            self.lock().active.iter_mut().for_each(|fault| fault.handle.check_planned_end(self.cluster));
+        }
         self.heal(|_| true)
     }
 
-    /// What fails the run under `require-hits`.
-    pub(super) fn doubts(&self) -> Vec<String> {
-        self.lock().doubts.clone()
+    pub(super) fn failures(&self, require_hits: bool) -> Vec<String> {
+        let state = self.lock();
+        state.lost.iter().chain(state.hit_failures.iter().filter(|_| require_hits)).cloned().collect()
     }
 }
 
-fn doubts(name: &str, healed: &HealedFault) -> Vec<String> {
-    let mut doubts: Vec<_> = healed.early_ends.iter().map(|reason| format!("{name} ended early: {reason}")).collect();
+fn hit_failures(name: &str, healed: &HealedFault) -> Vec<String> {
+    let mut reasons: Vec<_> = healed.early_ends.iter().map(|reason| format!("{name} ended early: {reason}")).collect();
     match healed.packets {
-        Some(packets) if packets.total() == 0 => doubts.push(format!("{name} matched no packet")),
-        None if doubts.is_empty() => doubts.push(format!("the counters of {name} are unknown")),
+        Some(packets) if packets.total() == 0 => reasons.push(format!("{name} matched no packet")),
+        None if reasons.is_empty() => reasons.push(format!("the counters of {name} are unknown")),
         _ => {}
     }
-    doubts
+    reasons
 }

@@ -81,7 +81,7 @@ impl ScenarioContext {
 
     fn targets(&self, places: &[Place]) -> Result<Targets> {
         if places.is_empty() {
-            bail!(Usage("say where: --node NODE, or --netns, --pid, --container, --pod".into()));
+            bail!(Usage("the step needs a target: --node NODE, or --netns, --pid, --container, --pod".into()));
         }
         Targets::locate(&self.cluster, places, |place| match place {
             Place::Node(name) => self.target(name),

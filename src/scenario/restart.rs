@@ -76,13 +76,19 @@ impl Runner<'_> {
         self.context.action(node, Verb::Start).is_ok_and(|start| self.guard.is_pending(&start))
     }
 
-    /// The nodes that are not known to be live. This decides what to start, and is no evidence for a verdict.
+    /// The nodes that are presumably down. This decides what to start, and is no evidence for a verdict.
     fn down(&self, nodes: &[String]) -> Result<Vec<String>> {
         if self.context.cluster.members().next().is_none() {
             return Ok(nodes.to_vec());
         }
         let observed = self.check_health(&[])?;
-        let is_down = |node: &&String| observed.view(node, None).and_then(View::live) != Some(true);
+        let is_down = |node: &&String| {
+            let Some(view) = observed.view(node, None) else { return true };
+            // A local port that gives an unclear answer still has a server. A remote host may be switched off.
+            let has_local_port = self.context.cluster.node(node).is_ok_and(|node| node.client_port.is_some())
+                && self.context.cluster.target(node).is_ok();
+            !view.live().unwrap_or_else(|| !self.was_stopped(node) && (has_local_port || view.quorum() == Some(true)))
+        };
         Ok(nodes.iter().filter(is_down).cloned().collect())
     }
 

@@ -68,9 +68,7 @@ pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel
     cleanup_errors.extend(captures.iter_mut().filter_map(|capture| capture.end().err()));
     logs.copy(record);
 
-    if context.scenario.require_hits {
-        steps.failures.extend(faults.doubts());
-    }
+    steps.failures.extend(faults.failures(context.scenario.require_hits));
     let ended = judge(result, steps.failures, cleanup_errors, cancel.is_cancelled());
     record.add(Event::Finish { outcome: ended.outcome, failed: ended.failed.clone() });
     Ok(ended)

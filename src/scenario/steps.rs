@@ -66,7 +66,7 @@ impl<'a> Steps<'a> {
     }
 
     /// Waits for the step's `for`, and returns whether to undo the step now. After a signal, the clean-up undoes it.
-    fn outlast(&mut self, step: &Step) -> bool {
+    fn wait_for_duration(&mut self, step: &Step) -> bool {
         step.lasts.is_some_and(|duration| self.sleep(step, duration))
     }
 
@@ -110,7 +110,7 @@ impl<'a> Steps<'a> {
                 let nodes = self.runner.nodes(nodes)?;
                 self.runner.act_on_nodes(&nodes, *verb)?;
                 if let Some(undo) = verb.undone_by()
-                    && self.outlast(step)
+                    && self.wait_for_duration(step)
                 {
                     self.runner.act_on_nodes(&nodes, undo)?;
                 }
@@ -150,7 +150,7 @@ impl<'a> Steps<'a> {
             None => {}
         }
         self.runner.act_on_nodes(&killed, Verb::Kill)?;
-        if self.outlast(step) {
+        if self.wait_for_duration(step) {
             faults.heal(|fault| fault.step == self.runner.step)?;
             self.runner.act_on_nodes(&killed, Verb::Start)?;
         }

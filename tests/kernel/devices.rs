@@ -62,7 +62,7 @@ fn a_dead_host_stays_silent_whatever_becomes_of_the_device() {
         assert_eq!(late(), 0);
         change.happen(segment);
         assert_eq!(late(), 1, "{change:?}");
-        assert!(segment.playdead(At::Client, "status").contains("apply it again"));
+        assert!(segment.playdead(At::Client, "status").contains("inject the fault again"));
         let seen = segment.probe_faulty(At::Client, &targets());
         assert_met(Expect::DeadHost, &seen);
         for seen in &seen {

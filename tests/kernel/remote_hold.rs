@@ -34,6 +34,13 @@ under 3 "kill -STOP $sessions; until $ping; do :; done; kill -CONT $sessions"; s
 }
 
 #[test]
+fn a_scenario_fails_if_it_loses_a_remote_fault() {
+    run(r#"
+ends 3 scenario 'partition = "n1 n2"' 'run.command = "playdead heal --netns n1"'; says "ended early"
+"#);
+}
+
+#[test]
 fn a_remote_fault_expires_after_its_controller_is_killed() {
     run(r#"
 under 137 "$ping || kill -9 \$PPID"

@@ -27,7 +27,7 @@ ends 0 scenario 'kill = "n2"' 'expect = { not-live = "n2", no-quorum = "n2" }' '
   'fault = "dead-process n2:8080 --node n1"' 'expect = { command = "curl n2:8080", node = "n1", exit = 7 }'
 [ "$(wc -l <starts)" = 1 ]
 ./stop
-ends 3 playdead quorum --nodes nodes.toml --wait 1ms; says "no: not running"
+ends 3 playdead quorum --nodes nodes.toml --wait 1ms; says "no: not running" "node n2: "
 "#);
 }
 
@@ -39,12 +39,18 @@ traffic="ip netns exec n1 ping -c 1 -W 0.2 10.0.0.2; ip netns exec n2 ping -c 1 
 under() { ends "$1" playdead $2 --nodes nodes.toml --require-hits --privileged -- sh -c "$traffic; $3"; }
 under 0 "partition n1 n2" true
 under 3 "partition n1 n2" "./restart 2"; says "ended early: n2 restarted"
+sed -i 's/netns = "/via = "ip netns exec /' nodes.toml
+under 3 "partition n1 n2" "./restart 2"; says "ended early: n2 restarted"
+nodes 2
 under 0 "dead-host n2 --node n1" "./restart 2"
 under 3 "dead-host n2 --node n1" "./restart 22"; says "ended early: node n2 moved from 10.0.0.2 to 10.0.0.22"
 
 nodes 2 'commands.start = "./restart 2"'
 echo 'require-hits = true' >>nodes.toml
 ends 3 scenario 'partition = "n1 n2"' "run.command = '$traffic; true'" 'start = "n2"'; says "ended early"
+expired='! playdead status --json | jq -e "any(.faults[]; .active)"'
+ends 3 scenario 'partition = "n1 n2 --for 5s"' "run.command = './restart 2; until $expired; do sleep 0.1; done'"
+says "ended early"
 ends 0 scenario 'partition = "n1 n2"' "run.command = '$traffic; true'" 'heal = "all"' 'start = "n2"'
 "#);
 }

@@ -116,7 +116,7 @@ fn what_else_is_healed_by_a_replacement_is_said() {
             "hush 10.99.0.2:2379",
             "one was replaced: dead-host 10.99.0.2:2379-2380 has ended\n",
         ),
-        ("dead-host 10.99.0.2", "dead-host 10.99.0.2 --with 10.99.0.1", "has ended where it was not --with these\n"),
+        ("dead-host 10.99.0.2", "dead-host 10.99.0.2 --with 10.99.0.1", "has ended outside the new --with addresses\n"),
         ("dead-host 10.99.0.2", "dead-process 10.99.0.2:2379", ""),
         ("dead-process 10.99.0.2:2379", "dead-host 10.99.0.2", ""),
     ] {

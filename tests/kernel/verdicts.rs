@@ -116,7 +116,10 @@ routes 1 "/live 500" "/ready 503"
 routes 2 "/live 200" "/ready 503" "/leader 200"
 becomes "n1:no/no n2:yes/no leader:null"
 
-routes 1 "/live 200" "/ready 200"
+routes 1 "/live 200" "/ready 200" "/leader 404"
+becomes "n1:yes/unknown"
+
+routes 1 "/live 200" "/ready 200" "/leader 200"
 ends 3 playdead quorum --nodes nodes.toml --wait 1ms
 sed -i '/n2/s/8080/8080, voter = false/' nodes.toml
 ends 0 playdead quorum --nodes nodes.toml --wait 60s; says "n2 (non-voter)"
@@ -209,6 +212,64 @@ hosts 1
 playdead -v --json dead-host 10.0.0.9 --netns n1 --name x 2>log | jq -e '.name == "x"'
 grep -q "committed x in n1" log
 ends 0 playdead heal --netns n1; [ "$said" = "healed x in n1" ]
+"#,
+    );
+}
+
+#[test]
+fn a_cluster_with_no_leader_or_two_is_not_steady() {
+    with_servers(
+        r#"
+nodes 2 'check.http = { quorum = "/", leader = "/leader" }, client-port = 8080'
+for status in 200 503; do
+  for i in 1 2; do routes $i "/ 200" "/leader $status"; done
+  ends 3 scenario 'wait = { steady = "10ms", within = "500ms" }'; says "no leader is known"
+done
+routes 1 "/ 200" "/leader 200"
+ends 0 scenario 'wait.steady = "10ms"'
+"#,
+    );
+}
+
+#[test]
+fn a_member_with_only_addresses_is_healthy_or_unknown() {
+    with_servers(
+        r#"
+nodes 1 'check.http = "/", client-port = 8080'
+echo 'nodes.n2 = { addresses = ["10.0.0.2"], check.http = "/", client-port = 8080 }' >>nodes.toml
+ends 0 playdead quorum --nodes nodes.toml --wait 60s
+ends 0 scenario 'wait.steady = "10ms"'
+signal KILL 2; becomes "n1:yes/yes n2:unknown/unknown"
+ends 3 playdead quorum --nodes nodes.toml --wait 1ms; says "only addresses"
+"#,
+    );
+}
+
+#[test]
+fn a_remote_check_command_answers_only_if_its_login_works() {
+    run_cluster(
+        r#"
+hosts 1
+printf '#!/bin/sh\n[ "$1" = sh ] && [ -e broken ] && read -r _ && exit 1\nexec ip netns exec n1 "$@"\n' >login
+chmod +x login
+echo 'nodes.n1 = { via = "./login", check.command = "test -e healthy" }' >nodes.toml
+becomes "n1:unknown/no"
+touch healthy; becomes "n1:unknown/yes"
+touch broken; becomes "n1:unknown/unknown"
+grep -q "did not start the check command" /run/health.json
+"#,
+    );
+}
+
+#[test]
+fn a_rolling_restart_stops_nodes_whose_liveness_is_unknown() {
+    run_cluster(
+        r#"
+hosts 2
+nodes 2 'check.command = "true", commands = { stop = "echo stop >>calls", start = "echo start >>calls" }'
+echo 'telemetry.patience = "60s"' >>nodes.toml
+ends 0 scenario 'restart = { nodes = "all", ready = "quorum" }'
+[ "$(xargs <calls)" = "stop start stop start" ]
 "#,
     );
 }

@@ -31,6 +31,13 @@ fn verdicts_follow_containers_through_stops_and_restarts() {
     let scenario = machine.file("restart.toml", &(["etcd1", "etcd2", "etcd3"].map(node).concat() + steps));
     assert_ends(&machine, &format!("run {scenario}"), 3, "must fail: FAILED");
 
+    // A finished set-up job that exposes the ports of etcd is no member.
+    let label = "--label com.docker.compose";
+    let labels = format!("{label}.project.working_dir={} {label}.service=init", machine.directory().display());
+    machine.start("docker", "init", &format!("--expose 2379 --expose 2380 {labels}"), "sleep 0");
+    machine.done("docker wait init");
+    machine.playdead(&format!("quorum {compose} --wait 60s"));
+
     machine.done("docker kill etcd3");
     assert_ends(&machine, &format!("quorum {compose} --wait 1s"), 3, "member3  itself     no: not running");
     assert_ends(&machine, &format!("partition {compose} --split majority"), 1, "is not running");

@@ -112,7 +112,7 @@ fn whoever_cannot_take_part_is_named_and_nothing_changes_anywhere() {
     let output = hosts.run("x", &line("a b,c,gone,plain"));
     let said = stderr_of(&output);
     assert_eq!((output.status.code(), said.lines().count()), (Some(4), 4), "{said}");
-    assert!(said.contains("root@c: the playdead there knows no `session`"), "{said}");
+    assert!(said.contains("root@c: the playdead there does not support `session`"), "{said}");
     assert!(said.contains("plain: this user may not change rules here"), "{said}");
     assert_eq!(THREE.map(|host| hosts.listed(host)), ["", "", ""]);
 }
@@ -381,7 +381,7 @@ fn verbs_are_done_on_the_hosts_of_their_nodes() {
         ("flap dead-host 10.97.0.3 --up 1s --down 1s", 2, "flapping cannot be done on another machine"),
         ("probe 10.97.0.3:7000 -- true", 2, "-- COMMAND cannot be done on another machine"),
         ("probe 10.97.0.3:7000", 2, "name one"),
-        ("--netns x status", 2, "only nodes can be named"),
+        ("--netns x status", 2, "combined only with --node"),
         ("renew nothing --for 9s", 1, "no fault is called nothing"),
         ("renew nothing", 2, "--for"),
     ] {
@@ -565,7 +565,7 @@ fn what_a_scenario_cannot_do_on_other_hosts_is_told_with_its_line() {
     let hosts = Hosts::up();
     for (step, what) in [
         ("fault = \"hush c:1 --node a --for 9s --then true\"", "--then"),
-        ("fault = \"dead-host c --node a --netns x --for 9s\"", "only nodes can be named"),
+        ("fault = \"dead-host c --node a --netns x --for 9s\"", "combined only with --node"),
         ("flap = \"dead-host c --node a --up 1s --down 1s\"", "cannot be done on another machine"),
         ("probe = \"c:7000 --node a\"", "cannot be done on another machine"),
         ("pause = \"c\"", "[nodes.c.commands] pause"),

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::channel::Channel;
 use super::operations::Faults;
-use crate::cluster::protocol::{Committed, Hello, PROTOCOL, Part, Prepared, Request, nanos};
+use crate::cluster::protocol::{Committed, Hello, PROTOCOL, Part, PrepareReply, Request, nanos};
 use crate::error::{Missing, is_of};
 use crate::inject::{self, NetnsTarget};
 use crate::linux::netns::NetNs;
@@ -49,7 +49,7 @@ pub(super) fn prepare_and_commit(
     let namespace = target.ns.id()?;
     let approved = ops::plan_part(target, part, &mut faults.sockets)?;
     let plan = approved.plans().next().context("nothing was planned")?;
-    let prepared = Prepared { rules: plan.rules.to_string(), fault: plan.fault.clone(), notes: plan.notes.clone() };
+    let prepared = PrepareReply { rules: plan.rules.to_string(), fault: plan.fault.clone(), notes: plan.notes.clone() };
     let fault = inject::commit_when(approved, &part.gone.iter().cloned().collect(), || {
         channel.reply(Ok(json!(prepared)))?;
         wait_for_commit_time(channel)

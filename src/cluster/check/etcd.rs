@@ -44,7 +44,7 @@ impl Driver for Etcd {
             client.quorum().or_else(Quorum::from_error)?
         };
         // The read may have waited for an election.
-        if quorum == Quorum::Yes && status.leader.is_none() {
+        if quorum == Quorum::Yes {
             status = client.status()?;
         }
         Ok(Answer {

@@ -97,9 +97,9 @@ pub(super) fn quorum_by_status(response: &Response, answer: &mut Answer) -> Resu
     Ok(())
 }
 
-/// Followers often redirect to the leader, so every status except 2xx means "not the leader".
-#[expect(clippy::unnecessary_wraps, reason = "the signature is that of a Reader")]
+/// Followers often redirect to the leader, so a redirect means "not the leader".
 pub(super) fn leader_by_status(response: &Response, answer: &mut Answer) -> Result<(), QueryError> {
-    answer.leader = answer.id.clone().filter(|_| response.verdict() == Ok(true));
+    let is_leader = !(300..400).contains(&response.status) && response.verdict()?;
+    answer.leader = answer.id.clone().filter(|_| is_leader);
     Ok(())
 }

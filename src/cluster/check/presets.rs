@@ -15,7 +15,7 @@ pub(super) const CONSUL: Preset = Preset {
     questions: &[Question::Quorum, Question::Leader, Question::Voter],
     requests: &[
         ("/v1/agent/self", consul_agent),
-        ("/v1/catalog/nodes?consistent", quorum_by_status),
+        ("/v1/catalog/nodes?consistent", consul_read),
         ("/v1/status/leader", consul_leader),
     ],
 };
@@ -28,6 +28,14 @@ fn consul_agent(response: &Response, answer: &mut Answer) -> Result<(), QueryErr
         answer.term = agent["Stats"]["raft"]["term"].as_str().and_then(|term| term.parse().ok());
     }
     Ok(())
+}
+
+fn consul_read(response: &Response, answer: &mut Answer) -> Result<(), QueryError> {
+    // A rate limit says nothing about the quorum.
+    if response.status == 429 {
+        return Err(QueryError::Unexpected(response.summary()));
+    }
+    quorum_by_status(response, answer)
 }
 
 fn consul_leader(response: &Response, answer: &mut Answer) -> Result<(), QueryError> {

@@ -1,17 +1,22 @@
 //! The quorum answer of `check = { command = ... }`.
 
 use std::collections::BTreeMap;
-use std::io::Write;
+use std::fs::File;
+use std::io::{Read, Seek, Write};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use nix::sys::memfd::{MFdFlags, memfd_create};
 
 use crate::cluster::check::{QueryError, Quorum};
 use crate::cluster::node::Node;
 use crate::cluster::via::{Via, script};
 use crate::linux::child::{kill_group, wait};
 use crate::linux::privilege::in_own_session;
+
+/// A remote shell prints this before the command. Without it, the failure is that of the login.
+const STARTED: &str = "playdead-check-started";
 
 /// Runs the command in the namespace of the calling thread, or on the host of a `via` node.
 pub(super) fn quorum(node: &Node, command: &str, timeout: Duration) -> Quorum {
@@ -41,16 +46,25 @@ fn run(node: &Node, command: &str, timeout: Duration) -> Result<Option<ExitStatu
     if node.via().is_none() {
         in_own_session(shell.args(["-c", command]).envs(&env).current_dir(&node.directory));
     }
-    node.privilege()?.apply(shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()));
+    let mut login_output = File::from(memfd_create("playdead-check", MFdFlags::MFD_CLOEXEC)?);
+    let stdout = if node.via().is_some() { login_output.try_clone()?.into() } else { Stdio::null() };
+    node.privilege()?.apply(shell.stdin(Stdio::piped()).stdout(stdout).stderr(Stdio::null()));
     let mut child = shell.spawn().context("cannot run sh")?;
     // A remote command is killed when its stdin closes.
     let mut stdin = child.stdin.take().filter(|_| node.via().is_some());
     if let Some(stdin) = &mut stdin {
-        stdin.write_all(script(command, &env).as_bytes()).context("cannot send the command to sh")?;
+        let script = format!("echo {STARTED}; exec >/dev/null; {}", script(command, &env));
+        stdin.write_all(script.as_bytes()).context("cannot send the command to sh")?;
     }
     let status = wait(&mut child, Instant::now() + timeout)?;
     if status.is_none() {
         kill_group(&mut child);
+    }
+    if let Some(via) = node.via() {
+        let mut output = Vec::new();
+        login_output.rewind()?;
+        login_output.read_to_end(&mut output)?;
+        ensure!(String::from_utf8_lossy(&output).contains(STARTED), "{via} did not start the check command");
     }
     Ok(status)
 }

@@ -35,24 +35,34 @@ pub(super) fn own_view(
     timeout: Duration,
 ) -> Result<View> {
     let others: Vec<_> = members.iter().filter(|other| other.name != node.name).collect();
-    let has_address_here =
-        |node: &Node| node.addresses.iter().any(|address| !is_routable(address) || facts.has_address(address));
     let mut node = node.clone();
     if node.addresses.is_empty() {
         node.addresses = facts.detected().into_iter().chain([Ipv4Addr::LOCALHOST.into()]).collect();
     }
-    let owns_loopback = has_address_here(&node) && !others.iter().any(|other| has_address_here(other));
+    let owns_loopback = has_address_in(&node, facts) && !others.iter().any(|other| has_address_in(other, facts));
     let query = MemberQuery { node: &node, server_ns: Some(ns), timeout, vantage: Vantage::Own { owns_loopback } };
-    let (mut answer, able) = both(|| query.run_in(ns), || ns.run(|| reach(&others, timeout))?)?;
+    let (answer, able) = both(|| query.run_in(ns), || ns.run(|| reach(&others, timeout))?)?;
 
     let is_down = matches!(answer.live, Live::No(_));
-    let is_container = matches!(&node.location, Some(Location::Local(selector)) if selector.is_container());
-    if is_down && is_container && !has_address_here(&node) && !facts.detected().is_empty() {
-        answer =
-            Answer::unknown("the container does not have the node's addresses; omit them to follow restarts".into());
-    }
+    let answer = distrust_old_addresses(answer, &node, facts);
     let able = able.map(|able| PeerReachability { serves: !is_down, needs: members.len() / 2 + 1, ..able });
     Ok(View { node: node.name, from: None, answer, able })
+}
+
+fn has_address_in(node: &Node, facts: &NodeFacts) -> bool {
+    node.addresses.iter().any(|address| !is_routable(address) || facts.has_address(address))
+}
+
+/// A container that does not respond at its declared addresses may have restarted with others.
+pub(super) fn distrust_old_addresses(answer: Answer, node: &Node, facts: &NodeFacts) -> Answer {
+    let is_container = matches!(&node.location, Some(Location::Local(selector)) if selector.is_container());
+    let has_moved = is_container && !has_address_in(node, facts) && !facts.detected().is_empty();
+    if has_moved && matches!(answer.live, Live::No(_)) {
+        return Answer::unknown(
+            "the container does not have the node's addresses; omit them to follow restarts".into(),
+        );
+    }
+    answer
 }
 
 /// Checks a member from the namespace of an observer.

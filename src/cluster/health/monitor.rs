@@ -7,13 +7,14 @@ use anyhow::{Result, bail};
 
 use super::snapshot::Snapshot;
 use super::{command, member};
-use crate::cluster::check::{Access, Answer, Check};
+use crate::cluster::check::{Access, Answer, Check, Live, Quorum};
 use crate::cluster::node::Node;
 use crate::cluster::protocol::{HealthQuery, Request};
 use crate::cluster::remote::REPLY_TIMEOUT;
 use crate::cluster::resolve::{Cluster, ResolvedNode, State};
 use crate::cluster::view::{PeerReachability, View};
 use crate::inject::NetnsTarget;
+use crate::linux::netns::NetNs;
 use crate::linux::thread::at_once;
 
 /// The default time limit of each request. A member with a quorum answers in milliseconds.
@@ -61,7 +62,8 @@ pub(crate) fn check_health(cluster: &Cluster, observers: &[Observer], timeout: D
     }
     let nodes: Vec<_> = resolved.iter().map(|one| one.node.clone()).collect();
     resolved.retain(|one| one.node.is_member());
-    let round = &Round { cluster, members: resolved.iter().map(|one| one.node.clone()).collect(), timeout };
+    let neighbour = resolved.iter().find_map(ResolvedNode::target);
+    let round = &Round { cluster, neighbour, members: resolved.iter().map(|one| one.node.clone()).collect(), timeout };
     let observers: Vec<_> = observers.iter().map(|observer| (observer.label(), observer.open(cluster))).collect();
 
     let own = resolved.iter().filter(|member| member.node.location.is_some() || observers.is_empty());
@@ -110,6 +112,8 @@ fn not_running() -> Answer {
 
 struct Round<'a> {
     cluster: &'a Cluster,
+    /// The namespace of any running member on this host.
+    neighbour: Option<&'a NetnsTarget>,
     members: Vec<Node>,
     timeout: Duration,
 }
@@ -122,7 +126,7 @@ impl Round<'_> {
                 member::own_view(&member.node, &target.ns, &member.facts, &self.members, self.timeout)?
             }
             State::Elsewhere if member.node.via().is_none() => {
-                unknown("the node has only addresses; check it from another node".into())
+                view(member, None, self.confirm_from_outside(&member.node)?)
             }
             State::Elsewhere => self.remote_view(&member.node).unwrap_or_else(|error| unknown(format!("{error:#}"))),
             State::NotRunning(_) => {
@@ -142,9 +146,25 @@ impl Round<'_> {
                 Answer::unknown("the node has no address of its own".into())
             }
             (_, Ok(from)) => {
-                member::observe(&member.node, &from.ns, member.target().map(|target| &target.ns), self.timeout)?
+                let server_ns = member.target().map(|target| &target.ns);
+                let answer = member::observe(&member.node, &from.ns, server_ns, self.timeout)?;
+                member::distrust_old_addresses(answer, &member.node, &member.facts)
             }
         })
+    }
+
+    /// Checks a member that has only addresses. A negative answer may be caused by the path, so it is unknown.
+    fn confirm_from_outside(&self, node: &Node) -> Result<Answer> {
+        let here = NetNs::current()?;
+        let mut answer = member::observe(node, self.neighbour.map_or(&here, |target| &target.ns), None, self.timeout)?;
+        let explain = |reason| format!("{reason}, but the node has only addresses and was checked from outside");
+        if let Live::No(reason) = answer.live {
+            answer.live = Live::Unknown(explain(reason));
+        }
+        if let Quorum::No(reason) = answer.quorum {
+            answer.quorum = Quorum::Unknown(explain(reason));
+        }
+        Ok(answer)
     }
 
     /// A session runs no commands, so a check command gets its own login.

@@ -1,5 +1,6 @@
 //! The answers of all members at one time, and what follows from them. Pure.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -90,6 +91,11 @@ impl Snapshot {
     }
 
     pub(crate) fn why_no_leader(&self) -> String {
+        let trusted = self.views.iter().filter(|view| view.quorum() == Some(true));
+        let named: BTreeSet<_> = trusted.filter_map(|view| view.answer.leader.as_deref()).collect();
+        if named.len() > 1 {
+            return format!("no leader is known (the members name {})", Vec::from_iter(named).join(" and "));
+        }
         let cause = self.views.iter().find_map(|view| Some(format!(" ({}: {})", view.node, view.reason()?)));
         format!("no leader is known{}", cause.unwrap_or_default())
     }

@@ -1,5 +1,6 @@
 //! The containers of a Docker Compose project as nodes, including the stopped ones.
 
+use std::collections::HashSet;
 use std::path::Path;
 
 use anyhow::{Error, Result, bail};
@@ -27,23 +28,41 @@ pub(super) fn nodes(directory: &Path) -> Result<Vec<Node>> {
             bail!("{}: several projects have a service {name}: list the containers in a file", directory.display());
         }
         let location = Location::Local(Selector::Container(container.container.clone()));
-        nodes.push(Node::new(name, Some(location), detect_check(container)));
+        let check = detect_check(container).filter(|_| !is_finished_job(container, &containers));
+        nodes.push(Node::new(name, Some(location), check));
     }
     Ok(nodes)
 }
 
 fn detect_check(container: &Service) -> Option<Check> {
-    if Path::new(&container.program).ends_with("etcd") {
+    if runs_etcd(container) {
         return Some(Check::Etcd);
-    }
-    // A finished set-up job often uses the server's image, and so exposes the server's ports.
-    let mut command = std::iter::once(&container.program).chain(&container.arguments);
-    if container.has_succeeded && command.any(|word| word.contains("etcdctl") || word.contains("zkCli")) {
-        return None;
     }
     let exposes = |port: Option<u16>| port.is_some_and(|port| container.ports.contains(&format!("{port}/tcp")));
     [Check::Etcd, Check::Zookeeper].into_iter().find(|check| {
         let ports = check.driver().default_ports();
         exposes(ports.client) && exposes(ports.peer)
     })
+}
+
+fn runs_etcd(container: &Service) -> bool {
+    Path::new(&container.program).ends_with("etcd")
+}
+
+/// A set-up job often uses the server's image, and so exposes the server's ports. A stopped server can also exit with 0,
+/// so a job must run a client, or something other than what all remaining servers run.
+fn is_finished_job(container: &Service, all: &[Service]) -> bool {
+    if !container.has_succeeded || runs_etcd(container) {
+        return false;
+    }
+    let mut command = std::iter::once(&container.program).chain(&container.arguments);
+    let servers = all.iter().filter(|other| !other.has_succeeded && detect_check(other) == detect_check(container));
+    let launchers: HashSet<_> = servers.map(launcher).collect();
+    command.any(|word| word.contains("etcdctl") || word.contains("zkCli"))
+        || (launchers.len() == 1 && !launchers.contains(&launcher(container)))
+}
+
+/// The program and, since that may be a shell or an entry point, its first argument unless that is a flag.
+fn launcher(container: &Service) -> (&str, Option<&String>) {
+    (&container.program, container.arguments.first().filter(|word| !word.starts_with('-')))
 }

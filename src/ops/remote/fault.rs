@@ -10,7 +10,7 @@ use serde::de::IgnoredAny;
 
 use super::call::Operation;
 use super::host::{Clock, Host};
-use crate::cluster::protocol::{Committed, Prepared, Request, nanos};
+use crate::cluster::protocol::{Committed, PrepareReply, Request, nanos};
 use crate::cluster::{REPLY_TIMEOUT, RemoteSession};
 use crate::fault::{Lifetime, Name};
 use crate::inject::Packets;
@@ -36,7 +36,7 @@ pub(crate) struct RemoteFault {
 pub(crate) struct RemotePart {
     pub(crate) node: String,
     pub(crate) namespace: String,
-    pub(crate) plan: Prepared,
+    pub(crate) plan: PrepareReply,
     /// `None` if the node did not reply, usually because the fault has cut it off.
     pub(crate) committed: Option<Committed>,
     /// How long after the scheduled time the node committed.
@@ -67,6 +67,7 @@ impl RemoteFault {
         let scheduled: Vec<_> = parts.iter().map(schedule).collect();
 
         let deadline = Instant::now() + delay + COMMIT_TIMEOUT + 3 * slowest;
+        log::debug!("scheduled the commit on {} nodes in {delay:?}", parts.len());
         let (mut fault, mut failure) = (Self { parts: Vec::new(), lease_ends }, None);
         for (mut part, scheduled) in parts.into_iter().zip(scheduled) {
             match scheduled.and_then(|()| part.await_commit(commit_ns, deadline)) {
@@ -83,8 +84,15 @@ impl RemoteFault {
 
     /// Heals the nodes that are reachable. Returns `cause` with the result added.
     pub(crate) fn roll_back(self, cause: &Error) -> Error {
-        let heal = |part: &&RemotePart| part.committed.is_some() && (!part.has_rules() || part.count(true).is_ok());
-        let (healed, remaining): (Vec<_>, Vec<_>) = self.parts.iter().partition(heal);
+        let (mut healed, mut remaining) = (Vec::new(), Vec::new());
+        for part in &self.parts {
+            let is_healed = part.committed.is_some() && (!part.has_rules() || part.heal_and_count().is_ok());
+            if is_healed {
+                healed.push(part);
+            } else {
+                remaining.push(part);
+            }
+        }
         let list = |prefix: &str, parts: &[&RemotePart]| {
             let nodes: Vec<_> = parts.iter().map(|part| part.node.as_str()).collect();
             if nodes.is_empty() { String::new() } else { format!("; {prefix} {}", nodes.join(", ")) }
@@ -115,8 +123,24 @@ impl RemoteFault {
     }
 
     pub(crate) fn packets(&self) -> Result<Option<Packets>> {
-        let counts = self.parts.iter().filter(|part| part.has_rules()).map(|part| part.count(false));
+        let counts = self.parts.iter().filter(|part| part.has_rules()).map(RemotePart::count);
         Ok(Packets::sum(counts.collect::<Result<Vec<_>>>()?))
+    }
+
+    /// The nodes whose `via` now leads to another namespace. An open session keeps the old one alive, so this logs in again.
+    pub(crate) fn restarted_nodes(&self) -> Vec<&str> {
+        let has_restarted = |part: &RemotePart| {
+            let mut session = lock(&part.session);
+            Ok(!session.is_unresponsive()
+                && RemoteSession::open(&session.node, REPLY_TIMEOUT)?.1.namespace != part.namespace)
+        };
+        let results = at_once(self.parts.iter().map(|part| || has_restarted(part)).collect());
+        self.parts
+            .iter()
+            .zip(results)
+            .filter(|(_, result)| matches!(result, Ok(true)))
+            .map(|(part, _)| part.node.as_str())
+            .collect()
     }
 
     /// Returns the final count of each node. It is `None` unless the node confirms that the fault has lasted.
@@ -128,7 +152,7 @@ impl RemoteFault {
 }
 
 impl RemotePart {
-    pub(super) fn new(Host { session, hello, clock }: Host, plan: Prepared) -> Self {
+    pub(super) fn new(Host { session, hello, clock }: Host, plan: PrepareReply) -> Self {
         let (node, session) = (session.node.name.clone(), Arc::new(Mutex::new(session)));
         Self {
             node,
@@ -180,15 +204,19 @@ impl RemotePart {
         Ok(())
     }
 
-    fn count(&self, heal: bool) -> Result<Option<Packets>> {
-        lock(&self.session).call(&Request::Count { name: self.plan.fault.name.clone(), heal }, REPLY_TIMEOUT)
+    fn count(&self) -> Result<Option<Packets>> {
+        lock(&self.session).call(&Request::Count { name: self.plan.fault.name.clone(), heal: false }, REPLY_TIMEOUT)
+    }
+
+    fn heal_and_count(&self) -> Result<Option<Packets>> {
+        lock(&self.session).call(&Request::Count { name: self.plan.fault.name.clone(), heal: true }, REPLY_TIMEOUT)
     }
 
     fn heal(&mut self, lease_ends: Timestamp) -> Result<Option<Packets>> {
         let (name, is_held) = (&self.plan.fault.name, self.renewer.take().is_some());
         // An expired lease cannot be renewed, so one last renewal proves that there was no gap.
         let has_lasted = !is_held || renew(&mut lock(&self.session), name).is_ok();
-        if let Ok(packets) = self.count(true) {
+        if let Ok(packets) = self.heal_and_count() {
             return Ok(packets.filter(|_| has_lasted));
         }
         // The node may be reachable again although the session is lost.

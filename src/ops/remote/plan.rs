@@ -9,7 +9,7 @@ use super::fault::{HELD_LEASE, RemoteFault, RemotePart};
 use super::host::{Host, on_all};
 use super::part::share_as_request;
 use crate::cluster::Node;
-use crate::cluster::protocol::{Part, Prepared, Request};
+use crate::cluster::protocol::{Part, PrepareReply, Request};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, Lifetime, Partition, PartitionRequest};
 use crate::inject::{check_remote_lockout, partition_faults};
@@ -25,7 +25,7 @@ pub(crate) struct RemotePlan {
 
 impl RemotePlan {
     /// The nodes that get rules, with their plans.
-    pub(crate) fn plans(&self) -> impl Iterator<Item = (&str, &Prepared)> {
+    pub(crate) fn plans(&self) -> impl Iterator<Item = (&str, &PrepareReply)> {
         self.parts.iter().filter(|part| part.has_rules()).map(|part| (part.node.as_str(), &part.plan))
     }
 
@@ -109,7 +109,7 @@ fn prepare(mut host: Host, mut part: Part, lifetime: Lifetime, lease: Duration) 
         // The host's own guard protects the connection of `via`. Only a held fault needs that, for its renewals.
         request.allow_lockout |= host.session.node.via().is_some() && lifetime != Lifetime::Held;
     }
-    let mut plan: Prepared = host.session.call(&Request::Prepare(part), PREPARE_TIMEOUT)?;
+    let mut plan: PrepareReply = host.session.call(&Request::Prepare(part), PREPARE_TIMEOUT)?;
     plan.fault.lifetime = lifetime;
     if guards_caller {
         check_remote_lockout(&host.hello.facts(), &plan.fault)?;

@@ -123,6 +123,11 @@ impl Cluster {
         Ok(())
     }
 
+    /// Whether any member has a namespace or a `via`, not only addresses.
+    pub(crate) fn has_located_member(&self) -> bool {
+        self.members().any(|member| member.location.is_some())
+    }
+
     pub(crate) fn has_remote_nodes(&self) -> bool {
         self.nodes.iter().any(|node| node.via().is_some())
     }

@@ -14,7 +14,7 @@ use super::facts;
 use super::injected::{LocalFault, LocalPart, describe_rollback};
 use super::plan::{FaultPlan, FaultPlans};
 use super::preflight::Approved;
-use super::transaction::{self, PATIENCE, is_active, is_met, own, undo};
+use super::transaction::{self, RACE_TIMEOUT, is_active, is_met, own, undo};
 use crate::error::is_of;
 use crate::fault::{Device, Kind, Name, NetnsFacts};
 use crate::linux::nft::{Nft, Refused, Unanswered, is_race};
@@ -54,7 +54,7 @@ pub(super) fn commit_rules(approved: Approved) -> Result<LocalFault> {
             is_single,
             may_stage: !is_single,
         };
-        let done = retry_on_race(PATIENCE, || committer.commit(committer.prepare()?));
+        let done = retry_on_race(RACE_TIMEOUT, || committer.commit(committer.prepare()?));
         match done {
             Ok(done) => return Ok(committed(planned, done)),
             // The rules may refer to a device that was removed after they were compiled.
@@ -98,7 +98,7 @@ pub(crate) fn commit_when(
     let (replace, planned) = (approved.replaces(), approved.into_plans());
     let committer =
         Committer { planned: &planned, replace, replaced_remotely: obsolete, is_single: false, may_stage: false };
-    let prepared = retry_on_race(PATIENCE, || committer.prepare())?;
+    let prepared = retry_on_race(RACE_TIMEOUT, || committer.prepare())?;
     if let Err(error) = ready() {
         return Err(committer.undo(&prepared, error));
     }
@@ -117,7 +117,7 @@ pub(crate) fn validate(approved: &Approved) -> Result<()> {
     let (planned, replace) = (approved.with_sockets(), approved.replaces());
     let committer =
         Committer { planned, replace, replaced_remotely: &BTreeSet::new(), is_single: false, may_stage: false };
-    retry_on_race(PATIENCE, || committer.prepare()).map(drop)
+    retry_on_race(RACE_TIMEOUT, || committer.prepare()).map(drop)
 }
 
 /// Retries `attempt` until `timeout` while it fails because of concurrent ruleset changes.
@@ -292,7 +292,7 @@ fn gate_opening_batch(planned: &FaultPlan, nft: &Nft) -> Result<Finalized> {
 }
 
 fn open(planned: &FaultPlan, nft: &Nft, first_batch: &Finalized) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + RACE_TIMEOUT;
     let mut done = nft.commit(first_batch);
     while done.as_ref().is_err_and(is_race) && Instant::now() < deadline {
         done = nft.commit(&gate_opening_batch(planned, nft)?);

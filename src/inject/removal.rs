@@ -9,7 +9,7 @@ use anyhow::{Context, Error, Result};
 
 use super::active::{ActiveFault, counted, expired, outline};
 use super::resume::send_answers;
-use super::transaction::PATIENCE;
+use super::transaction::RACE_TIMEOUT;
 use crate::linux::netns::NetNs;
 use crate::linux::nft::{Nft, Unanswered, is_race};
 use crate::linux::thread::at_most;
@@ -38,7 +38,7 @@ pub(crate) struct Removed {
 /// Lets all packets pass everywhere at one moment, and then deletes the tables, until the kernel shows none left. What
 /// somebody else has taken away before is not among them; what another process holds stays. What has expired goes as well.
 pub(crate) fn remove(sites: &[Site]) -> Vec<Removed> {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + RACE_TIMEOUT;
     let threads = if sites.len() > 1 { available_parallelism().map_or(1, NonZero::get) } else { 1 };
     let mut removed: Vec<_> = sites.iter().map(|_| Removed::default()).collect();
     let mut left: Vec<_> = (0..sites.len()).collect();

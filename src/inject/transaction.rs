@@ -16,7 +16,7 @@ use crate::nft::compile;
 use crate::nft::encode::Builder;
 
 /// How long to retry a transaction that races with concurrent ruleset changes.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const RACE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Starts the injection transaction, to which the caller adds the rules. Also returns the faults that it replaces.
 ///
@@ -103,7 +103,7 @@ pub(crate) fn is_active(plan: &FaultPlan, nft: &Nft) -> Result<bool> {
 
 /// Removes the plan's fault and restores `replaced`. Does nothing if the fault has since been removed or replaced.
 pub(crate) fn undo(plan: &FaultPlan, nft: &Nft, replaced: &[ActiveFault]) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + RACE_TIMEOUT;
     loop {
         let mut batch = Builder::new(plan.facts.loopback);
         batch.only_in(nft.generation()?);

@@ -158,7 +158,7 @@ fn verify_fault(
     if !fault.is_active() {
         match fault.owner {
             _ if !report.differs.is_empty() => {}
-            Some(_) => report.not_judged.push("it comes and goes, and is away just now: look again".into()),
+            Some(_) => report.not_judged.push("it is flapping and currently inactive; probe again".into()),
             None => report.differs.push("it has expired: its rules apply no more".into()),
         }
         return Ok(report);

@@ -36,7 +36,7 @@ fn validate_claim(claim: Claim, name: &str, has_observer: bool, cluster: &Cluste
     let Some(node) = cluster.members().find(|member| member.name == name) else {
         return Err(format!("{name:?} is no member of the cluster: those are {}", cluster.member_names().join(", ")));
     };
-    let can_confirm = matches!(claim, Claim::Quorum | Claim::Live) && has_located_member(cluster);
+    let can_confirm = matches!(claim, Claim::Quorum | Claim::Live) && cluster.has_located_member();
     match claim {
         _ if node.location.is_none() && !has_observer && !can_confirm => {
             Err(format!("{name} has only addresses; check it with from = NODE"))
@@ -58,14 +58,10 @@ fn validate_claim(claim: Claim, name: &str, has_observer: bool, cluster: &Cluste
 
 /// Rejects a cluster whose recovery can never be observed.
 pub(super) fn validate_recovery(cluster: &Cluster) -> Result<()> {
-    if let Some(member) = cluster.members().next().filter(|_| !has_located_member(cluster)) {
+    if let Some(member) = cluster.members().next().filter(|_| !cluster.has_located_member()) {
         bail!(Usage(format!("{} has only addresses, so its recovery cannot be checked", member.name)));
     }
     Ok(())
-}
-
-fn has_located_member(cluster: &Cluster) -> bool {
-    cluster.members().any(|member| member.location.is_some())
 }
 
 /// The nodes that a claim is about. For claims about the quorum, `all` means the voters.

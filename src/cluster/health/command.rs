@@ -1,18 +1,16 @@
 //! The quorum answer of `check = { command = ... }`.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io::{Read, Seek, Write};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use nix::sys::memfd::{MFdFlags, memfd_create};
 
 use crate::cluster::check::{QueryError, Quorum};
 use crate::cluster::node::Node;
 use crate::cluster::via::{Via, script};
-use crate::linux::child::{kill_group, wait};
+use crate::linux::child::{kill_group, unnamed_file, wait};
 use crate::linux::privilege::in_own_session;
 
 /// A remote shell prints this before the command. Without it, the failure is that of the login.
@@ -46,7 +44,7 @@ fn run(node: &Node, command: &str, timeout: Duration) -> Result<Option<ExitStatu
     if node.via().is_none() {
         in_own_session(shell.args(["-c", command]).envs(&env).current_dir(&node.directory));
     }
-    let mut login_output = File::from(memfd_create("playdead-check", MFdFlags::MFD_CLOEXEC)?);
+    let mut login_output = unnamed_file()?;
     let stdout = if node.via().is_some() { login_output.try_clone()?.into() } else { Stdio::null() };
     node.privilege()?.apply(shell.stdin(Stdio::piped()).stdout(stdout).stderr(Stdio::null()));
     let mut child = shell.spawn().context("cannot run sh")?;

@@ -47,7 +47,7 @@ impl Observer {
 /// Resolves and checks all members. Fails only if playdead itself lacks something; a member's failure is an answer.
 pub(crate) fn check_health(cluster: &Cluster, observers: &[Observer], timeout: Duration) -> Result<Snapshot> {
     let start = Instant::now();
-    if observers.is_empty() && cluster.members().all(|member| member.location.is_none()) {
+    if observers.is_empty() && !cluster.has_located_member() {
         bail!("no member can be checked: give the nodes a check and a netns, pid, container, pod, node or via");
     }
     // The leader may be a node without a check, as with Redis Sentinel. Remote ones are not worth a login.

@@ -86,9 +86,11 @@ hosts 3; nodes 3 'check = "etcd"'
 start_etcd 1 3
 start_etcd 2 3 --advertise-client-urls http://10.0.0.1:2379
 start_etcd 3 3 --advertise-client-urls http://localhost:2379 --listen-client-urls http://127.0.0.1:2379
+# A member publishes its client URL before it serves. The read makes m1 catch up.
+becomes "n1:yes/yes n2:yes/yes n3:yes/yes"
+eventually etcdctl --endpoints 10.0.0.1:2379 get key
 becomes "m1:yes/yes m2:unknown/unknown m3:peer-port/unknown" etcd://10.0.0.1:2379
 grep -q "another member" /run/health.json
-becomes "n1:yes/yes n2:yes/yes n3:yes/yes"
 nodes 3 'check = "etcd", client-port = 2397'
 ends 3 scenario 'expect.no-quorum = "all"'; says "client port 2397 refuses"
 "#,

@@ -37,12 +37,13 @@ impl Served {
             [SocketAddr::new(machine.address(engine, "holder"), 2379), format!("{OUTSIDE}:12379").parse().unwrap()];
         let (agent, client) = (machine.inside(engine, "agent"), machine.client());
         let served = Self { engine, machine, agent, client, at };
-        served.serve();
+        served.serve("etcd");
         served
     }
 
-    fn serve(&self) {
-        self.machine.start_etcd(self.engine, "etcd", "--network container:holder --rm");
+    /// Starts etcd in a new container. `name` must be unused: `kill` returns before the engine has cleaned up.
+    fn serve(&self, name: &str) {
+        self.machine.start_etcd(self.engine, name, "--network container:holder");
         self.wait();
     }
 
@@ -116,7 +117,7 @@ fn a_container_looks_dead_as_a_real_one_does(engine: &'static str) {
     served.machine.done(&format!("{engine} unpause etcd"));
     served.wait();
     let killed = served.really("kill etcd");
-    served.serve();
+    served.serve("replacement");
     let unplugged = served.watch(|| served.machine.unplug(engine, "holder"));
 
     for from in [0, 1] {

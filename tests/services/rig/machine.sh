@@ -10,6 +10,8 @@ mkdir -p /run/{lock,netns,user,docker-data,containers,image,over/etc,over/lib,wo
 mount -t overlay -o lowerdir=/etc,upperdir=/run/over/etc,workdir=/run/work/etc overlay /etc
 mount -t overlay -o lowerdir=/var/lib,upperdir=/run/over/lib,workdir=/run/work/lib overlay /var/lib
 mount -t tmpfs -o mode=755 tmpfs /home
+# Podman keeps its locks here, and parallel tests must not share them.
+mount -t tmpfs tmpfs /dev/shm
 mkdir -p /etc/containers
 cat >/etc/containers/storage.conf <<END
 [storage]

@@ -7,6 +7,7 @@ mod kind;
 mod netns_facts;
 mod partition;
 mod peer;
+mod place;
 mod request;
 mod spec;
 
@@ -24,5 +25,6 @@ pub use kind::{Connections, Direction, Kind, Loss, LossScope, OpenConnections, P
 pub use netns_facts::{BridgeReject, ControlGroup, Device, NetnsFacts};
 pub use partition::{Partition, Split};
 pub use peer::{Host, IMPLIED, Members, PeerSpec, Ports, Target, checked, is_single, list_peers, meet, named};
+pub use place::in_place;
 pub use request::{FaultRequest, Overrides, PartitionRequest, Sides, parse_prefix, same_family};
 pub use spec::{Fault, Lifetime, MARKER, Member, Meta, Name, PartitionExtent};

@@ -6,7 +6,8 @@ use std::time::Duration;
 use comfy_table::CellAlignment;
 use serde_json::{Value, json};
 
-use super::{out, shown, table};
+use super::shown::{self, HeldUntil};
+use super::{out, table};
 use crate::fault::{Edge, FlapSchedule, LatencyStats, Lifetime, list_peers, time};
 use crate::inject::{BothHits, FlapReport, Transition};
 use crate::ops::{CommittedPart, FaultHandle};
@@ -22,9 +23,9 @@ pub(super) fn subject(handle: &FaultHandle) -> String {
     }
 }
 
-pub(super) fn announcement(handle: &FaultHandle, schedule: &FlapSchedule) -> String {
+pub(super) fn announcement(handle: &FaultHandle, schedule: &FlapSchedule, end: HeldUntil) -> String {
     let (down, up) = (time::text(schedule.down), time::text(schedule.up));
-    let lifetime = format!("{down} down, {up} up, {}", shown::lifetime(Lifetime::Held));
+    let lifetime = format!("{}, {down} down, {up} up", shown::lifetime(Lifetime::Held, end));
     let line = |part: &CommittedPart| format!("flap {}\n", shown::fault_line(part.place, part.fault, &lifetime));
     handle.parts().iter().filter(|part| part.has_rules).map(line).collect()
 }

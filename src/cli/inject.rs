@@ -64,11 +64,12 @@ impl Injection<'_> {
         }
         let (partition, schedule) = (prepared.partition.clone(), prepared.flap);
         let (mut handle, mut signals) = self.commit(prepared)?;
+        let end = if command.is_some() { shown::HeldUntil::CommandExits } else { shown::HeldUntil::ProcessExits };
         let result = match &schedule {
             Some(_) if self.json => String::new(),
-            Some(schedule) => flap::announcement(&handle, schedule),
+            Some(schedule) => flap::announcement(&handle, schedule, end),
             None if self.json => out::json(&shown::injected_document(&handle, partition.as_ref())),
-            None => shown::injected_text(&handle, partition.as_ref()),
+            None => shown::injected_text(&handle, partition.as_ref(), end),
         };
         // The user cannot heal a fault that was never reported.
         let reported = out::print_beside(command.is_some(), &result).and_then(|()| {

@@ -5,35 +5,44 @@ use std::fmt::Display;
 use serde_json::{Value, json};
 
 use super::out::FORMAT;
-use crate::fault::{Fault, Lifetime, Partition, list_peers, time};
+use crate::fault::{Fault, Lifetime, Partition, in_place, list_peers, time};
 use crate::inject::FaultDocument;
 use crate::ops::{CommittedPart, FaultHandle, PlannedPart, Prepared, RemoteFault};
 
-pub(super) fn lifetime(lifetime: Lifetime) -> String {
+/// The event that ends a held fault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum HeldUntil {
+    CommandExits,
+    ProcessExits,
+}
+
+pub(super) fn lifetime(lifetime: Lifetime, end: HeldUntil) -> String {
     match lifetime {
         Lifetime::Open => "until healed".into(),
         Lifetime::Lease(lease) => format!("for {}", time::text(lease)),
-        Lifetime::Held => format!("held by process {}", std::process::id()),
+        Lifetime::Held if end == HeldUntil::CommandExits => "until the command exits".into(),
+        Lifetime::Held => format!("until process {} exits", std::process::id()),
     }
 }
 
 pub(super) fn fault_line(place: &str, fault: &Fault, lifetime: &str) -> String {
-    format!("{} {}: in {place}, {lifetime}, as {}", fault.kind.verb(), list_peers(&fault.peers), fault.name)
+    let (kind, peers) = (fault.kind.verb(), list_peers(&fault.peers));
+    format!("{kind} {peers}: active {} {lifetime} (name: {})", in_place(place), fault.name)
 }
 
-pub(super) fn injected_text(handle: &FaultHandle, partition: Option<&Partition>) -> String {
+pub(super) fn injected_text(handle: &FaultHandle, partition: Option<&Partition>, end: HeldUntil) -> String {
     let faults = handle.faults();
-    let lifetime = faults.first().map(|fault| lifetime(fault.lifetime)).unwrap_or_default();
+    let lifetime = faults.first().map(|fault| lifetime(fault.lifetime, end)).unwrap_or_default();
     let extent = match (handle.remote(), faults.len()) {
         (Some(_), 1) => "on 1 node".to_owned(),
         (Some(_), count) => format!("on {count} nodes"),
         (None, 1) => "in 1 namespace".to_owned(),
         (None, count) => format!("in {count} namespaces"),
     };
-    let extent = format!("{extent} [{}]\n", handle.accuracy());
+    let accuracy = handle.accuracy();
     if let Some(partition) = partition {
         return format!(
-            "{partition}partition {}: {lifetime}, as {}, {extent}",
+            "{partition}partition {}: active {extent} {lifetime} (name: {}) [{accuracy}]\n",
             partition.shown_groups(),
             handle.name()
         );
@@ -46,7 +55,8 @@ pub(super) fn injected_text(handle: &FaultHandle, partition: Option<&Partition>)
             part.took.as_secs_f64() * 1e3
         )
     };
-    handle.parts().iter().map(line).chain((handle.remote().is_some() && faults.len() > 1).then_some(extent)).collect()
+    let summary = (handle.remote().is_some() && faults.len() > 1).then(|| format!("active {extent} [{accuracy}]\n"));
+    handle.parts().iter().map(line).chain(summary).collect()
 }
 
 pub(super) fn injected_document(handle: &FaultHandle, partition: Option<&Partition>) -> Value {

@@ -30,12 +30,18 @@ pub(crate) fn wait_for_lab(lab: &str, made: &Made, cancelled: &AtomicBool) -> Re
         || check_from_agent(lab, (start.elapsed() / 4).clamp(Duration::from_millis(200), Duration::from_secs(2)));
     let is_done = |snapshot: &Snapshot| snapshot.is_healthy() || cancelled.load(Ordering::Relaxed);
     let snapshot = poll_health(START_TIMEOUT, check, |snapshot| is_done(snapshot) || made.check_members().is_err())?;
-    let advice = || format!("the lab {lab} is made but does not serve (`playdead lab down --lab {lab}` removes it)");
+    let advice =
+        || format!("lab {lab} was created but is not healthy (remove it with `playdead lab down --lab {lab}`)");
     made.check_members().with_context(advice)?;
     if is_done(&snapshot) {
         return Ok(made.start.elapsed());
     }
     let unhealthy = snapshot.views.iter().filter_map(|view| Some(format!("{}: {}", view.node, view.reason()?)));
     let (unhealthy, logs) = (unhealthy.collect::<Vec<_>>().join(", "), lab::log_directory(lab));
-    bail!("{}: after {} s {unhealthy}; its logs are in {}", advice(), START_TIMEOUT.as_secs(), logs.display())
+    bail!(
+        "{}: timed out after {} s: {unhealthy}; see the logs in {}",
+        advice(),
+        START_TIMEOUT.as_secs(),
+        logs.display()
+    )
 }

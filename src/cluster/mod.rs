@@ -20,7 +20,7 @@ pub(crate) use agent::{check_from_agent, wait_for_lab};
 pub(crate) use check::{Check, Live, Question, Quorum, TlsFiles};
 pub(crate) use health::{HEALTH_TIMEOUT, Observer, Role, Snapshot, answer_query, check_health, poll_health};
 pub(crate) use node::{Commands, Location, Node};
-pub(crate) use peers::{resolve_peer, socket_addresses};
+pub(crate) use peers::{resolve_peer, socket_addresses, suggest_nodes};
 pub(crate) use remote::{LOGIN_TIMEOUT, REPLY_TIMEOUT, RemoteSession};
 pub(crate) use resolve::{Cluster, OtherNames, ResolvedNode, State};
 pub(crate) use source::{EtcdCluster, Nodes, NodesFile, directory_of, in_file, is_compose, lab_nodes, parse_toml};

@@ -103,7 +103,7 @@ impl Location {
             Self::Lab(name) => {
                 Ok(NetnsTarget { label: name.replace('/', "-"), ..NetnsTarget::named(&lab::node(None, name)?.netns)? })
             }
-            Self::Via(via) => bail!("this cannot be done on another machine ({via})"),
+            Self::Via(via) => bail!("not supported on a remote node ({via})"),
         }
     }
 }
@@ -126,14 +126,14 @@ impl Node {
     /// Rejects a question that the node's check can never answer.
     pub(crate) fn require(&self, question: Question) -> Result<(), String> {
         let subject = match question {
-            Question::Quorum => "whether there is a quorum",
-            Question::Leader => "which member is the leader",
-            Question::Voter => "which members vote",
+            Question::Quorum => "a quorum",
+            Question::Leader => "the leader",
+            Question::Voter => "voting members",
         };
         if self.can_answer(question) {
             Ok(())
         } else {
-            Err(format!("the check of node {} cannot tell {subject}", self.name))
+            Err(format!("the health check of node {} cannot detect {subject}", self.name))
         }
     }
 
@@ -147,7 +147,7 @@ impl Node {
 
     pub(crate) fn require_location(&self) -> Result<&Location> {
         self.location.as_ref().with_context(|| {
-            format!("node {} has only addresses; give its netns, pid, container, pod, node or via", self.name)
+            format!("node {} has only addresses; set one of netns, pid, container, pod, node or via", self.name)
         })
     }
 
@@ -205,17 +205,17 @@ impl Node {
 pub(crate) fn by_name<'a>(nodes: &'a [Node], name: &str) -> Result<&'a Node, String> {
     nodes.iter().find(|node| node.name == name).ok_or_else(|| {
         let names: Vec<_> = nodes.iter().map(|node| node.name.as_str()).collect();
-        format!("no node is called {name:?}: the nodes are {}", names.join(", "))
+        format!("unknown node {name:?}; nodes: {}", names.join(", "))
     })
 }
 
 pub(super) fn check_name(name: &str) -> Result<(), String> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     if name.is_empty() || name.starts_with('-') || !name.chars().all(is_plain) {
-        return Err(format!("{name:?} is not a node's name: use letters, digits, '-', '_' or '.'"));
+        return Err(format!("invalid node name {name:?}; use letters, digits, '-', '_' and '.', with no leading '-'"));
     }
     if ["leader", "a-follower", "itself"].contains(&name) {
-        return Err(format!("a node cannot be called {name}: the name is reserved"));
+        return Err(format!("node name {name:?} is reserved; choose another name"));
     }
     Ok(())
 }

@@ -1,14 +1,45 @@
 //! Resolves PEER arguments to addresses, inside the namespace that uses them.
 
 use std::net::SocketAddr;
+use std::{fmt, io};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Error, Result, bail};
 
 use super::node::Node;
-use super::source::{EtcdCluster, look_up_host};
+use super::source::{EtcdCluster, lab_nodes, look_up_host};
 use crate::error::Usage;
-use crate::fault::{Host, Members, PeerSpec, Ports, Target, is_single};
+use crate::fault::{Host, Members, PeerSpec, Ports, Target, in_place, is_single};
 use crate::inject::{NetnsTarget, Selector};
+
+/// A peer name that is not a node and does not resolve as a host name.
+#[derive(Debug)]
+struct UnknownPeer {
+    name: String,
+    /// Where the name was looked up, unless that is the current namespace.
+    target: Option<String>,
+    nodes: Vec<String>,
+}
+
+impl fmt::Display for UnknownPeer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let place = self.target.as_deref().map(|label| format!(" {}", in_place(label))).unwrap_or_default();
+        if self.nodes.is_empty() {
+            write!(f, "cannot resolve host {:?}{place}; check the name or use an IP address", self.name)
+        } else {
+            write!(f, "unknown node or host {:?}{place}; nodes: {}", self.name, self.nodes.join(", "))
+        }
+    }
+}
+
+impl std::error::Error for UnknownPeer {}
+
+/// Makes an error about an unknown peer list `nodes` instead of the default lab's. Other errors are unchanged.
+pub(crate) fn suggest_nodes(mut error: Error, nodes: &[Node]) -> Error {
+    if let Some(unknown) = error.downcast_mut::<UnknownPeer>().filter(|_| !nodes.is_empty()) {
+        unknown.nodes = nodes.iter().map(|node| node.name.clone()).collect();
+    }
+    error
+}
 
 /// `as_process` makes an `etcd://` peer mean the ports of the members instead of their hosts.
 pub(crate) fn resolve_peer(target: &NetnsTarget, peer: &PeerSpec, as_process: bool) -> Result<Vec<Target>> {
@@ -16,8 +47,24 @@ pub(crate) fn resolve_peer(target: &NetnsTarget, peer: &PeerSpec, as_process: bo
         Host::Etcd { endpoint, which } => etcd_members(target, endpoint, *which, as_process),
         _ => look_up_host(&target.ns, peer),
     };
-    let preposition = if target.origin == Selector::Here { "" } else { "in " };
-    found.with_context(|| format!("{}, looked up {preposition}{}", peer.text, target.label))
+    found.map_err(|error| lookup_error(error, target, peer))
+}
+
+fn lookup_error(error: Error, target: &NetnsTarget, peer: &PeerSpec) -> Error {
+    // getaddrinfo reports a failed lookup without an errno, unlike a failure to enter the namespace.
+    let is_unresolved = error.downcast_ref::<io::Error>().is_some_and(|cause| cause.raw_os_error().is_none());
+    match &peer.host {
+        Host::Name(name) if is_unresolved => {
+            log::debug!("{error:#}");
+            Error::new(UnknownPeer {
+                name: name.clone(),
+                target: (target.origin != Selector::Here).then(|| target.label.clone()),
+                nodes: lab_nodes(None).unwrap_or_default().into_iter().map(|node| node.name).collect(),
+            })
+        }
+        _ if target.origin == Selector::Here => error.context(format!("peer {}", peer.text)),
+        _ => error.context(format!("peer {} {}", peer.text, in_place(&target.label))),
+    }
 }
 
 /// The addresses to probe. Each peer needs exactly one port.
@@ -25,14 +72,14 @@ pub(crate) fn socket_addresses(target: &NetnsTarget, peers: &[PeerSpec]) -> Resu
     let mut found = Vec::new();
     for peer in peers {
         let text = &peer.text;
-        let Some(ports) = peer.ports else { bail!(Usage(format!("{text}: a probe needs a port: write {text}:PORT"))) };
+        let Some(ports) = peer.ports else { bail!(Usage(format!("probe needs a port, e.g. {text}:PORT"))) };
         if ports.first != ports.last {
             let single = text.trim_end_matches(&format!("-{}", ports.last));
-            bail!(Usage(format!("{text}: a probe needs one port, not a range: write {single}")));
+            bail!(Usage(format!("cannot probe the port range {text}; use a single port, e.g. {single}")));
         }
         for resolved in resolve_peer(target, peer, true)? {
             if !is_single(&resolved.net) {
-                bail!(Usage(format!("{text}: a probe needs an address, not a prefix")));
+                bail!(Usage(format!("cannot probe the prefix {text}; use a single address")));
             }
             found.push(SocketAddr::new(resolved.net.addr(), ports.first));
         }
@@ -59,7 +106,7 @@ fn etcd_members(target: &NetnsTarget, contact: &str, which: Members, as_process:
             if let Some(other) = others.iter().find(|other| other.addresses.contains(address)) {
                 let ports = ports.map(|port| port.to_string()).collect::<Vec<_>>().join(" ");
                 bail!(Usage(format!(
-                    "{} has the same address, {address}, and would be cut as well: name the ports, {ports}",
+                    "blocking {address} would also block member {}; specify ports instead: {ports}",
                     other.name
                 )));
             }

@@ -48,10 +48,10 @@ impl RemoteSession {
         let program = command.get_program().to_string_lossy().into_owned();
         log::debug!("{}: starting a session with {program}", node.name);
         let mut child = spawn_for_life(command).with_context(|| format!("cannot run {program}"))?;
-        let stdout = child.stdout.take().context("no standard output")?;
+        let stdout = child.stdout.take().context("cannot open the session's stdout")?;
         let (send, replies) = channel();
         start(move || read_replies(BufReader::new(stdout), &send))?;
-        let stderr = collect(child.stderr.take().context("no standard error")?)?;
+        let stderr = collect(child.stderr.take().context("cannot open the session's stderr")?)?;
         Ok(Self { node: node.clone(), stdin: child.stdin.take(), child, replies, unanswered: 0, stderr })
     }
 
@@ -62,7 +62,7 @@ impl RemoteSession {
         if hello.protocol != PROTOCOL {
             let (own, Hello { version, protocol, .. }) = (env!("CARGO_PKG_VERSION"), hello);
             bail!(Missing(format!(
-                "the host has playdead {version} with protocol {protocol}, not {PROTOCOL}; install {own}"
+                "remote playdead {version} uses protocol {protocol}, expected {PROTOCOL}; install {own} on that host"
             )));
         }
         Ok((session, hello))
@@ -70,7 +70,7 @@ impl RemoteSession {
 
     pub(crate) fn call<T: DeserializeOwned>(&mut self, request: &impl Serialize, timeout: Duration) -> Result<T> {
         self.send(request)?;
-        self.receive(timeout)?.with_context(|| format!("no answer in {} s", timeout.as_secs()))
+        self.receive(timeout)?.with_context(|| format!("no response within {} s", timeout.as_secs()))
     }
 
     pub(crate) fn send(&mut self, request: &impl Serialize) -> Result<()> {
@@ -91,7 +91,7 @@ impl RemoteSession {
             };
             self.unanswered -= 1;
         }
-        match serde_json::from_slice(&line).context("the reply is invalid")? {
+        match serde_json::from_slice(&line).context("invalid reply from the session")? {
             Reply::Done { ok } => Ok(Some(ok)),
             Reply::Failed { error, code: 2 } => Err(Usage(error).into()),
             Reply::Failed { error, code: 4 } => Err(Missing(error).into()),
@@ -106,7 +106,7 @@ impl RemoteSession {
 
     fn exit_error(&mut self) -> Error {
         let Ok(Some(status)) = wait(&mut self.child, Instant::now() + REPLY_TIMEOUT) else {
-            return anyhow!("the remote program is not playdead");
+            return anyhow!("the remote command did not respond as a playdead session; check `via`");
         };
         poll_until(Instant::now() + EXIT_TIMEOUT, || Arc::strong_count(&self.stderr) == 1);
         let stderr = self.stderr.lock().unwrap_or_else(PoisonError::into_inner);
@@ -166,7 +166,7 @@ fn command(node: &Node) -> Result<Command> {
         Location::Local(Selector::Container(name)) => Some(format!("--container={name}")),
         Location::Local(Selector::Pod(name)) => Some(format!("--pod={name}")),
     };
-    let mut command = Command::new(std::env::current_exe().context("cannot find playdead itself")?);
+    let mut command = Command::new(std::env::current_exe().context("cannot find the playdead executable")?);
     // Ctrl-C must not end the session that is needed to heal.
     in_own_session(command.arg("session").args(option));
     Ok(command)
@@ -177,13 +177,13 @@ fn explain_exit(node: &Node, status: ExitStatus, stderr: &str) -> Error {
     let message = last_line(stderr).trim_start_matches("playdead: ");
     let message = if message.is_empty() { "no error message" } else { message };
     match status.code() {
-        Some(127) => Missing(format!("{via}no playdead is installed there")).into(),
+        Some(127) => Missing(format!("{via}playdead not found on the remote host; install it there")).into(),
         Some(4) => Missing(format!("{via}{message}")).into(),
         Some(2) => {
             let own = env!("CARGO_PKG_VERSION");
-            Missing(format!("{via}the playdead there does not support `session` ({message}): install {own}")).into()
+            Missing(format!("{via}remote playdead does not support `session` ({message}); install {own}")).into()
         }
-        Some(0) => anyhow!("{via}the connection was lost"),
+        Some(0) => anyhow!("{via}connection lost"),
         _ => anyhow!("{via}{message} ({status})"),
     }
 }

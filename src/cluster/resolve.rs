@@ -117,7 +117,7 @@ impl Cluster {
         if self.members().next().is_none() {
             let names = self.names().join(", ");
             bail!(Usage(format!(
-                "none of the nodes ({names}) is a member of the cluster: give them a check, like check = \"etcd\""
+                "no node has a health check; add one to each member, e.g. check = \"etcd\"; nodes: {names}"
             )));
         }
         Ok(())
@@ -209,7 +209,7 @@ impl Cluster {
             let (name, addresses) = (found.node.name.clone(), self.last_known_addresses(&found.node.name));
             if addresses.is_empty() {
                 found.require_running()?;
-                bail!("node {name} has no address of its own");
+                bail!("node {name} has no unique address; set `addresses` in the nodes file");
             }
             Ok(PeerSpec { host: Host::Node { name, addresses }, ..peer.clone() })
         };
@@ -217,7 +217,8 @@ impl Cluster {
     }
 
     fn cache(&self, name: &str) -> Result<MutexGuard<'_, Cache>> {
-        let index = self.nodes.iter().position(|node| node.name == name).with_context(|| format!("no node {name}"))?;
+        let index =
+            self.nodes.iter().position(|node| node.name == name).with_context(|| format!("unknown node {name:?}"))?;
         Ok(self.caches[index].lock().unwrap_or_else(PoisonError::into_inner))
     }
 

@@ -36,9 +36,9 @@ impl Via {
     /// # Errors
     /// Fails if a quote is unclosed or the program name is missing.
     pub(crate) fn new(text: &str) -> Result<Self, String> {
-        let words = shlex::split(text).ok_or_else(|| format!("{text:?} has a quote that is not closed"))?;
+        let words = shlex::split(text).ok_or_else(|| format!("unclosed quote in via {text:?}"))?;
         if words.first().is_none_or(String::is_empty) {
-            return Err(format!("{text:?} starts no program: write, for example, \"ssh HOST\""));
+            return Err("via is empty; set it to a command, e.g. \"ssh HOST\"".into());
         }
         Ok(Self { words, directory: PathBuf::from("/") })
     }

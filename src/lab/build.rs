@@ -45,14 +45,17 @@ pub(super) fn claim(layout: &Layout) -> Result<()> {
         refuse_what_is_there(layout, role)?;
     }
     let etc = nodes::etc(&layout.name, Role::Switch);
-    fs::create_dir_all(&etc).with_context(|| format!("cannot make {} (use sudo)", etc.display()))?;
-    let hosts =
-        File::options().append(true).create(true).open(etc.join("hosts")).context("cannot make a hosts file")?;
+    fs::create_dir_all(&etc).with_context(|| format!("cannot create {} (use sudo)", etc.display()))?;
+    let hosts = File::options()
+        .append(true)
+        .create(true)
+        .open(etc.join("hosts"))
+        .context("cannot create the lab's hosts file")?;
     let Ok(mut hosts) = Flock::lock(hosts, FlockArg::LockExclusiveNonblock) else {
-        bail!("another lab {} is being made", layout.name);
+        bail!("another process is creating lab {}", layout.name);
     };
-    ensure!(hosts.metadata()?.len() == 0, "another lab {} is being made", layout.name);
-    hosts.write_all(layout.hosts().as_bytes()).context("cannot write a hosts file")
+    ensure!(hosts.metadata()?.len() == 0, "another process is creating lab {}", layout.name);
+    hosts.write_all(layout.hosts().as_bytes()).context("cannot write the lab's hosts file")
 }
 
 fn refuse_what_is_there(layout: &Layout, role: Role) -> Result<()> {
@@ -61,14 +64,14 @@ fn refuse_what_is_there(layout: &Layout, role: Role) -> Result<()> {
     let named = Path::new(NAMES).join(&netns).exists();
     ensure!(
         !nodes::is_ours(lab, role),
-        "the lab {lab} is there already ({netns}{}): `playdead lab down --lab {lab}` removes it",
-        if named { "" } else { ", left over" }
+        "lab {lab} already exists ({netns}{}); remove it with `playdead lab down --lab {lab}`",
+        if named { "" } else { ", leftover files" }
     );
-    ensure!(!named, "a network namespace {netns} is there that playdead did not make: give the lab another --lab NAME");
+    ensure!(!named, "network namespace {netns} exists and was not created by playdead; use a different --lab NAME");
     let etc = nodes::etc(lab, role);
     ensure!(
         nodes::is_nobodys(lab, role),
-        "{} is there and is not playdead's: give the lab another --lab NAME",
+        "{} exists and was not created by playdead; use a different --lab NAME",
         etc.display()
     );
     Ok(())
@@ -81,14 +84,14 @@ fn refuse_what_is_there(layout: &Layout, role: Role) -> Result<()> {
 pub(super) fn build(layout: &Layout, cancelled: &AtomicBool) -> Result<()> {
     for role in layout.roles() {
         ensure!(!cancelled.load(Ordering::Relaxed), "interrupted");
-        make_node(layout, role).with_context(|| format!("cannot make the node {role}"))?;
+        make_node(layout, role).with_context(|| format!("cannot create node {role}"))?;
     }
     let switch = Node::of(layout, Role::Switch).namespace()?;
     let bridge = RouteSocket::open(&switch)?;
     bridge.add_bridge(BRIDGE)?;
     for role in layout.roles() {
         ensure!(!cancelled.load(Ordering::Relaxed), "interrupted");
-        wire(layout, role, &switch, &bridge).with_context(|| format!("cannot plug in the node {role}"))?;
+        wire(layout, role, &switch, &bridge).with_context(|| format!("cannot connect node {role} to the switch"))?;
     }
     if layout.routed { wire_agent_to_router(layout) } else { Ok(()) }
 }
@@ -96,7 +99,7 @@ pub(super) fn build(layout: &Layout, cancelled: &AtomicBool) -> Result<()> {
 /// The mark is made before the namespace, so that whatever is made can be known and removed.
 fn make_node(layout: &Layout, role: Role) -> Result<()> {
     let etc = nodes::etc(&layout.name, role);
-    fs::create_dir_all(&etc).with_context(|| format!("cannot make {}", etc.display()))?;
+    fs::create_dir_all(&etc).with_context(|| format!("cannot create {}", etc.display()))?;
     let hosts = etc.join("hosts");
     fs::write(&hosts, layout.hosts()).with_context(|| format!("cannot write {}", hosts.display()))?;
     let ns = NetNs::create(&Node::of(layout, role).netns)?;

@@ -38,7 +38,7 @@ pub fn down(lab: &str, purge: bool) -> Result<Removed> {
         errors.push(format!("{error:#}"));
         None
     });
-    ensure!(errors.is_empty(), anyhow!("cannot remove all of the lab {lab}: {}", errors.join("; ")));
+    ensure!(errors.is_empty(), anyhow!("cannot fully remove lab {lab}: {}", errors.join("; ")));
     Ok(Removed { nodes: nodes.into_iter().map(|node| node.name).collect(), logs })
 }
 
@@ -67,7 +67,7 @@ fn remove_unmarked(lab: &str) -> Result<()> {
 fn remove_files(lab: &str, purge: bool) -> Result<Option<PathBuf>> {
     let directory = log_directory(lab);
     let removed = if purge { gone(fs::remove_dir_all(&directory)) } else { keep_logs(&directory) };
-    removed.with_context(|| format!("cannot clear {}", directory.display()))?;
+    removed.with_context(|| format!("cannot clean up {}", directory.display()))?;
     Ok(directory.is_dir().then_some(directory))
 }
 

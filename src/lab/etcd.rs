@@ -36,7 +36,7 @@ pub(super) fn find(program: Option<&Path>) -> Result<PathBuf> {
     }
     let path = std::env::var_os("PATH").unwrap_or_default();
     let found = std::env::split_paths(&path).map(|directory| directory.join("etcd")).find(|program| program.is_file());
-    found.context("etcd is not installed: install the Debian package etcd-server")
+    found.context("etcd not found in PATH; install it (Debian package: etcd-server)")
 }
 
 /// Whether etcd takes the flags: it looks at all of them before it prints its version.
@@ -48,8 +48,8 @@ pub(super) fn check_flags(program: &Path, flags: &[String]) -> Result<()> {
     etcd.arg(NO_FSYNC).args(flags).arg("--version").env_clear().envs(environment()).stdin(Stdio::null());
     let output = etcd.output().with_context(|| format!("cannot run {}", program.display()))?;
     let said = String::from_utf8_lossy(&output.stderr);
-    let why = said.lines().next().unwrap_or("it does not say why");
-    ensure!(output.status.success(), "etcd does not take these flags: {why}");
+    let why = said.lines().next().unwrap_or("no error message");
+    ensure!(output.status.success(), "etcd rejected the flags: {why}");
     Ok(())
 }
 
@@ -89,9 +89,9 @@ pub(super) fn prepare(
 ) -> Result<()> {
     let directory = node.directory();
     if directory.exists() {
-        fs::remove_dir_all(&directory).with_context(|| format!("cannot clear {}", directory.display()))?;
+        fs::remove_dir_all(&directory).with_context(|| format!("cannot remove {}", directory.display()))?;
     }
-    fs::create_dir_all(&directory).with_context(|| format!("cannot make {}", directory.display()))?;
+    fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
     let words = [vec![program.display().to_string()], flags(layout, node, heartbeat), more.to_vec()].concat();
     let file = directory.join("command");
     fs::write(&file, words.join("\n") + "\n").with_context(|| format!("cannot write {}", file.display()))
@@ -126,7 +126,7 @@ pub(super) fn spawn(node: &Node) -> Result<Process> {
     let file = node.directory().join("command");
     let command = fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
     let mut words = command.lines().filter(|word| !word.is_empty());
-    let log = File::options().append(true).create(true).open(node.log()).context("cannot open its log")?;
+    let log = File::options().append(true).create(true).open(node.log()).context("cannot open the etcd log")?;
     let program = words.next().with_context(|| format!("{} is empty", file.display()))?;
     let mut etcd = Command::new(program);
     etcd.args(words).env_clear().envs(environment());
@@ -155,7 +155,7 @@ pub(super) fn running(node: &Node) -> Result<Option<Process>> {
 pub fn start(node: &Node) -> Result<u32> {
     ensure_etcd(node)?;
     if let Some(process) = running(node)? {
-        bail!("etcd on {} runs already as process {}", node.name, process.pid);
+        bail!("etcd is already running on {} (pid {})", node.name, process.pid);
     }
     let (ns, process) = (node.namespace()?, spawn(node)?);
     // By the kernel's own list: no rule in the namespace can get in the way.
@@ -166,7 +166,7 @@ pub fn start(node: &Node) -> Result<u32> {
     }
     ensure!(
         is_done,
-        "etcd on {} runs as process {}, but does not listen to its peers after {} s; its log: {}",
+        "etcd on {} (pid {}) did not open its peer port within {} s; see {}",
         node.name,
         process.pid,
         STARTING.as_secs(),
@@ -211,7 +211,7 @@ pub fn resume(node: &Node) -> Result<u32> {
 fn signal(node: &Node, signals: &[Signal], wait: impl FnOnce(&Process) -> Result<()>) -> Result<u32> {
     ensure_etcd(node)?;
     let process = running(node)?.with_context(|| {
-        format!("etcd on {} does not run: `playdead lab start {}/{}` starts it", node.name, node.lab, node.name)
+        format!("etcd is not running on {}; start it with `playdead lab start {}/{}`", node.name, node.lab, node.name)
     })?;
     signals.iter().try_for_each(|signal| process.signal(*signal))?;
     wait(&process)?;
@@ -219,14 +219,14 @@ fn signal(node: &Node, signals: &[Signal], wait: impl FnOnce(&Process) -> Result
 }
 
 fn ensure_etcd(node: &Node) -> Result<()> {
-    ensure!(matches!(node.role, Role::Etcd(_)), "no etcd belongs on {}: it is for the etcd nodes", node.name);
+    ensure!(matches!(node.role, Role::Etcd(_)), "node {} does not run etcd; choose an etcd node", node.name);
     Ok(())
 }
 
 /// The error for a member that ended by itself, with the last that it said.
 pub(super) fn ended(node: &Node) -> anyhow::Error {
     let log = fs::read_to_string(node.log()).unwrap_or_default();
-    anyhow!("etcd on {} has ended; the last of its log {}: {}", node.name, node.log().display(), last_line(&log))
+    anyhow!("etcd on {} exited; last line of {}: {}", node.name, node.log().display(), last_line(&log))
 }
 
 #[cfg(test)]

@@ -40,14 +40,14 @@ pub(super) fn ports(lab: &str) -> Result<Vec<(String, bool)>> {
 
 fn switch_socket(node: &Node) -> Result<RouteSocket> {
     if node.role == Role::Switch {
-        bail!("the switch has no cable of its own: unplug the nodes");
+        bail!("cannot plug or unplug the switch; choose another node");
     }
     if !ports(&node.lab)?.iter().any(|(name, _)| *name == node.name) {
-        bail!("{} is not plugged into the switch but into the router: unplug the router", node.name);
+        bail!("node {} is connected to the router, not the switch; plug or unplug the router instead", node.name);
     }
     RouteSocket::open(&NetNs::named(&netns_name(&node.lab, Role::Switch))?)
 }
 
 fn why(node: &Node) -> String {
-    format!("at the switch of the lab {}", node.lab)
+    format!("cannot configure the switch of lab {}", node.lab)
 }

@@ -94,11 +94,11 @@ pub fn choose(lab: Option<&str>) -> Result<String> {
     let all = labs();
     match lab {
         Some(name) if all.iter().any(|lab| lab == name) => Ok(name.to_owned()),
-        Some(name) => bail!("no lab is named {name}: `playdead lab up --lab {name}` makes it"),
+        Some(name) => bail!("no lab named {name}; create it with `playdead lab up --lab {name}`"),
         None => unnamed(&all)?.map(str::to_owned).ok_or_else(|| {
             anyhow!(
-                "no lab is up: `playdead lab up` makes one; or name your own nodes by --nodes FILE, with lines such as \
-                 `nodes.a.netns = \"NAME\"`, `nodes.b.container = \"NAME\"`, `nodes.c.via = \"ssh HOST\"`"
+                "no lab is running; run `playdead lab up`, or pass --nodes FILE with lines such as \
+                 `nodes.a.netns = \"NAME\"`, `nodes.b.container = \"NAME\"` or `nodes.c.via = \"ssh HOST\"`"
             )
         }),
     }
@@ -118,7 +118,7 @@ pub fn find(lab: Option<&str>, node: &str) -> Result<Option<Node>> {
     let all = labs();
     let lab = match lab {
         Some(lab) => Some(lab),
-        None => unnamed(&all).map_err(|error| error.context(format!("cannot tell which {name} is meant")))?,
+        None => unnamed(&all).map_err(|error| error.context(format!("node {name} is ambiguous")))?,
     };
     Ok(lab.and_then(|lab| nodes(lab).into_iter().find(|node| node.role == role)))
 }
@@ -136,7 +136,7 @@ pub fn node(lab: Option<&str>, name: &str) -> Result<Node> {
         None => (choose(lab)?, name),
     };
     let names: Vec<_> = nodes(&lab).into_iter().map(|node| node.name).collect();
-    bail!("the lab {lab} has no node {name:?}: it has {}", names.join(", "))
+    bail!("unknown node {name:?} in lab {lab}; nodes: {}", names.join(", "))
 }
 
 fn unnamed(all: &[String]) -> Result<Option<&str>> {
@@ -144,10 +144,7 @@ fn unnamed(all: &[String]) -> Result<Option<&str>> {
         [] => Ok(None),
         _ if all.iter().any(|lab| lab == DEFAULT_NAME) => Ok(Some(DEFAULT_NAME)),
         [only] => Ok(Some(only)),
-        several => bail!(
-            "several labs are up, none named {DEFAULT_NAME}: write LAB/NODE or give --lab: {}",
-            several.join(", ")
-        ),
+        several => bail!("several labs are running ({}); use --lab or LAB/NODE", several.join(", ")),
     }
 }
 

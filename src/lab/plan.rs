@@ -113,7 +113,7 @@ impl Layout {
     /// When the name or the number of members is bad.
     pub fn new(name: &str, members: u8, routed: bool) -> Result<Self> {
         check_name(name)?;
-        ensure!((1..=MOST_MEMBERS).contains(&members), "a lab has 1 to {MOST_MEMBERS} etcd members, not {members}");
+        ensure!((1..=MOST_MEMBERS).contains(&members), "a lab needs 1 to {MOST_MEMBERS} etcd members, got {members}");
         Ok(Self { name: name.to_owned(), members, routed })
     }
 
@@ -179,7 +179,7 @@ pub fn check_name(name: &str) -> Result<()> {
     let good = |c: char| c.is_ascii_alphanumeric() || c == '-';
     ensure!(
         (1..=LONGEST_NAME).contains(&name.len()) && name.chars().all(good) && !name.starts_with('-'),
-        "{name:?} is not a lab's name: give 1 to {LONGEST_NAME} letters, digits and dashes, no dash in front"
+        "invalid lab name {name:?}; use 1 to {LONGEST_NAME} letters, digits and dashes, with no leading dash"
     );
     Ok(())
 }
@@ -233,7 +233,7 @@ mod tests {
         let long = "x".repeat(33);
         for name in ["", "-a", "a b", "a/b", "..", "ä", "a\nb", &long] {
             let error = Layout::new(name, 3, false).unwrap_err().to_string();
-            assert!(error.contains("is not a lab's name") && error.lines().count() == 1, "{error}");
+            assert!(error.contains("invalid lab name") && error.lines().count() == 1, "{error}");
         }
         for members in [0, 10] {
             assert!(Layout::new("lab", members, false).is_err());

@@ -94,7 +94,7 @@ impl Process {
     /// When it has not after `patience`.
     pub(super) fn wait_for_end(&self, patience: Duration) -> Result<()> {
         let ended = wait_until(patience, || self.has_ended());
-        ensure!(ended, "process {} has not ended after {} s", self.pid, patience.as_secs());
+        ensure!(ended, "process {} did not exit within {} s", self.pid, patience.as_secs());
         Ok(())
     }
 
@@ -104,7 +104,7 @@ impl Process {
     /// When it is not after `patience`, or has ended.
     pub(super) fn wait_for_stop(&self, stopped: bool, patience: Duration) -> Result<()> {
         let so = wait_until(patience, || self.is_stopped() == stopped || !self.is_alive());
-        ensure!(so && self.is_alive(), "process {} did not {}", self.pid, if stopped { "stop" } else { "go on" });
+        ensure!(so && self.is_alive(), "process {} did not {}", self.pid, if stopped { "stop" } else { "resume" });
         Ok(())
     }
 }
@@ -135,6 +135,6 @@ pub(super) fn kill_all(ns: &NetNs) -> Result<()> {
         }
     });
     last?;
-    ensure!(empty, "a killed process has not ended after {} s", DYING.as_secs());
+    ensure!(empty, "a process is still running {} s after SIGKILL", DYING.as_secs());
     Ok(())
 }

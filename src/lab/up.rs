@@ -79,7 +79,7 @@ impl Made {
 fn undo(layout: &Layout, error: &Error, purge: bool) -> Error {
     let lab = &layout.name;
     match down::down(lab, purge) {
-        Ok(_) => anyhow!("cannot make the lab {lab}, what was made is removed again: {error:#}"),
-        Err(left) => anyhow!("cannot make the lab {lab}: {error:#}; {left:#}: `playdead lab down --lab {lab}`"),
+        Ok(_) => anyhow!("cannot create lab {lab} (rolled back): {error:#}"),
+        Err(left) => anyhow!("cannot create lab {lab}: {error:#}; {left:#}; run `playdead lab down --lab {lab}`"),
     }
 }

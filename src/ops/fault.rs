@@ -5,7 +5,7 @@ use anyhow::Result;
 use super::prepared::{Plans, Prepared};
 use super::remote;
 use super::targets::Targets;
-use crate::cluster::{Cluster, resolve_peer};
+use crate::cluster::{Cluster, resolve_peer, suggest_nodes};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, PeerSpec};
 use crate::inject::{NetnsTarget, PlanOptions, Sockets, plan_fault};
@@ -29,7 +29,10 @@ pub(crate) fn prepare_fault(
         Targets::Local(targets) => {
             // A flap runs on its own thread, and two threads cannot share a netlink socket.
             let sockets = if options.flap.is_some() { &mut Sockets::default() } else { sockets };
-            let resolve = |target: &NetnsTarget, peer: &PeerSpec| resolve_peer(target, peer, request.kind.needs_port());
+            let resolve = |target: &NetnsTarget, peer: &PeerSpec| {
+                resolve_peer(target, peer, request.kind.needs_port())
+                    .map_err(|error| suggest_nodes(error, cluster.nodes()))
+            };
             Plans::Local(plan_fault(targets, &request, options, sockets, resolve)?)
         }
     };

@@ -10,7 +10,7 @@ use super::remote::RemoteFault;
 use super::stale::moved_peers;
 use crate::cluster::Cluster;
 use crate::error::NotRunning;
-use crate::fault::{Fault, Lifetime, Name};
+use crate::fault::{Fault, Lifetime, Name, in_place};
 use crate::inject::{Closed, FlapReport, LocalFault, LocalPart, Packets};
 
 /// Dropping the handle leaves the fault to its lifetime.
@@ -209,7 +209,7 @@ impl FaultHandle {
         }
         restarts.extend(self.faults().iter().flat_map(|fault| moved_peers(cluster, &fault.peers)));
         let started = self.left_out.iter().filter(|node| cluster.target(node).is_ok());
-        restarts.extend(started.map(|node| format!("node {node} has started, and is not partitioned")));
+        restarts.extend(started.map(|node| format!("node {node} started after the partition and is not part of it")));
         self.early_ends.extend(restarts);
         notes
     }
@@ -244,9 +244,9 @@ impl FaultHandle {
                 Ok(None) if self.is_over => {}
                 Ok(None) if self.remote().is_some() => {
                     healed.was_lost = self.lease_end.is_none();
-                    healed.early_ends.push(format!("it was removed from {place}, or contact with that node was lost"));
+                    healed.early_ends.push(format!("the rules on {place} were removed, or the connection was lost"));
                 }
-                Ok(None) => healed.early_ends.push(format!("another process removed it from {place}")),
+                Ok(None) => healed.early_ends.push(format!("another process removed the rules {}", in_place(&place))),
                 Ok(packets) => healed.packets = Packets::sum([healed.packets, packets]),
                 Err(error) => healed.errors.push(error),
             }

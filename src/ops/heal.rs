@@ -55,9 +55,9 @@ pub(crate) fn heal(scope: Scope, request: &HealRequest) -> Result<HealReport> {
     for UnknownName { name, others_active } in report.unknown.iter().filter(|_| !request.among_others) {
         report.is_incomplete |= others_active;
         report.notes.push(if *others_active {
-            format!("no fault is called {name}, but others are active: see playdead status")
+            format!("no fault named {name}, but other faults are active; see `playdead status`")
         } else {
-            format!("no fault is called {name}: never applied, expired, or removed, for example by `systemctl reload nftables`")
+            format!("no fault named {name}; it may have expired or been removed, e.g. by `systemctl reload nftables`")
         });
     }
     Ok(report)
@@ -103,17 +103,17 @@ fn elsewhere_notes(elsewhere: &[(Selector, ActiveFault)]) -> Vec<String> {
     }
     let mut notes = Vec::new();
     for (name, origins) in by_name.iter().take(MAX_LISTED) {
-        let (verb, option) = match origins[..] {
-            [Selector::Pid(pid)] => ("was", format!("--pid {pid}")),
-            [Selector::NetNs(netns)] => ("was", format!("--netns {netns}")),
-            _ => ("were", "--everywhere".into()),
+        let option = match origins[..] {
+            [Selector::Pid(pid)] => format!("--pid {pid}"),
+            [Selector::NetNs(netns)] => format!("--netns {netns}"),
+            _ => "--everywhere".into(),
         };
         let places = origins.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        notes.push(format!("{name} is active in {places}, which {verb} left alone: `playdead heal {name} {option}`"));
+        notes.push(format!("{name} is still active in {places}; run `playdead heal {name} {option}`"));
     }
     if by_name.len() > MAX_LISTED {
         let more = by_name.len() - MAX_LISTED;
-        notes.push(format!("and {more} more elsewhere: `playdead heal --everywhere` heals the faults of all users"));
+        notes.push(format!("{more} more in other namespaces; `playdead heal --everywhere` heals all users' faults"));
     }
     notes
 }

@@ -27,7 +27,7 @@ pub(crate) fn prepare_partition(
             Ok(()) => local.push(node),
             Err(error) if is_required(&node, &request.sides, &candidates) => return Err(error),
             Err(error) => {
-                notes.push(format!("left out: {error:#}"));
+                notes.push(format!("excluded from the partition: {error:#}"));
                 absent.push(node.node.name);
             }
         }

@@ -121,5 +121,5 @@ impl Plans {
 }
 
 fn no_start_time() -> Usage {
-    Usage("nodes on other machines already commit at the same time: leave --at out".into())
+    Usage("--at is not supported with remote nodes; their commits are already synchronized".into())
 }

@@ -8,7 +8,7 @@ use super::request::RenewRequest;
 use super::status::remote_status;
 use super::targets::{Scope, Targets};
 use crate::cluster::LOGIN_TIMEOUT;
-use crate::fault::Name;
+use crate::fault::{Name, in_place};
 use crate::inject;
 
 #[derive(Serialize, Deserialize)]
@@ -42,11 +42,9 @@ pub(crate) fn renew(scope: Scope, request: &RenewRequest) -> Result<RenewReport>
     }
     report.places = inject::renew(&scope.survey()?.check()?, name, request.lease)?;
     if report.places.is_empty() {
-        bail!("no fault is called {name} here or in the lab: see playdead status, and name its place");
+        bail!("no fault named {name}; see `playdead status`, and select the target that has the fault");
     }
     let missed = required.iter().find(|place| !report.places.contains(place));
-    report
-        .errors
-        .extend(missed.map(|place| anyhow!("no fault is called {name} in {place}, so it was not renewed there")));
+    report.errors.extend(missed.map(|place| anyhow!("cannot renew {name} {}: no such fault", in_place(place))));
     Ok(report)
 }

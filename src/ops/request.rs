@@ -34,7 +34,11 @@ impl Default for HealRequest {
 /// An empty list is probably an accident, and would heal everything.
 fn not_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
     let names = Vec::deserialize(deserializer)?;
-    if names.is_empty() { Err(D::Error::custom("an empty list of names: leave it out to mean all")) } else { Ok(names) }
+    if names.is_empty() {
+        Err(D::Error::custom("the list of names is empty; omit it to heal all faults"))
+    } else {
+        Ok(names)
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]

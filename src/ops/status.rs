@@ -52,7 +52,7 @@ impl FaultStatus {
     /// Warns about devices that were added after the fault.
     pub(crate) fn late_note(&self) -> Option<String> {
         let late = (!self.late_devices.is_empty()).then(|| self.late_devices.join(", "))?;
-        Some(format!("{late} appeared after the fault; inject the fault again to make it exact there"))
+        Some(format!("{late} appeared after the fault was injected; inject it again to cover new interfaces fully"))
     }
 }
 
@@ -107,7 +107,10 @@ impl StatusReport {
         let has_one =
             |node: &&Node| self.faults.iter().any(|status| status.fault.place == node.name && is_wanted(&status.fault));
         let nodes: Vec<_> = queried.iter().filter(has_one).cloned().collect();
-        anyhow::ensure!(!nodes.is_empty() || !self.errors.is_empty(), "no node has such a fault: see playdead status");
+        anyhow::ensure!(
+            !nodes.is_empty() || !self.errors.is_empty(),
+            "no matching fault on any node; see `playdead status`"
+        );
         Ok(nodes)
     }
 }

@@ -74,11 +74,11 @@ impl Targets {
 
 pub(super) fn not_remote(feature: &str, nodes: &[Node]) -> Usage {
     let via = nodes.iter().find_map(Node::via).map(ToString::to_string).unwrap_or_default();
-    Usage(format!("{feature} cannot be done on another machine ({via}): run playdead there"))
+    Usage(format!("{feature} is not supported on a remote node ({via}); run playdead on that host"))
 }
 
 pub(super) fn only<T>(targets: Vec<T>, feature: &str) -> Result<T> {
-    let [only] = targets.try_into().map_err(|_| Usage(format!("{feature} works in one namespace: name one")))?;
+    let [only] = targets.try_into().map_err(|_| Usage(format!("{feature} needs exactly one target")))?;
     Ok(only)
 }
 
@@ -112,7 +112,9 @@ impl Scope {
 
     pub(super) fn namespaces(self) -> Result<Box<dyn Iterator<Item = Result<NetnsTarget>>>> {
         Ok(match self {
-            Self::Named(targets) | Self::AllNodes(targets) => Box::new(targets.into_local("this")?.into_iter().map(Ok)),
+            Self::Named(targets) | Self::AllNodes(targets) => {
+                Box::new(targets.into_local("this operation")?.into_iter().map(Ok))
+            }
             Self::Nearby => Box::new(nearby()?.into_iter().map(Ok)),
             Self::Everywhere => Box::new(everywhere()?),
         })

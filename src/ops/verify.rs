@@ -10,11 +10,11 @@ use super::remote::{Operation, call_all};
 use super::request::ProbeRequest;
 use super::status::{FaultStatus, describe, remote_status};
 use super::targets::{Scope, not_remote};
-use crate::cluster::{Cluster, Node, resolve_peer};
+use crate::cluster::{Cluster, Node, resolve_peer, suggest_nodes};
 use crate::error::Usage;
 use crate::fault::observation::Probe;
 use crate::fault::signature::Expect;
-use crate::fault::{Connections, Direction, Kind, PeerSpec, Proto, Target, is_single, named};
+use crate::fault::{Connections, Direction, Kind, PeerSpec, Proto, Target, in_place, is_single, named};
 use crate::inject::{
     ActiveFault, BothHits, NetnsTarget, Surveyed, faults_of, is_met, not_affected, overlap_note, read,
 };
@@ -28,6 +28,7 @@ const DISCARD_PORT: u16 = 9;
 const MAX_ADDRESSES: usize = 8;
 
 /// Reported when no packet arrived for the fault to drop. In a partition, the peer never receives the probe.
+/// Part of the remote protocol: `judge_partitions` compares this text with the replies of other hosts.
 const NO_INBOUND_PACKET: &str = "no probe packet matched its rules: the peer sent none, as it may not hear this side \
                        either: probe all nodes of a partition at once";
 
@@ -111,16 +112,17 @@ fn verify_local(
     request: &ProbeRequest,
 ) -> Result<Vec<FaultVerdict>> {
     if let Some(name) = request.fault.iter().find(|name| !faults_of(all).any(|(_, fault)| fault.name == **name)) {
-        bail!("no fault called {name} is active there (playdead status lists those that are)");
+        bail!("no active fault named {name}; see `playdead status`");
     }
     if faults_of(all).next().is_none() {
-        bail!("no fault is active there: name a PEER to look at");
+        bail!("no active faults to verify; specify a PEER to test connectivity");
     }
     let before = describe(cluster, all);
     let mut reports = Vec::new();
     for ((surveyed, fault), status) in faults_of(all).zip(&before) {
         if request.fault.is_empty() || request.fault.contains(&fault.name) {
-            reports.push(verify_fault(surveyed, fault, status, from, request)?);
+            let verdict = verify_fault(surveyed, fault, status, from, request);
+            reports.push(verdict.map_err(|error| suggest_nodes(error, cluster.nodes()))?);
         }
     }
     let mut after = Vec::new();
@@ -158,15 +160,14 @@ fn verify_fault(
     if !fault.is_active() {
         match fault.owner {
             _ if !report.differs.is_empty() => {}
-            Some(_) => report.not_judged.push("it is flapping and currently inactive; probe again".into()),
-            None => report.differs.push("it has expired: its rules apply no more".into()),
+            Some(_) => report.not_judged.push("the fault is flapping and currently inactive; probe again".into()),
+            None => report.differs.push("the fault has expired".into()),
         }
         return Ok(report);
     }
     report.notes.extend(status.late_note());
     if fault.separates_processes() {
-        let reason = "it separates processes of one namespace, and a probe comes from none of them: `playdead quorum` \
-                   tells who has a quorum";
+        let reason = "a probe cannot verify a partition between processes in one namespace; use `playdead quorum`";
         report.not_judged.push(reason.into());
         return Ok(report);
     }
@@ -205,21 +206,21 @@ fn verify_fault(
 fn expected(fault: &ActiveFault) -> Result<(Expect, Vec<Probe>), &'static str> {
     let (kind, direction, proto) = (fault.meta.kind, fault.meta.direction, fault.meta.proto);
     if fault.meta.connections == Connections::Open {
-        return Err("one look cannot judge connections that were open before: see its counters");
+        return Err("a probe cannot verify a fault on existing connections; check the packet counters");
     }
     let expect = match (kind, direction) {
-        (Kind::Lossy(_), _) => return Err("one look cannot judge a share of lost packets: see its counters"),
+        (Kind::Lossy(_), _) => return Err("a probe cannot verify a loss rate; check the packet counters"),
         (Kind::DeadHost, _) => Expect::DeadHost,
         (Kind::Hush, Direction::Both | Direction::From) => Expect::Hush,
         (Kind::HungProcess(_), Direction::Both | Direction::From) => Expect::HungProcess,
         (Kind::DeadProcess(_), Direction::Both) => Expect::DeadProcess,
         (Kind::Unreachable(code), Direction::Both) => Expect::Unreachable(Some(code)),
         (Kind::Rebooted, Direction::Both) => {
-            return Err("one look cannot judge connections that were open before: see its counters");
+            return Err("a probe cannot verify a fault on existing connections; check the packet counters");
         }
         (Kind::Hush | Kind::HungProcess(_), Direction::To)
         | (Kind::DeadProcess(_) | Kind::Unreachable(_) | Kind::Rebooted, Direction::To | Direction::From) => {
-            return Err("one look cannot judge one direction of this kind: see its counters");
+            return Err("a probe cannot verify a one-way fault of this kind; check the packet counters");
         }
     };
     // A dead or unreachable host behaves the same on every port. A running host does not.
@@ -235,7 +236,7 @@ fn expected(fault: &ActiveFault) -> Result<(Expect, Vec<Probe>), &'static str> {
     };
     let probes: Vec<_> = Probe::USUAL.into_iter().filter(applies).collect();
     if probes.is_empty() {
-        Err("one look cannot judge it without a port: see its counters")
+        Err("a probe needs a port to verify this fault; check the packet counters")
     } else {
         Ok((expect, probes))
     }
@@ -254,16 +255,16 @@ fn targets(
     let single = |peer: &&Target| is_single(&peer.net);
     for prefix in peers.iter().filter(|peer| !single(peer)) {
         let name = &fault.name;
-        report.not_judged.push(format!("{prefix} is a prefix: name an address of it: probe ADDR:PORT --fault {name}"));
+        report
+            .not_judged
+            .push(format!("cannot probe the prefix {prefix}; run `playdead probe ADDR:PORT --fault {name}`"));
     }
     let address =
         |peer: &Target| SocketAddr::new(peer.net.addr(), peer.ports.map_or(DISCARD_PORT, |ports| ports.first));
     let mut targets: Vec<_> = peers.iter().filter(single).map(address).collect();
     targets.dedup();
     if !is_named && targets.len() > MAX_ADDRESSES {
-        report
-            .notes
-            .push(format!("{MAX_ADDRESSES} of {} addresses were looked at: name others as PEER", targets.len()));
+        report.notes.push(format!("probed {MAX_ADDRESSES} of {} addresses; pass the others as PEER", targets.len()));
         targets.truncate(MAX_ADDRESSES);
     }
     Ok(targets)
@@ -278,7 +279,7 @@ fn selected_peers(surveyed: &Surveyed, fault: &ActiveFault, specs: &[PeerSpec]) 
             peer.meets(&target) && target.ports.is_none_or(|own| peer.names(target.net.addr(), own.first))
         };
         let Some(peer) = fault.peers.iter().find(covers_target) else {
-            return Err(Usage(format!("{target} is no peer of {}", fault.name)).into());
+            return Err(Usage(format!("{target} is not a peer of fault {}", fault.name)).into());
         };
         target.ports = target.ports.or(peer.ports);
         named.push(target);
@@ -297,26 +298,28 @@ fn verifiable_targets(
 ) -> Result<Vec<SocketAddr>> {
     let (mut usable, is_other_namespace) = (Vec::new(), from.ns.id()? != place.ns.id()?);
     for target in targets {
-        let label = &from.label;
+        let source = in_place(&from.label);
         let reason = match source_address(&from.ns, *target)? {
             // In another namespace, a loopback address refers to a different host.
             _ if is_other_namespace && target.ip().is_loopback() => {
                 if targets.iter().any(|other| !other.ip().is_loopback()) {
                     continue;
                 }
-                format!("{} is only reached in {}", target.ip(), place.label)
+                format!("{} is reachable only {}", target.ip(), in_place(&place.label))
             }
-            None => format!("{label} has no route to {}", target.ip()),
-            Some(own) if own == target.ip() && !own.is_loopback() => format!("{label} is {} itself", target.ip()),
+            None => format!("no route to {} {source}", target.ip()),
+            Some(own) if own == target.ip() && !own.is_loopback() => {
+                format!("{} is a local address {source}", target.ip())
+            }
             Some(own) if !fault.with.is_empty() && !fault.with.iter().any(|with| with.contains(&own)) => {
-                format!("it is not about what {label} ({own}) sends to {}", target.ip())
+                format!("the fault does not match traffic from {own} ({source}) to {}", target.ip())
             }
             Some(_) => {
                 usable.push(*target);
                 continue;
             }
         };
-        report.not_judged.push(format!("{reason}: name a place to look from by --from"));
+        report.not_judged.push(format!("{reason}; use --from to probe from another namespace"));
     }
     Ok(usable)
 }
@@ -325,17 +328,17 @@ fn verifiable_targets(
 /// because it matches only connections opened before the fault.
 fn count_hits(surveyed: &Surveyed, fault: &ActiveFault, report: &mut FaultVerdict) -> Result<()> {
     let Some(after) = read(&surveyed.nft)?.into_iter().find(|after| after.name == fault.name) else {
-        report.differs.push("it was healed during the look".into());
+        report.differs.push("the fault was healed during the probe".into());
         return Ok(());
     };
     if !after.is_active() {
-        report.differs.push("it expired during the look".into());
+        report.differs.push("the fault expired during the probe".into());
     }
     let (to, from) = (after.to.since(fault.to), after.from.since(fault.from));
     if to.packets + from.packets == 0 {
         match fault.meta.direction {
             Direction::From => report.not_judged.push(NO_INBOUND_PACKET.into()),
-            _ => report.differs.push("no probe packet matched its rules".into()),
+            _ => report.differs.push("no probe packet matched the fault's rules".into()),
         }
     }
     report.hits_of_look = Some(BothHits { to, from });

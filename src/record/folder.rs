@@ -117,17 +117,17 @@ fn directory(base: impl AsFd + Copy, path: &Path) -> nix::Result<File> {
 /// An empty directory of the calling thread's user.
 fn make_empty(path: &Path) -> Result<File> {
     let open = match directory(AT_FDCWD, path) {
-        Err(Errno::ELOOP) => bail!("a link is on the way, and none is followed: name the directory that it leads to"),
-        Err(Errno::ENOTDIR) => bail!("{} is not a directory: give a new one for the record", path.display()),
+        Err(Errno::ELOOP) => bail!("the path contains a symbolic link; pass the real path to --out"),
+        Err(Errno::ENOTDIR) => bail!("{} is not a directory; pass a new directory to --out", path.display()),
         open => open?,
     };
     let own = setfsuid(Uid::from_raw(u32::MAX));
     if open.metadata()?.uid() != own.as_raw() {
-        bail!("it is another user's: give a new directory for the record");
+        bail!("the directory belongs to another user; pass a new directory to --out");
     }
     if Dir::from_fd(open.try_clone()?.into())?.iter().flatten().any(|entry| ![c".", c".."].contains(&entry.file_name()))
     {
-        bail!("it is not empty: give a new directory for the record");
+        bail!("the directory is not empty; pass a new directory to --out");
     }
     open.set_permissions(Permissions::from_mode(0o700))?;
     Ok(open)

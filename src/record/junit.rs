@@ -24,7 +24,7 @@ pub(super) fn junit(story: &Story, outputs: &HashMap<String, Arc<str>>) -> Resul
     };
     for step in &story.steps {
         let status = match step.failed {
-            _ if step.end.is_none() => status(Outcome::Interrupted, "it has not ended"),
+            _ if step.end.is_none() => status(Outcome::Interrupted, "the step did not finish"),
             None => TestCaseStatus::success(),
             Some(why) => status(Outcome::Unmet, why),
         };

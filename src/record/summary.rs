@@ -16,12 +16,16 @@ pub(super) fn summary(story: &Story) -> String {
         text.push_str(if index == 0 { "\n" } else { "" });
         let _ = writeln!(text, "- **{}**", cell(failed));
     }
-    text.push_str(&table("", "| step | at | took | what | result |\n| ---: | ---: | ---: | --- | --- |", steps(story)));
-    let head = "| name | nodes | fault | from | lasted | packets met, in all places |\n\
+    text.push_str(&table(
+        "",
+        "| step | start | duration | action | result |\n| ---: | ---: | ---: | --- | --- |",
+        steps(story),
+    ));
+    let head = "| name | nodes | fault | start | duration | packets matched (all namespaces) |\n\
                 | --- | --- | --- | ---: | ---: | --- |";
     text.push_str(&table("## Faults\n\n", head, faults(story)));
     text.push_str(&table("## Leaders\n\n", "| since | leader | term |\n| ---: | --- | ---: |", leaders(story)));
-    let head = "| member | seen from | with quorum | live, no quorum seen | silent | unknown |\n\
+    let head = "| member | checked from | with quorum | live, no quorum seen | silent | unknown |\n\
                 | --- | --- | ---: | ---: | ---: | ---: |";
     text + &table("## Members\n\n", head, members(story))
 }
@@ -64,12 +68,12 @@ fn faults(story: &Story) -> Vec<[String; 6]> {
     for fault in &story.faults {
         let this = Some((fault.step, fault.name));
         let met = match fault.packets {
-            _ if counted == this => "(the same)".into(),
-            Some([to, from]) => format!("{to} to it, {from} from it"),
+            _ if counted == this => "(included above)".into(),
+            Some([to, from]) => format!("{to} to peer, {from} from peer"),
             None => "?".into(),
         };
         counted = this;
-        let lasted = if fault.end > story.end { "to the end".into() } else { seconds(fault.end - fault.begin) };
+        let lasted = if fault.end > story.end { "until the end".into() } else { seconds(fault.end - fault.begin) };
         let (name, text) = (fault.name.to_owned(), fault.text.to_owned());
         rows.push([name, fault.nodes.join(", "), text, seconds(fault.begin), lasted, met]);
     }
@@ -79,7 +83,7 @@ fn faults(story: &Story) -> Vec<[String; 6]> {
 fn leaders(story: &Story) -> Vec<[String; 3]> {
     let row = |leader: &super::story::Leader| {
         let term = leader.term.map_or_else(String::new, |term| term.to_string());
-        [seconds(leader.since), leader.node.unwrap_or("nobody").to_owned(), term]
+        [seconds(leader.since), leader.node.unwrap_or("none").to_owned(), term]
     };
     story.leaders.iter().map(row).collect()
 }
@@ -120,6 +124,6 @@ mod tests {
             at(3.0, "1.2.2", healed(7)),
         ]));
         let met: Vec<_> = text.lines().filter_map(|line| line.strip_prefix("| x |")?.rsplit(" | ").next()).collect();
-        assert_eq!(met, ["5 to it, 0 from it |", "(the same) |", "7 to it, 0 from it |"]);
+        assert_eq!(met, ["5 to peer, 0 from peer |", "(included above) |", "7 to peer, 0 from peer |"]);
     }
 }

@@ -124,7 +124,7 @@ impl Record {
         let (first, mut end) = (length.saturating_sub(MOST_OUTPUT), Vec::new());
         let mut from = printed;
         let _ = from.seek(SeekFrom::Start(first)).and_then(|_| from.take(MOST_OUTPUT).read_to_end(&mut end));
-        let cut = if first > 0 { format!("[the first {first} bytes are only in {name}]\n") } else { String::new() };
+        let cut = if first > 0 { format!("[first {first} bytes omitted; see {name}]\n") } else { String::new() };
         let text = (cut + &String::from_utf8_lossy(&end)).into();
         self.lock().outputs.insert(step.to_owned(), text);
         name
@@ -134,7 +134,7 @@ impl Record {
     pub(crate) fn copy(&self, name: &str, mut from: &File, first: u64) {
         match from.seek(SeekFrom::Start(first)).and_then(|_| from.metadata()) {
             Ok(now) => self.put(name, &mut from.take(now.len().saturating_sub(first))),
-            Err(error) => self.lock().keep(&Error::from(error).context(format!("cannot read what becomes {name}"))),
+            Err(error) => self.lock().keep(&Error::from(error).context(format!("cannot copy data to {name}"))),
         }
     }
 
@@ -164,7 +164,7 @@ impl Record {
     pub(crate) fn finish(&self) -> Result<()> {
         self.make_views();
         let failed = self.lock().failed.join("; ");
-        if failed.is_empty() { Ok(()) } else { Err(anyhow!("the record is not whole: {failed}")) }
+        if failed.is_empty() { Ok(()) } else { Err(anyhow!("the record is incomplete: {failed}")) }
     }
 
     fn make_views(&self) {

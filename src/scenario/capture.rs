@@ -25,7 +25,7 @@ pub(crate) fn check() -> Result<()> {
     match Command::new("tcpdump").arg("--version").output() {
         Ok(_) => Ok(()),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            Err(Missing("--pcap needs tcpdump: install the package tcpdump".into()).into())
+            Err(Missing("--pcap needs tcpdump; install the tcpdump package".into()).into())
         }
         Err(error) => Err(error).context("cannot run tcpdump"),
     }
@@ -35,11 +35,13 @@ pub(crate) fn check() -> Result<()> {
 pub(super) fn start(context: &ScenarioContext, record: &Record, guard: &Guard) -> Result<Vec<Job>> {
     let targets = context.running_targets()?;
     let nodes = targets.iter().map(|target| &target.label);
-    nodes.map(|node| capture(context, record, guard, node).with_context(|| format!("capture on {node}"))).collect()
+    nodes
+        .map(|node| capture(context, record, guard, node).with_context(|| format!("cannot capture packets on {node}")))
+        .collect()
 }
 
 fn capture(context: &ScenarioContext, record: &Record, guard: &Guard, node: &str) -> Result<Job> {
-    let create = |end: &str| record.create(&format!("pcap/{node}.{end}"))?.context("a capture needs --out");
+    let create = |end: &str| record.create(&format!("pcap/{node}.{end}"))?.context("--pcap needs --out");
     let (file, said): (File, File) = (create("pcap")?, create("log")?);
     // There may be no other user here to become. (Elsewhere tcpdump 4.99.4 of Ubuntu 24.04 dies of it.)
     let user = if Rights::read()?.first_user_namespace { "" } else { "-Z root" };
@@ -55,7 +57,7 @@ fn capture(context: &ScenarioContext, record: &Record, guard: &Guard, node: &str
     let listens = || read_all(&said).contains("listening on");
     poll_until(tcpdump.started + STARTING, || listens() || !matches!(tcpdump.has_ended(), Ok(false)));
     if !listens() {
-        bail!("tcpdump does not listen; it said: {}", last_line(&read_all(&said)));
+        bail!("tcpdump failed to start: {}", last_line(&read_all(&said)));
     }
     Ok(tcpdump)
 }
@@ -83,7 +85,7 @@ impl Logs {
                     record.copy(&format!("logs/{}.log", node.name), &log, from);
                 }
                 Err(error) => {
-                    let text = format!("the log of {} is not copied: {}: {error:#}", node.name, path.display());
+                    let text = format!("cannot copy the log of node {}: {}: {error:#}", node.name, path.display());
                     record.add(Event::Note { text });
                 }
             }

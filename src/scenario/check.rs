@@ -12,7 +12,7 @@ use super::file::{Action, Inject, Names, Pick, Test, Verb};
 use super::plan::PlannedStep;
 use super::prepare::Part;
 use super::request::{Injection, Then};
-use crate::cluster::{Question, Role, socket_addresses};
+use crate::cluster::{Question, Role, socket_addresses, suggest_nodes};
 use crate::error::{Missing, Usage, is_of};
 use crate::fault::{Host, Partition};
 use crate::inject::Sockets;
@@ -120,14 +120,14 @@ impl Checker<'_> {
         }
         let known: Vec<_> = self.faults.iter().map(String::as_str).collect();
         let known = if known.is_empty() { "none".into() } else { known.join(", ") };
-        bail!(Usage(format!("no step before this one makes a fault called {name:?}; they make: {known}")))
+        bail!(Usage(format!("unknown fault {name:?}; faults in earlier steps: {known}")))
     }
 
     fn act_on_nodes(&self, names: &Names, verb: Verb) -> Result<()> {
         let nodes = self.context.expand_all(names);
         for (index, node) in nodes.iter().enumerate() {
             if nodes[..index].contains(node) {
-                bail!(Usage(format!("{node} is named twice")));
+                bail!(Usage(format!("node {node} is listed twice")));
             }
             let results = self.candidates(node)?.into_iter().map(|candidate| self.act_on_node(&candidate, verb));
             results.reduce(|first, next| next.or(first)).transpose()?;
@@ -137,7 +137,7 @@ impl Checker<'_> {
 
     fn act_on_node(&self, node: &str, verb: Verb) -> Result<()> {
         if !self.context.is_node(node) {
-            bail!("no node is called {node:?}: the nodes are {}", self.context.cluster.names().join(", "));
+            bail!("unknown node {node:?}; nodes: {}", self.context.cluster.names().join(", "));
         }
         self.context.action(node, verb)?;
         verb.undone_by().map(|undo| self.context.action(node, undo)).transpose().map(drop)
@@ -152,10 +152,10 @@ impl Checker<'_> {
     fn probe(&self, arguments: &str, must_expect: bool) -> Result<()> {
         let (step, target) = self.context.prepare_probe(arguments)?;
         if must_expect && step.expect.is_none() {
-            bail!(Usage("say what is expected: --expect KIND or --expect alive".into()));
+            bail!(Usage("a probe condition needs --expect KIND or --expect alive".into()));
         }
         let fixed: Vec<_> = step.peers.into_iter().filter(|peer| !matches!(peer.host, Host::Etcd { .. })).collect();
-        socket_addresses(&target, &fixed).map(drop)
+        socket_addresses(&target, &fixed).map(drop).map_err(|error| suggest_nodes(error, self.context.cluster.nodes()))
     }
 
     fn test(&self, test: &Test) -> Result<()> {

@@ -34,22 +34,22 @@ fn validate_claim(claim: Claim, name: &str, has_observer: bool, cluster: &Cluste
         return Ok(());
     }
     let Some(node) = cluster.members().find(|member| member.name == name) else {
-        return Err(format!("{name:?} is no member of the cluster: those are {}", cluster.member_names().join(", ")));
+        return Err(format!("{name:?} is not a cluster member; members: {}", cluster.member_names().join(", ")));
     };
     let can_confirm = matches!(claim, Claim::Quorum | Claim::Live) && cluster.has_located_member();
     match claim {
         _ if node.location.is_none() && !has_observer && !can_confirm => {
-            Err(format!("{name} has only addresses; check it with from = NODE"))
+            Err(format!("node {name} has only addresses; set from = \"NODE\" to check it from another node"))
         }
         Claim::Quorum | Claim::NoQuorum => node.require(Question::Quorum),
         Claim::Live | Claim::NotLive if node.client_port.is_none() => {
-            Err(format!("{name} has no client-port, so its liveness cannot be checked"))
+            Err(format!("cannot check `live`: node {name} has no client-port"))
         }
         Claim::Able | Claim::NotAble if has_observer => {
-            Err("able is checked from each member's own namespace: leave out from".into())
+            Err("`able` is always checked from the member's own namespace; remove `from`".into())
         }
         Claim::Able | Claim::NotAble => match cluster.members().find(|member| member.peer_port.is_none()) {
-            Some(member) => Err(format!("{} has no peer-port, so able cannot be checked", member.name)),
+            Some(member) => Err(format!("cannot check `able`: node {} has no peer-port", member.name)),
             None => Ok(()),
         },
         Claim::Live | Claim::NotLive | Claim::Leader | Claim::NotLeader => Ok(()),
@@ -59,7 +59,7 @@ fn validate_claim(claim: Claim, name: &str, has_observer: bool, cluster: &Cluste
 /// Rejects a cluster whose recovery can never be observed.
 pub(super) fn validate_recovery(cluster: &Cluster) -> Result<()> {
     if let Some(member) = cluster.members().next().filter(|_| !cluster.has_located_member()) {
-        bail!(Usage(format!("{} has only addresses, so its recovery cannot be checked", member.name)));
+        bail!(Usage(format!("cannot check recovery: node {} has only addresses", member.name)));
     }
     Ok(())
 }
@@ -79,13 +79,13 @@ pub(super) fn unmet(test: &ClusterTest, cluster: &Cluster, snapshot: &Snapshot, 
     for (claim, names) in &test.claims {
         let names = subjects(*claim, names, cluster, |member| snapshot.is_voter(&member.name));
         match claim {
-            _ if names.is_empty() => unmet.push("no member is a voter".into()),
+            _ if names.is_empty() => unmet.push("the cluster has no voting members".into()),
             Claim::Leader | Claim::NotLeader => {
                 unmet.extend(judge_leader(*claim == Claim::Leader, &names, cluster, snapshot));
             }
             _ => unmet.extend(names.iter().filter_map(|name| match snapshot.view(name, from) {
                 Some(view) => judge(*claim, view),
-                None => Some(format!("{name} is not a member that can be checked from there")),
+                None => Some(format!("no health check result for node {name}")),
             })),
         }
     }
@@ -93,7 +93,7 @@ pub(super) fn unmet(test: &ClusterTest, cluster: &Cluster, snapshot: &Snapshot, 
         let voters = snapshot.views.iter().filter(|view| view.is_voter());
         let mut problems: Vec<_> = voters.filter_map(|view| judge(Claim::Quorum, view)).collect();
         if problems.is_empty() && !snapshot.is_healthy() {
-            problems.push("no member is a voter".into());
+            problems.push("the cluster has no voting members".into());
         }
         problems.extend(missing_leader(cluster, snapshot));
         unmet.extend(steady.observe(snapshot, problems, duration));
@@ -146,7 +146,7 @@ fn judge_leader(must_be_among: bool, names: &[String], cluster: &Cluster, snapsh
     let has_id = |name: &String| snapshot.views.iter().any(|view| view.node == *name && view.answer.id.is_some());
     let is_address = leader.parse::<SocketAddr>().is_ok();
     if cluster.node(leader).is_err() && (is_address || !names.iter().all(has_id)) {
-        return Some(format!("cannot tell which node the leader {leader} is"));
+        return Some(format!("leader {leader} is not a known node"));
     }
     (names.iter().any(|name| name == leader) != must_be_among).then(|| format!("the leader is {leader}"))
 }
@@ -170,7 +170,7 @@ impl Steady {
         }
         match self.since.filter(|_| self.leadership == leadership).map(|since| since.elapsed()) {
             Some(lasted) if lasted >= duration => Vec::new(),
-            Some(lasted) => vec![format!("steady for {:.2} s only", lasted.as_secs_f64())],
+            Some(lasted) => vec![format!("steady for only {:.2} s", lasted.as_secs_f64())],
             None => {
                 (self.since, self.leadership) = (Some(Instant::now()), leadership);
                 vec!["not steady yet".into()]

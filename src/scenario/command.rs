@@ -34,7 +34,7 @@ impl StepCommand {
         node: Option<&str>,
         is_shown: bool,
     ) -> Result<Self> {
-        let writer = unnamed_file().context("no room for its output")?;
+        let writer = unnamed_file().context("cannot create a temporary file for the command's output")?;
         // Reopen the file to get a separate offset, so that reading does not move the command's write position.
         let (output, script) = (reopen(&writer)?, context.script(command, node)?);
         let ns = if script.via.is_none() { Some(context.with_node_names(node)?) } else { None };
@@ -85,16 +85,14 @@ impl StepCommand {
     /// Checks the exit code and output against the expectations in `run`.
     pub(super) fn judge(&self, run: &Run) -> Verdict {
         let last_line = self.last_line();
-        let last_line = if last_line.is_empty() { last_line } else { format!(", it said: {last_line}") };
+        let last_line = if last_line.is_empty() { last_line } else { format!("; output: {last_line}") };
         let exit = run.exit.unwrap_or(0);
         match self.job.exit {
-            None => Err(format!("not ended after {:.1} s{last_line}", self.job.started.elapsed().as_secs_f64())),
-            Some(code) if code != exit && !run.any_exit => {
-                Err(format!("exit code {code} instead of {exit}{last_line}"))
-            }
+            None => Err(format!("still running after {:.1} s{last_line}", self.job.started.elapsed().as_secs_f64())),
+            Some(code) if code != exit && !run.any_exit => Err(format!("exit code {code}, expected {exit}{last_line}")),
             Some(code) => match &run.output {
                 Some(wanted) if !self.read_output().contains(wanted) => {
-                    Err(format!("its output has no {wanted:?}{last_line}"))
+                    Err(format!("output does not contain {wanted:?}{last_line}"))
                 }
                 _ => Ok(format!("exit code {code}{last_line}")),
             },
@@ -128,12 +126,14 @@ impl Runner<'_> {
                 if command.job.exit != Some(0)
                     || !(self.context.is_node(&last_line) || last_line.parse::<IpAddr>().is_ok())
                 {
-                    bail!("the command must print the name of a node or an address; it said: {last_line:?}");
+                    bail!(
+                        "the pick command must exit with 0 and print a node name or IP address; output: {last_line:?}"
+                    );
                 }
                 last_line
             }
             (None, [chosen]) => self.node(chosen)?,
-            (None, _) => bail!("nothing was drawn"),
+            (None, _) => bail!("pick has no value to choose"),
         };
         self.picked.insert(pick.name.clone(), value.clone());
         self.record.add(Event::Picked { name: pick.name.clone(), value });

@@ -127,7 +127,7 @@ impl ScenarioContext {
         if let Err(error) = std::fs::DirBuilder::new().mode(0o700).create(&self.work) {
             // An existing directory does not belong to this run, so the guard must not remove it.
             guard.done(&remove)?;
-            return Err(error).with_context(|| format!("cannot make {}", self.work.display()));
+            return Err(error).with_context(|| format!("cannot create {}", self.work.display()));
         }
         let user = self.privilege.user().map(|user| (user.uid.as_raw(), user.gid.as_raw()));
         Ok(user.map_or(Ok(()), |(uid, gid)| chown(&self.work, Some(uid), Some(gid)))?)
@@ -200,7 +200,7 @@ impl ScenarioContext {
     /// Builds the script and environment for a step command that runs on `node`, or locally if that is `None`.
     pub(super) fn script(&self, command: &str, node: Option<&str>) -> Result<Script> {
         if command.contains('\0') {
-            bail!(Usage("a command has a zero byte".into()));
+            bail!(Usage("the command contains a NUL byte".into()));
         }
         let node = node.and_then(|name| self.node(name));
         let via = node.and_then(Node::via).cloned();
@@ -233,14 +233,14 @@ impl ScenarioContext {
         if let Some(node) = own.and_then(lab_name).or(self.lab.as_ref().map(|lab| format!("{lab}/{name}"))) {
             let has_etcd = lab::node(None, &node)?.role.is_etcd();
             if !has_etcd && !matches!(verb, Verb::Plug | Verb::Unplug) {
-                bail!("{name} has no etcd to {}: only its cable can be pulled (unplug, plug)", verb.name());
+                bail!("cannot {} node {name}: it does not run etcd and supports only unplug and plug", verb.name());
             }
             return Ok(CleanupAction::Lab(node, verb));
         }
         let file =
             self.cluster.node(name)?.file.as_ref().map(|file| format!(" in {}", file.display())).unwrap_or_default();
         let verb = verb.name();
-        bail!("node {name} has no {verb} command: give [nodes.{name}.commands] {verb} = \"...\"{file}")
+        bail!("node {name} has no {verb} command; set nodes.{name}.commands.{verb}{file}")
     }
 
     /// Lists the actions needed to restore lab nodes that are paused, unplugged or dead.

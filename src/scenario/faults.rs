@@ -104,11 +104,11 @@ impl<'a> Faults<'a> {
                     .healed
                     .iter()
                     .rfind(|(healed, _)| healed == name)
-                    .with_context(|| format!("no fault is or was called {name}"))?
+                    .with_context(|| format!("no fault named {name} has been injected"))?
                     .1
             }
         };
-        packets.with_context(|| format!("{name} was removed, so its counters are unknown"))
+        packets.with_context(|| format!("cannot read the packet counters of {name}: the fault was removed"))
     }
 
     /// Called after each step, because a node may have stopped again by the time the fault is healed.
@@ -158,8 +158,8 @@ impl<'a> Faults<'a> {
 fn hit_failures(name: &str, healed: &HealedFault) -> Vec<String> {
     let mut reasons: Vec<_> = healed.early_ends.iter().map(|reason| format!("{name} ended early: {reason}")).collect();
     match healed.packets {
-        Some(packets) if packets.total() == 0 => reasons.push(format!("{name} matched no packet")),
-        None if reasons.is_empty() => reasons.push(format!("the counters of {name} are unknown")),
+        Some(packets) if packets.total() == 0 => reasons.push(format!("{name} matched no packets")),
+        None if reasons.is_empty() => reasons.push(format!("cannot read the packet counters of {name}")),
         _ => {}
     }
     reasons

@@ -1,4 +1,4 @@
-//! A scenario as its author wrote it in TOML. Its fields are documented in `docs/scenarios.md`.
+//! A scenario as its author wrote it in TOML. Its fields are documented in `docs/scenario-file.md`.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -308,7 +308,7 @@ pub(crate) enum Claim {
 pub(crate) struct Names(pub(crate) Vec<String>);
 
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "a name or a list of names")]
+#[serde(untagged, expecting = "expected a name or a list of names")]
 enum OneOrMore {
     One(String),
     More(Vec<String>),
@@ -337,7 +337,7 @@ impl Names {
 }
 
 /// What would be passed over in silence.
-const EMPTY: &str = "an empty list does nothing: put something in it, or leave it out";
+const EMPTY: &str = "the list must not be empty";
 
 /// A list with something in it.
 fn some<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
@@ -383,7 +383,7 @@ impl TryFrom<String> for Sleep {
         let (least, most) = text.split_once("..").unwrap_or((&text, &text));
         let (least, most) = (time::pause(least)?, time::pause(most)?);
         if least > most {
-            return Err(format!("{text:?} runs backwards: write the shorter time first"));
+            return Err(format!("invalid range {text:?}; put the shorter duration first"));
         }
         Ok(Self { least, most })
     }
@@ -391,7 +391,11 @@ impl TryFrom<String> for Sleep {
 
 fn some_time<'de, D: Deserializer<'de>>(from: D) -> Result<Time, D::Error> {
     let time = Time::deserialize(from)?;
-    if time.0.is_zero() { Err(D::Error::custom("no time at all: write 100ms, say")) } else { Ok(time) }
+    if time.0.is_zero() {
+        Err(D::Error::custom("the duration must be greater than zero, e.g. 100ms"))
+    } else {
+        Ok(time)
+    }
 }
 
 /// What the kernel takes for the name of a variable (environ(7)).
@@ -400,9 +404,9 @@ fn variables<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, Stri
     let is_none = |name: &&String| name.is_empty() || name.contains(['=', '\0']);
     match all.keys().find(is_none) {
         Some(name) => {
-            Err(D::Error::custom(format!("{name:?} is no name of a variable: it has no '=' and is not empty")))
+            Err(D::Error::custom(format!("invalid variable name {name:?}: must not be empty or contain '=' or NUL")))
         }
-        None if all.values().any(|value| value.contains('\0')) => Err(D::Error::custom("a value has a zero byte")),
+        None if all.values().any(|value| value.contains('\0')) => Err(D::Error::custom("a value contains a NUL byte")),
         None => Ok(all),
     }
 }
@@ -474,13 +478,13 @@ impl TryFrom<Raw> for Step {
             _ => false,
         };
         match (given.next(), given.count()) {
-            (Some((key, action)), 0) if lasts.is_some() && !is_undone(&action) => {
-                Err(format!("{key} has no `for`: only a fault, kill, stop, pause and unplug are undone after a time"))
-            }
-            (Some(_), 0) if lasts == Some(Duration::ZERO) => Err("for: no time at all: write 100ms, say".into()),
+            (Some((key, action)), 0) if lasts.is_some() && !is_undone(&action) => Err(format!(
+                "`for` is not valid with {key}, only with fault, flap, partition, kill, stop, pause, unplug"
+            )),
+            (Some(_), 0) if lasts == Some(Duration::ZERO) => Err("`for` must be greater than zero, e.g. 100ms".into()),
             (Some((key, action)), 0) => Ok(Self { at, name: raw.name, lasts, while_running: false, key, action }),
-            (None, _) => Err(format!("a step that does nothing: give one of {keys}")),
-            (Some(_), more) => Err(format!("a step does one thing, and this one does {}: make them steps", more + 1)),
+            (None, _) => Err(format!("the step has no action; set one of {keys}")),
+            (Some(_), more) => Err(format!("the step has {} actions; use one step per action", more + 1)),
         }
     }
 }
@@ -526,7 +530,7 @@ impl TryFrom<RawCondition> for Condition {
         let claims: Vec<_> = claims.into_iter().filter_map(|(claim, names)| Some((claim, names?))).collect();
         let asks_cluster = !claims.is_empty() || raw.steady.is_some();
         let misplaced = [
-            (raw.from.is_some() && !asks_cluster, "from", "what the members answer (quorum, live, ...)"),
+            (raw.from.is_some() && !asks_cluster, "from", "a cluster condition, such as quorum or live"),
             (raw.command.is_none() && raw.node.is_some(), "node", "command"),
             (raw.command.is_none() && raw.exit.is_some(), "exit", "command"),
             (raw.command.is_none() && raw.output.is_some(), "output", "command"),
@@ -534,7 +538,7 @@ impl TryFrom<RawCondition> for Condition {
             (raw.hits.is_none() && raw.at_most.is_some(), "at-most", "hits"),
         ];
         if let Some((_, field, other)) = misplaced.iter().find(|(wrong, ..)| *wrong) {
-            return Err(format!("{field} belongs to {other}, which is not given"));
+            return Err(format!("`{field}` needs {other}"));
         }
         let run = |command| Run { node: raw.node, exit: raw.exit, output: raw.output, ..Run::new(command) };
         let steady = raw.steady.map(|time| time.0);
@@ -549,12 +553,12 @@ impl TryFrom<RawCondition> for Condition {
         let mut tests = tests.into_iter().flatten();
         match (tests.next(), tests.next()) {
             (Some(test), None) => Ok(Self { test, within: raw.within.map(|time| time.0) }),
-            (None, _) => Err("nothing to look at: give quorum, no-quorum, able, not-able, live, not-live, leader, \
-                              not-leader or steady, or one of probe, command and hits"
+            (None, _) => Err("the condition is empty; set quorum, no-quorum, able, not-able, live, not-live, leader, \
+                              not-leader, steady, probe, command or hits"
                 .into()),
-            (Some(_), _) => Err("probe, command, hits and what the members answer are looked at in steps of their \
-                                 own: make them several"
-                .into()),
+            (Some(_), _) => {
+                Err("probe, command, hits and cluster conditions cannot be combined; use separate steps".into())
+            }
         }
     }
 }
@@ -604,12 +608,12 @@ mod tests {
     fn what_is_wrong_is_told_with_line_and_field() {
         for (text, start, what) in [
             ("[[steps]]\nkill = \"a\"\n[[steps]]\nfault = 3", "4: steps[1].fault: ", "expected a string"),
-            ("[[steps]]\nsleep = \"5\"", "2: steps[0].sleep: ", "is not a duration"),
-            ("[[steps]]\nsleep = \"1s\"\nheal = \"x\"", "1: steps[0]: ", "does 2"),
-            ("[[steps]]\nname = \"x\"", "1: steps[0]: ", "does nothing"),
+            ("[[steps]]\nsleep = \"5\"", "2: steps[0].sleep: ", "invalid duration"),
+            ("[[steps]]\nsleep = \"1s\"\nheal = \"x\"", "1: steps[0]: ", "has 2 actions"),
+            ("[[steps]]\nname = \"x\"", "1: steps[0]: ", "has no action"),
             ("[[steps]]\nfautl = \"x\"", "2: steps[0].fautl: ", "unknown field `fautl`"),
-            ("[[steps]]\nexpect = { exit = 3, quorum = \"all\" }", "2: steps[0].expect: ", "belongs to command"),
-            ("[[steps]]\nwait = { within = \"3s\" }", "2: steps[0].wait: ", "nothing to look at"),
+            ("[[steps]]\nexpect = { exit = 3, quorum = \"all\" }", "2: steps[0].expect: ", "`exit` needs command"),
+            ("[[steps]]\nwait = { within = \"3s\" }", "2: steps[0].wait: ", "the condition is empty"),
             (
                 "[[steps]]\nrepeat.times = 2\n[[steps.repeat.steps]]\nkill = 3",
                 "4: steps[0].repeat.steps[0].kill: ",
@@ -619,9 +623,17 @@ mod tests {
             ("", "1: ", "missing field `steps`"),
             ("\nsteps = []", "2: steps: ", "empty"),
             ("[[steps]]\nkill = []", "2: steps[0].kill: ", "empty"),
-            ("[[steps]]\nkill = \"a\"\nfor = \"0s\"", "1: steps[0]: ", "no time"),
-            ("telemetry = { every = \"0s\" }\nsteps = [{ sleep = \"1s\" }]", "1: telemetry.every: ", "no time"),
-            ("telemetry = { patience = \"0s\" }\nsteps = [{ sleep = \"1s\" }]", "1: telemetry.patience: ", "no time"),
+            ("[[steps]]\nkill = \"a\"\nfor = \"0s\"", "1: steps[0]: ", "greater than zero"),
+            (
+                "telemetry = { every = \"0s\" }\nsteps = [{ sleep = \"1s\" }]",
+                "1: telemetry.every: ",
+                "greater than zero",
+            ),
+            (
+                "telemetry = { patience = \"0s\" }\nsteps = [{ sleep = \"1s\" }]",
+                "1: telemetry.patience: ",
+                "greater than zero",
+            ),
             ("env = { \"a=b\" = \"c\" }\nsteps = [{ sleep = \"1s\" }]", "1: env: ", "variable"),
             ("[[steps]]\nwait.quorum = []", "2: steps[0].wait.quorum: ", "empty"),
             ("[[steps]]\nrestart = { nodes = [], ready = \"live\" }", "2: steps[0].restart.nodes: ", "empty"),

@@ -87,9 +87,9 @@ struct Helper {
 impl Guard {
     /// The helper gets its own process group, so that Ctrl-C does not reach it.
     pub(super) fn start() -> Result<Self> {
-        let mut helper = Command::new(std::env::current_exe().context("cannot find playdead itself")?);
+        let mut helper = Command::new(std::env::current_exe().context("cannot find the playdead executable")?);
         helper.arg("guard").process_group(0).stdin(Stdio::piped()).stdout(Stdio::null());
-        let mut child = helper.spawn().context("cannot start playdead's own helper")?;
+        let mut child = helper.spawn().context("cannot start the cleanup process")?;
         Ok(Self(Arc::new(Mutex::new(Helper { pipe: child.stdin.take(), child, pending: Vec::new() }))))
     }
 
@@ -117,8 +117,8 @@ impl Guard {
     fn send(&self, message: Message) -> Result<()> {
         let (mut helper, line) = (self.lock(), serde_json::to_string(&message)? + "\n");
         message.apply(&mut helper.pending);
-        let pipe = helper.pipe.as_mut().context("playdead's own helper is gone")?;
-        pipe.write_all(line.as_bytes()).context("playdead's own helper is gone")
+        let pipe = helper.pipe.as_mut().context("the cleanup process has exited")?;
+        pipe.write_all(line.as_bytes()).context("the cleanup process has exited")
     }
 }
 

@@ -29,8 +29,8 @@ impl Script {
         let reason = match job.wait(NODE_COMMAND_TIMEOUT, cancel)? {
             Some(0) => return Ok(()),
             Some(code) => format!("failed with exit code {code}"),
-            None if cancel.is_cancelled() => "did not end at a signal and was killed".into(),
-            None => format!("did not end in {} s and was killed", NODE_COMMAND_TIMEOUT.as_secs()),
+            None if cancel.is_cancelled() => "was killed because the run was interrupted".into(),
+            None => format!("timed out after {} s and was killed", NODE_COMMAND_TIMEOUT.as_secs()),
         };
         bail!("`{}` {reason}", self.command)
     }
@@ -60,12 +60,12 @@ impl Job {
         } else {
             let mut shell = Command::new("sh");
             in_own_session(shell.current_dir(&script.directory).envs(&script.env));
-            let command = shlex::try_quote(&script.command).context("a command has a zero byte")?;
+            let command = shlex::try_quote(&script.command).context("the command contains a NUL byte")?;
             (shell, format!("exec sh -c {command} </dev/null\n"))
         };
         Privilege::of_caller_if(script.as_caller)?.apply(shell.stdin(Stdio::piped()));
         let mut child = spawn(&mut shell).context("cannot run sh")?;
-        let mut stdin = child.stdin.take().context("no standard input")?;
+        let mut stdin = child.stdin.take().context("cannot open the command's stdin")?;
         let (guard, started) = (guard.cloned(), Instant::now());
         if let Some(guard) = &guard {
             guard.add(CleanupAction::End(child.id()))?;

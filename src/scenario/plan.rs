@@ -87,11 +87,11 @@ impl Planner<'_> {
     fn step(&mut self, step: &Step, id: &str, line: usize, path: &str, outermost: bool) -> Result<(), String> {
         if let Some(at) = step.at {
             if !outermost {
-                return Err(".at: a time counts from the start of the scenario: inside a block use sleep".into());
+                return Err(".at: not allowed inside repeat or one-of; use sleep".into());
             }
             if at < self.earliest {
                 let earliest = self.earliest;
-                return Err(format!(".at: the steps before this one take until {earliest:?} at least"));
+                return Err(format!(".at: too early; the previous steps take at least {earliest:?}"));
             }
             self.earliest = at;
         }
@@ -103,7 +103,9 @@ impl Planner<'_> {
                 Ok(())
             }
             Action::OneOf(branches) => {
-                let Some(drawn) = self.draw(branches.len()) else { return Err(".one-of: it is empty".into()) };
+                let Some(drawn) = self.draw(branches.len()) else {
+                    return Err(".one-of: the list must not be empty".into());
+                };
                 let inner = format!("{path}.one-of[{drawn}].steps");
                 self.block(&branches[drawn].steps, &format!("{id}.{}.", drawn + 1), &inner, false)
             }
@@ -113,7 +115,7 @@ impl Planner<'_> {
 
     fn plain(&mut self, step: &Step, id: &str, line: usize, path: &str) -> Result<(), String> {
         if self.steps.len() >= MOST_STEPS {
-            return Err(format!(": this makes a plan of more than {MOST_STEPS} steps"));
+            return Err(format!(": the scenario expands to more than {MOST_STEPS} steps"));
         }
         let mut step = step.clone();
         fill(&mut step, &self.values).map_err(|error| format!(": {error}"))?;
@@ -121,7 +123,7 @@ impl Planner<'_> {
         match &mut step.action {
             Action::Pick(pick) => self.pick(pick)?,
             Action::Run(run) if run.any_exit && run.exit.is_some() => {
-                return Err(".run: exit and any-exit contradict each other: give one".into());
+                return Err(".run: exit and any-exit cannot be combined".into());
             }
             Action::Sleep(sleep) => {
                 let time = self.between(*sleep);
@@ -139,10 +141,10 @@ impl Planner<'_> {
     /// Afterwards the pick names the one that was drawn.
     fn pick(&mut self, pick: &mut Pick) -> Result<(), String> {
         if !is_name(&pick.name) {
-            return Err(format!(".pick.as: {:?} is not a name: use letters, digits, '-' and '_'", pick.name));
+            return Err(format!(".pick.as: invalid name {:?}; use letters, digits, '-' and '_'", pick.name));
         }
         if pick.command.is_some() != pick.of.0.is_empty() {
-            return Err(".pick: give of or command, one of them".into());
+            return Err(".pick: set exactly one of `of` and `command`".into());
         }
         let live = format!("{{{{{}}}}}", pick.name);
         let value = match self.draw(pick.of.0.len()) {
@@ -226,7 +228,7 @@ mod tests {
     fn what_cannot_be_planned_is_told_with_line_and_field() {
         for (text, expected) in [
             ("[[steps]]\nat = \"5s\"\nsleep = \"1s\"\n[[steps]]\nat = \"5s\"\nsleep = \"1s\"", "4: steps[1].at: "),
-            ("[[steps]]\nkill = \"{{x}}\"", "1: steps[0]: {{x}} stands for nothing"),
+            ("[[steps]]\nkill = \"{{x}}\"", "1: steps[0]: {{x}} is undefined"),
             (
                 "[[steps]]\nrun = { command = \"true\", exit = 0, any-exit = true }",
                 "1: steps[0].run: exit and any-exit",

@@ -81,7 +81,7 @@ impl ScenarioContext {
 
     fn targets(&self, places: &[Place]) -> Result<Targets> {
         if places.is_empty() {
-            bail!(Usage("the step needs a target: --node NODE, or --netns, --pid, --container, --pod".into()));
+            bail!(Usage("the step needs a target; add --node, --netns, --pid, --container or --pod".into()));
         }
         Targets::locate(&self.cluster, places, |place| match place {
             Place::Node(name) => self.target(name),
@@ -111,7 +111,7 @@ impl ScenarioContext {
             let (text, nodes) = if prepared.partition.is_some() {
                 let receiver = local_nodes.iter().find(|node| namespace.is_some() && node.facts.namespace == namespace);
                 (
-                    format!("hears nothing of {}", peers.join(", ")),
+                    format!("drops packets from {}", peers.join(", ")),
                     vec![receiver.map_or(place, |node| &node.node.name).to_owned()],
                 )
             } else {

@@ -22,12 +22,12 @@ impl Runner<'_> {
         let (nodes, start) = (self.nodes(&spec.nodes)?, Instant::now());
         match (self.restart_in_order(spec, &nodes), spec.deadlock) {
             (Err(Failure::Deadlock(reason)), true) => {
-                self.record.add(Event::Note { text: format!("as was to be found: {reason}") });
+                self.record.add(Event::Note { text: format!("as expected: {reason}") });
                 // Also show the wait in the timeline, since the deadlock is the point of such a scenario.
-                self.record_expectation(format!("deadlock: none {}", text::ready(&spec.ready)), &Ok(reason), start);
+                self.record_expectation(format!("deadlock: no node {}", text::ready(&spec.ready)), &Ok(reason), start);
                 Ok(())
             }
-            (Ok(()), true) => Err(Failure::Unmet("the nodes came back, and a deadlock was to be found".into())),
+            (Ok(()), true) => Err(Failure::Unmet("expected a deadlock, but all nodes became ready".into())),
             (other, _) => other,
         }
     }
@@ -52,7 +52,7 @@ impl Runner<'_> {
         }
         let down = self.down_after_exit(nodes)?;
         for node in nodes.iter().filter(|node| !down.contains(node)) {
-            self.record.add(Event::Note { text: format!("{node} runs already") });
+            self.record.add(Event::Note { text: format!("{node} is already running") });
         }
         self.act_on_nodes(&down, Verb::Start)
     }
@@ -112,7 +112,7 @@ impl Runner<'_> {
             if timed_out || !self.cancel.sleep(POLL_INTERVAL) {
                 let took = spec.within.0.as_secs_f64();
                 return Err(Failure::Unmet(format!(
-                    "{node} was started, but is not ready within {took:.1} s: it never {ready} ({reason})"
+                    "{node} started, but timed out after {took:.1} s waiting until it {ready} ({reason})"
                 )));
             }
         }
@@ -123,13 +123,11 @@ impl Runner<'_> {
     fn find_deadlock(&self, ready: &ReadyCheck, node: &str, [all, later]: [&[String]; 2]) -> Result<Option<String>> {
         let (check, demands, qualifier) = match ready {
             ReadyCheck::Live => return Ok(None),
-            ReadyCheck::Quorum => ("ready = \"quorum\"".to_owned(), "demands a quorum", ""),
-            ReadyCheck::Able => {
-                ("ready = \"able\"".to_owned(), "demands that it reaches enough others for a quorum", "")
-            }
+            ReadyCheck::Quorum => ("ready = \"quorum\"".to_owned(), "needs a quorum", ""),
+            ReadyCheck::Able => ("ready = \"able\"".to_owned(), "needs a reachable majority", ""),
             ReadyCheck::Command(command) => {
-                let qualifier = "if it demands a quorum, this is ";
-                (format!("ready.command = {command:?}"), "has not passed in its time", qualifier)
+                let qualifier = "possible ";
+                (format!("ready.command = {command:?}"), "timed out and may need a quorum", qualifier)
             }
         };
         let mut members = self.context.cluster.member_names();
@@ -150,13 +148,13 @@ impl Runner<'_> {
         }
         let absent = match absent.as_slice() {
             [] => String::new(),
-            absent => format!(", and {}, down and not restarted here", absent.join(" and ")),
+            absent => format!("; also down, and not part of this restart: {}", absent.join(", ")),
         };
         let (missing, voters) = (missing.join(" and "), members.len());
         Ok(Some(format!(
-            "{qualifier}a deadlock: {node} is waited for by {check}, which {demands} ({quorum_size} of {voters} \
-             members); missing are {missing}, which are down and are started only after {node} is ready{absent}: use a \
-             check of the process alone (ready = \"live\"), or order = \"all-at-once\""
+            "{qualifier}deadlock: the readiness check of {node} ({check}) {demands} ({quorum_size} of {voters} \
+             members), but {missing} will not start until {node} is ready{absent}; use ready = \"live\" or \
+             order = \"all-at-once\""
         )))
     }
 }

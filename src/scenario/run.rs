@@ -76,7 +76,7 @@ pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel
 
 /// Heals all faults on the nodes and repairs a lab, since an earlier run may have left them broken.
 fn clean_up_before(context: &ScenarioContext, record: &Record) -> Result<()> {
-    let note = |text: &str| record.add(Event::Note { text: format!("before the start: {text}") });
+    let note = |text: &str| record.add(Event::Note { text: format!("before the run: {text}") });
     let remote = context.cluster.nodes().iter().filter(|node| node.via().is_some()).cloned().collect();
     for targets in [Targets::Local(deduplicate(context.running_targets()?)?), Targets::Remote(remote)] {
         let report = ops::heal(Scope::AllNodes(targets), &HealRequest::default())?;
@@ -87,7 +87,7 @@ fn clean_up_before(context: &ScenarioContext, record: &Record) -> Result<()> {
     }
     for (node, verb) in context.repairs()? {
         context.action(&node, verb)?.execute(None, &CancelToken::new())?;
-        note(&format!("had to {} {node}", verb.name()));
+        note(&format!("restored {node} ({})", verb.name()));
     }
     Ok(())
 }
@@ -109,8 +109,8 @@ fn restore(context: &ScenarioContext, record: &Record, guard: &Guard, cancel: &C
     }
     let remaining: Vec<_> =
         context.repairs()?.into_iter().map(|(node, verb)| format!("{} {node}", verb.name())).collect();
-    failures.extend((!remaining.is_empty()).then(|| format!("still to do: {}", remaining.join(", "))));
-    if failures.is_empty() { Ok(()) } else { Err(anyhow!("not restored: {}", failures.join("; "))) }
+    failures.extend((!remaining.is_empty()).then(|| format!("remaining lab actions: {}", remaining.join(", "))));
+    if failures.is_empty() { Ok(()) } else { Err(anyhow!("cleanup failed: {}", failures.join("; "))) }
 }
 
 fn judge(
@@ -121,7 +121,7 @@ fn judge(
 ) -> Ended {
     failed.extend(cleanup_errors.iter().map(|error| format!("{error:#}")));
     let cause = match result {
-        _ if is_interrupted && cleanup_errors.is_empty() => Some(anyhow!("interrupted by a signal; all is healed")),
+        _ if is_interrupted && cleanup_errors.is_empty() => Some(anyhow!("interrupted by a signal; all faults healed")),
         _ if is_interrupted => Some(anyhow!("interrupted by a signal")),
         Err(Failure::Error(error)) => Some(error),
         Ok(()) | Err(Failure::Unmet(_) | Failure::Deadlock(_)) => None,

@@ -160,7 +160,7 @@ impl<'a> Steps<'a> {
     fn heal(&self, names: &Names) -> Result<()> {
         let Runner { record, faults, .. } = self.runner;
         for name in names.0.iter().filter(|name| !names.is_all() && !faults.is_active(name)) {
-            record.add(Event::Note { text: format!("no fault is called {name} now") });
+            record.add(Event::Note { text: format!("no active fault named {name}") });
         }
         faults.heal(|fault| names.is_all() || names.0.contains(&fault.name))
     }

@@ -24,25 +24,25 @@ const MAX_FAULTS: u128 = 100_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
 pub(crate) enum StormKind {
-    /// A member looks as if it had lost power.
+    /// Drop all packets to and from a member.
     DeadHost,
-    /// A member's ports refuse connections, as if its process had been killed.
+    /// Refuse connections to a member's ports.
     DeadProcess,
-    /// A member accepts connections but never answers.
+    /// Accept connections to a member's ports, but never respond.
     HungProcess,
-    /// A member is killed while its RST, FIN and ICMP errors are dropped, and is started again.
+    /// Kill a member while dropping its RST, FIN and ICMP errors, then restart it.
     Hush,
-    /// Packets to a member get "host unreachable".
+    /// Reject packets to a member with "host unreachable".
     Unreachable,
-    /// A member forgets its open connections.
+    /// Reset a member's existing connections on their next packet.
     Rebooted,
-    /// A member loses 30 % of its packets.
+    /// Drop 30% of a member's packets.
     Lossy,
-    /// The members are split into two groups that cannot reach each other.
+    /// Split the members into two isolated groups.
     Partition,
-    /// A member is killed, and started again.
+    /// Kill a member, then restart it.
     Kill,
-    /// A member is stopped by SIGSTOP, and resumed.
+    /// Pause a member, then resume it.
     Pause,
 }
 
@@ -72,13 +72,16 @@ impl Storm {
     /// The same seed, members and kinds give the same faults at the same times. Fails if there are too few members.
     pub(super) fn plan(&self, members: &[&Node], can_kill: bool, seed: u64) -> Result<Plan, String> {
         if self.lasts <= self.every {
-            return Err("no fault would begin: --for is not longer than --every".into());
+            return Err("--for must be longer than --every".into());
         }
         if self.lasts.as_nanos() / self.every.as_nanos().max(1) > MAX_FAULTS {
-            return Err(format!("more than {MAX_FAULTS} faults: choose a longer --every or a shorter --for"));
+            return Err(format!("the storm would exceed {MAX_FAULTS} faults; increase --every or reduce --for"));
         }
         if members.len() == 1 && self.kinds.contains(&StormKind::Partition) {
-            return Err(format!("{} is the only member: choose --kinds without partition", members[0].name));
+            return Err(format!(
+                "cannot partition a single member ({}); remove partition from --kinds",
+                members[0].name
+            ));
         }
         let mut kinds = self.kinds.clone();
         if kinds.is_empty() {
@@ -112,7 +115,7 @@ impl Storm {
             steps.push(step("wait", Action::Wait(Condition { test, within: Some(self.quiet_end) })));
         }
         let no_op = Action::Sleep(Sleep { least: Duration::ZERO, most: Duration::ZERO });
-        steps.extend(closing_step(self.lasts + self.quiet_end, "the end", "sleep", no_op));
+        steps.extend(closing_step(self.lasts + self.quiet_end, "end of the storm", "sleep", no_op));
         let planned = |(index, step): (usize, Step)| PlannedStep {
             id: (index + 1).to_string(),
             line: 0,
@@ -161,7 +164,7 @@ fn fault_on(victim: &Node, kind: Kind) -> Result<FaultStep, String> {
     };
     let peers = if kind.needs_port() { victim.ports().into_iter().map(at_port).collect() } else { vec![host] };
     if peers.is_empty() {
-        return Err(format!("{} needs a port: give node {name} a client-port", kind.verb()));
+        return Err(format!("{} needs a port; set client-port on node {name}", kind.verb()));
     }
     Ok(FaultStep {
         request: FaultRequest { lifetime: Lifetime::Held, ..FaultRequest::new(kind, peers) },

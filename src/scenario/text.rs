@@ -25,19 +25,19 @@ fn describe_action(action: &Action) -> String {
         Action::Do(verb, nodes) => format!("{} {}", verb.name(), list(nodes)),
         Action::Restart(spec) => restart(spec),
         Action::Run(run) => {
-            let rest = if run.background { ", in the background" } else { "" };
+            let rest = if run.background { " in the background" } else { "" };
             format!("run{}{rest}: {}", on(run.node.as_ref()), first_line(&run.command))
         }
         Action::Sleep(sleep) => format!("sleep {:?}", sleep.least),
         Action::Wait(what) => format!("wait for {}", condition(what)),
         Action::Expect(what) => format!("expect {}", condition(what)),
         Action::Pick(pick) => {
-            let printed = |command: &String| format!("what `{}` prints", first_line(command));
+            let printed = |command: &String| format!("output of `{}`", first_line(command));
             let of = pick.command.as_ref().map_or_else(|| list(&pick.of), printed);
             format!("pick {{{{{}}}}}: {of}", pick.name)
         }
         // Planning has already expanded blocks into steps.
-        Action::Repeat(_) | Action::OneOf(_) => "a block".into(),
+        Action::Repeat(_) | Action::OneOf(_) => "nested steps".into(),
     }
 }
 
@@ -66,10 +66,10 @@ fn first_line(script: &str) -> String {
 
 fn restart(spec: &Restart) -> String {
     let order = match spec.order {
-        Order::OneByOne => "one by one, each once the last",
-        Order::AllAtOnce => "all at once, until each",
+        Order::OneByOne => "one by one, waiting until each",
+        Order::AllAtOnce => "all at once, waiting until each",
     };
-    let deadlock_note = if spec.deadlock { "; this must be found to be a deadlock" } else { "" };
+    let deadlock_note = if spec.deadlock { "; expect a deadlock" } else { "" };
     format!("restart {} {order} {}{deadlock_note}", list(&spec.nodes), ready(&spec.ready))
 }
 
@@ -77,7 +77,7 @@ fn restart(spec: &Restart) -> String {
 pub(super) fn ready(ready: &ReadyCheck) -> String {
     match ready {
         ReadyCheck::Quorum => "has a quorum".into(),
-        ReadyCheck::Able => "is able to join one".into(),
+        ReadyCheck::Able => "can reach a majority".into(),
         ReadyCheck::Live => "is live".into(),
         ReadyCheck::Command(command) => format!("passes `{command}`"),
     }
@@ -92,12 +92,12 @@ pub(super) fn condition(condition: &Condition) -> String {
         Test::Command(run) => {
             let (command, exit) = (first_line(&run.command), run.exit.unwrap_or(0));
             let expected_output =
-                run.output.as_ref().map(|output| format!(" and to say {output:?}")).unwrap_or_default();
-            format!("`{command}`{} to end with {exit}{expected_output}", on(run.node.as_ref()))
+                run.output.as_ref().map(|output| format!(" and print {output:?}")).unwrap_or_default();
+            format!("`{command}`{} to exit with {exit}{expected_output}", on(run.node.as_ref()))
         }
         Test::Hits { fault, at_least, at_most } => {
             let most = at_most.map(|most| format!(" and at most {most}")).unwrap_or_default();
-            format!("at least {at_least}{most} packets to have matched {fault}")
+            format!("at least {at_least}{most} packets to match {fault}")
         }
     };
     condition.within.map_or(what.clone(), |within| format!("{what} within {}", time(within)))
@@ -112,13 +112,13 @@ fn cluster(test: &ClusterTest) -> String {
             Claim::NotAble => "not able:",
             Claim::Live => "live:",
             Claim::NotLive => "not live:",
-            Claim::Leader => "a leader out of",
+            Claim::Leader => "a leader among",
             Claim::NotLeader => "a leader other than",
         };
         format!("{what} {}", list(names))
     };
     let steady = test.steady.map(|steady| format!("a steady cluster for {}", time(steady)));
-    let from = test.from.as_ref().map(|from| format!("seen from {from}"));
+    let from = test.from.as_ref().map(|from| format!("checked from {from}"));
     test.claims.iter().map(claim).chain(steady).chain(from).collect::<Vec<_>>().join(", ")
 }
 

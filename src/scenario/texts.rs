@@ -22,7 +22,8 @@ fn filled(text: &str, values: &BTreeMap<String, String>) -> Result<String, Strin
     while let Some((before, after)) = rest.split_once("{{") {
         out.push_str(before);
         if let Some((name, behind)) = after.split_once("}}").filter(|(name, _)| is_name(name)) {
-            let value = values.get(name).ok_or_else(|| format!("{{{{{name}}}}} stands for nothing: pick it first"))?;
+            let value =
+                values.get(name).ok_or_else(|| format!("{{{{{name}}}}} is undefined; add a pick step first"))?;
             out.push_str(value);
             rest = behind;
         } else {
@@ -82,6 +83,6 @@ mod tests {
         ] {
             assert_eq!(filled(text, &values).as_deref(), Ok(expected));
         }
-        assert!(filled("{{other}}", &values).unwrap_err().contains("{{other}} stands for nothing"));
+        assert!(filled("{{other}}", &values).unwrap_err().contains("{{other}} is undefined"));
     }
 }

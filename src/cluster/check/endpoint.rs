@@ -50,7 +50,7 @@ impl fmt::Display for QueryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Refused => f.write_str("Connection refused"),
-            Self::Timeout(timeout) => write!(f, "no answer within {:.1} s", timeout.as_secs_f64()),
+            Self::Timeout(timeout) => write!(f, "no response within {:.1} s", timeout.as_secs_f64()),
             Self::Closed(hint) => write!(f, "the server closed the connection{hint}"),
             Self::Tls(reason) => write!(f, "TLS: {reason}"),
             Self::Unreachable(reason) | Self::Unexpected(reason) | Self::Local(reason) => f.write_str(reason),
@@ -125,7 +125,7 @@ impl Endpoint<'_> {
         match (QueryError::from_socket(error, self.timeout), &self.access.tls) {
             (QueryError::Closed(_), None) => QueryError::Closed("; if it uses TLS, set cacert, cert and key"),
             (QueryError::Closed(_), Some(_)) => {
-                QueryError::Closed("; it may need another client certificate (cert, key), or not use TLS")
+                QueryError::Closed("; check that it uses TLS and accepts the client certificate (cert, key)")
             }
             (other, _) => other,
         }

@@ -39,7 +39,7 @@ impl Driver for Etcd {
         let mut status = client.status()?;
         let members = client.gateway_members().unwrap_or_default();
         let quorum = if status.is_learner {
-            Quorum::Unknown("a learner serves no linearizable reads".into())
+            Quorum::Unknown("learners do not serve linearizable reads".into())
         } else {
             client.quorum().or_else(Quorum::from_error)?
         };

@@ -53,8 +53,11 @@ fn fields<'a>(list: &'a [String], key: &str) -> impl Iterator<Item = &'a str> {
 fn only_master(masters: &[String]) -> Result<String, QueryError> {
     match fields(masters, "name").collect::<Vec<_>>()[..] {
         [name] => Ok(name.to_owned()),
-        [] => Err(QueryError::Unexpected("the sentinel monitors no master".into())),
-        ref names => Err(QueryError::Unexpected(format!("set master-name to one of {}", names.join(", ")))),
+        [] => Err(QueryError::Unexpected("the sentinel is not monitoring a master".into())),
+        ref names => Err(QueryError::Unexpected(format!(
+            "the sentinel monitors several masters; set master-name to one of: {}",
+            names.join(", ")
+        ))),
     }
 }
 

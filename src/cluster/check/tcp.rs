@@ -27,13 +27,13 @@ impl Driver for Tcp {
             Err(QueryError::Timeout(_)) => inspect_server_socket(endpoint, client),
             Err(error) => return Err(error),
         };
-        Ok(Answer::new(live, Quorum::Unknown("a TCP connection says nothing about a quorum".into())))
+        Ok(Answer::new(live, Quorum::Unknown("the tcp check cannot detect a quorum".into())))
     }
 }
 
 /// A live server may ignore EOF. Its socket then shows that it has accepted the connection and sent nothing.
 fn inspect_server_socket(endpoint: &Endpoint, client: SocketAddr) -> Live {
-    let reason = "the port is open, but the process does not react".to_owned();
+    let reason = "the port is open, but the process does not respond".to_owned();
     let socket = endpoint.server_ns.and_then(|ns| sockets::ends(ns, &[(endpoint.address, client)]).ok());
     match socket.as_deref() {
         Some([socket]) if socket.accepted && socket.state == State::CloseWait && socket.unsent == 0 => Live::Yes,

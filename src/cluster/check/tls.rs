@@ -88,7 +88,7 @@ impl Tls {
     /// A client that accepts a certificate for any of `names`. The first name is sent as SNI.
     pub(super) fn client<'a>(&self, names: impl Iterator<Item = &'a str>) -> Result<ClientConnection> {
         let names: Vec<_> = names.filter_map(|name| ServerName::try_from(name.to_owned()).ok()).collect();
-        let first = names.first().context("the server has no name")?.clone();
+        let first = names.first().context("no valid TLS server name; set server-name")?.clone();
         let web = || Ok(RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() });
         let roots = Arc::new(self.cacert.as_deref().map_or_else(web, roots)?);
         #[allow(deprecated, reason = "health checks need no post-quantum algorithms, and ring builds much faster")]
@@ -140,7 +140,7 @@ pub(super) fn explain(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(UnknownIssuer) => format!("{error}; check cacert"),
         Error::InvalidCertificate(NotValidForNameContext { .. }) => {
-            format!("{error}; use such a name in etcd://, or as the node's server-name")
+            format!("{error}; use a name from the certificate in the etcd:// URL or as server-name")
         }
         Error::InvalidCertificate(
             UnsupportedSignatureAlgorithmContext { .. } | UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
@@ -148,7 +148,7 @@ pub(super) fn explain(error: &Error) -> String {
             format!("the server certificate has an unsupported signature; {SUPPORTED_KEYS}")
         }
         Error::AlertReceived(AlertDescription::HandshakeFailure) => {
-            format!("the server found no common algorithm, or needs a client certificate; {SUPPORTED_KEYS}")
+            format!("handshake failed: no common algorithm, or a client certificate is required; {SUPPORTED_KEYS}")
         }
         Error::AlertReceived(_) => format!("{error}; check the client certificate (cert, key)"),
         Error::InvalidMessage(_) => "the server does not use TLS".into(),

@@ -20,7 +20,7 @@ const STARTED: &str = "playdead-check-started";
 pub(super) fn quorum(node: &Node, command: &str, timeout: Duration) -> Quorum {
     let status = match run(node, command, timeout) {
         Ok(Some(status)) => status,
-        Ok(None) => return Quorum::No(format!("the check gave {}", QueryError::Timeout(timeout))),
+        Ok(None) => return Quorum::No(format!("check command: {}", QueryError::Timeout(timeout))),
         Err(error) => return Quorum::Unknown(format!("{error:#}")),
     };
     match (status.code(), node.via()) {
@@ -29,7 +29,7 @@ pub(super) fn quorum(node: &Node, command: &str, timeout: Duration) -> Quorum {
             Quorum::Unknown(format!("the check command was not found or is not executable ({status})"))
         }
         (Some(255), Some(via)) => Quorum::Unknown(format!("{via} failed ({status})")),
-        _ => Quorum::No(format!("the check ended with {status}")),
+        _ => Quorum::No(format!("the check command failed ({status})")),
     }
 }
 

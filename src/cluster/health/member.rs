@@ -20,7 +20,7 @@ use crate::linux::thread::{at_once, start_in};
 /// The remote side of a health check: the view of the member that lives in `ns`.
 pub(crate) fn answer_query(ns: &NetNs, query: &HealthQuery) -> Result<View> {
     if query.members.iter().any(|member| member.check_command().is_some()) {
-        bail!(Usage("a session runs no commands".into()));
+        bail!(Usage("check commands are not allowed in a session".into()));
     }
     let node = query.members.iter().find(|member| member.name == query.itself).context("unknown member")?;
     own_view(node, ns, &node_facts(&node.name, ns)?, &query.members, query.timeout)
@@ -59,7 +59,7 @@ pub(super) fn distrust_old_addresses(answer: Answer, node: &Node, facts: &NodeFa
     let has_moved = is_container && !has_address_in(node, facts) && !facts.detected().is_empty();
     if has_moved && matches!(answer.live, Live::No(_)) {
         return Answer::unknown(
-            "the container does not have the node's addresses; omit them to follow restarts".into(),
+            "the node's addresses do not match its container; remove `addresses` to detect them automatically".into(),
         );
     }
     answer
@@ -106,7 +106,7 @@ struct MemberQuery<'a> {
 
 impl MemberQuery<'_> {
     fn run_in(&self, ns: &NetNs) -> Result<Answer> {
-        let check = self.node.check.as_ref().context("the node has no check")?;
+        let check = self.node.check.as_ref().context("the node has no health check")?;
         let over_network = || ns.run(|| self.query_ports(check))?;
         if let Some(text) = self.node.check_command() {
             let (answer, quorum) =
@@ -125,7 +125,9 @@ impl MemberQuery<'_> {
         if let Some(error) = listing.and_then(|listing| listing.error.clone()) {
             return Ok(Answer::unknown(error));
         }
-        let Some(port) = self.node.client_port else { return Ok(Answer::unknown("no client-port".into())) };
+        let Some(port) = self.node.client_port else {
+            return Ok(Answer::unknown("the node has no client-port".into()));
+        };
         let query_peer_port = || {
             let address = first_to_accept(&self.node.peer_addresses(), self.timeout).ok();
             Ok((
@@ -150,7 +152,7 @@ impl MemberQuery<'_> {
             Ok(answer) => return Ok(self.verify_identity(answer)),
             Err(error @ QueryError::Local(_)) => bail!(error),
             Err(QueryError::Refused) if may_listen_elsewhere => Answer::unknown(format!(
-                "the peer port is open, but client port {port} refuses; check where the server listens"
+                "client port {port} refused the connection, but the peer port is open; check the listen address"
             )),
             Err(error) => Answer::from_error(&error),
         };
@@ -172,7 +174,7 @@ impl MemberQuery<'_> {
     fn verify_identity(&self, answer: Answer) -> Answer {
         match (&self.node.listing, &answer.id) {
             (Some(listing), Some(id)) if listing.id != *id => {
-                Answer::unknown(format!("another member ({id}) answers at its client URL"))
+                Answer::unknown(format!("a different member ({id}) responded at this member's client URL"))
             }
             _ => answer,
         }

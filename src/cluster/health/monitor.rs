@@ -13,6 +13,7 @@ use crate::cluster::protocol::{HealthQuery, Request};
 use crate::cluster::remote::REPLY_TIMEOUT;
 use crate::cluster::resolve::{Cluster, ResolvedNode, State};
 use crate::cluster::view::{PeerReachability, View};
+use crate::fault::in_place;
 use crate::inject::NetnsTarget;
 use crate::linux::netns::NetNs;
 use crate::linux::thread::at_once;
@@ -48,7 +49,7 @@ impl Observer {
 pub(crate) fn check_health(cluster: &Cluster, observers: &[Observer], timeout: Duration) -> Result<Snapshot> {
     let start = Instant::now();
     if observers.is_empty() && !cluster.has_located_member() {
-        bail!("no member can be checked: give the nodes a check and a netns, pid, container, pod, node or via");
+        bail!("no members to check; set `check` and one of netns, pid, container, pod, node or via on each member");
     }
     // The leader may be a node without a check, as with Redis Sentinel. Remote ones are not worth a login.
     let mut resolved =
@@ -81,7 +82,7 @@ pub(crate) fn check_health(cluster: &Cluster, observers: &[Observer], timeout: D
     for view in &mut snapshot.views {
         // A member whose address is unknown may be the one that is missing for a quorum.
         view.able.take_if(|able| !able.is_enough() && resolved.iter().any(is_unlocated));
-        log::debug!("{} from {}: {:?}", view.node, view.from.as_deref().unwrap_or("itself"), view.answer);
+        log::debug!("{}", describe(view));
     }
     Ok(snapshot)
 }
@@ -104,6 +105,17 @@ pub(crate) fn poll_health(
 
 fn view(member: &ResolvedNode, from: Option<&str>, answer: Answer) -> View {
     View { node: member.node.name.clone(), from: from.map(str::to_owned), answer, able: None }
+}
+
+/// Formats a health check result for `-v`.
+fn describe(view: &View) -> String {
+    let word = |answer: Option<bool>| answer.map_or("unknown", |yes| if yes { "yes" } else { "no" });
+    let (live, quorum) = (word(view.live()), word(view.quorum()));
+    let observer = view.from.as_deref().map(|label| format!(" (checked {})", in_place(label))).unwrap_or_default();
+    let reason = view.reason().map(|reason| format!(" ({reason})")).unwrap_or_default();
+    let leader = view.answer.leader.as_deref().unwrap_or("unknown");
+    let term = view.answer.term.map(|term| format!(", term {term}")).unwrap_or_default();
+    format!("{}{observer}: live {live}, quorum {quorum}{reason}, leader {leader}{term}", view.node)
 }
 
 fn not_running() -> Answer {
@@ -143,7 +155,7 @@ impl Round<'_> {
             (State::NotRunning(_), _) => not_running(),
             (State::Unknown(error), _) if has_no_address => Answer::unknown(format!("{error:#}")),
             _ if has_no_address && !member.facts.detected().is_empty() => {
-                Answer::unknown("the node has no address of its own".into())
+                Answer::unknown("the node has no unique address; set `addresses`".into())
             }
             (_, Ok(from)) => {
                 let server_ns = member.target().map(|target| &target.ns);
@@ -157,7 +169,7 @@ impl Round<'_> {
     fn confirm_from_outside(&self, node: &Node) -> Result<Answer> {
         let here = NetNs::current()?;
         let mut answer = member::observe(node, self.neighbour.map_or(&here, |target| &target.ns), None, self.timeout)?;
-        let explain = |reason| format!("{reason}, but the node has only addresses and was checked from outside");
+        let explain = |reason| format!("{reason} (checked from outside, because the node has only `addresses`)");
         if let Live::No(reason) = answer.live {
             answer.live = Live::Unknown(explain(reason));
         }

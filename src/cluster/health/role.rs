@@ -43,10 +43,10 @@ impl Role {
     }
 
     fn holders(self, cluster: &Cluster, snapshot: &Snapshot) -> Result<Vec<String>> {
-        let Some(leader) = snapshot.leader() else { bail!("{}; see playdead quorum", snapshot.why_no_leader()) };
+        let Some(leader) = snapshot.leader() else { bail!("{}; see `playdead quorum`", snapshot.why_no_leader()) };
         ensure!(
             cluster.node(leader).is_ok(),
-            "the leader {leader} is none of the nodes {}",
+            "leader {leader} is not a known node; nodes: {}",
             cluster.names().join(", ")
         );
         if self == Self::Leader {
@@ -54,7 +54,7 @@ impl Role {
         }
         let followers = snapshot.with_quorum().into_iter().filter(|name| *name != leader && snapshot.is_voter(name));
         let followers: Vec<_> = followers.map(str::to_owned).collect();
-        ensure!(!followers.is_empty(), "no member follows the leader {leader}; see playdead quorum");
+        ensure!(!followers.is_empty(), "leader {leader} has no followers; see `playdead quorum`");
         Ok(followers)
     }
 }

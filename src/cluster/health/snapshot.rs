@@ -61,7 +61,7 @@ impl Snapshot {
             view.answer.quorum = match (&leader, able) {
                 (Some(leader), _) if *leader == view.node => continue,
                 (Some(leader), Some(able)) if able.reaches.contains(leader) => continue,
-                (Some(leader), Some(_)) => Quorum::No(format!("the member does not reach the leader {leader}")),
+                (Some(leader), Some(_)) => Quorum::No(format!("the member cannot reach leader {leader}")),
                 (Some(_), None) => Quorum::Unknown("a replica must be checked from its own namespace".into()),
                 (None, _) => Quorum::Unknown("no node reports that it is the leader".into()),
             };
@@ -94,10 +94,10 @@ impl Snapshot {
         let trusted = self.views.iter().filter(|view| view.quorum() == Some(true));
         let named: BTreeSet<_> = trusted.filter_map(|view| view.answer.leader.as_deref()).collect();
         if named.len() > 1 {
-            return format!("no leader is known (the members name {})", Vec::from_iter(named).join(" and "));
+            return format!("no known leader (members disagree: {})", Vec::from_iter(named).join(", "));
         }
         let cause = self.views.iter().find_map(|view| Some(format!(" ({}: {})", view.node, view.reason()?)));
-        format!("no leader is known{}", cause.unwrap_or_default())
+        format!("no known leader{}", cause.unwrap_or_default())
     }
 
     pub(crate) fn term(&self) -> Option<u64> {

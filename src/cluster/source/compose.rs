@@ -25,7 +25,7 @@ pub(super) fn nodes(directory: &Path) -> Result<Vec<Node>> {
         let name = if is_scaled { format!("{service}-{}", container.number) } else { service.clone() };
         check_name(&name).map_err(Error::msg)?;
         if nodes.iter().any(|node| node.name == name) {
-            bail!("{}: several projects have a service {name}: list the containers in a file", directory.display());
+            bail!("{}: service {name} exists in several Compose projects; use a nodes file", directory.display());
         }
         let location = Location::Local(Selector::Container(container.container.clone()));
         let check = detect_check(container).filter(|_| !is_finished_job(container, &containers));

@@ -38,7 +38,7 @@ struct Url {
 impl Url {
     fn parse(url: &str) -> Result<Self> {
         let parts = authority(url).rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
-        let (host, port) = parts.with_context(|| format!("{url} has no host and port"))?;
+        let (host, port) = parts.with_context(|| format!("invalid URL {url:?}: expected HOST:PORT"))?;
         Ok(Self { host: host.trim_matches(['[', ']']).to_owned(), port })
     }
 
@@ -94,7 +94,7 @@ impl<'a> EtcdCluster<'a> {
             }
             Members::Others => ids.retain(|id| *id != self.contact_status.id),
         }
-        ensure!(!ids.is_empty(), "the cluster has no such member now");
+        ensure!(!ids.is_empty(), "no etcd member matches");
         Ok(ids)
     }
 
@@ -116,7 +116,7 @@ impl<'a> EtcdCluster<'a> {
         let claims = at_once(self.members.iter().map(|member| || claim(member)).collect());
         match &claims.into_iter().flatten().flatten().collect::<Vec<_>>()[..] {
             [leader] => Ok(leader.clone()),
-            _ => bail!("the cluster has no leader now"),
+            _ => bail!("the etcd cluster has no leader"),
         }
     }
 

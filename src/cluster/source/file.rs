@@ -77,7 +77,7 @@ impl TryFrom<Raw> for Entry {
 
     fn try_from(raw: Raw) -> Result<Self, String> {
         if raw.log.is_some() && raw.via.is_some() {
-            return Err("log cannot be copied from a node with via".into());
+            return Err("log is not supported together with via".into());
         }
         let selectors = [
             raw.netns.map(Selector::NetNs),
@@ -94,10 +94,10 @@ impl TryFrom<Raw> for Entry {
             .chain(via.map(Location::Via));
         let location = locations.next();
         if locations.next().is_some() {
-            return Err("give only one of netns, pid, container, pod, node and via".into());
+            return Err("set only one of netns, pid, container, pod, node and via".into());
         }
         if location.is_none() && raw.addresses.is_empty() {
-            return Err("give netns, pid, container, pod, node or via, or at least addresses".into());
+            return Err("set addresses, or one of netns, pid, container, pod, node and via".into());
         }
         let check = raw.check.or_else(|| location.as_ref().and_then(lab::default_check));
         if raw.master_name.is_some() && check != Some(Check::RedisSentinel) {
@@ -254,9 +254,9 @@ mod tests {
             ("[nodes.a]\nnetns = \"x\"\n[nodes.b]\n", 3, "nodes.b", "addresses"),
             ("[nodes.a]\nnode = \"x\"\ncheck = \"etdc\"", 3, "nodes.a.check", "unknown variant `etdc`"),
             ("[nodes.a]\naddresses = [\"10.0.0.1\",\n\"10.0.0\"]", 3, "nodes.a.addresses[1]", "invalid IP address"),
-            ("[nodes.a]\nvia = \"'\"", 1, "nodes.a", "quote that is not closed"),
-            ("[nodes.a]\nvia = \"\"", 1, "nodes.a", "starts no program"),
-            ("[nodes.leader]\nnetns = \"x\"", 1, "nodes.leader", "cannot be called leader"),
+            ("[nodes.a]\nvia = \"'\"", 1, "nodes.a", "unclosed quote"),
+            ("[nodes.a]\nvia = \"\"", 1, "nodes.a", "via is empty"),
+            ("[nodes.leader]\nnetns = \"x\"", 1, "nodes.leader", "\"leader\" is reserved"),
             ("[nodes.a\nnetns = \"x\"", 1, "", "unclosed table"),
         ] {
             let error = parse(text).unwrap_err();

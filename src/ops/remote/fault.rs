@@ -55,7 +55,7 @@ impl RemoteFault {
         mut is_interrupted: impl FnMut() -> bool,
     ) -> Result<Self> {
         if is_interrupted() {
-            bail!("interrupted: nothing was changed");
+            bail!("interrupted; nothing was changed");
         }
         let slowest = parts.iter().map(|part| part.clock.round_trip).max().unwrap_or_default();
         let delay = COMMIT_DELAY + 3 * slowest;
@@ -67,7 +67,7 @@ impl RemoteFault {
         let scheduled: Vec<_> = parts.iter().map(schedule).collect();
 
         let deadline = Instant::now() + delay + COMMIT_TIMEOUT + 3 * slowest;
-        log::debug!("scheduled the commit on {} nodes in {delay:?}", parts.len());
+        log::debug!("scheduled the commit on {} nodes in {} ms", parts.len(), delay.as_millis());
         let (mut fault, mut failure) = (Self { parts: Vec::new(), lease_ends }, None);
         for (mut part, scheduled) in parts.into_iter().zip(scheduled) {
             match scheduled.and_then(|()| part.await_commit(commit_ns, deadline)) {
@@ -98,7 +98,7 @@ impl RemoteFault {
             if nodes.is_empty() { String::new() } else { format!("; {prefix} {}", nodes.join(", ")) }
         };
         let expires = format!("the fault expires at {} on", self.lease_ends);
-        anyhow!("{cause:#}{}{}", list("healed on", &healed), list(&expires, &remaining))
+        anyhow!("{cause:#}{}{}", list("rolled back on", &healed), list(&expires, &remaining))
     }
 
     pub(crate) fn spread_ms(&self) -> Option<f64> {
@@ -111,7 +111,7 @@ impl RemoteFault {
         let replied = self.parts.iter().filter(|part| part.committed.is_some());
         let (count, uncertain) = (replied.clone().count(), replied.map(RemotePart::uncertain_ms).fold(0.0, f64::max));
         let nodes = if count == self.parts.len() { "all".to_owned() } else { format!("the {count} that replied") };
-        format!("{nodes} within {spread:.2} ms, each clock known to {uncertain:.2} ms")
+        format!("{nodes} within {spread:.2} ms, clock uncertainty {uncertain:.2} ms")
     }
 
     pub(crate) fn notes(&self) -> Vec<String> {
@@ -226,7 +226,7 @@ impl RemotePart {
         let end = if is_held { format!("within {} s", HELD_LEASE.as_secs()) } else { format!("at {lease_ends}") };
         healed
             .map(|_| None)
-            .map_err(|error| anyhow!("{name} was not healed on {} ({error:#}); it expires {end}", self.node))
+            .map_err(|error| anyhow!("cannot heal {name} on {} ({error:#}); the fault expires {end}", self.node))
     }
 }
 

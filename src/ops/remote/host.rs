@@ -42,7 +42,12 @@ impl Host {
                 clock = Clock { ahead_ns: i128::from(remote) - i128::from(nanos(sent + round_trip / 2)), round_trip };
             }
         }
-        log::debug!("{}: playdead {}, round trip {:.1?}", node.name, hello.version, clock.round_trip);
+        log::debug!(
+            "{}: playdead {}, round trip {:.1} ms",
+            node.name,
+            hello.version,
+            clock.round_trip.as_secs_f64() * 1e3
+        );
         Ok(Self { session, hello, clock })
     }
 }
@@ -80,7 +85,7 @@ pub(super) fn on_all<T: Send>(
         return Ok(values);
     }
     let list = failed.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
-    let summary = format!("nothing was changed: {} of {} nodes cannot take part: {list}", failed.len(), names.len());
+    let summary = format!("{} of {} nodes failed ({list}); nothing was changed", failed.len(), names.len());
     let lines = failed.iter().map(|(name, error)| format!("{name}: {error:#}")).collect();
     let exit_code = match () {
         () if failed.iter().any(|(_, error)| is_of::<Missing>(error)) => 4,

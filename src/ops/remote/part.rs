@@ -34,7 +34,7 @@ pub(crate) fn plan_part(target: NetnsTarget, part: &Part, sockets: &mut Sockets)
     };
     let request = FaultRequest { allow_host_network: part.allow_host_network, ..request.clone() };
     if !matches!(request.lifetime, Lifetime::Lease(_)) {
-        bail!(Usage("a commit at a given time needs a lease".into()));
+        bail!(Usage("a scheduled commit needs a lease".into()));
     }
     let partition = part.partition.filter(|extent| *extent != PartitionExtent::Unknown || resembles_share(&request));
     let (Some(_), Some(name)) = (partition, request.name.clone()) else {

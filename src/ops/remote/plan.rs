@@ -90,7 +90,7 @@ fn lease_for(lifetime: Lifetime) -> Result<Duration> {
         Lifetime::Lease(lease) => Ok(lease),
         Lifetime::Held => Ok(HELD_LEASE),
         Lifetime::Open => {
-            bail!(Usage("a fault on another machine needs an end: use --for D, --hold or -- COMMAND".into()))
+            bail!(Usage("a fault on a remote node needs --for DURATION, --hold or -- COMMAND".into()))
         }
     }
 }

@@ -138,12 +138,12 @@ impl Netns {
 /// let fault = Fault::dead_host("127.0.0.9").inject(&netns)?;
 /// netns.probe("127.0.0.9:80".parse().unwrap(), Duration::from_millis(200))?;
 /// assert!(fault.counters()?.to_peer.packets > 0);
-/// drop(fault); // healed, also when an assertion panics
+/// drop(fault); // heals the fault, as does a panic
 /// # Ok(())
 /// # }
 /// ```
 ///
-/// Without [`lease`](Self::lease) the kernel removes the fault when this process ends, however it ends.
+/// Without [`lease`](Self::lease) the kernel removes the fault when this process exits, even on `SIGKILL`.
 #[derive(Debug, Clone)]
 pub struct Fault {
     /// Excludes the peers and the name, which are parsed at injection time.
@@ -166,7 +166,8 @@ impl Fault {
         Self::new(Kind::DeadProcess(OpenConnections::Fin), peer)
     }
 
-    /// Accepts connections and acknowledges data, but never replies. The peer needs a port.
+    /// Accepts connections and acknowledges data, but drops the replies. The peer needs a port, and still executes the
+    /// requests that it receives.
     pub fn hung_process(peer: impl Display) -> Self {
         Self::new(Kind::HungProcess(None), peer)
     }

@@ -15,7 +15,7 @@ use crate::fault::{BridgeReject, Device, Direction, Fault, Kind, Lifetime, Netns
 use crate::nft::compile;
 
 pub(super) fn run(kind: &str, json: bool) -> Result<ExitCode> {
-    let kind = Kind::plain(kind).context("no such kind of fault")?;
+    let kind = Kind::plain(kind).context("unknown fault kind")?;
     if json {
         out::print_json(&document(kind))?;
     } else {
@@ -46,13 +46,13 @@ fn outcomes(expect: Expect, probe: Probe) -> Value {
 fn page(kind: Kind) -> String {
     let (mut page, verb) = (String::new(), kind.verb());
     let _ = writeln!(page, "{verb}\n\n{}\n", text(kind));
-    let _ = writeln!(page, "What each probe then sees (where several outcomes stand, place and time decide):");
+    let _ = writeln!(page, "Expected probe results (alternatives depend on topology and timing):");
     match verb.parse::<Expect>() {
         Ok(expect) => write_signature(&mut page, expect),
-        Err(_) => page.push_str("  a share of lost packets has no single signature: compare rates\n"),
+        Err(_) => page.push_str("  no fixed results, because loss is random; compare loss rates instead\n"),
     }
     let fault = example(kind);
-    let _ = writeln!(page, "\nThe rules, for {} in a namespace with one device, eth0:\n", shown_peers(&fault));
+    let _ = writeln!(page, "\nExample rules for {} in a namespace with one device, eth0:\n", shown_peers(&fault));
     let _ = write!(page, "{}", compile(&fault, &facts()));
     page
 }
@@ -72,11 +72,24 @@ fn write_signature(page: &mut String, expect: Expect) {
     }
 }
 
-/// What it does, as `--help` of the kind says.
+/// The kind's `--help` description, followed by its caveats.
 fn text(kind: Kind) -> String {
     let command = Cli::command();
-    let kind = command.find_subcommand(kind.verb());
-    kind.and_then(|kind| kind.get_long_about().or(kind.get_about())).map(ToString::to_string).unwrap_or_default()
+    let subcommand = command.find_subcommand(kind.verb());
+    let about = subcommand.and_then(|found| found.get_long_about().or(found.get_about())).map(ToString::to_string);
+    about.as_deref().into_iter().chain(caveats(kind).iter().copied()).collect::<Vec<_>>().join("\n\n")
+}
+
+/// Differences from the real failure that apply to every run, and so are not printed at injection.
+fn caveats(kind: Kind) -> &'static [&'static str] {
+    match kind {
+        Kind::HungProcess(_) => &[
+            "The peer still executes requests, so a write that times out may have been applied.",
+            "The peer keeps reading, so clients can send more data than a hung process's TCP receive window allows.",
+            "If a dropped reply carried the ACK, the request is acknowledged only after the client retransmits it.",
+        ],
+        _ => &[],
+    }
 }
 
 /// A fault of this kind about addresses that nobody has.
@@ -98,5 +111,19 @@ fn facts() -> NetnsFacts {
         bridge_reject: BridgeReject::Bridge,
         accept_queue: crate::inject::DEFAULT_QUEUE,
         ..NetnsFacts::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Kind, document, page};
+
+    #[test]
+    fn hung_process_caveats_appear_in_text_and_json() {
+        let kind = Kind::HungProcess(None);
+        for caveat in ["still executes requests", "TCP receive window", "retransmits"] {
+            assert!(page(kind).contains(caveat), "{caveat}");
+            assert!(document(kind)["text"].as_str().unwrap().contains(caveat), "{caveat}");
+        }
     }
 }

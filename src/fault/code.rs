@@ -1,20 +1,20 @@
 //! The ICMP codes by which a router refuses.
 
-/// Why a router says no (RFC 792 and 1812 for IPv4, RFC 4443 for IPv6).
+/// The ICMP error that a router sends (RFC 792 and 1812 for IPv4, RFC 4443 for IPv6).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
 pub enum Code {
-    /// Host unreachable; IPv6: address unreachable.
+    /// Host unreachable (IPv6: address unreachable).
     Host,
-    /// Network unreachable; IPv6: no route.
+    /// Network unreachable (IPv6: no route).
     Net,
     /// Port unreachable.
     Port,
-    /// Protocol unreachable; IPv6 has no such code, so port unreachable is sent.
+    /// Protocol unreachable (IPv6: port unreachable).
     Protocol,
-    /// Host prohibited; IPv6: administratively prohibited.
+    /// Host prohibited (IPv6: administratively prohibited).
     HostProhibited,
-    /// Network prohibited; IPv6: route rejected.
+    /// Network prohibited (IPv6: reject route).
     NetProhibited,
     /// Administratively prohibited.
     AdminProhibited,
@@ -32,7 +32,7 @@ impl Code {
         Self::AdminProhibited,
     ];
 
-    /// As typed.
+    /// Returns the name used on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Host => "host",
@@ -49,7 +49,7 @@ impl Code {
         Self::ALL.into_iter().find(|code| code.name() == name)
     }
 
-    /// The errnos that the kernel makes of what this code is sent as (`icmp_err_convert`, `icmpv6_err_convert`).
+    /// Returns the errnos that a client may get for this code (`icmp_err_convert`, `icmpv6_err_convert`).
     pub fn errnos(self, v6: bool) -> &'static [&'static str] {
         match (self, v6) {
             (Self::Host, _) | (Self::HostProhibited | Self::AdminProhibited, false) => &["EHOSTUNREACH"],
@@ -61,7 +61,7 @@ impl Code {
         }
     }
 
-    /// ICMP or ICMPv6 type and code, as hosts and routers send it, and as a firewall does that knows only type 1.
+    /// Returns the ICMP or ICMPv6 `(type, code)` pairs that hosts, routers and firewalls send for this error.
     pub fn icmp(self, v6: bool) -> &'static [(u8, u8)] {
         match (self, v6) {
             (Self::Net, false) => &[(3, 0)],
@@ -80,7 +80,7 @@ impl Code {
         }
     }
 
-    /// Whether the kernel takes the error for a lasting one: a UDP socket hears of others only with `IP_RECVERR`.
+    /// Whether this is a hard error. UDP sockets report soft errors only with `IP_RECVERR`.
     pub fn is_hard(self) -> bool {
         !matches!(self, Self::Host | Self::Net)
     }

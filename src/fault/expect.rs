@@ -53,12 +53,12 @@ impl FromStr for Expect {
         if let Some((verb::UNREACHABLE, code)) = text.split_once(':') {
             return Code::from_name(code)
                 .map(|code| Self::Unreachable(Some(code)))
-                .ok_or_else(|| format!("no such code; there are {}", Code::ALL.map(Code::name).join(", ")));
+                .ok_or_else(|| format!("unknown ICMP code; expected one of {}", Code::ALL.map(Code::name).join(", ")));
         }
         let found = KINDS.iter().find(|(_, name)| *name == text);
         found.map(|(kind, _)| *kind).ok_or_else(|| {
             format!(
-                "a probe cannot check for that: use one of {}, unreachable:CODE",
+                "probes cannot verify {text:?}; expected one of {}, unreachable:CODE",
                 KINDS.map(|(_, name)| name).join(", ")
             )
         })

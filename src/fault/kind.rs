@@ -9,28 +9,28 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::code::Code;
 use super::verb;
 
-/// What happened.
+/// The failure that a fault simulates. See `docs/faults.md`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// The machine lost its power: nothing at all is seen of it any more.
+    /// The host lost power: all its traffic is dropped.
     DeadHost,
-    /// The process died and its machine lives: refused, and its open connections closed.
+    /// The process crashed on a running host: new connections are refused and open ones are closed.
     DeadProcess(OpenConnections),
-    /// The process is stopped for real and its refusals are filtered.
+    /// Hides the exit of a process that you kill yourself: clients see silence instead of a close or refusal.
     Hush,
-    /// The process is stuck: its kernel acknowledges, nothing answers, and connections are taken until the accept queue
-    /// has one more than this backlog; `None`: than that of the process, or as the place says.
+    /// The process hangs: connections are accepted and data is acknowledged, but replies are dropped. The value is the
+    /// listen backlog; `None` uses the listener's own if it is local, and a default otherwise.
     HungProcess(Option<u32>),
-    /// A router says no.
+    /// A router rejects packets with an ICMP error.
     Unreachable(Code),
-    /// A bad link.
+    /// A link drops some packets or connections.
     Lossy(Loss),
-    /// The machine came back without its connections.
+    /// The host rebooted: open connections are reset when they next send, and new ones work.
     Rebooted,
 }
 
 impl Kind {
-    /// One of each, as it is without options.
+    /// Every kind, with default options.
     pub const PLAIN: [Self; verb::ALL.len()] = [
         Self::DeadHost,
         Self::DeadProcess(OpenConnections::Fin),
@@ -41,12 +41,12 @@ impl Kind {
         Self::Rebooted,
     ];
 
-    /// That of a verb, as it is without options.
+    /// Returns the kind with this subcommand name, with default options.
     pub fn plain(verb: &str) -> Option<Self> {
         Self::PLAIN.into_iter().find(|kind| kind.verb() == verb)
     }
 
-    /// The verb of the command line.
+    /// Returns the name of the kind's subcommand.
     pub fn verb(self) -> &'static str {
         match self {
             Self::DeadHost => verb::DEAD_HOST,
@@ -59,12 +59,12 @@ impl Kind {
         }
     }
 
-    /// Whether it happens to a process, so that its peers need a port.
+    /// Whether this is a process fault, whose peers need a port.
     pub fn needs_port(self) -> bool {
         matches!(self, Self::DeadProcess(_) | Self::Hush | Self::HungProcess(_))
     }
 
-    /// Whether packets to the peer are answered by a refusal in its stead.
+    /// Whether the fault rejects packets on the peer's behalf.
     pub fn refuses(self) -> bool {
         matches!(self, Self::DeadProcess(_) | Self::Unreachable(_) | Self::Rebooted)
     }
@@ -75,7 +75,7 @@ impl Kind {
     }
 }
 
-/// As it stands in a table's comment: the verb, and after a colon what it was told besides.
+/// Formats the kind as `KIND[:OPTIONS]`, the form stored in table comments.
 impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.verb())?;
@@ -108,7 +108,7 @@ impl FromStr for Kind {
     }
 }
 
-/// In JSON as on the command line: what stands behind the colon may be left out where the command line has a default.
+/// Parses `KIND[:OPTIONS]`. Options that have a default on the command line may be omitted.
 impl<'de> Deserialize<'de> for Kind {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
@@ -119,11 +119,11 @@ impl<'de> Deserialize<'de> for Kind {
         };
         let codes = || Code::ALL.map(Code::name).join(", ");
         let why = || match text.split(':').next() {
-            Some(verb::LOSSY) => "write the percentage that is lost, 0.01 to 100, as in lossy:20%".to_owned(),
-            Some(verb::UNREACHABLE) => format!("write one of these codes after unreachable: {}", codes()),
-            _ => format!("write one of {}", verb::ALL.join(", ")),
+            Some(verb::LOSSY) => "lossy needs a percentage from 0.01 to 100, e.g. lossy:20%".to_owned(),
+            Some(verb::UNREACHABLE) => format!("the code must be one of {}", codes()),
+            _ => format!("expected one of {}", verb::ALL.join(", ")),
         };
-        kind.map_err(|()| serde::de::Error::custom(format!("{text:?} is not a kind of fault: {}", why())))
+        kind.map_err(|()| serde::de::Error::custom(format!("invalid fault kind {text:?}: {}", why())))
     }
 }
 
@@ -133,18 +133,18 @@ impl Serialize for Kind {
     }
 }
 
-/// How the connections that are open when a process dies are ended.
+/// How a dead process's open connections are closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
 pub enum OpenConnections {
-    /// As `kill -9` ends them: FIN, or RST where the process had not read all it was sent.
+    /// Send FIN, or RST if the process has unread data, as `kill -9` does.
     Fin,
-    /// By RST.
+    /// Always send RST.
     Reset,
 }
 
 impl OpenConnections {
-    /// As typed.
+    /// Returns the name used on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Fin => "fin",
@@ -162,17 +162,17 @@ impl OpenConnections {
 #[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
 #[serde(rename_all = "kebab-case")]
 pub enum Connections {
-    /// All, and every other traffic as well.
+    /// All connections, and non-TCP traffic.
     #[default]
     All,
-    /// Only those that are open when the fault begins, as if a NAT, load balancer or firewall had forgotten them.
+    /// Only existing connections, as if a NAT or firewall had lost its state.
     Open,
-    /// Only those that are opened later.
+    /// Only connections opened after the fault starts.
     New,
 }
 
 impl Connections {
-    /// As typed.
+    /// Returns the name used on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::All => "all",
@@ -186,23 +186,23 @@ impl Connections {
     }
 }
 
-/// A share of packets or connections that is lost.
+/// The fraction of packets or connections to drop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Loss {
     /// Hundredths of a percent, 1 to 10,000.
     pub per_myriad: u32,
-    /// What the dice are rolled for.
+    /// Whether loss applies to single packets or to whole connections.
     pub scope: LossScope,
 }
 
-/// What the dice are rolled for.
+/// Whether loss applies to single packets or to whole connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LossScope {
-    /// Each packet for itself.
+    /// Drops each packet independently.
     Packet,
-    /// Each connection once: all of its packets are lost, or none. The seed decides which.
+    /// Drops either all of a connection's packets or none.
     Connection {
-        /// The same seed loses the same connections.
+        /// The same seed selects the same connections.
         seed: u32,
     },
 }
@@ -242,7 +242,7 @@ impl FromStr for Loss {
 #[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
 #[serde(rename_all = "kebab-case")]
 pub enum Direction {
-    /// All packets to the peer and from it.
+    /// Packets to and from the peer.
     #[default]
     Both,
     /// Only packets to the peer.
@@ -252,7 +252,7 @@ pub enum Direction {
 }
 
 impl Direction {
-    /// As typed.
+    /// Returns the name used on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Both => "both",
@@ -281,19 +281,19 @@ impl Direction {
 #[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
 #[serde(rename_all = "kebab-case")]
 pub enum Proto {
-    /// All protocols; for peers with ports, TCP and UDP.
+    /// All protocols (TCP and UDP if the peer has a port).
     #[default]
     All,
-    /// All but ARP and IPv6 neighbour discovery, without whose answers a host cannot send for long either.
+    /// Everything except ARP and IPv6 neighbour discovery.
     Ip,
-    /// TCP.
+    /// TCP only.
     Tcp,
-    /// UDP.
+    /// UDP only.
     Udp,
 }
 
 impl Proto {
-    /// As typed.
+    /// Returns the name used on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::All => "all",
@@ -307,17 +307,17 @@ impl Proto {
         [Self::All, Self::Ip, Self::Tcp, Self::Udp].into_iter().find(|proto| proto.name() == name)
     }
 
-    /// Whether it is no protocol above IP alone.
+    /// Whether this selects every IP protocol.
     pub fn is_every(self) -> bool {
         matches!(self, Self::All | Self::Ip)
     }
 
-    /// Whether one is in both.
+    /// Whether the two selections overlap.
     pub fn meets(self, other: Self) -> bool {
         self.is_every() || other.is_every() || self == other
     }
 
-    /// The IP protocol numbers of peers with ports.
+    /// Returns the IP protocol numbers matched for a peer with a port.
     pub fn numbers(self) -> &'static [u8] {
         match self {
             Self::All | Self::Ip => &[6, 17],

@@ -7,31 +7,30 @@ use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// A way to look at a peer. Each is what some real client does.
+/// A connectivity test that imitates one kind of client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Probe {
-    /// A new TCP connection, and a request on it.
+    /// Opens a TCP connection and sends a request.
     Connect,
-    /// A connect that does not block, watched by `poll`: which events it raises, and `SO_ERROR`.
+    /// Connects without blocking, and records the `poll` events and `SO_ERROR`.
     PollConnect,
-    /// A connection opened before the event, that never sends.
+    /// Connects before the fault and stays idle.
     Idle,
-    /// A connection opened before the event, that sends after it.
+    /// Connects before the fault and sends during it.
     Writing,
-    /// A connection opened before the event, with `TCP_USER_TIMEOUT`, that sends once after it.
+    /// Connects before the fault with `TCP_USER_TIMEOUT`, and sends once during it.
     UserTimeout,
-    /// A connection opened before the event, with `SO_KEEPALIVE`, that never sends.
+    /// Connects before the fault with `SO_KEEPALIVE`, and stays idle.
     Keepalive,
-    /// A connected UDP socket, as most programs use one.
+    /// Sends on a connected UDP socket.
     Udp,
-    /// The same with `IP_RECVERR`: it also hears the errors that the kernel calls soft.
+    /// Sends on a connected UDP socket with `IP_RECVERR`, which also reports soft errors.
     UdpRecverr,
-    /// ICMP or ICMPv6 echo as ping(8) does it: connected, with the error queue; from an ICMP datagram socket, or a
-    /// raw one where `net.ipv4.ping_group_range` does not let us have that.
+    /// Sends echo requests like ping(8). Falls back to a raw socket if `net.ipv4.ping_group_range` forbids ICMP
+    /// datagram sockets.
     Ping,
-    /// The same from a plain raw socket, neither connected nor with an error queue: the kernel reports no error on it,
-    /// but it hears ICMP errors as packets.
+    /// Sends echo requests on an unconnected raw socket, which receives ICMP errors as packets instead of errnos.
     RawPing,
 }
 
@@ -50,16 +49,15 @@ impl Probe {
         Self::RawPing,
     ];
 
-    /// Those that are made unless others are asked for: each tells some kind from another, and all end in the
-    /// timeout. The rest see the same through other calls, or wait for timers of the kernel.
+    /// The default probes. The others test the same behaviour through different calls, or wait for kernel timers.
     pub const USUAL: [Self; 6] = [Self::Connect, Self::Idle, Self::Writing, Self::Udp, Self::UdpRecverr, Self::Ping];
 
-    /// Whether it looks at a connection that has to be open before the event.
+    /// Whether the probe must connect before the fault starts.
     pub fn opens_before(self) -> bool {
         matches!(self, Self::Idle | Self::Writing | Self::UserTimeout | Self::Keepalive)
     }
 
-    /// The name that users type and read.
+    /// Returns the name used on the command line and in output.
     pub fn name(self) -> &'static str {
         match self {
             Self::Connect => "connect",
@@ -88,7 +86,7 @@ impl std::str::FromStr for Probe {
     fn from_str(name: &str) -> Result<Self, String> {
         Self::ALL.into_iter().find(|probe| probe.name() == name).ok_or_else(|| {
             let names: Vec<_> = Self::ALL.iter().map(|probe| probe.name()).collect();
-            format!("no such probe; there are {}", names.join(", "))
+            format!("unknown probe; expected one of {}", names.join(", "))
         })
     }
 }
@@ -97,24 +95,24 @@ impl std::str::FromStr for Probe {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "kebab-case")]
 pub enum Outcome {
-    /// Something came back: bytes, a datagram, an echo reply.
+    /// The peer replied with data, a datagram or an echo reply.
     Answered,
-    /// The connection stands, and nothing was asked on it.
+    /// The connection was established, and no request was sent.
     Connected,
     /// The peer's kernel acknowledged what was sent; its process never answered.
     Acknowledged,
-    /// What was sent on a connection was never acknowledged.
+    /// The peer never acknowledged the data.
     Unacknowledged,
-    /// The peer closed the connection in order (FIN).
+    /// The peer closed the connection with FIN.
     EndOfFile,
-    /// Nothing at all until the timeout.
+    /// Nothing arrived before the timeout.
     Silence,
-    /// The kernel reported an error, here by its name.
+    /// A system call failed.
     Errno {
         /// `ECONNREFUSED`, `ETIMEDOUT`, ...
         errno: String,
     },
-    /// No errno, but an ICMP or ICMPv6 error as a packet, which only a raw socket sees.
+    /// A raw socket received an ICMP or ICMPv6 error packet.
     IcmpError {
         /// ICMP or ICMPv6 type.
         #[serde(rename = "type")]
@@ -122,7 +120,7 @@ pub enum Outcome {
         /// ICMP or ICMPv6 code.
         code: u8,
     },
-    /// The probe could not be made; that says nothing of the peer after the event.
+    /// The probe could not run, so the peer's state is unknown.
     Untried {
         /// The reason.
         why: String,
@@ -241,24 +239,23 @@ pub struct QueuedError {
     pub from: Option<IpAddr>,
 }
 
-/// What one probe saw of one address of a peer.
+/// The result of one probe against one address. Time zero is the start of the fault, or else of probing.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Observation {
-    /// The address looked at; a ping ignores its port.
+    /// The probed address. Pings ignore the port.
     pub target: SocketAddr,
-    /// How it was looked at.
+    /// The probe that ran.
     pub probe: Probe,
-    /// How that ended.
+    /// How the probe ended.
     #[serde(flatten)]
     pub outcome: Outcome,
-    /// When the probe began, in milliseconds since time zero (a connection opened before it: negative).
+    /// Start time in milliseconds since time zero. Negative for connections opened earlier.
     pub started_ms: f64,
-    /// From the beginning (of an open connection: from time zero) to the outcome; with silence, how long it was
-    /// watched. Milliseconds.
+    /// Milliseconds until the outcome or the timeout. Measured from time zero for connections opened earlier.
     pub took_ms: f64,
-    /// What happened, in order; of repeated sends and receives only the first.
+    /// The events in order. Repeated sends and receives are listed once.
     pub steps: Vec<Step>,
-    /// How often the probe sent something.
+    /// Number of sends.
     pub sent: u32,
     /// The first line of an answer on a TCP connection.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -266,7 +263,7 @@ pub struct Observation {
     /// The kernel's view of a TCP connection.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tcp: Option<Tcp>,
-    /// What stood in the error queue.
+    /// The contents of the socket's error queue.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<QueuedError>,
 }
@@ -277,7 +274,7 @@ impl Observation {
         self.steps.iter().find(|step| step.what == What::Connected).map(|step| step.at_ms)
     }
 
-    /// The outcome in words; of a new connection also whether it was made.
+    /// Describes the outcome, and for [`Probe::Connect`] whether the connection was established.
     pub fn summary(&self) -> String {
         let made = self.probe == Probe::Connect && self.connected_ms().is_some();
         match &self.outcome {

@@ -17,14 +17,13 @@ pub struct Partition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
 pub enum Split {
-    /// The smallest majority, and the others (at least three members).
+    /// The smallest majority against the rest (3 or more members).
     Majority,
-    /// Two halves. With an odd number of members, one of them is a majority; with an even number, none.
+    /// Two halves; with an even number of members, neither has a majority.
     Halves,
-    /// Each member hears only its neighbours in a ring, as few as form a majority with it. No two members hear the same
-    /// ones (at least four members).
+    /// Each member reaches a different majority: itself and its ring neighbours (4 or more members).
     Ring,
-    /// Two halves, and one member that hears both (at least three members).
+    /// Two halves, plus one member connected to both (3 or more members).
     Bridge,
 }
 
@@ -36,7 +35,7 @@ impl Partition {
     /// When a name is not that of a node, a group is empty, or nothing would be cut.
     pub fn new(nodes: &[String], groups: &[Vec<String>], one_way: bool) -> Result<Self, String> {
         let number = |name: &String| {
-            let unknown = || format!("no node is called {name:?}: the nodes are {}", nodes.join(", "));
+            let unknown = || format!("unknown node {name:?}; nodes: {}", nodes.join(", "));
             nodes.iter().position(|node| node == name).ok_or_else(unknown)
         };
         let mut numbered = Vec::new();
@@ -45,14 +44,14 @@ impl Partition {
             members.sort_unstable();
             members.dedup();
             if members.is_empty() {
-                return Err("a group of a partition is empty".into());
+                return Err("partition has an empty group".into());
             }
             numbered.push(members);
         }
         let partition = Self { nodes: nodes.to_vec(), groups: numbered, one_way };
         if partition.cuts().is_empty() {
             let groups = if groups.is_empty() { "a partition without groups".into() } else { partition.shown_groups() };
-            return Err(format!("{groups} cuts nobody off: give at least two groups that differ"));
+            return Err(format!("{groups} separates no nodes; give at least two different groups"));
         }
         Ok(partition)
     }
@@ -76,7 +75,7 @@ impl Partition {
         let count = drawn.len();
         let needed = how.needed();
         if count < needed {
-            return Err(format!("{} members are too few to be split so: it takes {needed}", members.len()));
+            return Err(format!("this split needs at least {needed} members, got {}", members.len()));
         }
         let groups = match how {
             Split::Majority => halves(&drawn, count / 2 + 1),
@@ -155,8 +154,8 @@ impl Partition {
 /// The reachability matrix: a row says whom a node still hears. Faults of others may cut more.
 impl fmt::Display for Partition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "Who hears whom, if no other fault is active:")?;
-        let title = "HEARS";
+        writeln!(f, "Connectivity (row receives from column), ignoring other faults:")?;
+        let title = "NODE";
         let first = self.nodes.iter().map(String::len).chain([title.len()]).max().unwrap_or(0);
         // "cut" is as wide as a cell gets.
         let widths: Vec<_> = std::iter::once(first).chain(self.nodes.iter().map(|name| name.len().max(3))).collect();
@@ -223,19 +222,25 @@ mod tests {
     fn one_way_the_earlier_group_is_deaf_and_is_still_heard() {
         let split = of("a b,c", true).unwrap();
         assert_eq!(split.cuts(), [("b", "a"), ("c", "a")]);
-        let shown = "Who hears whom, if no other fault is active:\nHEARS  a    b    c    x\na      -    cut  cut  yes\nb      yes  -    yes  yes\n\
-                     c      yes  yes  -    yes\nx      yes  yes  yes  -\n";
+        let shown = "Connectivity (row receives from column), ignoring other faults:\n\
+                     NODE  a    b    c    x\n\
+                     a     -    cut  cut  yes\n\
+                     b     yes  -    yes  yes\n\
+                     c     yes  yes  -    yes\n\
+                     x     yes  yes  yes  -\n";
         assert_eq!(split.to_string(), shown);
     }
 
     #[test]
     fn what_would_cut_nobody_off_is_refused() {
         for groups in ["a", "a,b a,b", "a a"] {
-            assert!(of(groups, false).unwrap_err().contains("cuts nobody off"), "{groups}");
+            assert!(of(groups, false).unwrap_err().contains("separates no nodes"), "{groups}");
         }
-        assert!(of("a z", false).unwrap_err().contains("\"z\": the nodes are a, b, c, x"));
+        assert!(of("a z", false).unwrap_err().contains("\"z\"; nodes: a, b, c, x"));
         let three = numbered(3);
-        assert!(Partition::split(&three, &three, Split::Ring, 1, false).unwrap_err().contains("it takes 4"));
+        assert!(
+            Partition::split(&three, &three, Split::Ring, 1, false).unwrap_err().contains("at least 4 members, got 3")
+        );
     }
 
     proptest! {

@@ -40,12 +40,12 @@ impl FromStr for Ports {
     fn from_str(text: &str) -> Result<Self, String> {
         let port = |text: &str| match text.parse::<u16>() {
             Ok(port) if port > 0 && text.bytes().all(|byte| byte.is_ascii_digit()) => Ok(port),
-            _ => Err(format!("{text:?} is not a port: ports are numbers from 1 to 65535")),
+            _ => Err(format!("invalid port {text:?}; expected a number from 1 to 65535")),
         };
         let (first, last) = text.split_once('-').unwrap_or((text, text));
         let ports = Self { first: port(first)?, last: port(last)? };
         if ports.first > ports.last {
-            return Err(format!("the port range {text} runs backwards: write {}-{}", ports.last, ports.first));
+            return Err(format!("port range {text} is reversed; use {}-{}", ports.last, ports.first));
         }
         Ok(ports)
     }
@@ -122,7 +122,7 @@ impl PeerSpec {
 
 /// In JSON a peer is the text that would be typed, or a name with its addresses, whatever is known by that name elsewhere.
 #[derive(Serialize, Deserialize)]
-#[serde(untagged, deny_unknown_fields, expecting = "a peer is a text, as on the command line")]
+#[serde(untagged, deny_unknown_fields, expecting = "expected a peer as a string, e.g. \"10.0.0.2:2379\"")]
 enum PeerJson {
     Text(String),
     Node { name: String, addresses: Vec<IpAddr>, ports: Option<String> },
@@ -162,7 +162,7 @@ impl FromStr for PeerSpec {
             Some(("etcd", rest)) if rest.starts_with("//") => (parse_etcd(text, &rest[2..])?, None),
             Some(("pid", pid)) => match pid.parse() {
                 Ok(pid) => (Host::Process(pid), None),
-                Err(_) => return Err(format!("{text}: {pid:?} is not the id of a process")),
+                Err(_) => return Err(format!("{text}: invalid process ID {pid:?}")),
             },
             Some(("unit", name)) if name.parse::<Ports>().is_err() => (parse_unit(text, name)?, None),
             _ => split_port(text)?,
@@ -181,7 +181,7 @@ fn without_scheme(text: &str) -> &str {
 fn parse_unit(text: &str, name: &str) -> Result<Host, String> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || ":-_.@\\".contains(c);
     if name.is_empty() || name.starts_with('.') || !name.chars().all(is_plain) {
-        return Err(format!("{text}: {name:?} is not the name of a service"));
+        return Err(format!("{text}: invalid systemd unit name {name:?}"));
     }
     let has_type = [".service", ".scope"].iter().any(|of| name.ends_with(of));
     Ok(Host::Unit(if has_type { name.to_owned() } else { format!("{name}.service") }))
@@ -194,9 +194,11 @@ fn parse_etcd(text: &str, rest: &str) -> Result<Host, String> {
         Some("leader") => Members::Leader,
         Some("followers") => Members::Followers,
         Some("others") => Members::Others,
-        Some(other) => return Err(format!("{text}: ?{other} is not one of ?leader, ?followers, ?others")),
+        Some(other) => {
+            return Err(format!("{text}: unknown selector ?{other}; expected ?leader, ?followers or ?others"));
+        }
     };
-    let write = || format!("{text}: write etcd://HOST:PORT of a member's client port");
+    let write = || format!("{text}: expected etcd://HOST:PORT with a member's client port");
     if endpoint.is_empty() {
         return Err(write());
     }
@@ -211,15 +213,15 @@ fn parse_etcd(text: &str, rest: &str) -> Result<Host, String> {
 fn split_port(text: &str) -> Result<(Host, Option<Ports>), String> {
     if let Some(rest) = text.strip_prefix('[') {
         let (inside, after) =
-            rest.split_once(']').ok_or_else(|| format!("{text}: the bracket is not closed: write [ADDR6]:PORT"))?;
+            rest.split_once(']').ok_or_else(|| format!("{text}: missing closing bracket; expected [ADDR6]:PORT"))?;
         let host = parse_host(text, inside)?;
         if !matches!(host, Host::Net(IpNet::V6(_))) {
-            return Err(format!("{text}: only IPv6 addresses stand in brackets"));
+            return Err(format!("{text}: brackets are only for IPv6 addresses"));
         }
         return match after.strip_prefix(':') {
             Some(ports) => Ok((host, Some(in_peer(text, ports)?))),
             None if after.is_empty() => Ok((host, None)),
-            None => Err(format!("{text}: after the bracket only :PORT may follow")),
+            None => Err(format!("{text}: expected :PORT after the closing bracket")),
         };
     }
     match text.split_once(':') {
@@ -243,23 +245,21 @@ fn parse_host(text: &str, host: &str) -> Result<Host, String> {
     {
         let net = address.parse().ok().and_then(|address| IpNet::new(address, plain_number(bits)?).ok());
         let net = net.ok_or_else(|| {
-            format!("{text}: {host} is not a prefix: write ADDR/BITS, with at most 32 bits for IPv4, 128 for IPv6")
+            format!("{text}: invalid prefix; expected ADDR/BITS with at most 32 bits for IPv4 or 128 for IPv6")
         })?;
         return checked(text, net.trunc()).map(Host::Net);
     }
     if host.strip_suffix('%').is_some_and(|share| share.parse::<f64>().is_ok()) {
-        return Err(format!("{text} is no peer: write --percent {}", host.trim_end_matches('%')));
+        return Err(format!("{text} is not a peer; use --percent {}", host.trim_end_matches('%')));
     }
     if let Some((address, scope)) = host.split_once('%') {
-        return Err(format!(
-            "{text}: a peer has no scope: write {address}; --netns or --node says where, and it means every link there ({scope} too)"
-        ));
+        return Err(format!("{text}: zone %{scope} is not supported; use {address}, which matches on every interface"));
     }
     if host.contains(':') {
-        return Err(format!("{text}: {host} is not an IPv6 address"));
+        return Err(format!("{text}: invalid IPv6 address"));
     }
     if is_numeric(host) || ends_in_a_number(host) {
-        return Err(format!("{text}: {host:?} is not an IPv4 address"));
+        return Err(format!("{text}: invalid IPv4 address"));
     }
     let label = |part: &str| {
         !part.is_empty()
@@ -272,7 +272,7 @@ fn parse_host(text: &str, host: &str) -> Result<Host, String> {
     if name.len() <= 253 && (node || name.split('.').all(label)) {
         return Ok(Host::Name(name.into()));
     }
-    Err(format!("{text}: {host:?} is neither an address, a prefix nor a host name"))
+    Err(format!("{text}: {host:?} is not a valid address, prefix or host name"))
 }
 
 /// A decimal number without sign, leading zeros or any other clothes.
@@ -301,13 +301,13 @@ pub fn checked(text: &str, net: IpNet) -> Result<IpNet, String> {
     let address = net.addr();
     let mapped = matches!(address, IpAddr::V6(address) if address.to_ipv4_mapped().is_some());
     if mapped {
-        return Err(format!("{text}: this is an IPv4 address in IPv6 clothes: write it as IPv4"));
+        return Err(format!("{text}: IPv4-mapped addresses are not supported; use the plain IPv4 address"));
     }
     if net.prefix_len() == 0 {
-        return Err(format!("{text}: this names every machine there is: name the peer, or a smaller prefix"));
+        return Err(format!("{text}: a /0 prefix matches every host; use an address or a longer prefix"));
     }
     if address.is_unspecified() || address.is_multicast() || address == IpAddr::from([255, 255, 255, 255]) {
-        return Err(format!("{text}: {address} is not the address of a machine"));
+        return Err(format!("{text}: {address} is not a unicast address"));
     }
     Ok(net)
 }
@@ -411,8 +411,10 @@ pub fn list_peers(peers: &[Target]) -> String {
             None => shown.push((label, vec![peer.to_string()])),
         }
     }
-    let of = |(label, addresses): &(Option<&str>, Vec<String>)| match label {
-        Some(label) => format!("{label} ({})", addresses.join(", ")),
+    let of = |(label, addresses): &(Option<&str>, Vec<String>)| match *label {
+        // These labels are stored in nftables comments, so they are reworded only for display.
+        Some(IMPLIED) => format!("related ({})", addresses.join(", ")),
+        Some(label) => format!("{} ({})", label.replace(" unheard by ", " blocked by "), addresses.join(", ")),
         None => addresses.join(", "),
     };
     let many = shown.len().checked_sub(8).filter(|rest| *rest > 0);
@@ -484,6 +486,14 @@ mod tests {
             let spec: PeerSpec = text.parse().unwrap();
             assert_eq!((spec.host, spec.ports), (host, port), "{text}");
         }
+    }
+
+    #[test]
+    fn stored_labels_are_reworded_for_display() {
+        let implied = Target::implied([10, 0, 0, 1].into());
+        let member = Target { label: Some("a unheard by b".into()), ..implied.clone() };
+        assert_eq!(list_peers(&[implied]), "related (10.0.0.1)");
+        assert_eq!(list_peers(&[member]), "a blocked by b (10.0.0.1)");
     }
 
     #[test]

@@ -113,7 +113,7 @@ impl FaultRequest {
     /// kind, or `with` has no address in a peer's family.
     pub fn check(&self) -> Result<(), String> {
         if self.peers.is_empty() {
-            return Err("name at least one peer".into());
+            return Err("at least one peer is required".into());
         }
         self.lifetime.check()?;
         if matches!(self.kind, Kind::Lossy(loss) if !(1..=10_000).contains(&loss.per_myriad)) {
@@ -124,32 +124,30 @@ impl FaultRequest {
         {
             let (text, verb) = (&peer.text, self.kind.verb());
             let with_port = if text.contains(':') { format!("[{text}]:PORT") } else { format!("{text}:PORT") };
-            return Err(format!("{text}: {verb} happens to a process: name its port, {with_port}"));
+            return Err(format!("{verb} needs a port, e.g. {with_port}"));
         }
         let is_tcp_only = matches!(
             self.kind,
             Kind::Rebooted | Kind::DeadProcess(OpenConnections::Reset) | Kind::HungProcess(Some(_))
         );
         if self.proto == Proto::Udp && is_tcp_only {
-            return Err(format!("{} is about TCP connections, and UDP has none", self.kind));
+            return Err(format!("{} applies only to TCP; remove --proto udp", self.kind));
         }
         if self.connects_to.is_some() && !self.kind.needs_port() {
-            return Err(format!("--connects-to is about a process, and {} happens to a machine", self.kind.verb()));
+            return Err(format!("--connects-to applies only to process faults, not to {}", self.kind.verb()));
         }
         if self.connections != Connections::All {
             let ignores_connections = matches!(self.kind, Kind::Hush | Kind::Lossy(_) | Kind::Rebooted);
             if ignores_connections || self.proto == Proto::Udp {
                 let what = if ignores_connections { self.kind.verb() } else { "UDP" };
-                return Err(format!("--connections chooses TCP connections, which {what} does not"));
+                return Err(format!("--connections cannot be used with {what}"));
             }
         }
         for peer in &self.peers {
             let Host::Net(net) = peer.host else { continue };
             if !self.with.is_empty() && !self.with.iter().any(|with| same_family(net, *with)) {
                 let (text, family) = (&peer.text, if matches!(net, IpNet::V4(_)) { "IPv4" } else { "IPv6" });
-                return Err(format!(
-                    "{text}: --with names no {family} address, so nothing could happen between them: add one to --with"
-                ));
+                return Err(format!("peer {text} is {family}, but --with has no {family} address; add one"));
             }
         }
         Ok(())

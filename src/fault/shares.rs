@@ -91,17 +91,17 @@ impl NodeFacts {
         let (Some(wrong), Some(file), Some(_)) = (wrong, &self.declared_in, &self.namespace) else { return Ok(()) };
         let actual: Vec<_> = self.detected().iter().map(ToString::to_string).collect();
         let actual = if actual.is_empty() { "none".to_owned() } else { actual.join(", ") };
-        Err(format!("node {}: {file} gives it the address {wrong}, but it has {actual}", self.name))
+        Err(format!("{file}: node {} does not have the address {wrong}; its addresses: {actual}", self.name))
     }
 
     /// The addresses that block this node without blocking any of the `connected` nodes.
     fn targets(&self, connected: &[&Self]) -> Result<Vec<Target>, String> {
         let (name, addresses) = (&self.name, self.addresses_not_of(connected));
         if addresses.is_empty() {
-            return Err(format!("node {name} has no address of its own"));
+            return Err(format!("node {name} has no unique address to block"));
         }
         if let Some(loopback) = addresses.iter().find(|address| address.is_loopback()) {
-            return Err(format!("other hosts cannot reach node {name} at {loopback}; give another address, or none"));
+            return Err(format!("other hosts cannot reach node {name} at {loopback}; change or remove that address"));
         }
         // IPv6 multicast is sent from the link-local address of the same device.
         let devices = self.devices.iter().filter(|device| addresses.iter().any(|address| device.contains(address)));
@@ -128,7 +128,7 @@ pub(crate) fn plan_shares(partition: &Partition, nodes: &[NodeFacts]) -> Result<
                 continue;
             }
             return Err(format!(
-                "node {} has only addresses; give its netns, pid, container, pod, node or via",
+                "cannot inject rules on node {}, which has only addresses; set netns, pid, container, pod, node or via",
                 node.name
             ));
         }
@@ -138,7 +138,8 @@ pub(crate) fn plan_shares(partition: &Partition, nodes: &[NodeFacts]) -> Result<
                 if !separates_processes && planner.is_affected(node) && senders != planner.senders_to(other) =>
             {
                 return Err(format!(
-                    "{} and {} are in one network namespace, and can be separated only if all partitioned nodes are in it",
+                    "cannot separate {} and {}: they share a network namespace, but other partitioned nodes \
+                     are outside it",
                     other.name, node.name
                 ));
             }
@@ -279,12 +280,15 @@ mod tests {
     fn a_partition_that_cannot_be_exact_is_refused() {
         let a = || host("a", "10.0.0.1");
         for (b, expected) in [
-            (host("b", ""), "node b has no address of its own"),
-            (host("b", "10.0.0.1"), "node b has no address of its own"),
-            (declaring("10.0.0.7", host("b", "10.0.0.2")), "gives it the address 10.0.0.7, but it has 10.0.0.2"),
+            (host("b", ""), "node b has no unique address to block"),
+            (host("b", "10.0.0.1"), "node b has no unique address to block"),
+            (
+                declaring("10.0.0.7", host("b", "10.0.0.2")),
+                "does not have the address 10.0.0.7; its addresses: 10.0.0.2",
+            ),
             (declaring("127.0.0.1", host("b", "10.0.0.2")), "cannot reach node b at 127.0.0.1"),
-            (NodeFacts { namespace: None, ..declaring("10.0.0.2", host("b", "")) }, "node b has only addresses"),
-            (NodeFacts { name: "b".into(), ..a() }, "a and b are in one network namespace"),
+            (NodeFacts { namespace: None, ..declaring("10.0.0.2", host("b", "")) }, "node b, which has only addresses"),
+            (NodeFacts { name: "b".into(), ..a() }, "a and b: they share a network namespace"),
         ] {
             let error = plan("a b,c", false, &[a(), b, host("c", "10.0.0.3")]).unwrap_err();
             assert!(error.contains(expected), "{error}");

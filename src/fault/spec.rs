@@ -65,11 +65,11 @@ impl FromStr for Name {
     fn from_str(text: &str) -> Result<Self, String> {
         let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_' || c == '.';
         if text.is_empty() || text.len() > 100 || !text.chars().all(plain) {
-            return Err(format!("{text:?} is not a name for a fault: use 1 to 100 letters, digits, '-', '_' or '.'"));
+            return Err(format!("invalid fault name {text:?}; use 1 to 100 letters, digits, '-', '_' or '.'"));
         }
         // `heal -x` would not be about a fault called -x.
         if text.starts_with('-') {
-            return Err(format!("{text:?} is not a name for a fault: it would be taken for an option"));
+            return Err(format!("invalid fault name {text:?}; names cannot start with '-'"));
         }
         Ok(Self(text.into()))
     }
@@ -102,7 +102,7 @@ impl Lifetime {
     /// nftables counts in milliseconds, and treats a timeout of 0 as no timeout.
     pub(crate) fn check(self) -> Result<(), String> {
         match self {
-            Self::Lease(lease) if lease.as_millis() == 0 => Err("a lease must be above zero: at least 1ms".into()),
+            Self::Lease(lease) if lease.as_millis() == 0 => Err("a lease must be at least 1ms".into()),
             _ => Ok(()),
         }
     }

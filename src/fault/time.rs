@@ -9,7 +9,7 @@ use std::time::Duration;
 pub fn duration(text: &str) -> Result<Duration, String> {
     let duration = pause(text)?;
     if duration.as_millis() == 0 {
-        return Err(format!("{text:?} is not a duration above zero: write 500ms, 30s, 2m or 1h30m"));
+        return Err(format!("duration {text:?} is too short; the minimum is 1ms"));
     }
     Ok(duration)
 }
@@ -19,13 +19,13 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 /// # Errors
 /// As [`duration`].
 pub fn pause(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("{text:?} is not a duration: write 500ms, 30s, 2m or 1h30m");
+    let wrong = || format!("invalid duration {text:?}; use e.g. 500ms, 30s, 2m or 1h30m");
     // A day is 24 hours here: this is about elapsed time, not about calendars.
     let span: jiff::Span = text.parse().map_err(|_| wrong())?;
     let signed = span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).map_err(|_| wrong())?;
     let duration = Duration::try_from(signed).map_err(|_| wrong())?;
     if duration > Duration::from_secs(366 * 86_400) {
-        return Err(format!("{text:?} is more than a year"));
+        return Err(format!("duration {text:?} is too long; the maximum is one year"));
     }
     Ok(duration)
 }

@@ -178,45 +178,45 @@ fn caveat(expect: Expect, seen: &Observation) -> Option<&'static str> {
         (_, Probe::Udp | Probe::UdpRecverr | Probe::Ping, Outcome::Errno { errno })
             if matches!(errno.as_str(), "EPERM" | "ENOBUFS") =>
         {
-            "dropped in the sender's own namespace: no failure of a peer looks so"
+            "the sender's own namespace dropped the packet; a failed peer never causes this error"
         }
         (
             Expect::Alive | Expect::Rebooted | Expect::HungProcess,
             Probe::Connect | Probe::Writing,
             Outcome::Acknowledged,
-        ) => "a stuck process and one that does not answer this request look the same: ask what it answers (--request)",
+        ) => "the process may be hung or may be ignoring this request; use --request to send one that it answers",
         (Expect::Alive | Expect::Rebooted | Expect::HungProcess, Probe::Connect, Outcome::Connected) => {
-            "nothing was asked: a stuck process looks the same"
+            "no request was sent, so this probe cannot detect a hung process"
         }
         (Expect::Alive | Expect::Rebooted, Probe::Udp | Probe::UdpRecverr, Outcome::Silence) => {
-            "right only if something listens there for UDP and ignores what it does not understand, \
-             or if the peer had used up its ICMP errors (after a burst of six, one a second)"
+            "expected only if a UDP listener ignored the probe or the peer hit its ICMP rate limit (1 per \
+             second, burst of 6)"
         }
         (Expect::DeadProcess | Expect::Unreachable(_), Probe::Udp | Probe::UdpRecverr, Outcome::Silence) => {
-            "a peer sends one ICMP error a second after a burst of six: look again, or with a longer --timeout"
+            "the peer may have hit its ICMP rate limit (1 per second, burst of 6); retry or raise --timeout"
         }
         (Expect::DeadProcess, Probe::Connect, Outcome::Errno { errno }) if errno == "ECONNRESET" => {
-            "met the process while it was dying (`kill` does not wait for that): look a little later"
+            "the process was probably still exiting (`kill` does not wait); retry in a moment"
         }
         (Expect::DeadProcess, _, _) if !errors_agree(expect, seen) => {
-            "the ICMP error does not come from the peer: a router that refuses does that"
+            "the ICMP error did not come from the peer, which suggests that a router rejected the packet"
         }
         (Expect::DeadHost, _, _) if says_no_neighbour(seen) && !is_timely(expect, seen) => {
-            "so early a router refuses; a neighbour that does not answer is given up after up to three seconds \
-             (if somebody else had just asked for it: look again)"
+            "error came too early for a dead host (neighbour lookup takes up to 3 s); a router sent it, or a \
+             lookup was already in progress; retry to confirm"
         }
         (Expect::Unreachable(_), _, _) if says_no_neighbour(seen) && !is_timely(expect, seen) => {
-            "so late a neighbour is given up that does not answer; a router refuses at once \
-             (or had used up its ICMP errors: look again)"
+            "error came too late for a router; a neighbour lookup timed out, or the router hit its ICMP rate \
+             limit; retry to confirm"
         }
         (Expect::Hush, Probe::Keepalive, Outcome::Silence) => {
-            "the kernel of a killed process acknowledges keepalives until it gives up its FIN"
+            "the peer's kernel acknowledges keepalives until it stops retransmitting the killed process's FIN"
         }
         (Expect::DeadProcess, Probe::Idle, Outcome::Errno { .. }) => {
-            "reset instead of closed: right if the process had not accepted it, or left data unread"
+            "RST instead of FIN is expected if the process had unread data or had not accepted the connection"
         }
         (Expect::Rebooted, Probe::Idle, Outcome::Silence) => {
-            "a real reboot resets a connection only once something is sent on it"
+            "after a real reboot, a connection is reset only when the client sends data"
         }
         _ => return None,
     })

@@ -11,7 +11,7 @@ use super::counters::{BothHits, Hits};
 use super::facts;
 use super::target::{NetnsTarget, Selector};
 use crate::error::{Missing, all_of, is_of};
-use crate::fault::{Fault, Lifetime, Meta, Name, PartitionExtent, Target};
+use crate::fault::{Fault, Lifetime, Meta, Name, PartitionExtent, Target, in_place};
 use crate::linux::nft::Nft;
 use crate::nft::encode::{
     ElementInfo, HEALING, TableInfo, family, parse_chain, parse_counter, parse_elements, parse_set, parse_table,
@@ -65,17 +65,17 @@ impl ActiveFault {
     /// What is amiss with it, if somebody has taken a part of it away.
     pub(crate) fn damage(&self) -> Option<String> {
         if self.with_rules == 0 {
-            return Some("its rules were taken away".into());
+            return Some("rules were removed by another process".into());
         }
         if self.is_shut {
-            return Some("it has not begun, or whoever made it was ended before it did".into());
+            return Some("not activated: injection is pending or was interrupted".into());
         }
         let (left, all) = (self.families.len(), self.meta.tables);
         if left < all {
             let families: Vec<_> = self.families.iter().map(|family| family.name()).collect();
-            return Some(format!("only {left} of its {all} tables are left ({})", families.join(", ")));
+            return Some(format!("only {left} of {all} tables remain ({})", families.join(", ")));
         }
-        (self.with_rules < all).then(|| format!("only {} of its {all} tables still have rules", self.with_rules))
+        (self.with_rules < all).then(|| format!("only {} of {all} tables still have rules", self.with_rules))
     }
 
     /// The fault that would write the same rules for what is left of its time.
@@ -371,7 +371,7 @@ impl Survey {
                 Ok((nft, faults)) => survey.found.push(Surveyed { place, nft, faults }),
                 // A namespace of somebody else that nobody named.
                 Err(error) if lenient && place.origin != Selector::Here && is_closed(&error) => {}
-                Err(error) => survey.failed.push(error.context(format!("place {}", place.label))),
+                Err(error) => survey.failed.push(error.context(in_place(&place.label))),
             }
         }
         survey

@@ -16,7 +16,7 @@ use super::plan::{FaultPlan, FaultPlans};
 use super::preflight::Approved;
 use super::transaction::{self, RACE_TIMEOUT, is_active, is_met, own, undo};
 use crate::error::is_of;
-use crate::fault::{Device, Kind, Name, NetnsFacts};
+use crate::fault::{Device, Kind, Name, NetnsFacts, in_place};
 use crate::linux::nft::{Nft, Refused, Unanswered, is_race};
 use crate::linux::thread::at_most;
 use crate::nft::compile;
@@ -135,9 +135,12 @@ fn retry_on_race<T>(timeout: Duration, mut attempt: impl FnMut() -> Result<T>) -
 fn with_target_context(planned: &FaultPlan, error: Error) -> Error {
     let (place, name) = (&planned.place.label, &planned.fault.name);
     let is_race = is_race(&error);
-    let reason =
-        if is_race { format!(": other processes change {name} faster than it can be written") } else { String::new() };
-    error.context(format!("place {place}{reason}"))
+    let reason = if is_race {
+        format!(": cannot commit {name} because other processes keep changing the ruleset")
+    } else {
+        String::new()
+    };
+    error.context(format!("{}{reason}", in_place(place)))
 }
 
 /// The transaction for one namespace.
@@ -173,7 +176,7 @@ fn committed(plans: FaultPlans, transactions: Vec<Option<Prepared>>) -> LocalFau
     for ((plan, nft), transaction) in plans.into_iter().zip(transactions) {
         let Some(Prepared { replaced, took, committed: Some(committed), .. }) = transaction else { continue };
         let took = took + committed.took;
-        log::debug!("committed {} in {} ({took:.1?})", plan.fault.name, plan.place.label);
+        log::debug!("committed {} {} ({took:.1?})", plan.fault.name, in_place(&plan.place.label));
         parts.push(LocalPart { plan, nft, replaced, took, closed: Closed::default() });
         times.push(committed.at);
     }

@@ -58,31 +58,34 @@ impl Closed {
 
     pub(crate) fn warnings(&self) -> Vec<String> {
         let Self { ended: _, challenged, silent, keyed, guessed, unlisted } = self;
+        let count = |number: usize| format!("{number} connection{}", if number == 1 { "" } else { "s" });
         let texts = [
             (
                 *challenged,
                 format!(
-                    "{challenged} connections: the peer did not answer, so their clients got a segment outside their window before the end"
+                    "the peer did not respond on {}; clients received an out-of-window segment before the close",
+                    count(*challenged)
                 ),
             ),
             (
                 *guessed,
                 format!(
-                    "{guessed} connections end by FIN, also where the peer has not read data: only its own machine can tell"
+                    "closed {} with FIN; a real crash sends RST if data is unread, which is visible only on \
+                     the peer's host",
+                    count(*guessed)
                 ),
             ),
-            (*silent, format!("{silent} open connections did not answer: each ends with its next packet")),
+            (
+                *silent,
+                format!("could not close {} (no response); the next packet will trigger the close", count(*silent)),
+            ),
             (
                 *keyed,
-                format!(
-                    "open connections that do not end: {keyed} (MPTCP or TCP-MD5, of which only their ends have the keys)"
-                ),
+                format!("cannot close {} using MPTCP or TCP-MD5: only the endpoints have the keys", count(*keyed)),
             ),
             (
                 usize::from(*unlisted),
-                "open connections between other machines that only pass through here are not listed: each ends with the next data \
-                 that its client sends"
-                    .into(),
+                "cannot list forwarded connections; each stays open until its client next sends data".into(),
             ),
         ];
         texts.into_iter().filter(|(count, _)| *count > 0).map(|(_, text)| text).collect()
@@ -93,8 +96,8 @@ impl fmt::Display for Closed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.ended {
             0 => Ok(()),
-            1 => f.write_str(", 1 open connection ended"),
-            ended => write!(f, ", {ended} open connections ended"),
+            1 => f.write_str(", 1 open connection closed"),
+            ended => write!(f, ", {ended} open connections closed"),
         }
     }
 }

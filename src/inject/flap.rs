@@ -16,7 +16,7 @@ use super::counters::{BothHits, Packets};
 use super::injected::LocalFault;
 use super::plan::FaultPlan;
 use super::preflight::Approved;
-use crate::fault::{Edge, FlapSchedule, Kind, LatencyStats, Lifetime};
+use crate::fault::{Edge, FlapSchedule, Kind, LatencyStats, Lifetime, in_place};
 use crate::linux::nft::Nft;
 use crate::linux::thread::start_in;
 use crate::linux::timer::{self, Timer};
@@ -112,7 +112,7 @@ impl Flapping {
                         let started = start_in(scope, move || send.send(connections::close(plan, &[])));
                         report
                             .notes
-                            .extend(started.err().map(|error| format!("connections were left open: {error:#}")));
+                            .extend(started.err().map(|error| format!("cannot close open connections: {error:#}")));
                     }
                 }
             }
@@ -129,7 +129,7 @@ impl Flapping {
         report.hits = self.hits()?;
         report.notes.extend(report.closed.warnings());
         if report.missed > 0 {
-            report.notes.push(format!("{} cycles were skipped: playdead woke too late", report.missed));
+            report.notes.push(format!("flapping fell behind schedule; cycles skipped: {}", report.missed));
         }
         Ok(report)
     }
@@ -137,7 +137,7 @@ impl Flapping {
     fn set_active(&self, active: bool) -> Result<()> {
         self.fault.active_parts().zip(&self.batches).try_for_each(|(part, batches)| {
             let batch = if active { &batches.activate } else { &batches.deactivate };
-            part.nft.commit(batch).with_context(|| format!("place {}", part.plan.place.label))
+            part.nft.commit(batch).with_context(|| in_place(&part.plan.place.label))
         })
     }
 }

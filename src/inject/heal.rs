@@ -17,7 +17,7 @@ use super::injected::overlap_note;
 use super::removal::{READING, Removed, Site, remove};
 use super::target::{NetnsTarget, Selector};
 
-use crate::fault::{Name, Target, meet};
+use crate::fault::{Name, Target, in_place, meet};
 use crate::linux::nft::Nft;
 use crate::linux::process::{program, table_owner};
 
@@ -132,7 +132,7 @@ impl HealSelection {
         self.shared.iter().map(|(text, faults)| {
             let faults: Vec<_> = faults.iter().map(ToString::to_string).collect();
             let faults = faults.join(" ");
-            format!("{text} is one of several peers of {faults}: `heal {faults}` heals all of them")
+            format!("{text} is not the only peer of {faults}; run `playdead heal {faults}` to heal all the peers")
         })
     }
 }
@@ -184,7 +184,7 @@ fn heal_found(
     let mut healed = Vec::new();
     for (one, Removed { faults, failed: error }) in found.iter().zip(removed) {
         healed.extend(faults.into_iter().map(|fault| (one.place.label.clone(), fault.name)));
-        failed.extend(error.map(|error| error.context(format!("place {}", one.place.label))));
+        failed.extend(error.map(|error| error.context(in_place(&one.place.label))));
     }
     (healed, failed)
 }
@@ -212,9 +212,12 @@ fn release_held(
         if Instant::now() > deadline {
             let name = &first.name;
             if signalled.iter().all(|(signalled, _)| signalled != name) {
-                bail!("{name} is still active: the process that holds it is not visible from here; end it where it is");
+                bail!(
+                    "{name} is still active: the process holding it is not visible; stop that process from \
+                     its own PID namespace"
+                );
             }
-            bail!("{name} is still active: the process that holds it does not let go; end it by hand");
+            bail!("{name} is still active: the process holding it did not exit after SIGTERM; kill that process");
         }
         sleep(POLL_INTERVAL);
     }
@@ -231,16 +234,17 @@ fn signal_holder(place: &NetnsTarget, fault: &ActiveFault, owner: u32) -> Result
     if !is_playdead(&program) {
         let (name, program) = (&fault.name, program.display());
         bail!(
-            "{name} is held by process {pid} ({program}), which is not playdead: end it, or have it let go, yourself"
+            "{name} is held by process {pid} ({program}), which is not playdead; heal the fault from that \
+             program or stop it"
         );
     }
-    let pid = i32::try_from(pid).map_err(|_| anyhow!("{pid} is not a process id"))?;
+    let pid = i32::try_from(pid).map_err(|_| anyhow!("invalid process ID {pid}"))?;
     // A stopped process (Ctrl-Z) does not handle SIGTERM until it is continued.
     for signal in [Signal::SIGTERM, Signal::SIGCONT] {
         match kill(Pid::from_raw(pid), signal) {
             Ok(()) | Err(Errno::ESRCH) => {}
             Err(errno) => {
-                return Err(errno).with_context(|| format!("cannot ask process {pid}, which holds it, to let go"));
+                return Err(errno).with_context(|| format!("cannot signal process {pid}, which holds the fault"));
             }
         }
     }

@@ -15,7 +15,7 @@ use super::removal::{Removed, Site, remove};
 use super::renew::renew;
 use super::target::NetnsTarget;
 use super::transaction::{is_met, own, undo};
-use crate::fault::{Fault, Name, Target, list_peers};
+use crate::fault::{Fault, Name, Target, in_place, list_peers};
 use crate::linux::nft::Nft;
 
 /// Time limit for reading the other faults of a namespace, which only affects notes.
@@ -99,7 +99,7 @@ impl LocalFault {
             sites.push(Site { ns: &plan.place.ns, nft, is_meant: Box::new(is_own) });
         }
         let count = |(part, Removed { mut faults, failed }): (&LocalPart, Removed)| match failed {
-            Some(error) => Err(error.context(format!("place {}", part.plan.place.label))),
+            Some(error) => Err(error.context(in_place(&part.plan.place.label))),
             None => Ok(faults.pop().map(|gone| gone.hits().packets() + part.closed.hits(gone.meta.kind))),
         };
         self.active_parts().zip(remove(&sites)).map(count).collect()
@@ -109,7 +109,7 @@ impl LocalFault {
     pub(super) fn end_connections(mut self) -> Result<Self> {
         let ended = self.parts.iter_mut().try_for_each(|part| {
             let closed = connections::close(&part.plan, &part.replaced);
-            part.closed = closed.with_context(|| format!("place {}", part.plan.place.label))?;
+            part.closed = closed.with_context(|| in_place(&part.plan.place.label))?;
             Ok(())
         });
         match ended {
@@ -122,7 +122,7 @@ impl LocalFault {
     pub(crate) fn roll_back(&self, cause: Error) -> Error {
         let failures = self.parts.iter().filter_map(|part| undo(&part.plan, &part.nft, &part.replaced).err());
         let ended: usize = self.parts.iter().map(|part| part.closed.ended).sum();
-        let ended = if ended > 0 { format!(", but {ended} connections were ended") } else { String::new() };
+        let ended = if ended > 0 { format!("; connections already closed: {ended}") } else { String::new() };
         describe_rollback(cause, &format!(" (the fault was rolled back{ended})"), failures)
     }
 }
@@ -176,22 +176,25 @@ pub(crate) fn overlap_note(other: &ActiveFault) -> String {
     } else {
         format!(" ({} {})", other.meta.kind.verb(), list_peers(&other.peers))
     };
-    format!("{}{details} is active as well: the peer is back only without it", other.name)
+    format!("{}{details} is also active; the peer stays affected until both faults are healed", other.name)
 }
 
 /// Describes the side effects of replacing `old` by `new`, if there are any.
 fn replacement_note(old: &ActiveFault, new: &Fault) -> Option<String> {
     let name = &old.name;
     if old.meta.is_share() {
-        let remaining = "those in namespaces that were not named stay";
-        return (!new.is_share())
-            .then(|| format!("a share of {name} was replaced; {remaining}: `playdead heal {name}`"));
+        return (!new.is_share()).then(|| {
+            format!(
+                "partition {name} was replaced only in the targeted namespaces; run `playdead heal {name}` to \
+                 remove the rest"
+            )
+        });
     }
     if !old.is_active() {
         return None;
     }
     let ended = |peers: &[Target], scope: &str| {
-        format!("{name} was replaced: {} {} has ended{scope}", old.meta.kind.verb(), list_peers(peers))
+        format!("replaced {name}: {} {} is no longer active{scope}", old.meta.kind.verb(), list_peers(peers))
     };
     // Replacing a dead host by a dead process on that host is intended.
     let is_covered = |peer: &Target| {
@@ -213,7 +216,7 @@ pub(super) fn describe_rollback(cause: Error, details: &str, failures: impl Iter
         return cause.context(format!("nothing was changed{details}"));
     }
     cause.context(format!(
-        "the fault may be active (see playdead status), since it could not be undone: {}",
+        "rollback failed, so the fault may still be active (check `playdead status`): {}",
         failures.join("; ")
     ))
 }

@@ -16,7 +16,7 @@ use crate::error::Usage;
 use crate::fault::shares::{Blocked, NodeFacts, Process, plan_shares};
 use crate::fault::{
     Connections, ControlGroup, Direction, Fault, Kind, Lifetime, Member, Name, Overrides, Partition, PartitionExtent,
-    PartitionRequest, Proto, Target,
+    PartitionRequest, Proto, Target, in_place,
 };
 use crate::linux::netns::NetNs;
 use crate::linux::nft::Nft;
@@ -93,13 +93,15 @@ pub(crate) fn plan_share(
 
 fn compile_share(target: NetnsTarget, fault: Fault, sockets: &mut Sockets) -> Result<(FaultPlan, Arc<Nft>)> {
     let nft = sockets.open(&target)?;
-    let facts = facts::read(&target.ns, readable(&nft)).with_context(|| format!("place {}", target.label))?;
+    let facts = facts::read(&target.ns, readable(&nft)).with_context(|| in_place(&target.label))?;
     let rules = if fault.peers.is_empty() { Ruleset { tables: Vec::new() } } else { compile(&fault, &facts) };
     let blocks_hosts = fault.peers.iter().any(|peer| peer.ports.is_none());
     let mut notes = Vec::new();
     if blocks_hosts && (!facts.ports.is_empty() || facts::forwards(&target.ns)?) {
-        notes
-            .push(format!("{} forwards packets: a node that is cut off from it cannot route through it", target.label));
+        notes.push(format!(
+            "forwarding is enabled {}, so blocked nodes also lose their routes through that namespace",
+            in_place(&target.label)
+        ));
     }
     Ok((FaultPlan { place: target, fault, facts, rules, open: Vec::new(), theirs: HashSet::new(), notes }, nft))
 }
@@ -126,7 +128,7 @@ pub(crate) fn block_inbound(mut peers: Vec<Target>, lifetime: Lifetime) -> Fault
 fn find_cgroups(target: Option<&NetnsTarget>, processes: Vec<Process>) -> Result<Vec<Member>> {
     let Some(target) = target else {
         let names = processes.iter().map(|process| process.name.as_str()).collect::<Vec<_>>().join(", ");
-        bail!(Usage(format!("{names} are in one network namespace; separate them on their own host, without via")));
+        bail!(Usage(format!("{names} share a network namespace; run the partition on their host, without via")));
     };
     let mut members: Vec<Member> = Vec::new();
     for Process { name, listens_at, blocked } in processes {
@@ -141,13 +143,14 @@ fn find_cgroups(target: Option<&NetnsTarget>, processes: Vec<Process>) -> Result
 
 /// The cgroup of the process that listens at these addresses. Fails unless the process is alone in it.
 pub(super) fn cgroup_of(ns: &NetNs, name: &str, listens_at: &[SocketAddr]) -> Result<ControlGroup> {
-    let refusal = |reason: String| Usage(format!("{name} is in one network namespace with other nodes, and {reason}"));
+    let refusal =
+        |reason: String| Usage(format!("node {name} shares a network namespace with other nodes, and {reason}"));
     let mut cgroup = None;
     for address in listens_at {
         let target = processes::target(address.ip(), address.port(), name);
         let found = processes::find(ns, std::slice::from_ref(&target), &[target.net])?;
         if found.sockets.is_empty() {
-            bail!(refusal(format!("nothing listens at {address}, so its process cannot be found")));
+            bail!(refusal(format!("no process is listening on {address}; start the node or check its ports")));
         }
         let Some(group) = found.group.filter(|group| cgroup.as_ref().is_none_or(|known| known == group)) else {
             bail!(refusal(format!("the process at {address} shares its cgroup; start it with `systemd-run --scope`")));

@@ -15,7 +15,7 @@ use super::target::NetnsTarget;
 use crate::error::Usage;
 use crate::fault::{
     BridgeReject, Connections, Fault, FaultRequest, Host, Kind, Loss, LossScope, Members, Name, NetnsFacts, PeerSpec,
-    Proto, Target, is_single, same_family,
+    Proto, Target, in_place, is_single, same_family,
 };
 use crate::linux::netns::NetNs;
 use crate::linux::nft::Nft;
@@ -106,13 +106,13 @@ pub(super) fn plan(
     let mut facts = facts::read(&target.ns, nft)?;
     // What is said in the peer's name to a socket of this namespace comes by its loopback device.
     if !facts.loopback_is_up && (kind.refuses() || matches!(kind, Kind::HungProcess(_))) {
-        let (place, verb) = (&target.label, kind.verb());
-        bail!(
-            "{place}: the loopback device is down, without which {verb} cannot answer: run `ip link set lo up` there"
-        );
+        let (place, verb) = (in_place(&target.label), kind.verb());
+        bail!("{verb} needs the loopback device, which is down {place}; run `ip link set lo up`");
     }
     if processes.are_missing && kind != Kind::Hush && !facts.translates {
-        notes.push("nothing listens there: connections are refused anyway".into());
+        notes.push(
+            "no process is listening on the peer's port, so connections are refused even without this fault".into(),
+        );
     }
     facts.processes = processes.group;
     facts.here.clone_from(&ways.here);
@@ -134,16 +134,19 @@ pub(super) fn plan(
     if matches!(kind, Kind::HungProcess(None)) && !ways.here.is_empty() {
         facts.accept_queue = facts::accept_queue(&target.ns, &fault.peers)?.unwrap_or(facts.accept_queue);
     }
-    notes.extend(request.peers.iter().find_map(|peer| match &peer.host {
-        Host::Etcd { which: Members::Leader, .. } if ways.here.is_empty() => Some(
-            "the members still hear each other, so the leader stays: `partition --isolate leader` has them elect another"
-                .into(),
-        ),
-        _ => None,
+    notes.extend(request.peers.iter().find_map(|peer| {
+        match &peer.host {
+            Host::Etcd { which: Members::Leader, .. } if ways.here.is_empty() => Some(
+                "the etcd members stay connected and keep their leader; use `playdead partition --isolate leader` \
+             to force an election"
+                    .into(),
+            ),
+            _ => None,
+        }
     }));
     if nft.is_none() && !facts.ports.is_empty() {
         notes.push(
-            "without rights the kernel was not asked what a bridge can refuse: the rules may differ with them".into(),
+            "cannot check the kernel's bridge reject support without privileges; the actual rules may differ".into(),
         );
     }
     let rules = compile(&fault, &facts);
@@ -173,9 +176,9 @@ fn living(others: &[IpAddr]) -> Option<String> {
     let more =
         if others.len() > MOST_SHOWN { format!(" and {} more", others.len() - MOST_SHOWN) } else { String::new() };
     let shown = shown.join(", ");
-    (!others.is_empty()).then(|| {
-        format!("what seems to be the same machine also has {shown}{more}: name these as well, or they stay alive")
-    })
+    let which = if others.len() == 1 { "that address" } else { "those addresses" };
+    (!others.is_empty())
+        .then(|| format!("the peer appears to be still reachable at {shown}{more}; add {which} to block it completely"))
 }
 
 /// Which ports the processes connect to. Those that are known by their control group need none.
@@ -198,10 +201,10 @@ fn reached(peers: Vec<Target>, with: &[IpNet], notes: &mut Vec<String>) -> Resul
     let left: Vec<_> = left.iter().map(ToString::to_string).collect();
     if reached.is_empty() {
         let left = left.join(", ");
-        return Err(Usage(format!("--with names no address of the family of any peer ({left}): add one")).into());
+        return Err(Usage(format!("--with has no address in the same family as the peers ({left}); add one")).into());
     }
     if !left.is_empty() {
-        notes.push(format!("{} left alone: --with names no address of that family", left.join(", ")));
+        notes.push(format!("skipped {}: --with has no address in the same family", left.join(", ")));
     }
     Ok(reached)
 }
@@ -217,7 +220,7 @@ fn without_own(ns: &NetNs, peers: Vec<Target>, notes: &mut Vec<String>) -> Resul
         if parts.is_empty() || parts == [peer.net] {
             return vec![peer];
         }
-        notes.push(format!("{}: all but this host's own addresses", peer.net));
+        notes.push(format!("local addresses are excluded from {}", peer.net));
         let label = peer.label.clone().or_else(|| Some(peer.net.to_string()));
         parts.into_iter().map(|net| Target { net, label: label.clone(), ..peer.clone() }).collect()
     };
@@ -240,7 +243,8 @@ fn maybe_a_port(peer: &PeerSpec) -> Option<String> {
     let (host, end) = peer.text.rsplit_once(':').filter(|_| peer.ports.is_none())?;
     let is_port = end.len() > 3 && end.bytes().all(|byte| byte.is_ascii_digit());
     let is_address = host.parse::<std::net::Ipv6Addr>().is_ok();
-    (is_port && is_address).then(|| format!("{} is an address: a port of {host} is written [{host}]:{end}", peer.text))
+    (is_port && is_address)
+        .then(|| format!("{} was parsed as an IPv6 address; for port {end}, use [{host}]:{end}", peer.text))
 }
 
 /// What cannot be done exactly in a place with these facts.
@@ -249,33 +253,30 @@ fn limits(place: &NetnsTarget, fault: &Fault, facts: &NetnsFacts, ways: &Ways) -
     let refuses = fault.kind.refuses() && fault.direction.to();
     if refuses && !facts.ports.is_empty() && facts.bridge_reject == BridgeReject::Missing {
         notes.push(format!(
-            "this kernel cannot refuse frames that a bridge of {} passes on (CONFIG_NFT_BRIDGE_REJECT): they go through",
-            place.label
+            "bridged traffic {} is not rejected and still passes: the kernel lacks CONFIG_NFT_BRIDGE_REJECT",
+            in_place(&place.label)
         ));
     }
     notes.extend((!facts.rewrites).then(|| without_writes(fault)).flatten());
     if fault.direction.to() && !facts.unnamed.is_empty() {
         let names: Vec<_> = facts.unnamed.iter().map(|device| device.name.as_str()).collect();
         notes.push(format!(
-            "{}: nft cannot write such a name of a device: through it a cold neighbour gives ETIMEDOUT, not EHOSTUNREACH",
+            "nft cannot express these device names: {}; uncached neighbours on them fail with ETIMEDOUT \
+             instead of EHOSTUNREACH",
             names.join(", ")
         ));
     }
     match fault.kind {
         Kind::Lossy(Loss { scope: LossScope::Connection { seed }, .. }) => {
-            notes.push(format!("seed {seed}: --seed {seed} loses the same connections again"));
-        }
-        Kind::HungProcess(_) if fault.proto != Proto::Udp => {
-            notes.push("a request whose answer acknowledges it is acknowledged only when it is sent again".into());
-            notes.push(
-                "the process goes on reading: the TCP receive window never fills, however much a client sends".into(),
-            );
+            notes.push(format!("use --seed {seed} to drop the same connections again"));
         }
         Kind::Unreachable(_) if fault.peers.iter().all(|peer| peer.net.addr().is_loopback()) => {
-            notes.push("no router is asked about a loopback address: nothing is refused".into());
+            notes.push("unreachable has no effect on loopback addresses, whose traffic never crosses a router".into());
         }
         Kind::DeadHost if fault.direction.to() && ways.routed => {
-            notes.push("the router is not asked: no host unreachable comes from it".into());
+            notes.push(
+                "the peer is behind a router, so clients time out instead of receiving ICMP host unreachable".into(),
+            );
         }
         _ => {}
     }
@@ -286,7 +287,7 @@ fn limits(place: &NetnsTarget, fault: &Fault, facts: &NetnsFacts, ways: &Ways) -
             1 => String::new(),
             all => format!(" and {} more", all - 1),
         };
-        notes.push(format!("not known how many routers away {first}{more} is: the time to live of RST may differ"));
+        notes.push(format!("hop count unknown for {first}{more}; the TTL of RST packets may differ from the peer's"));
     }
     notes
 }
@@ -295,13 +296,13 @@ fn limits(place: &NetnsTarget, fault: &Fault, facts: &NetnsFacts, ways: &Ways) -
 fn without_writes(fault: &Fault) -> Option<String> {
     let what = match fault.kind {
         Kind::DeadProcess(_) => {
-            "ICMP errors have this host's address and not the peer's, RST the time to live of this host, and datagrams \
-             that are sent in fragments are lost instead of refused"
+            "ICMP errors come from this host's address, RSTs carry this host's TTL, and fragmented datagrams \
+             are dropped instead of rejected"
         }
-        Kind::Unreachable(_) => "datagrams that are sent in fragments are lost instead of refused",
-        Kind::HungProcess(_) => "acknowledgements have the sequence number behind the answers that were dropped",
-        Kind::Rebooted => "RST has the time to live of this host",
+        Kind::Unreachable(_) => "fragmented datagrams are dropped instead of rejected",
+        Kind::HungProcess(_) => "the sequence numbers of ACKs advance past the dropped replies",
+        Kind::Rebooted => "RSTs carry this host's TTL",
         Kind::DeadHost | Kind::Hush | Kind::Lossy(_) => return None,
     };
-    Some(format!("less exact in this user namespace, where the kernel lets no rule write into packets: {what}"))
+    Some(format!("the kernel forbids packet rewriting in this user namespace, so {what}"))
 }

@@ -11,7 +11,7 @@ use super::plan::{FaultPlan, FaultPlans, stamp};
 use super::target::NetnsTarget;
 use crate::error::Usage;
 use crate::fault::shares::NodeFacts;
-use crate::fault::{Fault, Kind, Overrides, Target, is_single};
+use crate::fault::{Fault, Kind, Overrides, Target, in_place, is_single};
 use crate::linux::netns::NetNs;
 use crate::linux::route::RouteSocket;
 use crate::linux::session;
@@ -67,7 +67,7 @@ pub(super) fn preflight(plans: FaultPlans, overrides: Overrides) -> Result<Appro
         if !overrides.allow_lockout {
             check_lockout(&plan.place.ns, &plan.fault)?;
         }
-        log::debug!("{} in {} passed the safety checks", plan.fault.name, plan.place.label);
+        log::debug!("{} {} passed the safety checks", plan.fault.name, in_place(&plan.place.label));
     }
     Ok(Approved { plans, replace: overrides.replace })
 }
@@ -92,7 +92,7 @@ fn check_host_network(target: &NetnsTarget) -> Result<()> {
     let host = [NetNs::current()?.id().ok(), NetNs::id_at(&NetNs::path_of_pid(1)).ok()];
     if host.contains(&Some(target.ns.id()?)) {
         bail!(Usage(format!(
-            "{} uses the network of the whole machine; use --allow-host-network to inject the fault there",
+            "{} uses the host network, so the fault would affect the whole host; use --allow-host-network to proceed",
             target.origin
         )));
     }

@@ -117,15 +117,18 @@ pub(crate) fn connect_again(
     let (to_here, to_others) = (list(&here), list(&elsewhere));
     let notes = [
         processes.service.as_ref().map(|service| {
-            format!("other processes of {service} are not affected: name unit:{service} to include them")
+            format!("other processes of {service} are not affected; use the peer unit:{service} to include them")
         }),
         (!elsewhere.is_empty() && !names_ports).then(|| {
-            format!("the process is connected to {to_others} elsewhere and will connect again: add --connects-to {to_others}")
+            format!(
+                "the process can still reconnect to remote port {to_others}; add --connects-to {to_others} to \
+                 block that"
+            )
         }),
         (!here.is_empty() && processes.service.is_none()).then(|| {
             format!(
-                "the process is connected to {to_here} on this machine and will connect again: to prevent that, run it in a \
-                 control group of its own (a service, a container, `systemd-run --scope`)"
+                "the process can still reconnect to local port {to_here}; to block that, run it in its own \
+                 cgroup (a service, a container or `systemd-run --scope`)"
             )
         }),
     ];
@@ -142,11 +145,11 @@ pub(crate) fn served_by(ns: &NetNs, ids: &[u32], name: &str) -> Result<Vec<Targe
     if targets.is_empty() {
         let (place, at) = (ns.id()?, |pid: &u32| NetNs::id_at(&NetNs::path_of_pid(*pid)).ok());
         let why = match ids.iter().find_map(|pid| Some((pid, at(pid)?))) {
-            None => "there is no such process".to_owned(),
+            None => "no such process".to_owned(),
             Some((pid, its)) if its != place => {
-                format!("it is in another network namespace: name that instead, by --pid {pid}")
+                format!("process is in another network namespace; target it with --pid {pid}")
             }
-            Some(_) => "it serves no port, by which it could be known: name its ADDRESS:PORT".to_owned(),
+            Some(_) => "process is not listening on any port; give the peer as ADDRESS:PORT".to_owned(),
         };
         bail!(Usage(format!("{name}: {why}")));
     }
@@ -203,7 +206,10 @@ pub(crate) fn not_affected(ns: &NetNs, open: &[Connection], fault: &Fault) -> Re
     let ports: Vec<_> = ports.iter().map(ToString::to_string).collect();
     let ports = ports.join(",");
     Ok((!ports.is_empty()).then(|| {
-        format!("the peer is still connected to {ports} here: if its process opened that, add --connects-to {ports}")
+        format!(
+            "the peer is still connected to local port {ports}; if the target process opened that connection, \
+             add --connects-to {ports}"
+        )
     }))
 }
 

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, bail};
 use super::active::{ActiveFault, Surveyed, faults_of, outline};
 use super::removal::sweep;
 use crate::error::Usage;
-use crate::fault::{Lifetime, Name};
+use crate::fault::{Lifetime, Name, in_place};
 use crate::linux::nft::is_race;
 use crate::nft::encode::Builder;
 use crate::nft::renewed;
@@ -19,14 +19,14 @@ pub(crate) fn renew(found: &[Surveyed], name: &Name, lease: Duration) -> Result<
     // A flapping fault also uses a lease, but its holder manages that lease.
     let is_renewable = |fault: &ActiveFault| fault.meta.lease.is_some() && fault.owner.is_none();
     if let Some((surveyed, fault)) = selected().find(|(_, fault)| !is_renewable(fault)) {
-        let until = if fault.owner.is_some() { "as long as the process that holds it" } else { "until it is healed" };
-        bail!("{name} in {} has no lease to extend: it lasts {until}", surveyed.place.label);
+        let until = if fault.owner.is_some() { "until the process holding it exits" } else { "until it is healed" };
+        bail!("{name} {} has no lease to extend; it lasts {until}", in_place(&surveyed.place.label));
     }
     if let Some((surveyed, _)) = selected().find(|(_, fault)| fault.has_expired())
         // A fault that was removed while being read also appears expired.
         && outline(&surveyed.nft)?.iter().any(|current| current.name == *name)
     {
-        bail!("{name} in {} has expired: apply it again", surveyed.place.label);
+        bail!("{name} {} has expired; inject it again", in_place(&surveyed.place.label));
     }
     let set = renewed(lease);
     let mut labels = Vec::new();
@@ -36,7 +36,7 @@ pub(crate) fn renew(found: &[Surveyed], name: &Name, lease: Duration) -> Result<
         match surveyed.nft.commit(&batch.finalize()) {
             // The fault was healed concurrently.
             Err(error) if is_race(&error) => continue,
-            other => other.with_context(|| format!("place {}", surveyed.place.label))?,
+            other => other.with_context(|| in_place(&surveyed.place.label))?,
         }
         labels.push(surveyed.place.label.clone());
         let _ = sweep(&surveyed.nft);

@@ -96,7 +96,13 @@ pub(crate) fn look_up(ns: &NetNs, peer: &PeerSpec) -> Result<Vec<Target>> {
         Host::Node { name, addresses } => (name, addresses),
         Host::Process(pid) => return processes::served_by(ns, &[*pid], &peer.text),
         Host::Unit(unit) => return processes::served_by(ns, &cgroup::processes_of(unit)?, &peer.text),
-        Host::Etcd { .. } => return Err(Usage(format!("{}: name a host or an address", peer.text)).into()),
+        Host::Etcd { .. } => {
+            return Err(Usage(format!(
+                "{}: etcd:// peers are not supported in this context; use a host name or address",
+                peer.text
+            ))
+            .into());
+        }
     };
     let target = |address: &IpAddr| {
         let net = checked(name, IpNet::from(address.to_canonical())).map_err(Error::msg)?;

@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use super::active::{ActiveFault, Tables, complete, expired};
 use super::facts;
 use super::plan::FaultPlan;
-use crate::fault::{Fault, Lifetime, Name, meet};
+use crate::fault::{Fault, Lifetime, Name, in_place, meet};
 use crate::linux::nft::{Nft, is_race};
 use crate::linux::process::table_owner;
 use crate::nft::compile;
@@ -34,7 +34,10 @@ pub(crate) fn make(
     let tables = Tables::read(nft)?;
     if tables.is_foreign(&fault.name) {
         let table = fault.name.table();
-        bail!("a table {table} that is not playdead's is in {}: use another --name", plan.place.label);
+        bail!(
+            "table {table} already exists {} and does not belong to playdead; use another --name",
+            in_place(&plan.place.label)
+        );
     }
     let (existing, others) = tables.outline().into_iter().partition(|other| replace || other.name == fault.name);
     let must_replace =
@@ -66,19 +69,19 @@ pub(crate) fn is_met(other: &ActiveFault, fault: &Fault) -> bool {
 /// Injecting an identical fault again restarts it. The type of lifetime must match, so that a temporary request cannot
 /// end a fault that was intended to stay.
 fn check_replaceable(plan: &FaultPlan, nft: &Nft, other: &ActiveFault, replace: bool) -> Result<()> {
-    let (name, place) = (&other.name, &plan.place.label);
+    let (name, place) = (&other.name, in_place(&plan.place.label));
     if let Some(portid) = other.owner
         && portid != nft.port()?
     {
         let holder =
             table_owner(&plan.place.ns, portid)?.map_or("another process".into(), |pid| format!("process {pid}"));
-        bail!("{name} in {place} is held by {holder}: heal it first (playdead heal {name})");
+        bail!("{name} {place} is held by {holder}; run `playdead heal {name}` first");
     }
     if replace || !other.is_active() {
         return Ok(());
     }
     if other.meta.digest != plan.fault.digest() {
-        bail!("a different fault is called {name} in {place}: use --replace, another --name, or heal it first");
+        bail!("a different fault named {name} is active {place}; heal it, or use --replace or another --name");
     }
     let ends = match (other.meta.lease, plan.fault.lifetime) {
         (Some(_), Lifetime::Lease(_)) | (None, Lifetime::Open) => return Ok(()),
@@ -87,7 +90,7 @@ fn check_replaceable(plan: &FaultPlan, nft: &Nft, other: &ActiveFault, replace: 
         (Some(_), _) => "has a lease",
         (None, _) => "lasts until it is healed",
     };
-    bail!("{name} is active in {place} and {ends}: use --replace to give it another lifetime, or another --name")
+    bail!("{name} is already active {place} and {ends}; use --replace to change its lifetime, or another --name")
 }
 
 /// Finds the fault that this plan committed. Returns `None` if it was removed, or replaced by one of the same name.
@@ -115,7 +118,7 @@ pub(crate) fn undo(plan: &FaultPlan, nft: &Nft, replaced: &[ActiveFault]) -> Res
         }
         match nft.commit(&batch.finalize()) {
             Err(error) if is_race(&error) && Instant::now() < deadline => {}
-            done => return done.with_context(|| format!("place {}", plan.place.label)),
+            done => return done.with_context(|| in_place(&plan.place.label)),
         }
     }
 }

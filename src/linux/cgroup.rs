@@ -75,7 +75,7 @@ pub fn processes_of(unit: &str) -> Result<Vec<u32>> {
     let is_of_unit = |pid: &u32| path_of(*pid).is_some_and(|path| path.iter().any(|part| part == unit));
     let processes: Vec<_> = process::all().filter(is_of_unit).collect();
     if processes.is_empty() {
-        bail!(Usage(format!("{unit} does not run here as a unit of the system")));
+        bail!(Usage(format!("system unit {unit} is not running on this host")));
     }
     Ok(processes)
 }

@@ -70,7 +70,7 @@ pub fn spawn_for_life(mut command: Command) -> Result<Child> {
         let has_ended = |pid| waitid(Id::Pid(pid), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT) != Err(Errno::EINTR);
         while pid.is_some_and(|pid| !has_ended(pid)) {}
     })?;
-    Ok(child.recv().context("the thread that starts a program panicked")??)
+    Ok(child.recv().context("process spawner thread panicked")??)
 }
 
 /// `PR_SET_PDEATHSIG`.

@@ -92,7 +92,7 @@ pub fn of_compose(directory: &Path) -> Result<Vec<Service>> {
         let (project, reasons) = (format!("a Docker Compose project in {}", directory.display()), reasons.join("; "));
         no_engine(&project, has_engine, &reasons)?;
         let reasons = if reasons.is_empty() { reasons } else { format!(" ({reasons})") };
-        bail!("no service of {project} is running: start it there{reasons}");
+        bail!("no running services found for {project}; run `docker compose up` in that directory{reasons}");
     }
     // The directory may also have stopped containers of earlier projects with other names.
     let running: HashSet<_> = services.iter().filter(|one| one.is_running).map(|one| one.project.clone()).collect();
@@ -147,8 +147,8 @@ impl Container {
         let set = REMOTE_ENGINE.into_iter().filter_map(|key| Some(format!(" with {key}={}", std::env::var(key).ok()?)));
         let set: String = set.collect();
         bail!(
-            "{engine}{set} runs the container {name:?} as process {pid}, which is not on this machine or not visible \
-             from in here: run playdead where the engine runs"
+            "container {name:?} ({engine}{set}, process {pid}) is on another host or in another PID \
+             namespace; run playdead on the container engine's host"
         )
     }
 }
@@ -168,7 +168,7 @@ impl Found {
     /// Asks the engines that are installed, as the user if one is given.
     fn ask_engines(&mut self, user: Option<&User>, name: &str) -> Result<()> {
         for program in ["docker", "podman"] {
-            let engine = user.map_or(program.to_owned(), |user| format!("{program} of {}", user.name));
+            let engine = user.map_or(program.to_owned(), |user| format!("{program} as user {}", user.name));
             let output = match inspect(program, user).args(["--", name]).output() {
                 Ok(output) => output,
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
@@ -197,10 +197,10 @@ impl Found {
             (Some(only), None) => Ok(only),
             (Some(one), Some(other)) => {
                 let [one, other] = [one, other].map(|one| format!("{:.12} ({})", one.id, one.engine));
-                bail!("two engines run a container {name:?}: name one by its id, {other} or {one}")
+                bail!("container name {name:?} is ambiguous; use the ID {other} or {one}")
             }
             (None, _) if self.is_stopped => {
-                bail!(NotRunning { text: format!("the container {name:?} is not running"), exists: true })
+                bail!(NotRunning { text: format!("container {name:?} is not running"), exists: true })
             }
             (None, _) => Err(none_found(name, &self)),
         }
@@ -209,11 +209,11 @@ impl Found {
 
 fn none_found(name: &str, found: &Found) -> Error {
     let reasons = &found.reasons.join("; ");
-    if let Err(error) = no_engine(&format!("the container {name:?}"), !reasons.is_empty(), reasons) {
+    if let Err(error) = no_engine(&format!("container {name:?}"), !reasons.is_empty(), reasons) {
         return error;
     }
-    let hint = if geteuid().is_root() { "; root does not see those of other users' rootless engines" } else { "" };
-    let text = format!("no running container is called {name:?} ({reasons}{hint})");
+    let hint = if geteuid().is_root() { "; other users' rootless containers are not visible to root" } else { "" };
+    let text = format!("no running container named {name:?} ({reasons}{hint})");
     if found.is_uncertain { anyhow!(text) } else { NotRunning::not_found(text).into() }
 }
 
@@ -223,7 +223,7 @@ fn no_engine(what: &str, has_engine: bool, reasons: &str) -> Result<()> {
         bail!(Missing(format!("cannot find {what}: neither docker nor podman is installed")));
     }
     if reasons.contains("permission denied") {
-        bail!(Missing(format!("cannot look for {what}: use sudo ({reasons})")));
+        bail!(Missing(format!("cannot look up {what}; use sudo ({reasons})")));
     }
     Ok(())
 }
@@ -252,5 +252,5 @@ fn engine(program: &str, user: Option<&User>) -> Command {
 fn reason(text: &[u8]) -> String {
     let text = String::from_utf8_lossy(text);
     let line = last_line(&text).trim_start_matches("Error: ");
-    if line.is_empty() { "no answer" } else { line }.to_owned()
+    if line.is_empty() { "no error message" } else { line }.to_owned()
 }

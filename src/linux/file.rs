@@ -48,7 +48,7 @@ pub fn path_of(open: &File) -> PathBuf {
 pub fn open_unlinked(path: &Path) -> Result<File> {
     let how = OpenHow::new().flags(OFlag::O_PATH | OFlag::O_CLOEXEC).resolve(ResolveFlag::RESOLVE_NO_SYMLINKS);
     match openat2(AT_FDCWD, path, how) {
-        Err(Errno::ELOOP) => bail!("there is a link in its path"),
+        Err(Errno::ELOOP) => bail!("path contains a symbolic link"),
         found => reopen_plain(&found?.into()),
     }
 }
@@ -56,7 +56,7 @@ pub fn open_unlinked(path: &Path) -> Result<File> {
 fn reopen_plain(found: &File) -> Result<File> {
     let kind = found.metadata()?.file_type();
     if !kind.is_file() {
-        bail!("it is {}, not a file", name(kind));
+        bail!("expected a regular file, found {}", name(kind));
     }
     Ok(reopen(found)?)
 }
@@ -84,7 +84,7 @@ pub fn read_found(found: File) -> Result<String> {
 fn read_pipe(found: File) -> Result<Vec<u8>> {
     let (send, bytes) = channel();
     start(move || send.send(File::open(path_of(&found)).map_err(Into::into).and_then(read_bounded)))?;
-    let late = |_| anyhow!("it is a pipe, and not all was written into it in {} s", PATIENCE.as_secs());
+    let late = |_| anyhow!("timed out after {} s waiting for EOF on the pipe", PATIENCE.as_secs());
     bytes.recv_timeout(PATIENCE).map_err(late)?
 }
 
@@ -92,15 +92,15 @@ fn read_bounded(file: File) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     file.take(MOST + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > MOST {
-        bail!("it has more than {} KiB: nobody writes such a file", MOST / 1024);
+        bail!("file is larger than the {} KiB limit", MOST / 1024);
     }
     Ok(bytes)
 }
 
 fn text(bytes: Vec<u8>) -> Result<String> {
-    let Ok(text) = String::from_utf8(bytes) else { bail!("it is not a text file (UTF-8)") };
+    let Ok(text) = String::from_utf8(bytes) else { bail!("not a text file: invalid UTF-8") };
     if text.contains('\0') {
-        bail!("it is not a text file: it contains a zero byte");
+        bail!("not a text file: contains a NUL byte");
     }
     Ok(text)
 }

@@ -91,7 +91,7 @@ pub fn legacy_tables(ns: &NetNs) -> Result<Option<Vec<String>>> {
                 // Its module is not there.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(error) if error.kind() == ErrorKind::PermissionDenied => return Ok(None),
-                Err(error) => return Err(error).context("cannot read the names of the old iptables tables"),
+                Err(error) => return Err(error).context("cannot list the iptables-legacy tables"),
             }
         }
         Ok(Some(tables))

@@ -58,7 +58,7 @@ impl NetNs {
     pub fn named(name: &str) -> Result<Self> {
         let path = Self::path_of_name(name)?;
         if matches!(path.try_exists(), Ok(false)) {
-            let text = format!("no network namespace is named {name:?}: there is no {}", path.display());
+            let text = format!("unknown network namespace {name:?}: {} does not exist", path.display());
             bail!(NotRunning::not_found(text));
         }
         let mut ns = Self::open(&path)?;
@@ -69,7 +69,7 @@ impl NetNs {
     /// The namespace of a running process.
     pub fn of_pid(pid: u32) -> Result<Self> {
         if has_proc() && matches!(Self::path_of_pid(pid).try_exists(), Ok(false)) {
-            bail!(NotRunning::not_found(format!("no process has the id {pid}")));
+            bail!(NotRunning::not_found(format!("no such process: {pid}")));
         }
         Self::open(&Self::path_of_pid(pid))
     }
@@ -119,7 +119,7 @@ impl NetNs {
 
     /// An identity that is unique across hosts.
     pub fn global_id(&self) -> Result<String> {
-        let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").context("cannot read the boot id")?;
+        let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").context("cannot read the boot ID")?;
         let (device, inode) = self.id()?;
         Ok(format!("{} {device} {inode}", boot.trim()))
     }
@@ -145,10 +145,7 @@ impl NetNs {
     pub fn path_of_name(name: &str) -> Result<PathBuf> {
         let mut parts = Path::new(name).components();
         let plain = matches!((parts.next(), parts.next()), (Some(Component::Normal(_)), None)) && !name.contains('/');
-        ensure!(
-            plain,
-            "{name:?} is not the name of a network namespace: give a name without slashes, or an absolute path"
-        );
+        ensure!(plain, "invalid network namespace name {name:?}; use a name without slashes, or an absolute path");
         Ok(Path::new(NAMES).join(name))
     }
 
@@ -187,7 +184,7 @@ impl NetNs {
         }
         on_own_thread(|| {
             self.enter()?;
-            unshare(CloneFlags::CLONE_NEWNS).context("cannot make a mount namespace")?;
+            unshare(CloneFlags::CLONE_NEWNS).context("cannot create a mount namespace")?;
             if let Some(directory) = &self.etc {
                 mount_over_etc(directory)?;
             }
@@ -211,8 +208,8 @@ impl NetNs {
     fn enter(&self) -> Result<()> {
         setns(&self.file, CloneFlags::CLONE_NEWNET).map_err(|errno| match errno {
             Errno::EPERM => anyhow::Error::new(Missing(
-                "entering another network namespace needs CAP_SYS_ADMIN in the user namespace that owns it: use sudo \
-                 (or podman unshare, if it is a rootless container's)"
+                "entering another network namespace needs CAP_SYS_ADMIN; use sudo (or `podman unshare` for a \
+                 rootless container)"
                     .into(),
             )),
             errno => anyhow::Error::new(errno).context("cannot enter the network namespace"),
@@ -222,11 +219,11 @@ impl NetNs {
     /// Makes a namespace and gives it a name, as `ip netns add` does.
     pub fn create(name: &str) -> Result<Self> {
         let path = Self::path_of_name(name)?;
-        std::fs::create_dir_all(NAMES).with_context(|| format!("cannot make {NAMES}"))?;
+        std::fs::create_dir_all(NAMES).with_context(|| format!("cannot create {NAMES}"))?;
         share_names()?;
-        File::create_new(&path).with_context(|| format!("cannot make the network namespace {name:?}"))?;
+        File::create_new(&path).with_context(|| format!("cannot create network namespace {name:?}"))?;
         let made = on_own_thread(|| {
-            unshare(CloneFlags::CLONE_NEWNET).context("cannot make a network namespace (use sudo)")?;
+            unshare(CloneFlags::CLONE_NEWNET).context("cannot create a network namespace (use sudo)")?;
             let none: Option<&Path> = None;
             mount(Some("/proc/thread-self/ns/net"), &path, none, MsFlags::MS_BIND, none)
                 .with_context(|| format!("cannot mount the network namespace at {}", path.display()))
@@ -285,7 +282,7 @@ fn hide_mounts_at(path: &Path) -> Result<()> {
     // EINVAL: it is not where a file system is mounted, but below.
     let hidden = path.ancestors().map(|path| mount(none, path, none, MsFlags::MS_SLAVE, none));
     let hidden = hidden.into_iter().find(|hidden| *hidden != Err(Errno::EINVAL));
-    hidden.unwrap_or(Err(Errno::EINVAL)).context("cannot make the mounts private")
+    hidden.unwrap_or(Err(Errno::EINVAL)).context("cannot disable mount propagation")
 }
 
 /// The same with files that exist in this mount namespace only, and are gone with it.
@@ -294,16 +291,16 @@ fn mount_copies(files: &[(&'static str, Vec<u8>)]) -> Result<()> {
     let (none, scratch): (Option<&Path>, _) = (None, Path::new("/usr"));
     hide_mounts_at(scratch)?;
     mount(none, scratch, Some("tmpfs"), MsFlags::empty(), none)
-        .context("cannot mount a place for a container's files")?;
+        .context("cannot mount a tmpfs for the container's /etc files")?;
     for (name, text) in files {
         let copy = scratch.join(name);
         // Whatever the umask is: commands of other users look names up, too.
         std::fs::write(&copy, text)
             .and_then(|()| std::fs::set_permissions(&copy, Permissions::from_mode(0o644)))
-            .with_context(|| format!("cannot copy a container's {name}"))?;
+            .with_context(|| format!("cannot copy the container's /etc/{name}"))?;
     }
     mount_over_etc(scratch)?;
-    umount2(scratch, MntFlags::MNT_DETACH).context("cannot unmount the place of a container's files")
+    umount2(scratch, MntFlags::MNT_DETACH).context("cannot unmount the tmpfs for the container's /etc files")
 }
 
 /// Other mount namespaces must see names come and go, else a name deleted here stays busy there.
@@ -316,7 +313,7 @@ fn share_names() -> Result<()> {
     if share().is_ok() {
         return Ok(());
     }
-    let cannot = || format!("cannot share the mount {NAMES} (use sudo)");
+    let cannot = || format!("cannot make {NAMES} a shared mount (use sudo)");
     let directory = File::open(NAMES).with_context(cannot)?;
     let _locked = Flock::lock(directory, FlockArg::LockExclusive).map_err(|(_, errno)| errno).with_context(cannot)?;
     share()
@@ -332,8 +329,8 @@ fn has_proc() -> bool {
 fn cannot_open(path: &Path, error: std::io::Error) -> anyhow::Error {
     if error.kind() == std::io::ErrorKind::PermissionDenied {
         let text = format!(
-            "opening the network namespace {} needs the rights of its owner (CAP_SYS_PTRACE): use sudo (or podman \
-             unshare, if it is a rootless container's)",
+            "opening network namespace {} needs CAP_SYS_PTRACE; use sudo (or `podman unshare` for a rootless \
+             container)",
             path.display()
         );
         return Missing(text).into();
@@ -347,6 +344,6 @@ fn cannot_open(path: &Path, error: std::io::Error) -> anyhow::Error {
 fn on_own_thread<T: Send>(f: impl FnOnce() -> Result<T> + Send) -> Result<T> {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("netns".into()).spawn_scoped(scope, f)?;
-        thread.join().map_err(|_| anyhow!("the thread inside the namespace panicked"))?
+        thread.join().map_err(|_| anyhow!("namespace thread panicked"))?
     })
 }

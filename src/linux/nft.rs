@@ -26,7 +26,7 @@ pub struct Unanswered(Errno);
 
 impl fmt::Display for Unanswered {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the kernel's answer to a transaction was lost ({:?}): see playdead status", self.0)
+        write!(f, "lost the kernel's reply to an nftables transaction ({:?}); check `playdead status`", self.0)
     }
 }
 
@@ -85,25 +85,24 @@ impl Refused {
         let wants = |part: &str| self.what.contains(part);
         let module = match self.errno {
             Errno::EPERM => {
-                return ": changing rules needs CAP_NET_ADMIN in the user namespace that owns the network namespace; \
-                        use sudo, or a user namespace of your own (unshare -rn)"
+                return "; changing nftables rules needs CAP_NET_ADMIN; use sudo, or `unshare -rn` for a private network"
                     .into();
             }
             Errno::ENOENT | Errno::EOPNOTSUPP | Errno::EAFNOSUPPORT => match () {
-                () if wants("reject") => "the module nft_reject of this table's family",
+                () if wants("reject") => "the nft_reject module for this table's family",
                 () if wants("hook egress") => "egress hooks (Linux 5.16, CONFIG_NETFILTER_EGRESS)",
-                () if wants("@ih,") => "matches behind the transport header (Linux 5.16)",
+                () if wants("@ih,") => "inner payload matching (Linux 5.16)",
                 () if wants("fwd to") => "the module nft_fwd_netdev (CONFIG_NFT_FWD_NETDEV)",
                 () if wants("fib ") => "the module nft_fib_inet (CONFIG_NFT_FIB_INET)",
                 () if wants("numgen") => "the module nft_numgen (CONFIG_NFT_NUMGEN)",
                 () if wants("jhash") => "the module nft_hash (CONFIG_NFT_HASH)",
                 () if wants("counter") => "named counters (CONFIG_NFT_OBJREF, built in from Linux 5.0 on)",
-                () => "a part of nf_tables (CONFIG_NF_TABLES and its families)",
+                () => "an nf_tables feature (CONFIG_NF_TABLES and its families)",
             },
-            Errno::EINVAL if wants("flags owner") => "tables with an owner need Linux 5.12",
+            Errno::EINVAL if wants("flags owner") => "the table owner flag (Linux 5.12)",
             _ => return String::new(),
         };
-        format!(": this kernel seems to lack {module}")
+        format!("; the kernel may lack {module}")
     }
 }
 
@@ -133,7 +132,8 @@ impl Nft {
 
     /// Its netlink port: the owner of the tables that it makes with the owner flag.
     pub fn port(&self) -> Result<u32> {
-        let name: NetlinkAddr = getsockname(self.socket.fd.as_raw_fd()).context("cannot read a socket's address")?;
+        let name: NetlinkAddr =
+            getsockname(self.socket.fd.as_raw_fd()).context("cannot read the netlink socket's address")?;
         Ok(name.pid())
     }
 
@@ -156,7 +156,7 @@ impl Nft {
         let _turn = self.socket.take_turn();
         self.socket.send(&batch.bytes).map_err(|errno| match errno {
             Errno::EMSGSIZE => anyhow!(
-                "one transaction of {} KiB is more than net.core.wmem_max allows here: raise it, or name fewer peers",
+                "nftables transaction of {} KiB exceeds net.core.wmem_max; raise that sysctl or use fewer peers",
                 batch.bytes.len() / 1024
             ),
             errno => anyhow::Error::new(errno).context("cannot send to nf_tables"),
@@ -195,7 +195,7 @@ impl Nft {
     /// The generation of the ruleset now.
     pub fn generation(&self) -> Result<u32> {
         let answer = self.dump(&request_generation())?;
-        answer.iter().find_map(|message| parse_generation(message)).context("nf_tables tells no generation")
+        answer.iter().find_map(|message| parse_generation(message)).context("nf_tables returned no ruleset generation")
     }
 
     /// The messages that the kernel answers a request with; none if its table or set has just been deleted.
@@ -203,17 +203,12 @@ impl Nft {
         match self.socket.request(request) {
             Ok(answer) => Ok(answer),
             Err(Errno::ENOENT) => Ok(Vec::new()),
-            Err(Errno::EINTR) => bail!("rules change here faster than they can be read"),
+            Err(Errno::EINTR) => bail!("cannot read the nftables ruleset: other processes keep changing it"),
             Err(Errno::ETIMEDOUT) => {
-                bail!("its rules could not be read in time: they are too many, or change all the time")
+                bail!("timed out reading the nftables ruleset: it is too large or keeps changing")
             }
-            Err(Errno::EPERM) => Err(Missing(
-                "reading the rules of a network namespace needs CAP_NET_ADMIN in the user namespace that owns it: \
-                 use sudo"
-                    .into(),
-            )
-            .into()),
-            Err(errno) => Err(errno).context("nf_tables cannot be read here"),
+            Err(Errno::EPERM) => Err(Missing("reading nftables rules needs CAP_NET_ADMIN; use sudo".into()).into()),
+            Err(errno) => Err(errno).context("cannot read the nftables ruleset"),
         }
     }
 }

@@ -52,7 +52,7 @@ struct Annotations {
 pub fn namespace(name: &str) -> Result<NetNs> {
     let is_word = |word: &str| !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-.".contains(c));
     if name.split('/').count() > 2 || !name.split('/').all(is_word) {
-        bail!(Usage(format!("{name:?} is not the name of a pod: write NAMESPACE/NAME")));
+        bail!(Usage(format!("invalid pod name {name:?}; expected NAMESPACE/NAME")));
     }
     let pods = running()?;
     let is_meant = |pod: &&String| **pod == name || pod.rsplit('/').next() == Some(name);
@@ -60,16 +60,16 @@ pub fn namespace(name: &str) -> Result<NetNs> {
     match found.as_slice() {
         [pod] => NetNs::of_container(pods[*pod].1).with_context(|| format!("pod {pod}")),
         [] if pods.is_empty() => {
-            let text = "no pod runs on this machine: run playdead on the node of the pod";
+            let text = "no pods are running on this host; run playdead on the pod's node";
             bail!(NotRunning::not_found(text.into()))
         }
         [] => {
             let all: Vec<_> = pods.keys().map(String::as_str).collect();
-            bail!(NotRunning::not_found(format!("no pod {name:?} runs here: those that do are {}", all.join(", "))))
+            bail!(NotRunning::not_found(format!("pod {name:?} is not running on this host; pods: {}", all.join(", "))))
         }
         several => {
             let all: Vec<_> = several.iter().map(|pod| pod.as_str()).collect();
-            Err(anyhow!("several pods are called {name:?}: name one of {}", all.join(", ")))
+            Err(anyhow!("pod name {name:?} is ambiguous; use one of {}", all.join(", ")))
         }
     }
 }
@@ -83,7 +83,7 @@ fn running() -> Result<BTreeMap<String, (bool, u32)>> {
             Ok(containers) => containers,
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-                bail!(Missing(format!("cannot look for pods in {directory}: use sudo, or a privileged pod")))
+                bail!(Missing(format!("cannot list pods in {directory}; use sudo or a privileged pod")))
             }
             Err(error) => return Err(error).context(directory),
         };

@@ -122,13 +122,13 @@ pub fn as_caller<T: Send>(open: impl FnOnce() -> T + Send) -> Result<T> {
     let Some(user) = sudo_user()? else { return Ok(open()) };
     std::thread::scope(|scope| {
         let opening = start_in(scope, || {
-            set_groups_of_thread(&groups(&user)).context("cannot take the groups of the user who called sudo")?;
+            set_groups_of_thread(&groups(&user)).context("cannot switch to the sudo user's groups")?;
             setfsgid(user.gid);
             // With another user's id for files, root has no capabilities for them.
             setfsuid(user.uid);
             Ok(open())
         })?;
-        opening.join().map_err(|_| anyhow!("the thread that opens a file panicked"))?
+        opening.join().map_err(|_| anyhow!("file access thread panicked"))?
     })
 }
 
@@ -179,5 +179,5 @@ pub fn sudo_user() -> Result<Option<User>> {
         return Ok(None);
     }
     let user = uid.and_then(|uid| User::from_uid(uid).ok().flatten());
-    user.map(Some).with_context(|| format!("SUDO_UID={}: there is no such user here: unset it", named.display()))
+    user.map(Some).with_context(|| format!("SUDO_UID={}: no such user; unset the variable", named.display()))
 }

@@ -11,9 +11,9 @@ use super::netns::NetNs;
 /// Errors if it has none.
 pub fn addresses(ns: &NetNs, name: &str) -> Result<Vec<IpAddr>> {
     let found = ns.run_with_etc(|| (name, 0).to_socket_addrs().map(|all| all.map(|a| a.ip()).collect::<BTreeSet<_>>()));
-    let found = found?.with_context(|| format!("{name:?} is not a name that is known there"))?;
+    let found = found?.with_context(|| format!("cannot resolve host {name:?}"))?;
     if found.is_empty() {
-        bail!("{name:?} has no address there");
+        bail!("host {name:?} has no addresses");
     }
     Ok(found.into_iter().collect())
 }

@@ -282,7 +282,7 @@ fn list(ns: &NetNs, protocol: u8, states: &StateFlags) -> Result<Vec<InetRespons
         let request = InetRequest { states: states.clone(), ..request(protocol, socket_id) };
         let answer = netlink.request(&encode(SockDiagMessage::InetRequest(request), NLM_F_DUMP));
         // ENOENT: neither built in nor to be had as a module.
-        let answer = answer.context("the kernel does not list its sockets (it needs tcp_diag and udp_diag)")?;
+        let answer = answer.context("cannot list sockets (needs the kernel modules tcp_diag and udp_diag)")?;
         sockets.extend(answer.iter().filter_map(|message| read(message)));
     }
     Ok(sockets)

@@ -7,7 +7,7 @@ use std::thread::{self, Builder, JoinHandle, Scope, ScopedJoinHandle};
 use anyhow::{Context, Result, anyhow};
 
 /// How the error begins when there may be no more threads.
-pub const NO_MORE: &str = "cannot make a thread";
+pub const NO_MORE: &str = "cannot start a thread";
 
 /// Starts a thread.
 ///

@@ -36,8 +36,8 @@ impl Timer {
     /// # Errors
     /// When there is no room for more open files.
     pub fn new() -> Result<(Self, Stop)> {
-        let timer = TimerFd::new(ClockId::CLOCK_MONOTONIC, TimerFlags::TFD_CLOEXEC).context("cannot make a timer")?;
-        let (stopped, stop) = pipe().context("cannot make a pipe")?;
+        let timer = TimerFd::new(ClockId::CLOCK_MONOTONIC, TimerFlags::TFD_CLOEXEC).context("cannot create a timer")?;
+        let (stopped, stop) = pipe().context("cannot create a pipe")?;
         Ok((Self { timer, stopped }, Stop(stop)))
     }
 
@@ -68,7 +68,7 @@ impl Timer {
 /// # Errors
 /// When the kernel refuses the timer.
 pub fn wait_for_wall_clock(since_1970: Duration) -> Result<()> {
-    let timer = TimerFd::new(ClockId::CLOCK_REALTIME, TimerFlags::TFD_CLOEXEC).context("cannot make a timer")?;
+    let timer = TimerFd::new(ClockId::CLOCK_REALTIME, TimerFlags::TFD_CLOEXEC).context("cannot create a timer")?;
     let at = Expiration::OneShot(TimeSpec::from_duration(since_1970));
     timer.set(at, TimerSetTimeFlags::TFD_TIMER_ABSTIME).context("cannot set a timer")?;
     timer.wait().context("cannot wait for a timer")

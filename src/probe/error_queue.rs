@@ -19,7 +19,7 @@ pub(super) fn enable(socket: &Socket, target: SocketAddr) -> Result<()> {
         SocketAddr::V4(_) => setsockopt(socket, sockopt::Ipv4RecvErr, &true),
         SocketAddr::V6(_) => setsockopt(socket, sockopt::Ipv6RecvErr, &true),
     }
-    .context("cannot ask for the error queue")
+    .context("cannot enable the socket error queue")
 }
 
 /// Takes everything out of the queue. `about` sees the packet that each error is about, from its transport

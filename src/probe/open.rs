@@ -34,11 +34,11 @@ pub(super) fn open(target: SocketAddr, probe: Probe, how: &Options) -> Result<Op
     let socket = match dial(target, how.timeout)? {
         Dial::Connected(socket) => {
             trace.note(What::Connected);
-            set_timers(&socket, probe, how).context("cannot set the timers of an open connection")?;
+            set_timers(&socket, probe, how).context("cannot set TCP timeouts on the probe connection")?;
             Ok(socket)
         }
-        Dial::Failed(errno) => Err(format!("no connection before the event ({errno:?})")),
-        Dial::Silent(_) => Err("no connection before the event (silence)".to_owned()),
+        Dial::Failed(errno) => Err(format!("could not connect before the fault ({errno:?})")),
+        Dial::Silent(_) => Err("could not connect before the fault (timed out)".to_owned()),
     };
     Ok(Opened { trace, socket })
 }

@@ -18,7 +18,7 @@ pub(super) fn probe(target: SocketAddr, how: &Options) -> Result<Ended> {
     let pinger = match Pinger::open(target) {
         Ok(pinger) => pinger,
         Err(errno @ (Errno::EACCES | Errno::EPERM)) => {
-            let why = format!("{errno:?}: a ping needs CAP_NET_RAW or a group in net.ipv4.ping_group_range");
+            let why = format!("{errno:?}: ping needs CAP_NET_RAW or a group in net.ipv4.ping_group_range");
             return Ok(trace.end(Outcome::Untried { why }));
         }
         Err(errno) => return Err(errno.into()),

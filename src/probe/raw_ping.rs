@@ -26,7 +26,7 @@ pub(super) fn probe(target: SocketAddr, how: &Options) -> Result<Ended> {
             let why = format!("{errno:?}: a raw socket needs CAP_NET_RAW");
             return Ok(trace.end(Outcome::Untried { why }));
         }
-        Err(errno) => return Err(errno).context("cannot make a raw socket"),
+        Err(errno) => return Err(errno).context("cannot open a raw socket"),
     };
     let outcome = Pinger { socket, target, echo: Echo::to(target) }.exchange(&mut trace, how)?;
     Ok(trace.end(outcome))

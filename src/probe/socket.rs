@@ -27,7 +27,7 @@ pub(super) fn errno_of(error: &io::Error) -> Errno {
 /// A socket of the target's family that does not block.
 pub(super) fn make(target: SocketAddr, kind: Type, protocol: Option<Protocol>) -> Result<Socket> {
     let socket = Socket::new(Domain::for_address(target), kind, protocol)
-        .with_context(|| format!("cannot make a socket to probe {target}"))?;
+        .with_context(|| format!("cannot open a socket to probe {target}"))?;
     socket.set_nonblocking(true)?;
     Ok(socket)
 }

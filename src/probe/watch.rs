@@ -33,7 +33,7 @@ impl<'a> Watch<'a> {
     /// Opens, from inside `ns`, the connections that `how` wants open before the event, and watches them. One that
     /// cannot be opened is an observation. Errors: no entry into `ns`, or no sockets or threads to be had.
     pub fn open(ns: &'a NetNs, targets: &[SocketAddr], how: &Options) -> Result<Self> {
-        let (reader, starter) = std::io::pipe().context("cannot make a pipe")?;
+        let (reader, starter) = std::io::pipe().context("cannot create a pipe")?;
         let gate = Arc::new(Gate::new(reader));
         let jobs = jobs(targets, how, Probe::opens_before);
         let opened = in_parallel(ns, jobs, |(target, probe)| open(target, probe, how))?;
@@ -51,7 +51,7 @@ impl<'a> Watch<'a> {
     /// Errors are those of [`open`](Self::open).
     pub fn finish(mut self) -> Result<Vec<Observation>> {
         let zero = self.zero.unwrap_or_else(Instant::now);
-        self.starter.write_all(b"!").context("cannot wake the watched connections")?;
+        self.starter.write_all(b"!").context("cannot start the probes on open connections")?;
         let how = &self.how;
         let jobs = jobs(&self.targets, how, |probe| !probe.opens_before());
         let mut ended = in_parallel(self.ns, jobs, |(target, probe)| match probe {
@@ -62,7 +62,7 @@ impl<'a> Watch<'a> {
             _ => tcp::probe(target, how),
         })?;
         for thread in self.watching {
-            ended.push(thread.join().map_err(|_| anyhow!("a thread that watched a connection panicked"))??);
+            ended.push(thread.join().map_err(|_| anyhow!("connection watcher thread panicked"))??);
         }
         let mut observations: Vec<_> = ended.into_iter().map(|ended| ended.since(zero)).collect();
         let place = |target| self.targets.iter().position(|known| *known == target);
@@ -105,5 +105,5 @@ fn in_parallel<J: Send, T: Send>(ns: &NetNs, jobs: Vec<J>, run: impl Fn(J) -> Re
 }
 
 fn join<T>(thread: ScopedJoinHandle<'_, Result<T>>) -> Result<T> {
-    thread.join().map_err(|_| anyhow!("a probe's thread panicked"))?
+    thread.join().map_err(|_| anyhow!("probe thread panicked"))?
 }

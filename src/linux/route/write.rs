@@ -20,7 +20,7 @@ impl RouteSocket {
     pub fn add_bridge(&self, name: &str) -> Result<()> {
         let bridge = LinkBridge::new(name).append_info_data(InfoBridge::MulticastSnooping(false));
         self.create(RouteNetlinkMessage::NewLink(bridge.build()))
-            .with_context(|| format!("cannot make the bridge {name}"))
+            .with_context(|| format!("cannot create bridge {name}"))
     }
 
     /// Makes a virtual cable: `name` here and `far_name` in `far`, both up.
@@ -30,7 +30,7 @@ impl RouteSocket {
             .set_info_data(InfoData::Veth(InfoVeth::Peer(end.build())))
             .up();
         self.create(RouteNetlinkMessage::NewLink(pair.build()))
-            .with_context(|| format!("cannot make the veth pair {name} to {far_name}"))?;
+            .with_context(|| format!("cannot create veth pair {name} and {far_name}"))?;
         // Not as a part of the request: the far end is made first, and is ENOTCONN while it has no near one.
         RouteSocket::open(far)?.set_up(far_name)
     }
@@ -39,19 +39,19 @@ impl RouteSocket {
     pub fn attach(&self, name: &str, bridge: &str) -> Result<()> {
         let master = self.index(bridge)?;
         self.set_link(LinkUnspec::new_with_name(name).controller(master).build())
-            .with_context(|| format!("cannot make {name} a port of {bridge}"))
+            .with_context(|| format!("cannot attach {name} to bridge {bridge}"))
     }
 
     /// Takes the interface out of its bridge and leaves it up, so that the far end keeps its carrier. It is
     /// in none: nothing happens.
     pub fn detach(&self, name: &str) -> Result<()> {
         self.set_link(LinkUnspec::new_with_name(name).nocontroller().build())
-            .with_context(|| format!("cannot take {name} out of its bridge"))
+            .with_context(|| format!("cannot detach {name} from its bridge"))
     }
 
     /// Sets the interface up.
     pub fn set_up(&self, name: &str) -> Result<()> {
-        self.set_link(LinkUnspec::new_with_name(name).up().build()).with_context(|| format!("cannot set {name} up"))
+        self.set_link(LinkUnspec::new_with_name(name).up().build()).with_context(|| format!("cannot bring up {name}"))
     }
 
     /// Gives the interface an address, at once usable: IPv6 without duplicate address detection, which would
@@ -59,7 +59,7 @@ impl RouteSocket {
     pub fn add_address(&self, name: &str, address: IpNet) -> Result<()> {
         let index = self.index(name)?;
         let request = RouteNetlinkMessage::NewAddress(address_message(index, address));
-        self.create(request).with_context(|| format!("cannot give {name} the address {address}"))
+        self.create(request).with_context(|| format!("cannot add address {address} to {name}"))
     }
 
     /// Adds the default route of the gateway's family.
@@ -68,7 +68,7 @@ impl RouteSocket {
             if gateway.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
         let route = RouteMessageBuilder::<IpAddr>::new().destination_prefix(anywhere, 0)?.gateway(gateway)?;
         self.create(RouteNetlinkMessage::NewRoute(route.build()))
-            .with_context(|| format!("cannot add the default route by {gateway}"))
+            .with_context(|| format!("cannot add a default route via {gateway}"))
     }
 
     /// The index of an interface.
@@ -76,7 +76,7 @@ impl RouteSocket {
         let query = RouteNetlinkMessage::GetLink(LinkUnspec::new_with_name(name).build());
         let answer = self.request(query, 0).with_context(|| format!("cannot look up the interface {name}"))?;
         let index = answer.first().and_then(|link| u32_at(link, HEADER + 4));
-        index.with_context(|| format!("the kernel did not say what the interface {name} is"))
+        index.with_context(|| format!("the kernel returned no index for interface {name}"))
     }
 
     fn create(&self, what: RouteNetlinkMessage) -> nix::Result<()> {

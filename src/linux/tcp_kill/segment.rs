@@ -129,7 +129,7 @@ pub(in crate::linux) fn packet(
             tcp.checksum = tcp.calc_checksum_ipv6(&ip, data)?;
             ip.to_bytes().to_vec()
         }
-        _ => bail!("{from} and {to} cannot be the ends of one connection"),
+        _ => bail!("{from} and {to} are in different address families"),
     };
     bytes.extend(tcp.to_bytes());
     bytes.extend(data);

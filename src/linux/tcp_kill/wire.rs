@@ -38,10 +38,11 @@ impl<'a> Wire<'a> {
     /// Opens the sockets in the calling thread's namespace. The capture is open before anything is sent.
     pub(super) fn open(endings: &[Ending], hops: &'a Hops, mark: u32) -> Result<Self> {
         let any = |v4: bool| endings.iter().any(|ending| ending.client.ip().to_canonical().is_ipv4() == v4);
-        let raw =
-            |domain| raw(domain, mark).context("cannot open a raw socket (CAP_NET_RAW and CAP_NET_ADMIN: use sudo)");
+        let raw = |domain| {
+            raw(domain, mark).context("cannot open a raw socket (needs CAP_NET_RAW and CAP_NET_ADMIN; use sudo)")
+        };
         Ok(Self {
-            tap: tap(endings).context("cannot capture packets (CAP_NET_RAW and CAP_NET_ADMIN: use sudo)")?,
+            tap: tap(endings).context("cannot capture packets (needs CAP_NET_RAW and CAP_NET_ADMIN; use sudo)")?,
             v4: any(true).then(|| raw(Domain::IPV4)).transpose()?,
             v6: any(false).then(|| raw(Domain::IPV6)).transpose()?,
             frames: (!hops.is_empty()).then(|| raw(Domain::PACKET)).transpose()?,

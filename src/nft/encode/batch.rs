@@ -199,7 +199,7 @@ pub struct Sent {
 }
 
 /// What an error is about that is about no message.
-const WHOLE: &str = "the transaction as a whole";
+const WHOLE: &str = "the transaction";
 
 impl Sent {
     /// What the message of this sequence number writes, as nft text.

@@ -1,4 +1,4 @@
-# Form and lints: needs no rights beyond those for installing packages.
+# Formatting, lints, and a build of the crate from its packaged files.
 name: check
 on: [push, pull_request]
 permissions:
@@ -9,3 +9,4 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: scripts/lint
+      - run: cargo package --locked

@@ -1,6 +1,4 @@
-# All tests, as root by sudo: they make network namespaces and write nftables rules. A hosted runner is a machine of its
-# own, so nothing else is in their way. A self-hosted one needs sudo without a password and a kernel on which doctor
-# reports nothing missing.
+# Runs all tests. A self-hosted runner needs passwordless sudo and a kernel that passes `playdead doctor`.
 name: test
 on: [push, pull_request]
 permissions:
@@ -12,7 +10,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: scripts/provision build run
-      - name: what this kernel allows
+      - name: Check the kernel
         shell: bash
         run: |
           cargo build --bins --examples

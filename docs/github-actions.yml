@@ -1,0 +1,42 @@
+# Copy this file to .github/workflows/failover.yml. Set the repository variable PLAYDEAD_REPOSITORY to playdead's
+# git URL, and replace curl and etcdctl with your own tests.
+name: failover
+on: [push, pull_request]
+permissions:
+  contents: read
+jobs:
+  failover:
+    runs-on: ubuntu-24.04 # includes Rust and passwordless sudo
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v4
+
+      - name: Install playdead
+        env:
+          PLAYDEAD_REPOSITORY: ${{ vars.PLAYDEAD_REPOSITORY }}
+        run: |
+          sudo apt-get update
+          sudo apt-get install -y --no-install-recommends gcc libc6-dev pkg-config libmnl-dev libnftnl-dev
+          # Add --tag or --rev to pin a version.
+          cargo install --locked --git "${PLAYDEAD_REPOSITORY:?set this repository variable}" --root "$RUNNER_TEMP"
+          sudo install "$RUNNER_TEMP/bin/playdead" /usr/local/bin/
+          sudo playdead doctor
+
+      - name: A client times out on a dead host
+        run: |
+          playdead dead-host 127.0.0.9 --require-hits -- \
+            sh -c 'curl -sS --max-time 3 http://127.0.0.9:8000/; test $? = 28'
+
+      - name: Start an etcd cluster
+        run: |
+          sudo apt-get install -y --no-install-recommends etcd-server etcd-client
+          sudo playdead lab up --etcd 3
+
+      - name: An etcd client fails over to another member
+        run: |
+          sudo playdead dead-host etcd1 --node agent --require-hits --privileged -- \
+            playdead lab exec agent -- etcdctl --endpoints etcd1:2379,etcd2:2379,etcd3:2379 put key value
+
+      - name: Remove the cluster
+        if: always()
+        run: sudo playdead lab down --purge

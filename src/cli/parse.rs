@@ -4,8 +4,8 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
-use clap::Parser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{CommandFactory, Parser};
 
 use super::args::Cli;
 use super::out;
@@ -60,8 +60,17 @@ pub(super) fn wrong_usage(error: &clap::Error) -> ExitCode {
             }
         };
     }
-    out::error(&format!("{}{} (see playdead --help)", one_line(error), suggestion(error)));
+    let command = command_path(std::env::args_os().collect());
+    out::error(&format!("{}{} (see {command} --help)", one_line(error), suggestion(error)));
     ExitCode::from(2)
+}
+
+/// Returns the innermost subcommand of an invalid command line, such as `playdead lab up`.
+fn command_path(args: Vec<OsString>) -> String {
+    let matches = Cli::command().ignore_errors(true).try_get_matches_from(move_subcommand_first(args));
+    let matches = matches.unwrap_or_default();
+    let path = std::iter::successors(Some(("playdead", &matches)), |(_, matches)| matches.subcommand());
+    path.map(|(name, _)| name).collect::<Vec<_>>().join(" ")
 }
 
 /// Formats clap's suggestion for a mistyped argument, if any.
@@ -73,7 +82,7 @@ fn suggestion(error: &clap::Error) -> String {
         ContextValue::Strings(all) => all.last(),
         _ => None,
     });
-    suggested.map_or_else(String::new, |suggested| format!(": did you mean {suggested}?"))
+    suggested.map_or_else(String::new, |suggested| format!("; did you mean {suggested}?"))
 }
 
 /// Joins clap's error message into one line, without the usage text and tips.

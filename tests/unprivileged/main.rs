@@ -1,4 +1,5 @@
 //! Tests that need neither root nor a server.
 
 mod corpus;
+mod help;
 mod layers;

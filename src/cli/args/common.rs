@@ -9,29 +9,48 @@ use crate::cluster::TlsFiles;
 use crate::inject::Selector;
 use crate::ops::Place;
 
-/// The network namespaces in which a command acts [default: the one that playdead runs in].
+/// Heading for options that only `--help` lists.
+pub(super) const ADVANCED: &str = "Advanced";
+
+/// Selects the network namespaces that a subcommand acts on.
 #[derive(Debug, Default, Clone, Args)]
-#[command(next_help_heading = "Place")]
+#[command(next_help_heading = "Target (where playdead acts)")]
 pub(crate) struct PlaceArgs {
-    /// In this network namespace: a name of `ip netns`, or an absolute path [repeatable].
-    #[arg(long, value_name = "NAME|PATH")]
-    pub(crate) netns: Vec<String>,
-    /// In the network namespace of this process [repeatable].
-    #[arg(long, value_name = "PID")]
-    pub(crate) pid: Vec<u32>,
-    /// In the network namespace of this Docker or Podman container [repeatable].
+    /// Docker or Podman container.
+    ///
+    /// playdead acts in the container's network namespace. You can select several targets; a fault is
+    /// injected in all targets or in none. Without a target, faults are injected in the current namespace.
     #[arg(long, value_name = "NAME")]
     pub(crate) container: Vec<String>,
-    /// In the network namespace of this Kubernetes pod of this machine [repeatable].
-    #[arg(long, value_name = "NAMESPACE/NAME")]
-    pub(crate) pod: Vec<String>,
-    /// On this node of the lab (NODE or LAB/NODE), or of the file of --nodes [repeatable].
+    /// Node from the nodes file or the lab.
+    ///
+    /// Use LAB/NODE to select a lab. Can be repeated.
     #[arg(long, value_name = "NODE")]
     pub(crate) node: Vec<String>,
-    /// A file whose [nodes] table says where each node is, or the directory of a running Docker Compose project. Without another place, a fault is made on the nodes that are
-    /// its peers; `heal`, `renew`, `status`, and `probe` without a peer act on all nodes.
+    /// Nodes file or Docker Compose directory.
+    ///
+    /// If no other target is given, a fault is injected on the nodes named as its peers, while heal, renew, status and
+    /// probe (without a peer) cover all nodes.
+    ///
+    /// To resolve node names without this option, playdead loads `$PLAYDEAD_NODES`, or else playdead.toml from this
+    /// directory or a parent. See docs/nodes-file.md.
     #[arg(id = "nodes-file", long = "nodes", visible_alias = "compose", value_name = "FILE|DIR")]
     pub(crate) nodes: Option<PathBuf>,
+    /// Network namespace, by `ip netns` name or absolute path.
+    ///
+    /// Can be repeated.
+    #[arg(long, value_name = "NAME|PATH")]
+    pub(crate) netns: Vec<String>,
+    /// Kubernetes pod running on this host.
+    ///
+    /// Can be repeated.
+    #[arg(long, value_name = "NAMESPACE/NAME")]
+    pub(crate) pod: Vec<String>,
+    /// Network namespace of a process.
+    ///
+    /// Can be repeated.
+    #[arg(long, value_name = "PID", hide_short_help = true)]
+    pub(crate) pid: Vec<u32>,
 }
 
 impl PlaceArgs {
@@ -44,18 +63,18 @@ impl PlaceArgs {
     }
 }
 
-/// How an etcd behind TLS is asked.
+/// TLS files for connecting to etcd.
 #[derive(Debug, Default, Clone, PartialEq, Eq, Args)]
-#[command(next_help_heading = "etcd://HOST:PORT behind TLS")]
+#[command(next_help_heading = "TLS for etcd:// URLs")]
 pub(crate) struct TlsArgs {
-    /// Trust members whose certificates these sign [default: `$ETCDCTL_CACERT`].
-    #[arg(long, value_name = "FILE")]
+    /// CA bundle for verifying the etcd servers [default: `$ETCDCTL_CACERT`].
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub(crate) cacert: Option<PathBuf>,
-    /// Show them this certificate [default: `$ETCDCTL_CERT`].
-    #[arg(long, value_name = "FILE")]
+    /// Client certificate [default: `$ETCDCTL_CERT`].
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub(crate) cert: Option<PathBuf>,
-    /// The private key of the certificate [default: `$ETCDCTL_KEY`].
-    #[arg(long, value_name = "FILE")]
+    /// Private key for the client certificate [default: `$ETCDCTL_KEY`].
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub(crate) key: Option<PathBuf>,
 }
 
@@ -72,5 +91,5 @@ impl TlsArgs {
 }
 
 pub(super) fn moment(text: &str) -> Result<Timestamp, String> {
-    text.parse().map_err(|_| format!("{text:?} is not a time: write it as 2026-12-31T23:59:00Z"))
+    text.parse().map_err(|_| "expected a timestamp such as 2026-12-31T23:59:00Z".into())
 }

@@ -1,4 +1,4 @@
-//! What the kinds of fault take, and what every change of rules takes.
+//! Arguments of the fault subcommands, some of which `partition` shares.
 
 use std::ffi::OsString;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use clap::Args;
 use ipnet::IpNet;
 use jiff::Timestamp;
 
-use super::common::{PlaceArgs, TlsArgs};
+use super::common::{ADVANCED, PlaceArgs, TlsArgs};
 use crate::error::Usage;
 use crate::fault::time::duration;
 use crate::fault::{
@@ -16,40 +16,61 @@ use crate::fault::{
 };
 use crate::inject;
 
-/// What every kind of fault takes.
+const FILTERS: &str = "Traffic filters";
+const FLAPPING: &str = "Flapping";
+
+const PEER_HELP: &str = "Hosts or processes that appear to fail, separated by spaces or commas.
+
+  10.0.0.12, fd00::12       IP address
+  10.0.0.0/24               prefix, excluding the target's own addresses
+  db1                       all addresses of a host name or node
+  db1:5432, [fd00::12]:80   one port
+  db1:2379-2380             port range
+  pid:PID, unit:SERVICE     listening ports of a local process or systemd unit
+  etcd://HOST:PORT          members of a running etcd cluster; append ?leader,
+                            ?followers or ?others to select some of them
+
+dead-process, hung-process and hush need a port.";
+
+/// Arguments shared by all fault kinds.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct FaultArgs {
-    /// The peers: ADDR, ADDR/PREFIX (all but the place's own addresses), ADDR:PORT, ADDR:PORT-PORT, [ADDR6]:PORT,
-    /// NAME[:PORT], a node, etcd://HOST:PORT[?leader|followers|others], or processes of this machine, with all that they
-    /// serve: pid:PID, unit:SERVICE. Separate several by blanks or commas.
-    #[arg(value_name = "PEER", required = true, value_delimiter = ',')]
+    /// Address, host name or node that appears to fail, as HOST or HOST:PORT.
+    #[arg(value_name = "PEER", required = true, value_delimiter = ',', long_help = PEER_HELP)]
     pub(crate) peers: Vec<PeerSpec>,
-    /// Affect only traffic between the peers and these addresses or prefixes. Write it after the peers.
+    #[command(flatten)]
+    pub(crate) place: PlaceArgs,
+    /// Only traffic between the peers and these addresses.
+    ///
+    /// Accepts addresses and CIDR prefixes. This option takes several values, so put it after the peers.
     #[arg(long, value_name = "ADDR", num_args = 1.., value_delimiter = ',', value_parser = parse_prefix)]
+    #[arg(help_heading = FILTERS)]
     pub(crate) with: Vec<IpNet>,
-    /// Affect only packets to the peers, or only packets from them.
-    #[arg(long, value_enum, default_value = "both")]
+    /// Only packets `to` or `from` the peers, or `both`.
+    #[arg(long, value_enum, default_value = "both", help_heading = FILTERS, hide_possible_values = true)]
     pub(crate) direction: Direction,
-    /// Affect only this protocol.
-    #[arg(long, value_enum, default_value = "all")]
+    /// Protocol to affect.
+    #[arg(long, value_enum, default_value = "all", help_heading = FILTERS, hide_short_help = true)]
     pub(crate) proto: Proto,
-    /// Affect only the TCP connections that are open now, or only new ones.
+    /// Affect only established or only new TCP connections.
     #[arg(long, value_enum, default_value = "all")]
+    #[arg(help_heading = FILTERS, hide_short_help = true, value_name = "WHICH")]
     pub(crate) connections: Connections,
-    /// The ports of others that the process connects to itself, like etcd's for Patroni: these connections are affected too
-    /// [default: its own ports, on which the other members of its cluster listen].
+    /// Destination ports of the process's outgoing connections.
+    ///
+    /// The fault also affects connections that the process opens to these ports, e.g. 2379 for Patroni's connections to
+    /// etcd. The default is the process's own ports, which covers connections to other members of its cluster.
     #[arg(long, value_name = "PORT", num_args = 1.., value_delimiter = ',')]
+    #[arg(help_heading = FILTERS, hide_short_help = true)]
     pub(crate) connects_to: Option<Vec<Ports>>,
     #[command(flatten)]
     pub(crate) commit: CommitArgs,
     #[command(flatten)]
     pub(crate) tls: TlsArgs,
-    #[command(flatten)]
-    pub(crate) place: PlaceArgs,
 }
 
 impl FaultArgs {
-    /// The fault to make.
+    /// The fault to inject.
     pub(crate) fn request(&self, kind: Kind) -> FaultRequest {
         FaultRequest {
             kind,
@@ -71,51 +92,71 @@ impl FaultArgs {
 /// How the rules of a fault or a partition are committed, and how long they last.
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 #[derive(Debug, Clone, Args)]
+#[command(next_help_heading = None)]
 pub(crate) struct CommitArgs {
-    /// Name the fault [default: made of its kind and its peers or groups].
-    #[arg(long, value_name = "NAME")]
-    pub(crate) name: Option<Name>,
-    /// Replace the fault of this name, and every fault that affects some of the same packets.
-    #[arg(long)]
-    pub(crate) replace: bool,
-    /// Print the rules for `nft -f`, and change nothing. With --at, fail if the fault itself would be refused now.
-    #[arg(long)]
-    pub(crate) dry_run: bool,
-    /// End the fault after this time (500ms, 30s, 2m), even if playdead has exited. Faults on remote nodes need one of
-    /// --for, --hold and -- COMMAND.
-    #[arg(long = "for", value_name = "D", value_parser = duration, conflicts_with_all = ["hold", "command"])]
+    /// Heal after this long (e.g. 500ms, 30s, 2m).
+    ///
+    /// The kernel expires the fault, so playdead does not need to keep running. Without --for, --hold or COMMAND, a
+    /// fault lasts until `playdead heal`. Faults on remote nodes require one of the three.
+    #[arg(long = "for", value_name = "DURATION", value_parser = duration, conflicts_with_all = ["hold", "command"])]
     pub(crate) lease: Option<Duration>,
-    /// End the fault when this process ends, however it ends. Under nohup, SIGHUP does not end it.
+    /// Stay in the foreground and heal on exit (Ctrl-C).
+    ///
+    /// The fault is removed even if playdead is killed. SIGHUP is ignored under nohup.
     #[arg(long, conflicts_with = "command")]
     pub(crate) hold: bool,
-    /// Check everything now, but commit at this time (2026-12-31T23:59:00Z), so that several machines change at once.
-    /// --for counts from then on, and COMMAND starts then.
-    #[arg(long, value_name = "TIME", value_parser = super::common::moment)]
-    pub(crate) at: Option<Timestamp>,
-    /// Allow a fault that cuts your own SSH connection, the default gateway or the name server. Unless you say how
-    /// long it lasts, it ends after 10 minutes.
-    #[arg(long)]
-    pub(crate) allow_lockout: bool,
-    /// Allow a fault in a container that uses the network of the whole machine.
-    #[arg(long)]
-    pub(crate) allow_host_network: bool,
-    /// Repeat the random choices of an earlier run, which has printed this number.
-    #[arg(long, value_name = "N", overrides_with = "seed")]
-    pub(crate) seed: Option<u32>,
-    /// The seed unless one was typed.
-    #[arg(skip = fastrand::u32(..))]
-    pub(crate) random_seed: u32,
     #[command(flatten)]
     pub(crate) flap: FlapArgs,
     #[command(flatten)]
     pub(crate) run: CommandArgs,
+    /// Name the fault, for use with heal and renew.
+    ///
+    /// The default name is derived from the fault kind and its peers or groups.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) name: Option<Name>,
+    /// Replace faults that overlap or have the same name.
+    ///
+    /// Two faults overlap if a packet can match both.
+    #[arg(long)]
+    pub(crate) replace: bool,
+    /// Print the nftables rules without applying them.
+    ///
+    /// The output is in `nft -f` format. With --at, also run the checks that could reject the fault.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Validate the fault now and inject it at this time.
+    ///
+    /// Use an RFC 3339 timestamp such as 2026-12-31T23:59:00Z. Hosts with synchronized clocks that are given the same
+    /// time change together. COMMAND and the --for timer start at that time.
+    #[arg(long, value_name = "TIME", value_parser = super::common::moment)]
+    #[arg(help_heading = ADVANCED, hide_short_help = true)]
+    pub(crate) at: Option<Timestamp>,
+    /// Random seed, for reproducing an earlier run.
+    ///
+    /// Applies to --jitter, `lossy --per-connection`, `partition --split` and `partition --isolate a-follower`. By
+    /// default, playdead picks a seed and prints it.
+    #[arg(long, value_name = "N", overrides_with = "seed", help_heading = ADVANCED, hide_short_help = true)]
+    pub(crate) seed: Option<u32>,
+    /// The seed to use without `--seed`.
+    #[arg(skip = fastrand::u32(..))]
+    pub(crate) random_seed: u32,
+    /// Allow blocking your SSH connection, default gateway or DNS server.
+    ///
+    /// The fault expires after 10 minutes unless you give --for, --hold, --up or COMMAND.
+    #[arg(long, help_heading = ADVANCED, hide_short_help = true)]
+    pub(crate) allow_lockout: bool,
+    /// Allow targeting a container that uses the host's network.
+    ///
+    /// The fault then affects the whole host.
+    #[arg(long, help_heading = ADVANCED, hide_short_help = true)]
+    pub(crate) allow_host_network: bool,
 }
 
-/// How long a fault lasts that may lock its maker out, unless that is said.
+/// Default lease with `--allow-lockout`.
 const LOCKOUT_LEASE: Duration = Duration::from_secs(600);
 
 impl CommitArgs {
-    /// A fault that a command runs under is held for it, and one that may lock out has an end.
+    /// COMMAND implies a held fault, and `--allow-lockout` implies a lease.
     pub(crate) fn lifetime(&self) -> Lifetime {
         match (self.schedule(), self.lease) {
             (Some(schedule), _) => inject::flap_lease(&schedule),
@@ -126,12 +167,12 @@ impl CommitArgs {
         }
     }
 
-    /// Whether it may cut its maker off. A dry run cannot, but with `--at` it has to tell what would be refused.
+    /// Whether to skip the lockout check. A dry run skips it, except with `--at`.
     pub(crate) fn may_lock_out(&self) -> bool {
         self.allow_lockout || (self.dry_run && self.at.is_none())
     }
 
-    /// When it comes and goes, if it does.
+    /// The flapping schedule, if any.
     pub(crate) fn schedule(&self) -> Option<FlapSchedule> {
         let FlapArgs { up, down, cycles, jitter, .. } = self.flap;
         let (up, down) = up.zip(down)?;
@@ -139,22 +180,19 @@ impl CommitArgs {
         Some(FlapSchedule { up, down, jitter, seed, cycles, total: self.lease })
     }
 
-    /// What random choices are made by.
+    /// The seed for all random choices.
     pub(crate) fn seed(&self) -> u32 {
         self.seed.unwrap_or(self.random_seed)
     }
 
-    /// The seed that the user must be told to make the same choices again. `is_random`: whether others than those of
-    /// --jitter are made.
+    /// The generated seed to print, if it is used. `is_random` is true if an option other than `--jitter` uses it.
     ///
     /// # Errors
     /// A seed was given, and nothing is random.
     pub(crate) fn new_seed(&self, is_random: bool) -> Result<Option<u32>, Usage> {
         match (self.seed, is_random || self.flap.jitter.is_some()) {
             (Some(_), false) => Err(Usage(
-                "--seed repeats random choices, and none is made: it belongs to --per-connection, --jitter, --split or \
-                 --isolate a-follower"
-                    .into(),
+                "--seed has no effect without --per-connection, --jitter, --split or --isolate a-follower".into(),
             )),
             (None, true) => Ok(Some(self.random_seed)),
             _ => Ok(None),
@@ -162,50 +200,70 @@ impl CommitArgs {
     }
 }
 
-/// A fault that comes and goes.
+/// The schedule of a flapping fault.
 #[derive(Debug, Clone, Args)]
-#[command(next_help_heading = "Come and go")]
 pub(crate) struct FlapArgs {
-    /// Let the fault come and go: how long the peer is healthy each time.
-    #[arg(long, value_name = "D", value_parser = duration, requires = "down", conflicts_with_all = ["hold", "at"])]
+    /// Time that the peer is healthy in each cycle.
+    ///
+    /// Give both --up and --down to turn the fault on and off repeatedly. See `playdead flap --help`.
+    #[arg(long, value_name = "DURATION", value_parser = duration, requires = "down")]
+    #[arg(conflicts_with_all = ["hold", "at"])]
+    #[arg(help_heading = FLAPPING)]
     pub(crate) up: Option<Duration>,
-    /// Let the fault come and go: how long the fault is active each time.
-    #[arg(long, value_name = "D", value_parser = duration, requires = "up")]
+    /// Time that the fault is active in each cycle.
+    #[arg(long, value_name = "DURATION", value_parser = duration, requires = "up", help_heading = FLAPPING)]
     pub(crate) down: Option<Duration>,
-    /// How many times the fault is active [default: until --for, COMMAND or a signal ends it].
+    /// Stop after this many cycles.
+    ///
+    /// By default, flapping continues until --for elapses, COMMAND exits or a signal arrives.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..), requires = "up")]
+    #[arg(help_heading = FLAPPING)]
     pub(crate) cycles: Option<u64>,
-    /// Vary these times by up to so many percent (0 to 90).
-    #[arg(long, value_name = "P", value_parser = clap::value_parser!(u8).range(0..=90), requires = "up")]
+    /// Randomly vary --up and --down by up to this percentage (0 to 90).
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(0..=90), requires = "up")]
+    #[arg(help_heading = FLAPPING, hide_short_help = true)]
     pub(crate) jitter: Option<u8>,
     /// Stands for the word `flap` before the kind.
     #[arg(long, hide = true, requires = "up")]
     pub(crate) flap: bool,
 }
 
-/// A command that a fault lasts for.
+/// The command to run while a fault is active.
 #[derive(Debug, Clone, Args)]
-#[command(next_help_heading = "Command")]
 pub(crate) struct CommandArgs {
-    /// Run this command during the fault, and heal when it ends. The exit code is that of the command.
+    /// Command to run (after --); the fault is healed when it exits.
+    ///
+    /// COMMAND runs in the current network namespace, even if the fault has another target. playdead passes on its exit
+    /// code and prints its own output to stderr.
+    ///
+    /// Start playdead without sudo to keep your PATH and environment. It then calls sudo only to manage the rules.
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
-    /// Run COMMAND as this user, without capabilities [default: who called sudo, else who runs playdead].
-    #[arg(long, value_name = "USER", requires = "command")]
+    /// Run COMMAND as this user, without capabilities.
+    ///
+    /// Start playdead with sudo to use this option. By default, COMMAND runs as the user who invoked sudo or playdead.
+    #[arg(long, value_name = "USER", requires = "command", help_heading = ADVANCED, hide_short_help = true)]
     pub(crate) user: Option<String>,
-    /// Run COMMAND with all rights of playdead, for `ip netns exec` or `playdead lab exec`.
-    #[arg(long, requires = "command", conflicts_with = "user")]
+    /// Run COMMAND with playdead's privileges.
+    ///
+    /// Commands such as `ip netns exec` and `playdead lab exec` need this. Start playdead with sudo to use this option.
+    #[arg(long, requires = "command", conflicts_with = "user", help_heading = ADVANCED, hide_short_help = true)]
     pub(crate) privileged: bool,
-    /// Exit with 3 if COMMAND succeeds but no packet matched the fault, or the fault ended early, for example because a
-    /// node restarted.
+    /// Exit with 3 if no packet matched the fault during COMMAND.
+    ///
+    /// This catches tests that pass without contacting the peer. playdead also exits with 3 if the fault ended early,
+    /// e.g. because a node restarted. If COMMAND fails, its exit code takes precedence.
     #[arg(long, requires = "command")]
     pub(crate) require_hits: bool,
 }
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DeadProcessArgs {
-    /// How open connections end.
-    #[arg(long, value_enum, value_name = "HOW", default_value = "fin")]
+    /// Close established connections with fin or reset.
+    ///
+    /// The kernel of a killed process normally sends a FIN, and the client reads EOF. With reset, the client gets
+    /// ECONNRESET.
+    #[arg(long, value_enum, value_name = "HOW", default_value = "fin", hide_possible_values = true)]
     pub(crate) open_connections: OpenConnections,
     #[command(flatten)]
     pub(crate) fault: FaultArgs,
@@ -213,8 +271,9 @@ pub(crate) struct DeadProcessArgs {
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HushArgs {
-    /// Run this by `sh -c` once the filter is active: the command that stops the process. If it fails, the fault is
-    /// healed.
+    /// Shell command that stops the process.
+    ///
+    /// It runs with `sh -c` and playdead's privileges as soon as the fault is active. If it fails, the fault is healed.
     #[arg(long, value_name = "COMMAND", conflicts_with = "up")]
     pub(crate) then: Option<OsString>,
     #[command(flatten)]
@@ -223,8 +282,10 @@ pub(crate) struct HushArgs {
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HungProcessArgs {
-    /// The listen backlog. One connection more is accepted to each address and port, then SYNs are dropped [default:
-    /// what the listening socket here has left, else 4096].
+    /// Listen backlog of the simulated process.
+    ///
+    /// Each address and port accepts N + 1 connections and drops further SYNs. The default is the remaining backlog of
+    /// the listening socket if it is in the target namespace, and 4096 otherwise.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=65_535))]
     pub(crate) backlog: Option<u32>,
     #[command(flatten)]
@@ -233,7 +294,7 @@ pub(crate) struct HungProcessArgs {
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct UnreachableArgs {
-    /// The error that the router sends.
+    /// ICMP error to send.
     #[arg(long, value_enum, default_value = "host")]
     pub(crate) code: Code,
     #[command(flatten)]
@@ -242,10 +303,12 @@ pub(crate) struct UnreachableArgs {
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct LossyArgs {
-    /// The percentage of packets that is lost (0.01 to 100).
-    #[arg(long, value_name = "P", value_parser = per_myriad)]
+    /// Percentage of packets to drop (0.01 to 100).
+    #[arg(long, value_name = "PERCENT", value_parser = per_myriad)]
     pub(crate) percent: u32,
-    /// Lose all packets of some connections, instead of some packets of all.
+    /// Apply the percentage to whole connections.
+    ///
+    /// A selected connection loses all its packets for as long as it exists. Other connections lose none.
     #[arg(long)]
     pub(crate) per_connection: bool,
     #[command(flatten)]
@@ -266,14 +329,14 @@ impl LossyArgs {
 
 /// Hundredths of a percent.
 fn per_myriad(text: &str) -> Result<u32, String> {
-    let wrong = || format!("{text:?} is not a percentage from 0.01 to 100");
+    let wrong = || "expected a percentage from 0.01 to 100".to_owned();
     let percent: f64 = text.strip_suffix('%').unwrap_or(text).parse().map_err(|_| wrong())?;
     let myriad = (percent * 100.0).round();
     if !(1.0..=10_000.0).contains(&myriad) {
         return Err(wrong());
     }
     if (percent * 100.0 - myriad).abs() > 1e-6 {
-        return Err(format!("{text:?} has more digits than can be kept: percentages go in steps of 0.01"));
+        return Err("expected a percentage in steps of 0.01".into());
     }
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "checked to be 1 to 10,000")]
     Ok(myriad as u32)

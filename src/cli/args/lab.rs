@@ -7,14 +7,14 @@ use clap::{Args, Subcommand};
 
 use crate::lab::{self, MOST_MEMBERS};
 
-/// Make and use hosts in network namespaces on this machine, with a real etcd cluster on them.
-///
-/// A lab has a node etcd1, etcd2, ... for every member, an `agent` for the clients, and a `switch` that connects them.
-/// Each is a network namespace named LAB-NODE, as `ip netns` shows. Every node knows the others by name.
+/// Arguments of `playdead lab`.
 #[derive(Debug, Args)]
+#[command(subcommand_value_name = "SUBCOMMAND", subcommand_help_heading = "Subcommands")]
 pub(crate) struct LabArgs {
-    /// The lab [default: the one named "lab", else the only one].
-    #[arg(long, global = true, value_name = "NAME", value_parser = lab_name)]
+    /// Name of the lab [default: lab].
+    ///
+    /// If only one lab exists, subcommands other than up and down use it by default.
+    #[arg(long, global = true, value_name = "NAME", value_parser = lab_name, display_order = 899)]
     pub(crate) lab: Option<String>,
     #[command(subcommand)]
     pub(crate) verb: LabVerb,
@@ -22,97 +22,111 @@ pub(crate) struct LabArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LabVerb {
-    /// Make a lab, and wait until every etcd member serves.
+    /// Create a lab and wait until every etcd member is healthy.
     #[command(after_help = "Examples:
-  playdead lab up
-  playdead lab up --etcd 5 --routed --lab big")]
+  sudo playdead lab up
+  sudo playdead lab up --etcd 5 --routed --lab big")]
     Up(UpArgs),
-    /// Kill everything that runs in a lab, and remove the lab. Its logs are kept.
+    /// Remove a lab and kill all its processes.
     ///
-    /// Succeeds if there is no such lab.
+    /// Logs are kept unless --purge is given. It is not an error if the lab does not exist.
     #[command(after_help = "Examples:
-  playdead lab down
-  playdead lab down --purge --lab big")]
+  sudo playdead lab down
+  sudo playdead lab down --purge --lab big")]
     Down {
-        /// Remove the logs, too.
+        /// Also delete the logs.
         #[arg(long)]
         purge: bool,
     },
-    /// Show the nodes of the lab, or of every lab: addresses, link, etcd process, and whether it serves.
+    /// Show the addresses, link state and etcd health of each node.
+    ///
+    /// All labs are listed unless --lab is given.
     #[command(after_help = "Examples:
-  playdead lab status
-  playdead lab status --json")]
+  sudo playdead lab status
+  sudo playdead lab status --json")]
     Status,
-    /// Run a command on a node. The exit code is that of the command.
+    /// Run a command on a node and pass on its exit code.
     #[command(after_help = "Examples:
-  playdead lab exec agent -- ping -c 1 etcd1
-  playdead lab exec agent -- etcdctl --endpoints etcd1:2379 get key")]
+  sudo playdead lab exec agent -- ping -c 1 etcd1
+  sudo playdead lab exec agent -- etcdctl --endpoints etcd1:2379 get key")]
     Exec {
-        /// The node: etcd1, agent, switch, ..., or LAB/NODE.
+        /// Node name (e.g. etcd1, agent, switch) or LAB/NODE.
         node: String,
-        /// The command and its arguments.
+        /// Command to run, with its arguments.
         #[arg(last = true, required = true, value_name = "COMMAND")]
         command: Vec<String>,
     },
-    /// Kill the etcd of a node with SIGKILL, like a crash.
+    /// Crash etcd with SIGKILL.
     #[command(after_help = "Examples:
-  playdead lab kill etcd1
-  playdead lab kill etcd1 etcd2")]
+  sudo playdead lab kill etcd1
+  sudo playdead lab kill etcd1 etcd2")]
     Kill(Nodes),
-    /// End the etcd of a node with SIGTERM, and wait for its end (a single leader needs up to 9 s).
+    /// Shut down etcd with SIGTERM and wait for it to exit.
+    ///
+    /// A leader with no running followers can take up to 9 seconds to exit.
     #[command(after_help = "Examples:
-  playdead lab stop etcd1
-  playdead lab stop etcd1 etcd2")]
+  sudo playdead lab stop etcd1
+  sudo playdead lab stop etcd1 etcd2")]
     Stop(Nodes),
-    /// Start the etcd of a node again with its existing data. Returns when it listens to its peers.
+    /// Start etcd again with its existing data.
+    ///
+    /// Waits until etcd listens on its peer port.
     #[command(after_help = "Examples:
-  playdead lab start etcd1
-  playdead lab start etcd1 etcd2")]
+  sudo playdead lab start etcd1
+  sudo playdead lab start etcd1 etcd2")]
     Start(Nodes),
-    /// Pause the etcd of a node with SIGSTOP.
+    /// Pause etcd with SIGSTOP.
     #[command(after_help = "Examples:
-  playdead lab pause etcd1
-  playdead lab pause etcd1 etcd2")]
+  sudo playdead lab pause etcd1
+  sudo playdead lab pause etcd1 etcd2")]
     Pause(Nodes),
-    /// Resume a paused etcd with SIGCONT.
+    /// Resume etcd with SIGCONT.
     #[command(after_help = "Examples:
-  playdead lab resume etcd1
-  playdead lab resume etcd1 etcd2")]
+  sudo playdead lab resume etcd1
+  sudo playdead lab resume etcd1 etcd2")]
     Resume(Nodes),
-    /// Unplug the cable of a node at the switch. The node keeps its own carrier.
+    /// Disconnect a node from the switch.
+    ///
+    /// The node's own interface keeps its carrier, so the node does not see a link failure.
     #[command(after_help = "Examples:
-  playdead lab unplug etcd1
-  playdead lab unplug agent")]
+  sudo playdead lab unplug etcd1
+  sudo playdead lab unplug agent")]
     Unplug(Nodes),
-    /// Plug the cable of a node in again.
+    /// Reconnect a node to the switch.
     #[command(after_help = "Examples:
-  playdead lab plug etcd1
-  playdead lab plug agent")]
+  sudo playdead lab plug etcd1
+  sudo playdead lab plug agent")]
     Plug(Nodes),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct UpArgs {
-    /// The number of etcd members, 1 to 9.
+    /// Number of etcd members, 1 to 9.
     #[arg(long, default_value_t = 3, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(MOST_MEMBERS)))]
     pub(crate) etcd: u8,
-    /// Put the agent on its own subnet, behind a router.
+    /// Put the agent on a separate subnet behind a router.
     #[arg(long)]
     pub(crate) routed: bool,
-    /// The heartbeat interval of etcd in milliseconds; the election timeout is ten times as long [default: 100].
+    /// etcd heartbeat interval in milliseconds [default: 100].
+    ///
+    /// The election timeout is set to ten times this value.
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u32).range(1..=5000))]
     pub(crate) heartbeat_interval: Option<u32>,
-    /// Run this etcd, also when it is started again [default: the one on the PATH].
+    /// etcd executable to run [default: etcd from PATH].
+    ///
+    /// `playdead lab start` uses the same executable.
     #[arg(long, value_name = "PATH")]
     pub(crate) etcd_binary: Option<PathBuf>,
-    /// Add this flag to every etcd, as in --etcd-flag=--enable-v2 [repeatable].
+    /// Extra flag for etcd, e.g. --etcd-flag=--enable-v2.
+    ///
+    /// Applies to every member. Can be repeated.
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true)]
     pub(crate) etcd_flag: Vec<String>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Nodes {
-    /// The nodes: etcd1, agent, ..., or LAB/NODE. The command acts on all of them at the same time.
+    /// Node names (e.g. etcd1) or LAB/NODE; several nodes are handled in parallel.
     #[arg(required = true, value_name = "NODE")]
     pub(crate) nodes: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! What can be typed. What it means is for the other modules to find out.
+//! Command-line arguments. The first paragraph of a doc comment is the `-h` text, and `--help` adds the rest.
 
 mod common;
 mod fault;
@@ -31,25 +31,31 @@ pub(crate) use quorum::QuorumArgs;
 pub(crate) use run::{PlayArgs, RunArgs};
 pub(crate) use storm::StormArgs;
 
-/// Make a machine or a process look dead to its clients, without stopping it.
+/// Make a host or process look dead to its clients, without stopping it.
 ///
-/// Writes nftables rules into network namespaces, and removes them afterwards. Without a place, the rules are written
-/// where playdead runs.
+/// playdead injects faults as nftables rules in a network namespace: the current one by default, or that of a
+/// container, pod or node. It requires Linux 5.16 or later.
+///
+/// Use `playdead SUBCOMMAND -h` for a summary and `playdead SUBCOMMAND --help` for all options.
 #[derive(Debug, Parser)]
 #[command(name = "playdead", version, max_term_width = 100, subcommand_required = true, arg_required_else_help = true)]
+#[command(subcommand_value_name = "SUBCOMMAND", subcommand_help_heading = "Subcommands")]
 #[command(after_help = "Examples:
   playdead dead-host 10.0.0.12 -- ./test
-  playdead status
-  playdead heal
+  sudo playdead dead-process db1:5432 --for 30s
 
-Exit codes (with `-- COMMAND`, that of the command):
-  0  done, and as expected
-  1  failed
-  2  wrong usage
-  3  an expectation was not met
-  4  rights or kernel support are missing")]
+Privileges:
+  A fault or partition with `-- COMMAND` calls sudo itself and runs COMMAND as you.
+  Use sudo for everything else, except explain and generate.
+
+Exit codes (with `-- COMMAND`, the command's exit code is passed on):
+  0  success
+  1  error
+  2  invalid usage
+  3  expectation not met (e.g. --require-hits, --expect)
+  4  missing privileges or kernel support")]
 pub(crate) struct Cli {
-    /// Print one JSON document instead of text.
+    /// Print the result as JSON.
     #[arg(long, global = true, display_order = 900)]
     pub(crate) json: bool,
     /// Log lookups, health checks, steps and commits to stderr.
@@ -62,201 +68,223 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Drop all traffic to and from a host, including ARP and NDP, as if it had lost power.
+    /// Simulate a host that lost power: drop all its traffic.
     ///
-    /// Senders see no error: connects and open connections time out by the timers of their own kernel.
+    /// Packets to and from the peer are dropped, including ARP and NDP. Clients get no reply, so new and established
+    /// connections hang until they time out.
     #[command(alias = "deadhost")]
     #[command(after_help = "Examples:
-  playdead dead-host 10.0.0.12 -- ./test
-  playdead dead-host 10.0.0.12 --for 30s
-  playdead dead-host db1 --container client")]
+  playdead dead-host 10.0.0.12 --require-hits -- ./test
+  sudo playdead dead-host db1 --container client --for 30s")]
     #[command(mut_arg("connects_to", |arg| arg.hide(true)))]
     DeadHost(FaultArgs),
-    /// Refuse the ports of a process and end its connections, as if it had been killed.
+    /// Simulate a killed process: refuse and close its connections.
     ///
-    /// A new TCP connection is refused by RST, UDP by ICMP port unreachable. Open connections end at once by FIN, as
-    /// after `kill -9`. Ping and other ports work.
+    /// On the given ports, new TCP connections get a RST and UDP datagrams get an ICMP port unreachable error.
+    /// Established connections are closed immediately with a FIN, as after `kill -9`. The host still responds to ping
+    /// and on other ports.
     #[command(after_help = "Examples:
   playdead dead-process 10.0.0.12:2379 -- ./test
-  playdead dead-process db1:5432 --open-connections reset --for 30s")]
+  sudo playdead dead-process db1:5432 --open-connections reset --for 30s")]
     DeadProcess(DeadProcessArgs),
-    /// Hide that a process is stopped: drop the RST, FIN and ICMP errors of its ports.
+    /// Make a process that you stop look like a dead host.
     ///
-    /// For a process that is really stopped: on these ports, its machine then looks dead. Ping, SSH and other ports
-    /// work. Make the fault first, and stop the process afterwards (--then COMMAND does both).
+    /// When a process exits, its kernel notifies clients with FIN, RST and ICMP errors. This fault drops those packets
+    /// on the given ports, so clients time out instead. Ping, SSH and other ports keep working.
+    ///
+    /// Inject the fault before you stop the process, or pass the stop command to --then.
     #[command(after_help = "Examples:
-  playdead hush 10.0.0.12:2379 --then \"systemctl stop etcd\"
-  playdead hush db1:5432 --hold")]
+  sudo playdead hush 10.0.0.12:2379 --then 'systemctl stop etcd'
+  sudo playdead hush db1:5432 --hold")]
     #[command(mut_arg("connections", |arg| arg.hide(true)))]
     Hush(HushArgs),
-    /// Accept connections and acknowledge data, but never answer, as if the process hung.
+    /// Simulate a hung process: accept connections but never reply.
     ///
-    /// UDP gets no answer either. Once the accept queue of an address and port is full (--backlog), further SYNs are
+    /// TCP handshakes complete and data is acknowledged, but clients receive no TCP or UDP response. When the simulated
+    /// accept queue is full (see --backlog), connection attempts time out.
+    ///
+    /// The real process keeps executing requests, so a write that times out may have been applied. To stop
+    /// the process from executing requests, send it SIGSTOP instead.
+    #[command(after_help = "The real process still receives and executes requests; only its replies are blocked.
+
+Examples:
+  playdead hung-process 10.0.0.12:2379 -- ./test
+  sudo playdead hung-process db1:5432 --backlog 10 --for 1m")]
+    HungProcess(HungProcessArgs),
+    /// Simulate a routing failure: reply with ICMP errors.
+    ///
+    /// Packets to the peer are rejected with the ICMP or ICMPv6 error selected by --code. Packets from the peer are
     /// dropped.
     #[command(after_help = "Examples:
-  playdead hung-process 10.0.0.12:2379 -- ./test
-  playdead hung-process db1:5432 --backlog 10 --for 1m")]
-    HungProcess(HungProcessArgs),
-    /// Answer with ICMP errors, as a router does that cannot reach the host.
-    ///
-    /// Every packet to the peer gets an ICMP or ICMPv6 error. Packets from the peer are dropped.
-    #[command(after_help = "Examples:
   playdead unreachable 10.0.0.12 -- ./test
-  playdead unreachable 10.0.0.0/24 --code net --for 30s")]
+  sudo playdead unreachable 10.0.0.0/24 --code net --for 30s")]
     #[command(mut_arg("connects_to", |arg| arg.hide(true)))]
     Unreachable(UnreachableArgs),
-    /// Lose a share of the packets, as a bad link does.
+    /// Simulate a bad link: drop a percentage of packets.
     ///
-    /// Packets are lost in each direction. With --per-connection, a connection loses all of its packets or none, for as
-    /// long as it lives.
+    /// Packets are dropped at random, and the percentage applies to each direction separately. Use --per-connection to
+    /// drop whole connections instead.
     #[command(after_help = "Examples:
   playdead lossy 10.0.0.12 --percent 20 -- ./test
-  playdead lossy db1 --percent 5 --per-connection --for 10m")]
+  sudo playdead lossy db1 --percent 5 --per-connection --for 10m")]
     #[command(mut_arg("connects_to", |arg| arg.hide(true)))]
     #[command(mut_arg("connections", |arg| arg.hide(true)))]
     Lossy(LossyArgs),
-    /// Reset open connections when they send, as a host does that has restarted.
+    /// Simulate a rebooted host: reset established connections.
     ///
-    /// An idle connection notices nothing, as in reality. New connections work.
+    /// A connection that was open before the fault gets a RST the next time the client sends on it. As after a real
+    /// reboot, idle clients are not notified and new connections succeed.
     #[command(after_help = "Examples:
   playdead rebooted 10.0.0.12 -- ./test
-  playdead rebooted db1 --for 30s")]
+  sudo playdead rebooted db1 --for 30s")]
     #[command(mut_arg("connects_to", |arg| arg.hide(true)))]
     #[command(mut_arg("connections", |arg| arg.hide(true)))]
     Rebooted(FaultArgs),
-    /// Cut groups of nodes off from each other.
+    /// Split a cluster into groups that cannot reach each other.
     ///
-    /// The nodes are those of --nodes FILE, or of the lab. A node in two groups hears both. A node in no group is
-    /// connected to all, like a client that reaches both sides. `status` and `heal NAME` know the partition by one
-    /// name everywhere.
+    /// List the groups, or let --isolate or --split choose them. Nodes come from a nodes file, a Docker Compose project
+    /// or the lab. The partition has the same name on every node, so `playdead heal NAME` removes all of it.
     #[command(after_help = "Examples:
   playdead partition etcd1 etcd2,etcd3 -- ./test
-  playdead partition --isolate leader --for 30s --nodes cluster.toml
-  playdead flap partition a b,c --up 10s --down 2s")]
+  sudo playdead partition --isolate leader --for 30s --nodes cluster.toml")]
     Partition(PartitionArgs),
-    /// Make a fault come and go: `flap KIND PEER... --up D --down D`.
+    /// Turn a fault on and off repeatedly.
     ///
-    /// Every kind of fault, and `partition`, takes --up and --down, and then comes and goes. With the word `flap` in
-    /// front they are required.
+    /// KIND is any fault subcommand or `partition`, with its usual options. The fault is active for --down, then
+    /// inactive for --up, and the cycle repeats. The word `flap` is optional when both options are given.
     ///
-    /// Begins with the fault. Ends after --cycles, after --for, with COMMAND, or at a signal, and then prints the
-    /// planned and the actual times. Exits with 0 after a signal, too; with COMMAND, with its exit code. The fault
-    /// also ends if this process is killed.
-    #[command(override_usage = "playdead flap <KIND> <PEER>... --up <D> --down <D> [OPTIONS] [-- <COMMAND>...]")]
+    /// Flapping stops after --cycles or --for, when COMMAND exits, or on a signal. playdead then prints the planned and
+    /// actual time of each transition. Killing playdead also removes the fault.
+    ///
+    /// Exits with 0 after a signal, or with the exit code of COMMAND if there is one.
+    #[command(override_usage = "playdead flap <KIND> <PEER>... --up <DURATION> --down <DURATION> [OPTIONS]")]
     #[command(after_help = "Examples:
-  playdead flap dead-host 10.0.0.12 --up 10s --down 2s --cycles 5
-  playdead flap lossy db1 --percent 30 --up 1s --down 1s -- ./test
+  sudo playdead flap dead-host 10.0.0.12 --up 10s --down 2s --cycles 5
+  sudo playdead flap partition a b,c --up 10s --down 2s --for 1m
   playdead flap dead-process --help")]
     Flap,
-    /// Remove faults here and on the nodes of the lab, or in the given places.
+    /// Remove faults.
     ///
-    /// With names, only those faults, or the faults that are about that peer alone. Faults in other places stay, and
-    /// are listed. Exits with 3 if a name matches nothing while other faults are active, or if a peer stays broken.
+    /// By default, heal covers the current network namespace and the nodes of the lab. Faults in other namespaces are
+    /// reported and stay active; select a target or use --everywhere to remove them.
     ///
-    /// A fault of `--hold` or `-- COMMAND` belongs to a process. That process and its COMMAND are told to end
-    /// (SIGTERM), and all faults of that process end with it.
+    /// To heal a fault injected with --hold or `-- COMMAND`, playdead sends SIGTERM to the process that holds it. This
+    /// also terminates COMMAND and removes the other faults of that process.
+    ///
+    /// Exits with 3 if a given peer is still affected by a fault, or if a name matches no fault while others are
+    /// active.
     #[command(alias = "undo")]
     #[command(after_help = "Examples:
-  playdead heal
-  playdead heal 10.0.0.12
-  playdead heal --everywhere")]
+  sudo playdead heal
+  sudo playdead heal 10.0.0.12 --container client")]
     Heal(HealArgs),
-    /// Extend the lease of a fault.
+    /// Set a new expiry time for a fault injected with --for.
     #[command(after_help = "Examples:
-  playdead renew split --for 5m
-  playdead renew split --for 5m --nodes cluster.toml")]
+  sudo playdead renew split --for 5m
+  sudo playdead renew split --for 5m --nodes cluster.toml")]
     Renew(RenewArgs),
-    /// List the active faults, as read from the kernel.
+    /// List active faults and their packet counters.
     ///
-    /// A fault is marked STALE if a node has changed its address or a partition has lost its rules on some nodes,
-    /// usually after a restart. Heal a stale fault and inject it again.
+    /// Faults are read from the kernel. By default, status covers every network namespace on this host.
+    ///
+    /// STALE means that a node's address changed or that some nodes lost their partition rules, usually after a
+    /// restart. Heal a stale fault and inject it again.
     #[command(aliases = ["list", "ls"])]
     #[command(after_help = "Examples:
-  playdead status
-  playdead status --json
-  playdead status --watch --container client")]
+  sudo playdead status
+  sudo playdead status --watch --container client")]
     Status(StatusArgs),
-    /// Look at a peer as a client does, or check that active faults look as they must.
+    /// Test connectivity to a peer, or verify the active faults.
     ///
-    /// With PEER, tries TCP, UDP, ping, and open connections, and prints what came of each. With --expect, exits with
-    /// 3 if the peer looks different.
+    /// With a peer, probe tries TCP, UDP and ping and prints each outcome. Add --expect to assert a kind of failure.
     ///
-    /// Without PEER, looks at the peers of all active faults. Exits with 3 if something differs or has expired, with 1
-    /// if something could not be judged, else with 0. Faults that one look cannot judge (lossy, some with --direction)
-    /// are shown with their counters.
+    /// Without a peer, probe compares each active fault with its expected behavior. It exits with 3 if something
+    /// differs or a fault has expired, and with 1 if a check is inconclusive. For lossy faults and some --direction
+    /// faults, it only prints the packet counters.
     ///
-    /// ICMP errors are rate-limited: where one is due and none comes, the look is repeated after 6 s.
+    /// The kernel rate-limits ICMP errors, so a probe that misses an expected error is retried after 6 seconds.
     #[command(alias = "verify")]
     #[command(after_help = "Examples:
-  playdead probe 10.0.0.12:2379 --expect dead-host
-  playdead probe db1:5432 -- systemctl stop postgresql
-  playdead probe")]
+  sudo playdead probe 10.0.0.12:2379 --expect dead-host
+  sudo playdead probe db1:5432 -- systemctl stop postgresql")]
     Probe(ProbeArgs),
     /// Check whether each cluster member is live and has a quorum.
     ///
-    /// Each member is checked from its own network and from any namespaces or nodes that you select. The answers are
-    /// yes, no or unknown. A stopped container or a missing pod is shown as "not running".
+    /// Health checks run from each member's own network namespace and from any targets that you select. Each column
+    /// shows yes, no or unknown. A stopped container or missing pod is shown as "not running".
     ///
-    /// LIVE: the process responds. ABLE: the member reaches the peer ports of enough voters for a quorum, counting
-    /// itself if it votes. QUORUM: its health check confirms a quorum (for etcd, by a linearizable read).
+    /// LIVE: the process responds.
+    ///
+    /// ABLE: the member can reach the peer ports of a majority of voters, counting itself if it votes.
+    ///
+    /// QUORUM: the health check confirms a quorum (for etcd, with a linearizable read).
     ///
     /// The supported checks are etcd, zookeeper, consul, cockroachdb, patroni, nats, redis-sentinel, tcp, http and
-    /// command (docs/health.md). Credentials are read from `ETCDCTL_USER` and `ETCDCTL_PASSWORD` for etcd, and from
-    /// `REDISCLI_AUTH` for redis-sentinel.
+    /// command; see docs/nodes-file.md. Credentials are read from `ETCDCTL_USER` and `ETCDCTL_PASSWORD` for etcd, and
+    /// from `REDISCLI_AUTH` for redis-sentinel.
     #[command(after_help = "Examples:
-  playdead quorum
-  playdead quorum --wait 30s --nodes cluster.toml
-  playdead quorum etcd://10.0.0.12:2379")]
+  sudo playdead quorum --wait 30s --nodes cluster.toml
+  sudo playdead quorum etcd://10.0.0.12:2379")]
     Quorum(QuorumArgs),
-    /// Run a scenario from a file, and keep a record.
+    /// Run a scenario file.
     ///
-    /// The whole scenario is validated before the first step. At the end, all faults are healed and paused, unplugged
-    /// or killed nodes are restored, even if this process is killed. Faults on remote nodes do not need --for. Exits
-    /// with 3 if an expectation is not met.
+    /// The whole scenario is validated before the first step. When the run ends, even by SIGKILL, its faults are healed
+    /// and paused, unplugged or killed nodes are restored. Faults on remote nodes do not need --for.
+    ///
+    /// Exits with 3 if an expectation is not met.
     #[command(after_help = "Examples:
-  playdead run leader-isolated.toml --out record
-  playdead run leader-isolated.toml --dry-run")]
+  sudo playdead run leader-isolated.toml --out record
+  sudo playdead run leader-isolated.toml --dry-run")]
     Run(RunArgs),
-    /// Make random faults while a command runs, to search for bugs.
+    /// Inject random faults while a command runs.
     ///
-    /// One fault after the other, each on one member of the cluster, or between all of them. The same seed makes the
-    /// same faults at the same times.
+    /// Faults are injected one at a time. Each affects one cluster member or partitions the cluster. A quiet period at
+    /// the end lets COMMAND verify its results. Use --seed to repeat a storm with the same faults and timing.
     #[command(after_help = "Examples:
-  playdead storm --for 5m -- ./test
-  playdead storm --kinds kill,pause --every 1s --seed 7 --out record --nodes cluster.toml -- ./test")]
+  sudo playdead storm --for 5m -- ./test
+  sudo playdead storm --kinds kill,pause --every 1s --seed 7 --out record -- ./test")]
     Storm(StormArgs),
-    /// Restore what a `run` has left that was killed.
+    /// Clean up after a scenario run that was killed.
     #[command(hide = true)]
     Guard,
-    /// Read requests as lines of JSON, and answer each with a line (docs/session.md).
+    /// Serve JSON requests on stdin and stdout.
     ///
-    /// For test suites in any language, and for playdead on other machines. Faults without a lease are healed when
-    /// the session ends, however it ends. A session starts no programs and reads no files.
+    /// Client libraries and remote nodes use this protocol. Each request and response is one line; see docs/session.md.
+    /// Faults without a lease are healed when the session ends, even by SIGKILL. Requests cannot start programs or read
+    /// files.
     #[command(after_help = "Examples:
-  echo '{\"do\":\"status\"}' | playdead session
-  playdead session --netns client")]
+  echo '{\"do\":\"status\"}' | sudo playdead session
+  sudo playdead session --netns client")]
     Session(PlaceArgs),
-    /// Make hosts in network namespaces on this machine, with a real etcd cluster.
+    /// Manage a local etcd test cluster in network namespaces.
+    ///
+    /// A lab has one node per etcd member (etcd1, etcd2, ...), an `agent` node for clients and a `switch` that connects
+    /// them. Each node is a network namespace named LAB-NODE and can resolve the other nodes by name.
     #[command(after_help = "Examples:
-  playdead lab up
-  playdead lab exec agent -- etcdctl --endpoints etcd1:2379 member list
-  playdead lab down")]
+  sudo playdead lab up
+  sudo playdead lab exec agent -- etcdctl --endpoints etcd1:2379 member list
+  sudo playdead lab down")]
     Lab(LabArgs),
-    /// Check what this kernel and your rights allow, and say how to fix what is missing.
+    /// Check kernel support, privileges and conflicting firewall rules.
+    ///
+    /// The kernel validates the rules of each fault kind without applying them. doctor also lists nftables chains,
+    /// flowtables, legacy iptables tables and XDP programs that could interfere with a fault.
+    ///
+    /// Exits with 4 if privileges or a kernel feature are missing.
     #[command(after_help = "Examples:
-  playdead doctor
-  playdead doctor --container client")]
+  sudo playdead doctor
+  sudo playdead doctor --container client")]
     Doctor(PlaceArgs),
-    /// Show what a kind of fault does, its rules, and what clients then see.
+    /// Describe a fault kind, its rules and its effect on clients.
     #[command(after_help = "Examples:
   playdead explain dead-host
   playdead explain hush --json")]
     Explain {
-        /// The kind of fault.
+        /// Fault kind to describe.
         #[arg(value_name = "KIND", value_parser = verb::ALL)]
         kind: String,
     },
-    /// Print the man page or shell completions.
+    /// Generate man pages or shell completions.
     #[command(after_help = "Examples:
   playdead generate completions bash
   playdead generate man --dir man")]
@@ -318,44 +346,53 @@ impl Verb {
 
 #[derive(Debug, Args)]
 pub(crate) struct HealArgs {
-    /// Do it at this time (2026-12-31T23:59:00Z), so that several machines change at once.
-    #[arg(long, value_name = "TIME", value_parser = moment)]
-    pub(crate) at: Option<Timestamp>,
-    /// Names of faults, or peers [default: all faults].
+    /// Fault names or peers to heal [default: all faults].
+    ///
+    /// A peer selects the faults that affect only that peer.
     #[arg(value_name = "NAME|PEER", conflicts_with = "all", value_parser = fault_or_peer)]
     pub(crate) names: Vec<String>,
-    /// All faults, which is also the default.
-    #[arg(long)]
-    pub(crate) all: bool,
-    /// In every network namespace of this machine, whoever made the faults.
+    /// Heal faults in every network namespace on this host.
+    ///
+    /// This includes faults injected by other users.
     #[arg(long)]
     pub(crate) everywhere: bool,
-    /// How long to wait for processes that hold a fault.
-    #[arg(long, value_name = "D", default_value = "10s", value_parser = duration)]
+    /// Timeout for a process to release its fault.
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub(crate) wait: Duration,
-
+    /// Heal all faults (the default).
+    #[arg(long, hide_short_help = true)]
+    pub(crate) all: bool,
+    /// Wait until this time before healing.
+    ///
+    /// Use an RFC 3339 timestamp such as 2026-12-31T23:59:00Z. Hosts with synchronized clocks that are given the same
+    /// time change together.
+    #[arg(long, value_name = "TIME", value_parser = moment, hide_short_help = true)]
+    pub(crate) at: Option<Timestamp>,
     #[command(flatten)]
     pub(crate) place: PlaceArgs,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct RenewArgs {
-    /// Do it at this time (2026-12-31T23:59:00Z), so that several machines change at once.
-    #[arg(long, value_name = "TIME", value_parser = moment)]
-    pub(crate) at: Option<Timestamp>,
-    /// The name of the fault.
+    /// Fault name, as shown by `playdead status`.
     #[arg(value_name = "NAME")]
     pub(crate) name: Name,
-    /// How long it lasts from now on (500ms, 30s, 2m).
-    #[arg(long = "for", value_name = "D", value_parser = duration)]
+    /// New lifetime, counted from now (e.g. 30s, 2m).
+    #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
     pub(crate) lease: Duration,
+    /// Wait until this time before renewing.
+    ///
+    /// Use an RFC 3339 timestamp such as 2026-12-31T23:59:00Z. Hosts with synchronized clocks that are given the same
+    /// time change together.
+    #[arg(long, value_name = "TIME", value_parser = moment, hide_short_help = true)]
+    pub(crate) at: Option<Timestamp>,
     #[command(flatten)]
     pub(crate) place: PlaceArgs,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct StatusArgs {
-    /// Print it again every second, until interrupted.
+    /// Refresh every second until interrupted.
     #[arg(long)]
     pub(crate) watch: bool,
     #[command(flatten)]
@@ -364,21 +401,23 @@ pub(crate) struct StatusArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Generate {
-    /// Print the man page, or write one page for each command into a directory.
+    /// Generate man pages.
+    ///
+    /// Prints playdead(1) to stdout unless --dir is given.
     #[command(after_help = "Examples:
   playdead generate man | man -l -
   playdead generate man --dir man")]
     Man {
-        /// Write all pages into this directory.
+        /// Write one page per subcommand to this directory.
         #[arg(long, value_name = "DIR")]
         dir: Option<PathBuf>,
     },
-    /// Print completions for a shell.
+    /// Print a shell completion script.
     #[command(after_help = "Examples:
   playdead generate completions bash
   playdead generate completions zsh")]
     Completions {
-        /// The shell.
+        /// Shell to generate the script for.
         #[arg(value_enum)]
         shell: clap_complete::Shell,
     },
@@ -386,6 +425,6 @@ pub(crate) enum Generate {
 
 fn fault_or_peer(text: &str) -> Result<String, String> {
     let name = text.parse::<Name>();
-    // Many ways lead to one address of IPv6.
+    // An IPv6 address has several spellings.
     text.parse::<PeerSpec>().map(|peer| peer.canonical()).or_else(|_| name.map(|name| name.to_string()))
 }

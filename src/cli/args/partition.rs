@@ -11,31 +11,42 @@ use crate::fault::{Overrides, PartitionRequest, Sides, Split};
 #[derive(Debug, Clone, Args)]
 #[command(group = ArgGroup::new("how").args(["groups", "isolate", "split"]).required(true))]
 pub(crate) struct PartitionArgs {
-    /// Groups of nodes that still hear each other: names separated by commas, two groups or more.
-    #[arg(value_name = "NODE,NODE...")]
+    /// Two or more groups, each a comma-separated list of nodes.
+    ///
+    /// Nodes in the same group stay connected. A node listed in two groups can reach both, and an unlisted node can
+    /// reach every node.
+    #[arg(value_name = "GROUP")]
     pub(crate) groups: Vec<String>,
-    /// Cut this member off from the others: a name, `leader` or `a-follower`.
+    /// Isolate one member: a node name, `leader` or `a-follower`.
     #[arg(long, value_name = "NODE")]
     pub(crate) isolate: Option<String>,
-    /// Divide the voters into groups at random. Non-voters join the first group.
+    /// Split at random.
+    ///
+    /// Voters are assigned to groups at random, and non-voters join the first group.
     #[arg(long, value_enum, value_name = "HOW")]
     pub(crate) split: Option<Split>,
-    /// Cut one direction only: an earlier group (with --isolate: the node) hears nothing from later ones, but they
-    /// hear it.
+    /// Block one direction only.
+    ///
+    /// Packets from later groups to earlier groups are dropped. With --isolate, the node can send but not receive.
     #[arg(long)]
     pub(crate) one_way: bool,
-    /// Use the nodes of this file, from its [nodes] table, or the services of the Docker Compose project in this directory.
+    /// Nodes file or Docker Compose directory.
+    ///
+    /// By default, playdead loads `$PLAYDEAD_NODES`, or else playdead.toml from this directory or a parent. See
+    /// docs/nodes-file.md.
     #[arg(id = "nodes-file", long = "nodes", visible_alias = "compose", value_name = "FILE|DIR")]
     pub(crate) nodes: Option<PathBuf>,
-    /// Use the nodes of this lab [default: the one named "lab", else the only one].
-    #[arg(long, value_name = "NAME", conflicts_with = "nodes-file", value_parser = lab_name)]
+    /// Use the nodes of this lab.
+    ///
+    /// Without a nodes file, the default is the lab named "lab", or the only lab that exists.
+    #[arg(long, value_name = "NAME", conflicts_with = "nodes-file", value_parser = lab_name, hide_short_help = true)]
     pub(crate) lab: Option<String>,
     #[command(flatten)]
     pub(crate) commit: CommitArgs,
 }
 
 impl PartitionArgs {
-    /// The partition to make.
+    /// The partition to inject.
     pub(crate) fn request(&self) -> PartitionRequest {
         let group = |group: &String| group.split(',').map(str::to_owned).collect();
         let sides = match (&self.isolate, self.split) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use clap::Parser;
 
-use super::common::{PlaceArgs, TlsArgs};
+use super::common::{ADVANCED, PlaceArgs, TlsArgs};
 use crate::fault::observation::Probe;
 use crate::fault::signature::Expect;
 use crate::fault::time::{duration, pause};
@@ -14,71 +14,86 @@ use crate::fault::{Name, PeerSpec};
 use crate::ops::ProbeRequest;
 use crate::probe::{Keepalive, Request};
 
-/// Look at peers as a client does: TCP connect and request, UDP, ping, and open connections.
+const ONLY_HELP: &str = "Run only these probes, separated by commas.
+
+  connect       new TCP connection with a request (default)
+  udp           connected UDP socket (default)
+  udp-recverr   UDP socket with IP_RECVERR (default)
+  ping          ICMP echo (default)
+  idle          idle TCP connection (default with --established or COMMAND)
+  writing       sending TCP connection (default with --established or COMMAND)
+  poll-connect  non-blocking connect, reporting the poll events
+  user-timeout  TCP connection with TCP_USER_TIMEOUT that sends once
+  keepalive     idle TCP connection with SO_KEEPALIVE
+  raw-ping      ICMP echo from a raw socket without an error queue";
+
+/// Arguments of `playdead probe`.
 #[derive(Debug, Clone, Parser)]
 pub(crate) struct ProbeArgs {
-    /// The peers, each with a port [default: those of the active faults].
+    /// Peers to probe [default: the peers of all active faults].
     #[arg(value_name = "PEER:PORT")]
     pub(crate) peers: Vec<PeerSpec>,
-
-    /// Check this active fault, by name; with PEER, only those of its peers [repeatable].
-    #[arg(long, value_name = "NAME")]
-    pub(crate) fault: Vec<Name>,
-
-    /// Look at active faults from here: a lab node, or a network namespace by name or absolute path [repeatable;
-    /// default: where the fault is].
-    #[arg(long, value_name = "NAME|PATH")]
-    pub(crate) from: Vec<String>,
-
-    /// Also watch two connections that are opened first: one idle, one that sends.
-    #[arg(long, requires = "peers", conflicts_with = "fault")]
-    pub(crate) established: bool,
-
-    /// How long each probe waits.
-    #[arg(long, value_name = "D", default_value = "2s", value_parser = duration)]
-    pub(crate) timeout: Duration,
-
-    /// Exit with 3 unless the peer looks like this kind of failure, `unreachable:CODE`, or `alive`.
-    #[arg(long, value_name = "KIND|alive", requires = "peers", conflicts_with = "fault")]
-    pub(crate) expect: Option<Expect>,
-
-    /// Send this on a TCP connection, instead of an HTTP GET of /health. \r, \n, \t, \0 and \\ are understood; empty:
-    /// nothing.
-    #[arg(long, value_name = "TEXT", value_parser = request)]
-    pub(crate) request: Option<Request>,
-
-    /// Make only these probes: connect, idle, writing, udp, udp-recverr, ping, which are the usual ones, and
-    /// poll-connect (a connect that does not block, and what poll says of it), user-timeout (an open connection with
-    /// `TCP_USER_TIMEOUT` that sends once), keepalive (an idle one with `SO_KEEPALIVE`), raw-ping (from a raw socket that
-    /// nobody tells of errors).
-    #[arg(long, value_name = "PROBE", value_delimiter = ',')]
-    pub(crate) only: Vec<Probe>,
-
-    /// `TCP_USER_TIMEOUT` of the probe user-timeout, which watches at least twice so long.
-    #[arg(long, value_name = "D", default_value = "1s", value_parser = duration)]
-    pub(crate) user_timeout: Duration,
-
-    /// `TCP_KEEPIDLE`, `TCP_KEEPINTVL` (both in whole seconds) and `TCP_KEEPCNT` of the probe keepalive, which watches
-    /// at least IDLE + INTERVAL x COUNT.
-    #[arg(long, value_name = "IDLE,INTERVAL,COUNT", default_value = "1,1,1", value_parser = keepalive)]
-    pub(crate) keepalive: Keepalive,
-
-    /// Print one line for each peer, for scripts: its address, then `PROBE: OUTCOME TIME` of each probe, separated by
-    /// tabs.
-    #[arg(long)]
-    pub(crate) brief: bool,
-
-    /// How long to wait between the end of COMMAND and the probes: `kill` returns before a process is gone.
-    #[arg(long, value_name = "D", default_value = "50ms", value_parser = pause, requires = "command")]
-    pub(crate) settle: Duration,
-
-    /// The command that makes the failure. Connections are opened first; the probes begin when it has ended.
+    /// Command that causes the failure (after --).
+    ///
+    /// playdead opens connections to the peers, runs COMMAND, and starts probing when it exits.
     #[arg(last = true, value_name = "COMMAND", requires = "peers", conflicts_with = "fault")]
     pub(crate) command: Vec<OsString>,
-    #[command(flatten)]
-    pub(crate) tls: TlsArgs,
+    /// Exit with 3 unless the peer behaves like this fault kind.
+    ///
+    /// Use `alive` for a healthy peer, or `unreachable:CODE` for a specific ICMP error.
+    #[arg(long, value_name = "KIND|alive", requires = "peers", conflicts_with = "fault")]
+    pub(crate) expect: Option<Expect>,
+    /// Timeout for each probe.
+    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = duration)]
+    pub(crate) timeout: Duration,
+    /// Run only these probes, e.g. connect,udp,ping.
+    #[arg(long, value_name = "PROBE", value_delimiter = ',', long_help = ONLY_HELP)]
+    pub(crate) only: Vec<Probe>,
+    /// Also test two established connections, one idle and one sending.
+    #[arg(long, requires = "peers", conflicts_with = "fault")]
+    pub(crate) established: bool,
+    /// Print one tab-separated line per peer.
+    ///
+    /// Each line has the address, followed by `PROBE: OUTCOME TIME` for each probe.
+    #[arg(long)]
+    pub(crate) brief: bool,
+    /// Verify only this active fault.
+    ///
+    /// If peers are also given, only those peers of the fault are probed. Can be repeated.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) fault: Vec<Name>,
+    /// Probe from this lab node or network namespace.
+    ///
+    /// By default, each fault is verified from the namespace that contains its rules. Can be repeated.
+    #[arg(long, value_name = "NAME|PATH")]
+    pub(crate) from: Vec<String>,
     #[command(flatten)]
     pub(crate) place: PlaceArgs,
+    /// Data to send over TCP [default: an HTTP GET for /health].
+    ///
+    /// Supports the escapes \r, \n, \t, \0 and \\. An empty string sends no data.
+    #[arg(long, value_name = "TEXT", value_parser = request, help_heading = ADVANCED, hide_short_help = true)]
+    pub(crate) request: Option<Request>,
+    /// `TCP_USER_TIMEOUT` for the user-timeout probe.
+    ///
+    /// The probe's timeout is at least twice this value.
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = duration)]
+    #[arg(help_heading = ADVANCED, hide_short_help = true)]
+    pub(crate) user_timeout: Duration,
+    /// `TCP_KEEPIDLE`, `TCP_KEEPINTVL` and `TCP_KEEPCNT` for the keepalive probe.
+    ///
+    /// IDLE and INTERVAL are whole seconds. The probe's timeout is at least IDLE + INTERVAL x COUNT.
+    #[arg(long, value_name = "IDLE,INTERVAL,COUNT", default_value = "1,1,1", value_parser = keepalive)]
+    #[arg(help_heading = ADVANCED, hide_short_help = true)]
+    pub(crate) keepalive: Keepalive,
+    /// Delay between the exit of COMMAND and the probes.
+    ///
+    /// Commands such as `kill` return before the process has exited.
+    #[arg(long, value_name = "DURATION", default_value = "50ms", value_parser = pause, requires = "command")]
+    #[arg(help_heading = ADVANCED, hide_short_help = true)]
+    pub(crate) settle: Duration,
+    #[command(flatten)]
+    pub(crate) tls: TlsArgs,
 }
 
 impl ProbeArgs {
@@ -107,7 +122,7 @@ fn keepalive(text: &str) -> Result<Keepalive, String> {
             let count = *count as u8;
             Ok(Keepalive { idle: *idle, interval: *interval, count })
         }
-        _ => Err(format!("{text:?} is not IDLE,INTERVAL,COUNT: 1 to 32767 seconds, twice, and 1 to 127 times")),
+        _ => Err("expected IDLE and INTERVAL from 1 to 32767 seconds and COUNT from 1 to 127, e.g. 1,1,3".into()),
     }
 }
 
@@ -128,8 +143,8 @@ fn unescape(char: Option<char>) -> Result<char> {
         Some('t') => '\t',
         Some('0') => '\0',
         Some('\\') => '\\',
-        Some(other) => bail!("\\{other} means nothing here; \\\\ is a backslash"),
-        None => bail!("a backslash at the end means nothing; \\\\ is one"),
+        Some(other) => bail!("unknown escape \\{other}; use \\\\ for a literal backslash"),
+        None => bail!("trailing backslash; use \\\\ for a literal backslash"),
     })
 }
 

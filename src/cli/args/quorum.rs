@@ -9,26 +9,32 @@ use crate::fault::time::duration;
 
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct QuorumArgs {
-    /// Ask the members of this live cluster [default: the nodes of --nodes, or of the lab].
+    /// Discover the members from this etcd endpoint.
+    ///
+    /// By default, the members come from the nodes file or the lab.
     #[arg(value_name = "etcd://HOST:PORT", conflicts_with_all = ["nodes-file", "lab", "from"])]
     pub(crate) cluster: Option<PeerSpec>,
-    /// Use the nodes of this lab [default: the one named "lab", else the only one].
-    #[arg(long, value_name = "NAME", conflicts_with = "nodes-file", value_parser = lab_name)]
-    pub(crate) lab: Option<String>,
-    /// Also ask from this node [repeatable].
+    /// Wait until every voter has a quorum; exit with 3 on timeout.
+    #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "watch")]
+    pub(crate) wait: Option<Duration>,
+    /// Refresh every second until interrupted.
+    #[arg(long)]
+    pub(crate) watch: bool,
+    /// Also run the health checks from this node.
+    ///
+    /// Can be repeated.
     #[arg(long, value_name = "NODE")]
     pub(crate) from: Vec<String>,
     /// Timeout for each request to a member.
-    #[arg(long, value_name = "D", default_value = "1s", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = duration)]
     pub(crate) timeout: Duration,
-    /// Wait up to this long for every voter to have a quorum; exit with 3 on timeout.
-    #[arg(long, value_name = "D", value_parser = duration, conflicts_with = "watch")]
-    pub(crate) wait: Option<Duration>,
-    /// Print it again every second, until interrupted.
-    #[arg(long)]
-    pub(crate) watch: bool,
-    #[command(flatten)]
-    pub(crate) tls: TlsArgs,
+    /// Use the nodes of this lab.
+    ///
+    /// Without a nodes file, the default is the lab named "lab", or the only lab that exists.
+    #[arg(long, value_name = "NAME", conflicts_with = "nodes-file", value_parser = lab_name)]
+    pub(crate) lab: Option<String>,
     #[command(flatten)]
     pub(crate) place: PlaceArgs,
+    #[command(flatten)]
+    pub(crate) tls: TlsArgs,
 }

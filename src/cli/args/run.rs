@@ -1,15 +1,15 @@
-//! `playdead run`, and what `playdead storm` takes, too.
+//! Arguments of `playdead run`, most of which `playdead storm` shares.
 
 use std::path::PathBuf;
 
 use clap::Args;
 
-use super::common::TlsArgs;
+use super::common::{ADVANCED, TlsArgs};
 use super::lab::lab_name;
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RunArgs {
-    /// The scenario: a TOML file (docs/scenarios.md).
+    /// Scenario in TOML format (see docs/scenario-file.md).
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
     #[command(flatten)]
@@ -20,34 +20,42 @@ pub(crate) struct RunArgs {
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 #[derive(Debug, Clone, Args)]
 pub(crate) struct PlayArgs {
-    /// Leave a record in this directory, which must be empty or new.
+    /// Save a record of the run in this new or empty directory.
     #[arg(long, value_name = "DIR")]
     pub(crate) out: Option<PathBuf>,
-    /// Make the same random choices again [default: that of the scenario, else random, and printed].
+    /// Random seed, for reproducing an earlier run.
+    ///
+    /// Overrides the seed in a scenario file. If neither is set, playdead picks a seed and prints it.
     #[arg(long, value_name = "N")]
     pub(crate) seed: Option<u64>,
-    /// Use the nodes of this file, or the services of the Docker Compose project in this directory, unless the scenario has
-    /// its own.
+    /// Nodes file or Docker Compose directory.
+    ///
+    /// Nodes defined in a scenario file take precedence. By default, playdead loads `$PLAYDEAD_NODES`, or else
+    /// playdead.toml from this directory or a parent. See docs/nodes-file.md.
     #[arg(id = "nodes-file", long = "nodes", visible_alias = "compose", value_name = "FILE|DIR")]
     pub(crate) nodes: Option<PathBuf>,
     /// Use the nodes of this lab.
     #[arg(long, value_name = "NAME", value_parser = lab_name)]
     pub(crate) lab: Option<String>,
-    /// Print the plan with its times and rules, and change nothing.
+    /// Print the planned steps and rules without running them.
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Run the commands of the steps with all rights of playdead [default: as who called sudo, without capabilities].
-    /// The `commands` of nodes always have them.
-    #[arg(long)]
+    /// Run commands with playdead's privileges.
+    ///
+    /// By default, commands run as the user who invoked sudo, without capabilities. The `commands` of a node, such as
+    /// kill and start, are always privileged.
+    #[arg(long, help_heading = ADVANCED, hide_short_help = true)]
     pub(crate) privileged: bool,
-    /// Capture the traffic of the nodes into the record, by tcpdump.
+    /// Add tcpdump captures from the nodes to the record.
+    ///
+    /// Requires --out. Remote nodes are not supported.
     #[arg(long, requires = "out")]
     pub(crate) pcap: bool,
-    /// Allow faults that cut your own SSH connection, the default gateway or the name server.
-    #[arg(long)]
+    /// Allow blocking your SSH connection, default gateway or DNS server.
+    #[arg(long, help_heading = ADVANCED, hide_short_help = true)]
     pub(crate) allow_lockout: bool,
-    /// Allow faults in containers that use the host's network.
-    #[arg(long)]
+    /// Allow targeting containers that use the host's network.
+    #[arg(long, help_heading = ADVANCED, hide_short_help = true)]
     pub(crate) allow_host_network: bool,
     #[command(flatten)]
     pub(crate) tls: TlsArgs,

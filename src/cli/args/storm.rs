@@ -11,28 +11,40 @@ use crate::scenario::StormKind;
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct StormArgs {
-    /// Failures to choose from: any of the seven fault kinds, `partition`, `kill` and `pause`. The default is
-    /// `dead-host`, plus `partition` if there are several members, and `kill` if playdead can kill and start each of
-    /// them.
-    #[arg(long, value_enum, value_name = "KIND", value_delimiter = ',')]
-    pub(crate) kinds: Vec<StormKind>,
-    /// Begin a fault each time that this time has passed. It lasts for a quarter to three quarters of it.
-    #[arg(long, value_name = "D", default_value = "2s", value_parser = duration)]
-    pub(crate) every: Duration,
-    /// Make faults for this time, or until COMMAND ends.
-    #[arg(long = "for", value_name = "D", default_value = "1h", value_parser = duration)]
+    /// Command to run during the storm (after --).
+    ///
+    /// If COMMAND fails, playdead passes on its exit code.
+    #[arg(last = true, value_name = "COMMAND")]
+    pub(crate) command: Vec<OsString>,
+    /// How long to inject faults.
+    ///
+    /// The storm ends earlier if COMMAND exits.
+    #[arg(long = "for", value_name = "DURATION", default_value = "1h", value_parser = duration)]
     pub(crate) lasts: Duration,
-    /// Then make no faults for this time, so that COMMAND can check its results: it finds the file
-    /// `$PLAYDEAD_WORK/quiet`. Exits with 3 if the cluster does not recover within this time. A COMMAND
-    /// that still runs at the end has failed, and is told to end (SIGTERM).
-    #[arg(long, value_name = "D", default_value = "30s", value_parser = duration)]
+    /// Interval between faults.
+    ///
+    /// Each fault lasts between 25% and 75% of the interval.
+    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = duration)]
+    pub(crate) every: Duration,
+    /// Faults to choose from, e.g. dead-host,partition,kill.
+    ///
+    /// The kinds are dead-host, dead-process, hung-process, hush, unreachable, rebooted, lossy, partition, kill (crash
+    /// and restart a member) and pause (suspend and resume a member).
+    ///
+    /// The default is dead-host, plus partition if there are several members, plus kill if every member can be killed
+    /// and started.
+    #[arg(long, value_enum, value_name = "KIND", value_delimiter = ',', hide_possible_values = true)]
+    pub(crate) kinds: Vec<StormKind>,
+    /// Length of the fault-free period at the end.
+    ///
+    /// playdead creates `$PLAYDEAD_WORK/quiet` to tell COMMAND to verify its results. If the cluster does not recover
+    /// within this period, playdead exits with 3. If COMMAND is still running afterwards, it receives SIGTERM and the
+    /// storm fails.
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
     pub(crate) quiet_end: Duration,
-    /// Run COMMAND on this node, in its network.
+    /// Run COMMAND in this node's network namespace.
     #[arg(long, value_name = "NODE", requires = "command")]
     pub(crate) node: Option<String>,
     #[command(flatten)]
     pub(crate) play: PlayArgs,
-    /// Run this meanwhile. The exit code is that of COMMAND, if it fails.
-    #[arg(last = true, value_name = "COMMAND")]
-    pub(crate) command: Vec<OsString>,
 }

@@ -1,0 +1,121 @@
+//! The layout and completeness of `-h` and `--help`, for every subcommand.
+
+use std::collections::BTreeSet;
+use std::process::{Command, Output};
+
+const MAX_LINES: usize = 48;
+const COLUMNS: usize = 100;
+
+fn run(arguments: &str) -> Output {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_playdead"));
+    command.args(arguments.split_whitespace()).env("COLUMNS", COLUMNS.to_string()).env("NO_COLOR", "1");
+    command.output().unwrap()
+}
+
+fn stdout(arguments: &str) -> String {
+    let output = run(arguments);
+    assert!(output.status.success(), "{arguments}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Returns `path` and all subcommands below it.
+fn descendants(path: &str) -> Vec<String> {
+    let help = stdout(&format!("{path} -h"));
+    let section = help.lines().skip_while(|line| !["Subcommands:", "Commands:"].contains(line)).skip(1);
+    let names = section.map_while(|line| line.split_whitespace().next()).filter(|name| *name != "help");
+    names.flat_map(|name| descendants(format!("{path} {name}").trim())).chain([path.to_owned()]).collect()
+}
+
+/// Includes the top level, as an empty string.
+fn subcommands() -> Vec<String> {
+    let all = descendants("");
+    for known in ["dead-host", "lab up", "generate man"] {
+        assert!(all.iter().any(|path| path == known), "{known} is not in {all:?}");
+    }
+    all
+}
+
+/// Returns the long options that have their own entry, in order. Descriptions are indented further.
+fn listed_options(help: &str) -> Vec<&str> {
+    let entries = help.lines().filter(|line| line.starts_with("      --") || line.starts_with("  -"));
+    entries.filter_map(|line| line.split_whitespace().find(|word| word.starts_with("--"))).collect()
+}
+
+/// Reads a subcommand's long options from the Elvish completions, which also contain aliases and hidden options.
+fn accepted_options<'a>(completions: &'a str, path: &str) -> BTreeSet<&'a str> {
+    let key = format!("&'{}'=", format!("playdead {path}").trim().replace(' ', ";"));
+    let block = completions.lines().map(str::trim).skip_while(|line| !line.starts_with(&key)).skip(1);
+    let candidates = block.map_while(|line| line.strip_prefix("cand ")?.split(' ').next());
+    candidates.filter(|word| word.starts_with("--")).collect()
+}
+
+fn is_hidden_or_alias(path: &str, option: &str) -> bool {
+    match option {
+        "--flap" | "--compose" => true,
+        "--connects-to" => ["dead-host", "unreachable", "lossy", "rebooted"].contains(&path),
+        "--connections" => ["hush", "lossy", "rebooted"].contains(&path),
+        _ => false,
+    }
+}
+
+#[test]
+fn short_help_fits_two_screens_and_has_examples() {
+    for path in subcommands() {
+        let help = stdout(&format!("{path} -h"));
+        assert!(help.lines().count() <= MAX_LINES, "{path} -h is too long:\n{help}");
+        assert!(help.lines().all(|line| line.chars().count() <= COLUMNS), "{path} -h is too wide:\n{help}");
+        assert!(help.contains("\nExamples:\n"), "{path} -h has no examples:\n{help}");
+    }
+}
+
+#[test]
+fn long_help_lists_every_option() {
+    let completions = stdout("generate completions elvish");
+    for path in subcommands() {
+        let help = stdout(&format!("{path} --help"));
+        let mut expected = accepted_options(&completions, &path);
+        expected.retain(|option| !is_hidden_or_alias(&path, option));
+        assert!(expected.contains("--json"), "{path}: {expected:?}");
+        assert_eq!(BTreeSet::from_iter(listed_options(&help)), expected, "{path}");
+    }
+}
+
+#[test]
+fn short_help_starts_with_common_options_and_omits_rare_ones() {
+    let help = stdout("dead-host -h");
+    let options = listed_options(&help);
+    assert_eq!(options[..3], ["--for", "--hold", "--require-hits"]);
+    assert!(options.contains(&"--container") && !options.contains(&"--cacert"), "{help}");
+}
+
+#[test]
+fn top_level_help_explains_sudo_and_exit_codes() {
+    let help = stdout("-h");
+    assert!(help.contains("calls sudo itself"), "{help}");
+    assert!((0..=4).all(|code| help.contains(&format!("\n  {code}  "))), "{help}");
+}
+
+#[test]
+fn hung_process_help_warns_that_requests_are_executed() {
+    for flag in ["-h", "--help"] {
+        let help = stdout(&format!("hung-process {flag}"));
+        assert!(help.contains("still receives and executes requests"), "{help}");
+    }
+}
+
+#[test]
+fn usage_errors_point_to_the_help_of_the_subcommand() {
+    for (arguments, command) in [
+        ("dead-host", "playdead dead-host"),
+        ("--node status deadhost --bogus", "playdead dead-host"),
+        ("flap lossy --percent 200", "playdead lossy"),
+        ("lab --lab down up --etcd 0", "playdead lab up"),
+        ("lab bogus", "playdead lab"),
+        ("bogus", "playdead"),
+    ] {
+        let output = run(arguments);
+        let error = String::from_utf8(output.stderr).unwrap();
+        assert_eq!((output.status.code(), error.lines().count()), (Some(2), 1), "{arguments}: {error}");
+        assert!(error.ends_with(&format!("(see {command} --help)\n")), "{arguments}: {error}");
+    }
+}

@@ -128,10 +128,10 @@ fn taken(what: &str, refused: Option<Refused>) -> Finding {
 
 /// One line a finding, so that it can be searched by line.
 fn text(findings: &[Finding]) -> String {
-    let mut table = table::new(["STATE", "PLACE", "CHECK", "RESULT"]);
+    let mut table = table::new(["STATE", "TARGET", "CHECK", "RESULT"]);
     for Finding { place, what, state, found, costs, mend } in findings {
         let costs = costs.as_ref().map(|costs| format!(": {costs}")).unwrap_or_default();
-        let mend = mend.as_ref().map(|mend| format!("; to fix it: {mend}")).unwrap_or_default();
+        let mend = mend.as_ref().map(|mend| format!("; try: {mend}")).unwrap_or_default();
         table.add_row([state.name(), place, what, &format!("{found}{costs}{mend}")]);
     }
     table::text(&table)

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::shown::{self, HeldUntil};
 use super::{out, table};
-use crate::fault::{Edge, FlapSchedule, LatencyStats, Lifetime, list_peers, time};
+use crate::fault::{Edge, FlapSchedule, LatencyStats, Lifetime, in_place, list_peers, time};
 use crate::inject::{BothHits, FlapReport, Transition};
 use crate::ops::{CommittedPart, FaultHandle};
 
@@ -77,7 +77,7 @@ pub(super) fn document(name: &str, report: &FlapReport, schedule: &FlapSchedule)
 }
 
 pub(super) fn text(subject: &str, report: &FlapReport) -> String {
-    let mut table = table::new(["EDGE", "PLANNED", "ACTUAL", "LATE", "OF THAT THE TIMER"]);
+    let mut table = table::new(["TRANSITION", "PLANNED", "ACTUAL", "DELAY", "TIMER DELAY"]);
     for transition in report.transitions.iter().take(MAX_EDGES_SHOWN) {
         let second = |time: Duration| format!("{:.6} s", time.as_secs_f64());
         let late = |time: Duration| format!("{:.3} ms", ms(time.saturating_sub(transition.edge.at)));
@@ -87,14 +87,14 @@ pub(super) fn text(subject: &str, report: &FlapReport) -> String {
     table.column_iter_mut().skip(1).for_each(|column| column.set_cell_alignment(CellAlignment::Right));
     let mut text = table::text(&table);
     if let Some(more) = report.transitions.len().checked_sub(MAX_EDGES_SHOWN).filter(|more| *more > 0) {
-        let _ = writeln!(text, "and {more} more (--json has them all)");
+        let _ = writeln!(text, "and {more} more (use --json to list all)");
     }
     let (late, timer) = (report.late(), report.timer());
     let downs = report.transitions.iter().filter(|transition| transition.edge.down).count();
     let _ = writeln!(
         text,
-        "{} came {}{}; edges were late by {:.3} ms (median), {:.3} ms at most, of that the timer {:.3} ms \
-         and {:.3} ms; drift {:.3} ms",
+        "{} was active {}{}\ntransition delay: median {:.3} ms, max {:.3} ms (timer: median {:.3} ms, \
+         max {:.3} ms); drift {:.3} ms",
         subject,
         if downs == 1 { "once".into() } else { format!("{downs} times") },
         report.closed,
@@ -105,7 +105,8 @@ pub(super) fn text(subject: &str, report: &FlapReport) -> String {
         report.drift_ms(),
     );
     for (place, BothHits { to, from }) in &report.hits {
-        let _ = writeln!(text, "hit in {place}: {} packets to the peer, {} from it", to.packets, from.packets);
+        let _ =
+            writeln!(text, "matched {}: {} packets to the peer, {} from it", in_place(place), to.packets, from.packets);
     }
     text
 }

@@ -17,7 +17,7 @@ pub(super) fn run(what: &Generate) -> Result<ExitCode> {
             out::print(&String::from_utf8_lossy(&page))?;
         }
         Generate::Man { dir: Some(dir) } => {
-            std::fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
+            std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
             clap_mangen::generate_to(command, dir).with_context(|| format!("cannot write to {}", dir.display()))?;
         }
         Generate::Completions { shell } => {

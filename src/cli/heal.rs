@@ -8,6 +8,7 @@ use super::args::HealArgs;
 use super::moment;
 use super::out::{self, Outcome};
 use super::selection::Selection;
+use crate::fault::in_place;
 use crate::linux::machine::allow_more_files;
 use crate::ops::{self, FaultLocation, HealReport, HealRequest, Scope, Targets};
 
@@ -22,7 +23,7 @@ pub(super) fn run(selection: &Selection, args: &HealArgs, json: bool) -> Result<
 }
 
 pub(super) fn render(request: &HealRequest, report: &HealReport) -> Outcome {
-    let line = |FaultLocation { place, name }: &FaultLocation| format!("healed {name} in {place}\n");
+    let line = |FaultLocation { place, name }: &FaultLocation| format!("healed {name} {}\n", in_place(place));
     let has_nothing = report.healed.is_empty() && request.names.is_empty();
     Outcome {
         text: if has_nothing { "nothing to heal\n".into() } else { report.healed.iter().map(line).collect() },

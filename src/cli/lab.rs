@@ -24,9 +24,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_millis(900);
 pub(super) fn run(args: &LabArgs, json: bool) -> Result<ExitCode> {
     // Without it nothing of a lab can be seen, and all of it would look dead.
     if !Rights::read()?.has(Capability::SysAdmin) {
-        return Err(
-            Missing("a lab lives in network namespaces: entering them needs CAP_SYS_ADMIN: use sudo".into()).into()
-        );
+        return Err(Missing("lab needs CAP_SYS_ADMIN to enter network namespaces; use sudo".into()).into());
     }
     let lab = args.lab.as_deref();
     match &args.verb {
@@ -46,7 +44,7 @@ pub(super) fn run(args: &LabArgs, json: bool) -> Result<ExitCode> {
 
 fn run_up(args: &UpArgs, name: &str, json: bool) -> Result<ExitCode> {
     let broken = args.etcd_flag.iter().find(|flag| flag.contains('\n'));
-    ensure!(broken.is_none(), "a flag of etcd has more than one line");
+    ensure!(broken.is_none(), "--etcd-flag must not contain a newline");
     let options = Options {
         layout: Layout::new(name, args.etcd, args.routed)?,
         heartbeat: args.heartbeat_interval,
@@ -55,7 +53,7 @@ fn run_up(args: &UpArgs, name: &str, json: bool) -> Result<ExitCode> {
     };
     let cancelled = Arc::new(AtomicBool::new(false));
     for signal in super::hold::ending() {
-        signal_hook::flag::register(signal, Arc::clone(&cancelled)).context("cannot watch for signals")?;
+        signal_hook::flag::register(signal, Arc::clone(&cancelled)).context("cannot install signal handlers")?;
     }
     let made = lab::up(&options, &cancelled)?;
     let quorum_after = cluster::wait_for_lab(name, &made, &cancelled)?;
@@ -87,10 +85,10 @@ fn run_status(lab: Option<&str>, json: bool) -> Result<ExitCode> {
 /// Becomes the command. A thread that calls `execve` takes the whole process along, into its own namespaces; so
 /// signals, the terminal and the exit code need no passing on.
 fn exec(node: &Node, command: &[String]) -> Result<ExitCode> {
-    let [program, arguments @ ..] = command else { bail!("no command") };
+    let [program, arguments @ ..] = command else { bail!("lab exec needs a command after --") };
     let failed = node.namespace()?.run_with_etc(|| Command::new(program).args(arguments).exec())?;
     let (code, why) = match failed.kind() {
-        ErrorKind::NotFound => (127, "it is not there".to_owned()),
+        ErrorKind::NotFound => (127, "command not found".to_owned()),
         _ => (126, failed.to_string()),
     };
     super::out::error(&format!("cannot run {program} on {}: {why}", node.name));

@@ -14,10 +14,10 @@ pub(super) fn check(at: Option<Timestamp>) -> Result<()> {
     let Some(at) = at else { return Ok(()) };
     let now = Timestamp::now();
     if at <= now {
-        return Err(Usage(format!("--at {at} has passed: it is {now}")).into());
+        return Err(Usage(format!("--at {at} is in the past; the current time is {now}")).into());
     }
     if !is_synchronized() {
-        out::note("the clock of this machine is not synchronized: others may begin at another moment");
+        out::note("this host's clock is not synchronized, so --at may fire at a different time than on other hosts");
     }
     Ok(())
 }

@@ -17,6 +17,7 @@ use super::hold;
 use super::out::{self, FORMAT, Outcome};
 use super::selection::Selection;
 use crate::error::shell_code;
+use crate::fault::in_place;
 use crate::inject::{BothHits, NetnsTarget, Selector};
 use crate::lab;
 use crate::ops::{self, FaultVerdict, ProbeRequest, Scope, Targets, VerifyReport};
@@ -51,8 +52,8 @@ pub(super) fn run(selection: &Selection, args: &ProbeArgs, json: bool) -> Result
 fn open_from(name: &str) -> Result<NetnsTarget> {
     match Selector::NetNs(name.to_owned()).open() {
         Err(_) if !name.starts_with('/') => {
-            let node =
-                lab::find(None, name)?.with_context(|| format!("no namespace and no lab node is called {name:?}"))?;
+            let node = lab::find(None, name)?
+                .with_context(|| format!("--from: unknown network namespace or lab node {name:?}"))?;
             NetnsTarget::named(&node.netns)
         }
         target => target,
@@ -108,15 +109,17 @@ pub(super) fn render_verdicts(VerifyReport { faults, .. }: &VerifyReport) -> Out
 
 fn verdict_text(verdict: &FaultVerdict) -> String {
     let FaultVerdict { status, looks, differs, not_judged, notes, .. } = verdict;
-    let title = format!("{} ({}) in {}", status.fault.name, status.fault.kind, status.fault.place);
+    let title = format!("{} ({}) {}", status.fault.name, status.fault.kind, in_place(&status.fault.place));
     let counts = |hits: BothHits| format!("{} packets to the peer, {} from it", hits.to.packets, hits.from.packets);
-    let mut lines: Vec<_> =
-        looks.iter().map(|look| format!("{title}, seen from {}:\n{}", look.from, text::render(&look.report))).collect();
+    let mut lines: Vec<_> = looks
+        .iter()
+        .map(|look| format!("{title}, probed from {}:\n{}", look.from, text::render(&look.report)))
+        .collect();
     lines.push(match verdict.hits_of_look {
-        Some(hits) => format!("matched during the look: {}\n", counts(hits)),
-        None => format!("{title} was not looked at; matched so far: {}\n", counts(status.hits)),
+        Some(hits) => format!("matched during the probe: {}\n", counts(hits)),
+        None => format!("{title} was not probed; matched so far: {}\n", counts(status.hits)),
     });
-    for (label, texts) in [("NOT as expected", differs), ("not judged", not_judged), ("note", notes)] {
+    for (label, texts) in [("NOT as expected", differs), ("inconclusive", not_judged), ("note", notes)] {
         lines.extend(texts.iter().map(|text| format!("{label}: {text}\n")));
     }
     lines.concat()

@@ -22,7 +22,9 @@ pub(super) fn run(selection: Selection, args: &QuorumArgs, json: bool) -> Result
         return of_etcd_url(&selection, url, args, json);
     }
     if args.tls != TlsArgs::default() {
-        bail!(Usage("--cacert, --cert and --key are for etcd://HOST:PORT: a node has fields of these names".into()));
+        bail!(Usage(
+            "--cacert, --cert and --key apply only to etcd://HOST:PORT; for nodes, set them in the nodes file".into()
+        ));
     }
     let mut observers: Vec<_> = args.from.iter().cloned().map(Observer::Node).collect();
     if !selection.places.is_empty() {
@@ -49,7 +51,7 @@ pub(super) fn run(selection: Selection, args: &QuorumArgs, json: bool) -> Result
 /// Reads the member list once, and resolves its URLs for every check.
 fn of_etcd_url(selection: &Selection, url: &PeerSpec, args: &QuorumArgs, json: bool) -> Result<ExitCode> {
     let Host::Etcd { endpoint, which } = &url.host else {
-        bail!(Usage(format!("{}: write etcd://HOST:PORT of a member's client port", url.text)));
+        bail!(Usage(format!("{} is not an etcd URL; use etcd://HOST:PORT with a member's client port", url.text)));
     };
     let target = selection.targets()?.into_single("quorum etcd://")?;
     let etcd = EtcdCluster::discover(&target.ns, endpoint)?;
@@ -103,7 +105,7 @@ fn view_document(view: &View) -> Value {
 }
 
 fn text(snapshot: &Snapshot) -> String {
-    let mut table = table::new(["MEMBER", "SEEN FROM", "LIVE", "ABLE", "QUORUM", "LEADER", "TERM"]);
+    let mut table = table::new(["MEMBER", "CHECKED FROM", "LIVE", "ABLE", "QUORUM", "LEADER", "TERM"]);
     table.add_rows(snapshot.views.iter().map(row));
     format!("{}{} [{:.2} s]\n", table::text(&table), snapshot.summary(), snapshot.took.as_secs_f64())
 }
@@ -133,7 +135,7 @@ fn live(live: &Live) -> String {
 fn able(able: &PeerReachability) -> String {
     let others = able.reaches.len() + able.misses.len();
     let verdict = if able.is_enough() { "yes" } else { "no" };
-    let own = if able.serves || able.is_enough() { "" } else { ", and does not count itself" };
+    let own = if able.serves || able.is_enough() { "" } else { ", has no vote itself" };
     format!("{verdict}: reaches {} of {others}{own}", able.reaches.len())
 }
 

@@ -9,7 +9,7 @@ use super::args::RenewArgs;
 use super::moment;
 use super::out::{self, Outcome};
 use super::selection::Selection;
-use crate::fault::time;
+use crate::fault::{in_place, time};
 use crate::ops::{self, RenewReport, RenewRequest, Scope};
 
 pub(super) fn run(selection: &Selection, args: &RenewArgs, json: bool) -> Result<ExitCode> {
@@ -21,6 +21,6 @@ pub(super) fn run(selection: &Selection, args: &RenewArgs, json: bool) -> Result
 
 pub(super) fn render(report: &RenewReport) -> Outcome {
     let lease = time::text(Duration::from_millis(report.left_ms));
-    let line = |place: &String| format!("renewed {} in {place}: for {lease} from now\n", report.name);
+    let line = |place: &String| format!("renewed {} {}: expires in {lease}\n", report.name, in_place(place));
     Outcome::new(report.places.iter().map(line).collect(), out::document(report))
 }

@@ -31,9 +31,9 @@ pub(super) fn run(selection: &Selection, args: &RunArgs, json: bool) -> Result<E
 
 /// Runs a scenario generated from a seed.
 pub(super) fn storm(selection: &Selection, args: &StormArgs, json: bool) -> Result<ExitCode> {
-    let command_line = args.command.iter().map(|arg| arg.to_str().ok_or("a word of COMMAND is not UTF-8"));
+    let command_line = args.command.iter().map(|arg| arg.to_str().ok_or("COMMAND is not valid UTF-8"));
     let command_line: Vec<_> = command_line.collect::<Result<_, _>>().map_err(|error| Usage(error.into()))?;
-    let command = shlex::try_join(command_line).map_err(|_| Usage("a word of COMMAND has a zero byte".into()))?;
+    let command = shlex::try_join(command_line).map_err(|_| Usage("COMMAND contains a NUL byte".into()))?;
     let command = Some(command).filter(|command| !command.is_empty());
     let StormArgs { every, lasts, quiet_end, .. } = *args;
     let (node, kinds) = (args.node.clone(), args.kinds.clone());
@@ -66,12 +66,12 @@ fn run_plan(
     };
     let context = ScenarioContext::load(options)?;
     if args.pcap && context.cluster.has_remote_nodes() {
-        return Err(Usage("--pcap captures on this machine only, and some nodes are on other hosts".into()).into());
+        return Err(Usage("--pcap cannot capture on remote nodes; remove --pcap".into()).into());
     }
     let checked = scenario::check(file, &context)?;
     if args.seed.or(context.scenario.seed).is_none() {
         let seed = context.plan.seed;
-        out::note(&format!("seed {seed}: --seed {seed} makes the same plan again"));
+        out::note(&format!("seed {seed}: use --seed {seed} to repeat this run"));
     }
     if args.dry_run {
         print_plan(&context, &checked, json)?;
@@ -94,7 +94,7 @@ fn run_plan(
     written?;
     let is_fault = |stamped: &Stamped| matches!(stamped.event, Event::Fault { .. } | Event::Node { .. });
     if has_command && !events.iter().any(is_fault) {
-        out::error("warning: COMMAND ended before the first fault, so nothing was tested: see --every");
+        out::error("warning: COMMAND exited before the first fault, so nothing was tested; try a shorter --every");
     }
     let code = events.iter().find_map(|stamped| match stamped.event {
         Event::Command { exit, .. } => exit.filter(|code| has_command && *code != 0),
@@ -110,7 +110,7 @@ fn run_plan(
 /// Runs the cleanup process of a scenario, and reports on stderr what it could not restore.
 pub(super) fn guard() -> ExitCode {
     for error in scenario::guard() {
-        out::error(&format!("after the end of a scenario: {error:#}"));
+        out::error(&format!("scenario cleanup failed: {error:#}"));
     }
     ExitCode::SUCCESS
 }
@@ -144,7 +144,7 @@ fn progress(has_command: bool, json: bool) -> impl FnMut(&Stamped) + Send {
                 bar.set_message(plain(&format!("step {id} of {count}: {text}")));
             }
             Event::End { took_ms, failed } if !json => {
-                bar.set_message("until the next step");
+                bar.set_message("waiting for the next step");
                 let result = failed.as_ref().map_or("ok".to_owned(), |reason| format!("FAILED: {reason}"));
                 let line = format!("{id:>5}  {text}: {result} [{:.2} s]\n", took_ms / 1e3);
                 // A closed output must not abort the scenario.
@@ -179,7 +179,7 @@ fn report(context: &ScenarioContext, out: Option<&Path>, ended: &Ended, events: 
             "steps": events.iter().filter_map(step).collect::<Vec<_>>(),
         }));
     }
-    let record = out.map_or(String::new(), |directory| format!("; its record is in {}", directory.display()));
+    let record = out.map_or(String::new(), |directory| format!("; record saved in {}", directory.display()));
     let failed = ended.failed.iter().map(|failed| format!("FAILED {failed}"));
     let verdict = format!("{name}: {} [{:.1} s, seed {seed}]{record}\n", ended.outcome.text(), took / 1e3);
     failed.chain([verdict]).collect::<Vec<_>>().join("\n")
@@ -195,7 +195,7 @@ fn print_plan(context: &ScenarioContext, checked: &[Option<Writes>], json: bool)
         let since = if at.is_some() { "at" } else { "from" };
         let _ = writeln!(page, "{since:>4} {:>8}  {id:<7} {text}", time(planned.earliest));
         match writes {
-            None => page.push_str("# its rules are known only when it happens\n"),
+            None => page.push_str("# the rules of this step are determined at run time\n"),
             Some(Writes { partition, parts }) => {
                 page.extend(partition.iter().map(|partition| shown::comment(&partition.to_string())));
                 page.extend(parts.iter().map(|part| shown::rules(&part.name, &part.place, &part.rules)));

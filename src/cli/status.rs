@@ -10,7 +10,7 @@ use anyhow::Result;
 use super::out::{self, Outcome};
 use super::selection::Selection;
 use super::table;
-use crate::fault::{list_peers, time, verb};
+use crate::fault::{in_place, list_peers, time, verb};
 use crate::inject::{Hits, Peer};
 use crate::ops::{self, FaultStatus, Scope, StatusReport};
 
@@ -30,7 +30,7 @@ fn text(faults: &[FaultStatus]) -> String {
     if faults.is_empty() {
         return "nothing is active\n".into();
     }
-    let header = ["PLACE", "NAME", "KIND", "PEERS", "SINCE", "ENDS", "HIT TO PEER", "HIT FROM PEER"];
+    let header = ["TARGET", "NAME", "KIND", "PEERS", "SINCE", "ENDS", "HITS TO PEER", "HITS FROM PEER"];
     let mut table = table::new(header);
     let (shares, others): (Vec<_>, Vec<_>) = faults.iter().partition(|fault| blocks_inbound(fault));
     table.add_rows(others.into_iter().map(|fault| row(&[fault])));
@@ -41,7 +41,7 @@ fn text(faults: &[FaultStatus]) -> String {
     }
     table.add_rows(partitions.values().map(|shares| row(shares)));
     let stale_line = |status: &FaultStatus| {
-        Some(format!("{} is stale: {}; heal it and apply it again\n", status.fault.name, status.stale.as_ref()?))
+        Some(format!("{} is stale: {}; heal it and inject it again\n", status.fault.name, status.stale.as_ref()?))
     };
     let stale: BTreeSet<_> = faults.iter().filter_map(stale_line).collect();
     table::text(&table) + &stale.into_iter().chain(faults.iter().map(notes)).collect::<String>()
@@ -54,9 +54,9 @@ fn blocks_inbound(FaultStatus { fault, .. }: &FaultStatus) -> bool {
 
 /// Renders a fault's warnings, which appear below the table.
 fn notes(status: &FaultStatus) -> String {
-    let damage = status.damage.as_ref().map(|damage| format!("INCOMPLETE: {damage}: apply it again"));
-    let (name, place) = (&status.fault.name, &status.fault.place);
-    let line = |note| format!("{name} in {place}: {note}\n");
+    let damage = status.damage.as_ref().map(|damage| format!("INCOMPLETE: {damage}; inject the fault again"));
+    let (name, place) = (&status.fault.name, in_place(&status.fault.place));
+    let line = |note| format!("{name} {place}: {note}\n");
     damage.into_iter().chain(status.late_note()).map(line).collect()
 }
 
@@ -105,10 +105,10 @@ fn row(all: &[&FaultStatus]) -> [String; 8] {
 
 fn ends(fault: &FaultStatus) -> String {
     // A fault that flaps keeps its tables while its peer is healthy.
-    let inactive_suffix = if fault.active { "" } else { ", away just now" };
+    let inactive_suffix = if fault.active { "" } else { " (currently inactive)" };
     match (fault.held, fault.holder_pid, fault.left_ms) {
-        (true, Some(pid), _) => format!("with process {pid}{inactive_suffix}"),
-        (true, None, _) => format!("with a process that is not visible here{inactive_suffix}"),
+        (true, Some(pid), _) => format!("when process {pid} exits{inactive_suffix}"),
+        (true, None, _) => format!("when its process exits (PID unknown){inactive_suffix}"),
         (false, _, Some(0)) => "expired".into(),
         (false, _, Some(left)) => format!("in {}", time::text(Duration::from_millis(left))),
         (false, _, None) => "when healed".into(),

@@ -34,7 +34,7 @@ pub(super) fn look(nft: &Nft) -> Result<Vec<Finding>> {
     let foreign = chains.filter(|chain| !ours.contains(&chain.table));
     let mut findings: Vec<_> = foreign.filter_map(|chain| rival(&chain)).collect();
     if findings.is_empty() {
-        findings.push(Finding::ok("other tables", "none sees packets before a fault, or at its priority"));
+        findings.push(Finding::ok("other tables", "no chain runs at or before playdead's priority"));
     }
     findings.extend(flowtables(nft)?);
     Ok(findings)
@@ -51,11 +51,13 @@ fn rival(chain: &ChainInfo) -> Option<Finding> {
         // The kernel puts a chain before those of the same priority that are there already.
         std::cmp::Ordering::Equal => Some(
             Finding::ok(what, found)
-                .costs("sees packets after a fault, but before a fault that is older than this table"),
+                .costs("runs after new faults, but before faults injected before this table was created"),
         ),
         std::cmp::Ordering::Less => Some(
             Finding::new(what, State::Limited, found)
-                .costs("sees packets before a fault: what it drops, redirects or rewrites does not reach the fault")
+                .costs(
+                    "runs before playdead's rules, so packets that it drops, redirects or rewrites can bypass a fault",
+                )
                 .mend(format!("nft list chain {family} {table} {name}")),
         ),
     }
@@ -67,11 +69,11 @@ fn flowtables(nft: &Nft) -> Result<Vec<Finding>> {
     let mut findings: Vec<_> = found
         .map(|flowtable| {
             let (by, costs) = if flowtable.hardware {
-                ("hardware", "its connections bypass all rules")
+                ("hardware", "offloaded connections bypass all rules")
             } else {
-                ("software", "its connections bypass the rules in prerouting and forward, but not those at egress")
+                ("software", "offloaded connections bypass prerouting and forward rules, but not egress rules")
             };
-            let found = format!("in {by}, {}", flowtable.devices.join(", "));
+            let found = format!("{by} offload on {}", flowtable.devices.join(", "));
             Finding::new(format!("flowtable {} {}", flowtable.table, flowtable.name), State::Limited, found)
                 .costs(costs)
                 .mend("nft list flowtables")
@@ -91,7 +93,7 @@ pub(super) fn legacy(place: &NetnsTarget) -> Result<Option<Finding>> {
         return Ok(Some(Finding::ok(what, "no tables")));
     }
     let found = tables.join(", ");
-    Ok(Some(Finding::ok(what, found).costs("see packets as well, and are not shown by nft list")))
+    Ok(Some(Finding::ok(what, found).costs("these tables also filter packets, but nft does not list them")))
 }
 
 pub(super) fn programs(place: &NetnsTarget) -> Result<Vec<Finding>> {
@@ -101,8 +103,8 @@ pub(super) fn programs(place: &NetnsTarget) -> Result<Vec<Finding>> {
         return Ok(vec![Finding::ok("XDP", "no programs")]);
     }
     let of = |device: Interface| {
-        Finding::new(format!("XDP on {}", device.name), State::Limited, "a program")
-            .costs("frames that it drops, answers or redirects do not reach any rule")
+        Finding::new(format!("XDP on {}", device.name), State::Limited, "program attached")
+            .costs("frames that the program drops, answers or redirects bypass all rules")
             .mend(format!("ip link set dev {} xdp off", device.name))
     };
     Ok(devices.into_iter().map(of).collect())

@@ -29,7 +29,7 @@ impl Status {
     fn health(&self, member: &str) -> (&'static str, Option<&str>) {
         let view = self.seen.as_ref().and_then(|seen| seen.view(member, Some("agent")));
         match view.map(|view| (&view.answer.live, view.quorum())) {
-            None => ("silent", Some("there is no agent to ask from")),
+            None => ("silent", Some("cannot run the health check from the agent node")),
             Some((_, Some(true))) => ("healthy", None),
             Some((Live::No(why), _)) => ("silent", Some(why)),
             Some((_, Some(false))) => ("no-quorum", None),
@@ -40,7 +40,7 @@ impl Status {
 
 pub(super) fn made(lab: &str, nodes: &[Node], quorum_after: Duration) -> Outcome {
     let (logs, seconds) = (lab::log_directory(lab), quorum_after.as_secs_f64());
-    let mut table = table::new(["node", "namespace", "addresses"]);
+    let mut table = table::new(["NODE", "NAMESPACE", "ADDRESSES"]);
     for node in nodes {
         table.add_row([node.name.clone(), node.netns.clone(), addresses(&node.addresses)]);
     }
@@ -52,11 +52,11 @@ pub(super) fn made(lab: &str, nodes: &[Node], quorum_after: Duration) -> Outcome
 
 pub(super) fn removed(lab: &str, removed: &Removed) -> Outcome {
     let mut text = match removed.nodes.as_slice() {
-        [] => format!("there is no lab {lab}"),
-        nodes => format!("removed the lab {lab}: {}", nodes.join(", ")),
+        [] => format!("lab {lab} does not exist"),
+        nodes => format!("removed lab {lab}: {}", nodes.join(", ")),
     };
     if let Some(logs) = &removed.logs {
-        let _ = write!(text, "; its logs are kept in {}", logs.display());
+        let _ = write!(text, "; logs kept in {}", logs.display());
     }
     let document = json!({ "format": FORMAT, "lab": lab, "removed": removed.nodes, "logs": removed.logs });
     Outcome::new(text + "\n", document)
@@ -83,7 +83,7 @@ pub(super) fn status(all: &[Status]) -> Outcome {
 }
 
 fn one_status_text(status: &Status) -> String {
-    let mut table = table::new(["node", "namespace", "addresses", "link", "etcd", "seen from the agent"]);
+    let mut table = table::new(["NODE", "NAMESPACE", "ADDRESSES", "LINK", "ETCD", "HEALTH FROM AGENT"]);
     for node in &status.nodes {
         let plugged = node.plugged.map_or("", |plugged| if plugged { "plugged" } else { "unplugged" });
         let namespace = if node.exists { node.node.netns.clone() } else { "missing".to_owned() };
@@ -97,7 +97,7 @@ fn one_status_text(status: &Status) -> String {
             etcd.map(|_| health(status.health(&node.node.name))).unwrap_or_default(),
         ]);
     }
-    let quorum = if status.has_quorum() { "has a quorum" } else { "has no quorum that the agent could see" };
+    let quorum = if status.has_quorum() { "has a quorum" } else { "no quorum reachable from the agent" };
     format!("lab {}: {quorum}\n{}", status.lab, table::text(&table))
 }
 
@@ -120,7 +120,11 @@ fn node_json(node: &Node) -> Value {
 }
 
 fn process(etcd: &EtcdStatus) -> String {
-    etcd.pid.map_or_else(|| state(etcd).to_owned(), |pid| format!("{} ({pid})", state(etcd)))
+    match etcd.pid {
+        None => "dead".into(),
+        Some(pid) if etcd.paused => format!("paused ({pid})"),
+        Some(pid) => format!("running ({pid})"),
+    }
 }
 
 fn state(etcd: &EtcdStatus) -> &'static str {
@@ -132,7 +136,7 @@ fn state(etcd: &EtcdStatus) -> &'static str {
 }
 
 fn health((answer, why): (&str, Option<&str>)) -> String {
-    let text = if answer == "healthy" { "serves" } else { "no quorum" };
+    let text = if answer == "healthy" { "healthy" } else { "no quorum" };
     why.unwrap_or(text).to_owned()
 }
 

@@ -14,7 +14,7 @@ use crate::probe::Report;
 pub(super) fn render(report: &Report) -> String {
     let mut text = table(&report.observations);
     if let Some(ran) = &report.command {
-        let _ = writeln!(text, "the command ended after {} with {}", time(ran.ended_ms), ran.exit_code);
+        let _ = writeln!(text, "the command exited with code {} after {}", ran.exit_code, time(ran.ended_ms));
     }
     if let Some(verdict) = &report.verdict {
         text.push_str(&verdict_text(verdict));
@@ -118,12 +118,16 @@ fn verdict_text(verdict: &Verdict) -> String {
     let _ = writeln!(text, "{}: {}", verdict.expect, if verdict.met { "as expected" } else { "NOT as expected" });
     for check in verdict.differing() {
         let (allowed, seen) = (check.allowed.join("\" or \""), &check.seen);
-        let _ = writeln!(text, "  {} {}: saw \"{seen}\" instead of \"{allowed}\"", check.target, check.probe);
+        let _ = writeln!(text, "  {} {}: expected \"{allowed}\", got \"{seen}\"", check.target, check.probe);
     }
     for other in &verdict.also_fits {
         let tells: Vec<_> = other.told_by.iter().map(|probe| probe.name()).collect();
-        let tells = if tells.is_empty() { String::new() } else { format!(" (told by {})", tells.join(", ")) };
-        let fits = if verdict.met { "the same is seen of" } else { "what was seen fits" };
+        let tells = if tells.is_empty() {
+            String::new()
+        } else {
+            format!(" (to distinguish them, probe with {})", tells.join(", "))
+        };
+        let fits = if verdict.met { "the results also match" } else { "the results match" };
         let _ = writeln!(text, "  note: {fits} {}{tells}", other.expect);
     }
     for (note, probes) in notes(verdict) {

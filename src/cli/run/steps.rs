@@ -13,7 +13,7 @@ use crate::scenario::{FaultStep, Injection, ProbeStep, StepParser, Then};
 pub(super) const PARSER: StepParser = StepParser { injection, probe };
 
 fn injection(text: &str, seed: u64) -> Result<Injection> {
-    let not_a_fault = || Usage("a fault begins with its kind: dead-host, dead-process, ...".into());
+    let not_a_fault = || Usage("a fault step must start with a fault kind, e.g. dead-host".into());
     let verb = parse_step(text, None)?;
     if !matches!(verb, Verb::Partition(_)) && verb.fault().is_none() {
         bail!(not_a_fault());
@@ -25,14 +25,14 @@ fn injection(text: &str, seed: u64) -> Result<Injection> {
             bail!(unsupported("--up", "repeat the partition step instead"));
         }
         if args.lab.is_some() || args.nodes.is_some() {
-            bail!(Usage("a partition is between the nodes of the scenario: name no others".into()));
+            bail!(unsupported("--nodes or --lab", "a partition uses the scenario's nodes"));
         }
         return Ok(Injection::Partition(PartitionRequest { lifetime, ..args.request() }));
     }
     let FaultCommand { kind, args, then } = verb.fault().ok_or_else(not_a_fault)?;
     let (mut request, lifetime, flap) = (args.request(kind), lifetime(&args.commit)?, args.commit.schedule());
     match flap {
-        Some(_) if !args.commit.flap.flap => bail!(unsupported("--up", "write `flap = \"KIND PEER...\"`")),
+        Some(_) if !args.commit.flap.flap => bail!(unsupported("--up", "use `flap = \"KIND PEER...\"`")),
         Some(_) => {}
         None => request.lifetime = lifetime,
     }
@@ -43,7 +43,7 @@ fn injection(text: &str, seed: u64) -> Result<Injection> {
 
 fn probe(text: &str) -> Result<ProbeStep> {
     let Verb::Probe(args) = parse_step(text, None)? else {
-        bail!(Usage("write PEER:PORT and the options of probe".into()))
+        bail!(Usage("a probe step takes PEER:PORT followed by probe options".into()))
     };
     if !args.command.is_empty() || args.brief {
         bail!(Usage("-- COMMAND and --brief are not allowed in a step".into()));
@@ -57,15 +57,15 @@ fn probe(text: &str) -> Result<ProbeStep> {
 
 /// Splits the text as a shell does. A `--seed` in the text overrides `seed`.
 fn parse_step(text: &str, seed: Option<u64>) -> Result<Verb> {
-    let arguments = shlex::split(text).ok_or_else(|| Usage("a quotation mark is not closed".into()))?;
+    let arguments = shlex::split(text).ok_or_else(|| Usage("the step has an unclosed quote".into()))?;
     if arguments.is_empty() {
-        bail!(Usage("it is empty".into()));
+        bail!(Usage("the step is empty".into()));
     }
     let seed = seed.map(|seed| format!("--seed={}", seed & u64::from(u32::MAX)));
     let arguments = std::iter::once("playdead".to_owned()).chain(seed).chain(arguments);
     let verb = parse(arguments.map(OsString::from)).map_err(|error| Usage(one_line(&error)))?.verb;
     if verb.tls().is_some_and(|tls| *tls != TlsArgs::default()) {
-        bail!(Usage("--cacert, --cert and --key are not allowed in a step: give them to run".into()));
+        bail!(Usage("--cacert, --cert and --key are not allowed in a step; pass them to playdead run".into()));
     }
     Ok(verb)
 }
@@ -73,10 +73,10 @@ fn parse_step(text: &str, seed: Option<u64>) -> Result<Verb> {
 /// Rejects the lifetime options that a scenario expresses in its own way.
 fn lifetime(args: &CommitArgs) -> Result<Lifetime> {
     let options = [
-        (args.dry_run, "--dry-run", "give it to run"),
-        (args.hold, "--hold", "a scenario holds its faults anyway"),
-        (args.at.is_some(), "--at", "give the step an at"),
-        (!args.run.command.is_empty(), "-- COMMAND", "make it a step of its own"),
+        (args.dry_run, "--dry-run", "pass it to playdead run"),
+        (args.hold, "--hold", "faults already last until the scenario ends"),
+        (args.at.is_some(), "--at", "set the step's `at` key instead"),
+        (!args.run.command.is_empty(), "-- COMMAND", "run the command in a separate step"),
     ];
     match options.iter().find(|(is_given, ..)| *is_given) {
         Some((_, option, advice)) => bail!(unsupported(option, advice)),
@@ -85,5 +85,5 @@ fn lifetime(args: &CommitArgs) -> Result<Lifetime> {
 }
 
 fn unsupported(option: &str, advice: &str) -> Usage {
-    Usage(format!("{option} is not allowed in this step: {advice}"))
+    Usage(format!("{option} is not allowed in this step; {advice}"))
 }

@@ -67,7 +67,7 @@ fn first_line(script: &str) -> String {
 fn restart(spec: &Restart) -> String {
     let order = match spec.order {
         Order::OneByOne => "one by one, waiting until each",
-        Order::AllAtOnce => "all at once, waiting until each",
+        Order::AllAtOnce => "in parallel, waiting until each",
     };
     let deadlock_note = if spec.deadlock { "; expect a deadlock" } else { "" };
     format!("restart {} {order} {}{deadlock_note}", list(&spec.nodes), ready(&spec.ready))

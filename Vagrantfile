@@ -1,9 +1,8 @@
-# etcd1 ... etcdN and an agent on a private network, each with playdead; the agent's provisioning ends with a test of
-# every kind against the others. Numbers and sizes by environment:
+# An etcd cluster (etcd1 ... etcdN) and an agent on a private network, all with playdead installed. Provisioning the
+# agent tests every fault kind against the members. Set the member count and VM size in the environment:
 #   PLAYDEAD_ETCD=3 PLAYDEAD_MEMORY=512 PLAYDEAD_CPUS=1 vagrant up
-# playdead comes from the package that scripts/package has built on this host, or the binary of cargo build --release;
-# a machine with a Rust toolchain of its own builds it. scripts/vagrant-test brings all up, runs the tests in them and
-# destroys them.
+# Run scripts/package or cargo build --release first, unless the box has a Rust toolchain.
+# scripts/vagrant-test starts the VMs, runs the tests and destroys the VMs. See docs/hosts.md.
 members = Integer(ENV.fetch("PLAYDEAD_ETCD", "3"))
 memory = Integer(ENV.fetch("PLAYDEAD_MEMORY", "512"))
 cpus = Integer(ENV.fetch("PLAYDEAD_CPUS", "1"))
@@ -15,7 +14,7 @@ cluster = etcds.map { |name, address| "#{name}=#{address}" }
 
 Vagrant.configure("2") do |config|
   config.vm.box = "debian/bookworm64"
-  # Of what was built, only what the machines install.
+  # From target/, copy only the package and the release binary.
   config.vm.synced_folder ".", "/vagrant", type: "rsync",
     rsync__args: ["-a", "--delete", "--prune-empty-dirs", "--include=/target/", "--include=/target/debian/",
                   "--include=/target/debian/*.deb", "--include=/target/release/", "--include=/target/release/playdead",
@@ -28,7 +27,7 @@ Vagrant.configure("2") do |config|
     end
   end
 
-  # The agent comes last: its test needs the others.
+  # Provision the agent last, because its test needs the members.
   (etcds + [agent]).each do |name, address|
     config.vm.define name do |node|
       node.vm.hostname = name

@@ -1,4 +1,4 @@
-# playdead on every node, for `kubectl exec`: see kubernetes.md.
+# Runs playdead on every node for use with `kubectl exec`. See kubernetes.md.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -10,9 +10,9 @@ spec:
     metadata:
       labels: { app: playdead }
     spec:
-      hostPID: true  # playdead finds the node's pods, and their files, by its processes
+      hostPID: true  # needed to find pods and their files through /proc
       tolerations:
-        - operator: Exists  # also on control planes
+        - operator: Exists  # include control plane nodes
       containers:
         - name: playdead
           image: registry.example.org/playdead

@@ -1,6 +1,6 @@
 //! The events of a record, put together once for all of its views.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use super::event::{Event, Outcome, Stamped, State};
 
@@ -16,6 +16,7 @@ pub(super) struct Story<'a> {
     /// Those that have begun, in their order.
     pub(super) steps: Vec<Step<'a>>,
     pub(super) faults: Vec<FaultSpan<'a>>,
+    pub(super) commands: Vec<CommandSpan<'a>>,
     pub(super) members: Vec<MemberView<'a>>,
     pub(super) leaders: Vec<Leader<'a>>,
     pub(super) end: f64,
@@ -31,6 +32,8 @@ pub(super) struct Step<'a> {
     /// When it ended, and how long it took.
     pub(super) end: Option<(f64, f64)>,
     pub(super) failed: Option<&'a str>,
+    /// Index in [`Story::commands`] of the step's command, if that failed.
+    pub(super) failed_command: Option<usize>,
     pub(super) events: Vec<&'a Event>,
 }
 
@@ -48,6 +51,20 @@ pub(super) struct FaultSpan<'a> {
     is_healed: bool,
 }
 
+pub(super) struct CommandSpan<'a> {
+    pub(super) step: &'a str,
+    pub(super) command: &'a str,
+    pub(super) node: Option<&'a str>,
+    pub(super) begin: f64,
+    pub(super) end: f64,
+    /// `None` if playdead killed the command.
+    pub(super) exit: Option<u8>,
+    pub(super) last_line: &'a str,
+    pub(super) is_background: bool,
+    /// Does not follow from `exit`, because a step can expect any exit code or a certain output.
+    pub(super) has_failed: bool,
+}
+
 /// What one place saw of one member.
 pub(super) struct MemberView<'a> {
     pub(super) node: &'a str,
@@ -63,6 +80,10 @@ pub(super) struct Leader<'a> {
 }
 
 impl Step<'_> {
+    pub(super) fn has_failed(&self) -> bool {
+        self.failed.is_some() || self.failed_command.is_some()
+    }
+
     /// What was seen in it.
     pub(super) fn results(&self) -> Vec<String> {
         let result = |event: &&Event| {
@@ -94,7 +115,20 @@ impl<'a> Story<'a> {
             }
             story.add(stamped, steps.get(&id).copied());
         }
+        story.mark_failed_commands(&steps);
         story
+    }
+
+    /// A background command outlives its step, so its failure appears only in the final list, as `step ID, ...`.
+    fn mark_failed_commands(&mut self, step_indexes: &HashMap<Option<&str>, usize>) {
+        let listed = self.failed.iter().filter_map(|line| line.strip_prefix("step ")?.split([',', ':', ' ']).next());
+        let listed: HashSet<_> = listed.collect();
+        for (index, command) in self.commands.iter_mut().enumerate() {
+            if let Some(step) = step_indexes.get(&Some(command.step)).map(|step| &mut self.steps[*step]) {
+                command.has_failed = step.failed.is_some() || listed.contains(step.id);
+                step.failed_command = command.has_failed.then_some(index);
+            }
+        }
     }
 
     fn add(&mut self, stamped: &'a Stamped, step: Option<usize>) {
@@ -106,7 +140,15 @@ impl<'a> Story<'a> {
             Event::Finish { outcome, failed } => (self.outcome, self.failed) = (Some(*outcome), failed),
             Event::Begin { text, .. } => {
                 let id = id.unwrap_or_default();
-                self.steps.push(Step { id, text, begin: ms, end: None, failed: None, events: Vec::new() });
+                self.steps.push(Step {
+                    id,
+                    text,
+                    begin: ms,
+                    end: None,
+                    failed: None,
+                    failed_command: None,
+                    events: Vec::new(),
+                });
             }
             Event::Fault { name, text, nodes, faults, .. } => {
                 // In no place longer than its lease.
@@ -136,13 +178,30 @@ impl<'a> Story<'a> {
                 self.leaders.push(Leader { node: leader.as_deref(), term: *term, since: *asked_ms });
             }
             event => {
-                if let Some(step) = step.map(|index| &mut self.steps[index]) {
-                    step.events.push(event);
-                    if let Event::End { took_ms, failed } = event {
-                        (step.end, step.failed) = (Some((ms, *took_ms)), failed.as_deref());
-                    }
+                if let Some(index) = step {
+                    self.add_to_step(index, ms, event);
                 }
             }
+        }
+    }
+
+    fn add_to_step(&mut self, index: usize, ms: f64, event: &'a Event) {
+        let step = &mut self.steps[index];
+        step.events.push(event);
+        match event {
+            Event::End { took_ms, failed } => (step.end, step.failed) = (Some((ms, *took_ms)), failed.as_deref()),
+            Event::Command { command, node, exit, took_ms, said, .. } => self.commands.push(CommandSpan {
+                step: step.id,
+                command,
+                node: node.as_deref(),
+                begin: step.begin,
+                end: step.begin + took_ms,
+                exit: *exit,
+                last_line: said,
+                is_background: step.end.is_some(),
+                has_failed: false,
+            }),
+            _ => {}
         }
     }
 

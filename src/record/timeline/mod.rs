@@ -1,0 +1,266 @@
+//! Draws a record as an SVG timeline with one row per node.
+
+mod rows;
+mod style;
+#[cfg(test)]
+mod tests;
+mod text;
+
+use svg::Document;
+use svg::node::element::{Group, Line, Rectangle, Text, Title};
+
+use self::rows::{Item, Row, Strip, rows};
+use self::style::{BAD, COMMAND, FAILED, FAINT, FAULT, GOOD, INK, LEADER, MET, Paint, REAL, STRIP, health_style};
+use self::text::{describe_step, failures, verdict, wrapped};
+use super::event::{Outcome, State};
+use super::story::Story;
+
+/// Left edge and width of the chart, in pixels.
+const LEFT: f64 = 150.0;
+const CHART: f64 = 1030.0;
+const WIDTH: f64 = LEFT + CHART + 20.0;
+/// Default font size.
+const SMALL: f64 = 11.0;
+/// Height of one lane of bars.
+const LANE: f64 = 17.0;
+/// Estimated character width at the default font size.
+const LETTER: f64 = 6.7;
+/// Bars that need more lanes than this share the last lane and have no label.
+const MAX_LANES: usize = 12;
+/// In a row with more bars than this, only failures are labelled.
+const MAX_LABELS: usize = 24;
+/// In a run with more steps than this, only failed steps are listed.
+const MAX_LISTED_STEPS: usize = 60;
+/// Maximum length of a line of text, in characters.
+const LINE: usize = 150;
+/// Left edge of the descriptions in the list of steps.
+const TEXT: f64 = 145.0;
+
+impl Paint {
+    fn bar(self, x: f64, y: f64, width: f64, height: f64) -> Rectangle {
+        let bar = rectangle(x, y, width, height, self.fill).set("stroke", "#444444");
+        bar.set("stroke-width", self.outline).set("stroke-dasharray", self.dashes)
+    }
+}
+
+pub(super) fn svg(story: &Story) -> String {
+    let mut page = Page { y: 0.0, end: story.end.max(1.0), body: Group::new() };
+    page.head(story);
+    let top = page.y;
+    page.y += 20.0;
+    for row in rows(story, page.end) {
+        page.row(&row);
+    }
+    page.axis(top);
+    page.legend();
+    page.steps(story);
+    let height = page.y + 10.0;
+    let style = format!("font-family: 'DejaVu Sans', Verdana, Arial, sans-serif; font-size: {SMALL}px");
+    Document::new()
+        .set("viewBox", (0.0, 0.0, WIDTH, height))
+        .set("width", WIDTH)
+        .set("height", height)
+        .set("style", style)
+        .add(rectangle(0.0, 0.0, WIDTH, height, "white"))
+        .add(page.body)
+        .to_string()
+}
+
+struct Page {
+    /// Where the next thing goes.
+    y: f64,
+    /// The time at the right edge, in milliseconds.
+    end: f64,
+    body: Group,
+}
+
+impl Page {
+    fn x(&self, ms: f64) -> f64 {
+        LEFT + CHART * (ms / self.end).clamp(0.0, 1.0)
+    }
+
+    fn add(&mut self, node: impl Into<Box<dyn svg::Node>>) {
+        svg::Node::append(&mut self.body, node);
+    }
+
+    fn text(&mut self, x: f64, y: f64, text: &str, fill: &str, more: &[(&str, &str)]) {
+        let node = Text::new(text).set("x", round(x)).set("y", round(y)).set("fill", fill);
+        self.add(more.iter().fold(node, |node, (name, value)| node.set(*name, *value)));
+    }
+
+    /// A green or red banner with the verdict, followed by the failures and the scenario's description.
+    fn head(&mut self, story: &Story) {
+        let color = if story.outcome == Some(Outcome::Passed) { GOOD } else { BAD };
+        self.add(rectangle(0.0, 0.0, WIDTH, 36.0, color));
+        let title = format!("{}: {}", verdict(story.outcome), story.name);
+        self.text(12.0, 24.0, &title, "white", &[("font-size", "17"), ("font-weight", "bold")]);
+        let wall = story.events.first().and_then(|first| first.wall.get(..19)).unwrap_or_default().replace('T', " ");
+        let facts = format!("{:.1} s, seed {}, started {wall} UTC", self.end / 1e3, story.seed);
+        self.text(WIDTH - 12.0, 23.0, &facts, "white", &[("text-anchor", "end")]);
+        self.y = 40.0;
+        for line in failures(story).iter().flat_map(|failure| wrapped(failure, LINE)) {
+            self.text(12.0, self.y + 14.0, &line, BAD, &[("font-weight", "bold")]);
+            self.y += 17.0;
+        }
+        for line in wrapped(story.about, LINE) {
+            self.y += 14.0;
+            self.text(12.0, self.y, &line, INK, &[]);
+        }
+        self.y += 10.0;
+    }
+
+    fn row(&mut self, row: &Row) {
+        let top = self.y;
+        self.y += 4.0;
+        let lanes = self.items(&row.items);
+        #[expect(clippy::cast_precision_loss, reason = "a dozen")]
+        let height = lanes as f64 * LANE;
+        self.y += height.max(LANE);
+        row.strips.iter().for_each(|strip| self.strip(strip));
+        self.y += 4.0;
+        self.text(12.0, top + 16.0, &row.name, INK, &[("font-weight", "bold"), ("font-size", "12")]);
+        self.add(line([0.0, self.y], [WIDTH, self.y], "#bbbbbb"));
+    }
+
+    /// Each item in the first lane in which it and its text touch nothing. Gives how many lanes there are.
+    fn items(&mut self, items: &[Item]) -> usize {
+        let mut taken: Vec<f64> = Vec::new();
+        for item in items {
+            let has_label = items.len() <= MAX_LABELS || item.paint.fill == FAILED.fill;
+            let (x0, x1) = (self.x(item.from), self.x(item.to).max(self.x(item.from) + 3.0));
+            #[expect(clippy::cast_precision_loss, reason = "a few dozen letters")]
+            let width = if has_label { item.label.chars().count() as f64 * LETTER } else { -4.0 };
+            // Before the bar, the text ends at it, however wide its letters are.
+            let (text, anchor, left, right) = match () {
+                () if width + 6.0 <= x1 - x0 => (x0 + 4.0, "start", x0, x1),
+                () if x1 + 4.0 + width <= LEFT + CHART => (x1 + 4.0, "start", x0, x1 + 4.0 + width),
+                () if x0 - 4.0 - width >= LEFT => (x0 - 4.0, "end", x0 - 4.0 - width, x1),
+                () => (LEFT, "start", LEFT, x1),
+            };
+            let lane = taken.iter().position(|end| *end + 4.0 <= left).unwrap_or(taken.len());
+            let lane = lane.min(MAX_LANES - 1);
+            let full = !has_label || (lane < taken.len() && taken[lane] + 4.0 > left);
+            if lane == taken.len() {
+                taken.push(right);
+            }
+            taken[lane] = taken[lane].max(right);
+            #[expect(clippy::cast_precision_loss, reason = "a dozen")]
+            let y = self.y + lane as f64 * LANE;
+            let bar = item.paint.bar(x0, y + 1.0, x1 - x0, LANE - 3.0);
+            self.add(bar.add(Title::new(item.label.as_str())));
+            if !full {
+                self.text(text, y + 12.0, &item.label, INK, &[("text-anchor", anchor)]);
+            }
+        }
+        taken.len()
+    }
+
+    fn strip(&mut self, (name, marks): &Strip) {
+        let y = self.y + 2.0;
+        self.text(LEFT - 6.0, y + 8.0, name, FAINT, &[("text-anchor", "end"), ("font-size", "9")]);
+        for (from, to, (height, fill)) in marks {
+            let (x0, x1) = (self.x(*from), self.x(*to));
+            self.add(rectangle(x0, y + STRIP - height, (x1 - x0).max(0.5), *height, fill));
+        }
+        self.y += STRIP + 4.0;
+    }
+
+    fn axis(&mut self, top: f64) {
+        let (step, mut at, mut grid) = (tick(self.end), 0.0, Group::new());
+        while at <= self.end {
+            let (x, seconds) = (self.x(at), at / 1e3);
+            let label = if step < 1000.0 { format!("{seconds:.1} s") } else { format!("{seconds:.0} s") };
+            let label = Text::new(label).set("x", round(x)).set("y", round(top + 12.0)).set("fill", FAINT);
+            grid = grid.add(line([x, top + 16.0], [x, self.y], "#dddddd")).add(label.set("text-anchor", "middle"));
+            at += step;
+        }
+        // Behind everything else.
+        let front = std::mem::replace(&mut self.body, grid);
+        self.add(front);
+    }
+
+    fn legend(&mut self) {
+        let columns = || (0..).map(|column| LEFT + 185.0 * f64::from(column));
+        let bars = [
+            (FAULT, "simulated fault"),
+            (REAL, "real failure (e.g. kill)"),
+            (LEADER, "cluster leader"),
+            (COMMAND, "command or probe"),
+            (MET, "expectation met"),
+            (FAILED, "failed"),
+        ];
+        self.y += 20.0;
+        self.text(12.0, self.y, "Bars", FAINT, &[]);
+        for ((paint, text), x) in bars.into_iter().zip(columns()) {
+            self.add(paint.bar(x, self.y - 10.0, 22.0, 12.0));
+            self.text(x + 28.0, self.y, text, INK, &[]);
+        }
+        let states = [
+            (State::Quorum, "responds, has quorum"),
+            (State::Live, "responds, no quorum seen"),
+            (State::Silent, "no response"),
+            (State::Unknown, "could not be checked"),
+        ];
+        self.y += 18.0;
+        self.text(12.0, self.y, "Health", FAINT, &[]);
+        for ((state, text), x) in states.into_iter().zip(columns()) {
+            let (height, fill) = health_style(state);
+            self.add(rectangle(x, self.y - height, 22.0, height, fill));
+            self.text(x + 28.0, self.y, text, INK, &[]);
+        }
+        self.y += 12.0;
+    }
+
+    /// Lists the steps below the chart.
+    fn steps(&mut self, story: &Story) {
+        let lists_all = story.steps.len() <= MAX_LISTED_STEPS;
+        if !lists_all {
+            self.y += 15.0;
+            let text =
+                format!("Only failed steps are listed here. See summary.md for all {} steps.", story.steps.len());
+            self.text(12.0, self.y, &text, FAINT, &[]);
+        }
+        for step in story.steps.iter().filter(|step| lists_all || step.has_failed()) {
+            self.y += 15.0;
+            let (mark, fill, text_fill) = match step.end {
+                _ if step.has_failed() => ("✗", BAD, BAD),
+                Some(_) => ("✓", GOOD, INK),
+                None => ("…", FAINT, INK),
+            };
+            self.text(12.0, self.y, mark, fill, &[]);
+            self.text(28.0, self.y, step.id, INK, &[]);
+            let at = format!("{:.2} s", step.begin / 1e3);
+            self.text(TEXT - 12.0, self.y, &at, FAINT, &[("text-anchor", "end")]);
+            for (index, line) in describe_step(story, step).iter().flat_map(|text| wrapped(text, LINE)).enumerate() {
+                self.y += if index > 0 { 13.0 } else { 0.0 };
+                self.text(if index > 0 { TEXT + 16.0 } else { TEXT }, self.y, &line, text_fill, &[]);
+            }
+        }
+    }
+}
+
+fn rectangle(x: f64, y: f64, width: f64, height: f64, fill: &str) -> Rectangle {
+    let sides = [("x", x), ("y", y), ("width", width), ("height", height)];
+    sides.into_iter().fold(Rectangle::new(), |node, (name, value)| node.set(name, round(value))).set("fill", fill)
+}
+
+fn line([x1, y1]: [f64; 2], [x2, y2]: [f64; 2], stroke: &str) -> Line {
+    let ends = [("x1", x1), ("y1", y1), ("x2", x2), ("y2", y2)];
+    ends.into_iter().fold(Line::new(), |line, (name, value)| line.set(name, round(value))).set("stroke", stroke)
+}
+
+/// From one mark of the axis to the next, in milliseconds: at most a dozen marks.
+fn tick(end: f64) -> f64 {
+    let mut step = 100.0;
+    for factor in [2.0, 2.5, 2.0].into_iter().cycle() {
+        if end / step <= 12.0 {
+            break;
+        }
+        step *= factor;
+    }
+    step
+}
+
+fn round(value: f64) -> f64 {
+    (value * 10.0).round() / 10.0
+}

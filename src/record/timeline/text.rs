@@ -1,0 +1,69 @@
+//! Builds the texts of the timeline and fits them into the available width.
+
+use crate::record::event::Outcome;
+use crate::record::story::{CommandSpan, Step, Story};
+
+/// Maximum number of failures listed in the banner.
+const MAX_FAILURES: usize = 5;
+/// Maximum length of a command or a failure, in characters. A command can be a whole script.
+const MAX_DETAIL: usize = 600;
+
+pub(super) fn verdict(outcome: Option<Outcome>) -> &'static str {
+    match outcome {
+        Some(Outcome::Passed) => "✓ PASSED",
+        Some(Outcome::Unmet | Outcome::Broken) => "✗ FAILED",
+        Some(Outcome::Interrupted) => "✗ INTERRUPTED",
+        None => "✗ NOT FINISHED",
+    }
+}
+
+/// The reasons why a run did not pass.
+pub(super) fn failures(story: &Story) -> Vec<String> {
+    let mut lines: Vec<_> = story.failed.iter().take(MAX_FAILURES).map(|line| truncate(line, MAX_DETAIL)).collect();
+    if story.failed.len() > MAX_FAILURES {
+        lines.push(format!("{} more in summary.md", story.failed.len() - MAX_FAILURES));
+    }
+    match story.outcome {
+        Some(Outcome::Interrupted) => lines.push("A signal stopped the run.".into()),
+        None => lines.push("The run is still in progress, or playdead exited before completing it.".into()),
+        Some(_) => {}
+    }
+    lines
+}
+
+/// The exit code comes first so that it survives truncation.
+pub(super) fn describe_command(command: &CommandSpan) -> String {
+    let exit = command.exit.map_or("killed by playdead".to_owned(), |code| format!("exit code {code}"));
+    let node = command.node.map(|node| format!(" on {node}")).unwrap_or_default();
+    let script = command.command.trim();
+    // A storm puts `exec` before the user's command.
+    truncate(&format!("{exit}{node}: {}", script.strip_prefix("exec ").unwrap_or(script)), MAX_DETAIL)
+}
+
+/// The step with the reason for its failure, followed by its command if that failed.
+pub(super) fn describe_step(story: &Story, step: &Step) -> Vec<String> {
+    let text = step.failed.map_or(step.text.to_owned(), |reason| format!("{}: {reason}", step.text));
+    [text].into_iter().chain(step.failed_command.map(|index| describe_command(&story.commands[index]))).collect()
+}
+
+pub(super) fn truncate(text: &str, max_chars: usize) -> String {
+    if text.chars().count() <= max_chars {
+        return text.to_owned();
+    }
+    text.chars().take(max_chars - 1).chain(['…']).collect()
+}
+
+/// Breaks lines between words, and truncates words that are longer than a line.
+pub(super) fn wrapped(text: &str, max_chars: usize) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split_whitespace() {
+        match lines.last_mut() {
+            Some(line) if line.chars().count() + 1 + word.chars().count() <= max_chars => {
+                line.push(' ');
+                line.push_str(word);
+            }
+            _ => lines.push(truncate(word, max_chars)),
+        }
+    }
+    lines
+}

@@ -102,10 +102,8 @@ pub(crate) enum Verb {
     ///
     /// TCP handshakes complete and data is acknowledged, but clients receive no TCP or UDP response. When the simulated
     /// accept queue is full (see --backlog), connection attempts time out.
-    ///
-    /// The real process keeps executing requests, so a write that times out may have been applied. To stop
-    /// the process from executing requests, send it SIGSTOP instead.
     #[command(after_help = "The real process still receives and executes requests; only its replies are blocked.
+A write that times out may therefore have been applied.
 
 Examples:
   playdead hung-process 10.0.0.12:2379 -- ./test

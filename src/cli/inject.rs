@@ -1,49 +1,58 @@
 //! The fault subcommands and `partition`: commit, report, and keep the fault for its lifetime.
 
+mod delegated;
+mod injection;
+
 use std::ffi::OsStr;
 use std::process::ExitCode;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 
+use self::delegated::Delegated;
+pub(super) use self::delegated::{HoldRequest, ReleaseRequest};
+pub(super) use self::injection::Ending;
+use self::injection::{Announcement, Injection, Subject};
 use super::args::{CommitArgs, FaultCommand, PartitionArgs, TlsArgs};
 use super::hold::{Command, Signals};
 use super::selection::Selection;
-use super::{flap, moment, out, shown};
-use crate::cluster::Cluster;
-use crate::error::{Usage, all_of};
+use super::shown::{self, HeldUntil};
+use super::{flap, moment, out, sudo};
+use crate::cluster::{Cluster, TlsFiles};
+use crate::error::{Missing, Usage};
 use crate::fault::{Kind, Lifetime, Loss, LossScope};
-use crate::inject::{Packets, PlanOptions, Sockets};
-use crate::ops::{self, FaultHandle, FlapEvent, HealedFault, Prepared};
+use crate::inject::Packets;
+use crate::ops::Prepared;
 
 pub(super) fn fault(
     selection: &Selection,
     &FaultCommand { kind, args, then }: &FaultCommand,
     json: bool,
 ) -> Result<ExitCode> {
-    let (request, commit) = (args.request(kind), &args.commit);
+    let (request, commit, cluster) = (args.request(kind), &args.commit, &selection.cluster);
     // A usage error takes precedence over a namespace that cannot be opened.
     request.check().map_err(Usage)?;
     let seed = commit.new_seed(matches!(kind, Kind::Lossy(Loss { scope: LossScope::Connection { .. }, .. })))?;
-    let targets = selection.fault_targets(&request.peers)?;
-    if then.is_some() {
-        targets.require_local("--then")?;
+    let places = selection.fault_places(&request.peers)?;
+    if places.iter().any(|place| place.is_remote(cluster)) {
+        let targets = selection.locate(&places)?;
+        if then.is_some() {
+            targets.require_local("--then")?;
+        }
+        if request.is_live() && args.tls != TlsArgs::default() {
+            targets.require_local("etcd:// with certificates")?;
+        }
     }
-    if request.is_live() && args.tls != TlsArgs::default() {
-        targets.require_local("etcd:// with certificates")?;
-    }
-    let options = PlanOptions { dry_run: commit.dry_run, flap: commit.schedule() };
-    let prepared = ops::prepare_fault(&selection.cluster, targets, &request, options, &mut Sockets::default())?;
-    Injection { cluster: &selection.cluster, args: commit, seed, then, json }.run(prepared)
+    let subject = Subject::Fault { allow_host_network: request.allow_host_network, request, places };
+    Invocation { cluster, args: commit, seed, then, json }.run(subject)
 }
 
 pub(super) fn partition(selection: Selection, args: &PartitionArgs, json: bool) -> Result<ExitCode> {
     let seed = args.commit.new_seed(args.is_random())?;
     let cluster = &selection.into_cluster(args.lab.as_deref())?;
-    let prepared = ops::prepare_partition(cluster, &args.request(), args.commit.schedule(), &mut Sockets::default())?;
-    Injection { cluster, args: &args.commit, seed, then: None, json }.run(prepared)
+    Invocation { cluster, args: &args.commit, seed, then: None, json }.run(Subject::Partition(args.request()))
 }
 
-struct Injection<'a> {
+struct Invocation<'a> {
     cluster: &'a Cluster,
     args: &'a CommitArgs,
     /// Set if playdead has chosen the seed.
@@ -52,90 +61,110 @@ struct Injection<'a> {
     json: bool,
 }
 
-impl Injection<'_> {
-    fn run(&self, prepared: Prepared) -> Result<ExitCode> {
-        if let Some(seed) = self.seed {
-            out::note(&format!("seed {seed}: --seed {seed} makes the same random choices again"));
+impl Invocation<'_> {
+    fn run(&self, subject: Subject) -> Result<ExitCode> {
+        let injection = Injection { subject, flap: self.args.schedule(), at: self.args.at, json: self.json };
+        match Command::new(&self.args.run)? {
+            Some(command) if !self.args.dry_run && !injection.is_remote(self.cluster) && sudo::is_needed()? => {
+                self.run_through_sudo(injection, command)
+            }
+            command => self.run_directly(&injection, command),
         }
+    }
+
+    fn run_directly(&self, injection: &Injection, command: Option<Command>) -> Result<ExitCode> {
+        let prepared = injection.prepare(self.cluster, self.args.dry_run)?;
+        self.print_seed();
         moment::check(self.args.at)?;
-        let command = Command::new(&self.args.run)?;
         if self.args.dry_run {
             return self.dry_run(&prepared);
         }
-        let (partition, schedule) = (prepared.partition.clone(), prepared.flap);
-        let (mut handle, mut signals) = self.commit(prepared)?;
-        let end = if command.is_some() { shown::HeldUntil::CommandExits } else { shown::HeldUntil::ProcessExits };
-        let result = match &schedule {
-            Some(_) if self.json => String::new(),
-            Some(schedule) => flap::announcement(&handle, schedule, end),
-            None if self.json => out::json(&shown::injected_document(&handle, partition.as_ref())),
-            None => shown::injected_text(&handle, partition.as_ref(), end),
-        };
-        // The user cannot heal a fault that was never reported.
-        let reported = out::print_beside(command.is_some(), &result).and_then(|()| {
-            out::notes(&handle.notes());
-            self.then.map_or(Ok(()), |then| run_then(then, &mut signals))
-        });
-        if let Err(error) = reported {
-            return Err(handle.roll_back(error));
+        let (mut fault, mut signals) = injection.commit(self.cluster, prepared)?;
+        let end = if command.is_some() { HeldUntil::CommandExits } else { HeldUntil::ProcessExits };
+        if let Err(error) = self.announce_and_run_then(&fault.announcement(end), &mut signals) {
+            return Err(fault.roll_back(error));
         }
-        if command.is_none() && schedule.is_none() && !self.args.hold {
-            return Ok(ExitCode::SUCCESS);
+        if let Some(command) = command {
+            fault.start_flapping(|| {})?;
+            return self.run_command(command, signals, || Ok(fault.heal()));
         }
-        let waiting = command.is_none().then(|| signals.closer());
-        handle.start_flapping(move |event| {
-            if let (FlapEvent::Finished { .. }, Some(waiting)) = (event, &waiting) {
-                waiting.close();
-            }
-        })?;
-        self.hold(handle, command, signals)
-    }
-
-    /// Catches signals from just before the commit, so that none ends the process between a commit and its rollback.
-    fn commit(&self, prepared: Prepared) -> Result<(FaultHandle, Signals)> {
-        let Some(start) = self.args.at else {
-            let mut signals = Signals::catch()?;
-            return Ok((prepared.commit(|| signals.have_ended())?, signals));
-        };
-        let mut signals = None;
-        let handle = prepared.commit_at(start, || {
-            moment::wait(start)?;
-            signals = Some(Signals::catch()?);
-            Ok(())
-        })?;
-        Ok((handle, signals.context("no signals are caught")?))
-    }
-
-    /// Heals when the command exits or a signal arrives. Without a command, the end of a flap also counts.
-    fn hold(&self, handle: FaultHandle, command: Option<Command>, mut signals: Signals) -> Result<ExitCode> {
-        let (name, subject, is_remote) = (handle.name().to_owned(), flap::subject(&handle), handle.remote().is_some());
-        let (exit, mut healed) = if let Some(command) = command {
-            let (exit, healed) = command.run_then_heal(&mut signals, || handle.heal(self.cluster))?;
-            (Some(exit), healed)
-        } else {
+        if self.args.hold || injection.flap.is_some() {
+            let waiting = signals.closer();
+            fault.start_flapping(move || waiting.close())?;
             signals.wait();
-            (None, handle.heal(self.cluster))
-        };
-        out::notes(&healed.notes);
-        if let Some((report, schedule)) = healed.flap.as_ref().zip(self.args.schedule()) {
-            let result = if self.json {
-                out::json(&flap::document(&name, report, &schedule))
-            } else {
-                flap::text(&subject, report)
-            };
-            out::print_beside(exit.is_some(), &result)?;
+            self.report_ending(&fault.heal())?;
         }
-        for reason in &healed.early_ends {
-            out::error(&format!("warning: {name} ended early: {reason}"));
+        Ok(ExitCode::SUCCESS)
+    }
+
+    fn run_through_sudo(&self, injection: Injection, command: Command) -> Result<ExitCode> {
+        if let Some(feature) = self.feature_needing_root(&injection.subject) {
+            bail!(Missing(format!("{feature} needs playdead itself to run as root; use sudo")));
         }
-        // A local held fault that could not be healed ends with this process anyway.
-        if is_remote || self.args.schedule().is_some() {
-            all_of(std::mem::take(&mut healed.errors))?;
+        moment::check(self.args.at)?;
+        let (fault, announcement, mut signals) = Delegated::inject(injection, self.cluster)?;
+        self.print_seed();
+        if let Err(error) = self.announce_and_run_then(&announcement, &mut signals) {
+            return Err(fault.roll_back(error));
         }
-        let Some(exit) = exit else { return Ok(ExitCode::SUCCESS) };
-        let has_tested = report_hits(&name, &healed, exit.is_interrupted);
-        let must_test = self.args.run.require_hits || healed.was_lost;
+        self.run_command(command, signals, || fault.heal())
+    }
+
+    /// A session runs no commands and reads no files for its caller.
+    fn feature_needing_root(&self, subject: &Subject) -> Option<&'static str> {
+        let queries_etcd = matches!(subject, Subject::Fault { request, .. } if request.is_live());
+        if self.args.run.privileged {
+            Some("--privileged")
+        } else if self.args.run.user.is_some() {
+            Some("--user")
+        } else if queries_etcd && TlsFiles::for_etcd_urls() != TlsFiles::default() {
+            Some("etcd:// with certificates")
+        } else {
+            None
+        }
+    }
+
+    fn print_seed(&self) {
+        if let Some(seed) = self.seed {
+            out::note(&format!("seed {seed}: --seed {seed} makes the same random choices again"));
+        }
+    }
+
+    fn print(&self, output: &str) -> Result<()> {
+        out::print_beside(!self.args.run.command.is_empty(), output)
+    }
+
+    /// Callers roll back on an error, because the user cannot heal a fault that was never reported.
+    fn announce_and_run_then(&self, announcement: &Announcement, signals: &mut Signals) -> Result<()> {
+        self.print(&announcement.output)?;
+        out::notes(&announcement.notes);
+        self.then.map_or(Ok(()), |then| run_then(then, signals))
+    }
+
+    /// Heals when the command exits or a signal arrives.
+    fn run_command(
+        &self,
+        command: Command,
+        mut signals: Signals,
+        heal: impl FnOnce() -> Result<Ending>,
+    ) -> Result<ExitCode> {
+        let (exit, ending) = command.run_then_heal(&mut signals, heal)?;
+        let mut ending = ending?;
+        ending.is_interrupted |= exit.is_interrupted;
+        self.report_ending(&ending)?;
+        let has_tested = report_hits(&ending);
+        let must_test = self.args.run.require_hits || ending.was_lost;
         Ok(if exit.code == 0 && must_test && !has_tested { 3 } else { exit.code }.into())
+    }
+
+    /// Fails if the fault could not be healed.
+    fn report_ending(&self, ending: &Ending) -> Result<()> {
+        out::notes(&ending.notes);
+        self.print(&ending.output)?;
+        for reason in &ending.early_ends {
+            out::error(&format!("warning: {} ended early: {reason}", ending.name));
+        }
+        ending.healing.clone().into_result()
     }
 
     fn dry_run(&self, prepared: &Prepared) -> Result<ExitCode> {
@@ -175,12 +204,13 @@ fn run_then(then: &OsStr, signals: &mut Signals) -> Result<()> {
 }
 
 /// Prints the counters. Returns whether the fault matched traffic and lasted as long as the command.
-fn report_hits(name: &str, healed: &HealedFault, is_interrupted: bool) -> bool {
-    if is_interrupted {
+fn report_hits(ending: &Ending) -> bool {
+    let name = &ending.name;
+    if ending.is_interrupted {
         out::error(&format!("{name} was healed before the command ended, by a signal (`playdead heal` sends one)"));
     }
-    let has_lasted = !is_interrupted && healed.early_ends.is_empty();
-    let Packets { to, from } = healed.packets.unwrap_or_default();
+    let has_lasted = !ending.is_interrupted && ending.early_ends.is_empty();
+    let Packets { to, from } = ending.packets;
     if to + from > 0 {
         let packets = if to == 1 { "packet" } else { "packets" };
         out::error(&format!("{name} matched {to} {packets} to the peer and {from} from it"));

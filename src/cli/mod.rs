@@ -21,12 +21,12 @@ mod selection;
 mod session;
 mod shown;
 mod status;
+mod sudo;
 mod table;
 
 use std::process::ExitCode;
 
 use anyhow::Result;
-use nix::unistd::geteuid;
 
 use self::args::{Cli, Verb};
 use self::parse::{has_empty_command, parse, wrong_usage};
@@ -38,10 +38,6 @@ use crate::ops::NodeFailures;
 /// Appended to an error when `no_new_privs` prevents sudo from working.
 const NO_NEW_PRIVS_HINT: &str = " (this process may get no rights that it does not have, by sudo neither: in the \
                      COMMAND of another playdead, give that one --privileged)";
-
-/// Appended to an error that suggests sudo, which the user may not be allowed to run.
-const SUDO_RULE_HINT: &str = " (or ask the administrator of this machine for a sudo rule: \
-                   /usr/share/doc/playdead/examples/sudoers is an example)";
 
 /// Parses the command line, runs the subcommand and returns its exit code.
 pub fn run() -> ExitCode {
@@ -58,13 +54,8 @@ pub fn run() -> ExitCode {
         let failures = error.chain().find_map(|cause| cause.downcast_ref::<NodeFailures>());
         failures.into_iter().flat_map(|failures| &failures.lines).for_each(|failure| out::error(failure));
         let cannot_elevate = is_of::<Missing>(&error) && privilege::has_no_new_privs();
-        let text = format!("{error:#}");
-        let hint = match () {
-            () if cannot_elevate => NO_NEW_PRIVS_HINT,
-            () if text.contains("use sudo") && !geteuid().is_root() => SUDO_RULE_HINT,
-            () => "",
-        };
-        out::error(&format!("{text}{hint}"));
+        let hint = if cannot_elevate { NO_NEW_PRIVS_HINT } else { "" };
+        out::error(&format!("{error:#}{hint}"));
         failures.map_or_else(|| exit_code(&error), |failures| failures.exit_code).into()
     })
 }

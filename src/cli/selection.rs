@@ -46,7 +46,7 @@ impl Selection {
         self.locate(&self.places)
     }
 
-    fn locate(&self, places: &[Place]) -> Result<Targets> {
+    pub(super) fn locate(&self, places: &[Place]) -> Result<Targets> {
         Targets::locate(&self.cluster, places, |place| place.open(&self.cluster))
     }
 
@@ -56,8 +56,8 @@ impl Selection {
     }
 
     /// With `--nodes` and no place, a fault is injected on the nodes that are its peers.
-    pub(super) fn fault_targets(&self, peers: &[PeerSpec]) -> Result<Targets> {
-        let Some(file) = self.implied_by_file() else { return self.targets() };
+    pub(super) fn fault_places(&self, peers: &[PeerSpec]) -> Result<Vec<Place>> {
+        let Some(file) = self.implied_by_file() else { return Ok(self.places.clone()) };
         let node = |peer: &PeerSpec| match &peer.host {
             Host::Name(name) => file.nodes.iter().find(|node| node.name == *name && node.location.is_some()),
             _ => None,
@@ -67,7 +67,7 @@ impl Selection {
             bail!(Usage("only some of the peers are nodes; choose where to inject the fault with --node NODE".into()));
         }
         places.dedup();
-        self.locate(&places)
+        Ok(places)
     }
 
     /// Where to look for existing faults: the named places, else the running nodes of `--nodes`, else `default`.

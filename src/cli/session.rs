@@ -1,12 +1,13 @@
 //! `playdead session`: reads requests as JSON lines, and replies to each with one line.
 
 mod channel;
+mod hold;
 mod operations;
 mod scheduled;
 
 use std::os::unix::process::CommandExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::process::{Command, ExitCode, Stdio};
+use std::process::ExitCode;
 
 use anyhow::{Context, Result, anyhow, bail};
 use serde::Deserialize;
@@ -15,45 +16,39 @@ use serde_json::{Map, Value, json};
 use self::channel::{Channel, invalid};
 use self::operations::Faults;
 use super::selection::Selection;
+use super::sudo;
 use crate::cluster::answer_query;
 use crate::cluster::protocol::{Request, nanos};
-use crate::error::Usage;
+use crate::error::{Missing, Usage, is_of};
 use crate::inject::NetnsTarget;
-use crate::linux::machine::{Capability, Rights};
 use crate::linux::timer;
 
 pub(super) fn run(selection: &Selection) -> Result<ExitCode> {
-    if selection.places.is_empty() {
-        become_root()?;
-    }
+    // Without sudo the session continues, because some requests need no privileges.
+    let sudo_denial = if selection.places.is_empty() && sudo::is_needed()? { Some(restart_as_root()?) } else { None };
     let home = selection.targets()?.into_single("a session")?;
     let mut session = Session { home, faults: Faults::default(), channel: Channel::open()? };
     while let Some(request) = session.channel.receive(None) {
         // A panic must not end the faults of earlier requests.
         let result = catch_unwind(AssertUnwindSafe(|| session.handle(request?)));
-        if !session
-            .channel
-            .reply(result.unwrap_or_else(|_| Err(anyhow!("internal error: please report this request"))))?
-        {
+        let result = result.unwrap_or_else(|_| Err(anyhow!("internal error: please report this request")));
+        let result = result.map_err(|error| match &sudo_denial {
+            Some(denial) if is_of::<Missing>(&error) => Missing(format!("{error:#}; {denial}")).into(),
+            _ => error,
+        });
+        if !session.channel.reply(result)? {
             break;
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Restarts the session with sudo, if the user may run exactly `sudo playdead session`.
-fn become_root() -> Result<()> {
-    if Rights::read()?.has(Capability::NetAdmin) {
-        return Ok(());
+/// Replaces this process with a root session. Returns only if that fails, with sudo's refusal.
+fn restart_as_root() -> Result<Missing> {
+    match sudo::session() {
+        Ok(mut session) => Err(session.exec()).context("cannot run sudo"),
+        Err(denial) => Ok(denial),
     }
-    let session = ["playdead", "session"];
-    let mut query = Command::new("sudo");
-    query.args(["-n", "-l"]).args(session).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    if !query.status().is_ok_and(|status| status.success()) {
-        // Some requests need no privileges, and the others report what is missing.
-        return Ok(());
-    }
-    Err(Command::new("sudo").arg("-n").args(session).exec()).context("cannot run sudo")
 }
 
 struct Session {
@@ -78,6 +73,10 @@ impl Session {
                 let reply = self.faults.run(operation, target);
                 self.faults.sockets.close_unused();
                 reply?
+            }
+            Request::Hold {} => {
+                let request = serde_json::from_value(request.into()).map_err(|error| invalid(&error))?;
+                json!(hold::hold(request, &mut self.channel)?)
             }
             Request::Hello { name } => {
                 self.home.label = name;

@@ -5,6 +5,7 @@
 
 mod agent;
 mod check;
+mod export;
 mod health;
 mod node;
 mod peers;
@@ -18,6 +19,7 @@ pub(crate) mod protocol;
 
 pub(crate) use agent::{check_from_agent, wait_for_lab};
 pub(crate) use check::{Check, Live, Question, Quorum, TlsFiles};
+pub(crate) use export::ExportedCluster;
 pub(crate) use health::{HEALTH_TIMEOUT, Observer, Role, Snapshot, answer_query, check_health, poll_health};
 pub(crate) use node::{Commands, Location, Node};
 pub(crate) use peers::{resolve_peer, socket_addresses, suggest_nodes};

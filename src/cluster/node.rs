@@ -78,12 +78,14 @@ pub(crate) struct Commands {
 }
 
 /// How a node's network namespace is found.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub(crate) enum Location {
     Local(Selector),
     /// A lab node, as `NODE` or `LAB/NODE`.
     Lab(String),
-    /// The namespace in which a remote session starts.
+    /// The namespace in which a remote session starts. A session must never accept this command from its caller.
+    #[serde(skip)]
     Via(Via),
 }
 
@@ -197,7 +199,7 @@ impl Node {
         if access.tls.is_none() {
             access.tls = self.open_files(|| self.tls_files.read())??;
         }
-        access.credentials = self.check.as_ref().and_then(|check| check.driver().credentials_from_env());
+        access.credentials = access.credentials.or_else(|| self.check.as_ref()?.driver().credentials_from_env());
         Ok(access)
     }
 }

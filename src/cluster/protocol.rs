@@ -5,9 +5,11 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use anyhow::{Error, Result};
 use serde::{Deserialize, Serialize};
 
 use super::node::Node;
+use crate::error::{Missing, Usage, exit_code};
 use crate::fault::shares::NodeFacts;
 use crate::fault::{Fault, FaultRequest, Name, PartitionExtent};
 use crate::inject::{Closed, Packets};
@@ -29,6 +31,8 @@ pub(crate) enum Request {
     Count { name: Name, heal: bool },
     /// Returns the view of a member from its own namespace.
     Health(HealthQuery),
+    /// Holds a fault for an unprivileged playdead on the same host. The command line defines the fields.
+    Hold {},
     /// One of the other requests in docs/session.md.
     #[serde(other)]
     Public,
@@ -107,12 +111,30 @@ pub(crate) struct Committed {
     pub(crate) replaced: Vec<(Name, Packets)>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(crate) enum Reply<T> {
     // Must come first: if `T` is an `Option`, a reply without `ok` would also match `Done`.
     Failed { error: String, code: u8 },
     Done { ok: T },
+}
+
+impl<T> Reply<T> {
+    pub(crate) fn new(result: Result<T>) -> Self {
+        match result {
+            Ok(ok) => Self::Done { ok },
+            Err(error) => Self::Failed { error: format!("{error:#}"), code: exit_code(&error) },
+        }
+    }
+
+    pub(crate) fn into_result(self) -> Result<T> {
+        match self {
+            Self::Done { ok } => Ok(ok),
+            Self::Failed { error, code: 2 } => Err(Usage(error).into()),
+            Self::Failed { error, code: 4 } => Err(Missing(error).into()),
+            Self::Failed { error, .. } => Err(Error::msg(error)),
+        }
+    }
 }
 
 /// A time of the monotonic clock as it is sent.

@@ -12,7 +12,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::node::{Location, Node};
 use super::protocol::{Hello, PROTOCOL, Reply, Request};
-use crate::error::{Missing, Usage, last_line};
+use crate::error::{Missing, last_line};
 use crate::inject::Selector;
 use crate::linux::child::{kill_group, poll_until, spawn_for_life, wait};
 use crate::linux::privilege::in_own_session;
@@ -91,12 +91,8 @@ impl RemoteSession {
             };
             self.unanswered -= 1;
         }
-        match serde_json::from_slice(&line).context("invalid reply from the session")? {
-            Reply::Done { ok } => Ok(Some(ok)),
-            Reply::Failed { error, code: 2 } => Err(Usage(error).into()),
-            Reply::Failed { error, code: 4 } => Err(Missing(error).into()),
-            Reply::Failed { error, .. } => Err(Error::msg(error)),
-        }
+        let reply: Reply<T> = serde_json::from_slice(&line).context("invalid reply from the session")?;
+        reply.into_result().map(Some)
     }
 
     /// Whether the last request timed out or the session has ended.

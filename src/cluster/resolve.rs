@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Error, Result, bail};
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use super::check::Access;
 use super::node::{Location, Node, by_name};
@@ -23,10 +24,12 @@ use crate::linux::thread::at_once;
 pub(crate) struct Cluster {
     nodes: Vec<Node>,
     caches: Vec<Mutex<Cache>>,
-    other_names: OtherNames,
+    pub(super) other_names: OtherNames,
 }
 
 /// What a node name means that is not in the cluster.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub(crate) enum OtherNames {
     Rejected,
     /// A node of this lab, or of the default lab. This includes its switch and router.

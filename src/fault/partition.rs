@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 use super::kind::Proto;
 
 /// Groups of machines that hear each other. Two machines of different groups do not, unless they have a group in
@@ -14,7 +16,8 @@ pub struct Partition {
 }
 
 /// How the members of a cluster are split.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 #[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
 pub enum Split {
     /// The smallest majority against the rest (3 or more members).

@@ -3,11 +3,7 @@
 /// Returns "on this host" for the label `here`, and "in LABEL" for any other.
 #[must_use]
 pub fn in_place(label: &str) -> String {
-    if label == "here" {
-        "on this host".to_owned()
-    } else {
-        format!("in {label}")
-    }
+    if label == "here" { "on this host".to_owned() } else { format!("in {label}") }
 }
 
 #[cfg(test)]

@@ -52,7 +52,8 @@ pub struct FaultRequest {
 }
 
 /// Permissions for what playdead refuses by default.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Overrides {
     /// Replace faults that have the same name or overlap.
     pub replace: bool,
@@ -165,7 +166,8 @@ pub fn same_family(one: IpNet, other: IpNet) -> bool {
 }
 
 /// A partition of the nodes of a cluster.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct PartitionRequest {
     /// How nodes are assigned to groups.
     pub sides: Sides,
@@ -190,7 +192,8 @@ impl PartitionRequest {
 }
 
 /// How the nodes are split.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum Sides {
     /// Explicit groups of node names.
     Groups(Vec<Vec<String>>),

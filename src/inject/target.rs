@@ -7,6 +7,7 @@ use std::path::Path;
 
 use anyhow::{Error, Result};
 use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
 
 use super::processes;
 use crate::error::Usage;
@@ -15,7 +16,8 @@ use crate::linux::netns::NetNs;
 use crate::linux::{cgroup, container, is_out_of_resources, pod, process, resolve};
 
 /// Selects a network namespace of this host. After a restart, the same selector can lead to another namespace.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub(crate) enum Selector {
     /// The namespace of the calling thread.
     Here,

@@ -1,13 +1,15 @@
 //! Containers, known by their engine's own command.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::OnceLock;
 
 use anyhow::{Context, Error, Result, anyhow, bail};
 use nix::unistd::{User, geteuid};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::netns::NetNs;
@@ -17,6 +19,25 @@ use crate::error::{Missing, NotRunning, last_line};
 
 /// Variables that make an engine's command ask an engine on another machine.
 const REMOTE_ENGINE: [&str; 4] = ["DOCKER_HOST", "DOCKER_CONTEXT", "CONTAINER_HOST", "CONTAINER_CONNECTION"];
+
+static ONLY_USER: OnceLock<(User, EngineEnvironment)> = OnceLock::new();
+
+/// The variables that select a container engine. sudo removes them.
+#[derive(Serialize, Deserialize)]
+pub struct EngineEnvironment(BTreeMap<String, String>);
+
+impl EngineEnvironment {
+    /// Reads them from the environment of this process.
+    pub fn current() -> Self {
+        Self(REMOTE_ENGINE.into_iter().filter_map(|key| Some((key.to_owned(), std::env::var(key).ok()?))).collect())
+    }
+}
+
+/// From now on, `docker` and `podman` run as this user, who may control PATH. Only the first call has an effect.
+pub fn query_only_as(user: User, mut environment: EngineEnvironment) {
+    environment.0.retain(|key, _| REMOTE_ENGINE.contains(&key.as_str()));
+    let _ = ONLY_USER.set((user, environment));
+}
 
 /// The network namespace of a running Docker or Podman container, by its name or id. Root by sudo also finds those of
 /// the user who called sudo: a rootless engine knows its own user's containers only, and root's knows none of them.
@@ -29,6 +50,7 @@ pub fn namespace(name: &str) -> Result<NetNs> {
     found.ask_engines(None, name)?;
     if found.running.is_empty()
         && !found.is_stopped
+        && ONLY_USER.get().is_none()
         && let Some(user) = sudo_user()?
     {
         found.ask_engines(Some(&user), name)?;
@@ -212,7 +234,11 @@ fn none_found(name: &str, found: &Found) -> Error {
     if let Err(error) = no_engine(&format!("container {name:?}"), !reasons.is_empty(), reasons) {
         return error;
     }
-    let hint = if geteuid().is_root() { "; other users' rootless containers are not visible to root" } else { "" };
+    let hint = if geteuid().is_root() && ONLY_USER.get().is_none() {
+        "; other users' rootless containers are not visible to root"
+    } else {
+        ""
+    };
     let text = format!("no running container named {name:?} ({reasons}{hint})");
     if found.is_uncertain { anyhow!(text) } else { NotRunning::not_found(text).into() }
 }
@@ -240,7 +266,11 @@ fn engine(program: &str, user: Option<&User>) -> Command {
     command.stdin(Stdio::null());
     // What it says is read in one case (`permission denied`).
     command.env("LC_ALL", "C");
-    if let Some(user) = user {
+    let only_user = ONLY_USER.get().map(|(user, environment)| {
+        command.envs(&environment.0);
+        user
+    });
+    if let Some(user) = only_user.or(user) {
         // The user may not be allowed to be where root is.
         Privilege::Dropped(Some(user.clone())).apply(command.current_dir("/"));
         command.env("XDG_RUNTIME_DIR", format!("/run/user/{}", user.uid));

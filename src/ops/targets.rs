@@ -1,6 +1,7 @@
 //! Where an operation acts.
 
 use anyhow::{Result, bail};
+use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Cluster, Node};
 use crate::error::Usage;
@@ -8,13 +9,18 @@ use crate::inject::{NetnsTarget, Selector, Survey, deduplicate, everywhere};
 use crate::lab;
 
 /// A namespace as the user named it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub(crate) enum Place {
     Namespace(Selector),
     Node(String),
 }
 
 impl Place {
+    pub(crate) fn is_remote(&self, cluster: &Cluster) -> bool {
+        matches!(self, Self::Node(name) if cluster.node(name).is_ok_and(|node| node.via().is_some()))
+    }
+
     /// Fails for a node on another host.
     pub(crate) fn open(&self, cluster: &Cluster) -> Result<NetnsTarget> {
         match self {
@@ -43,7 +49,7 @@ impl Targets {
                 "remote nodes can be combined only with --node; add the other targets to the nodes file".into()
             )),
         };
-        if places.iter().any(|place| node(place).is_ok_and(|node| node.via().is_some())) {
+        if places.iter().any(|place| place.is_remote(cluster)) {
             return places.iter().map(node).collect::<Result<_>>().map(Self::Remote);
         }
         if places.is_empty() {

@@ -12,5 +12,6 @@ mod restart;
 mod scenario;
 mod shipped;
 mod storm;
+mod through_sudo;
 mod tls;
 mod victims;

@@ -31,6 +31,7 @@ mod session;
 mod several;
 mod silence;
 mod staged;
+mod through_sudo;
 mod translated;
 mod undone;
 mod verdicts;

@@ -317,6 +317,11 @@ fn a_rootless_container_is_its_users_and_what_is_missing_is_told() {
     let done = as_user(&format!("podman unshare {}", fault("mine")));
     assert!(done.status.success(), "{done:?}");
 
+    machine.done(&format!("echo 'user ALL=(root) NOPASSWD: {playdead} session' >/etc/sudoers"));
+    let status = format!("podman unshare {playdead} status --container mine");
+    let through_sudo = as_user(&format!("{playdead} dead-host 192.0.2.2 --container mine -- {status}"));
+    assert!(String::from_utf8_lossy(&through_sudo.stdout).contains("192.0.2.2"), "{through_sudo:?}");
+
     machine.refuses("--container mine status", 1, &["\"mine\"", "rootless"]);
     let uid = machine.done("id -u user");
     let by_sudo = |line: &str| {

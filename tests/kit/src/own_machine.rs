@@ -54,3 +54,9 @@ pub fn run(user: bool, script: &str) {
 pub fn run_cluster(script: &str) {
     run(false, &[include_str!("cluster.sh"), script].concat());
 }
+
+/// Like [`run_cluster`], with the unprivileged user of `sudo.sh`.
+#[track_caller]
+pub fn run_with_sudo(script: &str) {
+    run_cluster(&[include_str!("sudo.sh"), script].concat());
+}

@@ -1,0 +1,153 @@
+//! Lets `sudo playdead session` hold a fault, so that COMMAND can run in the caller's own environment.
+
+use std::io::{self, BufRead, BufReader, Write};
+use std::process::{Child, ChildStdout, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
+
+use anyhow::{Context, Error, Result, anyhow};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::injection::{Announcement, Ending, Injection, Subject};
+use crate::cli::hold::Signals;
+use crate::cli::sudo;
+use crate::cluster::protocol::Reply;
+use crate::cluster::{Cluster, ExportedCluster, Role};
+use crate::fault::{Host, Sides};
+use crate::linux::container::EngineEnvironment;
+use crate::linux::thread::start;
+
+/// The session request that injects the fault. The reply is an [`Announcement`].
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "do", rename = "hold")]
+pub(crate) struct HoldRequest {
+    pub(crate) injection: Injection,
+    pub(crate) cluster: ExportedCluster,
+    pub(crate) engines: EngineEnvironment,
+    pub(crate) verbose: bool,
+}
+
+/// The second and last request. The reply is an [`Ending`], which the session also sends if a signal ends it.
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "do", rename_all = "kebab-case")]
+pub(crate) enum ReleaseRequest {
+    Release,
+    RollBack { cause: String },
+}
+
+impl HoldRequest {
+    /// Does what a session must not do: logs in to peers on other hosts, and reads certificates.
+    fn new(mut injection: Injection, cluster: &Cluster) -> Result<Self> {
+        let mut exported = ExportedCluster::new(cluster);
+        match &mut injection.subject {
+            Subject::Fault { request, .. } => {
+                let is_remote = |name: &str| cluster.node(name).is_ok_and(|node| node.via().is_some());
+                let mut remote: Vec<_> = request.peers.clone();
+                remote.retain(|peer| matches!(&peer.host, Host::Name(name) if is_remote(name)));
+                let resolved = cluster.substitute_nodes(&remote, &[])?;
+                for (peer, resolved) in request.peers.iter_mut().filter(|peer| remote.contains(peer)).zip(resolved) {
+                    *peer = resolved;
+                }
+            }
+            Subject::Partition(request) if needs_health_check(&request.sides) => exported.load_access()?,
+            Subject::Partition(_) => {}
+        }
+        let verbose = log::log_enabled!(log::Level::Debug);
+        Ok(Self { injection, cluster: exported, engines: EngineEnvironment::current(), verbose })
+    }
+}
+
+fn needs_health_check(sides: &Sides) -> bool {
+    match sides {
+        Sides::Groups(_) => false,
+        Sides::Isolate(name) => Role::parse(name).is_some(),
+        Sides::Split(_) => true,
+    }
+}
+
+/// A fault that a root session holds for this process. It ends when either process does.
+pub(super) struct Delegated {
+    session: RootSession,
+    is_released: Arc<AtomicBool>,
+    ending: JoinHandle<Result<Ending>>,
+}
+
+impl Delegated {
+    pub(super) fn inject(injection: Injection, cluster: &Cluster) -> Result<(Self, Announcement, Signals)> {
+        let request = HoldRequest::new(injection, cluster)?;
+        let (mut session, mut replies) = RootSession::start()?;
+        session.send(&request)?;
+        let announcement = receive(&mut replies)?;
+
+        let (signals, is_released) = (Signals::catch()?, Arc::new(AtomicBool::new(false)));
+        let is_expected = Arc::clone(&is_released);
+        let ending = start(move || {
+            let ending = receive(&mut replies);
+            // `playdead heal` signals the session. COMMAND must be stopped as if this process had received that signal.
+            if !is_expected.load(Ordering::SeqCst) {
+                kill(Pid::this(), Signal::SIGTERM)?;
+            }
+            ending
+        })?;
+        Ok((Self { session, is_released, ending }, announcement, signals))
+    }
+
+    pub(super) fn heal(self) -> Result<Ending> {
+        self.release(&ReleaseRequest::Release)
+    }
+
+    pub(super) fn roll_back(self, cause: Error) -> Error {
+        self.release(&ReleaseRequest::RollBack { cause: format!("{cause:#}") }).err().unwrap_or(cause)
+    }
+
+    fn release(mut self, request: &ReleaseRequest) -> Result<Ending> {
+        self.is_released.store(true, Ordering::SeqCst);
+        // If the session has exited, the reader reports why.
+        let _ = self.session.send(request);
+        self.ending.join().map_err(|_| anyhow!("internal error: the session reader panicked"))?
+    }
+}
+
+struct RootSession(Child);
+
+impl RootSession {
+    fn start() -> Result<(Self, BufReader<ChildStdout>)> {
+        let mut command = sudo::session_with_prompt().context("writing nftables rules needs root")?;
+        // If any stream were the terminal, sudo could change its modes while COMMAND uses it.
+        sudo::in_background(&mut command).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut session = Self(command.spawn().context("cannot run sudo")?);
+        let (stdout, stderr) = session.0.stdout.take().zip(session.0.stderr.take()).context("sudo has no pipes")?;
+        start(move || relay_to_stderr(stderr))?;
+        Ok((session, BufReader::new(stdout)))
+    }
+
+    fn send(&mut self, request: &impl Serialize) -> Result<()> {
+        let line = serde_json::to_string(request)? + "\n";
+        let stdin = self.0.stdin.as_mut().context("sudo has no pipes")?;
+        stdin.write_all(line.as_bytes()).context("cannot write to `sudo playdead session`")
+    }
+}
+
+impl Drop for RootSession {
+    /// `wait` closes the session's stdin, which ends it.
+    fn drop(&mut self) {
+        let _ = self.0.wait();
+    }
+}
+
+fn relay_to_stderr(pipe: impl io::Read) {
+    for line in BufReader::new(pipe).lines().map_while(Result::ok) {
+        let _ = writeln!(io::stderr(), "{line}");
+    }
+}
+
+fn receive<T: DeserializeOwned>(replies: &mut impl BufRead) -> Result<T> {
+    // PAM modules may print to stdout before the session starts.
+    let line = replies.lines().map_while(Result::ok).find(|line| line.starts_with('{'));
+    let line = line.context("`sudo playdead session` exited unexpectedly, which ended the fault")?;
+    serde_json::from_str::<Reply<T>>(&line).context("invalid reply from `sudo playdead session`")?.into_result()
+}

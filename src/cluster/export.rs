@@ -1,0 +1,57 @@
+//! Passes the nodes of this host from an unprivileged playdead to its root session.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use serde::{Deserialize, Serialize};
+
+use super::check::Check;
+use super::node::{Location, Node};
+use super::resolve::{Cluster, OtherNames};
+
+/// A cluster without remote nodes, node commands, and paths of files to read.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub(crate) struct ExportedCluster {
+    nodes: Vec<ExportedNode>,
+    other_names: OtherNames,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ExportedNode {
+    node: Node,
+    location: Option<Location>,
+    voter: Option<bool>,
+    /// Used only in messages.
+    file: Option<PathBuf>,
+}
+
+impl ExportedCluster {
+    pub(crate) fn new(cluster: &Cluster) -> Self {
+        let local = cluster.nodes().iter().filter(|node| node.via().is_none()).map(|node| ExportedNode {
+            node: node.clone(),
+            location: node.location.clone(),
+            voter: node.voter,
+            file: node.file.clone(),
+        });
+        Self { nodes: local.collect(), other_names: cluster.other_names.clone() }
+    }
+
+    /// Adds the certificates and credentials that health checks need.
+    pub(crate) fn load_access(&mut self) -> Result<()> {
+        for ExportedNode { node, .. } in &mut self.nodes {
+            node.access = node.load_access()?;
+        }
+        Ok(())
+    }
+
+    /// A check command would run as root, so it becomes a TCP check. Neither kind reports leaders or voters.
+    pub(crate) fn import(self) -> Cluster {
+        let nodes = self.nodes.into_iter().map(|ExportedNode { node, location, voter, file }| {
+            let check = if node.check_command().is_some() { Some(Check::Tcp) } else { node.check };
+            Node { location, check, voter, file, ..node }
+        });
+        Cluster::new(nodes.collect(), self.other_names)
+    }
+}

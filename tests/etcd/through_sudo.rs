@@ -1,0 +1,43 @@
+//! `playdead ... -- COMMAND` without a sudo prefix, on a real etcd.
+
+use testkit::own_machine::run_with_sudo;
+
+#[test]
+fn leader_is_found_with_the_callers_certificate() {
+    run_with_sudo(
+        r#"hosts 3; nodes 3 'check = "etcd", cacert = "etcd.crt"'
+        openssl req -x509 -newkey rsa:2048 -nodes -keyout etcd.key -out etcd.crt -subj /CN=etcd \
+            -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:10.0.0.1,IP:10.0.0.2,IP:10.0.0.3 2>openssl.log
+        for i in 1 2 3; do
+            start_etcd $i 3 --cert-file etcd.crt --key-file etcd.key \
+                --listen-client-urls https://0.0.0.0:2379 --advertise-client-urls https://10.0.0.$i:2379
+        done
+        becomes 'n1:yes/yes n2:yes/yes n3:yes/yes leader:n'
+        as_tester playdead partition --isolate leader --nodes nodes.toml --json --require-hits -- \
+            sh -c 'until [ -e done ]; do sleep 0.05; done' 2>report &
+        eventually grep -q groups report
+        becomes "$(head -1 report | jq -r '.groups[0][0]'):yes/no"
+        touch done
+        wait $!
+
+        ends 4 as_tester playdead dead-host etcd://10.0.0.1:2379 --cacert etcd.crt -- true
+        says certificates 'use sudo'
+        chmod 600 etcd.crt
+        ends 1 as_tester playdead partition --isolate leader --nodes nodes.toml -- true
+        says etcd.crt 'Permission denied'
+        has_no_rules"#,
+    );
+}
+
+#[test]
+fn lab_nodes_are_peers_and_targets() {
+    run_with_sudo(
+        r#"ends 0 playdead lab up --etcd 3
+        ends 0 as_tester playdead --json dead-host etcd1 --node agent -- true
+        says '"place":"lab-agent"' 10.77.0.11
+        ends 0 as_tester playdead --json partition etcd1 etcd2,etcd3 -- true
+        says '"place":"lab-etcd1"' '"place":"lab-etcd3"'
+        has_no_rules
+        ends 0 playdead lab down --purge"#,
+    );
+}

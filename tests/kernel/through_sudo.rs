@@ -1,0 +1,158 @@
+//! `playdead ... -- COMMAND` without a sudo prefix, against the real sudo.
+
+use testkit::own_machine::run_with_sudo;
+
+#[test]
+fn command_keeps_the_callers_environment_streams_and_exit_code() {
+    run_with_sudo(
+        r#"hosts 1
+        export VIRTUAL_ENV=/run/venv LD_LIBRARY_PATH=/run/lib PATH=/run/venv/bin:$PATH
+        umask 027
+        show='env | sort; id; pwd; umask; ulimit -n; ls /proc/self/fd; grep -E "^(Cap|NoNew|SigBlk)" /proc/self/status; cat'
+        as_tester sh -c "$show" <<<input >direct
+        as_tester playdead dead-host 10.0.0.1 -- sh -c "$show" <<<input >wrapped
+        diff direct wrapped
+        ends 42 as_tester playdead dead-host 10.0.0.1 -- sh -c 'exit 42'
+        ends 127 as_tester playdead dead-host 10.0.0.1 -- ./no-such-program
+        ends 3 as_tester playdead dead-host 10.0.0.1 --require-hits -- true
+        ends 0 as_tester playdead dead-host 10.0.0.1 --require-hits -- \
+            playdead probe 10.0.0.1:80 --only connect --timeout 200ms --expect dead-host
+        has_no_rules"#,
+    );
+}
+
+#[test]
+fn output_and_exit_code_equal_those_of_root() {
+    run_with_sudo(
+        r#"hosts 3; nodes 3 'check = { command = "true" }, client-port = 80'
+        echo 'nodes.far = { via = "false", addresses = ["10.0.0.9"] }' | cat nodes.toml - >mixed.toml
+        stable() { jq -RS 'fromjson? // "text" | objects | del(.. | objects | .since, .took_ms, .spread_ms, .start_monotonic_ms,
+            .edges, .late_ms, .timer_ms, .drift_ms, .places)' <<<"$said"; }
+        while read -r fault; do
+            ends 0 playdead --json $fault -- true
+            stable >root.json
+            grep -q '"name"' root.json
+            ends 0 as_tester playdead --json $fault -- true
+            stable | diff root.json -
+        done <<END
+dead-process 10.0.0.1:80 --open-connections reset --connects-to 81 --netns n2 --netns n3
+lossy 10.0.0.0/24 --percent 2.5 --per-connection --seed 7 --with 10.0.0.254 --direction to --pid 1
+hung-process n1:80 --backlog 3 --nodes nodes.toml
+unreachable n1 far:80 --code net --proto tcp --nodes mixed.toml --node n2
+dead-host 10.0.0.1 --up 1m --down 1m --jitter 10 --seed 3
+partition n1 n2,n3 --one-way --nodes nodes.toml
+partition --split majority --seed 5 --nodes nodes.toml
+END
+        ends 1 as_tester playdead dead-host 10.0.0.1 --netns typo -- touch ran
+        ends 2 as_tester playdead partition n1 typo --nodes nodes.toml -- touch ran
+        for option in --privileged --user=nobody --netns=/run/netns/n1; do
+            ends 4 as_tester playdead dead-host 10.0.0.1 $option -- touch ran
+            says 'use sudo'
+        done
+        [ ! -e ran ]
+        has_no_rules"#,
+    );
+}
+
+#[test]
+fn early_end_stops_the_command_and_never_passes() {
+    run_with_sudo(
+        r#"hosts 1
+        start() {
+            rm -f ready
+            as_tester playdead dead-host 10.0.0.1 "$@" -- \
+                bash -c 'trap "exit 0" TERM; echo >/dev/udp/10.0.0.1/9; touch ready; while sleep 0.05; do :; done' &
+            eventually test -e ready
+        }
+        exits_with() { local code=0; wait $! || code=$?; [ $code = $1 ]; eventually has_no_rules; }
+        start --require-hits; playdead heal; exits_with 3
+        start --require-hits; kill -TERM $!; exits_with 3
+        start; kill -KILL $(pgrep -u root -x playdead); exits_with 1
+        start; kill -KILL $!; exits_with 137
+        start --up 1m --down 1m; kill -KILL $!; exits_with 137"#,
+    );
+}
+
+#[test]
+fn then_command_runs_as_the_caller_and_its_failure_heals() {
+    run_with_sudo(
+        r#"hosts 1
+        ends 1 as_tester playdead hush 10.0.0.1:80 --then 'id -un >user; exit 9' -- touch ran
+        says 'exit code 9'
+        [ "$(cat user)" = tester ]
+        [ ! -e ran ]
+        has_no_rules"#,
+    );
+}
+
+#[test]
+fn denial_prints_a_sudoers_line_that_works() {
+    run_with_sudo(
+        r#"hosts 1
+        program='/run/my tools,v=1/playdead'
+        install -D "$PLAYDEAD" "$program"
+        # `sudo -n -l` would report success for this policy.
+        sudoers 'tester ALL=(ALL) ALL' 'tester ALL=(root) NOPASSWD: /usr/bin/true'
+        ends 4 as_tester "$program" dead-host 10.0.0.1 -- touch ran
+        [ ! -e ran ]
+        rule="tester ALL${said##*tester ALL}"
+        request='{"do": "inject", "kind": "dead-host", "peers": ["10.0.0.1"]}'
+        as_tester "$program" session <<<"$request" | jq -en --arg rule "$rule" 'input | .code == 4 and (.error | endswith($rule))'
+        sudoers "$rule"
+        ends 0 as_tester "$program" dead-host 10.0.0.1 -- true
+        as_tester "$program" session <<<"$request" | jq -en input.ok
+
+        # A rule for the installed playdead also serves a copy elsewhere.
+        sudoers 'Defaults secure_path=/run/bin' 'tester ALL=(root) NOPASSWD: /run/bin/playdead session'
+        ends 0 as_tester "$program" dead-host 10.0.0.1 -- true"#,
+    );
+}
+
+#[test]
+fn terminal_serves_the_password_prompt_and_then_the_command() {
+    run_with_sudo(
+        r#"hosts 1
+        usermod --password "$(openssl passwd -6 secret)" tester
+        sudoers 'tester ALL=(ALL) ALL'
+        echo 'echo ready; read -r line; echo "got $line"; exec sleep infinity' >client
+        type_after() { eventually grep -q "$1" screen; printf "$2"; }
+        ends 130 script -qefc 'exec as_tester playdead dead-host 10.0.0.1 -- sh client' screen < <(
+            type_after 'password for tester' 'secret\n'
+            type_after ready 'hello\n'
+            type_after 'got hello' '\003'
+        )
+        has_no_rules"#,
+    );
+}
+
+#[test]
+fn session_runs_nothing_as_root_for_its_caller() {
+    run_with_sudo(
+        r#"hosts 2
+        # This policy has no secure_path, so the caller chooses which docker is found.
+        printf '#!/bin/sh\necho "$(id -un) $DOCKER_HOST" >>/run/work/engines\n' >/run/bin/docker
+        chmod 755 /run/bin/docker
+        ln -s docker /run/bin/podman
+        DOCKER_HOST=unix:///run/mine ends 1 as_tester playdead dead-host 10.0.0.1 --container db -- true
+        [ "$(sort -u engines)" = 'tester unix:///run/mine' ]
+
+        # The etcd member makes --split check the health of all members.
+        hold() {
+            jq -cn --argjson location "$1" '{do: "hold", engines: {}, verbose: false,
+                injection: {json: false, subject: {partition: {sides: {split: "halves"}, seed: 1, "one-way": false,
+                    lifetime: null, overrides: {replace: false, "allow-lockout": false, "allow-host-network": false}}}},
+                cluster: {"other-names": "rejected", nodes: [
+                    {location: {local: {netns: "n1"}}, node: {name: "a", addresses: [], client_port: 80, check: "etcd"}},
+                    {location: $location,
+                     node: {name: "b", addresses: [], client_port: 80, check: {command: "touch /run/work/ran"}}}]}}' |
+                as_tester playdead session
+        }
+        spawn 2 web python3 -m http.server 80
+        eventually bash -c ': </dev/tcp/10.0.0.2/80'
+        hold '{"local": {"netns": "n2"}}' | jq -es 'length == 2 and all(.ok)'
+        hold '{"via": {"words": ["touch", "/run/work/ran"], "directory": "/run/work"}}' | jq -en 'input.code == 2'
+        hold '{"local": {"netns": "/root/secret"}}' | jq -en 'input.code == 4'
+        [ ! -e ran ]
+        has_no_rules"#,
+    );
+}

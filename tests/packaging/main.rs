@@ -1,0 +1,5 @@
+//! Packaging checks that need no release build. `scripts/package-test` tests the finished packages.
+
+mod cargo;
+mod files;
+mod scratch;

@@ -9,6 +9,7 @@ mod inside;
 mod many;
 mod one;
 mod peers;
+mod picture;
 mod places;
 mod process;
 mod reaction;
@@ -25,7 +26,7 @@ use report::Row;
 /// How much is done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Extent {
-    /// All, for the table in docs/bench.md.
+    /// All rounds and sizes.
     Full,
     /// Fewer rounds and no more than 10,000 peers and 30 namespaces.
     Quick,
@@ -73,7 +74,7 @@ fn main() -> Result<()> {
         std::fs::write(&file, report::markdown(&rows)).with_context(|| format!("cannot write {}", file.display()))?;
     }
     if let Some(file) = std::env::var_os("PLAYDEAD_BENCH_SVG").map(PathBuf::from) {
-        svg::save(&file, &report::picture(&rows)).with_context(|| format!("cannot write {}", file.display()))?;
+        svg::save(&file, &picture::draw(&rows)?).with_context(|| format!("cannot write {}", file.display()))?;
     }
     Ok(())
 }

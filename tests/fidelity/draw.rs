@@ -1,41 +1,50 @@
-//! The matrix as a picture that can be read on paper: colour says the same as the numbers.
+//! Draws the fidelity matrix as an SVG picture.
 
 use svg::Document;
 use svg::node::element::{Group, Rectangle, Text};
 
+use crate::failures::Failure;
 use crate::places::{Family, Location, NetnsFacts};
 use crate::report::{Found, Tally, columns, rows};
 
 const MARGIN: usize = 16;
-const LABELS: usize = 400;
-const HEAD: usize = 108;
-const CELL: (usize, usize) = (46, 28);
-/// Between two locations.
+/// Width of the row labels.
+const LABELS: usize = 410;
+/// Top of the first row.
+const HEAD: usize = 176;
+const CELL: (usize, usize) = (40, 40);
+/// Space between two peer locations.
 const GAP: usize = 12;
 
-/// Fill, and what it stands for.
-const EQUAL: (&str, &str) = ("#a6d8a8", "equal in every probe");
-const NAMED: (&str, &str) = ("#ffe08a", "differs, by a name in docs/fidelity.md");
-const WRONG: (&str, &str) = ("#ef8a80", "differs");
-const NEVER: (&str, &str) = ("#ffffff", "? never run");
-const NONE: (&str, &str) = ("#e4e4e4", "there is no such failure");
+/// Cell colors and their legend entries.
+const EQUAL: (&str, &str) = ("#a6d8a8", "all probes identical");
+const NAMED: (&str, &str) = ("#ffe08a", "known difference (docs/fidelity.md)");
+const WRONG: (&str, &str) = ("#ef8a80", "unexpected difference");
+const NEVER: (&str, &str) = ("#ffffff", "not run");
+const NONE: (&str, &str) = ("#e4e4e4", "not applicable or not tested");
 
-/// Draws what was found.
+const TITLE: &str = "Can a client tell a playdead fault from the real failure?";
+const METHOD: &str = "Each failure is caused once for real and once with playdead. A client runs the same probes \
+                      against both: TCP connect, open connections, UDP, ping, an etcd watch.";
+const KEY: &str = "Each cell shows identical probes / all probes. Identical means the same result or error, the same \
+                   packets, and the same timing within the test's tolerance.";
+
 pub(crate) fn picture(found: &Found) -> Document {
-    let columns = columns();
-    let (width, height) = (x_of(&columns, columns.len()) + MARGIN, HEAD + rows().len() * CELL.1 + 84);
+    let (columns, below) = (columns(), HEAD + rows().len() * CELL.1);
+    let (width, height) = (x_of(&columns, columns.len()) + MARGIN, below + 76);
     let mut document = Document::new()
         .set("viewBox", (0, 0, width, height))
         .set("font-family", "sans-serif")
         .set("font-size", 13)
         .add(rectangle((0, 0), (width, height), "#ffffff", "none"))
-        .add(text((MARGIN, 30), "start", "Simulated beside real: probes equal, of how many").set("font-size", 18))
+        .add(text((MARGIN, 32), "start", TITLE).set("font-size", 21).set("font-weight", "bold"))
+        .add(text((MARGIN, 58), "start", METHOD))
+        .add(text((MARGIN, 77), "start", KEY))
         .add(heads(&columns));
-    for (number, (name, what)) in rows().into_iter().enumerate() {
-        document = document.add(row(found, &columns, HEAD + number * CELL.1, name, what));
+    for (number, failure) in rows().into_iter().enumerate() {
+        document = document.add(row(found, &columns, HEAD + number * CELL.1, failure));
     }
-    let below = HEAD + rows().len() * CELL.1;
-    document.add(legend(below + 14)).add(text((MARGIN, below + 64), "start", &found.summary()))
+    document.add(legend(below + 14)).add(text((MARGIN, below + 60), "start", &found.summary()))
 }
 
 type Column = (Location, NetnsFacts, Family);
@@ -45,30 +54,79 @@ fn x_of(columns: &[Column], number: usize) -> usize {
     MARGIN + LABELS + number * CELL.0 + gaps * GAP
 }
 
-/// Location, vantage and family above each other, each over what it spans.
 fn heads(columns: &[Column]) -> Group {
-    let mut group = Group::new();
-    for (number, column) in columns.iter().enumerate() {
-        let x = x_of(columns, number);
-        let is_first = |same: fn(&Column, &Column) -> bool| number == 0 || !same(&columns[number - 1], column);
-        if is_first(|a, b| a.0 == b.0) {
-            group = group.add(text((x, HEAD - 48), "start", column.0.name()).set("font-weight", "bold"));
-        }
-        if is_first(|a, b| (a.0, a.1) == (b.0, b.1)) {
-            group = group.add(text((x, HEAD - 28), "start", column.1.name()));
-        }
-        group = group.add(text((x + CELL.0 / 2, HEAD - 8), "middle", column.2.name()));
+    let location = |column: &Column| match column.0 {
+        Location::Segment => "on the client's subnet",
+        Location::Routed => "behind a router",
+        Location::Translated => "behind NAT",
+        Location::Loopback => "on localhost",
+    };
+    Group::new()
+        .add(text((MARGIN, HEAD - 26), "start", "Real failure of the peer"))
+        .add(command_text(HEAD - 9, "Command that simulates it"))
+        .add(heading(columns, HEAD - 72, "The peer is", |column| location(column).to_owned()))
+        .add(heading(columns, HEAD - 48, "playdead runs on the", |column| column.1.name().to_owned()))
+        .add(heading(columns, HEAD - 24, "Protocol", |column| format!("IP{}", column.2.name())))
+}
+
+/// One line of column headings. Adjacent columns of a location share a box if they have the same label.
+fn heading(columns: &[Column], y: usize, caption: &str, label: impl Fn(&Column) -> String) -> Group {
+    let mut group = Group::new().add(text((MARGIN + LABELS - 8, y + 17), "end", caption).set("font-weight", "bold"));
+    let mut first = 0;
+    for span in columns.chunk_by(|a, b| a.0 == b.0 && label(a) == label(b)) {
+        let (x, width) = (x_of(columns, first), span.len() * CELL.0);
+        group = group
+            .add(rectangle((x, y), (width, 24), "#f2f5fa", "#666666"))
+            .add(text((x + width / 2, y + 17), "middle", &label(&span[0])).set("font-size", 12));
+        first += span.len();
     }
     group
 }
 
-fn row(found: &Found, columns: &[Column], y: usize, name: &str, what: &str) -> Group {
-    let mut group = Group::new().add(text((MARGIN, y + 19), "start", what));
+/// The label of a row's real failure.
+fn real_failure(failure: &Failure) -> &'static str {
+    match failure.name {
+        "unplugged" => "Unplugged, MAC address still cached",
+        "unplugged-cold" => "Unplugged, MAC address not cached",
+        "unplugged-quiet" => "Unplugged, router sends no ICMP errors",
+        "unplugged-quiet-defaults" => "Unplugged, no ICMP errors, default TCP timeouts",
+        "unplugged-answering" => "Unplugged, router reports \"host unreachable\"",
+        "unplugged-healed" => "Unplugged, then plugged in again",
+        "killed" => "Process killed (kill -9)",
+        "killed-filtered" => "Process killed, firewall drops FIN, RST and ICMP errors",
+        "stopped" => "Process stopped (SIGSTOP)",
+        "stopped-full" => "Process stopped, accept queue full",
+        "lost-to" => "All packets to the peer are lost",
+        "lost-from" => "All packets from the peer are lost",
+        "rebooted" => "Rebooted, open connections forgotten",
+        _ => failure.what,
+    }
+}
+
+fn command(failure: &Failure) -> String {
+    let rest = match failure {
+        Failure { mend: Some(_), .. } => ", then playdead heal".to_owned(),
+        Failure { name: "killed-filtered", .. } => ", then kill -9".to_owned(),
+        Failure { elsewhere: "", .. } => String::new(),
+        Failure { elsewhere, .. } => format!(" [{}]", elsewhere.trim()),
+    };
+    format!("playdead {}{rest}", failure.command.replace("PORTS", "HOST:PORT"))
+}
+
+fn command_text(y: usize, content: &str) -> Text {
+    text((MARGIN, y), "start", content).set("font-family", "monospace").set("fill", "#08519c")
+}
+
+fn row(found: &Found, columns: &[Column], y: usize, failure: &Failure) -> Group {
+    let mut group = Group::new()
+        .add(rectangle((MARGIN, y), (LABELS, 1), "#cccccc", "none"))
+        .add(text((MARGIN, y + 17), "start", real_failure(failure)))
+        .add(command_text(y + 33, &command(failure)));
     for (number, column) in columns.iter().enumerate() {
-        let tally = found.tally(name, *column);
+        let tally = found.tally(failure.name, *column);
         let x = x_of(columns, number);
         group = group.add(rectangle((x, y), CELL, fill(tally).0, "#666666"));
-        group = group.add(text((x + CELL.0 / 2, y + 19), "middle", &tally.text()));
+        group = group.add(text((x + CELL.0 / 2, y + 24), "middle", &tally.text()).set("font-size", 12));
     }
     group
 }
@@ -86,9 +144,9 @@ fn fill(tally: Tally) -> (&'static str, &'static str) {
 fn legend(y: usize) -> Group {
     let mut group = Group::new();
     for (number, (colour, meaning)) in [EQUAL, NAMED, WRONG, NEVER, NONE].into_iter().enumerate() {
-        let x = MARGIN + number * 238;
+        let x = MARGIN + number * 270;
         group = group.add(rectangle((x, y), (18, 18), colour, "#666666"));
-        group = group.add(text((x + 24, y + 14), "start", meaning).set("font-size", 11));
+        group = group.add(text((x + 24, y + 14), "start", meaning));
     }
     group
 }

@@ -8,6 +8,7 @@ use comfy_table::{CellAlignment, Table};
 use serde_json::json;
 
 use crate::cell::{Cell, Result};
+use crate::failures::Failure;
 use crate::places::{Family, Location, NetnsFacts};
 use crate::{draw, failures, row};
 
@@ -65,11 +66,11 @@ pub(crate) fn columns() -> Vec<(Location, NetnsFacts, Family)> {
     places.flat_map(|(location, vantage)| Family::ALL.map(|family| (location, vantage, family))).collect()
 }
 
-/// The rows: every failure by its name, and what happens in it.
-pub(crate) fn rows() -> Vec<(&'static str, &'static str)> {
-    let mut rows: Vec<_> = failures::ALL.iter().map(|failure| (failure.name, failure.what)).collect();
-    // A failure that etcd's client looks at is in the list twice, one behind the other.
-    rows.dedup();
+/// One row per failure.
+pub(crate) fn rows() -> Vec<&'static Failure> {
+    let mut rows: Vec<_> = failures::ALL.iter().collect();
+    // A failure that is also probed with etcd's client has two consecutive entries.
+    rows.dedup_by_key(|failure| failure.name);
     rows
 }
 
@@ -112,8 +113,8 @@ impl Found {
         let tally = self.all();
         let (Tally { equal, named, wrong, missing }, cells, percent) = (tally, tally.cells(), tally.named_percent());
         format!(
-            "{cells} cells: {equal} equal, {named} differ by name ({percent:.1} %), {wrong} differ without one, \
-             {missing} never run; measured again: {}",
+            "{cells} comparisons: {equal} identical, {named} known differences ({percent:.1}%), \
+             {wrong} unexpected differences, {missing} not run. Repeated measurements: {}.",
             self.repeats()
         )
     }
@@ -134,14 +135,14 @@ impl Found {
             format!("{}\n{}\n{}", location.name(), vantage.name(), family.name())
         };
         table.set_header(std::iter::once("failure".to_owned()).chain(columns().iter().map(heading)));
-        for (name, _) in rows() {
+        for &Failure { name, .. } in rows() {
             let cells = columns().into_iter().map(|column| self.tally(name, column).text());
             table.add_row(std::iter::once(name.to_owned()).chain(cells));
         }
         for column in table.column_iter_mut().skip(1) {
             column.set_cell_alignment(CellAlignment::Right);
         }
-        let mut lines = vec![table.to_string(), "probes equal / probes; ?: never run".to_owned()];
+        let mut lines = vec![table.to_string(), "identical probes / all probes; ?: not run".to_owned()];
         lines.extend(self.results.values().filter_map(Result::wrong));
         lines.push(self.summary());
         lines.join("\n")

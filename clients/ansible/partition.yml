@@ -24,15 +24,15 @@
           - parts | length > 1
           - parts | flatten | difference(ansible_play_hosts) == []
         fail_msg: >-
-          sides={{ sides | default('') | quote }}: name at least two sides of hosts or groups of the inventory,
-          like -e "sides='etcd1 etcd2,etcd3'", without --limit
+          sides={{ sides | default('') | quote }}: list at least two sides, each made of inventory hosts or groups,
+          e.g. -e "sides='etcd1 etcd2,etcd3'", and do not use --limit
         quiet: true
       run_once: true
 
-    - name: Check that all hosts can wait for the instant together
+    - name: Check that there is one fork per host
       assert:
         that: ansible_forks >= ansible_play_hosts | length
-        fail_msg: "add --forks {{ ansible_play_hosts | length }}: all hosts wait for the instant together"
+        fail_msg: "add --forks {{ ansible_play_hosts | length }}: the hosts must wait for the start time in parallel"
         quiet: true
       run_once: true
 
@@ -40,7 +40,7 @@
       set_fact:
         addresses: "{{ (ansible_facts.all_ipv4_addresses + ansible_facts.all_ipv6_addresses) | reject('match', 'fe80:') }}"
 
-    - name: Choose the instant
+    - name: Choose the start time
       set_fact:
         instant: "{{ '%Y-%m-%dT%H:%M:%SZ' | strftime(now().timestamp() + lead | int, utc=true) }}"
       run_once: true
@@ -66,7 +66,7 @@
       ignore_errors: true
       ignore_unreachable: true
 
-    - name: Heal it, if a host has failed
+    - name: Roll back if a host has failed
       playdead:
         state: healed
         name: "{{ fault }}"

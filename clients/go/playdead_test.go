@@ -129,7 +129,7 @@ func TestKilledTestLeavesNothing(t *testing.T) {
 
 func TestErrors(t *testing.T) {
 	_, err := playdead.Shared(t).Inject("dead-process", []string{"10.0.0.2"})
-	if err == nil || !strings.Contains(err.Error(), "name its port, 10.0.0.2:PORT") {
+	if err == nil || !strings.Contains(err.Error(), "needs a port, e.g. 10.0.0.2:PORT") {
 		t.Error(err)
 	}
 	directory, program := t.TempDir(), "#!/bin/sh\necho 'no such kernel' >&2\nexit 4\n"

@@ -1,5 +1,6 @@
 // Package playdead makes a machine or a process look dead to its clients, so that you can test how they handle the
-// failure. It runs `playdead session`, so playdead must be in the PATH and have the rights of root.
+// failure. It runs `playdead session`, so playdead must be on the PATH. Unless the tests run as root, sudo must allow
+// that command without a password; if it does not, the error shows the sudoers line to add.
 package playdead
 
 import (

@@ -8,30 +8,30 @@ description:
   - Writes nftables rules on the managed host, so that peers look dead to it without being stopped.
   - Options that are not described further mean the same as on the command line (C(playdead KIND --help)).
   - In check mode nothing changes. The rules are returned, and shown with C(--diff). With C(at), the kernel checks them, too.
-requirements: [playdead on the managed host]
+requirements: [playdead on the managed host, root privileges (become)]
 author: [The playdead authors]
 options:
   state:
     description:
-      - C(active) makes the fault. If the same one is active, it begins anew without a gap, and is not reported as changed.
+      - C(active) injects the fault. An identical active fault is restarted without a gap and reported as unchanged.
       - C(healed) removes the fault called C(name), or all faults of the managed host.
     choices: [active, healed]
     default: active
   kind:
-    description: What happened. Required to make a fault.
+    description: The kind of fault. Required with C(state=active).
     choices: [dead-host, dead-process, hush, hung-process, unreachable, lossy, rebooted]
   peers:
-    description: What looks dead, like C(10.0.0.12) or C(db1:5432). Required to make a fault.
+    description: The affected peers, such as C(10.0.0.12) or C(db1:5432). Required with C(state=active).
     type: list
     elements: str
   name:
-    description: The name of the fault. By default it is made of its kind and its peers.
+    description: The name of the fault. The default is derived from the kind and the peers.
   for:
     description: The kernel ends the fault after this time, like C(30s). By default it lasts until it is healed.
   at:
     description:
-      - Do it at this time, like C(2026-12-31T23:59:00Z), so that several hosts change at once.
-      - All of them have to wait for it at once, so there must be as many forks (C(--forks)) as hosts.
+      - Apply the change at this time, such as C(2026-12-31T23:59:00Z), so that several hosts change at once.
+      - The hosts wait in parallel, so C(--forks) must be at least the number of hosts.
   with:
     description: Only traffic between the peers and these addresses.
     type: list
@@ -43,7 +43,7 @@ options:
   connections:
     description: C(all), or only TCP connections that are C(open) now, or C(new) ones.
   connects_to:
-    description: The ports of others to which the process connects.
+    description: Remote ports that the process connects to.
     type: list
     elements: str
   open_connections:
@@ -53,7 +53,7 @@ options:
   code:
     description: The ICMP error of C(unreachable).
   percent:
-    description: How many packets are C(lossy).
+    description: Percentage of packets that C(lossy) drops.
   per_connection:
     description: Lose all packets of some connections, instead of some packets of all.
     type: bool
@@ -63,7 +63,7 @@ options:
     type: bool
     default: false
   allow_lockout:
-    description: Allow a fault that cuts the connection by which Ansible works.
+    description: Allow a fault that cuts Ansible's own connection.
     type: bool
     default: false
 """
@@ -92,6 +92,8 @@ healed:
 """
 
 import json
+import os
+import pwd
 
 from ansible.module_utils.basic import AnsibleModule
 
@@ -119,6 +121,15 @@ OPTIONS = {
 }
 # Not those of other network namespaces of the host.
 HERE = ["--netns", "/proc/self/ns/net"]
+EXIT_NOT_PERMITTED = 4
+
+
+def become_hint(program: str) -> str:
+    user = pwd.getpwuid(os.geteuid()).pw_name
+    return (
+        "the playdead module must run as root: set `become: true` or pass --become. Ansible needs full sudo access; "
+        f"the sudoers rule `{user} ALL=(root) NOPASSWD: {os.path.realpath(program)} session` is not enough"
+    )
 
 
 def typed(option, value):
@@ -148,8 +159,10 @@ def main():
     def playdead(*words):
         code, document, said = module.run_command([program, "--json"] + list(words))
         lines = said.splitlines()
+        if code == EXIT_NOT_PERMITTED and os.geteuid() != 0:
+            module.fail_json(msg=become_hint(program), rc=code, stderr=said)
         if code:
-            module.fail_json(msg=lines[-1] if lines else "playdead failed", rc=code)
+            module.fail_json(msg=said.strip() or "playdead failed", rc=code)
         for note in lines:
             module.warn(note)
         return json.loads(document)
@@ -157,7 +170,7 @@ def main():
     active = [fault["name"] for fault in playdead("status", *HERE)["faults"] if fault["active"]]
     if given["state"] == "healed":
         if given["peers"]:
-            module.fail_json(msg="give the name of the fault to heal, and no peers; without a name all are healed")
+            module.fail_json(msg="state=healed does not accept peers; set name to heal one fault, or omit it to heal all")
         healed = [name for name in active if given["name"] in (None, name)]
         if healed and not module.check_mode:
             playdead("heal", *(healed + HERE + typed("at", given["at"])))

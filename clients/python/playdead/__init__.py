@@ -81,7 +81,7 @@ class Fault:
     def _count(self, heal: bool) -> int:
         packets = self._session.request("count", name=self.name, heal=heal, netns=self._places[0])
         if packets is None:
-            raise Error(f"{self.name} was removed by somebody else")
+            raise Error(f"{self.name} was removed by another process")
         return sum(packets)
 
     def __enter__(self) -> Self:
@@ -228,7 +228,7 @@ class Session:
                 self._faults.clear()
                 self._stderr.seek(0)
                 code, stderr = self._process.wait(), self._stderr.read().strip()
-                raise Error(f"playdead session has ended with exit code {code}: {stderr or 'it printed no error'}")
+                raise Error(f"playdead session has ended with exit code {code}: {stderr or 'no error output'}")
         if "error" in answer:
             raise Error(answer["error"])
         return answer["ok"]

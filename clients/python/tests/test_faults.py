@@ -65,7 +65,7 @@ def test_a_probe_raises_if_the_peer_looks_different(playdead, link):
 
 
 def test_errors_have_the_text_of_playdead(playdead):
-    with pytest.raises(Error, match="name its port, 10.0.0.1:PORT"):
+    with pytest.raises(Error, match="needs a port, e.g. 10.0.0.1:PORT"):
         playdead.dead_process("10.0.0.1")
     with pytest.raises(Error, match="unknown field `colour`"):
         playdead.dead_host("10.0.0.1", colour="red")

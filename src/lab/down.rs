@@ -79,6 +79,8 @@ fn keep_logs(directory: &Path) -> io::Result<()> {
     for entry in entries {
         let node = entry?.path();
         gone(fs::remove_dir_all(node.join("data")))?;
+        gone(fs::remove_file(node.join("command")))?;
+        // Older versions wrote `flags` instead of `command`.
         gone(fs::remove_file(node.join("flags")))?;
         // Without a log in it.
         let _ = fs::remove_dir(&node);

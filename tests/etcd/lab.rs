@@ -203,10 +203,14 @@ fn a_second_up_changes_nothing_and_a_second_down_is_success() {
     let pid = lab.node("etcd1")["etcd"]["pid"].clone();
     let again = lab.run(&["up"]);
     assert_eq!(again.status.code(), Some(1));
-    assert!(text(&again.stderr).contains("is there already"), "{again:?}");
+    assert!(text(&again.stderr).contains("already exists"), "{again:?}");
     assert_eq!(lab.node("etcd1")["etcd"]["pid"], pid);
+    let directory = Path::new("/var/lib/playdead").join(&lab.name).join("etcd1");
+    assert!(directory.join("command").exists());
+    std::fs::write(directory.join("flags"), "").unwrap();
     lab.done(&["down"]);
-    assert!(Path::new("/var/lib/playdead").join(&lab.name).join("etcd1/log").exists(), "the logs are kept");
+    let kept: Vec<_> = directory.read_dir().unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    assert_eq!(kept, ["log"]);
     lab.done(&["down"]);
     lab.down();
 }
@@ -220,7 +224,7 @@ fn a_namespace_of_somebody_elses_is_neither_used_nor_removed() {
     lab.done(&["down"]);
     let survived = Path::new("/run/netns").join(&foreign).exists();
     assert!(Command::new("ip").args(["netns", "del", &foreign]).status().unwrap().success());
-    assert!(!up.status.success() && text(&up.stderr).contains("did not make"), "{up:?}");
+    assert!(!up.status.success() && text(&up.stderr).contains("was not created by playdead"), "{up:?}");
     assert!(survived);
     lab.down();
 }
@@ -270,7 +274,7 @@ fn what_cannot_be_made_is_refused_in_one_line_before_anything_is() {
     assert!(text(&unknown.stderr).contains("no-such-flag"), "{unknown:?}");
     let missing =
         Command::new(program()).args(["lab", "--lab", &lab.name, "up"]).env("PATH", "/nowhere").output().unwrap();
-    assert!(text(&missing.stderr).contains("install the Debian package etcd-server"), "{missing:?}");
+    assert!(text(&missing.stderr).contains("install it (Debian package: etcd-server)"), "{missing:?}");
     for output in [unknown, missing] {
         assert_eq!((output.status.code(), text(&output.stderr).lines().count()), (Some(1), 1), "{output:?}");
     }

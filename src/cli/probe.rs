@@ -16,6 +16,7 @@ use super::args::ProbeArgs;
 use super::hold;
 use super::out::{self, FORMAT, Outcome};
 use super::selection::Selection;
+use crate::cluster::suggest_nodes;
 use crate::error::shell_code;
 use crate::fault::in_place;
 use crate::inject::{BothHits, NetnsTarget, Selector};
@@ -37,14 +38,15 @@ pub(super) fn run(selection: &Selection, args: &ProbeArgs, json: bool) -> Result
         targets = Targets::Local(from);
     }
     let report = if args.command.is_empty() {
-        with_spinner(|| ops::probe(targets, &request))?
+        with_spinner(|| ops::probe(targets, &request))
     } else {
         ops::probe_once(&targets.into_single("probe -- COMMAND")?, &request, || {
             let ran = run_command(&args.command);
             sleep(args.settle);
             Some(ran)
-        })?
+        })
     };
+    let report = report.map_err(|error| suggest_nodes(error, selection.cluster.nodes()))?;
     render(&request, &report).print(json)
 }
 

@@ -94,6 +94,18 @@ fn a_file_is_found_by_the_environment_and_one_of_somebody_else_is_ignored() {
 }
 
 #[test]
+fn unknown_peer_lists_the_nodes() {
+    let segment = Segment::new();
+    let project = Project::new(&segment);
+    for line in ["dead-host typo", "probe typo:80", "probe typo:80 -- true"] {
+        let output = project.run(line);
+        assert_eq!(output.status.code(), Some(1), "{line}: {output:?}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(stderr, "playdead: unknown node or host \"typo\"; nodes: far, near\n", "{line}");
+    }
+}
+
+#[test]
 fn commands_of_a_scenario_know_the_names_of_its_nodes() {
     let segment = Segment::new();
     let project = Project::new(&segment);

@@ -78,12 +78,48 @@ pub fn all_of(mut failed: Vec<Error>) -> Result<()> {
         1 => Err(failed.remove(0)),
         _ => {
             let text = failed.iter().map(|error| format!("{error:#}")).collect::<Vec<_>>().join("; ");
+            let text = deduplicate_sudo_advice(&text);
             Err(if failed.iter().any(is_of::<Missing>) { Missing(text).into() } else { Error::msg(text) })
         }
     }
 }
 
+fn is_sudo_advice(clause: &str) -> bool {
+    clause.starts_with("use sudo")
+}
+
+/// Keeps only the last of several identical "use sudo" clauses.
+fn deduplicate_sudo_advice(message: &str) -> String {
+    let mut kept = Vec::new();
+    for clause in message.split("; ") {
+        if is_sudo_advice(clause) {
+            kept.retain(|earlier| *earlier != clause);
+        }
+        kept.push(clause);
+    }
+    kept.join("; ")
+}
+
+/// Formats an error without its "use sudo" clauses, for a caller that appends more specific advice.
+pub(crate) fn without_sudo_advice(error: &Error) -> String {
+    format!("{error:#}").split("; ").filter(|clause| !is_sudo_advice(clause)).collect::<Vec<_>>().join("; ")
+}
+
 /// The last line that says something, where a program tells why it failed; empty if there is none.
 pub fn last_line(output: &str) -> &str {
     output.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn combined_permission_errors_advise_sudo_once() {
+        let errors = ["a", "b"].map(|name| Missing(format!("in {name}: denied; use sudo")).into());
+        let error = all_of(errors.into()).unwrap_err();
+        assert_eq!(error.to_string(), "in a: denied; in b: denied; use sudo");
+        assert_eq!(exit_code(&error), 4);
+        assert_eq!(without_sudo_advice(&error), "in a: denied; in b: denied");
+    }
 }

@@ -58,7 +58,7 @@ impl Signals {
     pub(super) fn wait(&mut self) {
         let first = self.0.forever().find(|origin| TERMINATING_SIGNALS.contains(&origin.signal));
         if let Some(process) = first.and_then(|origin| origin.process) {
-            out::note(&format!("process {} has ended this, as `playdead heal` does", process.pid));
+            out::note(&format!("healing after a signal from process {} (e.g. `playdead heal`)", process.pid));
         }
     }
 
@@ -107,13 +107,13 @@ impl Command {
         let Some((program, arguments)) = args.command.split_first() else {
             // Clap does not enforce `requires = "command"` when the conflicting `--for` is present.
             if args.require_hits || args.privileged || args.user.is_some() {
-                let message = "--require-hits, --user and --privileged are about a COMMAND: give one behind --";
+                let message = "--require-hits, --user and --privileged need a COMMAND; add one after `--`";
                 return Err(Usage(message.into()).into());
             }
             return Ok(None);
         };
         if program.is_empty() {
-            return Err(Usage("the command after -- is empty".into()).into());
+            return Err(Usage("COMMAND is an empty string; check for an empty shell variable".into()).into());
         }
         let (program, arguments, privilege) = (program.clone(), arguments.to_vec(), privilege(args)?);
         // On a shared terminal, an unprivileged command could inject input into the calling root shell.
@@ -169,8 +169,8 @@ fn privilege(args: &CommandArgs) -> Result<Privilege> {
 
 fn find_user(name: &str) -> Result<User> {
     let by_id = name.parse().ok().and_then(|uid| User::from_uid(nix::unistd::Uid::from_raw(uid)).ok().flatten());
-    let found = by_id.or(User::from_name(name).context("cannot read the list of users")?);
-    found.ok_or_else(|| Usage(format!("--user {name}: there is no such user")).into())
+    let found = by_id.or(User::from_name(name).context("cannot read the user database")?);
+    found.ok_or_else(|| Usage(format!("--user: unknown user {name:?}")).into())
 }
 
 /// Terminal signals go to the whole foreground process group, so a child in the same session has already received them.

@@ -126,7 +126,7 @@ impl Invocation<'_> {
 
     fn print_seed(&self) {
         if let Some(seed) = self.seed {
-            out::note(&format!("seed {seed}: --seed {seed} makes the same random choices again"));
+            out::note(&format!("use --seed {seed} to repeat the same random choices"));
         }
     }
 
@@ -173,9 +173,7 @@ impl Invocation<'_> {
         }
         out::notes(&prepared.notes());
         if self.args.lifetime() == Lifetime::Held {
-            out::note(
-                "a table with `flags owner` ends with the program that loads it: to load it by nft, leave --hold or COMMAND out",
-            );
+            out::note("tables with `flags owner` are removed when nft exits; omit --hold and COMMAND to use `nft -f`");
         }
         if self.json {
             let mut document = shown::plan_document(prepared);
@@ -199,7 +197,7 @@ fn run_then(then: &OsStr, signals: &mut Signals) -> Result<()> {
     match Command::shell(then).run(signals, || is_interrupted = true)? {
         _ if is_interrupted => bail!("interrupted by a signal"),
         0 => Ok(()),
-        code => bail!("the command of --then failed with exit code {code}"),
+        code => bail!("the --then command failed with exit code {code}"),
     }
 }
 
@@ -207,7 +205,7 @@ fn run_then(then: &OsStr, signals: &mut Signals) -> Result<()> {
 fn report_hits(ending: &Ending) -> bool {
     let name = &ending.name;
     if ending.is_interrupted {
-        out::error(&format!("{name} was healed before the command ended, by a signal (`playdead heal` sends one)"));
+        out::error(&format!("{name} was healed by a signal or `playdead heal` before the command exited"));
     }
     let has_lasted = !ending.is_interrupted && ending.early_ends.is_empty();
     let Packets { to, from } = ending.packets;
@@ -216,8 +214,8 @@ fn report_hits(ending: &Ending) -> bool {
         out::error(&format!("{name} matched {to} {packets} to the peer and {from} from it"));
     } else if has_lasted {
         out::error(&format!(
-            "warning: {name} matched no packet, so nothing was tested: check the address and the port, and whether the \
-             traffic passes through this namespace"
+            "warning: {name} matched no packets, so nothing was tested; check the peer's address and port, and that \
+             the traffic passes through the target namespace"
         ));
     }
     to + from > 0 && has_lasted

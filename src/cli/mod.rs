@@ -36,13 +36,13 @@ use crate::linux::privilege;
 use crate::ops::NodeFailures;
 
 /// Appended to an error when `no_new_privs` prevents sudo from working.
-const NO_NEW_PRIVS_HINT: &str = " (this process may get no rights that it does not have, by sudo neither: in the \
-                     COMMAND of another playdead, give that one --privileged)";
+const NO_NEW_PRIVS_HINT: &str = " (no_new_privs prevents this process from gaining privileges; if it was started by \
+                                 playdead, pass --privileged to the outer playdead)";
 
 /// Parses the command line, runs the subcommand and returns its exit code.
 pub fn run() -> ExitCode {
     if has_empty_command(std::env::args_os()) {
-        out::error("nothing is behind `--`: is a variable empty? write a COMMAND, or leave `--` out");
+        out::error("COMMAND is missing after `--`; check for an empty shell variable, or remove `--`");
         return ExitCode::from(2);
     }
     let cli = match parse(std::env::args_os()) {
@@ -78,14 +78,14 @@ fn dispatch(Cli { json, verbose, verb }: Cli) -> Result<ExitCode> {
         Verb::Lab(args) => lab::run(args, json),
         Verb::Explain { kind } => explain::run(kind, json),
         Verb::Doctor(_) => doctor::run(&selection, json),
-        Verb::Generate { .. } if json => Err(Usage("generate prints no JSON: leave --json out".into()).into()),
+        Verb::Generate { .. } if json => Err(Usage("generate has no JSON output; remove --json".into()).into()),
         Verb::Generate { what } => generate::run(what),
         Verb::Run(args) => run::run(&selection, args, json),
         Verb::Storm(args) => run::storm(&selection, args, json),
         Verb::Guard => Ok(run::guard()),
         Verb::Session(_) => session::run(&selection),
         verb => {
-            let no_kind = || Usage("flap needs a kind of fault: flap KIND PEER... --up D --down D".into());
+            let no_kind = || Usage("flap needs a fault kind, e.g. flap dead-host db1 --up 10s --down 2s".into());
             inject::fault(&selection, &verb.fault().ok_or_else(no_kind)?, json)
         }
     }

@@ -79,12 +79,12 @@ impl Selection {
         let mut places = Vec::new();
         for node in &file.nodes {
             match self.cluster.target(&node.name) {
-                Err(error) if node.via().is_none() => out::note(&format!("left out: {error:#}")),
+                Err(error) if node.via().is_none() => out::note(&format!("skipped: {error:#}")),
                 _ => places.push(Place::Node(node.name.clone())),
             }
         }
         if places.is_empty() {
-            bail!("none of the nodes in {} exists now", file.path.display());
+            bail!("none of the nodes in {} is running", file.path.display());
         }
         self.locate(&places).map(Scope::AllNodes)
     }
@@ -102,7 +102,7 @@ pub(super) fn find_nodes_file() -> Result<Option<NodesFile>> {
     let file = NodesFile::read_found(&path).map_err(|error| as_usage_error(&path, error))?;
     if file.is_none() {
         let path = path.display();
-        out::note(&format!("ignored: other users can write {path}; if you trust it, use --nodes {path}"));
+        out::note(&format!("ignoring {path} because other users can write to it; if you trust it, use --nodes {path}"));
     }
     Ok(file)
 }

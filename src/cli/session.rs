@@ -19,7 +19,7 @@ use super::selection::Selection;
 use super::sudo;
 use crate::cluster::answer_query;
 use crate::cluster::protocol::{Request, nanos};
-use crate::error::{Missing, Usage, is_of};
+use crate::error::{Missing, Usage, is_of, without_sudo_advice};
 use crate::inject::NetnsTarget;
 use crate::linux::timer;
 
@@ -31,9 +31,12 @@ pub(super) fn run(selection: &Selection) -> Result<ExitCode> {
     while let Some(request) = session.channel.receive(None) {
         // A panic must not end the faults of earlier requests.
         let result = catch_unwind(AssertUnwindSafe(|| session.handle(request?)));
-        let result = result.unwrap_or_else(|_| Err(anyhow!("internal error: please report this request")));
+        let result = result
+            .unwrap_or_else(|_| Err(anyhow!("internal error: the request caused a panic; please report this bug")));
         let result = result.map_err(|error| match &sudo_denial {
-            Some(denial) if is_of::<Missing>(&error) => Missing(format!("{error:#}; {denial}")).into(),
+            Some(denial) if is_of::<Missing>(&error) => {
+                Missing(format!("{}; {denial}", without_sudo_advice(&error))).into()
+            }
             _ => error,
         });
         if !session.channel.reply(result)? {
@@ -63,7 +66,7 @@ impl Session {
         let target = match request.remove("netns") {
             None => self.home()?,
             Some(Value::String(name)) => NetnsTarget::named(&name)?,
-            Some(other) => bail!(Usage(format!("netns: {other} is not the name of a network namespace"))),
+            Some(other) => bail!(Usage(format!("netns must be the name of a network namespace, got {other}"))),
         };
         Ok(match Request::deserialize(&request).map_err(|error| invalid(&error))? {
             Request::Public => {
@@ -86,7 +89,7 @@ impl Session {
             Request::Prepare(part) => {
                 json!(scheduled::prepare_and_commit(&part, target, &mut self.channel, &mut self.faults)?)
             }
-            Request::Commit { .. } => bail!(Usage("nothing was prepared".into())),
+            Request::Commit { .. } => bail!(Usage("commit needs a preceding prepare request".into())),
             Request::Count { name, heal } => json!(self.faults.count(&name, &target, heal)?),
             Request::Health(query) => json!(answer_query(&target.ns, &query)?),
         })

@@ -97,7 +97,8 @@ fn denial_prints_a_sudoers_line_that_works() {
         [ ! -e ran ]
         rule="tester ALL${said##*tester ALL}"
         request='{"do": "inject", "kind": "dead-host", "peers": ["10.0.0.1"]}'
-        as_tester "$program" session <<<"$request" | jq -en --arg rule "$rule" 'input | .code == 4 and (.error | endswith($rule))'
+        as_tester "$program" session <<<"$request" | jq -en --arg rule "$rule" \
+            'input | .code == 4 and (.error | endswith($rule) and (contains("use sudo") | not))'
         sudoers "$rule"
         ends 0 as_tester "$program" dead-host 10.0.0.1 -- true
         as_tester "$program" session <<<"$request" | jq -en input.ok

@@ -236,7 +236,12 @@ pub(crate) struct CommandArgs {
     /// COMMAND runs in the current network namespace, even if the fault has another target. playdead passes on its exit
     /// code and prints its own output to stderr.
     ///
-    /// Start playdead without sudo to keep your PATH and environment. It then calls sudo only to manage the rules.
+    /// Start playdead without sudo to run COMMAND with your user, PATH and environment. playdead then manages the rules
+    /// through `sudo playdead session`, which may prompt for a password on a terminal. If sudo refuses, playdead prints
+    /// the sudoers line to add and exits with code 4.
+    ///
+    /// You still need the sudo prefix for --privileged, --user, a namespace path, etcd:// with certificates, a
+    /// container that you cannot inspect, or a mix of local and remote targets.
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
     /// Run COMMAND as this user, without capabilities.

@@ -116,7 +116,7 @@ struct RootSession(Child);
 
 impl RootSession {
     fn start() -> Result<(Self, BufReader<ChildStdout>)> {
-        let mut command = sudo::session_with_prompt().context("writing nftables rules needs root")?;
+        let mut command = sudo::session_with_prompt().context("writing nftables rules needs root or CAP_NET_ADMIN")?;
         // If any stream were the terminal, sudo could change its modes while COMMAND uses it.
         sudo::in_background(&mut command).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut session = Self(command.spawn().context("cannot run sudo")?);

@@ -11,7 +11,7 @@ use crate::api::Counters;
 use crate::cli::{heal, probe, renew, status};
 use crate::cluster::{Cluster, Location, Node, OtherNames};
 use crate::error::all_of;
-use crate::fault::{FaultRequest, Lifetime, Name, Overrides, PartitionRequest};
+use crate::fault::{FaultRequest, Lifetime, Name, Overrides, PartitionRequest, in_place};
 use crate::inject::{self, LocalFault, NetnsTarget, Packets, PlanOptions, Sockets, find_active, is_about};
 use crate::ops::{self, FaultLocation, HealReport, HealRequest, Prepared, ProbeRequest, RenewRequest, Scope, Targets};
 
@@ -130,7 +130,7 @@ impl Faults {
     fn key(&self, name: &Name, target: &NetnsTarget) -> Result<Key> {
         let mut keys = [Some(target.ns.id()?), None].into_iter().map(|namespace| (namespace, name.clone()));
         let key = keys.find(|key| self.owned.contains_key(key));
-        key.with_context(|| format!("this session has no fault called {name} in {}", target.label))
+        key.with_context(|| format!("this session has no fault named {name} {}", in_place(&target.label)))
     }
 
     pub(super) fn count(&mut self, name: &Name, target: &NetnsTarget, heal: bool) -> Result<Option<Packets>> {

@@ -47,7 +47,7 @@ pub(super) fn prepare_and_commit(
 ) -> Result<Committed> {
     let namespace = target.ns.id()?;
     let approved = ops::plan_part(target, part, &mut faults.sockets)?;
-    let plan = approved.plans().next().context("nothing was planned")?;
+    let plan = approved.plans().next().context("internal error: the prepare request produced no plan")?;
     let prepared = PrepareReply { rules: plan.rules.to_string(), fault: plan.fault.clone(), notes: plan.notes.clone() };
     let fault = inject::commit_when(approved, &part.gone.iter().cloned().collect(), || {
         channel.reply(Ok(json!(prepared)))?;
@@ -67,7 +67,7 @@ fn wait_for_commit_time(channel: &mut Channel) -> Result<()> {
     // Dropping `_stop` would stop the timer.
     let (timer, _stop) = Timer::new()?;
     loop {
-        let request = channel.receive(Some(SCHEDULE_TIMEOUT)).context("no commit time was sent")??;
+        let request = channel.receive(Some(SCHEDULE_TIMEOUT)).context("the controller sent no commit time")??;
         match serde_json::from_value(request.into()) {
             Ok(Request::Clock) => channel.reply(Ok(json!(nanos(timer::now()?))))?,
             Ok(Request::Commit { at_ns }) => return timer.wait_until(Duration::from_nanos(at_ns)).map(drop),

@@ -142,8 +142,8 @@ impl Subject for Change {
         let listed = self.places.listed();
         let what = self.name(&listed)?;
         let allowed = match what {
-            _ if what.contains("pass") => Some("its rules were taken away"),
-            _ if what.contains("shut") || what == SOME => Some("it has not begun"),
+            _ if what.contains("pass") => Some("rules were removed by another process"),
+            _ if what.contains("shut") || what == SOME => Some("not activated"),
             _ => None,
         };
         let status = self.places.check_status(&listed, allowed)?;

@@ -90,9 +90,9 @@ start_etcd 3 3 --advertise-client-urls http://localhost:2379 --listen-client-url
 becomes "n1:yes/yes n2:yes/yes n3:yes/yes"
 eventually etcdctl --endpoints 10.0.0.1:2379 get key
 becomes "m1:yes/yes m2:unknown/unknown m3:peer-port/unknown" etcd://10.0.0.1:2379
-grep -q "another member" /run/health.json
+grep -q "a different member" /run/health.json
 nodes 3 'check = "etcd", client-port = 2397'
-ends 3 scenario 'expect.no-quorum = "all"'; says "client port 2397 refuses"
+ends 3 scenario 'expect.no-quorum = "all"'; says "client port 2397 refused"
 "#,
     );
 }

@@ -125,6 +125,9 @@ fn probes_that_cannot_tell_say_what_else_it_may_be() {
     let output = run(&["--node", &agent, "probe", "etcd1:2379", "--only", "udp", "--expect", "dead-host"]);
     let text = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(0), "{text}");
-    assert!(text.contains("note: the same is seen of hush (told by ping, raw-ping)"), "{text}");
-    assert!(text.contains("note: the same is seen of alive (told by "), "{text}");
+    assert!(
+        text.contains("note: the results also match hush (to distinguish them, probe with ping, raw-ping)"),
+        "{text}"
+    );
+    assert!(text.contains("note: the results also match alive (to distinguish them, probe with "), "{text}");
 }

@@ -72,11 +72,11 @@ fn an_isolated_leader_on_localhost_is_replaced_and_comes_back() {
     assert!(new.term() > before.term() && new.through().len() == 2, "{}", new.0);
 
     let status = lab.done(&format!("--nodes {file} status"));
-    assert!(ALL.iter().all(|name| status.contains(&format!("{name} unheard by "))), "{status}");
+    assert!(ALL.iter().all(|name| status.contains(&format!("{name} blocked by "))), "{status}");
     // Whoever looks is none of the members.
     let looked = lab.run(&format!("--nodes {file} probe --fault split"));
     let said = String::from_utf8_lossy(&looked.stdout);
-    assert!(looked.status.code() == Some(1) && said.contains("`playdead quorum` tells who has a quorum"), "{said}");
+    assert!(looked.status.code() == Some(1) && said.contains("in one namespace; use `playdead quorum`"), "{said}");
     // The same groups again are the same partition, others are not.
     lab.done(&format!("partition --nodes {file} --isolate {old} --name split"));
     let others = lab.run(&format!("partition --nodes {file} --isolate {} --name split", new.leader().unwrap()));

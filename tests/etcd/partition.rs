@@ -200,7 +200,7 @@ fn it_lasts_as_long_as_its_lease_or_its_command_and_all_or_nothing_is_written() 
     assert!(Command::new("ip").args(foreign).status().unwrap().success());
     let refused = lab.run("partition --lab LAB etcd1 etcd2,etcd3 --name x");
     assert_eq!(refused.status.code(), Some(1), "{refused:?}");
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("not playdead's"), "{refused:?}");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("does not belong to playdead"), "{refused:?}");
     assert_eq!(["etcd1", "etcd2"].map(|node| lab.listed(node)), ["", ""]);
 }
 
@@ -209,14 +209,14 @@ fn what_cannot_be_meant_is_refused_before_anything_is_written() {
     let lab = Lab::up(1);
     let file = lab.file("nodes.toml", "[nodes.a]\nnetns = \"LAB-etcd1\"\n[nodes.b]\nnetns = \"LAB-etcd1\"\n");
     for (line, what) in [
-        ("partition --lab LAB etcd1", "cuts nobody off"),
-        ("partition --lab LAB etcd1 etcd9", "no node is called \"etcd9\": the nodes are agent, etcd1"),
-        ("partition --lab LAB --isolate etcd9", "no node is called \"etcd9\""),
-        ("partition --lab LAB --split ring", "it takes 4"),
+        ("partition --lab LAB etcd1", "separates no nodes"),
+        ("partition --lab LAB etcd1 etcd9", "unknown node \"etcd9\"; nodes: agent, etcd1"),
+        ("partition --lab LAB --isolate etcd9", "unknown node \"etcd9\""),
+        ("partition --lab LAB --split ring", "needs at least 4 members"),
         ("partition --lab LAB", "required"),
         ("partition --lab LAB etcd1 agent --split halves", "cannot be used with"),
         ("--node LAB/agent partition --lab LAB etcd1 agent", "unexpected argument '--node'"),
-        (&format!("--nodes {file} partition a b"), "one network namespace"),
+        (&format!("--nodes {file} partition a b"), "shares a network namespace"),
     ] {
         let output = lab.run(line);
         let error = String::from_utf8_lossy(&output.stderr);
@@ -225,7 +225,7 @@ fn what_cannot_be_meant_is_refused_before_anything_is_written() {
         assert_eq!(lab.listed("etcd1"), "", "{line}");
     }
     let text = lab.done("partition --lab LAB etcd1 agent --one-way --dry-run");
-    assert!(text.starts_with("# Who hears whom, if no other fault is active:\n# HEARS  agent  etcd1\n# agent  -      yes\n# etcd1  cut    -\n"), "{text}");
+    assert!(text.starts_with("# Connectivity (row receives from column), ignoring other faults:\n# NODE   agent  etcd1\n# agent  -      yes\n# etcd1  cut    -\n"), "{text}");
     let document: Value = lab.json("partition --lab LAB etcd1 agent --dry-run");
     assert_eq!(document["cuts"][0], serde_json::json!({ "from": "etcd1", "to": "agent" }), "{document}");
 }
@@ -241,7 +241,11 @@ fn only_the_nodes_that_it_is_about_have_to_be_there() {
     let output = lab.run(&format!("--nodes {file} partition a b --name split"));
     let (said, noted) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success() && said.contains("in 2 namespaces"), "{output:?}");
-    assert!(noted.contains("left out: node gone: ") && noted.contains("left out: node dead: "), "{noted}");
+    assert!(
+        noted.contains("excluded from the partition: node gone: ")
+            && noted.contains("excluded from the partition: node dead: "),
+        "{noted}"
+    );
     assert!(lab.is_cut("etcd1", "etcd2"));
     lab.done("--node LAB/etcd1 --node LAB/etcd2 heal split");
     for (line, missing) in
@@ -291,8 +295,8 @@ fn a_partition_can_come_and_go_and_is_one_row_of_status() {
     let flap = "flap partition etcd1 agent --lab LAB --up 50ms --down 300ms --cycles 3";
     let output = lab.run(flap);
     let (said, notes) = (stdout_of(&output), String::from_utf8_lossy(&output.stderr));
-    let missed = (1..=3).find(|missed| notes.contains(&format!("did not come {missed} times"))).unwrap_or(0);
-    assert!(missed < 3 && said.contains(&format!(" came {} time", 3 - missed)), "{output:?}");
+    let missed = (1..=3).find(|missed| notes.contains(&format!("cycles skipped: {missed}"))).unwrap_or(0);
+    assert!(missed < 3 && said.contains(&format!(" was active {} time", 3 - missed)), "{output:?}");
     assert_eq!((lab.listed("etcd1"), lab.listed("agent")), (String::new(), String::new()));
     lab.done("partition etcd1 agent --lab LAB --name split");
     let status = lab.done("--node LAB/etcd1 --node LAB/agent status");
@@ -311,7 +315,10 @@ fn an_address_that_a_node_does_not_have_is_refused() {
     let output = lab.run(&format!("--nodes {file} partition a b --for 10m"));
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!((output.status.code(), said.lines().count()), (Some(2), 1), "{said}");
-    assert!(said.contains("node a: ") && said.contains(&file) && said.contains("the address 10.77.0.12"), "{said}");
+    assert!(
+        said.contains("node a does not have ") && said.contains(&file) && said.contains("the address 10.77.0.12"),
+        "{said}"
+    );
     let file = lab.file("right.toml", &(place("\"10.77.0.11\"") + other));
     lab.done(&format!("--nodes {file} partition a b --for 10m"));
     assert!(lab.is_cut("agent", "etcd1"));

@@ -41,9 +41,9 @@ fn wrong_usage_gives_2_and_a_place_is_asked_from_once() {
     let (none, client) =
         (lab.file("none.toml", "[nodes]\n"), lab.file("client.toml", "[nodes.a]\nnode = \"LAB/agent\"\n"));
     for (line, says) in [
-        ("quorum --lab LAB --from nope", "no node is called \"nope\": the nodes are agent, etcd1"),
-        (&format!("--nodes {none} quorum"), "is a member of the cluster"),
-        (&format!("--nodes {client} quorum"), "is a member of the cluster"),
+        ("quorum --lab LAB --from nope", "unknown node \"nope\"; nodes: agent, etcd1"),
+        (&format!("--nodes {none} quorum"), "no node has a health check"),
+        (&format!("--nodes {client} quorum"), "no node has a health check"),
     ] {
         let output = lab.run(line);
         let said = String::from_utf8_lossy(&output.stderr);
@@ -59,10 +59,10 @@ fn a_member_whose_process_is_dead_is_no_quorum_of_one() {
     lab.done("lab kill LAB/etcd1");
     assert_eq!(lab.quorum("").own("etcd1"), ["no", "no", "no"]);
     let text = lab.done("quorum --lab LAB");
-    assert!(text.contains("no: reaches 0 of 0, and does not count itself"), "{text}");
+    assert!(text.contains("no: reaches 0 of 0, has no vote itself"), "{text}");
     let file = lab.file("nodes.toml", "[nodes.a]\nnode = \"LAB/etcd1\"\ncheck.command = \"true\"\n");
     let text = lab.done(&format!("--nodes {file} quorum"));
-    assert!(text.contains("unknown: no client-port"), "{text}");
+    assert!(text.contains("unknown: the node has no client-port"), "{text}");
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn nodes_of_a_file_are_places_and_may_be_checked_by_anything() {
     }
     // The name of a node is a place for every verb.
     let text = lab.done(&format!("--nodes {file} --node http dead-host 192.0.2.1 --for 10s"));
-    assert!(text.contains(&format!("in {}-etcd1, for 10.0 s", lab.name)), "{text}");
+    assert!(text.contains(&format!("in {}-etcd1 for 10.0 s", lab.name)), "{text}");
     assert!(lab.listed("etcd1").contains("192.0.2.1"));
 }
 
@@ -171,5 +171,5 @@ fn without_room_for_threads_it_says_so_in_a_line() {
     std::fs::remove_file(&nodes).unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!((output.status.code(), said.lines().count()), (Some(1), 1), "{said}");
-    assert!(said.starts_with("playdead: cannot make a thread: "), "{said}");
+    assert!(said.starts_with("playdead: cannot start a thread: "), "{said}");
 }

@@ -20,8 +20,8 @@ fn one_by_one_with_a_check_that_needs_the_others_is_a_deadlock_that_is_told_by_n
     for check in ["quorum", "able"] {
         let (code, said) = restart(&lab, &format!("ready = \"{check}\", within = \"1h\""));
         assert_eq!(code, Some(3), "{said}");
-        let named = format!("a deadlock: etcd1 is waited for by ready = \"{check}\"");
-        assert!(said.contains(&named) && said.contains("missing are etcd2 and etcd3"), "{said}");
+        let named = format!(": deadlock: the readiness check of etcd1 (ready = \"{check}\")");
+        assert!(said.contains(&named) && said.contains("but etcd2 and etcd3 will not start"), "{said}");
     }
 }
 
@@ -43,7 +43,10 @@ fn a_deadlock_that_was_to_be_found_is_as_expected_and_the_scenario_goes_on() {
     let output = lab.run(&format!("run {} --lab LAB", lab.file("known.toml", text)));
     let said = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(3), "{said}");
-    assert!(said.contains("FAILED step 4") && said.contains("a deadlock was to be found"), "{said}");
+    assert!(
+        said.contains("FAILED step 4") && said.contains("expected a deadlock, but all nodes became ready"),
+        "{said}"
+    );
     assert_eq!(said.matches(": ok [").count(), 4, "{said}");
 }
 
@@ -55,8 +58,11 @@ fn members_that_are_down_and_do_not_come_back_are_part_of_a_deadlock() {
     let output = lab.run(&format!("run {} --lab LAB", lab.file("part.toml", text)));
     let said = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(3), "{said}");
-    assert!(said.contains("a deadlock: etcd2") && said.contains("missing are etcd1"), "{said}");
-    assert!(said.contains("and etcd3, down and not restarted here"), "{said}");
+    assert!(
+        said.contains(": deadlock: the readiness check of etcd2") && said.contains("but etcd1 will not start"),
+        "{said}"
+    );
+    assert!(said.contains("also down, and not part of this restart: etcd3"), "{said}");
 }
 
 #[test]
@@ -128,5 +134,5 @@ fn a_command_that_wants_a_quorum_is_found_out_when_its_time_is_over() {
     let command = "ETCDCTL_API=3 etcdctl --endpoints $PLAYDEAD_NODE:2379 --command-timeout 300ms get x";
     let (code, said) = restart(&lab, &format!("ready.command = \"{command}\", within = \"1s\""));
     assert_eq!(code, Some(3), "{said}");
-    assert!(said.contains("if it demands a quorum, this is a deadlock: etcd1"), "{said}");
+    assert!(said.contains("possible deadlock: the readiness check of etcd1"), "{said}");
 }

@@ -144,7 +144,7 @@ fn a_test_report_has_all_that_a_command_printed_or_its_last_64_kib() {
     assert!(junit.contains("one\ntwo\n</system-out>") && junit.contains("five\nsix\n</system-out>"), "{junit}");
     assert!(junit.contains("20000\nfour\n</system-out>") && !junit.contains("three\n"), "{junit}");
     let left_out = play.read("output/2.txt").len() - 65_536;
-    assert!(junit.contains(&format!("[the first {left_out} bytes are only in output/2.txt]")), "{junit}");
+    assert!(junit.contains(&format!("[first {left_out} bytes omitted; see output/2.txt]")), "{junit}");
 }
 
 #[test]
@@ -189,7 +189,7 @@ fn a_full_disk_under_the_record_is_nothing_to_a_command() {
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(String::from_utf8_lossy(&output.stdout).contains("/dev/zero: ok ["), "{output:?}");
     assert_eq!(output.status.code(), Some(1), "{output:?}");
-    assert!(said.contains("the record is not whole: "), "{said}");
+    assert!(said.contains("the record is incomplete: "), "{said}");
 }
 
 #[test]
@@ -197,7 +197,7 @@ fn a_fault_that_hits_nothing_is_told_and_fails_where_hits_are_required() {
     let lab = Lab::up(1);
     let steps = "[[steps]]\nfault = \"dead-process 192.0.2.1:1 --node agent --name idle\"\n[[steps]]\nheal = \"idle\"";
     let events = Play::new(&lab, "told", steps).ends_with(0);
-    assert!(of(&events, "note").iter().any(|note| note["text"] == "idle matched no packet"));
+    assert!(of(&events, "note").iter().any(|note| note["text"] == "idle matched no packets"));
     Play::new(&lab, "required", &format!("require-hits = true\n{steps}")).ends_with(3);
 }
 
@@ -206,14 +206,14 @@ fn what_is_wrong_with_a_file_is_one_line_with_its_place_before_anything_starts()
     let lab = Lab::up(1);
     for (steps, place, what) in [
         ("fault = \"dead-hots etcd1 --node agent\"", ":4: steps[1].fault: ", "dead-hots"),
-        ("fault = \"dead-host etcd1\"", ":4: steps[1].fault: ", "--node NODE"),
+        ("fault = \"dead-host etcd1\"", ":4: steps[1].fault: ", "needs a target; add --node"),
         ("fault = \"dead-host etcd1 --node agnt\"", ":4: steps[1].fault: ", "agnt"),
         ("fault = \"dead-host nobody.invalid --node agent\"", ":4: steps[1].fault: ", "nobody.invalid"),
-        ("fault = \"dead-process etcd1 --node agent\"", ":4: steps[1].fault: ", "name its port"),
+        ("fault = \"dead-process etcd1 --node agent\"", ":4: steps[1].fault: ", "needs a port"),
         ("fault = \"dead-host etcd1 --node agent --hold\"", ":4: steps[1].fault: ", "--hold"),
-        ("fault = \"\"", ":4: steps[1].fault: ", "it is empty"),
-        ("fault = \"heal\"", ":4: steps[1].fault: ", "begins with its kind"),
-        ("run = { command = \"a\\u0000b\" }", ":4: steps[1].run: ", "zero byte"),
+        ("fault = \"\"", ":4: steps[1].fault: ", "the step is empty"),
+        ("fault = \"heal\"", ":4: steps[1].fault: ", "must start with a fault kind"),
+        ("run = { command = \"a\\u0000b\" }", ":4: steps[1].run: ", "NUL byte"),
         ("kill = \"etcd7\"", ":4: steps[1].kill: ", "etcd7"),
         ("kill = \"agent\"", ":4: steps[1].kill: ", "agent"),
         ("heal = \"x\"", ":4: steps[1].heal: ", "\"x\""),
@@ -221,7 +221,7 @@ fn what_is_wrong_with_a_file_is_one_line_with_its_place_before_anything_starts()
         ("expect = { hits = \"x\" }", ":4: steps[1].expect: ", "\"x\""),
         ("expect = { probe = \"etcd1:2379 --node agent\" }", ":4: steps[1].expect: ", "--expect KIND"),
         ("run = { command = \"true\", node = \"x\" }", ":4: steps[1].run: ", "\"x\""),
-        ("wait = { quorum = \"agent\" }", ":4: steps[1].wait: ", "no member"),
+        ("wait = { quorum = \"agent\" }", ":4: steps[1].wait: ", "not a cluster member"),
         ("sleep = 3", ":5: steps[1].sleep: ", "expected a string"),
     ] {
         let text = format!("[[steps]]\nkill = \"etcd1\"\n\n[[steps]]\n{steps}");
@@ -237,13 +237,14 @@ fn what_is_wrong_with_a_file_is_one_line_with_its_place_before_anything_starts()
     let text = "[telemetry]\nfrom = [\"agent\", \"nope\"]\n[[steps]]\nsleep = \"1s\"";
     let output = Play::new(&lab, "telemetry", text).run("");
     let said = String::from_utf8_lossy(&output.stderr);
-    let expected = format!("telemetry.toml:2: telemetry.from: the lab {} has no node \"nope\"", lab.name);
+    let expected = format!("telemetry.toml:2: telemetry.from: unknown node \"nope\" in lab {}", lab.name);
     assert!(output.status.code() == Some(2) && said.contains(&expected), "{said}");
     let text = "[nodes.a]\nnetns = \"LAB-etcd1\"\ncheck.command = \"true\"\n[[steps]]\nwait = { not-live = \"a\" }";
     let output = Play::new(&lab, "port", text).run("");
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(
-        output.status.code() == Some(2) && said.contains("port.toml:4: steps[0].wait: a has no client-port"),
+        output.status.code() == Some(2)
+            && said.contains("port.toml:4: steps[0].wait: cannot check `live`: node a has no client-port"),
         "{said}"
     );
     let nodes = lab.file("nodes.toml", "[nodes.a]\nnetns = \"x\"\nport = 1");
@@ -395,9 +396,12 @@ fn what_cannot_be_put_right_is_named_and_a_second_signal_gives_it_up() {
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{said}");
     for node in ["a", "b"] {
-        assert!(said.contains(&format!("node {node}: `sleep 1001` did not end at a signal")), "{said}");
+        assert!(
+            said.contains(&format!("node {node}: `sleep 1001` was killed because the run was interrupted")),
+            "{said}"
+        );
     }
-    assert!(said.contains("not restored: ") && !said.contains("all is healed"), "{said}");
+    assert!(said.contains("cleanup failed: ") && !said.contains("all faults healed"), "{said}");
 }
 
 /// Whatever step it comes in, the end is that somebody wanted it.
@@ -438,7 +442,7 @@ fn what_an_earlier_run_or_anybody_left_is_put_right_before() {
     let text = "[[steps]]\nwait = { quorum = \"all\", from = \"agent\", within = \"60s\" }";
     let events = Play::new(&lab, "before", text).ends_with(0);
     let notes: Vec<_> = of(&events, "note").iter().map(|note| note["text"].to_string()).collect();
-    assert_eq!(notes.iter().filter(|note| note.contains("before the start")).count(), 3, "{notes:?}");
+    assert_eq!(notes.iter().filter(|note| note.contains("before the run")).count(), 3, "{notes:?}");
 }
 
 #[test]
@@ -515,7 +519,7 @@ fn a_record_on_a_full_disk_has_no_half_of_a_file_and_the_end_says_so() {
     let output = play.run("");
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{output:?}");
-    assert!(said.contains("the record is not whole: cannot write ") && said.contains("No space left"), "{said}");
+    assert!(said.contains("the record is incomplete: cannot write ") && said.contains("No space left"), "{said}");
     for event in play.events() {
         assert!(event["event"].is_string(), "{event}");
     }
@@ -556,7 +560,7 @@ fn a_flap_goes_on_while_the_scenario_does_and_each_edge_is_in_the_record() {
     assert_eq!(edges("short"), 6);
     let met = of(&events, "healed").into_iter().find(|one| one["name"] == "shaky").unwrap();
     assert!(met["packets"][0].as_u64().unwrap() > 0, "{met}");
-    assert!(play.read("timeline.svg").contains("comes and goes"));
+    assert!(play.read("timeline.svg").contains("flapping fault active"));
     let over: Vec<_> = of(&events, "over").iter().map(|one| one["name"].clone()).collect();
     assert_eq!(over, ["short"], "the other was healed");
     assert_eq!(lab.listed("agent"), "");

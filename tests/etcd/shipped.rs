@@ -40,7 +40,7 @@ fn ring() {
 #[test]
 fn agent_alone() {
     let summary = run_shipped("agent-alone", 3);
-    assert!(summary.contains("ms without an answer at most"), "{summary}");
+    assert!(summary.contains(" failed, longest outage "), "{summary}");
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn power_cycle() {
 #[test]
 fn statefulset() {
     let summary = run_shipped("statefulset", 3);
-    assert_eq!(summary.matches("as was to be found: a deadlock: etcd1").count(), 2, "{summary}");
+    assert_eq!(summary.matches("as expected: deadlock: the readiness check of etcd1").count(), 2, "{summary}");
 }
 
 #[test]

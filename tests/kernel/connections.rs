@@ -100,8 +100,8 @@ fn a_connection_that_only_its_ends_can_end_is_not_said_to_have_ended() {
     for at in [At::Client, At::Peer] {
         let output = segment.run(at, &format!("dead-process {target}"));
         let (said, noted) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-        assert!(!said.contains("ended"), "{at:?}: {said}");
-        assert!(noted.contains("open connections that do not end: 1 (MPTCP or TCP-MD5"), "{at:?}: {noted}");
+        assert!(!said.contains("closed"), "{at:?}: {said}");
+        assert!(noted.contains("cannot close 1 connection using MPTCP or TCP-MD5"), "{at:?}: {noted}");
         assert_eq!(receive(&client, BRIEF), Err(ErrorKind::WouldBlock), "{at:?}");
         segment.heal(at);
     }
@@ -112,6 +112,6 @@ fn a_connection_that_only_its_ends_can_end_is_not_said_to_have_ended() {
     client.connect(&target.into()).unwrap();
     segment.wait_until_accepted();
     let said = segment.playdead(At::Client, &format!("dead-process {target}"));
-    assert!(said.contains("1 open connection ended"), "{said}");
+    assert!(said.contains("1 open connection closed"), "{said}");
     assert_eq!(client.read(&mut [0; 9]).unwrap(), 0);
 }

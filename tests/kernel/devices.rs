@@ -62,7 +62,7 @@ fn a_dead_host_stays_silent_whatever_becomes_of_the_device() {
         assert_eq!(late(), 0);
         change.happen(segment);
         assert_eq!(late(), 1, "{change:?}");
-        assert!(segment.playdead(At::Client, "status").contains("inject the fault again"));
+        assert!(segment.playdead(At::Client, "status").contains("inject it again to cover new interfaces"));
         let seen = segment.probe_faulty(At::Client, &targets());
         assert_met(Expect::DeadHost, &seen);
         for seen in &seen {
@@ -187,7 +187,7 @@ fn a_device_whose_name_nft_cannot_write_is_judged_like_one_that_came_later() {
         for (kind, expect) in [("dead-host 10.99.0.2 fd99::2", Expect::DeadHost), (killed, Expect::DeadProcess)] {
             let dry = segment.run(At::Client, &format!("{kind} --dry-run"));
             let said = String::from_utf8_lossy(&dry.stderr);
-            assert!(said.contains(&format!("note: {name}: nft cannot write such a name")), "{said}");
+            assert!(said.contains(&format!("note: nft cannot express these device names: {name};")), "{said}");
             segment.nft(At::Client, &String::from_utf8(dry.stdout).unwrap());
             assert_met(expect, &segment.probe_faulty(At::Client, &targets()));
             segment.heal(At::Client);

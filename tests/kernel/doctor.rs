@@ -144,7 +144,7 @@ link = bpf(28, struct.pack('=IIII', program, socket.if_nametoindex('eth0'), 37, 
     let script = script.replace("BPF,", &format!("{},", nix::libc::SYS_bpf));
     let _program = Keeper::start(&segment, At::Client, &script);
     let found = findings(&segment, At::Client);
-    assert_state(&found, "XDP on eth0", "limited", "a program");
+    assert_state(&found, "XDP on eth0", "limited", "program attached");
     assert_eq!(about(&found, "XDP on eth0")["mend"], "ip link set dev eth0 xdp off");
 }
 

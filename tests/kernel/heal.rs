@@ -11,9 +11,9 @@ fn it_acts_here_and_names_what_is_active_elsewhere() {
         ends 0 playdead --netns one dead-host 10.0.0.1 --name here
         ends 0 playdead --netns two dead-host 10.0.0.1 --name there
         ends 0 ip netns exec one "$PLAYDEAD" heal
-        says "healed here in here" "there is active in two, which was left alone: \`playdead heal there --netns two\`"
+        says "healed here on this host" "there is still active in two; run \`playdead heal there --netns two\`"
         ends 3 ip netns exec one "$PLAYDEAD" heal there
-        says "there is active in two"
+        says "there is still active in two"
         ends 0 ip netns exec one "$PLAYDEAD" heal --json
         says '"elsewhere"' '"there"'
         [ -n "$(ip netns exec two nft list tables)" ]
@@ -37,24 +37,24 @@ fn a_peer_stands_for_the_faults_that_are_about_it_alone() {
         says "healed dead-host-10-0-0-1"
         ends 0 in_one dead-host 10.0.0.1 10.0.0.2 --name both
         ends 3 in_one heal 10.0.0.1
-        says "10.0.0.1 is one of several peers of both: \`heal both\` heals all of them"
+        says "10.0.0.1 is not the only peer of both; run \`playdead heal both\` to heal all the peers"
         ends 0 in_one dead-host 10.0.0.1
         ends 3 in_one heal 10.0.0.1
-        says "healed dead-host-10-0-0-1" "several peers of both"
+        says "healed dead-host-10-0-0-1" "not the only peer of both"
         ends 3 playdead heal 10.0.0.2
-        says "both is active in one"
+        says "both is still active in one"
         ends 0 in_one dead-host fd00::1 --name six
         ends 0 in_one heal '[FD00:0::1]'
         says "healed six"
         ends 0 in_one dead-host 10.0.0.3:80 --name process; ends 0 in_one dead-host 10.0.0.0/24 --name all
         ends 3 in_one heal 10.0.0.3:80
-        says "healed process" "all (dead-host 10.0.0.0/24) is active as well"
+        says "healed process" "all (dead-host 10.0.0.0/24) is also active"
         ends 0 in_one heal all
         ends 3 in_one heal boht
-        says "no fault is called boht, but others are active"
+        says "no fault named boht, but other faults are active"
         ends 0 in_one heal both
         ends 0 in_one heal both
-        says "never applied, expired, or removed, for example by"
+        says "may have expired or been removed, e.g. by"
         "#,
     );
 }
@@ -109,9 +109,9 @@ fn a_namespace_that_cannot_be_read_is_named_and_hides_no_other() {
             ip netns exec busy nice -n -20 python3 -c '{CHANGE}' >/run/begun & other=$!
             eventually [ -s /run/begun ]
             ends 1 playdead status
-            says seen "place busy"
+            says seen "in busy: "
             ends 1 playdead heal --everywhere --wait 3s
-            says "healed seen" "place busy"
+            says "healed seen" "in busy: "
             kill "$other"
             ends 0 playdead heal --everywhere
             "#
@@ -148,7 +148,7 @@ fn a_node_does_not_stand_for_a_partition() {
         ends 0 playdead partition n1 n2,n3 --nodes /run/nodes.toml --name split
         for i in 1 2; do
             ends 3 playdead heal "n$i" --nodes /run/nodes.toml
-            says "several peers of split: \`heal split\` heals all of them"
+            says "not the only peer of split; run \`playdead heal split\` to heal all the peers"
         done
         ends 0 playdead heal split --nodes /run/nodes.toml
         says "healed split in n1" "healed split in n2" "healed split in n3"
@@ -187,10 +187,10 @@ fn a_fault_that_may_lock_out_has_an_end_and_a_holder_says_who_ended_it() {
         ends 0 playdead --netns one dead-host 10.0.0.2
         says "until healed"
         "$PLAYDEAD" --netns one dead-host 10.0.0.3 --hold --name held >/run/held 2>&1 & holder=$!
-        eventually grep -q "as held" /run/held
+        eventually grep -q "(name: held)" /run/held
         ends 0 playdead --netns one heal held
         wait "$holder"
-        grep "process .* has ended this, as .playdead heal. does" /run/held
+        grep "healing after a signal from process .* (e.g. .playdead heal.)" /run/held
         "#,
     );
 }

@@ -18,7 +18,7 @@ fn rebooted_counts_a_forgotten_connection_only_if_its_client_sends() {
                 command.args(["rebooted", &target.ip().to_string(), "--netns", &segment.name(at), "--require-hits"]);
                 let output = command.args(["--", "sh", "-c", script]).stdin(connection).output().unwrap();
                 assert!(
-                    String::from_utf8_lossy(&output.stderr).contains("1 open connection ended"),
+                    String::from_utf8_lossy(&output.stderr).contains("1 open connection closed"),
                     "{at:?}: {output:?}"
                 );
                 assert_eq!(output.status.code(), Some(code), "{at:?} {target} {script}: {output:?}");

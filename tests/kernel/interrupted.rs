@@ -29,7 +29,7 @@ fn what_has_no_lease_is_not_renewed() {
     let _flapping = segment.hold(At::Client, "flap dead-host 10.99.0.2 --up 1m --down 1m --name comes");
     let refused = segment.run(At::Client, "renew comes --for 1h");
     let said = String::from_utf8_lossy(&refused.stderr);
-    assert!(refused.status.code() == Some(1) && said.contains("the process that holds it"), "{said}");
+    assert!(refused.status.code() == Some(1) && said.contains("the process holding it"), "{said}");
 }
 
 #[test]

@@ -152,7 +152,7 @@ fn a_renewed_lease_lasts_from_the_renewal_on() {
     assert!(renewed.elapsed() > Duration::from_millis(950), "{:?}", renewed.elapsed());
     // What has expired stays so: its connections were not watched meanwhile.
     let late = alone.playdead(&["renew", "leased", "--for", "1s"]);
-    assert!(late.status.code() == Some(1) && said(&late).contains("has expired: apply it again"), "{late:?}");
+    assert!(late.status.code() == Some(1) && said(&late).contains("has expired; inject it again"), "{late:?}");
     assert!(!alone.bites());
 }
 
@@ -200,7 +200,7 @@ fn a_command_runs_as_the_user_it_is_told() {
 fn a_fault_that_another_process_holds_is_let_go_when_heal_asks() {
     let alone = Alone::new();
     let mut holder = alone.hold(&["dead-host", PEER, "--hold", "--name", "held"]);
-    assert!(alone.succeed(&["status"]).contains(&format!("with process {}", holder.id())));
+    assert!(alone.succeed(&["status"]).contains(&format!("when process {} exits", holder.id())));
     let again = alone.playdead(&["dead-host", PEER, "--name", "held", "--replace"]);
     assert_eq!(again.status.code(), Some(1), "{again:?}");
     alone.succeed(&["heal", "held"]);
@@ -282,7 +282,7 @@ fn a_fault_that_met_no_packet_is_told_to_have_tested_nothing() {
     };
     let missed = under(&[], "exit 0");
     assert!(missed.status.success() && said(&missed).contains("warning: dead-host-"), "{missed:?}");
-    assert!(said(&missed).contains("matched no packet, so nothing was tested"), "{missed:?}");
+    assert!(said(&missed).contains("matched no packets, so nothing was tested"), "{missed:?}");
     assert_eq!(under(&["--require-hits"], "exit 0").status.code(), Some(3));
     // What the command says goes before.
     assert_eq!(under(&["--require-hits"], "exit 7").status.code(), Some(7));
@@ -303,7 +303,7 @@ fn a_fault_that_ended_before_its_command_is_told_of() {
     eventually("the command ignores SIGTERM", || is_running("cat"));
     alone.succeed(&["heal", "early"]);
     let ended = running.wait_with_output().unwrap();
-    let expected = "early was healed before the command ended";
+    let expected = "early was healed by a signal or `playdead heal` before the command exited";
     assert!(ended.status.code() == Some(3) && said(&ended).contains(expected), "{ended:?}");
 }
 
@@ -312,7 +312,7 @@ fn a_lease_that_is_renewed_in_some_of_the_places_only_is_a_failure() {
     let (one, other) = (Alone::new(), Alone::new());
     one.succeed(&["dead-host", PEER, "--for", "1m", "--name", "some"]);
     let renewed = one.playdead(&["--netns", &other.name, "renew", "some", "--for", "2m"]);
-    let expected = format!("no fault is called some in {}", other.name);
+    let expected = format!("cannot renew some in {}: no such fault", other.name);
     assert!(renewed.status.code() == Some(1) && said(&renewed).contains(&expected), "{renewed:?}");
 }
 
@@ -354,7 +354,7 @@ fn if_the_command_of_then_fails_nothing_stays() {
     let alone = Alone::new();
     for lifetime in [&[][..], &["--hold"], &["--for", "1m"]] {
         let failed = alone.playdead(&[&["hush", "127.0.0.1:9", "--then", "exit 5"], lifetime].concat());
-        let expected = "(the fault was rolled back): the command of --then failed with exit code 5";
+        let expected = "(the fault was rolled back): the --then command failed with exit code 5";
         assert!(failed.status.code() == Some(1) && said(&failed).contains(expected), "{lifetime:?}: {failed:?}");
         assert_eq!(alone.ruleset(), "", "{lifetime:?}");
     }
@@ -386,11 +386,14 @@ fn other_faults_of_the_same_peer_are_named() {
     alone.succeed(&["dead-host", "127.0.0.9", "--name", "first"]);
     let second = alone.playdead(&["lossy", "127.0.0.0/28", "--percent", "1", "--name", "second"]);
     assert!(
-        second.status.success() && said(&second).contains("first (dead-host 127.0.0.9) is active as well"),
+        second.status.success() && said(&second).contains("first (dead-host 127.0.0.9) is also active"),
         "{second:?}"
     );
     let healed = alone.playdead(&["heal", "first"]);
-    assert!(healed.status.success() && said(&healed).contains("second (lossy 127.0.0.0/28) is active"), "{healed:?}");
+    assert!(
+        healed.status.success() && said(&healed).contains("second (lossy 127.0.0.0/28) is also active"),
+        "{healed:?}"
+    );
     let per_connection = ["lossy", "127.0.0.9", "--percent", "1", "--per-connection"];
     alone.succeed(&per_connection);
     alone.succeed(&per_connection);
@@ -436,7 +439,7 @@ fn a_fault_begins_at_its_moment_and_its_lease_counts_from_then_on() {
     assert!(begun.elapsed() > Duration::from_millis(5990), "{:?}", begun.elapsed());
     assert!(waiting.wait().unwrap().success());
     let late = alone.playdead(&["dead-host", PEER, "--at", &date("-1 second")]);
-    assert!(late.status.code() == Some(2) && said(&late).contains("has passed"), "{late:?}");
+    assert!(late.status.code() == Some(2) && said(&late).contains("is in the past"), "{late:?}");
     // Asked before, it tells what would be refused, and changes nothing.
     let at = date("+1 hour");
     let asked = ["dead-host", PEER, "--name", "asked", "--at", &at, "--dry-run"];
@@ -444,7 +447,7 @@ fn a_fault_begins_at_its_moment_and_its_lease_counts_from_then_on() {
     assert!(!alone.ruleset().contains("asked"));
     alone.succeed(&["dead-host", "10.0.0.9", "--name", "asked"]);
     let refused = alone.playdead(&asked);
-    assert!(!refused.status.success() && said(&refused).contains("a different fault is called asked"), "{refused:?}");
+    assert!(!refused.status.success() && said(&refused).contains("a different fault named asked"), "{refused:?}");
     alone.succeed(&["heal"]);
     // Whoever waits can be ended, and nothing was changed.
     let mut waiting = alone.command(&["dead-host", PEER, "--at", &date("+1 hour")]).spawn().unwrap();

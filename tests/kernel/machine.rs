@@ -75,10 +75,10 @@ fn what_else_the_machine_has_is_named() {
     segment.ping_until_answered(&["-n"], ([10, 99, 0, 50], 0).into());
     for at in [At::Client, At::Peer] {
         let said = segment.inject(at, &Fault::dead_host("10.99.0.2")).notes().concat();
-        assert!(said.contains("the same machine also has "), "{at:?}: {said}");
+        assert!(said.contains("still reachable at "), "{at:?}: {said}");
         assert!(said.contains("10.99.0.50") && said.contains("fd99::2"), "{at:?}: {said}");
         let all = host_fault(Fault::dead_host).and("10.99.0.50");
-        assert!(!segment.inject(at, &all).notes().concat().contains("also has"));
+        assert!(!segment.inject(at, &all).notes().concat().contains("still reachable"));
     }
 }
 

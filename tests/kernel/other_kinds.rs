@@ -8,6 +8,7 @@ use std::time::Duration;
 use playdead::fault::signature::Expect;
 use playdead::{Code, Fault, Kind, Loss, LossScope, Outcome, Probe};
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
+use testkit::cli::{playdead, stdout_of};
 use testkit::counters::{matched_by_fault, without_retransmits};
 use testkit::net::places::at_all;
 use testkit::net::view::{ANSWER_TIMEOUT, BRIEF, ICMP_TIMEOUT, assert_alike, assert_met, assert_only, by};
@@ -326,22 +327,34 @@ fn connect_by_port(segment: &Segment, port: u16, target: SocketAddr) -> TcpStrea
 
 #[test]
 fn what_a_place_cannot_show_is_said_there_and_only_there() {
-    const UNASKED: &str = "no host unreachable";
+    const UNASKED: &str = "time out instead of receiving ICMP host unreachable";
     // The switch is connected to the peer's namespace, which knows its own.
-    const UNLISTED: &str = "only pass through here";
-    const LOST: &str = "only when it is sent again";
+    const UNLISTED: &str = "cannot list forwarded connections";
     let segment = Segment::routed();
     for (fault, note, places) in [
         (host_fault(Fault::dead_host), UNASKED, &[At::Client][..]),
         (port_fault(PORT, Fault::dead_process), UNLISTED, &[At::Router]),
         (Fault::dead_process(nobody()), UNLISTED, &[At::Router, At::Switch]),
-        (port_fault(PORT, Fault::hung_process), LOST, &[At::Client, At::Peer, At::Router, At::Switch]),
     ] {
         for at in [At::Client, At::Peer, At::Router, At::Switch] {
             let said = segment.inject(at, &fault).notes().concat();
             assert_eq!(said.contains(note), places.contains(&at), "{fault:?} at {at:?}: {said}");
         }
     }
+}
+
+#[test]
+fn hung_process_caveats_are_in_explain_and_not_printed_at_injection() {
+    let explanation = stdout_of(&playdead().args(["explain", "hung-process"]).output().unwrap());
+    for caveat in ["acknowledged only after the client retransmits", "TCP receive window"] {
+        assert!(explanation.contains(caveat), "{explanation}");
+    }
+    at_all(|segment, at| {
+        let _server = segment.serve();
+        let output = segment.run(at, &format!("hung-process {}", targets()[0]));
+        assert!(output.status.success() && output.stderr.is_empty(), "{at:?}: {output:?}");
+        assert_eq!(stdout_of(&output).lines().count(), 1, "{at:?}: {output:?}");
+    });
 }
 
 #[test]

@@ -76,7 +76,7 @@ fn of_fifty_different_faults_with_one_name_exactly_one_wins() {
         assert_eq!(succeeded(&applied), 1, "{applied:?}");
         for output in applied.iter().filter(|output| !output.status.success()) {
             let said = refusal(output);
-            assert!(said.contains("a different fault is called one"), "{said}");
+            assert!(said.contains("a different fault named one"), "{said}");
         }
         let winner = applied.iter().position(|output| output.status.success()).unwrap();
         let status = segment.status(At::Client);
@@ -162,7 +162,7 @@ fn work(segment: &Segment, worker: usize, rounds: u32, may_be_gone: bool, count:
         }
         let renewed = run(&format!("renew {name} --for 90s"));
         if !renewed.status.success() {
-            assert!(may_be_gone && refusal(&renewed).contains("no fault is called"), "{renewed:?}");
+            assert!(may_be_gone && refusal(&renewed).contains("no fault named"), "{renewed:?}");
             count.gone.fetch_add(1, Ordering::Relaxed);
         }
         let healed = run(&format!("heal {name}"));

@@ -55,7 +55,11 @@ fn every_kind_is_as_expected_on_the_peer_and_on_the_switch_when_seen_from_the_cl
                     let segment = Segment::new();
                     let _server = segment.serve();
                     segment.playdead(at, fault);
-                    let why = if at == At::Peer { "itself: name a place to look from" } else { "has no route to" };
+                    let why = if at == At::Peer {
+                        &format!("is a local address in {}; use --from", segment.name(at))
+                    } else {
+                        "no route to"
+                    };
                     assert_exit(&probe(&segment, at, ""), 1, why);
                     let from = format!("--from {}", segment.name(At::Client));
                     assert_exit(&probe(&segment, at, &from), 0, "as expected");
@@ -79,7 +83,7 @@ fn a_hush_is_as_expected_once_the_process_is_dead_and_not_before() {
     let segment = Segment::new();
     let server = segment.serve();
     segment.playdead(At::Client, &format!("hush {PEERS}"));
-    assert_exit(&probe(&segment, At::Client, ""), 3, "saw \"connected, answered\"");
+    assert_exit(&probe(&segment, At::Client, ""), 3, "got \"connected, answered\"");
     drop(server);
     assert_exit(&probe(&segment, At::Client, ""), 0, "hush: as expected");
 }
@@ -91,7 +95,7 @@ fn a_fault_that_lost_one_of_its_tables_differs_and_the_table_is_named() {
     segment.playdead(At::Client, "dead-host 10.99.0.2 fd99::2 --name torn");
     segment.nft(At::Client, "delete table netdev playdead-torn");
     let output = probe(&segment, At::Client, "--fault torn");
-    assert_exit(&output, 3, "NOT as expected: only 3 of its 4 tables are left");
+    assert_exit(&output, 3, "NOT as expected: only 3 of 4 tables remain");
     let document: Value = serde_json::from_slice(&probe(&segment, At::Client, "--fault torn --json").stdout).unwrap();
     assert_eq!(document["faults"][0]["as_expected"], false, "{document:#}");
     assert_eq!(document["faults"][0]["differs"].as_array().unwrap().len(), 1, "{document:#}");
@@ -108,7 +112,8 @@ fn a_rule_of_somebody_elses_that_refuses_makes_a_dead_host_differ() {
         "table inet other { chain o { type filter hook output priority 0; tcp dport 9 reject with tcp reset; }; }",
     );
     let from = format!("--from {}", segment.name(At::Client));
-    assert_exit(&probe(&segment, At::Peer, &from), 3, "connect: saw \"ECONNREFUSED\" instead of");
+    let mismatch = r#"connect: expected "silence" or "ETIMEDOUT" or "EHOSTUNREACH", got "ECONNREFUSED""#;
+    assert_exit(&probe(&segment, At::Peer, &from), 3, mismatch);
 }
 
 #[test]
@@ -116,7 +121,7 @@ fn an_expired_fault_differs_and_is_not_looked_at() {
     let segment = Segment::new();
     segment.playdead(At::Client, "dead-host 10.99.0.2 --for 200ms");
     segment.wait_until_expired(At::Client);
-    assert_exit(&probe(&segment, At::Client, ""), 3, "it has expired");
+    assert_exit(&probe(&segment, At::Client, ""), 3, "the fault has expired");
 }
 
 #[test]
@@ -124,7 +129,7 @@ fn a_fault_that_the_look_never_met_differs() {
     let segment = Segment::new();
     segment.playdead(At::Client, "dead-host 10.99.0.9");
     segment.nft(At::Client, "table netdev other { chain o { type filter hook egress device eth0 priority -400; ip daddr 10.99.0.9 drop; }; }");
-    assert_exit(&probe(&segment, At::Client, ""), 3, "NOT as expected: no probe packet matched its rules");
+    assert_exit(&probe(&segment, At::Client, ""), 3, "NOT as expected: no probe packet matched the fault's rules");
 }
 
 #[test]
@@ -139,9 +144,9 @@ fn a_prefix_is_looked_at_by_an_address_that_is_named_in_it() {
     let segment = Segment::new();
     let _server = segment.serve();
     segment.playdead(At::Client, "dead-host 10.99.0.0/30 --name wide");
-    assert_exit(&probe(&segment, At::Client, ""), 1, "name an address of it: probe ADDR:PORT --fault wide");
+    assert_exit(&probe(&segment, At::Client, ""), 1, "run `playdead probe ADDR:PORT --fault wide");
     assert_exit(&probe(&segment, At::Client, "10.99.0.2:2379 --fault wide"), 0, "10.99.0.2:2379");
-    assert_exit(&probe(&segment, At::Client, "10.99.0.7:2379 --fault wide"), 2, "is no peer of");
+    assert_exit(&probe(&segment, At::Client, "10.99.0.7:2379 --fault wide"), 2, "is not a peer of");
 }
 
 /// Errors of ICMP are limited, so that a second look soon after a first one meets silence.
@@ -172,17 +177,17 @@ fn what_one_look_cannot_judge_shows_its_hits_instead() {
     segment.playdead(At::Client, "lossy 10.99.0.2 --percent 20 --name bad");
     segment.playdead(At::Client, "rebooted 10.99.0.2:2379 --name back");
     let shown = |name| probe(&segment, At::Client, &format!("--fault {name}"));
-    assert_exit(&shown("bad"), 0, "one look cannot judge a share of lost packets");
-    assert_exit(&shown("back"), 0, "one look cannot judge connections that were open before");
+    assert_exit(&shown("bad"), 0, "a probe cannot verify a loss rate");
+    assert_exit(&shown("back"), 0, "a probe cannot verify a fault on existing connections");
 }
 
 #[test]
 fn without_a_fault_or_with_a_name_that_nothing_has_it_fails_in_one_line() {
     let segment = Segment::new();
-    assert_exit(&probe(&segment, At::Client, ""), 1, "no fault is active there");
+    assert_exit(&probe(&segment, At::Client, ""), 1, "no active faults to verify");
     segment.playdead(At::Client, "dead-host 10.99.0.2");
     let output = probe(&segment, At::Client, "--fault other");
-    assert_exit(&output, 1, "no fault called other is active there");
+    assert_exit(&output, 1, "no active fault named other");
     assert_eq!(shown(&output).lines().count(), 1, "{output:?}");
 }
 
@@ -196,7 +201,7 @@ fn a_loopback_peer_is_looked_at_where_it_is() {
 #[test]
 fn a_range_of_ports_is_refused_with_what_to_write() {
     let output = playdead().args(words("probe 127.0.0.1:80-85")).output().unwrap();
-    assert_exit(&output, 2, "127.0.0.1:80-85: a probe needs one port, not a range: write 127.0.0.1:80\n");
+    assert_exit(&output, 2, "cannot probe the port range 127.0.0.1:80-85; use a single port, e.g. 127.0.0.1:80\n");
 }
 
 #[test]

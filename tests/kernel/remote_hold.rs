@@ -53,7 +53,7 @@ fn notes_of_remote_nodes_are_printed_with_json() {
     run(r#"
 ip netns exec n1 sysctl -qw net.ipv4.ip_forward=1
 for option in --dry-run ""; do
-  ends 0 playdead partition n1 n2 --nodes nodes.toml --for 1m --json $option; says "n1 forwards packets"
+  ends 0 playdead partition n1 n2 --nodes nodes.toml --for 1m --json $option; says "forwarding is enabled in n1"
 done
 "#);
 }

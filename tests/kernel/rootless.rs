@@ -35,7 +35,7 @@ fn a_dead_host_is_silent() {
 /// What ICMP errors there lack is in the note of the command.
 #[test]
 fn a_dead_process_refuses() {
-    let expect = format!("says 'less exact'\n{}", sees("dead-process", "--only connect"));
+    let expect = format!("says 'forbids packet rewriting'\n{}", sees("dead-process", "--only connect"));
     looks("dead-process 10.0.0.2:8080", &expect);
 }
 

@@ -156,16 +156,16 @@ fn errors_are_lines_and_the_session_goes_on() {
         ("nonsense", 2, "invalid request"),
         ("[]", 2, "invalid request"),
         (r#"{"do":"dance"}"#, 2, "dance"),
-        (r#"{"do":"inject","kind":"sleepy","peers":["10.0.0.1"]}"#, 2, "not a kind of fault"),
+        (r#"{"do":"inject","kind":"sleepy","peers":["10.0.0.1"]}"#, 2, "invalid fault kind"),
         (r#"{"do":"inject","kind":"dead-process","peers":["10.0.0.1"]}"#, 2, "10.0.0.1:PORT"),
         (r#"{"do":"inject","kind":"dead-host","peers":["10.0.0.1"],"then":"reboot"}"#, 2, "then"),
         (r#"{"do":"inject","kind":"dead-host","peers":[]}"#, 2, "at least one peer"),
-        (r#"{"do":"status","netns":"../../etc"}"#, 1, "not the name of a network namespace"),
+        (r#"{"do":"status","netns":"../../etc"}"#, 1, "invalid network namespace name"),
         (r#"{"do":"partition","groups":[["a"],["b"]],"one_way":true}"#, 2, "unknown field"),
-        (r#"{"do":"partition","groups":[]}"#, 2, "at least two groups"),
-        (r#"{"do":"heal","names":[]}"#, 2, "leave it out"),
-        (r#"{"do":"counters","name":"x"}"#, 1, "no fault called x"),
-        (r#"{"do":"renew","name":"x","for":"9s"}"#, 1, "no fault is called x"),
+        (r#"{"do":"partition","groups":[]}"#, 2, "at least two different groups"),
+        (r#"{"do":"heal","names":[]}"#, 2, "omit it to heal all"),
+        (r#"{"do":"counters","name":"x"}"#, 1, "no fault named x"),
+        (r#"{"do":"renew","name":"x","for":"9s"}"#, 1, "no fault named x"),
     ] {
         let answer = session.ask(line);
         assert_eq!(answer["code"], code, "{line}: {answer}");

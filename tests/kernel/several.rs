@@ -108,15 +108,19 @@ fn what_else_is_healed_by_a_replacement_is_said() {
         (
             "dead-host 10.99.0.2 10.99.0.7",
             "dead-process 10.99.0.2:2379",
-            "one was replaced: dead-host 10.99.0.7 has ended\n",
+            "replaced one: dead-host 10.99.0.7 is no longer active\n",
         ),
-        ("dead-host 10.99.0.0/24", "dead-host 10.99.0.2", "one was replaced: dead-host 10.99.0.0/24 has ended\n"),
+        ("dead-host 10.99.0.0/24", "dead-host 10.99.0.2", "replaced one: dead-host 10.99.0.0/24 is no longer active\n"),
         (
             "dead-host 10.99.0.2:2379-2380",
             "hush 10.99.0.2:2379",
-            "one was replaced: dead-host 10.99.0.2:2379-2380 has ended\n",
+            "replaced one: dead-host 10.99.0.2:2379-2380 is no longer active\n",
         ),
-        ("dead-host 10.99.0.2", "dead-host 10.99.0.2 --with 10.99.0.1", "has ended outside the new --with addresses\n"),
+        (
+            "dead-host 10.99.0.2",
+            "dead-host 10.99.0.2 --with 10.99.0.1",
+            "is no longer active outside the new --with addresses\n",
+        ),
         ("dead-host 10.99.0.2", "dead-process 10.99.0.2:2379", ""),
         ("dead-process 10.99.0.2:2379", "dead-host 10.99.0.2", ""),
     ] {
@@ -124,7 +128,7 @@ fn what_else_is_healed_by_a_replacement_is_said() {
         segment.playdead(At::Client, &format!("{one} --name one"));
         let output = segment.run(At::Client, &format!("{other} --replace --json"));
         let told = String::from_utf8_lossy(&output.stderr);
-        assert!(told.contains(said) && said.is_empty() != told.contains("was replaced"), "{other}: {told}");
+        assert!(told.contains(said) && said.is_empty() != told.contains("replaced"), "{other}: {told}");
         let document: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
         assert_eq!(document["faults"][0]["replaced"], serde_json::json!(["one"]), "{document}");
     }

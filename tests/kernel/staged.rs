@@ -46,7 +46,7 @@ fn rules(segment: &Segment, lifetime: Lifetime) -> Ruleset {
 #[test]
 fn behind_a_shut_gate_no_packet_is_met_and_opened_it_is_the_usual_fault() {
     for (lifetime, typed, told) in [
-        (Lifetime::Open, "", "it has not begun"),
+        (Lifetime::Open, "", "not activated"),
         (Lifetime::Lease(std::time::Duration::from_secs(3600)), " --for 1h", "expired"),
     ] {
         let segment = Segment::new();

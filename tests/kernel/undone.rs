@@ -79,13 +79,13 @@ fn a_fault_that_lost_a_table_shows_as_incomplete_and_can_be_healed() {
     assert!(segment.status(At::Client)[0]["damage"].is_null());
     segment.nft(At::Client, "delete table netdev playdead-broken");
     let shown = segment.playdead(At::Client, "status");
-    assert!(shown.contains("INCOMPLETE: only 3 of its 4 tables are left"), "{shown}");
+    assert!(shown.contains("INCOMPLETE: only 3 of 4 tables remain"), "{shown}");
     assert!(segment.status(At::Client)[0]["damage"].is_string());
     segment.playdead(At::Client, "dead-host 10.99.0.2 fd99::2 --name broken");
     assert!(segment.status(At::Client)[0]["damage"].is_null());
     segment.nft(At::Client, "flush table netdev playdead-broken");
     let shown = segment.playdead(At::Client, "status");
-    assert!(shown.contains("INCOMPLETE: only 3 of its 4 tables still have rules"), "{shown}");
+    assert!(shown.contains("INCOMPLETE: only 3 of 4 tables still have rules"), "{shown}");
     segment.heal(At::Client);
 }
 
@@ -98,7 +98,7 @@ fn a_fault_that_lost_its_rules_shows_as_incomplete_and_can_be_healed() {
         segment.nft(At::Client, &format!("flush table {family} playdead-emptied"));
     }
     let shown = segment.playdead(At::Client, "status");
-    assert!(shown.contains("INCOMPLETE: its rules were taken away"), "{shown}");
+    assert!(shown.contains("INCOMPLETE: rules were removed by another process"), "{shown}");
     segment.playdead(At::Client, "heal emptied");
     assert!(segment.status(At::Client).is_empty());
 }
@@ -219,7 +219,7 @@ fn open_connections_end_in_a_user_namespace_of_ones_own() {
     command.args(["-t", &inside.id().to_string(), "-U", "-n", "--preserve-credentials"]);
     let output = command.arg(playdead().get_program()).args(["dead-process", &peer]).output().unwrap();
     let told = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && told.contains("1 open connection ended"), "{output:?}");
+    assert!(output.status.success() && told.contains("1 open connection closed"), "{output:?}");
     assert_eq!(client.read(&mut [0]).unwrap(), 0, "end of file");
     inside.kill().unwrap();
     inside.wait().unwrap();

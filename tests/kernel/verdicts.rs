@@ -24,13 +24,13 @@ fn a_claim_that_a_check_can_never_answer_is_rejected_before_the_run() {
 nodes 2 'check = "tcp", client-port = 8080'
 rejected() { ends 2 scenario 'run.command = "touch started"' "$1"; says "$2"; [ ! -e started ]; }
 for step in 'expect.no-quorum = "all"' 'expect.quorum = "n1"' 'wait.steady = "1s"'; do
-  rejected "$step" "the check of node n1 cannot tell whether there is a quorum"
+  rejected "$step" "the health check of node n1 cannot detect a quorum"
 done
 for step in 'expect.not-leader = "n1"' 'partition = "--isolate leader"' 'pick = { as = "x", of = "a-follower" }'; do
-  rejected "$step" "cannot tell which member is the leader"
+  rejected "$step" "cannot detect the leader"
 done
 rejected 'expect.not-able = "all"' "has no peer-port"
-ends 2 playdead quorum --nodes nodes.toml --wait 1h; says "cannot tell whether there is a quorum"
+ends 2 playdead quorum --nodes nodes.toml --wait 1h; says "cannot detect a quorum"
 ends 0 playdead quorum --nodes nodes.toml; says "quorum unknown"
 echo 'nodes.n3 = { addresses = ["10.0.0.3"], check = "etcd" }' >>nodes.toml
 rejected 'expect.not-live = "n3"' "n3 has only addresses"
@@ -137,7 +137,7 @@ routes 1 "/health 200" "/health?ready=1 200"
 routes 2 "/health 200" "/health?ready=1 503"
 becomes "n1:yes/yes n2:yes/no leader:null"
 signal KILL 2; becomes "n1:yes/yes n2:no/no"
-ends 2 playdead partition --nodes nodes.toml --isolate leader; says "cannot tell which member is the leader"
+ends 2 playdead partition --nodes nodes.toml --isolate leader; says "cannot detect the leader"
 "#,
     );
 }
@@ -223,7 +223,7 @@ fn a_cluster_with_no_leader_or_two_is_not_steady() {
 nodes 2 'check.http = { quorum = "/", leader = "/leader" }, client-port = 8080'
 for status in 200 503; do
   for i in 1 2; do routes $i "/ 200" "/leader $status"; done
-  ends 3 scenario 'wait = { steady = "10ms", within = "500ms" }'; says "no leader is known"
+  ends 3 scenario 'wait = { steady = "10ms", within = "500ms" }'; says "no known leader"
 done
 routes 1 "/ 200" "/leader 200"
 ends 0 scenario 'wait.steady = "10ms"'
@@ -240,7 +240,7 @@ echo 'nodes.n2 = { addresses = ["10.0.0.2"], check.http = "/", client-port = 808
 ends 0 playdead quorum --nodes nodes.toml --wait 60s
 ends 0 scenario 'wait.steady = "10ms"'
 signal KILL 2; becomes "n1:yes/yes n2:unknown/unknown"
-ends 3 playdead quorum --nodes nodes.toml --wait 1ms; says "only addresses"
+ends 3 playdead quorum --nodes nodes.toml --wait 1ms; says 'only `addresses`'
 "#,
     );
 }

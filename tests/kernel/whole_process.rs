@@ -188,7 +188,7 @@ fn a_dead_process_connects_to_no_other_service_either() {
         if at == At::Client {
             let fault = segment.inject(at, &dead);
             assert!(fault.notes().concat().contains("add --connects-to 12379"), "{:?}", fault.notes());
-            assert!(segment.playdead(at, "probe --timeout 300ms").contains("still connected to 12379"));
+            assert!(segment.playdead(at, "probe --timeout 300ms").contains("still connected to local port 12379"));
             segment.heal_fault(at, fault);
             let advised = segment.playdead(at, "dead-process 10.99.0.2:2379 --connects-to 12379 --dry-run");
             assert!(advised.contains("12379"), "{advised}");
@@ -283,11 +283,11 @@ fn a_process_is_named_by_its_id_or_its_service() {
         }
     }
     for (name, says) in [
-        (format!("pid:{}", std::process::id()), "it is in another network namespace"),
-        ("unit:nothing-of-this-name".into(), "nothing-of-this-name.service does not run here"),
-        ("unit:nothing.scope".into(), "nothing.scope does not run here"),
-        ("pid:x".into(), "is not the id of a process"),
-        ("unit:../x".into(), "is not the name of a service"),
+        (format!("pid:{}", std::process::id()), "process is in another network namespace"),
+        ("unit:nothing-of-this-name".into(), "nothing-of-this-name.service is not running on this host"),
+        ("unit:nothing.scope".into(), "nothing.scope is not running on this host"),
+        ("pid:x".into(), "invalid process ID"),
+        ("unit:../x".into(), "invalid systemd unit name"),
     ] {
         let peer = Netns::named(&segment.name(At::Peer)).unwrap();
         let said = Fault::dead_process(&name).inject(&peer).unwrap_err().to_string();
@@ -309,7 +309,12 @@ fn others_of_the_same_service_live_on_unless_all_of_it_is_named() {
         let mut other = other.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
         fs::write(service.0.join("cgroup.procs"), other.id().to_string()).unwrap();
         let fault = segment.inject(At::Peer, &Fault::dead_process(&peer));
-        assert_eq!(fault.notes().concat().contains(&format!("name unit:{unit}")), is_answered, "{:?}", fault.notes());
+        assert_eq!(
+            fault.notes().concat().contains(&format!("use the peer unit:{unit}")),
+            is_answered,
+            "{:?}",
+            fault.notes()
+        );
         other.stdin.take().unwrap().write_all(b"go\n").unwrap();
         assert_eq!(other.wait().unwrap().success(), is_answered, "{peer}");
         segment.heal_fault(At::Peer, fault);

@@ -48,8 +48,8 @@ fn what_cannot_be_meant_is_wrong_usage() {
         ("dead-host etcd://", "etcd://HOST:PORT"),
         ("dead-host etcd://127.0.0.1", "etcd://127.0.0.1"),
         ("dead-host etcd://127.0.0.1:2379?everybody", "everybody"),
-        ("dead-host 10.0.0.1 --", "nothing is behind `--`"),
-        ("partition a b --", "nothing is behind `--`"),
+        ("dead-host 10.0.0.1 --", "COMMAND is missing after `--`"),
+        ("partition a b --", "COMMAND is missing after `--`"),
         ("dead-process 10.0.0.1", "10.0.0.1:PORT"),
         ("flap dead-host 10.0.0.1 --up 1s --down 1s --percent 20", "--percent"),
         ("flap lossy 10.0.0.1 --percent 5 --up 1s --down 1s --backlog 2", "--backlog"),
@@ -89,7 +89,7 @@ fn what_cannot_be_meant_is_wrong_usage() {
         ("dead-host 10.0.0.1/+24", "/+24"),
         ("dead-host 10.0.0.1/024", "/024"),
         ("dead-host 0x0a000001", "0x0a000001"),
-        ("dead-host fe80::1%eth0", "scope"),
+        ("dead-host fe80::1%eth0", "zone %eth0"),
         ("dead-host 10.0.0.1 --name bad/name", "bad/name"),
         ("dead-host 10.0.0.1 --name ünsinn", "ünsinn"),
         ("renew", "NAME"),
@@ -132,7 +132,7 @@ fn an_option_is_known_only_where_it_acts() {
         assert_refused(&segment.run(At::Client, line), 2, says, line);
     }
     for (line, says) in
-        [("explain nothing", "nothing"), ("flap", "flap KIND PEER"), ("generate man --json", "leave --json out")]
+        [("explain nothing", "nothing"), ("flap", "flap needs a fault kind"), ("generate man --json", "remove --json")]
     {
         assert_refused(&playdead().args(words(line)).output().unwrap(), 2, says, line);
     }

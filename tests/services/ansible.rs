@@ -78,7 +78,7 @@ fn if_one_host_refuses_or_fails_nothing_is_left_on_the_others() {
     let at_c = format!("--netns {}", hosts.ns("c"));
     hosts.done("x", &format!("{at_c} dead-host 10.97.0.9 --name partition"));
     let (code, said) = run(&hosts, &partition());
-    assert!(code != 0 && said.contains("a different fault is called partition"), "{said}");
+    assert!(code != 0 && said.contains("a different fault named partition"), "{said}");
     assert!(!said.contains("Begin at the instant"), "{said}");
     assert_eq!(["a", "b"].map(|host| hosts.listed(host)), ["", ""]);
 
@@ -112,7 +112,7 @@ fn a_task_says_what_it_changes_and_changes_nothing_in_check_mode() {
     expect(&heal, true, false);
 
     let (code, said) = run(&hosts, &format!("ansible etcd1 {MODULE} -a 'kind=dead-process peers=10.97.0.2'"));
-    assert!(code != 0 && said.contains("\"rc\": 2") && said.contains("name its port, 10.97.0.2:PORT"), "{said}");
+    assert!(code != 0 && said.contains("\"rc\": 2") && said.contains("needs a port, e.g. 10.97.0.2:PORT"), "{said}");
     let (code, said) = run(&hosts, "ansible-doc -M ../playdead/clients/ansible/library playdead");
     assert!(code == 0 && said.contains("etcd1 loses power") && !said.contains("WARNING"), "{said}");
 }

@@ -39,13 +39,13 @@ fn verdicts_follow_containers_through_stops_and_restarts() {
     machine.playdead(&format!("quorum {compose} --wait 60s"));
 
     machine.done("docker kill etcd3");
-    assert_ends(&machine, &format!("quorum {compose} --wait 1s"), 3, "member3  itself     no: not running");
+    assert_ends(&machine, &format!("quorum {compose} --wait 1s"), 3, "member3  itself        no: not running");
     assert_ends(&machine, &format!("partition {compose} --split majority"), 1, "is not running");
     let wait = format!("quorum {compose} --wait 120s");
     let mut waiting = machine.command(program()).args(wait.split(' ')).stdout(Stdio::null()).spawn().unwrap();
     let isolate = format!("partition {compose} --isolate member1");
     let under_test = format!("{isolate} --require-hits --privileged --");
-    assert_ends(&machine, &format!("{under_test} docker start etcd3"), 3, "node member3 has started");
+    assert_ends(&machine, &format!("{under_test} docker start etcd3"), 3, "node member3 started after the partition");
     assert!(waiting.wait().unwrap().success());
 
     assert_ends(&machine, &format!("{under_test} docker restart -t 0 etcd1"), 3, "container etcd1 restarted");

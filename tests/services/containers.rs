@@ -213,7 +213,7 @@ fn a_compose_project_is_a_cluster(machine: &Machine) {
     machine.playdead(&format!("partition --isolate member2 --compose {project} --name split"));
     assert!(machine.playdead("--container etcd2 status").contains("split"));
     machine.playdead(&format!("heal --compose {project}"));
-    machine.refuses("quorum --compose /run", 1, &["no service of a Docker Compose project in /run is running"]);
+    machine.refuses("quorum --compose /run", 1, &["no running services found for a Docker Compose project in /run"]);
 }
 
 #[test]
@@ -241,16 +241,16 @@ fn a_container_is_called_by_its_name_or_id_and_whatever_is_unclear_is_told() {
         let whole = format!("{engine}-whole");
         machine.start(engine, &whole, "--network host", "sleep infinity");
         let fault = format!("--container {whole} dead-host 192.0.2.1 --name x");
-        machine.refuses(&fault, 2, &["the network of the whole machine", "--allow-host-network"]);
+        machine.refuses(&fault, 2, &["uses the host network", "--allow-host-network"]);
         machine.playdead(&format!("{fault} --allow-host-network"));
         machine.playdead(&format!("--container {whole} heal x"));
     }
-    machine.refuses("--container both status", 1, &["two engines", "by its id", "(docker)", "(podman)"]);
+    machine.refuses("--container both status", 1, &["is ambiguous", "use the ID", "(docker)", "(podman)"]);
     machine.done("podman stop -t 0 both");
     machine.playdead("--container both status");
     machine.done("docker stop -t 0 both");
     machine.refuses("--container both status", 1, &["\"both\" is not running"]);
-    machine.refuses("--container=-x status", 1, &["no running container is called \"-x\"", "docker: ", "podman: "]);
+    machine.refuses("--container=-x status", 1, &["no running container named \"-x\"", "docker: ", "podman: "]);
     machine.refuses("--container both\" status", 1, &["no running container"]);
     machine.refuses("--container ../both status", 1, &["no running container"]);
 
@@ -263,7 +263,12 @@ fn a_container_is_called_by_its_name_or_id_and_whatever_is_unclear_is_told() {
         .env("DOCKER_HOST", "tcp://127.0.0.1:2375")
         .output()
         .unwrap();
-    assert_refused("an engine elsewhere", &output, 1, &["DOCKER_HOST=tcp://127.0.0.1:2375", "where the engine runs"]);
+    assert_refused(
+        "an engine elsewhere",
+        &output,
+        1,
+        &["DOCKER_HOST=tcp://127.0.0.1:2375", "on the container engine's host"],
+    );
     let output = machine
         .command("env")
         .args(["DOCKER_HOST=tcp://127.0.0.1:1", program(), "--container", "docker", "status"])
@@ -312,12 +317,14 @@ fn a_rootless_container_is_its_users_and_what_is_missing_is_told() {
     assert!(started.status.success(), "{started:?}");
 
     let fault = |container: &str| format!("{playdead} --container {container} dead-host 192.0.2.1 --name x");
-    assert_refused("rootless", &as_user(&fault("mine")), 4, &["CAP_SYS_ADMIN", "use sudo (or podman unshare"]);
+    assert_refused("rootless", &as_user(&fault("mine")), 4, &["CAP_SYS_ADMIN", "use sudo (or `podman unshare`"]);
     assert_refused("root's", &as_user(&fault("roots")), 4, &["\"roots\"", "use sudo", "permission denied"]);
     let done = as_user(&format!("podman unshare {}", fault("mine")));
     assert!(done.status.success(), "{done:?}");
 
-    machine.done(&format!("echo 'user ALL=(root) NOPASSWD: {playdead} session' >/etc/sudoers"));
+    // The machine has a private /etc.
+    let allow_session = format!("echo 'user ALL=(root) NOPASSWD: {playdead} session' >/etc/sudoers");
+    assert!(machine.command("sh").args(["-c", &allow_session]).status().unwrap().success());
     let status = format!("podman unshare {playdead} status --container mine");
     let through_sudo = as_user(&format!("{playdead} dead-host 192.0.2.2 --container mine -- {status}"));
     assert!(String::from_utf8_lossy(&through_sudo.stdout).contains("192.0.2.2"), "{through_sudo:?}");

@@ -65,7 +65,7 @@ fn nodes_of_one_namespace_have_one_fault_and_cannot_be_parted() {
     for parted in ["partition a twin,b", "partition a,twin b,twin c"] {
         let output = hosts.run("x", &line(parted));
         let said = stderr_of(&output);
-        assert!(output.status.code() == Some(2) && said.contains("in one network namespace"), "{parted}: {said}");
+        assert!(output.status.code() == Some(2) && said.contains("share a network namespace"), "{parted}: {said}");
     }
     let made = hosts.json("x", &line("partition a,twin b --name split"));
     assert_eq!(made["faults"].as_array().unwrap().len(), 2, "{made}");
@@ -107,13 +107,14 @@ fn whoever_cannot_take_part_is_named_and_nothing_changes_anywhere() {
     let said = stderr_of(&output);
     assert_eq!((output.status.code(), said.lines().count()), (Some(1), 2), "{said}");
     assert!(said.contains("gone: ssh: connect to host"), "{said}");
-    assert!(said.contains("nothing was changed: 1 of 3 nodes cannot take part: gone"), "{said}");
+    assert!(said.contains("1 of 3 nodes failed (gone); nothing was changed"), "{said}");
 
     let output = hosts.run("x", &line("a b,c,gone,plain"));
     let said = stderr_of(&output);
     assert_eq!((output.status.code(), said.lines().count()), (Some(4), 4), "{said}");
-    assert!(said.contains("root@c: the playdead there does not support `session`"), "{said}");
-    assert!(said.contains("plain: this user may not change rules here"), "{said}");
+    assert!(said.contains("root@c: remote playdead does not support `session`"), "{said}");
+    assert!(said.contains("plain: writing nftables rules needs root or CAP_NET_ADMIN"), "{said}");
+    assert!(said.contains("plain ALL=(root) NOPASSWD: "), "{said}");
     assert_eq!(THREE.map(|host| hosts.listed(host)), ["", "", ""]);
 }
 
@@ -127,7 +128,10 @@ fn an_address_that_a_host_does_not_have_is_refused() {
     let output = hosts.run("x", &format!("--nodes {nodes} partition a b --for 20s"));
     let said = stderr_of(&output);
     assert_eq!(output.status.code(), Some(2), "{said}");
-    assert!(said.contains(&format!("b: {nodes} gives it the address 10.97.0.3, but it has 10.97.0.2")), "{said}");
+    assert!(
+        said.contains(&format!("{nodes}: node b does not have the address 10.97.0.3; its addresses: 10.97.0.2")),
+        "{said}"
+    );
     assert_eq!(THREE.map(|host| hosts.listed(host)), ["", "", ""]);
 }
 
@@ -163,7 +167,7 @@ fn a_login_that_hangs_is_given_up_and_ends_with_who_waits_for_it() {
         let output = waiting.ends();
         let said = stderr_of(&output);
         assert_eq!(output.status.code(), Some(1), "{line}: {said}");
-        assert!(said.contains("b: no answer in 30 s\n"), "{line}: {said}");
+        assert!(said.contains("b: no response within 30 s\n"), "{line}: {said}");
     }
     let text = THREE
         .map(|host| format!("[nodes.{host}]\nvia = \"ssh -F CONFIG root@{host}\"\ncheck = \"tcp\"\nclient-port = 9\n"));
@@ -193,7 +197,7 @@ fn a_playdead_that_hangs_on_a_host_is_given_up_and_holds_up_no_other() {
         let output = waiting.ends();
         let said = stderr_of(&output);
         assert_eq!(output.status.code(), Some(1), "{line}: {said}");
-        assert!(said.contains("a: no answer in 3"), "{line}: {said}");
+        assert!(said.contains("a: no response within 3"), "{line}: {said}");
     }
     assert_eq!(hosts.listed("c"), "");
 }
@@ -212,7 +216,7 @@ fn a_result_that_cannot_be_written_leaves_nothing_in_force() {
         let output = command.stdout(full).output().unwrap();
         let said = stderr_of(&output);
         assert_eq!(output.status.code(), Some(1), "{line}: {said}");
-        assert!(said.contains("No space left on device") && said.contains("; healed on a, b"), "{line}: {said}");
+        assert!(said.contains("No space left on device") && said.contains("; rolled back on a, b"), "{line}: {said}");
         assert_eq!(THREE.map(|host| hosts.listed(host)), ["", "", ""], "{line}: {said}");
     }
 }
@@ -319,9 +323,9 @@ fn what_needs_a_lease_or_cannot_be_parted_is_wrong_usage() {
     let hosts = Hosts::up();
     let nodes = hosts.nodes("[nodes.twin]\nvia = \"ssh -F CONFIG a\"\n");
     for (line, what) in [
-        ("partition a b", "--for D"),
-        ("partition a twin --for 9s", "one network namespace"),
-        ("partition a nobody --for 9s", "no node is called"),
+        ("partition a b", "--for DURATION"),
+        ("partition a twin --for 9s", "share a network namespace"),
+        ("partition a nobody --for 9s", "unknown node \"nobody\""),
     ] {
         let output = hosts.run("x", &format!("--nodes {nodes} {line}"));
         let said = stderr_of(&output);
@@ -329,7 +333,10 @@ fn what_needs_a_lease_or_cannot_be_parted_is_wrong_usage() {
         assert!(said.contains(what), "{line}: {said}");
     }
     let dry = hosts.done("x", &format!("--nodes {nodes} partition a b --for 9s --dry-run"));
-    assert!(dry.starts_with("# Who hears whom") && dry.contains(" in a\ntable") && dry.contains("10.97.0.2"), "{dry}");
+    assert!(
+        dry.starts_with("# Connectivity (row") && dry.contains(" in a\ntable") && dry.contains("10.97.0.2"),
+        "{dry}"
+    );
     assert_eq!(THREE.map(|host| hosts.listed(host)), ["", "", ""]);
 }
 
@@ -369,20 +376,20 @@ fn verbs_are_done_on_the_hosts_of_their_nodes() {
     assert!(std::process::Command::new("ip").args(foreign).status().unwrap().success());
     let output = hosts.run("x", &at("dead-host 10.97.0.3 --name taken --for 60s"));
     assert_eq!(output.status.code(), Some(1), "{output:?}");
-    assert!(stderr_of(&output).contains("not playdead's"), "{output:?}");
+    assert!(stderr_of(&output).contains("does not belong to playdead"), "{output:?}");
     assert_eq!(hosts.listed("a"), "");
 
     for (line, code, what) in [
-        ("dead-host 10.97.0.3", 2, "--for D"),
+        ("dead-host 10.97.0.3", 2, "--for DURATION"),
         // The renewals need the connection to the controller.
         ("dead-host 10.97.0.4 -- true", 2, "would cut off the SSH connection"),
-        ("dead-process 10.97.0.3 --for 9s", 2, "name its port"),
+        ("dead-process 10.97.0.3 --for 9s", 2, "needs a port"),
         ("hush 10.97.0.3:1 --for 9s --then true", 2, "--then"),
-        ("flap dead-host 10.97.0.3 --up 1s --down 1s", 2, "flapping cannot be done on another machine"),
-        ("probe 10.97.0.3:7000 -- true", 2, "-- COMMAND cannot be done on another machine"),
-        ("probe 10.97.0.3:7000", 2, "name one"),
+        ("flap dead-host 10.97.0.3 --up 1s --down 1s", 2, "flapping is not supported on a remote node"),
+        ("probe 10.97.0.3:7000 -- true", 2, "-- COMMAND is not supported on a remote node"),
+        ("probe 10.97.0.3:7000", 2, "needs exactly one target"),
         ("--netns x status", 2, "combined only with --node"),
-        ("renew nothing --for 9s", 1, "no fault is called nothing"),
+        ("renew nothing --for 9s", 1, "no fault named nothing"),
         ("renew nothing", 2, "--for"),
     ] {
         let output = hosts.run("x", &at(line));
@@ -417,7 +424,7 @@ fn a_host_that_has_no_share_of_what_is_healed_does_not_say_so() {
         let output = hosts.run("x", &format!("--nodes {nodes} heal {what}"));
         (output.status.code(), stderr_of(&output), String::from_utf8_lossy(&output.stdout).lines().count())
     };
-    let mistyped = "playdead: note: no fault is called splat, but others are active: see playdead status\n";
+    let mistyped = "playdead: note: no fault named splat, but other faults are active; see `playdead status`\n";
     assert_eq!(heal("splat"), (Some(3), mistyped.into(), 0));
     assert_eq!(heal("split 10.97.0.9"), (Some(0), String::new(), 3));
     assert_eq!(hosts.done("x", &format!("--nodes {nodes} heal")), "nothing to heal\n");
@@ -521,7 +528,7 @@ expect = {{ command = \"{CONNECT}\", node = \"b\", exit = 124 }}
     assert!(!std::path::Path::new(&hosts.path("dead")).exists(), "not started again");
     assert!(!hosts.has_process("b", "sleep 4321"), "left in the background");
     let events = std::fs::read_to_string(format!("{record}/events.jsonl")).unwrap();
-    assert!(events.contains("healed before on a") && events.contains("hears nothing of a, b"), "{events}");
+    assert!(events.contains("healed before on a") && events.contains("drops packets from a, b"), "{events}");
     assert!(events.contains("all within"), "{events}");
 }
 
@@ -539,7 +546,7 @@ fn a_scenario_that_is_interrupted_heals_on_other_hosts() {
     });
     assert_eq!(kinds.map(|kinds| kinds.join(" ")), ["lossy", "dead-host", ""]);
     let output = controller.end(Signal::SIGINT);
-    assert!(stderr_of(&output).contains("interrupted by a signal; all is healed"), "{output:?}");
+    assert!(stderr_of(&output).contains("interrupted by a signal; all faults healed"), "{output:?}");
     assert_eq!(THREE.map(|host| hosts.listed(host)), ["", "", ""]);
     assert!(!hosts.has_process("b", "sleep 4323") && !std::path::Path::new(&hosts.path("dead")).exists());
 }
@@ -566,10 +573,10 @@ fn what_a_scenario_cannot_do_on_other_hosts_is_told_with_its_line() {
     for (step, what) in [
         ("fault = \"hush c:1 --node a --for 9s --then true\"", "--then"),
         ("fault = \"dead-host c --node a --netns x --for 9s\"", "combined only with --node"),
-        ("flap = \"dead-host c --node a --up 1s --down 1s\"", "cannot be done on another machine"),
-        ("probe = \"c:7000 --node a\"", "cannot be done on another machine"),
-        ("pause = \"c\"", "[nodes.c.commands] pause"),
-        ("heal = \"nothing\"", "no step before this one"),
+        ("flap = \"dead-host c --node a --up 1s --down 1s\"", "is not supported on a remote node"),
+        ("probe = \"c:7000 --node a\"", "is not supported on a remote node"),
+        ("pause = \"c\"", "set nodes.c.commands.pause"),
+        ("heal = \"nothing\"", "unknown fault \"nothing\"; faults in earlier steps"),
     ] {
         let file = scenario(&hosts, &format!("[[steps]]\n{step}\n"));
         let line = std::fs::read_to_string(&file).unwrap().lines().count();

@@ -12,8 +12,8 @@ const SCRIPT: &str = r#"
     install /bin/sleep /run/image/bin/
     ldd /bin/sleep | grep -o '/[^ ]*' | while read -r library; do install -D "$library" "/run/image$library"; done
     echo '10.0.0.2 db1' >/run/image/etc/hosts
-    ends 1 playdead status --pod web; says "no pod runs on this machine"
-    ends 2 playdead status --pod a/b/c; says "write NAMESPACE/NAME"
+    ends 1 playdead status --pod web; says "no pods are running on this host"
+    ends 2 playdead status --pod a/b/c; says "expected NAMESPACE/NAME"
     printf 'version = 2\nroot = "/run/root"\nstate = "/run/containerd"\n' >/run/config.toml
     containerd --config /run/config.toml >/run/containerd.log 2>&1 &
     eventually ctr version
@@ -53,14 +53,14 @@ const SCRIPT: &str = r#"
     # In a pod that has the machine's processes, but none of its files.
     ends 0 unshare --mount bash -c 'mount -t tmpfs tmpfs /run && "$PLAYDEAD" status --pod default/db'
 
-    ends 1 playdead status --pod web;   says "several pods" "default/web, kube-system/web"
+    ends 1 playdead status --pod web;   says "is ambiguous" "default/web, kube-system/web"
     ends 1 playdead status --pod other; says "default/api, default/db, default/web, kube-system/etcd-cp1, kube-system/web"
-    ends 2 playdead dead-host 10.0.0.9 --pod etcd-cp1; says "the network of the whole machine" "--allow-host-network"
+    ends 2 playdead dead-host 10.0.0.9 --pod etcd-cp1; says "uses the host network" "--allow-host-network"
 
 # A deleted pod is a row, and its successor is found. The check succeeds only in a namespace with the device "ready".
 echo 'nodes.db = { pod = "default/db", check.command = "ip link show ready" }' >/run/nodes.toml
 playdead quorum -v --nodes /run/nodes.toml --wait 60s 2>/run/waiting.log & waiting=$!
-eventually grep -q "db from itself" /run/waiting.log
+eventually grep -q "db: live " /run/waiting.log
 ctr --namespace k8s.io task delete --force default-db-sandbox; ctr --namespace k8s.io container delete default-db-sandbox
 ends 3 playdead quorum --nodes /run/nodes.toml --wait 1ms; says "no: not running"
 eventually grep -q "not running" /run/waiting.log

@@ -5,11 +5,11 @@ use testkit::scenarios::run_shipped;
 #[test]
 fn statefulset_nats() {
     let summary = run_shipped("statefulset-nats", 3);
-    assert_eq!(summary.matches("as was to be found: a deadlock: nats1").count(), 2, "{summary}");
+    assert_eq!(summary.matches("as expected: deadlock: the readiness check of nats1").count(), 2, "{summary}");
 }
 
 #[test]
 fn statefulset_zookeeper() {
     let summary = run_shipped("statefulset-zookeeper", 3);
-    assert_eq!(summary.matches("as was to be found: a deadlock: zk1").count(), 2, "{summary}");
+    assert_eq!(summary.matches("as expected: deadlock: the readiness check of zk1").count(), 2, "{summary}");
 }

@@ -200,7 +200,7 @@ fn who_called_sudo_is_not_guessed() {
         let mut command = at(&segment, At::Client);
         command.args("dead-host 10.99.0.2 -- true".split(' ')).env("SUDO_UID", named);
         let said = assert_refused(&command.output().unwrap(), &[1], named);
-        assert!(said.contains(&format!("SUDO_UID={named}: there is no such user")), "{said}");
+        assert!(said.contains(&format!("SUDO_UID={named}: no such user")), "{said}");
         let mut asked = at(&segment, At::Client);
         asked.args("dead-host 10.99.0.2 --user nobody -- true".split(' ')).env("SUDO_UID", named);
         assert!(asked.output().unwrap().status.success(), "{asked:?}");

@@ -35,14 +35,14 @@ fn what_is_no_file_of_ours_is_refused_soon_and_in_one_line() {
         (socket, ""),
     ];
     for (name, content, says) in [
-        ("zero", [good.as_bytes(), b"\0"].concat(), "zero byte"),
+        ("zero", [good.as_bytes(), b"\0"].concat(), "NUL byte"),
         ("latin", [good.as_bytes(), b"# \xe9\n"].concat(), "UTF-8"),
         ("long", [good.as_bytes(), &b"#".repeat(1 << 20)].concat(), "1024 KiB"),
         ("escape", format!("{good}[nodes.\"\u{1b}[31m\"]\nnetns = \"x\"").into(), ""),
-        ("quoted", format!("{good}[nodes.\"\\u001B[31m\"]\nnetns = \"x\"").into(), "not a node's name"),
-        ("newline", format!("{good}[nodes.\"a\\nb\"]\nnetns = \"x\"").into(), "not a node's name"),
+        ("quoted", format!("{good}[nodes.\"\\u001B[31m\"]\nnetns = \"x\"").into(), "invalid node name"),
+        ("newline", format!("{good}[nodes.\"a\\nb\"]\nnetns = \"x\"").into(), "invalid node name"),
         ("key", format!("\"a\\nb\\u001b[31m\" = 1\n{good}").into(), ""),
-        ("ssh", format!("{good}[nodes.b]\nvia = \"'\"\n").into(), "quote that is not closed"),
+        ("ssh", format!("{good}[nodes.b]\nvia = \"'\"\n").into(), "unclosed quote"),
         ("port", format!("{good}[nodes.b]\nnetns = \"x\"\nclient-port = 99999999999\n").into(), "client-port"),
         ("lists", nested("[", "]").into(), ""),
         ("tables", nested("{ a = ", "}").into(), ""),

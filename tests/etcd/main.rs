@@ -5,6 +5,7 @@ mod expect;
 mod flap;
 mod lab;
 mod localhost;
+mod manual;
 mod parallel;
 mod partition;
 mod quorum;

@@ -3,3 +3,4 @@
 mod corpus;
 mod help;
 mod layers;
+mod links;

@@ -1,0 +1,40 @@
+//! Runs the examples in the README and the scenario guide.
+
+use testkit::own_machine::{run_cluster, run_with_sudo};
+
+/// Counts and times vary between runs, and curl's wording varies between versions.
+const STABLE_OUTPUT: &str =
+    r"sed -E '/^curl:/ { s/\).*//; b }; s/\[[0-9.]+ ms\]//; s/[1-9][0-9]* packets?/some packets/'";
+
+fn code_blocks<'a>(page: &'a str, language: &'a str) -> impl Iterator<Item = &'a str> {
+    page.split("```").skip(1).step_by(2).filter_map(move |block| block.strip_prefix(language))
+}
+
+#[test]
+fn readme_examples_print_what_they_show() {
+    let blocks = code_blocks(include_str!("../../README.md"), "console");
+    let examples: Vec<_> = blocks.flat_map(|block| block.split("\n$ ").skip(1)).collect();
+    assert!(!examples.is_empty());
+    for example in examples {
+        let (command, output) = example.trim_end().split_once('\n').unwrap();
+        let curl_error = output.split_once("curl: (").and_then(|(_, rest)| rest.split_once(')'));
+        let exit_code = curl_error.map_or("0", |(code, _)| code);
+        run_with_sudo(&format!(
+            "ip link set lo up
+            ends {exit_code} as_tester {command}
+            {STABLE_OUTPUT} >shown <<'END'\n{output}\nEND
+            {STABLE_OUTPUT} <<<\"$said\" | diff shown -"
+        ));
+    }
+}
+
+#[test]
+fn example_in_the_scenario_guide_passes() {
+    let scenario = code_blocks(include_str!("../../docs/scenarios.md"), "toml").next().unwrap();
+    run_cluster(&format!(
+        "cat >scenario.toml <<'END'{scenario}END
+        ends 0 playdead lab up --etcd 3
+        ends 0 playdead run scenario.toml --out record
+        ends 0 playdead lab down --purge"
+    ));
+}

@@ -15,4 +15,5 @@ mod writer;
 pub(crate) use event::{Event, FORMAT, Outcome, Stamped, State};
 pub(crate) use folder::Owner;
 pub(crate) use plain::{json, line, plain};
+pub(crate) use story::background_failure;
 pub(crate) use writer::Record;

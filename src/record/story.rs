@@ -79,6 +79,11 @@ pub(super) struct Leader<'a> {
     pub(super) since: f64,
 }
 
+/// The entry for a background command in a run's list of failures. The timeline reads the step number back from it.
+pub(crate) fn background_failure(step: &str, command: &str, reason: &str) -> String {
+    format!("step {step}, {}: {reason}", command.trim())
+}
+
 impl Step<'_> {
     pub(super) fn has_failed(&self) -> bool {
         self.failed.is_some() || self.failed_command.is_some()

@@ -14,7 +14,7 @@ use super::runner::{Failure, Runner, Verdict};
 use crate::error;
 use crate::linux::child::unnamed_file;
 use crate::linux::file::reopen;
-use crate::record::{Event, Record, plain};
+use crate::record::{Event, Record, background_failure, plain};
 
 const PICK_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -76,7 +76,7 @@ impl StepCommand {
             command: self.command.clone(),
             node: self.node.clone(),
             exit: self.job.exit,
-            took_ms: self.job.started.elapsed().as_secs_f64() * 1e3,
+            took_ms: self.job.run_time().as_secs_f64() * 1e3,
             said: self.last_line(),
             output: self.keep_output(step, record),
         });
@@ -170,7 +170,7 @@ impl Background {
                 command.job.exit = run.exit.or(Some(0));
             }
             if let Err(reason) = command.judge(&run) {
-                failures.push(format!("step {step}, {}: {reason}", run.command.trim()));
+                failures.push(background_failure(&step, &run.command, &reason));
             }
         }
         Ok(())

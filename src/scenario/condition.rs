@@ -7,6 +7,7 @@ use anyhow::Result;
 use super::claims::{self, Steady};
 use super::file::{Condition, Test};
 use super::runner::{Failure, Runner, Verdict};
+use super::text::first_line;
 use crate::error::NotRunning;
 use crate::fault::observation::Observation;
 use crate::ops;
@@ -58,7 +59,8 @@ impl Runner<'_> {
                     command => command?,
                 };
                 command.keep_output(&self.step, self.record);
-                Ok(command.judge(run))
+                // The description of a named step omits the command.
+                Ok(command.judge(run).map_err(|reason| format!("`{}`: {reason}", first_line(&run.command))))
             }
             Test::Hits { fault, at_least, at_most } => {
                 let packets = self.faults.packets(fault)?;

@@ -45,6 +45,7 @@ pub(super) struct Job {
     pub(super) started: Instant,
     /// The shell-style exit code, set only if the command exited by itself.
     pub(super) exit: Option<u8>,
+    exit_noticed: Option<Instant>,
 }
 
 impl Job {
@@ -72,15 +73,21 @@ impl Job {
         }
         // If the shell was killed meanwhile, waiting for it reports that.
         let _ = stdin.write_all(text.as_bytes());
-        Ok(Self { child, _stdin: stdin, guard, started, exit: None })
+        Ok(Self { child, _stdin: stdin, guard, started, exit: None, exit_noticed: None })
     }
 
     /// Checks without blocking whether the command has exited.
     pub(super) fn has_ended(&mut self) -> Result<bool> {
         if self.exit.is_none() {
             self.exit = self.child.try_wait()?.map(shell_code);
+            self.exit_noticed = self.exit.map(|_| Instant::now());
         }
         Ok(self.exit.is_some())
+    }
+
+    /// Time from the start until the exit was noticed, or until now.
+    pub(super) fn run_time(&self) -> Duration {
+        self.exit_noticed.unwrap_or_else(Instant::now) - self.started
     }
 
     /// Waits for the exit code. Kills the job and returns `None` on cancellation, or once it has run for `timeout`.

@@ -59,7 +59,7 @@ pub(super) fn inject(inject: &Inject) -> String {
     format!("{subcommand} {}", arguments.join(" "))
 }
 
-fn first_line(script: &str) -> String {
+pub(super) fn first_line(script: &str) -> String {
     let script = script.trim();
     script.split_once('\n').map_or_else(|| script.to_owned(), |(first, _)| format!("{first} ..."))
 }

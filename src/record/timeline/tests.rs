@@ -1,4 +1,5 @@
 use super::*;
+use crate::record::background_failure;
 use crate::record::event::{Event, Stamped};
 
 /// A record in which a step with this text has begun.
@@ -104,7 +105,7 @@ fn expected_exit_code_and_stopped_background_command_are_not_failures() {
 #[test]
 fn long_run_labels_and_lists_only_the_failed_command() {
     let steps = (1..=120).map(|number| command_step(Some(number), true, None)).collect();
-    let texts = visible_texts(steps, Outcome::Unmet, &["step 11, verify: reason"]);
+    let texts = visible_texts(steps, Outcome::Unmet, &[&background_failure("11", "verify", "reason")]);
     let commands: Vec<_> = texts.iter().filter(|text| text.contains("./check")).collect();
     assert_eq!(commands, ["✗ exit code 11: ./check --all", "exit code 11: ./check --all"]);
 }

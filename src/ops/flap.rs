@@ -1,6 +1,6 @@
 //! Runs a flapping fault on its own thread.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::thread::JoinHandle;
 
 use anyhow::{Result, anyhow};
@@ -35,11 +35,16 @@ impl Flap {
         &self.flapping.fault
     }
 
+    /// Returns after the first activation, so that the next command or step never sees a healthy peer first.
     pub(super) fn start(&mut self, listener: impl Fn(FlapEvent) + Send + 'static) -> Result<()> {
         let (flapping, final_packets) = (Arc::clone(&self.flapping), Arc::clone(&self.final_packets));
         let (schedule, (timer, stop)) = (self.schedule, Timer::new()?);
+        let (on_transition, transitions) = mpsc::channel();
         let thread = start(move || {
-            let report = flapping.run(&schedule, &timer, |transition| listener(FlapEvent::Transition(transition)));
+            let report = flapping.run(&schedule, &timer, |transition| {
+                let _ = on_transition.send(());
+                listener(FlapEvent::Transition(transition));
+            });
             final_packets.get_or_init(|| report.as_ref().ok()?.packets());
             // If this fails, the inactive tables end with their sockets.
             drop(flapping.fault.heal());
@@ -47,6 +52,8 @@ impl Flap {
             report
         })?;
         self.thread = Some((stop, thread));
+        // If the thread ends without a transition, `stop` reports why.
+        let _ = transitions.recv();
         Ok(())
     }
 

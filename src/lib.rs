@@ -1,7 +1,7 @@
 //! Network fault injection that makes a peer of a distributed system look dead.
 //!
 //! A test suite injects a [`Fault`] into a network namespace, or a [`Partition`] between several, and clients observe
-//! the same symptoms as in the real failure. `docs/fidelity.md` lists the guarantees of each fault kind.
+//! the same symptoms as in the real failure. `docs/faults.md` lists the guarantees of each fault kind.
 //!
 //! Calls work from any thread and never change the caller's namespace. They also work in async programs, but may block
 //! for a few milliseconds. They require root privileges over the namespace, as given by `sudo` or `unshare -Urn`.

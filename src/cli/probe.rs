@@ -122,7 +122,7 @@ fn verdict_text(verdict: &FaultVerdict) -> String {
         None => format!("{title} was not probed; matched so far: {}\n", counts(status.hits)),
     });
     for (label, texts) in [("NOT as expected", differs), ("inconclusive", not_judged), ("note", notes)] {
-        lines.extend(texts.iter().map(|text| format!("{label}: {text}\n")));
+        lines.extend(texts.iter().map(|text| format!("{label}: {}\n", ops::readable_reason(text))));
     }
     lines.concat()
 }

@@ -135,7 +135,7 @@ fn live(live: &Live) -> String {
 fn able(able: &PeerReachability) -> String {
     let others = able.reaches.len() + able.misses.len();
     let verdict = if able.is_enough() { "yes" } else { "no" };
-    let own = if able.serves || able.is_enough() { "" } else { ", has no vote itself" };
+    let own = if able.serves || able.is_enough() { "" } else { ", is itself down or a non-voter" };
     format!("{verdict}: reaches {} of {others}{own}", able.reaches.len())
 }
 

@@ -1,5 +1,5 @@
 //! The kinds of failure, one variant each, named for what happened in the world.
-//! What each promises to the other side stands in `docs/fidelity.md`.
+//! `docs/faults.md` lists the symptoms of each kind.
 
 use std::fmt;
 use std::str::FromStr;

@@ -30,4 +30,4 @@ pub(crate) use renew::{RenewReport, renew};
 pub(crate) use request::{HealRequest, ProbeRequest, RenewRequest};
 pub(crate) use status::{FaultStatus, StatusReport, status};
 pub(crate) use targets::{Place, Scope, Targets};
-pub(crate) use verify::{FaultVerdict, VerifyReport, verify};
+pub(crate) use verify::{FaultVerdict, VerifyReport, readable_reason, verify};

@@ -32,6 +32,15 @@ const MAX_ADDRESSES: usize = 8;
 const NO_INBOUND_PACKET: &str = "no probe packet matched its rules: the peer sent none, as it may not hear this side \
                        either: probe all nodes of a partition at once";
 
+/// Rewords a reason whose text is fixed by the remote protocol.
+pub(crate) fn readable_reason(reason: &str) -> &str {
+    if reason == NO_INBOUND_PACKET {
+        "no probe packet matched its rules because the peer sent none; probe all nodes of a partition at once"
+    } else {
+        reason
+    }
+}
+
 #[derive(Deserialize)]
 pub(crate) struct VerifyReport {
     pub(crate) faults: Vec<FaultVerdict>,

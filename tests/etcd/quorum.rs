@@ -59,7 +59,7 @@ fn a_member_whose_process_is_dead_is_no_quorum_of_one() {
     lab.done("lab kill LAB/etcd1");
     assert_eq!(lab.quorum("").own("etcd1"), ["no", "no", "no"]);
     let text = lab.done("quorum --lab LAB");
-    assert!(text.contains("no: reaches 0 of 0, has no vote itself"), "{text}");
+    assert!(text.contains("no: reaches 0 of 0, is itself down or a non-voter"), "{text}");
     let file = lab.file("nodes.toml", "[nodes.a]\nnode = \"LAB/etcd1\"\ncheck.command = \"true\"\n");
     let text = lab.done(&format!("--nodes {file} quorum"));
     assert!(text.contains("unknown: the node has no client-port"), "{text}");

@@ -136,7 +136,7 @@ fn a_fault_that_the_look_never_met_differs() {
 fn what_is_dropped_on_its_way_from_a_peer_that_says_nothing_is_not_judged() {
     let segment = Segment::new();
     segment.playdead(At::Client, "dead-host 10.99.0.9 --direction from");
-    assert_exit(&probe(&segment, At::Client, ""), 1, "no probe packet matched its rules: the peer sent none");
+    assert_exit(&probe(&segment, At::Client, ""), 1, "no probe packet matched its rules because the peer sent none");
 }
 
 #[test]

@@ -46,7 +46,7 @@ pub(crate) use storm::StormArgs;
 
 Privileges:
   A fault or partition with `-- COMMAND` calls sudo itself and runs COMMAND as you.
-  Use sudo for everything else, except explain and generate.
+  Use sudo for other subcommands that read or change rules on this host.
 
 Exit codes (with `-- COMMAND`, the command's exit code is passed on):
   0  success

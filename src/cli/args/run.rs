@@ -43,7 +43,7 @@ pub(crate) struct PlayArgs {
     /// Run commands with playdead's privileges.
     ///
     /// By default, commands run as the user who invoked sudo, without capabilities. The `commands` of a node, such as
-    /// kill and start, are always privileged.
+    /// kill and start, are privileged if you named their file on the command line.
     #[arg(long, help_heading = ADVANCED, hide_short_help = true)]
     pub(crate) privileged: bool,
     /// Add tcpdump captures from the nodes to the record.

@@ -75,7 +75,7 @@ fn detail(seen: &Observation) -> String {
     if let Some(tcp) = &seen.tcp {
         parts.push(tcp.state.to_owned());
         parts.extend((tcp.unacked > 0).then(|| format!("{} unacknowledged", tcp.unacked)));
-        parts.extend((tcp.retransmits > 0).then(|| format!("{} retransmits", tcp.retransmits)));
+        parts.extend((tcp.retransmits > 0).then(|| format!("retransmits: {}", tcp.retransmits)));
     }
     parts.extend(errors(&seen.errors));
     if let Outcome::Untried { why } = &seen.outcome {

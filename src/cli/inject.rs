@@ -17,7 +17,7 @@ use super::hold::{Command, Signals};
 use super::selection::Selection;
 use super::shown::{self, HeldUntil};
 use super::{flap, moment, out, sudo};
-use crate::cluster::{Cluster, TlsFiles};
+use crate::cluster::Cluster;
 use crate::error::{Missing, Usage};
 use crate::fault::{Kind, Lifetime, Loss, LossScope};
 use crate::inject::Packets;
@@ -98,8 +98,8 @@ impl Invocation<'_> {
     }
 
     fn run_through_sudo(&self, injection: Injection, command: Command) -> Result<ExitCode> {
-        if let Some(feature) = self.feature_needing_root(&injection.subject) {
-            bail!(Missing(format!("{feature} needs playdead itself to run as root; use sudo")));
+        if self.args.run.privileged || self.args.run.user.is_some() {
+            bail!(Missing("--privileged and --user need playdead itself to run as root; use sudo".into()));
         }
         moment::check(self.args.at)?;
         let (fault, announcement, mut signals) = Delegated::inject(injection, self.cluster)?;
@@ -108,20 +108,6 @@ impl Invocation<'_> {
             return Err(fault.roll_back(error));
         }
         self.run_command(command, signals, || fault.heal())
-    }
-
-    /// A session runs no commands and reads no files for its caller.
-    fn feature_needing_root(&self, subject: &Subject) -> Option<&'static str> {
-        let queries_etcd = matches!(subject, Subject::Fault { request, .. } if request.is_live());
-        if self.args.run.privileged {
-            Some("--privileged")
-        } else if self.args.run.user.is_some() {
-            Some("--user")
-        } else if queries_etcd && TlsFiles::for_etcd_urls() != TlsFiles::default() {
-            Some("etcd:// with certificates")
-        } else {
-            None
-        }
     }
 
     fn print_seed(&self) {

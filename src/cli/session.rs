@@ -81,6 +81,7 @@ impl Session {
                 let request = serde_json::from_value(request.into()).map_err(|error| invalid(&error))?;
                 json!(hold::hold(request, &mut self.channel)?)
             }
+            Request::HoldVersion => json!(env!("CARGO_PKG_VERSION")),
             Request::Hello { name } => {
                 self.home.label = name;
                 json!(scheduled::hello(&target.ns)?)

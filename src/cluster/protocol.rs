@@ -33,6 +33,8 @@ pub(crate) enum Request {
     Health(HealthQuery),
     /// Holds a fault for an unprivileged playdead on the same host. The command line defines the fields.
     Hold {},
+    /// Returns the version of playdead. The fields of `Hold` may differ between versions.
+    HoldVersion,
     /// One of the other requests in docs/session.md.
     #[serde(other)]
     Public,

@@ -151,7 +151,8 @@ fn unnamed(all: &[String]) -> Result<Option<&str>> {
 /// Whether a namespace of that name is a lab's, and so may be used and removed.
 pub(super) fn is_ours(lab: &str, role: Role) -> bool {
     let hosts = etc(lab, role).join("hosts");
-    fs::read_to_string(hosts).is_ok_and(|text| text.starts_with(&plan::mark(lab)))
+    // An invalid name could make the path point anywhere.
+    plan::check_name(lab).is_ok() && fs::read_to_string(hosts).is_ok_and(|text| text.starts_with(&plan::mark(lab)))
 }
 
 /// Whether nothing is said for the node in `/etc/netns`. An `up` that was killed before it could write its mark

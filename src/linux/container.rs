@@ -166,8 +166,8 @@ impl Container {
         if texts.iter().flatten().any(|text| text.contains(id)) {
             return Ok(());
         }
-        let set = REMOTE_ENGINE.into_iter().filter_map(|key| Some(format!(" with {key}={}", std::env::var(key).ok()?)));
-        let set: String = set.collect();
+        let variables = ONLY_USER.get().map_or_else(|| EngineEnvironment::current().0, |(_, sent)| sent.0.clone());
+        let set: String = variables.iter().flat_map(|(key, value)| [" with ", key, "=", value]).collect();
         bail!(
             "container {name:?} ({engine}{set}, process {pid}) is on another host or in another PID \
              namespace; run playdead on the container engine's host"

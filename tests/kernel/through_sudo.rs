@@ -55,7 +55,7 @@ END
 }
 
 #[test]
-fn early_end_stops_the_command_and_never_passes() {
+fn early_end_stops_the_command_and_fails_require_hits() {
     run_with_sudo(
         r#"hosts 1
         start() {
@@ -105,7 +105,14 @@ fn denial_prints_a_sudoers_line_that_works() {
 
         # A rule for the installed playdead also serves a copy elsewhere.
         sudoers 'Defaults secure_path=/run/bin' 'tester ALL=(root) NOPASSWD: /run/bin/playdead session'
-        ends 0 as_tester "$program" dead-host 10.0.0.1 -- true"#,
+        ends 0 as_tester "$program" dead-host 10.0.0.1 -- true
+        # Older releases reject unknown requests like this.
+        rm /run/bin/playdead
+        printf '%s\n' '#!/bin/sh' "jq -c --unbuffered '{error: .do, code: 2}'" >/run/bin/playdead
+        chmod 755 /run/bin/playdead
+        sudoers 'Defaults secure_path=/run/bin:/usr/bin' 'tester ALL=(root) NOPASSWD: /run/bin/playdead session'
+        ends 4 as_tester "$program" dead-host 10.0.0.1 -- true
+        says 'different version'"#,
     );
 }
 
@@ -155,5 +162,27 @@ fn session_runs_nothing_as_root_for_its_caller() {
         hold '{"local": {"netns": "/root/secret"}}' | jq -en 'input.code == 4'
         [ ! -e ran ]
         has_no_rules"#,
+    );
+}
+
+#[test]
+fn session_does_not_follow_a_path_given_as_a_lab_name() {
+    run_with_sudo(
+        r#"jq -cn '{do: "hold", engines: {}, verbose: false, cluster: {"other-names": {"in-lab": "/run/secret"}, nodes: []},
+            injection: {json: false, subject: {fault: {request: {kind: "dead-host", peers: ["10.0.0.1"]},
+                "allow-host-network": false, places: [{node: "etcd1"}]}}}}' >request
+        SUDO_UID=$(id -u tester) strace -fo trace -e trace=%file playdead session <request | jq -en 'input.code == 1'
+        grep -q /etc/netns trace
+        ends 1 grep /run/secret trace"#,
+    );
+}
+
+#[test]
+fn flap_is_active_when_the_command_starts() {
+    run_with_sudo(
+        r#"ip link set lo up
+        for user in env as_tester; do
+            ends 0 $user playdead dead-host 127.0.0.9 --up 1m --down 1m --require-hits -- bash -c 'echo >/dev/udp/127.0.0.9/9'
+        done"#,
     );
 }

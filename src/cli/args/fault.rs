@@ -240,8 +240,8 @@ pub(crate) struct CommandArgs {
     /// through `sudo playdead session`, which may prompt for a password on a terminal. If sudo refuses, playdead prints
     /// the sudoers line to add and exits with code 4.
     ///
-    /// You still need the sudo prefix for --privileged, --user, a namespace path, etcd:// with certificates, a
-    /// container that you cannot inspect, or a mix of local and remote targets.
+    /// You still need the sudo prefix for --privileged, --user, a namespace path, a container that you cannot inspect,
+    /// or a mix of local and remote targets.
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
     /// Run COMMAND as this user, without capabilities.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
-use anyhow::{Context, Error, Result, anyhow};
+use anyhow::{Context, Error, Result, anyhow, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::de::DeserializeOwned;
@@ -15,9 +15,10 @@ use serde::{Deserialize, Serialize};
 use super::injection::{Announcement, Ending, Injection, Subject};
 use crate::cli::hold::Signals;
 use crate::cli::sudo;
-use crate::cluster::protocol::Reply;
-use crate::cluster::{Cluster, ExportedCluster, Role};
-use crate::fault::{Host, Sides};
+use crate::cluster::protocol::{Reply, Request};
+use crate::cluster::{Access, Cluster, EtcdCluster, ExportedCluster, Role};
+use crate::error::Missing;
+use crate::fault::{Host, PeerSpec, Sides};
 use crate::linux::container::EngineEnvironment;
 use crate::linux::thread::start;
 
@@ -27,6 +28,9 @@ use crate::linux::thread::start;
 pub(crate) struct HoldRequest {
     pub(crate) injection: Injection,
     pub(crate) cluster: ExportedCluster,
+    /// For `etcd://` peers.
+    #[serde(default)]
+    pub(crate) access: Access,
     pub(crate) engines: EngineEnvironment,
     pub(crate) verbose: bool,
 }
@@ -42,23 +46,31 @@ pub(crate) enum ReleaseRequest {
 impl HoldRequest {
     /// Does what a session must not do: logs in to peers on other hosts, and reads certificates.
     fn new(mut injection: Injection, cluster: &Cluster) -> Result<Self> {
-        let mut exported = ExportedCluster::new(cluster);
+        let (mut exported, mut access) = (ExportedCluster::new(cluster), Access::default());
         match &mut injection.subject {
             Subject::Fault { request, .. } => {
-                let is_remote = |name: &str| cluster.node(name).is_ok_and(|node| node.via().is_some());
-                let mut remote: Vec<_> = request.peers.clone();
-                remote.retain(|peer| matches!(&peer.host, Host::Name(name) if is_remote(name)));
-                let resolved = cluster.substitute_nodes(&remote, &[])?;
-                for (peer, resolved) in request.peers.iter_mut().filter(|peer| remote.contains(peer)).zip(resolved) {
-                    *peer = resolved;
+                resolve_remote_peers(&mut request.peers, cluster)?;
+                if request.is_live() {
+                    access = EtcdCluster::access()?;
                 }
             }
             Subject::Partition(request) if needs_health_check(&request.sides) => exported.load_access()?,
             Subject::Partition(_) => {}
         }
         let verbose = log::log_enabled!(log::Level::Debug);
-        Ok(Self { injection, cluster: exported, engines: EngineEnvironment::current(), verbose })
+        Ok(Self { injection, cluster: exported, access, engines: EngineEnvironment::current(), verbose })
     }
+}
+
+fn resolve_remote_peers(peers: &mut [PeerSpec], cluster: &Cluster) -> Result<()> {
+    let is_remote = |name: &str| cluster.node(name).is_ok_and(|node| node.via().is_some());
+    let mut remote = peers.to_vec();
+    remote.retain(|peer| matches!(&peer.host, Host::Name(name) if is_remote(name)));
+    let resolved = cluster.substitute_nodes(&remote, &[])?;
+    for (peer, resolved) in peers.iter_mut().filter(|peer| remote.contains(peer)).zip(resolved) {
+        *peer = resolved;
+    }
+    Ok(())
 }
 
 fn needs_health_check(sides: &Sides) -> bool {
@@ -80,6 +92,10 @@ impl Delegated {
     pub(super) fn inject(injection: Injection, cluster: &Cluster) -> Result<(Self, Announcement, Signals)> {
         let request = HoldRequest::new(injection, cluster)?;
         let (mut session, mut replies) = RootSession::start()?;
+        session.send(&Request::HoldVersion)?;
+        if receive::<String>(&mut replies).ok().as_deref() != Some(env!("CARGO_PKG_VERSION")) {
+            bail!(Missing("sudo runs a different version of playdead; install this binary in its place".into()));
+        }
         session.send(&request)?;
         let announcement = receive(&mut replies)?;
 
@@ -112,22 +128,25 @@ impl Delegated {
     }
 }
 
-struct RootSession(Child);
+struct RootSession {
+    sudo: Child,
+    stderr_relay: Option<JoinHandle<()>>,
+}
 
 impl RootSession {
     fn start() -> Result<(Self, BufReader<ChildStdout>)> {
         let mut command = sudo::session_with_prompt().context("writing nftables rules needs root or CAP_NET_ADMIN")?;
         // If any stream were the terminal, sudo could change its modes while COMMAND uses it.
         sudo::in_background(&mut command).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut session = Self(command.spawn().context("cannot run sudo")?);
-        let (stdout, stderr) = session.0.stdout.take().zip(session.0.stderr.take()).context("sudo has no pipes")?;
-        start(move || relay_to_stderr(stderr))?;
-        Ok((session, BufReader::new(stdout)))
+        let mut sudo = command.spawn().context("cannot run sudo")?;
+        let (stdout, stderr) = sudo.stdout.take().zip(sudo.stderr.take()).context("sudo has no pipes")?;
+        let stderr_relay = Some(start(move || relay_to_stderr(stderr))?);
+        Ok((Self { sudo, stderr_relay }, BufReader::new(stdout)))
     }
 
     fn send(&mut self, request: &impl Serialize) -> Result<()> {
         let line = serde_json::to_string(request)? + "\n";
-        let stdin = self.0.stdin.as_mut().context("sudo has no pipes")?;
+        let stdin = self.sudo.stdin.as_mut().context("sudo has no pipes")?;
         stdin.write_all(line.as_bytes()).context("cannot write to `sudo playdead session`")
     }
 }
@@ -135,7 +154,8 @@ impl RootSession {
 impl Drop for RootSession {
     /// `wait` closes the session's stdin, which ends it.
     fn drop(&mut self) {
-        let _ = self.0.wait();
+        let _ = self.sudo.wait();
+        let _ = self.stderr_relay.take().map(JoinHandle::join);
     }
 }
 
@@ -148,6 +168,6 @@ fn relay_to_stderr(pipe: impl io::Read) {
 fn receive<T: DeserializeOwned>(replies: &mut impl BufRead) -> Result<T> {
     // PAM modules may print to stdout before the session starts.
     let line = replies.lines().map_while(Result::ok).find(|line| line.starts_with('{'));
-    let line = line.context("`sudo playdead session` exited unexpectedly, which ended the fault")?;
+    let line = line.context("`sudo playdead session` exited unexpectedly; the fault is not active")?;
     serde_json::from_str::<Reply<T>>(&line).context("invalid reply from `sudo playdead session`")?.into_result()
 }

@@ -7,7 +7,7 @@ use super::channel::Channel;
 use crate::cli::inject::{Ending, HoldRequest, ReleaseRequest};
 use crate::cli::logging;
 use crate::cli::shown::HeldUntil;
-use crate::cluster::{Cluster, Location};
+use crate::cluster::{Cluster, EtcdCluster, Location};
 use crate::error::{Missing, Usage};
 use crate::inject::Selector;
 use crate::linux::container;
@@ -17,9 +17,10 @@ use crate::ops::Place;
 
 /// Replies once the fault is active, and returns the reply to the request or signal that ends it.
 pub(super) fn hold(request: HoldRequest, channel: &mut Channel) -> Result<Ending> {
-    let HoldRequest { injection, cluster, engines, verbose } = request;
+    let HoldRequest { injection, cluster, access, engines, verbose } = request;
     let caller = sudo_user()?.ok_or_else(|| Usage("hold needs a session that was started by sudo".into()))?;
     container::query_only_as(caller, engines);
+    EtcdCluster::use_access(access);
     let cluster = cluster.import();
     reject_paths(injection.places(), &cluster)?;
     if verbose {

@@ -1,6 +1,7 @@
 //! The members of a running etcd cluster, for `etcd://HOST:PORT`.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use anyhow::{Context, Error, Result, bail, ensure};
@@ -17,6 +18,8 @@ use crate::linux::thread::at_once;
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// For the members other than the one in the URL, which may be down.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+
+static CALLERS_ACCESS: OnceLock<Access> = OnceLock::new();
 
 /// A member list, and the namespace from which it was read.
 pub(crate) struct EtcdCluster<'a> {
@@ -61,15 +64,24 @@ impl Url {
 }
 
 impl<'a> EtcdCluster<'a> {
+    /// The certificates and credentials for all `etcd://` URLs of this process.
+    pub(crate) fn access() -> Result<Access> {
+        if let Some(access) = CALLERS_ACCESS.get() {
+            return Ok(access.clone());
+        }
+        let (tls, credentials) = (TlsFiles::for_etcd_urls().read()?, Check::Etcd.driver().credentials_from_env());
+        Ok(Access { tls, credentials, ..Access::default() })
+    }
+
+    /// Makes a session use the [`access`](Self::access) of its caller. Only the first call has an effect.
+    pub(crate) fn use_access(access: Access) {
+        let _ = CALLERS_ACCESS.set(access);
+    }
+
     /// Reads the member list from the member at `contact`.
     pub(crate) fn discover(ns: &'a NetNs, contact: &str) -> Result<Self> {
         let url = Url::parse(contact)?;
-        let access = Access {
-            tls: TlsFiles::for_etcd_urls().read()?,
-            credentials: Check::Etcd.driver().credentials_from_env(),
-            server_names: vec![url.host.clone()],
-            master_name: None,
-        };
+        let access = Access { server_names: vec![url.host.clone()], ..Self::access()? };
         let query = || -> Result<_> {
             let address = first_to_accept(&url.resolve(ns)?, LIST_TIMEOUT)?;
             let endpoint = Endpoint { name: contact, address, access: &access, timeout: LIST_TIMEOUT, server_ns: None };

@@ -83,26 +83,6 @@ fn heading(columns: &[Column], y: usize, caption: &str, label: impl Fn(&Column) 
     group
 }
 
-/// The label of a row's real failure.
-fn real_failure(failure: &Failure) -> &'static str {
-    match failure.name {
-        "unplugged" => "Unplugged, MAC address still cached",
-        "unplugged-cold" => "Unplugged, MAC address not cached",
-        "unplugged-quiet" => "Unplugged, router sends no ICMP errors",
-        "unplugged-quiet-defaults" => "Unplugged, no ICMP errors, default TCP timeouts",
-        "unplugged-answering" => "Unplugged, router reports \"host unreachable\"",
-        "unplugged-healed" => "Unplugged, then plugged in again",
-        "killed" => "Process killed (kill -9)",
-        "killed-filtered" => "Process killed, firewall drops FIN, RST and ICMP errors",
-        "stopped" => "Process stopped (SIGSTOP)",
-        "stopped-full" => "Process stopped, accept queue full",
-        "lost-to" => "All packets to the peer are lost",
-        "lost-from" => "All packets from the peer are lost",
-        "rebooted" => "Rebooted, open connections forgotten",
-        _ => failure.what,
-    }
-}
-
 fn command(failure: &Failure) -> String {
     let rest = match failure {
         Failure { mend: Some(_), .. } => ", then playdead heal".to_owned(),
@@ -120,7 +100,7 @@ fn command_text(y: usize, content: &str) -> Text {
 fn row(found: &Found, columns: &[Column], y: usize, failure: &Failure) -> Group {
     let mut group = Group::new()
         .add(rectangle((MARGIN, y), (LABELS, 1), "#cccccc", "none"))
-        .add(text((MARGIN, y + 17), "start", real_failure(failure)))
+        .add(text((MARGIN, y + 17), "start", failure.what))
         .add(command_text(y + 33, &command(failure)));
     for (number, column) in columns.iter().enumerate() {
         let tally = found.tally(failure.name, *column);

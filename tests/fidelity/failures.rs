@@ -216,7 +216,7 @@ fn plug_in_again(rig: &Rig) {
 
 const UNPLUGGED: Failure = Failure {
     name: "unplugged",
-    what: "unplugged at the switch, its neighbour entry warm",
+    what: "Unplugged, MAC address still cached",
     locations: &[Location::Segment],
     probes: Probe::PLAIN,
     timeout: KERNEL_TIMERS,
@@ -232,7 +232,7 @@ const UNPLUGGED: Failure = Failure {
 
 const KILLED: Failure = Failure {
     name: "killed",
-    what: "its process killed (kill -9)",
+    what: "Process killed (kill -9)",
     locations: &Location::ALL,
     real: kill,
     command: "dead-process PORTS",
@@ -242,7 +242,7 @@ const KILLED: Failure = Failure {
 
 const STOPPED: Failure = Failure {
     name: "stopped",
-    what: "its process stopped (SIGSTOP)",
+    what: "Process stopped (SIGSTOP)",
     locations: &Location::ALL,
     real: stop,
     command: "hung-process PORTS",
@@ -258,7 +258,7 @@ const FULL_QUEUE: &[Probe] = &[Probe::Connect, Probe::PollConnect];
 
 const QUIET: Failure = Failure {
     name: "unplugged-quiet",
-    what: "unplugged behind a router that stays quiet",
+    what: "Unplugged, router sends no ICMP errors",
     locations: &[Location::Routed, Location::Translated],
     prepare: quiet,
     fast: false,
@@ -267,7 +267,7 @@ const QUIET: Failure = Failure {
 
 const FILTERED: Failure = Failure {
     name: "killed-filtered",
-    what: "its process killed, its refusals filtered on the way",
+    what: "Process killed, firewall drops FIN, RST and ICMP errors",
     locations: EVERYWHERE,
     real: filter_and_kill,
     command: "hush PORTS",
@@ -279,7 +279,7 @@ const FILTERED: Failure = Failure {
 
 const LOST_TO: Failure = Failure {
     name: "lost-to",
-    what: "what goes to it is lost",
+    what: "All packets to the peer are lost",
     locations: WIRED,
     real: lose_to,
     command: "dead-host HOST --direction to",
@@ -289,7 +289,7 @@ const LOST_TO: Failure = Failure {
 
 const LOST_FROM: Failure = Failure {
     name: "lost-from",
-    what: "what comes from it is lost",
+    what: "All packets from the peer are lost",
     locations: WIRED,
     real: lose_from,
     command: "dead-host HOST --direction from",
@@ -299,7 +299,7 @@ const LOST_FROM: Failure = Failure {
 
 const REBOOTED: Failure = Failure {
     name: "rebooted",
-    what: "back without its connections",
+    what: "Rebooted, open connections forgotten",
     locations: &[Location::Segment, Location::Routed, Location::Translated],
     real: reboot,
     command: "rebooted HOST",
@@ -309,7 +309,7 @@ const REBOOTED: Failure = Failure {
 
 const HEALED: Failure = Failure {
     name: "unplugged-healed",
-    what: "unplugged for 2.25 s, then plugged in",
+    what: "Unplugged, then plugged in again",
     locations: WIRED,
     real: unplug_and_change,
     beside: change,
@@ -322,7 +322,7 @@ const HEALED: Failure = Failure {
 /// A sample without shortened timers.
 const DEFAULTS: Failure = Failure {
     name: "unplugged-quiet-defaults",
-    what: "unplugged behind a quiet router, the kernel's default timers",
+    what: "Unplugged, no ICMP errors, default TCP timeouts",
     prepare: quiet_with_defaults,
     probes: &[Probe::Connect, Probe::PollConnect],
     timeout: Duration::from_secs(150),
@@ -345,7 +345,7 @@ pub(crate) const ALL: &[Failure] = &[
     by_etcd(UNPLUGGED),
     Failure {
         name: "unplugged-cold",
-        what: "unplugged at the switch, its neighbour entry cold",
+        what: "Unplugged, MAC address not cached",
         prepare: patient,
         before: forget_neighbours,
         fast: false,
@@ -356,7 +356,7 @@ pub(crate) const ALL: &[Failure] = &[
     DEFAULTS,
     Failure {
         name: "unplugged-answering",
-        what: "unplugged behind a router that answers host unreachable",
+        what: "Unplugged, router reports \"host unreachable\"",
         locations: ROUTED,
         // What many senders hear at once is chance: what waits for a neighbour is dropped without an error when another
         // packet comes while the router gives the neighbour up (`neigh_timer_handler`).
@@ -374,7 +374,7 @@ pub(crate) const ALL: &[Failure] = &[
     by_etcd(STOPPED),
     Failure {
         name: "stopped-full",
-        what: "its process stopped, its accept queue full",
+        what: "Process stopped, accept queue full",
         probes: FULL_QUEUE,
         real: stop_and_fill,
         elsewhere: " --backlog 16",

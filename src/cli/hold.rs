@@ -16,7 +16,7 @@ use super::out;
 use crate::cli::args::CommandArgs;
 use crate::error::{Usage, shell_code};
 use crate::linux::machine;
-use crate::linux::privilege::{Privilege, in_own_session, is_on_terminal_of_root};
+use crate::linux::privilege::{Privilege, in_own_session, is_on_terminal_of_root, sudo_user};
 
 const TERMINATING_SIGNALS: [i32; 4] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT];
 
@@ -133,6 +133,8 @@ impl Command {
         let code = self.run(signals, || {
             if let Some(heal) = heal.take() {
                 healed_early = Some(heal());
+                // An interactive command may survive Ctrl-C and keep running.
+                out::note("interrupted; the command is no longer running under the fault");
             }
         })?;
         let exit = Exit { code, is_interrupted: healed_early.is_some() };
@@ -188,6 +190,9 @@ fn forward_signal(child: &Child, origin: &Origin, own_session: bool) {
 
 /// Reports a spawn error and returns the exit code that a shell would use for it.
 pub(super) fn not_started(program: &OsString, error: &io::Error) -> u8 {
-    out::error(&format!("cannot run {}: {error}", program.display()));
-    if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 }
+    let is_not_found = error.kind() == io::ErrorKind::NotFound;
+    let is_under_sudo = matches!(sudo_user(), Ok(Some(_)));
+    let hint = if is_not_found && is_under_sudo { "; note that sudo replaces your PATH" } else { "" };
+    out::error(&format!("cannot run {}: {error}{hint}", program.display()));
+    if is_not_found { 127 } else { 126 }
 }

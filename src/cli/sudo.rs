@@ -37,7 +37,11 @@ pub(super) fn session_with_prompt() -> Result<Command, Missing> {
         }
         let mut prompt = Command::new("sudo");
         prompt.args(["-p", PASSWORD_PROMPT]).arg(own_path()).arg("session").stdin(Stdio::null()).stdout(Stdio::null());
-        if prompt.status().is_ok_and(|status| status.success()) { session() } else { Err(denied) }
+        match prompt.status() {
+            Ok(status) if status.success() => session(),
+            Ok(_) => Err(Missing(format!("sudo refused; {}", sudoers_advice(&own_path())))),
+            Err(_) => Err(denied),
+        }
     })
 }
 
@@ -68,7 +72,8 @@ fn own_path() -> PathBuf {
 fn sudoers_advice(program: &Path) -> String {
     let user = User::from_uid(geteuid()).ok().flatten();
     let user = user.map_or_else(|| format!("#{}", geteuid()), |user| escape(&user.name, "\\,:= !()"));
-    let is_replaceable = program.ancestors().any(|path| path.metadata().is_ok_and(|file| file.uid() != 0));
+    let others_can_write = |file: std::fs::Metadata| file.uid() != 0 || file.mode() & 0o022 != 0;
+    let is_replaceable = program.ancestors().any(|path| path.metadata().is_ok_and(others_can_write));
     let warning = if is_replaceable {
         " (it grants root to any user who can replace this binary, so prefer a copy in /usr/local/bin)"
     } else {

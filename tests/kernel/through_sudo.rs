@@ -14,6 +14,8 @@ fn command_keeps_the_callers_environment_streams_and_exit_code() {
         diff direct wrapped
         ends 42 as_tester playdead dead-host 10.0.0.1 -- sh -c 'exit 42'
         ends 127 as_tester playdead dead-host 10.0.0.1 -- ./no-such-program
+        SUDO_UID=$(id -u tester) ends 127 env PATH=/run/bin playdead dead-host 10.0.0.1 -- pytest
+        says "sudo replaces your PATH"
         ends 3 as_tester playdead dead-host 10.0.0.1 --require-hits -- true
         ends 0 as_tester playdead dead-host 10.0.0.1 --require-hits -- \
             playdead probe 10.0.0.1:80 --only connect --timeout 200ms --expect dead-host
@@ -129,6 +131,7 @@ fn terminal_serves_the_password_prompt_and_then_the_command() {
             type_after ready 'hello\n'
             type_after 'got hello' '\003'
         )
+        says 'no longer running under the fault'
         has_no_rules"#,
     );
 }

@@ -1,4 +1,4 @@
-# Cuts hosts of the inventory off from each other at one instant, as `playdead partition` does. README.md says how.
+# Partitions inventory hosts at a scheduled time, like `playdead partition`. See README.md.
 - name: Partition
   hosts: "{{ sides | default('all') | replace(' ', ',') }}"
   become: true
@@ -8,7 +8,7 @@
     lease: 30s
     lead: 10
     fault: partition
-    # Hosts by the name of a host or of a group.
+    # Maps each host or group name to its hosts.
     named: "{{ dict(groups.all | zip(groups.all | map('split'))) | combine(groups) }}"
     parts: "{{ sides.split() | map('split', ',') | map('map', 'extract', named) | map('flatten') }}"
     heard: "{{ parts | select('contains', inventory_hostname) | flatten }}"
@@ -16,7 +16,7 @@
     failed: "{{ ansible_play_hosts | map('extract', hostvars, 'cut') | selectattr('msg', 'defined') }}"
 
   tasks:
-    - name: Check the sides
+    - name: Validate the sides variable
       assert:
         that:
           - sides is defined
@@ -45,21 +45,21 @@
         instant: "{{ '%Y-%m-%dT%H:%M:%SZ' | strftime(now().timestamp() + lead | int, utc=true) }}"
       run_once: true
 
-    - name: Check the fault on all hosts, and change nothing
+    - name: Validate the fault on all hosts (dry run)
       playdead: &fault
         kind: dead-host
-        # Each host drops what it receives, so that a sender notices nothing but silence.
+        # Each host drops inbound packets, so senders time out without a local error.
         direction: from
         peers: "{{ unheard | map('extract', hostvars, 'addresses') | flatten | difference(addresses) }}"
         name: "{{ fault }}"
         for: "{{ lease }}"
         at: "{{ instant }}"
-        # The lease ends it, also where Ansible is cut off.
+        # The fault expires even if it blocks Ansible's connection.
         allow_lockout: true
       check_mode: true
       when: unheard | length > 0
 
-    - name: Begin at the instant
+    - name: Inject the fault at the start time
       playdead: *fault
       register: cut
       when: unheard | length > 0
@@ -74,10 +74,10 @@
       ignore_errors: true
       ignore_unreachable: true
 
-    - name: Result
+    - name: Report the result
       assert:
         that: failed == []
-        fail_msg: "a host has failed, so the partition was healed on the others"
-        success_msg: "{{ sides }}: cut off from each other at {{ instant }} for {{ lease }}, as {{ fault }}"
+        fail_msg: "injection failed on a host, so the partition was healed on the others"
+        success_msg: "partition {{ sides }}: active from {{ instant }} for {{ lease }} (name: {{ fault }})"
       run_once: true
       when: not ansible_check_mode

@@ -10,26 +10,26 @@ func Field(name string, value any) Option {
 	return func(fields map[string]any) { fields[name] = value }
 }
 
-// For ends the fault after this time, even if the session has ended before.
+// For sets the duration of the fault. The fault stays active until it expires, even if the session closes.
 func For(limit time.Duration) Option { return Field("for", limit.String()) }
 
-// With affects only traffic between the peers and these addresses or prefixes.
+// With limits the fault to traffic between the peers and these addresses or prefixes.
 func With(addresses ...string) Option { return Field("with", addresses) }
 
-// Direction affects only packets "to" the peers, or "from" them.
+// Direction limits the fault to packets "to" or "from" the peers.
 func Direction(direction string) Option { return Field("direction", direction) }
 
-// Proto affects only "ip" (not ARP and neighbour discovery), "tcp" or "udp".
+// Proto limits the fault to "tcp", "udp" or "ip" (which excludes ARP and NDP).
 func Proto(proto string) Option { return Field("proto", proto) }
 
-// Connections affects only TCP connections that are "open" now, or only "new" ones.
+// Connections limits the fault to "open" (established) or "new" TCP connections.
 func Connections(which string) Option { return Field("connections", which) }
 
-// ConnectsTo names the ports ("5432", "8000-8010") of other services to which a dead or hung process has connections.
+// ConnectsTo sets the destination ports ("5432", "8000-8010") of a dead or hung process's outgoing connections.
 func ConnectsTo(ports ...string) Option { return Field("connects-to", ports) }
 
-// Name replaces the name that is made of the kind and the peers.
+// Name sets the fault name. The default is derived from the kind and the peers.
 func Name(name string) Option { return Field("name", name) }
 
-// Netns names the network namespace in which the request acts, instead of the session's own.
+// Netns selects the target network namespace. The default is the session's namespace.
 func Netns(name string) Option { return Field("netns", name) }

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// Session is a `playdead session` process. It ends with this process, even if that is killed, and then its faults end.
+// Session is a `playdead session` child process. It closes when the calling process exits or is killed.
 type Session struct {
 	lock    sync.Mutex
 	process *exec.Cmd
@@ -48,7 +48,7 @@ func Start() (*Session, error) {
 	return s, s.process.Start()
 }
 
-// Close ends the session and its faults, except those with a time limit (For).
+// Close stops the session and heals its faults, except those injected with For.
 func (s *Session) Close() error {
 	s.lock.Lock()
 	defer s.lock.Unlock()
@@ -56,13 +56,13 @@ func (s *Session) Close() error {
 	return s.process.Wait()
 }
 
-// Inject makes a fault of a kind that docs/session.md lists, such as "dead-host" or "unreachable:net". Peers are written
-// as on the command line: "10.0.0.12", "db1:5432", "10.0.0.0/24".
+// Inject injects a fault such as "dead-host" or "unreachable:net"; docs/session.md lists the kinds. Peers use the
+// command-line syntax: "10.0.0.12", "db1:5432", "10.0.0.0/24".
 func (s *Session) Inject(kind string, peers []string, options ...Option) (*Fault, error) {
 	return s.inject(map[string]any{"do": "inject", "kind": kind, "peers": peers}, options)
 }
 
-// Partition cuts groups of network namespaces off from each other.
+// Partition blocks traffic between groups of network namespaces.
 func (s *Session) Partition(groups [][]string, options ...Option) (*Fault, error) {
 	return s.inject(map[string]any{"do": "partition", "groups": groups}, options)
 }
@@ -76,8 +76,8 @@ func (s *Session) inject(fields map[string]any, options []Option) (*Fault, error
 	return fault, err
 }
 
-// Probe looks at a peer ("10.0.0.12:2379") as a client does. It returns an error that says what it saw, unless the peer
-// looks like this kind of fault, or "alive".
+// Probe tests connectivity to a peer ("10.0.0.12:2379"). It returns an error with the probe results if they do not
+// match expected, which is a fault kind or "alive".
 func (s *Session) Probe(peer, expected string, options ...Option) error {
 	var report struct {
 		Text string
@@ -91,31 +91,31 @@ func (s *Session) Probe(peer, expected string, options ...Option) error {
 	return err
 }
 
-// Status returns a table of the active faults, whoever made them.
+// Status returns a table of the active faults, including those injected by other processes.
 func (s *Session) Status(options ...Option) (string, error) {
 	var report struct{ Text string }
 	err := s.Request(map[string]any{"do": "status"}, &report, options...)
 	return report.Text, err
 }
 
-// Hits returns how many packets to the peers and from them have matched the fault.
+// Hits returns the number of packets that matched the fault, in both directions.
 func (f *Fault) Hits() (int, error) {
 	var counters map[string]struct{ Packets int }
 	err := f.session.Request(map[string]any{"do": "counters", "name": f.Name}, &counters, f.netns...)
 	return counters["to_peer"].Packets + counters["from_peer"].Packets, err
 }
 
-// Renew makes a fault with a time limit (For) last for this time from now on.
+// Renew sets a fault injected with For to expire after limit, measured from now.
 func (f *Fault) Renew(limit time.Duration) error {
 	return f.session.Request(map[string]any{"do": "renew", "name": f.Name, "for": limit.String()}, nil, f.netns...)
 }
 
-// Heal ends the fault, unless it has ended before.
+// Heal removes the fault. It does nothing if the fault is already gone.
 func (f *Fault) Heal() error {
 	return f.session.Request(map[string]any{"do": "heal", "names": []string{f.Name}}, nil, f.netns...)
 }
 
-// Request sends any request that docs/session.md describes, and decodes the `ok` of the answer into result.
+// Request sends a raw request (see docs/session.md) and decodes the response's "ok" field into result.
 func (s *Session) Request(fields map[string]any, result any, options ...Option) error {
 	for _, option := range options {
 		option(fields)

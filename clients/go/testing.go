@@ -7,62 +7,62 @@ import (
 	"time"
 )
 
-// TestFault is a fault that is healed at the end of its test. An error ends the test.
+// TestFault is a fault that is healed during test cleanup. Its methods call t.Fatal on error.
 type TestFault struct {
 	*Fault
 	t testing.TB
 }
 
-// DeadHost makes a machine look as if it had lost power: clients get no answer.
+// DeadHost simulates a host that lost power: clients time out.
 func DeadHost(t testing.TB, peer string, options ...Option) *TestFault {
 	t.Helper()
 	return Inject(t, "dead-host", []string{peer}, options...)
 }
 
-// DeadProcess makes a process look killed: connects are refused, and open connections are closed.
+// DeadProcess simulates a killed process: new connections are refused and established ones are closed.
 func DeadProcess(t testing.TB, peer string, options ...Option) *TestFault {
 	t.Helper()
 	return Inject(t, "dead-process", []string{peer}, options...)
 }
 
-// HungProcess makes a process look stuck: connects succeed, and requests get no answer.
+// HungProcess simulates a hung process: clients can connect but get no response.
 func HungProcess(t testing.TB, peer string, options ...Option) *TestFault {
 	t.Helper()
 	return Inject(t, "hung-process", []string{peer}, options...)
 }
 
-// Hush hides that you stop a process: clients get no answer from its port, as if its machine had lost power.
+// Hush hides a process's exit, so clients time out as if its host died. Call it before stopping the process.
 func Hush(t testing.TB, peer string, options ...Option) *TestFault {
 	t.Helper()
 	return Inject(t, "hush", []string{peer}, options...)
 }
 
-// Unreachable makes connects fail with "No route to host", as if a router could not reach the machine.
+// Unreachable simulates a routing failure: connection attempts fail with "No route to host".
 func Unreachable(t testing.TB, peer string, options ...Option) *TestFault {
 	t.Helper()
 	return Inject(t, "unreachable", []string{peer}, options...)
 }
 
-// Lossy loses this percentage of the packets to and from a machine.
+// Lossy drops a percentage of the packets to and from a host.
 func Lossy(t testing.TB, peer string, percent float64, options ...Option) *TestFault {
 	t.Helper()
 	return Inject(t, fmt.Sprintf("lossy:%.2f%%", percent), []string{peer}, options...)
 }
 
-// Rebooted makes a machine look restarted: it resets the connections that are open now.
+// Rebooted simulates a rebooted host: established connections are reset when the client next sends.
 func Rebooted(t testing.TB, peer string, options ...Option) *TestFault {
 	t.Helper()
 	return Inject(t, "rebooted", []string{peer}, options...)
 }
 
-// Inject makes a fault of any kind, as Session.Inject does.
+// Inject injects a fault of any kind for the duration of the test. See Session.Inject.
 func Inject(t testing.TB, kind string, peers []string, options ...Option) *TestFault {
 	t.Helper()
 	fault, err := Shared(t).Inject(kind, peers, options...)
 	return healAtEnd(t, fault, err)
 }
 
-// Partition cuts groups of network namespaces off from each other.
+// Partition blocks traffic between groups of network namespaces.
 func Partition(t testing.TB, groups [][]string, options ...Option) *TestFault {
 	t.Helper()
 	fault, err := Shared(t).Partition(groups, options...)
@@ -76,7 +76,7 @@ func healAtEnd(t testing.TB, fault *Fault, err error) *TestFault {
 	return &TestFault{fault, t}
 }
 
-// Hits returns how many packets to the peers and from them have matched the fault.
+// Hits returns the number of packets that matched the fault, in both directions.
 func (f *TestFault) Hits() int {
 	f.t.Helper()
 	hits, err := f.Fault.Hits()
@@ -84,13 +84,13 @@ func (f *TestFault) Hits() int {
 	return hits
 }
 
-// Renew makes a fault with a time limit (For) last for this time from now on.
+// Renew sets a fault injected with For to expire after limit, measured from now.
 func (f *TestFault) Renew(limit time.Duration) {
 	f.t.Helper()
 	check(f.t, f.Fault.Renew(limit))
 }
 
-// Heal ends the fault before the test ends.
+// Heal removes the fault without waiting for test cleanup.
 func (f *TestFault) Heal() {
 	f.t.Helper()
 	check(f.t, f.Fault.Heal())
@@ -102,7 +102,7 @@ var (
 	startErr error
 )
 
-// Shared returns the session of all tests in this process.
+// Shared returns the session shared by all tests in this process, starting it on first use.
 func Shared(t testing.TB) *Session {
 	t.Helper()
 	start.Do(func() { shared, startErr = Start() })

@@ -39,6 +39,10 @@ use crate::ops::NodeFailures;
 const NO_NEW_PRIVS_HINT: &str = " (no_new_privs prevents this process from gaining privileges; if it was started by \
                                  playdead, pass --privileged to the outer playdead)";
 
+/// Appended to an error when a parent process has dropped the privileges that sudo granted.
+const DROPPED_SUDO_HINT: &str = " (`sudo playdead` runs commands as your user; if it started this process, pass \
+                                 --privileged to the outer playdead)";
+
 /// Parses the command line, runs the subcommand and returns its exit code.
 pub fn run() -> ExitCode {
     if has_empty_command(std::env::args_os()) {
@@ -53,8 +57,11 @@ pub fn run() -> ExitCode {
     result.unwrap_or_else(|error| {
         let failures = error.chain().find_map(|cause| cause.downcast_ref::<NodeFailures>());
         failures.into_iter().flat_map(|failures| &failures.lines).for_each(|failure| out::error(failure));
-        let cannot_elevate = is_of::<Missing>(&error) && privilege::has_no_new_privs();
-        let hint = if cannot_elevate { NO_NEW_PRIVS_HINT } else { "" };
+        let hint = match is_of::<Missing>(&error) {
+            true if privilege::has_no_new_privs() => NO_NEW_PRIVS_HINT,
+            true if privilege::has_dropped_sudo() => DROPPED_SUDO_HINT,
+            _ => "",
+        };
         out::error(&format!("{error:#}{hint}"));
         failures.map_or_else(|| exit_code(&error), |failures| failures.exit_code).into()
     })

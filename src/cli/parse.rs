@@ -61,8 +61,20 @@ pub(super) fn wrong_usage(error: &clap::Error) -> ExitCode {
         };
     }
     let command = command_path(std::env::args_os().collect());
-    out::error(&format!("{}{} (see {command} --help)", one_line(error), suggestion(error)));
+    let mut hint = suggestion(error);
+    if hint.is_empty() && error.kind() == ErrorKind::UnknownArgument && may_lack_separator(&command) {
+        hint = "; to run a command, put `--` before it".into();
+    }
+    out::error(&format!("{}{hint} (see {command} --help)", one_line(error)));
     ExitCode::from(2)
+}
+
+/// Whether the subcommand at `path` accepts `-- COMMAND` and the command line has no `--`.
+fn may_lack_separator(path: &str) -> bool {
+    let root = Cli::command();
+    let subcommand = path.split(' ').skip(1).try_fold(&root, |parent, name| parent.find_subcommand(name));
+    subcommand.is_some_and(|subcommand| subcommand.get_arguments().any(clap::Arg::is_last_set))
+        && std::env::args_os().all(|arg| arg != "--")
 }
 
 /// Returns the innermost subcommand of an invalid command line, such as `playdead lab up`.

@@ -115,7 +115,7 @@ fn verdict_text(verdict: &FaultVerdict) -> String {
     let counts = |hits: BothHits| format!("{} packets to the peer, {} from it", hits.to.packets, hits.from.packets);
     let mut lines: Vec<_> = looks
         .iter()
-        .map(|look| format!("{title}, probed from {}:\n{}", look.from, text::render(&look.report)))
+        .map(|look| format!("{title}, probed by a client {}:\n{}", in_place(&look.from), text::render(&look.report)))
         .collect();
     lines.push(match verdict.hits_of_look {
         Some(hits) => format!("matched during the probe: {}\n", counts(hits)),

@@ -105,7 +105,7 @@ fn view_document(view: &View) -> Value {
 }
 
 fn text(snapshot: &Snapshot) -> String {
-    let mut table = table::new(["MEMBER", "CHECKED FROM", "LIVE", "ABLE", "QUORUM", "LEADER", "TERM"]);
+    let mut table = table::new(["MEMBER", "CHECKED FROM", "LIVE", "REACHES MAJORITY", "QUORUM", "LEADER", "TERM"]);
     table.add_rows(snapshot.views.iter().map(row));
     format!("{}{} [{:.2} s]\n", table::text(&table), snapshot.summary(), snapshot.took.as_secs_f64())
 }

@@ -10,7 +10,7 @@ use anyhow::Result;
 use super::out::{self, Outcome};
 use super::selection::Selection;
 use super::table;
-use crate::fault::{in_place, list_peers, time, verb};
+use crate::fault::{in_place, list_peer_names, list_peers, time, verb};
 use crate::inject::{Hits, Peer};
 use crate::ops::{self, FaultStatus, Scope, StatusReport};
 
@@ -82,7 +82,8 @@ fn row(all: &[&FaultStatus]) -> [String; 8] {
         kind.push_str(" (STALE)");
     }
     let peers: BTreeSet<_> = all.iter().flat_map(|one| &one.fault.peers).map(Peer::target).collect();
-    let mut peers = list_peers(&Vec::from_iter(peers));
+    let list = if first.partition.is_some() { list_peer_names } else { list_peers };
+    let mut peers = list(&Vec::from_iter(peers));
     if !fault.with.is_empty() {
         let with: Vec<_> = fault.with.iter().map(ToString::to_string).collect();
         let _ = write!(peers, " with {}", with.join(", "));

@@ -30,8 +30,7 @@ pub(crate) fn wait_for_lab(lab: &str, made: &Made, cancelled: &AtomicBool) -> Re
         || check_from_agent(lab, (start.elapsed() / 4).clamp(Duration::from_millis(200), Duration::from_secs(2)));
     let is_done = |snapshot: &Snapshot| snapshot.is_healthy() || cancelled.load(Ordering::Relaxed);
     let snapshot = poll_health(START_TIMEOUT, check, |snapshot| is_done(snapshot) || made.check_members().is_err())?;
-    let advice =
-        || format!("lab {lab} was created but is not healthy (remove it with `playdead lab down --lab {lab}`)");
+    let advice = || format!("lab {lab:?} was created but is not healthy (run `sudo playdead lab down --lab {lab}`)");
     made.check_members().with_context(advice)?;
     if is_done(&snapshot) {
         return Ok(made.start.elapsed());

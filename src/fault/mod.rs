@@ -24,7 +24,9 @@ pub use flap::{Edge, FlapSchedule, LatencyStats};
 pub use kind::{Connections, Direction, Kind, Loss, LossScope, OpenConnections, Proto};
 pub use netns_facts::{BridgeReject, ControlGroup, Device, NetnsFacts};
 pub use partition::{Partition, Split};
-pub use peer::{Host, IMPLIED, Members, PeerSpec, Ports, Target, checked, is_single, list_peers, meet, named};
+pub use peer::{
+    Host, IMPLIED, Members, PeerSpec, Ports, Target, checked, is_single, list_peer_names, list_peers, meet, named,
+};
 pub use place::in_place;
 pub use request::{FaultRequest, Overrides, PartitionRequest, Sides, parse_prefix, same_family};
 pub use spec::{Fault, Lifetime, MARKER, Member, Meta, Name, PartitionExtent};

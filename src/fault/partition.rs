@@ -38,7 +38,11 @@ impl Partition {
     /// When a name is not that of a node, a group is empty, or nothing would be cut.
     pub fn new(nodes: &[String], groups: &[Vec<String>], one_way: bool) -> Result<Self, String> {
         let number = |name: &String| {
-            let unknown = || format!("unknown node {name:?}; nodes: {}", nodes.join(", "));
+            let unknown = || match name.as_str() {
+                "" => "empty node name; write each group without spaces, e.g. a,b c".to_owned(),
+                "follower" => "unknown node \"follower\"; did you mean `--isolate a-follower`?".to_owned(),
+                _ => format!("unknown node {name:?}; nodes: {}", nodes.join(", ")),
+            };
             nodes.iter().position(|node| node == name).ok_or_else(unknown)
         };
         let mut numbered = Vec::new();

@@ -1,5 +1,6 @@
 //! Who is made to look dead: as typed, and as addresses.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -412,13 +413,27 @@ pub fn list_peers(peers: &[Target]) -> String {
         }
     }
     let of = |(label, addresses): &(Option<&str>, Vec<String>)| match *label {
-        // These labels are stored in nftables comments, so they are reworded only for display.
-        Some(IMPLIED) => format!("related ({})", addresses.join(", ")),
-        Some(label) => format!("{} ({})", label.replace(" unheard by ", " blocked by "), addresses.join(", ")),
+        Some(label) => format!("{} ({})", display_label(label), addresses.join(", ")),
         None => addresses.join(", "),
     };
-    let many = shown.len().checked_sub(8).filter(|rest| *rest > 0);
-    let mut text: Vec<_> = shown.iter().take(8).map(of).collect();
+    abbreviate(shown.iter().map(of))
+}
+
+/// Lists each peer's name, or its address if it has no name: `10.0.0.9, etcd1`. Omits related addresses.
+pub fn list_peer_names(peers: &[Target]) -> String {
+    let peers = wholes(peers.iter().filter(|peer| peer.label.as_deref() != Some(IMPLIED)));
+    let names = peers.iter().map(|peer| peer.label.as_deref().map_or_else(|| peer.to_string(), display_label));
+    abbreviate(names.collect::<BTreeSet<_>>().into_iter())
+}
+
+/// Labels are stored in nftables comments, so they are reworded only for display.
+fn display_label(label: &str) -> String {
+    if label == IMPLIED { "related".into() } else { label.replace(" unheard by ", " blocked by ") }
+}
+
+fn abbreviate(items: impl ExactSizeIterator<Item = String>) -> String {
+    let many = items.len().checked_sub(8).filter(|rest| *rest > 0);
+    let mut text: Vec<_> = items.take(8).collect();
     text.extend(many.map(|rest| format!("and {rest} more")));
     text.join(", ")
 }

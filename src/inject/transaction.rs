@@ -87,7 +87,7 @@ fn check_replaceable(plan: &FaultPlan, nft: &Nft, other: &ActiveFault, replace: 
         (Some(_), Lifetime::Lease(_)) | (None, Lifetime::Open) => return Ok(()),
         // The owner check above has established that this socket holds the fault.
         (None, Lifetime::Held) if other.owner.is_some() => return Ok(()),
-        (Some(_), _) => "has a lease",
+        (Some(_), _) => "has a time limit (--for)",
         (None, _) => "lasts until it is healed",
     };
     bail!("{name} is already active {place} and {ends}; use --replace to change its lifetime, or another --name")

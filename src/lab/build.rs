@@ -52,9 +52,9 @@ pub(super) fn claim(layout: &Layout) -> Result<()> {
         .open(etc.join("hosts"))
         .context("cannot create the lab's hosts file")?;
     let Ok(mut hosts) = Flock::lock(hosts, FlockArg::LockExclusiveNonblock) else {
-        bail!("another process is creating lab {}", layout.name);
+        bail!("another process is creating lab {:?}", layout.name);
     };
-    ensure!(hosts.metadata()?.len() == 0, "another process is creating lab {}", layout.name);
+    ensure!(hosts.metadata()?.len() == 0, "another process is creating lab {:?}", layout.name);
     hosts.write_all(layout.hosts().as_bytes()).context("cannot write the lab's hosts file")
 }
 
@@ -64,7 +64,7 @@ fn refuse_what_is_there(layout: &Layout, role: Role) -> Result<()> {
     let named = Path::new(NAMES).join(&netns).exists();
     ensure!(
         !nodes::is_ours(lab, role),
-        "lab {lab} already exists ({netns}{}); remove it with `playdead lab down --lab {lab}`",
+        "lab {lab:?} already exists ({netns}{}); remove it with `sudo playdead lab down --lab {lab}`",
         if named { "" } else { ", leftover files" }
     );
     ensure!(!named, "network namespace {netns} exists and was not created by playdead; use a different --lab NAME");

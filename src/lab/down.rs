@@ -38,7 +38,7 @@ pub fn down(lab: &str, purge: bool) -> Result<Removed> {
         errors.push(format!("{error:#}"));
         None
     });
-    ensure!(errors.is_empty(), anyhow!("cannot fully remove lab {lab}: {}", errors.join("; ")));
+    ensure!(errors.is_empty(), anyhow!("cannot fully remove lab {lab:?}: {}", errors.join("; ")));
     Ok(Removed { nodes: nodes.into_iter().map(|node| node.name).collect(), logs })
 }
 

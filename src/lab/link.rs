@@ -49,5 +49,5 @@ fn switch_socket(node: &Node) -> Result<RouteSocket> {
 }
 
 fn why(node: &Node) -> String {
-    format!("cannot configure the switch of lab {}", node.lab)
+    format!("cannot configure the switch of lab {:?}", node.lab)
 }

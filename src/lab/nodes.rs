@@ -94,10 +94,10 @@ pub fn choose(lab: Option<&str>) -> Result<String> {
     let all = labs();
     match lab {
         Some(name) if all.iter().any(|lab| lab == name) => Ok(name.to_owned()),
-        Some(name) => bail!("no lab named {name}; create it with `playdead lab up --lab {name}`"),
+        Some(name) => bail!("no lab named {name:?}; create it with `sudo playdead lab up --lab {name}`"),
         None => unnamed(&all)?.map(str::to_owned).ok_or_else(|| {
             anyhow!(
-                "no lab is running; run `playdead lab up`, or pass --nodes FILE with lines such as \
+                "no lab is running; run `sudo playdead lab up`, or pass --nodes FILE with lines such as \
                  `nodes.a.netns = \"NAME\"`, `nodes.b.container = \"NAME\"` or `nodes.c.via = \"ssh HOST\"`"
             )
         }),
@@ -136,7 +136,7 @@ pub fn node(lab: Option<&str>, name: &str) -> Result<Node> {
         None => (choose(lab)?, name),
     };
     let names: Vec<_> = nodes(&lab).into_iter().map(|node| node.name).collect();
-    bail!("unknown node {name:?} in lab {lab}; nodes: {}", names.join(", "))
+    bail!("unknown node {name:?} in lab {lab:?}; nodes: {}", names.join(", "))
 }
 
 fn unnamed(all: &[String]) -> Result<Option<&str>> {

@@ -79,7 +79,9 @@ impl Made {
 fn undo(layout: &Layout, error: &Error, purge: bool) -> Error {
     let lab = &layout.name;
     match down::down(lab, purge) {
-        Ok(_) => anyhow!("cannot create lab {lab} (rolled back): {error:#}"),
-        Err(left) => anyhow!("cannot create lab {lab}: {error:#}; {left:#}; run `playdead lab down --lab {lab}`"),
+        Ok(_) => anyhow!("cannot create lab {lab:?} (rolled back): {error:#}"),
+        Err(left) => {
+            anyhow!("cannot create lab {lab:?}: {error:#}; {left:#}; run `sudo playdead lab down --lab {lab}`")
+        }
     }
 }

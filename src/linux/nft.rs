@@ -43,7 +43,7 @@ pub struct Refused {
 
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the kernel refused `{}`: {} ({:?}){}", self.what, self.errno.desc(), self.errno, self.hint())
+        write!(f, "the kernel refused {}: {} ({:?}){}", self.what, self.errno.desc(), self.errno, self.hint())
     }
 }
 
@@ -85,7 +85,8 @@ impl Refused {
         let wants = |part: &str| self.what.contains(part);
         let module = match self.errno {
             Errno::EPERM => {
-                return "; changing nftables rules needs CAP_NET_ADMIN; use sudo, or `unshare -rn` for a private network"
+                return "; changing nftables rules needs CAP_NET_ADMIN; use sudo, or `unshare -rn` and \
+                        `ip link set lo up` for a private network"
                     .into();
             }
             Errno::ENOENT | Errno::EOPNOTSUPP | Errno::EAFNOSUPPORT => match () {

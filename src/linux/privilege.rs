@@ -164,6 +164,11 @@ pub fn has_no_new_privs() -> bool {
     get_no_new_privs().unwrap_or(false)
 }
 
+/// Whether this process was started under sudo but runs as the non-root user who called sudo.
+pub fn has_dropped_sudo() -> bool {
+    !geteuid().is_root() && std::env::var("SUDO_UID").is_ok_and(|uid| uid.parse() == Ok(geteuid().as_raw()))
+}
+
 /// The user who called sudo, if this process is root by it. In a user namespace of its own there may be no other user.
 ///
 /// # Errors

@@ -132,7 +132,7 @@ impl FaultHandle {
 
     /// Describes how simultaneous the commits were.
     pub(crate) fn accuracy(&self) -> String {
-        let local = || format!("all within {:.2} ms", self.spread_ms().unwrap_or_default());
+        let local = || format!("applied within {:.2} ms", self.spread_ms().unwrap_or_default());
         self.remote().map_or_else(local, RemoteFault::accuracy)
     }
 

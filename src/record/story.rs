@@ -20,7 +20,7 @@ pub(super) struct Story<'a> {
     pub(super) members: Vec<MemberView<'a>>,
     pub(super) leaders: Vec<Leader<'a>>,
     pub(super) end: f64,
-    /// `None`: it has not ended.
+    /// `None` if the run is still in progress or was killed.
     pub(super) outcome: Option<Outcome>,
     pub(super) failed: &'a [String],
 }
@@ -216,7 +216,7 @@ impl<'a> Story<'a> {
     }
 
     pub(super) fn verdict(&self) -> &'static str {
-        self.outcome.map_or("has not ended", Outcome::text)
+        self.outcome.map_or("no result: still running or killed", Outcome::text)
     }
 
     /// From when to when a member was in which state.

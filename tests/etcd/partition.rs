@@ -191,6 +191,8 @@ fn it_lasts_as_long_as_its_lease_or_its_command_and_all_or_nothing_is_written() 
     lab.done("partition --lab LAB etcd1 etcd2,etcd3 --for 1h --name leased");
     assert!(lab.is_cut("etcd1", "etcd2"));
     let nodes = "--node LAB/etcd1 --node LAB/etcd2 --node LAB/etcd3";
+    let status = lab.done(&format!("{nodes} status"));
+    assert!(status.contains("  partition  etcd1, etcd2, etcd3  "), "{status}");
     lab.done(&format!("{nodes} renew leased --for 100ms"));
     lab.wait_until_reachable("etcd1", "etcd2");
     lab.done(&format!("{nodes} heal"));
@@ -212,6 +214,8 @@ fn what_cannot_be_meant_is_refused_before_anything_is_written() {
         ("partition --lab LAB etcd1", "separates no nodes"),
         ("partition --lab LAB etcd1 etcd9", "unknown node \"etcd9\"; nodes: agent, etcd1"),
         ("partition --lab LAB --isolate etcd9", "unknown node \"etcd9\""),
+        ("partition --lab LAB --isolate follower", "did you mean `--isolate a-follower`?"),
+        ("partition --lab LAB etcd1, agent", "write each group without spaces"),
         ("partition --lab LAB --split ring", "needs at least 4 members"),
         ("partition --lab LAB", "required"),
         ("partition --lab LAB etcd1 agent --split halves", "cannot be used with"),

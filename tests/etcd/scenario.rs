@@ -237,7 +237,7 @@ fn what_is_wrong_with_a_file_is_one_line_with_its_place_before_anything_starts()
     let text = "[telemetry]\nfrom = [\"agent\", \"nope\"]\n[[steps]]\nsleep = \"1s\"";
     let output = Play::new(&lab, "telemetry", text).run("");
     let said = String::from_utf8_lossy(&output.stderr);
-    let expected = format!("telemetry.toml:2: telemetry.from: unknown node \"nope\" in lab {}", lab.name);
+    let expected = format!("telemetry.toml:2: telemetry.from: unknown node \"nope\" in lab {:?}", lab.name);
     assert!(output.status.code() == Some(2) && said.contains(&expected), "{said}");
     let text = "[nodes.a]\nnetns = \"LAB-etcd1\"\ncheck.command = \"true\"\n[[steps]]\nwait = { not-live = \"a\" }";
     let output = Play::new(&lab, "port", text).run("");

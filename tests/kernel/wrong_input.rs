@@ -26,6 +26,9 @@ fn what_cannot_be_meant_is_wrong_usage() {
         ("dead-host 10.0.0.1 --nmae x", "--name"),
         ("lossy 10.0.0.1 20%", "--percent 20"),
         ("dead-host 10.0.0.1 --no-such-flag", "--no-such-flag"),
+        ("dead-host 127.0.0.9 curl -m1", "put `--` before it"),
+        ("dead-host 127.0.0.9 -m1 -- true", "'-m' found (see"),
+        ("status -m1", "'-m' found (see"),
         ("dead-host 10.0.0.256", "10.0.0.256"),
         ("dead-host 10.0.0", "10.0.0"),
         ("dead-host 1:2:3", "1:2:3"),
@@ -224,7 +227,32 @@ fn without_rights_it_says_which_and_exits_with_4() {
     for verb in ["dead-host 10.0.0.1", "dead-process 10.0.0.1:80 --for 5s", "lossy 10.0.0.1 --percent 5"] {
         assert_refused(&here(verb), 4, "CAP_NET_ADMIN", verb);
     }
+    let doctor = String::from_utf8(here("doctor").stdout).unwrap();
+    assert!(doctor.contains("refused the transaction") && doctor.contains("`ip link set lo up`"), "{doctor}");
     assert_eq!(segment.listed(At::Client), "");
+}
+
+#[test]
+fn only_a_command_that_lost_sudo_privileges_suggests_privileged() {
+    for (sudo_uid, has_hint) in [("65534", true), ("1", false)] {
+        let mut command = playdead();
+        command.args(words("dead-host 127.0.0.9 --user nobody --")).arg(playdead().get_program());
+        let output = command.args(["lab", "status"]).env("SUDO_UID", sudo_uid).output().unwrap();
+        let hinted = String::from_utf8_lossy(&output.stderr).contains("pass --privileged");
+        assert_eq!((output.status.code(), hinted), (Some(4), has_hint), "{output:?}");
+    }
+}
+
+#[test]
+fn a_missing_lab_is_reported_with_the_command_that_creates_it() {
+    let run = |line: &str| playdead().args(words(line)).output().unwrap();
+    assert_refused(&run("lab kill etcd1"), 1, "run `sudo playdead lab up`", "lab kill");
+    for (line, expected) in
+        [("lab status", "`sudo playdead lab up`"), ("lab down --lab lab", "lab \"lab\" does not exist")]
+    {
+        let output = run(line);
+        assert!(String::from_utf8_lossy(&output.stdout).contains(expected), "{output:?}");
+    }
 }
 
 /// etcd#21310: inside a user and network namespace no real root is needed.

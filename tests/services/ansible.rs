@@ -14,6 +14,7 @@ use crate::rig::hosts::{Hosts, stderr_of};
 
 const THREE: [&str; 3] = ["a", "b", "c"];
 const CLIENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/ansible");
+const INJECT_TASK: &str = "TASK [Inject the fault at the start time]";
 const MODULE: &str = "-i inventory.ini -M ../playdead/clients/ansible/library --become -m playdead";
 
 fn readme() -> String {
@@ -58,7 +59,8 @@ fn the_playbook_cuts_three_hosts_at_one_instant_and_the_lease_heals() {
     server.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
 
     let (code, said) = run(&hosts, &partition());
-    assert!(code == 0 && said.contains("cut off from each other at") && said.contains("for 20s"), "{said}");
+    assert!(code == 0 && said.contains("active from") && said.contains("for 20s"), "{said}");
+    assert!(said.contains(INJECT_TASK), "{said}");
     client.write_all(b"lost").unwrap();
     assert_eq!(server.read(&mut [0; 4]).map_err(|error| error.kind()), Err(ErrorKind::WouldBlock));
     for (from, to) in [("a", "b"), ("b", "a"), ("a", "c"), ("c", "a")] {
@@ -79,7 +81,7 @@ fn if_one_host_refuses_or_fails_nothing_is_left_on_the_others() {
     hosts.done("x", &format!("{at_c} dead-host 10.97.0.9 --name partition"));
     let (code, said) = run(&hosts, &partition());
     assert!(code != 0 && said.contains("a different fault named partition"), "{said}");
-    assert!(!said.contains("Begin at the instant"), "{said}");
+    assert!(!said.contains(INJECT_TASK), "{said}");
     assert_eq!(["a", "b"].map(|host| hosts.listed(host)), ["", ""]);
 
     hosts.heal(&["c"]);
@@ -114,5 +116,5 @@ fn a_task_says_what_it_changes_and_changes_nothing_in_check_mode() {
     let (code, said) = run(&hosts, &format!("ansible etcd1 {MODULE} -a 'kind=dead-process peers=10.97.0.2'"));
     assert!(code != 0 && said.contains("\"rc\": 2") && said.contains("needs a port, e.g. 10.97.0.2:PORT"), "{said}");
     let (code, said) = run(&hosts, "ansible-doc -M ../playdead/clients/ansible/library playdead");
-    assert!(code == 0 && said.contains("etcd1 loses power") && !said.contains("WARNING"), "{said}");
+    assert!(code == 0 && said.contains("a power failure of etcd1") && !said.contains("WARNING"), "{said}");
 }

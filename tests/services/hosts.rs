@@ -87,7 +87,7 @@ fn a_controller_that_is_cut_off_says_so_and_the_lease_heals() {
     // One that is a moment earlier than this host may still be heard.
     let unheard = |node: &&&str| said.contains(&format!("no reply from {node} after the commit; its fault expires at"));
     let heard = 4 - ["b", "c"].iter().filter(unheard).count();
-    let told = if heard == 4 { "all within".to_owned() } else { format!("the {heard} that replied within") };
+    let told = if heard == 4 { "applied within".to_owned() } else { format!("the {heard} that replied within") };
     assert!(text.contains(&told), "{text}{said}");
     assert!(hosts.is_cut("x", "b") && hosts.is_cut("a", "c"));
     assert!(hosts.connects("x", "a").is_ok());
@@ -529,7 +529,7 @@ expect = {{ command = \"{CONNECT}\", node = \"b\", exit = 124 }}
     assert!(!hosts.has_process("b", "sleep 4321"), "left in the background");
     let events = std::fs::read_to_string(format!("{record}/events.jsonl")).unwrap();
     assert!(events.contains("healed before on a") && events.contains("drops packets from a, b"), "{events}");
-    assert!(events.contains("all within"), "{events}");
+    assert!(events.contains("applied within"), "{events}");
 }
 
 #[test]

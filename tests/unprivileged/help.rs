@@ -104,6 +104,14 @@ fn hung_process_help_warns_that_requests_are_executed() {
 }
 
 #[test]
+fn short_help_says_where_commands_run_and_where_scenarios_are() {
+    for (arguments, hint) in [("dead-host -h", "not in the target"), ("run -h", "scripts/scenarios")] {
+        let help = stdout(arguments);
+        assert!(help.contains(hint), "{help}");
+    }
+}
+
+#[test]
 fn usage_errors_point_to_the_help_of_the_subcommand() {
     for (arguments, command) in [
         ("dead-host", "playdead dead-host"),

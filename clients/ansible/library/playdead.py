@@ -3,11 +3,11 @@
 
 DOCUMENTATION = r"""
 module: playdead
-short_description: Make a machine or a process look dead, and heal it
+short_description: Inject and heal network faults
 description:
   - Writes nftables rules on the managed host, so that peers look dead to it without being stopped.
-  - Options that are not described further mean the same as on the command line (C(playdead KIND --help)).
-  - In check mode nothing changes. The rules are returned, and shown with C(--diff). With C(at), the kernel checks them, too.
+  - Options match the command-line flags. See C(playdead KIND --help) for details.
+  - Check mode returns the rules without applying them, and C(--diff) shows them. With C(at), the kernel also validates them.
 requirements: [playdead on the managed host, root privileges (become)]
 author: [The playdead authors]
 options:
@@ -27,63 +27,63 @@ options:
   name:
     description: The name of the fault. The default is derived from the kind and the peers.
   for:
-    description: The kernel ends the fault after this time, like C(30s). By default it lasts until it is healed.
+    description: Duration of the fault, such as C(30s). By default, the fault lasts until it is healed.
   at:
     description:
       - Apply the change at this time, such as C(2026-12-31T23:59:00Z), so that several hosts change at once.
       - The hosts wait in parallel, so C(--forks) must be at least the number of hosts.
   with:
-    description: Only traffic between the peers and these addresses.
+    description: Affect only traffic between the peers and these addresses.
     type: list
     elements: str
   direction:
-    description: C(both), only packets C(to) the peers, or only packets C(from) them.
+    description: Affect packets C(to) the peers, C(from) the peers, or C(both).
   proto:
-    description: C(all), C(ip), C(tcp) or C(udp).
+    description: Protocol to affect, one of C(all), C(ip), C(tcp) or C(udp).
   connections:
-    description: C(all), or only TCP connections that are C(open) now, or C(new) ones.
+    description: TCP connections to affect, one of C(all), C(open) (established) or C(new).
   connects_to:
     description: Remote ports that the process connects to.
     type: list
     elements: str
   open_connections:
-    description: How open connections of a C(dead-process) end, C(fin) or C(reset).
+    description: Whether C(dead-process) closes established connections with C(fin) or C(reset).
   backlog:
     description: The listen backlog of a C(hung-process).
   code:
-    description: The ICMP error of C(unreachable).
+    description: The ICMP error that C(unreachable) sends.
   percent:
     description: Percentage of packets that C(lossy) drops.
   per_connection:
-    description: Lose all packets of some connections, instead of some packets of all.
+    description: Make C(lossy) drop whole connections instead of individual packets.
     type: bool
     default: false
   replace:
-    description: Replace other faults that affect some of the same packets.
+    description: Replace faults that overlap or have the same name.
     type: bool
     default: false
   allow_lockout:
-    description: Allow a fault that cuts Ansible's own connection.
+    description: Allow a fault that blocks Ansible's own connection.
     type: bool
     default: false
 """
 
 EXAMPLES = r"""
-- name: etcd1 loses power, as this host sees it
+- name: Simulate a power failure of etcd1
   playdead:
     kind: dead-host
     peers: 10.0.0.12
     for: 5m
 
-- name: etcd1 is back
+- name: Heal all faults
   playdead:
     state: healed
 """
 
 RETURN = r"""
 fault:
-  description: The fault, as in the JSON document of playdead. In check mode with its C(rules).
-  returned: when a fault is made
+  description: The fault in playdead's JSON format. Includes C(rules) in check mode.
+  returned: when a fault is injected
   type: dict
 healed:
   description: The names of the faults that were removed.

@@ -231,7 +231,7 @@ pub(crate) struct FlapArgs {
 /// The command to run while a fault is active.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct CommandArgs {
-    /// Command to run (after --); the fault is healed when it exits.
+    /// Command to run on this host, not in the target; the fault ends when it exits.
     ///
     /// COMMAND runs in the current network namespace, even if the fault has another target. playdead passes on its exit
     /// code and prints its own output to stderr.

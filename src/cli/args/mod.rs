@@ -87,7 +87,7 @@ pub(crate) enum Verb {
   playdead dead-process 10.0.0.12:2379 -- ./test
   sudo playdead dead-process db1:5432 --open-connections reset --for 30s")]
     DeadProcess(DeadProcessArgs),
-    /// Make a process that you stop look like a dead host.
+    /// Hide a process's exit, so clients time out as if its host died.
     ///
     /// When a process exits, its kernel notifies clients with FIN, RST and ICMP errors. This fault drops those packets
     /// on the given ports, so clients time out instead. Ping, SSH and other ports keep working.
@@ -213,7 +213,8 @@ Examples:
     ///
     /// LIVE: the process responds.
     ///
-    /// ABLE: the member can reach the peer ports of a majority of voters, counting itself if it votes.
+    /// REACHES MAJORITY: the member can reach the peer ports of a majority of voters, counting itself if it votes.
+    /// Scenario files and JSON call this `able`.
     ///
     /// QUORUM: the health check confirms a quorum (for etcd, with a linearizable read).
     ///
@@ -230,9 +231,14 @@ Examples:
     /// and paused, unplugged or killed nodes are restored. Faults on remote nodes do not need --for.
     ///
     /// Exits with 3 if an expectation is not met.
-    #[command(after_help = "Examples:
+    #[command(
+        after_help = "Example scenarios are in scripts/scenarios of the source tree, and the .deb installs them in
+/usr/share/doc/playdead/examples/scenarios.
+
+Examples:
   sudo playdead run leader-isolated.toml --out record
-  sudo playdead run leader-isolated.toml --dry-run")]
+  sudo playdead run leader-isolated.toml --dry-run"
+    )]
     Run(RunArgs),
     /// Inject random faults while a command runs.
     ///

@@ -52,8 +52,8 @@ pub(super) fn made(lab: &str, nodes: &[Node], quorum_after: Duration) -> Outcome
 
 pub(super) fn removed(lab: &str, removed: &Removed) -> Outcome {
     let mut text = match removed.nodes.as_slice() {
-        [] => format!("lab {lab} does not exist"),
-        nodes => format!("removed lab {lab}: {}", nodes.join(", ")),
+        [] => format!("lab {lab:?} does not exist"),
+        nodes => format!("removed lab {lab:?}: {}", nodes.join(", ")),
     };
     if let Some(logs) = &removed.logs {
         let _ = write!(text, "; logs kept in {}", logs.display());
@@ -74,7 +74,11 @@ pub(super) fn done(done: &str, nodes: &[(&Node, Option<u32>)]) -> Outcome {
 
 pub(super) fn status(all: &[Status]) -> Outcome {
     let texts: Vec<_> = all.iter().map(one_status_text).collect();
-    let text = if texts.is_empty() { "no lab is up\n".to_owned() } else { texts.join("\n") };
+    let text = if texts.is_empty() {
+        "no lab is running; create one with `sudo playdead lab up`\n".to_owned()
+    } else {
+        texts.join("\n")
+    };
     let labs = all.iter().map(|status| {
         let nodes: Vec<_> = status.nodes.iter().map(|node| node_status_json(status, node)).collect();
         json!({ "lab": status.lab, "quorum": status.has_quorum(), "nodes": nodes })
@@ -98,7 +102,7 @@ fn one_status_text(status: &Status) -> String {
         ]);
     }
     let quorum = if status.has_quorum() { "has a quorum" } else { "no quorum reachable from the agent" };
-    format!("lab {}: {quorum}\n{}", status.lab, table::text(&table))
+    format!("lab {:?}: {quorum}\n{}", status.lab, table::text(&table))
 }
 
 fn node_status_json(status: &Status, node: &NodeStatus) -> Value {

@@ -110,8 +110,8 @@ impl RemoteFault {
         let Some(spread) = self.spread_ms() else { return "no node has replied".into() };
         let replied = self.parts.iter().filter(|part| part.committed.is_some());
         let (count, uncertain) = (replied.clone().count(), replied.map(RemotePart::uncertain_ms).fold(0.0, f64::max));
-        let nodes = if count == self.parts.len() { "all".to_owned() } else { format!("the {count} that replied") };
-        format!("{nodes} within {spread:.2} ms, clock uncertainty {uncertain:.2} ms")
+        let nodes = if count == self.parts.len() { String::new() } else { format!(" on the {count} that replied") };
+        format!("applied{nodes} within {spread:.2} ms, clock uncertainty {uncertain:.2} ms")
     }
 
     pub(crate) fn notes(&self) -> Vec<String> {

@@ -183,9 +183,9 @@ fn session_does_not_follow_a_path_given_as_a_lab_name() {
 #[test]
 fn flap_is_active_when_the_command_starts() {
     run_with_sudo(
-        r#"ip link set lo up
+        r"ip link set lo up
         for user in env as_tester; do
             ends 0 $user playdead dead-host 127.0.0.9 --up 1m --down 1m --require-hits -- bash -c 'echo >/dev/udp/127.0.0.9/9'
-        done"#,
+        done",
     );
 }

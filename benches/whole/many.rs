@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::Extent;
 use crate::contest::{Contest, Turn};
 use crate::one::tempfile;
-use crate::places::Places;
+use crate::places::{Places, ip};
 use crate::process::{self, PLAYDEAD, words};
 use crate::report::Row;
 
@@ -65,6 +65,9 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
 
 fn compare(count: usize, goal: f64, rounds: usize) -> Result<Vec<Row>> {
     let (ours, theirs) = (Places::new("many-a", count)?, Places::new("many-b", count)?);
+    for (number, name) in [&ours, &theirs].into_iter().flat_map(|places| places.names().iter().enumerate()) {
+        ip(&format!("-n {name} address add {} dev lo", address(number)))?;
+    }
     let nodes = Nodes::write(&ours)?;
     let namespaces = (0..count).map(|number| theirs.open(number)).collect::<Result<Vec<_>>>()?;
     let files =

@@ -81,8 +81,12 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
         (Form::Address, 1000, 20),
         (Form::Address, 10_000, 10),
         (Form::Prefix, 10_000, 5),
-        (Form::Range, 10_000, 5),
     ];
+    if nft_loads_ranges()? {
+        sizes.push((Form::Range, 10_000, 5));
+    } else {
+        eprintln!("bench: port ranges are NOT measured: this nft cannot load the baseline (see docs/limits.md)");
+    }
     if extent == Extent::Full {
         sizes.insert(3, (Form::Address, 100_000, 5));
     }
@@ -91,6 +95,13 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
         rows.extend(compare(form, count, extent.rounds(rounds))?);
     }
     Ok(rows)
+}
+
+fn nft_loads_ranges() -> Result<bool> {
+    let (places, file) = (Places::new("ranges", 1)?, tempfile("ranges", &Form::Range.by_nft(1))?);
+    let is_loaded = places.open(0)?.run(|| process::line("nft", &format!("-f {file}")).is_ok())?;
+    std::fs::remove_file(file)?;
+    Ok(is_loaded)
 }
 
 fn compare(form: Form, count: u32, rounds: usize) -> Result<Vec<Row>> {

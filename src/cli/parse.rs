@@ -60,29 +60,24 @@ pub(super) fn wrong_usage(error: &clap::Error) -> ExitCode {
             }
         };
     }
-    let command = command_path(std::env::args_os().collect());
+    let (command, takes_command) = innermost_subcommand(std::env::args_os().collect());
+    let lacks_separator = takes_command && std::env::args_os().all(|arg| arg != "--");
     let mut hint = suggestion(error);
-    if hint.is_empty() && error.kind() == ErrorKind::UnknownArgument && may_lack_separator(&command) {
+    if hint.is_empty() && error.kind() == ErrorKind::UnknownArgument && lacks_separator {
         hint = "; to run a command, put `--` before it".into();
     }
     out::error(&format!("{}{hint} (see {command} --help)", one_line(error)));
     ExitCode::from(2)
 }
 
-/// Whether the subcommand at `path` accepts `-- COMMAND` and the command line has no `--`.
-fn may_lack_separator(path: &str) -> bool {
-    let root = Cli::command();
-    let subcommand = path.split(' ').skip(1).try_fold(&root, |parent, name| parent.find_subcommand(name));
-    subcommand.is_some_and(|subcommand| subcommand.get_arguments().any(clap::Arg::is_last_set))
-        && std::env::args_os().all(|arg| arg != "--")
-}
-
-/// Returns the innermost subcommand of an invalid command line, such as `playdead lab up`.
-fn command_path(args: Vec<OsString>) -> String {
-    let matches = Cli::command().ignore_errors(true).try_get_matches_from(move_subcommand_first(args));
-    let matches = matches.unwrap_or_default();
+/// Returns the subcommand of an invalid command line, such as `playdead lab up`, and whether it takes `-- COMMAND`.
+fn innermost_subcommand(args: Vec<OsString>) -> (String, bool) {
+    let mut root = Cli::command().ignore_errors(true);
+    let matches = root.try_get_matches_from_mut(move_subcommand_first(args)).unwrap_or_default();
     let path = std::iter::successors(Some(("playdead", &matches)), |(_, matches)| matches.subcommand());
-    path.map(|(name, _)| name).collect::<Vec<_>>().join(" ")
+    let names: Vec<_> = path.map(|(name, _)| name).collect();
+    let subcommand = names[1..].iter().try_fold(&root, |parent, name| parent.find_subcommand(name));
+    (names.join(" "), subcommand.is_some_and(|subcommand| subcommand.get_arguments().any(clap::Arg::is_last_set)))
 }
 
 /// Formats clap's suggestion for a mistyped argument, if any.

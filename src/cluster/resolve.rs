@@ -131,6 +131,10 @@ impl Cluster {
         self.members().any(|member| member.location.is_some())
     }
 
+    pub(crate) fn is_remote_node(&self, name: &str) -> bool {
+        self.node(name).is_ok_and(|node| node.via().is_some())
+    }
+
     pub(crate) fn has_remote_nodes(&self) -> bool {
         self.nodes.iter().any(|node| node.via().is_some())
     }

@@ -16,8 +16,8 @@ use super::thread::start;
 
 /// The most that is read of a file (bytes).
 const MOST: u64 = 1 << 20;
-/// How long a pipe may take to give all that it has.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// Time limit for reading a pipe to EOF.
+const PIPE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A handle on whatever is there (`O_PATH`): no pipe is waited for, and no driver of a device is asked.
 ///
@@ -84,8 +84,8 @@ pub fn read_found(found: File) -> Result<String> {
 fn read_pipe(found: File) -> Result<Vec<u8>> {
     let (send, bytes) = channel();
     start(move || send.send(File::open(path_of(&found)).map_err(Into::into).and_then(read_bounded)))?;
-    let late = |_| anyhow!("timed out after {} s waiting for EOF on the pipe", PATIENCE.as_secs());
-    bytes.recv_timeout(PATIENCE).map_err(late)?
+    let late = |_| anyhow!("timed out after {} s waiting for EOF on the pipe", PIPE_TIMEOUT.as_secs());
+    bytes.recv_timeout(PIPE_TIMEOUT).map_err(late)?
 }
 
 fn read_bounded(file: File) -> Result<Vec<u8>> {

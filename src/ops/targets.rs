@@ -18,7 +18,7 @@ pub(crate) enum Place {
 
 impl Place {
     pub(crate) fn is_remote(&self, cluster: &Cluster) -> bool {
-        matches!(self, Self::Node(name) if cluster.node(name).is_ok_and(|node| node.via().is_some()))
+        matches!(self, Self::Node(name) if cluster.is_remote_node(name))
     }
 
     /// Fails for a node on another host.

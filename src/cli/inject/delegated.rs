@@ -63,9 +63,8 @@ impl HoldRequest {
 }
 
 fn resolve_remote_peers(peers: &mut [PeerSpec], cluster: &Cluster) -> Result<()> {
-    let is_remote = |name: &str| cluster.node(name).is_ok_and(|node| node.via().is_some());
     let mut remote = peers.to_vec();
-    remote.retain(|peer| matches!(&peer.host, Host::Name(name) if is_remote(name)));
+    remote.retain(|peer| matches!(&peer.host, Host::Name(name) if cluster.is_remote_node(name)));
     let resolved = cluster.substitute_nodes(&remote, &[])?;
     for (peer, resolved) in peers.iter_mut().filter(|peer| remote.contains(peer)).zip(resolved) {
         *peer = resolved;

@@ -261,31 +261,6 @@ fn interrupted_it_heals_what_it_reaches() {
     }
 }
 
-/// Its part of the conversation is killed while it compiles, waits for the instant, or has just committed.
-#[test]
-fn if_one_host_fails_the_others_are_healed() {
-    let hosts = Hosts::up();
-    let nodes = hosts.nodes("");
-    let line = format!("--nodes {nodes} partition a b,c --for 60s");
-    let mut failed = 0;
-    for after in [0, 0, 100, 200, 300, 400] {
-        let controller = hosts.start("x", &line);
-        let part = eventually("b has a session", || hosts.process("b", "playdead session"));
-        std::thread::sleep(Duration::from_millis(after));
-        let _ = nix::sys::signal::kill(part, Signal::SIGKILL);
-        let output = controller.ends();
-        if output.status.success() {
-            hosts.heal(&THREE);
-        } else {
-            failed += 1;
-            assert_eq!(output.status.code(), Some(1), "{output:?}");
-            assert!(stderr_of(&output).contains("b: "), "{output:?}");
-        }
-        assert_eq!(THREE.map(|host| hosts.listed(host)), ["", "", ""], "after {after} ms: {output:?}");
-    }
-    assert!(failed > 1, "it was always too late");
-}
-
 /// By exactly the words that it may say with sudo.
 #[test]
 fn a_user_with_sudo_takes_part_and_an_address_that_all_have_is_nobodys() {

@@ -5,6 +5,7 @@ mod container_nodes;
 mod containers;
 mod go;
 mod hosts;
+mod lost_session;
 mod pods;
 mod redis;
 mod rig;

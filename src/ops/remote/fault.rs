@@ -2,6 +2,7 @@
 
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, anyhow, bail};
@@ -48,7 +49,7 @@ pub(crate) struct RemotePart {
 }
 
 impl RemoteFault {
-    /// If one node fails, or `is_interrupted`, the others are healed.
+    /// Rolls back if one node fails, or if `is_interrupted`.
     pub(super) fn commit(
         parts: Vec<RemotePart>,
         lease: Duration,
@@ -72,7 +73,14 @@ impl RemoteFault {
         for (mut part, scheduled) in parts.into_iter().zip(scheduled) {
             match scheduled.and_then(|()| part.await_commit(commit_ns, deadline)) {
                 Ok(()) => fault.parts.push(part),
-                Err(error) => failure = failure.or(Some(error.context(part.node))),
+                Err(error) => {
+                    failure = failure.or(Some(error.context(part.node.clone())));
+                    // A node that replied with an error has no fault. A lost session may have committed, or still commit.
+                    if lock(&part.session).is_unresponsive() {
+                        sleep(deadline.saturating_duration_since(Instant::now()));
+                        fault.parts.push(part);
+                    }
+                }
             }
         }
         let failure = failure.or_else(|| is_interrupted().then(|| anyhow!("interrupted")));
@@ -83,18 +91,15 @@ impl RemoteFault {
     }
 
     /// Heals the nodes that are reachable. Returns `cause` with the result added.
-    pub(crate) fn roll_back(self, cause: &Error) -> Error {
+    pub(crate) fn roll_back(mut self, cause: &Error) -> Error {
         let (mut healed, mut remaining) = (Vec::new(), Vec::new());
-        for part in &self.parts {
-            let is_healed = part.committed.is_some() && (!part.has_rules() || part.heal_and_count().is_ok());
-            if is_healed {
-                healed.push(part);
-            } else {
-                remaining.push(part);
+        for (node, result) in self.heal() {
+            match result {
+                Ok(_) => healed.push(node),
+                Err(_) => remaining.push(node),
             }
         }
-        let list = |prefix: &str, parts: &[&RemotePart]| {
-            let nodes: Vec<_> = parts.iter().map(|part| part.node.as_str()).collect();
+        let list = |prefix: &str, nodes: &[String]| {
             if nodes.is_empty() { String::new() } else { format!("; {prefix} {}", nodes.join(", ")) }
         };
         let expires = format!("the fault expires at {} on", self.lease_ends);

@@ -132,7 +132,7 @@ impl Hosts {
         let config = format!(
             "ListenAddress {}\nHostKey {}\nAuthorizedKeysFile {}\nPidFile none\nUsePAM no\nStrictModes no\n\
              PermitRootLogin yes\nPasswordAuthentication no\nSetEnv PATH={path}\nMaxStartups 100\n\
-             Subsystem sftp internal-sftp\n",
+             Subsystem sftp internal-sftp\nLogLevel ERROR\n",
             Self::address(host),
             self.path("host"),
             self.path("user.pub")

@@ -42,7 +42,7 @@ pub(super) fn print_while_read(text: &str) -> Result<bool> {
 pub(super) fn watch(
     repeat: bool,
     json: bool,
-    query: impl Fn() -> Result<(Option<Outcome>, Vec<Error>)>,
+    mut query: impl FnMut() -> Result<(Option<Outcome>, Vec<Error>)>,
 ) -> Result<ExitCode> {
     loop {
         let (outcome, failed) = query()?;

@@ -15,7 +15,7 @@ use crate::cluster::{
     check_health, poll_health,
 };
 use crate::error::{NotRunning, Usage};
-use crate::fault::{Host, PeerSpec};
+use crate::fault::{Host, Members, PeerSpec};
 
 pub(super) fn run(selection: Selection, args: &QuorumArgs, json: bool) -> Result<ExitCode> {
     if let Some(url) = &args.cluster {
@@ -48,18 +48,29 @@ pub(super) fn run(selection: Selection, args: &QuorumArgs, json: bool) -> Result
     show(args, json, || check_health(&cluster, &observers, args.timeout))
 }
 
-/// Reads the member list once, and resolves its URLs for every check.
+/// Reads the member list for every check, because members may start, join or leave during `--wait` and `--watch`.
 fn of_etcd_url(selection: &Selection, url: &PeerSpec, args: &QuorumArgs, json: bool) -> Result<ExitCode> {
     let Host::Etcd { endpoint, which } = &url.host else {
         bail!(Usage(format!("{} is not an etcd URL; use etcd://HOST:PORT with a member's client port", url.text)));
     };
     let target = selection.targets()?.into_single("quorum etcd://")?;
-    let etcd = EtcdCluster::discover(&target.ns, endpoint)?;
-    let (ids, observers) = (etcd.select(*which)?, [Observer::Namespace(target.try_clone()?)]);
-    show(args, json, || check_health(&Cluster::new(etcd.nodes(&ids).0, OtherNames::Rejected), &observers, args.timeout))
+    let mut etcd = EtcdCluster::discover(&target.ns, endpoint)?;
+    let (mut ids, observers) = (etcd.select(*which)?, [Observer::Namespace(target.try_clone()?)]);
+    let mut is_stale = false;
+    show(args, json, || {
+        if is_stale {
+            etcd.refresh(args.timeout);
+        }
+        is_stale = true;
+        // Roles are selected only once, because there is no leader during an election.
+        if matches!(which, Members::All | Members::Others) {
+            ids = etcd.select(*which)?;
+        }
+        check_health(&Cluster::new(etcd.nodes(&ids).0, OtherNames::Rejected), &observers, args.timeout)
+    })
 }
 
-fn show(args: &QuorumArgs, json: bool, check: impl Fn() -> Result<Snapshot>) -> Result<ExitCode> {
+fn show(args: &QuorumArgs, json: bool, mut check: impl FnMut() -> Result<Snapshot>) -> Result<ExitCode> {
     let Some(limit) = args.wait else {
         return out::watch(args.watch, json, || Ok((Some(outcome(&check()?)), Vec::new())));
     };

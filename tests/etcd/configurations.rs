@@ -60,6 +60,38 @@ ends 3 playdead quorum --nodes nodes.toml --wait 1ms
     );
 }
 
+/// Starts two of three members.
+const THIRD_MEMBER_IS_LATE: &str = r#"
+hosts 3
+for i in 1 2; do start_etcd $i 3 --strict-reconfig-check=false; done
+becomes "m1:yes/yes m2:yes/yes m3:unknown/unknown" etcd://10.0.0.1:2379
+"#;
+
+#[test]
+fn waiting_ends_when_a_late_member_starts_or_is_removed() {
+    let wait = r#"
+playdead quorum -v etcd://10.0.0.1:2379 --wait 60s 2>log & waiting=$!
+eventually grep -q "m3.*has not published a client URL" log
+ctl="etcdctl --endpoints 10.0.0.1:2379 --command-timeout 60s"
+"#;
+    for change in ["start_etcd 3 3", "$ctl member remove $($ctl member list | grep 10.0.0.3: | cut -d, -f1)"] {
+        run_cluster(&[THIRD_MEMBER_IS_LATE, wait, change, "\nwait $waiting"].concat());
+    }
+}
+
+#[test]
+fn watching_finds_a_late_member_and_outlasts_the_member_in_the_url() {
+    let watch = r#"
+"$PLAYDEAD" quorum etcd://10.0.0.1:2379 --watch >log & watching=$!
+shows() { grep '^quorum through' log | tail -1 | cut -d';' -f1 | grep -o 'm[1-3]' | sort | xargs | grep -qx "$1"; }
+eventually shows "m1 m2"
+start_etcd 3 3; eventually shows "m1 m2 m3"
+signal KILL 1; eventually shows "m2 m3"
+kill $watching
+"#;
+    run_cluster(&[THIRD_MEMBER_IS_LATE, watch].concat());
+}
+
 #[test]
 fn members_that_advertise_local_client_urls_are_found_by_their_peer_urls() {
     for host in ["localhost", "0.0.0.0"] {

@@ -126,7 +126,11 @@ impl MemberQuery<'_> {
             return Ok(Answer::unknown(error));
         }
         let Some(port) = self.node.client_port else {
-            return Ok(Answer::unknown("the node has no client-port".into()));
+            let reason = match listing {
+                Some(_) => "the member has not published a client URL yet",
+                None => "the node has no client-port",
+            };
+            return Ok(Answer::unknown(reason.into()));
         };
         let query_peer_port = || {
             let address = first_to_accept(&self.node.peer_addresses(), self.timeout).ok();

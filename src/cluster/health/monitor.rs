@@ -90,7 +90,7 @@ pub(crate) fn check_health(cluster: &Cluster, observers: &[Observer], timeout: D
 /// Repeats `check` until `is_done` or until `limit` has passed, and returns the last snapshot.
 pub(crate) fn poll_health(
     limit: Duration,
-    check: impl Fn() -> Result<Snapshot>,
+    mut check: impl FnMut() -> Result<Snapshot>,
     is_done: impl Fn(&Snapshot) -> bool,
 ) -> Result<Snapshot> {
     let start = Instant::now();

@@ -82,17 +82,18 @@ impl<'a> EtcdCluster<'a> {
     pub(crate) fn discover(ns: &'a NetNs, contact: &str) -> Result<Self> {
         let url = Url::parse(contact)?;
         let access = Access { server_names: vec![url.host.clone()], ..Self::access()? };
-        let query = || -> Result<_> {
-            let address = first_to_accept(&url.resolve(ns)?, LIST_TIMEOUT)?;
-            let endpoint = Endpoint { name: contact, address, access: &access, timeout: LIST_TIMEOUT, server_ns: None };
-            let mut client = Client::new(&endpoint);
-            let status = client.status()?;
-            Ok((client.members(&status.id)?, status))
-        };
-        let (members, contact_status) =
-            ns.run(query)?.with_context(|| format!("cannot list the etcd members at {contact}"))?;
+        let (members, contact_status) = list_members(ns, &url, &access, LIST_TIMEOUT)
+            .with_context(|| format!("cannot list the etcd members at {contact}"))?;
         let own_addresses = node_facts("", ns)?.detected();
         Ok(Self { ns, own_addresses, access, contact: url, contact_status, members })
+    }
+
+    /// Reads the member list again. Keeps the last list if the contact is down, since the other members may be up.
+    pub(crate) fn refresh(&mut self, timeout: Duration) {
+        match list_members(self.ns, &self.contact, &self.access, timeout) {
+            Ok((members, _)) => self.members = members,
+            Err(error) => log::debug!("cannot refresh the etcd member list: {error:#}"),
+        }
     }
 
     /// The ids of the selected members.
@@ -201,6 +202,17 @@ impl<'a> EtcdCluster<'a> {
             error: None,
         })
     }
+}
+
+/// Returns the member list and the status of the member at `contact`.
+fn list_members(ns: &NetNs, contact: &Url, access: &Access, timeout: Duration) -> Result<(Vec<Member>, Status)> {
+    ns.run(|| {
+        let address = first_to_accept(&contact.resolve(ns)?, timeout)?;
+        let endpoint = Endpoint { name: &contact.host, address, access, timeout, server_ns: None };
+        let mut client = Client::new(&endpoint);
+        let status = client.status()?;
+        Ok((client.members(&status.id)?, status))
+    })?
 }
 
 /// Makes a name from the server safe for nftables comments and terminals.

@@ -75,7 +75,7 @@ impl RemoteFault {
                 Ok(()) => fault.parts.push(part),
                 Err(error) => {
                     failure = failure.or(Some(error.context(part.node.clone())));
-                    // A node that replied with an error has no fault. A lost session may have committed, or still commit.
+                    // Unlike a session that replied with an error, a lost one may have committed or may still commit.
                     if lock(&part.session).is_unresponsive() {
                         sleep(deadline.saturating_duration_since(Instant::now()));
                         fault.parts.push(part);
@@ -96,7 +96,10 @@ impl RemoteFault {
         for (node, result) in self.heal() {
             match result {
                 Ok(_) => healed.push(node),
-                Err(_) => remaining.push(node),
+                Err(error) => {
+                    log::debug!("{error:#}");
+                    remaining.push(node);
+                }
             }
         }
         let list = |prefix: &str, nodes: &[String]| {

@@ -56,12 +56,12 @@ fn of_etcd_url(selection: &Selection, url: &PeerSpec, args: &QuorumArgs, json: b
     let target = selection.targets()?.into_single("quorum etcd://")?;
     let mut etcd = EtcdCluster::discover(&target.ns, endpoint)?;
     let (mut ids, observers) = (etcd.select(*which)?, [Observer::Namespace(target.try_clone()?)]);
-    let mut is_stale = false;
+    let mut is_first_check = true;
     show(args, json, || {
-        if is_stale {
+        if !is_first_check {
             etcd.refresh(args.timeout);
         }
-        is_stale = true;
+        is_first_check = false;
         // Roles are selected only once, because there is no leader during an election.
         if matches!(which, Members::All | Members::Others) {
             ids = etcd.select(*which)?;

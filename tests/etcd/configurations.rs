@@ -80,6 +80,20 @@ ctl="etcdctl --endpoints 10.0.0.1:2379 --command-timeout 60s"
 }
 
 #[test]
+fn waiting_ignores_a_new_cluster_at_the_same_url() {
+    let wait = r#"
+"$PLAYDEAD" quorum -v etcd://10.0.0.1:2379 --wait 5m 2>log & waiting=$!
+eventually grep -q "m3.*has not published a client URL" log
+for i in 1 2; do signal KILL $i; done
+has_exited() { [ -z "$(ip netns exec n1 ss -Hltn)" ]; }; eventually has_exited
+start_etcd 1 1 --data-dir /run/empty
+rechecks_m2() { sed -n '/different etcd cluster/,$p' log | grep "m2 .*live no"; }; eventually rechecks_m2
+kill $waiting
+"#;
+    run_cluster(&[THIRD_MEMBER_IS_LATE, wait].concat());
+}
+
+#[test]
 fn watching_finds_a_late_member_and_outlasts_the_member_in_the_url() {
     let watch = r#"
 "$PLAYDEAD" quorum etcd://10.0.0.1:2379 --watch >log & watching=$!

@@ -91,9 +91,18 @@ impl<'a> EtcdCluster<'a> {
     /// Reads the member list again. Keeps the last list if the contact is down, since the other members may be up.
     pub(crate) fn refresh(&mut self, timeout: Duration) {
         match list_members(self.ns, &self.contact, &self.access, timeout) {
-            Ok((members, _)) => self.members = members,
+            Ok((members, status)) if self.is_same_cluster(&members) => {
+                (self.members, self.contact_status) = (members, status)
+            }
+            Ok(_) => log::debug!("ignoring the member list of a different etcd cluster"),
             Err(error) => log::debug!("cannot refresh the etcd member list: {error:#}"),
         }
+    }
+
+    /// A contact that lost its data may start a new cluster under its old id, so another member must match.
+    fn is_same_cluster(&self, listed: &[Member]) -> bool {
+        let mut others = self.members.iter().filter(|member| member.id != self.contact_status.id);
+        self.members.len() == 1 || others.any(|other| listed.iter().any(|member| member.id == other.id))
     }
 
     /// The ids of the selected members.

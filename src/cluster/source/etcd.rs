@@ -92,7 +92,7 @@ impl<'a> EtcdCluster<'a> {
     pub(crate) fn refresh(&mut self, timeout: Duration) {
         match list_members(self.ns, &self.contact, &self.access, timeout) {
             Ok((members, status)) if self.is_same_cluster(&members) => {
-                (self.members, self.contact_status) = (members, status)
+                (self.members, self.contact_status) = (members, status);
             }
             Ok(_) => log::debug!("ignoring the member list of a different etcd cluster"),
             Err(error) => log::debug!("cannot refresh the etcd member list: {error:#}"),

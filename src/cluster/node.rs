@@ -56,6 +56,8 @@ pub(crate) struct Node {
 pub(crate) struct Listing {
     /// A response with another id is from another member.
     pub(crate) id: String,
+    /// A member that lost its data may start a new cluster under its old id.
+    pub(crate) cluster_id: Option<String>,
     pub(crate) client_addresses: Vec<SocketAddr>,
     pub(crate) peer_addresses: Vec<SocketAddr>,
     /// Whether the member advertises only a local client URL, and may not listen at `client_addresses`.

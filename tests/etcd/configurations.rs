@@ -94,6 +94,44 @@ kill $waiting
 }
 
 #[test]
+fn a_member_that_starts_its_own_cluster_under_its_old_id_has_no_quorum() {
+    run_cluster(
+        r#"
+hosts 3; for i in 1 2 3; do start_etcd $i 3; done
+becomes "m1:yes/yes m2:yes/yes m3:yes/yes" etcd://10.0.0.2:2379
+"$PLAYDEAD" quorum etcd://10.0.0.2:2379 --watch >log & watching=$!
+eventually grep -q "^quorum through" log
+signal KILL 1
+has_exited() { [ -z "$(ip netns exec n1 ss -Hltn)" ]; }; eventually has_exited
+start_etcd 1 1 --data-dir /run/empty
+becomes "m1:yes/yes leader:m1" etcd://10.0.0.1:2379
+becomes "m1:unknown/unknown m2:yes/yes m3:yes/yes" etcd://10.0.0.2:2379
+ends 3 playdead quorum etcd://10.0.0.2:2379 --wait 1ms
+eventually grep -q "^m1 .*different cluster" log
+kill $watching
+"#,
+    );
+}
+
+#[test]
+fn waiting_ends_when_a_cluster_of_two_shrinks_to_one() {
+    run_cluster(
+        r#"
+hosts 2; start_etcd 1 2 --strict-reconfig-check=false
+# m2 must not lead, because a leader may exit before it has announced its own removal.
+start_etcd 2 2 --election-timeout 50000 --initial-election-tick-advance=false
+becomes "m1:yes/yes m2:yes/yes leader:m1" etcd://10.0.0.1:2379
+playdead dead-host 10.0.0.2:2379
+playdead quorum -v etcd://10.0.0.1:2379 --wait 60s 2>log & waiting=$!
+eventually grep -q "m2 .*quorum no" log
+ctl="etcdctl --endpoints 10.0.0.1:2379 --command-timeout 60s"
+$ctl member remove $($ctl member list | grep 10.0.0.2: | cut -d, -f1)
+wait $waiting
+"#,
+    );
+}
+
+#[test]
 fn watching_finds_a_late_member_and_outlasts_the_member_in_the_url() {
     let watch = r#"
 "$PLAYDEAD" quorum etcd://10.0.0.1:2379 --watch >log & watching=$!

@@ -33,6 +33,8 @@ pub(crate) struct Answer {
     pub(crate) quorum: Quorum,
     /// The member's own id in the cluster.
     pub(crate) id: Option<String>,
+    #[serde(default)]
+    pub(crate) cluster_id: Option<String>,
     pub(crate) leader: Option<String>,
     /// The term or epoch of that leader.
     pub(crate) term: Option<u64>,
@@ -53,6 +55,7 @@ impl Answer {
             live,
             quorum,
             id: None,
+            cluster_id: None,
             leader: None,
             term: None,
             voter: None,

@@ -49,6 +49,7 @@ impl Driver for Etcd {
         }
         Ok(Answer {
             id: Some(status.id),
+            cluster_id: status.cluster_id,
             leader: status.leader,
             term: status.term,
             voter: Some(!status.is_learner),
@@ -93,6 +94,8 @@ fn get_from_peer_port(endpoint: &Endpoint, path: &str) -> Result<Response, Query
 /// A member's own state. Ids are hexadecimal, as `etcdctl` prints them.
 pub(crate) struct Status {
     pub(crate) id: String,
+    /// Only the gateway reports this.
+    pub(crate) cluster_id: Option<String>,
     /// Without the gateway, only the leader itself reports this.
     pub(crate) leader: Option<String>,
     term: Option<u64>,
@@ -132,12 +135,12 @@ fn number(value: &Value) -> Option<u64> {
     value.as_u64().or_else(|| value.as_str()?.parse().ok()).filter(|number| *number != 0)
 }
 
-fn member_id(value: &Value) -> Option<String> {
+fn hex_id(value: &Value) -> Option<String> {
     number(value).map(|id| format!("{id:x}"))
 }
 
 fn deserialize_id<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    member_id(&Value::deserialize(deserializer)?).ok_or_else(|| serde::de::Error::custom("invalid member id"))
+    hex_id(&Value::deserialize(deserializer)?).ok_or_else(|| serde::de::Error::custom("invalid member id"))
 }
 
 /// Requests to the client port of one member.
@@ -166,9 +169,10 @@ impl<'a> Client<'a> {
     fn gateway_status(&mut self) -> Result<Status, QueryError> {
         let status: Value = parse(&self.call("/v3/maintenance/status", "{}")?)?;
         Ok(Status {
-            id: member_id(&status["header"]["member_id"])
+            id: hex_id(&status["header"]["member_id"])
                 .ok_or_else(|| QueryError::Unexpected("the server is not etcd".into()))?,
-            leader: member_id(&status["leader"]),
+            cluster_id: hex_id(&status["header"]["cluster_id"]),
+            leader: hex_id(&status["leader"]),
             term: number(&status["raftTerm"]),
             is_learner: status["isLearner"] == true,
         })
@@ -271,5 +275,5 @@ fn parse_metrics(metrics: &str) -> Option<Status> {
     let after = |prefix: &str| metrics.lines().find_map(|line| line.strip_prefix(prefix));
     let id = after("etcd_server_id{server_id=\"")?.split('"').next()?.to_owned();
     let leader = (after("etcd_server_is_leader ") == Some("1")).then(|| id.clone());
-    Some(Status { id, leader, term: None, is_learner: after("etcd_server_is_learner ") == Some("1") })
+    Some(Status { id, cluster_id: None, leader, term: None, is_learner: after("etcd_server_is_learner ") == Some("1") })
 }

@@ -176,9 +176,13 @@ impl MemberQuery<'_> {
     }
 
     fn verify_identity(&self, answer: Answer) -> Answer {
-        match (&self.node.listing, &answer.id) {
-            (Some(listing), Some(id)) if listing.id != *id => {
+        let Some(listing) = &self.node.listing else { return answer };
+        match (&answer.id, &answer.cluster_id) {
+            (Some(id), _) if listing.id != *id => {
                 Answer::unknown(format!("a different member ({id}) responded at this member's client URL"))
+            }
+            (_, Some(id)) if listing.cluster_id.as_ref().is_some_and(|listed| listed != id) => {
+                Answer::unknown(format!("the member belongs to a different cluster ({id})"))
             }
             _ => answer,
         }

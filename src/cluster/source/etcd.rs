@@ -91,7 +91,7 @@ impl<'a> EtcdCluster<'a> {
     /// Reads the member list again. Keeps the last list if the contact is down, since the other members may be up.
     pub(crate) fn refresh(&mut self, timeout: Duration) {
         match list_members(self.ns, &self.contact, &self.access, timeout) {
-            Ok((members, status)) if self.is_same_cluster(&members) => {
+            Ok((members, status)) if self.is_same_cluster(&members, &status) => {
                 (self.members, self.contact_status) = (members, status);
             }
             Ok(_) => log::debug!("ignoring the member list of a different etcd cluster"),
@@ -99,8 +99,11 @@ impl<'a> EtcdCluster<'a> {
         }
     }
 
-    /// A contact that lost its data may start a new cluster under its old id, so another member must match.
-    fn is_same_cluster(&self, listed: &[Member]) -> bool {
+    /// Without cluster ids, a member other than the contact must match, because a wiped contact keeps its member id.
+    fn is_same_cluster(&self, listed: &[Member], status: &Status) -> bool {
+        if let (Some(known), Some(reported)) = (&self.contact_status.cluster_id, &status.cluster_id) {
+            return known == reported;
+        }
         let mut others = self.members.iter().filter(|member| member.id != self.contact_status.id);
         self.members.len() == 1 || others.any(|other| listed.iter().any(|member| member.id == other.id))
     }
@@ -205,6 +208,7 @@ impl<'a> EtcdCluster<'a> {
             |addresses: &[SocketAddr]| self.status_at(addresses, access).is_ok_and(|status| status.id == member.id);
         Ok(Listing {
             id: member.id.clone(),
+            cluster_id: self.contact_status.cluster_id.clone(),
             client_addresses: resolve(&client_urls, &|addresses| is_here || has_id(addresses))?,
             peer_addresses: resolve(&peer_urls, &|_| is_here)?,
             is_guessed: client_urls.iter().all(Url::is_host_local),

@@ -24,7 +24,7 @@ pub(super) const HELD_LEASE: Duration = Duration::from_secs(10);
 const RENEW_INTERVAL: Duration = Duration::from_secs(2);
 /// The commit time is this far ahead, plus three of the slowest round trips.
 const COMMIT_DELAY: Duration = Duration::from_millis(300);
-/// How long after the commit time a reachable host may take to reply.
+/// How long after the commit time a host may take to reply, if the fault may have cut it off.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct RemoteFault {
@@ -67,7 +67,8 @@ impl RemoteFault {
         };
         let scheduled: Vec<_> = parts.iter().map(schedule).collect();
 
-        let deadline = Instant::now() + delay + COMMIT_TIMEOUT + 3 * slowest;
+        let timeout = if parts.iter().any(RemotePart::is_held) { REPLY_TIMEOUT } else { COMMIT_TIMEOUT };
+        let deadline = Instant::now() + delay + timeout + 3 * slowest;
         log::debug!("scheduled the commit on {} nodes in {} ms", parts.len(), delay.as_millis());
         let (mut fault, mut failure) = (Self { parts: Vec::new(), lease_ends }, None);
         for (mut part, scheduled) in parts.into_iter().zip(scheduled) {
@@ -183,8 +184,16 @@ impl RemotePart {
         self.clock.round_trip.as_secs_f64() * 1e3 / 2.0
     }
 
+    fn is_held(&self) -> bool {
+        self.plan.fault.lifetime == Lifetime::Held
+    }
+
+    /// A held fault needs a reply, or a test could start against a host that commits only later.
     fn await_commit(&mut self, scheduled_ns: i128, deadline: Instant) -> Result<()> {
         self.committed = lock(&self.session).receive(deadline.saturating_duration_since(Instant::now()))?;
+        if self.committed.is_none() && self.is_held() {
+            bail!("the host did not confirm the commit within {} s", REPLY_TIMEOUT.as_secs());
+        }
         #[expect(clippy::cast_precision_loss, reason = "the difference is small")]
         let late_ms =
             |committed: &Committed| (i128::from(committed.at_ns) - self.clock.ahead_ns - scheduled_ns) as f64 / 1e6;
@@ -193,7 +202,7 @@ impl RemotePart {
     }
 
     fn start_renewing(&mut self) -> Result<()> {
-        if self.plan.fault.lifetime != Lifetime::Held || !self.has_rules() {
+        if !self.is_held() || !self.has_rules() {
             return Ok(());
         }
         let (session, name) = (Arc::downgrade(&self.session), self.plan.fault.name.clone());
@@ -221,9 +230,9 @@ impl RemotePart {
     }
 
     fn heal(&mut self, lease_ends: Timestamp) -> Result<Option<Packets>> {
-        let (name, is_held) = (&self.plan.fault.name, self.renewer.take().is_some());
+        let (name, was_renewed) = (&self.plan.fault.name, self.renewer.take().is_some());
         // An expired lease cannot be renewed, so one last renewal proves that there was no gap.
-        let has_lasted = !is_held || renew(&mut lock(&self.session), name).is_ok();
+        let has_lasted = !was_renewed || renew(&mut lock(&self.session), name).is_ok();
         if let Ok(packets) = self.heal_and_count() {
             return Ok(packets.filter(|_| has_lasted));
         }
@@ -231,7 +240,7 @@ impl RemotePart {
         let request = HealRequest { names: vec![name.to_string()], ..HealRequest::default() };
         let healed = RemoteSession::start(&lock(&self.session).node)
             .and_then(|mut session| session.call::<IgnoredAny>(&Operation::Heal(&request), 2 * REPLY_TIMEOUT));
-        let end = if is_held { format!("within {} s", HELD_LEASE.as_secs()) } else { format!("at {lease_ends}") };
+        let end = if was_renewed { format!("within {} s", HELD_LEASE.as_secs()) } else { format!("at {lease_ends}") };
         healed
             .map(|_| None)
             .map_err(|error| anyhow!("cannot heal {name} on {} ({error:#}); the fault expires {end}", self.node))

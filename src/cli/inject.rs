@@ -7,6 +7,7 @@ use std::ffi::OsStr;
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
+use signal_hook::iterator::Handle;
 
 use self::delegated::Delegated;
 pub(super) use self::delegated::{HoldRequest, ReleaseRequest};
@@ -80,17 +81,17 @@ impl Invocation<'_> {
             return self.dry_run(&prepared);
         }
         let (mut fault, mut signals) = injection.commit(self.cluster, prepared)?;
+        // The end of a flap ends the wait below, but not the wait for a command.
+        let waiting = command.is_none().then(|| signals.closer());
+        fault.start_flapping(move || waiting.iter().for_each(Handle::close))?;
         let end = if command.is_some() { HeldUntil::CommandExits } else { HeldUntil::ProcessExits };
         if let Err(error) = self.announce_and_run_then(&fault.announcement(end), &mut signals) {
             return Err(fault.roll_back(error));
         }
         if let Some(command) = command {
-            fault.start_flapping(|| {})?;
             return self.run_command(command, signals, || Ok(fault.heal()));
         }
         if self.args.hold || injection.flap.is_some() {
-            let waiting = signals.closer();
-            fault.start_flapping(move || waiting.close())?;
             signals.wait();
             self.report_ending(&fault.heal())?;
         }

@@ -269,7 +269,11 @@ impl FaultHandle {
     pub(crate) fn roll_back(self, cause: Error) -> Error {
         match self.backend {
             Backend::Local(fault) => fault.roll_back(cause),
-            Backend::Flap(flap) => flap.fault().roll_back(cause),
+            Backend::Flap(mut flap) => {
+                // The flap thread uses the same netlink sockets. `cause` matters more than its result.
+                drop(flap.stop());
+                flap.fault().roll_back(cause)
+            }
             Backend::Remote(remote) => remote.roll_back(&cause),
         }
     }

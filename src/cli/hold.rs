@@ -21,7 +21,7 @@ use crate::linux::privilege::{Privilege, in_own_session, is_on_terminal_of_root,
 const TERMINATING_SIGNALS: [i32; 4] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT];
 
 /// The terminating signals to catch. An ignored SIGHUP stays ignored, so that `nohup` works.
-pub(super) fn ending() -> impl Iterator<Item = i32> {
+pub(super) fn terminating_signals() -> impl Iterator<Item = i32> {
     TERMINATING_SIGNALS.into_iter().filter(|signal| *signal != SIGHUP || !machine::ignores(SIGHUP))
 }
 
@@ -31,7 +31,7 @@ pub(super) struct Signals(SignalsInfo<WithOrigin>);
 impl Signals {
     /// Installs handlers that queue signals instead of terminating the process.
     pub(super) fn catch() -> Result<Self> {
-        let caught: Vec<_> = ending().chain([SIGCHLD, SIGUSR1, SIGUSR2]).collect();
+        let caught: Vec<_> = terminating_signals().chain([SIGCHLD, SIGUSR1, SIGUSR2]).collect();
         let signals = SignalsInfo::new(&caught).context("cannot catch signals")?;
         // The signal mask inherited from the parent may block them.
         let unblocked: SigSet = caught.into_iter().filter_map(|signal| Signal::try_from(signal).ok()).collect();
@@ -40,7 +40,7 @@ impl Signals {
     }
 
     /// Drains the pending signals and returns whether one was a terminating signal.
-    pub(super) fn have_ended(&mut self) -> bool {
+    pub(super) fn was_terminated(&mut self) -> bool {
         self.0.pending().any(|origin| TERMINATING_SIGNALS.contains(&origin.signal))
     }
 
@@ -134,7 +134,7 @@ impl Command {
             if let Some(heal) = heal.take() {
                 healed_early = Some(heal());
                 // An interactive command may survive Ctrl-C and keep running.
-                out::note("interrupted; the command is no longer running under the fault");
+                out::note("interrupted; waiting for the command to exit");
             }
         })?;
         let exit = Exit { code, is_interrupted: healed_early.is_some() };

@@ -10,7 +10,7 @@ use super::remote::{Operation, call_all};
 use super::request::HealRequest;
 use super::targets::{Scope, nearby};
 use crate::cluster::{LOGIN_TIMEOUT, Node};
-use crate::fault::Name;
+use crate::fault::{Name, in_place};
 use crate::inject::{self, ActiveFault, Selector, concerns, everywhere, find_active};
 
 /// Maximum number of faults outside the scope that get their own note.
@@ -108,8 +108,8 @@ fn elsewhere_notes(elsewhere: &[(Selector, ActiveFault)]) -> Vec<String> {
             [Selector::NetNs(netns)] => format!("--netns {netns}"),
             _ => "--everywhere".into(),
         };
-        let places = origins.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        notes.push(format!("{name} is still active in {places}; run `playdead heal {name} {option}`"));
+        let places = origins.iter().map(|origin| in_place(&origin.to_string())).collect::<Vec<_>>().join(", ");
+        notes.push(format!("{name} is still active {places}; run `playdead heal {name} {option}`"));
     }
     if by_name.len() > MAX_LISTED {
         let more = by_name.len() - MAX_LISTED;

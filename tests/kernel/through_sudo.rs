@@ -131,7 +131,7 @@ fn terminal_serves_the_password_prompt_and_then_the_command() {
             type_after ready 'hello\n'
             type_after 'got hello' '\003'
         )
-        says 'no longer running under the fault'
+        says 'interrupted; waiting for the command to exit'
         has_no_rules"#,
     );
 }

@@ -79,7 +79,7 @@ impl Injection {
             })?
         } else {
             let signals = signals.insert(Signals::catch()?);
-            prepared.commit(|| signals.have_ended())?
+            prepared.commit(|| signals.was_terminated())?
         };
         let signals = signals.context("internal error: committed without signal handlers")?;
         Ok((Injected { injection: self, cluster, handle, partition }, signals))

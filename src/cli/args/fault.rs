@@ -240,8 +240,9 @@ pub(crate) struct CommandArgs {
     /// through `sudo playdead session`, which may prompt for a password on a terminal. If sudo refuses, playdead prints
     /// the sudoers line to add and exits with code 4.
     ///
-    /// You still need the sudo prefix for --privileged, --user, a namespace path, a container that you cannot inspect,
-    /// or a mix of local and remote targets.
+    /// You still need the sudo prefix for --privileged, --user, a --then command that needs root, a namespace path
+    /// (even on an unused node in the nodes file), a container that you cannot inspect, or a mix of local and remote
+    /// targets.
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
     /// Run COMMAND as this user, without capabilities.

@@ -25,7 +25,7 @@ jobs:
       - name: A client times out on a dead host
         run: |
           playdead dead-host 127.0.0.9 --require-hits -- \
-            sh -c 'curl -sS --max-time 3 http://127.0.0.9:8000/; test $? = 28'
+            sh -c 'timeout 10 curl -sS --max-time 3 http://127.0.0.9:8000/; test $? = 28'
 
       - name: Start an etcd cluster
         run: |

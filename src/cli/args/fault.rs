@@ -97,7 +97,8 @@ pub(crate) struct CommitArgs {
     /// Heal after this long (e.g. 500ms, 30s, 2m).
     ///
     /// The kernel expires the fault, so playdead does not need to keep running. Without --for, --hold or COMMAND, a
-    /// fault lasts until `playdead heal`. Faults on remote nodes require one of the three.
+    /// fault lasts until `playdead heal`. Faults on remote nodes require one of the three. --for cannot be combined
+    /// with --hold or COMMAND.
     #[arg(long = "for", value_name = "DURATION", value_parser = duration, conflicts_with_all = ["hold", "command"])]
     pub(crate) lease: Option<Duration>,
     /// Stay in the foreground and heal on exit (Ctrl-C).
@@ -127,7 +128,7 @@ pub(crate) struct CommitArgs {
     /// Validate the fault now and inject it at this time.
     ///
     /// Use an RFC 3339 timestamp such as 2026-12-31T23:59:00Z. Hosts with synchronized clocks that are given the same
-    /// time change together. COMMAND and the --for timer start at that time.
+    /// time change together. Either COMMAND or the --for timer starts at that time.
     #[arg(long, value_name = "TIME", value_parser = super::common::moment)]
     #[arg(help_heading = ADVANCED, hide_short_help = true)]
     pub(crate) at: Option<Timestamp>,
@@ -231,10 +232,10 @@ pub(crate) struct FlapArgs {
 /// The command to run while a fault is active.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct CommandArgs {
-    /// Command to run on this host, not in the target; the fault ends when it exits.
+    /// Runs here, not in a --container, --netns or --node; its exit ends the fault.
     ///
-    /// COMMAND runs in the current network namespace, even if the fault has another target. playdead passes on its exit
-    /// code and prints its own output to stderr.
+    /// COMMAND runs in the network namespace where playdead was started. playdead passes on its exit code and prints
+    /// its own output to stderr.
     ///
     /// Start playdead without sudo to run COMMAND with your user, PATH and environment. playdead then manages the rules
     /// through `sudo playdead session`, which may prompt for a password on a terminal. If sudo refuses, playdead prints

@@ -154,6 +154,10 @@ Examples:
     /// Flapping stops after --cycles or --for, when COMMAND exits, or on a signal. playdead then prints the planned and
     /// actual time of each transition. Killing playdead also removes the fault.
     ///
+    /// In the report, DELAY is how long after the planned time the rules were committed, and TIMER DELAY is the part of
+    /// DELAY spent waiting for the timer to fire. Drift is the median DELAY of the last tenth of the transitions minus
+    /// that of the first tenth.
+    ///
     /// Exits with 0 after a signal, or with the exit code of COMMAND if there is one.
     #[command(override_usage = "playdead flap <KIND> <PEER>... --up <DURATION> --down <DURATION> [OPTIONS]")]
     #[command(after_help = "Examples:

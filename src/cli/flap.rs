@@ -25,7 +25,8 @@ pub(super) fn subject(handle: &FaultHandle) -> String {
 
 pub(super) fn announcement(handle: &FaultHandle, schedule: &FlapSchedule, end: HeldUntil) -> String {
     let (down, up) = (time::text(schedule.down), time::text(schedule.up));
-    let lifetime = format!("{}, {down} down, {up} up", shown::lifetime(Lifetime::Held, end));
+    let cycles = schedule.cycles.map(|cycles| format!(", stopping after cycle {cycles}")).unwrap_or_default();
+    let lifetime = format!("{}, {down} down, {up} up{cycles}", shown::lifetime(Lifetime::Held, end));
     let line = |part: &CommittedPart| format!("flap {}\n", shown::fault_line(part.place, part.fault, &lifetime));
     handle.parts().iter().filter(|part| part.has_rules).map(line).collect()
 }
@@ -104,9 +105,8 @@ pub(super) fn text(subject: &str, report: &FlapReport) -> String {
         ms(timer.max),
         report.drift_ms(),
     );
-    for (place, BothHits { to, from }) in &report.hits {
-        let _ =
-            writeln!(text, "matched {}: {} packets to the peer, {} from it", in_place(place), to.packets, from.packets);
+    for (place, hits) in &report.hits {
+        let _ = writeln!(text, "matched {}: {}", in_place(place), shown::hits(hits.packets()));
     }
     text
 }

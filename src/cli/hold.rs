@@ -18,6 +18,10 @@ use crate::error::{Usage, shell_code};
 use crate::linux::machine;
 use crate::linux::privilege::{Privilege, in_own_session, is_on_terminal_of_root, sudo_user};
 
+/// A shell's exit codes for a command that it cannot start.
+pub(super) const NOT_EXECUTABLE: u8 = 126;
+pub(super) const NOT_FOUND: u8 = 127;
+
 const TERMINATING_SIGNALS: [i32; 4] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT];
 
 /// The terminating signals to catch. An ignored SIGHUP stays ignored, so that `nohup` works.
@@ -194,5 +198,5 @@ pub(super) fn not_started(program: &OsString, error: &io::Error) -> u8 {
     let is_under_sudo = matches!(sudo_user(), Ok(Some(_)));
     let hint = if is_not_found && is_under_sudo { "; note that sudo replaces your PATH" } else { "" };
     out::error(&format!("cannot run {}: {error}{hint}", program.display()));
-    if is_not_found { 127 } else { 126 }
+    if is_not_found { NOT_FOUND } else { NOT_EXECUTABLE }
 }

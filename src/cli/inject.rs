@@ -14,7 +14,7 @@ pub(super) use self::delegated::{HoldRequest, ReleaseRequest};
 pub(super) use self::injection::Ending;
 use self::injection::{Announcement, Injection, Subject};
 use super::args::{CommitArgs, FaultCommand, PartitionArgs, TlsArgs};
-use super::hold::{Command, Signals};
+use super::hold::{Command, NOT_EXECUTABLE, NOT_FOUND, Signals};
 use super::selection::Selection;
 use super::shown::{self, HeldUntil};
 use super::{flap, moment, out, sudo};
@@ -139,6 +139,10 @@ impl Invocation<'_> {
         let mut ending = ending?;
         ending.is_interrupted |= exit.is_interrupted;
         self.report_ending(&ending)?;
+        // A command that could not be started explains the missing hits.
+        if matches!(exit.code, NOT_EXECUTABLE | NOT_FOUND) && ending.packets == Packets::default() {
+            return Ok(exit.code.into());
+        }
         let has_tested = report_hits(&ending);
         let must_test = self.args.run.require_hits || ending.was_lost;
         Ok(if exit.code == 0 && must_test && !has_tested { 3 } else { exit.code }.into())
@@ -197,8 +201,7 @@ fn report_hits(ending: &Ending) -> bool {
     let has_lasted = !ending.is_interrupted && ending.early_ends.is_empty();
     let Packets { to, from } = ending.packets;
     if to + from > 0 {
-        let packets = if to == 1 { "packet" } else { "packets" };
-        out::error(&format!("{name} matched {to} {packets} to the peer and {from} from it"));
+        out::error(&format!("{name} matched {}", shown::hits(ending.packets)));
     } else if has_lasted {
         out::error(&format!(
             "warning: {name} matched no packets, so nothing was tested; check the peer's address and port, and that \

@@ -167,7 +167,9 @@ fn the_fault_lasts_as_long_as_the_command_whose_exit_code_comes_through() {
     // A directory in PATH that the command may not search would turn "not found" into "permission denied".
     let mut missing = alone.command(&["dead-host", PEER, "--", "no-such-command-anywhere"]);
     assert_eq!(missing.env("PATH", "/usr/bin").output().unwrap().status.code(), Some(127));
-    assert_eq!(alone.playdead(&["dead-host", PEER, "--", "/etc/passwd"]).status.code(), Some(126));
+    let not_executable = alone.playdead(&["dead-host", PEER, "--", "/etc/passwd"]);
+    assert_eq!(not_executable.status.code(), Some(126));
+    assert!(!said(&not_executable).contains("matched no packets"), "{not_executable:?}");
     let mut running = alone.hold(&["dead-host", PEER, "--", "cat"]);
     // `wait` closes the input of `cat`.
     assert!(running.wait().unwrap().success());

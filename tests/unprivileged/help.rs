@@ -105,7 +105,7 @@ fn hung_process_help_warns_that_requests_are_executed() {
 
 #[test]
 fn short_help_says_where_commands_run_and_where_scenarios_are() {
-    for (arguments, hint) in [("dead-host -h", "not in the target"), ("run -h", "scripts/scenarios")] {
+    for (arguments, hint) in [("dead-host -h", "not in a --container"), ("run -h", "scripts/scenarios")] {
         let help = stdout(arguments);
         assert!(help.contains(hint), "{help}");
     }

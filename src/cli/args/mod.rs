@@ -258,8 +258,8 @@ Examples:
     /// Serve JSON requests on stdin and stdout.
     ///
     /// Client libraries and remote nodes use this protocol. Each request and response is one line; see docs/session.md.
-    /// Faults without a lease are healed when the session ends, even by SIGKILL. Requests cannot run programs as root or
-    /// open paths chosen by the caller.
+    /// Faults without a lease are healed when the session ends, even by SIGKILL. Requests cannot run programs as root
+    /// or open paths chosen by the caller.
     #[command(after_help = "Examples:
   echo '{\"do\":\"status\"}' | sudo playdead session
   sudo playdead session --netns client")]

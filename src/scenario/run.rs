@@ -16,7 +16,6 @@ use super::steps::Steps;
 use super::telemetry::Watch;
 use super::text;
 use crate::error::all_of;
-use crate::fault::in_place;
 use crate::inject::deduplicate;
 use crate::linux::thread::start_in;
 use crate::ops::{self, FaultLocation, HealRequest, Scope, Targets};
@@ -82,7 +81,7 @@ fn clean_up_before(context: &ScenarioContext, record: &Record) -> Result<()> {
     for targets in [Targets::Local(deduplicate(context.running_targets()?)?), Targets::Remote(remote)] {
         let report = ops::heal(Scope::AllNodes(targets), &HealRequest::default())?;
         for FaultLocation { place, name } in report.healed {
-            note(&format!("healed {name} {}", in_place(&place)));
+            note(&format!("healed {name} on {place}"));
         }
         all_of(report.errors)?;
     }

@@ -106,7 +106,7 @@ pub(super) fn text(subject: &str, report: &FlapReport) -> String {
         report.drift_ms(),
     );
     for (place, hits) in &report.hits {
-        let _ = writeln!(text, "matched {}: {}", in_place(place), shown::hits(hits.packets()));
+        let _ = writeln!(text, "matched {}: {}", in_place(place), hits.packets());
     }
     text
 }

@@ -88,8 +88,8 @@ fn exec(node: &Node, command: &[String]) -> Result<ExitCode> {
     let [program, arguments @ ..] = command else { bail!("lab exec needs a command after --") };
     let failed = node.namespace()?.run_with_etc(|| Command::new(program).args(arguments).exec())?;
     let (code, why) = match failed.kind() {
-        ErrorKind::NotFound => (127, "command not found".to_owned()),
-        _ => (126, failed.to_string()),
+        ErrorKind::NotFound => (super::hold::NOT_FOUND, "command not found".to_owned()),
+        _ => (super::hold::NOT_EXECUTABLE, failed.to_string()),
     };
     super::out::error(&format!("cannot run {program} on {}: {why}", node.name));
     Ok(ExitCode::from(code))

@@ -112,7 +112,7 @@ pub(super) fn render_verdicts(VerifyReport { faults, .. }: &VerifyReport) -> Out
 fn verdict_text(verdict: &FaultVerdict) -> String {
     let FaultVerdict { status, looks, differs, not_judged, notes, .. } = verdict;
     let title = format!("{} ({}) {}", status.fault.name, status.fault.kind, in_place(&status.fault.place));
-    let counts = |hits: BothHits| super::shown::hits(hits.packets());
+    let counts = |hits: BothHits| hits.packets().to_string();
     let mut lines: Vec<_> = looks
         .iter()
         .map(|look| format!("{title}, probed by a client {}:\n{}", in_place(&look.from), text::render(&look.report)))

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::out::FORMAT;
 use crate::fault::{Fault, Lifetime, Partition, in_place, list_peers, time};
-use crate::inject::{FaultDocument, Packets};
+use crate::inject::FaultDocument;
 use crate::ops::{CommittedPart, FaultHandle, PlannedPart, Prepared, RemoteFault};
 
 /// The event that ends a held fault.
@@ -105,11 +105,6 @@ fn header(partition: Option<&Partition>) -> Value {
 /// The rules of a fault for `nft -f`, under a heading.
 pub(super) fn rules(name: impl Display, place: &str, rules: impl Display) -> String {
     format!("# {name} {}\n{rules}", in_place(place))
-}
-
-pub(super) fn hits(Packets { to, from }: Packets) -> String {
-    let packets = if to == 1 { "packet" } else { "packets" };
-    format!("{to} {packets} to the peer and {from} from it")
 }
 
 /// Turns text into nft comments.

@@ -1,5 +1,6 @@
 //! The traffic that a fault has matched.
 
+use std::fmt::{self, Display, Formatter};
 use std::ops::Add;
 
 use serde::{Deserialize, Serialize};
@@ -46,6 +47,13 @@ impl Add for BothHits {
 pub(crate) struct Packets {
     pub(crate) to: u64,
     pub(crate) from: u64,
+}
+
+impl Display for Packets {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let packets = if self.to == 1 { "packet" } else { "packets" };
+        write!(f, "{} {packets} to the peer and {} from it", self.to, self.from)
+    }
 }
 
 impl Packets {

@@ -64,7 +64,7 @@ impl Runner<'_> {
             }
             Test::Hits { fault, at_least, at_most } => {
                 let packets = self.faults.packets(fault)?;
-                let counts = format!("{} packets to the peer and {} from it", packets.to, packets.from);
+                let counts = packets.to_string();
                 let is_met = (*at_least..=at_most.unwrap_or(u64::MAX)).contains(&packets.total());
                 Ok(if is_met { Ok(counts) } else { Err(counts) })
             }

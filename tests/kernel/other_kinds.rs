@@ -11,7 +11,7 @@ use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 use testkit::cli::{playdead, stdout_of};
 use testkit::counters::{matched_by_fault, without_retransmits};
 use testkit::net::places::at_all;
-use testkit::net::view::{ANSWER_TIMEOUT, BRIEF, ICMP_TIMEOUT, assert_alike, assert_met, assert_only, by};
+use testkit::net::view::{ANSWER_TIMEOUT, BRIEF, ICMP_TIMEOUT, assert_met, assert_only, by};
 use testkit::net::{At, OTHER_PORT, PORT, Segment, at_port, host_fault, nobody, other_port, port_fault, targets};
 use testkit::{DEADLINE, eventually, net, tcp};
 
@@ -70,47 +70,6 @@ fn hush_runs_what_stops_the_process_once_it_is_armed_and_tells_when_that_fails()
     let output = segment.run(At::Client, "hush 10.99.0.2:2379 --then false");
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     assert_eq!(segment.listed(At::Client), "", "nothing stays of what failed");
-}
-
-/// kubernetes#5589, etcd#10816, #10832: a frozen leader.
-#[test]
-fn a_hung_process_is_one_that_was_stopped() {
-    // A request that crosses the fault is acknowledged only when it is sent again.
-    let look = BRIEF * 2;
-    let real = thread::scope(|scope| {
-        [false, true]
-            .map(|routed| {
-                scope.spawn(move || {
-                    let segment = Segment::of(routed);
-                    let server = segment.serve();
-                    segment.watch(look, || server.stop())
-                })
-            })
-            .map(|thread| thread.join().unwrap())
-    });
-    for real in &real {
-        assert_only(Expect::HungProcess, real);
-    }
-    at_all(|segment, at| {
-        let _server = segment.serve();
-        let (seen, fault) = segment.watch_fault(look, at, &port_fault(PORT, Fault::hung_process));
-        assert_only(Expect::HungProcess, &seen);
-        let tcp: Vec<_> =
-            seen.iter().filter(|seen| !matches!(seen.probe, Probe::Udp | Probe::UdpRecverr)).cloned().collect();
-        let real: Vec<_> = real[usize::from(segment.has(At::Router))]
-            .iter()
-            .filter(|seen| !matches!(seen.probe, Probe::Udp | Probe::UdpRecverr))
-            .cloned()
-            .collect();
-        assert_alike(&format!("{at:?}"), &tcp, &real);
-        for writing in by(&seen, Probe::Writing) {
-            let tcp = writing.tcp.as_ref().unwrap();
-            assert_eq!((tcp.state, tcp.unacked, tcp.retransmits), ("ESTABLISHED", 0, 0), "{at:?}: {writing:#?}");
-        }
-        assert_met(Expect::Alive, &segment.probe_responsive(&other_port()));
-        segment.heal_fault(at, fault);
-        segment.assert_alive();
-    });
 }
 
 /// The process here goes on to accept; stopped, it would let them wait, and its kernel would drop further SYNs.

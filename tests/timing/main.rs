@@ -1,6 +1,7 @@
 //! Tests that measure kernel timers or packet rates. Each one runs alone.
 
 mod edges;
+mod hung;
 mod icmp_rate;
 mod leases;
 mod probe;

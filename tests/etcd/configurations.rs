@@ -7,7 +7,9 @@ const ISOLATE_THE_LEADER: &str = r#"
 nodes 3 'check = "etcd"'
 becomes "m1:yes/yes m2:yes/yes m3:yes/yes leader:m" etcd://10.0.0.1:2379
 ends 3 scenario 'wait.quorum = "all"' 'expect.no-quorum = "all"'; says "has a quorum"
-has_two_followers() { playdead dead-host "etcd://10.0.0.$1:2379?followers" --dry-run --json | jq -e '.dry_run[0].peers | length == 2'; }
+has_two_followers() {
+  playdead dead-host "etcd://10.0.0.$1:2379?followers" --dry-run --json | jq -en 'input.dry_run[0].peers | length == 2'
+}
 for i in 1 2 3; do eventually has_two_followers $i; done
 old=$(playdead partition --nodes nodes.toml --isolate leader --json | jq -r '.groups[0][0]')
 becomes "$old:yes/no .*leader:n[^u${old#n}]"
@@ -50,7 +52,7 @@ ends 0 playdead quorum --nodes nodes.toml --wait 60s; says "n4 (non-voter)" "rea
 ends 0 scenario 'wait = { quorum = "all", able = "all", live = "all", steady = "1ms" }'
 for seed in 1 2 3 4 5 6 7 8; do
   playdead partition --nodes nodes.toml --split majority --seed $seed --dry-run --json |
-    jq -e '.groups | map(. - ["n4"] | length) == [2, 1] and (.[0] | index("n4"))'
+    jq -en 'input.groups | map(. - ["n4"] | length) == [2, 1] and (.[0] | index("n4"))'
 done
 signal KILL 4
 ends 0 playdead quorum --nodes nodes.toml --wait 60s

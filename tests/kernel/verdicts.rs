@@ -209,7 +209,7 @@ fn verbose_logs_go_to_stderr_only() {
     run_cluster(
         r#"
 hosts 1
-playdead -v --json dead-host 10.0.0.9 --netns n1 --name x 2>log | jq -e '.name == "x"'
+playdead -v --json dead-host 10.0.0.9 --netns n1 --name x 2>log | jq -en 'input.name == "x"'
 grep -q "committed x in n1" log
 ends 0 playdead heal --netns n1; [ "$said" = "healed x in n1" ]
 "#,

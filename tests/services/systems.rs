@@ -65,8 +65,9 @@ export REDISCLI_AUTH=secret; becomes "n1:yes/no"
 fn patroni_members_need_the_dcs_and_the_primary() {
     run(r#"
 start_patroni; nodes 3 'check = "patroni"'
-is_replicating() { curl -s 10.0.0.1:8008/cluster | jq -e '[.members[] | select(.lag == 0)] | length == 2'; }
-eventually is_replicating
+has_members() { curl -s 10.0.0.1:8008/cluster | jq -en "[input.members[] | select($2)] | length == $1"; }
+eventually has_members 1 '.role == "leader" and .state == "running"'
+eventually has_members 2 '.lag == 0'
 becomes "n1:yes/yes n2:yes/yes n3:yes/yes leader:n[123]"
 [ "$(ip netns exec "$(leader)" psql -h 127.0.0.1 -U postgres -Atc 'select pg_is_in_recovery()')" = f ]
 isolate a-follower

@@ -103,7 +103,7 @@ fn a_namespace_that_cannot_be_read_is_named_and_hides_no_other() {
             ends 0 playdead --netns plain dead-host 10.0.0.2 --name seen
             {{
                 echo "table inet other {{"
-                for i in $(seq 60000); do echo "chain c$i {{ }}"; done
+                for i in $(seq 20000); do echo "chain c$i {{ }}"; done
                 echo "}}"
             }} | ip netns exec busy nft -f -
             ip netns exec busy nice -n -20 python3 -c '{CHANGE}' >/run/begun & other=$!

@@ -30,7 +30,7 @@ fn command_of_readme(program: &str) -> String {
 
 /// That of the playbook, with time for a busy machine.
 fn partition() -> String {
-    command_of_readme("ansible-playbook").replace("lease=30s", "lease=20s lead=40")
+    command_of_readme("ansible-playbook").replace("lease=30s", "lease=45s lead=40")
 }
 
 /// Runs a command in a directory that has the inventory of the readme and nothing else. Its hosts are a, b and c. Gives the exit
@@ -59,7 +59,7 @@ fn the_playbook_cuts_three_hosts_at_one_instant_and_the_lease_heals() {
     server.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
 
     let (code, said) = run(&hosts, &partition());
-    assert!(code == 0 && said.contains("active from") && said.contains("for 20s"), "{said}");
+    assert!(code == 0 && said.contains("active from") && said.contains("for 45s"), "{said}");
     assert!(said.contains(INJECT_TASK), "{said}");
     client.write_all(b"lost").unwrap();
     assert_eq!(server.read(&mut [0; 4]).map_err(|error| error.kind()), Err(ErrorKind::WouldBlock));

@@ -65,6 +65,10 @@ pub fn exit_code(error: &Error) -> u8 {
     }
 }
 
+/// A shell's exit codes for a command that it cannot start.
+pub const NOT_EXECUTABLE: u8 = 126;
+pub const NOT_FOUND: u8 = 127;
+
 /// How a program ended, as a shell gives it: its exit code, or 128 and the number of the signal.
 pub fn shell_code(status: ExitStatus) -> u8 {
     let code = status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0));

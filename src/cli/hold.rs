@@ -14,13 +14,9 @@ use signal_hook::low_level::siginfo::{Cause, Origin};
 
 use super::out;
 use crate::cli::args::CommandArgs;
-use crate::error::{Usage, shell_code};
+use crate::error::{NOT_EXECUTABLE, NOT_FOUND, Usage, shell_code};
 use crate::linux::machine;
 use crate::linux::privilege::{Privilege, in_own_session, is_on_terminal_of_root, sudo_user};
-
-/// A shell's exit codes for a command that it cannot start.
-pub(super) const NOT_EXECUTABLE: u8 = 126;
-pub(super) const NOT_FOUND: u8 = 127;
 
 const TERMINATING_SIGNALS: [i32; 4] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT];
 

@@ -13,7 +13,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 
 use crate::cli::args::{LabArgs, LabVerb, Nodes, UpArgs};
 use crate::cluster;
-use crate::error::Missing;
+use crate::error::{Missing, NOT_EXECUTABLE, NOT_FOUND};
 use crate::lab::{self, DEFAULT_NAME, Layout, Node, Options};
 use crate::linux::machine::{Capability, Rights};
 use crate::linux::thread::at_once;
@@ -88,8 +88,8 @@ fn exec(node: &Node, command: &[String]) -> Result<ExitCode> {
     let [program, arguments @ ..] = command else { bail!("lab exec needs a command after --") };
     let failed = node.namespace()?.run_with_etc(|| Command::new(program).args(arguments).exec())?;
     let (code, why) = match failed.kind() {
-        ErrorKind::NotFound => (super::hold::NOT_FOUND, "command not found".to_owned()),
-        _ => (super::hold::NOT_EXECUTABLE, failed.to_string()),
+        ErrorKind::NotFound => (NOT_FOUND, "command not found".to_owned()),
+        _ => (NOT_EXECUTABLE, failed.to_string()),
     };
     super::out::error(&format!("cannot run {program} on {}: {why}", node.name));
     Ok(ExitCode::from(code))

@@ -19,7 +19,7 @@ use super::selection::Selection;
 use crate::cluster::suggest_nodes;
 use crate::error::shell_code;
 use crate::fault::in_place;
-use crate::inject::{BothHits, NetnsTarget, Selector};
+use crate::inject::{NetnsTarget, Selector};
 use crate::lab;
 use crate::ops::{self, FaultVerdict, ProbeRequest, Scope, Targets, VerifyReport};
 use crate::probe::{Ran, Report};
@@ -112,14 +112,13 @@ pub(super) fn render_verdicts(VerifyReport { faults, .. }: &VerifyReport) -> Out
 fn verdict_text(verdict: &FaultVerdict) -> String {
     let FaultVerdict { status, looks, differs, not_judged, notes, .. } = verdict;
     let title = format!("{} ({}) {}", status.fault.name, status.fault.kind, in_place(&status.fault.place));
-    let counts = |hits: BothHits| hits.packets().to_string();
     let mut lines: Vec<_> = looks
         .iter()
         .map(|look| format!("{title}, probed by a client {}:\n{}", in_place(&look.from), text::render(&look.report)))
         .collect();
     lines.push(match verdict.hits_of_look {
-        Some(hits) => format!("matched during the probe: {}\n", counts(hits)),
-        None => format!("{title} was not probed; matched so far: {}\n", counts(status.hits)),
+        Some(hits) => format!("matched during the probe: {}\n", hits.packets()),
+        None => format!("{title} was not probed; matched so far: {}\n", status.hits.packets()),
     });
     for (label, texts) in [("NOT as expected", differs), ("inconclusive", not_judged), ("note", notes)] {
         lines.extend(texts.iter().map(|text| format!("{label}: {}\n", ops::readable_reason(text))));

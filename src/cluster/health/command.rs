@@ -10,6 +10,7 @@ use anyhow::{Context, Result, ensure};
 use crate::cluster::check::{QueryError, Quorum};
 use crate::cluster::node::Node;
 use crate::cluster::via::{Via, script};
+use crate::error::{NOT_EXECUTABLE, NOT_FOUND, shell_code};
 use crate::linux::child::{kill_group, unnamed_file, wait};
 use crate::linux::privilege::in_own_session;
 
@@ -23,12 +24,12 @@ pub(super) fn quorum(node: &Node, command: &str, timeout: Duration) -> Quorum {
         Ok(None) => return Quorum::No(format!("check command: {}", QueryError::Timeout(timeout))),
         Err(error) => return Quorum::Unknown(format!("{error:#}")),
     };
-    match (status.code(), node.via()) {
-        (Some(0), _) => Quorum::Yes,
-        (Some(126 | 127), _) => {
+    match (shell_code(status), node.via()) {
+        (0, _) => Quorum::Yes,
+        (NOT_EXECUTABLE | NOT_FOUND, _) => {
             Quorum::Unknown(format!("the check command was not found or is not executable ({status})"))
         }
-        (Some(255), Some(via)) => Quorum::Unknown(format!("{via} failed ({status})")),
+        (255, Some(via)) => Quorum::Unknown(format!("{via} failed ({status})")),
         _ => Quorum::No(format!("the check command failed ({status})")),
     }
 }

@@ -87,7 +87,7 @@ fn waiting_ignores_a_new_cluster_at_the_same_url() {
 "$PLAYDEAD" quorum -v etcd://10.0.0.1:2379 --wait 5m 2>log & waiting=$!
 eventually grep -q "m3.*has not published a client URL" log
 for i in 1 2; do signal KILL $i; done
-has_exited() { [ -z "$(ip netns exec n1 ss -Hltn)" ]; }; eventually has_exited
+eventually has_no_listener 1
 start_etcd 1 1 --data-dir /run/empty
 rechecks_m2() { sed -n '/different etcd cluster/,$p' log | grep "m2 .*live no"; }; eventually rechecks_m2
 kill $waiting
@@ -104,7 +104,7 @@ becomes "m1:yes/yes m2:yes/yes m3:yes/yes" etcd://10.0.0.2:2379
 "$PLAYDEAD" quorum etcd://10.0.0.2:2379 --watch >log & watching=$!
 eventually grep -q "^quorum through" log
 signal KILL 1
-has_exited() { [ -z "$(ip netns exec n1 ss -Hltn)" ]; }; eventually has_exited
+eventually has_no_listener 1
 start_etcd 1 1 --data-dir /run/empty
 becomes "m1:yes/yes leader:m1" etcd://10.0.0.1:2379
 becomes "m1:unknown/unknown m2:yes/yes m3:yes/yes" etcd://10.0.0.2:2379

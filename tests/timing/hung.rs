@@ -1,5 +1,5 @@
-//! `hung-process` against SIGSTOP. If a dropped reply carried the ACK, the client's next write draws a new one. A client
-//! that is not scheduled for 200 ms retransmits instead, so this comparison runs alone.
+//! `hung-process` against SIGSTOP. If a dropped reply carried the ACK, the client's next write draws a new one. A
+//! client that is not scheduled for 200 ms retransmits instead, so this comparison runs alone.
 
 use std::thread;
 

@@ -34,6 +34,9 @@ spawn() {
 # signal SIGNAL N
 signal() { kill "-$1" "$(cat "/run/n$2.pid")"; }
 
+# has_no_listener N: a killed server keeps its ports until its last thread has exited.
+has_no_listener() { [ -z "$(ip netns exec "n$1" ss -Hltn)" ]; }
+
 # start_etcd N COUNT [FLAG...]: starts the member mN of the cluster m1..mCOUNT. Later flags override earlier ones.
 start_etcd() {
   local i cluster=

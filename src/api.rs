@@ -1,5 +1,7 @@
 //! The library API for test suites. See [`Fault`] and [`Partition`] for examples.
 
+mod kind;
+
 use std::fmt::{self, Display};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -7,12 +9,13 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
+pub use self::kind::{Kind, OpenConnections};
 use crate::error::{Missing, Usage, is_of};
 use crate::fault::observation::Observation;
 use crate::fault::shares::NodeFacts;
 use crate::fault::{
-    Code, Connections, Direction, FaultRequest, Kind, Lifetime, Loss, LossScope, Name, OpenConnections, Overrides,
-    PartitionRequest, PeerSpec, Ports, Proto,
+    Code, Connections, Direction, FaultRequest, Lifetime, Loss, LossScope, Name, Overrides, PartitionRequest, PeerSpec,
+    Ports, Proto,
 };
 use crate::inject::{self, Approved, BothHits, Hits, LocalFault, NetnsTarget, PlanOptions, Selector, Sockets};
 use crate::linux::netns::NetNs;
@@ -191,7 +194,7 @@ impl Fault {
 
     /// Creates a fault of any [`Kind`], for options that the other constructors do not expose.
     pub fn new(kind: Kind, peer: impl Display) -> Self {
-        let request = FaultRequest { lifetime: Lifetime::Held, ..FaultRequest::new(kind, Vec::new()) };
+        let request = FaultRequest { lifetime: Lifetime::Held, ..FaultRequest::new(kind.internal(), Vec::new()) };
         Self { request, peers: vec![peer.to_string()], name: None }
     }
 

@@ -55,7 +55,9 @@ mod record;
 #[doc(hidden)]
 pub mod scenario;
 
-pub use api::{Counters, Error, ErrorKind, Fault, InjectedFault, Netns, Partition, Result, Traffic};
+pub use api::{
+    Counters, Error, ErrorKind, Fault, InjectedFault, Kind, Netns, OpenConnections, Partition, Result, Traffic,
+};
 pub use fault::observation::{Observation, Outcome, Probe};
-pub use fault::{Code, Connections, Direction, Kind, Loss, LossScope, OpenConnections, Proto};
+pub use fault::{Code, Connections, Direction, Loss, LossScope, Proto};
 pub use ipnet::IpNet;

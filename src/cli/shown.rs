@@ -104,7 +104,7 @@ fn header(partition: Option<&Partition>) -> Value {
 
 /// The rules of a fault for `nft -f`, under a heading.
 pub(super) fn rules(name: impl Display, place: &str, rules: impl Display) -> String {
-    format!("# {name} {}\n{rules}", in_place(place))
+    format!("{}{rules}", comment(&format!("{name} {}", in_place(place))))
 }
 
 /// Turns text into nft comments.

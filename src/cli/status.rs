@@ -56,8 +56,12 @@ fn blocks_inbound(FaultStatus { fault, .. }: &FaultStatus) -> bool {
 fn notes(status: &FaultStatus) -> String {
     let damage = status.damage.as_ref().map(|damage| format!("INCOMPLETE: {damage}; inject the fault again"));
     let (name, place) = (&status.fault.name, in_place(&status.fault.place));
+    let unrecognized = status.unrecognized.as_ref().map(|comment| {
+        let version = status.version.as_deref().unwrap_or("of unknown version");
+        format!("unrecognized fault {comment:?} from playdead {version}; `playdead heal {name}` removes it")
+    });
     let line = |note| format!("{name} {place}: {note}\n");
-    damage.into_iter().chain(status.late_note()).map(line).collect()
+    damage.into_iter().chain(unrecognized).chain(status.late_note()).map(line).collect()
 }
 
 /// Renders one row for a single fault, or for all shares of a partition.
@@ -66,6 +70,8 @@ fn row(all: &[&FaultStatus]) -> [String; 8] {
     let mut kind = fault.kind.clone();
     if first.partition.is_some() || all.len() > 1 {
         kind = "partition".into();
+    } else if first.unrecognized.is_some() {
+        kind.push_str(" (UNRECOGNIZED)");
     } else {
         kind.extend(fault.detail.iter().map(|detail| format!(" {}", detail.replace(':', " "))));
         if fault.direction != "both" {
@@ -112,6 +118,7 @@ fn ends(fault: &FaultStatus) -> String {
         (true, None, _) => format!("when its process exits (PID unknown){inactive_suffix}"),
         (false, _, Some(0)) => "expired".into(),
         (false, _, Some(left)) => format!("in {}", time::text(Duration::from_millis(left))),
+        (false, _, None) if fault.unrecognized.is_some() => "unknown".into(),
         (false, _, None) => "when healed".into(),
     }
 }

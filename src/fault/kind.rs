@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::code::Code;
 use super::verb;
 
-/// The failure that a fault simulates. See `docs/faults.md`.
+/// The failure that a fault simulates. Unlike the public `playdead::Kind`, it may gain variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// The host lost power: all its traffic is dropped.
@@ -141,19 +141,25 @@ pub enum OpenConnections {
     Fin,
     /// Always send RST.
     Reset,
+    /// Send RST only when the client next sends. No real crash looks like this; it remains for release 08086de.
+    #[cfg_attr(feature = "cli", value(hide = true))]
+    Keep,
 }
 
 impl OpenConnections {
+    pub(super) const ALL: [Self; 3] = [Self::Fin, Self::Reset, Self::Keep];
+
     /// Returns the name used on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Fin => "fin",
             Self::Reset => "reset",
+            Self::Keep => "keep",
         }
     }
 
     fn from_name(name: &str) -> Option<Self> {
-        [Self::Fin, Self::Reset].into_iter().find(|open| open.name() == name)
+        Self::ALL.into_iter().find(|open| open.name() == name)
     }
 }
 

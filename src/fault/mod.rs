@@ -1,9 +1,11 @@
 //! What is broken, where and for how long. Pure: no I/O, no clock.
 
 mod as_text;
+mod bounds;
 mod code;
 mod flap;
 mod kind;
+mod meta;
 mod netns_facts;
 mod partition;
 mod peer;
@@ -19,9 +21,11 @@ pub mod time;
 pub mod verb;
 pub mod verdict;
 
+pub use bounds::Bounds;
 pub use code::Code;
 pub use flap::{Edge, FlapSchedule, LatencyStats};
 pub use kind::{Connections, Direction, Kind, Loss, LossScope, OpenConnections, Proto};
+pub use meta::{Field, Meta, marked_kind};
 pub use netns_facts::{BridgeReject, ControlGroup, Device, NetnsFacts};
 pub use partition::{Partition, Split};
 pub use peer::{
@@ -29,4 +33,4 @@ pub use peer::{
 };
 pub use place::in_place;
 pub use request::{FaultRequest, Overrides, PartitionRequest, Sides, parse_prefix, same_family};
-pub use spec::{Fault, Lifetime, MARKER, Member, Meta, Name, PartitionExtent};
+pub use spec::{Fault, Lifetime, Member, Name, PartitionExtent};

@@ -13,9 +13,6 @@ use super::netns_facts::ControlGroup;
 use super::peer::{Target, named};
 use super::time;
 
-/// The first words of the comment of every table of ours, with the version of what follows.
-pub const MARKER: &str = "playdead 1 ";
-
 /// What tables are called, before the fault's own name.
 const PREFIX: &str = "playdead-";
 
@@ -183,24 +180,6 @@ pub struct Fault {
 }
 
 impl Fault {
-    /// What its tables, of which there are so many, say of it besides their rules.
-    pub fn meta(&self, tables: usize) -> Meta {
-        Meta {
-            kind: self.kind,
-            direction: self.direction,
-            proto: self.proto,
-            connections: self.connections,
-            since: self.since.clone(),
-            lease: match self.lifetime {
-                Lifetime::Lease(lease) => Some(lease),
-                Lifetime::Open | Lifetime::Held => None,
-            },
-            digest: self.digest(),
-            tables,
-            partition: self.partition,
-        }
-    }
-
     /// Whether it is one namespace's share of a partition.
     pub fn is_share(&self) -> bool {
         self.partition.is_some()
@@ -259,188 +238,14 @@ impl Fault {
     }
 }
 
-/// What stands in the comment of a fault's tables. The peers stand in their sets.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Meta {
-    /// What happened.
-    pub kind: Kind,
-    /// Which way.
-    pub direction: Direction,
-    /// Which protocols.
-    pub proto: Proto,
-    /// Which connections.
-    pub connections: Connections,
-    /// When, as RFC 3339.
-    pub since: String,
-    /// How long it was to last, when that is the kernel's to end.
-    pub lease: Option<Duration>,
-    /// [`Fault::digest`].
-    pub digest: u32,
-    /// How many tables it has. One that has fewer was damaged by somebody.
-    pub tables: usize,
-    /// [`Fault::partition`].
-    pub partition: Option<PartitionExtent>,
-}
-
-impl Meta {
-    /// [`Fault::is_share`].
-    pub fn is_share(&self) -> bool {
-        self.partition.is_some()
-    }
-
-    pub(crate) fn is_inbound_block(&self) -> bool {
-        is_inbound_block(self.kind, self.direction, self.proto)
-    }
-
-    /// Distinguishes a share from `dead-host --direction from`. Older releases ignore a suffix of `dead-host`.
-    fn kind_suffix(&self) -> String {
-        match self.partition {
-            Some(PartitionExtent::Local(shares)) => format!(":shares={shares}"),
-            Some(PartitionExtent::Hosts(shares)) => format!(":hosts={shares}"),
-            None if self.is_inbound_block() => ":plain".into(),
-            None | Some(PartitionExtent::Unknown) => String::new(),
-        }
-    }
-}
-
 /// `all`, `tcp`, `tcp:new`, ...
-fn protocol(proto: Proto, connections: Connections) -> String {
+pub(super) fn protocol(proto: Proto, connections: Connections) -> String {
     match connections {
         Connections::All => proto.name().to_owned(),
         connections => format!("{}:{}", proto.name(), connections.name()),
     }
 }
 
-/// The inverse of [`Meta::kind_suffix`], for the kind of an inbound block.
-fn parse_extent(kind: &str) -> Option<PartitionExtent> {
-    let count = |prefix: &str| kind.strip_prefix(prefix)?.parse().ok();
-    let local = count("dead-host:shares=").map(PartitionExtent::Local);
-    let hosts = count("dead-host:hosts=").map(PartitionExtent::Hosts);
-    (kind != "dead-host:plain").then(|| local.or(hosts).unwrap_or(PartitionExtent::Unknown))
-}
-
-fn is_inbound_block(kind: Kind, direction: Direction, proto: Proto) -> bool {
+pub(super) fn is_inbound_block(kind: Kind, direction: Direction, proto: Proto) -> bool {
     (kind, direction) == (Kind::DeadHost, Direction::From) && proto.is_every()
-}
-
-impl fmt::Display for Meta {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (direction, proto) = (self.direction.name(), protocol(self.proto, self.connections));
-        let Self { kind, digest, since, tables, .. } = self;
-        let suffix = self.kind_suffix();
-        write!(f, "{MARKER}{kind}{suffix} {direction} {proto} {digest:08x} since {since} of {tables}")?;
-        match self.lease {
-            Some(lease) => write!(f, " for {}ms", lease.as_millis()),
-            None => Ok(()),
-        }
-    }
-}
-
-impl FromStr for Meta {
-    type Err = ();
-
-    fn from_str(comment: &str) -> Result<Self, ()> {
-        let words: Vec<_> = comment.strip_prefix(MARKER).ok_or(())?.split(' ').collect();
-        let (&[kind, direction, proto, digest, "since", since, "of", tables], rest) =
-            words.split_first_chunk().ok_or(())?
-        else {
-            return Err(());
-        };
-        // Anybody may write such a comment, and what stands there is shown.
-        since.parse::<jiff::Timestamp>().map_err(drop)?;
-        let lease = match rest {
-            [] => None,
-            ["for", lease] => Some(lease.strip_suffix("ms").and_then(|ms| ms.parse().ok()).ok_or(())?),
-            _ => return Err(()),
-        };
-        let (proto, connections) = proto.split_once(':').unwrap_or((proto, "all"));
-        let meta = Self {
-            kind: kind.parse()?,
-            direction: Direction::from_name(direction).ok_or(())?,
-            proto: Proto::from_name(proto).ok_or(())?,
-            connections: Connections::from_name(connections).ok_or(())?,
-            since: since.into(),
-            lease: lease.map(Duration::from_millis),
-            digest: u32::from_str_radix(digest, 16).map_err(drop)?,
-            tables: tables.parse().map_err(drop)?,
-            partition: None,
-        };
-        Ok(Self { partition: parse_extent(kind).filter(|_| meta.is_inbound_block()), ..meta })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fault::{Code, OpenConnections};
-
-    fn kinds() -> Vec<Kind> {
-        let loss = |scope| Kind::Lossy(Loss { per_myriad: 1205, scope });
-        let mut kinds = vec![
-            Kind::DeadHost,
-            Kind::Hush,
-            Kind::HungProcess(None),
-            Kind::HungProcess(Some(u32::MAX)),
-            Kind::Rebooted,
-            loss(LossScope::Packet),
-            loss(LossScope::Connection { seed: u32::MAX }),
-        ];
-        kinds.extend([OpenConnections::Fin, OpenConnections::Reset].map(Kind::DeadProcess));
-        kinds.extend(Code::ALL.map(Kind::Unreachable));
-        kinds
-    }
-
-    #[test]
-    fn the_comment_of_a_table_says_what_the_fault_is_and_fits_into_nft_s_limit() {
-        for kind in kinds() {
-            let meta = Meta {
-                kind,
-                direction: Direction::From,
-                proto: Proto::Tcp,
-                connections: Connections::Open,
-                since: "2026-11-30T05:00:00.123456Z".into(),
-                lease: Some(Duration::from_secs(366 * 86_400)),
-                digest: u32::MAX,
-                tables: 4,
-                partition: None,
-            };
-            let comment = meta.to_string();
-            assert!(comment.len() < 127, "{comment} has {} bytes", comment.len());
-            assert_eq!(comment.parse(), Ok(meta), "{comment}");
-        }
-    }
-
-    #[test]
-    fn the_comment_distinguishes_a_share_from_a_plain_fault() {
-        for (suffix, expected) in [
-            ("", Some(PartitionExtent::Unknown)),
-            (":plain", None),
-            (":shares=10000", Some(PartitionExtent::Local(10_000))),
-            (":hosts=3", Some(PartitionExtent::Hosts(3))),
-        ] {
-            let rest = "from all ffffffff since 2026-11-30T05:00:00.123456789Z of 4 for 31622400000ms";
-            let comment = format!("playdead 1 dead-host{suffix} {rest}");
-            let meta: Meta = comment.parse().unwrap();
-            assert!(comment.len() < 127);
-            assert_eq!((meta.partition, meta.to_string()), (expected, comment));
-        }
-    }
-
-    #[test]
-    fn a_comment_of_somebody_else_is_not_taken_for_ours() {
-        for foreign in [
-            "",
-            "playdead",
-            "playdead 1 ",
-            "playdead 1 dead-host",
-            "playdead 1 dead-host both all 0 since x of 1",
-            "playdead 1 dead-host both all 0 since 2026-11-30T05:00:00Z\u{1b}[31m of 1",
-            "playdead 2 dead-host both all 0 since 2026-11-30T05:00:00Z of 1",
-            "playdead 1 lossy:99999999.00% both all 0 since 2026-11-30T05:00:00Z of 1",
-            "playdead 1 lossy:4294967295.99% both all 0 since 2026-11-30T05:00:00Z of 1",
-            "x",
-        ] {
-            assert!(foreign.parse::<Meta>().is_err(), "{foreign:?}");
-        }
-    }
 }

@@ -1,21 +1,23 @@
 //! What is active in a namespace, read from the kernel: there is no other record.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
-use anyhow::{Error, Result};
+use anyhow::{Context, Error, Result};
 use ipnet::IpNet;
+use jiff::Timestamp;
 use nix::time::{ClockId, clock_gettime};
 
 use super::counters::{BothHits, Hits};
 use super::facts;
+use super::tables::{outline, search};
 use super::target::{NetnsTarget, Selector};
 use crate::error::{Missing, all_of, is_of};
-use crate::fault::{Fault, Lifetime, Meta, Name, PartitionExtent, Target, in_place};
+use crate::fault::{Bounds, Fault, Field, Kind, Lifetime, Meta, Name, PartitionExtent, Target, in_place, marked_kind};
 use crate::linux::nft::Nft;
 use crate::nft::encode::{
-    ElementInfo, HEALING, TableInfo, family, parse_chain, parse_counter, parse_elements, parse_set, parse_table,
-    request_chains, request_counters, request_elements, request_sets, request_tables,
+    ElementInfo, HEALING, family, parse_chain, parse_counter, parse_elements, parse_set, request_chains,
+    request_counters, request_elements, request_sets,
 };
 use crate::nft::{COVERED_SET, Family, GATE_SET, READ_BACK, disjoint, read_back, uncovered};
 
@@ -23,7 +25,14 @@ use crate::nft::{COVERED_SET, Family, GATE_SET, READ_BACK, disjoint, read_back, 
 #[derive(Debug, Clone)]
 pub(crate) struct ActiveFault {
     pub(crate) name: Name,
-    pub(crate) meta: Meta,
+    /// The comment of its tables.
+    pub(crate) comment: String,
+    /// `None` if this release cannot parse the comment. Such a fault can still be listed and healed.
+    pub(crate) meta: Option<Meta>,
+    /// The version of playdead that injected it, if stored.
+    pub(crate) version: Option<String>,
+    /// A summary of its peers, if stored. It is known without reading them.
+    pub(super) bounds: Option<Bounds>,
     pub(crate) families: Vec<Family>,
     /// It is a node's share of a partition, and the moment of the partition has not come.
     pub(crate) is_shut: bool,
@@ -47,9 +56,53 @@ impl ActiveFault {
         BothHits { to: self.to, from: self.from }
     }
 
-    /// Whether its rules still apply.
+    pub(crate) fn kind(&self) -> Option<Kind> {
+        self.meta.as_ref().map(|meta| meta.kind)
+    }
+
+    /// The name of the kind, also for an unrecognized fault.
+    pub(crate) fn verb(&self) -> &str {
+        marked_kind(&self.comment).and_then(|kind| kind.split(':').next()).unwrap_or_default()
+    }
+
+    pub(crate) fn lease(&self) -> Option<Duration> {
+        self.meta.as_ref()?.lease
+    }
+
+    pub(crate) fn partition(&self) -> Option<PartitionExtent> {
+        self.meta.as_ref()?.partition
+    }
+
+    pub(crate) fn is_share(&self) -> bool {
+        self.partition().is_some()
+    }
+
+    /// When it was injected. This tells it from other faults that have had the same name.
+    pub(crate) fn since(&self) -> Option<&str> {
+        self.meta.as_ref().map(|meta| meta.since.as_str())
+    }
+
+    /// Whether this is the same injection as `fault`.
+    pub(crate) fn is(&self, fault: &Fault) -> bool {
+        self.name == fault.name && self.since() == Some(&fault.since)
+    }
+
+    /// False only if it certainly affects none of these peers.
+    pub(super) fn may_overlap(&self, peers: &[Target]) -> bool {
+        self.bounds.as_ref().is_none_or(|bounds| bounds.may_overlap(peers))
+    }
+
+    /// Fails if the fault is unrecognized.
+    pub(crate) fn require_meta(&self) -> Result<&Meta> {
+        self.meta.as_ref().with_context(|| {
+            let (other, own) = (self.version.as_deref().unwrap_or("of unknown version"), env!("CARGO_PKG_VERSION"));
+            format!("it was injected by playdead {other}, and playdead {own} can only list and heal it")
+        })
+    }
+
+    /// Whether its rules still apply. An unrecognized fault is assumed to be active.
     pub(crate) fn is_active(&self) -> bool {
-        self.with_rules > 0 && !self.is_shut && self.left.is_none_or(|left| !left.is_zero())
+        self.meta.is_none() || (self.with_rules > 0 && !self.is_shut && self.left.is_none_or(|left| !left.is_zero()))
     }
 
     /// Whether it had a lease that is over. One that flaps only seems to.
@@ -59,18 +112,19 @@ impl ActiveFault {
 
     /// Whether it separates processes that share their addresses.
     pub(crate) fn separates_processes(&self) -> bool {
-        self.meta.is_share() && self.meta.tables == 1 && self.peers.iter().all(|peer| peer.ports.is_some())
+        let has_one_table = self.meta.as_ref().is_some_and(|meta| meta.tables == 1);
+        self.is_share() && has_one_table && self.peers.iter().all(|peer| peer.ports.is_some())
     }
 
     /// What is amiss with it, if somebody has taken a part of it away.
     pub(crate) fn damage(&self) -> Option<String> {
+        let (left, all) = (self.families.len(), self.meta.as_ref()?.tables);
         if self.with_rules == 0 {
             return Some("rules were removed by another process".into());
         }
         if self.is_shut {
             return Some("not activated: injection is pending or was interrupted".into());
         }
-        let (left, all) = (self.families.len(), self.meta.tables);
         if left < all {
             let families: Vec<_> = self.families.iter().map(|family| family.name()).collect();
             return Some(format!("only {left} of {all} tables remain ({})", families.join(", ")));
@@ -78,80 +132,29 @@ impl ActiveFault {
         (self.with_rules < all).then(|| format!("only {} of {all} tables still have rules", self.with_rules))
     }
 
-    /// The fault that would write the same rules for what is left of its time.
-    pub(crate) fn fault(&self) -> Fault {
+    /// The fault that would write the same rules for what is left of its time. `None` if it is unrecognized.
+    pub(crate) fn fault(&self) -> Option<Fault> {
+        let meta = self.meta.as_ref()?;
         let lifetime = match (self.owner, self.left) {
             (Some(_), _) => Lifetime::Held,
             (None, Some(left)) => Lifetime::Lease(left),
             (None, None) => Lifetime::Open,
         };
-        Fault {
+        Some(Fault {
             name: self.name.clone(),
-            kind: self.meta.kind,
+            kind: meta.kind,
             peers: self.peers.clone(),
             connects_to: self.connects_to.clone(),
             with: self.with.clone(),
-            direction: self.meta.direction,
-            proto: self.meta.proto,
-            connections: self.meta.connections,
+            direction: meta.direction,
+            proto: meta.proto,
+            connections: meta.connections,
             lifetime,
-            since: self.meta.since.clone(),
+            since: meta.since.clone(),
             members: Vec::new(),
-            partition: self.meta.partition,
-        }
+            partition: meta.partition,
+        })
     }
-}
-
-/// The tables of a namespace at one moment, whoever made them.
-pub(crate) struct Tables(Vec<TableInfo>);
-
-impl Tables {
-    pub(crate) fn read(nft: &Nft) -> Result<Self> {
-        Ok(Self(nft.dump(&request_tables())?.iter().filter_map(|message| parse_table(message)).collect()))
-    }
-
-    /// Whether one has a name as ours have, but is somebody else's.
-    pub(crate) fn is_foreign(&self, name: &Name) -> bool {
-        self.0.iter().any(|table| table.name == name.table() && meta_of(table).is_none())
-    }
-
-    /// All faults, by name: only what their tables say, which is cheap.
-    pub(crate) fn outline(&self) -> Vec<ActiveFault> {
-        let mut faults: BTreeMap<Name, ActiveFault> = BTreeMap::new();
-        for table in &self.0 {
-            let (Some((name, meta)), Some(family)) = (meta_of(table), family(table.family)) else { continue };
-            let fault = faults.entry(name.clone()).or_insert_with(|| ActiveFault {
-                name,
-                meta,
-                families: Vec::new(),
-                is_shut: false,
-                with_rules: 0,
-                owner: table.owner,
-                peers: Vec::new(),
-                connects_to: Vec::new(),
-                with: Vec::new(),
-                to: Hits::default(),
-                from: Hits::default(),
-                left: None,
-                late: Vec::new(),
-            });
-            fault.families.push(family);
-            fault.with_rules += 1;
-        }
-        faults.into_values().collect()
-    }
-}
-
-fn meta_of(table: &TableInfo) -> Option<(Name, Meta)> {
-    let (name, mut meta) = (Name::of_table(&table.name)?, table.comment.as_ref()?.parse::<Meta>().ok()?);
-    // In tables of older releases, only the name distinguishes `dead-host --direction from` from a share.
-    meta.partition.take_if(|extent| *extent == PartitionExtent::Unknown && name.is_default_of(meta.kind));
-    Some((name, meta))
-}
-
-/// All faults of the namespace behind `nft`, by name: only what their tables say, which is cheap.
-pub(crate) fn outline(nft: &Nft) -> Result<Vec<ActiveFault>> {
-    Ok(Tables::read(nft)?.outline())
 }
 
 /// What a dry run asks the kernel by; `None` without privilege: what it can do is taken for granted then.
@@ -195,6 +198,8 @@ fn find_rules(nft: &Nft, faults: &mut [ActiveFault], known: &HashMap<String, usi
         }
         if chain.name == HEALING {
             healing.insert(*fault);
+        } else if chain.name == Field::Version.chain() {
+            faults[*fault].version = chain.comment;
         }
     }
     for (index, fault) in faults.iter_mut().enumerate() {
@@ -245,7 +250,7 @@ fn read_sets(nft: &Nft, fault: &mut ActiveFault, sets: &HashMap<String, Family>)
 }
 
 fn read_gate(nft: &Nft, fault: &mut ActiveFault) -> Result<()> {
-    if fault.meta.lease.is_none() && !fault.meta.is_inbound_block() {
+    if !fault.meta.as_ref().is_some_and(|meta| meta.lease.is_some() || meta.is_inbound_block()) {
         return Ok(());
     }
     let mut gate = Vec::new();
@@ -253,19 +258,20 @@ fn read_gate(nft: &Nft, fault: &mut ActiveFault) -> Result<()> {
         gate.extend(elements(nft, *family, &fault.name.table(), GATE_SET)?);
     }
     let left = gate.iter().filter_map(|element| element.expires_ms).max();
-    fault.left = fault.meta.lease.map(|_| Duration::from_millis(left.unwrap_or(0)));
-    fault.is_shut = fault.meta.lease.is_none() && gate.is_empty();
+    fault.left = fault.lease().map(|_| Duration::from_millis(left.unwrap_or(0)));
+    fault.is_shut = fault.lease().is_none() && gate.is_empty();
     Ok(())
 }
 
-/// Those whose lease is over. Their rules apply no more, but every packet still passes them.
-pub(crate) fn expired(nft: &Nft, faults: Vec<ActiveFault>) -> Result<Vec<ActiveFault>> {
-    let mut expired = Vec::new();
-    for mut fault in faults.into_iter().filter(|fault| fault.meta.lease.is_some() && fault.owner.is_none()) {
-        read_gate(nft, &mut fault)?;
-        expired.extend(fault.has_expired().then_some(fault));
-    }
-    Ok(expired)
+/// Finds expired faults, whose rules every packet still traverses. To save a request per fault, this skips faults whose
+/// original lease is still running, even if `renew` has shortened it.
+pub(crate) fn expired(nft: &Nft) -> Result<Vec<ActiveFault>> {
+    let now = Timestamp::now();
+    let is_due = |fault: &ActiveFault| fault.meta.as_ref().and_then(Meta::lease_end).is_some_and(|end| end <= now);
+    let mut faults = search(nft, |fault| fault.owner.is_none() && is_due(fault))?;
+    faults.iter_mut().try_for_each(|fault| read_gate(nft, fault))?;
+    faults.retain(ActiveFault::has_expired);
+    Ok(faults)
 }
 
 pub(super) fn elements(nft: &Nft, family: Family, table: &str, set: &str) -> Result<Vec<ElementInfo>> {
@@ -404,12 +410,13 @@ fn find_late(place: &NetnsTarget, nft: &Nft, faults: &mut [ActiveFault]) -> Resu
     if faults.is_empty() {
         return Ok(());
     }
-    let refuses = faults.iter().any(|fault| fault.meta.kind.refuses());
+    let refuses = faults.iter().filter_map(ActiveFault::kind).any(Kind::refuses);
     let present = facts::devices(&place.ns, Some(nft), refuses)?;
     for fault in faults.iter_mut().filter(|fault| fault.families.contains(&Family::Inet)) {
+        let Some(kind) = fault.kind() else { continue };
         let covered = elements(nft, Family::Inet, &fault.name.table(), COVERED_SET)?;
         let covered: Vec<_> = covered.into_iter().map(|element| element.key).collect();
-        fault.late = uncovered(fault.meta.kind, &present, &covered).into_iter().map(|late| late.name.clone()).collect();
+        fault.late = uncovered(kind, &present, &covered).into_iter().map(|late| late.name.clone()).collect();
     }
     Ok(())
 }

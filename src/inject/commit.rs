@@ -8,12 +8,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Error, Result};
 
-use super::active::{ActiveFault, read};
+use super::active::{ActiveFault, complete};
 use super::connections::Closed;
 use super::facts;
 use super::injected::{LocalFault, LocalPart, describe_rollback};
 use super::plan::{FaultPlan, FaultPlans};
 use super::preflight::Approved;
+use super::tables::outline;
 use super::transaction::{self, RACE_TIMEOUT, is_active, is_met, own, undo};
 use crate::error::is_of;
 use crate::fault::{Device, Kind, Name, NetnsFacts, in_place};
@@ -215,9 +216,8 @@ impl Committer<'_> {
     fn partitions_to_replace(&self) -> Result<BTreeSet<Name>> {
         let mut obsolete = self.replaced_remotely.clone();
         for (planned, nft) in self.planned.iter().filter(|_| self.replace && !self.is_single) {
-            let existing = read(nft)?.into_iter();
-            obsolete
-                .extend(existing.filter(|one| one.meta.is_share() && is_met(one, &planned.fault)).map(|one| one.name));
+            let shares = complete(nft, outline(nft)?.into_iter().filter(ActiveFault::is_share).collect())?;
+            obsolete.extend(shares.into_iter().filter(|one| is_met(one, &planned.fault)).map(|one| one.name));
         }
         Ok(obsolete)
     }

@@ -108,13 +108,18 @@ pub(crate) fn close(
     replaced: &[ActiveFault],
 ) -> Result<Closed> {
     let (ns, has_sockets) = (&place.ns, facts.has_sockets());
-    let hung = replaced.iter().any(|before| matches!(before.meta.kind, Kind::HungProcess(_)));
+    let hung = replaced.iter().any(|before| matches!(before.kind(), Some(Kind::HungProcess(_))));
     let mut closed = Closed::default();
     let told = match fault.kind {
         Kind::DeadProcess(OpenConnections::Fin) => None,
         Kind::DeadProcess(OpenConnections::Reset) => Some(How::Reset),
         Kind::Rebooted => Some(How::Forget),
-        Kind::DeadHost | Kind::Hush | Kind::HungProcess(_) | Kind::Unreachable(_) | Kind::Lossy(_) => {
+        Kind::DeadProcess(OpenConnections::Keep)
+        | Kind::DeadHost
+        | Kind::Hush
+        | Kind::HungProcess(_)
+        | Kind::Unreachable(_)
+        | Kind::Lossy(_) => {
             return Ok(closed);
         }
     };

@@ -3,7 +3,11 @@
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+use super::active::ActiveFault;
 use crate::fault::{Fault, Ports, Target};
+
+/// Stands for the properties of an unrecognized fault.
+const UNKNOWN: &str = "unknown";
 
 /// The fields that every document has of a fault.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -55,6 +59,24 @@ impl FaultDocument {
             connections: fault.connections.name().to_owned(),
             // To the second.
             since: fault.since.split_once('.').map_or(fault.since.clone(), |(second, _)| format!("{second}Z")),
+        }
+    }
+
+    pub(crate) fn of_active(place: &str, active: &ActiveFault) -> Self {
+        if let Some(fault) = active.fault() {
+            return Self::new(place, &fault);
+        }
+        Self {
+            place: place.to_owned(),
+            name: active.name.to_string(),
+            kind: active.verb().to_owned(),
+            detail: None,
+            peers: active.peers.iter().map(Peer::new).collect(),
+            with: active.with.clone(),
+            direction: UNKNOWN.into(),
+            proto: UNKNOWN.into(),
+            connections: UNKNOWN.into(),
+            since: UNKNOWN.into(),
         }
     }
 }

@@ -12,9 +12,10 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::active::{ActiveFault, Survey, Surveyed, complete, outline};
+use super::active::{ActiveFault, Survey, Surveyed, complete};
 use super::injected::overlap_note;
 use super::removal::{READING, Removed, Site, remove};
+use super::tables::outline;
 use super::target::{NetnsTarget, Selector};
 
 use crate::fault::{Name, Target, in_place, meet};
@@ -142,7 +143,7 @@ impl HealSelection {
 pub(crate) fn is_about(fault: &ActiveFault, text: &str, all: &[String]) -> bool {
     let is_among = |peer: &Target| all.iter().any(|text| peer_matches(peer, text));
     let covers_all_peers = || fault.peers.iter().filter(|peer| peer.is_named()).all(is_among);
-    fault.name.to_string() == text || (!fault.meta.is_share() && concerns(fault, text) && covers_all_peers())
+    fault.name.to_string() == text || (!fault.is_share() && concerns(fault, text) && covers_all_peers())
 }
 
 /// Whether `text` is the fault's name or one of its peers.

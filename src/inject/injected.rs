@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Error, Result, bail};
 use ipnet::IpNet;
 
-use super::active::{ActiveFault, Survey, complete, counted, outline};
+use super::active::{ActiveFault, Survey, complete, counted};
 use super::connections::{self, Closed};
 use super::counters::{BothHits, Packets};
 use super::partition::cgroup_of;
 use super::plan::FaultPlan;
 use super::removal::{Removed, Site, remove};
 use super::renew::renew;
+use super::tables::search;
 use super::target::NetnsTarget;
 use super::transaction::{is_met, own, undo};
 use crate::fault::{Fault, Name, Target, in_place, list_peers};
@@ -95,12 +96,12 @@ impl LocalFault {
         let mut sites = Vec::new();
         for LocalPart { plan, nft, .. } in self.active_parts() {
             // Another fault may have taken over the name.
-            let is_own = |found: &ActiveFault| found.name == plan.fault.name && found.meta.since == plan.fault.since;
+            let is_own = |found: &ActiveFault| found.is(&plan.fault);
             sites.push(Site { ns: &plan.place.ns, nft, is_meant: Box::new(is_own) });
         }
         let count = |(part, Removed { mut faults, failed }): (&LocalPart, Removed)| match failed {
             Some(error) => Err(error.context(in_place(&part.plan.place.label))),
-            None => Ok(faults.pop().map(|gone| gone.hits().packets() + part.closed.hits(gone.meta.kind))),
+            None => Ok(faults.pop().map(|gone| gone.hits().packets() + part.closed.hits(part.plan.fault.kind))),
         };
         self.active_parts().zip(remove(&sites)).map(count).collect()
     }
@@ -161,9 +162,8 @@ impl LocalPart {
         let fault = &self.plan.fault;
         // A timeout would leave the socket that owns the fault unusable.
         let nft = Nft::open_until(&self.plan.place.ns, Instant::now() + OVERLAP_TIMEOUT)?;
-        let mut others = outline(&nft)?;
-        others.retain(|other| other.name != fault.name);
-        let others = complete(&nft, others)?.into_iter().filter(|other| other.is_active() && is_met(other, fault));
+        let nearby = search(&nft, |other| other.name != fault.name && other.may_overlap(&fault.peers))?;
+        let others = complete(&nft, nearby)?.into_iter().filter(|other| other.is_active() && is_met(other, fault));
         Ok(others.map(|other| overlap_note(&other)).collect())
     }
 }
@@ -171,18 +171,15 @@ impl LocalPart {
 /// Warns that `other` affects the same peer.
 pub(crate) fn overlap_note(other: &ActiveFault) -> String {
     // The peers of a partition differ between namespaces.
-    let details = if other.meta.is_share() {
-        String::new()
-    } else {
-        format!(" ({} {})", other.meta.kind.verb(), list_peers(&other.peers))
-    };
+    let details =
+        if other.is_share() { String::new() } else { format!(" ({} {})", other.verb(), list_peers(&other.peers)) };
     format!("{}{details} is also active; the peer stays affected until both faults are healed", other.name)
 }
 
 /// Describes the side effects of replacing `old` by `new`, if there are any.
 fn replacement_note(old: &ActiveFault, new: &Fault) -> Option<String> {
     let name = &old.name;
-    if old.meta.is_share() {
+    if old.is_share() {
         return (!new.is_share()).then(|| {
             format!(
                 "partition {name} was replaced only in the targeted namespaces; run `playdead heal {name}` to \
@@ -194,7 +191,7 @@ fn replacement_note(old: &ActiveFault, new: &Fault) -> Option<String> {
         return None;
     }
     let ended = |peers: &[Target], scope: &str| {
-        format!("replaced {name}: {} {} is no longer active{scope}", old.meta.kind.verb(), list_peers(peers))
+        format!("replaced {name}: {} {} is no longer active{scope}", old.verb(), list_peers(peers))
     };
     // Replacing a dead host by a dead process on that host is intended.
     let is_covered = |peer: &Target| {

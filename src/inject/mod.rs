@@ -20,6 +20,7 @@ mod renew;
 mod request;
 mod resume;
 mod sockets;
+mod tables;
 mod target;
 mod transaction;
 

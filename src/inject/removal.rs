@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result};
 
-use super::active::{ActiveFault, counted, expired, outline};
+use super::active::{ActiveFault, counted, expired};
 use super::resume::send_answers;
+use super::tables::outline;
 use super::transaction::RACE_TIMEOUT;
 use crate::linux::netns::NetNs;
 use crate::linux::nft::{Nft, Unanswered, is_race};
@@ -127,7 +128,7 @@ pub(crate) fn sweep(nft: &Nft) -> Result<()> {
     let mut batch = Builder::new(0);
     // One may be made anew by the same name meanwhile.
     batch.only_in(nft.generation()?);
-    let expired = expired(nft, outline(nft)?)?;
+    let expired = expired(nft)?;
     if expired.is_empty() {
         return Ok(());
     }

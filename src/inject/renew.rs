@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-use super::active::{ActiveFault, Surveyed, faults_of, outline};
+use super::active::{ActiveFault, Surveyed, faults_of};
 use super::removal::sweep;
+use super::tables::outline;
 use crate::error::Usage;
 use crate::fault::{Lifetime, Name, in_place};
 use crate::linux::nft::is_race;
@@ -16,8 +17,11 @@ use crate::nft::renewed;
 pub(crate) fn renew(found: &[Surveyed], name: &Name, lease: Duration) -> Result<Vec<String>> {
     Lifetime::Lease(lease).check().map_err(Usage)?;
     let selected = || faults_of(found).filter(|(_, fault)| fault.name == *name);
+    for (surveyed, fault) in selected() {
+        fault.require_meta().with_context(|| format!("cannot renew {name} {}", in_place(&surveyed.place.label)))?;
+    }
     // A flapping fault also uses a lease, but its holder manages that lease.
-    let is_renewable = |fault: &ActiveFault| fault.meta.lease.is_some() && fault.owner.is_none();
+    let is_renewable = |fault: &ActiveFault| fault.lease().is_some() && fault.owner.is_none();
     if let Some((surveyed, fault)) = selected().find(|(_, fault)| !is_renewable(fault)) {
         let until = if fault.owner.is_some() { "until the process holding it exits" } else { "until it is healed" };
         bail!("{name} {} has no lease to extend; it lasts {until}", in_place(&surveyed.place.label));

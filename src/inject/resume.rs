@@ -17,7 +17,7 @@ use crate::nft::SAID;
 
 /// Has the answers of these faults' processes sent again. Their rules let everything pass by now, and are still there.
 pub(super) fn send_answers(ns: &NetNs, nft: &Nft, faults: &[ActiveFault]) -> Result<()> {
-    let hung = faults.iter().filter(|fault| matches!(fault.meta.kind, Kind::HungProcess(_)));
+    let hung = faults.iter().filter(|fault| matches!(fault.kind(), Some(Kind::HungProcess(_))));
     let maps = hung.flat_map(|fault| fault.families.iter().map(move |family| (*family, fault.name.table())));
     let entries =
         maps.flat_map(|(family, table)| SAID.into_iter().flat_map(move |map| elements(nft, family, &table, map)));

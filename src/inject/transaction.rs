@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use ipnet::IpNet;
 
-use super::active::{ActiveFault, Tables, complete, expired};
+use super::active::{ActiveFault, complete, expired};
 use super::facts;
 use super::plan::FaultPlan;
+use super::tables::Tables;
 use crate::fault::{Fault, Lifetime, Name, in_place, meet};
 use crate::linux::nft::{Nft, is_race};
 use crate::linux::process::table_owner;
@@ -31,7 +32,7 @@ pub(crate) fn make(
     let fault = &plan.fault;
     let mut batch = Builder::new(plan.facts.loopback);
     let generation = nft.generation()?;
-    let tables = Tables::read(nft)?;
+    let tables = if replace { Tables::read(nft)? } else { Tables::named(nft, &fault.name)? };
     if tables.is_foreign(&fault.name) {
         let table = fault.name.table();
         bail!(
@@ -39,15 +40,16 @@ pub(crate) fn make(
             in_place(&plan.place.label)
         );
     }
-    let (existing, others) = tables.outline().into_iter().partition(|other| replace || other.name == fault.name);
-    let must_replace =
-        |other: &ActiveFault| is_met(other, fault) || (obsolete.contains(&other.name) && other.meta.is_share());
-    let (existing, disjoint): (Vec<_>, Vec<_>) = complete(nft, existing)?.into_iter().partition(must_replace);
+    let is_obsolete = |other: &ActiveFault| obsolete.contains(&other.name) && other.is_share();
+    let mut existing = tables.outline();
+    existing.retain(|other| other.name == fault.name || is_obsolete(other) || other.may_overlap(&fault.peers));
+    let mut existing = complete(nft, existing)?;
+    existing.retain(|other| is_met(other, fault) || is_obsolete(other));
     for other in &existing {
         check_replaceable(plan, nft, other, replace)?;
     }
-    let mut expired = expired(nft, others)?;
-    expired.extend(disjoint.into_iter().filter(ActiveFault::has_expired));
+    let mut expired = expired(nft)?;
+    expired.retain(|other| existing.iter().all(|replaced| replaced.name != other.name));
     if replace || !existing.is_empty() || !expired.is_empty() {
         // Since the ruleset was read, a fault may have been added, replaced or renewed.
         batch.only_in(generation);
@@ -62,8 +64,8 @@ pub(crate) fn make(
 pub(crate) fn is_met(other: &ActiveFault, fault: &Fault) -> bool {
     let disjoint = |one: &IpNet| fault.with.iter().all(|with| !with.contains(one) && !one.contains(with));
     let endpoints_overlap = other.with.is_empty() || fault.with.is_empty() || !other.with.iter().all(disjoint);
-    other.name == fault.name
-        || (other.meta.proto.meets(fault.proto) && endpoints_overlap && meet(&other.peers, &fault.peers))
+    let protocols_overlap = other.meta.as_ref().is_none_or(|meta| meta.proto.meets(fault.proto));
+    other.name == fault.name || (protocols_overlap && endpoints_overlap && meet(&other.peers, &fault.peers))
 }
 
 /// Injecting an identical fault again restarts it. The type of lifetime must match, so that a temporary request cannot
@@ -77,13 +79,15 @@ fn check_replaceable(plan: &FaultPlan, nft: &Nft, other: &ActiveFault, replace: 
             table_owner(&plan.place.ns, portid)?.map_or("another process".into(), |pid| format!("process {pid}"));
         bail!("{name} {place} is held by {holder}; run `playdead heal {name}` first");
     }
+    // A rollback could not restore an unrecognized fault.
+    let meta = other.require_meta().with_context(|| format!("cannot replace {name} {place}"))?;
     if replace || !other.is_active() {
         return Ok(());
     }
-    if other.meta.digest != plan.fault.digest() {
+    if meta.digest != plan.fault.digest() {
         bail!("a different fault named {name} is active {place}; heal it, or use --replace or another --name");
     }
-    let ends = match (other.meta.lease, plan.fault.lifetime) {
+    let ends = match (meta.lease, plan.fault.lifetime) {
         (Some(_), Lifetime::Lease(_)) | (None, Lifetime::Open) => return Ok(()),
         // The owner check above has established that this socket holds the fault.
         (None, Lifetime::Held) if other.owner.is_some() => return Ok(()),
@@ -95,8 +99,7 @@ fn check_replaceable(plan: &FaultPlan, nft: &Nft, other: &ActiveFault, replace: 
 
 /// Finds the fault that this plan committed. Returns `None` if it was removed, or replaced by one of the same name.
 pub(crate) fn own(plan: &FaultPlan, nft: &Nft) -> Result<Option<ActiveFault>> {
-    let is_own = |existing: &ActiveFault| existing.name == plan.fault.name && existing.meta.since == plan.fault.since;
-    Ok(Tables::read(nft)?.outline().into_iter().find(is_own))
+    Ok(Tables::read(nft)?.outline().into_iter().find(|existing| existing.is(&plan.fault)))
 }
 
 /// Whether the plan's fault is active. Used when the kernel's reply to the commit was lost.
@@ -113,7 +116,7 @@ pub(crate) fn undo(plan: &FaultPlan, nft: &Nft, replaced: &[ActiveFault]) -> Res
         let Some(existing) = own(plan, nft)? else { return Ok(()) };
         existing.families.iter().for_each(|family| batch.delete_table(*family, &existing.name.table()));
         let before = replaced.iter().filter(|before| before.is_active());
-        for before in before.map(ActiveFault::fault) {
+        for before in before.filter_map(ActiveFault::fault) {
             batch.add(&compile(&before, &facts::of_fault(&plan.place.ns, &before, &plan.facts)?));
         }
         match nft.commit(&batch.finalize()) {

@@ -91,8 +91,7 @@ impl Kind {
     }
 }
 
-/// The name of a device. nft has no way to write a quotation mark or the end of a line inside of a string: a device that
-/// is called so must not become a rule of somebody's making, and this name is none that nft finds.
+/// Quotes a device name or comment. nft has no escapes, so characters that could end the string are replaced.
 pub(super) fn quoted(name: &str) -> String {
     let shown = |c: char| if c == '"' || c == '\\' || c.is_control() { '\u{fffd}' } else { c };
     format!("\"{}\"", name.chars().map(shown).collect::<String>())

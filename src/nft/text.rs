@@ -53,6 +53,9 @@ impl Display for Table {
         }
         self.sets.iter().try_for_each(|set| set.fmt(f))?;
         self.chains.iter().try_for_each(|chain| chain.fmt(f))?;
+        for (field, value) in &self.fields {
+            writeln!(f, "\tchain {} {{\n\t\tcomment \"{value}\"\n\t}}", field.chain())?;
+        }
         writeln!(f, "}}")
     }
 }
@@ -93,7 +96,7 @@ impl Display for Element {
             write!(f, " timeout {}", Time(timeout))?;
         }
         if let Some(comment) = &self.comment {
-            write!(f, " comment \"{comment}\"")?;
+            write!(f, " comment {}", quoted(comment))?;
         }
         Ok(())
     }

@@ -26,6 +26,8 @@ fn trial(family: Family, hook: Hook, rule: Vec<Stmt>) -> Ruleset {
         family,
         name: "playdead:trial".into(),
         comment: String::new(),
+        fields: Vec::new(),
+        hint: None,
         owner: false,
         counters: Vec::new(),
         sets: Vec::new(),

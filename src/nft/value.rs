@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::key::{Key, Kind};
-use crate::fault::ControlGroup;
+use crate::fault::{ControlGroup, Field};
 
 /// The set without whose elements nothing of a fault applies: a lease that has run out, an edge of a flap, a partition whose
 /// moment has not come.
@@ -51,6 +51,11 @@ pub struct Table {
     pub name: String,
     /// What `status` needs to know and the rules do not say (at most 126 bytes).
     pub comment: String,
+    /// Metadata beyond the comment.
+    pub fields: Vec<(Field, String)>,
+    /// Up to 120 bytes that a listing of the tables returns with the comment. nft has no syntax for them, so they may only
+    /// speed up readers.
+    pub hint: Option<String>,
     /// The kernel deletes it with the socket that made it (Linux 5.12).
     pub owner: bool,
     pub counters: Vec<&'static str>,

@@ -38,10 +38,10 @@ pub(super) fn missing_local_shares<'a>(
     surveyed: &[Surveyed],
     whole_host: impl FnOnce() -> Option<&'a [Surveyed]>,
 ) -> Option<String> {
-    let Some(PartitionExtent::Local(expected)) = fault.meta.partition else { return None };
+    let Some(PartitionExtent::Local(expected)) = fault.partition() else { return None };
     let namespaces = |surveyed: &[Surveyed]| -> HashSet<_> {
         let shares =
-            faults_of(surveyed).filter(|(_, other)| other.name == fault.name && other.meta.since == fault.meta.since);
+            faults_of(surveyed).filter(|(_, other)| other.name == fault.name && other.since() == fault.since());
         shares.filter_map(|(namespace, _)| namespace.place.ns.id().ok()).collect()
     };
     let mut found = namespaces(surveyed);

@@ -22,6 +22,10 @@ pub(crate) struct FaultStatus {
     pub(crate) active: bool,
     pub(crate) damage: Option<String>,
     pub(crate) stale: Option<String>,
+    /// The table comment, if this release cannot parse it.
+    pub(crate) unrecognized: Option<String>,
+    /// The version of playdead that injected the fault.
+    pub(crate) version: Option<String>,
     pub(crate) partition: Option<PartitionExtent>,
     pub(crate) late_devices: Vec<String>,
     pub(crate) lease_ms: Option<u64>,
@@ -35,13 +39,15 @@ impl FaultStatus {
     pub(super) fn new(place: &str, fault: &ActiveFault) -> Self {
         let ms = |duration: Duration| u64::try_from(duration.as_millis()).ok();
         Self {
-            fault: FaultDocument::new(place, &fault.fault()),
+            fault: FaultDocument::of_active(place, fault),
             active: fault.is_active(),
             damage: fault.damage(),
             stale: None,
-            partition: fault.meta.partition,
+            unrecognized: fault.meta.is_none().then(|| fault.comment.clone()),
+            version: fault.version.clone(),
+            partition: fault.partition(),
             late_devices: fault.late.clone(),
-            lease_ms: fault.meta.lease.and_then(ms),
+            lease_ms: fault.lease().and_then(ms),
             left_ms: fault.left.and_then(ms),
             held: fault.owner.is_some(),
             holder_pid: None,

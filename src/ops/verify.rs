@@ -14,7 +14,7 @@ use crate::cluster::{Cluster, Node, resolve_peer, suggest_nodes};
 use crate::error::Usage;
 use crate::fault::observation::Probe;
 use crate::fault::signature::Expect;
-use crate::fault::{Connections, Direction, Kind, PeerSpec, Proto, Target, in_place, is_single, named};
+use crate::fault::{Connections, Direction, Fault, Kind, PeerSpec, Proto, Target, in_place, is_single, named};
 use crate::inject::{
     ActiveFault, BothHits, NetnsTarget, Surveyed, faults_of, is_met, not_affected, overlap_note, read,
 };
@@ -165,6 +165,10 @@ fn verify_fault(
 ) -> Result<FaultVerdict> {
     let (looks, differs, not_judged, notes) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     let mut report = FaultVerdict { status: status.clone(), looks, hits_of_look: None, differs, not_judged, notes };
+    let Some(definition) = fault.fault() else {
+        report.not_judged.extend(fault.require_meta().err().map(|error| error.to_string()));
+        return Ok(report);
+    };
     report.differs.extend(fault.damage().or_else(|| status.stale.clone()));
     if !fault.is_active() {
         match fault.owner {
@@ -180,19 +184,18 @@ fn verify_fault(
         report.not_judged.push(reason.into());
         return Ok(report);
     }
-    let (expect, probes) = match expected(fault) {
+    let (expect, probes) = match expected(&definition) {
         Ok(expected) => expected,
         Err(reason) => {
             report.notes.push(reason.into());
             return Ok(report);
         }
     };
-    let overlaps =
-        |other: &&ActiveFault| other.name != fault.name && other.is_active() && is_met(other, &fault.fault());
+    let overlaps = |other: &&ActiveFault| other.name != fault.name && other.is_active() && is_met(other, &definition);
     report.notes.extend(surveyed.faults.iter().filter(overlaps).map(overlap_note));
-    if matches!(fault.meta.kind, Kind::DeadProcess(_) | Kind::HungProcess(_)) {
+    if matches!(definition.kind, Kind::DeadProcess(_) | Kind::HungProcess(_)) {
         let ns = &surveyed.place.ns;
-        report.notes.extend(not_affected(ns, &connections(ns)?, &fault.fault())?);
+        report.notes.extend(not_affected(ns, &connections(ns)?, &definition)?);
     }
     let probe_request = ProbeRequest { expect: Some(expect), only: probes, ..request.clone() };
     let targets = targets(surveyed, fault, &request.peers, &mut report)?;
@@ -205,16 +208,16 @@ fn verify_fault(
         }
     }
     if !report.looks.is_empty() {
-        count_hits(surveyed, fault, &mut report)?;
+        count_hits(surveyed, fault, definition.direction, &mut report)?;
     }
     Ok(report)
 }
 
 /// Returns the expected symptoms and the probes that test for them, or the reason why probing cannot verify the fault.
 /// Excludes probes that need a connection opened before the fault.
-fn expected(fault: &ActiveFault) -> Result<(Expect, Vec<Probe>), &'static str> {
-    let (kind, direction, proto) = (fault.meta.kind, fault.meta.direction, fault.meta.proto);
-    if fault.meta.connections == Connections::Open {
+fn expected(fault: &Fault) -> Result<(Expect, Vec<Probe>), &'static str> {
+    let (kind, direction, proto) = (fault.kind, fault.direction, fault.proto);
+    if fault.connections == Connections::Open {
         return Err("a probe cannot verify a fault on existing connections; check the packet counters");
     }
     let expect = match (kind, direction) {
@@ -335,7 +338,7 @@ fn verifiable_targets(
 
 /// Checks that the probes hit the fault's rules. If not, something else caused the symptoms. `rebooted` is exempt
 /// because it matches only connections opened before the fault.
-fn count_hits(surveyed: &Surveyed, fault: &ActiveFault, report: &mut FaultVerdict) -> Result<()> {
+fn count_hits(surveyed: &Surveyed, fault: &ActiveFault, direction: Direction, report: &mut FaultVerdict) -> Result<()> {
     let Some(after) = read(&surveyed.nft)?.into_iter().find(|after| after.name == fault.name) else {
         report.differs.push("the fault was healed during the probe".into());
         return Ok(());
@@ -345,7 +348,7 @@ fn count_hits(surveyed: &Surveyed, fault: &ActiveFault, report: &mut FaultVerdic
     }
     let (to, from) = (after.to.since(fault.to), after.from.since(fault.from));
     if to.packets + from.packets == 0 {
-        match fault.meta.direction {
+        match direction {
             Direction::From => report.not_judged.push(NO_INBOUND_PACKET.into()),
             _ => report.differs.push("no probe packet matched the fault's rules".into()),
         }

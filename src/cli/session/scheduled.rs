@@ -9,7 +9,7 @@ use super::channel::Channel;
 use super::operations::Faults;
 use crate::cluster::protocol::{Committed, Hello, PROTOCOL, Part, PrepareReply, Request, nanos};
 use crate::error::{Missing, is_of};
-use crate::inject::{self, NetnsTarget};
+use crate::inject::{self, ActiveFault, NetnsTarget};
 use crate::linux::netns::NetNs;
 use crate::linux::nft::Nft;
 use crate::linux::timer::{self, Timer};
@@ -24,7 +24,7 @@ pub(super) fn hello(ns: &NetNs) -> Result<Hello> {
         if is_of::<Missing>(&error) { Missing(text.into()).into() } else { error }
     };
     let faults = Nft::open(ns).and_then(|nft| inject::read(&nft)).map_err(explain)?;
-    let shares = faults.into_iter().filter(|fault| fault.meta.is_share());
+    let shares = faults.into_iter().filter(ActiveFault::is_share);
     let facts = inject::node_facts("", ns)?;
     Ok(Hello {
         protocol: PROTOCOL,

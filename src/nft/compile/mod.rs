@@ -31,7 +31,10 @@ pub use tcp_seq::SAID;
 use super::key::{Base, Ip, Key, Kind};
 use super::sets;
 use super::value::{Chain, Family, Hook, Order, Per, Rate, Rule, Ruleset, Set, Span, Stmt, Table, Update, Verdict};
-use crate::fault::{BridgeReject, Connections, Device, Fault, Kind as Failure, Lifetime, LossScope, NetnsFacts, Proto};
+use crate::fault::{
+    Bounds, BridgeReject, Connections, Device, Fault, Field, Kind as Failure, Lifetime, LossScope, Meta, NetnsFacts,
+    OpenConnections, Proto,
+};
 
 /// The mark of the segments that playdead sends in the name of a dead process ("play").
 pub const FORGED_MARK: u32 = 0x706c_6179;
@@ -89,9 +92,13 @@ pub fn compile(fault: &Fault, facts: &NetnsFacts) -> Ruleset {
     } else {
         compiler.between_processes().into_iter().collect()
     };
-    let comment = fault.meta(tables.len()).to_string();
+    let comment = Meta::new(fault, tables.len()).to_string();
     for table in &mut tables {
         table.comment.clone_from(&comment);
+    }
+    if let Some(table) = tables.iter_mut().find(|table| table.family == Family::Inet) {
+        table.fields = vec![(Field::Version, env!("CARGO_PKG_VERSION").into())];
+        table.hint = Some(Bounds::of(&fault.peers).to_string());
     }
     Ruleset { tables }
 }
@@ -164,6 +171,8 @@ impl Compiler<'_> {
             name: self.fault.name.table(),
             // Until it is known how many tables there are.
             comment: String::new(),
+            fields: Vec::new(),
+            hint: None,
             owner: self.fault.lifetime == Lifetime::Held,
             counters: if counts(&chains) { vec![TO, FROM] } else { Vec::new() },
             sets,
@@ -273,7 +282,8 @@ impl Compiler<'_> {
 
     /// Whether it ends the connections that are open when it begins.
     fn ends_open(&self) -> bool {
-        matches!(self.fault.kind, Failure::DeadProcess(_)) && self.fault.connections != Connections::New
+        matches!(self.fault.kind, Failure::DeadProcess(OpenConnections::Fin | OpenConnections::Reset))
+            && self.fault.connections != Connections::New
     }
 
     /// Whether segments are sent in the names of the peers and their clients, to end connections.

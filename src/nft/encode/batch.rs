@@ -8,7 +8,7 @@ use nftnl::nftnl_sys as sys;
 use super::lower::lower;
 use super::object::{self, Message, Object};
 use super::parse::OBJECT_COUNTER;
-use super::sets::{add_element, comment, elements_object, set_object};
+use super::sets::{add_element, comment, elements_object, set_object, table_userdata};
 use crate::nft::{Chain, Family, GATE_SET, Hook, Rule, Ruleset, Set, Stmt, Table, Verdict};
 
 /// Elements in one message: with keys of 24 bytes, ranges and comments they stay well below 64 KiB.
@@ -107,7 +107,7 @@ impl Builder {
         let object = object::Table::new()
             .str(sys::NFTNL_TABLE_NAME, name)
             .u32(sys::NFTNL_TABLE_FLAGS, if table.owner { OWNER } else { 0 })
-            .data(sys::NFTNL_TABLE_USERDATA, &comment(&table.comment));
+            .data(sys::NFTNL_TABLE_USERDATA, &table_userdata(table));
         self.push(format!("table {place}"), family, libc::NFT_MSG_NEWTABLE, NLM_F_CREATE | NLM_F_EXCL, &object);
         for counter in &table.counters {
             let object = object::Counter::new()
@@ -130,6 +130,19 @@ impl Builder {
             let hook = chain.hook.as_ref().map(|hook| format!(" {{ {hook} }}")).unwrap_or_default();
             let meaning = format!("chain {place} {}{hook}", chain.name);
             self.push(meaning, family, libc::NFT_MSG_NEWCHAIN, NLM_F_CREATE, &chain_object(table, chain));
+        }
+        for (field, value) in &table.fields {
+            let object = object::Chain::new()
+                .str(sys::NFTNL_CHAIN_TABLE, name)
+                .str(sys::NFTNL_CHAIN_NAME, field.chain())
+                .data(sys::NFTNL_CHAIN_USERDATA, &comment(value));
+            self.push(
+                format!("chain {place} {}", field.chain()),
+                family,
+                libc::NFT_MSG_NEWCHAIN,
+                NLM_F_CREATE,
+                &object,
+            );
         }
         for (chain, rule) in table.chains.iter().flat_map(|chain| chain.rules.iter().map(move |rule| (chain, rule))) {
             let object = lower(rule, family, self.lo);

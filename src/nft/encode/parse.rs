@@ -2,9 +2,11 @@
 
 use std::ffi::c_int;
 
+use nftnl::nftnl_sys as sys;
+
 use super::netlink::{self, HEADER, u32_at};
 use super::object::{self, Object};
-use super::sets::elements_object;
+use super::sets::{COMMENT, HINT, elements_object};
 use crate::nft::Family;
 
 /// `NFT_OBJECT_COUNTER`.
@@ -13,6 +15,16 @@ pub(super) const OBJECT_COUNTER: c_int = 1;
 /// A request for all tables of the namespace.
 pub fn request_tables() -> Vec<u8> {
     object::request(libc::NFT_MSG_GETTABLE, libc::NLM_F_DUMP)
+}
+
+/// A request for the tables of one family.
+pub fn request_tables_in(family: Family) -> Vec<u8> {
+    object::Table::new().message(libc::NFT_MSG_GETTABLE, family, libc::NLM_F_DUMP, 1)
+}
+
+/// A request for one table.
+pub fn request_table(family: Family, name: &str) -> Vec<u8> {
+    object::Table::new().str(sys::NFTNL_TABLE_NAME, name).message(libc::NFT_MSG_GETTABLE, family, libc::NLM_F_ACK, 1)
 }
 
 /// A request for all chains of the namespace.
@@ -71,6 +83,8 @@ pub struct TableInfo {
     pub family: u8,
     pub name: String,
     pub comment: Option<String>,
+    /// See [`Table::hint`](crate::nft::Table::hint).
+    pub hint: Option<String>,
     /// The netlink port of the socket that owns it.
     pub owner: Option<u32>,
 }
@@ -121,6 +135,7 @@ pub struct ChainInfo {
     pub uses: u32,
     /// Where it is hooked, if it is.
     pub hook: Option<HookInfo>,
+    pub comment: Option<String>,
 }
 
 /// The hook of a base chain.
@@ -151,7 +166,9 @@ pub fn parse_generation(message: &[u8]) -> Option<u32> {
 /// The table in a `NFT_MSG_NEWTABLE` message.
 pub fn parse_table(message: &[u8]) -> Option<TableInfo> {
     let (family, table) = object(message)?;
-    Some(TableInfo { family, name: table.text(1)?, comment: table.get(6).and_then(comment), owner: table.u32(7) })
+    let userdata = table.get(6).unwrap_or_default();
+    let (comment, hint) = (comment(userdata), text_of(userdata, HINT));
+    Some(TableInfo { family, name: table.text(1)?, comment, hint, owner: table.u32(7) })
 }
 
 /// The counter in a `NFT_MSG_NEWOBJ` message; other objects are none.
@@ -180,7 +197,8 @@ pub fn parse_chain(message: &[u8]) -> Option<ChainInfo> {
         number,
         priority: hook.u32(2).unwrap_or(0).cast_signed(),
     });
-    Some(ChainInfo { family, table: chain.text(1)?, name: chain.text(3)?, uses: chain.u32(6)?, hook })
+    let comment = chain.get(12).and_then(comment);
+    Some(ChainInfo { family, table: chain.text(1)?, name: chain.text(3)?, uses: chain.u32(6)?, hook, comment })
 }
 
 /// The flowtable in a `NFT_MSG_NEWFLOWTABLE` message.
@@ -261,11 +279,20 @@ fn string(bytes: &[u8]) -> String {
     String::from_utf8_lossy(text).into_owned()
 }
 
-/// The comment in a table's or an element's user data: type 0, its length, and a C string.
 fn comment(userdata: &[u8]) -> Option<String> {
-    let (&[0, len], rest) = userdata.split_first_chunk::<2>()? else { return None };
-    let text = rest.get(..usize::from(len))?.strip_suffix(&[0])?;
-    String::from_utf8(text.to_vec()).ok()
+    text_of(userdata, COMMENT)
+}
+
+/// Finds a C string in user data, which is a sequence of entries with a type byte, a length byte and a value.
+fn text_of(mut userdata: &[u8], wanted: u8) -> Option<String> {
+    loop {
+        let (&[kind, len], rest) = userdata.split_first_chunk::<2>()?;
+        let (value, rest) = rest.split_at_checked(len.into())?;
+        if kind == wanted {
+            return String::from_utf8(value.strip_suffix(&[0])?.to_vec()).ok();
+        }
+        userdata = rest;
+    }
 }
 
 #[cfg(test)]

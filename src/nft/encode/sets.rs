@@ -5,17 +5,27 @@ use std::time::Duration;
 use nftnl::nftnl_sys as sys;
 
 use super::object::{self, Object};
-use crate::nft::{Element, Key, Set, Span};
+use crate::nft::{Element, Key, Set, Span, Table};
 
 /// `NFT_SET_CONCAT`, which the libc crate lacks.
 const SET_CONCAT: i32 = 0x80;
+
+/// Types of entries in user data. nft defines only the first few, and skips the others.
+pub(super) const COMMENT: u8 = 0;
+pub(super) const HINT: u8 = 0x70;
 
 /// User data that `nft list` prints as a comment, of which it takes no more than this.
 pub(super) fn comment(text: &str) -> Vec<u8> {
     let mut text = text.as_bytes().to_vec();
     text.truncate(126);
     text.push(0);
-    tlv(0, &text)
+    tlv(COMMENT, &text)
+}
+
+/// The user data of a table. The comment must come first, because earlier releases read only the first entry.
+pub(super) fn table_userdata(table: &Table) -> Vec<u8> {
+    let hint = table.hint.iter().flat_map(|hint| tlv(HINT, &[hint.as_bytes(), &[0]].concat()));
+    comment(&table.comment).into_iter().chain(hint).collect()
 }
 
 /// A type-length-value triple of nft's user data.

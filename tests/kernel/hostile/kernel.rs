@@ -22,17 +22,23 @@ fn both(segment: &Segment, line: &str) -> [String; 2] {
 }
 
 #[test]
-fn a_comment_that_only_looks_like_ours_is_somebody_elses() {
+fn only_tables_with_the_marker_are_ours_and_their_comments_are_printed_plainly() {
     let segment = Segment::new();
+    for (name, comment) in [("playdead-e", "playdead"), ("playdead-f", "playdead is mine"), ("mine", "playdead 1 x")] {
+        segment.nft(At::Client, &format!("table inet {name} {{ comment \"{comment}\"; }}"));
+    }
+    let foreign = segment.listed(At::Client);
+    let [text, _] = both(&segment, "status");
+    assert!(text.contains("nothing is active"), "{text}");
+
     for (name, since) in [("a", ESCAPE), ("b", "x"), ("c", "2026-11-30T05:00:00Z\n"), ("d", OTHERS)] {
         let comment = format!("playdead 1 dead-host both all 00000000 since {since} of 1");
         segment.nft(At::Client, &format!("table inet playdead-{name} {{ comment \"{comment}\"; }}"));
     }
-    let before = segment.listed(At::Client);
     let [text, _] = both(&segment, "status");
-    assert!(text.contains("nothing is active"), "{text}");
+    assert_eq!(text.matches("UNRECOGNIZED").count(), 4, "{text}");
     segment.playdead(At::Client, "heal");
-    assert_eq!(segment.listed(At::Client), before);
+    assert_eq!(segment.listed(At::Client), foreign);
 }
 
 #[test]

@@ -1,0 +1,97 @@
+//! Finds faults by their tables alone, which is much cheaper than reading their sets and counters.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+
+use super::active::ActiveFault;
+use super::counters::Hits;
+use crate::fault::{Meta, Name, PartitionExtent, marked_kind};
+use crate::linux::nft::Nft;
+use crate::nft::Family;
+use crate::nft::encode::{TableInfo, family, parse_table, request_table, request_tables, request_tables_in};
+
+/// The tables of a namespace at one moment, whoever made them.
+pub(crate) struct Tables(Vec<TableInfo>);
+
+impl Tables {
+    pub(crate) fn read(nft: &Nft) -> Result<Self> {
+        Self::request(nft, [request_tables()])
+    }
+
+    /// Reads only the tables that a fault of this name would have.
+    pub(crate) fn named(nft: &Nft, name: &Name) -> Result<Self> {
+        Self::request(nft, Family::ALL.map(|family| request_table(family, &name.table())))
+    }
+
+    fn request(nft: &Nft, requests: impl IntoIterator<Item = Vec<u8>>) -> Result<Self> {
+        let mut tables = Vec::new();
+        for request in requests {
+            tables.extend(nft.dump(&request)?.iter().filter_map(|message| parse_table(message)));
+        }
+        Ok(Self(tables))
+    }
+
+    /// Whether one has a name as ours have, but is somebody else's.
+    pub(crate) fn is_foreign(&self, name: &Name) -> bool {
+        self.0.iter().any(|table| table.name == name.table() && marked(table).is_none())
+    }
+
+    /// All faults, by name: only what their tables say, which is cheap.
+    pub(crate) fn outline(&self) -> Vec<ActiveFault> {
+        let mut faults: BTreeMap<Name, ActiveFault> = BTreeMap::new();
+        for table in &self.0 {
+            let (Some((name, comment)), Some(family)) = (marked(table), family(table.family)) else { continue };
+            let fault = faults.entry(name).or_insert_with_key(|name| ActiveFault {
+                name: name.clone(),
+                comment: comment.to_owned(),
+                meta: parse_meta(name, comment),
+                version: None,
+                bounds: None,
+                families: Vec::new(),
+                is_shut: false,
+                with_rules: 0,
+                owner: table.owner,
+                peers: Vec::new(),
+                connects_to: Vec::new(),
+                with: Vec::new(),
+                to: Hits::default(),
+                from: Hits::default(),
+                left: None,
+                late: Vec::new(),
+            });
+            if let Some(hint) = &table.hint {
+                fault.bounds = hint.parse().ok();
+            }
+            fault.families.push(family);
+            fault.with_rules += 1;
+        }
+        faults.into_values().collect()
+    }
+}
+
+/// Returns the fault's name and the comment if the table belongs to playdead.
+fn marked(table: &TableInfo) -> Option<(Name, &str)> {
+    Name::of_table(&table.name).zip(table.comment.as_deref().filter(|comment| marked_kind(comment).is_some()))
+}
+
+fn parse_meta(name: &Name, comment: &str) -> Option<Meta> {
+    let mut meta: Meta = comment.parse().ok()?;
+    // In tables of older releases, only the name distinguishes `dead-host --direction from` from a share.
+    meta.partition.take_if(|extent| *extent == PartitionExtent::Unknown && name.is_default_of(meta.kind));
+    Some(meta)
+}
+
+/// All faults of the namespace behind `nft`, by name: only what their tables say, which is cheap.
+pub(crate) fn outline(nft: &Nft) -> Result<Vec<ActiveFault>> {
+    Ok(Tables::read(nft)?.outline())
+}
+
+/// Like a filtered [`outline`], but usually reads only one table per fault. It may therefore miss a fault whose `inet`
+/// table another program has deleted.
+pub(super) fn search(nft: &Nft, is_wanted: impl Fn(&ActiveFault) -> bool) -> Result<Vec<ActiveFault>> {
+    if !Tables::request(nft, [request_tables_in(Family::Inet)])?.outline().iter().any(&is_wanted) {
+        return Ok(Vec::new());
+    }
+    Ok(outline(nft)?.into_iter().filter(is_wanted).collect())
+}

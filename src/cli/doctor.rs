@@ -5,19 +5,22 @@ mod foreign;
 
 use std::process::ExitCode;
 
-use anyhow::Result;
-use serde::Serialize;
+use anyhow::{Context, Result};
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::selection::Selection;
 use super::{explain, out, table};
+use crate::cluster::protocol::Request;
+use crate::cluster::{LOGIN_TIMEOUT, Node, RemoteSession};
 use crate::fault::{Fault, Kind, Lifetime, NetnsFacts};
 use crate::inject::{NetnsTarget, is_closed, read_facts};
 use crate::linux::nft::{Nft, Refused};
 use crate::nft::compile;
 use crate::nft::encode::Builder;
+use crate::ops::Targets;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum State {
     Ok,
@@ -38,8 +41,8 @@ impl State {
 }
 
 /// One line of the answer.
-#[derive(Debug, Serialize)]
-struct Finding {
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Finding {
     place: String,
     what: String,
     state: State,
@@ -70,10 +73,13 @@ impl Finding {
 }
 
 pub(super) fn run(selection: &Selection, json: bool) -> Result<ExitCode> {
-    let mut findings = Vec::new();
-    for place in selection.targets()?.into_local("doctor")? {
-        findings.extend(look(&place)?.into_iter().map(|finding| Finding { place: place.label.clone(), ..finding }));
-    }
+    let per_target: Result<Vec<_>> = match selection.targets()? {
+        Targets::Local(targets) => targets.iter().map(examine).collect(),
+        Targets::Remote(nodes) => {
+            nodes.iter().map(|node| examine_remote(node).with_context(|| node.name.clone())).collect()
+        }
+    };
+    let findings: Vec<_> = per_target?.into_iter().flatten().collect();
     let usable = findings.iter().all(|finding| finding.state != State::Missing);
     if json {
         out::print_json(&json!({ "format": out::FORMAT, "usable": usable, "findings": findings }))?;
@@ -81,6 +87,19 @@ pub(super) fn run(selection: &Selection, json: bool) -> Result<ExitCode> {
         out::print(&text(&findings))?;
     }
     Ok(ExitCode::from(if usable { 0 } else { 4 }))
+}
+
+pub(super) fn examine(target: &NetnsTarget) -> Result<Vec<Finding>> {
+    Ok(labelled(look(target)?, &target.label))
+}
+
+/// Sends no `hello`, which fails on a host that lacks the privileges in question.
+fn examine_remote(node: &Node) -> Result<Vec<Finding>> {
+    Ok(labelled(RemoteSession::start(node)?.request(&Request::Doctor, LOGIN_TIMEOUT)?, &node.name))
+}
+
+fn labelled(findings: Vec<Finding>, place: &str) -> Vec<Finding> {
+    findings.into_iter().map(|finding| Finding { place: place.into(), ..finding }).collect()
 }
 
 fn look(place: &NetnsTarget) -> Result<Vec<Finding>> {

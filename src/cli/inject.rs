@@ -48,7 +48,8 @@ pub(super) fn fault(
 }
 
 pub(super) fn partition(selection: Selection, args: &PartitionArgs, json: bool) -> Result<ExitCode> {
-    let seed = args.commit.new_seed(args.is_random())?;
+    // A script may pass the same --seed whether it isolates a-follower, the leader or a named node.
+    let seed = args.commit.new_seed(args.is_random() || (args.isolate.is_some() && args.commit.seed.is_some()))?;
     let cluster = &selection.into_cluster(args.lab.as_deref())?;
     Invocation { cluster, args: &args.commit, seed, then: None, json }.run(Subject::Partition(args.request()))
 }

@@ -8,10 +8,12 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, Parser};
 
 use super::args::Cli;
-use super::out;
+use super::{legacy, out};
 
 pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
-    Cli::try_parse_from(move_subcommand_first(arguments.into_iter().collect()))
+    let mut arguments = move_subcommand_first(arguments.into_iter().collect());
+    legacy::rewrite_verify(&mut arguments);
+    Cli::try_parse_from(arguments)
 }
 
 /// Moves the subcommand ahead of any options that precede it, where clap would reject them. Also rewrites `flap KIND`
@@ -27,7 +29,8 @@ fn move_subcommand_first(mut args: Vec<OsString>) -> Vec<OsString> {
             }
             "flap" if args.get(command + 1).is_some_and(|next| next != "-h" && next != "--help") => {
                 args[command] = "--flap".into();
-                1
+                command = legacy::next_positional(&args, command + 1).unwrap_or(command + 1);
+                break;
             }
             _ => break,
         };

@@ -8,7 +8,7 @@ use std::process::{Command, ExitCode};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Error, Result, ensure};
 use indicatif::{ProgressBar, ProgressFinish};
 use serde_json::json;
 
@@ -17,15 +17,19 @@ use super::hold;
 use super::out::{self, FORMAT, Outcome};
 use super::selection::Selection;
 use crate::cluster::suggest_nodes;
-use crate::error::shell_code;
-use crate::fault::in_place;
+use crate::error::{all_of, shell_code};
+use crate::fault::{Name, in_place};
 use crate::inject::{NetnsTarget, Selector};
 use crate::lab;
-use crate::ops::{self, FaultVerdict, ProbeRequest, Scope, Targets, VerifyReport};
+use crate::ops::{self, FaultVerdict, ProbeRequest, Scope, StatusReport, Targets, VerifyReport};
 use crate::probe::{Ran, Report};
 
 pub(super) fn run(selection: &Selection, args: &ProbeArgs, json: bool) -> Result<ExitCode> {
-    let request = ProbeRequest { peers: selection.cluster.substitute_nodes(&args.peers, &[])?, ..args.request() };
+    let mut request = args.request();
+    request.peers = selection.cluster.substitute_nodes(&request.peers, &[])?;
+    if !args.peer.is_empty() && request.fault.is_empty() {
+        request.fault = all_faults(selection)?;
+    }
     let from = args.from.iter().map(|name| open_from(name)).collect::<Result<Vec<_>>>()?;
     if request.verifies_faults() {
         let scope = selection.scope(Scope::Everywhere)?;
@@ -48,6 +52,14 @@ pub(super) fn run(selection: &Selection, args: &ProbeArgs, json: bool) -> Result
     };
     let report = report.map_err(|error| suggest_nodes(error, selection.cluster.nodes()))?;
     render(&request, &report).print(json)
+}
+
+/// `--peer` must verify faults. Without their names, the request would only probe the peer.
+fn all_faults(selection: &Selection) -> Result<Vec<Name>> {
+    let StatusReport { faults, errors } = ops::status(&selection.cluster, selection.scope(Scope::Everywhere)?)?;
+    all_of(errors)?;
+    ensure!(!faults.is_empty(), "no active faults to verify; see `playdead status`");
+    faults.iter().map(|status| status.fault.name.parse().map_err(Error::msg)).collect()
 }
 
 /// `--from` takes the name or path of a namespace, or a lab node.

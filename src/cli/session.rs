@@ -16,9 +16,9 @@ use serde_json::{Map, Value, json};
 use self::channel::{Channel, invalid};
 use self::operations::Faults;
 use super::selection::Selection;
-use super::sudo;
-use crate::cluster::answer_query;
+use super::{doctor, sudo};
 use crate::cluster::protocol::{Request, nanos};
+use crate::cluster::{Capabilities, answer_query};
 use crate::error::{Missing, Usage, is_of, without_sudo_advice};
 use crate::inject::NetnsTarget;
 use crate::linux::timer;
@@ -81,7 +81,8 @@ impl Session {
                 let request = serde_json::from_value(request.into()).map_err(|error| invalid(&error))?;
                 json!(hold::hold(request, &mut self.channel)?)
             }
-            Request::HoldVersion => json!(env!("CARGO_PKG_VERSION")),
+            Request::Capabilities => json!(Capabilities::own()),
+            Request::Doctor => json!(doctor::examine(&target)?),
             Request::Hello { name } => {
                 self.home.label = name;
                 json!(scheduled::hello(&target.ns)?)

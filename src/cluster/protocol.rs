@@ -1,6 +1,7 @@
 //! The messages between a controlling playdead and a remote `playdead session`, one JSON line each.
 //!
-//! Older releases speak the same protocol number. They ignore unknown fields in these types, so a new field needs a default.
+//! Release cef9f62 requires this exact protocol number, so it never changes. That release ignores unknown fields in these
+//! types: a new field needs a default, and a `Capability` if ignoring it would change a result.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -33,8 +34,10 @@ pub(crate) enum Request {
     Health(HealthQuery),
     /// Holds a fault for an unprivileged playdead on the same host. The command line defines the fields.
     Hold {},
-    /// Returns the version of playdead. The fields of `Hold` may differ between versions.
-    HoldVersion,
+    /// Returns the host's version and its additions to the protocol. Release cef9f62 replies with a usage error.
+    Capabilities,
+    /// Returns the findings of `playdead doctor`.
+    Doctor,
     /// One of the other requests in docs/session.md.
     #[serde(other)]
     Public,

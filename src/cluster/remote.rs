@@ -10,9 +10,10 @@ use anyhow::{Context, Error, Result, anyhow, bail};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
+use super::capability::{self, Capabilities};
 use super::node::{Location, Node};
 use super::protocol::{Hello, PROTOCOL, Reply, Request};
-use crate::error::{Missing, last_line};
+use crate::error::{Missing, Usage, is_of, last_line};
 use crate::inject::Selector;
 use crate::linux::child::{kill_group, poll_until, spawn_for_life, wait};
 use crate::linux::privilege::in_own_session;
@@ -38,6 +39,8 @@ pub(crate) struct RemoteSession {
     /// The number of requests whose replies have not been read.
     unanswered: usize,
     stderr: Arc<Mutex<Vec<u8>>>,
+    /// Queried when a request first needs one.
+    capabilities: Option<Capabilities>,
 }
 
 impl RemoteSession {
@@ -52,20 +55,56 @@ impl RemoteSession {
         let (send, replies) = channel();
         start(move || read_replies(BufReader::new(stdout), &send))?;
         let stderr = collect(child.stderr.take().context("cannot open the session's stderr")?)?;
-        Ok(Self { node: node.clone(), stdin: child.stdin.take(), child, replies, unanswered: 0, stderr })
+        Ok(Self {
+            node: node.clone(),
+            stdin: child.stdin.take(),
+            child,
+            replies,
+            unanswered: 0,
+            stderr,
+            capabilities: None,
+        })
     }
 
-    /// Starts the session and checks its protocol version.
+    /// Starts a session for the requests in docs/session.md, which do not depend on the protocol number.
+    pub(crate) fn open_public(node: &Node, timeout: Duration) -> Result<Self> {
+        let mut session = Self::start(node)?;
+        session.call::<IgnoredAny>(&Request::Hello { name: node.name.clone() }, timeout)?;
+        Ok(session)
+    }
+
+    /// Starts the session and checks its protocol number.
     pub(crate) fn open(node: &Node, timeout: Duration) -> Result<(Self, Hello)> {
         let mut session = Self::start(node)?;
         let hello: Hello = session.call(&Request::Hello { name: node.name.clone() }, timeout)?;
         if hello.protocol != PROTOCOL {
             let (own, Hello { version, protocol, .. }) = (env!("CARGO_PKG_VERSION"), hello);
             bail!(Missing(format!(
-                "remote playdead {version} uses protocol {protocol}, expected {PROTOCOL}; install {own} on that host"
+                "remote playdead {version} uses protocol {protocol}, but playdead {own} uses protocol {PROTOCOL}; \
+                 install the same version on both hosts"
             )));
         }
         Ok((session, hello))
+    }
+
+    /// Like [`call`](Self::call), but fails first if the host lacks a capability that the request needs.
+    pub(crate) fn request<T: DeserializeOwned>(&mut self, request: &Request, timeout: Duration) -> Result<T> {
+        if let Some(capability) = capability::needed_for(request)
+            && !self.capabilities(timeout)?.has(capability)
+        {
+            let (feature, own) = (capability.feature(), env!("CARGO_PKG_VERSION"));
+            bail!(Missing(format!("remote playdead is too old for {feature}; install {own} or later on that host")));
+        }
+        self.call(request, timeout)
+    }
+
+    fn capabilities(&mut self, timeout: Duration) -> Result<&Capabilities> {
+        let capabilities = match self.capabilities.take().map_or_else(|| self.call(&Request::Capabilities, timeout), Ok)
+        {
+            Err(error) if is_of::<Usage>(&error) => Capabilities::default(),
+            reply => reply?,
+        };
+        Ok(self.capabilities.insert(capabilities))
     }
 
     pub(crate) fn call<T: DeserializeOwned>(&mut self, request: &impl Serialize, timeout: Duration) -> Result<T> {

@@ -253,7 +253,7 @@ impl Cluster {
             cache.idle_sessions.pop()
         };
         let mut session = idle.map_or_else(|| RemoteSession::start(node), Ok)?;
-        let reply = session.call(request, timeout);
+        let reply = session.request(request, timeout);
         self.cache(&node.name)?.idle_sessions.push(session);
         reply
     }

@@ -22,12 +22,18 @@ wait $child; code=$?
 kill $watch
 exit $code";
 
+const SSH_PREFIX: &str = "ssh -T -oBatchMode=yes -oRemoteCommand=none -oConnectTimeout=10 -oServerAliveInterval=5 \
+                          -oServerAliveCountMax=3";
+
 /// A command prefix that runs its remaining arguments on a remote node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Via {
     words: Vec<String>,
     /// The local working directory, against which relative paths in the prefix resolve.
     directory: PathBuf,
+    /// The `ssh-config` key, until [`Via::relative_to`] has added it to the words.
+    #[serde(skip)]
+    ssh_config: Option<PathBuf>,
 }
 
 impl Via {
@@ -40,11 +46,27 @@ impl Via {
         if words.first().is_none_or(String::is_empty) {
             return Err("via is empty; set it to a command, e.g. \"ssh HOST\"".into());
         }
-        Ok(Self { words, directory: PathBuf::from("/") })
+        Ok(Self { words, directory: PathBuf::from("/"), ssh_config: None })
+    }
+
+    /// Translates the `ssh` and `ssh-config` keys of release 08086de, with the options that it passed to ssh.
+    pub(super) fn ssh(destination: &str, ssh_config: Option<PathBuf>) -> Result<Self, String> {
+        let is_separator = |c: char| c.is_whitespace() || c.is_control();
+        if destination.is_empty() || destination.starts_with('-') || destination.contains(is_separator) {
+            return Err(format!("invalid ssh destination {destination:?}; use HOST or USER@HOST, or set via"));
+        }
+        let words = SSH_PREFIX.split(' ').chain([destination]).map(str::to_owned).collect();
+        Ok(Self { words, directory: PathBuf::from("/"), ssh_config })
     }
 
     pub(super) fn relative_to(&mut self, directory: &Path) {
         directory.clone_into(&mut self.directory);
+        if let Some(config) = self.ssh_config.take() {
+            // 08086de used the working directory, which a sudo user chooses. So a file beside the nodes file wins.
+            let beside = directory.join(&config);
+            let path = if beside.exists() { beside } else { std::path::absolute(config).unwrap_or(beside) };
+            self.words.splice(1..1, ["-F".into(), path.display().to_string()]);
+        }
     }
 
     /// Builds a remote command. It has no controlling terminal, because no user is there to answer a password prompt.

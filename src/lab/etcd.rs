@@ -123,11 +123,10 @@ fn environment() -> Vec<(String, String)> {
 /// # Errors
 /// When the command cannot be read or the process cannot be started. Whether etcd likes its flags shows later.
 pub(super) fn spawn(node: &Node) -> Result<Process> {
-    let file = node.directory().join("command");
-    let command = fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
+    let command = read_command(node)?;
     let mut words = command.lines().filter(|word| !word.is_empty());
     let log = File::options().append(true).create(true).open(node.log()).context("cannot open the etcd log")?;
-    let program = words.next().with_context(|| format!("{} is empty", file.display()))?;
+    let program = words.next().with_context(|| format!("{} is empty", node.directory().join("command").display()))?;
     let mut etcd = Command::new(program);
     etcd.args(words).env_clear().envs(environment());
     in_own_session(etcd.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log));
@@ -135,6 +134,16 @@ pub(super) fn spawn(node: &Node) -> Result<Process> {
     let child =
         ns.run_with_etc(|| etcd.spawn())?.with_context(|| format!("cannot start {program} on {}", node.name))?;
     Process::new(child.id(), &ns)
+}
+
+/// Reads the program and its flags, one per line. Release 08086de stored only `flags`, and ran the etcd on the `PATH`.
+fn read_command(node: &Node) -> Result<String> {
+    let read = |file: &Path| fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()));
+    let (command, flags) = (node.directory().join("command"), node.directory().join("flags"));
+    if !command.exists() && flags.exists() {
+        return Ok(format!("{}\n{}", find(None)?.display(), read(&flags)?));
+    }
+    read(&command)
 }
 
 /// The node's etcd process, if it runs or is stopped. A client's `etcd` in the same namespace is another one.

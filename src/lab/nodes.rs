@@ -9,7 +9,7 @@ use anyhow::{Result, anyhow, bail};
 use super::plan::{self, DEFAULT_NAME, Layout, MOST_MEMBERS, Role};
 use crate::linux::netns::{ETC, NetNs};
 
-/// Below it every lab has a directory, and in that every etcd node one: with `data`, `flags` and `log`.
+/// Below it every lab has a directory, and in that every etcd node one: with `data`, `command` and `log`.
 const FILES: &str = "/var/lib/playdead";
 
 /// A node of a lab that is there, or was half made.

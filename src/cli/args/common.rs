@@ -1,5 +1,6 @@
 //! Options that several subcommands share.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -60,6 +61,19 @@ impl PlaceArgs {
         selectors.extend(self.container.iter().cloned().map(Selector::Container));
         selectors.extend(self.pod.iter().cloned().map(Selector::Pod));
         selectors.into_iter().map(Place::Namespace).chain(self.node.iter().cloned().map(Place::Node)).collect()
+    }
+}
+
+/// Release 08086de accepted the target options with every subcommand, and ignored them where they did not apply.
+#[derive(Debug, Args)]
+pub(crate) struct IgnoredTargets {
+    #[arg(long = "netns", aliases = ["pid", "container", "node", "nodes"], global = true, hide = true)]
+    ignored_targets: Vec<OsString>,
+}
+
+impl IgnoredTargets {
+    pub(crate) fn are_given(&self) -> bool {
+        !self.ignored_targets.is_empty()
     }
 }
 

@@ -137,7 +137,7 @@ pub(crate) struct CommitArgs {
     /// Applies to --jitter, `lossy --per-connection`, `partition --split` and `partition --isolate a-follower`. By
     /// default, playdead picks a seed and prints it.
     #[arg(long, value_name = "N", overrides_with = "seed", help_heading = ADVANCED, hide_short_help = true)]
-    pub(crate) seed: Option<u32>,
+    pub(crate) seed: Option<u64>,
     /// The seed to use without `--seed`.
     #[arg(skip = fastrand::u32(..))]
     pub(crate) random_seed: u32,
@@ -177,13 +177,13 @@ impl CommitArgs {
     pub(crate) fn schedule(&self) -> Option<FlapSchedule> {
         let FlapArgs { up, down, cycles, jitter, .. } = self.flap;
         let (up, down) = up.zip(down)?;
-        let (jitter, seed) = (jitter.unwrap_or(0), self.seed().into());
+        let (jitter, seed) = (jitter.unwrap_or(0), self.seed());
         Some(FlapSchedule { up, down, jitter, seed, cycles, total: self.lease })
     }
 
     /// The seed for all random choices.
-    pub(crate) fn seed(&self) -> u32 {
-        self.seed.unwrap_or(self.random_seed)
+    pub(crate) fn seed(&self) -> u64 {
+        self.seed.unwrap_or(self.random_seed.into())
     }
 
     /// The generated seed to print, if it is used. `is_random` is true if an option other than `--jitter` uses it.
@@ -325,11 +325,9 @@ pub(crate) struct LossyArgs {
 impl LossyArgs {
     /// The kind; the seed chooses the connections.
     pub(crate) fn kind(&self) -> Kind {
-        let scope = if self.per_connection {
-            LossScope::Connection { seed: self.fault.commit.seed() }
-        } else {
-            LossScope::Packet
-        };
+        #[expect(clippy::cast_possible_truncation, reason = "the kernel's hash takes 32 bits")]
+        let seed = self.fault.commit.seed() as u32;
+        let scope = if self.per_connection { LossScope::Connection { seed } } else { LossScope::Packet };
         Kind::Lossy(Loss { per_myriad: self.percent, scope })
     }
 }

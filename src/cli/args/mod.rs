@@ -16,7 +16,7 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 use jiff::Timestamp;
 
-use self::common::moment;
+use self::common::{IgnoredTargets, moment};
 use crate::fault::time::duration;
 use crate::fault::{Kind, Name, PeerSpec, verb};
 pub(crate) use common::{PlaceArgs, TlsArgs};
@@ -291,6 +291,8 @@ Examples:
         /// Fault kind to describe.
         #[arg(value_name = "KIND", value_parser = verb::ALL)]
         kind: String,
+        #[command(flatten)]
+        ignored: IgnoredTargets,
     },
     /// Generate man pages or shell completions.
     #[command(after_help = "Examples:
@@ -299,6 +301,8 @@ Examples:
     Generate {
         #[command(subcommand)]
         what: Generate,
+        #[command(flatten)]
+        ignored: IgnoredTargets,
     },
 }
 
@@ -338,6 +342,15 @@ impl Verb {
             Self::Quorum(args) => args.place.clone(),
             Self::Session(place) | Self::Doctor(place) => place.clone(),
             _ => self.fault().map(|fault| fault.args.place.clone()).unwrap_or_default(),
+        }
+    }
+
+    pub(crate) fn has_ignored_targets(&self) -> bool {
+        match self {
+            Self::Lab(LabArgs { ignored, .. }) | Self::Explain { ignored, .. } | Self::Generate { ignored, .. } => {
+                ignored.are_given()
+            }
+            _ => false,
         }
     }
 

@@ -56,7 +56,7 @@ impl PartitionArgs {
         };
         PartitionRequest {
             sides,
-            seed: self.commit.seed().into(),
+            seed: self.commit.seed(),
             one_way: self.one_way,
             name: self.commit.name.clone(),
             lifetime: self.commit.lifetime(),

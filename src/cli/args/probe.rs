@@ -62,6 +62,9 @@ pub(crate) struct ProbeArgs {
     /// If peers are also given, only those peers of the fault are probed. Can be repeated.
     #[arg(long, value_name = "NAME")]
     pub(crate) fault: Vec<Name>,
+    /// Verifies this peer of the selected faults, as `verify --peer` did in release 08086de.
+    #[arg(long, hide = true, conflicts_with = "peers")]
+    pub(crate) peer: Vec<PeerSpec>,
     /// Probe from this lab node or network namespace.
     ///
     /// By default, each fault is verified from the namespace that contains its rules. Can be repeated.
@@ -99,7 +102,7 @@ pub(crate) struct ProbeArgs {
 impl ProbeArgs {
     pub(crate) fn request(&self) -> ProbeRequest {
         ProbeRequest {
-            peers: self.peers.clone(),
+            peers: [&self.peers[..], &self.peer].concat(),
             fault: self.fault.clone(),
             established: self.established || !self.command.is_empty(),
             timeout: self.timeout,

@@ -16,8 +16,8 @@ use super::injection::{Announcement, Ending, Injection, Subject};
 use crate::cli::hold::Signals;
 use crate::cli::sudo;
 use crate::cluster::protocol::{Reply, Request};
-use crate::cluster::{Access, Cluster, EtcdCluster, ExportedCluster, Role};
-use crate::error::Missing;
+use crate::cluster::{Access, Capabilities, Cluster, EtcdCluster, ExportedCluster, Role};
+use crate::error::{Missing, Usage, is_of};
 use crate::fault::{Host, PeerSpec, Sides};
 use crate::linux::container::EngineEnvironment;
 use crate::linux::thread::start;
@@ -91,10 +91,8 @@ impl Delegated {
     pub(super) fn inject(injection: Injection, cluster: &Cluster) -> Result<(Self, Announcement, Signals)> {
         let request = HoldRequest::new(injection, cluster)?;
         let (mut session, mut replies) = RootSession::start()?;
-        session.send(&Request::HoldVersion)?;
-        if receive::<String>(&mut replies).ok().as_deref() != Some(env!("CARGO_PKG_VERSION")) {
-            bail!(Missing("sudo runs a different version of playdead; install this binary in its place".into()));
-        }
+        session.send(&Request::Capabilities)?;
+        check_version(receive(&mut replies))?;
         session.send(&request)?;
         let announcement = receive(&mut replies)?;
 
@@ -125,6 +123,20 @@ impl Delegated {
         let _ = self.session.send(request);
         self.ending.join().map_err(|_| anyhow!("internal error: the session reader panicked"))?
     }
+}
+
+/// The fields of [`HoldRequest`] may differ between versions.
+fn check_version(reply: Result<Capabilities>) -> Result<()> {
+    let own = env!("CARGO_PKG_VERSION");
+    let version = match reply {
+        // Only 0.1.0 rejects the request.
+        Err(error) if is_of::<Usage>(&error) => "0.1.0".into(),
+        reply => reply?.version,
+    };
+    if version != own {
+        bail!(Missing(format!("sudo runs a different version of playdead ({version}); install {own} in its place")));
+    }
+    Ok(())
 }
 
 struct RootSession {

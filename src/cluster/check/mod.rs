@@ -19,5 +19,6 @@ pub(super) mod etcd;
 pub(crate) use answer::{Answer, Live, Quorum};
 pub(crate) use driver::Question;
 pub(crate) use endpoint::{Access, Endpoint, QueryError, first_to_accept};
+pub(crate) use http::Paths as HttpPaths;
 pub(crate) use registry::Check;
 pub(crate) use tls::TlsFiles;

@@ -51,6 +51,9 @@ struct Raw {
     pod: Option<String>,
     node: Option<String>,
     via: Option<String>,
+    /// Release 08086de had this key and `ssh-config` instead of `via`.
+    ssh: Option<String>,
+    ssh_config: Option<PathBuf>,
     #[serde(default)]
     addresses: Vec<IpAddr>,
     client_port: Option<NonZeroU16>,
@@ -76,7 +79,13 @@ impl TryFrom<Raw> for Entry {
     type Error = String;
 
     fn try_from(raw: Raw) -> Result<Self, String> {
-        if raw.log.is_some() && raw.via.is_some() {
+        let via = match (raw.via, raw.ssh, raw.ssh_config) {
+            (via, None, None) => via.map(|via| Via::new(&via)).transpose()?,
+            (None, Some(destination), config) => Some(Via::ssh(&destination, config)?),
+            (Some(_), Some(_), _) => return Err("set only one of via and ssh".into()),
+            (_, None, Some(_)) => return Err("ssh-config needs ssh; with via, write \"ssh -F FILE HOST\"".into()),
+        };
+        if raw.log.is_some() && via.is_some() {
             return Err("log is not supported together with via".into());
         }
         let selectors = [
@@ -85,7 +94,6 @@ impl TryFrom<Raw> for Entry {
             raw.container.map(Selector::Container),
             raw.pod.map(Selector::Pod),
         ];
-        let via = raw.via.map(|via| Via::new(&via)).transpose()?;
         let mut locations = selectors
             .into_iter()
             .flatten()
@@ -256,6 +264,9 @@ mod tests {
             ("[nodes.a]\naddresses = [\"10.0.0.1\",\n\"10.0.0\"]", 3, "nodes.a.addresses[1]", "invalid IP address"),
             ("[nodes.a]\nvia = \"'\"", 1, "nodes.a", "unclosed quote"),
             ("[nodes.a]\nvia = \"\"", 1, "nodes.a", "via is empty"),
+            ("[nodes.a]\nssh = \"-oProxyCommand=x\"", 1, "nodes.a", "HOST or USER@HOST"),
+            ("[nodes.a]\nssh = \"a\"\nvia = \"ssh a\"", 1, "nodes.a", "only one of via and ssh"),
+            ("[nodes.a]\nssh-config = \"a\"\nvia = \"ssh a\"", 1, "nodes.a", "ssh-config needs ssh"),
             ("[nodes.leader]\nnetns = \"x\"", 1, "nodes.leader", "\"leader\" is reserved"),
             ("[nodes.a\nnetns = \"x\"", 1, "", "unclosed table"),
         ] {

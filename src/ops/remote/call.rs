@@ -36,7 +36,8 @@ pub(crate) fn call<D: DeserializeOwned>(
     operation: &Operation,
     timeout: Duration,
 ) -> Result<SessionReport<D>> {
-    let reply = RemoteSession::open(node, LOGIN_TIMEOUT).and_then(|(mut session, _)| session.call(operation, timeout));
+    let reply =
+        RemoteSession::open_public(node, LOGIN_TIMEOUT).and_then(|mut session| session.call(operation, timeout));
     let mut report: SessionReport<D> = reply.with_context(|| node.name.clone())?;
     report.notes.iter_mut().for_each(|note| *note = format!("{}: {note}", node.name));
     Ok(report)

@@ -109,7 +109,7 @@ fn prepare(mut host: Host, mut part: Part, lifetime: Lifetime, lease: Duration) 
         // The host's own guard protects the connection of `via`. Only a held fault needs that, for its renewals.
         request.allow_lockout |= host.session.node.via().is_some() && lifetime != Lifetime::Held;
     }
-    let mut plan: PrepareReply = host.session.call(&Request::Prepare(part), PREPARE_TIMEOUT)?;
+    let mut plan: PrepareReply = host.session.request(&Request::Prepare(part), PREPARE_TIMEOUT)?;
     plan.fault.lifetime = lifetime;
     if guards_caller {
         check_remote_lockout(&host.hello.facts(), &plan.fault)?;

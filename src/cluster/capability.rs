@@ -1,0 +1,95 @@
+//! Additions to protocol 5. A host announces those that it has, so the protocol number does not need to change.
+
+use serde::{Deserialize, Serialize};
+
+use super::check::{Access, Check, HttpPaths};
+use super::node::Node;
+use super::protocol::{HealthQuery, Part, Request};
+use crate::fault::{Kind, OpenConnections};
+
+/// Something that release cef9f62 would reject or silently ignore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Capability {
+    Doctor,
+    ExtendedChecks,
+    KeepConnections,
+}
+
+impl Capability {
+    const ALL: [Self; 3] = [Self::Doctor, Self::ExtendedChecks, Self::KeepConnections];
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Doctor => "doctor",
+            Self::ExtendedChecks => "extended-checks",
+            Self::KeepConnections => "keep-connections",
+        }
+    }
+
+    /// Describes the feature for an error message.
+    pub(super) fn feature(self) -> &'static str {
+        match self {
+            Self::Doctor => "remote `doctor`",
+            Self::ExtendedChecks => "this health check or its credentials or server-name",
+            Self::KeepConnections => "--open-connections keep",
+        }
+    }
+}
+
+/// The reply to [`Request::Capabilities`].
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Capabilities {
+    pub(crate) version: String,
+    /// Strings, because a newer host announces names that this release does not know.
+    capabilities: Vec<String>,
+}
+
+impl Capabilities {
+    pub(crate) fn own() -> Self {
+        let capabilities = Capability::ALL.map(|capability| capability.name().into()).into();
+        Self { version: env!("CARGO_PKG_VERSION").into(), capabilities }
+    }
+
+    pub(super) fn has(&self, capability: Capability) -> bool {
+        self.capabilities.iter().any(|name| name == capability.name())
+    }
+}
+
+/// The capability that a host needs for this request, if any.
+pub(super) fn needed_for(request: &Request) -> Option<Capability> {
+    match request {
+        Request::Doctor => Some(Capability::Doctor),
+        Request::Health(HealthQuery { members, .. }) => {
+            members.iter().any(has_extended_check).then_some(Capability::ExtendedChecks)
+        }
+        Request::Prepare(Part { fault, .. }) => needed_for_kind(fault.as_ref()?.kind),
+        Request::Capabilities
+        | Request::Hello { .. }
+        | Request::Clock
+        | Request::Commit { .. }
+        | Request::Count { .. }
+        | Request::Hold {}
+        | Request::Public => None,
+    }
+}
+
+fn needed_for_kind(kind: Kind) -> Option<Capability> {
+    match kind {
+        Kind::DeadProcess(OpenConnections::Keep) => Some(Capability::KeepConnections),
+        Kind::DeadProcess(OpenConnections::Fin | OpenConnections::Reset)
+        | Kind::DeadHost
+        | Kind::Hush
+        | Kind::HungProcess(_)
+        | Kind::Unreachable(_)
+        | Kind::Lossy(_)
+        | Kind::Rebooted => None,
+    }
+}
+
+fn has_extended_check(node: &Node) -> bool {
+    let is_basic = matches!(
+        node.check,
+        None | Some(Check::Etcd | Check::Zookeeper | Check::Tcp | Check::Http(HttpPaths::Quorum(_)))
+    );
+    !is_basic || node.access != Access { tls: node.access.tls.clone(), ..Access::default() }
+}

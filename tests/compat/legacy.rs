@@ -1,0 +1,60 @@
+//! Behaviour of release 08086de that a transcript does not show.
+
+use std::io::{ErrorKind, Read, Write};
+use std::net::{TcpListener, TcpStream};
+
+use testkit::cli::{playdead, stdout_of, words};
+
+use crate::releases::run;
+
+#[test]
+fn keep_resets_an_open_connection_only_when_the_client_sends() {
+    let listener = TcpListener::bind("127.0.0.9:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let mut client = TcpStream::connect(address).unwrap();
+    let _server = listener.accept().unwrap();
+    let run = |line: &str| stdout_of(&playdead().args(words(line)).output().unwrap());
+
+    run(&format!("dead-process {address} --open-connections keep"));
+    client.set_nonblocking(true).unwrap();
+    let idle = client.read(&mut [0]).map_err(|error| error.kind());
+    let new = TcpStream::connect(address).map(drop).map_err(|error| error.kind());
+    client.set_nonblocking(false).unwrap();
+    client.set_read_timeout(Some(testkit::DEADLINE)).unwrap();
+    client.write_all(b"x").unwrap();
+    let after_sending = client.read(&mut [0]).map_err(|error| error.kind());
+    run("heal");
+
+    assert_eq!(idle, Err(ErrorKind::WouldBlock));
+    assert_eq!(new, Err(ErrorKind::ConnectionRefused));
+    assert_eq!(after_sending, Err(ErrorKind::ConnectionReset));
+}
+
+#[test]
+fn verify_with_a_name_or_peer_fails_for_a_fault_that_does_not_work() {
+    run(
+        "08086de",
+        r"
+playdead --netns n1 dead-host 10.0.0.2 --name 10.0.0.2
+ip netns exec n1 nft delete table netdev playdead-10.0.0.2
+for arguments in 10.0.0.2 '--peer 10.0.0.2:80' '10.0.0.2 --peer 10.0.0.2:80'; do
+  ends 3 playdead verify --netns n1 --timeout 200ms $arguments; says 'NOT as expected'
+done
+",
+    );
+}
+
+#[test]
+fn ssh_config_is_found_beside_the_nodes_file_or_else_in_the_working_directory() {
+    run(
+        "08086de",
+        r#"
+printf '%s\n' '#!/bin/sh' 'echo "$1 $2" >&2; exit 255' >/run/bin/ssh
+chmod +x /run/bin/ssh
+mkdir rig; mv ssh.toml rig; touch ssh.cfg
+ends 1 playdead status --nodes rig/ssh.toml; says "-F /run/work/ssh.cfg (exit"
+touch rig/ssh.cfg
+ends 1 playdead status --nodes rig/ssh.toml; says "-F /run/work/rig/ssh.cfg (exit"
+"#,
+    );
+}

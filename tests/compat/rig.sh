@@ -1,0 +1,96 @@
+#!/usr/bin/env bash
+# Checks that write a transcript of JSON lines. `scripts/check-upgrade --record` runs them with a release and stores
+# the transcripts in that release's directory, $RELEASE. The tests run them with today's build and compare.
+
+hosts 3
+echo "/ 200" >/run/routes
+for host in 1 2 3; do
+  # Link-local addresses are random, and would appear among the peers.
+  ip netns exec "n$host" sysctl -qw net.ipv6.conf.all.disable_ipv6=1
+  spawn "$host" http /usr/bin/python3 "$RELEASE/../../kernel/http_server.py" 80 /run/routes
+done
+for host in 1 2 3; do eventually curl -s "10.0.0.$host"; done
+exec 3>"$TRANSCRIPT"
+cp -r "$RELEASE"/. .
+
+is_reachable() { ip netns exec n1 curl -s --max-time 0.5 "$1" >/dev/null; }
+has_no_tables() { [ -z "$(for host in n1 n2 n3; do ip netns exec "$host" nft list tables; done)" ]; }
+
+# record ARGUMENT...: runs playdead and records its exit code and JSON output.
+record() {
+  local code=0
+  playdead "$@" >/run/stdout || code=$?
+  jq -cRs --arg command "$*" --argjson code "$code" '{$command, $code, stdout: (try fromjson catch null)}' /run/stdout >&3
+}
+
+# The options that the release documents.
+check_commands() {
+  # shellcheck source=/dev/null
+  source commands.sh
+  has_no_tables
+}
+
+# The release's rulesets can be listed, renewed and healed. The keep fault exists only in 08086de.
+check_faults() {
+  ip netns exec n1 nft -f faults.nft
+  if is_reachable 10.0.0.2; then exit 1; fi
+  record status --netns n1 --json
+  record renew leased --for 2h --netns n1 --json
+  playdead status --netns n1 --json | jq -en 'input.faults[] | select(.name == "leased") | .left_ms > 3600000'
+  record heal leased --netns n1 --json
+  record heal --netns n1 --json
+  has_no_tables
+  eventually is_reachable 10.0.0.2
+}
+
+# A lab with the release's files can be restarted with its data, and removed.
+check_lab() {
+  playdead lab up --etcd 1
+  playdead lab exec agent -- etcdctl --endpoints etcd1:2379 put key kept
+  record lab kill etcd1 --json
+  rm -f /var/lib/playdead/lab/etcd1/command
+  cp lab/hosts /etc/netns/lab-etcd1/
+  cp lab/etcd1/* /var/lib/playdead/lab/etcd1/
+  record lab start etcd1 --json
+  playdead quorum --lab lab --wait 30s
+  [ "$(playdead lab exec agent -- etcdctl --endpoints etcd1:2379 get key --print-value-only)" = kept ]
+  record lab status --json
+  record quorum --lab lab --json
+  record lab down --purge --json
+}
+
+# The release's scenario passes, and its record keeps every field. Telemetry events depend on timing.
+check_scenario() {
+  record run scenario.toml --dry-run --json
+  record run scenario.toml --privileged --out record --json
+  jq -c 'select(.event | IN("member", "leader", "note") | not)' record/events.jsonl >&3
+  has_no_tables
+}
+
+# The default name of a partition ends in a digest, which docs/upgrading.md lists as changed.
+check_session() {
+  playdead session --netns n1 <session.jsonl | sed -E 's/(partition-n1-n2.n3)-[0-9a-f]{4}/\1/g' >&3
+  has_no_tables
+}
+
+# control VIA: acts as the controller of the remote node n1.
+control() {
+  echo "nodes.n1 = { via = '$1', check = 'tcp', client-port = 80 }" >remote.toml
+  set -- --nodes remote.toml --json
+  record dead-process 10.0.0.2:80 --node n1 --name remote --for 1m "$@"
+  record status "$@"
+  record renew remote --for 2m "$@"
+  record probe 10.0.0.2:80 --node n1 --only connect --expect dead-process "$@"
+  record heal remote "$@"
+  record quorum "$@"
+}
+
+# Today's host answers the requests of the release's controller. The recorded commit time is replaced by a past one.
+check_host() {
+  jq -c '.request | if .do == "commit" then ."at-ns" = 1 else . end' exchanges.jsonl | playdead session --netns n1 |
+    jq -c 'if .ok | type == "number" then {clock_ns: .ok} else . end' >&3
+  has_no_tables
+}
+
+# Today's controller talks to a replay of the release's host.
+check_controller() { control ./replay-host; }

@@ -1,0 +1,45 @@
+//! Compares a transcript of today's build with that of a release.
+
+use serde_json::{Value, json};
+
+/// Fields whose values are prose or measurements. They must still exist and have the same type.
+const VOLATILE: &str = "about allowed bytes error errors first_line holder_pid namespace note notes packets pid rules \
+                        said seen since steps tcp text took version wall what why";
+
+fn is_volatile(key: &str) -> bool {
+    let is_time = matches!(key.rsplit(['_', '-']).next(), Some("ms" | "ns" | "s" | "ends"));
+    VOLATILE.split(' ').any(|volatile| volatile == key) || (is_time && !["lease_ms", "up_ms", "down_ms"].contains(&key))
+}
+
+/// Lists what `today` has lost or changed. New fields are allowed.
+pub(crate) fn differences(path: &str, released: &Value, today: &Value) -> Vec<String> {
+    match (released, today) {
+        (Value::Object(released), Value::Object(today)) => {
+            let field = |(key, old): (&String, &Value)| match today.get(key) {
+                None => vec![format!("{path}.{key} is missing")],
+                Some(new) if is_volatile(key) && std::mem::discriminant(old) == std::mem::discriminant(new) => vec![],
+                Some(new) => differences(&format!("{path}.{key}"), old, new),
+            };
+            released.iter().flat_map(field).collect()
+        }
+        (Value::Array(released), Value::Array(today)) if released.len() == today.len() => {
+            let items = released.iter().zip(today).enumerate();
+            items.flat_map(|(index, (old, new))| differences(&format!("{path}[{index}]"), old, new)).collect()
+        }
+        _ if released == today => Vec::new(),
+        _ => vec![format!("{path} was {released}, is {today}")],
+    }
+}
+
+#[test]
+fn only_new_fields_prose_and_measurements_may_differ() {
+    let released = json!({ "code": 0, "text": "a", "took_ms": 1, "lease_ms": 5, "faults": [{ "held": true }] });
+    let count = |key: &str, value: Value| {
+        let mut today = released.clone();
+        today[key] = value;
+        differences("", &released, &today).len()
+    };
+    assert_eq!([count("new", json!(1)), count("text", json!("b")), count("took_ms", json!(2))], [0; 3]);
+    assert_eq!([count("code", json!(3)), count("text", json!(null)), count("lease_ms", json!(6))], [1; 3]);
+    assert_eq!([count("faults", json!([])), count("faults", json!([{}]))], [1; 2]);
+}

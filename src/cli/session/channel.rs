@@ -1,6 +1,6 @@
 //! The stdin and stdout of a session.
 
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, Read};
 use std::os::fd::AsFd;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
@@ -15,12 +15,16 @@ use crate::error::Usage;
 use crate::linux::thread::start;
 use crate::record;
 
-const MAX_LINE_BYTES: u64 = 1 << 24;
+/// Maximum length of a request, without its newline.
+const MAX_LINE_MIB: u64 = 16;
+
+/// A line of input, or the error for one that is too long.
+type Line = Result<Vec<u8>, Usage>;
 
 pub(super) struct Channel {
     /// `None` marks the end of the input.
-    lines: Receiver<Option<Vec<u8>>>,
-    sender: SyncSender<Option<Vec<u8>>>,
+    lines: Receiver<Option<Line>>,
+    sender: SyncSender<Option<Line>>,
     is_closed: bool,
     /// The `id` of the last request, which its reply repeats.
     id: Option<Value>,
@@ -33,13 +37,9 @@ impl Channel {
         let (sender, lines) = sync_channel(16);
         let from_stdin = sender.clone();
         start(move || {
-            let mut input = BufReader::new(std::io::stdin());
-            let lines = std::iter::from_fn(|| {
-                let mut line = Vec::new();
-                let length = input.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut line).ok()?;
-                (length > 0).then_some(line)
-            });
-            let requests = lines.filter(|line| !line.trim_ascii().is_empty());
+            let mut input = std::io::stdin().lock();
+            let lines = std::iter::from_fn(|| read_line(&mut input));
+            let requests = lines.filter(|line| !line.as_ref().is_ok_and(|line| line.trim_ascii().is_empty()));
             requests.map(Some).chain([None]).try_for_each(|line| from_stdin.send(line))
         })?;
         Ok(Self { lines, sender, is_closed: false, id: None, exits_with_reader: false })
@@ -60,7 +60,7 @@ impl Channel {
             self.is_closed = true;
             return None;
         };
-        let mut request = serde_json::from_slice::<Map<String, Value>>(&line).map_err(|error| invalid(&error));
+        let mut request = line.and_then(|line| parse_request(&line));
         self.id = request.as_mut().ok().and_then(|request| request.remove("id"));
         Some(request)
     }
@@ -90,6 +90,25 @@ impl Channel {
             })?;
         }
         Ok(())
+    }
+}
+
+/// Returns `None` at EOF. A line that is too long is discarded up to its newline.
+fn read_line(input: &mut impl BufRead) -> Option<Line> {
+    let (mut line, limit) = (Vec::new(), (MAX_LINE_MIB << 20) + 1);
+    let length = input.take(limit).read_until(b'\n', &mut line).ok()?;
+    if length as u64 == limit && !line.ends_with(b"\n") {
+        input.skip_until(b'\n').ok()?;
+        return Some(Err(Usage(format!("invalid request: the line is longer than the limit of {MAX_LINE_MIB} MiB"))));
+    }
+    (length > 0).then_some(Ok(line))
+}
+
+/// Does not deserialize into a map directly, because serde's type error would quote a string with its credentials.
+fn parse_request(line: &[u8]) -> Result<Map<String, Value>, Usage> {
+    match serde_json::from_slice(line).map_err(|error| invalid(&error))? {
+        Value::Object(request) => Ok(request),
+        _ => Err(Usage("invalid request: expected a JSON object".into())),
     }
 }
 

@@ -15,7 +15,7 @@ use crate::fault::observation::Observation;
 use crate::fault::shares::NodeFacts;
 use crate::fault::{
     Code, Connections, Direction, FaultRequest, Lifetime, Loss, LossScope, Name, Overrides, PartitionRequest, PeerSpec,
-    Ports, Proto,
+    Ports, Proto, parse_peers,
 };
 use crate::inject::{self, Approved, BothHits, Hits, LocalFault, NetnsTarget, PlanOptions, Selector, Sockets};
 use crate::linux::netns::NetNs;
@@ -149,16 +149,18 @@ impl Netns {
 /// Without [`lease`](Self::lease) the kernel removes the fault when this process exits, even on `SIGKILL`.
 #[derive(Debug, Clone)]
 pub struct Fault {
-    /// Excludes the peers and the name, which are parsed at injection time.
+    /// Excludes the peers and the name, whose syntax errors are reported at injection time.
     request: FaultRequest,
-    peers: Vec<String>,
+    /// Parsed immediately, so that `Debug` cannot show the credentials of a URL.
+    peers: Vec<Result<Vec<PeerSpec>, String>>,
     name: Option<String>,
 }
 
 impl Fault {
     /// Drops all traffic to and from the peer, including ARP and neighbour discovery, as if it had lost power.
     ///
-    /// In every constructor, `peer` is `ADDR`, `ADDR/PREFIX`, `ADDR:PORT`, `[ADDR6]:PORT` or `NAME:PORT`.
+    /// In every constructor, `peer` is `ADDR`, `ADDR/PREFIX`, `ADDR:PORT`, `[ADDR6]:PORT`, `NAME:PORT`, a URL such as
+    /// `postgres://app@db1/app`, or a comma-separated list of these.
     pub fn dead_host(peer: impl Display) -> Self {
         Self::new(Kind::DeadHost, peer)
     }
@@ -195,13 +197,13 @@ impl Fault {
     /// Creates a fault of any [`Kind`], for options that the other constructors do not expose.
     pub fn new(kind: Kind, peer: impl Display) -> Self {
         let request = FaultRequest { lifetime: Lifetime::Held, ..FaultRequest::new(kind.internal(), Vec::new()) };
-        Self { request, peers: vec![peer.to_string()], name: None }
+        Self { request, peers: vec![parse_peers(&peer.to_string())], name: None }
     }
 
     /// Adds another peer.
     #[must_use]
     pub fn and(mut self, peer: impl Display) -> Self {
-        self.peers.push(peer.to_string());
+        self.peers.push(parse_peers(&peer.to_string()));
         self
     }
 
@@ -287,9 +289,9 @@ impl Fault {
     }
 
     fn request(&self) -> anyhow::Result<FaultRequest> {
-        let peers = self.peers.iter().map(|peer| peer.parse::<PeerSpec>()).collect::<Result<_, _>>().map_err(Usage)?;
+        let peers = self.peers.iter().cloned().collect::<Result<Vec<_>, _>>().map_err(Usage)?.concat();
         let name = self.name.as_ref().map(|name| name.parse::<Name>()).transpose().map_err(Usage)?;
-        Ok(FaultRequest { peers, name, ..self.request.clone() })
+        Ok(FaultRequest { peers, name, ..self.request.clone() }.with_default_ports())
     }
 }
 

@@ -34,7 +34,9 @@ pub fn peers(data: &[u8]) {
 }
 
 fn check_spec(text: &str, spec: &PeerSpec) {
-    assert!(!text.contains(|c: char| c.is_control() || c.is_whitespace()), "{text:?} is taken for a peer");
+    // Only the parts of a URL that the parser discards may contain whitespace.
+    let kept = if text.contains("://") { &spec.text } else { text };
+    assert!(!kept.contains(|c: char| c.is_control() || c.is_whitespace()), "{text:?} is taken for a peer");
     let canonical = spec.canonical();
     let again: PeerSpec = canonical.parse().expect("what is canonical is a peer");
     assert_eq!((&again.host, again.ports, again.canonical()), (&spec.host, spec.ports, canonical), "{text:?}");

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 
-use super::args::HealArgs;
+use super::args::{HealArgs, entries};
 use super::moment;
 use super::out::{self, Outcome};
 use super::selection::Selection;
@@ -15,7 +15,7 @@ use crate::ops::{self, FaultLocation, HealReport, HealRequest, Scope, Targets};
 pub(super) fn run(selection: &Selection, args: &HealArgs, json: bool) -> Result<ExitCode> {
     moment::check_and_wait(args.at)?;
     allow_more_files();
-    let request = HealRequest { names: args.names.clone(), wait: args.wait, ..HealRequest::default() };
+    let request = HealRequest { names: entries(&args.names), wait: args.wait, ..HealRequest::default() };
     // With remote nodes, `--everywhere` must not heal this host instead.
     let is_everywhere = args.everywhere && !matches!(selection.targets(), Ok(Targets::Remote(_)));
     let report = ops::heal(if is_everywhere { Scope::Everywhere } else { selection.scope(Scope::Nearby)? }, &request)?;

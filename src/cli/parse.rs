@@ -5,15 +5,17 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{CommandFactory, Parser};
+use clap::{CommandFactory, FromArgMatches};
 
-use super::args::Cli;
+use super::args::{Cli, reject_trailing_comma};
 use super::{legacy, out};
 
 pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
     let mut arguments = move_subcommand_first(arguments.into_iter().collect());
     legacy::rewrite_verify(&mut arguments);
-    Cli::try_parse_from(arguments)
+    let mut matches = Cli::command().try_get_matches_from(arguments)?;
+    reject_trailing_comma(&matches)?;
+    Cli::from_arg_matches_mut(&mut matches)
 }
 
 /// Moves the subcommand ahead of any options that precede it, where clap would reject them. Also rewrites `flap KIND`
@@ -63,9 +65,9 @@ pub(super) fn wrong_usage(error: &clap::Error) -> ExitCode {
             }
         };
     }
-    let (command, takes_command) = innermost_subcommand(std::env::args_os().collect());
-    let lacks_separator = takes_command && std::env::args_os().all(|arg| arg != "--");
-    let mut hint = suggestion(error);
+    let (command, options) = innermost_subcommand(std::env::args_os().collect());
+    let lacks_separator = options.iter().any(clap::Arg::is_last_set) && std::env::args_os().all(|arg| arg != "--");
+    let mut hint = suggestion(error, &options);
     if hint.is_empty() && error.kind() == ErrorKind::UnknownArgument && lacks_separator {
         hint = "; to run a command, put `--` before it".into();
     }
@@ -73,18 +75,25 @@ pub(super) fn wrong_usage(error: &clap::Error) -> ExitCode {
     ExitCode::from(2)
 }
 
-/// Returns the subcommand of an invalid command line, such as `playdead lab up`, and whether it takes `-- COMMAND`.
-fn innermost_subcommand(args: Vec<OsString>) -> (String, bool) {
+/// Returns the subcommand of an invalid command line, such as `playdead lab up`, and its arguments.
+fn innermost_subcommand(args: Vec<OsString>) -> (String, Vec<clap::Arg>) {
     let mut root = Cli::command().ignore_errors(true);
     let matches = root.try_get_matches_from_mut(move_subcommand_first(args)).unwrap_or_default();
     let path = std::iter::successors(Some(("playdead", &matches)), |(_, matches)| matches.subcommand());
     let names: Vec<_> = path.map(|(name, _)| name).collect();
     let subcommand = names[1..].iter().try_fold(&root, |parent, name| parent.find_subcommand(name));
-    (names.join(" "), subcommand.is_some_and(|subcommand| subcommand.get_arguments().any(clap::Arg::is_last_set)))
+    (names.join(" "), subcommand.into_iter().flat_map(clap::Command::get_arguments).cloned().collect())
 }
 
-/// Formats clap's suggestion for a mistyped argument, if any.
-fn suggestion(error: &clap::Error) -> String {
+/// Formats the suggestion for a mistyped argument, if any. Clap finds only similar spellings, not synonyms.
+fn suggestion(error: &clap::Error, options: &[clap::Arg]) -> String {
+    if error.kind() == ErrorKind::UnknownArgument
+        && let Some(ContextValue::String(unknown)) = error.get(ContextKind::InvalidArg)
+        && ["--duration", "--timeout", "--time", "--ttl", "--lease"].contains(&unknown.as_str())
+        && options.iter().any(|option| option.get_long() == Some("for"))
+    {
+        return "; did you mean --for?".into();
+    }
     let kinds = [ContextKind::SuggestedSubcommand, ContextKind::SuggestedArg, ContextKind::SuggestedValue];
     let suggested = kinds.into_iter().find_map(|kind| match error.get(kind)? {
         ContextValue::String(suggested) => Some(suggested),

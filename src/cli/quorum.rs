@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 use serde_json::{Value, json};
 
-use super::args::{QuorumArgs, TlsArgs};
+use super::args::{QuorumArgs, TlsArgs, entries};
 use super::out::{self, Outcome};
 use super::selection::Selection;
 use super::table;
@@ -18,8 +18,8 @@ use crate::error::{NotRunning, Usage};
 use crate::fault::{Host, Members, PeerSpec};
 
 pub(super) fn run(selection: Selection, args: &QuorumArgs, json: bool) -> Result<ExitCode> {
-    if let Some(url) = &args.cluster {
-        return of_etcd_url(&selection, url, args, json);
+    if let [url, others @ ..] = &entries(&args.endpoints)[..] {
+        return of_etcd_url(&selection, url, others, args, json);
     }
     if args.tls != TlsArgs::default() {
         bail!(Usage(
@@ -49,12 +49,22 @@ pub(super) fn run(selection: Selection, args: &QuorumArgs, json: bool) -> Result
 }
 
 /// Reads the member list for every check, because members may start, join or leave during `--wait` and `--watch`.
-fn of_etcd_url(selection: &Selection, url: &PeerSpec, args: &QuorumArgs, json: bool) -> Result<ExitCode> {
+fn of_etcd_url(
+    selection: &Selection,
+    url: &PeerSpec,
+    others: &[PeerSpec],
+    args: &QuorumArgs,
+    json: bool,
+) -> Result<ExitCode> {
     let Host::Etcd { endpoint, which } = &url.host else {
         bail!(Usage(format!("{} is not an etcd URL; use etcd://HOST:PORT with a member's client port", url.text)));
     };
+    let mut contacts = vec![endpoint.as_str()];
+    for other in others {
+        contacts.push(further_endpoint(other, *which)?);
+    }
     let target = selection.targets()?.into_single("quorum etcd://")?;
-    let mut etcd = EtcdCluster::discover(&target.ns, endpoint)?;
+    let mut etcd = EtcdCluster::discover_any(&target.ns, &contacts)?;
     let (mut ids, observers) = (etcd.select(*which)?, [Observer::Namespace(target.try_clone()?)]);
     let mut is_first_check = true;
     show(args, json, || {
@@ -68,6 +78,17 @@ fn of_etcd_url(selection: &Selection, url: &PeerSpec, args: &QuorumArgs, json: b
         }
         check_health(&Cluster::new(etcd.nodes(&ids).0, OtherNames::Rejected), &observers, args.timeout)
     })
+}
+
+/// Returns the `HOST:PORT` of an endpoint after the first, whose URL selects the members `selected`.
+fn further_endpoint(peer: &PeerSpec, selected: Members) -> Result<&str, Usage> {
+    match (&peer.host, peer.ports) {
+        _ if selected == Members::Others => Err(Usage("?others needs a single etcd endpoint".into())),
+        (Host::Etcd { endpoint, which }, _) if *which == selected => Ok(endpoint),
+        (Host::Etcd { .. }, _) => Err(Usage(format!("{}: all endpoints must have the same selector", peer.text))),
+        (_, Some(ports)) if ports.first == ports.last => Ok(&peer.text),
+        _ => Err(Usage(format!("{} is not an etcd endpoint; use HOST:PORT with a member's client port", peer.text))),
+    }
 }
 
 fn show(args: &QuorumArgs, json: bool, mut check: impl FnMut() -> Result<Snapshot>) -> Result<ExitCode> {

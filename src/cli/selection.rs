@@ -113,11 +113,11 @@ fn needs_nodes(verb: &Verb, place: &PlaceArgs) -> bool {
     let names_node = !place.node.is_empty();
     match verb {
         Verb::Partition(args) => args.lab.is_none(),
-        Verb::Quorum(args) => args.lab.is_none() && (args.cluster.is_none() || names_node),
+        Verb::Quorum(args) => args.lab.is_none() && (args.endpoints.is_empty() || names_node),
         // A session reads no files, and a scenario searches only if it has no nodes.
         Verb::Session(_) | Verb::Run(_) | Verb::Storm(_) => false,
-        Verb::Probe(args) => names_node || has_name(&args.request().peers),
-        verb => names_node || verb.fault().is_some_and(|fault| has_name(&fault.args.peers)),
+        Verb::Probe(args) => names_node || has_name(&args.peers()),
+        verb => names_node || verb.fault().is_some_and(|fault| has_name(&fault.args.peers())),
     }
 }
 

@@ -72,7 +72,12 @@ pub(crate) fn socket_addresses(target: &NetnsTarget, peers: &[PeerSpec]) -> Resu
     let mut found = Vec::new();
     for peer in peers {
         let text = &peer.text;
-        let Some(ports) = peer.ports else { bail!(Usage(format!("probe needs a port, e.g. {text}:PORT"))) };
+        if peer.finds_ports() {
+            bail!(Usage(format!("cannot probe {text}, which may have several addresses and ports; use HOST:PORT")));
+        }
+        let Some(ports) = peer.ports else {
+            bail!(Usage(format!("probe needs a port, e.g. {}", peer.text_with_port("PORT"))));
+        };
         if ports.first != ports.last {
             let single = text.trim_end_matches(&format!("-{}", ports.last));
             bail!(Usage(format!("cannot probe the port range {text}; use a single port, e.g. {single}")));

@@ -50,6 +50,7 @@ impl FromStr for Expect {
 
     /// A kind's name; `unreachable:CODE` for one code.
     fn from_str(text: &str) -> Result<Self, String> {
+        let text = &*text.to_ascii_lowercase();
         if let Some((verb::UNREACHABLE, code)) = text.split_once(':') {
             return Code::from_name(code)
                 .map(|code| Self::Unreachable(Some(code)))

@@ -5,6 +5,7 @@ mod bounds;
 mod code;
 mod flap;
 mod kind;
+mod list;
 mod meta;
 mod netns_facts;
 mod partition;
@@ -25,12 +26,17 @@ pub use bounds::Bounds;
 pub use code::Code;
 pub use flap::{Edge, FlapSchedule, LatencyStats};
 pub use kind::{Connections, Direction, Kind, Loss, LossScope, OpenConnections, Proto};
+pub(crate) use list::{deserialize_list, parse_list};
 pub use meta::{Field, Meta, marked_kind};
 pub use netns_facts::{BridgeReject, ControlGroup, Device, NetnsFacts};
 pub use partition::{Partition, Split};
 pub use peer::{
     Host, IMPLIED, Members, PeerSpec, Ports, Target, checked, is_single, list_peer_names, list_peers, meet, named,
+    parse_peers,
 };
+pub(crate) use peer::{deserialize_peers, parse_endpoint};
 pub use place::in_place;
-pub use request::{FaultRequest, Overrides, PartitionRequest, Sides, parse_prefix, same_family};
+pub use request::{
+    FaultRequest, Overrides, PartitionRequest, Sides, parse_names_or_peers, parse_prefixes, same_family,
+};
 pub use spec::{Fault, Lifetime, Member, Name, PartitionExtent};

@@ -84,7 +84,7 @@ impl std::str::FromStr for Probe {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
-        Self::ALL.into_iter().find(|probe| probe.name() == name).ok_or_else(|| {
+        Self::ALL.into_iter().find(|probe| probe.name().eq_ignore_ascii_case(name)).ok_or_else(|| {
             let names: Vec<_> = Self::ALL.iter().map(|probe| probe.name()).collect();
             format!("unknown probe; expected one of {}", names.join(", "))
         })

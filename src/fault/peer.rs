@@ -1,4 +1,9 @@
-//! Who is made to look dead: as typed, and as addresses.
+//! Peers, before and after name resolution.
+
+mod json;
+mod parse;
+mod scheme;
+mod url;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,6 +12,11 @@ use std::str::FromStr;
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
+
+pub(crate) use json::deserialize_peers;
+pub(crate) use parse::parse_endpoint;
+pub use parse::parse_peers;
+pub(super) use parse::parse_peers_or;
 
 /// Ports from the first to the last, both included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -94,11 +104,10 @@ pub enum Members {
     Others,
 }
 
-/// A peer as typed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "PeerJson", into = "PeerJson")]
+/// A peer before name resolution.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerSpec {
-    /// As typed.
+    /// The peer as the user wrote it. A URL is reduced to `HOST:PORT`, or to `SCHEME://HOST` for HTTP without a port.
     pub text: String,
     /// The host.
     pub host: Host,
@@ -111,186 +120,25 @@ impl PeerSpec {
     pub fn canonical(&self) -> String {
         match &self.host {
             Host::Net(net) => Target { net: *net, ports: self.ports, label: None }.to_string(),
-            _ => self.text.clone(),
+            _ => self.plain_text().into(),
         }
+    }
+
+    /// The text without the scheme of an HTTP URL.
+    fn plain_text(&self) -> &str {
+        self.text.split_once("://").filter(|(scheme, _)| url::is_http(scheme)).map_or(&self.text, |(_, host)| host)
+    }
+
+    /// Appends a port to the text of a peer that has none.
+    pub(crate) fn text_with_port(&self, port: impl fmt::Display) -> String {
+        let host = self.plain_text();
+        if host.contains(':') && !host.starts_with('[') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     }
 
     /// Whether its ports are known once it is looked up.
     pub fn finds_ports(&self) -> bool {
         matches!(self.host, Host::Etcd { .. } | Host::Process(_) | Host::Unit(_))
     }
-}
-
-/// In JSON a peer is the text that would be typed, or a name with its addresses, whatever is known by that name elsewhere.
-#[derive(Serialize, Deserialize)]
-#[serde(untagged, deny_unknown_fields, expecting = "expected a peer as a string, e.g. \"10.0.0.2:2379\"")]
-enum PeerJson {
-    Text(String),
-    Node { name: String, addresses: Vec<IpAddr>, ports: Option<String> },
-}
-
-impl From<PeerSpec> for PeerJson {
-    fn from(peer: PeerSpec) -> Self {
-        match peer.host {
-            Host::Node { name, addresses } => {
-                Self::Node { name, addresses, ports: peer.ports.map(|ports| ports.to_string()) }
-            }
-            _ => Self::Text(peer.text),
-        }
-    }
-}
-
-impl TryFrom<PeerJson> for PeerSpec {
-    type Error = String;
-
-    fn try_from(json: PeerJson) -> Result<Self, String> {
-        match json {
-            PeerJson::Text(text) => text.parse(),
-            PeerJson::Node { name, addresses, ports } => {
-                let ports = ports.map(|ports| ports.parse()).transpose()?;
-                Ok(Self { text: name.clone(), host: Host::Node { name, addresses }, ports })
-            }
-        }
-    }
-}
-
-impl FromStr for PeerSpec {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let text = without_scheme(text);
-        let (host, ports) = match text.split_once(':') {
-            Some(("etcd", rest)) if rest.starts_with("//") => (parse_etcd(text, &rest[2..])?, None),
-            Some(("pid", pid)) => match pid.parse() {
-                Ok(pid) => (Host::Process(pid), None),
-                Err(_) => return Err(format!("{text}: invalid process ID {pid:?}")),
-            },
-            Some(("unit", name)) if name.parse::<Ports>().is_err() => (parse_unit(text, name)?, None),
-            _ => split_port(text)?,
-        };
-        Ok(Self { text: text.into(), host, ports })
-    }
-}
-
-/// Endpoints are often written as URLs.
-fn without_scheme(text: &str) -> &str {
-    let rest = ["http://", "https://"].iter().find_map(|scheme| text.strip_prefix(scheme));
-    rest.map_or(text, |rest| rest.split(['/', '?', '#']).next().unwrap_or(rest))
-}
-
-/// systemd lets a name do without its type, too.
-fn parse_unit(text: &str, name: &str) -> Result<Host, String> {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || ":-_.@\\".contains(c);
-    if name.is_empty() || name.starts_with('.') || !name.chars().all(is_plain) {
-        return Err(format!("{text}: invalid systemd unit name {name:?}"));
-    }
-    let has_type = [".service", ".scope"].iter().any(|of| name.ends_with(of));
-    Ok(Host::Unit(if has_type { name.to_owned() } else { format!("{name}.service") }))
-}
-
-fn parse_etcd(text: &str, rest: &str) -> Result<Host, String> {
-    let (endpoint, which) = rest.split_once('?').map_or((rest, None), |(endpoint, which)| (endpoint, Some(which)));
-    let which = match which {
-        None => Members::All,
-        Some("leader") => Members::Leader,
-        Some("followers") => Members::Followers,
-        Some("others") => Members::Others,
-        Some(other) => {
-            return Err(format!("{text}: unknown selector ?{other}; expected ?leader, ?followers or ?others"));
-        }
-    };
-    let write = || format!("{text}: expected etcd://HOST:PORT with a member's client port");
-    if endpoint.is_empty() {
-        return Err(write());
-    }
-    match split_port(endpoint)? {
-        (Host::Name(_) | Host::Net(_), Some(ports)) if ports.first == ports.last => {
-            Ok(Host::Etcd { endpoint: endpoint.into(), which })
-        }
-        _ => Err(write()),
-    }
-}
-
-fn split_port(text: &str) -> Result<(Host, Option<Ports>), String> {
-    if let Some(rest) = text.strip_prefix('[') {
-        let (inside, after) =
-            rest.split_once(']').ok_or_else(|| format!("{text}: missing closing bracket; expected [ADDR6]:PORT"))?;
-        let host = parse_host(text, inside)?;
-        if !matches!(host, Host::Net(IpNet::V6(_))) {
-            return Err(format!("{text}: brackets are only for IPv6 addresses"));
-        }
-        return match after.strip_prefix(':') {
-            Some(ports) => Ok((host, Some(in_peer(text, ports)?))),
-            None if after.is_empty() => Ok((host, None)),
-            None => Err(format!("{text}: expected :PORT after the closing bracket")),
-        };
-    }
-    match text.split_once(':') {
-        // Two colons: an IPv6 address, which has to be bracketed to take a port.
-        Some((_, rest)) if rest.contains(':') => Ok((parse_host(text, text)?, None)),
-        Some((host, ports)) => Ok((parse_host(text, host)?, Some(in_peer(text, ports)?))),
-        None => Ok((parse_host(text, text)?, None)),
-    }
-}
-
-fn in_peer(text: &str, ports: &str) -> Result<Ports, String> {
-    ports.parse().map_err(|error| format!("{text}: {error}"))
-}
-
-fn parse_host(text: &str, host: &str) -> Result<Host, String> {
-    if let Ok(address) = host.parse::<IpAddr>() {
-        return checked(text, address.into()).map(Host::Net);
-    }
-    if let Some((address, bits)) = host.split_once('/')
-        && (address.contains(':') || is_numeric(address))
-    {
-        let net = address.parse().ok().and_then(|address| IpNet::new(address, plain_number(bits)?).ok());
-        let net = net.ok_or_else(|| {
-            format!("{text}: invalid prefix; expected ADDR/BITS with at most 32 bits for IPv4 or 128 for IPv6")
-        })?;
-        return checked(text, net.trunc()).map(Host::Net);
-    }
-    if host.strip_suffix('%').is_some_and(|share| share.parse::<f64>().is_ok()) {
-        return Err(format!("{text} is not a peer; use --percent {}", host.trim_end_matches('%')));
-    }
-    if let Some((address, scope)) = host.split_once('%') {
-        return Err(format!("{text}: zone %{scope} is not supported; use {address}, which matches on every interface"));
-    }
-    if host.contains(':') {
-        return Err(format!("{text}: invalid IPv6 address"));
-    }
-    if is_numeric(host) || ends_in_a_number(host) {
-        return Err(format!("{text}: invalid IPv4 address"));
-    }
-    let label = |part: &str| {
-        !part.is_empty()
-            && part.len() <= 63
-            && !part.starts_with('-')
-            && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_')
-    };
-    let name = host.strip_suffix('.').unwrap_or(host);
-    let node = name.split_once('/').is_some_and(|(lab, node)| label(lab) && label(node));
-    if name.len() <= 253 && (node || name.split('.').all(label)) {
-        return Ok(Host::Name(name.into()));
-    }
-    Err(format!("{text}: {host:?} is not a valid address, prefix or host name"))
-}
-
-/// A decimal number without sign, leading zeros or any other clothes.
-fn plain_number(text: &str) -> Option<u8> {
-    let number: u8 = text.parse().ok()?;
-    (number.to_string() == text).then_some(number)
-}
-
-/// Resolvers take `0x7f000001` and `10.1.0x2` for IPv4 addresses (`inet_aton(3)`); no name of a host ends so.
-fn ends_in_a_number(host: &str) -> bool {
-    let last = host.trim_end_matches('.').rsplit('.').next().unwrap_or(host).to_ascii_lowercase();
-    let hex = last.strip_prefix("0x").is_some_and(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()));
-    hex || (!last.is_empty() && last.bytes().all(|byte| byte.is_ascii_digit()))
-}
-
-fn is_numeric(host: &str) -> bool {
-    !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.')
 }
 
 /// Refuses addresses that never name a machine. `text` is what the error says they stand in.
@@ -448,6 +296,9 @@ impl fmt::Display for Target {
         }
     }
 }
+
+#[cfg(test)]
+mod syntax_tests;
 
 #[cfg(test)]
 mod tests {

@@ -1,37 +1,40 @@
 //! Fault and partition requests, shared by the command line, scenarios, sessions and the library.
 
 use ipnet::IpNet;
-use serde::de::Error;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::de::{DeserializeOwned, IntoDeserializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::kind::{Connections, Direction, Kind, OpenConnections, Proto};
+use super::list::{deserialize_list, parse_list};
 use super::partition::Split;
-use super::peer::{Host, PeerSpec, Ports};
+use super::peer::{Host, PeerSpec, Ports, deserialize_peers, parse_peers, parse_peers_or};
 use super::spec::{Lifetime, Name};
 
 /// A request to inject a fault into one or more network namespaces.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+#[serde(remote = "Self", rename_all = "kebab-case", deny_unknown_fields)]
 pub struct FaultRequest {
     /// The failure to simulate.
+    #[serde(deserialize_with = "any_case")]
     pub kind: Kind,
     /// The peers that appear to fail.
+    #[serde(deserialize_with = "deserialize_peers")]
     pub peers: Vec<PeerSpec>,
     /// For process faults, the destination ports of the process's outgoing connections. Defaults to its listening
     /// ports, because cluster members listen on the same ones.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "optional_ports")]
     pub connects_to: Option<Vec<Ports>>,
     /// Limits the fault to traffic between the peers and these networks. Empty means no limit.
     #[serde(default, deserialize_with = "prefixes")]
     pub with: Vec<IpNet>,
     /// The affected direction.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "any_case")]
     pub direction: Direction,
     /// The affected protocols.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "any_case")]
     pub proto: Proto,
     /// The affected TCP connections.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "any_case")]
     pub connections: Connections,
     /// Defaults to a name derived from the kind and the peers.
     #[serde(default)]
@@ -51,6 +54,19 @@ pub struct FaultRequest {
     pub allow_host_network: bool,
 }
 
+// `remote = "Self"` derives inherent functions instead of these traits, so that deserializing can add a step.
+impl<'de> Deserialize<'de> for FaultRequest {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::deserialize(deserializer).map(Self::with_default_ports)
+    }
+}
+
+impl Serialize for FaultRequest {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Self::serialize(self, serializer)
+    }
+}
+
 /// Permissions for what playdead refuses by default.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
@@ -67,20 +83,43 @@ fn held() -> Lifetime {
     Lifetime::Held
 }
 
-fn prefixes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<IpNet>, D::Error> {
-    let texts = Vec::<String>::deserialize(deserializer)?;
-    texts.iter().map(|text| parse_prefix(text)).collect::<Result<_, _>>().map_err(D::Error::custom)
+fn any_case<'de, D: Deserializer<'de>, T: DeserializeOwned>(deserializer: D) -> Result<T, D::Error> {
+    T::deserialize(String::deserialize(deserializer)?.to_ascii_lowercase().into_deserializer())
 }
 
-/// Parses an address or a CIDR prefix.
+fn prefixes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<IpNet>, D::Error> {
+    deserialize_list(deserializer, parse_prefixes)
+}
+
+fn optional_ports<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<Ports>>, D::Error> {
+    struct PortList(Vec<Ports>);
+    impl<'de> Deserialize<'de> for PortList {
+        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+            deserialize_list(deserializer, parse_list).map(Self)
+        }
+    }
+    Ok(Option::<PortList>::deserialize(deserializer)?.map(|list| list.0))
+}
+
+/// Parses a comma-separated list of addresses and CIDR prefixes.
 ///
 /// # Errors
-/// Fails if `text` is neither, or includes a port.
-pub fn parse_prefix(text: &str) -> Result<IpNet, String> {
-    match text.parse::<PeerSpec>()? {
+/// Fails if an entry is neither, or includes a port.
+pub fn parse_prefixes(text: &str) -> Result<Vec<IpNet>, String> {
+    let prefix = |peer| match peer {
         PeerSpec { host: Host::Net(net), ports: None, .. } => Ok(net),
-        _ => Err(format!("{text}: --with takes an address or a prefix, without a port")),
-    }
+        PeerSpec { text, .. } => Err(format!("{text}: --with takes an address or a prefix, without a port")),
+    };
+    parse_peers(text)?.into_iter().map(prefix).collect()
+}
+
+/// Parses a comma-separated list of fault names and peers for `heal`. Peers are returned in canonical form.
+///
+/// # Errors
+/// Fails if an entry is neither.
+pub fn parse_names_or_peers(text: &str) -> Result<Vec<String>, String> {
+    let canonical = |peer: PeerSpec| peer.canonical();
+    parse_peers_or(text, canonical, |entry| entry.parse::<Name>().ok().map(|name| name.to_string()))
 }
 
 impl FaultRequest {
@@ -100,6 +139,15 @@ impl FaultRequest {
             allow_lockout: false,
             allow_host_network: false,
         }
+    }
+
+    /// Completes the peers of a process fault with [`PeerSpec::with_default_port`].
+    #[must_use]
+    pub fn with_default_ports(mut self) -> Self {
+        if self.kind.needs_port() {
+            self.peers = self.peers.into_iter().map(PeerSpec::with_default_port).collect();
+        }
+        self
     }
 
     pub(crate) fn overrides(&self) -> Overrides {
@@ -123,9 +171,7 @@ impl FaultRequest {
         if self.kind.needs_port()
             && let Some(peer) = self.peers.iter().find(|peer| peer.ports.is_none() && !peer.finds_ports())
         {
-            let (text, verb) = (&peer.text, self.kind.verb());
-            let with_port = if text.contains(':') { format!("[{text}]:PORT") } else { format!("{text}:PORT") };
-            return Err(format!("{verb} needs a port, e.g. {with_port}"));
+            return Err(format!("{} needs a port, e.g. {}", self.kind.verb(), peer.text_with_port("PORT")));
         }
         let is_tcp_only = matches!(
             self.kind,

@@ -117,8 +117,8 @@ impl Serialize for Lifetime {
 
 impl<'de> Deserialize<'de> for Lifetime {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = Option::<String>::deserialize(deserializer)?;
-        let lease = text.map(|text| time::duration(&text)).transpose().map_err(serde::de::Error::custom)?;
+        let text = Option::<time::in_json::Text>::deserialize(deserializer)?;
+        let lease = text.map(|text| text.parse::<D::Error>(time::duration)).transpose()?;
         Ok(lease.map_or(Self::Held, Self::Lease))
     }
 }

@@ -1,11 +1,15 @@
-//! Durations as people write them.
+//! The parser for durations, shared by the command line, scenarios and sessions.
 
 use std::time::Duration;
 
-/// 500ms, 30s, 1m30s; a bare 0 is not one.
+use jiff::{SignedDuration, Span, SpanRelativeTo};
+
+const MAX_DURATION: Duration = Duration::from_secs(366 * 86_400);
+
+/// Parses a duration of at least 1ms, such as `500ms`, `1.5s` or `1m30s`.
 ///
 /// # Errors
-/// One line that says how to write it.
+/// Fails if [`pause`] does, or if the duration is too short.
 pub fn duration(text: &str) -> Result<Duration, String> {
     let duration = pause(text)?;
     if duration.as_millis() == 0 {
@@ -14,20 +18,40 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     Ok(duration)
 }
 
-/// The same, but 0s is one too.
+/// Parses a duration that may be zero. A day is 24 hours.
 ///
 /// # Errors
-/// As [`duration`].
+/// Fails if the text is not a duration, or is negative or longer than a year.
 pub fn pause(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("invalid duration {text:?}; use e.g. 500ms, 30s, 2m or 1h30m");
-    // A day is 24 hours here: this is about elapsed time, not about calendars.
-    let span: jiff::Span = text.parse().map_err(|_| wrong())?;
-    let signed = span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).map_err(|_| wrong())?;
-    let duration = Duration::try_from(signed).map_err(|_| wrong())?;
-    if duration > Duration::from_secs(366 * 86_400) {
-        return Err(format!("duration {text:?} is too long; the maximum is one year"));
+    let invalid = |reason: &str| format!("invalid duration {text:?}: {reason}");
+    let span: Span = text.trim().parse().map_err(|_| invalid(&syntax_error(text.trim())))?;
+    if span.is_negative() {
+        return Err(invalid("it must not be negative"));
     }
-    Ok(duration)
+    if span.get_years() != 0 || span.get_months() != 0 {
+        return Err(invalid("months and years vary in length; use days, e.g. 30d"));
+    }
+    let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).map(SignedDuration::unsigned_abs);
+    let duration = duration.ok().filter(|duration| *duration <= MAX_DURATION);
+    duration.ok_or_else(|| format!("duration {text:?} is too long; the maximum is one year"))
+}
+
+/// Finds the reason for a syntax error by testing which correction makes the text valid.
+fn syntax_error(text: &str) -> String {
+    let is_valid = |text: &str| text.parse::<Span>().is_ok();
+    let units = text.split(|c: char| c.is_ascii_digit()).filter(|unit| !unit.is_empty());
+    let with_small_numbers = units.fold(String::new(), |text, unit| text + "1" + unit);
+    if is_valid(&format!("{text}s")) && text.ends_with(|c: char| c.is_ascii_digit()) {
+        format!("the unit is missing; use e.g. {text}s")
+    } else if is_valid(&text.to_ascii_lowercase()) {
+        "units must be in lower case".into()
+    } else if is_valid(&with_small_numbers) && text.starts_with(|c: char| c.is_ascii_digit()) {
+        "a number has too many digits; the maximum is one year".into()
+    } else if text.contains('.') && is_valid(&with_small_numbers.replace("1.", "")) {
+        "a fraction needs a leading digit, and is allowed only in the last unit, up to hours".into()
+    } else {
+        "use e.g. 500ms, 30s, 2m or 1h30m".into()
+    }
 }
 
 /// A time without more digits than anyone reads.
@@ -40,25 +64,129 @@ pub fn text(duration: Duration) -> String {
     }
 }
 
-/// Durations in JSON, as people write them.
+/// Durations in JSON: strings in command-line syntax.
 pub mod in_json {
     use std::time::Duration;
 
+    use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};
 
-    /// In milliseconds.
+    /// The text of a duration. A number is accepted here so that the parser can report its missing unit.
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "expected a duration as a string, e.g. \"30s\"")]
+    pub(crate) enum Text {
+        String(String),
+        Number(f64),
+    }
+
+    impl Text {
+        pub(crate) fn parse<E: Error>(self, parse: fn(&str) -> Result<Duration, String>) -> Result<Duration, E> {
+            match self {
+                Self::String(text) => parse(&text),
+                Self::Number(number) => parse(&number.to_string()),
+            }
+            .map_err(E::custom)
+        }
+    }
+
+    /// Writes whole milliseconds.
     ///
     /// # Errors
-    /// Those of the serializer.
+    /// Fails if the serializer does.
     pub fn serialize<S: Serializer>(duration: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(&format_args!("{}ms", duration.as_millis()))
     }
 
-    /// As [`pause`](super::pause) reads them.
+    /// Reads a duration that may be zero.
     ///
     /// # Errors
-    /// When it is not a duration.
+    /// Fails if [`pause`](super::pause) does.
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
-        super::pause(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+        Text::deserialize(deserializer)?.parse(super::pause)
+    }
+
+    /// Like the parent module, but rejects durations under 1ms.
+    pub(crate) mod nonzero {
+        pub(crate) use super::serialize;
+        use super::{Deserialize, Deserializer, Duration, Text};
+
+        pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
+            Text::deserialize(deserializer)?.parse(crate::fault::time::duration)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn durations_of_go_python_and_iso_8601_are_accepted() {
+        for (text, millis) in [
+            ("1h0m0.5s", 3_600_500),
+            ("2000µs", 2),
+            ("2000us", 2),
+            ("PT1M", 60_000),
+            (" 2 min ", 120_000),
+            ("1w", 604_800_000),
+        ] {
+            assert_eq!(duration(text), Ok(Duration::from_millis(millis)), "{text}");
+        }
+    }
+
+    #[test]
+    fn an_error_gives_the_reason() {
+        for (text, reason) in [
+            ("30", "the unit is missing; use e.g. 30s"),
+            ("0.5", "the unit is missing"),
+            ("1m30", "the unit is missing; use e.g. 1m30s"),
+            ("30S", "lower case"),
+            ("-1s", "negative"),
+            ("1mo", "use days"),
+            ("0.5d", "fraction"),
+            (".5s", "leading digit"),
+            ("0s", "too short"),
+            ("999us", "too short"),
+            ("367d", "too long"),
+            ("99999999999999999999h", "too many digits"),
+            ("", "use e.g. 500ms"),
+            ("soon", "use e.g. 500ms"),
+        ] {
+            let error = duration(text).expect_err(text);
+            assert!(error.contains(reason), "{text}: {error}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn units_add_up(hours in 0..8000u64, minutes in 0..999u64, millis in 0..99_000u64, space in " ?") {
+            let text = format!("{hours}h{space}{minutes}m{space}{}.{:03}s", millis / 1000, millis % 1000);
+            prop_assert_eq!(pause(&text), Ok(Duration::from_millis((hours * 60 + minutes) * 60_000 + millis)));
+        }
+
+        #[test]
+        fn a_duration_survives_json(millis in 0..=MAX_DURATION.as_secs() * 1000) {
+            let json = in_json::serialize(&Duration::from_millis(millis), serde_json::value::Serializer).unwrap();
+            prop_assert_eq!(in_json::deserialize(json).unwrap(), Duration::from_millis(millis));
+        }
+
+        #[test]
+        fn a_bare_number_lacks_a_unit_in_text_and_in_json(number in any::<u32>()) {
+            prop_assert!(pause(&number.to_string()).unwrap_err().contains("unit is missing"));
+            let error = in_json::deserialize(serde_json::json!(number)).unwrap_err();
+            prop_assert!(error.to_string().contains("unit is missing"));
+        }
+
+        #[test]
+        fn any_text_gives_a_bounded_duration_or_a_one_line_error(
+            text in "([0-9]{1,20}|ms|mo|ago|[-.: \nsmhdwyPTµ]){0,6}"
+        ) {
+            match duration(&text) {
+                Ok(duration) => prop_assert!((Duration::from_millis(1)..=MAX_DURATION).contains(&duration)),
+                Err(error) => prop_assert!(!error.contains('\n'), "{}", error),
+            }
+        }
     }
 }

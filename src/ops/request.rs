@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::fault::observation::Probe;
 use crate::fault::signature::Expect;
-use crate::fault::{Name, PeerSpec, time};
+use crate::fault::{Name, PeerSpec, deserialize_list, deserialize_peers, parse_list, parse_names_or_peers, time};
 use crate::probe::{Keepalive, Options, Request};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ impl Default for HealRequest {
 
 /// An empty list is probably an accident, and would heal everything.
 fn not_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
-    let names = Vec::deserialize(deserializer)?;
+    let names = deserialize_list(deserializer, parse_names_or_peers)?;
     if names.is_empty() {
         Err(D::Error::custom("the list of names is empty; omit it to heal all faults"))
     } else {
@@ -53,18 +53,28 @@ pub(crate) struct RenewRequest {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) struct ProbeRequest {
+    #[serde(deserialize_with = "probed_peers")]
     pub(crate) peers: Vec<PeerSpec>,
     pub(crate) fault: Vec<Name>,
     pub(crate) established: bool,
-    #[serde(with = "time::in_json")]
+    #[serde(with = "time::in_json::nonzero")]
     pub(crate) timeout: Duration,
     pub(crate) expect: Option<Expect>,
     pub(crate) request: Option<Request>,
+    #[serde(deserialize_with = "probes")]
     pub(crate) only: Vec<Probe>,
-    #[serde(with = "time::in_json")]
+    #[serde(with = "time::in_json::nonzero")]
     pub(crate) user_timeout: Duration,
     pub(crate) keepalive: Keepalive,
     pub(crate) brief: bool,
+}
+
+fn probed_peers<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<PeerSpec>, D::Error> {
+    Ok(deserialize_peers(deserializer)?.into_iter().map(PeerSpec::with_default_port).collect())
+}
+
+fn probes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Probe>, D::Error> {
+    deserialize_list(deserializer, parse_list)
 }
 
 impl Default for ProbeRequest {

@@ -236,3 +236,23 @@ ends 1 playdead quorum etcd://db.test:2379 $tls; says "P-521"
 "#,
     );
 }
+
+#[test]
+fn a_list_of_endpoints_tolerates_a_dead_member_but_not_a_second_cluster() {
+    run_cluster(
+        r#"
+hosts 4; for i in 2 3; do start_etcd $i 3; done
+start_etcd 4 1 --initial-cluster m4=http://10.0.0.4:2380
+becomes "m2:yes/yes m3:yes/yes" etcd://10.0.0.1:2379,10.0.0.2:2379
+becomes "m2:yes/yes m3:yes/yes" "etcd://10.0.0.1:2379, etcd://10.0.0.2:2379" etcd://10.0.0.3:2379
+has_one_leader() {
+  playdead dead-host "etcd://10.0.0.2:2379,10.0.0.3:2379?leader" --dry-run --json |
+    jq -en 'input.dry_run[0].peers | length == 1'
+}
+eventually has_one_leader
+becomes "m4:yes/yes" etcd://10.0.0.4:2379
+ends 1 playdead quorum etcd://10.0.0.2:2379,10.0.0.4:2379; says "belong to different etcd clusters"
+ends 1 playdead quorum etcd://10.0.0.1:2379,10.0.0.2:1; says "at 10.0.0.1:2379"; says "at 10.0.0.2:1"
+"#,
+    );
+}

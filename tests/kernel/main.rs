@@ -16,6 +16,7 @@ mod lifetimes;
 mod lossy;
 mod machine;
 mod nodes;
+mod ordinary_input;
 mod other_kinds;
 mod parallel;
 mod probe;

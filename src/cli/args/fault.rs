@@ -8,11 +8,12 @@ use ipnet::IpNet;
 use jiff::Timestamp;
 
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
+use super::list::{List, ListParser, entries};
 use crate::error::Usage;
 use crate::fault::time::duration;
 use crate::fault::{
     Code, Connections, Direction, FaultRequest, FlapSchedule, Kind, Lifetime, Loss, LossScope, Name, OpenConnections,
-    PeerSpec, Ports, Proto, parse_prefix,
+    PeerSpec, Ports, Proto, parse_list, parse_peers, parse_prefixes,
 };
 use crate::inject;
 
@@ -26,43 +27,46 @@ const PEER_HELP: &str = "Hosts or processes that appear to fail, separated by sp
   db1                       all addresses of a host name or node
   db1:5432, [fd00::12]:80   one port
   db1:2379-2380             port range
+  redis://db1/0             host and port of a URL (default: the scheme's port)
   pid:PID, unit:SERVICE     listening ports of a local process or systemd unit
   etcd://HOST:PORT          members of a running etcd cluster; append ?leader,
                             ?followers or ?others to select some of them
 
-dead-process, hung-process and hush need a port.";
+dead-process, hung-process and hush need a port. For other kinds, an http:// or
+https:// URL without a port means the whole host.";
 
 /// Arguments shared by all fault kinds.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct FaultArgs {
     /// Address, host name or node that appears to fail, as HOST or HOST:PORT.
-    #[arg(value_name = "PEER", required = true, value_delimiter = ',', long_help = PEER_HELP)]
-    pub(crate) peers: Vec<PeerSpec>,
+    #[arg(value_name = "PEER", required = true, value_parser = ListParser(parse_peers), long_help = PEER_HELP)]
+    peers: Vec<List<PeerSpec>>,
     #[command(flatten)]
     pub(crate) place: PlaceArgs,
     /// Only traffic between the peers and these addresses.
     ///
     /// Accepts addresses and CIDR prefixes. This option takes several values, so put it after the peers.
-    #[arg(long, value_name = "ADDR", num_args = 1.., value_delimiter = ',', value_parser = parse_prefix)]
+    #[arg(long, value_name = "ADDR", num_args = 1.., value_parser = ListParser(parse_prefixes))]
     #[arg(help_heading = FILTERS)]
-    pub(crate) with: Vec<IpNet>,
+    pub(crate) with: Vec<List<IpNet>>,
     /// Only packets `to` or `from` the peers, or `both`.
-    #[arg(long, value_enum, default_value = "both", help_heading = FILTERS, hide_possible_values = true)]
+    #[arg(long, value_enum, ignore_case = true, default_value = "both")]
+    #[arg(help_heading = FILTERS, hide_possible_values = true)]
     pub(crate) direction: Direction,
     /// Protocol to affect.
-    #[arg(long, value_enum, default_value = "all", help_heading = FILTERS, hide_short_help = true)]
+    #[arg(long, value_enum, ignore_case = true, default_value = "all", help_heading = FILTERS, hide_short_help = true)]
     pub(crate) proto: Proto,
     /// Affect only established or only new TCP connections.
-    #[arg(long, value_enum, default_value = "all")]
+    #[arg(long, value_enum, ignore_case = true, default_value = "all")]
     #[arg(help_heading = FILTERS, hide_short_help = true, value_name = "WHICH")]
     pub(crate) connections: Connections,
     /// Destination ports of the process's outgoing connections.
     ///
     /// The fault also affects connections that the process opens to these ports, e.g. 2379 for Patroni's connections to
     /// etcd. The default is the process's own ports, which covers connections to other members of its cluster.
-    #[arg(long, value_name = "PORT", num_args = 1.., value_delimiter = ',')]
+    #[arg(long, value_name = "PORT", num_args = 1.., value_parser = ListParser(parse_list::<Ports>))]
     #[arg(help_heading = FILTERS, hide_short_help = true)]
-    pub(crate) connects_to: Option<Vec<Ports>>,
+    pub(crate) connects_to: Option<Vec<List<Ports>>>,
     #[command(flatten)]
     pub(crate) commit: CommitArgs,
     #[command(flatten)]
@@ -70,13 +74,17 @@ pub(crate) struct FaultArgs {
 }
 
 impl FaultArgs {
+    pub(crate) fn peers(&self) -> Vec<PeerSpec> {
+        entries(&self.peers)
+    }
+
     /// The fault to inject.
     pub(crate) fn request(&self, kind: Kind) -> FaultRequest {
         FaultRequest {
             kind,
-            peers: self.peers.clone(),
-            connects_to: self.connects_to.clone(),
-            with: self.with.clone(),
+            peers: self.peers(),
+            connects_to: self.connects_to.as_deref().map(entries),
+            with: entries(&self.with),
             direction: self.direction,
             proto: self.proto,
             connections: self.connections,
@@ -86,6 +94,7 @@ impl FaultArgs {
             allow_lockout: self.commit.may_lock_out(),
             allow_host_network: self.commit.allow_host_network,
         }
+        .with_default_ports()
     }
 }
 
@@ -270,7 +279,8 @@ pub(crate) struct DeadProcessArgs {
     ///
     /// The kernel of a killed process normally sends a FIN, and the client reads EOF. With reset, the client gets
     /// ECONNRESET.
-    #[arg(long, value_enum, value_name = "HOW", default_value = "fin", hide_possible_values = true)]
+    #[arg(long, value_enum, ignore_case = true, value_name = "HOW", default_value = "fin")]
+    #[arg(hide_possible_values = true)]
     pub(crate) open_connections: OpenConnections,
     #[command(flatten)]
     pub(crate) fault: FaultArgs,
@@ -302,7 +312,7 @@ pub(crate) struct HungProcessArgs {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct UnreachableArgs {
     /// ICMP error to send.
-    #[arg(long, value_enum, default_value = "host")]
+    #[arg(long, value_enum, ignore_case = true, default_value = "host")]
     pub(crate) code: Code,
     #[command(flatten)]
     pub(crate) fault: FaultArgs,

@@ -3,6 +3,7 @@
 mod common;
 mod fault;
 mod lab;
+mod list;
 mod partition;
 mod probe;
 mod quorum;
@@ -17,14 +18,16 @@ use clap::{Args, Parser, Subcommand};
 use jiff::Timestamp;
 
 use self::common::{IgnoredTargets, moment};
+use self::list::{List, ListParser};
 use crate::fault::time::duration;
-use crate::fault::{Kind, Name, PeerSpec, verb};
+use crate::fault::{Kind, Name, parse_names_or_peers, verb};
 pub(crate) use common::{PlaceArgs, TlsArgs};
 pub(crate) use fault::{
     CommandArgs, CommitArgs, DeadProcessArgs, FaultArgs, HungProcessArgs, HushArgs, LossyArgs, UnreachableArgs,
 };
 pub(crate) use lab::LabArgs;
 pub(crate) use lab::{LabVerb, Nodes, UpArgs};
+pub(crate) use list::{entries, reject_trailing_comma};
 pub(crate) use partition::PartitionArgs;
 pub(crate) use probe::ProbeArgs;
 pub(crate) use quorum::QuorumArgs;
@@ -370,8 +373,8 @@ pub(crate) struct HealArgs {
     /// Fault names or peers to heal [default: all faults].
     ///
     /// A peer selects the faults that affect only that peer.
-    #[arg(value_name = "NAME|PEER", conflicts_with = "all", value_parser = fault_or_peer)]
-    pub(crate) names: Vec<String>,
+    #[arg(value_name = "NAME|PEER", conflicts_with = "all", value_parser = ListParser(parse_names_or_peers))]
+    pub(crate) names: Vec<List<String>>,
     /// Heal faults in every network namespace on this host.
     ///
     /// This includes faults injected by other users.
@@ -442,10 +445,4 @@ pub(crate) enum Generate {
         #[arg(value_enum)]
         shell: clap_complete::Shell,
     },
-}
-
-fn fault_or_peer(text: &str) -> Result<String, String> {
-    let name = text.parse::<Name>();
-    // An IPv6 address has several spellings.
-    text.parse::<PeerSpec>().map(|peer| peer.canonical()).or_else(|_| name.map(|name| name.to_string()))
 }

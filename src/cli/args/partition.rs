@@ -23,7 +23,7 @@ pub(crate) struct PartitionArgs {
     /// Split at random.
     ///
     /// Voters are assigned to groups at random, and non-voters join the first group.
-    #[arg(long, value_enum, value_name = "HOW")]
+    #[arg(long, value_enum, ignore_case = true, value_name = "HOW")]
     pub(crate) split: Option<Split>,
     /// Block one direction only.
     ///
@@ -48,7 +48,7 @@ pub(crate) struct PartitionArgs {
 impl PartitionArgs {
     /// The partition to inject.
     pub(crate) fn request(&self) -> PartitionRequest {
-        let group = |group: &String| group.split(',').map(str::to_owned).collect();
+        let group = |group: &String| group.split(',').map(|node| node.trim().to_owned()).collect();
         let sides = match (&self.isolate, self.split) {
             (Some(node), _) => Sides::Isolate(node.clone()),
             (None, Some(how)) => Sides::Split(how),

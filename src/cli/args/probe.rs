@@ -7,10 +7,11 @@ use anyhow::{Result, bail};
 use clap::Parser;
 
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
+use super::list::{List, ListParser, entries};
 use crate::fault::observation::Probe;
 use crate::fault::signature::Expect;
 use crate::fault::time::{duration, pause};
-use crate::fault::{Name, PeerSpec};
+use crate::fault::{Name, PeerSpec, parse_list, parse_peers};
 use crate::ops::ProbeRequest;
 use crate::probe::{Keepalive, Request};
 
@@ -31,8 +32,10 @@ const ONLY_HELP: &str = "Run only these probes, separated by commas.
 #[derive(Debug, Clone, Parser)]
 pub(crate) struct ProbeArgs {
     /// Peers to probe [default: the peers of all active faults].
-    #[arg(value_name = "PEER:PORT")]
-    pub(crate) peers: Vec<PeerSpec>,
+    ///
+    /// Each peer is HOST:PORT or a URL. Separate peers with spaces or commas.
+    #[arg(value_name = "PEER:PORT", value_parser = ListParser(parse_peers))]
+    peers: Vec<List<PeerSpec>>,
     /// Command that causes the failure (after --).
     ///
     /// playdead opens connections to the peers, runs COMMAND, and starts probing when it exits.
@@ -47,8 +50,8 @@ pub(crate) struct ProbeArgs {
     #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = duration)]
     pub(crate) timeout: Duration,
     /// Run only these probes, e.g. connect,udp,ping.
-    #[arg(long, value_name = "PROBE", value_delimiter = ',', long_help = ONLY_HELP)]
-    pub(crate) only: Vec<Probe>,
+    #[arg(long, value_name = "PROBE", value_parser = ListParser(parse_list::<Probe>), long_help = ONLY_HELP)]
+    only: Vec<List<Probe>>,
     /// Also test two established connections, one idle and one sending.
     #[arg(long, requires = "peers", conflicts_with = "fault")]
     pub(crate) established: bool,
@@ -63,8 +66,8 @@ pub(crate) struct ProbeArgs {
     #[arg(long, value_name = "NAME")]
     pub(crate) fault: Vec<Name>,
     /// Verifies this peer of the selected faults, as `verify --peer` did in release 08086de.
-    #[arg(long, hide = true, conflicts_with = "peers")]
-    pub(crate) peer: Vec<PeerSpec>,
+    #[arg(long, hide = true, conflicts_with = "peers", value_parser = ListParser(parse_peers))]
+    pub(crate) peer: Vec<List<PeerSpec>>,
     /// Probe from this lab node or network namespace.
     ///
     /// By default, each fault is verified from the namespace that contains its rules. Can be repeated.
@@ -85,7 +88,7 @@ pub(crate) struct ProbeArgs {
     pub(crate) user_timeout: Duration,
     /// `TCP_KEEPIDLE`, `TCP_KEEPINTVL` and `TCP_KEEPCNT` for the keepalive probe.
     ///
-    /// IDLE and INTERVAL are whole seconds. The probe's timeout is at least IDLE + INTERVAL x COUNT.
+    /// IDLE and INTERVAL are whole seconds, e.g. 30 or 2m. The probe's timeout is at least IDLE + INTERVAL x COUNT.
     #[arg(long, value_name = "IDLE,INTERVAL,COUNT", default_value = "1,1,1", value_parser = keepalive)]
     #[arg(help_heading = ADVANCED, hide_short_help = true)]
     pub(crate) keepalive: Keepalive,
@@ -100,15 +103,19 @@ pub(crate) struct ProbeArgs {
 }
 
 impl ProbeArgs {
+    pub(crate) fn peers(&self) -> Vec<PeerSpec> {
+        entries(&self.peers).into_iter().chain(entries(&self.peer)).map(PeerSpec::with_default_port).collect()
+    }
+
     pub(crate) fn request(&self) -> ProbeRequest {
         ProbeRequest {
-            peers: [&self.peers[..], &self.peer].concat(),
+            peers: self.peers(),
             fault: self.fault.clone(),
             established: self.established || !self.command.is_empty(),
             timeout: self.timeout,
             expect: self.expect,
             request: self.request.clone(),
-            only: self.only.clone(),
+            only: entries(&self.only),
             user_timeout: self.user_timeout,
             keepalive: self.keepalive,
             brief: self.brief,
@@ -118,15 +125,18 @@ impl ProbeArgs {
 
 /// The kernel's own limits (`MAX_TCP_KEEPIDLE`, `MAX_TCP_KEEPINTVL`, `MAX_TCP_KEEPCNT`).
 fn keepalive(text: &str) -> Result<Keepalive, String> {
-    let numbers: Vec<_> = text.split(',').map(|number| number.trim_end_matches('s').parse::<u16>()).collect();
-    match numbers.as_slice() {
-        [Ok(idle @ 1..=32767), Ok(interval @ 1..=32767), Ok(count @ 1..=127)] => {
-            #[expect(clippy::cast_possible_truncation, reason = "at most 127")]
-            let count = *count as u8;
-            Ok(Keepalive { idle: *idle, interval: *interval, count })
-        }
-        _ => Err("expected IDLE and INTERVAL from 1 to 32767 seconds and COUNT from 1 to 127, e.g. 1,1,3".into()),
-    }
+    let expected = || "expected IDLE and INTERVAL from 1 to 32767 whole seconds and COUNT from 1 to 127, e.g. 1,1,3";
+    let seconds = |text: &str| -> Result<u16, String> {
+        // Unlike other durations, these are documented as seconds without a unit.
+        let time = text.trim_end_matches('s').parse().map(Duration::from_secs).or_else(|_| pause(text))?;
+        let whole = u16::try_from(time.as_secs()).ok().filter(|_| time.subsec_nanos() == 0);
+        Ok(whole.filter(|seconds| (1..=32767).contains(seconds)).ok_or_else(expected)?)
+    };
+    let [idle, interval, count] = text.split(',').map(str::trim).collect::<Vec<_>>()[..] else {
+        return Err(expected().into());
+    };
+    let count = count.trim_end_matches('s').parse().ok().filter(|count| (1..=127).contains(count));
+    Ok(Keepalive { idle: seconds(idle)?, interval: seconds(interval)?, count: count.ok_or_else(expected)? })
 }
 
 pub(crate) fn request(text: &str) -> Result<Request> {
@@ -179,6 +189,16 @@ mod tests {
             ["probe --expect alive", "probe a:1 --timeout 0s", "probe a:1 --timeout x", "probe a:1 --expect lossy"]
         {
             assert!(parse(line).is_err(), "{line}");
+        }
+    }
+
+    #[test]
+    fn keepalive_takes_durations_or_bare_seconds() {
+        for text in ["120,5,3", "120s,5s,3", "2m, 5000ms, 3"] {
+            assert_eq!(keepalive(text), Ok(Keepalive { idle: 120, interval: 5, count: 3 }), "{text}");
+        }
+        for text in ["0,1,1", "1.5s,1,1", "1,500ms,1", "10h,1,1", "1,1,128", "1,1", "1,1,1,1", "soon,1,1"] {
+            assert!(keepalive(text).is_err(), "{text}");
         }
     }
 

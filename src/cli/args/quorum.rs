@@ -4,16 +4,19 @@ use std::time::Duration;
 
 use super::common::{PlaceArgs, TlsArgs};
 use super::lab::lab_name;
-use crate::fault::PeerSpec;
+use super::list::{List, ListParser};
 use crate::fault::time::duration;
+use crate::fault::{PeerSpec, parse_peers};
 
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct QuorumArgs {
     /// Discover the members from this etcd endpoint.
     ///
+    /// You can list several endpoints of one cluster, e.g. `etcd://db1:2379,db2:2379`; the first that responds is used.
     /// By default, the members come from the nodes file or the lab.
     #[arg(value_name = "etcd://HOST:PORT", conflicts_with_all = ["nodes-file", "lab", "from"])]
-    pub(crate) cluster: Option<PeerSpec>,
+    #[arg(value_parser = ListParser(parse_peers))]
+    pub(crate) endpoints: Vec<List<PeerSpec>>,
     /// Wait until every voter has a quorum; exit with 3 on timeout.
     #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "watch")]
     pub(crate) wait: Option<Duration>,

@@ -33,7 +33,8 @@ pub(crate) struct StormArgs {
     ///
     /// The default is dead-host, plus partition if there are several members, plus kill if every member can be killed
     /// and started.
-    #[arg(long, value_enum, value_name = "KIND", value_delimiter = ',', hide_possible_values = true)]
+    #[arg(long, value_enum, ignore_case = true, value_name = "KIND", value_delimiter = ',')]
+    #[arg(hide_possible_values = true)]
     pub(crate) kinds: Vec<StormKind>,
     /// Length of the fault-free period at the end.
     ///

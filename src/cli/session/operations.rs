@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::api::Counters;
 use crate::cli::{heal, probe, renew, status};
 use crate::cluster::{Cluster, Location, Node, OtherNames};
-use crate::error::all_of;
+use crate::error::{Usage, all_of};
 use crate::fault::{FaultRequest, Lifetime, Name, Overrides, PartitionRequest, in_place};
 use crate::inject::{self, LocalFault, NetnsTarget, Packets, PlanOptions, Sockets, find_active, is_about};
 use crate::ops::{self, FaultLocation, HealReport, HealRequest, Prepared, ProbeRequest, RenewRequest, Scope, Targets};
@@ -100,6 +100,7 @@ impl Faults {
                 (status::render(&report), report.errors)
             }
             Operation::Probe(request) if request.verifies_faults() => {
+                ensure!(request.expect.is_none(), Usage("expect needs peers, and cannot be used with fault".into()));
                 let report = ops::verify(no_nodes, Scope::single(target), &[], &request)?;
                 (probe::render_verdicts(&report), report.errors)
             }

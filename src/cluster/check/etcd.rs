@@ -126,7 +126,7 @@ impl Member {
 }
 
 /// The `HOST:PORT` of an advertised URL.
-pub(crate) fn authority(url: &str) -> &str {
+fn authority(url: &str) -> &str {
     url.split_once("://").map_or(url, |(_, rest)| rest).trim_end_matches('/')
 }
 

@@ -7,10 +7,11 @@ use std::time::Duration;
 use anyhow::{Context, Error, Result, bail, ensure};
 
 use super::lab::look_up_host;
-use crate::cluster::check::etcd::{Client, Member, Status, authority};
+use crate::cluster::check::etcd::{Client, Member, Status};
 use crate::cluster::check::{Access, Check, Endpoint, TlsFiles, first_to_accept};
 use crate::cluster::node::{Listing, Node};
-use crate::fault::Members;
+use crate::error::all_of;
+use crate::fault::{Members, parse_endpoint};
 use crate::inject::node_facts;
 use crate::linux::netns::NetNs;
 use crate::linux::thread::at_once;
@@ -40,9 +41,8 @@ struct Url {
 
 impl Url {
     fn parse(url: &str) -> Result<Self> {
-        let parts = authority(url).rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
-        let (host, port) = parts.with_context(|| format!("invalid URL {url:?}: expected HOST:PORT"))?;
-        Ok(Self { host: host.trim_matches(['[', ']']).to_owned(), port })
+        let (host, port) = parse_endpoint(url).with_context(|| format!("invalid URL {url:?}: expected HOST:PORT"))?;
+        Ok(Self { host: host.to_owned(), port })
     }
 
     fn is_wildcard(&self) -> bool {
@@ -86,6 +86,29 @@ impl<'a> EtcdCluster<'a> {
             .with_context(|| format!("cannot list the etcd members at {contact}"))?;
         let own_addresses = node_facts("", ns)?.detected();
         Ok(Self { ns, own_addresses, access, contact: url, contact_status, members })
+    }
+
+    /// Reads the member list from the first of `contacts` that responds. All that respond must be in the same cluster.
+    pub(crate) fn discover_any(ns: &'a NetNs, contacts: &[&str]) -> Result<Self> {
+        let results = at_once(contacts.iter().map(|contact| || Self::discover(ns, contact)).collect());
+        let (mut found, mut errors) = (Vec::new(), Vec::new());
+        for (contact, result) in contacts.iter().zip(results) {
+            match result {
+                Ok(cluster) => found.push((contact, cluster)),
+                Err(error) => errors.push(error),
+            }
+        }
+        let mut found = found.into_iter();
+        let Some((first_contact, first)) = found.next() else {
+            return Err(all_of(errors).err().context("no etcd endpoint was given")?);
+        };
+        for (contact, other) in found {
+            ensure!(
+                first.is_same_cluster(&other.members, &other.contact_status),
+                "{first_contact} and {contact} belong to different etcd clusters; check one cluster at a time"
+            );
+        }
+        Ok(first)
     }
 
     /// Reads the member list again. Keeps the last list if the contact is down, since the other members may be up.

@@ -1,0 +1,50 @@
+//! Arguments that take comma-separated lists.
+
+use std::ffi::OsStr;
+
+use clap::builder::{StringValueParser, TypedValueParser};
+use clap::error::ErrorKind;
+use clap::{Arg, ArgMatches, Command, Error};
+
+/// The entries of one argument.
+#[derive(Debug, Clone)]
+pub(crate) struct List<T>(Vec<T>);
+
+/// The entries of all arguments.
+pub(crate) fn entries<T: Clone>(lists: &[List<T>]) -> Vec<T> {
+    lists.iter().flat_map(|list| &list.0).cloned().collect()
+}
+
+/// Replaces clap's `value_delimiter`, which would split URLs. Unlike clap's errors, those of this parser do not quote
+/// the argument, because it may contain a password.
+#[derive(Clone)]
+pub(super) struct ListParser<T>(pub(super) fn(&str) -> Result<Vec<T>, String>);
+
+impl<T: Clone + Send + Sync + 'static> TypedValueParser for ListParser<T> {
+    type Value = List<T>;
+
+    fn parse_ref(&self, command: &Command, arg: Option<&Arg>, value: &OsStr) -> Result<List<T>, Error> {
+        let text = StringValueParser::new().parse_ref(command, arg, value)?;
+        // The shell splits an unquoted `a, b` after the comma.
+        let entries = self.0(text.trim_end().strip_suffix(',').unwrap_or(&text));
+        entries.map(List).map_err(|reason| {
+            let name = arg.map(ToString::to_string).unwrap_or_default();
+            Error::raw(ErrorKind::ValueValidation, format!("invalid value for '{name}': {reason}"))
+        })
+    }
+}
+
+/// Rejects a list that ends in a comma, so that `$A,$B` with an unset variable does not silently lose an entry.
+pub(crate) fn reject_trailing_comma(matches: &ArgMatches) -> Result<(), Error> {
+    let Some((_, matches)) = matches.subcommand() else { return Ok(()) };
+    for id in ["peers", "names", "endpoints", "with", "connects_to", "only"] {
+        let last = matches.try_get_raw(id).ok().flatten().and_then(|mut values| values.next_back());
+        if last.is_some_and(|last| last.to_string_lossy().trim_end().ends_with(',')) {
+            return Err(Error::raw(
+                ErrorKind::ValueValidation,
+                "a list ends with a comma; check for an unset variable",
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,39 @@
+//! Comma-separated lists, on the command line and in JSON.
+
+use std::str::FromStr;
+
+use serde::de::Error;
+use serde::{Deserialize, Deserializer};
+
+pub(super) const EMPTY_ENTRY: &str = "the value is empty or has an extra comma; check for an unset variable";
+
+/// Parses a list whose entries cannot contain commas. Spaces around the entries are ignored.
+pub(crate) fn parse_list<T: FromStr<Err = String>>(text: &str) -> Result<Vec<T>, String> {
+    // An error about one entry could quote part of a password.
+    if text.contains("://") {
+        return Err("expected a comma-separated list, not a URL".into());
+    }
+    text.split(',')
+        .map(str::trim)
+        .map(|entry| if entry.is_empty() { Err(EMPTY_ENTRY.into()) } else { entry.parse() })
+        .collect()
+}
+
+/// Deserializes a string or an array of strings, each of which `parse` reads as a list.
+pub(crate) fn deserialize_list<'de, D: Deserializer<'de>, T>(
+    deserializer: D,
+    parse: impl Fn(&str) -> Result<Vec<T>, String>,
+) -> Result<Vec<T>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "expected a string or a list of strings")]
+    enum Texts {
+        One(String),
+        Many(Vec<String>),
+    }
+    let texts = match Texts::deserialize(deserializer)? {
+        Texts::One(text) => vec![text],
+        Texts::Many(texts) => texts,
+    };
+    let lists = texts.iter().map(|text| parse(text)).collect::<Result<Vec<_>, _>>().map_err(D::Error::custom)?;
+    Ok(lists.into_iter().flatten().collect())
+}

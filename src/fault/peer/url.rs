@@ -1,0 +1,140 @@
+//! Finds the hosts of a URL, and the end of a URL within a comma-separated list.
+//!
+//! Connection strings are not RFC 3986 URLs: they list several hosts, nest schemes (`jdbc:postgresql://`) and leave
+//! characters in passwords unescaped. No error in this module quotes its input.
+
+use std::net::IpAddr;
+
+const AMBIGUOUS_CREDENTIALS: &str = "cannot tell the URL's credentials from its host; percent-encode special \
+                                     characters (%2F for '/', %40 for '@', %2C for ',') or omit the credentials";
+
+/// A URL without its credentials.
+pub(super) struct Url<'a> {
+    /// In lower case, without a prefix such as `jdbc:`.
+    pub(super) scheme: String,
+    /// One or more `HOST[:PORT]`, separated by commas.
+    pub(super) hosts: &'a str,
+    /// The path, query and fragment. The query may contain a password.
+    pub(super) tail: &'a str,
+    /// The rest of the list: empty, or starting with a comma.
+    pub(super) rest: &'a str,
+}
+
+impl<'a> Url<'a> {
+    /// Parses the first entry of a list. Returns `None` if that entry is not a URL.
+    pub(super) fn parse_first(list: &'a str) -> Result<Option<Self>, String> {
+        let Some((scheme, list)) = split_scheme(without_member_name(list)) else { return Ok(None) };
+        let scheme = scheme.to_ascii_lowercase();
+        let mut commas = list.match_indices(',').map(|(index, _)| index);
+        let body = &list[..commas.find(|index| starts_entry(list[index + 1..].trim_start())).unwrap_or(list.len())];
+
+        let host_start = authority(body).rfind('@').map_or(0, |index| index + 1);
+        let (credentials, body) = body.split_at(host_start);
+        let (hosts, tail) = body.split_at(body.find(['/', '?', '#', ';']).unwrap_or(body.len()));
+        // Earlier releases read `http://a,10.0.0.0/24` and `etcd://a:2379,b` as a URL followed by other peers.
+        let has_one_host = is_http(&scheme) || (scheme == "etcd" && !tail.trim_start_matches('/').starts_with('?'));
+        let (hosts, tail) = match hosts.split_once(',') {
+            Some((first, _)) if has_one_host => (first, ""),
+            _ => (hosts, &tail[..tail_length(&scheme, tail)]),
+        };
+
+        // An `@` in a path is common only in HTTP. Elsewhere it ends a password that contains a slash.
+        let allows_at_sign = is_http(&scheme) && credentials.is_empty();
+        if lists_hosts(credentials) || (!allows_at_sign && has_at_sign_before_parameters(tail)) {
+            return Err(AMBIGUOUS_CREDENTIALS.into());
+        }
+        let mut words = tail.split(|c: char| c.is_whitespace() || c == ';').skip(1);
+        if words.any(|word| split_scheme(word).is_some() || is_address(word)) {
+            return Err("a URL is followed by another peer; separate peers with commas".into());
+        }
+        Ok(Some(Self { scheme, hosts, tail, rest: &list[host_start + hosts.len() + tail.len()..] }))
+    }
+}
+
+pub(super) fn is_http(scheme: &str) -> bool {
+    matches!(scheme, "http" | "https")
+}
+
+/// Splits `HOST[:PORT]` without validating the parts. An IPv6 address keeps its brackets, and needs them for a port.
+pub(super) fn split_port(text: &str) -> (&str, Option<&str>) {
+    match text.rsplit_once(':') {
+        Some((host, port)) if host.ends_with(']') || !host.contains(':') => (host, Some(port)),
+        _ => (text, None),
+    }
+}
+
+/// Removes the `NAME=` of an entry in etcd's `--initial-cluster`.
+fn without_member_name(entry: &str) -> &str {
+    entry
+        .trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "-_.".contains(c))
+        .strip_prefix('=')
+        .unwrap_or(entry)
+}
+
+/// Returns the scheme and the text after `://`.
+fn split_scheme(text: &str) -> Option<(&str, &str)> {
+    let length = text.find(|c: char| !c.is_ascii_alphanumeric() && !"+-_.:".contains(c))?;
+    let (schemes, rest) = (text[..length].strip_suffix(':')?, text[length..].strip_prefix("//")?);
+    let scheme = match schemes.split_once(':') {
+        None => schemes,
+        // The scheme may be followed by a mode, as in `jdbc:mysql:replication://`.
+        Some((api, nested)) if ["jdbc", "r2dbc"].contains(&&*api.to_ascii_lowercase()) => nested.split(':').next()?,
+        Some(_) => return None,
+    };
+    scheme.starts_with(|c: char| c.is_ascii_alphabetic()).then_some((scheme, rest))
+}
+
+/// Whether the text after a comma starts a new entry even if an `@` follows. Unit names can contain `@`.
+fn starts_entry(text: &str) -> bool {
+    text.starts_with("unit:") || split_scheme(without_member_name(text)).is_some()
+}
+
+/// The credentials and hosts. SQL Server's `;KEY=VALUE` properties end them, but another `;` is part of a password.
+fn authority(body: &str) -> &str {
+    let authority = &body[..body.find(['/', '?', '#']).unwrap_or(body.len())];
+    let is_property =
+        |text: &str| text.trim_start_matches(|c: char| c.is_ascii_alphabetic() || c == ' ').starts_with('=');
+    let properties = authority.match_indices(';').find(|(index, _)| is_property(&authority[index + 1..]));
+    properties.map_or(authority, |(index, _)| &authority[..index])
+}
+
+/// A comma ends the URL, except in a parameter's value such as `?fields=a,b`. There it ends the URL only before a space
+/// or an address. Outside HTTP, `rack:1` is not an address in a list of pairs such as `?tags=dc:ny,rack:1`.
+fn tail_length(scheme: &str, tail: &str) -> usize {
+    let (mut in_query, mut in_value, mut has_pairs) = (false, false, false);
+    for (index, c) in tail.char_indices() {
+        match c {
+            '?' | '#' | ';' => (in_query, in_value, has_pairs) = (true, false, false),
+            '&' => (in_value, has_pairs) = (false, false),
+            '=' => in_value = in_query,
+            ':' => has_pairs = in_value && !is_http(scheme),
+            ',' => {
+                let next = tail[index + 1..].split(',').next().unwrap_or_default();
+                if !in_value || next.starts_with(char::is_whitespace) || (!has_pairs && is_address(next.trim_end())) {
+                    return index;
+                }
+            }
+            _ => {}
+        }
+    }
+    tail.len()
+}
+
+/// Whether the text is an IP address, a prefix or `HOST:PORT`, as opposed to a word that might be a host name.
+fn is_address(text: &str) -> bool {
+    let (host, port) = split_port(text);
+    let is_ip = host.trim_matches(['[', ']']).split('/').next().is_some_and(|ip| ip.parse::<IpAddr>().is_ok());
+    let is_name = !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c));
+    is_ip || (is_name && port.is_some_and(|port| port.split('-').all(|number| number.parse::<u32>().is_ok())))
+}
+
+/// Detects `user:password@a:1,user:password@b:2`, where the last `@` would hide the first host.
+fn lists_hosts(credentials: &str) -> bool {
+    let Some((before, after)) = credentials.rsplit_once(',') else { return false };
+    after.contains(':') && before.split([',', '@']).any(is_address)
+}
+
+fn has_at_sign_before_parameters(tail: &str) -> bool {
+    let Some((before, _)) = tail.split_once('@') else { return false };
+    !before.split_once(['?', ';']).is_some_and(|(_, query)| query.contains('='))
+}

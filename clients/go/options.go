@@ -13,7 +13,7 @@ func Field(name string, value any) Option {
 // For sets the duration of the fault. The fault stays active until it expires, even if the session closes.
 func For(limit time.Duration) Option { return Field("for", limit.String()) }
 
-// With limits the fault to traffic between the peers and these addresses or prefixes.
+// With limits the fault to traffic between the peers and these addresses or prefixes. An empty list is an error.
 func With(addresses ...string) Option { return Field("with", addresses) }
 
 // Direction limits the fault to packets "to" or "from" the peers.

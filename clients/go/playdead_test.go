@@ -127,6 +127,30 @@ func TestKilledTestLeavesNothing(t *testing.T) {
 	}
 }
 
+func TestURLsAndDurations(t *testing.T) {
+	client, _ := hosts(t)
+	t.Run("inject", func(t *testing.T) {
+		playdead.DeadProcess(t, "postgres://app:s3cret@10.0.0.2/app, redis://10.0.0.2", playdead.Netns(client),
+			playdead.Proto("TCP"), playdead.For(time.Hour+1500*time.Microsecond))
+		text := status(t, client)
+		if !strings.Contains(text, "10.0.0.2:5432, 10.0.0.2:6379") || strings.Contains(text, "s3cret") {
+			t.Error(text)
+		}
+	})
+	for reason, option := range map[string]playdead.Option{
+		"With is empty":      playdead.With([]string{}...),
+		"omit With":          playdead.With(),
+		"the value is empty": playdead.With(""),
+		"too short":          playdead.For(30),
+		"negative":           playdead.For(-time.Second),
+	} {
+		_, err := playdead.Shared(t).Inject("dead-host", []string{"10.0.0.2"}, playdead.Netns(client), option)
+		if err == nil || !strings.Contains(err.Error(), reason) {
+			t.Errorf("expected %q, got %v", reason, err)
+		}
+	}
+}
+
 func TestErrors(t *testing.T) {
 	_, err := playdead.Shared(t).Inject("dead-process", []string{"10.0.0.2"})
 	if err == nil || !strings.Contains(err.Error(), "needs a port, e.g. 10.0.0.2:PORT") {

@@ -57,7 +57,7 @@ func (s *Session) Close() error {
 }
 
 // Inject injects a fault such as "dead-host" or "unreachable:net"; docs/session.md lists the kinds. Peers use the
-// command-line syntax: "10.0.0.12", "db1:5432", "10.0.0.0/24".
+// command-line syntax: "10.0.0.12", "db1:5432", "10.0.0.0/24", "postgres://app@db1/app".
 func (s *Session) Inject(kind string, peers []string, options ...Option) (*Fault, error) {
 	return s.inject(map[string]any{"do": "inject", "kind": kind, "peers": peers}, options)
 }
@@ -119,6 +119,10 @@ func (f *Fault) Heal() error {
 func (s *Session) Request(fields map[string]any, result any, options ...Option) error {
 	for _, option := range options {
 		option(fields)
+	}
+	// The session reads an empty list as "no filter".
+	if with, ok := fields["with"].([]string); ok && len(with) == 0 {
+		return errors.New("the list of addresses for With is empty; omit With to affect all traffic of the peers")
 	}
 	answer := struct {
 		OK    any

@@ -9,7 +9,6 @@ import threading
 from collections.abc import Sequence
 from contextlib import ExitStack
 from datetime import timedelta
-from ipaddress import ip_network
 from typing import TYPE_CHECKING, Any, Literal, TypedDict, Union
 
 if TYPE_CHECKING:
@@ -99,7 +98,8 @@ class Fault:
 class Session:
     """A `playdead session` process. Faults without `for_` are healed when it ends, which it does with this process.
 
-    Each kind of fault is a method. Peers are written as on the command line: "10.0.0.12", "db1:5432", "10.0.0.0/24".
+    Each kind of fault is a method. Peers are written as on the command line: "10.0.0.12", "db1:5432", "10.0.0.0/24",
+    "postgres://app@db1/app".
     """
 
     def __init__(self, command: Sequence[str] = ("playdead", "session"), require_hits: bool = False):
@@ -222,7 +222,8 @@ class Session:
             for line in stdout:
                 answer = json.loads(line)
                 # Ctrl-C may have interrupted an earlier request before its answer came.
-                if answer.get("id") == self._last_id:
+                # The error for a line that the session could not read has no id.
+                if answer.get("id") == self._last_id or ("error" in answer and "id" not in answer):
                     break
             else:
                 self._faults.clear()
@@ -237,7 +238,10 @@ class Session:
         fields: dict[str, Any] = dict(options)
         require_hits = fields.pop("require_hits", self.require_hits)
         if "with_" in fields:
-            fields["with_"] = [str(ip_network(address, strict=False)) for address in _to_list(fields["with_"])]
+            fields["with_"] = [str(address) for address in _to_list(fields["with_"])]
+            # The session reads an empty list as "no filter".
+            if not fields["with_"]:
+                raise Error("with_ is empty; omit it to affect all traffic of the peers")
         if "connects_to" in fields:
             fields["connects_to"] = [str(port) for port in _to_list(fields["connects_to"])]
         answer = self.request("inject", kind=kind, peers=peers, **fields)
@@ -259,4 +263,5 @@ def _to_list(value: Any) -> Any:
 
 
 def _duration_to_json(duration: timedelta) -> str:
-    return f"{duration // timedelta(milliseconds=1)}ms"
+    microseconds = duration // timedelta(microseconds=1)
+    return f"{microseconds}us" if microseconds % 1000 else f"{microseconds // 1000}ms"

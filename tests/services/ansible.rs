@@ -118,3 +118,34 @@ fn a_task_says_what_it_changes_and_changes_nothing_in_check_mode() {
     let (code, said) = run(&hosts, "ansible-doc -M ../playdead/clients/ansible/library playdead");
     assert!(code == 0 && said.contains("a power failure of etcd1") && !said.contains("WARNING"), "{said}");
 }
+
+#[test]
+fn empty_or_ignored_options_never_widen_a_fault_or_a_heal() {
+    let hosts = Hosts::up();
+    let playbook = r#"
+- hosts: etcd1
+  become: true
+  gather_facts: false
+  tasks:
+    - playdead: { kind: lossy, percent: 0.5, peers: "10.97.0.7, 10.97.0.8", name: loss }
+    - playdead: { kind: dead-process, peers: "mongodb://app:s3cret,x@10.97.0.9,10.97.0.10/db", proto: TCP, name: db }
+    - playdead: "{{ item.args }}"
+      register: result
+      failed_when: item.error not in result.msg | default('')
+      loop:
+        - { args: { kind: dead-host, peers: 10.97.0.2, with: [] }, error: with is empty }
+        - { args: { kind: dead-host, peers: 10.97.0.2, with: [""] }, error: with is empty }
+        - { args: { kind: dead-host, peers: 10.97.0.2, for: "" }, error: for is empty }
+        - { args: { kind: dead-host, peers: 10.97.0.2, for: 30 }, error: unit is missing }
+        - { args: { state: healed, peers: [] }, error: peers is empty }
+        - { args: { state: healed, direction: to }, error: cannot select faults by direction }
+    - playdead: { state: healed, kind: hush, name: db, proto: tcp }
+    - playdead: { state: healed, kind: lossy }
+"#;
+    hosts.write("empty/playbook.yml", playbook);
+    let command = "ansible-playbook -vvv -i inventory.ini -M ../playdead/clients/ansible/library playbook.yml";
+    let (code, output) = run(&hosts, command);
+    assert!(code == 0 && output.contains("proto has no effect") && !output.contains("s3cret"), "{output}");
+    let status = hosts.done("x", &format!("--netns {} status", hosts.ns("a")));
+    assert!(status.contains("10.97.0.9:27017, 10.97.0.10:27017") && status.lines().count() == 2, "{status}");
+}

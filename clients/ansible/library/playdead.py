@@ -7,6 +7,7 @@ short_description: Inject and heal network faults
 description:
   - Writes nftables rules on the managed host, so that peers look dead to it without being stopped.
   - Options match the command-line flags. See C(playdead KIND --help) for details.
+  - An empty list or string is an error. To leave an option unset, use C(default(omit)).
   - Check mode returns the rules without applying them, and C(--diff) shows them. With C(at), the kernel also validates them.
 requirements: [playdead on the managed host, root privileges (become)]
 author: [The playdead authors]
@@ -14,16 +15,17 @@ options:
   state:
     description:
       - C(active) injects the fault. An identical active fault is restarted without a gap and reported as unchanged.
-      - C(healed) removes the fault called C(name), or all faults of the managed host.
+      - C(healed) removes the faults that match C(name) and C(kind), or all faults of the host if neither is set.
     choices: [active, healed]
     default: active
   kind:
-    description: The kind of fault. Required with C(state=active).
+    description: The kind of fault. Required with C(state=active). With C(state=healed), only this kind is healed.
     choices: [dead-host, dead-process, hush, hung-process, unreachable, lossy, rebooted]
   peers:
-    description: The affected peers, such as C(10.0.0.12) or C(db1:5432). Required with C(state=active).
-    type: list
-    elements: str
+    description:
+      - The affected peers, such as C(10.0.0.12), C(db1:5432) or C(redis://db1), as a list or a comma-separated string.
+      - Required with C(state=active).
+    type: raw
   name:
     description: The name of the fault. The default is derived from the kind and the peers.
   for:
@@ -119,6 +121,8 @@ OPTIONS = {
     "replace": FLAG,
     "allow_lockout": FLAG,
 }
+# Options that do not narrow down which fault is meant.
+LIFECYCLE_OPTIONS = ("for", "replace", "allow_lockout")
 # Not those of other network namespaces of the host.
 HERE = ["--netns", "/proc/self/ns/net"]
 EXIT_NOT_PERMITTED = 4
@@ -142,18 +146,52 @@ def typed(option, value):
     return [option + "=" + value] if value else []
 
 
+def reject_empty_options(module):
+    """Omitting an empty option would widen the fault or make it permanent."""
+    for option, value in module.params.items():
+        entries = value if isinstance(value, list) else [value]
+        if value is not None and (not entries or any(entry is None or not str(entry).strip() for entry in entries)):
+            module.fail_json(msg=f"{option} is empty or has an empty entry; set a value, or use default(omit)")
+
+
+def peer_arguments(module):
+    """Leaves the splitting of strings to playdead, because URLs can contain commas."""
+    peers = module.params["peers"]
+    if peers is None:
+        return []
+    peers = [str(peer).strip() for peer in (peers if isinstance(peers, list) else [peers])]
+    # Ansible returns the arguments with the result, and a URL can contain a password.
+    module.no_log_values.update(peer for peer in peers if "@" in peer or "=" in peer)
+    return peers
+
+
+def check_heal_options(module):
+    """Rejects options that look like filters, unless a name already selects one fault."""
+    given = module.params
+    if given["peers"]:
+        module.fail_json(msg="state=healed does not accept peers; set name to heal one fault, or omit it to heal all")
+    for option in OPTIONS:
+        if option in ("name", "at") or not typed(option, given[option]):
+            continue
+        if given["name"] is None and option not in LIFECYCLE_OPTIONS:
+            module.fail_json(msg=f"state=healed cannot select faults by {option}; select them by name or kind")
+        module.warn(f"{option} has no effect with state=healed")
+
+
 def main():
     module = AnsibleModule(
         argument_spec=dict(
             OPTIONS,
             state={"choices": ["active", "healed"], "default": "active"},
             kind={"choices": KINDS},
-            peers=LIST,
+            peers={"type": "raw"},
         ),
         required_if=[("state", "active", ("kind", "peers"))],
         supports_check_mode=True,
     )
     given = module.params
+    peers = peer_arguments(module)
+    reject_empty_options(module)
     program = module.get_bin_path("playdead", required=True)
 
     def playdead(*words):
@@ -167,16 +205,15 @@ def main():
             module.warn(note)
         return json.loads(document)
 
-    active = [fault["name"] for fault in playdead("status", *HERE)["faults"] if fault["active"]]
+    active = {fault["name"]: fault["kind"] for fault in playdead("status", *HERE)["faults"] if fault["active"]}
     if given["state"] == "healed":
-        if given["peers"]:
-            module.fail_json(msg="state=healed does not accept peers; set name to heal one fault, or omit it to heal all")
-        healed = [name for name in active if given["name"] in (None, name)]
+        check_heal_options(module)
+        healed = [name for name in active if given["name"] in (None, name) and given["kind"] in (None, active[name])]
         if healed and not module.check_mode:
             playdead("heal", *(healed + HERE + typed("at", given["at"])))
         module.exit_json(changed=bool(healed), healed=healed)
 
-    words = [given["kind"]] + given["peers"]
+    words = [given["kind"]] + peers
     for option in OPTIONS:
         words += typed(option, given[option])
     if module.check_mode:

@@ -47,7 +47,8 @@ fn commas_separate_peers_except_inside_a_url() {
         ("a=http://db1:2380,b-1=https://db2:2380", "db1:2380 db2:2380"),
         ("nats://u:p@a,nats://u:p@b", "a:4222 b:4222"),
         ("db1,redis://:a,b@db2/0,db3", "db1 db2:6379 db3"),
-        ("https://db1:1/q?fields=a,b&c=d,e", "db1:1"),
+        ("redis://db1:1/q?fields=a,b&c=d,e", "db1:1"),
+        ("https://db1:1/q?fields=a%2Cb,db2", "db1:1 db2"),
         ("mongodb://a/?readPreferenceTags=dc:ny,rack:1", "a:27017"),
         ("redis://a?db=0,b:1", "a:6379 b:1"),
         ("redis://a?db=0,10.0.0.0/24", "a:6379 10.0.0.0/24"),
@@ -146,8 +147,7 @@ fn endpoint() -> impl Strategy<Value = String> {
 /// An entry of a list, and the peers that it means. Passwords contain a `Z`, and nothing else does.
 fn entry() -> impl Strategy<Value = (String, String)> {
     let credentials = "((app)?:Z([a-z0-9@,:;!$&+ ]|%2F){0,8}Z@|app@)?";
-    let tail = "/(app|0)?(\\?(sslmode=off&)?password=Z[a-z@]{0,3}&fields=a,b)?";
-    let url = |schemes: &'static str, hosts| {
+    let url = |schemes: &'static str, hosts, tail: &'static str| {
         ("(m[0-9]=)?", schemes, credentials, prop::collection::vec(endpoint(), hosts), tail).prop_map(
             |(name, scheme, credentials, hosts, tail)| {
                 (format!("{name}{scheme}://{credentials}{}{tail}", hosts.join(",")), hosts.join(" "))
@@ -156,8 +156,12 @@ fn entry() -> impl Strategy<Value = (String, String)> {
     };
     prop_oneof![
         endpoint().prop_map(|endpoint| (endpoint.clone(), endpoint)),
-        url("https?", 1..2),
-        url("redis|mongodb|jdbc:postgresql|custom", 1..4),
+        url("https?", 1..2, "/(app)?(\\?password=Z[a-z@]{0,3})?"),
+        url(
+            "redis|mongodb|jdbc:postgresql|custom",
+            1..4,
+            "/(app|0)?(\\?(sslmode=off&)?password=Z[a-z@]{0,3}&fields=a,b)?"
+        ),
     ]
 }
 

@@ -99,15 +99,17 @@ fn authority(body: &str) -> &str {
 }
 
 /// A comma ends the URL, except in a parameter's value such as `?fields=a,b`. There it ends the URL only before a space
-/// or an address. Outside HTTP, `rack:1` is not an address in a list of pairs such as `?tags=dc:ny,rack:1`.
+/// or an address, and `rack:1` is not an address in a list of pairs such as `?tags=dc:ny,rack:1`.
+///
+/// Any comma ends an HTTP URL, because release cef9f62 read `http://a?k=1,b` as two peers.
 fn tail_length(scheme: &str, tail: &str) -> usize {
     let (mut in_query, mut in_value, mut has_pairs) = (false, false, false);
     for (index, c) in tail.char_indices() {
         match c {
             '?' | '#' | ';' => (in_query, in_value, has_pairs) = (true, false, false),
             '&' => (in_value, has_pairs) = (false, false),
-            '=' => in_value = in_query,
-            ':' => has_pairs = in_value && !is_http(scheme),
+            '=' => in_value = in_query && !is_http(scheme),
+            ':' => has_pairs = in_value,
             ',' => {
                 let next = tail[index + 1..].split(',').next().unwrap_or_default();
                 if !in_value || next.starts_with(char::is_whitespace) || (!has_pairs && is_address(next.trim_end())) {

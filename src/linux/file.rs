@@ -97,12 +97,17 @@ fn read_bounded(file: File) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
+/// Removes a byte order mark and converts CRLF to LF. A CR in a multi-line command would reach the shell as part of a word.
 fn text(bytes: Vec<u8>) -> Result<String> {
+    if matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
+        bail!("the file is encoded as UTF-16; save it as UTF-8");
+    }
     let Ok(text) = String::from_utf8(bytes) else { bail!("not a text file: invalid UTF-8") };
     if text.contains('\0') {
         bail!("not a text file: contains a NUL byte");
     }
-    Ok(text)
+    let lines = text.trim_start_matches('\u{feff}').split('\n').map(|line| line.trim_end_matches('\r'));
+    Ok(lines.collect::<Vec<_>>().join("\n"))
 }
 
 /// A plain file as whoever has `root` as their root directory finds it, at most 1 MiB; none if there is no such file. Links

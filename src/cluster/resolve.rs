@@ -1,5 +1,6 @@
 //! Looks up the current namespace and addresses of nodes. A restarted container or pod has new ones.
 
+use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -13,17 +14,22 @@ use super::node::{Location, Node, by_name};
 use super::protocol::{Hello, Request};
 use super::remote::{LOGIN_TIMEOUT, REPLY_TIMEOUT, RemoteSession};
 use crate::error::{Missing, NotRunning, Usage, is_of};
-use crate::fault::shares::NodeFacts;
+use crate::fault::shares::{NodeFacts, shared_addresses};
 use crate::fault::{Host, PeerSpec};
 use crate::inject::{NetnsTarget, Selector, everywhere, node_facts};
 use crate::lab;
 use crate::linux::is_out_of_resources;
-use crate::linux::thread::at_once;
+use crate::linux::thread::at_most;
+
+/// Maximum number of concurrent lookups on this host. Each remote node gets an additional thread.
+const LOCAL_LOOKUP_THREADS: usize = 32;
 
 /// A set of nodes. It caches only lookups that it can cheaply verify to be still valid.
 pub(crate) struct Cluster {
     nodes: Vec<Node>,
     caches: Vec<Mutex<Cache>>,
+    /// Positions in `nodes` and `caches`, by name.
+    positions: HashMap<String, usize>,
     pub(super) other_names: OtherNames,
 }
 
@@ -87,7 +93,8 @@ impl ResolvedNode {
 
 impl Cluster {
     pub(crate) fn new(nodes: Vec<Node>, other_names: OtherNames) -> Self {
-        Self { caches: nodes.iter().map(|_| Mutex::default()).collect(), nodes, other_names }
+        let positions = nodes.iter().enumerate().rev().map(|(index, node)| (node.name.clone(), index)).collect();
+        Self { caches: nodes.iter().map(|_| Mutex::default()).collect(), positions, nodes, other_names }
     }
 
     pub(crate) fn nodes(&self) -> &[Node] {
@@ -95,7 +102,8 @@ impl Cluster {
     }
 
     pub(crate) fn node(&self, name: &str) -> Result<&Node> {
-        Ok(by_name(&self.nodes, name).map_err(Usage)?)
+        let found = self.positions.get(name).map(|index| &self.nodes[*index]);
+        Ok(found.map_or_else(|| by_name(&self.nodes, name), Ok).map_err(Usage)?)
     }
 
     pub(crate) fn names(&self) -> Vec<String> {
@@ -166,12 +174,13 @@ impl Cluster {
         // Other nodes reveal shared addresses, so they are included if that is cheap.
         let is_cached = |node: &Node| self.cache(&node.name).is_ok_and(|mut cache| cache.is_current());
         let nodes = self.nodes.iter().filter(|node| wanted(node) || is_cached(node));
-        let resolved = at_once(nodes.map(|node| || self.resolve_one(node)).collect());
+        let threads = LOCAL_LOOKUP_THREADS + self.nodes.iter().filter(|node| node.via().is_some()).count();
+        let resolved = at_most(threads, nodes.map(|node| || self.resolve_one(node)).collect());
         let mut resolved = resolved.into_iter().collect::<Result<Vec<_>>>()?;
-        let all: Vec<_> = resolved.iter().map(|one| one.facts.clone()).collect();
+        let shared = shared_addresses(resolved.iter().map(|one| &one.facts));
         resolved.retain(|one| wanted(&one.node));
         for one in &mut resolved {
-            one.node.addresses = one.facts.own_addresses(&all);
+            one.node.addresses = one.facts.own_addresses(&shared);
             if !one.node.addresses.is_empty() {
                 self.cache(&one.node.name)?.last_addresses.clone_from(&one.node.addresses);
             }
@@ -224,8 +233,7 @@ impl Cluster {
     }
 
     fn cache(&self, name: &str) -> Result<MutexGuard<'_, Cache>> {
-        let index =
-            self.nodes.iter().position(|node| node.name == name).with_context(|| format!("unknown node {name:?}"))?;
+        let index = *self.positions.get(name).with_context(|| format!("unknown node {name:?}"))?;
         Ok(self.caches[index].lock().unwrap_or_else(PoisonError::into_inner))
     }
 

@@ -3,6 +3,7 @@
 //! A namespace's part of a partition is its *share*. Packets are dropped where they arrive, so a sender sees only what
 //! it would see with a broken link.
 
+use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 
 use super::partition::Partition;
@@ -57,24 +58,39 @@ fn is_link_local(address: &IpAddr) -> bool {
     matches!(address, IpAddr::V6(address) if address.is_unicast_link_local())
 }
 
+/// The addresses that more than one namespace has, such as that of `docker0`.
+pub(crate) fn shared_addresses<'a>(nodes: impl IntoIterator<Item = &'a NodeFacts>) -> HashSet<IpAddr> {
+    let (mut first_owners, mut shared) = (HashMap::new(), HashSet::new());
+    for node in nodes {
+        for address in node.devices.iter().flatten() {
+            if *first_owners.entry(address).or_insert(&node.namespace) != &node.namespace {
+                shared.insert(*address);
+            }
+        }
+    }
+    shared
+}
+
 impl NodeFacts {
     pub(crate) fn has_address(&self, address: &IpAddr) -> bool {
         self.devices.iter().any(|device| device.contains(address))
     }
 
-    /// The addresses that identify the node among `all`. A detected address that another namespace also has, such as
-    /// that of `docker0`, is left out.
-    pub(crate) fn own_addresses(&self, all: &[Self]) -> Vec<IpAddr> {
-        let others: Vec<_> = all.iter().filter(|other| other.namespace != self.namespace).collect();
-        self.addresses_not_of(&others)
+    /// The addresses that identify the node. Detected ones are left out if they are in [`shared_addresses`].
+    pub(crate) fn own_addresses(&self, shared: &HashSet<IpAddr>) -> Vec<IpAddr> {
+        self.addresses_except(|address| shared.contains(address))
     }
 
     fn addresses_not_of(&self, others: &[&Self]) -> Vec<IpAddr> {
+        self.addresses_except(|address| others.iter().any(|other| other.has_address(address)))
+    }
+
+    fn addresses_except(&self, is_shared: impl Fn(&IpAddr) -> bool) -> Vec<IpAddr> {
         if !self.declared.is_empty() {
             return self.declared.clone();
         }
         let mut addresses = self.detected();
-        addresses.retain(|address| !others.iter().any(|other| other.has_address(address)));
+        addresses.retain(|address| !is_shared(address));
         addresses
     }
 
@@ -256,7 +272,7 @@ mod tests {
         ];
         assert_eq!(plan("a b", false, &nodes).unwrap(), ["a: 10.0.0.2", "b: 10.0.0.1", "c: "]);
         assert!(plan("a b,c", false, &nodes).unwrap()[0].contains("10.0.0.100"));
-        assert_eq!(nodes[1].own_addresses(&nodes), addresses("10.0.0.2"));
+        assert_eq!(nodes[1].own_addresses(&shared_addresses(&nodes)), addresses("10.0.0.2"));
     }
 
     #[test]

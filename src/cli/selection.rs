@@ -23,7 +23,9 @@ impl Selection {
     pub(super) fn of(verb: &Verb) -> Result<Self> {
         let args = verb.place();
         let file = match &args.nodes {
-            Some(path) => Some(NodesFile::read(path).map_err(|error| as_usage_error(path, error))?),
+            Some(path) => {
+                Some(NodesFile::read(path).inspect(print_notes).map_err(|error| as_usage_error(path, error))?)
+            }
             None if needs_nodes(verb, &args) => find_nodes_file()?,
             None => None,
         };
@@ -104,7 +106,11 @@ pub(super) fn find_nodes_file() -> Result<Option<NodesFile>> {
         let path = path.display();
         out::note(&format!("ignoring {path} because other users can write to it; if you trust it, use --nodes {path}"));
     }
-    Ok(file)
+    Ok(file.inspect(print_notes))
+}
+
+fn print_notes(file: &NodesFile) {
+    out::notes(&file.notes);
 }
 
 /// Whether to search for a nodes file. `heal` and `status` must not depend on the working directory.

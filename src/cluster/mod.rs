@@ -27,6 +27,8 @@ pub(crate) use node::{Commands, Location, Node};
 pub(crate) use peers::{resolve_peer, socket_addresses, suggest_nodes};
 pub(crate) use remote::{LOGIN_TIMEOUT, REPLY_TIMEOUT, RemoteSession};
 pub(crate) use resolve::{Cluster, OtherNames, ResolvedNode, State};
-pub(crate) use source::{EtcdCluster, Nodes, NodesFile, directory_of, in_file, is_compose, lab_nodes, parse_toml};
+pub(crate) use source::{
+    EtcdCluster, Lines, Nodes, NodesFile, directory_of, in_file, is_compose, lab_nodes, parse_toml,
+};
 pub(crate) use via::{Via, script};
 pub(crate) use view::{PeerReachability, View};

@@ -153,6 +153,8 @@ pub(crate) struct NodesFile {
     pub(crate) nodes: Vec<Node>,
     /// Whether playdead found the file by itself.
     pub(crate) is_found: bool,
+    /// Warnings about tables that look like nodes but are ignored.
+    pub(crate) notes: Vec<String>,
 }
 
 impl NodesFile {
@@ -184,14 +186,20 @@ impl NodesFile {
             nodes: Nodes,
         }
         let directory = directory_of(&path_of(&open));
+        let mut warnings = Vec::new();
         let nodes = if compose::is_compose(path) {
             compose::nodes(&if path.is_dir() { path.canonicalize()? } else { directory })?
         } else {
             let text = read_found(open).with_context(|| format!("cannot read {}", path.display()))?;
-            let Content { nodes } = toml_errors::parse(&text).map_err(|wrong| anyhow!("{}:{wrong}", path.display()))?;
+            let with_path = |message: String| format!("{}:{message}", path.display());
+            let strays = super::stray_nodes::check(&text, |table| {
+                Entry::deserialize(toml::de::ValueDeserializer::from(table.clone())).is_ok()
+            });
+            warnings.extend(strays.map_err(|wrong| anyhow!(with_path(wrong)))?.into_iter().map(with_path));
+            let Content { nodes } = toml_errors::parse(&text).map_err(|wrong| anyhow!(with_path(wrong)))?;
             in_file(path, &directory, nodes.0)
         };
-        Ok(Self { path: path.to_owned(), nodes, is_found: false })
+        Ok(Self { path: path.to_owned(), nodes, is_found: false, notes: warnings })
     }
 }
 

@@ -4,10 +4,11 @@ mod compose;
 mod etcd;
 mod file;
 mod lab;
+mod stray_nodes;
 mod toml_errors;
 
 pub(crate) use compose::is_compose;
 pub(crate) use etcd::EtcdCluster;
 pub(crate) use file::{Nodes, NodesFile, directory_of, in_file};
 pub(crate) use lab::{lab_nodes, look_up_host};
-pub(crate) use toml_errors::parse as parse_toml;
+pub(crate) use toml_errors::{Lines, parse as parse_toml};

@@ -2,6 +2,22 @@
 
 use serde::de::DeserializeOwned;
 
+/// Converts byte offsets in a text to line numbers.
+#[derive(Default)]
+pub(crate) struct Lines {
+    newlines: Vec<usize>,
+}
+
+impl Lines {
+    pub(crate) fn new(text: &str) -> Self {
+        Self { newlines: text.match_indices('\n').map(|(offset, _)| offset).collect() }
+    }
+
+    pub(crate) fn number(&self, offset: usize) -> usize {
+        self.newlines.partition_point(|newline| *newline < offset) + 1
+    }
+}
+
 /// The error is `LINE: FIELD: what is wrong`.
 pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     let whole = toml::Deserializer::parse(text).map_err(|error| at(text, None, &error))?;
@@ -13,8 +29,7 @@ pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
 }
 
 fn at(text: &str, field: Option<&str>, error: &toml::de::Error) -> String {
-    let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
-    let line = before.matches('\n').count() + 1;
+    let line = Lines::new(text).number(error.span().map_or(0, |span| span.start));
     let field = field.map(|field| format!("{field}: ")).unwrap_or_default();
     format!("{line}: {field}{}", error.message().replace('\n', "; "))
 }

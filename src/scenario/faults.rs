@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 
 use super::cancel::CancelToken;
+use super::prepare::add_commit_results;
 use crate::cluster::Cluster;
 use crate::error::all_of;
 use crate::inject::{Packets, Transition};
@@ -49,7 +50,7 @@ impl<'a> Faults<'a> {
     }
 
     /// Commits a fault. Its `events` are recorded after the end of the faults that it replaces.
-    pub(super) fn commit(&self, step: &str, prepared: Prepared, events: Vec<Event>) -> Result<()> {
+    pub(super) fn commit(&self, step: &str, prepared: Prepared, mut events: Vec<Event>) -> Result<()> {
         let name = prepared.parts().first().map(|part| part.fault.name.to_string()).unwrap_or_default();
         let partition = prepared.partition.clone();
         // A remote commit can wait for a host that is cut off, and must not delay the healing on a signal.
@@ -62,6 +63,7 @@ impl<'a> Faults<'a> {
 
         state.active.iter_mut().for_each(|older| older.handle.drop_replaced_parts(&handle));
         let replaced = self.heal_locked(&mut state, |older| older.handle.faults().is_empty());
+        add_commit_results(&mut events, &handle);
         for event in events {
             self.record.add(event);
         }

@@ -1,5 +1,6 @@
 //! Turns a step into a prepared operation, and describes it for the record. Nothing is applied here.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -12,7 +13,7 @@ use crate::cluster::Node;
 use crate::error::Usage;
 use crate::fault::{Lifetime, Target};
 use crate::inject::{FaultDocument, NetnsTarget, PlanOptions, Sockets};
-use crate::ops::{self, Place, PlannedPart, Prepared, ProbeRequest, Targets};
+use crate::ops::{self, FaultHandle, Place, PlannedPart, Prepared, ProbeRequest, Targets};
 use crate::record::{Event, Record};
 
 /// How much longer than planned a remote fault lasts if its host cannot be reached.
@@ -28,6 +29,21 @@ pub(crate) struct Part {
 impl From<&PlannedPart<'_>> for Part {
     fn from(part: &PlannedPart) -> Self {
         Self { place: part.place.to_owned(), name: part.fault.name.to_string(), rules: part.rules.to_string() }
+    }
+}
+
+/// Completes the events from [`ScenarioContext::fault_events`]. The results are null for a remote node that did not reply.
+pub(super) fn add_commit_results(events: &mut [Event], handle: &FaultHandle) {
+    let parts: HashMap<_, _> = handle.parts().into_iter().map(|part| (part.place, part)).collect();
+    for event in events {
+        let Event::Fault { faults, .. } = event else { continue };
+        for document in faults {
+            let part = document["place"].as_str().and_then(|place| parts.get(place));
+            document["took_ms"] = json!(part.map(|part| part.took.as_secs_f64() * 1e3));
+            document["connections_ended"] = json!(part.map(|part| part.closed.ended));
+            document["replaced"] =
+                json!(part.map(|part| part.replaced.iter().map(|(name, _)| name).collect::<Vec<_>>()));
+        }
     }
 }
 
@@ -103,10 +119,10 @@ impl ScenarioContext {
             let file = format!("rules/{step}.{}.{}.nft", fault.name, place.replace(['/', ' '], "-"));
             let file = record.file(file, rules.to_string().as_bytes());
             let mut document = json!(FaultDocument::new(place, fault));
-            if let Some(lease_ms) = fault.lifetime.lease_ms() {
-                // The lease of a flap covers only one cycle.
-                document["lease_ms"] = prepared.flap.is_none().then_some(lease_ms).into();
-            }
+            // A flap ends with this process, and its lease covers only one cycle.
+            let lifetime = if prepared.flap.is_some() { Lifetime::Held } else { fault.lifetime };
+            document["lease_ms"] = lifetime.lease_ms().into();
+            document["held"] = (lifetime == Lifetime::Held).into();
             let peers = self.nodes_among(&fault.peers).unwrap_or_else(|| vec![place.to_owned()]);
             let (text, nodes) = if prepared.partition.is_some() {
                 let receiver = local_nodes.iter().find(|node| namespace.is_some() && node.facts.namespace == namespace);

@@ -12,13 +12,13 @@ use super::story::Story;
 
 /// `outputs` are those of the steps' commands.
 pub(super) fn junit(story: &Story, outputs: &HashMap<String, Arc<str>>) -> Result<String> {
-    let mut suite = TestSuite::new(story.name);
+    let mut suite = TestSuite::new(xml_text(story.name));
     suite.add_property(("seed", story.seed.to_string().as_str())).set_time(seconds(story.end));
     let mut add = |name: String, status, ms, output: &str| {
-        let mut case = TestCase::new(name, status);
-        case.set_classname(story.name).set_time(seconds(ms));
+        let mut case = TestCase::new(xml_text(&name), status);
+        case.set_classname(xml_text(story.name)).set_time(seconds(ms));
         if !output.is_empty() {
-            case.set_system_out(output);
+            case.set_system_out(xml_text(output));
         }
         suite.add_test_case(case);
     };
@@ -64,9 +64,18 @@ fn status(outcome: Outcome, why: &str) -> TestCaseStatus {
         Outcome::Broken | Outcome::Interrupted => NonSuccessKind::Error,
     };
     let mut status = TestCaseStatus::non_success(kind);
+    let why = xml_text(why);
     let first = why.lines().next().unwrap_or(outcome.text());
-    status.set_message(first).set_type(outcome.text()).set_description(why);
+    status.set_message(first).set_type(outcome.text()).set_description(why.as_str());
     status
+}
+
+/// quick-junit removes ANSI colors, as it should. It would also remove tabs, and all text after the start of an
+/// unterminated control string such as `ESC ]`.
+fn xml_text(text: &str) -> String {
+    let pieces: Vec<_> =
+        text.replace('\t', "    ").split("\x1b[").map(|piece| piece.replace('\x1b', "\u{fffd}")).collect();
+    pieces.join("\x1b[")
 }
 
 fn seconds(ms: f64) -> Duration {

@@ -6,6 +6,7 @@
 mod event;
 mod folder;
 mod junit;
+mod markdown;
 mod plain;
 mod story;
 mod summary;

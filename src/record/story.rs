@@ -16,6 +16,8 @@ pub(super) struct Story<'a> {
     /// Those that have begun, in their order.
     pub(super) steps: Vec<Step<'a>>,
     pub(super) faults: Vec<FaultSpan<'a>>,
+    /// Indices in `faults` of those that are not healed yet, by name.
+    unhealed: HashMap<&'a str, Vec<usize>>,
     pub(super) commands: Vec<CommandSpan<'a>>,
     pub(super) members: Vec<MemberView<'a>>,
     pub(super) leaders: Vec<Leader<'a>>,
@@ -48,7 +50,6 @@ pub(super) struct FaultSpan<'a> {
     pub(super) packets: Option<[u64; 2]>,
     /// Of a flap: from when to when it was active.
     pub(super) cycles: Vec<(f64, f64)>,
-    is_healed: bool,
 }
 
 pub(super) struct CommandSpan<'a> {
@@ -159,19 +160,23 @@ impl<'a> Story<'a> {
                 // In no place longer than its lease.
                 let leases = faults.iter().map(|fault| fault["lease_ms"].as_f64().unwrap_or(f64::INFINITY));
                 let end = ms + leases.reduce(f64::max).unwrap_or(f64::INFINITY);
-                let (packets, cycles, is_healed) = (None, Vec::new(), false);
-                self.faults.push(FaultSpan { step: id, name, text, nodes, begin: ms, end, packets, cycles, is_healed });
+                let (packets, cycles) = (None, Vec::new());
+                self.unhealed.entry(name).or_default().push(self.faults.len());
+                self.faults.push(FaultSpan { step: id, name, text, nodes, begin: ms, end, packets, cycles });
             }
             Event::Edge { name, down: true, .. } => {
-                self.faults_called(name).for_each(|fault| fault.cycles.push((ms, f64::INFINITY)));
+                self.update_faults(name, |fault| fault.cycles.push((ms, f64::INFINITY)));
             }
-            Event::Edge { name, .. } => {
-                self.faults_called(name).filter_map(|fault| fault.cycles.last_mut()).for_each(|cycle| cycle.1 = ms);
-            }
-            Event::Over { name } => self.faults_called(name).for_each(|fault| fault.end = fault.end.min(ms)),
-            Event::Healed { name, packets } => self.faults_called(name).for_each(|fault| {
-                (fault.end, fault.packets, fault.is_healed) = (fault.end.min(ms), *packets, true);
+            Event::Edge { name, .. } => self.update_faults(name, |fault| {
+                if let Some(cycle) = fault.cycles.last_mut() {
+                    cycle.1 = ms;
+                }
             }),
+            Event::Over { name } => self.update_faults(name, |fault| fault.end = fault.end.min(ms)),
+            Event::Healed { name, packets } => {
+                self.update_faults(name, |fault| (fault.end, fault.packets) = (fault.end.min(ms), *packets));
+                self.unhealed.remove(name.as_str());
+            }
             Event::Member { node, from, state, asked_ms, .. } => {
                 let from = from.as_deref();
                 match self.members.iter_mut().find(|view| view.node == node && view.from == from) {
@@ -210,9 +215,11 @@ impl<'a> Story<'a> {
         }
     }
 
-    /// Those that are not healed yet.
-    fn faults_called(&mut self, name: &str) -> impl Iterator<Item = &mut FaultSpan<'a>> {
-        self.faults.iter_mut().filter(move |fault| fault.name == name && !fault.is_healed)
+    /// Updates the faults of this name that are not healed yet.
+    fn update_faults(&mut self, name: &str, update: impl Fn(&mut FaultSpan)) {
+        for index in self.unhealed.get(name).into_iter().flatten() {
+            update(&mut self.faults[*index]);
+        }
     }
 
     pub(super) fn verdict(&self) -> &'static str {

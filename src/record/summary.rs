@@ -3,18 +3,19 @@
 use std::fmt::Write;
 
 use super::event::State;
+use super::markdown::{cell, inline, paragraph};
 use super::story::{Step, Story};
 
 /// The scenario as a page: what happened, what failed, and the times that matter.
 pub(super) fn summary(story: &Story) -> String {
-    let mut text = format!("# {}: {}\n\n", cell(story.name), story.verdict());
+    let mut text = format!("# {}: {}\n\n", inline(story.name), story.verdict());
     if !story.about.is_empty() {
-        let _ = writeln!(text, "{}\n", story.about.trim());
+        let _ = writeln!(text, "{}\n", paragraph(story.about));
     }
     let _ = writeln!(text, "Seed {}, {:.1} s.", story.seed, story.end / 1e3);
     for (index, failed) in story.failed.iter().enumerate() {
         text.push_str(if index == 0 { "\n" } else { "" });
-        let _ = writeln!(text, "- **{}**", cell(failed));
+        let _ = writeln!(text, "- **{}**", inline(failed));
     }
     text.push_str(&table(
         "",
@@ -40,11 +41,6 @@ fn table<const N: usize>(title: &str, head: &str, rows: Vec<[String; N]>) -> Str
         let _ = writeln!(text, "| {} |", row.map(|text| cell(&text)).join(" | "));
     }
     text
-}
-
-/// A text that stays in its cell.
-fn cell(text: &str) -> String {
-    text.replace('|', "\\|").replace('\n', " ").replace('<', "&lt;")
 }
 
 fn seconds(ms: f64) -> String {

@@ -13,6 +13,7 @@
 //! Each layer depends only on those listed before it. `tests/unprivileged/layers` enforces this.
 //!
 //! - `error`: error categories
+//! - `mask`: replaces credentials in text (pure)
 //! - `fault`: the fault model and the symptoms that clients must observe (pure)
 //! - `nft`: compiles faults to rulesets and netlink messages (pure)
 //! - `linux`: all side effects (namespaces, netlink, sockets, processes), independent of the fault model
@@ -47,6 +48,8 @@ mod cluster;
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod lab;
+#[cfg(feature = "cli")]
+mod mask;
 #[cfg(feature = "cli")]
 mod ops;
 #[cfg(feature = "cli")]

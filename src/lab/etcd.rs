@@ -11,7 +11,7 @@ use nix::sys::signal::Signal;
 use super::nodes::Node;
 use super::plan::{Layout, Role};
 use super::process::{DYING, Process, wait_until};
-use crate::error::last_line;
+use crate::linux::output::last_line;
 use crate::linux::privilege::in_own_session;
 use crate::linux::sockets::listeners;
 
@@ -234,8 +234,8 @@ fn ensure_etcd(node: &Node) -> Result<()> {
 
 /// The error for a member that ended by itself, with the last that it said.
 pub(super) fn ended(node: &Node) -> anyhow::Error {
-    let log = fs::read_to_string(node.log()).unwrap_or_default();
-    anyhow!("etcd on {} exited; last line of {}: {}", node.name, node.log().display(), last_line(&log))
+    let line = fs::File::open(node.log()).and_then(|log| last_line(&log)).unwrap_or_default();
+    anyhow!("etcd on {} exited; last line of {}: {}", node.name, node.log().display(), line.trim())
 }
 
 #[cfg(test)]

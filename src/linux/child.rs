@@ -1,6 +1,5 @@
 //! Programs that this process starts: ending them with it, and waiting for their end.
 
-use std::fs::File;
 use std::io;
 use std::process::{Child, Command, ExitStatus};
 use std::sync::mpsc::channel;
@@ -8,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use nix::errno::Errno;
-use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{Signal, killpg};
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
@@ -18,17 +16,6 @@ use super::privilege::{before_exec, reset_to_default};
 use super::thread::start;
 
 const PAUSE: Duration = Duration::from_millis(5);
-
-/// A file without a name for a program to print to: unlike a pipe it is never full, and ends with the program that is waited
-/// for, not with the last that it has started.
-///
-/// # Errors
-/// When there is no room for it.
-pub fn unnamed_file() -> io::Result<File> {
-    // Where no other kind may be made (`vm.memfd_noexec`, Linux 6.3): one that nobody can run.
-    let sealed = memfd_create("output", MFdFlags::MFD_CLOEXEC | MFdFlags::from_bits_retain(libc::MFD_NOEXEC_SEAL));
-    Ok(sealed.or_else(|_| memfd_create("output", MFdFlags::MFD_CLOEXEC))?.into())
-}
 
 /// Checks every 5 ms until a condition is met; false if it was not met when `deadline` came.
 pub fn poll_until(deadline: Instant, mut condition: impl FnMut() -> bool) -> bool {

@@ -10,6 +10,7 @@ pub mod machine;
 mod netlink;
 pub mod netns;
 pub mod nft;
+pub(crate) mod output;
 pub mod pod;
 pub mod privilege;
 pub mod process;

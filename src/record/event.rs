@@ -3,6 +3,8 @@
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::mask::mask;
+
 /// The version of the record; it grows when a field changes its meaning or goes.
 pub(crate) const FORMAT: &str = "playdead-record/1";
 
@@ -40,6 +42,39 @@ pub(crate) enum Event {
     Expect { what: String, met: bool, seen: String, took_ms: f64 },
     Note { text: String },
     Finish { outcome: Outcome, failed: Vec<String> },
+}
+
+impl Event {
+    /// Masks credentials in every field that can hold a command, its output or an error.
+    pub(super) fn mask_credentials(&mut self) {
+        let texts: Vec<&mut String> = match self {
+            Self::Start { scenario, about, plan, .. } => {
+                [scenario, about].into_iter().chain(plan.iter_mut().flatten()).collect()
+            }
+            Self::Begin { text, .. } | Self::Note { text } | Self::Picked { value: text, .. } => vec![text],
+            Self::End { failed: reason, .. } | Self::Member { why: reason, .. } => reason.iter_mut().collect(),
+            Self::Fault { text, faults, .. } => faults.iter_mut().flat_map(strings).chain([text]).collect(),
+            Self::Command { command, said, .. } => vec![command, said],
+            Self::Probe { text, report, .. } => strings(report).into_iter().chain([text]).collect(),
+            Self::Expect { what, seen, .. } => vec![what, seen],
+            Self::Finish { failed, .. } => failed.iter_mut().collect(),
+            Self::Edge { .. } | Self::Over { .. } | Self::Healed { .. } | Self::Node { .. } | Self::Leader { .. } => {
+                Vec::new()
+            }
+        };
+        for text in texts {
+            *text = mask(text);
+        }
+    }
+}
+
+fn strings(value: &mut Value) -> Vec<&mut String> {
+    match value {
+        Value::String(text) => vec![text],
+        Value::Array(items) => items.iter_mut().flat_map(strings).collect(),
+        Value::Object(fields) => fields.values_mut().flat_map(strings).collect(),
+        Value::Null | Value::Bool(_) | Value::Number(_) => Vec::new(),
+    }
 }
 
 /// How well a member does, best last.

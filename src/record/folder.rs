@@ -52,19 +52,21 @@ impl Folder {
         self.within(name, |parent, name| Ok(new_file(parent, name)?))
     }
 
-    /// Puts a file in its place, of which a former one goes: all of it, or nothing.
+    /// Puts a file in its place, of which a former one goes: all of it, or nothing. Returns the new file.
     ///
     /// # Errors
     /// When it cannot be written.
-    pub(super) fn put(&self, name: &str, content: &mut (dyn Read + Send)) -> Result<()> {
+    pub(super) fn put(&self, name: &str, content: &mut (dyn Read + Send)) -> Result<File> {
         self.within(name, |parent, name| {
             let new = format!(".{name}");
             let remove = || unlinkat(parent, new.as_str(), UnlinkatFlags::NoRemoveDir);
             // Nobody but the record has business there.
             let _ = remove();
-            let written =
-                new_file(parent, &new).map_err(io::Error::from).and_then(|mut file| io::copy(content, &mut file));
-            let written = written.and_then(|_| Ok(renameat(parent, new.as_str(), parent, name)?));
+            let written = new_file(parent, &new).map_err(io::Error::from).and_then(|mut file| {
+                io::copy(content, &mut file)?;
+                renameat(parent, new.as_str(), parent, name)?;
+                Ok(file)
+            });
             if written.is_err() {
                 let _ = remove();
             }

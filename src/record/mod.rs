@@ -4,6 +4,7 @@
 //! replaced as a whole, so that none of them is ever seen half written.
 
 mod event;
+mod excerpts;
 mod folder;
 mod junit;
 mod markdown;

@@ -1,5 +1,7 @@
 //! Texts of others as they may stand in a document or on a terminal.
 
+use crate::mask::mask;
+
 /// With what XML 1.0 has no place for (section 2.2: control characters and two more), and what would make a terminal do
 /// something, replaced by U+FFFD. Ends of lines and tabs stay.
 pub(crate) fn plain(text: &str) -> String {
@@ -11,9 +13,9 @@ pub(crate) fn plain(text: &str) -> String {
 const LONGEST_WORD: usize = 200;
 const LONGEST_LINE: usize = 2000;
 
-/// The same as one line that a person can read, whatever somebody typed 10 000 letters of.
+/// Formats a message as one sanitized line of bounded length, with credentials masked.
 pub(crate) fn line(text: &str) -> String {
-    let words: Vec<_> = text.split_whitespace().map(|word| cut(word, LONGEST_WORD)).collect();
+    let words: Vec<_> = mask(text).split_whitespace().map(|word| cut(word, LONGEST_WORD)).collect();
     plain(&cut(&words.join(" "), LONGEST_LINE))
 }
 

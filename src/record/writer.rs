@@ -1,6 +1,5 @@
-//! Writes a record while it happens.
+//! Writes a record during a run. Credentials are masked as events and files enter it, so the views never see them.
 
-use std::collections::HashMap;
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::Path;
@@ -10,15 +9,15 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Error, Result, anyhow};
 
 use super::event::{Event, Stamped};
+use super::excerpts::Excerpts;
 use super::folder::{Folder, Owner};
 use super::plain::{json, plain};
 use super::story::Story;
 use super::{junit, summary, timeline};
+use crate::mask::Masked;
 
 /// The views are made anew at most so often while the scenario plays.
 const BETWEEN_VIEWS: Duration = Duration::from_secs(1);
-/// How much of the end of an output is in `junit.xml` (bytes).
-const MOST_OUTPUT: u64 = 1 << 16;
 
 /// A record: in memory, and in a directory if there is one.
 #[derive(Clone)]
@@ -36,8 +35,7 @@ struct Inner {
     step: Option<String>,
     lines: Option<File>,
     events: Vec<Stamped>,
-    /// The end of what the command of each step has printed.
-    outputs: HashMap<String, Arc<str>>,
+    excerpts: Excerpts,
     /// What could not be written, each thing once.
     failed: Vec<String>,
     listener: Box<dyn FnMut(&Stamped) + Send>,
@@ -55,14 +53,14 @@ impl Record {
     ) -> Result<Self> {
         let folder = directory.map(|directory| Folder::begin(directory, owner)).transpose()?;
         let lines = folder.as_ref().map(|folder| folder.create("events.jsonl")).transpose()?;
-        let (events, outputs, failed) = (Vec::new(), HashMap::new(), Vec::new());
+        let (events, excerpts, failed) = (Vec::new(), Excerpts::default(), Vec::new());
         let inner = Inner {
             zero: None,
             next_views: None,
             step: None,
             lines,
             events,
-            outputs,
+            excerpts,
             failed,
             listener: Box::new(listener),
         };
@@ -108,33 +106,31 @@ impl Record {
     }
 
     /// Writes a file of the record; gives its name. Without a directory only the name is made.
-    pub(crate) fn file(&self, name: String, mut content: &[u8]) -> String {
-        self.put(&name, &mut content);
+    pub(crate) fn file(&self, name: String, content: &[u8]) -> String {
+        self.put(&name, &mut Masked::new(content));
         name
     }
 
     /// Keeps what the command of a step has printed so far. Gives the name of its file.
     pub(crate) fn output(&self, step: &str, printed: &File) -> String {
         let name = format!("output/{step}.txt");
-        if self.0.folder.is_none() {
-            return name;
+        if let Some(saved) = self.copy(&name, printed, 0) {
+            let mut inner = self.lock();
+            if let Err(error) = inner.excerpts.add(step, &name, &saved) {
+                inner.keep(&Error::from(error).context(format!("cannot read {name}")));
+            }
         }
-        self.copy(&name, printed, 0);
-        let length = printed.metadata().map_or(0, |printed| printed.len());
-        let (first, mut end) = (length.saturating_sub(MOST_OUTPUT), Vec::new());
-        let mut from = printed;
-        let _ = from.seek(SeekFrom::Start(first)).and_then(|_| from.take(MOST_OUTPUT).read_to_end(&mut end));
-        let cut = if first > 0 { format!("[first {first} bytes omitted; see {name}]\n") } else { String::new() };
-        let text = (cut + &String::from_utf8_lossy(&end)).into();
-        self.lock().outputs.insert(step.to_owned(), text);
         name
     }
 
-    /// Makes a file of the record of what another one has now, from that byte on.
-    pub(crate) fn copy(&self, name: &str, mut from: &File, first: u64) {
+    /// Copies the current content of a file into the record, starting at the offset `first`. Returns the copy, if any.
+    pub(crate) fn copy(&self, name: &str, mut from: &File, first: u64) -> Option<File> {
         match from.seek(SeekFrom::Start(first)).and_then(|_| from.metadata()) {
-            Ok(now) => self.put(name, &mut from.take(now.len().saturating_sub(first))),
-            Err(error) => self.lock().keep(&Error::from(error).context(format!("cannot copy data to {name}"))),
+            Ok(now) => self.put(name, &mut Masked::new(from.take(now.len().saturating_sub(first)))),
+            Err(error) => {
+                self.lock().keep(&Error::from(error).context(format!("cannot copy data to {name}")));
+                None
+            }
         }
     }
 
@@ -146,10 +142,8 @@ impl Record {
         self.0.folder.as_ref().map(|folder| folder.create(name)).transpose()
     }
 
-    fn put(&self, name: &str, content: &mut (dyn Read + Send)) {
-        if let Some(Err(error)) = self.0.folder.as_ref().map(|folder| folder.put(name, content)) {
-            self.lock().keep(&error);
-        }
+    fn put(&self, name: &str, content: &mut (dyn Read + Send)) -> Option<File> {
+        self.0.folder.as_ref()?.put(name, content).inspect_err(|error| self.lock().keep(error)).ok()
     }
 
     /// The events so far.
@@ -171,10 +165,10 @@ impl Record {
         if self.0.folder.is_none() {
             return;
         }
-        let (start, events, outputs) = (Instant::now(), self.events(), self.lock().outputs.clone());
+        let (start, events, outputs) = (Instant::now(), self.events(), self.lock().excerpts.by_step.clone());
         let story = Story::new(&events);
         match junit::junit(&story, &outputs) {
-            Ok(text) => self.put("junit.xml", &mut plain(&text).as_bytes()),
+            Ok(text) => drop(self.put("junit.xml", &mut plain(&text).as_bytes())),
             Err(error) => self.lock().keep(&error),
         }
         self.put("summary.md", &mut plain(&summary::summary(&story)).as_bytes());
@@ -185,7 +179,8 @@ impl Record {
 }
 
 impl Inner {
-    fn add(&mut self, step: Option<String>, event: Event) {
+    fn add(&mut self, step: Option<String>, mut event: Event) {
+        event.mask_credentials();
         // Both under the lock, so that the lines are in the order of their times.
         let (ms, wall) = (self.ms(Instant::now()), format!("{:.6}", jiff::Timestamp::now()));
         let stamped = Stamped { ms, wall, step, event };

@@ -9,12 +9,13 @@ use anyhow::{Context, Result, bail};
 
 use super::context::ScenarioContext;
 use super::guard::Guard;
-use super::job::{Job, read_all};
+use super::job::Job;
 use crate::cluster::Node;
-use crate::error::{Missing, last_line};
+use crate::error::Missing;
 use crate::linux::child::poll_until;
 use crate::linux::file::open_unlinked;
 use crate::linux::machine::Rights;
+use crate::linux::output::{contains, last_line};
 use crate::record::{Event, Record};
 
 /// How long tcpdump may take until it listens.
@@ -54,10 +55,10 @@ fn capture(context: &ScenarioContext, record: &Record, guard: &Guard, node: &str
         shell.stdout(file).stderr(said.try_clone()?);
         Ok(target.ns.run(|| shell.spawn())??)
     })?;
-    let listens = || read_all(&said).contains("listening on");
+    let listens = || contains(&said, "listening on").unwrap_or(false);
     poll_until(tcpdump.started + STARTING, || listens() || !matches!(tcpdump.has_ended(), Ok(false)));
     if !listens() {
-        bail!("tcpdump failed to start: {}", last_line(&read_all(&said)));
+        bail!("tcpdump failed to start: {}", last_line(&said)?);
     }
     Ok(tcpdump)
 }

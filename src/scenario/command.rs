@@ -1,22 +1,22 @@
 //! Steps that run commands.
 
 use std::fs::File;
-use std::net::IpAddr;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 
 use super::context::ScenarioContext;
-use super::file::{Pick, Run};
+use super::file::Run;
 use super::guard::Guard;
-use super::job::{Job, read_all};
+use super::job::Job;
 use super::runner::{Failure, Runner, Verdict};
-use crate::error;
-use crate::linux::child::unnamed_file;
 use crate::linux::file::reopen;
+use crate::linux::output::{self, unnamed_file};
+use crate::mask::mask;
 use crate::record::{Event, Record, background_failure, plain};
 
-const PICK_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum length of a line of output in messages and events.
+const MAX_SHOWN_CHARS: usize = 200;
 
 /// A step's command and its captured output.
 pub(super) struct StepCommand {
@@ -57,13 +57,14 @@ impl StepCommand {
         matches!(self.job.has_ended(), Ok(true))
     }
 
-    fn read_output(&self) -> String {
-        read_all(&self.output)
+    pub(super) fn last_line(&self) -> Result<String> {
+        output::last_line(&self.output).context("cannot read the command's output")
     }
 
-    /// The last non-empty line of output, sanitized and truncated for display.
-    fn last_line(&self) -> String {
-        plain(error::last_line(&self.read_output())).chars().take(200).collect()
+    /// The last non-empty line of output, masked, sanitized and truncated for display.
+    pub(super) fn shown_line(&self) -> String {
+        let line = self.last_line().unwrap_or_else(|error| format!("({error:#})"));
+        plain(&mask(line.trim())).chars().take(MAX_SHOWN_CHARS).collect()
     }
 
     /// Saves the output in the record and returns the file name.
@@ -71,32 +72,41 @@ impl StepCommand {
         record.output(step, &self.output)
     }
 
-    fn record(&self, step: &str, record: &Record) {
+    pub(super) fn record(&self, step: &str, record: &Record) {
         record.add(Event::Command {
             command: self.command.clone(),
             node: self.node.clone(),
             exit: self.job.exit,
             took_ms: self.job.run_time().as_secs_f64() * 1e3,
-            said: self.last_line(),
+            said: self.shown_line(),
             output: self.keep_output(step, record),
         });
     }
 
     /// Checks the exit code and output against the expectations in `run`.
     pub(super) fn judge(&self, run: &Run) -> Verdict {
-        let last_line = self.last_line();
-        let last_line = if last_line.is_empty() { last_line } else { format!("; output: {last_line}") };
-        let exit = run.exit.unwrap_or(0);
-        match self.job.exit {
-            None => Err(format!("still running after {:.1} s{last_line}", self.job.started.elapsed().as_secs_f64())),
-            Some(code) if code != exit && !run.any_exit => Err(format!("exit code {code}, expected {exit}{last_line}")),
-            Some(code) => match &run.output {
-                Some(wanted) if !self.read_output().contains(wanted) => {
-                    Err(format!("output does not contain {wanted:?}{last_line}"))
-                }
-                _ => Ok(format!("exit code {code}{last_line}")),
-            },
+        let seen = self.judge_exit((!run.any_exit).then(|| run.exit.unwrap_or(0)))?;
+        let Some(wanted) = &run.output else { return Ok(seen) };
+        match output::contains(&self.output, wanted) {
+            Ok(true) => Ok(seen),
+            Ok(false) => Err(self.with_output(format!("output does not contain {wanted:?}"))),
+            Err(error) => Err(format!("cannot read the command's output: {error}")),
         }
+    }
+
+    /// Checks that the command has exited, with the `expected` code if there is one.
+    pub(super) fn judge_exit(&self, expected: Option<u8>) -> Verdict {
+        let verdict = match (self.job.exit, expected) {
+            (None, _) => Err(format!("still running after {:.1} s", self.job.started.elapsed().as_secs_f64())),
+            (Some(code), Some(expected)) if code != expected => Err(format!("exit code {code}, expected {expected}")),
+            (Some(code), _) => Ok(format!("exit code {code}")),
+        };
+        verdict.map(|text| self.with_output(text)).map_err(|text| self.with_output(text))
+    }
+
+    fn with_output(&self, text: String) -> String {
+        let line = self.shown_line();
+        if line.is_empty() { text } else { format!("{text}; output: {line}") }
     }
 }
 
@@ -114,30 +124,6 @@ impl Runner<'_> {
         let command = self.run_command(&run.command, node, run.within.0)?;
         command.record(&self.step, self.record);
         command.judge(run).map(drop).map_err(Failure::Unmet)
-    }
-
-    pub(super) fn pick(&mut self, pick: &Pick) -> Result<()> {
-        let value = match (&pick.command, pick.of.0.as_slice()) {
-            (Some(command), _) => {
-                let command = self.run_command(command, pick.node.as_deref(), PICK_TIMEOUT)?;
-                command.record(&self.step, self.record);
-                let last_line = command.last_line();
-                // The value is substituted into later steps, which may run as root, so reject arbitrary text.
-                if command.job.exit != Some(0)
-                    || !(self.context.is_node(&last_line) || last_line.parse::<IpAddr>().is_ok())
-                {
-                    bail!(
-                        "the pick command must exit with 0 and print a node name or IP address; output: {last_line:?}"
-                    );
-                }
-                last_line
-            }
-            (None, [chosen]) => self.node(chosen)?,
-            (None, _) => bail!("pick has no value to choose"),
-        };
-        self.picked.insert(pick.name.clone(), value.clone());
-        self.record.add(Event::Picked { name: pick.name.clone(), value });
-        Ok(())
     }
 }
 

@@ -1,7 +1,6 @@
 //! Runs user-supplied shell commands and ensures that they end with the scenario, even after a crash.
 
-use std::fs::File;
-use std::io::{Read, Seek, SeekFrom, Write};
+use std::io::Write;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -116,11 +115,4 @@ impl Drop for Job {
         }
         let _ = self.guard.as_ref().map(|guard| guard.done(&CleanupAction::End(self.child.id())));
     }
-}
-
-/// Reads all output captured in the file so far.
-pub(super) fn read_all(mut output: &File) -> String {
-    let mut bytes = Vec::new();
-    let _ = output.seek(SeekFrom::Start(0)).and_then(|_| output.read_to_end(&mut bytes));
-    String::from_utf8_lossy(&bytes).into_owned()
 }

@@ -1,8 +1,8 @@
 //! Scenarios: steps that happen to a distributed system, and what must then be true.
 //!
 //! `file` parses a scenario, and `plan` makes its random choices; `storm` generates a plan directly. `check` validates a
-//! plan before anything starts, and `run` executes it. `runner` holds the state of a run; `steps`, `command`, `condition`
-//! and `restart` implement the steps on it.
+//! plan before anything starts, and `run` executes it. `runner` holds the state of a run; `steps`, `command`, `condition`,
+//! `pick` and `restart` implement the steps on it.
 
 mod cancel;
 mod capture;
@@ -15,6 +15,7 @@ mod faults;
 mod file;
 mod guard;
 mod job;
+mod pick;
 mod plan;
 mod prepare;
 mod request;

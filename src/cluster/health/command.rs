@@ -1,7 +1,8 @@
 //! The quorum answer of `check = { command = ... }`.
 
 use std::collections::BTreeMap;
-use std::io::{Read, Seek, Write};
+use std::fs::File;
+use std::io::Write;
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,8 @@ use crate::cluster::check::{QueryError, Quorum};
 use crate::cluster::node::Node;
 use crate::cluster::via::{Via, script};
 use crate::error::{NOT_EXECUTABLE, NOT_FOUND, shell_code};
-use crate::linux::child::{kill_group, unnamed_file, wait};
+use crate::linux::child::{kill_group, wait};
+use crate::linux::output::{contains, unnamed_file};
 use crate::linux::privilege::in_own_session;
 
 /// A remote shell prints this before the command. Without it, the failure is that of the login.
@@ -45,8 +47,8 @@ fn run(node: &Node, command: &str, timeout: Duration) -> Result<Option<ExitStatu
     if node.via().is_none() {
         in_own_session(shell.args(["-c", command]).envs(&env).current_dir(&node.directory));
     }
-    let mut login_output = unnamed_file()?;
-    let stdout = if node.via().is_some() { login_output.try_clone()?.into() } else { Stdio::null() };
+    let login_output = node.via().map(|_| unnamed_file()).transpose()?;
+    let stdout = login_output.as_ref().map(File::try_clone).transpose()?.map_or_else(Stdio::null, Stdio::from);
     node.privilege()?.apply(shell.stdin(Stdio::piped()).stdout(stdout).stderr(Stdio::null()));
     let mut child = shell.spawn().context("cannot run sh")?;
     // A remote command is killed when its stdin closes.
@@ -59,11 +61,8 @@ fn run(node: &Node, command: &str, timeout: Duration) -> Result<Option<ExitStatu
     if status.is_none() {
         kill_group(&mut child);
     }
-    if let Some(via) = node.via() {
-        let mut output = Vec::new();
-        login_output.rewind()?;
-        login_output.read_to_end(&mut output)?;
-        ensure!(String::from_utf8_lossy(&output).contains(STARTED), "{via} did not start the check command");
+    if let Some((via, login_output)) = node.via().zip(login_output) {
+        ensure!(contains(&login_output, STARTED)?, "{via} did not start the check command");
     }
     Ok(status)
 }

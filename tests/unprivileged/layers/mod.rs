@@ -7,8 +7,9 @@ mod paths;
 use paths::{Found, Source, blank, sources};
 
 /// Each layer, and those of the others that it may use; `error` is for all. `cli` is where all of them meet.
-const LAYERS: [(&str, &[&str]); 13] = [
+const LAYERS: [(&str, &[&str]); 14] = [
     ("error", &[]),
+    ("mask", &[]),
     ("fault", &[]),
     ("nft", &["fault"]),
     ("linux", &["nft"]),
@@ -18,9 +19,12 @@ const LAYERS: [(&str, &[&str]); 13] = [
     ("lab", &["linux"]),
     ("cluster", &["fault", "inject", "lab", "linux", "nft"]),
     ("ops", &["cluster", "fault", "inject", "lab", "linux", "probe"]),
-    ("record", &["linux"]),
-    ("scenario", &["cluster", "fault", "inject", "lab", "linux", "ops", "record"]),
-    ("cli", &["api", "cluster", "fault", "inject", "lab", "linux", "nft", "ops", "probe", "record", "scenario"]),
+    ("record", &["linux", "mask"]),
+    ("scenario", &["cluster", "fault", "inject", "lab", "linux", "mask", "ops", "record"]),
+    (
+        "cli",
+        &["api", "cluster", "fault", "inject", "lab", "linux", "mask", "nft", "ops", "probe", "record", "scenario"],
+    ),
 ];
 
 /// What reads, writes, starts or waits for something outside the process.

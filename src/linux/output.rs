@@ -1,0 +1,120 @@
+//! Captures the output of a program in a file, and searches such files in bounded memory.
+
+use std::fs::{File, Permissions};
+use std::io;
+use std::os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt};
+
+use nix::sys::memfd::{MFdFlags, memfd_create};
+
+const BLOCK_BYTES: u64 = 1 << 16;
+
+/// Creates a file without a name in `$TMPDIR`, or in memory if that is not possible. Unlike a pipe, it never blocks the
+/// program, and processes that the program leaves behind can keep writing to it.
+pub(crate) fn unnamed_file() -> io::Result<File> {
+    on_disk().or_else(|_| in_memory())
+}
+
+fn on_disk() -> io::Result<File> {
+    // `O_EXCL` prevents the file from ever getting a name.
+    let flags = libc::O_TMPFILE | libc::O_EXCL;
+    let file = File::options().read(true).append(true).custom_flags(flags).open(std::env::temp_dir())?;
+    // A program that runs as another user must be able to open `/dev/stderr`.
+    file.set_permissions(Permissions::from_mode(0o666))?;
+    Ok(file)
+}
+
+fn in_memory() -> io::Result<File> {
+    // `vm.memfd_noexec` (Linux 6.3) can require this flag, and older kernels reject it.
+    let sealed = memfd_create("output", MFdFlags::MFD_CLOEXEC | MFdFlags::from_bits_retain(libc::MFD_NOEXEC_SEAL));
+    Ok(sealed.or_else(|_| memfd_create("output", MFdFlags::MFD_CLOEXEC))?.into())
+}
+
+/// Whether the file contains `text`. Ignores what is appended during the search.
+pub(crate) fn contains(file: &File, text: &str) -> io::Result<bool> {
+    let (length, overlap) = (file.metadata()?.len(), text.len() as u64);
+    let (stride, mut start) = (BLOCK_BYTES.max(overlap), 0);
+    loop {
+        // Valid UTF-8 cannot match across invalid bytes.
+        let block = read(file, start, length.min(start + stride + overlap))?;
+        if text.is_empty() || block.utf8_chunks().any(|chunk| chunk.valid().contains(text)) {
+            return Ok(true);
+        }
+        start += stride;
+        if start >= length {
+            return Ok(false);
+        }
+    }
+}
+
+/// The last line that is not blank, without trailing whitespace. Of a longer line, the first 64 KiB.
+pub(crate) fn last_line(file: &File) -> io::Result<String> {
+    let end = search_backwards(file, file.metadata()?.len(), |block| block.trim_ascii_end().len())?;
+    let after_newline = |block: &[u8]| {
+        // `contains` is much faster than `rposition`.
+        block.contains(&b'\n').then(|| block.iter().rposition(|byte| *byte == b'\n')).flatten().map_or(0, |at| at + 1)
+    };
+    let start = search_backwards(file, end, after_newline)?;
+    Ok(String::from_utf8_lossy(&read(file, start, end.min(start + BLOCK_BYTES))?).into_owned())
+}
+
+/// Returns the file offset of the last position before `end` that `find` reports in a block. For both, 0 means none.
+fn search_backwards(file: &File, mut end: u64, find: impl Fn(&[u8]) -> usize) -> io::Result<u64> {
+    while end > 0 {
+        let start = end.saturating_sub(BLOCK_BYTES);
+        match find(&read(file, start, end)?) {
+            0 => end = start,
+            found => return Ok(start + found as u64),
+        }
+    }
+    Ok(0)
+}
+
+/// Does not move the file offset, which the writing program may share.
+fn read(file: &File, start: u64, end: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; usize::try_from(end - start).map_err(io::Error::other)?];
+    file.read_exact_at(&mut bytes, start)?;
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+
+    const BLOCK: usize = 1 << 16;
+
+    fn file(content: impl AsRef<[u8]>) -> File {
+        let mut file = unnamed_file().unwrap();
+        file.write_all(content.as_ref()).unwrap();
+        file
+    }
+
+    #[test]
+    fn a_match_is_found_wherever_a_block_ends() {
+        for before in BLOCK - 8..=BLOCK + 1 {
+            let file = file(format!("{}néedle{}", "é".repeat(before / 2) + &"x".repeat(before % 2), "y".repeat(9)));
+            assert!(contains(&file, "néedle").unwrap(), "{before}");
+            assert!(!contains(&file, "néedles").unwrap() && !contains(&file, "\u{fffd}").unwrap(), "{before}");
+        }
+        let long = format!("<{}>", "x".repeat(3 * BLOCK));
+        assert!(contains(&file(format!("{}{long}", "y".repeat(2 * BLOCK))), &long).unwrap());
+        assert!(contains(&file(""), "").unwrap() && !contains(&file(""), "x").unwrap());
+        assert!(contains(&file(b"a\xffb\nc"), "b\nc").unwrap() && !contains(&file(b"a\xffb"), "ab").unwrap());
+    }
+
+    #[test]
+    fn the_last_line_is_found_behind_any_amount_of_output() {
+        for (content, expected) in [
+            (String::new(), String::new()),
+            (" \n\n".into(), String::new()),
+            ("one".into(), "one".into()),
+            ("one\r\ntwo\r\n".into(), "two".into()),
+            (format!("one\ntwo{}", " \n".repeat(BLOCK)), "two".into()),
+            (format!("one\n{}", "x".repeat(BLOCK)), "x".repeat(BLOCK)),
+            (format!("one\n<{}\n", "x".repeat(3 * BLOCK)), format!("<{}", "x".repeat(BLOCK - 1))),
+        ] {
+            assert!(last_line(&file(&content)).unwrap() == expected, "{content:.20}");
+        }
+    }
+}

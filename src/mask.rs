@@ -1,0 +1,241 @@
+//! Replaces credentials in text that playdead prints or records.
+//!
+//! Credentials are recognized by their context: a URL, an option, an assignment or an HTTP header. Mask a text before
+//! truncating or escaping it, because both can destroy that context.
+
+#[cfg(test)]
+mod tests;
+
+use std::io::{self, BufRead, BufReader, Cursor, Read};
+use std::ops::Range;
+
+const MASK: &[u8] = b"***";
+
+/// Endings of the names of options, variables and fields whose value is a secret. They ignore case, and `-` matches `_`.
+const SECRET_SUFFIXES: [&str; 14] = [
+    "password",
+    "passwd",
+    "passphrase",
+    "-pass",
+    "-pwd",
+    "sshpass",
+    "requirepass",
+    "rediscli-auth",
+    "secret",
+    "secret-key",
+    "access-key",
+    "api-key",
+    "apikey",
+    "token",
+];
+
+/// URL schemes in which a user name without a password is usually a token.
+const TOKEN_SCHEMES: [&str; 3] = ["http", "https", "nats"];
+
+/// [`Masked`] works on whole lines, but splits a line that is longer than this.
+const MAX_LINE_BYTES: u64 = 1 << 20;
+const BLOCK_BYTES: u64 = 1 << 16;
+
+/// Returns `text` with each credential replaced by `***`.
+pub(crate) fn mask(text: &str) -> String {
+    // Secrets begin and end at ASCII characters, so the result is valid UTF-8.
+    String::from_utf8_lossy(&mask_bytes(text.as_bytes())).into_owned()
+}
+
+/// A reader that masks credentials in bounded memory, and passes all other bytes through.
+pub(crate) struct Masked<R> {
+    source: BufReader<R>,
+    block: Cursor<Vec<u8>>,
+}
+
+impl<R: Read> Masked<R> {
+    pub(crate) fn new(source: R) -> Self {
+        Self { source: BufReader::new(source), block: Cursor::default() }
+    }
+}
+
+impl<R: Read> Read for Masked<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.block.fill_buf()?.is_empty() {
+            let mut lines = Vec::new();
+            self.source.by_ref().take(BLOCK_BYTES).read_to_end(&mut lines)?;
+            self.source.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut lines)?;
+            self.block = Cursor::new(mask_bytes(&lines));
+        }
+        self.block.read(buffer)
+    }
+}
+
+fn mask_bytes(text: &[u8]) -> Vec<u8> {
+    let (mut masked, mut copied, mut at) = (Vec::with_capacity(text.len()), 0, 0);
+    while at < text.len() {
+        let secret = match text[at] {
+            b':' if text[at..].starts_with(b"://") => in_url(text, at),
+            b':' => in_header(text, at).or_else(|| in_field(text, at)),
+            b'=' => in_assignment(text, at).or_else(|| in_field(text, at)),
+            b'-' => in_option(text, at),
+            b'@' => in_go_dsn(text, copied, at),
+            _ => None,
+        };
+        at += 1;
+        if let Some(secret) = secret
+            && !secret.is_empty()
+        {
+            masked.extend_from_slice(&text[copied..secret.start]);
+            masked.extend_from_slice(MASK);
+            (copied, at) = (secret.end, secret.end);
+        }
+    }
+    masked.extend_from_slice(&text[copied..]);
+    masked
+}
+
+/// `SCHEME://USER:PASSWORD@HOST`. People do not always percent-encode, so the password may contain `/`, `#` or `@`.
+fn in_url(text: &[u8], colon: usize) -> Option<Range<usize>> {
+    let start = colon + "://".len();
+    let end = (start..text.len()).find(|at| text[*at].is_ascii_whitespace() || text[*at..].starts_with(b"://"));
+    let url = &text[..end.unwrap_or(text.len())];
+    let user_end = skip(url, start, |byte| !b":/?#[\"".contains(&byte));
+    let secret = if url.get(user_end) == Some(&b':') {
+        let digits_end = skip(url, user_end + 1, |byte| byte.is_ascii_digit());
+        let is_port = digits_end > user_end + 1 && url.get(digits_end).is_some_and(|byte| b"/?#\"'\\".contains(byte));
+        let first_at = skip(url, user_end, |byte| byte != b'@');
+        (!is_port).then(|| user_end + 1..skip(url, first_at, |byte| !b"/\"".contains(&byte)))
+    } else {
+        let scheme = name_before(text, colon);
+        TOKEN_SCHEMES.iter().any(|known| is_named(scheme, known)).then_some(start..user_end)
+    }?;
+    Some(secret.start..secret.start + url[secret].iter().rposition(|byte| *byte == b'@')?)
+}
+
+/// `USER:PASSWORD@tcp(HOST)`, as Go's `mysql` driver expects it. The text before `first` is already masked.
+fn in_go_dsn(text: &[u8], first: usize, at: usize) -> Option<Range<usize>> {
+    if !text[at..].starts_with(b"@tcp(") {
+        return None;
+    }
+    let before = text[first..at].rsplit(u8::is_ascii_whitespace).next()?;
+    Some(at - before.len() + before.iter().position(|byte| *byte == b':')? + 1..at)
+}
+
+/// `Authorization: SCHEME SECRET`.
+fn in_header(text: &[u8], colon: usize) -> Option<Range<usize>> {
+    if !has_suffix(name_before(text, colon), "authorization") {
+        return None;
+    }
+    let first = skip(text, colon + 1, is_blank);
+    let first_end = skip(text, first, is_name_byte);
+    let has_scheme = ["basic", "bearer", "token"].iter().any(|scheme| is_named(&text[first..first_end], scheme));
+    has_scheme.then(|| value(text, skip(text, first_end, is_blank), None))
+}
+
+/// `NAME=SECRET`, including `--NAME=SECRET`.
+fn in_assignment(text: &[u8], equals: usize) -> Option<Range<usize>> {
+    let name = name_before(text, equals);
+    let open_quote = text[..equals - name.len()].last().copied().filter(|byte| is_quote(*byte));
+    secret_of(name, text, || value(text, equals + 1, open_quote)).filter(|secret| !secret.is_empty())
+}
+
+/// `"NAME": "SECRET"` or `NAME = "SECRET"`. Without the quotes around the value, this would match ordinary messages.
+fn in_field(text: &[u8], separator: usize) -> Option<Range<usize>> {
+    let start = skip(text, separator + 1, is_blank);
+    quote_at(text, start)?;
+    let name_end = text[..separator].iter().rposition(|byte| !b" \t\"'\\".contains(byte))? + 1;
+    secret_of(name_before(text, name_end), text, || value(text, start, None))
+}
+
+/// `--NAME SECRET`, also as two items of a printed list.
+fn in_option(text: &[u8], dash: usize) -> Option<Range<usize>> {
+    if text[..dash].last().is_some_and(|byte| is_name_byte(*byte)) {
+        return None;
+    }
+    let name_end = skip(text, dash, is_name_byte);
+    let name = &text[dash..name_end];
+    let is_list_item = matches!(text[name_end..], [b'"' | b'\'', b',', ..]);
+    let mut start = skip(text, if is_list_item { name_end + 2 } else { name_end }, is_blank);
+    if text[start..].starts_with(b"\\\n") {
+        start = skip(text, start + 2, is_blank);
+    }
+    if start == name_end || name.starts_with(b"--no-") || text[start..].starts_with(b"--") {
+        return None;
+    }
+    secret_of(name, text, || value(text, start, None))
+}
+
+/// The secret part of the value of an option, variable or field called `name`.
+fn secret_of(name: &[u8], text: &[u8], value: impl FnOnce() -> Range<usize>) -> Option<Range<usize>> {
+    if SECRET_SUFFIXES.iter().any(|suffix| has_suffix(name, suffix)) {
+        return Some(value());
+    }
+    if !["--user", "-u", "--proxy-user", "etcdctl-user"].iter().any(|known| is_named(name, known)) {
+        return None;
+    }
+    let value = value();
+    let colon = skip(&text[..value.end], value.start, |byte| is_name_byte(byte) || b"@$".contains(&byte));
+    let password = text[colon..value.end].strip_prefix(b":")?;
+    // The same options also take a URL, or Docker's `UID:GID`.
+    let is_ids = text[value.clone()].iter().all(|byte| byte.is_ascii_digit() || *byte == b':');
+    (!is_ids && !password.starts_with(b"//")).then_some(colon + 1..value.end)
+}
+
+/// The shell word at `start`, without its outer quotes. `open_quote` is a quote that began before it.
+fn value(text: &[u8], start: usize, open_quote: Option<u8>) -> Range<usize> {
+    let ends_word = |at: usize| text.get(at).is_none_or(|byte| b" \t\r\n,;:&|)]}`".contains(byte));
+    let own_quote = quote_at(text, start).filter(|quote| open_quote.as_slice() != *quote);
+    let start = start + own_quote.map_or(0, <[u8]>::len);
+    let (mut quote, mut at) = (own_quote.unwrap_or(open_quote.as_slice()), start);
+    while at < text.len() && text[at] != b'\n' {
+        let closes = if quote.is_empty() { quote_at(text, at) } else { text[at..].starts_with(quote).then_some(quote) };
+        match closes {
+            Some(closing) if ends_word(at + closing.len()) => break,
+            // The word continues, as in `"it's"'$5 now'`.
+            Some(closing) if !quote.is_empty() => {
+                at += closing.len();
+                quote = quote_at(text, at).unwrap_or_default();
+                at += quote.len();
+            }
+            _ if quote.is_empty() && text[at].is_ascii_whitespace() => break,
+            _ if quote != b"'" && matches!(text[at..], [b'\\', b'"' | b'\\' | b' ', ..]) => at += 2,
+            _ => at += 1,
+        }
+    }
+    start..at
+}
+
+/// The quote at this position. Inside a quoted message, a double quote is escaped.
+fn quote_at(text: &[u8], at: usize) -> Option<&[u8]> {
+    match text[at..] {
+        [b'"' | b'\'', ..] => Some(&text[at..=at]),
+        [b'\\', b'"', ..] => Some(&text[at..at + 2]),
+        _ => None,
+    }
+}
+
+/// The first position from `start` whose byte is not `skipped`.
+fn skip(text: &[u8], start: usize, skipped: impl Fn(u8) -> bool) -> usize {
+    start + text[start..].iter().take_while(|byte| skipped(**byte)).count()
+}
+
+fn name_before(text: &[u8], end: usize) -> &[u8] {
+    &text[end - text[..end].iter().rev().take_while(|byte| is_name_byte(**byte)).count()..end]
+}
+
+fn is_named(name: &[u8], known: &str) -> bool {
+    let normalized = |byte: &u8| if *byte == b'_' { b'-' } else { byte.to_ascii_lowercase() };
+    name.len() == known.len() && name.iter().map(normalized).eq(known.bytes())
+}
+
+fn has_suffix(name: &[u8], suffix: &str) -> bool {
+    is_named(&name[name.len().saturating_sub(suffix.len())..], suffix)
+}
+
+fn is_name_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.')
+}
+
+fn is_blank(byte: u8) -> bool {
+    matches!(byte, b' ' | b'\t')
+}
+
+fn is_quote(byte: u8) -> bool {
+    matches!(byte, b'"' | b'\'')
+}

@@ -1,0 +1,79 @@
+use proptest::prelude::*;
+
+use super::*;
+
+#[test]
+fn credentials_are_replaced_and_their_context_is_kept() {
+    for (text, expected) in [
+        ("./test postgres://app:s3cret@db/app -v", "./test postgres://app:***@db/app -v"),
+        ("redis://:s3cret@db:6379/0", "redis://:***@db:6379/0"),
+        ("amqp://me@corp:p/w#rd@x@mq/v?a=b@c", "amqp://me@corp:***@mq/v?a=b@c"),
+        ("a=http://u:1234@db1:2380,b=http://u:é@[::1]:2380", "a=http://u:***@db1:2380,b=http://u:***@[::1]:2380"),
+        ("git clone https://ghp_abc@example.com/x", "git clone https://***@example.com/x"),
+        ("-dsn app:s3cret@tcp(db:3306)/app", "-dsn app:***@tcp(db:3306)/app"),
+        ("PGPASSWORD=s3cret psql", "PGPASSWORD=*** psql"),
+        ("MYSQL_PWD='a b' mysql", "MYSQL_PWD='***' mysql"),
+        ("psql 'host=db password=s3cret' -c x", "psql 'host=db password=***' -c x"),
+        ("x '--password=a b' y", "x '--password=***' y"),
+        ("x --password s3cret --api-key \"a b\" y", "x --password *** --api-key \"***\" y"),
+        ("x --password \\\n  s3cret y", "x --password \\\n  *** y"),
+        ("['x', '--token', 's3cret', 'y']", "['x', '--token', '***', 'y']"),
+        (r#"invalid "x --password \"a b\" y""#, r#"invalid "x --password \"***\" y""#),
+        (r#"{"password":"a\"b","user":"c"}"#, r#"{"password":"***","user":"c"}"#),
+        ("password = \"a b\"\nnext", "password = \"***\"\nnext"),
+        ("etcdctl --user root:s3cret get k", "etcdctl --user root:*** get k"),
+        ("etcdctl --user='root:a b' get k", "etcdctl --user='root:***' get k"),
+        ("ETCDCTL_USER=root:s3cret; curl -u me:s3cret x", "ETCDCTL_USER=root:*** curl -u me:*** x"),
+        ("curl -H 'Authorization: Bearer a.b=' x", "curl -H 'Authorization: Bearer ***' x"),
+    ] {
+        assert_eq!(mask(text), expected);
+        assert_eq!(mask(expected), expected);
+    }
+}
+
+#[test]
+fn text_without_credentials_is_unchanged() {
+    for text in [
+        "postgres://app@db1:5432/app http://db:8080/users/a@b http://[fd00::1]:80/@me https://x/?mail=a@b",
+        r#"{"url":"http://db:80","mail":"a@b"} {"url":"http://db","mail":"a@b"}"#,
+        "docker run --user 1000:1000 x; date -u +%H:%M; redis-cli -u redis://db:6379; etcdctl --user root get k",
+        "psql --no-password db; login --password-stdin x; x --password --verbose; PWD=/tmp tokens=5 password=",
+        "invalid password: try again; the sentinel needs a password; set REDISCLI_AUTH",
+        "[sudo] password for tester: ",
+    ] {
+        assert_eq!(mask(text), text);
+    }
+}
+
+#[test]
+fn a_stream_is_masked_across_blocks_and_keeps_binary_data() {
+    for padding in (0..40).map(|less| usize::try_from(BLOCK_BYTES).unwrap() - less) {
+        let text = |secret: &str| [&vec![0xff; padding], format!(" pg://app:{secret}@db\n\0end").as_bytes()].concat();
+        let mut masked = Vec::new();
+        Masked::new(text("s3cret").as_slice()).read_to_end(&mut masked).unwrap();
+        assert!(masked == text("***"), "{padding}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn masking_keeps_any_text_valid(
+        pieces in prop::collection::vec(prop::sample::select(vec![
+            "://", ":", "@", "@tcp(", "=", "'", "\"", "\\", " ", "\n", "/", ",", "é", "1", "http", "--user", "password",
+            "--token", "Authorization: Basic",
+        ]), 0..12),
+    ) {
+        let masked = mask(&pieces.concat());
+        prop_assert!(!masked.contains(char::REPLACEMENT_CHARACTER));
+    }
+
+    /// `storm` quotes its command in this way.
+    #[test]
+    fn no_part_of_a_shell_quoted_password_remains(middle in "[ -~]{0,6}") {
+        let password = format!("QQ{middle}ZZ");
+        for words in [vec!["--password".to_owned(), password.clone()], vec![format!("--user=root:{password}")]] {
+            let masked = mask(&shlex::try_join(words.iter().map(String::as_str)).unwrap());
+            prop_assert!(!masked.contains("QQ") && !masked.contains("ZZ"), "{}", masked);
+        }
+    }
+}

@@ -18,6 +18,7 @@ use crate::error::Usage;
 use crate::fault::Overrides;
 use crate::linux::privilege::{Privilege, sudo_user};
 use crate::linux::thread::start;
+use crate::mask::mask;
 use crate::record::{Event, FORMAT, Outcome, Owner, Record, Stamped, plain};
 use crate::scenario::{self, CancelToken, Ended, ScenarioContext, Storm, Writes, describe, time};
 
@@ -68,13 +69,16 @@ fn run_plan(
     if args.pcap && context.cluster.has_remote_nodes() {
         return Err(Usage("--pcap cannot capture on remote nodes; remove --pcap".into()).into());
     }
-    let checked = scenario::check(file, &context)?;
+    let checked = scenario::check(file, &context, args.dry_run)?;
+    for note in &context.plan.notes {
+        out::note(&format!("{}:{note}", file.display()));
+    }
     if args.seed.or(context.scenario.seed).is_none() {
         let seed = context.plan.seed;
         out::note(&format!("seed {seed}: use --seed {seed} to repeat this run"));
     }
     if args.dry_run {
-        print_plan(&context, &checked, json)?;
+        out::print(&if json { out::json(&plan_document(&context, &checked)) } else { plan_text(&context, &checked) })?;
         return Ok(ExitCode::SUCCESS);
     }
     if args.pcap {
@@ -161,6 +165,7 @@ fn progress(has_command: bool, json: bool) -> impl FnMut(&Stamped) + Send {
 fn report(context: &ScenarioContext, out: Option<&Path>, ended: &Ended, events: &[Stamped], json: bool) -> String {
     let took = events.last().map_or(0.0, |last| last.ms);
     let (name, seed) = (&context.name, context.plan.seed);
+    let failed: Vec<_> = ended.failed.iter().map(|line| mask(line)).collect();
     if json {
         let step = |stamped: &Stamped| match &stamped.event {
             Event::End { took_ms, failed } => {
@@ -173,26 +178,25 @@ fn report(context: &ScenarioContext, out: Option<&Path>, ended: &Ended, events: 
             "scenario": name,
             "seed": seed,
             "outcome": ended.outcome,
-            "failed": ended.failed,
+            "failed": failed,
             "took_ms": took,
             "record": out.map(|directory| json!({ "directory": directory, "format": FORMAT })),
             "steps": events.iter().filter_map(step).collect::<Vec<_>>(),
         }));
     }
     let record = out.map_or(String::new(), |directory| format!("; record saved in {}", directory.display()));
-    let failed = ended.failed.iter().map(|failed| format!("FAILED {failed}"));
+    let failed = failed.iter().map(|failed| format!("FAILED {failed}"));
     let verdict = format!("{name}: {} [{:.1} s, seed {seed}]{record}\n", ended.outcome.text(), took / 1e3);
     failed.chain([verdict]).collect::<Vec<_>>().join("\n")
 }
 
-/// Prints the steps of a dry run with their times and rules.
-fn print_plan(context: &ScenarioContext, checked: &[Option<Writes>], json: bool) -> Result<()> {
+/// The steps of a dry run with their times and rules.
+fn plan_text(context: &ScenarioContext, checked: &[Option<Writes>]) -> String {
     let (name, seed, nodes) = (&context.name, context.plan.seed, context.cluster.names());
     let mut page = format!("# {name}, seed {seed}; nodes: {}\n", nodes.join(", "));
-    let mut plan = Vec::new();
     for (planned, writes) in context.plan.steps.iter().zip(checked) {
-        let (id, at, text) = (&planned.id, planned.step.at, describe(&planned.step));
-        let since = if at.is_some() { "at" } else { "from" };
+        let (id, text) = (&planned.id, mask(&describe(&planned.step)));
+        let since = if planned.step.at.is_some() { "at" } else { "from" };
         let _ = writeln!(page, "{since:>4} {:>8}  {id:<7} {text}", time(planned.earliest));
         match writes {
             None => page.push_str("# the rules of this step are determined at run time\n"),
@@ -201,22 +205,25 @@ fn print_plan(context: &ScenarioContext, checked: &[Option<Writes>], json: bool)
                 page.extend(parts.iter().map(|part| shown::rules(&part.name, &part.place, &part.rules)));
             }
         }
-        let ms = |time: Duration| u64::try_from(time.as_millis()).ok();
-        let rules = writes.as_ref().map(|writes| {
-            let part = |part: &scenario::Part| json!({ "place": part.place, "name": part.name, "rules": part.rules });
-            writes.parts.iter().map(part).collect::<Vec<Value>>()
-        });
-        plan.push(json!({
-            "step": id,
+    }
+    page
+}
+
+fn plan_document(context: &ScenarioContext, checked: &[Option<Writes>]) -> Value {
+    let ms = |time: Duration| u64::try_from(time.as_millis()).ok();
+    let part = |part: &scenario::Part| json!({ "place": part.place, "name": part.name, "rules": part.rules });
+    let steps = context.plan.steps.iter().zip(checked).map(|(planned, writes)| {
+        json!({
+            "step": planned.id,
             "line": planned.line,
-            "at_ms": at.and_then(ms),
+            "at_ms": planned.step.at.and_then(ms),
             "earliest_ms": ms(planned.earliest),
-            "text": text,
-            "rules": rules,
-        }));
-    }
-    if !json {
-        return out::print(&page);
-    }
-    out::print_json(&json!({ "format": out::FORMAT, "scenario": name, "seed": seed, "nodes": nodes, "plan": plan }))
+            "text": mask(&describe(&planned.step)),
+            "rules": writes.as_ref().map(|writes| writes.parts.iter().map(part).collect::<Value>()),
+        })
+    });
+    let (name, seed, nodes) = (&context.name, context.plan.seed, context.cluster.names());
+    let mut document = json!({ "format": out::FORMAT, "scenario": name, "seed": seed, "nodes": nodes });
+    document["plan"] = steps.collect();
+    document
 }

@@ -12,6 +12,7 @@ use super::file::{Action, Inject, Names, Pick, Test, Verb};
 use super::plan::PlannedStep;
 use super::prepare::Part;
 use super::request::{Injection, Then};
+use super::text::describe_action;
 use crate::cluster::{Question, Role, socket_addresses, suggest_nodes};
 use crate::error::{Missing, Usage, is_of};
 use crate::fault::{Host, Partition};
@@ -25,17 +26,19 @@ pub(crate) struct Writes {
     pub(crate) parts: Vec<Part>,
 }
 
-/// Validates every step and compiles every fault. Returns each step's rules, or `None` for a step whose rules depend on
-/// the cluster's state at run time.
-pub(crate) fn check(file: &Path, context: &ScenarioContext) -> Result<Vec<Option<Writes>>> {
+/// Maximum size of the rules that a dry run prints.
+const MAX_RULES_BYTES: usize = 64 << 20;
+
+/// Validates every step and compiles every fault. For a dry run, returns each step's rules, or `None` for a step whose
+/// rules depend on the cluster's state at run time.
+pub(crate) fn check(file: &Path, context: &ScenarioContext, dry_run: bool) -> Result<Vec<Option<Writes>>> {
     let mut checker = Checker { context, faults: BTreeSet::new(), stand_ins: BTreeMap::new() };
-    let mut known = Vec::new();
+    let mut known = BTreeSet::new();
     let mut check = |planned: &PlannedStep| {
         // A storm has thousands of steps, but only a few different ones.
-        if planned.step.while_running && known.contains(&planned.step.action) {
+        if planned.step.while_running && !known.insert(describe_action(&planned.step.action)) {
             return Ok(Some(Writes::default()));
         }
-        known.extend(planned.step.while_running.then(|| planned.step.action.clone()));
         checker.check(planned).map_err(|error| {
             let line = if planned.line == 0 { String::new() } else { format!("{}:{}: ", file.display(), planned.line) };
             let at = format!("{line}{}.{}", planned.path, planned.step.key);
@@ -45,7 +48,21 @@ pub(crate) fn check(file: &Path, context: &ScenarioContext) -> Result<Vec<Option
             Usage(format!("{at}: {error:#}")).into()
         })
     };
-    context.plan.steps.iter().map(&mut check).collect()
+    let (mut kept, mut bytes) = (Vec::new(), 0);
+    for planned in &context.plan.steps {
+        let writes = check(planned)?;
+        if dry_run {
+            bytes += writes.iter().flat_map(|writes| &writes.parts).map(|part| part.rules.len()).sum::<usize>();
+            kept.push(writes);
+        }
+        if bytes > MAX_RULES_BYTES {
+            bail!(Usage(format!(
+                "--dry-run would print more than {} MiB of rules; use fewer steps",
+                MAX_RULES_BYTES >> 20
+            )));
+        }
+    }
+    Ok(kept)
 }
 
 struct Checker<'a> {
@@ -63,7 +80,7 @@ impl Checker<'_> {
             Action::Inject(inject) => {
                 let writes = self.inject(inject, step.lasts)?;
                 // Rules compiled from stand-ins serve only as validation and may differ from the real ones.
-                return Ok(writes.filter(|_| planned.filled(&BTreeMap::new()).is_ok()));
+                return Ok(writes.filter(|_| step == planned.step));
             }
             Action::Heal(names) if names.is_all() => {}
             Action::Heal(names) => names.0.iter().try_for_each(|name| self.fault(name))?,
@@ -125,8 +142,9 @@ impl Checker<'_> {
 
     fn act_on_nodes(&self, names: &Names, verb: Verb) -> Result<()> {
         let nodes = self.context.expand_all(names);
-        for (index, node) in nodes.iter().enumerate() {
-            if nodes[..index].contains(node) {
+        let mut seen = BTreeSet::new();
+        for node in &nodes {
+            if !seen.insert(node) {
                 bail!(Usage(format!("node {node} is listed twice")));
             }
             let results = self.candidates(node)?.into_iter().map(|candidate| self.act_on_node(&candidate, verb));

@@ -12,11 +12,11 @@ use super::cancel::CancelToken;
 use super::file::{Names, Scenario, Verb, parse};
 use super::guard::{CleanupAction, Guard, Script};
 
-use super::plan::{Plan, line, plan};
+use super::plan::{Plan, plan};
 use super::request::StepParser;
 use super::storm::Storm;
 use crate::cluster::{
-    self, Cluster, Commands, Location, Node, NodesFile, Observer, OtherNames, ResolvedNode, Snapshot, State,
+    self, Cluster, Commands, Lines, Location, Node, NodesFile, Observer, OtherNames, ResolvedNode, Snapshot, State,
 };
 use crate::error::Usage;
 use crate::fault::Overrides;
@@ -100,11 +100,12 @@ impl ScenarioContext {
             .and_then(|found| open_cluster(found, source_lab.clone()))
             .with_context(|| file.display().to_string())?;
         let from = &scenario.telemetry.from;
+        let line = || Lines::new(&text).number(from.span().start);
         from.get_ref()
             .0
             .iter()
             .try_for_each(|name| cluster.target(name).map(drop))
-            .map_err(|error| file_error(format!("{}: telemetry.from: {error:#}", line(&text, from))))?;
+            .map_err(|error| file_error(format!("{}: telemetry.from: {error:#}", line())))?;
         let name = file.file_stem().unwrap_or(file.as_os_str()).to_string_lossy().into_owned();
         // The random suffix keeps other users from creating the directory first.
         let work = format!("playdead-run-{}-{:08x}", std::process::id(), fastrand::u32(..));

@@ -7,11 +7,13 @@ use fastrand::Rng;
 use toml::Spanned;
 
 use super::file::{Action, Pick, Scenario, Sleep, Step};
-use super::texts::{fill, is_name};
-use crate::cluster::Role;
+use super::texts::{fill, is_name, size, undefined};
+use crate::cluster::{Lines, Role};
 
-/// As many steps as a plan may have: a thousand rounds of a thousand steps are a slip of the pen.
-const MOST_STEPS: usize = 100_000;
+/// Maximum number of steps after expanding `repeat` and `one-of`.
+const MAX_STEPS: usize = 100_000;
+/// Maximum size of the texts of those steps. The record of a run holds several copies of them.
+pub(super) const MAX_PLAN_BYTES: usize = 64 << 20;
 
 /// What will happen.
 #[derive(Debug, Clone, PartialEq)]
@@ -19,6 +21,8 @@ pub struct Plan {
     pub(crate) seed: u64,
     /// The steps in their order.
     pub steps: Vec<PlannedStep>,
+    /// Warnings in the form `LINE: FIELD: message`.
+    pub(crate) notes: Vec<String>,
 }
 
 /// One step of a plan: nothing in it is a block or left to chance.
@@ -45,35 +49,41 @@ impl PlannedStep {
     }
 }
 
-/// In which line of the text it stands.
-pub(crate) fn line<T>(text: &str, spanned: &Spanned<T>) -> usize {
-    text.get(..spanned.span().start).unwrap_or_default().matches('\n').count() + 1
-}
-
 /// Makes the plan. The same text and seed make the same one.
 ///
 /// # Errors
 /// `LINE: FIELD: what is wrong`.
 pub fn plan(scenario: &Scenario, text: &str, seed: u64) -> Result<Plan, String> {
-    let mut planner = Planner { text, rng: Rng::with_seed(seed), ..Planner::default() };
+    let mut planner = Planner { lines: Lines::new(text), rng: Rng::with_seed(seed), ..Planner::default() };
     planner.block(&scenario.steps, "", "steps", true)?;
-    Ok(Plan { seed, steps: planner.steps })
+    // In a scenario without variables, `{{ NAME }}` cannot be a misspelt one. It may be meant for Ansible or Helm.
+    let mut notes = Vec::new();
+    for (name, location) in planner.undefined {
+        if !planner.values.is_empty() {
+            return Err(format!("{location}: {}", undefined(&name)));
+        }
+        notes.push(format!("{location}: {{{{ {name} }}}} is left unchanged because the scenario has no pick step"));
+    }
+    Ok(Plan { seed, steps: planner.steps, notes })
 }
 
 #[derive(Default)]
-struct Planner<'a> {
-    text: &'a str,
+struct Planner {
+    lines: Lines,
     rng: Rng,
     /// What each `{{NAME}}` stands for; for itself, until the live cluster has told.
     values: BTreeMap<String, String>,
+    /// The names that [`fill`] left in the text, each with its first `LINE: FIELD`.
+    undefined: BTreeMap<String, String>,
     earliest: Duration,
     steps: Vec<PlannedStep>,
+    bytes: usize,
 }
 
-impl Planner<'_> {
+impl Planner {
     fn block(&mut self, steps: &[Spanned<Step>], id: &str, path: &str, outermost: bool) -> Result<(), String> {
         for (index, spanned) in steps.iter().enumerate() {
-            let line = line(self.text, spanned);
+            let line = self.lines.number(spanned.span().start);
             let (id, path) = (format!("{id}{}", index + 1), format!("{path}[{index}]"));
             self.step(spanned.get_ref(), &id, line, &path, outermost).map_err(|error| {
                 // An inner step has told where it is already.
@@ -114,11 +124,13 @@ impl Planner<'_> {
     }
 
     fn plain(&mut self, step: &Step, id: &str, line: usize, path: &str) -> Result<(), String> {
-        if self.steps.len() >= MOST_STEPS {
-            return Err(format!(": the scenario expands to more than {MOST_STEPS} steps"));
+        if self.steps.len() >= MAX_STEPS {
+            return Err(format!(": the scenario expands to more than {MAX_STEPS} steps"));
         }
         let mut step = step.clone();
-        fill(&mut step, &self.values).map_err(|error| format!(": {error}"))?;
+        for name in fill(&mut step, &self.values).map_err(|error| format!(": {error}"))? {
+            self.undefined.entry(name).or_insert_with(|| format!("{line}: {path}"));
+        }
         let mut took = Duration::ZERO;
         match &mut step.action {
             Action::Pick(pick) => self.pick(pick)?,
@@ -131,6 +143,11 @@ impl Planner<'_> {
                 took = time;
             }
             _ => {}
+        }
+        self.bytes += size(&mut step) + id.len() + path.len();
+        if self.bytes > MAX_PLAN_BYTES {
+            let limit = MAX_PLAN_BYTES >> 20;
+            return Err(format!(": the scenario expands to more than {limit} MiB; move long commands into a script"));
         }
         let (id, path) = (id.to_owned(), path.to_owned());
         self.steps.push(PlannedStep { id, line, path, earliest: self.earliest, step });
@@ -232,6 +249,10 @@ mod tests {
             (
                 "[[steps]]\nrun = { command = \"true\", exit = 0, any-exit = true }",
                 "1: steps[0].run: exit and any-exit",
+            ),
+            (
+                "[[steps]]\nkill = \"{{ y }}\"\n[[steps]]\npick = { as = \"x\", of = \"a\" }",
+                "1: steps[0]: {{y}} is undefined",
             ),
             ("[[steps]]\npick = { as = \"x\" }", "1: steps[0].pick: "),
             (

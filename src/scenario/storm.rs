@@ -5,7 +5,7 @@ use std::time::Duration;
 use fastrand::Rng;
 
 use super::file::{Action, Condition, Inject, Names, Run, Sleep, Step, Test, Verb};
-use super::plan::{Plan, PlannedStep};
+use super::plan::{MAX_PLAN_BYTES, Plan, PlannedStep};
 use super::request::{FaultStep, Injection, Then};
 use super::text;
 use crate::cluster::Node;
@@ -74,7 +74,8 @@ impl Storm {
         if self.lasts <= self.every {
             return Err("--for must be longer than --every".into());
         }
-        if self.lasts.as_nanos() / self.every.as_nanos().max(1) > MAX_FAULTS {
+        let faults = self.lasts.as_nanos() / self.every.as_nanos().max(1);
+        if faults > MAX_FAULTS {
             return Err(format!("the storm would exceed {MAX_FAULTS} faults; increase --every or reduce --for"));
         }
         if members.len() == 1 && self.kinds.contains(&StormKind::Partition) {
@@ -88,6 +89,13 @@ impl Storm {
             kinds.push(StormKind::DeadHost);
             kinds.extend((members.len() > 1).then_some(StormKind::Partition));
             kinds.extend(can_kill.then_some(StormKind::Kill));
+        }
+        // A partition lists every member.
+        let partitions = kinds.iter().filter(|kind| **kind == StormKind::Partition).count();
+        let partition_bytes: usize = members.iter().map(|member| size_of::<String>() + member.name.len()).sum();
+        if faults * (partitions * partition_bytes / kinds.len()) as u128 > MAX_PLAN_BYTES as u128 {
+            let limit = MAX_PLAN_BYTES >> 20;
+            return Err(format!("the storm's plan would exceed {limit} MiB; increase --every or reduce --for"));
         }
         let mut rng = Rng::with_seed(seed);
         let step = |key, action| Step { at: None, name: None, lasts: None, while_running: false, key, action };
@@ -123,7 +131,7 @@ impl Storm {
             earliest: step.at.unwrap_or(if index == 0 { Duration::ZERO } else { self.lasts }),
             step,
         };
-        Ok(Plan { seed, steps: steps.into_iter().enumerate().map(planned).collect() })
+        Ok(Plan { seed, steps: steps.into_iter().enumerate().map(planned).collect(), notes: Vec::new() })
     }
 }
 

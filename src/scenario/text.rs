@@ -17,7 +17,7 @@ pub(crate) fn describe(step: &Step) -> String {
     }
 }
 
-fn describe_action(action: &Action) -> String {
+pub(super) fn describe_action(action: &Action) -> String {
     match action {
         Action::Inject(what) => inject(what),
         Action::Probe(arguments) => arguments.clone(),

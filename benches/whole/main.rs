@@ -5,6 +5,7 @@
 
 mod contest;
 mod edges;
+mod growth;
 mod inside;
 mod many;
 mod one;
@@ -43,7 +44,7 @@ impl Extent {
 
 type Part = fn(Extent) -> Result<Vec<Row>>;
 
-const PARTS: [(&str, Part); 8] = [
+const PARTS: [(&str, Part); 9] = [
     ("one fault", one::rows),
     ("inside", inside::rows),
     ("peers", peers::rows),
@@ -51,6 +52,7 @@ const PARTS: [(&str, Part); 8] = [
     ("edges", edges::rows),
     ("reaction", reaction::rows),
     ("traffic", traffic::rows),
+    ("growth", growth::rows),
     ("start", start::rows),
 ];
 

@@ -1,0 +1,50 @@
+//! How the cost grows with the input: a large input beside one that is ten times smaller.
+
+use anyhow::Result;
+
+use crate::Extent;
+use crate::contest::{Contest, Turn};
+use crate::one::tempfile;
+use crate::process::{self, PLAYDEAD};
+use crate::report::Row;
+
+const FACTOR: usize = 10;
+/// Linear growth gives a ratio of at most 10, and quadratic growth up to 100.
+const GOAL: f64 = 15.0;
+
+/// Sets up an input of the given size, and returns the milliseconds that playdead needs for it.
+type Measure = fn(usize) -> Result<f64>;
+
+/// What is counted, the small size, and the measurement.
+const CASES: [(&str, usize, Measure); 2] = [("written-out steps", 2000, steps), ("nodes in a file", 200, nodes)];
+
+pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
+    let row = |(what, small, measure): (&str, usize, Measure)| {
+        let large = small * FACTOR;
+        let mut turns = [large, small].map(|size| -> Turn { Box::new(move || Ok(vec![measure(size)?])) });
+        let contest = Contest::hold(extent.rounds(15), &mut turns)?;
+        Ok(Row::of(&contest, &format!("{large} {what}"), 0, 0, (&format!("{small} {what}"), 1)).goal(GOAL))
+    };
+    CASES.into_iter().map(row).collect()
+}
+
+const STEP: &str = "[[steps]]\nsleep = \"0s\"\n";
+
+fn node(number: usize) -> String {
+    format!("[nodes.n{number}]\naddresses = [\"10.100.{}.{}\"]\n", number / 250, number % 250 + 1)
+}
+
+fn steps(count: usize) -> Result<f64> {
+    run_scenario(&(node(0) + &STEP.repeat(count)))
+}
+
+fn nodes(count: usize) -> Result<f64> {
+    run_scenario(&((0..count).map(node).collect::<String>() + STEP))
+}
+
+fn run_scenario(text: &str) -> Result<f64> {
+    let file = tempfile("growth.toml", text)?;
+    let took = process::run(PLAYDEAD, &["run", &file, "--seed", "1"].map(str::to_owned));
+    std::fs::remove_file(&file)?;
+    Ok(took?.ms)
+}

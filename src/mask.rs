@@ -193,6 +193,7 @@ fn value(text: &[u8], start: usize, open_quote: Option<u8>) -> Range<usize> {
                 quote = quote_at(text, at).unwrap_or_default();
                 at += quote.len();
             }
+            Some(opening) => (quote, at) = (opening, at + opening.len()),
             _ if quote.is_empty() && text[at].is_ascii_whitespace() => break,
             _ if quote != b"'" && matches!(text[at..], [b'\\', b'"' | b'\\' | b' ', ..]) => at += 2,
             _ => at += 1,

@@ -14,6 +14,7 @@ fn credentials_are_replaced_and_their_context_is_kept() {
         ("PGPASSWORD=s3cret psql", "PGPASSWORD=*** psql"),
         ("MYSQL_PWD='a b' mysql", "MYSQL_PWD='***' mysql"),
         ("psql 'host=db password=s3cret' -c x", "psql 'host=db password=***' -c x"),
+        ("x --password a'^ b' y", "x --password ***' y"),
         ("x '--password=a b' y", "x '--password=***' y"),
         ("x --password s3cret --api-key \"a b\" y", "x --password *** --api-key \"***\" y"),
         ("x --password \\\n  s3cret y", "x --password \\\n  *** y"),

@@ -5,6 +5,7 @@ use anyhow::Result;
 use crate::Extent;
 use crate::contest::{Contest, Turn};
 use crate::one::tempfile;
+use crate::places::Places;
 use crate::process::{self, PLAYDEAD};
 use crate::report::Row;
 
@@ -16,7 +17,11 @@ const GOAL: f64 = 15.0;
 type Measure = fn(usize) -> Result<f64>;
 
 /// What is counted, the small size, and the measurement.
-const CASES: [(&str, usize, Measure); 2] = [("written-out steps", 2000, steps), ("nodes in a file", 200, nodes)];
+const CASES: [(&str, usize, Measure); 3] = [
+    ("written-out steps", 2000, steps),
+    ("nodes in a file", 200, nodes),
+    ("faults added to one namespace", 30, faults),
+];
 
 pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
     let row = |(what, small, measure): (&str, usize, Measure)| {
@@ -40,6 +45,16 @@ fn steps(count: usize) -> Result<f64> {
 
 fn nodes(count: usize) -> Result<f64> {
     run_scenario(&((0..count).map(node).collect::<String>() + STEP))
+}
+
+/// Starts one process per fault, as a script would.
+fn faults(count: usize) -> Result<f64> {
+    let places = Places::pair("growth")?;
+    let inject = |number: usize| {
+        let (netns, high, low) = (places.name(0), number / 250, number % 250 + 1);
+        Ok(process::line(PLAYDEAD, &format!("dead-host 10.100.{high}.{low} --for 1h --netns {netns}"))?.ms)
+    };
+    (0..count).map(inject).sum()
 }
 
 fn run_scenario(text: &str) -> Result<f64> {

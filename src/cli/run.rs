@@ -193,7 +193,7 @@ fn report(context: &ScenarioContext, out: Option<&Path>, ended: &Ended, events: 
 /// The steps of a dry run with their times and rules.
 fn plan_text(context: &ScenarioContext, checked: &[Option<Writes>]) -> String {
     let (name, seed, nodes) = (&context.name, context.plan.seed, context.cluster.names());
-    let mut page = format!("# {name}, seed {seed}; nodes: {}\n", nodes.join(", "));
+    let mut page = shown::comment(&format!("{name}, seed {seed}; nodes: {}", nodes.join(", ")));
     for (planned, writes) in context.plan.steps.iter().zip(checked) {
         let (id, text) = (&planned.id, mask(&describe(&planned.step)));
         let since = if planned.step.at.is_some() { "at" } else { "from" };

@@ -8,12 +8,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Error, Result};
 
-use super::active::{ActiveFault, complete};
+use super::active::ActiveFault;
 use super::connections::Closed;
 use super::facts;
 use super::injected::{LocalFault, LocalPart, describe_rollback};
 use super::plan::{FaultPlan, FaultPlans};
 use super::preflight::Approved;
+use super::survey::complete;
 use super::tables::outline;
 use super::transaction::{self, RACE_TIMEOUT, is_active, is_met, own, undo};
 use crate::error::is_of;

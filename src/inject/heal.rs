@@ -12,9 +12,10 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::active::{ActiveFault, Survey, Surveyed, complete};
+use super::active::ActiveFault;
 use super::injected::overlap_note;
 use super::removal::{READING, Removed, Site, remove};
+use super::survey::{Survey, Surveyed, complete};
 use super::tables::outline;
 use super::target::{NetnsTarget, Selector};
 

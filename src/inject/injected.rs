@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Error, Result, bail};
 use ipnet::IpNet;
 
-use super::active::{ActiveFault, Survey, complete, counted};
+use super::active::ActiveFault;
 use super::connections::{self, Closed};
 use super::counters::{BothHits, Packets};
 use super::partition::cgroup_of;
 use super::plan::FaultPlan;
 use super::removal::{Removed, Site, remove};
 use super::renew::renew;
+use super::survey::{Survey, complete, counted};
 use super::tables::search;
 use super::target::NetnsTarget;
 use super::transaction::{is_met, own, undo};

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
 
-use super::active::readable;
 use super::plan::{FaultPlan, now};
 use super::preflight::{Approved, preflight};
 use super::sockets::Sockets;
+use super::survey::readable;
 use super::target::NetnsTarget;
 use super::{facts, processes};
 use crate::error::Usage;

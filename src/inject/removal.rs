@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result};
 
-use super::active::{ActiveFault, counted, expired};
+use super::active::ActiveFault;
 use super::resume::send_answers;
+use super::survey::{counted, expired};
 use super::tables::outline;
 use super::transaction::RACE_TIMEOUT;
 use crate::linux::netns::NetNs;

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-use super::active::{ActiveFault, Surveyed, faults_of};
+use super::active::ActiveFault;
 use super::removal::sweep;
+use super::survey::{Surveyed, faults_of};
 use super::tables::outline;
 use crate::error::Usage;
 use crate::fault::{Lifetime, Name, in_place};

@@ -2,10 +2,10 @@
 
 use anyhow::Result;
 
-use super::active::readable;
 use super::plan::plan;
 use super::preflight::{Approved, preflight};
 use super::sockets::Sockets;
+use super::survey::readable;
 use super::target::NetnsTarget;
 use crate::error::Usage;
 use crate::fault::{FaultRequest, FlapSchedule, PeerSpec, Target};

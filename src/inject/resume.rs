@@ -6,7 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use anyhow::Result;
 
-use super::active::{ActiveFault, elements};
+use super::active::ActiveFault;
+use super::survey::elements;
 use super::target::everywhere;
 use crate::fault::Kind;
 use crate::linux::netns::NetNs;

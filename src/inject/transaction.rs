@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use ipnet::IpNet;
 
-use super::active::{ActiveFault, complete, expired};
+use super::active::ActiveFault;
 use super::facts;
 use super::plan::FaultPlan;
+use super::survey::{complete, expired};
 use super::tables::Tables;
 use crate::fault::{Fault, Lifetime, Name, in_place, meet};
 use crate::linux::nft::{Nft, is_race};

@@ -56,13 +56,14 @@ impl PlannedStep {
 pub fn plan(scenario: &Scenario, text: &str, seed: u64) -> Result<Plan, String> {
     let mut planner = Planner { lines: Lines::new(text), rng: Rng::with_seed(seed), ..Planner::default() };
     planner.block(&scenario.steps, "", "steps", true)?;
-    // In a scenario without variables, `{{ NAME }}` cannot be a misspelt one. It may be meant for Ansible or Helm.
+    // Earlier releases passed `{{ NAME }}` on to tools such as Ansible, so it is an error only if it resembles a variable.
     let mut notes = Vec::new();
     for (name, location) in planner.undefined {
-        if !planner.values.is_empty() {
+        let resembles = |variable: &String| strsim::osa_distance(&variable.to_lowercase(), &name.to_lowercase()) <= 1;
+        if planner.values.keys().any(resembles) {
             return Err(format!("{location}: {}", undefined(&name)));
         }
-        notes.push(format!("{location}: {{{{ {name} }}}} is left unchanged because the scenario has no pick step"));
+        notes.push(format!("{location}: {{{{ {name} }}}} is left unchanged because no pick step defines it"));
     }
     Ok(Plan { seed, steps: planner.steps, notes })
 }

@@ -45,6 +45,18 @@ done
 }
 
 #[test]
+fn target_options_are_ignored_with_a_note_where_they_do_not_apply() {
+    run(
+        "08086de",
+        r#"
+for line in "--nodes missing.toml explain hush" "lab status --netns missing" "--pid 1 generate completions bash"; do
+  ends 0 playdead $line; says "note: this subcommand ignores"
+done
+"#,
+    );
+}
+
+#[test]
 fn ssh_config_is_found_beside_the_nodes_file_or_else_in_the_working_directory() {
     run(
         "08086de",

@@ -28,7 +28,7 @@ fn check(release: &str, name: &str) {
     let released = parse(fs::read_to_string(format!("{}/{name}.expected.jsonl", directory(release))).unwrap());
     let today = parse(run(release, &format!("check_{name}")));
     assert!(!released.is_empty());
-    assert_eq!(released.len(), today.len(), "{today:#?}");
+    assert_eq!(released.len(), today.len(), "{}", Value::from(today.clone()));
     let lines = released.iter().zip(&today).zip(1..);
     let found: Vec<_> = lines.flat_map(|((old, new), line)| differences(&format!("line {line}: "), old, new)).collect();
     assert!(found.is_empty(), "{release}/{name}.expected.jsonl:\n{}", found.join("\n"));

@@ -90,10 +90,10 @@ fn a_comment_that_is_nearly_ours_is_not_ours() {
     let segment = Segment::new();
     let comments = [
         "playdead",
-        "playdead 1 ",
-        "playdead 2 dead-host both all 00000000 since 2026-01-01T00:00:00Z of 3",
-        "playdead 1 dead-cat both all 00000000 since 2026-01-01T00:00:00Z of 3",
-        "playdead 1 dead-host both all 00000000 since 2026-01-01T00:00:00Z of 3 for ever",
+        "playdead one",
+        "playdead 1.5 dead-host both all 00000000 since 2026-01-01T00:00:00Z of 3",
+        "Playdead 1 dead-host both all 00000000 since 2026-01-01T00:00:00Z of 3",
+        "copy of playdead 1 dead-host both all 00000000 since 2026-01-01T00:00:00Z of 3",
     ];
     for comment in comments {
         segment.nft(At::Client, &format!("table inet playdead-x {{ comment \"{comment}\"; }}"));

@@ -122,3 +122,20 @@ fn of_several_places_each_is_printed_with_its_name() {
     assert_eq!(document["dry_run"].as_array().unwrap().len(), 2);
     assert!(document["dry_run"][0]["rules"].as_str().unwrap().contains("table inet playdead-"));
 }
+
+#[test]
+fn a_namespace_name_cannot_add_statements_to_a_dry_run() {
+    testkit::own_machine::run_cluster(
+        r#"
+for name in $'a\ntable ip injected {}' $'b\r\ntable ip injected {} "' $'c\n'; do
+  ip netns add "$name"
+  for options in "" "--up 1s --down 1s"; do
+    playdead dead-host 10.0.0.9 --netns "$name" --name x --dry-run $options >rules.nft
+    ip netns exec "$name" nft -f rules.nft
+    [ "$(ip netns exec "$name" nft list tables | grep -cv ' playdead-x$')" = 0 ]
+    ends 0 playdead heal --netns "$name"; says "healed x"
+  done
+done
+"#,
+    );
+}

@@ -64,7 +64,8 @@ for wrong in '{{victm}}' '{{ victm }}'; do
   says "{{victm}} is undefined"
 done
 [ ! -e started ]
-ends 0 scenario "run.command = \"echo '{{ inventory_hostname }}' >seen\""; says "is left unchanged"
+ends 0 scenario 'pick = { as = "victim", of = "n1" }' "run.command = \"echo '{{ inventory_hostname }}' >seen\""
+says "is left unchanged"
 [ "$(cat seen)" = '{{ inventory_hostname }}' ]
 "#);
 }

@@ -69,7 +69,7 @@ fn what_cannot_be_meant_is_wrong_usage() {
         ("lossy 10.0.0.1 --percent 0.001", "0.001"),
         ("lossy 10.0.0.1 --percent 99.999", "0.01"),
         ("lossy 10.0.0.1 --percent 5 --seed 1", "--per-connection"),
-        ("lossy 10.0.0.1 --percent 5 --per-connection --seed 4294967296", "4294967296"),
+        ("lossy 10.0.0.1 --percent 5 --per-connection --seed 18446744073709551616", "18446744073709551616"),
         ("dead-host 10.0.0.1 --for 0", "0"),
         ("dead-host 10.0.0.1 --for 0s", "0s"),
         ("dead-host 10.0.0.1 --for=-1s", "-1s"),
@@ -123,8 +123,6 @@ fn what_cannot_be_meant_is_wrong_usage() {
 fn an_option_is_known_only_where_it_acts() {
     let segment = Segment::new();
     let lines = [
-        ("explain dead-host", "--netns"),
-        ("lab status", "--netns"),
         ("partition a b", "--netns"),
         ("flap dead-host 10.0.0.1", "--up"),
         ("flap status", "--flap"),

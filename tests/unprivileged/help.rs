@@ -52,6 +52,8 @@ fn accepted_options<'a>(completions: &'a str, path: &str) -> BTreeSet<&'a str> {
 fn is_hidden_or_alias(path: &str, option: &str) -> bool {
     match option {
         "--flap" | "--compose" => true,
+        "--peer" => path == "probe",
+        "--netns" => ["lab", "explain", "generate"].iter().any(|subcommand| path.starts_with(subcommand)),
         "--connects-to" => ["dead-host", "unreachable", "lossy", "rebooted"].contains(&path),
         "--connections" => ["hush", "lossy", "rebooted"].contains(&path),
         _ => false,

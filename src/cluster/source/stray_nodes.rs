@@ -35,15 +35,7 @@ fn has_location(node: &Spanned<DeValue>) -> bool {
 
 /// Whether `name` differs from `nodes` only in case, and by one wrong, missing or extra letter or two swapped ones.
 fn is_misspelt_nodes(name: &str) -> bool {
-    let name = name.to_ascii_lowercase();
-    let (mut name, mut nodes) = (name.as_bytes(), b"nodes".as_slice());
-    while !name.is_empty() && name.first() == nodes.first() {
-        (name, nodes) = (&name[1..], &nodes[1..]);
-    }
-    while !name.is_empty() && name.last() == nodes.last() {
-        (name, nodes) = (&name[..name.len() - 1], &nodes[..nodes.len() - 1]);
-    }
-    matches!((name, nodes), ([] | [_], [] | [_])) || matches!((name, nodes), ([a, b], [c, d]) if (a, b) == (d, c))
+    strsim::osa_distance(&name.to_ascii_lowercase(), "nodes") <= 1
 }
 
 #[cfg(test)]

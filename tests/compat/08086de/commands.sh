@@ -35,7 +35,7 @@ record --netns n1 --json rebooted 10.0.0.3 --dry-run
 record --netns n1 --json heal --all
 record --netns n1 deadhost 10.0.0.2 --privileged -- sh -c 'exit 7'
 
-record --netns n1 --json flap --up 10ms --down 10ms --cycles 1 --seed 5000000000 --jitter 5 dead-host 10.0.0.2
+record --netns n1 --json flap --up 10ms --down 2s --cycles 1 --seed 5000000000 --jitter 5 dead-host 10.0.0.2
 record flap --name hush --percent 5 --netns n1 --replace --up 1s --down 1s --seed 1 --per-connection --json --dry-run \
   --cycles 1 lossy 10.0.0.2
 

@@ -24,7 +24,7 @@ record heal --nodes playdead.toml --json
 record rebooted n3 --node n1 --dry-run --json
 record dead-host 10.0.0.2 --node n1 --require-hits --json -- true
 
-record flap dead-host n2 --node n1 --up 10ms --down 10ms --cycles 1 --seed 1 --jitter 5 --json
+record flap dead-host n2 --node n1 --up 10ms --down 2s --cycles 1 --seed 1 --jitter 5 --json
 record lossy n2 --percent 5 --node n1 --up 1s --down 1s --cycles 1 --seed 1 --per-connection --dry-run --json
 
 record partition n1 n2,n3 --one-way --name split --json

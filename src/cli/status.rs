@@ -57,8 +57,8 @@ fn notes(status: &FaultStatus) -> String {
     let damage = status.damage.as_ref().map(|damage| format!("INCOMPLETE: {damage}; inject the fault again"));
     let (name, place) = (&status.fault.name, in_place(&status.fault.place));
     let unrecognized = status.unrecognized.as_ref().map(|comment| {
-        let version = status.version.as_deref().unwrap_or("of unknown version");
-        format!("unrecognized fault {comment:?} from playdead {version}; `playdead heal {name}` removes it")
+        let origin = status.version.as_ref().map(|version| format!(" from playdead {version}")).unwrap_or_default();
+        format!("unrecognized fault {comment:?}{origin}; `playdead heal {name}` removes it")
     });
     let line = |note| format!("{name} {place}: {note}\n");
     damage.into_iter().chain(unrecognized).chain(status.late_note()).map(line).collect()

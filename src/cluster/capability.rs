@@ -30,7 +30,7 @@ impl Capability {
     pub(super) fn feature(self) -> &'static str {
         match self {
             Self::Doctor => "remote `doctor`",
-            Self::ExtendedChecks => "this health check or its credentials or server-name",
+            Self::ExtendedChecks => "this node's health check settings (check type, credentials or server-name)",
             Self::KeepConnections => "--open-connections keep",
         }
     }

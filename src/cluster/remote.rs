@@ -107,6 +107,7 @@ impl RemoteSession {
         Ok(self.capabilities.insert(capabilities))
     }
 
+    /// Only for requests that every release with protocol 5 understands.
     pub(crate) fn call<T: DeserializeOwned>(&mut self, request: &impl Serialize, timeout: Duration) -> Result<T> {
         self.send(request)?;
         self.receive(timeout)?.with_context(|| format!("no response within {} s", timeout.as_secs()))

@@ -48,7 +48,7 @@ fn syntax_error(text: &str) -> String {
     } else if is_valid(&with_small_numbers) && text.starts_with(|c: char| c.is_ascii_digit()) {
         "a number has too many digits; the maximum is one year".into()
     } else if text.contains('.') && is_valid(&with_small_numbers.replace("1.", "")) {
-        "a fraction needs a leading digit, and is allowed only in the last unit, up to hours".into()
+        "write a fraction like 0.5s or 1.5h; only the last unit may have one, and not days or weeks".into()
     } else {
         "use e.g. 500ms, 30s, 2m or 1h30m".into()
     }
@@ -146,7 +146,7 @@ mod tests {
             ("-1s", "negative"),
             ("1mo", "use days"),
             ("0.5d", "fraction"),
-            (".5s", "leading digit"),
+            (".5s", "like 0.5s"),
             ("0s", "too short"),
             ("999us", "too short"),
             ("367d", "too long"),

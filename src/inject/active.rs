@@ -47,8 +47,8 @@ impl ActiveFault {
         self.meta.as_ref().map(|meta| meta.kind)
     }
 
-    /// The name of the kind, also for an unrecognized fault.
-    pub(crate) fn verb(&self) -> &str {
+    /// Also works for an unrecognized fault.
+    pub(crate) fn kind_name(&self) -> &str {
         marked_kind(&self.comment).and_then(|kind| kind.split(':').next()).unwrap_or_default()
     }
 
@@ -82,8 +82,9 @@ impl ActiveFault {
     /// Fails if the fault is unrecognized.
     pub(crate) fn require_meta(&self) -> Result<&Meta> {
         self.meta.as_ref().with_context(|| {
-            let (other, own) = (self.version.as_deref().unwrap_or("of unknown version"), env!("CARGO_PKG_VERSION"));
-            format!("it was injected by playdead {other}, and playdead {own} can only list and heal it")
+            let origin = self.version.as_ref().map(|version| format!(" from playdead {version}")).unwrap_or_default();
+            let (name, own) = (&self.name, env!("CARGO_PKG_VERSION"));
+            format!("playdead {own} does not recognize this fault{origin}; `playdead heal {name}` removes it")
         })
     }
 

@@ -69,7 +69,7 @@ impl FaultDocument {
         Self {
             place: place.to_owned(),
             name: active.name.to_string(),
-            kind: active.verb().to_owned(),
+            kind: active.kind_name().to_owned(),
             detail: None,
             peers: active.peers.iter().map(Peer::new).collect(),
             with: active.with.clone(),

@@ -173,7 +173,7 @@ impl LocalPart {
 pub(crate) fn overlap_note(other: &ActiveFault) -> String {
     // The peers of a partition differ between namespaces.
     let details =
-        if other.is_share() { String::new() } else { format!(" ({} {})", other.verb(), list_peers(&other.peers)) };
+        if other.is_share() { String::new() } else { format!(" ({} {})", other.kind_name(), list_peers(&other.peers)) };
     format!("{}{details} is also active; the peer stays affected until both faults are healed", other.name)
 }
 
@@ -192,7 +192,7 @@ fn replacement_note(old: &ActiveFault, new: &Fault) -> Option<String> {
         return None;
     }
     let ended = |peers: &[Target], scope: &str| {
-        format!("replaced {name}: {} {} is no longer active{scope}", old.verb(), list_peers(peers))
+        format!("replaced {name}: {} {} is no longer active{scope}", old.kind_name(), list_peers(peers))
     };
     // Replacing a dead host by a dead process on that host is intended.
     let is_covered = |peer: &Target| {

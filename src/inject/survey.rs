@@ -20,24 +20,23 @@ use crate::nft::encode::{
 };
 use crate::nft::{COVERED_SET, Family, GATE_SET, READ_BACK, disjoint, read_back, uncovered};
 
-/// What a dry run asks the kernel by; `None` without privilege: what it can do is taken for granted then.
+/// Returns `None` if the ruleset cannot be read. A dry run then assumes that the kernel supports every feature.
 pub(crate) fn readable(nft: &Nft) -> Option<&Nft> {
     outline(nft).ok().map(|_| nft)
 }
 
-/// All faults of the namespace behind `nft`, with peers, hits and what is left of their leases.
+/// Reads all faults of the namespace, with their peers, counters and leases.
 pub(crate) fn read(nft: &Nft) -> Result<Vec<ActiveFault>> {
     complete(nft, outline(nft)?)
 }
 
-/// Adds peers, hits and what is left of the leases. What is there is listed once for all faults, so that it takes a time
-/// that grows with their number and no faster.
+/// Adds peers, counters and leases to an outline. Chains, sets and counters are listed once for all faults.
 pub(crate) fn complete(nft: &Nft, mut faults: Vec<ActiveFault>) -> Result<Vec<ActiveFault>> {
     if faults.is_empty() {
         return Ok(faults);
     }
     let known: HashMap<String, usize> = faults.iter().map(|fault| fault.name.table()).zip(0..).collect();
-    find_rules(nft, &mut faults, &known)?;
+    read_chains(nft, &mut faults, &known)?;
     let mut sets: Vec<HashMap<String, Family>> = faults.iter().map(|_| HashMap::new()).collect();
     for set in nft.dump(&request_sets())?.iter().filter_map(|message| parse_set(message)) {
         if let (Some(fault), Some(family)) = (known.get(&set.table), family(set.family)) {
@@ -51,8 +50,8 @@ pub(crate) fn complete(nft: &Nft, mut faults: Vec<ActiveFault>) -> Result<Vec<Ac
     Ok(faults)
 }
 
-/// They go from all tables at once, and no table is made without.
-fn find_rules(nft: &Nft, faults: &mut [ActiveFault], known: &HashMap<String, usize>) -> Result<()> {
+/// Counts each fault's tables that still have rules, and reads its version.
+fn read_chains(nft: &Nft, faults: &mut [ActiveFault], known: &HashMap<String, usize>) -> Result<()> {
     let (mut with_rules, mut healing) = (vec![HashSet::new(); faults.len()], HashSet::new());
     for chain in nft.dump(&request_chains())?.iter().filter_map(|message| parse_chain(message)) {
         let Some(fault) = known.get(&chain.table) else { continue };
@@ -187,8 +186,8 @@ pub(crate) struct Survey {
     pub(crate) failed: Vec<Error>,
 }
 
-/// How long the rules of one place may take to be read: one must not hide all others.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// Time limit per namespace, so that a slow one does not hide the others.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Survey {
     /// Reads every place, one after the other; only those with faults stay open. With `lenient`, those are left out that
@@ -197,7 +196,7 @@ impl Survey {
         Self::by(
             places,
             lenient,
-            || Instant::now() + PATIENCE,
+            || Instant::now() + READ_TIMEOUT,
             |place, nft| {
                 let mut faults = read(nft)?;
                 find_late(place, nft, &mut faults)?;

@@ -11,7 +11,7 @@ use crate::linux::nft::Nft;
 use crate::nft::Family;
 use crate::nft::encode::{TableInfo, family, parse_table, request_table, request_tables, request_tables_in};
 
-/// The tables of a namespace at one moment, whoever made them.
+/// A snapshot of a namespace's tables, including those of other programs.
 pub(crate) struct Tables(Vec<TableInfo>);
 
 impl Tables {
@@ -32,12 +32,12 @@ impl Tables {
         Ok(Self(tables))
     }
 
-    /// Whether one has a name as ours have, but is somebody else's.
+    /// Whether a table has this fault's name but lacks playdead's marker.
     pub(crate) fn is_foreign(&self, name: &Name) -> bool {
         self.0.iter().any(|table| table.name == name.table() && marked(table).is_none())
     }
 
-    /// All faults, by name: only what their tables say, which is cheap.
+    /// The faults, sorted by name, without their peers, counters and leases.
     pub(crate) fn outline(&self) -> Vec<ActiveFault> {
         let mut faults: BTreeMap<Name, ActiveFault> = BTreeMap::new();
         for table in &self.0 {
@@ -60,8 +60,8 @@ impl Tables {
                 left: None,
                 late: Vec::new(),
             });
-            if let Some(hint) = &table.hint {
-                fault.bounds = hint.parse().ok();
+            if let Some(bounds) = &table.bounds {
+                fault.bounds = bounds.parse().ok();
             }
             fault.families.push(family);
             fault.with_rules += 1;
@@ -82,7 +82,7 @@ fn parse_meta(name: &Name, comment: &str) -> Option<Meta> {
     Some(meta)
 }
 
-/// All faults of the namespace behind `nft`, by name: only what their tables say, which is cheap.
+/// [`Tables::outline`] of the whole namespace.
 pub(crate) fn outline(nft: &Nft) -> Result<Vec<ActiveFault>> {
     Ok(Tables::read(nft)?.outline())
 }

@@ -27,7 +27,7 @@ fn trial(family: Family, hook: Hook, rule: Vec<Stmt>) -> Ruleset {
         name: "playdead:trial".into(),
         comment: String::new(),
         fields: Vec::new(),
-        hint: None,
+        bounds: None,
         owner: false,
         counters: Vec::new(),
         sets: Vec::new(),

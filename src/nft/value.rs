@@ -53,9 +53,9 @@ pub struct Table {
     pub comment: String,
     /// Metadata beyond the comment.
     pub fields: Vec<(Field, String)>,
-    /// Up to 120 bytes that a listing of the tables returns with the comment. nft has no syntax for them, so they may only
-    /// speed up readers.
-    pub hint: Option<String>,
+    /// The [`Bounds`](crate::fault::Bounds) of the peers, stored beside the comment so that listing the tables returns
+    /// them. nft has no syntax for this, so readers must work without it.
+    pub bounds: Option<String>,
     /// The kernel deletes it with the socket that made it (Linux 5.12).
     pub owner: bool,
     pub counters: Vec<&'static str>,

@@ -35,8 +35,7 @@ impl Runner<'_> {
         let value = line.trim();
         ensure!(
             self.context.is_node(value) || is_inert(value),
-            "the pick command must print one word of letters, digits and _.:/,=@%+- that does not start with one of \
-             ,=@%+-; output: {:?}",
+            "the pick command must print one word without spaces or shell syntax, e.g. 42 or etcd1:2379; output: {:?}",
             command.shown_line()
         );
         Ok(value.to_owned())

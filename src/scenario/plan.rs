@@ -57,15 +57,33 @@ pub fn plan(scenario: &Scenario, text: &str, seed: u64) -> Result<Plan, String> 
     let mut planner = Planner { lines: Lines::new(text), rng: Rng::with_seed(seed), ..Planner::default() };
     planner.block(&scenario.steps, "", "steps", true)?;
     // Earlier releases passed `{{ NAME }}` on to tools such as Ansible, so it is an error only if it resembles a variable.
-    let mut notes = Vec::new();
+    let (variables, mut notes) = (variables(&scenario.steps), Vec::new());
     for (name, location) in planner.undefined {
-        let resembles = |variable: &String| strsim::osa_distance(&variable.to_lowercase(), &name.to_lowercase()) <= 1;
-        if planner.values.keys().any(resembles) {
+        if variables.iter().any(|variable| is_same_or_misspelt(&name, variable)) {
             return Err(format!("{location}: {}", undefined(&name)));
         }
         notes.push(format!("{location}: {{{{ {name} }}}} is left unchanged because no pick step defines it"));
     }
     Ok(Plan { seed, steps: planner.steps, notes })
+}
+
+/// The names that the pick steps define, including those in branches that the seed does not choose.
+fn variables(steps: &[Spanned<Step>]) -> Vec<&str> {
+    let mut names = Vec::new();
+    for step in steps {
+        match &step.get_ref().action {
+            Action::Pick(pick) => names.push(pick.name.as_str()),
+            Action::Repeat(repeat) => names.extend(variables(&repeat.steps)),
+            Action::OneOf(branches) => names.extend(branches.iter().flat_map(|branch| variables(&branch.steps))),
+            _ => {}
+        }
+    }
+    names
+}
+
+/// Very short names are always similar, so they must match exactly.
+fn is_same_or_misspelt(name: &str, variable: &str) -> bool {
+    strsim::osa_distance(&name.to_lowercase(), &variable.to_lowercase()) <= usize::from(variable.len() > 2)
 }
 
 #[derive(Default)]
@@ -252,7 +270,7 @@ mod tests {
                 "1: steps[0].run: exit and any-exit",
             ),
             (
-                "[[steps]]\nkill = \"{{ y }}\"\n[[steps]]\npick = { as = \"x\", of = \"a\" }",
+                "[[steps]]\nkill = \"{{ y }}\"\n[[steps]]\none-of = [{ steps = [{ pick = { as = \"y\", of = \"a\" } }] }]",
                 "1: steps[0]: {{y}} is undefined",
             ),
             ("[[steps]]\npick = { as = \"x\" }", "1: steps[0].pick: "),

@@ -29,7 +29,9 @@ pub(super) fn size(step: &mut Step) -> usize {
 }
 
 pub(super) fn undefined(name: &str) -> String {
-    format!("{{{{{name}}}}} is undefined; add a pick step first, or move literal braces into an [env] variable")
+    format!(
+        "{{{{{name}}}}} is undefined; define it in an earlier pick step, or put literal braces in an [env] variable"
+    )
 }
 
 struct Substitution<'a> {

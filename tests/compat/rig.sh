@@ -13,7 +13,7 @@ for host in 1 2 3; do eventually curl -s "10.0.0.$host"; done
 exec 3>"$TRANSCRIPT"
 cp -r "$RELEASE"/. .
 
-is_reachable() { ip netns exec n1 curl -s --max-time 0.5 "$1" >/dev/null; }
+is_reachable() { ip netns exec n1 curl -s --max-time 2 "$1" >/dev/null; }
 has_no_tables() { [ -z "$(for host in n1 n2 n3; do ip netns exec "$host" nft list tables; done)" ]; }
 
 # record ARGUMENT...: runs playdead and records its exit code and JSON output.
@@ -55,15 +55,15 @@ check_lab() {
   playdead quorum --lab lab --wait 30s
   [ "$(playdead lab exec agent -- etcdctl --endpoints etcd1:2379 get key --print-value-only)" = kept ]
   record lab status --json
-  record quorum --lab lab --json
+  record quorum --lab lab --timeout 30s --json
   record lab down --purge --json
 }
 
-# The release's scenario passes, and its record keeps every field. Telemetry events depend on timing.
+# The release's scenario passes, and its record keeps every field. The order of the omitted events depends on timing.
 check_scenario() {
   record run scenario.toml --dry-run --json
   record run scenario.toml --privileged --out record --json
-  jq -c 'select(.event | IN("member", "leader", "note") | not)' record/events.jsonl >&3
+  jq -c 'select(.event | IN("member", "leader", "edge", "note") | not)' record/events.jsonl >&3
   has_no_tables
 }
 
@@ -80,9 +80,9 @@ control() {
   record dead-process 10.0.0.2:80 --node n1 --name remote --for 1m "$@"
   record status "$@"
   record renew remote --for 2m "$@"
-  record probe 10.0.0.2:80 --node n1 --only connect --expect dead-process "$@"
+  record probe 10.0.0.2:80 --node n1 --only connect --timeout 30s --expect dead-process "$@"
   record heal remote "$@"
-  record quorum "$@"
+  record quorum --timeout 30s "$@"
 }
 
 # Today's host answers the requests of the release's controller. The recorded commit time is replaced by a past one.

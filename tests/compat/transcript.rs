@@ -1,14 +1,20 @@
 //! Compares a transcript of today's build with that of a release.
 
+use std::mem::discriminant;
+
 use serde_json::{Value, json};
 
 /// Fields whose values are prose or measurements. They must still exist and have the same type.
-const VOLATILE: &str = "about allowed bytes error errors first_line holder_pid namespace note notes packets pid rules \
-                        said seen since steps tcp text took version wall what why";
+const VOLATILE: &str = "about allowed bytes error first_line holder_pid max median namespace nanos note notes packets pid \
+                        plan rules said secs seen sent since term text version wall what why";
 
-fn is_volatile(key: &str) -> bool {
+fn may_differ(path: &str, key: &str, released: &Value) -> bool {
     let is_time = matches!(key.rsplit(['_', '-']).next(), Some("ms" | "ns" | "s" | "ends"));
-    VOLATILE.split(' ').any(|volatile| volatile == key) || (is_time && !["lease_ms", "up_ms", "down_ms"].contains(&key))
+    let is_volatile = VOLATILE.split(' ').any(|volatile| volatile == key)
+        || (is_time && !["lease_ms", "up_ms", "down_ms"].contains(&key));
+    let has_fields = released.is_object() || released.get(0).is_some_and(Value::is_object);
+    // The number of retransmissions during a probe depends on timing.
+    (is_volatile && !has_fields) || (path.contains(".observations[") && ["steps", "tcp"].contains(&key))
 }
 
 /// Lists what `today` has lost or changed. New fields are allowed.
@@ -17,7 +23,7 @@ pub(crate) fn differences(path: &str, released: &Value, today: &Value) -> Vec<St
         (Value::Object(released), Value::Object(today)) => {
             let field = |(key, old): (&String, &Value)| match today.get(key) {
                 None => vec![format!("{path}.{key} is missing")],
-                Some(new) if is_volatile(key) && std::mem::discriminant(old) == std::mem::discriminant(new) => vec![],
+                Some(new) if may_differ(path, key, old) && discriminant(old) == discriminant(new) => vec![],
                 Some(new) => differences(&format!("{path}.{key}"), old, new),
             };
             released.iter().flat_map(field).collect()

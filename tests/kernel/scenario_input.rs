@@ -96,14 +96,14 @@ fn the_output_of_a_command_is_not_held_in_memory() {
     run(r#"
 cat - nodes.toml >big.toml <<'EOF'
 steps = [
-  { run = { command = "echo first; head -c 50000000 /dev/zero; echo last", output = "last" } },
-  { pick = { as = "x", command = "head -c 50000000 /dev/zero; echo; echo 42" } },
+  { run = { command = "echo first; head -c 100000000 /dev/zero; echo last", output = "last" } },
+  { pick = { as = "x", command = "head -c 100000000 /dev/zero; echo; echo 42" } },
   { run.command = "awk '/VmHWM/ { print $2 }' /proc/$PPID/status >peak; readlink /proc/$$/fd/2 >kind" },
 ]
 EOF
 ends 0 playdead run big.toml --seed 1 --privileged --out o
-[ "$(cat peak)" -lt 48000 ]
-[ "$(stat -c %s o/output/1.txt)" = 50000011 ]
+[ "$(cat peak)" -lt 96000 ]
+[ "$(stat -c %s o/output/1.txt)" = 100000011 ]
 ends 1 grep memfd kind
 "#);
 }

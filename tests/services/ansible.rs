@@ -139,7 +139,8 @@ fn empty_or_ignored_options_never_widen_a_fault_or_a_heal() {
         - { args: { kind: dead-host, peers: 10.97.0.2, for: 30 }, error: unit is missing }
         - { args: { state: healed, peers: [] }, error: peers is empty }
         - { args: { state: healed, direction: to }, error: cannot select faults by direction }
-    - playdead: { state: healed, kind: hush, name: db, proto: tcp }
+    - playdead: { kind: dead-host, peers: 10.97.0.11, name: host }
+    - playdead: { state: healed, kind: hush, name: host, proto: tcp }
     - playdead: { state: healed, kind: lossy }
 "#;
     hosts.write("empty/playbook.yml", playbook);

@@ -15,11 +15,11 @@ options:
   state:
     description:
       - C(active) injects the fault. An identical active fault is restarted without a gap and reported as unchanged.
-      - C(healed) removes the faults that match C(name) and C(kind), or all faults of the host if neither is set.
+      - C(healed) removes the fault called C(name), or else the faults of C(kind), or else all faults of the host.
     choices: [active, healed]
     default: active
   kind:
-    description: The kind of fault. Required with C(state=active). With C(state=healed), only this kind is healed.
+    description: The kind of fault. Required with C(state=active). With C(state=healed) and no C(name), selects what to heal.
     choices: [dead-host, dead-process, hush, hung-process, unreachable, lossy, rebooted]
   peers:
     description:
@@ -208,7 +208,10 @@ def main():
     active = {fault["name"]: fault["kind"] for fault in playdead("status", *HERE)["faults"] if fault["active"]}
     if given["state"] == "healed":
         check_heal_options(module)
-        healed = [name for name in active if given["name"] in (None, name) and given["kind"] in (None, active[name])]
+        if given["name"] is None:
+            healed = [name for name, kind in active.items() if given["kind"] in (None, kind)]
+        else:
+            healed = [name for name in active if name == given["name"]]
         if healed and not module.check_mode:
             playdead("heal", *(healed + HERE + typed("at", given["at"])))
         module.exit_json(changed=bool(healed), healed=healed)

@@ -45,8 +45,8 @@ fn probe(text: &str) -> Result<ProbeStep> {
     let Verb::Probe(args) = parse_step(text, None)? else {
         bail!(Usage("a probe step takes PEER:PORT followed by probe options".into()))
     };
-    if !args.command.is_empty() || args.brief {
-        bail!(Usage("-- COMMAND and --brief are not allowed in a step".into()));
+    if !args.command.is_empty() || args.brief || !args.peer.is_empty() {
+        bail!(Usage("-- COMMAND, --brief and --peer are not allowed in a step".into()));
     }
     let request = args.request();
     if request.verifies_faults() {

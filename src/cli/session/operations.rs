@@ -100,7 +100,8 @@ impl Faults {
                 (status::render(&report), report.errors)
             }
             Operation::Probe(request) if request.verifies_faults() => {
-                ensure!(request.expect.is_none(), Usage("expect needs peers, and cannot be used with fault".into()));
+                let reason = if request.fault.is_empty() { "needs peers" } else { "cannot be combined with fault" };
+                ensure!(request.expect.is_none(), Usage(format!("expect {reason}")));
                 let report = ops::verify(no_nodes, Scope::single(target), &[], &request)?;
                 (probe::render_verdicts(&report), report.errors)
             }

@@ -34,24 +34,23 @@ fn a_url_is_reduced_to_its_hosts_and_ports() {
         ("mongodb://u:p@a:1, [fd00::2]:2/db", "a:1 [fd00::2]:2"),
         ("jdbc:postgresql://a,b:5433/app?user=app@corp", "a:5432 b:5433"),
         ("jdbc:mysql:replication://a,b/app", "a:3306 b:3306"),
-        ("jdbc:sqlserver://db1;user=sa;password=p@ss,word", "db1:1433"),
+        ("jdbc:sqlserver://db1;user=sa;password=p@ss%2Cword", "db1:1433"),
         ("etcd://root:pw@db1:2379/", "etcd://db1:2379"),
         ("etcd://a:1,b:2?leader", "etcd://a:1?leader etcd://b:2?leader"),
     ]);
 }
 
 #[test]
-fn commas_separate_peers_except_inside_a_url() {
+fn commas_separate_peers_and_the_hosts_of_a_url() {
     assert_parsed(&[
         ("db1:2379, db2:2379 ,\n db3:2379", "db1:2379 db2:2379 db3:2379"),
         ("a=http://db1:2380,b-1=https://db2:2380", "db1:2380 db2:2380"),
         ("nats://u:p@a,nats://u:p@b", "a:4222 b:4222"),
         ("db1,redis://:a,b@db2/0,db3", "db1 db2:6379 db3"),
-        ("redis://db1:1/q?fields=a,b&c=d,e", "db1:1"),
+        ("redis://db1:1/q?fields=a%2Cb&c=d", "db1:1"),
         ("https://db1:1/q?fields=a%2Cb,db2", "db1:1 db2"),
-        ("mongodb://a/?readPreferenceTags=dc:ny,rack:1", "a:27017"),
-        ("redis://a?db=0,b:1", "a:6379 b:1"),
-        ("redis://a?db=0,10.0.0.0/24", "a:6379 10.0.0.0/24"),
+        ("redis://a/0,10.0.0.0/24", "a:6379 10.0.0.0/24"),
+        ("redis://a,10.0.0.2:1/0", "a:6379 10.0.0.2:1"),
         ("redis://a?db=0, b", "a:6379 b"),
         ("redis://a?db=0,redis://b", "a:6379 b:6379"),
     ]);
@@ -99,6 +98,13 @@ fn an_error_gives_the_reason_and_no_password() {
         ("postgres://app:x@s3cret#y@db1/app", "percent-encode"),
         ("https://app:s3cret/x@db1", "percent-encode"),
         ("nats://u:s3cret@a:1,u:s3cret@b:2", "credentials from its host"),
+        ("redis://db1,app@db2", "credentials from its host"),
+        ("redis://db1:1,app@db2", "credentials from its host"),
+        ("postgres://db1/app?sslmode=require,db2", "starts another peer"),
+        ("jdbc:sqlserver://db1;password=x,s3cret", "starts another peer"),
+        ("redis://10.0.0.1,10.1.0.0/24", "cannot tell a prefix"),
+        ("postgres://db1/app?password=s3cret&port=6432", "port in a parameter"),
+        ("jdbc:sqlserver://db1;PortNumber=1444", "port in a parameter"),
         ("app:s3cret,x@db1:5432", "not shown"),
         ("host=db1 password=s3cret", "not shown"),
         ("db1:6379,password=s3cret", "not shown"),
@@ -160,7 +166,7 @@ fn entry() -> impl Strategy<Value = (String, String)> {
         url(
             "redis|mongodb|jdbc:postgresql|custom",
             1..4,
-            "/(app|0)?(\\?(sslmode=off&)?password=Z[a-z@]{0,3}&fields=a,b)?"
+            "/(app|0)?(\\?(sslmode=off&)?password=Z[a-z@]{0,3}&fields=a%2Cb&tls)?"
         ),
     ]
 }

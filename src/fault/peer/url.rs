@@ -8,6 +8,12 @@ use std::net::IpAddr;
 const AMBIGUOUS_CREDENTIALS: &str = "cannot tell the URL's credentials from its host; percent-encode special \
                                      characters (%2F for '/', %40 for '@', %2C for ',') or omit the credentials";
 
+const AMBIGUOUS_COMMA: &str = "cannot tell whether a comma in the URL's parameters starts another peer; write %2C in a \
+                               value, or put a space after a comma between peers";
+
+/// Parameters that override the host or port, in libpq and JDBC.
+const ADDRESS_PARAMETERS: [&str; 5] = ["host", "hostaddr", "port", "portNumber", "serverName"];
+
 /// A URL without its credentials.
 pub(super) struct Url<'a> {
     /// In lower case, without a prefix such as `jdbc:`.
@@ -35,7 +41,7 @@ impl<'a> Url<'a> {
         let has_one_host = is_http(&scheme) || (scheme == "etcd" && !tail.trim_start_matches('/').starts_with('?'));
         let (hosts, tail) = match hosts.split_once(',') {
             Some((first, _)) if has_one_host => (first, ""),
-            _ => (hosts, &tail[..tail_length(&scheme, tail)]),
+            _ => (hosts, &tail[..tail_length(&scheme, tail)?]),
         };
 
         // An `@` in a path is common only in HTTP. Elsewhere it ends a password that contains a slash.
@@ -46,6 +52,9 @@ impl<'a> Url<'a> {
         let mut words = tail.split(|c: char| c.is_whitespace() || c == ';').skip(1);
         if words.any(|word| split_scheme(word).is_some() || is_address(word)) {
             return Err("a URL is followed by another peer; separate peers with commas".into());
+        }
+        if !is_http(&scheme) {
+            check_hosts(hosts, tail)?;
         }
         Ok(Some(Self { scheme, hosts, tail, rest: &list[host_start + hosts.len() + tail.len()..] }))
     }
@@ -98,28 +107,34 @@ fn authority(body: &str) -> &str {
     properties.map_or(authority, |(index, _)| &authority[..index])
 }
 
-/// A comma ends the URL, except in a parameter's value such as `?fields=a,b`. There it ends the URL only before a space
-/// or an address, and `rack:1` is not an address in a list of pairs such as `?tags=dc:ny,rack:1`.
-///
-/// Any comma ends an HTTP URL, because release cef9f62 read `http://a?k=1,b` as two peers.
-fn tail_length(scheme: &str, tail: &str) -> usize {
-    let (mut in_query, mut in_value, mut has_pairs) = (false, false, false);
-    for (index, c) in tail.char_indices() {
-        match c {
-            '?' | '#' | ';' => (in_query, in_value, has_pairs) = (true, false, false),
-            '&' => (in_value, has_pairs) = (false, false),
-            '=' => in_value = in_query && !is_http(scheme),
-            ':' => has_pairs = in_value,
-            ',' => {
-                let next = tail[index + 1..].split(',').next().unwrap_or_default();
-                if !in_value || next.starts_with(char::is_whitespace) || (!has_pairs && is_address(next.trim_end())) {
-                    return index;
-                }
-            }
-            _ => {}
-        }
+/// A comma ends the URL. Directly after a parameter, as in `?tags=a,b`, it could also be part of the value. In an HTTP
+/// URL, release cef9f62 took it as a separator.
+fn tail_length(scheme: &str, tail: &str) -> Result<usize, String> {
+    let Some((before, after)) = tail.split_once(',') else { return Ok(tail.len()) };
+    let is_in_value = parameters(before).last().is_some_and(|parameter| parameter.contains('='));
+    if is_in_value && !is_http(scheme) && !after.starts_with(char::is_whitespace) {
+        return Err(AMBIGUOUS_COMMA.into());
     }
-    tail.len()
+    Ok(before.len())
+}
+
+fn parameters(tail: &str) -> impl Iterator<Item = &str> {
+    tail.split(['?', '#', ';', '&']).skip(1)
+}
+
+/// Rejects a database URL whose client would connect to something other than `hosts`.
+fn check_hosts(hosts: &str, tail: &str) -> Result<(), String> {
+    let mut names = parameters(tail).filter_map(|parameter| Some(parameter.split_once('=')?.0.trim()));
+    if names.any(|name| ADDRESS_PARAMETERS.iter().any(|known| known.eq_ignore_ascii_case(name))) {
+        return Err("the URL sets its host or port in a parameter; use HOST:PORT".into());
+    }
+    let ends_in_address = hosts.rsplit_once(',').is_some_and(|(_, last)| last.trim().parse::<IpAddr>().is_ok());
+    if ends_in_address && tail.strip_prefix('/').is_some_and(|bits| bits.parse::<u8>().is_ok()) {
+        return Err(
+            "cannot tell a prefix from the URL's last host; put the prefix first, or add the host's port".into()
+        );
+    }
+    Ok(())
 }
 
 /// Whether the text is an IP address, a prefix or `HOST:PORT`, as opposed to a word that might be a host name.
@@ -130,10 +145,11 @@ fn is_address(text: &str) -> bool {
     is_ip || (is_name && port.is_some_and(|port| port.split('-').all(|number| number.parse::<u32>().is_ok())))
 }
 
-/// Detects `user:password@a:1,user:password@b:2`, where the last `@` would hide the first host.
+/// Detects `a,user@b` and `user:password@a:1,user:password@b:2`, where the last `@` would hide the first host.
 fn lists_hosts(credentials: &str) -> bool {
     let Some((before, after)) = credentials.rsplit_once(',') else { return false };
-    after.contains(':') && before.split([',', '@']).any(is_address)
+    let first = before.split(',').next().unwrap_or_default();
+    !first.contains(':') || is_address(first) || (after.contains(':') && before.split([',', '@']).any(is_address))
 }
 
 fn has_at_sign_before_parameters(tail: &str) -> bool {

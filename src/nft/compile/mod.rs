@@ -98,7 +98,7 @@ pub fn compile(fault: &Fault, facts: &NetnsFacts) -> Ruleset {
     }
     if let Some(table) = tables.iter_mut().find(|table| table.family == Family::Inet) {
         table.fields = vec![(Field::Version, env!("CARGO_PKG_VERSION").into())];
-        table.hint = Some(Bounds::of(&fault.peers).to_string());
+        table.bounds = Some(Bounds::of(&fault.peers).to_string());
     }
     Ruleset { tables }
 }
@@ -172,7 +172,7 @@ impl Compiler<'_> {
             // Until it is known how many tables there are.
             comment: String::new(),
             fields: Vec::new(),
-            hint: None,
+            bounds: None,
             owner: self.fault.lifetime == Lifetime::Held,
             counters: if counts(&chains) { vec![TO, FROM] } else { Vec::new() },
             sets,

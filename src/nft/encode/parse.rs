@@ -6,7 +6,7 @@ use nftnl::nftnl_sys as sys;
 
 use super::netlink::{self, HEADER, u32_at};
 use super::object::{self, Object};
-use super::sets::{COMMENT, HINT, elements_object};
+use super::sets::{BOUNDS, COMMENT, elements_object};
 use crate::nft::Family;
 
 /// `NFT_OBJECT_COUNTER`.
@@ -83,8 +83,8 @@ pub struct TableInfo {
     pub family: u8,
     pub name: String,
     pub comment: Option<String>,
-    /// See [`Table::hint`](crate::nft::Table::hint).
-    pub hint: Option<String>,
+    /// See [`Table::bounds`](crate::nft::Table::bounds).
+    pub bounds: Option<String>,
     /// The netlink port of the socket that owns it.
     pub owner: Option<u32>,
 }
@@ -167,8 +167,8 @@ pub fn parse_generation(message: &[u8]) -> Option<u32> {
 pub fn parse_table(message: &[u8]) -> Option<TableInfo> {
     let (family, table) = object(message)?;
     let userdata = table.get(6).unwrap_or_default();
-    let (comment, hint) = (comment(userdata), text_of(userdata, HINT));
-    Some(TableInfo { family, name: table.text(1)?, comment, hint, owner: table.u32(7) })
+    let (comment, bounds) = (comment(userdata), text_of(userdata, BOUNDS));
+    Some(TableInfo { family, name: table.text(1)?, comment, bounds, owner: table.u32(7) })
 }
 
 /// The counter in a `NFT_MSG_NEWOBJ` message; other objects are none.

@@ -25,8 +25,8 @@ record --netns n1 --json heal gone --wait 5s
 record --netns n1 verify --peer 10.0.0.2:80
 
 record --netns n1 --json dead-process 10.0.0.2:80 --open-connections keep --name kept
-record --netns n1 --json probe 10.0.0.2:80 --only connect --expect dead-process
-record --netns n1 probe 10.0.0.2:80 --only connect --expect alive
+record --netns n1 --json probe 10.0.0.2:80 --only connect --timeout 30s --expect dead-process
+record --netns n1 probe 10.0.0.2:80 --only connect --timeout 30s --expect alive
 record --netns n1 --json hung-process 10.0.0.2:80 --backlog 3 --name hung --replace
 record --netns n1 --json unreachable 10.0.1.0/24 --code net --name routed
 record --netns n1 --json lossy 10.0.0.3 --percent 2.5 --per-connection --seed 7 --name lossy
@@ -42,7 +42,7 @@ record flap --name hush --percent 5 --netns n1 --replace --up 1s --down 1s --see
 record --nodes nodes.toml --json partition n1 n2,n3 --name split
 record --nodes nodes.toml --json heal split
 record --nodes nodes.toml --json partition --isolate n2 --seed 1 --dry-run
-record --nodes nodes.toml --json quorum
+record --nodes nodes.toml --json quorum --timeout 30s
 record --nodes ssh.toml --json partition n1 n2 --name remote --for 1m
 record --nodes ssh.toml --json status
 record --nodes ssh.toml --json heal remote

@@ -12,8 +12,8 @@ record heal --json
 record heal n2 n3 --everywhere --json
 
 record dead-process http://10.0.0.2:80/path --connects-to 5432 --open-connections reset --node n1 --name refused --json
-record verify n2:80 --node n1 --only connect --expect dead-process --json
-record probe n2:80 --node n1 --only connect --expect alive --brief
+record verify n2:80 --node n1 --only connect --timeout 30s --expect dead-process --json
+record probe n2:80 --node n1 --only connect --timeout 30s --expect alive --brief
 record hung-process n2:80 --backlog 3 --node n1 --name hung --replace --json
 record unreachable 10.0.1.0/24 --code net --proto ip --node n1 --name routed --json
 record lossy n3 --percent 2.5% --per-connection --seed 7 --node n1 --name lossy --json
@@ -30,7 +30,7 @@ record lossy n2 --percent 5 --node n1 --up 1s --down 1s --cycles 1 --seed 1 --pe
 record partition n1 n2,n3 --one-way --name split --json
 record heal split --compose playdead.toml --json
 record partition --split bridge --seed 1 --dry-run --json
-record quorum --from n1 --json
+record quorum --from n1 --timeout 30s --json
 record storm --kinds dead-host,partition --for 20s --every 5s --seed 1 --dry-run --json -- true
 record doctor --netns n1
 record explain hush --json

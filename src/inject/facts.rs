@@ -9,13 +9,14 @@ use ipnet::IpNet;
 use nix::errno::Errno;
 
 use super::processes;
+use super::tables::Tables;
 use crate::fault::{BridgeReject, Device, Fault, Kind, NetnsFacts, Target, is_single};
 use crate::linux::machine::legacy_tables;
 use crate::linux::netns::NetNs;
 use crate::linux::nft::Nft;
 use crate::linux::route::{self, Interface, RouteSocket, Way};
 use crate::linux::{distance, sockets, sysctl};
-use crate::nft::encode::{Builder, parse_chain, request_chains};
+use crate::nft::encode::{Builder, parse_chain, request_chains_in};
 use crate::nft::{Family, reject_trial, write_trial};
 
 /// One more than the kernel's default of `net.core.somaxconn`, which is as much as any backlog can be.
@@ -91,9 +92,15 @@ fn device(interface: &Interface) -> Device {
 
 /// By nftables, or by the iptables of old, of whose tables `nf_tables` knows nothing.
 fn translates(ns: &NetNs, nft: &Nft) -> Result<bool> {
-    let chains = nft.dump(&request_chains())?;
-    let mut hooks = chains.iter().filter_map(|message| parse_chain(message)?.hook);
-    let by_nft = hooks.any(|hook| hook.chain_type == "nat");
+    let mut by_nft = false;
+    for family in [Family::Ip, Family::Ip6, Family::Inet] {
+        // playdead has no NAT chains, and listing its many others would slow down each further fault.
+        if Tables::of_family(nft, family)?.has_foreign() {
+            let chains = nft.dump(&request_chains_in(family))?;
+            by_nft |=
+                chains.iter().filter_map(|message| parse_chain(message)?.hook).any(|hook| hook.chain_type == "nat");
+        }
+    }
     let of_old = legacy_tables(ns)?.unwrap_or_default().iter().any(|table| table.ends_with(":nat"));
     Ok(by_nft || of_old)
 }

@@ -1,6 +1,6 @@
 //! Heals faults regardless of which process injected them. A fault counts as healed only once the kernel confirms it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process;
@@ -19,6 +19,7 @@ use super::survey::{Survey, Surveyed, complete};
 use super::tables::outline;
 use super::target::{NetnsTarget, Selector};
 
+use crate::error::all_of;
 use crate::fault::{Name, Target, in_place, meet};
 use crate::linux::nft::Nft;
 use crate::linux::process::{program, table_owner};
@@ -178,7 +179,10 @@ fn heal_found(
     for until in [None, Some(deadline)] {
         for (one, removed) in found.iter().zip(&mut removed).filter(|(_, removed)| removed.failed.is_none()) {
             match release_held(one, is_selected, &mut signalled, until) {
-                Ok(held) => removed.faults.extend(held),
+                Ok(Removed { faults, failed }) => {
+                    removed.faults.extend(faults);
+                    removed.failed = failed;
+                }
                 Err(error) => removed.failed = Some(error),
             }
         }
@@ -191,26 +195,34 @@ fn heal_found(
     (healed, failed)
 }
 
-/// Signals the holders of the selected faults. With a deadline, also waits for the release and returns the faults.
+/// Signals the holders of the selected faults. With a deadline, also waits for the release and returns the faults. A
+/// holder that cannot be signalled does not keep the other faults from being healed.
 fn release_held(
     one: &Surveyed,
     is_selected: &(dyn Fn(&ActiveFault) -> bool + Sync),
     signalled: &mut Vec<(Name, u32)>,
     deadline: Option<Instant>,
-) -> Result<Vec<ActiveFault>> {
+) -> Result<Removed> {
     let is_held = |fault: &ActiveFault| fault.owner.is_some() && is_selected(fault);
-    let was_held = one.faults.iter().filter(|fault| is_held(fault)).cloned().collect();
+    let mut unreachable: BTreeMap<Name, Error> = BTreeMap::new();
     loop {
+        let is_pending = |fault: &ActiveFault| is_held(fault) && !unreachable.contains_key(&fault.name);
         let mut left = outline(&one.nft)?;
-        left.retain(is_held);
-        let Some(first) = left.first() else { return Ok(was_held) };
+        left.retain(is_pending);
+        let Some(first) = left.first() else {
+            let faults = one.faults.iter().filter(|fault| is_pending(fault)).cloned().collect();
+            return Ok(Removed { faults, failed: all_of(unreachable.into_values().collect()).err() });
+        };
         for fault in &left {
             let holder = (fault.name.clone(), fault.owner.unwrap_or_default());
-            if !signalled.contains(&holder) && signal_holder(&one.place, fault, holder.1)? {
-                signalled.push(holder);
+            if !signalled.contains(&holder) {
+                match signal_holder(&one.place, fault, holder.1) {
+                    Ok(is_found) => signalled.extend(is_found.then_some(holder)),
+                    Err(error) => drop(unreachable.insert(holder.0, error)),
+                }
             }
         }
-        let Some(deadline) = deadline else { return Ok(Vec::new()) };
+        let Some(deadline) = deadline else { return Ok(Removed::default()) };
         if Instant::now() > deadline {
             let name = &first.name;
             if signalled.iter().all(|(signalled, _)| signalled != name) {
@@ -236,8 +248,8 @@ fn signal_holder(place: &NetnsTarget, fault: &ActiveFault, owner: u32) -> Result
     if !is_playdead(&program) {
         let (name, program) = (&fault.name, program.display());
         bail!(
-            "{name} is held by process {pid} ({program}), which is not playdead; heal the fault from that \
-             program or stop it"
+            "{name} is held by process {pid} ({program}), but heal signals only programs named playdead; stop \
+             that process"
         );
     }
     let pid = i32::try_from(pid).map_err(|_| anyhow!("invalid process ID {pid}"))?;

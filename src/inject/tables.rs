@@ -24,12 +24,20 @@ impl Tables {
         Self::request(nft, Family::ALL.map(|family| request_table(family, &name.table())))
     }
 
+    pub(super) fn of_family(nft: &Nft, family: Family) -> Result<Self> {
+        Self::request(nft, [request_tables_in(family)])
+    }
+
     fn request(nft: &Nft, requests: impl IntoIterator<Item = Vec<u8>>) -> Result<Self> {
         let mut tables = Vec::new();
         for request in requests {
             tables.extend(nft.dump(&request)?.iter().filter_map(|message| parse_table(message)));
         }
         Ok(Self(tables))
+    }
+
+    pub(super) fn has_foreign(&self) -> bool {
+        self.0.iter().any(|table| marked(table).is_none())
     }
 
     /// Whether a table has this fault's name but lacks playdead's marker.
@@ -90,7 +98,7 @@ pub(crate) fn outline(nft: &Nft) -> Result<Vec<ActiveFault>> {
 /// Like a filtered [`outline`], but usually reads only one table per fault. It may therefore miss a fault whose `inet`
 /// table another program has deleted.
 pub(super) fn search(nft: &Nft, is_wanted: impl Fn(&ActiveFault) -> bool) -> Result<Vec<ActiveFault>> {
-    if !Tables::request(nft, [request_tables_in(Family::Inet)])?.outline().iter().any(&is_wanted) {
+    if !Tables::of_family(nft, Family::Inet)?.outline().iter().any(&is_wanted) {
         return Ok(Vec::new());
     }
     Ok(outline(nft)?.into_iter().filter(is_wanted).collect())

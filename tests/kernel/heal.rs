@@ -218,3 +218,19 @@ ends 0 playdead heal split --netns n1; says "healed"
 "#,
     );
 }
+
+#[test]
+fn a_holder_that_cannot_be_signalled_does_not_keep_other_faults_active() {
+    testkit::own_machine::run_cluster(
+        r#"
+hosts 1
+cp "$PLAYDEAD" renamed
+./renamed dead-host 10.0.0.8 --netns n1 --hold --name a &
+"$PLAYDEAD" dead-host 10.0.0.9 --netns n1 --hold --name z &
+are_active() { [ "$(playdead status --json | jq -r '[.faults[].name] | join(" ")')" = "$1" ]; }
+eventually are_active "a z"
+ends 1 playdead heal --netns n1; says "healed z" "a is held by process"
+are_active a
+"#,
+    );
+}

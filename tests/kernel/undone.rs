@@ -147,7 +147,10 @@ fn a_holder_that_is_not_playdead_is_named_and_left_alone() {
     eventually("nft has created its table", || !segment.status(At::Client).is_empty());
     let heal = segment.run(At::Client, "heal");
     assert_eq!(heal.status.code(), Some(1), "{heal:?}");
-    assert!(said(&heal).contains(&format!("process {}", nft.id())) && said(&heal).contains("not playdead"), "{heal:?}");
+    assert!(
+        said(&heal).contains(&format!("process {}", nft.id())) && said(&heal).contains("only programs named playdead"),
+        "{heal:?}"
+    );
     assert!(nft.try_wait().unwrap().is_none(), "it was ended");
     nft.kill().unwrap();
     nft.wait().unwrap();

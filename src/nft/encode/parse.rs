@@ -32,6 +32,11 @@ pub fn request_chains() -> Vec<u8> {
     object::request(libc::NFT_MSG_GETCHAIN, libc::NLM_F_DUMP)
 }
 
+/// A request for the chains of one family.
+pub fn request_chains_in(family: Family) -> Vec<u8> {
+    object::Chain::new().message(libc::NFT_MSG_GETCHAIN, family, libc::NLM_F_DUMP, 1)
+}
+
 /// A request for all flowtables of the namespace.
 pub fn request_flowtables() -> Vec<u8> {
     const GETFLOWTABLE: c_int = 23;

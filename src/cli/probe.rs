@@ -56,7 +56,7 @@ pub(super) fn run(selection: &Selection, args: &ProbeArgs, json: bool) -> Result
 
 /// `--peer` must verify faults. Without their names, the request would only probe the peer.
 fn all_faults(selection: &Selection) -> Result<Vec<Name>> {
-    let StatusReport { faults, errors } = ops::status(&selection.cluster, selection.scope(Scope::Everywhere)?)?;
+    let StatusReport { faults, errors, .. } = ops::status(&selection.cluster, selection.scope(Scope::Everywhere)?)?;
     all_of(errors)?;
     ensure!(!faults.is_empty(), "no active faults to verify; see `playdead status`");
     faults.iter().map(|status| status.fault.name.parse().map_err(Error::msg)).collect()

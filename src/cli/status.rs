@@ -17,6 +17,7 @@ use crate::ops::{self, FaultStatus, Scope, StatusReport};
 pub(super) fn run(selection: &Selection, watch: bool, json: bool) -> Result<ExitCode> {
     out::watch(watch, json, || {
         let report = ops::status(&selection.cluster, selection.scope(Scope::Everywhere)?)?;
+        out::notes(&report.notes);
         let has_result = report.errors.is_empty() || !report.faults.is_empty();
         Ok((has_result.then(|| render(&report)), report.errors))
     })

@@ -13,16 +13,19 @@ pub(crate) enum Capability {
     Doctor,
     ExtendedChecks,
     KeepConnections,
+    /// `status` and `heal` cover faults that the host cannot parse.
+    UnrecognizedFaults,
 }
 
 impl Capability {
-    const ALL: [Self; 3] = [Self::Doctor, Self::ExtendedChecks, Self::KeepConnections];
+    const ALL: [Self; 4] = [Self::Doctor, Self::ExtendedChecks, Self::KeepConnections, Self::UnrecognizedFaults];
 
     fn name(self) -> &'static str {
         match self {
             Self::Doctor => "doctor",
             Self::ExtendedChecks => "extended-checks",
             Self::KeepConnections => "keep-connections",
+            Self::UnrecognizedFaults => "unrecognized-faults",
         }
     }
 
@@ -32,6 +35,7 @@ impl Capability {
             Self::Doctor => "remote `doctor`",
             Self::ExtendedChecks => "this node's health check settings (check type, credentials or server-name)",
             Self::KeepConnections => "--open-connections keep",
+            Self::UnrecognizedFaults => "listing or healing `keep` faults and kinds of later releases",
         }
     }
 }

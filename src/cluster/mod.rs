@@ -19,7 +19,7 @@ mod view;
 pub(crate) mod protocol;
 
 pub(crate) use agent::{check_from_agent, wait_for_lab};
-pub(crate) use capability::Capabilities;
+pub(crate) use capability::{Capabilities, Capability};
 pub(crate) use check::{Access, Check, Live, Question, Quorum, TlsFiles};
 pub(crate) use export::ExportedCluster;
 pub(crate) use health::{HEALTH_TIMEOUT, Observer, Role, Snapshot, answer_query, check_health, poll_health};

@@ -10,7 +10,7 @@ use anyhow::{Context, Error, Result, anyhow, bail};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
-use super::capability::{self, Capabilities};
+use super::capability::{self, Capabilities, Capability};
 use super::node::{Location, Node};
 use super::protocol::{Hello, PROTOCOL, Reply, Request};
 use crate::error::{Missing, Usage, is_of, last_line};
@@ -89,13 +89,19 @@ impl RemoteSession {
 
     /// Like [`call`](Self::call), but fails first if the host lacks a capability that the request needs.
     pub(crate) fn request<T: DeserializeOwned>(&mut self, request: &Request, timeout: Duration) -> Result<T> {
-        if let Some(capability) = capability::needed_for(request)
-            && !self.capabilities(timeout)?.has(capability)
-        {
+        if let Some(capability) = capability::needed_for(request) {
+            self.require(capability, timeout)?;
+        }
+        self.call(request, timeout)
+    }
+
+    /// Fails with [`Missing`] if the host lacks the capability.
+    pub(crate) fn require(&mut self, capability: Capability, timeout: Duration) -> Result<()> {
+        if !self.capabilities(timeout)?.has(capability) {
             let (feature, own) = (capability.feature(), env!("CARGO_PKG_VERSION"));
             bail!(Missing(format!("remote playdead is too old for {feature}; install {own} or later on that host")));
         }
-        self.call(request, timeout)
+        Ok(())
     }
 
     fn capabilities(&mut self, timeout: Duration) -> Result<&Capabilities> {

@@ -65,6 +65,8 @@ impl FaultStatus {
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct StatusReport {
     pub(crate) faults: Vec<FaultStatus>,
+    #[serde(skip)]
+    pub(crate) notes: Vec<String>,
     /// A namespace that cannot be read does not hide the others.
     #[serde(skip)]
     pub(crate) errors: Vec<Error>,
@@ -75,7 +77,7 @@ pub(crate) fn status(cluster: &Cluster, scope: Scope) -> Result<StatusReport> {
         return Ok(remote_status(nodes, matches!(scope, Scope::AllNodes(_))));
     }
     let survey = scope.survey()?;
-    Ok(StatusReport { faults: describe(cluster, &survey.found), errors: survey.failed })
+    Ok(StatusReport { faults: describe(cluster, &survey.found), notes: Vec::new(), errors: survey.failed })
 }
 
 pub(super) fn describe(cluster: &Cluster, surveyed: &[Surveyed]) -> Vec<FaultStatus> {
@@ -95,6 +97,7 @@ pub(super) fn describe(cluster: &Cluster, surveyed: &[Surveyed]) -> Vec<FaultSta
 /// Only with `is_whole_cluster` can a missing share be told from one on a node that was not queried.
 pub(super) fn remote_status(nodes: &[Node], is_whole_cluster: bool) -> StatusReport {
     let (replies, errors) = call_all::<StatusReport>(nodes, &Operation::Status {}, LOGIN_TIMEOUT);
+    let notes = replies.iter().flat_map(|reply| reply.notes.clone()).collect();
     let mut faults: Vec<_> = replies.into_iter().flat_map(|reply| reply.document.faults).collect();
     let names: Vec<_> = faults.iter().map(|status| status.fault.name.clone()).collect();
     for status in faults.iter_mut().filter(|status| status.active && is_whole_cluster && errors.is_empty()) {
@@ -102,7 +105,7 @@ pub(super) fn remote_status(nodes: &[Node], is_whole_cluster: bool) -> StatusRep
             status.stale = missing_shares(names.iter().filter(|name| **name == status.fault.name).count(), expected);
         }
     }
-    StatusReport { faults, errors }
+    StatusReport { faults, notes, errors }
 }
 
 impl StatusReport {

@@ -87,6 +87,9 @@ remote ./replay-host "check = 'etcd'"
 keep="dead-process 10.0.0.2:80 --open-connections keep --node n1 --for 1m --nodes remote.toml"
 ends 4 playdead $keep; says "too old for --open-connections keep"
 ends 4 playdead doctor --node n1 --nodes remote.toml; says "n1: remote playdead is too old"
+for subcommand in status heal; do
+  ends 0 playdead $subcommand --nodes remote.toml; says "note: n1: remote playdead is too old for listing or healing"
+done
 becomes n1:yes/ --nodes remote.toml
 # The host would ignore the password and report "no quorum".
 ETCDCTL_USER=root:secret becomes n1:unknown/unknown --nodes remote.toml
@@ -100,6 +103,8 @@ done
 remote "ip netns exec n1" "check = { http = { live = '/' } }, client-port = 80"
 becomes n1:yes/ --nodes remote.toml
 ends 0 playdead $keep
+ends 0 playdead heal --nodes remote.toml
+[[ $said != *"too old"* ]]
 "#,
     );
 }

@@ -6,7 +6,8 @@ use anyhow::{Context, Error, Result};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{LOGIN_TIMEOUT, Node, RemoteSession};
+use crate::cluster::{Capability, LOGIN_TIMEOUT, Node, RemoteSession};
+use crate::error::{Missing, is_of};
 use crate::linux::thread::at_once;
 use crate::ops::request::{HealRequest, ProbeRequest, RenewRequest};
 
@@ -36,10 +37,23 @@ pub(crate) fn call<D: DeserializeOwned>(
     operation: &Operation,
     timeout: Duration,
 ) -> Result<SessionReport<D>> {
-    let reply =
-        RemoteSession::open_public(node, LOGIN_TIMEOUT).and_then(|mut session| session.call(operation, timeout));
-    let mut report: SessionReport<D> = reply.with_context(|| node.name.clone())?;
+    let mut report = exchange(node, operation, timeout).with_context(|| node.name.clone())?;
     report.notes.iter_mut().for_each(|note| *note = format!("{}: {note}", node.name));
+    Ok(report)
+}
+
+fn exchange<D: DeserializeOwned>(node: &Node, operation: &Operation, timeout: Duration) -> Result<SessionReport<D>> {
+    let mut session = RemoteSession::open_public(node, LOGIN_TIMEOUT)?;
+    let mut caveat = None;
+    // An old host could report success while a fault stays active.
+    if matches!(operation, Operation::Heal(_) | Operation::Status {}) {
+        match session.require(Capability::UnrecognizedFaults, timeout) {
+            Err(error) if is_of::<Missing>(&error) => caveat = Some(error.to_string()),
+            result => result?,
+        }
+    }
+    let mut report: SessionReport<D> = session.call(operation, timeout)?;
+    report.notes.extend(caveat);
     Ok(report)
 }
 

@@ -117,12 +117,13 @@ fn in_go_dsn(text: &[u8], first: usize, at: usize) -> Option<Range<usize>> {
     Some(at - before.len() + before.iter().position(|byte| *byte == b':')? + 1..at)
 }
 
-/// `Authorization: SCHEME SECRET`.
+/// `Authorization: SCHEME SECRET` or `X-Api-Key: SECRET`.
 fn in_header(text: &[u8], colon: usize) -> Option<Range<usize>> {
-    if !has_suffix(name_before(text, colon), "authorization") {
-        return None;
+    let (name, first) = (name_before(text, colon), skip(text, colon + 1, is_blank));
+    if !has_suffix(name, "authorization") {
+        let is_header = name.get(..2).is_some_and(|start| is_named(start, "x-"));
+        return is_header.then(|| secret_of(name, text, || value(text, first, None))).flatten();
     }
-    let first = skip(text, colon + 1, is_blank);
     let first_end = skip(text, first, is_name_byte);
     let has_scheme = ["basic", "bearer", "token"].iter().any(|scheme| is_named(&text[first..first_end], scheme));
     has_scheme.then(|| value(text, skip(text, first_end, is_blank), None))
@@ -131,7 +132,10 @@ fn in_header(text: &[u8], colon: usize) -> Option<Range<usize>> {
 /// `NAME=SECRET`, including `--NAME=SECRET`.
 fn in_assignment(text: &[u8], equals: usize) -> Option<Range<usize>> {
     let name = name_before(text, equals);
-    let open_quote = text[..equals - name.len()].last().copied().filter(|byte| is_quote(*byte));
+    let before = text[..equals - name.len()].last().copied();
+    let open_quote = before.filter(|byte| is_quote(*byte));
+    // ODBC's `;Pwd=` is a password, unlike the shell's `PWD=`.
+    let name = if before == Some(b';') && is_named(name, "pwd") { b"password" } else { name };
     secret_of(name, text, || value(text, equals + 1, open_quote)).filter(|secret| !secret.is_empty())
 }
 

@@ -80,12 +80,15 @@ pub mod in_json {
     }
 
     impl Text {
-        pub(crate) fn parse<E: Error>(self, parse: fn(&str) -> Result<Duration, String>) -> Result<Duration, E> {
+        pub(crate) fn into_string(self) -> String {
             match self {
-                Self::String(text) => parse(&text),
-                Self::Number(number) => parse(&number.to_string()),
+                Self::String(text) => text,
+                Self::Number(number) => number.to_string(),
             }
-            .map_err(E::custom)
+        }
+
+        pub(crate) fn parse<E: Error>(self, parse: fn(&str) -> Result<Duration, String>) -> Result<Duration, E> {
+            parse(&self.into_string()).map_err(E::custom)
         }
     }
 

@@ -102,7 +102,7 @@ fn text(bytes: Vec<u8>) -> Result<String> {
     if matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
         bail!("the file is encoded as UTF-16; save it as UTF-8");
     }
-    let Ok(text) = String::from_utf8(bytes) else { bail!("not a text file: invalid UTF-8") };
+    let Ok(text) = String::from_utf8(bytes) else { bail!("not a text file: invalid UTF-8; save it as UTF-8") };
     if text.contains('\0') {
         bail!("not a text file: contains a NUL byte");
     }

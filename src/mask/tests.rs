@@ -25,6 +25,8 @@ fn credentials_are_replaced_and_their_context_is_kept() {
         ("etcdctl --user root:s3cret get k", "etcdctl --user root:*** get k"),
         ("etcdctl --user='root:a b' get k", "etcdctl --user='root:***' get k"),
         ("ETCDCTL_USER=root:s3cret; curl -u me:s3cret x", "ETCDCTL_USER=root:*** curl -u me:*** x"),
+        ("curl -H 'X-Api-Key: s3cret' -H 'X-Id: 7' x", "curl -H 'X-Api-Key: ***' -H 'X-Id: 7' x"),
+        ("isql 'Uid=sa;Pwd=s3cret' x", "isql 'Uid=sa;Pwd=***' x"),
         ("curl -H 'Authorization: Bearer a.b=' x", "curl -H 'Authorization: Bearer ***' x"),
     ] {
         assert_eq!(mask(text), expected);

@@ -10,7 +10,7 @@ use toml::Spanned;
 
 use super::request::Injection;
 use crate::cluster::Nodes;
-use crate::fault::time;
+use crate::fault::time::{self, in_json::Text};
 
 /// A scenario file.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -194,7 +194,7 @@ impl ReadyCheck {
 
 /// A command for `sh -c`.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields, expecting = "a table, such as { command = \"true\" }")]
 pub(crate) struct Run {
     pub(crate) command: String,
     /// `None`: where playdead runs.
@@ -351,7 +351,7 @@ fn some_if_any<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) 
 
 /// A duration as people write it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "String")]
+#[serde(try_from = "Text")]
 pub(crate) struct Time(pub(crate) Duration);
 
 impl Time {
@@ -360,26 +360,27 @@ impl Time {
     }
 }
 
-impl TryFrom<String> for Time {
+impl TryFrom<Text> for Time {
     type Error = String;
 
-    fn try_from(text: String) -> Result<Self, String> {
-        time::pause(&text).map(Self)
+    fn try_from(text: Text) -> Result<Self, String> {
+        time::pause(&text.into_string()).map(Self)
     }
 }
 
 /// A duration, or `1s..3s`: one of that range, drawn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "String")]
+#[serde(try_from = "Text")]
 pub(crate) struct Sleep {
     pub(crate) least: Duration,
     pub(crate) most: Duration,
 }
 
-impl TryFrom<String> for Sleep {
+impl TryFrom<Text> for Sleep {
     type Error = String;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: Text) -> Result<Self, String> {
+        let text = text.into_string();
         let (least, most) = text.split_once("..").unwrap_or((&text, &text));
         let (least, most) = (time::pause(least)?, time::pause(most)?);
         if least > most {

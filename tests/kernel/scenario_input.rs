@@ -121,3 +121,12 @@ for i in $(seq 200); do echo "nodes.m$i = { addresses = ['10.1.0.$i'], check = '
 ends 2 playdead storm --nodes nodes.toml --kinds partition --every 1s --for 24h --dry-run; says "exceed 64 MiB"
 "#);
 }
+
+#[test]
+fn a_step_may_continue_on_the_next_line_and_its_errors_say_what_to_write() {
+    run(r#"
+ends 0 scenario $'fault = \'\'\'dead-host 10.0.0.9 \\\n  --node n1\'\'\''
+ends 2 scenario 'sleep = 5'; says "the unit is missing; use e.g. 5s"
+ends 2 scenario 'run = "true"'; says '{ command = "true" }'
+"#);
+}

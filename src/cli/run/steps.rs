@@ -57,7 +57,9 @@ fn probe(text: &str) -> Result<ProbeStep> {
 
 /// Splits the text as a shell does. A `--seed` in the text overrides `seed`.
 fn parse_step(text: &str, seed: Option<u64>) -> Result<Verb> {
-    let arguments = shlex::split(text).ok_or_else(|| Usage("the step has an unclosed quote".into()))?;
+    // shlex would turn a line continuation between two arguments into an empty argument.
+    let arguments =
+        shlex::split(&text.replace(" \\\n", " ")).ok_or_else(|| Usage("the step has an unclosed quote".into()))?;
     if arguments.is_empty() {
         bail!(Usage("the step is empty".into()));
     }

@@ -137,8 +137,11 @@ fn etcd_peer(endpoint: &str, selector: &str) -> Result<PeerSpec, String> {
 fn parse_plain(text: &str) -> Result<PeerSpec, String> {
     let (host, ports) = match text.split_once(':') {
         None if text.is_empty() => return Err(EMPTY_ENTRY.into()),
-        _ if text.trim().contains(char::is_whitespace) => {
-            return Err(format!("{text:?} contains whitespace; separate peers with commas"));
+        None if text.parse::<u16>().is_ok() => {
+            return Err(format!("{text} is a port without a host; write HOST:{text}"));
+        }
+        _ if text.trim().contains(|c: char| c.is_whitespace() || c == ';') => {
+            return Err(format!("{text:?} contains whitespace or ';'; separate peers with commas"));
         }
         Some(("pid", pid)) => {
             (Host::Process(pid.parse().map_err(|_| format!("{text}: invalid process ID {pid:?}"))?), None)

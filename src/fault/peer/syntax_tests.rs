@@ -114,6 +114,8 @@ fn an_error_gives_the_reason_and_no_password() {
         ("redis://a/0 b:1", "separate peers with commas"),
         ("http://a:1;http://b:2", "separate peers with commas"),
         ("a:1 b:2", "separate peers with commas"),
+        ("a:1;b:2", "separate peers with commas"),
+        ("a:80,443", "a port without a host"),
         ("a,", "extra comma"),
         (",a", "extra comma"),
         ("a, ,b", "extra comma"),

@@ -97,7 +97,7 @@ pub(super) fn describe(cluster: &Cluster, surveyed: &[Surveyed]) -> Vec<FaultSta
 /// Only with `is_whole_cluster` can a missing share be told from one on a node that was not queried.
 pub(super) fn remote_status(nodes: &[Node], is_whole_cluster: bool) -> StatusReport {
     let (replies, errors) = call_all::<StatusReport>(nodes, &Operation::Status {}, LOGIN_TIMEOUT);
-    let notes = replies.iter().flat_map(|reply| reply.notes.clone()).collect();
+    let caveats = replies.iter().flat_map(|reply| reply.notes.clone()).collect();
     let mut faults: Vec<_> = replies.into_iter().flat_map(|reply| reply.document.faults).collect();
     let names: Vec<_> = faults.iter().map(|status| status.fault.name.clone()).collect();
     for status in faults.iter_mut().filter(|status| status.active && is_whole_cluster && errors.is_empty()) {
@@ -105,7 +105,7 @@ pub(super) fn remote_status(nodes: &[Node], is_whole_cluster: bool) -> StatusRep
             status.stale = missing_shares(names.iter().filter(|name| **name == status.fault.name).count(), expected);
         }
     }
-    StatusReport { faults, notes, errors }
+    StatusReport { faults, notes: caveats, errors }
 }
 
 impl StatusReport {

@@ -222,7 +222,7 @@ fn what_is_wrong_with_a_file_is_one_line_with_its_place_before_anything_starts()
         ("expect = { probe = \"etcd1:2379 --node agent\" }", ":4: steps[1].expect: ", "--expect KIND"),
         ("run = { command = \"true\", node = \"x\" }", ":4: steps[1].run: ", "\"x\""),
         ("wait = { quorum = \"agent\" }", ":4: steps[1].wait: ", "not a cluster member"),
-        ("sleep = 3", ":5: steps[1].sleep: ", "expected a string"),
+        ("sleep = 3", ":5: steps[1].sleep: ", "the unit is missing"),
     ] {
         let text = format!("[[steps]]\nkill = \"etcd1\"\n\n[[steps]]\n{steps}");
         let output = Play::new(&lab, "wrong", &text).run("");

@@ -6,7 +6,7 @@ use anyhow::{Context, Error, Result};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Capability, LOGIN_TIMEOUT, Node, RemoteSession};
+use crate::cluster::{Capability, LOGIN_TIMEOUT, Node, REPLY_TIMEOUT, RemoteSession};
 use crate::error::{Missing, is_of};
 use crate::linux::thread::at_once;
 use crate::ops::request::{HealRequest, ProbeRequest, RenewRequest};
@@ -44,16 +44,14 @@ pub(crate) fn call<D: DeserializeOwned>(
 
 fn exchange<D: DeserializeOwned>(node: &Node, operation: &Operation, timeout: Duration) -> Result<SessionReport<D>> {
     let mut session = RemoteSession::open_public(node, LOGIN_TIMEOUT)?;
-    let mut caveat = None;
-    // An old host could report success while a fault stays active.
-    if matches!(operation, Operation::Heal(_) | Operation::Status {}) {
-        match session.require(Capability::UnrecognizedFaults, timeout) {
-            Err(error) if is_of::<Missing>(&error) => caveat = Some(error.to_string()),
-            result => result?,
-        }
-    }
     let mut report: SessionReport<D> = session.call(operation, timeout)?;
-    report.notes.extend(caveat);
+    // An old host reports success while a fault that it overlooks stays active.
+    if matches!(operation, Operation::Heal(_) | Operation::Status {})
+        && let Err(error) = session.require(Capability::UnrecognizedFaults, REPLY_TIMEOUT)
+        && is_of::<Missing>(&error)
+    {
+        report.notes.push(error.to_string());
+    }
     Ok(report)
 }
 

@@ -14,8 +14,8 @@ use nix::unistd::Pid;
 
 use super::active::ActiveFault;
 use super::injected::overlap_note;
-use super::removal::{READING, Removed, Site, remove};
-use super::survey::{Survey, Surveyed, complete};
+use super::removal::{Removed, Site, remove};
+use super::survey::{READ_TIMEOUT, Survey, Surveyed, complete};
 use super::tables::outline;
 use super::target::{NetnsTarget, Selector};
 
@@ -90,12 +90,12 @@ pub(crate) fn find_active(
 
 /// Lists the faults in each namespace without reading their peers.
 pub(crate) fn outlines(places: impl Iterator<Item = Result<NetnsTarget>>, lenient: bool, deadline: Instant) -> Survey {
-    Survey::by(places, lenient, || deadline.min(Instant::now() + READING), |_, nft| outline(nft))
+    Survey::by(places, lenient, || deadline.min(Instant::now() + READ_TIMEOUT), |_, nft| outline(nft))
 }
 
 /// Reads the faults' peers. Falls back to the outlines on error, so that the faults can still be healed by name.
 fn with_peers(one: &Surveyed, deadline: Instant) -> Vec<ActiveFault> {
-    let nft = Nft::open_until(&one.place.ns, deadline.min(Instant::now() + READING));
+    let nft = Nft::open_until(&one.place.ns, deadline.min(Instant::now() + READ_TIMEOUT));
     nft.and_then(|nft| complete(&nft, one.faults.clone())).unwrap_or_else(|_| one.faults.clone())
 }
 

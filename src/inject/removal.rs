@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 use std::num::NonZero;
 use std::thread::available_parallelism;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Error, Result};
 
 use super::active::ActiveFault;
 use super::resume::send_answers;
-use super::survey::{counted, expired};
+use super::survey::{READ_TIMEOUT, counted, expired};
 use super::tables::outline;
 use super::transaction::RACE_TIMEOUT;
 use crate::linux::netns::NetNs;
@@ -24,9 +24,6 @@ pub(crate) struct Site<'a> {
     pub(crate) nft: &'a Nft,
     pub(crate) is_meant: Box<dyn Fn(&ActiveFault) -> bool + Sync + 'a>,
 }
-
-/// How long the rules of one place may take to be read: it must not keep the others from being healed.
-pub(super) const READING: Duration = Duration::from_secs(5);
 
 /// What came of one site.
 #[derive(Default)]
@@ -87,7 +84,7 @@ impl<'a> Round<'a> {
     fn prepare(site: &Site<'a>) -> Result<Option<Self>> {
         let nft = site.nft;
         let port = nft.port()?;
-        nft.read_until(Some(Instant::now() + READING));
+        nft.read_until(Some(Instant::now() + READ_TIMEOUT));
         let mut faults = outline(nft)?;
         faults.retain(|fault| fault.owner.is_none_or(|owner| owner == port) && (site.is_meant)(fault));
         if faults.is_empty() {

@@ -186,8 +186,8 @@ pub(crate) struct Survey {
     pub(crate) failed: Vec<Error>,
 }
 
-/// Time limit per namespace, so that a slow one does not hide the others.
-const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time limit per namespace, so that a slow one does not keep the others from being listed or healed.
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Survey {
     /// Reads every place, one after the other; only those with faults stay open. With `lenient`, those are left out that

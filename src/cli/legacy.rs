@@ -1,11 +1,24 @@
 //! Rewrites the command lines of release 08086de that clap cannot express as aliases.
 
+use std::collections::HashSet;
 use std::ffi::OsString;
+use std::sync::LazyLock;
 
 use clap::CommandFactory;
 
 use super::args::Cli;
 use crate::fault::Name;
+
+/// The long names and aliases of the options that take a value. Only legacy command lines pay for building this.
+static OPTIONS_WITH_VALUE: LazyLock<HashSet<String>> = LazyLock::new(|| {
+    let root = Cli::command();
+    let options = root.get_subcommands().flat_map(clap::Command::get_arguments);
+    options
+        .filter(|option| option.get_action().takes_values())
+        .flat_map(|option| option.get_long().into_iter().chain(option.get_all_aliases().unwrap_or_default()))
+        .map(str::to_owned)
+        .collect()
+});
 
 /// Rewrites `verify NAME` as `verify --fault=NAME`. A peer needs a port unless `--fault` is given, so it cannot be
 /// mistaken for a name. Expects the subcommand at index 1.
@@ -31,15 +44,6 @@ pub(super) fn next_positional(args: &[OsString], mut index: usize) -> Option<usi
         if !arg.starts_with('-') {
             return Some(index);
         }
-        index += 1 + usize::from(arg.strip_prefix("--").is_some_and(takes_value));
+        index += 1 + usize::from(arg.strip_prefix("--").is_some_and(|long| OPTIONS_WITH_VALUE.contains(long)));
     }
-}
-
-fn takes_value(long: &str) -> bool {
-    let root = Cli::command();
-    let mut options = root.get_subcommands().flat_map(clap::Command::get_arguments);
-    options.any(|option| {
-        let has_alias = option.get_all_aliases().is_some_and(|aliases| aliases.contains(&long));
-        (option.get_long() == Some(long) || has_alias) && option.get_action().takes_values()
-    })
 }

@@ -9,6 +9,7 @@ import threading
 from collections.abc import Sequence
 from contextlib import ExitStack
 from datetime import timedelta
+from ipaddress import ip_network
 from typing import TYPE_CHECKING, Any, Literal, TypedDict, Union
 
 if TYPE_CHECKING:
@@ -238,7 +239,7 @@ class Session:
         fields: dict[str, Any] = dict(options)
         require_hits = fields.pop("require_hits", self.require_hits)
         if "with_" in fields:
-            fields["with_"] = [str(address) for address in _to_list(fields["with_"])]
+            fields["with_"] = [_to_prefix(address) for address in _to_list(fields["with_"])]
             # The session reads an empty list as "no filter".
             if not fields["with_"]:
                 raise Error("with_ is empty; omit it to affect all traffic of the peers")
@@ -256,6 +257,14 @@ class Session:
         finally:
             self._process.communicate()
             self._stderr.close()
+
+
+def _to_prefix(address: object) -> str:
+    """Converts every form that `ipaddress` knows, and leaves other text, such as a list, to playdead."""
+    try:
+        return str(ip_network(address, strict=False))
+    except ValueError:
+        return str(address)
 
 
 def _to_list(value: Any) -> Any:

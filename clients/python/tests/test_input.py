@@ -8,7 +8,12 @@ from playdead import Error
 
 @pytest.mark.parametrize(
     "with_",
-    ["10.99.0.1, 10.1.0.0/16", ["10.99.0.1", ip_network("10.1.0.0/16")], ["10.99.0.1", "10.1.0.9/255.255.0.0"]],
+    [
+        "10.99.0.1, 10.1.0.0/16",
+        ["10.99.0.1", ip_network("10.1.0.0/16")],
+        ["10.99.0.1", "10.1.0.9/255.255.0.0"],
+        [0x0A630001, "10.1.0.9/0.0.255.255"],
+    ],
 )
 def test_playdead_parses_peers_and_filters(playdead, link, with_):
     url = f"postgres://app:s3cret,@@{PEER}/app"

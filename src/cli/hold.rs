@@ -1,96 +1,24 @@
 //! Signal handling and child processes for faults that last as long as this process or a command.
 
+mod signals;
+
 use std::ffi::{OsStr, OsString};
 use std::io;
-use std::process::{self, Child, ExitStatus};
+use std::process::{self, Child};
+use std::time::Instant;
 
 use anyhow::{Context, Result};
-use nix::sys::signal::{SigSet, Signal, kill, killpg};
+use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::{Pid, User};
-use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
-use signal_hook::iterator::exfiltrator::WithOrigin;
-use signal_hook::iterator::{Handle, SignalsInfo};
+use signal_hook::consts::SIGCHLD;
 use signal_hook::low_level::siginfo::{Cause, Origin};
 
+use self::signals::is_terminating;
+pub(super) use self::signals::{Signals, terminating_signals};
 use super::out;
 use crate::cli::args::CommandArgs;
 use crate::error::{NOT_EXECUTABLE, NOT_FOUND, Usage, shell_code};
-use crate::linux::machine;
 use crate::linux::privilege::{Privilege, in_own_session, is_on_terminal_of_root, sudo_user};
-
-const TERMINATING_SIGNALS: [i32; 4] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT];
-
-/// The terminating signals to catch. An ignored SIGHUP stays ignored, so that `nohup` works.
-pub(super) fn terminating_signals() -> impl Iterator<Item = i32> {
-    TERMINATING_SIGNALS.into_iter().filter(|signal| *signal != SIGHUP || !machine::ignores(SIGHUP))
-}
-
-/// Catches signals so that the process can clean up before it exits.
-pub(super) struct Signals(SignalsInfo<WithOrigin>);
-
-impl Signals {
-    /// Installs handlers that queue signals instead of terminating the process.
-    pub(super) fn catch() -> Result<Self> {
-        let caught: Vec<_> = terminating_signals().chain([SIGCHLD, SIGUSR1, SIGUSR2]).collect();
-        let signals = SignalsInfo::new(&caught).context("cannot catch signals")?;
-        // The signal mask inherited from the parent may block them.
-        let unblocked: SigSet = caught.into_iter().filter_map(|signal| Signal::try_from(signal).ok()).collect();
-        unblocked.thread_unblock().context("cannot unblock signals")?;
-        Ok(Self(signals))
-    }
-
-    /// Drains the pending signals and returns whether one was a terminating signal.
-    pub(super) fn was_terminated(&mut self) -> bool {
-        self.0.pending().any(|origin| TERMINATING_SIGNALS.contains(&origin.signal))
-    }
-
-    /// Returns a handle that interrupts [`wait`](Self::wait) when closed.
-    pub(super) fn closer(&self) -> Handle {
-        self.0.handle()
-    }
-
-    /// Blocks forever, calling `on_terminate` for each terminating signal.
-    pub(super) fn each(mut self, mut on_terminate: impl FnMut()) {
-        self.0.forever().filter(|origin| TERMINATING_SIGNALS.contains(&origin.signal)).for_each(|_| on_terminate());
-    }
-
-    /// Waits for a terminating signal, and prints the sender's PID so that the user knows why the fault ended.
-    pub(super) fn wait(&mut self) {
-        let first = self.0.forever().find(|origin| TERMINATING_SIGNALS.contains(&origin.signal));
-        if let Some(process) = first.and_then(|origin| origin.process) {
-            out::note(&format!("healing after a signal from process {} (e.g. `playdead heal`)", process.pid));
-        }
-    }
-
-    /// Waits for the child to exit and forwards signals to it. Terminating signals call `on_terminate` first, because
-    /// the fault must be healed immediately even if the child ignores them.
-    fn wait_for(
-        &mut self,
-        child: &mut Child,
-        own_session: bool,
-        mut on_terminate: impl FnMut(),
-    ) -> io::Result<ExitStatus> {
-        loop {
-            for origin in self.0.wait().collect::<Vec<_>>() {
-                if TERMINATING_SIGNALS.contains(&origin.signal) {
-                    on_terminate();
-                }
-                forward_signal(child, &origin, own_session);
-            }
-            if let Some(status) = child.try_wait()? {
-                return Ok(status);
-            }
-        }
-    }
-}
-
-/// How a command ended.
-pub(super) struct Exit {
-    /// The exit code as a shell would report it.
-    pub(super) code: u8,
-    /// Whether a signal healed the fault before the command ended.
-    pub(super) is_interrupted: bool,
-}
 
 /// A command that is run while a fault is active.
 pub(super) struct Command {
@@ -105,7 +33,7 @@ impl Command {
     /// Builds the command from the arguments after `--`, if any. Fails if `--user` is unknown.
     pub(super) fn new(args: &CommandArgs) -> Result<Option<Self>> {
         let Some((program, arguments)) = args.command.split_first() else {
-            // Clap does not enforce `requires = "command"` when the conflicting `--for` is present.
+            // Clap does not enforce `requires = "command"` when the conflicting `--hold` is present.
             if args.require_hits || args.privileged || args.user.is_some() {
                 let message = "--require-hits, --user and --privileged need a COMMAND; add one after `--`";
                 return Err(Usage(message.into()).into());
@@ -127,26 +55,11 @@ impl Command {
         Self { program: "sh".into(), arguments, privilege: Privilege::Kept, own_session: false }
     }
 
-    /// Runs the command, and calls `heal` once: when the command exits, or at the first terminating signal.
-    pub(super) fn run_then_heal<T>(self, signals: &mut Signals, heal: impl FnOnce() -> T) -> Result<(Exit, T)> {
-        let (mut heal, mut healed_early) = (Some(heal), None);
-        let code = self.run(signals, || {
-            if let Some(heal) = heal.take() {
-                healed_early = Some(heal());
-                // An interactive command may survive Ctrl-C and keep running.
-                out::note("interrupted; waiting for the command to exit");
-            }
-        })?;
-        let exit = Exit { code, is_interrupted: healed_early.is_some() };
-        Ok((exit, heal.map(|heal| heal()).or(healed_early).context("the fault was not healed")?))
-    }
-
-    /// Runs the command, forwards signals to it and calls `on_terminate` for each terminating signal. Returns the exit
-    /// code as a shell would report it.
-    pub(super) fn run(self, signals: &mut Signals, on_terminate: impl FnMut()) -> Result<u8> {
+    /// Starts the command. If that fails, reports the error and returns a command that has already exited.
+    pub(super) fn start(&self) -> Running {
         match self.spawn() {
-            Ok(mut child) => Ok(shell_code(signals.wait_for(&mut child, self.own_session, on_terminate)?)),
-            Err(error) => Ok(not_started(&self.program, &error)),
+            Ok(child) => Running::Child { child, own_session: self.own_session },
+            Err(error) => Running::Exited(not_started(&self.program, &error)),
         }
     }
 
@@ -157,6 +70,53 @@ impl Command {
             in_own_session(&mut command);
         }
         command.spawn()
+    }
+}
+
+/// A command that was started. Exit codes are those that a shell would report.
+pub(super) enum Running {
+    Child { child: Child, own_session: bool },
+    Exited(u8),
+}
+
+impl Running {
+    /// Waits for the exit code and forwards signals. Terminating signals call `on_terminate` first, because the fault
+    /// must be healed immediately even if the command ignores them.
+    pub(super) fn wait(&mut self, signals: &mut Signals, on_terminate: impl FnMut()) -> Result<u8> {
+        self.wait_until(signals, None, on_terminate)?.context("internal error: the signal queue was closed")
+    }
+
+    /// Like [`wait`](Self::wait), but returns `None` if the command still runs at the deadline.
+    pub(super) fn wait_until(
+        &mut self,
+        signals: &mut Signals,
+        deadline: Option<Instant>,
+        mut on_terminate: impl FnMut(),
+    ) -> Result<Option<u8>> {
+        loop {
+            let (child, own_session) = match self {
+                Self::Child { child, own_session } => (child, *own_session),
+                Self::Exited(code) => return Ok(Some(*code)),
+            };
+            for origin in signals.drain() {
+                if is_terminating(&origin) {
+                    on_terminate();
+                }
+                forward_signal(child, &origin, own_session);
+            }
+            if let Some(status) = child.try_wait()? {
+                *self = Self::Exited(shell_code(status));
+            } else if !signals.sleep(deadline) {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Sends SIGTERM.
+    pub(super) fn terminate(&self) {
+        if let Self::Child { child, .. } = self {
+            let _ = kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGTERM);
+        }
     }
 }
 

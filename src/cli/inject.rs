@@ -1,15 +1,18 @@
 //! The fault subcommands and `partition`: commit, report, and keep the fault for its lifetime.
 
+mod around;
 mod delegated;
 mod injection;
 
 use std::ffi::OsStr;
 use std::process::ExitCode;
+use std::time::Instant;
 
 use anyhow::{Result, bail};
 use signal_hook::iterator::Handle;
 
-use self::delegated::Delegated;
+use self::around::Active;
+use self::delegated::HoldSession;
 pub(super) use self::delegated::{HoldRequest, ReleaseRequest};
 pub(super) use self::injection::Ending;
 use self::injection::{Announcement, Injection, Subject};
@@ -19,9 +22,8 @@ use super::selection::Selection;
 use super::shown::{self, HeldUntil};
 use super::{flap, moment, out, sudo};
 use crate::cluster::Cluster;
-use crate::error::{Missing, NOT_EXECUTABLE, NOT_FOUND, Usage};
-use crate::fault::{Kind, Lifetime, Loss, LossScope};
-use crate::inject::Packets;
+use crate::error::{Missing, Usage};
+use crate::fault::{Kind, Lifetime, Loss, LossScope, time};
 use crate::ops::Prepared;
 
 pub(super) fn fault(
@@ -65,51 +67,80 @@ struct Invocation<'a> {
 
 impl Invocation<'_> {
     fn run(&self, subject: Subject) -> Result<ExitCode> {
-        let injection = Injection { subject, flap: self.args.schedule(), at: self.args.at, json: self.json };
-        match Command::new(&self.args.run)? {
-            Some(command) if !self.args.dry_run && !injection.is_remote(self.cluster) && sudo::is_needed()? => {
-                self.run_through_sudo(injection, command)
-            }
-            command => self.run_directly(&injection, command),
+        let CommitArgs { at, dry_run, after, .. } = *self.args;
+        let (flap, held_for) = (self.args.schedule(), self.args.held_for());
+        let injection = Injection { subject, flap, held_for, at, json: self.json };
+        let command = Command::new(&self.args.run)?;
+        if dry_run {
+            return self.dry_run(&self.prepare(&injection)?.for_this_kernel()?);
+        }
+        if let Some(command) = &command
+            && !injection.is_remote(self.cluster)
+            && sudo::is_needed()?
+        {
+            return self.run_through_sudo(injection, command);
+        }
+        if after.is_some() {
+            injection.check(self.cluster)?;
+        }
+        match command {
+            Some(command) => self.run_command(&command, || self.inject(&injection, HeldUntil::CommandExits)),
+            None => self.run_alone(&injection),
         }
     }
 
-    fn run_directly(&self, injection: &Injection, command: Option<Command>) -> Result<ExitCode> {
-        let prepared = injection.prepare(self.cluster, self.args.dry_run)?;
-        self.print_seed();
-        moment::check(self.args.at)?;
-        if self.args.dry_run {
-            return self.dry_run(&prepared.for_this_kernel()?);
+    fn run_alone(&self, injection: &Injection) -> Result<ExitCode> {
+        if let Some(after) = self.args.after {
+            out::note(&format!("injecting the fault in {}", time::text(after)));
+            std::thread::sleep(after);
         }
-        let (mut fault, mut signals) = injection.commit(self.cluster, prepared)?;
-        // The end of a flap ends the wait below, but not the wait for a command.
-        let waiting = command.is_none().then(|| signals.closer());
-        fault.start_flapping(move || waiting.iter().for_each(Handle::close))?;
-        let end = if command.is_some() { HeldUntil::CommandExits } else { HeldUntil::ProcessExits };
-        if let Err(error) = self.announce_and_run_then(&fault.announcement(end), &mut signals) {
-            return Err(fault.roll_back(error));
-        }
-        if let Some(command) = command {
-            return self.run_command(command, signals, || Ok(fault.heal()));
-        }
+        let Active { heal, mut signals, planned_end } = self.inject(injection, HeldUntil::ProcessExits)?;
         if self.args.hold || injection.flap.is_some() {
-            signals.wait();
-            self.report_ending(&fault.heal())?;
+            signals.wait(planned_end);
+            self.report_ending(&heal()?)?;
         }
         Ok(ExitCode::SUCCESS)
     }
 
-    fn run_through_sudo(&self, injection: Injection, command: Command) -> Result<ExitCode> {
+    fn prepare(&self, injection: &Injection) -> Result<Prepared> {
+        let prepared = injection.prepare(self.cluster, self.args.dry_run)?;
+        self.print_seed();
+        moment::check(self.args.at)?;
+        Ok(prepared)
+    }
+
+    fn inject<'a>(&'a self, injection: &'a Injection, end: HeldUntil) -> Result<Active<'a>> {
+        let (mut fault, mut signals) = injection.commit(self.cluster, self.prepare(injection)?)?;
+        let planned_end = self.planned_end();
+        // The end of a flap ends the wait for a signal, but not the wait for a command.
+        let waiting = (end == HeldUntil::ProcessExits).then(|| signals.closer());
+        fault.start_flapping(move || waiting.iter().for_each(Handle::close))?;
+        if let Err(error) = self.announce_and_run_then(&fault.announcement(end), &mut signals) {
+            return Err(fault.roll_back(error));
+        }
+        Ok(Active { heal: Box::new(|| Ok(fault.heal())), signals, planned_end })
+    }
+
+    fn run_through_sudo(&self, injection: Injection, command: &Command) -> Result<ExitCode> {
         if self.args.run.privileged || self.args.run.user.is_some() {
             bail!(Missing("--privileged and --user need playdead itself to run as root; use sudo".into()));
         }
         moment::check(self.args.at)?;
-        let (fault, announcement, mut signals) = Delegated::inject(injection, self.cluster)?;
-        self.print_seed();
-        if let Err(error) = self.announce_and_run_then(&announcement, &mut signals) {
-            return Err(fault.roll_back(error));
-        }
-        self.run_command(command, signals, || fault.heal())
+        let session = HoldSession::start(injection, self.cluster, self.args.after.is_some())?;
+        self.run_command(command, || {
+            let (fault, announcement, mut signals) = session.inject()?;
+            let planned_end = self.planned_end();
+            self.print_seed();
+            if let Err(error) = self.announce_and_run_then(&announcement, &mut signals) {
+                return Err(fault.roll_back(error));
+            }
+            Ok(Active { heal: Box::new(|| fault.heal()), signals, planned_end })
+        })
+    }
+
+    /// When to heal a fault that has just been committed.
+    fn planned_end(&self) -> Option<Instant> {
+        self.args.held_for().map(|duration| Instant::now() + duration)
     }
 
     fn print_seed(&self) {
@@ -127,26 +158,6 @@ impl Invocation<'_> {
         self.print(&announcement.output)?;
         out::notes(&announcement.notes);
         self.then.map_or(Ok(()), |then| run_then(then, signals))
-    }
-
-    /// Heals when the command exits or a signal arrives.
-    fn run_command(
-        &self,
-        command: Command,
-        mut signals: Signals,
-        heal: impl FnOnce() -> Result<Ending>,
-    ) -> Result<ExitCode> {
-        let (exit, ending) = command.run_then_heal(&mut signals, heal)?;
-        let mut ending = ending?;
-        ending.is_interrupted |= exit.is_interrupted;
-        self.report_ending(&ending)?;
-        // A command that could not be started explains the missing hits.
-        if matches!(exit.code, NOT_EXECUTABLE | NOT_FOUND) && ending.packets == Packets::default() {
-            return Ok(exit.code.into());
-        }
-        let has_tested = report_hits(&ending);
-        let must_test = self.args.run.require_hits || ending.was_lost;
-        Ok(if exit.code == 0 && must_test && !has_tested { 3 } else { exit.code }.into())
     }
 
     /// Fails if the fault could not be healed.
@@ -186,28 +197,9 @@ impl Invocation<'_> {
 
 fn run_then(then: &OsStr, signals: &mut Signals) -> Result<()> {
     let mut is_interrupted = false;
-    match Command::shell(then).run(signals, || is_interrupted = true)? {
+    match Command::shell(then).start().wait(signals, || is_interrupted = true)? {
         _ if is_interrupted => bail!("interrupted by a signal"),
         0 => Ok(()),
         code => bail!("the --then command failed with exit code {code}"),
     }
-}
-
-/// Prints the counters. Returns whether the fault matched traffic and lasted as long as the command.
-fn report_hits(ending: &Ending) -> bool {
-    let name = &ending.name;
-    if ending.is_interrupted {
-        out::error(&format!("{name} was healed by a signal or `playdead heal` before the command exited"));
-    }
-    let has_lasted = !ending.is_interrupted && ending.early_ends.is_empty();
-    let Packets { to, from } = ending.packets;
-    if to + from > 0 {
-        out::error(&format!("{name} matched {}", ending.packets));
-    } else if has_lasted {
-        out::error(&format!(
-            "warning: {name} matched no packets, so nothing was tested; check the peer's address and port, and that \
-             the traffic passes through the target namespace"
-        ));
-    }
-    to + from > 0 && has_lasted
 }

@@ -1,6 +1,7 @@
 //! Renders planned and injected faults as text and as JSON. The fields are documented in docs/json.md.
 
 use std::fmt::Display;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -30,9 +31,15 @@ pub(super) fn fault_line(place: &str, fault: &Fault, lifetime: &str) -> String {
     format!("{kind} {peers}: active {} {lifetime} (name: {})", in_place(place), fault.name)
 }
 
-pub(super) fn injected_text(handle: &FaultHandle, partition: Option<&Partition>, end: HeldUntil) -> String {
+pub(super) fn injected_text(
+    handle: &FaultHandle,
+    partition: Option<&Partition>,
+    end: HeldUntil,
+    held_for: Option<Duration>,
+) -> String {
     let faults = handle.faults();
-    let lifetime = faults.first().map(|fault| lifetime(fault.lifetime, end)).unwrap_or_default();
+    let limit = held_for.map(|duration| format!("for {} or ", time::text(duration))).unwrap_or_default();
+    let lifetime = limit + &faults.first().map(|fault| lifetime(fault.lifetime, end)).unwrap_or_default();
     let extent = match (handle.remote(), faults.len()) {
         (Some(_), 1) => "on 1 node".to_owned(),
         (Some(_), count) => format!("on {count} nodes"),
@@ -59,8 +66,15 @@ pub(super) fn injected_text(handle: &FaultHandle, partition: Option<&Partition>,
     handle.parts().iter().map(line).chain(summary).collect()
 }
 
-pub(super) fn injected_document(handle: &FaultHandle, partition: Option<&Partition>) -> Value {
+pub(super) fn injected_document(
+    handle: &FaultHandle,
+    partition: Option<&Partition>,
+    held_for: Option<Duration>,
+) -> Value {
     let mut document = header(partition);
+    if let Some(duration) = held_for {
+        document["held_for_ms"] = json!(duration.as_millis());
+    }
     document["name"] = json!(handle.faults().first().map(|fault| &fault.name));
     document["faults"] = handle.parts().iter().filter(|part| part.has_rules).map(part_document).collect();
     document["spread_ms"] = handle.spread_ms().into();

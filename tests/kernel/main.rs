@@ -1,5 +1,6 @@
 //! Tests that need root, the kernel and small tools such as `ip`, `nft` and Python.
 
+mod after;
 mod bystanders;
 mod connections;
 mod devices;

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
 use super::list::{List, ListParser, entries};
 use crate::error::Usage;
-use crate::fault::time::duration;
+use crate::fault::time::{duration, pause};
 use crate::fault::{
     Code, Connections, Direction, FaultRequest, FlapSchedule, Kind, Lifetime, Loss, LossScope, Name, OpenConnections,
     PeerSpec, Ports, Proto, parse_list, parse_peers, parse_prefixes,
@@ -129,9 +129,11 @@ pub(crate) struct CommitArgs {
     /// Heal after this long (e.g. 500ms, 30s, 2m).
     ///
     /// The kernel expires the fault, so playdead does not need to keep running. Without --for, --hold or COMMAND, a
-    /// fault lasts until `playdead heal`. Faults on remote nodes require one of the three. --for cannot be combined
-    /// with --hold or COMMAND.
-    #[arg(long = "for", value_name = "DURATION", value_parser = duration, conflicts_with_all = ["hold", "command"])]
+    /// fault lasts until `playdead heal`. Faults on remote nodes require one of the three.
+    ///
+    /// With --hold or COMMAND, playdead heals the fault after this long, or earlier if either ends. COMMAND keeps
+    /// running after the fault is healed. The time counts from the injection.
+    #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
     pub(crate) lease: Option<Duration>,
     /// Stay in the foreground and heal on exit (Ctrl-C).
     ///
@@ -142,6 +144,15 @@ pub(crate) struct CommitArgs {
     pub(crate) flap: FlapArgs,
     #[command(flatten)]
     pub(crate) run: CommandArgs,
+    /// Start COMMAND first, and inject the fault after this long.
+    ///
+    /// Use this to let a client connect before its peer fails. The fault is validated before COMMAND starts, so its
+    /// peers and targets must already exist. If the injection fails later, playdead sends SIGTERM to COMMAND and exits
+    /// with an error. If COMMAND exits first, nothing is injected and --require-hits fails.
+    ///
+    /// Without COMMAND, playdead waits in the foreground and then injects the fault.
+    #[arg(long, value_name = "DURATION", value_parser = pause, conflicts_with = "at")]
+    pub(crate) after: Option<Duration>,
     /// Name the fault, for use with heal and renew.
     ///
     /// The default name is derived from the fault kind and its peers or groups.
@@ -193,11 +204,20 @@ impl CommitArgs {
     pub(crate) fn lifetime(&self) -> Lifetime {
         match (self.schedule(), self.lease) {
             (Some(schedule), _) => inject::flap_lease(&schedule),
+            (None, _) if self.is_held() => Lifetime::Held,
             (None, Some(lease)) => Lifetime::Lease(lease),
-            (None, None) if self.hold || !self.run.command.is_empty() => Lifetime::Held,
             (None, None) if self.allow_lockout => Lifetime::Lease(LOCKOUT_LEASE),
             (None, None) => Lifetime::Open,
         }
+    }
+
+    fn is_held(&self) -> bool {
+        self.hold || !self.run.command.is_empty()
+    }
+
+    /// The time after which playdead heals a held fault. A flapping fault follows its schedule instead.
+    pub(crate) fn held_for(&self) -> Option<Duration> {
+        self.lease.filter(|_| self.is_held() && self.schedule().is_none())
     }
 
     /// Whether to skip the lockout check. A dry run skips it, except with `--at`.

@@ -39,6 +39,9 @@ pub(crate) use storm::StormArgs;
 /// playdead injects faults as nftables rules in a network namespace: the current one by default, or that of a
 /// container, pod or node. It requires Linux 5.10 or later and is most exact on 5.16 or later.
 ///
+/// A fault or partition with `-- COMMAND` calls sudo itself and runs COMMAND as you. Use sudo for other subcommands
+/// that read or change rules on this host.
+///
 /// Use `playdead SUBCOMMAND -h` for a summary and `playdead SUBCOMMAND --help` for all options.
 #[derive(Debug, Parser)]
 #[command(name = "playdead", version, max_term_width = 100, subcommand_required = true, arg_required_else_help = true)]
@@ -47,9 +50,7 @@ pub(crate) use storm::StormArgs;
   playdead dead-host 10.0.0.12 -- ./test
   sudo playdead dead-process db1:5432 --for 30s
 
-Privileges:
-  A fault or partition with `-- COMMAND` calls sudo itself and runs COMMAND as you.
-  Use sudo for other subcommands that read or change rules on this host.
+A fault with `-- COMMAND` calls sudo itself. Use sudo for other subcommands that access rules.
 
 Exit codes (with `-- COMMAND`, the command's exit code is passed on):
   0  success

@@ -11,6 +11,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::injection::{Announcement, Ending, Injection, Subject};
 use crate::cli::hold::Signals;
@@ -33,9 +34,12 @@ pub(crate) struct HoldRequest {
     pub(crate) access: Access,
     pub(crate) engines: EngineEnvironment,
     pub(crate) verbose: bool,
+    /// The session first only validates the fault and replies with null. It injects when the next line arrives.
+    #[serde(default)]
+    pub(crate) is_deferred: bool,
 }
 
-/// The second and last request. The reply is an [`Ending`], which the session also sends if a signal ends it.
+/// The last request. The reply is an [`Ending`], which the session also sends if a signal ends it.
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "kebab-case")]
 pub(crate) enum ReleaseRequest {
@@ -45,7 +49,7 @@ pub(crate) enum ReleaseRequest {
 
 impl HoldRequest {
     /// Does what a session must not do: logs in to peers on other hosts, and reads certificates.
-    fn new(mut injection: Injection, cluster: &Cluster) -> Result<Self> {
+    fn new(mut injection: Injection, cluster: &Cluster, is_deferred: bool) -> Result<Self> {
         let (mut exported, mut access) = (ExportedCluster::new(cluster), Access::default());
         match &mut injection.subject {
             Subject::Fault { request, .. } => {
@@ -59,7 +63,7 @@ impl HoldRequest {
             Subject::Partition(_) => {}
         }
         let verbose = log::log_enabled!(log::Level::Debug);
-        Ok(Self { injection, cluster: exported, access, engines: EngineEnvironment::current(), verbose })
+        Ok(Self { injection, cluster: exported, access, engines: EngineEnvironment::current(), verbose, is_deferred })
     }
 }
 
@@ -81,20 +85,32 @@ fn needs_health_check(sides: &Sides) -> bool {
     }
 }
 
-/// A fault that a root session holds for this process. It ends when either process does.
-pub(super) struct Delegated {
+/// A root session that has received a [`HoldRequest`].
+pub(super) struct HoldSession {
     session: RootSession,
-    is_released: Arc<AtomicBool>,
-    ending: JoinHandle<Result<Ending>>,
+    replies: BufReader<ChildStdout>,
+    is_deferred: bool,
 }
 
-impl Delegated {
-    pub(super) fn inject(injection: Injection, cluster: &Cluster) -> Result<(Self, Announcement, Signals)> {
-        let request = HoldRequest::new(injection, cluster)?;
+impl HoldSession {
+    /// If `is_deferred`, returns once the fault is validated, and nothing changes until [`inject`](Self::inject).
+    pub(super) fn start(injection: Injection, cluster: &Cluster, is_deferred: bool) -> Result<Self> {
+        let request = HoldRequest::new(injection, cluster, is_deferred)?;
         let (mut session, mut replies) = RootSession::start()?;
         session.send(&Request::Capabilities)?;
         check_version(receive(&mut replies))?;
         session.send(&request)?;
+        if is_deferred {
+            receive::<()>(&mut replies)?;
+        }
+        Ok(Self { session, replies, is_deferred })
+    }
+
+    pub(super) fn inject(self) -> Result<(Delegated, Announcement, Signals)> {
+        let Self { mut session, mut replies, is_deferred } = self;
+        if is_deferred {
+            session.send(&json!({}))?;
+        }
         let announcement = receive(&mut replies)?;
 
         let (signals, is_released) = (Signals::catch()?, Arc::new(AtomicBool::new(false)));
@@ -107,9 +123,18 @@ impl Delegated {
             }
             ending
         })?;
-        Ok((Self { session, is_released, ending }, announcement, signals))
+        Ok((Delegated { session, is_released, ending }, announcement, signals))
     }
+}
 
+/// A fault that a root session holds for this process. It ends when either process does.
+pub(super) struct Delegated {
+    session: RootSession,
+    is_released: Arc<AtomicBool>,
+    ending: JoinHandle<Result<Ending>>,
+}
+
+impl Delegated {
     pub(super) fn heal(self) -> Result<Ending> {
         self.release(&ReleaseRequest::Release)
     }

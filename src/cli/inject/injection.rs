@@ -1,5 +1,7 @@
 //! The privileged half of a fault subcommand. It prints nothing, so that it can also run in a session.
 
+use std::time::Duration;
+
 use anyhow::{Context, Error, Result};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -20,6 +22,8 @@ use crate::ops::{self, FaultHandle, FlapEvent, Place, Prepared, Targets};
 pub(crate) struct Injection {
     pub(super) subject: Subject,
     pub(super) flap: Option<FlapSchedule>,
+    /// How long the caller will hold the fault at most.
+    pub(super) held_for: Option<Duration>,
     pub(super) at: Option<Timestamp>,
     pub(super) json: bool,
 }
@@ -62,6 +66,13 @@ impl Injection {
             }
             Subject::Partition(request) => ops::prepare_partition(cluster, request, self.flap, sockets),
         }
+    }
+
+    /// Fails if the fault could not be injected now. Discards the plan, because connections and processes may change.
+    pub(crate) fn check(&self, cluster: &Cluster) -> Result<()> {
+        let prepared = self.prepare(cluster, false)?;
+        // Remote nodes validate their rules while they prepare them.
+        if prepared.is_remote() { Ok(()) } else { prepared.for_this_kernel()?.validate() }
     }
 
     /// Catches signals from just before the commit, so that none ends the process between a commit and its rollback.
@@ -120,12 +131,12 @@ pub(crate) struct Injected<'a> {
 
 impl Injected<'_> {
     pub(in crate::cli) fn announcement(&self, end: HeldUntil) -> Announcement {
-        let (handle, partition) = (&self.handle, self.partition.as_ref());
+        let (handle, partition, held_for) = (&self.handle, self.partition.as_ref(), self.injection.held_for);
         let output = match &self.injection.flap {
             Some(_) if self.injection.json => String::new(),
             Some(schedule) => flap::announcement(handle, schedule, end),
-            None if self.injection.json => out::json(&shown::injected_document(handle, partition)),
-            None => shown::injected_text(handle, partition, end),
+            None if self.injection.json => out::json(&shown::injected_document(handle, partition, held_for)),
+            None => shown::injected_text(handle, partition, end, held_for),
         };
         Announcement { output, notes: handle.notes() }
     }

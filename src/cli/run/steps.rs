@@ -78,6 +78,7 @@ fn lifetime(args: &CommitArgs) -> Result<Lifetime> {
         (args.dry_run, "--dry-run", "pass it to playdead run"),
         (args.hold, "--hold", "faults already last until the scenario ends"),
         (args.at.is_some(), "--at", "set the step's `at` key instead"),
+        (args.after.is_some(), "--after", "set the step's `at` key or add a sleep step instead"),
         (!args.run.command.is_empty(), "-- COMMAND", "run the command in a separate step"),
     ];
     match options.iter().find(|(is_given, ..)| *is_given) {

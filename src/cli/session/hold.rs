@@ -17,7 +17,7 @@ use crate::ops::Place;
 
 /// Replies once the fault is active, and returns the reply to the request or signal that ends it.
 pub(super) fn hold(request: HoldRequest, channel: &mut Channel) -> Result<Ending> {
-    let HoldRequest { injection, cluster, access, engines, verbose } = request;
+    let HoldRequest { injection, cluster, access, engines, verbose, is_deferred } = request;
     let caller = sudo_user()?.ok_or_else(|| Usage("hold needs a session that was started by sudo".into()))?;
     container::query_only_as(caller, engines);
     EtcdCluster::use_access(access);
@@ -28,6 +28,11 @@ pub(super) fn hold(request: HoldRequest, channel: &mut Channel) -> Result<Ending
     }
 
     channel.exit_with_reader()?;
+    if is_deferred {
+        injection.check(&cluster)?;
+        channel.reply(Ok(json!(null)))?;
+        channel.receive(None).context("the command ended before the fault was injected")??;
+    }
     let (mut fault, signals) = injection.commit(&cluster, injection.prepare(&cluster, false)?)?;
     let close = channel.closer();
     start(move || signals.each(close))?;

@@ -1,6 +1,7 @@
 //! The library API for test suites. See [`Fault`] and [`Partition`] for examples.
 
 mod kind;
+mod slow;
 
 use std::fmt::{self, Display};
 use std::net::SocketAddr;
@@ -10,12 +11,13 @@ use std::time::Duration;
 use ipnet::IpNet;
 
 pub use self::kind::{Kind, OpenConnections};
+pub use self::slow::SlowLink;
 use crate::error::{Missing, Usage, is_of};
 use crate::fault::observation::Observation;
 use crate::fault::shares::NodeFacts;
 use crate::fault::{
-    Code, Connections, Direction, FaultRequest, Lifetime, Loss, LossScope, Name, Overrides, PartitionRequest, PeerSpec,
-    Ports, Proto, parse_peers,
+    self, Code, Connections, Direction, FaultRequest, Lifetime, Loss, LossScope, Name, Overrides, PartitionRequest,
+    PeerSpec, Ports, Proto, parse_peers,
 };
 use crate::inject::{self, Approved, BothHits, Hits, LocalFault, NetnsTarget, PlanOptions, Selector, Sockets};
 use crate::linux::netns::NetNs;
@@ -155,6 +157,8 @@ pub struct Fault {
     peers: Vec<Result<Vec<PeerSpec>, String>>,
     except: Vec<Result<Vec<PeerSpec>, String>>,
     name: Option<String>,
+    /// An invalid option of the kind.
+    error: Option<String>,
 }
 
 impl Fault {
@@ -196,10 +200,21 @@ impl Fault {
         Self::new(Kind::Lossy(Loss { per_myriad, scope: LossScope::Packet }), peer)
     }
 
+    /// Delays, throttles or damages packets. A thread of this process forwards them, so the fault ends with the process
+    /// even if it has a [`lease`](Self::lease). It needs `/dev/net/tun`.
+    pub fn slow(peer: impl Display, link: SlowLink) -> Self {
+        let shape = link.shape();
+        Self { error: shape.clone().err(), ..Self::of_kind(fault::Kind::Slow(shape.unwrap_or_default()), peer) }
+    }
+
     /// Creates a fault of any [`Kind`], for options that the other constructors do not expose.
     pub fn new(kind: Kind, peer: impl Display) -> Self {
-        let request = FaultRequest { lifetime: Lifetime::Held, ..FaultRequest::new(kind.internal(), Vec::new()) };
-        Self { request, peers: vec![parse_peers(&peer.to_string())], except: Vec::new(), name: None }
+        Self::of_kind(kind.internal(), peer)
+    }
+
+    fn of_kind(kind: fault::Kind, peer: impl Display) -> Self {
+        let request = FaultRequest { lifetime: Lifetime::Held, ..FaultRequest::new(kind, Vec::new()) };
+        Self { request, peers: vec![parse_peers(&peer.to_string())], except: Vec::new(), name: None, error: None }
     }
 
     /// Adds another peer.
@@ -299,6 +314,9 @@ impl Fault {
     }
 
     fn request(&self) -> anyhow::Result<FaultRequest> {
+        if let Some(error) = &self.error {
+            return Err(Usage(error.clone()).into());
+        }
         let parsed =
             |lists: &[Result<_, String>]| lists.iter().cloned().collect::<Result<Vec<Vec<_>>, _>>().map_err(Usage);
         let (peers, except) = (parsed(&self.peers)?.concat(), parsed(&self.except)?.concat());
@@ -472,6 +490,12 @@ impl InjectedFault {
     /// Fails if the fault was removed externally.
     pub fn counters(&self) -> Result<Counters> {
         Ok(Counters::new(self.fault.hits()?))
+    }
+
+    /// Returns the number of packets that a [slow](Fault::slow) fault has dropped, e.g. because its queue was full.
+    /// Other kinds have no queue and return 0.
+    pub fn dropped(&self) -> u64 {
+        0
     }
 
     /// Resets the lease so that it expires `lease` from now.

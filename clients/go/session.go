@@ -105,6 +105,14 @@ func (f *Fault) Hits() (int, error) {
 	return counters["to_peer"].Packets + counters["from_peer"].Packets, err
 }
 
+// Dropped returns the number of packets that a slow fault has dropped, e.g. because its queue was full. It is 0 for
+// other kinds.
+func (f *Fault) Dropped() (int, error) {
+	var counters struct{ Dropped struct{ Packets int } }
+	err := f.session.Request(map[string]any{"do": "counters", "name": f.Name}, &counters, f.netns...)
+	return counters.Dropped.Packets, err
+}
+
 // Renew sets a fault injected with For to expire after limit, measured from now.
 func (f *Fault) Renew(limit time.Duration) error {
 	return f.session.Request(map[string]any{"do": "renew", "name": f.Name, "for": limit.String()}, nil, f.netns...)

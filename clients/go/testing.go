@@ -49,6 +49,12 @@ func Lossy(t testing.TB, peer string, percent float64, options ...Option) *TestF
 	return Inject(t, fmt.Sprintf("lossy:%.2f%%", percent), []string{peer}, options...)
 }
 
+// Slow delays, throttles or damages the packets to and from a peer.
+func Slow(t testing.TB, peer string, link SlowLink, options ...Option) *TestFault {
+	t.Helper()
+	return Inject(t, link.Kind(), []string{peer}, options...)
+}
+
 // Rebooted simulates a rebooted host: established connections are reset when the client next sends.
 func Rebooted(t testing.TB, peer string, options ...Option) *TestFault {
 	t.Helper()
@@ -82,6 +88,14 @@ func (f *TestFault) Hits() int {
 	hits, err := f.Fault.Hits()
 	check(f.t, err)
 	return hits
+}
+
+// Dropped returns the number of packets that a slow fault has dropped.
+func (f *TestFault) Dropped() int {
+	f.t.Helper()
+	dropped, err := f.Fault.Dropped()
+	check(f.t, err)
+	return dropped
 }
 
 // Renew sets a fault injected with For to expire after limit, measured from now.

@@ -83,7 +83,7 @@ impl Kind {
             fault::Kind::DeadHost => Self::DeadHost,
             fault::Kind::DeadProcess(fault::OpenConnections::Fin) => Self::DeadProcess(OpenConnections::Fin),
             fault::Kind::DeadProcess(fault::OpenConnections::Reset) => Self::DeadProcess(OpenConnections::Reset),
-            fault::Kind::DeadProcess(fault::OpenConnections::Keep) => return None,
+            fault::Kind::DeadProcess(fault::OpenConnections::Keep) | fault::Kind::Slow(_) => return None,
             fault::Kind::Hush => Self::Hush,
             fault::Kind::HungProcess(backlog) => Self::HungProcess(backlog),
             fault::Kind::Unreachable(code) => Self::Unreachable(code),

@@ -5,7 +5,7 @@ mod foreign;
 
 use std::process::ExitCode;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Error, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -13,8 +13,11 @@ use super::selection::Selection;
 use super::{explain, out, table};
 use crate::cluster::protocol::Request;
 use crate::cluster::{LOGIN_TIMEOUT, Node, RemoteSession};
-use crate::fault::{Fault, Feature, KernelSupport, Kind, Lifetime, NetnsFacts};
-use crate::inject::{NetnsTarget, detect_kernel, fallback_cost, is_closed, read_facts};
+use crate::fault::{Fault, FaultRequest, Feature, KernelSupport, Kind, Lifetime, NetnsFacts, parse_peers};
+use crate::inject::{
+    NetnsTarget, PlanOptions, Sockets, detect_kernel, fallback_cost, is_closed, look_up, plan_fault, read_facts,
+    validate,
+};
 use crate::linux::nft::{Nft, Refused};
 use crate::nft::compile;
 use crate::nft::encode::Builder;
@@ -119,7 +122,10 @@ fn look(place: &NetnsTarget) -> Result<Vec<Finding>> {
     let mut findings = vec![taken("rules", None)];
     findings.extend(kernel_level(support));
     for kind in Kind::PLAIN {
-        findings.push(taken(kind.verb(), refusal(&nft, &explain::example(kind), &facts)?));
+        findings.push(match kind {
+            Kind::Slow(_) => try_slow(place, kind),
+            _ => taken(kind.verb(), refusal(&nft, &explain::example(kind), &facts)?),
+        });
     }
     let held = Fault { lifetime: Lifetime::Held, ..explain::example(Kind::DeadHost) };
     findings.push(taken("--hold", refusal(&nft, &held, &facts)?));
@@ -153,6 +159,27 @@ fn refusal(nft: &Nft, fault: &Fault, facts: &NetnsFacts) -> Result<Option<Refuse
     let mut trial = Builder::new(facts.loopback);
     trial.add(&compile(fault, facts));
     nft.check(&trial.finalize_dry())
+}
+
+/// Creates a delay line and validates its rules without committing them. `slow` is optional, so that a kernel or
+/// container that supports every other kind still passes.
+fn try_slow(place: &NetnsTarget, kind: Kind) -> Finding {
+    let attempt = || {
+        let request = FaultRequest::new(kind, parse_peers("127.0.0.9").map_err(Error::msg)?);
+        let request = FaultRequest {
+            name: "doctor-trial".parse().ok(),
+            lifetime: Lifetime::Held,
+            allow_lockout: true,
+            allow_host_network: true,
+            ..request
+        };
+        let (targets, sockets) = (vec![place.try_clone()?], &mut Sockets::default());
+        validate(&plan_fault(targets, &request, PlanOptions::default(), sockets, |at, peer| look_up(&at.ns, peer))?)
+    };
+    match attempt() {
+        Ok(()) => Finding::ok(kind.verb(), "accepted"),
+        Err(error) => Finding::new(kind.verb(), State::Limited, format!("unavailable: {}", error.root_cause())),
+    }
 }
 
 fn taken(what: &str, refused: Option<Refused>) -> Finding {

@@ -49,6 +49,7 @@ fn page(kind: Kind) -> String {
     let _ = writeln!(page, "Expected probe results (alternatives depend on topology and timing):");
     match verb.parse::<Expect>() {
         Ok(expect) => write_signature(&mut page, expect),
+        Err(_) if matches!(kind, Kind::Slow(_)) => page.push_str("  the same as without the fault, but later\n"),
         Err(_) => page.push_str("  no fixed results, because loss is random; compare loss rates instead\n"),
     }
     let fault = example(kind);
@@ -89,6 +90,9 @@ fn caveats(kind: Kind) -> &'static [&'static str] {
             "The peer keeps reading, so clients can send more data than a hung process's TCP receive window allows.",
             "If a dropped reply carried the ACK, the request is acknowledged only after the client retransmits it.",
         ],
+        Kind::Slow(_) => {
+            &["The example rules redirect packets to a TAP device, which exists only while playdead runs."]
+        }
         _ => &[],
     }
 }

@@ -31,6 +31,8 @@ pub(super) fn fault(
     &FaultCommand { kind, args, then }: &FaultCommand,
     json: bool,
 ) -> Result<ExitCode> {
+    let mut args = args.clone();
+    args.commit.hold |= kind.needs_holder();
     let (request, commit, cluster) = (args.request(kind), &args.commit, &selection.cluster);
     // A usage error takes precedence over a namespace that cannot be opened.
     request.check().map_err(Usage)?;
@@ -97,7 +99,11 @@ impl Invocation<'_> {
         let Active { heal, mut signals, planned_end } = self.inject(injection, HeldUntil::ProcessExits)?;
         if self.args.hold || injection.flap.is_some() {
             signals.wait(planned_end);
-            self.report_ending(&heal()?)?;
+            let ending = heal()?;
+            self.report_ending(&ending)?;
+            if ending.dropped.is_some() && !self.json {
+                self.print(&format!("{}\n", ending.counts()))?;
+            }
         }
         Ok(ExitCode::SUCCESS)
     }
@@ -175,7 +181,10 @@ impl Invocation<'_> {
             prepared.validate()?;
         }
         out::notes(&prepared.notes());
-        if self.args.lifetime() == Lifetime::Held {
+        let kind = prepared.parts().first().map(|part| part.fault.kind);
+        if kind.is_some_and(Kind::needs_holder) {
+            out::note("these rules need a running playdead to forward the packets, so do not load them with `nft -f`");
+        } else if self.args.lifetime() == Lifetime::Held {
             out::note("tables with `flags owner` are removed when nft exits; omit --hold and COMMAND to use `nft -f`");
         }
         if self.json {
@@ -185,9 +194,10 @@ impl Invocation<'_> {
             }
             out::print_json(&document)?;
         } else {
-            let matrix = prepared.partition.iter().map(ToString::to_string);
+            let options = kind.and_then(shown::link_options).map(|options| format!("{options}\n"));
+            let heading = prepared.partition.iter().map(ToString::to_string).chain(options);
             let mut text =
-                shown::comment(&matrix.chain(prepared.flap.iter().map(flap::edges_text)).collect::<String>());
+                shown::comment(&heading.chain(prepared.flap.iter().map(flap::edges_text)).collect::<String>());
             text.extend(prepared.parts().iter().map(|part| shown::rules(&part.fault.name, part.place, part.rules)));
             out::print(&text)?;
         }

@@ -94,6 +94,13 @@ fn suggestion(error: &clap::Error, options: &[clap::Arg]) -> String {
     {
         return "; did you mean --for?".into();
     }
+    if let Some(ContextValue::String(invalid)) = error.get(ContextKind::InvalidArg)
+        && error.kind() == ErrorKind::ValueValidation
+        && invalid.starts_with("--jitter ")
+        && options.iter().any(|option| option.get_long() == Some("delay-jitter"))
+    {
+        return "; did you mean --delay-jitter?".into();
+    }
     let kinds = [ContextKind::SuggestedSubcommand, ContextKind::SuggestedArg, ContextKind::SuggestedValue];
     let suggested = kinds.into_iter().find_map(|kind| match error.get(kind)? {
         ContextValue::String(suggested) => Some(suggested),

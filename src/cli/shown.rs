@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::out::FORMAT;
-use crate::fault::{Fault, Lifetime, Partition, in_place, list_peers, time};
+use crate::fault::{Fault, Kind, Lifetime, Partition, in_place, list_peers, time};
 use crate::inject::FaultDocument;
 use crate::ops::{CommittedPart, FaultHandle, PlannedPart, Prepared, RemoteFault};
 
@@ -28,7 +28,14 @@ pub(super) fn lifetime(lifetime: Lifetime, end: HeldUntil) -> String {
 
 pub(super) fn fault_line(place: &str, fault: &Fault, lifetime: &str) -> String {
     let (kind, peers) = (fault.kind.verb(), list_peers(&fault.peers));
-    format!("{kind} {peers}: active {} {lifetime} (name: {})", in_place(place), fault.name)
+    let options = link_options(fault.kind).map(|options| format!(" ({options})")).unwrap_or_default();
+    format!("{kind} {peers}{options}: active {} {lifetime} (name: {})", in_place(place), fault.name)
+}
+
+/// The options of a slow fault, such as `delay 100ms, rate 1mbit`.
+pub(super) fn link_options(kind: Kind) -> Option<String> {
+    let Kind::Slow(shape) = kind else { return None };
+    Some(shape.options().iter().map(|(name, value)| format!("{name} {value}")).collect::<Vec<_>>().join(", "))
 }
 
 pub(super) fn injected_text(

@@ -15,13 +15,20 @@ pub(crate) enum Capability {
     KeepConnections,
     /// `--except`, and peers with a /0 prefix.
     Selectors,
+    Slow,
     /// `status` and `heal` cover faults that the host cannot parse.
     UnrecognizedFaults,
 }
 
 impl Capability {
-    const ALL: [Self; 5] =
-        [Self::Doctor, Self::ExtendedChecks, Self::KeepConnections, Self::Selectors, Self::UnrecognizedFaults];
+    const ALL: [Self; 6] = [
+        Self::Doctor,
+        Self::ExtendedChecks,
+        Self::KeepConnections,
+        Self::Selectors,
+        Self::Slow,
+        Self::UnrecognizedFaults,
+    ];
 
     fn name(self) -> &'static str {
         match self {
@@ -29,6 +36,7 @@ impl Capability {
             Self::ExtendedChecks => "extended-checks",
             Self::KeepConnections => "keep-connections",
             Self::Selectors => "selectors",
+            Self::Slow => "slow",
             Self::UnrecognizedFaults => "unrecognized-faults",
         }
     }
@@ -40,6 +48,7 @@ impl Capability {
             Self::ExtendedChecks => "this node's health check settings (check type, credentials or server-name)",
             Self::KeepConnections => "--open-connections keep",
             Self::Selectors => "--except and /0 peers",
+            Self::Slow => "slow faults",
             Self::UnrecognizedFaults => "listing or healing `keep` faults and kinds of later releases",
         }
     }
@@ -82,10 +91,13 @@ pub(super) fn needed_for(request: &Request) -> Option<Capability> {
     }
 }
 
-/// A host that has `Selectors` also has `KeepConnections`.
+/// Returns the newest one, because a host that has it also has the older ones.
 fn needed_for_fault(request: &FaultRequest) -> Option<Capability> {
     let uses_selectors = !request.except.is_empty() || request.peers.iter().any(PeerSpec::is_every_host);
-    uses_selectors.then_some(Capability::Selectors).or(needed_for_kind(request.kind))
+    match needed_for_kind(request.kind) {
+        None | Some(Capability::KeepConnections) if uses_selectors => Some(Capability::Selectors),
+        needed => needed,
+    }
 }
 
 fn needed_for_kind(kind: Kind) -> Option<Capability> {
@@ -98,6 +110,7 @@ fn needed_for_kind(kind: Kind) -> Option<Capability> {
         | Kind::Unreachable(_)
         | Kind::Lossy(_)
         | Kind::Rebooted => None,
+        Kind::Slow(_) => Some(Capability::Slow),
     }
 }
 

@@ -3,10 +3,12 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::code::Code;
+use super::shape::Shape;
 use super::verb;
 
 /// The failure that a fault simulates. Unlike the public `playdead::Kind`, it may gain variants.
@@ -27,6 +29,8 @@ pub enum Kind {
     Lossy(Loss),
     /// The host rebooted: open connections are reset when they next send, and new ones work.
     Rebooted,
+    /// A link delays, throttles or damages packets. The process that holds the fault forwards them.
+    Slow(Shape),
 }
 
 impl Kind {
@@ -39,6 +43,7 @@ impl Kind {
         Self::Unreachable(Code::Host),
         Self::Lossy(Loss { per_myriad: 2000, scope: LossScope::Packet }),
         Self::Rebooted,
+        Self::Slow(Shape::with_delay(Duration::from_millis(100))),
     ];
 
     /// Returns the kind with this subcommand name, with default options.
@@ -56,12 +61,18 @@ impl Kind {
             Self::Unreachable(_) => verb::UNREACHABLE,
             Self::Lossy(_) => verb::LOSSY,
             Self::Rebooted => verb::REBOOTED,
+            Self::Slow(_) => verb::SLOW,
         }
     }
 
     /// Whether this is a process fault, whose peers need a port.
     pub fn needs_port(self) -> bool {
         matches!(self, Self::DeadProcess(_) | Self::Hush | Self::HungProcess(_))
+    }
+
+    /// Whether the fault ends with the process that injected it, even if it has a lease.
+    pub fn needs_holder(self) -> bool {
+        matches!(self, Self::Slow(_))
     }
 
     /// Whether the fault rejects packets on the peer's behalf.
@@ -75,7 +86,7 @@ impl Kind {
     }
 }
 
-/// Formats the kind as `KIND[:OPTIONS]`, the form stored in table comments.
+/// Formats the kind as `KIND[:OPTIONS]`.
 impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.verb())?;
@@ -84,6 +95,7 @@ impl fmt::Display for Kind {
             Self::Unreachable(code) => write!(f, ":{}", code.name()),
             Self::HungProcess(Some(backlog)) => write!(f, ":{backlog}"),
             Self::Lossy(loss) => write!(f, ":{loss}"),
+            Self::Slow(shape) if *shape != Shape::default() => write!(f, ":{shape}"),
             _ => Ok(()),
         }
     }
@@ -103,6 +115,7 @@ impl FromStr for Kind {
             verb::UNREACHABLE => Self::Unreachable(Code::from_name(detail).ok_or(())?),
             verb::LOSSY => Self::Lossy(detail.parse()?),
             verb::REBOOTED => Self::Rebooted,
+            verb::SLOW => Self::Slow(detail.parse().map_err(drop)?),
             _ => return Err(()),
         })
     }
@@ -118,9 +131,10 @@ impl<'de> Deserialize<'de> for Kind {
             text => text.parse(),
         };
         let codes = || Code::ALL.map(Code::name).join(", ");
-        let why = || match text.split(':').next() {
-            Some(verb::LOSSY) => "lossy needs a percentage from 0.01 to 100, e.g. lossy:20%".to_owned(),
-            Some(verb::UNREACHABLE) => format!("the code must be one of {}", codes()),
+        let why = || match text.split_once(':').unwrap_or((&text, "")) {
+            (verb::SLOW, options) => options.parse::<Shape>().err().unwrap_or_default(),
+            (verb::LOSSY, _) => "lossy needs a percentage from 0.01 to 100, e.g. lossy:20%".to_owned(),
+            (verb::UNREACHABLE, _) => format!("the code must be one of {}", codes()),
             _ => format!("expected one of {}", verb::ALL.join(", ")),
         };
         kind.map_err(|()| serde::de::Error::custom(format!("invalid fault kind {text:?}: {}", why())))

@@ -10,6 +10,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::kind::{Connections, Direction, Kind, Proto};
+use super::shape::Shape;
 use super::spec::{Fault, Lifetime, PartitionExtent, is_inbound_block, protocol};
 
 /// The comment of every playdead table starts with this word and a format number.
@@ -31,6 +32,8 @@ pub enum Field {
     Version,
     /// Present if the fault has a companion in a neighbouring namespace.
     Companion,
+    /// The options of a slow fault, which do not fit into the table comment.
+    Shape,
 }
 
 impl Field {
@@ -39,6 +42,7 @@ impl Field {
         match self {
             Self::Version => "meta_version",
             Self::Companion => "meta_companion",
+            Self::Shape => "meta_shape",
         }
     }
 }
@@ -116,7 +120,8 @@ fn parse_extent(kind: &str) -> Option<PartitionExtent> {
 impl fmt::Display for Meta {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (direction, proto) = (self.direction.name(), protocol(self.proto, self.connections));
-        let Self { kind, digest, since, tables, .. } = self;
+        let Self { digest, since, tables, .. } = self;
+        let kind = if let Kind::Slow(_) = self.kind { Kind::Slow(Shape::default()) } else { self.kind };
         let suffix = self.kind_suffix();
         write!(f, "{MARKER} {FORMAT} {kind}{suffix} {direction} {proto} {digest:08x} since {since} of {tables}")?;
         match self.lease {

@@ -4,6 +4,7 @@ mod as_text;
 mod bounds;
 mod code;
 mod companion;
+mod delay_line;
 mod flap;
 mod kind;
 mod list;
@@ -13,6 +14,7 @@ mod partition;
 mod peer;
 mod place;
 mod request;
+mod shape;
 mod socket_owner;
 mod spec;
 mod support;
@@ -27,6 +29,7 @@ pub mod verdict;
 
 pub use bounds::Bounds;
 pub use code::Code;
+pub use delay_line::{DelayLine, Diversion, Link, LinkKind};
 pub use flap::{Edge, FlapSchedule, LatencyStats};
 pub use kind::{Connections, Direction, Kind, Loss, LossScope, OpenConnections, Proto};
 pub(crate) use list::{deserialize_list, parse_list};
@@ -42,6 +45,7 @@ pub use place::in_place;
 pub use request::{
     FaultRequest, Overrides, PartitionRequest, Sides, parse_names_or_peers, parse_prefixes, same_family,
 };
+pub use shape::{Percent, Shape, parse_mtu, parse_rate};
 pub use socket_owner::{ControlGroup, SocketOwner};
 pub use spec::{Fault, Lifetime, Member, Name, PartitionExtent};
 pub use support::{Feature, Holder, KernelSupport};

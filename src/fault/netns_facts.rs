@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
+use super::delay_line::DelayLine;
 use super::socket_owner::SocketOwner;
 use super::support::{Holder, KernelSupport};
 
@@ -56,6 +57,8 @@ pub struct NetnsFacts {
     pub support: KernelSupport,
     /// The socket that commits the rules. Only needed without owner tables.
     pub holder: Option<Holder>,
+    /// Where a slow fault diverts packets. Empty for other kinds.
+    pub delay_line: DelayLine,
 }
 
 /// A host without devices, bridges and translation; its loopback device is the first, as the kernel makes it.
@@ -83,6 +86,7 @@ impl Default for NetnsFacts {
             has_companion: false,
             support: KernelSupport::FULL,
             holder: None,
+            delay_line: DelayLine::default(),
         }
     }
 }

@@ -173,6 +173,12 @@ impl FaultRequest {
         if matches!(self.kind, Kind::Lossy(loss) if !(1..=10_000).contains(&loss.per_myriad)) {
             return Err("lossy needs a percentage from 0.01 to 100".into());
         }
+        if let Kind::Slow(shape) = self.kind {
+            shape.check()?;
+        }
+        if self.kind.needs_holder() && self.lifetime == Lifetime::Open {
+            return Err(format!("{} lasts only as long as the process that holds it", self.kind.verb()));
+        }
         if self.kind.needs_port()
             && let Some(peer) = self.peers.iter().find(|peer| peer.ports.is_none() && !peer.finds_ports())
         {
@@ -195,7 +201,7 @@ impl FaultRequest {
             return Err(format!("{text}: --except takes an address, prefix or name, with an optional port"));
         }
         if self.connections != Connections::All {
-            let ignores_connections = matches!(self.kind, Kind::Hush | Kind::Lossy(_) | Kind::Rebooted);
+            let ignores_connections = matches!(self.kind, Kind::Hush | Kind::Lossy(_) | Kind::Rebooted | Kind::Slow(_));
             if ignores_connections || self.proto == Proto::Udp {
                 let what = if ignores_connections { self.kind.verb() } else { "UDP" };
                 return Err(format!("--connections cannot be used with {what}"));

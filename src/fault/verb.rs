@@ -14,6 +14,8 @@ pub const UNREACHABLE: &str = "unreachable";
 pub const LOSSY: &str = "lossy";
 /// The machine came back.
 pub const REBOOTED: &str = "rebooted";
+/// A link with delay or limited bandwidth.
+pub const SLOW: &str = "slow";
 
 /// Every one.
-pub const ALL: [&str; 7] = [DEAD_HOST, DEAD_PROCESS, HUSH, HUNG_PROCESS, UNREACHABLE, LOSSY, REBOOTED];
+pub const ALL: [&str; 8] = [DEAD_HOST, DEAD_PROCESS, HUSH, HUNG_PROCESS, UNREACHABLE, LOSSY, REBOOTED, SLOW];

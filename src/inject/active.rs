@@ -23,7 +23,7 @@ pub(crate) struct ActiveFault {
     /// A summary of its peers, if stored. It is known without reading them.
     pub(super) bounds: Option<Bounds>,
     pub(crate) families: Vec<Family>,
-    /// It is a node's share of a partition, and the moment of the partition has not come.
+    /// Its rules are switched off: a partition's commit time has not come, or a slow fault's holder is stopped.
     pub(crate) is_shut: bool,
     /// How many of its tables have rules: who heals takes these first, and may be killed then. Only a complete reading tells.
     pub(crate) with_rules: usize,
@@ -115,6 +115,9 @@ impl ActiveFault {
         let (left, all) = (self.families.len(), self.meta.as_ref()?.tables);
         if self.with_rules == 0 {
             return Some("rules were removed by another process".into());
+        }
+        if self.is_shut && matches!(self.kind(), Some(Kind::Slow(_))) {
+            return Some("suspended: the process holding it is stopped".into());
         }
         if self.is_shut {
             return Some("not activated: injection is pending or was interrupted".into());

@@ -120,7 +120,8 @@ pub(crate) fn close(
         | Kind::Hush
         | Kind::HungProcess(_)
         | Kind::Unreachable(_)
-        | Kind::Lossy(_) => {
+        | Kind::Lossy(_)
+        | Kind::Slow(_) => {
             return Ok(closed);
         }
     };

@@ -11,7 +11,7 @@ use nix::errno::Errno;
 use super::active::ActiveFault;
 use super::tables::Tables;
 use super::{except, machine, processes};
-use crate::fault::{BridgeReject, Device, NetnsFacts, Target, is_single};
+use crate::fault::{BridgeReject, DelayLine, Device, NetnsFacts, Target, is_single};
 use crate::linux::nat::NatRules;
 use crate::linux::netns::NetNs;
 use crate::linux::nft::Nft;
@@ -85,16 +85,17 @@ pub(crate) fn devices(ns: &NetNs, nft: Option<&Nft>, refuses: bool) -> Result<Ne
 /// Frames of this host enter the stack's egress hook at the topmost device. What leaves by a bridge's port has
 /// passed the bridge; a device without Ethernet has no header by which lo would know the frame for a stranger's.
 fn sends_frames(interface: &Interface) -> bool {
-    interface.ethernet && !interface.loopback && !interface.sends_for_master
+    let is_delay_line = DelayLine::number_in(&interface.name).is_some();
+    interface.ethernet && !interface.loopback && !interface.sends_for_master && !is_delay_line
 }
 
 /// Whether rules as text can be about the device: nft ends a string at the next quotation mark, and an asterisk stands
 /// for the rest of any name. What leaves by such a device is judged as for one that came after the fault.
-fn nft_can_name(device: &str) -> bool {
+pub(super) fn nft_can_name(device: &str) -> bool {
     !device.contains(['"', '*'])
 }
 
-fn device(interface: &Interface) -> Device {
+pub(super) fn device(interface: &Interface) -> Device {
     Device { index: interface.index, name: interface.name.clone() }
 }
 
@@ -175,9 +176,11 @@ pub(crate) fn ways(ns: &NetNs, peers: &[Target], forwards: bool, ping: bool) -> 
 }
 
 /// Compiles a replaced fault again for a rollback. `facts` may be those of any fault in the namespace. Returns `None`
-/// if the fault was not active.
+/// if the fault was not active, or is a slow fault, whose delay line cannot be restored.
 pub(super) fn restored_rules(ns: &NetNs, old: &ActiveFault, facts: &NetnsFacts) -> Result<Option<Ruleset>> {
-    let Some(fault) = old.fault().filter(|_| old.is_active()) else { return Ok(None) };
+    let Some(fault) = old.fault().filter(|fault| old.is_active() && !fault.kind.needs_holder()) else {
+        return Ok(None);
+    };
     let here = ways(ns, &fault.peers, facts.forwards, false)?.here;
     let processes = processes::restored_owner(ns, &fault, &here, &old.endpoints)?;
     let mut facts = NetnsFacts { here, processes, has_companion: old.has_companion, ..facts.clone() };

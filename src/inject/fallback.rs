@@ -6,6 +6,7 @@ use anyhow::{Result, bail};
 
 use super::kernel;
 use super::plan::FaultPlan;
+use crate::error::Missing;
 use crate::fault::{Feature, Holder, KernelSupport, Kind, Lifetime, Target, in_place};
 use crate::linux::nft::Nft;
 use crate::nft::{HOLD_LEASE, compile};
@@ -32,6 +33,7 @@ fn adapt(plans: &mut [(FaultPlan, Arc<Nft>)], support: KernelSupport) -> Result<
         plan.facts.support = support;
         plan.facts.holder = Some(nft.socket_id().map(|(port, inode)| Holder { port, inode })?);
         if plan.has_rules() {
+            check_slow(plan)?;
             check_loopback(plan)?;
             plan.rules = compile(&plan.fault, &plan.facts);
             plan.notes.retain(|note| Some(note) != outdated_note.as_ref());
@@ -40,6 +42,15 @@ fn adapt(plans: &mut [(FaultPlan, Arc<Nft>)], support: KernelSupport) -> Result<
         }
     }
     Ok(has_changed)
+}
+
+/// A slow fault has no fallback.
+fn check_slow(FaultPlan { fault, facts, .. }: &FaultPlan) -> Result<()> {
+    let lacking = [Feature::Egress, Feature::Owner].into_iter().find(|feature| !facts.support.has(*feature));
+    match (fault.kind, lacking) {
+        (Kind::Slow(_), Some(feature)) => bail!(Missing(format!("slow needs {feature} ({})", feature.requirement()))),
+        _ => Ok(()),
+    }
 }
 
 /// Whether the fault drops packets that this namespace sends to other hosts.
@@ -83,7 +94,7 @@ fn matters(feature: Feature, FaultPlan { fault, facts, .. }: &FaultPlan) -> bool
         Feature::Cgroup => is_local_process,
         Feature::InnerPayload => false,
         Feature::Socket => is_local_process && matches!(fault.kind, Kind::DeadProcess(_)),
-        Feature::Bridge => !facts.ports.is_empty(),
+        Feature::Bridge => !facts.ports.is_empty() && !matches!(fault.kind, Kind::Slow(_)),
         Feature::Arp => is_whole_host,
     }
 }

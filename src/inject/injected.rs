@@ -16,6 +16,7 @@ use super::partition::cgroup_of;
 use super::plan::FaultPlan;
 use super::removal::{Removed, Site, remove};
 use super::renew::renew;
+use super::slow::{Dropped, RunningLine, late_devices};
 use super::survey::{Survey, complete, counted};
 use super::tables::search;
 use super::target::NetnsTarget;
@@ -89,6 +90,25 @@ impl LocalFault {
         Ok(Packets::sum(counts.collect::<Result<Vec<_>>>()?))
     }
 
+    fn lines(&self) -> impl Iterator<Item = &RunningLine> {
+        self.parts.iter().filter_map(|part| part.plan.line.as_ref())
+    }
+
+    /// What a slow fault has dropped so far. `None` for other kinds.
+    pub(crate) fn dropped(&self) -> Option<Dropped> {
+        self.lines().map(RunningLine::dropped).reduce(Add::add)
+    }
+
+    /// Describes the packets that a slow fault has dropped, and the devices that it has missed.
+    pub(crate) fn slow_link_notes(&self) -> Vec<String> {
+        let missed = |LocalPart { plan, .. }: &LocalPart| {
+            let late = plan.line.as_ref().and_then(|_| late_devices(&plan.place.ns, &plan.facts.delay_line).ok())?;
+            let (names, place) = (late.join(", "), in_place(&plan.place.label));
+            (!late.is_empty()).then(|| format!("devices that were added later {place} were not slowed: {names}"))
+        };
+        self.dropped().and_then(Dropped::note).into_iter().chain(self.parts.iter().filter_map(missed)).collect()
+    }
+
     /// Sets the remaining lease.
     pub(crate) fn renew(&self, lease: Duration) -> Result<()> {
         let name = self.name().context("the fault has been healed")?;
@@ -102,6 +122,7 @@ impl LocalFault {
     /// Heals all namespaces at the same time. Returns the final count of each active part, or `None` for a part that
     /// was already gone.
     pub(crate) fn heal(&self) -> Vec<Result<Option<Packets>>> {
+        self.lines().for_each(RunningLine::release);
         let companions = self.active_parts().flat_map(|part| part.with_companions().skip(1));
         let mut companions = remove_parts(&companions.collect::<Vec<_>>()).into_iter();
         let add_companions = |(part, own): (&LocalPart, Result<Option<Packets>>)| {
@@ -148,6 +169,7 @@ impl LocalFault {
 
     /// Removes the fault and restores those that it replaced. Returns `cause` with the result added.
     pub(crate) fn roll_back(&self, cause: Error) -> Error {
+        self.lines().for_each(RunningLine::release);
         let companions = self.parts.iter().flat_map(|part| &part.companions);
         let companions = companions.map(|part| companion::undo(&part.plan, &part.nft, &part.replaced));
         let own = self.parts.iter().map(|part| undo(&part.plan, &part.nft, &part.replaced));
@@ -218,6 +240,7 @@ impl LocalPart {
 
     fn check_lease(&self) -> Result<()> {
         let checked = self.keepalive.as_ref().map_or(Ok(()), Keepalive::check);
+        let checked = checked.and(self.plan.line.as_ref().map_or(Ok(()), RunningLine::check));
         checked.with_context(|| format!("{} was interrupted", self.plan.fault.name))
     }
 

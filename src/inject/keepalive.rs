@@ -20,12 +20,11 @@ const RENEW_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The fault was inactive for a while, although its holder is still running.
 #[derive(Debug)]
-pub(crate) struct LeaseLapsed;
+pub(crate) struct LeaseLapsed(pub(super) String);
 
 impl fmt::Display for LeaseLapsed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let seconds = HOLD_LEASE.as_secs();
-        write!(f, "its lease expired because this process stalled for {seconds} s; on this kernel, prefer --for")
+        f.write_str(&self.0)
     }
 }
 
@@ -86,8 +85,13 @@ impl Keepalive {
 
     /// Fails if the lease has ever expired, because traffic has then passed that the test assumes was blocked.
     pub(super) fn check(&self) -> Result<()> {
-        let lease = lock(&self.lease);
-        ensure!(!lease.has_lapsed && !lease.is_overdue(), LeaseLapsed);
+        let (lease, seconds) = (lock(&self.lease), HOLD_LEASE.as_secs());
+        ensure!(
+            !lease.has_lapsed && !lease.is_overdue(),
+            LeaseLapsed(format!(
+                "its lease expired because this process stalled for {seconds} s; on this kernel, prefer --for"
+            ))
+        );
         Ok(())
     }
 }

@@ -108,7 +108,7 @@ fn compile_share(target: NetnsTarget, fault: Fault, sockets: &mut Sockets) -> Re
         ));
     }
     let (open, theirs, companions) = (Vec::new(), HashSet::new(), Vec::new());
-    Ok((FaultPlan { place: target, fault, facts, rules, open, theirs, notes, companions }, nft))
+    Ok((FaultPlan { place: target, fault, facts, rules, open, theirs, notes, companions, line: None }, nft))
 }
 
 /// A fault that drops all packets from `peers`. Its name is a placeholder.

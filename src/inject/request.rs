@@ -44,6 +44,9 @@ pub(crate) fn plan_fault(
         if options.flap.is_some() && request.name.is_none() {
             plan.rename(format!("flap-{}", plan.fault.name).parse().map_err(Usage)?);
         }
+        if !options.dry_run {
+            plan.start_line()?;
+        }
         plans.push((plan, nft));
     }
     companion::attach(&mut plans, sockets)?;

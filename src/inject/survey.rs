@@ -19,7 +19,9 @@ use crate::nft::encode::{
     ElementInfo, HEALING, family, parse_chain, parse_counter, parse_elements, parse_set, request_chains,
     request_counters, request_elements, request_sets,
 };
-use crate::nft::{COVERED_SET, ENDPOINT_SETS, Family, GATE_SET, READ_BACK, disjoint, read_back, uncovered};
+use crate::nft::{
+    COVERED_SET, ENDPOINT_SETS, Family, GATE_SET, READ_BACK, RUNNING_SET, disjoint, read_back, uncovered,
+};
 
 /// Returns `None` if the ruleset cannot be read. A dry run then assumes that the kernel supports every feature.
 pub(crate) fn readable(nft: &Nft) -> Option<&Nft> {
@@ -65,6 +67,10 @@ fn read_chains(nft: &Nft, faults: &mut [ActiveFault], known: &HashMap<String, us
             faults[*fault].version = chain.comment;
         } else if chain.name == Field::Companion.chain() {
             faults[*fault].has_companion = true;
+        } else if chain.name == Field::Shape.chain()
+            && let Some(Meta { kind: Kind::Slow(shape), .. }) = &mut faults[*fault].meta
+        {
+            *shape = chain.comment.and_then(|text| text.parse().ok()).unwrap_or_default();
         }
     }
     for (index, fault) in faults.iter_mut().enumerate() {
@@ -117,7 +123,11 @@ fn read_sets(nft: &Nft, fault: &mut ActiveFault, sets: &HashMap<String, Family>)
         let (named, others): (Vec<_>, Vec<_>) = peers.iter().partition(|peer| peer.is_named());
         *peers = [disjoint(named.into_iter()), disjoint(others.into_iter())].concat();
     }
-    read_gate(nft, fault)
+    read_gate(nft, fault)?;
+    if let Some(family) = sets.get(RUNNING_SET) {
+        fault.is_shut = elements(nft, *family, &table, RUNNING_SET)?.is_empty();
+    }
+    Ok(())
 }
 
 fn read_gate(nft: &Nft, fault: &mut ActiveFault) -> Result<()> {

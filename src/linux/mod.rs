@@ -20,6 +20,7 @@ pub mod route;
 pub mod session;
 pub mod sockets;
 pub mod sysctl;
+pub mod tap;
 pub mod tcp_kill;
 pub mod tcp_resend;
 pub mod thread;

@@ -3,6 +3,7 @@
 //! The crate `rtnetlink` makes the requests and reads routes. Links and addresses are read here: the crate refuses a whole
 //! answer because of one name that is not UTF-8, so anybody who may name a device could keep others from reading it.
 
+mod tap;
 mod write;
 
 use std::collections::BTreeSet;

@@ -28,6 +28,14 @@ pub fn start_in<'scope, T: Send + 'scope>(
     Builder::new().spawn_scoped(scope, work).context(NO_MORE)
 }
 
+/// Gives the calling thread the lowest real-time priority, if that is permitted, so that it wakes on time under load.
+pub fn prefer_this_thread() {
+    let priority = libc::sched_param { sched_priority: 1 };
+    // SAFETY: the call only reads `priority`.
+    #[expect(unsafe_code, reason = "the call has no safe wrapper")]
+    let _ = unsafe { libc::sched_setscheduler(0, libc::SCHED_FIFO, &raw const priority) };
+}
+
 /// Runs all tasks at the same time, each on a thread of its own; gives their results in their order.
 pub fn at_once<T: Send>(tasks: Vec<impl FnOnce() -> Result<T> + Send>) -> Vec<Result<T>> {
     at_most(tasks.len(), tasks)

@@ -1,7 +1,7 @@
 //! Waiting for moments of `CLOCK_MONOTONIC`.
 
 use std::io::{PipeReader, PipeWriter, pipe};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -46,11 +46,19 @@ impl Timer {
     /// # Errors
     /// When the kernel refuses the timer.
     pub fn wait_until(&self, at: Duration) -> Result<bool> {
+        self.wait_until_readable(at, None)
+    }
+
+    /// Like [`wait_until`](Self::wait_until), but also returns as soon as `input` is readable.
+    ///
+    /// # Errors
+    /// Fails if the kernel refuses the timer.
+    pub fn wait_until_readable(&self, at: Duration, input: Option<BorrowedFd>) -> Result<bool> {
         // Zero would disarm it.
         let at = Expiration::OneShot(TimeSpec::from_duration(at.max(Duration::from_nanos(1))));
         self.timer.set(at, TimerSetTimeFlags::TFD_TIMER_ABSTIME).context("cannot set a timer")?;
         let wants = |fd| PollFd::new(fd, PollFlags::POLLIN);
-        let mut fds = [wants(self.stopped.as_fd()), wants(self.timer.as_fd())];
+        let mut fds: Vec<_> = [self.stopped.as_fd(), self.timer.as_fd()].into_iter().chain(input).map(wants).collect();
         loop {
             match poll(&mut fds, PollTimeout::NONE) {
                 Err(Errno::EINTR) => {}

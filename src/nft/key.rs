@@ -79,6 +79,7 @@ impl Kind {
             (Self::ADDRESS_TYPE, 2) => "local",
             (Self::PKT_TYPE, 1) => "broadcast",
             (Self::PKT_TYPE, 2) => "multicast",
+            (Self::PKT_TYPE, 3) => "other",
             (Self::CT_DIRECTION, 0) => "original",
             (Self::CT_DIRECTION, 1) => "reply",
             (Self::IPV4, _) => return write!(f, "{}", Ipv4Addr::from_bits(u32::try_from(number).unwrap_or(0))),
@@ -165,9 +166,13 @@ pub enum Key {
     Nfproto,
     L4proto,
     Mark,
+    /// The bits of the mark that are in this mask.
+    MarkBits(u32),
     Priority,
     /// The user who owns the sending socket.
     SocketUid,
+    /// The index of the device that a packet arrived on, or 0.
+    Iif,
     IifName,
     /// Whether a frame was sent to this host, to all, or to a group: `PACKET_*`.
     PktType,
@@ -244,9 +249,10 @@ impl Key {
             Self::Protocol => ("meta protocol", Kind::ETHER_TYPE, Meta(1)),
             Self::Nfproto => ("meta nfproto", Kind::NFPROTO, Meta(15)),
             Self::L4proto => ("meta l4proto", Kind::PROTO, Meta(16)),
-            Self::Mark => ("meta mark", Kind::MARK, Meta(3)),
+            Self::Mark | Self::MarkBits(_) => ("meta mark", Kind::MARK, Meta(3)),
             Self::Priority => ("meta priority", Kind::MARK, Meta(2)),
             Self::SocketUid => ("meta skuid", Kind::UID, Meta(10)),
+            Self::Iif => ("iif", Kind::IF_INDEX, Meta(4)),
             Self::IifName => ("iifname", Kind::IF_NAME, Meta(6)),
             Self::PktType => ("meta pkttype", Kind::PKT_TYPE, Meta(19)),
             Self::IifKind => ("meta iifkind", Kind::IF_NAME, Meta(26)),
@@ -312,6 +318,7 @@ impl fmt::Display for Key {
         let name = self.field().0;
         match self {
             Self::TcpFlags(mask) => write!(f, "{name} & {mask:#x}"),
+            Self::MarkBits(mask) => write!(f, "{name} & {mask:#x}"),
             Self::Raw(_, bit, bits) => write!(f, "{name},{bit},{bits}"),
             Self::Random(modulus) => write!(f, "{name} mod {modulus}"),
             Self::Hash(keys, modulus, seed) => write!(f, "{name} {} mod {modulus} seed {seed:#x}", concat(keys)),

@@ -12,7 +12,7 @@ mod text;
 mod trial;
 mod value;
 
-pub use compile::{COVERED_SET, ENDPOINT_SETS, FIRST, FORGED_MARK, HOLD_LEASE, SAID, compile, uncovered};
+pub use compile::{COVERED_SET, ENDPOINT_SETS, FIRST, FORGED_MARK, HOLD_LEASE, RUNNING_SET, SAID, compile, uncovered};
 pub use key::Key;
 pub use sets::{READ_BACK, disjoint, read_back, renewed};
 pub use trial::{feature_trial, reject_trial, write_trial};

@@ -17,6 +17,8 @@ pub(super) const PORTS: [&str; 2] = ["ports4", "ports6"];
 pub(super) const OUTGOING: [&str; 2] = ["outgoing4", "outgoing6"];
 /// The other ends that a fault is limited to.
 pub(super) const WITH: [&str; 2] = ["with4", "with6"];
+/// The addresses of this host that belong to a peer of a slow fault.
+const LOCAL: [&str; 2] = ["local4", "local6"];
 /// Peers with ports, as an ICMP error quotes them.
 pub(super) const QUOTED: [&str; 2] = ["quoted4", "quoted6"];
 /// IPv6 peers, as neighbour discovery asks for them.
@@ -58,6 +60,11 @@ pub(super) fn sought(fault: &Fault) -> Option<Set> {
 /// The other ends of one family.
 pub(super) fn with(fault: &Fault, ip: Ip) -> Option<Set> {
     target_set(ip.name(WITH), ip, vec![ip.saddr()], &without_ports(&fault.with), &[])
+}
+
+/// The local addresses of one family.
+pub(super) fn local(addresses: &[IpNet], ip: Ip) -> Option<Set> {
+    target_set(ip.name(LOCAL), ip, vec![ip.daddr()], &without_ports(addresses), &[])
 }
 
 /// The sets for `--except`, and for the `neighbours` whose ARP and NDP must pass. Empty sets are left out.

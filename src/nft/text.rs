@@ -183,12 +183,14 @@ impl Display for Stmt {
                 let over = over.map(|rate| format!(" {rate}")).unwrap_or_default();
                 write!(f, "update @{set} {{ {} timeout {}{over} }}", concat(key), Time(*timeout))
             }
+            Self::Delete(keys, set) => write!(f, "delete @{set} {{ {} }}", concat(keys)),
             Self::Learn(Entry { map, key, data }, life) => {
                 write!(f, "update @{map} {{ {} timeout {} : {data} }}", concat(key), Time(*life))
             }
             Self::Forget(Entry { map, key, data }) => write!(f, "delete @{map} {{ {} : {data} }}", concat(key)),
             Self::Recall(Entry { map, key, data }) => write!(f, "{data} set {} map @{map}", concat(key)),
             Self::RedirectToLo => f.write_str("fwd to \"lo\""),
+            Self::Forward(device) => write!(f, "fwd to {}", quoted(&device.name)),
             Self::ForThisHost => f.write_str("meta pkttype set host"),
             Self::CopyTo(address) => {
                 f.write_str("dup to ")?;
@@ -215,7 +217,7 @@ fn write_is(f: &mut Formatter<'_>, key: &Key, order: Order, value: &[u8]) -> fmt
         Order::Ne if kind == Kind::CT_STATUS => return f.write_str("dnat"),
         Order::Ne => f.write_str("!= ")?,
         Order::Lt => f.write_str("< ")?,
-        Order::Eq if matches!(key, Key::TcpFlags(_)) => f.write_str("== ")?,
+        Order::Eq if matches!(key, Key::TcpFlags(_) | Key::MarkBits(_)) => f.write_str("== ")?,
         Order::Eq => {}
         Order::Within => {
             let (first, last) = value.split_at(kind.size.into());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::key::{Key, Kind};
-use crate::fault::{ControlGroup, Field, Holder};
+use crate::fault::{ControlGroup, Device, Field, Holder};
 
 /// The set without whose elements nothing of a fault applies: a lease that has run out, an edge of a flap, a partition whose
 /// moment has not come.
@@ -190,6 +190,8 @@ pub enum Stmt {
     Flip(Key, u8),
     /// Adds or refreshes an element, and goes on if there are more packets of it than it may have.
     Update(Update),
+    /// Removes the element with these keys from a dynamic set.
+    Delete(Vec<Key>, &'static str),
     /// Puts what the packet has there into a map, for so long. What the map has already stays, and lives anew.
     Learn(Entry, Duration),
     /// Takes it out of the map.
@@ -198,6 +200,8 @@ pub enum Stmt {
     Recall(Entry),
     /// Steals the frame and hands it to `lo`; its sender is told that it was sent.
     RedirectToLo,
+    /// Steals the frame and sends it on this device.
+    Forward(Device),
     /// `meta pkttype set host`: the frame is for this host after all.
     ForThisHost,
     /// Sends a copy to a host.

@@ -11,7 +11,7 @@ use super::stale::moved_peers;
 use crate::cluster::Cluster;
 use crate::error::NotRunning;
 use crate::fault::{Fault, Lifetime, Name, in_place};
-use crate::inject::{Closed, FlapReport, LeaseLapsed, LocalFault, LocalPart, Packets};
+use crate::inject::{Closed, Dropped, FlapReport, LeaseLapsed, LocalFault, LocalPart, Packets};
 
 /// Dropping the handle leaves the fault to its lifetime.
 pub(crate) struct FaultHandle {
@@ -54,6 +54,8 @@ pub(crate) struct HealedFault {
     pub(crate) early_ends: Vec<String>,
     /// A lease that playdead had to renew was lost. That failure is playdead's own, so the test must not pass.
     pub(crate) was_lost: bool,
+    /// What the queue of a local slow fault has dropped.
+    pub(crate) dropped: Option<Dropped>,
     pub(crate) notes: Vec<String>,
     pub(crate) flap: Option<FlapReport>,
     pub(crate) errors: Vec<Error>,
@@ -238,6 +240,9 @@ impl FaultHandle {
                 vec![(flap.fault().active_parts().map(label).collect::<Vec<_>>().join(", "), packets)]
             }
         };
+        if let Some(fault) = self.backend.local() {
+            (healed.dropped, healed.notes) = (fault.dropped(), fault.slow_link_notes());
+        }
         healed.packets = self.replaced_packets;
         for (place, count) in counts {
             match count {
@@ -250,7 +255,7 @@ impl FaultHandle {
                 Ok(packets) => healed.packets = Packets::sum([healed.packets, packets]),
                 Err(error) if error.is::<LeaseLapsed>() => {
                     healed.was_lost = true;
-                    healed.early_ends.push(LeaseLapsed.to_string());
+                    healed.early_ends.push(error.root_cause().to_string());
                 }
                 Err(error) => healed.errors.push(error),
             }
@@ -260,7 +265,7 @@ impl FaultHandle {
 
     fn add_restarts(mut self, mut healed: HealedFault, cluster: &Cluster) -> HealedFault {
         if !self.is_over {
-            healed.notes = self.record_restarts(cluster);
+            healed.notes.extend(self.record_restarts(cluster));
             let restarted = self.remote().into_iter().flat_map(RemoteFault::restarted_nodes);
             healed.early_ends.extend(restarted.map(|node| format!("{node} restarted with a new network namespace")));
         }

@@ -1,10 +1,13 @@
 //! Verifies active faults: probes their peers, and compares the result with what the kind of fault promises.
 
+mod slow;
+
 use std::net::{IpAddr, SocketAddr};
 
 use anyhow::{Error, Result, bail};
 use serde::{Deserialize, Serialize};
 
+use self::slow::AddedDelay;
 use super::probe::{REMOTE_TIMEOUT, probe_addresses};
 use super::remote::{Operation, call_all};
 use super::request::ProbeRequest;
@@ -75,7 +78,8 @@ pub(crate) struct Look {
 impl FaultVerdict {
     /// `None` if nothing differs, but not everything could be judged.
     pub(crate) fn as_expected(&self) -> Option<bool> {
-        let is_met = |probed: &Look| probed.report.verdict.as_ref().is_some_and(|verdict| verdict.met);
+        // The probes of a slow fault have no verdict. Their mismatches are in `differs`.
+        let is_met = |probed: &Look| probed.report.verdict.as_ref().is_none_or(|verdict| verdict.met);
         let is_judged = self.not_judged.is_empty() && !self.looks.is_empty();
         if self.differs.is_empty() && self.looks.iter().all(is_met) { is_judged.then_some(true) } else { Some(false) }
     }
@@ -184,10 +188,13 @@ fn verify_fault(
         report.not_judged.push(reason.into());
         return Ok(report);
     }
-    let (expect, probes) = match expected(&definition) {
-        Ok(expected) => expected,
+    let (probe_request, delay) = match plan_probes(&definition, request) {
+        Ok(planned) => planned,
         Err(reason) => {
-            report.notes.push(reason.into());
+            // For the other kinds, exit code 0 is part of the compatibility promise.
+            let is_slow = matches!(definition.kind, Kind::Slow(_));
+            let reasons = if is_slow { &mut report.not_judged } else { &mut report.notes };
+            reasons.push(reason.into());
             return Ok(report);
         }
     };
@@ -197,7 +204,6 @@ fn verify_fault(
         let ns = &surveyed.place.ns;
         report.notes.extend(not_affected(ns, &connections(ns)?, &definition)?);
     }
-    let probe_request = ProbeRequest { expect: Some(expect), only: probes, ..request.clone() };
     let targets = targets(surveyed, fault, &request.peers, &mut report)?;
     for from in if from.is_empty() { std::slice::from_ref(&surveyed.place) } else { from } {
         let targets = verifiable_targets(from, &surveyed.place, fault, &targets, &mut report)?;
@@ -209,8 +215,21 @@ fn verify_fault(
     }
     if !report.looks.is_empty() {
         count_hits(surveyed, fault, definition.direction, &mut report)?;
+        if let Some(delay) = delay {
+            delay.judge(&mut report);
+        }
     }
     Ok(report)
+}
+
+/// Returns the probes to run, or the reason why probing cannot verify the fault.
+fn plan_probes(fault: &Fault, request: &ProbeRequest) -> Result<(ProbeRequest, Option<AddedDelay>), &'static str> {
+    if let Kind::Slow(shape) = fault.kind {
+        let delay = AddedDelay::new(shape, fault.direction)?;
+        return Ok((delay.request(fault, request)?, Some(delay)));
+    }
+    let (expect, only) = expected(fault)?;
+    Ok((ProbeRequest { expect: Some(expect), only, ..request.clone() }, None))
 }
 
 /// Returns the expected symptoms and the probes that test for them, or the reason why probing cannot verify the fault.
@@ -225,6 +244,7 @@ fn expected(fault: &Fault) -> Result<(Expect, Vec<Probe>), &'static str> {
     }
     let expect = match (kind, direction) {
         (Kind::Lossy(_), _) => return Err("a probe cannot verify a loss rate; check the packet counters"),
+        (Kind::Slow(_), _) => return Err("a slow link has no fixed probe results"),
         (Kind::DeadHost, _) => Expect::DeadHost,
         (Kind::Hush, Direction::Both | Direction::From) => Expect::Hush,
         (Kind::HungProcess(_), Direction::Both | Direction::From) => Expect::HungProcess,

@@ -11,6 +11,7 @@ use super::text;
 use crate::cluster::Node;
 use crate::fault::{
     Code, FaultRequest, Host, Kind, Lifetime, Loss, LossScope, OpenConnections, PartitionRequest, PeerSpec, Ports,
+    Shape,
 };
 use crate::ops::Place;
 
@@ -38,6 +39,8 @@ pub(crate) enum StormKind {
     Rebooted,
     /// Drop 30% of a member's packets.
     Lossy,
+    /// Delay a member's packets by 200 ms in each direction.
+    Slow,
     /// Split the members into two isolated groups.
     Partition,
     /// Kill a member, then restart it.
@@ -152,6 +155,7 @@ fn random_action(kinds: &[StormKind], members: &[&Node], rng: &mut Rng) -> Resul
         StormKind::Unreachable => fault(Kind::Unreachable(Code::Host)),
         StormKind::Rebooted => fault(Kind::Rebooted),
         StormKind::Lossy => fault(Kind::Lossy(Loss { per_myriad: 3000, scope: LossScope::Packet })),
+        StormKind::Slow => fault(Kind::Slow(Shape::with_delay(Duration::from_millis(200)))),
         StormKind::Partition => {
             let groups = sides.map(|side| side.iter().map(|member| member.name.clone()).collect());
             Ok(inject("partition", Injection::Partition(PartitionRequest::of_groups(groups.into()))))

@@ -89,6 +89,7 @@ ends 4 playdead $keep; says "too old for --open-connections keep"
 for fault in "10.0.0.2 --except 10.0.0.2:22" 0.0.0.0/0:53; do
   ends 4 playdead dead-host $fault --node n1 --for 1m --nodes remote.toml; says "too old for --except and /0 peers"
 done
+ends 4 playdead slow 10.0.0.2 --delay 1ms --node n1 --nodes remote.toml; says "too old for slow faults"
 ends 4 playdead doctor --node n1 --nodes remote.toml; says "n1: remote playdead is too old"
 for subcommand in status heal; do
   ends 0 playdead $subcommand --nodes remote.toml; says "note: n1: remote playdead is too old for listing or healing"

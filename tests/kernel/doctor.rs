@@ -1,6 +1,7 @@
 //! What `doctor` finds, each in a place that was made to have it, and that looking changes nothing.
 
 use std::io::{BufRead, BufReader};
+use std::os::unix::fs::PermissionsExt;
 use std::process::{Child, Command, Output, Stdio};
 
 use playdead::fault::verb;
@@ -202,8 +203,10 @@ fn in_a_user_namespace_of_ones_own_every_kind_is_ok_and_a_loopback_device_that_i
     let found = found.as_array().unwrap();
     assert_state(found, "loopback device", "limited", "down");
     assert_state(found, "rules", "ok", "");
+    let may_open_tun = std::fs::metadata("/dev/net/tun").unwrap().permissions().mode() & 0o006 == 0o006;
     for kind in verb::ALL {
-        assert_state(found, kind, "ok", "");
+        let (state, text) = if kind != verb::SLOW || may_open_tun { ("ok", "") } else { ("limited", "/dev/net/tun") };
+        assert_state(found, kind, state, text);
     }
 }
 

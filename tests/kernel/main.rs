@@ -39,6 +39,7 @@ mod selectors;
 mod session;
 mod several;
 mod silence;
+mod slow;
 mod staged;
 mod through_sudo;
 mod translated;

@@ -141,6 +141,7 @@ fn empty_or_ignored_options_never_widen_a_fault_or_a_heal() {
         - { args: { kind: dead-host, peers: 10.97.0.2, with: [""] }, error: with is empty }
         - { args: { kind: dead-host, peers: 10.97.0.2, for: "" }, error: for is empty }
         - { args: { kind: dead-host, peers: 10.97.0.2, for: 30 }, error: unit is missing }
+        - { args: { kind: slow, peers: 10.97.0.2, for: 1m }, error: cannot outlive this module }
         - { args: { state: healed, peers: [] }, error: peers is empty }
         - { args: { state: healed, direction: to }, error: cannot select faults by direction }
     - playdead: { kind: dead-host, peers: 10.97.0.11, name: host }

@@ -54,8 +54,9 @@ fn is_hidden_or_alias(path: &str, option: &str) -> bool {
         "--flap" | "--compose" => true,
         "--peer" => path == "probe",
         "--netns" => ["lab", "explain", "generate"].iter().any(|subcommand| path.starts_with(subcommand)),
-        "--connects-to" => ["dead-host", "unreachable", "lossy", "rebooted"].contains(&path),
-        "--connections" => ["hush", "lossy", "rebooted"].contains(&path),
+        "--connects-to" => ["dead-host", "unreachable", "lossy", "slow", "rebooted"].contains(&path),
+        "--connections" => ["hush", "lossy", "slow", "rebooted"].contains(&path),
+        "--hold" => path == "slow",
         _ => false,
     }
 }

@@ -19,8 +19,10 @@ options:
     choices: [active, healed]
     default: active
   kind:
-    description: The kind of fault. Required with C(state=active). With C(state=healed) and no C(name), selects what to heal.
-    choices: [dead-host, dead-process, hush, hung-process, unreachable, lossy, rebooted]
+    description:
+      - The kind of fault. Required with C(state=active). With C(state=healed) and no C(name), selects what to heal.
+      - C(slow) can only be healed, because it lasts only as long as the playdead process that injected it.
+    choices: [dead-host, dead-process, hush, hung-process, unreachable, lossy, slow, rebooted]
   peers:
     description:
       - The affected peers, such as C(10.0.0.12), C(db1:5432) or C(redis://db1), as a list or a comma-separated string.
@@ -107,7 +109,7 @@ import pwd
 
 from ansible.module_utils.basic import AnsibleModule
 
-KINDS = ["dead-host", "dead-process", "hush", "hung-process", "unreachable", "lossy", "rebooted"]
+KINDS = ["dead-host", "dead-process", "hush", "hung-process", "unreachable", "lossy", "slow", "rebooted"]
 TEXT = {}
 LIST = {"type": "list", "elements": "str"}
 FLAG = {"type": "bool", "default": False}
@@ -201,6 +203,11 @@ def main():
     given = module.params
     peers = peer_arguments(module)
     reject_empty_options(module)
+    if given["state"] == "active" and given["kind"] == "slow":
+        module.fail_json(
+            msg="slow ends with the process that injects it, so it cannot outlive this module; "
+            "run `playdead slow` in an async task, or with remote nodes from the controller"
+        )
     program = module.get_bin_path("playdead", required=True)
 
     def playdead(*words):

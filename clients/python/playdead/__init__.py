@@ -62,6 +62,8 @@ class Fault:
         self._places = places
         self._require_hits = require_hits
         self._final_hits: int | None = None
+        self._has_queue = False
+        self._final_dropped = 0
         session._faults.append(self)
 
     @property
@@ -69,11 +71,22 @@ class Fault:
         """Number of packets that matched the fault, to the peers and from them."""
         return self._count(heal=False) if self._final_hits is None else self._final_hits
 
+    @property
+    def dropped(self) -> int:
+        """Number of packets that a slow fault has dropped, e.g. because its queue was full. 0 for other kinds."""
+        if not self._has_queue or self._final_hits is not None:
+            return self._final_dropped
+        packets: int = self._session.request("counters", name=self.name, netns=self._places[0])["dropped"]["packets"]
+        return packets
+
     def heal(self) -> None:
         """Removes the fault, unless that was done before."""
         if self in self._session._faults:
             self._session._faults.remove(self)
-            self._final_hits = self._count(heal=True)
+            try:
+                self._final_dropped = self.dropped
+            finally:
+                self._final_hits = self._count(heal=True)
 
     def renew(self, for_: Duration) -> None:
         """Lets a fault that was made with `for_` last for this time from now on."""
@@ -147,6 +160,41 @@ class Session:
         """The link loses packets. With a seed, it loses whole connections: the same ones for the same seed."""
         kind = f"lossy:{percent:.2f}%"
         return self._inject(kind if seed is None else f"{kind}:seed={seed}", peers, options)
+
+    def slow(
+        self,
+        *peers: str,
+        delay: Duration | None = None,
+        delay_jitter: Duration | None = None,
+        rate: str | int | None = None,
+        reorder: float | None = None,
+        duplicate: float | None = None,
+        corrupt: float | None = None,
+        mtu: int | None = None,
+        **options: Unpack[Options],
+    ) -> Fault:
+        """The link delays, throttles or damages the packets of each direction. Set at least one option.
+
+        `rate` is a string such as "1mbit", or bits per second. `reorder`, `duplicate` and `corrupt` are percentages.
+        The session forwards the packets, so the fault ends with the session even if it has `for_`.
+        """
+        link = {
+            "delay": delay,
+            "delay-jitter": delay_jitter,
+            "rate": f"{rate}bit" if isinstance(rate, int) else rate,
+            "reorder": reorder,
+            "duplicate": duplicate,
+            "corrupt": corrupt,
+            "mtu": mtu,
+        }
+        settings = [
+            f"{name}={_duration_to_json(value) if isinstance(value, timedelta) else value}"
+            for name, value in link.items()
+            if value is not None
+        ]
+        fault = self._inject("slow:" + ",".join(settings), peers, options)
+        fault._has_queue = True
+        return fault
 
     def rebooted(self, *peers: str, **options: Unpack[Options]) -> Fault:
         """The machine restarted: it resets connections that it no longer knows."""

@@ -8,6 +8,7 @@ mod partition;
 mod probe;
 mod quorum;
 mod run;
+mod slow;
 mod storm;
 
 use std::ffi::OsStr;
@@ -19,6 +20,7 @@ use jiff::Timestamp;
 
 use self::common::{IgnoredTargets, moment};
 use self::list::{List, ListParser};
+use self::slow::SlowArgs;
 use crate::fault::time::duration;
 use crate::fault::{Kind, Name, parse_names_or_peers, verb};
 pub(crate) use common::{PlaceArgs, TlsArgs};
@@ -33,6 +35,10 @@ pub(crate) use probe::ProbeArgs;
 pub(crate) use quorum::QuorumArgs;
 pub(crate) use run::{PlayArgs, RunArgs};
 pub(crate) use storm::StormArgs;
+
+const SLOW_FOR_HELP: &str = "Heal after this long (e.g. 500ms, 30s, 2m).
+
+The time counts from the injection. playdead stays in the foreground until then, or until COMMAND exits.";
 
 /// Make a host or process look dead to its clients, without stopping it.
 ///
@@ -134,6 +140,22 @@ Examples:
     #[command(mut_arg("connects_to", |arg| arg.hide(true)))]
     #[command(mut_arg("connections", |arg| arg.hide(true)))]
     Lossy(LossyArgs),
+    /// Simulate a slow link: delay, throttle or damage packets.
+    ///
+    /// Give at least one of --delay, --rate, --duplicate, --corrupt and --mtu. Each option applies to each affected
+    /// direction separately.
+    ///
+    /// playdead queues and forwards the packets itself, so it always stays in the foreground: until --for elapses,
+    /// COMMAND exits, or a signal or `playdead heal` ends the fault. It then releases the queued packets and prints how
+    /// many packets matched and how many it dropped. Killing playdead also removes the fault.
+    #[command(after_help = "Examples:
+  playdead slow 10.0.0.12 --delay 100ms --delay-jitter 20ms -- ./test
+  sudo playdead slow db1:5432 --rate 1mbit --for 30s")]
+    #[command(mut_arg("connects_to", |arg| arg.hide(true)))]
+    #[command(mut_arg("connections", |arg| arg.hide(true)))]
+    #[command(mut_arg("hold", |arg| arg.hide(true)))]
+    #[command(mut_arg("lease", |arg| arg.long_help(SLOW_FOR_HELP)))]
+    Slow(SlowArgs),
     /// Simulate a rebooted host: reset established connections.
     ///
     /// A connection that was open before the fault gets a RST the next time the client sends on it. As after a real
@@ -210,7 +232,7 @@ Examples:
     ///
     /// Without a peer, probe compares each active fault with its expected behavior. It exits with 3 if something
     /// differs or a fault has expired, and with 1 if a check is inconclusive. For lossy faults and some --direction
-    /// faults, it only prints the packet counters.
+    /// faults, it only prints the packet counters. For slow faults, it checks only the minimum round-trip time.
     ///
     /// The kernel rate-limits ICMP errors, so a probe that misses an expected error is retried after 6 seconds.
     #[command(alias = "verify")]
@@ -334,6 +356,7 @@ impl Verb {
             Self::HungProcess(args) => (Kind::HungProcess(args.backlog), &args.fault, None),
             Self::Unreachable(args) => (Kind::Unreachable(args.code), &args.fault, None),
             Self::Lossy(args) => (args.kind(), &args.fault, None),
+            Self::Slow(args) => (Kind::Slow(args.shape()), &args.fault, None),
             Self::Rebooted(args) => (Kind::Rebooted, args, None),
             _ => return None,
         };

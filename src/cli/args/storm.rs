@@ -28,8 +28,8 @@ pub(crate) struct StormArgs {
     pub(crate) every: Duration,
     /// Faults to choose from, e.g. dead-host,partition,kill.
     ///
-    /// The kinds are dead-host, dead-process, hung-process, hush, unreachable, rebooted, lossy, partition, kill (crash
-    /// and restart a member) and pause (suspend and resume a member).
+    /// The kinds are dead-host, dead-process, hung-process, hush, unreachable, rebooted, lossy, slow (200 ms in each
+    /// direction), partition, kill (crash and restart a member) and pause (suspend and resume a member).
     ///
     /// The default is dead-host, plus partition if there are several members, plus kill if every member can be killed
     /// and started.

@@ -99,7 +99,7 @@ fn report_hits(ending: &Ending) -> bool {
     let has_lasted = !ending.is_interrupted && ending.early_ends.is_empty();
     let Packets { to, from } = ending.packets;
     if to + from > 0 {
-        out::error(&format!("{name} matched {}", ending.packets));
+        out::error(&ending.counts());
     } else if has_lasted {
         out::error(&format!(
             "warning: {name} matched no packets, so nothing was tested; check the peer's address and port, and that \

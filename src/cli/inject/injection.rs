@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Error, Result};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use crate::cli::hold::Signals;
 use crate::cli::shown::{self, HeldUntil};
@@ -12,7 +13,7 @@ use crate::cli::{flap, moment, out};
 use crate::cluster::Cluster;
 use crate::cluster::protocol::Reply;
 use crate::error::all_of;
-use crate::fault::{FaultRequest, FlapSchedule, Partition, PartitionRequest};
+use crate::fault::{FaultRequest, FlapSchedule, Kind, Partition, PartitionRequest};
 use crate::inject::{Packets, PlanOptions, Sockets};
 use crate::ops::{self, FaultHandle, FlapEvent, Place, Prepared, Targets};
 
@@ -109,16 +110,25 @@ pub(crate) struct Announcement {
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Ending {
     pub(super) name: String,
-    /// The report of a flap. Empty for other faults.
+    /// The report of a flap, or the final JSON document of a slow fault. Empty for other faults.
     pub(super) output: String,
     pub(super) notes: Vec<String>,
     pub(super) packets: Packets,
+    /// The packets that a slow fault has dropped.
+    pub(super) dropped: Option<u64>,
     pub(super) early_ends: Vec<String>,
     /// See [`ops::HealedFault::was_lost`].
     pub(super) was_lost: bool,
     /// Whether a signal healed the fault before the command ended.
     pub(crate) is_interrupted: bool,
     pub(super) healing: Reply<()>,
+}
+
+impl Ending {
+    pub(super) fn counts(&self) -> String {
+        let dropped = self.dropped.map(|dropped| format!(", and dropped {dropped}")).unwrap_or_default();
+        format!("{} matched {}{dropped}", self.name, self.packets)
+    }
 }
 
 /// A fault that this process has committed.
@@ -159,15 +169,24 @@ impl Injected<'_> {
         let (name, subject) = (handle.name().to_owned(), flap::subject(&handle));
         // A local held fault that could not be healed ends with this process anyway.
         let errors_matter = handle.remote().is_some() || injection.flap.is_some();
+        let is_slow = handle.faults().iter().any(|fault| matches!(fault.kind, Kind::Slow(_)));
         let healed = handle.heal(cluster);
-        let output = match healed.flap.zip(injection.flap) {
-            Some((report, schedule)) if injection.json => out::json(&flap::document(&name, &report, &schedule)),
-            Some((report, _)) => flap::text(&subject, &report),
-            None => String::new(),
-        };
+        let mut document = None;
+        let mut output = String::new();
+        match healed.flap.zip(injection.flap) {
+            Some((report, schedule)) if injection.json => document = Some(flap::document(&name, &report, &schedule)),
+            Some((report, _)) => output = flap::text(&subject, &report),
+            None => {}
+        }
+        if is_slow && injection.json {
+            let document = document.get_or_insert_with(|| json!({ "format": out::FORMAT, "name": name }));
+            document["matched"] = json!(healed.packets.map(|Packets { to, from }| json!({ "to": to, "from": from })));
+            document["dropped"] = json!(0);
+        }
         Ending {
             name,
-            output,
+            output: document.as_ref().map_or(output, out::json),
+            dropped: is_slow.then_some(0),
             notes: healed.notes,
             packets: healed.packets.unwrap_or_default(),
             early_ends: healed.early_ends,

@@ -113,7 +113,13 @@ fn add_companion(plan: &mut FaultPlan, devices: &[u32], upstream: &Upstream) -> 
         ..plan.fault.clone()
     };
     let (ns, mut facts, mut rules) = (&upstream.target.ns, NetnsFacts::default(), Ruleset { tables: Vec::new() });
-    if !fault.peers.is_empty() && !own.is_empty() && is_nated(plan, &own, upstream)? {
+    let is_needed = !fault.peers.is_empty() && !own.is_empty() && is_nated(plan, &own, upstream)?;
+    let place = in_place(&upstream.target.label);
+    if is_needed && matches!(fault.kind, Kind::Slow(_)) {
+        plan.notes.push(format!(
+            "traffic that is NATed to the peer {place} is not slowed; add the address that the client connects to"
+        ));
+    } else if is_needed {
         facts = facts::read(ns, Some(&upstream.nft))?;
         let ways = facts::ways(ns, &fault.peers, facts.forwards, false)?;
         (facts.here, facts.hops) = (ways.here, ways.hops);
@@ -122,11 +128,10 @@ fn add_companion(plan: &mut FaultPlan, devices: &[u32], upstream: &Upstream) -> 
         if plan.has_rules() {
             plan.rules = compile(&plan.fault, &plan.facts);
         }
-        let place = in_place(&upstream.target.label);
         plan.notes.push(format!("the fault also has rules {place}, where some of this traffic is NATed"));
     }
     let (place, open, theirs, notes) = (upstream.target.try_clone()?, Vec::new(), HashSet::new(), Vec::new());
-    let companion = FaultPlan { place, fault, facts, rules, open, theirs, notes, companions: Vec::new() };
+    let companion = FaultPlan { place, fault, facts, rules, open, theirs, notes, companions: Vec::new(), line: None };
     plan.companions.push((companion, Arc::clone(&upstream.nft)));
     Ok(())
 }

@@ -8,9 +8,10 @@ use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use jiff::{SignedDuration, Timestamp};
 
+use super::slow::{self, RunningLine};
 use super::target::NetnsTarget;
 use super::{except, facts, machine};
 use crate::fault::{Connections, Fault, FaultRequest, Kind, Name, NetnsFacts, PeerSpec, Proto, Target, in_place};
@@ -31,6 +32,8 @@ pub(crate) struct FaultPlan {
     pub(crate) notes: Vec<String>,
     /// The same fault in the namespaces that NAT this one's traffic.
     pub(super) companions: FaultPlans,
+    /// The queue of a slow fault. `None` in a dry run.
+    pub(super) line: Option<RunningLine>,
 }
 
 impl FaultPlan {
@@ -42,6 +45,15 @@ impl FaultPlan {
     /// This plan and its companions.
     pub(super) fn with_companions(&self) -> impl Iterator<Item = &Self> {
         std::iter::once(self).chain(self.companions.iter().map(|(plan, _)| plan))
+    }
+
+    /// Starts the delay line of a slow fault, and compiles the rules again for its device.
+    pub(super) fn start_line(&mut self) -> Result<()> {
+        let Kind::Slow(shape) = self.fault.kind else { return Ok(()) };
+        let line = RunningLine::start(&self.place.ns, &mut self.facts.delay_line, shape);
+        self.line = Some(line.with_context(|| format!("cannot use slow {}", in_place(&self.place.label)))?);
+        self.rules = compile(&self.fault, &self.facts);
+        Ok(())
     }
 
     pub(super) fn rename(&mut self, name: Name) {
@@ -75,6 +87,9 @@ pub(super) fn plan(
     let open = process::include(ns, nft, request, &mut fault, &mut facts, &mut notes)?;
     notes.extend(machine::include(ns, &mut fault, &mut facts, nft.is_some())?);
     facts.spared_neighbours = except::spared_neighbours(ns, &fault, &facts)?;
+    if let Kind::Slow(_) = fault.kind {
+        facts.delay_line = slow::read_links(ns, &fault.peers, &facts).with_context(|| in_place(&target.label))?;
+    }
     notes.extend(except::notes(ns, &fault, &facts, &selected)?);
     fault.name = request.name.clone().unwrap_or_else(|| default_name(request, &fault));
     notes.extend(notes::leader_is_kept(request, &ways));
@@ -94,6 +109,7 @@ pub(super) fn plan(
         theirs: open.inodes,
         notes,
         companions: Vec::new(),
+        line: None,
     })
 }
 

@@ -31,15 +31,20 @@ pub(super) fn limits(label: &str, fault: &Fault, facts: &NetnsFacts, ways: &Ways
         );
     }
     notes.extend((!facts.rewrites).then(|| without_writes(fault)).flatten());
-    if fault.direction.to() && !facts.unnamed.is_empty() {
+    let is_slow = matches!(fault.kind, Kind::Slow(_));
+    if (fault.direction.to() || is_slow) && !facts.unnamed.is_empty() {
         let names: Vec<_> = facts.unnamed.iter().map(|device| device.name.as_str()).collect();
-        notes.push(format!(
-            "nft cannot express these device names: {}; uncached neighbours on them fail with ETIMEDOUT \
-             instead of EHOSTUNREACH",
-            names.join(", ")
-        ));
+        let effect = if is_slow {
+            "their traffic is not slowed"
+        } else {
+            "uncached neighbours on them fail with ETIMEDOUT instead of EHOSTUNREACH"
+        };
+        notes.push(format!("nft cannot express these device names: {}; {effect}", names.join(", ")));
     }
     match fault.kind {
+        Kind::Slow(_) if facts.is_nat_router() && !(fault.with.is_empty() && fault.except.is_empty()) => {
+            notes.push("for masqueraded traffic, --with and --except see this host's address, not the client's".into());
+        }
         Kind::Lossy(Loss { scope: LossScope::Connection { seed }, .. }) => {
             notes.push(format!("use --seed {seed} to drop the same connections again"));
         }
@@ -75,7 +80,7 @@ fn without_writes(fault: &Fault) -> Option<String> {
         Kind::Unreachable(_) => "fragmented datagrams are dropped instead of rejected",
         Kind::HungProcess(_) => "the sequence numbers of ACKs advance past the dropped replies",
         Kind::Rebooted => "RSTs carry this host's TTL",
-        Kind::DeadHost | Kind::Hush | Kind::Lossy(_) => return None,
+        Kind::DeadHost | Kind::Hush | Kind::Lossy(_) | Kind::Slow(_) => return None,
     };
     Some(format!("the kernel forbids packet rewriting in this user namespace, so {what}"))
 }

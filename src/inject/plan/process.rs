@@ -55,7 +55,7 @@ pub(super) fn include(
     let is_here = !facts.here.is_empty();
     let needs_open = match fault.kind {
         Kind::DeadProcess(_) | Kind::HungProcess(_) | Kind::Rebooted | Kind::Hush => fault.proto != Proto::Udp,
-        Kind::DeadHost | Kind::Unreachable(_) | Kind::Lossy(_) => false,
+        Kind::DeadHost | Kind::Unreachable(_) | Kind::Lossy(_) | Kind::Slow(_) => false,
     };
     let mut open = if needs_open { sockets::connections(ns)? } else { Vec::new() };
     let mut inodes = HashSet::new();

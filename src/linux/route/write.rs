@@ -72,19 +72,19 @@ impl RouteSocket {
     }
 
     /// The index of an interface.
-    fn index(&self, name: &str) -> Result<u32> {
+    pub(super) fn index(&self, name: &str) -> Result<u32> {
         let query = RouteNetlinkMessage::GetLink(LinkUnspec::new_with_name(name).build());
         let answer = self.request(query, 0).with_context(|| format!("cannot look up the interface {name}"))?;
         let index = answer.first().and_then(|link| u32_at(link, HEADER + 4));
         index.with_context(|| format!("the kernel returned no index for interface {name}"))
     }
 
-    fn create(&self, what: RouteNetlinkMessage) -> nix::Result<()> {
+    pub(super) fn create(&self, what: RouteNetlinkMessage) -> nix::Result<()> {
         self.request(what, NLM_F_CREATE | NLM_F_EXCL).map(drop)
     }
 
     /// `RTM_SETLINK` finds the link by its name and, unlike `RTM_NEWLINK`, never makes one.
-    fn set_link(&self, link: LinkMessage) -> nix::Result<()> {
+    pub(super) fn set_link(&self, link: LinkMessage) -> nix::Result<()> {
         self.request(RouteNetlinkMessage::SetLink(link), 0).map(drop)
     }
 }

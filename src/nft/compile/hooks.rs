@@ -1,12 +1,12 @@
 //! Where packets are judged: one table a family, one chain a hook.
 
 use super::neighbours::asks;
-use super::statements::{accept, goto, is_mark, is_neighbour_discovery, is_udp};
+use super::statements::{accept, goto, has_vlan_tag, is_mark, is_neighbour_discovery, is_udp};
 use super::verdict_chains::{FROM_PEER, REFUSE, TO_PEER, count_and_drop_of};
 use super::{
-    ABSORB, Base, COPY_MARK, COVERED_SET, Chain, Compiler, DOOMED_MARK, DropMethod, FIN_WAIT, FIRST, FORGED_MARK,
-    Failure, Family, Hook, Ip, Key, Kind, LAST, Order, PACED, PACED_LIFE, Per, Rate, Rule, Set, Span, Stmt, TO, Table,
-    Update, Verdict, Way, chain, rule, sets, when, with_extra,
+    ABSORB, COPY_MARK, COVERED_SET, Chain, Compiler, DOOMED_MARK, DropMethod, FIN_WAIT, FIRST, FORGED_MARK, Failure,
+    Family, Hook, Ip, Key, Kind, LAST, Order, PACED, PACED_LIFE, Per, Rate, Rule, Set, Span, Stmt, TO, Table, Update,
+    Verdict, Way, chain, rule, sets, when, with_extra,
 };
 use crate::fault::{BridgeReject, Connections, Device, Feature, NetnsFacts, Proto};
 
@@ -324,8 +324,6 @@ impl Compiler<'_> {
 
     /// Frames that leave this host, its own and those it forwards.
     fn egress(&self, to: bool, from: bool) -> Vec<Rule> {
-        // One that carries a VLAN tag has been judged on the VLAN's own device.
-        let tagged = Stmt::Is(Key::Raw(Base::Link, 96, 16), Order::Eq, vec![0x81, 0x00]);
         let mut rules = self.errors(DropMethod::RedirectToLo);
         if from {
             if !self.facts.devices_of_peers.is_empty() && self.silences_neighbours() {
@@ -343,7 +341,8 @@ impl Compiler<'_> {
             rules.extend(self.gateway_frames(Way::To, TO_PEER));
         }
         if !rules.is_empty() {
-            rules.insert(0, rule([tagged, accept()]));
+            // A tagged frame was already handled on the VLAN's own device.
+            rules.insert(0, rule([has_vlan_tag(), accept()]));
         }
         rules
     }
@@ -420,7 +419,7 @@ pub(super) fn covered_by(device: &Device) -> [Vec<u8>; 2] {
 /// The ports of a bridge at which frames are refused, or what refuses them leaves.
 pub(super) fn ports_with_rules(kind: Failure, facts: &NetnsFacts) -> &[Device] {
     let there = facts.bridge_reject != BridgeReject::Missing && kind.refuses();
-    if there { &facts.ports } else { &[] }
+    if there || matches!(kind, Failure::Slow(_)) { &facts.ports } else { &[] }
 }
 
 pub(super) fn covered_key() -> Vec<Key> {

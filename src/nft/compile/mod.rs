@@ -25,6 +25,7 @@ mod owner;
 mod processes;
 mod reject_by_copy;
 mod routing;
+mod slow;
 mod statements;
 mod tcp_seq;
 mod verdict_chains;
@@ -35,11 +36,14 @@ use std::time::Duration;
 
 pub use fallback::HOLD_LEASE;
 pub use owner::ENDPOINT_SETS;
+pub use slow::RUNNING_SET;
 pub use tcp_seq::SAID;
 
 use super::key::{Base, Ip, Key, Kind};
 use super::sets;
-use super::value::{Chain, Family, Hook, Order, Per, Rate, Rule, Ruleset, Set, Span, Stmt, Table, Update, Verdict};
+use super::value::{
+    Chain, Family, GATE_SET, Hook, Order, Per, Rate, Rule, Ruleset, Set, Span, Stmt, Table, Update, Verdict,
+};
 use crate::fault::{
     Bounds, BridgeReject, Connections, Device, Fault, Field, Kind as Failure, Lifetime, LossScope, Meta, NetnsFacts,
     OpenConnections, Proto,
@@ -94,6 +98,8 @@ pub fn compile(fault: &Fault, facts: &NetnsFacts) -> Ruleset {
     let compiler = Compiler { fault, facts, sets: [peer_sets(fault), owner::endpoint_sets(facts)].concat() };
     let mut tables: Vec<_> = if fault.name.is_companion() {
         compiler.companion()
+    } else if let Failure::Slow(_) = fault.kind {
+        compiler.slow()
     } else if fault.members.is_empty() {
         let [copies4, copies6] = Ip::BOTH.map(|ip| compiler.copies(ip));
         let tables = [compiler.inet(), copies4, copies6, compiler.netdev(), compiler.bridge(), compiler.arp()];
@@ -109,6 +115,9 @@ pub fn compile(fault: &Fault, facts: &NetnsFacts) -> Ruleset {
     if let Some(table) = tables.iter_mut().find(|table| table.family == Family::Inet) {
         table.fields = vec![(Field::Version, env!("CARGO_PKG_VERSION").into())];
         table.fields.extend(facts.has_companion.then(|| (Field::Companion, "yes".into())));
+        if let Failure::Slow(shape) = fault.kind {
+            table.fields.push((Field::Shape, shape.to_string()));
+        }
         table.bounds = Some(Bounds::of(&fault.peers).to_string());
     }
     Ruleset { tables }
@@ -122,8 +131,8 @@ pub fn compile(fault: &Fault, facts: &NetnsFacts) -> Ruleset {
 pub fn uncovered<'a>(kind: Failure, present: &'a NetnsFacts, covered: &[Vec<u8>]) -> Vec<&'a Device> {
     let known: HashSet<&[u8]> = covered.iter().map(Vec::as_slice).collect();
     let missed = |device: &&Device| !known.is_empty() && !known.contains(hooks::covered_by(device).concat().as_slice());
-    let ports = match present.bridge_reject {
-        BridgeReject::Ports => hooks::ports_with_rules(kind, present),
+    let ports = match (present.bridge_reject, kind) {
+        (BridgeReject::Ports, _) | (_, Failure::Slow(_)) => hooks::ports_with_rules(kind, present),
         _ => &[],
     };
     present.devices.iter().chain(ports).filter(missed).collect()
@@ -156,14 +165,16 @@ enum DropMethod {
 
 impl Compiler<'_> {
     /// A table of this fault: its sets first, then what `chains` has made; empty chains are left out.
-    fn table(&self, family: Family, mut sets: Vec<Set>, mut chains: Vec<Chain>) -> Option<Table> {
+    fn table(&self, family: Family, sets: Vec<Set>, mut chains: Vec<Chain>) -> Option<Table> {
         if !self.facts.rewrites {
             chains.iter_mut().for_each(without_writes::remove_from);
         }
         chains.retain(|chain| !chain.rules.is_empty());
-        if !chains.iter().any(|chain| chain.hook.is_some()) {
-            return None;
-        }
+        chains.iter().any(|chain| chain.hook.is_some()).then(|| self.gated_table(family, sets, chains))
+    }
+
+    /// Adds the gate and the exceptions to the base chains, and leaves out unused sets.
+    fn gated_table(&self, family: Family, mut sets: Vec<Set>, mut chains: Vec<Chain>) -> Table {
         self.insert_exceptions(family, &mut sets, &mut chains);
         if family == Family::Inet {
             chains.iter_mut().flat_map(|chain| &mut chain.rules).flat_map(|rule| &mut rule.0).for_each(in_ip_stack);
@@ -177,20 +188,21 @@ impl Compiler<'_> {
                 .for_each(|chain| chain.rules.insert(0, shut.clone()));
             sets.insert(0, gate);
         }
-        sets.retain(|set| !self.fault.members.is_empty() || chains.iter().any(|chain| mentions(chain, set.name)));
-        Some(Table {
+        let is_used = |set: &Set| set.name == GATE_SET || chains.iter().any(|chain| mentions(chain, set.name));
+        sets.retain(|set| !self.fault.members.is_empty() || is_used(set));
+        Table {
             family,
             name: self.fault.name.table(),
             // Until it is known how many tables there are.
             comment: String::new(),
             fields: Vec::new(),
             bounds: None,
-            owner: self.fault.lifetime == Lifetime::Held,
+            owner: self.fault.lifetime == Lifetime::Held || self.fault.kind.needs_holder(),
             holder: None,
             counters: if counts(&chains) { vec![TO, FROM] } else { Vec::new() },
             sets,
             chains,
-        })
+        }
     }
 
     /// The set of that name, if anyone is in it.

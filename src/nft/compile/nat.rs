@@ -128,7 +128,7 @@ impl Compiler<'_> {
     }
 
     /// Matches the packets of connections whose destination before DNAT was a peer.
-    fn matches_translated(&self, way: Way) -> Vec<Vec<Stmt>> {
+    pub(super) fn matches_translated(&self, way: Way) -> Vec<Vec<Stmt>> {
         if !self.facts.translates {
             return Vec::new();
         }

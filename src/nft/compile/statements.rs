@@ -41,6 +41,10 @@ pub(super) fn is_mark(mark: u32) -> Stmt {
     Stmt::Is(Key::Mark, Order::Eq, mark.to_ne_bytes().to_vec())
 }
 
+pub(super) fn has_vlan_tag() -> Stmt {
+    Stmt::Is(Key::Raw(Base::Link, 96, 16), Order::Eq, vec![0x81, 0x00])
+}
+
 pub(super) fn has_flags(mask: u8) -> Stmt {
     Stmt::Is(Key::TcpFlags(mask), Order::Ne, vec![0])
 }

@@ -87,7 +87,7 @@ impl Compiler<'_> {
                 let refusal = rule([has_flags(RST), accept()]);
                 self.question().into_iter().chain([refusal]).chain(new).chain(refused(drop, vec![is_tcp()])).collect()
             }
-            Failure::Hush | Failure::Rebooted => Vec::new(),
+            Failure::Hush | Failure::Rebooted | Failure::Slow(_) => Vec::new(),
         }
     }
 
@@ -110,6 +110,7 @@ impl Compiler<'_> {
         match self.fault.kind {
             Failure::DeadHost => count_and_drop(way, drop, vec![]),
             Failure::Lossy(loss) => lost(loss, way, drop),
+            Failure::Slow(_) => Vec::new(),
             Failure::Hush => count_and_drop(way, drop, vec![has_flags(FIN | RST)]),
             Failure::HungProcess(_) => {
                 let opens = Stmt::Is(Key::TcpFlags(SYN | ACK), Order::Eq, vec![SYN]);
@@ -163,7 +164,9 @@ impl Compiler<'_> {
                 let old = rule([is_tcp(), count, Stmt::Reject(Reject::TcpReset)]);
                 self.question().into_iter().chain(known(Way::To, Some(&accept()))).chain([old]).collect()
             }
-            Failure::DeadHost | Failure::Hush | Failure::HungProcess(_) | Failure::Lossy(_) => Vec::new(),
+            Failure::DeadHost | Failure::Hush | Failure::HungProcess(_) | Failure::Lossy(_) | Failure::Slow(_) => {
+                Vec::new()
+            }
         };
         chain(REFUSE, None, self.by_age(Way::To, self.sparing_neighbours(rules)))
     }

@@ -107,6 +107,10 @@ impl Lowering {
                 }
                 expr.add_to(&mut self.rule);
             }
+            Stmt::Delete(keys, set) => {
+                self.load_all(keys, REG);
+                dynset(set, DYNSET_DELETE, None).add_to(&mut self.rule);
+            }
             Stmt::Learn(entry, life) => self.entry(entry, libc::NFT_DYNSET_OP_UPDATE, Some(*life)),
             Stmt::Forget(entry) => self.entry(entry, DYNSET_DELETE, None),
             Stmt::Recall(Entry { map, key, data }) => {
@@ -119,10 +123,8 @@ impl Lowering {
                     .add_to(&mut self.rule);
                 self.store(data);
             }
-            Stmt::RedirectToLo => {
-                self.load_value(&self.lo.to_ne_bytes());
-                Expr::new(c"fwd").u32(sys::NFTNL_EXPR_FWD_SREG_DEV, REG).add_to(&mut self.rule);
-            }
+            Stmt::RedirectToLo => self.forward(self.lo),
+            Stmt::Forward(device) => self.forward(device.index),
             Stmt::ForThisHost => {
                 // PACKET_HOST is 0.
                 self.load_value(&[0]);
@@ -242,6 +244,7 @@ impl Lowering {
         expr.add_to(&mut self.rule);
         match key {
             Key::TcpFlags(mask) => self.mask(reg, &[*mask], &[0]),
+            Key::MarkBits(mask) => self.mask(reg, &mask.to_ne_bytes(), &[0; 4]),
             Key::SourceTranslated => self.mask(reg, &SOURCE_TRANSLATED.to_ne_bytes(), &[0; 4]),
             Key::Confirmed => self.mask(reg, &CONFIRMED.to_ne_bytes(), &[0; 4]),
             Key::Translated => self.mask(reg, &TRANSLATED.to_ne_bytes(), &[0; 4]),
@@ -297,6 +300,11 @@ impl Lowering {
             .u32(sys::NFTNL_EXPR_PAYLOAD_CSUM_OFFSET, header.checksum.unwrap_or(0))
             .u32(sys::NFTNL_EXPR_PAYLOAD_FLAGS, is_address.into())
             .add_to(&mut self.rule);
+    }
+
+    fn forward(&mut self, device: u32) {
+        self.load_value(&device.to_ne_bytes());
+        Expr::new(c"fwd").u32(sys::NFTNL_EXPR_FWD_SREG_DEV, REG).add_to(&mut self.rule);
     }
 
     fn set_meta(&mut self, key: u32) {

@@ -1,0 +1,60 @@
+//! `playdead slow`.
+
+use std::time::Duration;
+
+use clap::Args;
+
+use super::fault::FaultArgs;
+use crate::fault::time::pause;
+use crate::fault::{Percent, Shape, parse_mtu, parse_rate};
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct SlowArgs {
+    /// Delay in each direction (e.g. 100ms).
+    ///
+    /// A round trip takes twice this much longer, unless --direction selects one direction. The maximum is 10m.
+    #[arg(long, value_name = "DURATION", value_parser = pause)]
+    delay: Option<Duration>,
+    /// Randomly vary the delay by up to this much either way.
+    ///
+    /// Packets stay in order. The value must not exceed --delay.
+    #[arg(long, value_name = "DURATION", value_parser = pause)]
+    delay_jitter: Option<Duration>,
+    /// Bandwidth in each direction (e.g. 500kbit, 10mbit).
+    ///
+    /// The rate includes Ethernet headers, and ranges from 1kbit to 100gbit.
+    #[arg(long, value_name = "RATE", value_parser = parse_rate)]
+    rate: Option<u64>,
+    /// Percentage of packets that skip the delay.
+    ///
+    /// These packets overtake the delayed ones, so this option needs --delay.
+    #[arg(long, value_name = "PERCENT")]
+    reorder: Option<Percent>,
+    /// Percentage of packets that arrive twice.
+    #[arg(long, value_name = "PERCENT")]
+    duplicate: Option<Percent>,
+    /// Percentage of packets in which one bit is flipped.
+    #[arg(long, value_name = "PERCENT")]
+    corrupt: Option<Percent>,
+    /// Drop larger IP packets without an ICMP error.
+    ///
+    /// This simulates a path MTU black hole: connections open, but large transfers hang.
+    #[arg(long, value_name = "BYTES", value_parser = parse_mtu)]
+    mtu: Option<u16>,
+    #[command(flatten)]
+    pub(crate) fault: FaultArgs,
+}
+
+impl SlowArgs {
+    pub(crate) fn shape(&self) -> Shape {
+        Shape {
+            delay: self.delay.unwrap_or_default(),
+            jitter: self.delay_jitter.unwrap_or_default(),
+            rate: self.rate,
+            reorder: self.reorder.unwrap_or_default(),
+            duplicate: self.duplicate.unwrap_or_default(),
+            corrupt: self.corrupt.unwrap_or_default(),
+            mtu: self.mtu,
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! Counts the packets that a delay line drops.
+
+use std::ops::Add;
+
+use serde::{Deserialize, Serialize};
+
+/// Dropped packets by cause.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Dropped {
+    /// They arrived faster than `--rate`, and the link's buffer was full.
+    pub(crate) rate: u64,
+    /// They were larger than `--mtu`.
+    pub(crate) mtu: u64,
+    /// The queue or the socket was full. A real link would have delivered them.
+    pub(crate) overflow: u64,
+    /// The device refused them, e.g. because it was down or its own queue was full.
+    pub(crate) unsent: u64,
+}
+
+impl Dropped {
+    pub(crate) fn total(self) -> u64 {
+        self.rate + self.mtu + self.overflow + self.unsent
+    }
+
+    /// `None` if nothing was dropped.
+    pub(crate) fn note(self) -> Option<String> {
+        let causes = [
+            (self.rate, "exceeded --rate"),
+            (self.mtu, "exceeded --mtu"),
+            (self.overflow, "overflowed playdead's queue"),
+            (self.unsent, "could not be sent"),
+        ];
+        let causes = causes.iter().filter(|(count, _)| *count > 0).map(|(count, cause)| format!("{count} {cause}"));
+        let causes = causes.collect::<Vec<_>>().join(", ");
+        (self.total() > 0).then(|| format!("the slow link dropped packets: {causes}"))
+    }
+}
+
+impl Add for Dropped {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self {
+            rate: self.rate + other.rate,
+            mtu: self.mtu + other.mtu,
+            overflow: self.overflow + other.overflow,
+            unsent: self.unsent + other.unsent,
+        }
+    }
+}

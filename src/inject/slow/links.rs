@@ -1,0 +1,53 @@
+//! Chooses the devices at which a slow fault diverts packets.
+
+use std::collections::HashSet;
+
+use anyhow::{Result, ensure};
+use ipnet::IpNet;
+
+use super::super::facts::{device, nft_can_name};
+use crate::fault::{DelayLine, Link, LinkKind, NetnsFacts, Target};
+use crate::linux::netns::NetNs;
+use crate::linux::route::{self, Interface};
+
+/// Plans a line for these peers, without its TAP device.
+pub(in crate::inject) fn read(ns: &NetNs, peers: &[Target], facts: &NetnsFacts) -> Result<DelayLine> {
+    // An IPv4 address on the loopback device makes its whole prefix local.
+    let owned = |(device, net): (u32, IpNet)| match net {
+        IpNet::V4(_) if device == facts.loopback => net.trunc(),
+        _ => net.addr().into(),
+    };
+    let has_peer = |net: &IpNet| peers.iter().any(|peer| peer.net.contains(net) || net.contains(&peer.net));
+    let local: Vec<_> = route::addresses(ns)?.into_iter().map(owned).filter(has_peer).collect();
+    let mut links = links(&route::interfaces(ns)?);
+    // Only a local peer's traffic uses the loopback device, unless DNAT sends a remote peer's traffic there.
+    if local.is_empty() && !facts.translates {
+        links.retain(|link| link.kind != LinkKind::Loopback);
+    }
+    ensure!(links.len() <= DelayLine::MAX_LINKS, "slow supports at most {} devices", DelayLine::MAX_LINKS);
+    Ok(DelayLine { links, local, ..DelayLine::default() })
+}
+
+/// The names of the devices that were added after the line was planned. Their traffic is not slowed.
+pub(in crate::inject) fn late_devices(ns: &NetNs, line: &DelayLine) -> Result<Vec<String>> {
+    let is_late = |link: &Link| link.kind != LinkKind::Loopback && !line.links.contains(link);
+    Ok(links(&route::interfaces(ns)?).into_iter().filter(is_late).map(|link| link.device.name).collect())
+}
+
+/// A packet must cross only one of the devices on its way in or out. That is a port rather than its bridge or VRF,
+/// and a bond rather than its members.
+fn links(interfaces: &[Interface]) -> Vec<Link> {
+    let is_bonded = |interface: &Interface| interface.sends_for_master && !interface.master_is_bridge;
+    let masters: HashSet<_> = interfaces.iter().filter(|one| !is_bonded(one)).filter_map(|one| one.master).collect();
+    let is_link = |one: &&Interface| {
+        let is_tap = DelayLine::number_in(&one.name).is_some();
+        !is_tap && !is_bonded(one) && !masters.contains(&one.index) && nft_can_name(&one.name)
+    };
+    let kind = |interface: &Interface| match interface {
+        Interface { loopback: true, .. } => LinkKind::Loopback,
+        Interface { master_is_bridge: true, .. } => LinkKind::BridgePort,
+        Interface { ethernet: true, .. } => LinkKind::Ethernet,
+        Interface { .. } => LinkKind::Ip,
+    };
+    interfaces.iter().filter(is_link).map(|one| Link { device: device(one), kind: kind(one) }).collect()
+}

@@ -1,0 +1,233 @@
+//! The rules of a `slow` fault, which divert the peers' packets into a [`DelayLine`].
+//!
+//! A packet is diverted at the device that faces the peer, so that it waits only once on a router or bridge. For a
+//! remote peer, that is the egress hook for packets to it and the ingress hook for packets from it. For a local peer,
+//! it is the other way round.
+
+use std::time::Duration;
+
+use super::statements::{accept, goto, has_vlan_tag, is_ip, is_mark, is_neighbour_discovery, mark};
+use super::{
+    Chain, Compiler, FROM, Family, Hook, Ip, Key, LAST, Order, Rule, Set, Stmt, TO, Table, Update, Verdict, Way, chain,
+    chains, filled, rule, sets, when, with_extra,
+};
+use crate::fault::{DelayLine, Device, Diversion, Link, LinkKind};
+
+/// Has elements while the holder sends heartbeats.
+pub const RUNNING_SET: &str = "running";
+/// The DNATed connections to the peers, with the addresses and ports that their replies arrive with.
+const FLOWS: [&str; 2] = ["flows4", "flows6"];
+const FLOW_TIMEOUT: Duration = Duration::from_secs(600);
+const RETURNED: &str = "returned";
+
+/// Before other tables, so that they see each packet once and cannot overwrite its mark.
+const PRIORITY: i32 = -100_000;
+/// With the line number, marks a DNATed packet for the egress hook, which cannot query conntrack.
+const DNAT_MARK: u32 = 0x5c00_0000;
+/// Marks a loopback packet that has lost its route in a delay line.
+const UNROUTED_MARK: u32 = 0x5cff_0000;
+/// Marks the routed copy of such a packet. Its tag keeps it out of all lines.
+const REROUTED_MARK: u32 = DelayLine::TAG | 0xff_0000;
+/// `PACKET_OTHERHOST`.
+const FOR_OTHER_HOST: u8 = 3;
+
+/// The hook at which a packet is diverted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Side {
+    Egress,
+    Ingress,
+}
+
+fn divert_chain(side: Side, way: Way) -> &'static str {
+    match (side, way) {
+        (Side::Egress, Way::To) => "to_peer_out",
+        (Side::Egress, Way::From) => "from_peer_out",
+        (Side::Ingress, Way::To) => "to_peer_in",
+        (Side::Ingress, Way::From) => "from_peer_in",
+    }
+}
+
+impl Compiler<'_> {
+    /// The rules for returning packets are added after the gate and the exceptions, which must not apply to them.
+    pub(super) fn slow(&self) -> Vec<Table> {
+        let mut inet = self.gated_table(Family::Inet, self.slow_sets(), self.mark_dnat().into_iter().collect());
+        inet.sets.push(self.covered());
+        let untrack = rule([is_mark(UNROUTED_MARK), is_ip(Ip::V6), mark(0), Stmt::NoTrack]);
+        inet.chains.push(loopback_return(vec![untrack, rule([is_mark(REROUTED_MARK), mark(0)])]));
+
+        let mut netdev = self.gated_table(Family::Netdev, self.slow_sets(), self.diverting_chains());
+        let has_waited = rule([has_mark_bits(DelayLine::TAG_MASK, DelayLine::TAG), goto(RETURNED)]);
+        for chain in netdev.chains.iter_mut().filter(|chain| chain.hook.is_some()) {
+            chain.rules.insert(0, has_waited.clone());
+        }
+        netdev.chains.insert(0, self.returned());
+        netdev.chains.push(self.heartbeats());
+        netdev.sets.push(running());
+
+        // Without a route, the kernel drops an IPv4 packet from one of its own addresses. `dup` routes a copy.
+        let copy = [mark(REROUTED_MARK), Stmt::CopyOnward(Key::Daddr4), Stmt::Do(Verdict::Drop)];
+        let ip = self.line().links.iter().any(|link| link.kind == LinkKind::Loopback).then(|| Table {
+            chains: vec![loopback_return(vec![rule([is_mark(UNROUTED_MARK)].into_iter().chain(copy))])],
+            ..self.gated_table(Family::Ip, Vec::new(), Vec::new())
+        });
+        [inet, netdev].into_iter().chain(ip).collect()
+    }
+
+    fn line(&self) -> &DelayLine {
+        &self.facts.delay_line
+    }
+
+    fn slow_sets(&self) -> Vec<Set> {
+        let flows = Ip::BOTH.map(|ip| filled(ip.name(FLOWS), reply_key(ip, Side::Ingress), FLOW_TIMEOUT));
+        let local = Ip::BOTH.into_iter().filter_map(|ip| sets::local(&self.line().local, ip));
+        self.sets.iter().cloned().chain(flows).chain(local).collect()
+    }
+
+    fn affects(&self, way: Way) -> bool {
+        if way == Way::To { self.fault.direction.to() } else { self.fault.direction.from() }
+    }
+
+    /// The base chains, preceded by the chains that they jump to.
+    fn diverting_chains(&self) -> Vec<Chain> {
+        let devices = |is_loopback: bool| -> Vec<Device> {
+            let links = self.line().links.iter().filter(|link| (link.kind == LinkKind::Loopback) == is_loopback);
+            links.map(|link| link.device.clone()).collect()
+        };
+        let egress = |_, devices| Hook::Egress(PRIORITY, devices);
+        let ingress = |_, devices| Hook::Ingress(PRIORITY, devices);
+        // A tagged frame is diverted at the VLAN's own device.
+        let skip_vlan = vec![rule([has_vlan_tag(), accept()])];
+        let outgoing = [self.record_dnat(), self.select(Side::Egress, Way::To)].concat();
+        let leaving = [skip_vlan.clone(), outgoing.clone(), self.select_local(Side::Egress, Way::From)];
+        let looping = [outgoing, self.select(Side::Egress, Way::From)];
+        let from_peer = [self.select(Side::Ingress, Way::From), self.select_dnat_replies()].concat();
+        let arriving = [skip_vlan, from_peer, self.select_local(Side::Ingress, Way::To)];
+        let base = [
+            chains("egress", egress, &devices(false), &leaving.concat()),
+            chains("egress_lo", egress, &devices(true), &looping.concat()),
+            chains("ingress", ingress, &devices(false), &arriving.concat()),
+        ]
+        .concat();
+        let statements = || base.iter().flat_map(|chain| &chain.rules).flat_map(|rule| &rule.0);
+        let all = [Side::Egress, Side::Ingress].into_iter().flat_map(|side| [(side, Way::To), (side, Way::From)]);
+        let used = all.filter(|(side, way)| statements().any(|stmt| *stmt == goto(divert_chain(*side, *way))));
+        [used.map(|(side, way)| self.divert(side, way)).collect(), base.clone()].concat()
+    }
+
+    fn select(&self, side: Side, way: Way) -> Vec<Rule> {
+        if self.affects(way) { when(&self.matches(way), &goto(divert_chain(side, way))) } else { Vec::new() }
+    }
+
+    /// Like [`select`](Self::select), for the peers that are addresses of this host.
+    fn select_local(&self, side: Side, way: Way) -> Vec<Rule> {
+        let of = |ip: Ip| {
+            let is_local = self.is_local(ip, if way == Way::To { ip.daddr() } else { ip.saddr() })?;
+            Some(when(&with_extra(self.matches_of(way, ip), Some(&is_local)), &goto(divert_chain(side, way))))
+        };
+        Ip::BOTH.into_iter().filter(|_| self.affects(way)).filter_map(of).flatten().collect()
+    }
+
+    /// `None` if no peer of this IP version is local.
+    fn is_local(&self, ip: Ip, address: Key) -> Option<Stmt> {
+        sets::local(&self.line().local, ip).map(|set| Stmt::In(vec![address], set.name))
+    }
+
+    fn divert(&self, side: Side, way: Way) -> Chain {
+        let line = self.line();
+        let tap = Device { index: line.tap.unwrap_or_default(), name: line.tap_name() };
+        let forward = |(link, diversion): (&Link, Diversion)| {
+            let device = if side == Side::Ingress { Key::Iif } else { Key::Oif };
+            let is_link = Stmt::Is(device, Order::Eq, link.device.index.to_ne_bytes().to_vec());
+            // The kernel would treat a returning frame as addressed to this host.
+            let is_for_host = (side == Side::Ingress && link.kind == LinkKind::Ethernet)
+                .then(|| Stmt::Is(Key::PktType, Order::Ne, vec![FOR_OTHER_HOST]));
+            let count = Stmt::Count(if way == Way::To { TO } else { FROM });
+            let actions = [count, mark(line.mark(diversion)), Stmt::Forward(tap.clone())];
+            rule([is_link].into_iter().chain(is_for_host).chain(actions))
+        };
+        // Like ARP, neighbour discovery is not delayed.
+        let spared = [Stmt::NotIn(vec![Key::Protocol], RUNNING_SET), is_neighbour_discovery()];
+        let spared = spared.map(|condition| rule([condition, accept()]));
+        let diversions = line.diversions(side == Side::Ingress, way == Way::From);
+        chain(divert_chain(side, way), None, spared.into_iter().chain(diversions.map(forward)).collect())
+    }
+
+    /// Clears the mark of a packet that has waited in this line, so that later lines can divert it.
+    fn returned(&self) -> Chain {
+        let is_own = has_mark_bits(DelayLine::LINE_MASK, self.line().line_mark());
+        let looped = rule([is_own.clone(), self.oif_is_lo(Order::Eq), mark(UNROUTED_MARK)]);
+        chain(RETURNED, None, vec![looped, rule([is_own, mark(0)])])
+    }
+
+    /// The forwarding thread renews and ends its lease by sending marked frames on the TAP device.
+    fn heartbeats(&self) -> Chain {
+        let line = self.line();
+        // A hook belongs to a device name, which a later line may reuse.
+        let is_tap = Stmt::Is(Key::Oif, Order::Eq, line.tap.unwrap_or_default().to_ne_bytes().to_vec());
+        let key = vec![Key::Protocol];
+        let renew = Stmt::Update(Update { set: RUNNING_SET, key: key.clone(), timeout: DelayLine::LEASE, over: None });
+        let actions = [(DelayLine::HEARTBEAT, renew), (DelayLine::STOP, Stmt::Delete(key, RUNNING_SET))];
+        let rules = actions.map(|(signal, action)| rule([is_mark(signal), is_tap.clone(), action]));
+        chain("heartbeats", line.tap.map(|_| Hook::Egress(PRIORITY, vec![line.tap_name()])), rules.into())
+    }
+
+    fn dnat_mark(&self) -> u32 {
+        DNAT_MARK | u32::from(self.line().number) << 16
+    }
+
+    /// Marks the packets that were addressed to a peer before DNAT. Rules for SNAT have used the old mark by then.
+    fn mark_dnat(&self) -> Option<Chain> {
+        let is_forwarded = Stmt::Is(Key::Iif, Order::Ne, vec![0; 4]);
+        let was_diverted = |ip: Ip| {
+            let was_local = self.is_local(ip, Key::CtOriginalDaddr(ip.kind()))?;
+            Some(rule([is_forwarded.clone(), was_local, accept()]))
+        };
+        let marking = when(&self.matches_translated(Way::To), &mark(self.dnat_mark()));
+        let rules = Ip::BOTH.into_iter().filter_map(was_diverted).chain(marking).collect();
+        let mut chain = chain("postrouting", Some(Hook::Postrouting(LAST)), rules);
+        self.spare_proxy(&mut chain);
+        self.facts.translates.then_some(chain)
+    }
+
+    /// Diverts the packets that [`mark_dnat`](Self::mark_dnat) has marked, and remembers their connections.
+    fn record_dnat(&self) -> Vec<Rule> {
+        if !self.facts.translates {
+            return Vec::new();
+        }
+        let record = |ip: Ip| {
+            let (set, key) = (ip.name(FLOWS), reply_key(ip, Side::Egress));
+            rule([is_mark(self.dnat_mark()), Stmt::Update(Update { set, key, timeout: FLOW_TIMEOUT, over: None })])
+        };
+        let divert = self.affects(Way::To).then(|| goto(divert_chain(Side::Egress, Way::To)));
+        let divert = rule([is_mark(self.dnat_mark()), mark(0)].into_iter().chain(divert));
+        Ip::BOTH.into_iter().filter(|_| self.affects(Way::From)).map(record).chain([divert]).collect()
+    }
+
+    fn select_dnat_replies(&self) -> Vec<Rule> {
+        let is_reply = Ip::BOTH.map(|ip| vec![Stmt::In(reply_key(ip, Side::Ingress), ip.name(FLOWS))]);
+        let divert = goto(divert_chain(Side::Ingress, Way::From));
+        if self.facts.translates && self.affects(Way::From) { when(&is_reply, &divert) } else { Vec::new() }
+    }
+}
+
+/// The source and destination of a reply, as found in the outgoing request or in the incoming reply.
+fn reply_key(ip: Ip, side: Side) -> Vec<Key> {
+    match side {
+        Side::Egress => vec![ip.daddr(), Key::Dport, ip.saddr(), Key::Sport],
+        Side::Ingress => vec![ip.saddr(), Key::Sport, ip.daddr(), Key::Dport],
+    }
+}
+
+/// Starts with a lease, so that the fault is active as soon as it is committed.
+fn running() -> Set {
+    let lease = sets::gate(RUNNING_SET, Some(DelayLine::LEASE), &Ip::BOTH.map(Ip::ether_type));
+    Set { elements: lease.elements, ..filled(RUNNING_SET, lease.key, DelayLine::LEASE) }
+}
+
+fn loopback_return(rules: Vec<Rule>) -> Chain {
+    chain("loopback_return", Some(Hook::Prerouting(PRIORITY)), rules)
+}
+
+fn has_mark_bits(mask: u32, bits: u32) -> Stmt {
+    Stmt::Is(Key::MarkBits(mask), Order::Eq, bits.to_ne_bytes().to_vec())
+}

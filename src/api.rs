@@ -19,7 +19,7 @@ use crate::fault::{
     self, Code, Connections, Direction, FaultRequest, Lifetime, Loss, LossScope, Name, Overrides, PartitionRequest,
     PeerSpec, Ports, Proto, parse_peers,
 };
-use crate::inject::{self, Approved, BothHits, Hits, LocalFault, NetnsTarget, PlanOptions, Selector, Sockets};
+use crate::inject::{self, Approved, BothHits, Dropped, Hits, LocalFault, NetnsTarget, PlanOptions, Selector, Sockets};
 use crate::linux::netns::NetNs;
 use crate::probe;
 
@@ -495,7 +495,7 @@ impl InjectedFault {
     /// Returns the number of packets that a [slow](Fault::slow) fault has dropped, e.g. because its queue was full.
     /// Other kinds have no queue and return 0.
     pub fn dropped(&self) -> u64 {
-        0
+        self.fault.dropped().map_or(0, Dropped::total)
     }
 
     /// Resets the lease so that it expires `lease` from now.

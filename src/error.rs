@@ -51,6 +51,18 @@ impl std::error::Error for Usage {}
 impl std::error::Error for Missing {}
 impl std::error::Error for NotRunning {}
 
+/// The fault was inactive for a while, although its holder is still running.
+#[derive(Debug)]
+pub(crate) struct LeaseLapsed(pub(crate) String);
+
+impl fmt::Display for LeaseLapsed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for LeaseLapsed {}
+
 /// Whether the error, or one that caused it, is of this type.
 pub fn is_of<E: std::error::Error + 'static>(error: &Error) -> bool {
     error.chain().any(<dyn std::error::Error>::is::<E>)

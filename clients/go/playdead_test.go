@@ -76,6 +76,23 @@ func TestFaultEndsWithItsTest(t *testing.T) {
 			t.Fatal(status(t, server))
 		}
 	})
+	t.Run("slow", func(t *testing.T) {
+		fault := playdead.Slow(t, "10.0.0.2", playdead.SlowLink{Delay: 50 * time.Millisecond, MTU: 500}, netns)
+		exec.Command("ip", "netns", "exec", client, "ping", "-c1", "-s1000", "-W0.1", "10.0.0.2").Run()
+		start := time.Now()
+		if err := exec.Command("ip", "netns", "exec", client, "ping", "-c1", "10.0.0.2").Run(); err != nil {
+			t.Fatal(err)
+		}
+		if took := time.Since(start); took < 100*time.Millisecond || fault.Dropped() != 1 || fault.Hits() < 3 {
+			t.Fatalf("took %v, dropped %d, matched %d", took, fault.Dropped(), fault.Hits())
+		}
+		playdead.Slow(t, "10.0.0.3", playdead.SlowLink{Delay: time.Second, DelayJitter: 1500 * time.Microsecond,
+			Rate: 64_000, Reorder: 5, Duplicate: 1, Corrupt: 0.1}, netns)
+		options := "delay=1s,delay-jitter=1500us,rate=64kbit,reorder=5%,duplicate=1%,corrupt=0.1%"
+		if text := status(t, client); !strings.Contains(text, options) {
+			t.Fatal(text)
+		}
+	})
 	t.Run("other kinds", func(t *testing.T) {
 		playdead.DeadProcess(t, "10.0.0.3:80", netns, playdead.Name("all-options"), playdead.For(time.Minute),
 			playdead.With("10.0.0.1"), playdead.Except("10.0.0.1:22"), playdead.Direction("to"), playdead.Proto("tcp"),

@@ -178,7 +178,9 @@ fn try_slow(place: &NetnsTarget, kind: Kind) -> Finding {
     };
     match attempt() {
         Ok(()) => Finding::ok(kind.verb(), "accepted"),
-        Err(error) => Finding::new(kind.verb(), State::Limited, format!("unavailable: {}", error.root_cause())),
+        Err(error) => {
+            Finding::new(kind.verb(), State::Limited, error.root_cause().to_string()).costs("slow is unavailable")
+        }
     }
 }
 

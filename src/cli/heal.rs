@@ -23,7 +23,7 @@ pub(super) fn run(selection: &Selection, args: &HealArgs, json: bool) -> Result<
 }
 
 pub(super) fn render(request: &HealRequest, report: &HealReport) -> Outcome {
-    let line = |FaultLocation { place, name }: &FaultLocation| format!("healed {name} {}\n", in_place(place));
+    let line = |FaultLocation { place, name, .. }: &FaultLocation| format!("healed {name} {}\n", in_place(place));
     let has_nothing = report.healed.is_empty() && request.names.is_empty();
     Outcome {
         text: if has_nothing { "nothing to heal\n".into() } else { report.healed.iter().map(line).collect() },

@@ -1,14 +1,14 @@
 //! What the rules of a `slow` fault and the thread that delays its packets agree on.
 //!
-//! The rules forward a packet to a TAP device, with a mark that says where it was. The thread sends it on with the same
-//! mark. Every slow fault accepts a marked packet, but only the one that set the mark clears it. A packet therefore
-//! waits once in each line that it matches.
+//! The rules forward a packet to a TAP device, with a mark that says where it was. The thread sends it on with
+//! [`DelayLine::DUE`] added to the mark. Every slow fault accepts a marked packet, but only the one that set the mark
+//! clears it. A packet therefore waits once in each line that it matches.
 
 use std::time::Duration;
 
 use ipnet::IpNet;
 
-use super::netns_facts::Device;
+use super::device::Device;
 
 /// The devices and marks of one slow fault in one namespace.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -64,7 +64,7 @@ impl DelayLine {
     /// The highest line number. The next one is reserved for marks that all lines share.
     pub const MAX_NUMBER: u8 = 0xfe;
     /// Keeps the mark bits 0x4000 and 0x8000 clear, which kube-proxy uses.
-    pub const MAX_LINKS: usize = 0x1000;
+    pub const MAX_LINKS: usize = 0x800;
 
     /// The first byte of the mark of a diverted packet.
     pub const TAG: u32 = 0x5d00_0000;
@@ -72,6 +72,8 @@ impl DelayLine {
     pub const TAG_MASK: u32 = 0xff00_0000;
     /// Selects the tag and the line number.
     pub const LINE_MASK: u32 = 0xffff_0000;
+    /// Added to the mark of a packet that has waited.
+    pub const DUE: u32 = 0x2000;
     /// The mark of a frame that renews the lease.
     pub const HEARTBEAT: u32 = 0x5dff_0001;
     /// The mark of a frame that ends the lease.
@@ -106,7 +108,7 @@ impl DelayLine {
 
     /// The links with their diversions for one side and direction.
     pub fn diversions(&self, is_incoming: bool, is_from_peer: bool) -> impl Iterator<Item = (&Link, Diversion)> {
-        let all = self.links.iter().zip((0..).map(move |link| Diversion { link, is_incoming, is_from_peer }));
+        let all = self.links.iter().zip((0..u16::MAX).map(move |link| Diversion { link, is_incoming, is_from_peer }));
         all.filter(move |(link, _)| !(is_incoming && link.kind == LinkKind::Loopback))
     }
 }
@@ -117,8 +119,8 @@ mod tests {
 
     #[test]
     fn a_line_reads_back_only_its_own_marks() {
-        let link = Link { device: Device { index: 2, name: "eth0".into() }, kind: LinkKind::Ethernet };
-        let line = DelayLine { number: 7, links: vec![link; DelayLine::MAX_LINKS], ..DelayLine::default() };
+        let eth0 = Link { device: Device { index: 2, name: "eth0".into() }, kind: LinkKind::Ethernet };
+        let line = DelayLine { number: 7, links: vec![eth0; DelayLine::MAX_LINKS], ..DelayLine::default() };
         let other = DelayLine { number: DelayLine::MAX_NUMBER, ..line.clone() };
         for (_, diversion) in line.diversions(true, false).chain(line.diversions(false, true)) {
             assert_eq!(line.diversion(line.mark(diversion)), Some(diversion));

@@ -5,6 +5,7 @@ mod bounds;
 mod code;
 mod companion;
 mod delay_line;
+mod device;
 mod flap;
 mod kind;
 mod list;
@@ -30,11 +31,12 @@ pub mod verdict;
 pub use bounds::Bounds;
 pub use code::Code;
 pub use delay_line::{DelayLine, Diversion, Link, LinkKind};
+pub use device::Device;
 pub use flap::{Edge, FlapSchedule, LatencyStats};
 pub use kind::{Connections, Direction, Kind, Loss, LossScope, OpenConnections, Proto};
 pub(crate) use list::{deserialize_list, parse_list};
 pub use meta::{Field, Meta, marked_kind};
-pub use netns_facts::{BridgeReject, Device, Gateway, NetnsFacts, Routing};
+pub use netns_facts::{BridgeReject, Gateway, NetnsFacts, Routing};
 pub use partition::{Partition, Split};
 pub use peer::{
     Host, IMPLIED, Members, PeerSpec, Ports, Target, checked, is_single, list_peer_names, list_peers, meet, named,

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::delay_line::DelayLine;
+use super::device::Device;
 use super::socket_owner::SocketOwner;
 use super::support::{Holder, KernelSupport};
 
@@ -131,15 +132,6 @@ pub struct Gateway {
     pub address: IpAddr,
     /// `None` if it did not answer, or the link is not Ethernet.
     pub mac: Option<[u8; 6]>,
-}
-
-/// A device.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Device {
-    /// Its index.
-    pub index: u32,
-    /// Its name.
-    pub name: String,
 }
 
 /// How a frame on its way through a bridge can be refused.

@@ -15,7 +15,7 @@ use super::keepalive::Keepalive;
 use super::partition::cgroup_of;
 use super::plan::FaultPlan;
 use super::removal::{Removed, Site, remove};
-use super::renew::renew;
+use super::renew::{renew, renew_owned};
 use super::slow::{Dropped, RunningLine, late_devices};
 use super::survey::{Survey, complete, counted};
 use super::tables::search;
@@ -109,9 +109,17 @@ impl LocalFault {
         self.dropped().and_then(Dropped::note).into_iter().chain(self.parts.iter().filter_map(missed)).collect()
     }
 
+    /// Whether the fault ends with this process, even if it has a lease.
+    pub(crate) fn needs_holder(&self) -> bool {
+        self.active_parts().any(|part| part.plan.fault.kind.needs_holder())
+    }
+
     /// Sets the remaining lease.
     pub(crate) fn renew(&self, lease: Duration) -> Result<()> {
         let name = self.name().context("the fault has been healed")?;
+        if self.needs_holder() {
+            return self.active_parts().try_for_each(|part| renew_owned(&part.plan, &part.nft, lease));
+        }
         let found = Survey::of(self.targets()?.into_iter().map(Ok), false).check()?;
         if renew(&found, name, lease)?.len() < self.active_parts().count() {
             bail!("{name} was removed by another process");

@@ -1,6 +1,5 @@
 //! Renews the lease that stands in for an owner table on kernels before Linux 5.12.
 
-use std::fmt;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -10,6 +9,7 @@ use anyhow::{Result, ensure};
 use super::plan::FaultPlan;
 use super::tables::Tables;
 use super::transaction::retry_on_race;
+use crate::error::LeaseLapsed;
 use crate::fault::Name;
 use crate::linux::nft::Nft;
 use crate::linux::thread::start;
@@ -17,18 +17,6 @@ use crate::nft::encode::Builder;
 use crate::nft::{HOLD_LEASE, renewed};
 
 const RENEW_INTERVAL: Duration = Duration::from_millis(500);
-
-/// The fault was inactive for a while, although its holder is still running.
-#[derive(Debug)]
-pub(crate) struct LeaseLapsed(pub(super) String);
-
-impl fmt::Display for LeaseLapsed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for LeaseLapsed {}
 
 /// Keeps one namespace's part of a held fault active until this is dropped.
 pub(super) struct Keepalive {

@@ -45,7 +45,6 @@ pub(crate) use fallback::cost as fallback_cost;
 pub(crate) use flap::{FlapReport, Flapping, Transition, lease as flap_lease};
 pub(crate) use heal::{concerns, find_active, heal, is_about, outlines};
 pub(crate) use injected::{LocalFault, LocalPart, overlap_note};
-pub(crate) use keepalive::LeaseLapsed;
 pub(crate) use kernel::detect as detect_kernel;
 pub(crate) use partition::{block_inbound, node_facts, partition_faults, plan_partition, plan_share};
 pub(crate) use preflight::{Approved, check_remote_lockout};

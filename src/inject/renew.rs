@@ -6,13 +6,15 @@ use anyhow::{Context, Result, bail};
 
 use super::active::ActiveFault;
 use super::companion;
+use super::plan::FaultPlan;
 use super::removal::sweep;
-use super::survey::{Surveyed, faults_of};
+use super::survey::{Surveyed, complete, faults_of};
 use super::tables::outline;
+use super::transaction::own;
 use crate::error::Usage;
 use crate::fault::{Lifetime, Name, in_place};
-use crate::linux::nft::is_race;
-use crate::nft::encode::Builder;
+use crate::linux::nft::{Nft, is_race};
+use crate::nft::encode::{Builder, Finalized};
 use crate::nft::renewed;
 
 /// Resets the lease of the faults called `name` to expire `lease` from now. Returns the labels of their namespaces.
@@ -49,11 +51,30 @@ pub(crate) fn renew(found: &[Surveyed], name: &Name, lease: Duration) -> Result<
     Ok(labels)
 }
 
-/// Returns false if the fault was healed concurrently.
-fn reset_lease(surveyed: &Surveyed, fault: &ActiveFault, lease: Duration) -> Result<bool> {
+/// Resets the lease of a fault whose tables belong to the socket `nft`. No other socket can change them.
+pub(super) fn renew_owned(plan: &FaultPlan, nft: &Nft, lease: Duration) -> Result<()> {
+    Lifetime::Lease(lease).check().map_err(Usage)?;
+    let (name, place) = (&plan.fault.name, in_place(&plan.place.label));
+    if !matches!(plan.fault.lifetime, Lifetime::Lease(_)) {
+        bail!("{name} {place} has no lease to extend; it lasts until the process holding it exits");
+    }
+    let fault = complete(nft, own(plan, nft)?.into_iter().collect())?.pop();
+    let fault = fault.with_context(|| format!("{name} {place} was removed"))?;
+    if fault.left.is_some_and(|left| left.is_zero()) {
+        bail!("{name} {place} has expired; inject it again");
+    }
+    nft.commit(&renewal(&fault, lease)).context(place)
+}
+
+fn renewal(fault: &ActiveFault, lease: Duration) -> Finalized {
     let (mut batch, set) = (Builder::new(0), renewed(lease));
     fault.families.iter().for_each(|family| batch.renew(*family, &fault.name.table(), &set));
-    match surveyed.nft.commit(&batch.finalize()) {
+    batch.finalize()
+}
+
+/// Returns false if the fault was healed concurrently.
+fn reset_lease(surveyed: &Surveyed, fault: &ActiveFault, lease: Duration) -> Result<bool> {
+    match surveyed.nft.commit(&renewal(fault, lease)) {
         Err(error) if is_race(&error) => Ok(false),
         other => other.map(|()| true).with_context(|| in_place(&surveyed.place.label)),
     }

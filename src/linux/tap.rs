@@ -113,7 +113,11 @@ impl AsFd for Tap {
 /// The device belongs to the namespace of the thread that opens the file.
 fn create(prefix: &str, offloads: bool) -> Result<(File, String)> {
     let device = File::options().read(true).write(true).open(TUN_PATH).map_err(|error| {
-        let advice = "load the tun module, or start the container with --device /dev/net/tun";
+        let advice = if error.raw_os_error() == Some(libc::EACCES) {
+            "use sudo"
+        } else {
+            "load the tun module, or start the container with --device /dev/net/tun"
+        };
         missing(&error, format!("cannot open {TUN_PATH}: {}; {advice}", reason(&error)))
     })?;
     // SAFETY: all zeroes are a valid `ifreq`.

@@ -5,6 +5,7 @@ use std::thread::JoinHandle;
 
 use anyhow::{Result, anyhow};
 
+use crate::error::LeaseLapsed;
 use crate::fault::FlapSchedule;
 use crate::inject::{FlapReport, Flapping, LocalFault, Packets, Transition};
 use crate::linux::thread::start;
@@ -46,8 +47,10 @@ impl Flap {
                 listener(FlapEvent::Transition(transition));
             });
             final_packets.get_or_init(|| report.as_ref().ok()?.packets());
-            // If this fails, the inactive tables end with their sockets.
-            drop(flapping.fault.heal());
+            // If this fails, the inactive tables end with their sockets. Only a bypassed slow link affects the result.
+            let mut errors = flapping.fault.heal().into_iter().filter_map(Result::err);
+            let bypassed = errors.find(|error| error.is::<LeaseLapsed>() && flapping.fault.needs_holder());
+            let report = bypassed.map_or(report, Err);
             listener(FlapEvent::Finished { is_complete: report.as_ref().is_ok_and(|report| report.is_complete) });
             report
         })?;

@@ -9,9 +9,9 @@ use super::flap::{Flap, FlapEvent};
 use super::remote::RemoteFault;
 use super::stale::moved_peers;
 use crate::cluster::Cluster;
-use crate::error::NotRunning;
+use crate::error::{LeaseLapsed, NotRunning};
 use crate::fault::{Fault, Lifetime, Name, in_place};
-use crate::inject::{Closed, Dropped, FlapReport, LeaseLapsed, LocalFault, LocalPart, Packets};
+use crate::inject::{Closed, Dropped, FlapReport, LocalFault, LocalPart, Packets};
 
 /// Dropping the handle leaves the fault to its lifetime.
 pub(crate) struct FaultHandle {
@@ -242,6 +242,8 @@ impl FaultHandle {
         };
         if let Some(fault) = self.backend.local() {
             (healed.dropped, healed.notes) = (fault.dropped(), fault.slow_link_notes());
+        } else if let Some(dropped) = self.remote().and_then(RemoteFault::dropped) {
+            (healed.dropped, healed.notes) = (Some(dropped), Vec::from_iter(dropped.note()));
         }
         healed.packets = self.replaced_packets;
         for (place, count) in counts {

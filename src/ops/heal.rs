@@ -6,6 +6,7 @@ use std::time::Instant;
 use anyhow::{Error, Result};
 use serde::{Deserialize, Serialize};
 
+use super::dropped::DropReport;
 use super::remote::{Operation, call_all};
 use super::request::HealRequest;
 use super::targets::{Scope, nearby};
@@ -37,6 +38,15 @@ pub(crate) struct HealReport {
 pub(crate) struct FaultLocation {
     pub(crate) place: String,
     pub(crate) name: Name,
+    /// Only the process that held a slow fault knows this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) dropped: Option<DropReport>,
+}
+
+impl FaultLocation {
+    pub(crate) fn new(place: String, name: Name) -> Self {
+        Self { place, name, dropped: None }
+    }
 }
 
 /// A name or peer that matches no fault.
@@ -76,12 +86,10 @@ fn heal_local(scope: Scope, request: &HealRequest) -> Result<HealReport> {
 
     let is_elsewhere = |name: &str| elsewhere.iter().any(|(_, fault)| concerns(fault, name));
     let unknown: BTreeSet<_> = local.unknown.iter().filter(|name| !is_elsewhere(name)).cloned().collect();
-    let location = |(origin, fault): &(Selector, ActiveFault)| FaultLocation {
-        place: origin.to_string(),
-        name: fault.name.clone(),
-    };
+    let location =
+        |(origin, fault): &(Selector, ActiveFault)| FaultLocation::new(origin.to_string(), fault.name.clone());
     Ok(HealReport {
-        healed: local.healed.into_iter().map(|(place, name)| FaultLocation { place, name }).collect(),
+        healed: local.healed.into_iter().map(|(place, name)| FaultLocation::new(place, name)).collect(),
         elsewhere: elsewhere.iter().map(location).collect(),
         unknown: unknown.into_iter().map(|name| UnknownName { name, others_active: local.others_stay }).collect(),
         notes: [elsewhere_notes(&elsewhere), local.notes].concat(),

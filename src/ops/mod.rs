@@ -3,6 +3,7 @@
 //! Each takes a typed request, works on this host or through remote sessions, and returns a typed report. The command
 //! line, sessions and scenarios all call these functions. Nothing here prints.
 
+mod dropped;
 mod fault;
 mod flap;
 mod handle;
@@ -18,6 +19,7 @@ mod status;
 mod targets;
 mod verify;
 
+pub(crate) use dropped::DropReport;
 pub(crate) use fault::prepare_fault;
 pub(crate) use flap::FlapEvent;
 pub(crate) use handle::{CommittedPart, FaultHandle, HealedFault};

@@ -21,9 +21,15 @@ pub(crate) struct RenewReport {
     pub(crate) errors: Vec<Error>,
 }
 
+impl RenewReport {
+    pub(crate) fn new(request: &RenewRequest) -> Self {
+        let left_ms = u64::try_from(request.lease.as_millis()).unwrap_or(u64::MAX);
+        Self { name: request.name.clone(), left_ms, places: Vec::new(), errors: Vec::new() }
+    }
+}
+
 pub(crate) fn renew(scope: Scope, request: &RenewRequest) -> Result<RenewReport> {
-    let (name, left_ms) = (&request.name, u64::try_from(request.lease.as_millis()).unwrap_or(u64::MAX));
-    let mut report = RenewReport { name: name.clone(), left_ms, places: Vec::new(), errors: Vec::new() };
+    let (name, mut report) = (&request.name, RenewReport::new(request));
     if let Some(nodes) = scope.remote_nodes() {
         let mut nodes = nodes.to_vec();
         if matches!(scope, Scope::AllNodes(_)) {

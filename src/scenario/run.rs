@@ -80,7 +80,7 @@ fn clean_up_before(context: &ScenarioContext, record: &Record) -> Result<()> {
     let remote = context.cluster.nodes().iter().filter(|node| node.via().is_some()).cloned().collect();
     for targets in [Targets::Local(deduplicate(context.running_targets()?)?), Targets::Remote(remote)] {
         let report = ops::heal(Scope::AllNodes(targets), &HealRequest::default())?;
-        for FaultLocation { place, name } in report.healed {
+        for FaultLocation { place, name, .. } in report.healed {
             note(&format!("healed {name} on {place}"));
         }
         all_of(report.errors)?;

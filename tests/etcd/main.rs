@@ -12,6 +12,7 @@ mod quorum;
 mod restart;
 mod scenario;
 mod shipped;
+mod slow;
 mod storm;
 mod through_sudo;
 mod tls;

@@ -40,6 +40,7 @@ mod session;
 mod several;
 mod silence;
 mod slow;
+mod slow_entry_points;
 mod staged;
 mod through_sudo;
 mod translated;

@@ -212,7 +212,7 @@ fn an_explanation_is_a_document_too() {
         assert_eq!(document["kind"], kind);
         assert!(document["rules"].as_str().unwrap().contains("table inet playdead-"), "{document:#}");
         let probes = document["probes"].as_array().unwrap();
-        assert_eq!(probes.len(), if kind == "lossy" { 0 } else { 10 });
+        assert_eq!(probes.len(), if ["lossy", "slow"].contains(&kind) { 0 } else { 10 });
         assert!(probes.iter().all(|probe| !probe["v6"].as_array().unwrap().is_empty()), "{document:#}");
     }
 }

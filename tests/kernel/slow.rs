@@ -9,7 +9,7 @@ fn run(script: &str) {
 
 #[test]
 fn each_direction_waits_once_on_the_client_the_peer_and_a_bridge() {
-    run(r#"
+    run(r"
         bridged; serve peer; serve other
         for place in client peer switch; do
           ip netns exec $place sysctl -qw net.ipv4.conf.all.rp_filter=1
@@ -24,7 +24,7 @@ fn each_direction_waits_once_on_the_client_the_peer_and_a_bridge() {
           done
         done
         takes 0 client udp 10.0.0.2
-    "#);
+    ");
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn a_peer_behind_dnat_waits_once_under_either_address() {
           takes 100 $from tcp 10.96.0.1; takes 100 $from udp fd96::1; takes 100 $from tcp 10.0.1.254
           takes 0 $from tcp 10.0.0.2; takes 0 $from tcp 10.96.0.1 8
         done
-        takes 100 router tcp 10.96.0.2; takes 100 client tcp 10.96.0.2
+        takes 100 router tcp 10.96.0.2
         release
         slow router 10.96.0.1 --delay 50ms --direction from
         takes 50 client tcp 10.96.0.1
@@ -154,9 +154,10 @@ fn a_small_mtu_is_a_black_hole_for_large_packets_only() {
         ip netns exec client ping -c1 -s1172 10.0.0.2
         ends 1 ip netns exec client ping -c1 -W0.5 -s1173 10.0.0.2
         ends 124 timeout 1 ip netns exec client python3 $TRAFFIC stream 10.0.0.2 100000
-        ip netns exec client nft 'table inet clamp { chain out { type filter hook output priority 0;
-          tcp flags syn tcp option maxseg size set 1160; }; chain in { type filter hook input priority 0;
-          tcp flags syn / syn tcp option maxseg size set 1160; }; }'
+        for hook in input output; do
+          ip netns exec client nft table inet clamp { chain $hook { type filter hook $hook priority 0\; \
+            tcp flags \& syn == syn tcp option maxseg size set 1160\; }\; }
+        done
         traffic client stream 10.0.0.2 100000
         ip netns exec client nft delete table inet clamp
         for name in client peer; do
@@ -250,7 +251,7 @@ fn a_deleted_tap_and_a_new_device_are_reported() {
           sh -c 'ip -n client link del pdslow0; until ip netns exec client ping -c1 -W0.2 10.0.0.2; do :; done'
         says 'cannot read from pdslow0'
         slow switch 10.0.0.2 --delay 50ms
-        ip -n switch link add late master br0 type dummy
+        ip -n switch link add late master br0 type veth peer name eth1 netns other
         ends 0 playdead --netns switch status
         says 'late appeared after'
         release

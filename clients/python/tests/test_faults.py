@@ -1,11 +1,12 @@
 import os
 import signal
 import socket
+import time
 from datetime import timedelta
 
 import pytest
 
-from conftest import PEER
+from conftest import PEER, Link, inside
 from playdead import Error, Session
 
 
@@ -30,6 +31,9 @@ def test_a_fault_counts_packets_and_is_healed(playdead, link):
         ("hush", {"name": "quiet"}, None),
         ("unreachable", {"code": "net", "connections": "new"}, "net"),
         ("lossy", {"percent": 20.5, "seed": 7}, "20.50%:seed=7"),
+        ("slow", {"delay": timedelta(milliseconds=1.5), "delay_jitter": "1ms"}, "delay=1500us,delay-jitter=1ms"),
+        ("slow", {"delay": "1s", "rate": 64_000, "reorder": 5}, "delay=1s,rate=64kbit,reorder=5%"),
+        ("slow", {"rate": "1mbit", "duplicate": 1, "corrupt": 0.1}, "rate=1mbit,duplicate=1%,corrupt=0.1%"),
         ("rebooted", {"for_": timedelta(minutes=1)}, None),
     ],
 )
@@ -43,6 +47,19 @@ def test_each_kind_takes_its_options(playdead, link, method, options, detail):
     assert active["lease_ms"] == (60_000 if "for_" in options else None)
     assert fault.name == options.get("name", fault.name)
     assert playdead.status(link.client) == []
+
+
+def test_a_slow_fault_delays_packets_and_counts_drops(playdead: Session, link: Link) -> None:
+    with playdead.slow(PEER, delay="50ms", mtu=500, netns=link.client) as fault, inside(link.client):
+        with socket.socket(type=socket.SOCK_DGRAM) as udp:
+            udp.sendto(bytes(1000), (PEER, 9))
+        start = time.monotonic()
+        socket.create_connection((PEER, 80)).close()
+        assert time.monotonic() - start >= 0.1
+        assert fault.dropped == 1
+    assert fault.hits and fault.dropped == 1
+    with pytest.raises(Error, match="at least one"):
+        playdead.slow(PEER, netns=link.client)
 
 
 def test_a_partition_is_renewed_and_healed_in_all_its_namespaces(playdead, link):

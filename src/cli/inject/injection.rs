@@ -14,8 +14,8 @@ use crate::cluster::Cluster;
 use crate::cluster::protocol::Reply;
 use crate::error::all_of;
 use crate::fault::{FaultRequest, FlapSchedule, Kind, Partition, PartitionRequest};
-use crate::inject::{Packets, PlanOptions, Sockets};
-use crate::ops::{self, FaultHandle, FlapEvent, Place, Prepared, Targets};
+use crate::inject::{Dropped, Packets, PlanOptions, Sockets};
+use crate::ops::{self, DropReport, FaultHandle, FlapEvent, Place, Prepared, Targets};
 
 /// What a command line asks to inject, and when.
 #[derive(Serialize, Deserialize)]
@@ -181,12 +181,12 @@ impl Injected<'_> {
         if is_slow && injection.json {
             let document = document.get_or_insert_with(|| json!({ "format": out::FORMAT, "name": name }));
             document["matched"] = json!(healed.packets.map(|Packets { to, from }| json!({ "to": to, "from": from })));
-            document["dropped"] = json!(0);
+            document["dropped"] = json!(healed.dropped.map(DropReport::from));
         }
         Ending {
             name,
             output: document.as_ref().map_or(output, out::json),
-            dropped: is_slow.then_some(0),
+            dropped: healed.dropped.map(Dropped::total),
             notes: healed.notes,
             packets: healed.packets.unwrap_or_default(),
             early_ends: healed.early_ends,

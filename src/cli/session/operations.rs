@@ -13,7 +13,10 @@ use crate::cluster::{Cluster, Location, Node, OtherNames};
 use crate::error::{Usage, all_of};
 use crate::fault::{FaultRequest, Lifetime, Name, Overrides, PartitionRequest, in_place};
 use crate::inject::{self, LocalFault, NetnsTarget, Packets, PlanOptions, Sockets, find_active, is_about};
-use crate::ops::{self, FaultLocation, HealReport, HealRequest, Prepared, ProbeRequest, RenewRequest, Scope, Targets};
+use crate::ops::{
+    self, DropReport, FaultLocation, HealReport, HealRequest, Prepared, ProbeRequest, RenewReport, RenewRequest, Scope,
+    Targets,
+};
 
 #[derive(Deserialize)]
 #[serde(tag = "do", rename_all = "kebab-case", deny_unknown_fields)]
@@ -83,16 +86,19 @@ impl Faults {
                 return self.commit(None, prepared);
             }
             Operation::Counters { name } => {
-                return Ok(json!(Counters::new(self.owned[&self.key(&name, &target)?].hits()?)));
+                let fault = &self.owned[&self.key(&name, &target)?];
+                let mut counters = json!(Counters::new(fault.hits()?));
+                if let Some(dropped) = fault.dropped() {
+                    counters["dropped"] = json!(DropReport::from(dropped));
+                }
+                return Ok(counters);
             }
             Operation::Heal(request) => {
                 let report = self.heal(&request, target)?;
                 (heal::render(&request, &report), report.errors)
             }
             Operation::Renew(request) => {
-                let targets =
-                    self.key(&request.name, &target).map_or(Ok(vec![target]), |key| self.owned[&key].targets())?;
-                let report = ops::renew(Scope::AllNodes(Targets::Local(targets)), &request)?;
+                let report = self.renew(&request, target)?;
                 (renew::render(&report), report.errors)
             }
             Operation::Status {} => {
@@ -144,6 +150,19 @@ impl Faults {
         self.owned.remove(key).map_or(Ok(None), |fault| heal_owned(&fault))
     }
 
+    fn renew(&self, request: &RenewRequest, target: NetnsTarget) -> Result<RenewReport> {
+        let owned = self.key(&request.name, &target).ok().map(|key| &self.owned[&key]);
+        let targets = owned.map_or(Ok(vec![target]), LocalFault::targets)?;
+        let Some(fault) = owned.filter(|fault| fault.needs_holder()) else {
+            return ops::renew(Scope::AllNodes(Targets::Local(targets)), request);
+        };
+        fault.renew(request.lease)?;
+        Ok(RenewReport {
+            places: targets.into_iter().map(|target| target.label).collect(),
+            ..RenewReport::new(request)
+        })
+    }
+
     /// Heals the session's own faults first, because only their sockets can remove held ones.
     fn heal(&mut self, request: &HealRequest, target: NetnsTarget) -> Result<HealReport> {
         let (names, mut rest, mut healed) = (&request.names, request.clone(), Vec::new());
@@ -152,20 +171,19 @@ impl Faults {
             if heal_owned(&partition)?.is_some() {
                 rest.names.retain(|other| *other != name.to_string());
                 healed.extend(
-                    partition
-                        .targets()?
-                        .into_iter()
-                        .map(|target| FaultLocation { place: target.label, name: name.clone() }),
+                    partition.targets()?.into_iter().map(|target| FaultLocation::new(target.label, name.clone())),
                 );
             }
         }
         for (_, fault) in find_active(std::iter::once(target.try_clone()), names, Instant::now() + request.wait) {
             if (names.is_empty() || names.iter().any(|name| is_about(&fault, name, names)))
                 && let Ok(key) = self.key(&fault.name, &target)
-                && self.remove(&key)?.is_some()
+                && let Some(owned) = self.owned.remove(&key)
+                && heal_owned(&owned)?.is_some()
             {
                 rest.names.retain(|name| !is_about(&fault, name, names));
-                healed.push(FaultLocation { place: target.label.clone(), name: fault.name });
+                let dropped = owned.dropped().map(DropReport::from);
+                healed.push(FaultLocation { place: target.label.clone(), name: fault.name, dropped });
             }
         }
         let is_done = !names.is_empty() && rest.names.is_empty();
@@ -178,8 +196,8 @@ impl Faults {
 impl Drop for Faults {
     /// A fault with a lease stays, because it may be the reason why the session ended.
     fn drop(&mut self) {
-        let is_held = |fault: &&LocalFault| fault.active_parts().any(|part| part.plan.fault.lifetime == Lifetime::Held);
-        self.owned.values().filter(is_held).for_each(|fault| drop(fault.heal()));
+        let is_held = |fault: &LocalFault| fault.active_parts().any(|part| part.plan.fault.lifetime == Lifetime::Held);
+        self.owned.values().filter(|fault| is_held(fault) || fault.needs_holder()).for_each(|fault| drop(fault.heal()));
     }
 }
 

@@ -131,7 +131,7 @@ impl Forwarder {
             // A tc filter on the TAP device redirects incoming packets to the ingress of their own device.
             let link = &self.line.links[usize::from(diversion.link)];
             let device = if diversion.is_incoming { self.tap.index } else { link.device.index };
-            if self.tap.send(&bytes, device, ether_type, self.line.mark(diversion)).is_err() {
+            if self.tap.send(&bytes, device, ether_type, self.line.mark(diversion) | DelayLine::DUE).is_err() {
                 self.queue.dropped.unsent += 1;
             }
         }

@@ -16,7 +16,7 @@ use anyhow::{Context, Result, bail};
 pub(crate) use self::dropped::Dropped;
 use self::forward::{Forwarder, Status};
 pub(super) use self::links::{late_devices, read as read_links};
-use super::keepalive::LeaseLapsed;
+use crate::error::LeaseLapsed;
 use crate::fault::{DelayLine, Shape};
 use crate::linux::netns::NetNs;
 use crate::linux::route::RouteSocket;
@@ -41,7 +41,7 @@ impl RunningLine {
         let routes = RouteSocket::open(ns)?;
         for (link, diversion) in line.diversions(true, false) {
             // The last bit of a mark is the direction, which does not matter here.
-            routes.redirect_to_ingress(tap.index, (!1, line.mark(diversion)), link.device.index)?;
+            routes.redirect_to_ingress(tap.index, (!1, line.mark(diversion) | DelayLine::DUE), link.device.index)?;
         }
         let status = Arc::new(Mutex::new(Status::default()));
         let forwarder = Forwarder::new(Arc::clone(&tap), line.clone(), shape, Arc::clone(&status));

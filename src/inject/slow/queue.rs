@@ -189,7 +189,7 @@ mod tests {
     #[test]
     fn the_mtu_counts_the_ip_packet() {
         let mut queue = queue("mtu=1200");
-        [1200, 1201].into_iter().for_each(|len| queue.push(frame(0, len, false), Duration::ZERO));
+        (1200..=1201).for_each(|len| queue.push(frame(0, len, false), Duration::ZERO));
         assert_eq!((drain(&mut queue)[0].1.ip_len(), queue.dropped.mtu), (1200, 1));
     }
 

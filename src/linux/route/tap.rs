@@ -91,7 +91,7 @@ fn mark_filter(mask: u32, bits: u32) -> [Vec<u8>; 5] {
     const AND: u16 = 0x54;
     const SKIP_UNLESS_EQUAL: u16 = 0x15;
     const RETURN: u16 = 0x06;
-    let mark = (libc::SKF_AD_OFF + libc::SKF_AD_MARK).cast_unsigned();
-    [(LOAD, 0, mark), (AND, 0, mask), (SKIP_UNLESS_EQUAL, 1, bits), (RETURN, 0, u32::MAX), (RETURN, 0, 0)]
+    let offset = (libc::SKF_AD_OFF + libc::SKF_AD_MARK).cast_unsigned();
+    [(LOAD, 0, offset), (AND, 0, mask), (SKIP_UNLESS_EQUAL, 1, bits), (RETURN, 0, u32::MAX), (RETURN, 0, 0)]
         .map(|(code, skipped, value)| [&code.to_ne_bytes()[..], &[0, skipped], &value.to_ne_bytes()].concat())
 }

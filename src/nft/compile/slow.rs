@@ -4,26 +4,21 @@
 //! remote peer, that is the egress hook for packets to it and the ingress hook for packets from it. For a local peer,
 //! it is the other way round.
 
-use std::time::Duration;
+mod dnat;
 
 use super::statements::{accept, goto, has_vlan_tag, is_ip, is_mark, is_neighbour_discovery, mark};
 use super::{
-    Chain, Compiler, FROM, Family, Hook, Ip, Key, LAST, Order, Rule, Set, Stmt, TO, Table, Update, Verdict, Way, chain,
+    Chain, Compiler, FROM, Family, Hook, Ip, Key, Order, Rule, Set, Stmt, TO, Table, Update, Verdict, Way, chain,
     chains, filled, rule, sets, when, with_extra,
 };
 use crate::fault::{DelayLine, Device, Diversion, Link, LinkKind};
 
 /// Has elements while the holder sends heartbeats.
 pub const RUNNING_SET: &str = "running";
-/// The DNATed connections to the peers, with the addresses and ports that their replies arrive with.
-const FLOWS: [&str; 2] = ["flows4", "flows6"];
-const FLOW_TIMEOUT: Duration = Duration::from_secs(600);
 const RETURNED: &str = "returned";
 
 /// Before other tables, so that they see each packet once and cannot overwrite its mark.
 const PRIORITY: i32 = -100_000;
-/// With the line number, marks a DNATed packet for the egress hook, which cannot query conntrack.
-const DNAT_MARK: u32 = 0x5c00_0000;
 /// Marks a loopback packet that has lost its route in a delay line.
 const UNROUTED_MARK: u32 = 0x5cff_0000;
 /// Marks the routed copy of such a packet. Its tag keeps it out of all lines.
@@ -78,9 +73,8 @@ impl Compiler<'_> {
     }
 
     fn slow_sets(&self) -> Vec<Set> {
-        let flows = Ip::BOTH.map(|ip| filled(ip.name(FLOWS), reply_key(ip, Side::Ingress), FLOW_TIMEOUT));
         let local = Ip::BOTH.into_iter().filter_map(|ip| sets::local(&self.line().local, ip));
-        self.sets.iter().cloned().chain(flows).chain(local).collect()
+        self.sets.iter().cloned().chain(Ip::BOTH.map(dnat::flows)).chain(local).collect()
     }
 
     fn affects(&self, way: Way) -> bool {
@@ -169,52 +163,6 @@ impl Compiler<'_> {
         let actions = [(DelayLine::HEARTBEAT, renew), (DelayLine::STOP, Stmt::Delete(key, RUNNING_SET))];
         let rules = actions.map(|(signal, action)| rule([is_mark(signal), is_tap.clone(), action]));
         chain("heartbeats", line.tap.map(|_| Hook::Egress(PRIORITY, vec![line.tap_name()])), rules.into())
-    }
-
-    fn dnat_mark(&self) -> u32 {
-        DNAT_MARK | u32::from(self.line().number) << 16
-    }
-
-    /// Marks the packets that were addressed to a peer before DNAT. Rules for SNAT have used the old mark by then.
-    fn mark_dnat(&self) -> Option<Chain> {
-        let is_forwarded = Stmt::Is(Key::Iif, Order::Ne, vec![0; 4]);
-        let was_diverted = |ip: Ip| {
-            let was_local = self.is_local(ip, Key::CtOriginalDaddr(ip.kind()))?;
-            Some(rule([is_forwarded.clone(), was_local, accept()]))
-        };
-        let marking = when(&self.matches_translated(Way::To), &mark(self.dnat_mark()));
-        let rules = Ip::BOTH.into_iter().filter_map(was_diverted).chain(marking).collect();
-        let mut chain = chain("postrouting", Some(Hook::Postrouting(LAST)), rules);
-        self.spare_proxy(&mut chain);
-        self.facts.translates.then_some(chain)
-    }
-
-    /// Diverts the packets that [`mark_dnat`](Self::mark_dnat) has marked, and remembers their connections.
-    fn record_dnat(&self) -> Vec<Rule> {
-        if !self.facts.translates {
-            return Vec::new();
-        }
-        let record = |ip: Ip| {
-            let (set, key) = (ip.name(FLOWS), reply_key(ip, Side::Egress));
-            rule([is_mark(self.dnat_mark()), Stmt::Update(Update { set, key, timeout: FLOW_TIMEOUT, over: None })])
-        };
-        let divert = self.affects(Way::To).then(|| goto(divert_chain(Side::Egress, Way::To)));
-        let divert = rule([is_mark(self.dnat_mark()), mark(0)].into_iter().chain(divert));
-        Ip::BOTH.into_iter().filter(|_| self.affects(Way::From)).map(record).chain([divert]).collect()
-    }
-
-    fn select_dnat_replies(&self) -> Vec<Rule> {
-        let is_reply = Ip::BOTH.map(|ip| vec![Stmt::In(reply_key(ip, Side::Ingress), ip.name(FLOWS))]);
-        let divert = goto(divert_chain(Side::Ingress, Way::From));
-        if self.facts.translates && self.affects(Way::From) { when(&is_reply, &divert) } else { Vec::new() }
-    }
-}
-
-/// The source and destination of a reply, as found in the outgoing request or in the incoming reply.
-fn reply_key(ip: Ip, side: Side) -> Vec<Key> {
-    match side {
-        Side::Egress => vec![ip.daddr(), Key::Dport, ip.saddr(), Key::Sport],
-        Side::Ingress => vec![ip.saddr(), Key::Sport, ip.daddr(), Key::Dport],
     }
 }
 

@@ -8,12 +8,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Capability, LOGIN_TIMEOUT, Node, REPLY_TIMEOUT, RemoteSession};
 use crate::error::{Missing, is_of};
+use crate::fault::Name;
 use crate::linux::thread::at_once;
 use crate::ops::request::{HealRequest, ProbeRequest, RenewRequest};
 
 #[derive(Serialize)]
 #[serde(tag = "do", rename_all = "kebab-case")]
 pub(crate) enum Operation<'a> {
+    Counters { name: &'a Name },
     Heal(&'a HealRequest),
     Renew(&'a RenewRequest),
     Status {},

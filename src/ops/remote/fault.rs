@@ -7,16 +7,18 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, anyhow, bail};
 use jiff::Timestamp;
+use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::call::Operation;
 use super::host::{Clock, Host};
 use crate::cluster::protocol::{Committed, PrepareReply, Request, nanos};
 use crate::cluster::{REPLY_TIMEOUT, RemoteSession};
-use crate::fault::{Lifetime, Name};
-use crate::inject::Packets;
+use crate::fault::{Kind, Lifetime, Name};
+use crate::inject::{Dropped, Packets};
 use crate::linux::thread::{at_once, start};
 use crate::linux::timer;
+use crate::ops::dropped::DropReport;
 use crate::ops::request::{HealRequest, RenewRequest};
 
 /// The lease of a fault that lasts as long as this process. It bounds how long the fault outlives a killed controller.
@@ -42,6 +44,8 @@ pub(crate) struct RemotePart {
     pub(crate) committed: Option<Committed>,
     /// How long after the scheduled time the node committed.
     pub(crate) committed_ms: Option<f64>,
+    /// What a slow fault had dropped when it was healed.
+    dropped: Option<Dropped>,
     clock: Clock,
     session: Arc<Mutex<RemoteSession>>,
     /// Dropping this stops the renewals.
@@ -136,6 +140,11 @@ impl RemoteFault {
         Ok(Packets::sum(counts.collect::<Result<Vec<_>>>()?))
     }
 
+    /// Known after [`heal`](Self::heal), if the fault is slow and every node has replied.
+    pub(crate) fn dropped(&self) -> Option<Dropped> {
+        self.parts.iter().map(|part| part.dropped).reduce(|sum, part| Some(sum? + part?))?
+    }
+
     /// The nodes whose `via` now leads to another namespace. An open session keeps the old one alive, so this logs in again.
     pub(crate) fn restarted_nodes(&self) -> Vec<&str> {
         let has_restarted = |part: &RemotePart| {
@@ -169,6 +178,7 @@ impl RemotePart {
             plan,
             committed: None,
             committed_ms: None,
+            dropped: None,
             clock,
             session,
             renewer: None,
@@ -225,6 +235,15 @@ impl RemotePart {
         lock(&self.session).call(&Request::Count { name: self.plan.fault.name.clone(), heal: false }, REPLY_TIMEOUT)
     }
 
+    fn count_dropped(&self) -> Result<Dropped> {
+        #[derive(Deserialize)]
+        struct Counters {
+            dropped: DropReport,
+        }
+        let request = Operation::Counters { name: &self.plan.fault.name };
+        Ok(lock(&self.session).call::<Counters>(&request, REPLY_TIMEOUT)?.dropped.causes)
+    }
+
     fn heal_and_count(&self) -> Result<Option<Packets>> {
         lock(&self.session).call(&Request::Count { name: self.plan.fault.name.clone(), heal: true }, REPLY_TIMEOUT)
     }
@@ -233,6 +252,9 @@ impl RemotePart {
         let (name, was_renewed) = (&self.plan.fault.name, self.renewer.take().is_some());
         // An expired lease cannot be renewed, so one last renewal proves that there was no gap.
         let has_lasted = !was_renewed || renew(&mut lock(&self.session), name).is_ok();
+        if has_lasted && matches!(self.plan.fault.kind, Kind::Slow(_)) {
+            self.dropped = self.count_dropped().ok();
+        }
         if let Ok(packets) = self.heal_and_count() {
             return Ok(packets.filter(|_| has_lasted));
         }

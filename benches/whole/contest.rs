@@ -51,4 +51,10 @@ impl Contest {
         let rounds = self.0[who].iter().zip(&self.0[over]);
         Spread::of(rounds.map(|(mine, theirs)| mine[figure] / theirs[figure]).collect())
     }
+
+    /// One contestant's figure minus another's in the same round.
+    pub(crate) fn difference(&self, who: usize, baseline: usize, figure: usize) -> Spread {
+        let rounds = self.0[who].iter().zip(&self.0[baseline]);
+        Spread::of(rounds.map(|(mine, theirs)| mine[figure] - theirs[figure]).collect())
+    }
 }

@@ -15,6 +15,7 @@ mod places;
 mod process;
 mod reaction;
 mod report;
+mod slow;
 mod start;
 mod traffic;
 
@@ -44,7 +45,7 @@ impl Extent {
 
 type Part = fn(Extent) -> Result<Vec<Row>>;
 
-const PARTS: [(&str, Part); 9] = [
+const PARTS: [(&str, Part); 10] = [
     ("one fault", one::rows),
     ("inside", inside::rows),
     ("peers", peers::rows),
@@ -52,6 +53,7 @@ const PARTS: [(&str, Part); 9] = [
     ("edges", edges::rows),
     ("reaction", reaction::rows),
     ("traffic", traffic::rows),
+    ("slow", slow::rows),
     ("growth", growth::rows),
     ("start", start::rows),
 ];

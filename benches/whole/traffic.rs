@@ -25,18 +25,20 @@ const TRIPS: u32 = 2000;
 const MIB: u32 = 64;
 /// Sent at a time: what TCP gives to a device in one piece, and no more than a socket takes before anybody reads.
 const PART: usize = 1 << 16;
+/// The index of this figure in the result of [`compare`].
+pub(crate) const ROUND_TRIP_IN_ONE_THREAD: usize = 1;
 
 /// Two namespaces and two connections between them: one whose server sends every byte back from a thread of its own, and
 /// one with both ends in one thread, which nobody waits for: what is sent has arrived when the call that sends it returns,
 /// so all of its time is the kernel's work.
-struct Pair {
-    places: Places,
+pub(crate) struct Pair {
+    pub(crate) places: Places,
     echo: TcpStream,
     both: [TcpStream; 2],
 }
 
 impl Pair {
-    fn new(of: &str) -> Result<Self> {
+    pub(crate) fn new(of: &str) -> Result<Self> {
         let places = Places::pair(of)?;
         let listener = places.open(1)?.run(|| TcpListener::bind("10.99.0.2:9000"))??;
         let connect = || -> Result<[TcpStream; 2]> {
@@ -131,6 +133,16 @@ fn send_back(mut stream: TcpStream) {
     while stream.read_exact(&mut byte).is_ok() && stream.write_all(&byte).is_ok() {}
 }
 
+/// Measures the pairs in turns, pinned to one processor.
+pub(crate) fn compare(extent: Extent, pairs: &mut [Pair]) -> Result<Contest> {
+    let mut turns: Vec<Turn> = pairs.iter_mut().map(|pair| -> Turn { Box::new(|| pair.measure()) }).collect();
+    ensure!(PROCESSORS.len() > 1, "a round trip between two processors needs two");
+    allow(&PROCESSORS[..1])?;
+    let contest = Contest::hold(extent.rounds(100), &mut turns);
+    allow(&PROCESSORS)?;
+    contest
+}
+
 pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
     let many = if extent == Extent::Full { 100_000 } else { 10_000 };
     let names = ["none", "same", "few", "many", "legacy", "nft"];
@@ -139,17 +151,11 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
     pairs[3].cut(many)?;
     pairs[4].cut_by_iptables("iptables-legacy-restore", 1000)?;
     pairs[5].cut_by_iptables("iptables-nft-restore", 1000)?;
-    let mut turns: Vec<Turn> = pairs.iter_mut().map(|pair| -> Turn { Box::new(|| pair.measure()) }).collect();
-    ensure!(PROCESSORS.len() > 1, "a round trip between two processors needs two");
-    allow(&PROCESSORS[..1])?;
-    let contest = Contest::hold(extent.rounds(100), &mut turns);
-    allow(&PROCESSORS)?;
-    let contest = contest?;
-    drop(turns);
+    let contest = compare(extent, &mut pairs)?;
     let mut rows = Vec::new();
     for (figure, what) in [
         (0, "a round trip between two processors"),
-        (1, "a round trip within one thread"),
+        (ROUND_TRIP_IN_ONE_THREAD, "a round trip within one thread"),
         (2, "a MiB within one thread"),
     ] {
         let beside = [

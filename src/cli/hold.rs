@@ -129,7 +129,7 @@ fn privilege(args: &CommandArgs) -> Result<Privilege> {
     })
 }
 
-fn find_user(name: &str) -> Result<User> {
+pub(super) fn find_user(name: &str) -> Result<User> {
     let by_id = name.parse().ok().and_then(|uid| User::from_uid(nix::unistd::Uid::from_raw(uid)).ok().flatten());
     let found = by_id.or(User::from_name(name).context("cannot read the user database")?);
     found.ok_or_else(|| Usage(format!("--user: unknown user {name:?}")).into())

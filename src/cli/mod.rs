@@ -2,6 +2,7 @@
 
 mod args;
 mod doctor;
+mod drill;
 mod explain;
 mod flap;
 mod generate;
@@ -93,6 +94,7 @@ fn dispatch(Cli { json, verbose, verb }: Cli) -> Result<ExitCode> {
         Verb::Generate { what, .. } => generate::run(what),
         Verb::Run(args) => run::run(&selection, args, json),
         Verb::Storm(args) => run::storm(&selection, args, json),
+        Verb::Drill(args) => drill::run(selection, args, json),
         Verb::Guard => Ok(run::guard()),
         Verb::Session(_) => session::run(&selection),
         verb => {

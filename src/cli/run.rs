@@ -2,6 +2,7 @@
 
 mod steps;
 
+use std::ffi::OsString;
 use std::fmt::Write;
 use std::path::Path;
 use std::process::ExitCode;
@@ -11,6 +12,7 @@ use anyhow::Result;
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
+pub(super) use self::steps::PARSER;
 use super::selection::{Selection, find_nodes_file};
 use super::{hold, out, shown};
 use crate::cli::args::{PlayArgs, RunArgs, StormArgs};
@@ -32,14 +34,18 @@ pub(super) fn run(selection: &Selection, args: &RunArgs, json: bool) -> Result<E
 
 /// Runs a scenario generated from a seed.
 pub(super) fn storm(selection: &Selection, args: &StormArgs, json: bool) -> Result<ExitCode> {
-    let command_line = args.command.iter().map(|arg| arg.to_str().ok_or("COMMAND is not valid UTF-8"));
-    let command_line: Vec<_> = command_line.collect::<Result<_, _>>().map_err(|error| Usage(error.into()))?;
-    let command = shlex::try_join(command_line).map_err(|_| Usage("COMMAND contains a NUL byte".into()))?;
-    let command = Some(command).filter(|command| !command.is_empty());
+    let command = Some(shell_command(&args.command)?).filter(|command| !command.is_empty());
     let StormArgs { every, lasts, quiet_end, .. } = *args;
     let (node, kinds) = (args.node.clone(), args.kinds.clone());
     let storm = Storm { command, node, kinds, every, lasts, quiet_end };
     run_plan(selection, Path::new("storm"), Some(&storm), &args.play, json)
+}
+
+/// Quotes COMMAND for the shell.
+pub(super) fn shell_command(command: &[OsString]) -> Result<String, Usage> {
+    let arguments = command.iter().map(|arg| arg.to_str().ok_or("COMMAND is not valid UTF-8"));
+    let arguments: Vec<_> = arguments.collect::<Result<_, _>>().map_err(|error| Usage(error.into()))?;
+    shlex::try_join(arguments).map_err(|_| Usage("COMMAND contains a NUL byte".into()))
 }
 
 fn run_plan(
@@ -58,7 +64,7 @@ fn run_plan(
         lab: args.lab.as_deref(),
         seed: args.seed,
         privilege,
-        parser: steps::PARSER,
+        parser: PARSER,
         overrides: Overrides {
             replace: false,
             allow_lockout: args.allow_lockout,
@@ -78,8 +84,7 @@ fn run_plan(
         out::note(&format!("seed {seed}: use --seed {seed} to repeat this run"));
     }
     if args.dry_run {
-        out::print(&if json { out::json(&plan_document(&context, &checked)) } else { plan_text(&context, &checked) })?;
-        return Ok(ExitCode::SUCCESS);
+        return print_plan(&context, &checked, json);
     }
     if args.pcap {
         scenario::check_capture()?;
@@ -120,7 +125,7 @@ pub(super) fn guard() -> ExitCode {
 }
 
 /// Makes terminating signals cancel the returned token instead of killing the process.
-fn cancel_on_signals() -> Result<CancelToken> {
+pub(super) fn cancel_on_signals() -> Result<CancelToken> {
     let (signals, cancel, mut first) = (hold::Signals::catch()?, CancelToken::new(), None);
     let token = cancel.clone();
     let on_signal = move || {
@@ -190,10 +195,16 @@ fn report(context: &ScenarioContext, out: Option<&Path>, ended: &Ended, events: 
     failed.chain([verdict]).collect::<Vec<_>>().join("\n")
 }
 
+pub(super) fn print_plan(context: &ScenarioContext, checked: &[Option<Writes>], json: bool) -> Result<ExitCode> {
+    out::print(&if json { out::json(&plan_document(context, checked)) } else { plan_text(context, checked) })?;
+    Ok(ExitCode::SUCCESS)
+}
+
 /// The steps of a dry run with their times and rules.
 fn plan_text(context: &ScenarioContext, checked: &[Option<Writes>]) -> String {
     let (name, seed, nodes) = (&context.name, context.plan.seed, context.cluster.names());
-    let mut page = shown::comment(&format!("{name}, seed {seed}; nodes: {}", nodes.join(", ")));
+    let title = format!("{name}, seed {seed}; nodes: {}", nodes.join(", "));
+    let mut page = shown::comment(if context.is_drill { name } else { &title });
     for (planned, writes) in context.plan.steps.iter().zip(checked) {
         let (id, text) = (&planned.id, mask(&describe(&planned.step)));
         let since = if planned.step.at.is_some() { "at" } else { "from" };

@@ -122,6 +122,7 @@ fn needs_nodes(verb: &Verb, place: &PlaceArgs) -> bool {
         Verb::Quorum(args) => args.lab.is_none() && (args.endpoints.is_empty() || names_node),
         // A session reads no files, and a scenario searches only if it has no nodes.
         Verb::Session(_) | Verb::Run(_) | Verb::Storm(_) => false,
+        Verb::Drill(args) => names_node || has_name(&args.request().peers) || has_name(&args.request().except),
         Verb::Probe(args) => names_node || has_name(&args.peers()),
         verb => {
             names_node

@@ -13,6 +13,7 @@ use super::spec::{Lifetime, Name};
 /// A request to inject a fault into one or more network namespaces.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(remote = "Self", rename_all = "kebab-case", deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 pub struct FaultRequest {
     /// The failure to simulate.
     #[serde(deserialize_with = "any_case")]
@@ -49,6 +50,10 @@ pub struct FaultRequest {
     /// Whether to replace faults that have the same name or overlap.
     #[serde(default)]
     pub replace: bool,
+    /// Whether to replace the fault of the same name, but none that only overlaps. Not serialized if false, because
+    /// older peers of protocol 5 reject unknown fields here.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replace_by_name: bool,
     /// Whether the fault may cut the caller's SSH connection.
     #[serde(default)]
     pub allow_lockout: bool,
@@ -141,6 +146,7 @@ impl FaultRequest {
             name: None,
             lifetime: Lifetime::Open,
             replace: false,
+            replace_by_name: false,
             allow_lockout: false,
             allow_host_network: false,
         }

@@ -108,7 +108,21 @@ fn compile_share(target: NetnsTarget, fault: Fault, sockets: &mut Sockets) -> Re
         ));
     }
     let (open, theirs, companions) = (Vec::new(), HashSet::new(), Vec::new());
-    Ok((FaultPlan { place: target, fault, facts, rules, open, theirs, notes, companions, line: None }, nft))
+    Ok((
+        FaultPlan {
+            place: target,
+            fault,
+            facts,
+            rules,
+            open,
+            theirs,
+            notes,
+            companions,
+            line: None,
+            replace_by_name: false,
+        },
+        nft,
+    ))
 }
 
 /// A fault that drops all packets from `peers`. Its name is a placeholder.

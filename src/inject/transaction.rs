@@ -109,7 +109,7 @@ fn check_replaceable(plan: &FaultPlan, nft: &Nft, other: &ActiveFault, replace: 
     }
     // A rollback could not restore an unrecognized fault.
     let meta = other.require_meta().with_context(|| format!("cannot replace {name} {place}"))?;
-    if replace || !other.is_active() {
+    if replace || plan.replace_by_name || !other.is_active() {
         return Ok(());
     }
     if meta.digest != plan.fault.digest() {

@@ -15,6 +15,7 @@ pub(crate) mod output;
 pub mod pod;
 pub mod privilege;
 pub mod process;
+pub(crate) mod pty;
 pub mod resolve;
 pub mod route;
 pub mod session;

@@ -3,6 +3,7 @@
 use serde::Serialize;
 use serde_json::Value;
 
+use super::round::RoundReport;
 use crate::mask::mask;
 
 /// The version of the record; it grows when a field changes its meaning or goes.
@@ -41,6 +42,9 @@ pub(crate) enum Event {
     Picked { name: String, value: String },
     Expect { what: String, met: bool, seen: String, took_ms: f64 },
     Note { text: String },
+    Phase { text: String },
+    Client { successes: Vec<[f64; 2]>, errors: Vec<[f64; 2]>, output: String },
+    Round(RoundReport),
     Finish { outcome: Outcome, failed: Vec<String> },
 }
 
@@ -57,6 +61,8 @@ impl Event {
             Self::Command { command, said, .. } => vec![command, said],
             Self::Probe { text, report, .. } => strings(report).into_iter().chain([text]).collect(),
             Self::Expect { what, seen, .. } => vec![what, seen],
+            Self::Round(report) => report.texts(),
+            Self::Phase { .. } | Self::Client { .. } => Vec::new(),
             Self::Finish { failed, .. } => failed.iter_mut().collect(),
             Self::Edge { .. } | Self::Over { .. } | Self::Healed { .. } | Self::Node { .. } | Self::Leader { .. } => {
                 Vec::new()

@@ -101,6 +101,7 @@ impl Step<'_> {
                 Event::Command { exit: Some(0), said, .. } if !said.is_empty() => said.clone(),
                 Event::Command { exit: Some(code), .. } => format!("exit code {code}"),
                 Event::Note { text } => format!("note: {text}"),
+                Event::Round(report) => report.summary(),
                 _ => return None,
             })
         };
@@ -220,6 +221,10 @@ impl<'a> Story<'a> {
         for index in self.unhealed.get(name).into_iter().flatten() {
             update(&mut self.faults[*index]);
         }
+    }
+
+    pub(super) fn has_client(&self) -> bool {
+        self.events.iter().any(|stamped| matches!(stamped.event, Event::Client { .. }))
     }
 
     pub(super) fn verdict(&self) -> &'static str {

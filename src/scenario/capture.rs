@@ -68,7 +68,7 @@ pub(super) struct Logs(Vec<(Node, PathBuf, u64)>);
 
 impl Logs {
     pub(super) fn mark(context: &ScenarioContext) -> Self {
-        let logs = context.cluster.nodes().iter().filter_map(|node| {
+        let logs = context.cluster.nodes().iter().filter(|_| !context.is_drill).filter_map(|node| {
             let (node, path) = (node.clone(), node.log.clone()?);
             // One that is not there yet may be written by a process that is started meanwhile.
             let length = open(&node, &path).and_then(|log| Ok(log.metadata()?.len())).unwrap_or(0);

@@ -8,6 +8,7 @@ use anyhow::{Result, bail};
 
 use super::claims;
 use super::context::ScenarioContext;
+use super::drill::Round;
 use super::file::{Action, Inject, Names, Pick, Test, Verb};
 use super::plan::PlannedStep;
 use super::prepare::Part;
@@ -35,6 +36,9 @@ pub(crate) fn check(file: &Path, context: &ScenarioContext, dry_run: bool) -> Re
     let mut checker = Checker { context, faults: BTreeSet::new(), stand_ins: BTreeMap::new() };
     let mut known = BTreeSet::new();
     let mut check = |planned: &PlannedStep| {
+        if let Action::Drill(round) = &planned.step.action {
+            return check_round(context, round, dry_run);
+        }
         // A storm has thousands of steps, but only a few different ones.
         if planned.step.while_running && !known.insert(describe_action(&planned.step.action)) {
             return Ok(Some(Writes::default()));
@@ -63,6 +67,21 @@ pub(crate) fn check(file: &Path, context: &ScenarioContext, dry_run: bool) -> Re
         }
     }
     Ok(kept)
+}
+
+/// Also lets the kernel validate the rules, so that a drill does not fail after several rounds. Errors are those of the
+/// fault subcommands.
+fn check_round(context: &ScenarioContext, round: &Round, dry_run: bool) -> Result<Option<Writes>> {
+    let mut parts = Vec::new();
+    let dry_run = dry_run || context.holder.is_some();
+    for fault in round.faults() {
+        let prepared = context.prepare(&Injection::Fault(fault), dry_run, &mut Sockets::default())?;
+        if !dry_run {
+            prepared.validate()?;
+        }
+        parts.extend(prepared.parts().iter().map(Part::from));
+    }
+    Ok(Some(Writes { partition: None, parts }))
 }
 
 struct Checker<'a> {
@@ -95,7 +114,7 @@ impl Checker<'_> {
             Action::Probe(arguments) => self.probe(arguments, false)?,
             Action::Wait(condition) | Action::Expect(condition) => self.test(&condition.test)?,
             Action::Pick(pick) => self.pick(pick)?,
-            Action::Sleep(_) | Action::Repeat(_) | Action::OneOf(_) => {}
+            Action::Drill(_) | Action::Sleep(_) | Action::Repeat(_) | Action::OneOf(_) => {}
         }
         Ok(Some(Writes::default()))
     }

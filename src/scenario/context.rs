@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 
 use super::cancel::CancelToken;
+use super::drill::{Drill, FaultHolder};
 use super::file::{Names, Scenario, Verb, parse};
 use super::guard::{CleanupAction, Guard, Script};
 
@@ -61,6 +62,10 @@ pub(crate) struct ScenarioContext {
     /// The working directory of step commands, which is the directory of the scenario file.
     directory: PathBuf,
     pub(super) privilege: Privilege,
+    /// A drill uses nodes only to resolve names. It does not watch, heal or repair them.
+    pub(crate) is_drill: bool,
+    /// Holds the faults of a drill if this process lacks the privileges.
+    pub(crate) holder: Option<Box<dyn FaultHolder>>,
 }
 
 impl ScenarioContext {
@@ -107,11 +112,21 @@ impl ScenarioContext {
             .try_for_each(|name| cluster.target(name).map(drop))
             .map_err(|error| file_error(format!("{}: telemetry.from: {error:#}", line())))?;
         let name = file.file_stem().unwrap_or(file.as_os_str()).to_string_lossy().into_owned();
-        // The random suffix keeps other users from creating the directory first.
-        let work = format!("playdead-run-{}-{:08x}", std::process::id(), fastrand::u32(..));
-        let (cluster, work) = (Arc::new(cluster), std::env::temp_dir().join(work));
-        let mut context =
-            Self { name, scenario, plan, parser, overrides, cluster, lab: source_lab, work, directory, privilege };
+        let (cluster, work, is_drill) = (Arc::new(cluster), work_directory(), false);
+        let mut context = Self {
+            name,
+            scenario,
+            plan,
+            parser,
+            overrides,
+            cluster,
+            lab: source_lab,
+            work,
+            directory,
+            privilege,
+            is_drill,
+            holder: None,
+        };
         if let Some(storm) = storm {
             context.cluster.require_members()?;
             let members: Vec<_> = context.cluster.members().collect();
@@ -119,6 +134,23 @@ impl ScenarioContext {
             context.plan = storm.plan(&members, can(Verb::Kill) && can(Verb::Start), seed).map_err(Usage)?;
         }
         Ok(context)
+    }
+
+    pub(crate) fn for_drill(drill: Drill, cluster: Cluster, privilege: Privilege, parser: StepParser) -> Result<Self> {
+        Ok(Self {
+            name: "drill".into(),
+            scenario: Scenario { about: drill.about(), ..Scenario::default() },
+            plan: Plan::of_drill(drill),
+            parser,
+            overrides: Overrides::default(),
+            cluster: Arc::new(cluster),
+            lab: None,
+            work: work_directory(),
+            directory: std::env::current_dir().context("cannot read the working directory")?,
+            privilege,
+            is_drill: true,
+            holder: None,
+        })
     }
 
     /// Creates the work directory, accessible only to the user who runs the step commands.
@@ -246,6 +278,9 @@ impl ScenarioContext {
 
     /// Lists the actions needed to restore lab nodes that are paused, unplugged or dead.
     pub(super) fn repairs(&self) -> Result<Vec<(String, Verb)>> {
+        if self.is_drill {
+            return Ok(Vec::new());
+        }
         let names: BTreeMap<_, _> =
             self.cluster.nodes().iter().filter_map(|node| Some((lab_name(node)?, &node.name))).collect();
         let mut labs: Vec<_> = names.keys().filter_map(|name| Some(name.split_once('/')?.0)).collect();
@@ -266,6 +301,11 @@ impl ScenarioContext {
         }
         Ok(repairs)
     }
+}
+
+/// The random suffix keeps other users from creating the directory first.
+fn work_directory() -> PathBuf {
+    std::env::temp_dir().join(format!("playdead-run-{}-{:08x}", std::process::id(), fastrand::u32(..)))
 }
 
 /// Every node must exist at the start, although a container may be stopped. Otherwise a mistyped name would satisfy

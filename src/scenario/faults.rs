@@ -20,18 +20,26 @@ pub(super) struct Faults<'a> {
     cluster: &'a Cluster,
     record: &'a Record,
     cancel: &'a CancelToken,
+    /// False if the steps judge the [`outcome`](Self::outcome) themselves.
+    reports_hits: bool,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
     active: Vec<Active>,
-    /// The names and final counts of healed faults.
-    healed: Vec<(String, Option<Packets>)>,
+    healed: Vec<Healed>,
     /// Reasons why a fault may have tested nothing. They fail the run under `require-hits`.
     hit_failures: Vec<String>,
     /// Remote faults that could not be renewed. They always fail the run.
     lost: Vec<String>,
+}
+
+struct Healed {
+    name: String,
+    step: String,
+    packets: Option<Packets>,
+    early_ends: Vec<String>,
 }
 
 pub(super) struct Active {
@@ -41,8 +49,8 @@ pub(super) struct Active {
 }
 
 impl<'a> Faults<'a> {
-    pub(super) fn new(cluster: &'a Cluster, record: &'a Record, cancel: &'a CancelToken) -> Self {
-        Self { cluster, record, cancel, state: Mutex::default() }
+    pub(super) fn new(cluster: &'a Cluster, record: &'a Record, cancel: &'a CancelToken, reports_hits: bool) -> Self {
+        Self { cluster, record, cancel, reports_hits, state: Mutex::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -105,12 +113,19 @@ impl<'a> Faults<'a> {
                 state
                     .healed
                     .iter()
-                    .rfind(|(healed, _)| healed == name)
+                    .rfind(|healed| healed.name == name)
                     .with_context(|| format!("no fault named {name} has been injected"))?
-                    .1
+                    .packets
             }
         };
         packets.with_context(|| format!("cannot read the packet counters of {name}: the fault was removed"))
+    }
+
+    /// The packets that the first fault of a step has matched, and the ways in which any of its faults ended early.
+    pub(super) fn outcome(&self, step: &str) -> (Option<Packets>, Vec<String>) {
+        let state = self.lock();
+        let healed = || state.healed.iter().filter(|healed| healed.step == step);
+        (healed().next().and_then(|first| first.packets), healed().flat_map(|one| one.early_ends.clone()).collect())
     }
 
     /// Called after each step, because a node may have stopped again by the time the fault is healed.
@@ -131,12 +146,12 @@ impl<'a> Faults<'a> {
             selected.into_iter().map(|fault| ((fault.name, fault.step), fault.handle)).unzip();
         let mut errors = Vec::new();
         for ((name, step), healed) in labels.into_iter().zip(FaultHandle::heal_all(handles, self.cluster)) {
-            let reasons = hit_failures(&name, &healed);
+            let reasons = if self.reports_hits { hit_failures(&name, &healed) } else { Vec::new() };
             self.record.add(Event::Healed { name: name.clone(), packets: healed.packets.map(Into::into) });
             let failures = if healed.was_lost { &mut state.lost } else { &mut state.hit_failures };
             failures.extend(reasons.iter().map(|reason| format!("step {step}: {reason}")));
             healed.notes.into_iter().chain(reasons).for_each(|text| self.record.add(Event::Note { text }));
-            state.healed.push((name, healed.packets));
+            state.healed.push(Healed { name, step, packets: healed.packets, early_ends: healed.early_ends });
             errors.extend(healed.errors);
         }
         all_of(errors)

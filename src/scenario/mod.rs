@@ -1,8 +1,8 @@
 //! Scenarios: steps that happen to a distributed system, and what must then be true.
 //!
-//! `file` parses a scenario, and `plan` makes its random choices; `storm` generates a plan directly. `check` validates a
-//! plan before anything starts, and `run` executes it. `runner` holds the state of a run; `steps`, `command`, `condition`,
-//! `pick` and `restart` implement the steps on it.
+//! `file` parses a scenario, and `plan` makes its random choices; `storm` and `drill` generate plans directly. `check`
+//! validates a plan before anything starts, and `run` executes it. `runner` holds the state of a run; `steps`,
+//! `command`, `condition`, `pick`, `restart` and `round` implement the steps on it.
 
 mod cancel;
 mod capture;
@@ -11,6 +11,7 @@ mod claims;
 mod command;
 mod condition;
 mod context;
+mod drill;
 mod faults;
 mod file;
 mod guard;
@@ -21,6 +22,7 @@ mod prepare;
 mod request;
 mod restart;
 mod restore;
+mod round;
 mod run;
 mod runner;
 mod steps;
@@ -33,6 +35,7 @@ pub(crate) use cancel::CancelToken;
 pub(crate) use capture::check as check_capture;
 pub(crate) use check::{Writes, check};
 pub(crate) use context::{Options, ScenarioContext};
+pub(crate) use drill::{Drill, DrillKind, FaultHolder, Judge, Limits, Pattern, Patterns};
 pub use file::{Scenario, parse};
 pub use plan::{Plan, PlannedStep, plan};
 pub(crate) use prepare::Part;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use toml::Spanned;
 
+use super::drill::Drill;
 use super::file::{Action, Pick, Scenario, Sleep, Step};
 use super::texts::{fill, is_name, size, undefined};
 use crate::cluster::{Lines, Role};
@@ -38,6 +39,20 @@ pub struct PlannedStep {
     pub earliest: Duration,
     /// The step. A `{{NAME}}` that is left stands for a node that the live cluster will tell.
     pub(crate) step: Step,
+}
+
+impl Plan {
+    /// One step per round. Nothing is random.
+    pub(super) fn of_drill(drill: Drill) -> Self {
+        let (mut steps, mut earliest) = (Vec::new(), Duration::ZERO);
+        for (index, round) in drill.rounds().into_iter().enumerate() {
+            let (duration, action) = (round.shortest_duration(), Action::Drill(round));
+            let step = Step { at: None, name: None, lasts: None, while_running: false, key: "round", action };
+            steps.push(PlannedStep { id: (index + 1).to_string(), line: 0, path: "drill".into(), earliest, step });
+            earliest += duration;
+        }
+        Self { seed: 0, steps, notes: Vec::new() }
+    }
 }
 
 impl PlannedStep {

@@ -37,20 +37,22 @@ pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel
         scenario: context.name.clone(),
         about: context.scenario.about.trim().to_owned(),
         seed: context.plan.seed,
-        nodes: context.cluster.names(),
+        nodes: if context.is_drill { Vec::new() } else { context.cluster.names() },
         plan: context.plan.steps.iter().map(|step| [step.id.clone(), text::describe(&step.step)]).collect(),
     });
     // Writes a first junit.xml, which reports an error until the run has finished.
     record.set_step(None);
     let guard = &Guard::start()?;
     context.make_work(guard)?;
-    clean_up_before(context, record)?;
+    if !context.is_drill {
+        clean_up_before(context, record)?;
+    }
     let mut captures = if pcap { capture::start(context, record, guard)? } else { Vec::new() };
     let telemetry = &context.scenario.telemetry;
-    let is_watched = telemetry.on && context.cluster.members().next().is_some();
+    let is_watched = telemetry.on && !context.is_drill && context.cluster.members().next().is_some();
     let watch = is_watched.then(|| Watch::begin(context, telemetry, record, cancel)).transpose()?;
     let (logs, finished, faults) =
-        (Logs::mark(context), CancelToken::new(), &Faults::new(&context.cluster, record, cancel));
+        (Logs::mark(context), CancelToken::new(), &Faults::new(&context.cluster, record, cancel, !context.is_drill));
 
     record.zero();
     let mut steps =

@@ -8,6 +8,7 @@ use super::command::Background;
 use super::file::{Action, Inject, Names, Step, Verb};
 use super::plan::PlannedStep;
 use super::request::Then;
+use super::round::Baseline;
 use super::runner::{Failure, Runner};
 use super::text;
 use crate::inject::Sockets;
@@ -20,13 +21,20 @@ pub(super) struct Steps<'a> {
     runner: Runner<'a>,
     sockets: Sockets,
     background: Background,
+    baseline: Option<Baseline>,
     /// One line per failure, those of steps first.
     pub(super) failures: Vec<String>,
 }
 
 impl<'a> Steps<'a> {
     pub(super) fn new(runner: Runner<'a>) -> Self {
-        Self { runner, sockets: Sockets::default(), background: Background::default(), failures: Vec::new() }
+        Self {
+            runner,
+            sockets: Sockets::default(),
+            background: Background::default(),
+            baseline: None,
+            failures: Vec::new(),
+        }
     }
 
     pub(super) fn run_all(&mut self) -> Result<(), Failure> {
@@ -94,7 +102,7 @@ impl<'a> Steps<'a> {
         self.sockets.close_unused();
 
         let is_expectation = match &step.action {
-            Action::Expect(_) | Action::Probe(_) => true,
+            Action::Expect(_) | Action::Probe(_) | Action::Drill(_) => true,
             Action::Restart(restart) => restart.deadlock,
             _ => false,
         };
@@ -133,6 +141,7 @@ impl<'a> Steps<'a> {
                 self.runner.wait_for(condition, title(text::condition(condition)), condition.within.unwrap_or_default())
             }
             Action::Pick(pick) => Ok(self.runner.pick(pick)?),
+            Action::Drill(round) => round.run(&self.runner, &mut self.sockets, &mut self.baseline),
             Action::Repeat(_) | Action::OneOf(_) => Err(anyhow!("a plan must not contain blocks").into()),
         }
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::drill::Round;
 use super::file::{Action, Claim, ClusterTest, Condition, Inject, Names, Order, ReadyCheck, Restart, Step, Test};
 use super::request::Injection;
 use crate::fault::Sides;
@@ -36,6 +37,7 @@ pub(super) fn describe_action(action: &Action) -> String {
             let of = pick.command.as_ref().map_or_else(|| list(&pick.of), printed);
             format!("pick {{{{{}}}}}: {of}", pick.name)
         }
+        Action::Drill(spec) => round(spec),
         // Planning has already expanded blocks into steps.
         Action::Repeat(_) | Action::OneOf(_) => "nested steps".into(),
     }
@@ -62,6 +64,12 @@ pub(super) fn inject(inject: &Inject) -> String {
 pub(super) fn first_line(script: &str) -> String {
     let script = script.trim();
     script.split_once('\n').map_or_else(|| script.to_owned(), |(first, _)| format!("{first} ..."))
+}
+
+fn round(Round { drill, kind }: &Round) -> String {
+    let Some(kind) = kind else { return "no fault".into() };
+    let lasts = if kind.is_healed() { format!(" for {}", time(drill.down)) } else { String::new() };
+    format!("{} {}{lasts}", kind.name(), drill.peers())
 }
 
 fn restart(spec: &Restart) -> String {

@@ -5,6 +5,8 @@ mod bystanders;
 mod connections;
 mod devices;
 mod doctor;
+mod drill;
+mod drill_lifecycle;
 mod entry_points;
 mod fallback;
 mod foreign;

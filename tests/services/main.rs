@@ -3,8 +3,10 @@
 mod ansible;
 mod container_nodes;
 mod containers;
+mod examples;
 mod go;
 mod hosts;
+mod lost_reply;
 mod lost_session;
 mod pods;
 mod redis;

@@ -114,6 +114,7 @@ impl FaultArgs {
             name: self.commit.name.clone(),
             lifetime: self.commit.lifetime(),
             replace: self.commit.replace,
+            replace_by_name: false,
             allow_lockout: self.commit.may_lock_out(),
             allow_host_network: self.commit.allow_host_network,
         }

@@ -1,6 +1,7 @@
 //! Command-line arguments. The first paragraph of a doc comment is the `-h` text, and `--help` adds the rest.
 
 mod common;
+mod drill;
 mod fault;
 mod lab;
 mod list;
@@ -24,6 +25,7 @@ use self::slow::SlowArgs;
 use crate::fault::time::duration;
 use crate::fault::{Kind, Name, parse_names_or_peers, verb};
 pub(crate) use common::{PlaceArgs, TlsArgs};
+pub(crate) use drill::DrillArgs;
 pub(crate) use fault::{
     CommandArgs, CommitArgs, DeadProcessArgs, FaultArgs, HungProcessArgs, HushArgs, LossyArgs, UnreachableArgs,
 };
@@ -259,6 +261,7 @@ Examples:
   sudo playdead quorum --wait 30s --nodes cluster.toml
   sudo playdead quorum etcd://10.0.0.12:2379")]
     Quorum(QuorumArgs),
+    Drill(DrillArgs),
     /// Run a scenario file.
     ///
     /// The whole scenario is validated before the first step. When the run ends, even by SIGKILL, its faults are healed
@@ -369,6 +372,7 @@ impl Verb {
             Self::Partition(args) => nodes_only(&args.nodes),
             Self::Run(args) => nodes_only(&args.play.nodes),
             Self::Storm(args) => nodes_only(&args.play.nodes),
+            Self::Drill(args) => args.place.clone(),
             Self::Heal(args) => args.place.clone(),
             Self::Renew(args) => args.place.clone(),
             Self::Status(args) => args.place.clone(),
@@ -392,6 +396,7 @@ impl Verb {
         Some(match self {
             Self::Probe(args) => &args.tls,
             Self::Quorum(args) => &args.tls,
+            Self::Drill(args) => &args.tls,
             Self::Run(args) => &args.play.tls,
             Self::Storm(args) => &args.play.tls,
             _ => &self.fault()?.args.tls,

@@ -152,7 +152,7 @@ impl Delegated {
 }
 
 /// The fields of [`HoldRequest`] may differ between versions.
-fn check_version(reply: Result<Capabilities>) -> Result<()> {
+pub(in crate::cli) fn check_version(reply: Result<Capabilities>) -> Result<()> {
     let own = env!("CARGO_PKG_VERSION");
     let version = match reply {
         // Only 0.1.0 rejects the request.
@@ -165,13 +165,13 @@ fn check_version(reply: Result<Capabilities>) -> Result<()> {
     Ok(())
 }
 
-struct RootSession {
+pub(in crate::cli) struct RootSession {
     sudo: Child,
     stderr_relay: Option<JoinHandle<()>>,
 }
 
 impl RootSession {
-    fn start() -> Result<(Self, BufReader<ChildStdout>)> {
+    pub(in crate::cli) fn start() -> Result<(Self, BufReader<ChildStdout>)> {
         let mut command = sudo::session_with_prompt().context("writing nftables rules needs root or CAP_NET_ADMIN")?;
         // If any stream were the terminal, sudo could change its modes while COMMAND uses it.
         sudo::in_background(&mut command).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -181,7 +181,7 @@ impl RootSession {
         Ok((Self { sudo, stderr_relay }, BufReader::new(stdout)))
     }
 
-    fn send(&mut self, request: &impl Serialize) -> Result<()> {
+    pub(in crate::cli) fn send(&mut self, request: &impl Serialize) -> Result<()> {
         let line = serde_json::to_string(request)? + "\n";
         let stdin = self.sudo.stdin.as_mut().context("sudo has no pipes")?;
         stdin.write_all(line.as_bytes()).context("cannot write to `sudo playdead session`")
@@ -202,7 +202,7 @@ fn relay_to_stderr(pipe: impl io::Read) {
     }
 }
 
-fn receive<T: DeserializeOwned>(replies: &mut impl BufRead) -> Result<T> {
+pub(in crate::cli) fn receive<T: DeserializeOwned>(replies: &mut impl BufRead) -> Result<T> {
     // PAM modules may print to stdout before the session starts.
     let line = replies.lines().map_while(Result::ok).find(|line| line.starts_with('{'));
     let line = line.context("`sudo playdead session` exited unexpectedly; the fault is not active")?;

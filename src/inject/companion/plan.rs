@@ -131,7 +131,18 @@ fn add_companion(plan: &mut FaultPlan, devices: &[u32], upstream: &Upstream) -> 
         plan.notes.push(format!("the fault also has rules {place}, where some of this traffic is NATed"));
     }
     let (place, open, theirs, notes) = (upstream.target.try_clone()?, Vec::new(), HashSet::new(), Vec::new());
-    let companion = FaultPlan { place, fault, facts, rules, open, theirs, notes, companions: Vec::new(), line: None };
+    let companion = FaultPlan {
+        place,
+        fault,
+        facts,
+        rules,
+        open,
+        theirs,
+        notes,
+        companions: Vec::new(),
+        line: None,
+        replace_by_name: false,
+    };
     plan.companions.push((companion, Arc::clone(&upstream.nft)));
     Ok(())
 }

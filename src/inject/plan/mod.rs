@@ -34,6 +34,8 @@ pub(crate) struct FaultPlan {
     pub(super) companions: FaultPlans,
     /// The queue of a slow fault. `None` in a dry run.
     pub(super) line: Option<RunningLine>,
+    /// See [`FaultRequest::replace_by_name`].
+    pub(super) replace_by_name: bool,
 }
 
 impl FaultPlan {
@@ -110,6 +112,7 @@ pub(super) fn plan(
         notes,
         companions: Vec::new(),
         line: None,
+        replace_by_name: request.replace_by_name,
     })
 }
 

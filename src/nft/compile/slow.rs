@@ -48,7 +48,11 @@ impl Compiler<'_> {
         let mut inet = self.gated_table(Family::Inet, self.slow_sets(), self.mark_dnat().into_iter().collect());
         inet.sets.push(self.covered());
         let untrack = rule([is_mark(UNROUTED_MARK), is_ip(Ip::V6), mark(0), Stmt::NoTrack]);
-        inet.chains.push(loopback_return(vec![untrack, rule([is_mark(REROUTED_MARK), mark(0)])]));
+        let mut clear_marks = loopback_return(vec![untrack, rule([is_mark(REROUTED_MARK), mark(0)])]);
+        // A hook would cost every packet time. The chain stays, because a table without rules counts as damaged.
+        let uses_loopback = self.line().links.iter().any(|link| link.kind == LinkKind::Loopback);
+        clear_marks.hook.take_if(|_| !uses_loopback);
+        inet.chains.push(clear_marks);
 
         let mut netdev = self.gated_table(Family::Netdev, self.slow_sets(), self.diverting_chains());
         let has_waited = rule([has_mark_bits(DelayLine::TAG_MASK, DelayLine::TAG), goto(RETURNED)]);
@@ -61,7 +65,7 @@ impl Compiler<'_> {
 
         // Without a route, the kernel drops an IPv4 packet from one of its own addresses. `dup` routes a copy.
         let copy = [mark(REROUTED_MARK), Stmt::CopyOnward(Key::Daddr4), Stmt::Do(Verdict::Drop)];
-        let ip = self.line().links.iter().any(|link| link.kind == LinkKind::Loopback).then(|| Table {
+        let ip = uses_loopback.then(|| Table {
             chains: vec![loopback_return(vec![rule([is_mark(UNROUTED_MARK)].into_iter().chain(copy))])],
             ..self.gated_table(Family::Ip, Vec::new(), Vec::new())
         });
@@ -89,13 +93,11 @@ impl Compiler<'_> {
         };
         let egress = |_, devices| Hook::Egress(PRIORITY, devices);
         let ingress = |_, devices| Hook::Ingress(PRIORITY, devices);
-        // A tagged frame is diverted at the VLAN's own device.
-        let skip_vlan = vec![rule([has_vlan_tag(), accept()])];
         let outgoing = [self.record_dnat(), self.select(Side::Egress, Way::To)].concat();
-        let leaving = [skip_vlan.clone(), outgoing.clone(), self.select_local(Side::Egress, Way::From)];
+        let leaving = [outgoing.clone(), self.select_local(Side::Egress, Way::From)];
         let looping = [outgoing, self.select(Side::Egress, Way::From)];
         let from_peer = [self.select(Side::Ingress, Way::From), self.select_dnat_replies()].concat();
-        let arriving = [skip_vlan, from_peer, self.select_local(Side::Ingress, Way::To)];
+        let arriving = [from_peer, self.select_local(Side::Ingress, Way::To)];
         let base = [
             chains("egress", egress, &devices(false), &leaving.concat()),
             chains("egress_lo", egress, &devices(true), &looping.concat()),
@@ -139,8 +141,8 @@ impl Compiler<'_> {
             let actions = [count, mark(line.mark(diversion)), Stmt::Forward(tap.clone())];
             rule([is_link].into_iter().chain(is_for_host).chain(actions))
         };
-        // Like ARP, neighbour discovery is not delayed.
-        let spared = [Stmt::NotIn(vec![Key::Protocol], RUNNING_SET), is_neighbour_discovery()];
+        // Like ARP, neighbour discovery is not delayed. A tagged frame is diverted at the VLAN's own device.
+        let spared = [Stmt::NotIn(vec![Key::Protocol], RUNNING_SET), is_neighbour_discovery(), has_vlan_tag()];
         let spared = spared.map(|condition| rule([condition, accept()]));
         let diversions = line.diversions(side == Side::Ingress, way == Way::From);
         chain(divert_chain(side, way), None, spared.into_iter().chain(diversions.map(forward)).collect())

@@ -21,6 +21,7 @@ pub(super) fn share_as_request(share: &Fault, overrides: Overrides) -> FaultRequ
         proto: share.proto,
         name: Some(share.name.clone()),
         replace: overrides.replace,
+        replace_by_name: false,
         allow_lockout: overrides.allow_lockout,
         ..FaultRequest::new(share.kind, share.peers.iter().map(peer).collect())
     }

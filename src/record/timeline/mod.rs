@@ -11,7 +11,8 @@ use svg::node::element::{Group, Line, Rectangle, Text, Title};
 
 use self::rows::{Item, Row, Strip, rows};
 use self::style::{BAD, COMMAND, FAILED, FAINT, FAULT, GOOD, INK, LEADER, MET, Paint, REAL, STRIP, health_style};
-use self::text::{describe_step, failures, verdict, wrapped};
+use self::text::{describe_step, failures, verdict};
+pub(crate) use self::text::{truncate, wrapped};
 use super::event::{Outcome, State};
 use super::story::Story;
 
@@ -53,6 +54,10 @@ pub(super) fn svg(story: &Story) -> String {
     }
     page.axis(top);
     page.legend();
+    if !story.has_client() {
+        page.health_legend();
+    }
+    page.y += 12.0;
     page.steps(story);
     let height = page.y + 10.0;
     let style = format!("font-family: 'DejaVu Sans', Verdana, Arial, sans-serif; font-size: {SMALL}px");
@@ -180,7 +185,6 @@ impl Page {
     }
 
     fn legend(&mut self) {
-        let columns = || (0..).map(|column| LEFT + 185.0 * f64::from(column));
         let bars = [
             (FAULT, "simulated fault"),
             (REAL, "real failure (e.g. kill)"),
@@ -191,10 +195,13 @@ impl Page {
         ];
         self.y += 20.0;
         self.text(12.0, self.y, "Bars", FAINT, &[]);
-        for ((paint, text), x) in bars.into_iter().zip(columns()) {
+        for ((paint, text), x) in bars.into_iter().zip(legend_columns()) {
             self.add(paint.bar(x, self.y - 10.0, 22.0, 12.0));
             self.text(x + 28.0, self.y, text, INK, &[]);
         }
+    }
+
+    fn health_legend(&mut self) {
         let states = [
             (State::Quorum, "responds, has quorum"),
             (State::Live, "responds, no quorum seen"),
@@ -203,12 +210,11 @@ impl Page {
         ];
         self.y += 18.0;
         self.text(12.0, self.y, "Health", FAINT, &[]);
-        for ((state, text), x) in states.into_iter().zip(columns()) {
+        for ((state, text), x) in states.into_iter().zip(legend_columns()) {
             let (height, fill) = health_style(state);
             self.add(rectangle(x, self.y - height, 22.0, height, fill));
             self.text(x + 28.0, self.y, text, INK, &[]);
         }
-        self.y += 12.0;
     }
 
     /// Lists the steps below the chart.
@@ -237,6 +243,10 @@ impl Page {
             }
         }
     }
+}
+
+fn legend_columns() -> impl Iterator<Item = f64> {
+    (0..).map(|column| LEFT + 185.0 * f64::from(column))
 }
 
 fn rectangle(x: f64, y: f64, width: f64, height: f64, fill: &str) -> Rectangle {

@@ -1,6 +1,6 @@
 //! Selects what each row of the timeline shows.
 
-use super::style::{COMMAND, FAILED, FAULT, LEADER, MET, Paint, REAL, STEP, STRIP, health_style};
+use super::style::{BAD, COMMAND, FAILED, FAULT, GOOD, LEADER, MET, Paint, REAL, STEP, STRIP, health_style};
 use super::text::{describe_command, truncate};
 use crate::record::event::Event;
 use crate::record::story::{CommandSpan, FaultSpan, Step, Story};
@@ -55,7 +55,35 @@ pub(super) fn rows(story: &Story, end: f64) -> Vec<Row> {
     let commands =
         Row { name: "commands".into(), items: in_order(commands.map(command_item).collect()), ..Row::default() };
     let results = [expectations, commands].into_iter().filter(|row| !row.items.is_empty());
-    [steps].into_iter().chain(nodes).chain(results).collect()
+    [steps].into_iter().chain(nodes).chain(drill_rows(story, end)).chain(results).collect()
+}
+
+/// The faults of a drill, and the successes and errors of its client. Other runs have no such rows.
+fn drill_rows(story: &Story, end: f64) -> Vec<Row> {
+    if !story.has_client() {
+        return Vec::new();
+    }
+    // A single event needs some width to be visible.
+    let mark = |[from, to]: &[f64; 2], color| (*from, to.max(from + end / 500.0), (STRIP, color));
+    let (mut good, mut bad) = (Vec::new(), Vec::new());
+    for stamped in story.events {
+        if let Event::Client { successes, errors, .. } = &stamped.event {
+            good.extend(successes.iter().map(|span| mark(span, GOOD)));
+            bad.extend(errors.iter().map(|span| mark(span, BAD)));
+        }
+    }
+    let mut items: Vec<_> = story.faults.iter().map(|fault| fault_item(fault, end)).collect();
+    // A fault has one span for each target.
+    items.dedup_by(|later, first| later.label == first.label && later.from < first.to);
+    let strips = vec![("successes".into(), good), ("errors".into(), bad)];
+    vec![
+        Row { name: "faults".into(), items, ..Row::default() },
+        Row { name: "client".into(), strips, ..Row::default() },
+    ]
+}
+
+fn fault_item(fault: &FaultSpan, end: f64) -> Item {
+    Item { from: fault.begin, to: fault.end.min(end), label: truncate(fault.text, MAX_LABEL), paint: FAULT }
 }
 
 fn command_item(command: &CommandSpan) -> Item {
@@ -76,11 +104,7 @@ fn ended(at: f64, took: f64, label: &str, paint: Paint) -> Item {
 
 fn items_of_node(story: &Story, node: &str, end: f64) -> Vec<Item> {
     let faults = story.faults.iter().filter(|fault| fault.nodes.iter().any(|broken| broken == node));
-    let fault = |fault: &FaultSpan| {
-        let (from, to, label) = (fault.begin, fault.end.min(end), truncate(fault.text, MAX_LABEL));
-        Item { from, to, label, paint: FAULT }
-    };
-    let mut items: Vec<_> = faults.map(fault).collect();
+    let mut items: Vec<_> = faults.map(|fault| fault_item(fault, end)).collect();
     for (index, leader) in story.leaders.iter().enumerate().filter(|(_, leader)| leader.node == Some(node)) {
         let label = leader.term.map_or("leader".into(), |term| format!("leader, term {term}"));
         let to = story.leaders.get(index + 1).map_or(end, |next| next.since);

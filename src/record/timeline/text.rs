@@ -46,7 +46,7 @@ pub(super) fn describe_step(story: &Story, step: &Step) -> Vec<String> {
     [text].into_iter().chain(step.failed_command.map(|index| describe_command(&story.commands[index]))).collect()
 }
 
-pub(super) fn truncate(text: &str, max_chars: usize) -> String {
+pub(crate) fn truncate(text: &str, max_chars: usize) -> String {
     if text.chars().count() <= max_chars {
         return text.to_owned();
     }
@@ -54,7 +54,7 @@ pub(super) fn truncate(text: &str, max_chars: usize) -> String {
 }
 
 /// Breaks lines between words, and truncates words that are longer than a line.
-pub(super) fn wrapped(text: &str, max_chars: usize) -> Vec<String> {
+pub(crate) fn wrapped(text: &str, max_chars: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split_whitespace() {
         match lines.last_mut() {

@@ -1,0 +1,71 @@
+#!/usr/bin/env python3
+"""Queries PostgreSQL five times a second, and reconnects after an error.
+
+The client sets statement_timeout, but the server enforces that, so it does not help when the server is gone.
+tcp_user_timeout and keepalives would detect a dead host but not a hung server, whose kernel still acknowledges
+packets. --fixed covers both with a deadline in the client, and a connect timeout.
+"""
+
+import argparse
+import os
+import socket
+import sys
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext, suppress
+
+import psycopg
+
+
+@contextmanager
+def deadline(fileno: int, seconds: float) -> Iterator[None]:
+    """Shuts the socket down if the block takes too long. Cancelling the query would need a working server."""
+    expired = threading.Event()
+    with socket.socket(fileno=os.dup(fileno)) as duplicate:
+
+        def expire() -> None:
+            expired.set()
+            with suppress(OSError):
+                duplicate.shutdown(socket.SHUT_RDWR)
+
+        timer = threading.Timer(seconds, expire)
+        timer.start()
+        try:
+            yield
+        finally:
+            timer.cancel()
+            timer.join()
+            if expired.is_set():
+                raise TimeoutError(f"no response within {seconds} s")
+
+
+def query_until_error(conninfo: str, fixed: bool) -> None:
+    # 2 s is the smallest connect timeout that libpq supports.
+    connect_timeout = 2 if fixed else None
+    with psycopg.connect(
+        conninfo, autocommit=True, options="-c statement_timeout=1s", connect_timeout=connect_timeout
+    ) as connection:
+        while True:
+            with deadline(connection.fileno(), 1.5) if fixed else nullcontext():
+                row = connection.execute("SELECT now()::text").fetchone()
+            print(row, flush=True)
+            time.sleep(0.2)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("conninfo", help="for example, postgresql://user@db1/database")
+    parser.add_argument("--fixed", action="store_true", help="enforce timeouts in the client")
+    args = parser.parse_args()
+
+    while True:
+        try:
+            query_until_error(args.conninfo, args.fixed)
+        except (psycopg.Error, TimeoutError) as error:
+            print(" ".join(str(error).split()), file=sys.stderr)
+        time.sleep(0.2)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,164 @@
+//! `playdead drill`.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use ipnet::IpNet;
+
+use super::common::{ADVANCED, PlaceArgs, TlsArgs};
+use super::list::{List, ListParser, entries};
+use crate::fault::time::duration;
+use crate::fault::{FaultRequest, Kind, PeerSpec, Ports, parse_list, parse_peers, parse_prefixes};
+use crate::scenario::{DrillKind, Judge, Pattern};
+
+const CLIENT: &str = "Client";
+const FILTERS: &str = "Traffic filters";
+
+const EXAMPLES: &str = "Examples:
+  playdead drill db1:5432 --down 10s --notice-within 5s --recover-within 5s -- ./client
+  sudo playdead drill db1:5432 --container app --inside --out record -- ./client";
+
+/// Test how a client copes with each kind of failure.
+///
+/// drill runs COMMAND once without a fault, and then once per failure. Each round starts the client, waits until it
+/// works, injects the fault, heals it after --down, and waits until the client works again.
+///
+/// A long-running client prints a line per operation. By default, a line on stdout is a success and a line on stderr is
+/// an error. Its stdout is a terminal, so most programs flush each line. If it exits under a fault, that is an error,
+/// and it is started again.
+///
+/// A command that exits in the round without a fault, such as curl, is rerun and judged only by its exit code.
+///
+/// The report shows the time from the injection to the first error, the longest gap between successes, and the time
+/// from the heal to the recovery.
+///
+/// Without a target, drill calls sudo itself and runs COMMAND with your user, PATH and environment.
+///
+/// Exits with 3 if a limit is exceeded, the client does not recover, or a fault matches no traffic. Exits with 1 if the
+/// client does not work without a fault.
+#[expect(clippy::struct_excessive_bools, reason = "each is an option")]
+#[derive(Debug, Clone, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct DrillArgs {
+    /// Server that appears to fail, as HOST:PORT.
+    ///
+    /// Accepts the same peers as a fault; see `playdead dead-host --help`. dead-process and hung-process need a port.
+    #[arg(value_name = "PEER", required = true, value_parser = ListParser(parse_peers))]
+    peers: Vec<List<PeerSpec>>,
+    /// The client (after --). Runs here, unless --inside is given.
+    #[arg(last = true, required = true, value_name = "COMMAND")]
+    pub(crate) command: Vec<OsString>,
+    /// Failures to test, e.g. dead-host,power-cycle.
+    ///
+    /// The default is dead-process, hung-process, dead-host, forgotten and power-cycle. slow is also available.
+    ///
+    /// forgotten drops the packets of open connections, like a NAT that has lost its state. It is never healed, so
+    /// recovery counts from the injection. power-cycle is a dead host that resets its old connections when it returns.
+    #[arg(long, value_enum, ignore_case = true, value_name = "KIND", value_delimiter = ',')]
+    #[arg(hide_possible_values = true)]
+    pub(crate) kinds: Vec<DrillKind>,
+    /// How long each fault lasts.
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
+    pub(crate) down: Duration,
+    /// Limit for the time to the first error.
+    ///
+    /// A client that fails over without an error passes if it is never silent for longer than this. The limit must not
+    /// exceed --down.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub(crate) notice_within: Option<Duration>,
+    /// Limit for the time from the heal to recovery.
+    ///
+    /// Without this option, the client must recover within --timeout.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub(crate) recover_within: Option<Duration>,
+    /// Delay of slow in each direction [default: 500ms].
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub(crate) delay: Option<Duration>,
+    /// Save a record of the run in this new or empty directory.
+    ///
+    /// It contains junit.xml with one test case per round, timeline.svg, and the output of the client.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) out: Option<PathBuf>,
+    /// Print the rounds and their rules without running them.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Lines that are successes [default: stdout].
+    ///
+    /// The pattern applies to stdout and stderr, after colors are removed. Other lines on stdout are then ignored.
+    #[arg(long, value_name = "REGEX", allow_hyphen_values = true, help_heading = CLIENT)]
+    pub(crate) ok: Option<Pattern>,
+    /// Lines that are errors [default: stderr].
+    ///
+    /// The pattern applies to stdout and stderr, and takes precedence over --ok. Other lines on stderr are then
+    /// ignored, unless they match --ok.
+    #[arg(long, value_name = "REGEX", allow_hyphen_values = true, help_heading = CLIENT)]
+    pub(crate) error: Option<Pattern>,
+    /// Run COMMAND in the target's network namespace.
+    ///
+    /// COMMAND still sees this host's files. Prefer this option to `docker exec`, whose process playdead cannot stop.
+    #[arg(long, help_heading = CLIENT)]
+    pub(crate) inside: bool,
+    /// Judge the client by its lines or by its exit code, instead of detecting its type.
+    ///
+    /// Use exit-code for a command that prints on stdout and runs for longer than --down.
+    #[arg(long, value_enum, ignore_case = true, value_name = "BY", help_heading = CLIENT, hide_short_help = true)]
+    pub(crate) judge: Option<Judge>,
+    /// How long the client must succeed without an error or a stall to count as working.
+    ///
+    /// Applies before each fault and to the recovery. It is not part of the measured times.
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = duration)]
+    #[arg(help_heading = CLIENT, hide_short_help = true)]
+    pub(crate) settle: Duration,
+    /// How long to wait for the client to start working or to recover [default: 30s].
+    ///
+    /// The default is --down if that is longer. The wait for a recovery is never shorter than --recover-within.
+    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = CLIENT, hide_short_help = true)]
+    pub(crate) timeout: Option<Duration>,
+    /// Run COMMAND as this user, without capabilities.
+    ///
+    /// Start playdead with sudo to use this option. By default, COMMAND runs as the user who invoked sudo or playdead.
+    #[arg(long, value_name = "USER", help_heading = CLIENT, hide_short_help = true)]
+    pub(crate) user: Option<String>,
+    /// Run COMMAND with playdead's privileges.
+    #[arg(long, conflicts_with = "user", help_heading = CLIENT, hide_short_help = true)]
+    pub(crate) privileged: bool,
+    /// Only traffic between the peers and these addresses.
+    #[arg(long, value_name = "ADDR", num_args = 1.., value_parser = ListParser(parse_prefixes))]
+    #[arg(help_heading = FILTERS, hide_short_help = true)]
+    with: Vec<List<IpNet>>,
+    /// Spare traffic to and from these addresses or ports.
+    #[arg(long, value_name = "ADDR[:PORT]", num_args = 1.., value_parser = ListParser(parse_peers))]
+    #[arg(help_heading = FILTERS, hide_short_help = true)]
+    except: Vec<List<PeerSpec>>,
+    /// Destination ports of the process's outgoing connections, for dead-process and hung-process.
+    #[arg(long, value_name = "PORT", num_args = 1.., value_parser = ListParser(parse_list::<Ports>))]
+    #[arg(help_heading = FILTERS, hide_short_help = true)]
+    connects_to: Option<Vec<List<Ports>>>,
+    /// Allow blocking your SSH connection, default gateway or DNS server.
+    #[arg(long, help_heading = ADVANCED, hide_short_help = true)]
+    allow_lockout: bool,
+    /// Allow targeting a container that uses the host's network.
+    #[arg(long, help_heading = ADVANCED, hide_short_help = true)]
+    allow_host_network: bool,
+    #[command(flatten)]
+    pub(crate) place: PlaceArgs,
+    #[command(flatten)]
+    pub(crate) tls: TlsArgs,
+}
+
+impl DrillArgs {
+    /// The peers and filters that all rounds share, and a name that no other fault has.
+    pub(crate) fn request(&self) -> FaultRequest {
+        FaultRequest {
+            name: format!("drill-{:08x}", fastrand::u32(..)).parse().ok(),
+            with: entries(&self.with),
+            except: entries(&self.except),
+            connects_to: self.connects_to.as_deref().map(entries),
+            allow_lockout: self.allow_lockout || self.dry_run,
+            allow_host_network: self.allow_host_network,
+            ..FaultRequest::new(Kind::DeadHost, entries(&self.peers))
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! `playdead drill`: builds the drill, runs it as a scenario and reports its progress.
+
+mod report;
+mod session;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use indicatif::{ProgressBar, ProgressStyle};
+
+use self::session::SudoSession;
+use super::args::DrillArgs;
+use super::run::{PARSER, cancel_on_signals, print_plan, shell_command};
+use super::selection::Selection;
+use super::{hold, out, sudo};
+use crate::error::{Missing, Usage};
+use crate::inject::Selector;
+use crate::linux::privilege::{Privilege, sudo_user};
+use crate::ops::Place;
+use crate::record::{self, Event, Outcome, Owner, Record, Stamped};
+use crate::scenario::{self, Drill, DrillKind, Limits, Patterns, ScenarioContext};
+
+const DEFAULT_DELAY: Duration = Duration::from_millis(500);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) fn run(selection: Selection, args: &DrillArgs, json: bool) -> Result<ExitCode> {
+    let mut drill = drill(&selection, args)?;
+    drill.check().map_err(Usage)?;
+    let privilege = match &args.user {
+        _ if args.privileged => Privilege::Kept,
+        Some(name) => Privilege::Dropped(Some(hold::find_user(name)?)),
+        None => Privilege::of_caller()?,
+    };
+    let needs_sudo = !args.dry_run && sudo::is_needed()?;
+    if needs_sudo && (args.privileged || args.user.is_some() || !drill.places.is_empty() || drill.request.is_live()) {
+        bail!(Missing("a drill with a target, an etcd:// peer, --user or --privileged needs root; use sudo".into()));
+    }
+    // A remote commit is scheduled ahead, which would distort the times.
+    selection.locate(&drill.places)?.require_local("drill")?;
+    if drill.places.is_empty() {
+        drill.places.push(Place::Namespace(Selector::Here));
+    }
+    let mut context = ScenarioContext::for_drill(drill, selection.cluster, privilege, PARSER)?;
+    if needs_sudo {
+        context.holder = Some(Box::new(SudoSession::start()?));
+    }
+    let checked = scenario::check(Path::new("drill"), &context, args.dry_run)?;
+    if args.dry_run {
+        return print_plan(&context, &checked, json);
+    }
+    let owner = sudo_user()?.map(|user| Owner { user: user.uid, group: user.gid });
+    let record = Record::open(args.out.as_deref(), owner, progress())?;
+    let ended = scenario::run(&context, &record, false, &cancel_on_signals()?)?;
+    let written = record.finish();
+    let report = report::Report { ended: &ended, events: &record.events(), out: args.out.as_deref() };
+    out::print(&if json { out::json(&report.document()) } else { report.text() })?;
+    ended.error.map_or(written, Err)?;
+    Ok(if ended.outcome == Outcome::Passed { ExitCode::SUCCESS } else { ExitCode::from(3) })
+}
+
+fn drill(selection: &Selection, args: &DrillArgs) -> Result<Drill> {
+    if args.command.first().is_some_and(|program| program.is_empty()) {
+        bail!(Usage("COMMAND is an empty string; check for an empty shell variable".into()));
+    }
+    if args.delay.is_some() && !args.kinds.contains(&DrillKind::Slow) {
+        bail!(Usage("--delay applies only to slow; add slow to --kinds".into()));
+    }
+    let request = args.request();
+    Ok(Drill {
+        command: shell_command(&args.command)?,
+        is_inside: args.inside,
+        judge: args.judge,
+        patterns: Patterns { ok: args.ok.clone(), error: args.error.clone() },
+        places: selection.fault_places(&request.peers)?,
+        request,
+        kinds: if args.kinds.is_empty() { DrillKind::DEFAULT.into() } else { args.kinds.clone() },
+        down: args.down,
+        delay: args.delay.unwrap_or(DEFAULT_DELAY),
+        settle: args.settle,
+        timeout: args.timeout.unwrap_or(DEFAULT_TIMEOUT.max(args.down)),
+        limits: Limits { notice: args.notice_within, recover: args.recover_within },
+    })
+}
+
+/// Returns an event handler that reports on stderr. A terminal shows the phase of a round beside a spinner; other
+/// streams get a line for each phase.
+fn progress() -> impl FnMut(&Stamped) + Send {
+    let style = ProgressStyle::with_template("{spinner} {wide_msg} {elapsed}");
+    let bar = ProgressBar::new_spinner().with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
+    bar.enable_steady_tick(Duration::from_millis(100));
+    let (mut round, mut count, mut notes) = (String::new(), 0, BTreeSet::new());
+    move |Stamped { step, event, .. }| match event {
+        Event::Start { plan, .. } => count = plan.len(),
+        Event::Begin { text, .. } => round = format!("[{}/{count}] {text}", step.as_deref().unwrap_or_default()),
+        Event::Phase { text } if bar.is_hidden() => out::error(&format!("{round}: {text}")),
+        Event::Phase { text } => {
+            bar.reset_elapsed();
+            bar.set_message(record::line(&format!("{round}: {text}")));
+        }
+        Event::Round(report) => bar.suspend(|| out::error(&format!("{round}: {}", report::result(report)))),
+        Event::Note { text } if notes.insert(text.clone()) => bar.suspend(|| out::note(text)),
+        Event::Finish { .. } => bar.finish_and_clear(),
+        _ => {}
+    }
+}

@@ -1,0 +1,85 @@
+//! The clients in `examples/` against real servers: `drill` must agree with real failures.
+
+use testkit::own_machine::run_cluster;
+
+#[track_caller]
+fn run(script: &str) {
+    let examples = shlex::try_quote(concat!(env!("CARGO_MANIFEST_DIR"), "/examples")).unwrap();
+    run_cluster(&[include_str!("rig/examples.sh"), &format!("cp -R {examples}/. .\n"), script].concat());
+}
+
+/// psycopg/psycopg2#1017
+#[test]
+fn psycopg_hangs_despite_a_statement_timeout_until_it_has_a_deadline() {
+    run(r#"
+server_port=5432
+start_server() { start_postgres "$1"; }
+is_ready() { pg_isready -h "10.0.0.$1" -U postgres; }
+client() { echo "./psycopg_client.py postgresql://postgres@10.0.0.$1"; }
+start_server 1; start_server 2
+compare 1 2 "${without_timeout[@]}"
+"#);
+}
+
+#[test]
+fn requests_hangs_until_it_has_a_timeout() {
+    run(r#"
+server_port=8080
+start_server() { spawn "$1" http python3 -m http.server --protocol HTTP/1.1 --directory /run/bin 8080; }
+is_ready() { curl --fail --max-time 5 "10.0.0.$1:8080"; }
+client() { echo "./requests_client.py http://10.0.0.$1:8080"; }
+start_server 1; start_server 2
+compare 1 2 "${without_timeout[@]}"
+"#);
+}
+
+/// golang/go#30702
+#[test]
+fn go_reuses_a_forgotten_http2_connection_until_it_sends_pings() {
+    run(r#"
+for source in http2_client.go http2_server.go; do
+  GO111MODULE=off GOPATH=/usr/share/gocode GOFLAGS= GOCACHE=/run/go-cache go build "$source"
+done
+server_port=8080
+start_server() { spawn "$1" http ./http2_server --listen :8080; }
+is_ready() { curl --fail --max-time 5 "10.0.0.$1:8080"; }
+client() { echo "./http2_client http://10.0.0.$1:8080"; }
+start_server 1; start_server 2
+compare 1 2 dead-process=pass hung-process=pass dead-host=pass forgotten=recover power-cycle=pass
+"#);
+}
+
+/// Only followers fail, because a fault in the client's namespace causes no election.
+#[test]
+fn an_etcd_client_fails_over_from_a_silent_member_only_with_a_timeout() {
+    run(r#"
+server_port=2379
+start_server() { start_etcd "$1" 3 --pre-vote --election-timeout 2500; }
+is_ready() { etcdctl --endpoints "10.0.0.$1:2379" endpoint health; }
+for i in 1 2 3; do start_server "$i"; done
+nodes 3 'check = "etcd"'
+becomes "n1:yes/yes n2:yes/yes n3:yes/yes leader:n[123]"
+leader=$(leader | tr -d n)
+client() { echo "./etcd_client.py 10.0.0.$1 10.0.0.$leader"; }
+compare $((leader % 3 + 1)) $(((leader + 1) % 3 + 1)) "${without_timeout[@]}"
+jq -e '.rounds[1:] | all(.failed_over and .errors == 0)' drill-fixed.json
+[ -z "$(grep -h '^[0-9]* error' ./*-fixed.log)" ]
+"#);
+}
+
+/// redis/redis-py#1137
+#[test]
+fn a_redis_subscriber_misses_a_power_cycle_until_it_sends_pings() {
+    run(r#"
+server_port=6379
+is_ready() { redis-cli -h "10.0.0.$1" ping; }
+start_server() {
+  spawn "$1" redis redis-server --protected-mode no --save ''
+  eventually is_ready "$1"
+  spawn "$1" publisher redis-cli -r -1 -i 0.2 publish ticks hello
+}
+client() { echo "./redis_subscriber.py redis://10.0.0.$1"; }
+start_server 1; start_server 2
+compare 1 2 dead-process=pass hung-process=notice dead-host=notice forgotten=notice+recover power-cycle=notice+recover
+"#);
+}

@@ -76,7 +76,7 @@ fn drill(selection: &Selection, args: &DrillArgs) -> Result<Drill> {
         patterns: Patterns { ok: args.ok.clone(), error: args.error.clone() },
         places: selection.fault_places(&request.peers)?,
         request,
-        kinds: if args.kinds.is_empty() { DrillKind::DEFAULT.into() } else { args.kinds.clone() },
+        kinds: args.kinds.clone(),
         down: args.down,
         delay: args.delay.unwrap_or(DEFAULT_DELAY),
         settle: args.settle,

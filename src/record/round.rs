@@ -36,6 +36,8 @@ pub(crate) enum RoundResult {
     Failed,
     /// The fault matched no traffic or ended early, so the times prove nothing.
     Untested,
+    /// The failure cannot affect this type of client, so the round was not run.
+    Skipped,
 }
 
 impl RoundReport {

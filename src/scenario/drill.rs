@@ -34,7 +34,7 @@ pub(crate) enum DrillKind {
 }
 
 impl DrillKind {
-    pub(crate) const DEFAULT: [Self; 5] =
+    const DEFAULT: [Self; 5] =
         [Self::DeadProcess, Self::HungProcess, Self::DeadHost, Self::Forgotten, Self::PowerCycle];
 
     pub(super) fn name(self) -> &'static str {
@@ -91,6 +91,7 @@ pub(crate) struct Drill {
     /// The name, peers and filters of every fault. Each round sets the kind.
     pub(crate) request: FaultRequest,
     pub(crate) places: Vec<Place>,
+    /// Empty means [`DrillKind::DEFAULT`].
     pub(crate) kinds: Vec<DrillKind>,
     pub(crate) down: Duration,
     /// The delay of `slow` in each direction.
@@ -120,6 +121,10 @@ impl Drill {
         self.request.peers.iter().map(|peer| peer.text.as_str()).collect::<Vec<_>>().join(" ")
     }
 
+    fn kinds(&self) -> &[DrillKind] {
+        if self.kinds.is_empty() { &DrillKind::DEFAULT } else { &self.kinds }
+    }
+
     /// Validates the options without resolving any names.
     pub(crate) fn check(&self) -> Result<(), String> {
         if self.limits.notice.is_some_and(|limit| limit > self.down) {
@@ -130,13 +135,13 @@ impl Drill {
         if self.is_inside && self.places.len() != 1 {
             return Err("--inside needs exactly one --container, --netns, --node, --pod or --pid".into());
         }
-        self.kinds.iter().flat_map(|kind| self.requests(*kind)).try_for_each(|request| request.check())
+        self.kinds().iter().flat_map(|kind| self.requests(*kind)).try_for_each(|request| request.check())
     }
 
     /// The round without a fault, and then one for each kind.
     pub(super) fn rounds(self) -> Vec<Round> {
         let (drill, mut kinds) = (Arc::new(self), vec![None]);
-        for kind in drill.kinds.iter().copied().map(Some) {
+        for kind in drill.kinds().iter().copied().map(Some) {
             kinds.extend((!kinds.contains(&kind)).then_some(kind));
         }
         kinds.into_iter().map(|kind| Round { drill: Arc::clone(&drill), kind }).collect()

@@ -79,6 +79,12 @@ fn a_command_is_judged_by_its_exit_code_whatever_it_prints() {
 }
 
 #[test]
+fn a_command_with_a_timeout_passes_the_default_rounds() {
+    run(r#"drill 0 --down 1500ms -- client 10.0.0.1 --once --timeout 0.7
+        holds '[.rounds[].result] == ["passed", "passed", "passed", "passed", "skipped", "passed"]'"#);
+}
+
+#[test]
 fn a_long_running_client_that_exits_is_restarted_and_the_table_says_so() {
     run(
         r#"playdead drill 10.0.0.1:7000 --down 2s --settle 300ms --kinds dead-process -- client 10.0.0.1 --crash >table

@@ -29,7 +29,8 @@ const EXAMPLES: &str = "Examples:
 /// an error. Its stdout is a terminal, so most programs flush each line. If it exits under a fault, that is an error,
 /// and it is started again.
 ///
-/// A command that exits in the round without a fault, such as curl, is rerun and judged only by its exit code.
+/// A command that exits in the round without a fault, such as curl, is rerun and judged only by its exit code. It
+/// keeps no connection between runs, so forgotten is skipped unless --kinds names it.
 ///
 /// The report shows the time from the injection to the first error, the longest gap between successes, and the time
 /// from the heal to the recovery.

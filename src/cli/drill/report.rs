@@ -52,7 +52,7 @@ impl Report<'_> {
     }
 
     fn verdict(&self, rounds: &[&RoundReport]) -> String {
-        let (faults, failed) = (rounds.len().saturating_sub(1), self.ended.failed.len());
+        let (faults, failed) = (rounds.iter().filter(|round| round.packets.is_some()).count(), self.ended.failed.len());
         let verdict = match self.ended.outcome {
             Outcome::Unmet => format!("{failed} of {faults} rounds with a fault did not pass"),
             outcome => outcome.text().into(),
@@ -67,6 +67,7 @@ pub(super) fn result(round: &RoundReport) -> String {
         RoundResult::Passed => "ok",
         RoundResult::Failed => "FAILED",
         RoundResult::Untested => return "UNTESTED".into(),
+        RoundResult::Skipped => return "skipped".into(),
     };
     match round.exited {
         Some(_) => format!("{result}, exited"),
@@ -76,6 +77,9 @@ pub(super) fn result(round: &RoundReport) -> String {
 }
 
 fn row(round: &RoundReport) -> [String; 6] {
+    if round.result == RoundResult::Skipped {
+        return [round.kind, "-", "-", "-", &result(round), ""].map(str::to_owned);
+    }
     let time = |ms: f64| format!("{:.1} s", ms / 1e3);
     let (has_fault, gap) = (round.packets.is_some(), time(round.longest_gap_ms));
     let or = |ms: Option<f64>, text: &str| ms.map_or(if has_fault { text } else { "-" }.into(), time);

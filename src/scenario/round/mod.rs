@@ -51,6 +51,12 @@ impl Round {
         baseline: &mut Option<Baseline>,
     ) -> Result<(), Failure> {
         let drill = &*self.drill;
+        // A fault begins between two runs of a command, when it has no connection that could be forgotten.
+        let is_command = baseline.is_some_and(|baseline| baseline.judge == Judge::ExitCode);
+        if is_command && self.kind == Some(DrillKind::Forgotten) && drill.kinds.is_empty() {
+            runner.record.add(Event::Round(verdict::skipped(DrillKind::Forgotten)));
+            return Ok(());
+        }
         let client = Client::new(runner, drill, baseline.map_or(drill.judge, |baseline| Some(baseline.judge)))?;
         let (mut execution, mut injector) = (Execution { runner, drill, client }, injector::new(runner, sockets));
         execution.phase("starting the client");

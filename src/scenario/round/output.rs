@@ -11,9 +11,11 @@ use crate::scenario::drill::Stream;
 
 /// The rest of a longer line is discarded.
 const MAX_LINE_BYTES: usize = 1 << 14;
+/// Small, so that a flood on one stream does not delay the lines of the other.
+const READ_BYTES: usize = 1 << 10;
 const POLL_TIMEOUT_MS: u8 = 20;
 /// Limits the reads after the client has ended, because a process that left its group may keep writing.
-const MAX_FINAL_READS: usize = 64;
+const MAX_FINAL_READS: usize = 256;
 
 /// Splits a stream into lines in bounded memory.
 #[derive(Default)]
@@ -46,7 +48,7 @@ impl Lines {
 pub(super) fn read(stdout: File, stderr: File, stop: &AtomicBool, mut on_line: impl FnMut(Stream, &str, bool)) {
     let mut streams = [(Stream::Stdout, stdout), (Stream::Stderr, stderr)]
         .map(|(stream, file)| (stream, Some(file), Lines::default()));
-    let (mut buffer, mut final_reads) = (vec![0; 1 << 16], 0);
+    let (mut buffer, mut final_reads) = ([0; READ_BYTES], 0);
     while streams.iter().any(|(_, file, _)| file.is_some()) && final_reads < MAX_FINAL_READS {
         let is_stopped = stop.load(Ordering::Relaxed);
         let open = streams.iter().filter_map(|(_, file, _)| file.as_ref());

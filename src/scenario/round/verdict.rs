@@ -58,6 +58,12 @@ pub(super) fn baseline(trace: &Trace, period: Duration) -> RoundReport {
     RoundReport { kind: "no-fault", longest_gap_ms: ms(period), successes, errors, ..RoundReport::default() }
 }
 
+/// The report of a default round that a command cannot be tested with.
+pub(super) fn skipped(kind: DrillKind) -> RoundReport {
+    let hint = Some("a command connects again on each run; use a long-running client to test this failure");
+    RoundReport { kind: kind.name(), result: RoundResult::Skipped, hint, ..RoundReport::default() }
+}
+
 pub(super) fn judge(trace: &Trace, fault: &FaultHistory, pace: Pace, limits: Limits) -> RoundReport {
     let measured = Measured::new(trace, fault, pace);
     let untested = untested(fault, &measured);

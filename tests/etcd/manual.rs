@@ -30,13 +30,14 @@ fn readme_examples_print_what_they_show() {
 
 /// curl also exits with 28 when the kernel gives up, which `tcp_syn_retries` brings forward to about 15 s.
 #[test]
-fn the_readme_test_fails_for_a_client_without_a_timeout() {
-    let mut lines = code_blocks(include_str!("../../README.md"), "console").flat_map(str::lines);
-    let command = lines.find(|line| line.contains("--require-hits")).unwrap().trim_start_matches("$ ");
-    let command = command.replace("-sm 3", "-s");
+fn the_readme_ci_job_fails_only_for_a_client_without_a_timeout() {
+    let mut lines = code_blocks(include_str!("../../README.md"), "yaml").flat_map(str::lines);
+    let command = lines.find(|line| line.contains("--require-hits")).unwrap().trim();
+    let without_timeout = command.replace("-sm 3", "-s");
     run_with_sudo(&format!(
         "ip link set lo up; echo 3 >/proc/sys/net/ipv4/tcp_syn_retries
-        ends 1 as_tester {command}"
+        ends 0 as_tester {command}
+        ends 1 as_tester {without_timeout}"
     ));
 }
 

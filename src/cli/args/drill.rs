@@ -35,10 +35,10 @@ const EXAMPLES: &str = "Examples:
 /// The report shows the time from the injection to the first error, the longest gap between successes, and the time
 /// from the heal to the recovery.
 ///
-/// Without a target, drill calls sudo itself and runs COMMAND with your user, PATH and environment.
+/// Without a target or an etcd:// peer, drill calls sudo itself and runs COMMAND with your user, PATH and environment.
 ///
-/// Exits with 3 if a limit is exceeded, the client does not recover, or a fault matches no traffic. Exits with 1 if the
-/// client does not work without a fault.
+/// Exits with 3 if a limit is exceeded, the client does not recover, or a fault matches no traffic or ends early.
+/// Exits with 1 if the client does not work without a fault.
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 #[derive(Debug, Clone, Args)]
 #[command(after_help = EXAMPLES)]
@@ -66,7 +66,7 @@ pub(crate) struct DrillArgs {
     /// Limit for the time to the first error.
     ///
     /// A client that fails over without an error passes if it is never silent for longer than this. The limit must not
-    /// exceed --down.
+    /// exceed --down. Without this option, a client that hangs until the heal passes.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) notice_within: Option<Duration>,
     /// Limit for the time from the heal to recovery.

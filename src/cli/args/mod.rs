@@ -47,8 +47,8 @@ The time counts from the injection. playdead stays in the foreground until then,
 /// playdead injects faults as nftables rules in a network namespace: the current one by default, or that of a
 /// container, pod or node. It requires Linux 5.10 or later and is most exact on 5.16 or later.
 ///
-/// A fault or partition with `-- COMMAND` calls sudo itself and runs COMMAND as you. Use sudo for other subcommands
-/// that read or change rules on this host.
+/// A fault or partition with `-- COMMAND` calls sudo itself and runs COMMAND as you, and so does drill. Use sudo for
+/// other subcommands that read or change rules on this host.
 ///
 /// Use `playdead SUBCOMMAND -h` for a summary and `playdead SUBCOMMAND --help` for all options.
 #[derive(Debug, Parser)]
@@ -150,6 +150,8 @@ Examples:
     /// playdead queues and forwards the packets itself, so it always stays in the foreground: until --for elapses,
     /// COMMAND exits, or a signal or `playdead heal` ends the fault. It then releases the queued packets and prints how
     /// many packets matched and how many it dropped. Killing playdead also removes the fault.
+    ///
+    /// Requires Linux 5.19 and /dev/net/tun.
     #[command(after_help = "Examples:
   playdead slow 10.0.0.12 --delay 100ms --delay-jitter 20ms -- ./test
   sudo playdead slow db1:5432 --rate 1mbit --for 30s")]
@@ -157,6 +159,8 @@ Examples:
     #[command(mut_arg("connections", |arg| arg.hide(true)))]
     #[command(mut_arg("hold", |arg| arg.hide(true)))]
     #[command(mut_arg("lease", |arg| arg.long_help(SLOW_FOR_HELP)))]
+    #[command(mut_arg("dry_run", |arg| arg.long_help(None)))]
+    #[command(mut_arg("allow_lockout", |arg| arg.long_help(None)))]
     Slow(SlowArgs),
     /// Simulate a rebooted host: reset established connections.
     ///

@@ -22,7 +22,8 @@ pub(crate) struct SlowArgs {
     delay_jitter: Option<Duration>,
     /// Bandwidth in each direction (e.g. 500kbit, 10mbit).
     ///
-    /// The rate includes Ethernet headers, and ranges from 1kbit to 100gbit.
+    /// The rate includes Ethernet headers, and ranges from 1kbit to 100gbit. Packets are dropped once 100 ms of
+    /// data is waiting.
     #[arg(long, value_name = "RATE", value_parser = parse_rate)]
     rate: Option<u64>,
     /// Percentage of packets that skip the delay.

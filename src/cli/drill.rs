@@ -18,7 +18,7 @@ use super::selection::Selection;
 use super::{hold, out, sudo};
 use crate::error::{Missing, Usage};
 use crate::inject::Selector;
-use crate::linux::privilege::{Privilege, sudo_user};
+use crate::linux::privilege::sudo_user;
 use crate::ops::Place;
 use crate::record::{self, Event, Outcome, Owner, Record, Stamped};
 use crate::scenario::{self, Drill, DrillKind, Limits, Patterns, ScenarioContext};
@@ -29,11 +29,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) fn run(selection: Selection, args: &DrillArgs, json: bool) -> Result<ExitCode> {
     let mut drill = drill(&selection, args)?;
     drill.check().map_err(Usage)?;
-    let privilege = match &args.user {
-        _ if args.privileged => Privilege::Kept,
-        Some(name) => Privilege::Dropped(Some(hold::find_user(name)?)),
-        None => Privilege::of_caller()?,
-    };
+    let privilege = hold::privilege(args.user.as_deref(), args.privileged)?;
     let needs_sudo = !args.dry_run && sudo::is_needed()?;
     if needs_sudo && (args.privileged || args.user.is_some() || !drill.places.is_empty() || drill.request.is_live()) {
         bail!(Missing("a drill with a target, an etcd:// peer, --user or --privileged needs root; use sudo".into()));
@@ -62,9 +58,7 @@ pub(super) fn run(selection: Selection, args: &DrillArgs, json: bool) -> Result<
 }
 
 fn drill(selection: &Selection, args: &DrillArgs) -> Result<Drill> {
-    if args.command.first().is_some_and(|program| program.is_empty()) {
-        bail!(Usage("COMMAND is an empty string; check for an empty shell variable".into()));
-    }
+    hold::check_program(&args.command)?;
     if args.delay.is_some() && !args.kinds.contains(&DrillKind::Slow) {
         bail!(Usage("--delay applies only to slow; add slow to --kinds".into()));
     }
@@ -81,7 +75,7 @@ fn drill(selection: &Selection, args: &DrillArgs) -> Result<Drill> {
         delay: args.delay.unwrap_or(DEFAULT_DELAY),
         settle: args.settle,
         timeout: args.timeout.unwrap_or(DEFAULT_TIMEOUT.max(args.down)),
-        limits: Limits { notice: args.notice_within, recover: args.recover_within },
+        limits: Limits { notice: args.notice_within, recover: args.recover_within, allows_restart: args.allow_restart },
     })
 }
 

@@ -5,7 +5,7 @@ mod signals;
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::process::{self, Child};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use nix::sys::signal::{Signal, kill, killpg};
@@ -19,6 +19,8 @@ use super::out;
 use crate::cli::args::CommandArgs;
 use crate::error::{NOT_EXECUTABLE, NOT_FOUND, Usage, shell_code};
 use crate::linux::privilege::{Privilege, in_own_session, is_on_terminal_of_root, sudo_user};
+
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A command that is run while a fault is active.
 pub(super) struct Command {
@@ -40,10 +42,9 @@ impl Command {
             }
             return Ok(None);
         };
-        if program.is_empty() {
-            return Err(Usage("COMMAND is an empty string; check for an empty shell variable".into()).into());
-        }
-        let (program, arguments, privilege) = (program.clone(), arguments.to_vec(), privilege(args)?);
+        check_program(&args.command)?;
+        let (program, arguments) = (program.clone(), arguments.to_vec());
+        let privilege = privilege(args.user.as_deref(), args.privileged)?;
         // On a shared terminal, an unprivileged command could inject input into the calling root shell.
         let own_session = args.user.is_some() || (privilege.user().is_some() && is_on_terminal_of_root());
         Ok(Some(Self { program, arguments, privilege, own_session }))
@@ -112,24 +113,35 @@ impl Running {
         }
     }
 
-    /// Sends SIGTERM.
-    pub(super) fn terminate(&self) {
-        if let Self::Child { child, .. } = self {
-            let _ = kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGTERM);
+    /// Sends SIGTERM, and SIGKILL if the command does not exit in time.
+    pub(super) fn stop(&mut self, signals: &mut Signals) -> Result<()> {
+        for signal in [Signal::SIGTERM, Signal::SIGKILL] {
+            if let Self::Child { child, .. } = self {
+                let _ = kill(Pid::from_raw(child.id().cast_signed()), signal);
+            }
+            self.wait_until(signals, Some(Instant::now() + STOP_TIMEOUT), || {})?;
         }
+        Ok(())
     }
 }
 
+pub(super) fn check_program(command: &[OsString]) -> Result<(), Usage> {
+    if command.first().is_some_and(|program| program.is_empty()) {
+        return Err(Usage("COMMAND is an empty string; check for an empty shell variable".into()));
+    }
+    Ok(())
+}
+
 /// COMMAND gets only the invoking user's privileges, unless `--user` or `--privileged` is given.
-fn privilege(args: &CommandArgs) -> Result<Privilege> {
-    Ok(match &args.user {
-        _ if args.privileged => Privilege::Kept,
+pub(super) fn privilege(user: Option<&str>, is_privileged: bool) -> Result<Privilege> {
+    Ok(match user {
+        _ if is_privileged => Privilege::Kept,
         Some(name) => Privilege::Dropped(Some(find_user(name)?)),
         None => Privilege::of_caller()?,
     })
 }
 
-pub(super) fn find_user(name: &str) -> Result<User> {
+fn find_user(name: &str) -> Result<User> {
     let by_id = name.parse().ok().and_then(|uid| User::from_uid(nix::unistd::Uid::from_raw(uid)).ok().flatten());
     let found = by_id.or(User::from_name(name).context("cannot read the user database")?);
     found.ok_or_else(|| Usage(format!("--user: unknown user {name:?}")).into())

@@ -32,7 +32,9 @@ pub(super) fn fault(
     json: bool,
 ) -> Result<ExitCode> {
     let mut args = args.clone();
-    args.commit.hold |= kind.needs_holder();
+    if kind.needs_holder() {
+        args.commit.imply_hold();
+    }
     let (request, commit, cluster) = (args.request(kind), &args.commit, &selection.cluster);
     // A usage error takes precedence over a namespace that cannot be opened.
     request.check().map_err(Usage)?;
@@ -104,6 +106,9 @@ impl Invocation<'_> {
             if ending.dropped.is_some() && !self.json {
                 self.print(&format!("{}\n", ending.counts()))?;
             }
+            if ending.dropped.is_some() && ending.was_lost {
+                return Ok(3.into());
+            }
         }
         Ok(ExitCode::SUCCESS)
     }
@@ -117,14 +122,13 @@ impl Invocation<'_> {
 
     fn inject<'a>(&'a self, injection: &'a Injection, end: HeldUntil) -> Result<Active<'a>> {
         let (mut fault, mut signals) = injection.commit(self.cluster, self.prepare(injection)?)?;
-        let planned_end = self.planned_end();
         // The end of a flap ends the wait for a signal, but not the wait for a command.
         let waiting = (end == HeldUntil::ProcessExits).then(|| signals.closer());
         fault.start_flapping(move || waiting.iter().for_each(Handle::close))?;
         if let Err(error) = self.announce_and_run_then(&fault.announcement(end), &mut signals) {
             return Err(fault.roll_back(error));
         }
-        Ok(Active { heal: Box::new(|| Ok(fault.heal())), signals, planned_end })
+        Ok(Active { heal: Box::new(|| Ok(fault.heal())), signals, planned_end: self.planned_end() })
     }
 
     fn run_through_sudo(&self, injection: Injection, command: &Command) -> Result<ExitCode> {
@@ -135,16 +139,15 @@ impl Invocation<'_> {
         let session = HoldSession::start(injection, self.cluster, self.args.after.is_some())?;
         self.run_command(command, || {
             let (fault, announcement, mut signals) = session.inject()?;
-            let planned_end = self.planned_end();
             self.print_seed();
             if let Err(error) = self.announce_and_run_then(&announcement, &mut signals) {
                 return Err(fault.roll_back(error));
             }
-            Ok(Active { heal: Box::new(|| fault.heal()), signals, planned_end })
+            Ok(Active { heal: Box::new(|| fault.heal()), signals, planned_end: self.planned_end() })
         })
     }
 
-    /// When to heal a fault that has just been committed.
+    /// When to heal a fault that has just taken effect, including its `--then` command.
     fn planned_end(&self) -> Option<Instant> {
         self.args.held_for().map(|duration| Instant::now() + duration)
     }

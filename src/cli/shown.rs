@@ -80,7 +80,7 @@ pub(super) fn injected_document(
 ) -> Value {
     let mut document = header(partition);
     if let Some(duration) = held_for {
-        document["held_for_ms"] = json!(duration.as_millis());
+        document["held_for_ms"] = json!(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
     }
     document["name"] = json!(handle.faults().first().map(|fault| &fault.name));
     document["faults"] = handle.parts().iter().filter(|part| part.has_rules).map(part_document).collect();

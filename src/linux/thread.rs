@@ -29,7 +29,7 @@ pub fn start_in<'scope, T: Send + 'scope>(
 }
 
 /// Gives the calling thread the lowest real-time priority, if that is permitted, so that it wakes on time under load.
-pub fn prefer_this_thread() {
+pub fn try_realtime_priority() {
     let priority = libc::sched_param { sched_priority: 1 };
     // SAFETY: the call only reads `priority`.
     #[expect(unsafe_code, reason = "the call has no safe wrapper")]

@@ -54,7 +54,7 @@ pub(crate) struct HealedFault {
     pub(crate) early_ends: Vec<String>,
     /// A lease that playdead had to renew was lost. That failure is playdead's own, so the test must not pass.
     pub(crate) was_lost: bool,
-    /// What the queue of a local slow fault has dropped.
+    /// What the queue of a slow fault has dropped.
     pub(crate) dropped: Option<Dropped>,
     pub(crate) notes: Vec<String>,
     pub(crate) flap: Option<FlapReport>,

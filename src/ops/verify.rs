@@ -17,7 +17,9 @@ use crate::cluster::{Cluster, Node, resolve_peer, suggest_nodes};
 use crate::error::Usage;
 use crate::fault::observation::Probe;
 use crate::fault::signature::Expect;
-use crate::fault::{Connections, Direction, Fault, Kind, PeerSpec, Ports, Proto, Target, in_place, is_single, named};
+use crate::fault::{
+    Connections, Direction, Fault, Kind, PeerSpec, Ports, Proto, Target, in_place, is_single, named, verb,
+};
 use crate::inject::{
     ActiveFault, BothHits, NetnsTarget, Surveyed, faults_of, is_met, not_affected, overlap_note, read,
 };
@@ -79,7 +81,8 @@ impl FaultVerdict {
     /// `None` if nothing differs, but not everything could be judged.
     pub(crate) fn as_expected(&self) -> Option<bool> {
         // The probes of a slow fault have no verdict. Their mismatches are in `differs`.
-        let is_met = |probed: &Look| probed.report.verdict.as_ref().is_none_or(|verdict| verdict.met);
+        let is_slow = self.status.fault.kind == verb::SLOW;
+        let is_met = |probed: &Look| probed.report.verdict.as_ref().map_or(is_slow, |verdict| verdict.met);
         let is_judged = self.not_judged.is_empty() && !self.looks.is_empty();
         if self.differs.is_empty() && self.looks.iter().all(is_met) { is_judged.then_some(true) } else { Some(false) }
     }

@@ -67,6 +67,8 @@ pub(crate) enum Judge {
 pub(crate) struct Limits {
     pub(crate) notice: Option<Duration>,
     pub(crate) recover: Option<Duration>,
+    /// Whether a long-running client may exit under a fault.
+    pub(crate) allows_restart: bool,
 }
 
 /// A privileged process that holds faults in the current namespace. They end when either process does.

@@ -79,20 +79,30 @@ fn a_command_is_judged_by_its_exit_code_whatever_it_prints() {
 }
 
 #[test]
+fn patterns_catch_the_errors_of_a_command_that_always_exits_with_0() {
+    run(r#"for pattern in --error=down --ok=up; do
+            drill 0 --down 1500ms --kinds dead-process $pattern -- \
+                sh -c 'client 10.0.0.1 --once >/dev/null 2>&1 && printf up || printf down'
+            each_fault '.errors > 0 and (.failed_over | not) and (.first_error | test("down"))'
+        done"#);
+}
+
+#[test]
 fn a_command_with_a_timeout_passes_the_default_rounds() {
     run(r#"drill 0 --down 1500ms -- client 10.0.0.1 --once --timeout 0.7
         holds '[.rounds[].result] == ["passed", "passed", "passed", "passed", "skipped", "passed"]'"#);
 }
 
 #[test]
-fn a_long_running_client_that_exits_is_restarted_and_the_table_says_so() {
-    run(
-        r#"playdead drill 10.0.0.1:7000 --down 2s --settle 300ms --kinds dead-process -- client 10.0.0.1 --crash >table
+fn a_long_running_client_that_exits_fails_unless_restarts_are_allowed() {
+    run(r#"drill 3 --down 2s --kinds dead-process -- client 10.0.0.1 --crash
+        each_fault '.result == "failed" and (.reasons[0] | test("client exited"))'
+        playdead drill 10.0.0.1:7000 --down 2s --settle 300ms --kinds dead-process --allow-restart -- \
+            client 10.0.0.1 --crash >table
         grep -Eq '^no fault +- +[0-9.]+ s +- +ok$' table
         grep -Eq '^dead-process +([0-9.]+ s +){3}ok, exited +fatal: ' table
         grep -q 'restarted the client, which exited with code 1: fatal' table
-        [ "$(wc -L <table)" -le 100 ]"#,
-    );
+        [ "$(wc -L <table)" -le 100 ]"#);
 }
 
 #[test]

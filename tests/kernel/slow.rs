@@ -188,6 +188,8 @@ fn a_rate_limits_throughput_and_senders_see_no_errors() {
 fn healing_releases_the_queued_packets_in_order() {
     run(r#"
         bridged; serve peer; serve client
+        # The released packets do not fit into this queue at once.
+        ip netns exec client tc qdisc add dev eth0 root tbf rate 5mbit burst 2kb limit 8kb
         for case in 10.0.0.2/to 10.0.0.2/from 127.0.0.9/to; do
           slow client ${case%/*} --delay 10m --direction ${case#*/}
           traffic client datagrams ${case%/*} 200 >/run/replies &
@@ -240,6 +242,15 @@ fn traffic_bypasses_a_stopped_holder_and_the_test_cannot_pass() {
         wait $holder || code=$?
         [ $code = 3 ]
         grep 'traffic bypassed the slow link' $log
+
+        slow client 10.0.0.2 --delay 50ms --allow-lockout
+        grep 'for 10 min' $log
+        kill -STOP $holder
+        eventually sh -c '$PLAYDEAD --netns client status | grep suspended'
+        sleep 0.1
+        playdead --netns client heal
+        code=0; wait $holder || code=$?
+        [ $code = 3 ]
     ");
 }
 

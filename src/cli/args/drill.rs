@@ -26,10 +26,10 @@ const EXAMPLES: &str = "Examples:
 /// works, injects the fault, heals it after --down, and waits until the client works again.
 ///
 /// A long-running client prints a line per operation. By default, a line on stdout is a success and a line on stderr is
-/// an error. Its stdout is a terminal, so most programs flush each line. If it exits under a fault, that is an error,
-/// and it is started again.
+/// an error. Its stdout is a terminal, so most programs flush each line. If it exits under a fault, it is started again,
+/// but the round fails.
 ///
-/// A command that exits in the round without a fault, such as curl, is rerun and judged only by its exit code. It
+/// A command that exits in the round without a fault, such as curl, is rerun and judged by its exit code. It
 /// keeps no connection between runs, so forgotten is skipped unless --kinds names it.
 ///
 /// The report shows the time from the injection to the first error, the longest gap between successes, and the time
@@ -37,7 +37,7 @@ const EXAMPLES: &str = "Examples:
 ///
 /// Without a target or an etcd:// peer, drill calls sudo itself and runs COMMAND with your user, PATH and environment.
 ///
-/// Exits with 3 if a limit is exceeded, the client does not recover, or a fault matches no traffic or ends early.
+/// Exits with 3 if a limit is exceeded, the client exits or does not recover, or a fault matches no traffic or ends early.
 /// Exits with 1 if the client does not work without a fault.
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 #[derive(Debug, Clone, Args)]
@@ -87,13 +87,14 @@ pub(crate) struct DrillArgs {
     pub(crate) dry_run: bool,
     /// Lines that are successes [default: stdout].
     ///
-    /// The pattern applies to stdout and stderr, after colors are removed. Other lines on stdout are then ignored.
+    /// The pattern applies to stdout and stderr, after colors are removed. Other lines on stdout are then ignored. A
+    /// command that exits must print a matching line in each run.
     #[arg(long, value_name = "REGEX", allow_hyphen_values = true, help_heading = CLIENT)]
     pub(crate) ok: Option<Pattern>,
     /// Lines that are errors [default: stderr].
     ///
     /// The pattern applies to stdout and stderr, and takes precedence over --ok. Other lines on stderr are then
-    /// ignored, unless they match --ok.
+    /// ignored, unless they match --ok. A match also fails a run of a command that exits.
     #[arg(long, value_name = "REGEX", allow_hyphen_values = true, help_heading = CLIENT)]
     pub(crate) error: Option<Pattern>,
     /// Run COMMAND in the target's network namespace.
@@ -101,6 +102,11 @@ pub(crate) struct DrillArgs {
     /// COMMAND still sees this host's files. Prefer this option to `docker exec`, whose process playdead cannot stop.
     #[arg(long, help_heading = CLIENT)]
     pub(crate) inside: bool,
+    /// Accept that a long-running client exits under a fault.
+    ///
+    /// Use this for a client that a supervisor restarts. The exit then counts as an ordinary error.
+    #[arg(long, help_heading = CLIENT)]
+    pub(crate) allow_restart: bool,
     /// Judge the client by its lines or by its exit code, instead of detecting its type.
     ///
     /// Use exit-code for a command that prints on stdout and runs for longer than --down.

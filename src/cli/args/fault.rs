@@ -13,7 +13,7 @@ use crate::error::Usage;
 use crate::fault::time::{duration, pause};
 use crate::fault::{
     Code, Connections, Direction, FaultRequest, FlapSchedule, Kind, Lifetime, Loss, LossScope, Name, OpenConnections,
-    PeerSpec, Ports, Proto, parse_list, parse_peers, parse_prefixes,
+    PeerSpec, Percent, Ports, Proto, parse_list, parse_peers, parse_prefixes,
 };
 use crate::inject;
 
@@ -129,10 +129,10 @@ impl FaultArgs {
 pub(crate) struct CommitArgs {
     /// Heal after this long (e.g. 500ms, 30s, 2m).
     ///
-    /// The kernel expires the fault, so playdead does not need to keep running. Without --for, --hold or COMMAND, a
-    /// fault lasts until `playdead heal`. Faults on remote nodes require one of the three.
+    /// On its own, --for makes the kernel expire the fault, and playdead exits at once. Without --for, --hold or
+    /// COMMAND, a fault lasts until `playdead heal`. Faults on remote nodes require one of the three.
     ///
-    /// With --hold or COMMAND, playdead heals the fault after this long, or earlier if either ends. COMMAND keeps
+    /// With --hold or COMMAND, playdead itself heals the fault after this long, or earlier if either ends. COMMAND keeps
     /// running after the fault is healed. The time counts from the injection.
     #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
     pub(crate) lease: Option<Duration>,
@@ -210,6 +210,14 @@ impl CommitArgs {
             (None, None) if self.allow_lockout => Lifetime::Lease(LOCKOUT_LEASE),
             (None, None) => Lifetime::Open,
         }
+    }
+
+    /// Acts as if `--hold` was given, but keeps the default time limit of `--allow-lockout`.
+    pub(crate) fn imply_hold(&mut self) {
+        if self.allow_lockout && self.lifetime() == Lifetime::Lease(LOCKOUT_LEASE) {
+            self.lease = Some(LOCKOUT_LEASE);
+        }
+        self.hold = true;
     }
 
     fn is_held(&self) -> bool {
@@ -388,15 +396,6 @@ impl LossyArgs {
 
 /// Hundredths of a percent.
 fn per_myriad(text: &str) -> Result<u32, String> {
-    let wrong = || "expected a percentage from 0.01 to 100".to_owned();
-    let percent: f64 = text.strip_suffix('%').unwrap_or(text).parse().map_err(|_| wrong())?;
-    let myriad = (percent * 100.0).round();
-    if !(1.0..=10_000.0).contains(&myriad) {
-        return Err(wrong());
-    }
-    if (percent * 100.0 - myriad).abs() > 1e-6 {
-        return Err("expected a percentage in steps of 0.01".into());
-    }
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "checked to be 1 to 10,000")]
-    Ok(myriad as u32)
+    let share = text.parse().ok().filter(|share| *share != Percent::ZERO);
+    share.map(Percent::per_myriad).ok_or_else(|| "expected a percentage from 0.01 to 100, in steps of 0.01".into())
 }

@@ -160,7 +160,6 @@ Examples:
     #[command(mut_arg("hold", |arg| arg.hide(true)))]
     #[command(mut_arg("lease", |arg| arg.long_help(SLOW_FOR_HELP)))]
     #[command(mut_arg("dry_run", |arg| arg.long_help(None)))]
-    #[command(mut_arg("allow_lockout", |arg| arg.long_help(None)))]
     Slow(SlowArgs),
     /// Simulate a rebooted host: reset established connections.
     ///

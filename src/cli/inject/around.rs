@@ -41,8 +41,7 @@ impl Invocation<'_> {
             Ok(fault) => self.finish_command(running, Active { signals, ..fault }),
             Err(error) => {
                 out::note("the fault could not be injected; sending SIGTERM to the command");
-                running.terminate();
-                running.wait(&mut signals, || {})?;
+                running.stop(&mut signals)?;
                 Err(error)
             }
         }

@@ -13,7 +13,7 @@ pub(crate) struct Dropped {
     pub(crate) mtu: u64,
     /// The queue or the socket was full. A real link would have delivered them.
     pub(crate) overflow: u64,
-    /// The device refused them, e.g. because it was down or its own queue was full.
+    /// They could not be sent on their device, e.g. because it was down or its own queue was full.
     pub(crate) unsent: u64,
 }
 

@@ -1,5 +1,6 @@
 //! The thread that moves packets from the TAP device through the queue and back to their devices.
 
+use std::io;
 use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -13,12 +14,15 @@ use super::lock;
 use super::queue::Queue;
 use crate::fault::{DelayLine, Shape};
 use crate::linux::tap::{MAX_FRAME, OFFLOAD_HEADER, Tap};
-use crate::linux::thread::prefer_this_thread;
+use crate::linux::thread::try_realtime_priority;
 use crate::linux::timer::{self, Timer};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 /// Limits the packets that are received or sent in a row, so that neither side starves.
 const BATCH: usize = 32;
+/// When healing, how long a device may take to accept the whole queue. It must be shorter than the lease.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_micros(200);
 /// When healing, how long to keep the order of packets that still arrive.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(100);
 /// Lets other CPUs finish diverting the packets that they matched before the lease ended.
@@ -48,17 +52,26 @@ pub(super) struct Forwarder {
     line: DelayLine,
     queue: Queue,
     buffer: Vec<u8>,
+    /// Until this time, sending waits for a full device instead of dropping the packet.
+    retry_until: Duration,
     status: Arc<Mutex<Status>>,
 }
 
 impl Forwarder {
     pub(super) fn new(tap: Arc<Tap>, line: DelayLine, shape: Shape, status: Arc<Mutex<Status>>) -> Self {
-        Self { tap, line, queue: Queue::new(shape, Rng::new()), buffer: vec![0; MAX_FRAME], status }
+        Self {
+            tap,
+            line,
+            queue: Queue::new(shape, Rng::new()),
+            buffer: vec![0; MAX_FRAME],
+            retry_until: Duration::ZERO,
+            status,
+        }
     }
 
     /// Forwards packets until the timer is stopped, then releases the queue.
     pub(super) fn run(mut self, timer: &Timer) {
-        prefer_this_thread();
+        try_realtime_priority();
         let result = self.forward(timer).and(self.release());
         self.queue.dropped.overflow += self.tap.take_overflows();
         let mut status = lock(&self.status);
@@ -89,9 +102,10 @@ impl Forwarder {
 
     /// Empties the queue before it ends the lease, so that new packets do not overtake queued ones.
     fn release(&mut self) -> Result<()> {
+        self.retry_until = timer::now()? + RELEASE_TIMEOUT;
         self.send_due(Duration::MAX, usize::MAX);
         let caught_up = self.pass_through(timer::now()? + CATCH_UP_TIMEOUT);
-        self.signal(DelayLine::STOP);
+        self.send_control_frames(DelayLine::STOP);
         self.pass_through(Duration::MAX)?;
         std::thread::sleep(SETTLE_TIME);
         self.pass_through(Duration::MAX).and(caught_up)
@@ -127,18 +141,28 @@ impl Forwarder {
 
     fn send_due(&mut self, now: Duration, limit: usize) {
         for _ in 0..limit {
-            let Some(Frame { diversion, ether_type, bytes, .. }) = self.queue.pop(now) else { return };
-            // A tc filter on the TAP device redirects incoming packets to the ingress of their own device.
-            let link = &self.line.links[usize::from(diversion.link)];
-            let device = if diversion.is_incoming { self.tap.index } else { link.device.index };
-            if self.tap.send(&bytes, device, ether_type, self.line.mark(diversion) | DelayLine::DUE).is_err() {
+            let Some(frame) = self.queue.pop(now) else { return };
+            if self.send(&frame).is_err() {
                 self.queue.dropped.unsent += 1;
             }
         }
     }
 
+    fn send(&self, Frame { diversion, ether_type, bytes, .. }: &Frame) -> Result<()> {
+        // A tc filter on the TAP device redirects incoming packets to the ingress of their own device.
+        let link = &self.line.links[usize::from(diversion.link)];
+        let device = if diversion.is_incoming { self.tap.index } else { link.device.index };
+        let is_full = |error: &io::Error| matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::ENOBUFS));
+        loop {
+            match self.tap.send(bytes, device, *ether_type, self.line.mark(*diversion) | DelayLine::DUE) {
+                Err(error) if is_full(&error) && timer::now()? < self.retry_until => std::thread::sleep(RETRY_DELAY),
+                sent => return Ok(sent?),
+            }
+        }
+    }
+
     fn heartbeat(&mut self, now: Duration) {
-        self.signal(DelayLine::HEARTBEAT);
+        self.send_control_frames(DelayLine::HEARTBEAT);
         self.queue.dropped.overflow += self.tap.take_overflows();
         let mut status = lock(&self.status);
         status.check_lease(now);
@@ -146,7 +170,7 @@ impl Forwarder {
     }
 
     /// The lease has one element per IP version.
-    fn signal(&self, mark: u32) {
+    fn send_control_frames(&self, mark: u32) {
         for ether_type in [IPV4, IPV6] {
             // The TAP device drops the frame after the rules have seen it, which the kernel reports as an error.
             let _ = self.tap.send(&[0; OFFLOAD_HEADER + ETHERNET_HEADER], self.tap.index, ether_type, mark);

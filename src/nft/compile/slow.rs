@@ -43,7 +43,7 @@ fn divert_chain(side: Side, way: Way) -> &'static str {
 }
 
 impl Compiler<'_> {
-    /// The rules for returning packets are added after the gate and the exceptions, which must not apply to them.
+    /// The rules for returning packets precede the gate and the exceptions, which must not apply to them.
     pub(super) fn slow(&self) -> Vec<Table> {
         let mut inet = self.gated_table(Family::Inet, self.slow_sets(), self.mark_dnat().into_iter().collect());
         inet.sets.push(self.covered());

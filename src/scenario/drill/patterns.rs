@@ -48,9 +48,15 @@ pub(crate) enum Class {
     Ignored,
 }
 
+impl Pattern {
+    pub(crate) fn is_match(&self, line: &str) -> bool {
+        self.0.is_match(line)
+    }
+}
+
 impl Patterns {
     pub(crate) fn classify(&self, stream: Stream, line: &str) -> Class {
-        let matches = |pattern: &Option<Pattern>| pattern.as_ref().map(|pattern| pattern.0.is_match(line));
+        let matches = |pattern: &Option<Pattern>| pattern.as_ref().map(|pattern| pattern.is_match(line));
         match (matches(&self.ok), matches(&self.error), stream) {
             (_, Some(true), _) => Class::Error,
             (Some(true), ..) | (None, _, Stream::Stdout) => Class::Success,

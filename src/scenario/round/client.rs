@@ -21,7 +21,7 @@ use crate::linux::thread::start;
 use crate::mask::mask;
 use crate::ops::Place;
 use crate::record::plain;
-use crate::scenario::drill::{Class, Drill, Judge, Patterns, Stream};
+use crate::scenario::drill::{Class, Drill, Judge, Pattern, Patterns, Stream};
 use crate::scenario::job::Job;
 use crate::scenario::runner::Runner;
 
@@ -57,10 +57,17 @@ pub(super) struct Log {
     pub(super) trace: Trace,
     /// Describes the last exit that was an error.
     pub(super) last_exit: Option<String>,
-    /// The last line of the current run, and whether it was on stderr.
-    last_line: Option<(Stream, String)>,
+    output: RunOutput,
     pub(super) transcript: File,
     transcript_bytes: usize,
+}
+
+/// What the current run has printed.
+#[derive(Default)]
+struct RunOutput {
+    last_line: Option<(Stream, String)>,
+    has_ok_match: bool,
+    error_match: Option<String>,
 }
 
 impl<'a> Client<'a> {
@@ -77,7 +84,7 @@ impl<'a> Client<'a> {
             patterns: drill.patterns.clone(),
             trace: Trace::default(),
             last_exit: None,
-            last_line: None,
+            output: RunOutput::default(),
             transcript: unnamed_file().context("cannot create a temporary file for the client's output")?,
             transcript_bytes: 0,
         };
@@ -133,7 +140,7 @@ impl<'a> Client<'a> {
         let mut script = context.script(&format!("exec {}", self.drill.command), None)?;
         // A pager would wait for a key.
         script.env.insert("PAGER".into(), "cat".into());
-        self.log().last_line = None;
+        self.log().output = RunOutput::default();
         let job = Job::start(&script, Some(guard), |shell| {
             context.privilege.apply(shell.stdout(terminal).stderr(pipe));
             Ok(match &self.namespace {
@@ -161,10 +168,16 @@ impl Log {
             _ => {}
         }
         self.write(if stream == Stream::Stdout { "stdout" } else { "stderr" }, line);
+        let matches = |pattern: &Option<Pattern>| pattern.as_ref().is_some_and(|pattern| pattern.is_match(line));
+        self.output.has_ok_match |= matches(&self.patterns.ok);
+        if matches(&self.patterns.error) {
+            self.output.error_match.get_or_insert_with(|| message(line));
+        }
         // A failing command explains itself on stderr, and the two streams are not read in order.
-        let keeps_stderr = self.judge == Some(Judge::ExitCode) && matches!(self.last_line, Some((Stream::Stderr, _)));
+        let keeps_stderr =
+            self.judge == Some(Judge::ExitCode) && matches!(self.output.last_line, Some((Stream::Stderr, _)));
         if stream == Stream::Stderr || !keeps_stderr {
-            self.last_line = Some((stream, line.to_owned()));
+            self.output.last_line = Some((stream, line.to_owned()));
         }
     }
 
@@ -173,11 +186,15 @@ impl Log {
         if self.judge.is_none() {
             (self.judge, self.trace) = (Some(Judge::ExitCode), Trace::default());
         }
-        let said = self.last_line().map(|line| format!(": {line}")).unwrap_or_default();
-        let exited = format!("exited with code {code}{said}");
-        let observed = match (self.judge, code) {
-            (Some(Judge::ExitCode), 0) => Observed::Success,
-            (Some(Judge::ExitCode), _) => Observed::Error(format!("exit {code}{said}")),
+        let lacks_ok = code == 0 && self.patterns.ok.is_some() && !self.output.has_ok_match;
+        let line = self.output.error_match.clone().or_else(|| self.last_line());
+        let line = line.map(|line| format!(": {line}")).unwrap_or_default();
+        let is_command = self.judge == Some(Judge::ExitCode);
+        let details = if is_command && lacks_ok { format!(" without a match for --ok{line}") } else { line };
+        let exited = format!("exited with code {code}{details}");
+        let observed = match (is_command, code) {
+            (true, 0) if !lacks_ok && self.output.error_match.is_none() => Observed::Success,
+            (true, _) => Observed::Error(format!("exit {code}{details}")),
             _ => Observed::Exit(exited.clone()),
         };
         if observed != Observed::Success {
@@ -187,7 +204,7 @@ impl Log {
     }
 
     pub(super) fn last_line(&self) -> Option<String> {
-        self.last_line.as_ref().map(|(_, line)| message(line))
+        self.output.last_line.as_ref().map(|(_, line)| message(line))
     }
 
     /// Adds a line to the transcript. The verdict does not depend on it, so errors are ignored.

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use anyhow::Result;
 
-use super::verdict::Hits;
+use super::verdict::FaultOutcome;
 use crate::fault::Name;
 use crate::inject::{Packets, Sockets};
 use crate::record::Event;
@@ -13,12 +13,12 @@ use crate::scenario::request::{FaultStep, Injection};
 use crate::scenario::runner::Runner;
 
 pub(super) trait Injector {
-    /// Replaces the previous fault, if any. Returns a time just before the commit.
+    /// Replaces the previous fault, if any. Returns a time before the commit, so that no delay is underestimated.
     fn inject(&mut self, step: &FaultStep, title: &str) -> Result<Instant>;
     /// Does nothing if no fault is active.
     fn heal(&mut self) -> Result<()>;
     /// Only the packets of the first fault count, because a client need not use its old connections after a reboot.
-    fn hits(&self) -> Hits;
+    fn hits(&self) -> FaultOutcome;
 }
 
 pub(super) fn new<'a>(runner: &'a Runner<'a>, sockets: &'a mut Sockets) -> Box<dyn Injector + 'a> {
@@ -37,7 +37,8 @@ impl Injector for Direct<'_> {
     fn inject(&mut self, fault: &FaultStep, title: &str) -> Result<Instant> {
         let Runner { context, record, faults, step, .. } = self.runner;
         let prepared = context.prepare(&Injection::Fault(fault.clone()), false, self.sockets)?;
-        let (events, before) = (context.fault_events(&prepared, step, title, record)?, Instant::now());
+        let events = context.fault_events(&prepared, step, title, record)?;
+        let before = Instant::now();
         faults.commit(step, prepared, events).map(|()| before)
     }
 
@@ -45,9 +46,9 @@ impl Injector for Direct<'_> {
         self.runner.faults.heal(|_| true)
     }
 
-    fn hits(&self) -> Hits {
+    fn hits(&self) -> FaultOutcome {
         let (packets, early_ends) = self.runner.faults.outcome(&self.runner.step);
-        Hits { packets: packets.unwrap_or_default(), early_ends }
+        FaultOutcome { packets: packets.unwrap_or_default(), early_ends }
     }
 }
 
@@ -75,7 +76,8 @@ impl Injector for Delegated<'_> {
         request.peers = context.cluster.substitute_nodes(&request.peers, &[])?;
         request.except = context.cluster.substitute_nodes(&request.except, &[])?;
         self.end_active(|holder, name| holder.packets(name))?;
-        let (before, (name, warnings)) = (Instant::now(), self.holder.inject(&request)?);
+        let before = Instant::now();
+        let (name, warnings) = self.holder.inject(&request)?;
         let (text, nodes, rules, faults) = (title.to_owned(), Vec::new(), Vec::new(), Vec::new());
         record.add(Event::Fault { name: name.to_string(), text, nodes, rules, faults });
         for text in warnings {
@@ -89,9 +91,9 @@ impl Injector for Delegated<'_> {
         self.end_active(|holder, name| holder.heal(name))
     }
 
-    fn hits(&self) -> Hits {
+    fn hits(&self) -> FaultOutcome {
         let removed = self.counts.contains(&None).then(|| "another process removed the rules".to_owned());
-        Hits {
+        FaultOutcome {
             packets: self.counts.first().copied().flatten().unwrap_or_default(),
             early_ends: Vec::from_iter(removed),
         }

@@ -18,7 +18,7 @@ use self::client::{Client, Log};
 use self::injector::Injector;
 use self::trace::Trace;
 use self::verdict::{FaultHistory, Pace};
-use super::drill::{Drill, DrillKind, Judge, Patterns, Round};
+use super::drill::{Drill, DrillKind, Judge, Round};
 use super::request::FaultStep;
 use super::runner::{Failure, Runner};
 use crate::fault::time::text;
@@ -90,7 +90,8 @@ impl Execution<'_> {
         self.phase("observing the client");
         let is_done = |log: &Log, now| {
             // An exit replaces the trace by one success, so there must be a streak again.
-            log.trace.successes().next_back() >= Some(warm + down) && unknown.working(&log.trace, warm, now).is_some()
+            log.trace.successes().next_back() >= Some(warm + down)
+                && unknown.steady_streak(&log.trace, warm, now).is_some()
         };
         let has_error = |log: &Log, now| now >= warm + down && log.trace.first_error(warm).is_some();
         let is_silent = |log: &Log, now| now > log.trace.successes().next_back().unwrap_or(warm) + timeout;
@@ -112,10 +113,6 @@ impl Execution<'_> {
             text(period)
         );
         let judge = log.judge.unwrap_or(Judge::Lines);
-        if judge == Judge::ExitCode && self.drill.patterns != Patterns::default() {
-            let text = "the client exits, so it is judged by its exit code; --ok and --error have no effect".into();
-            self.runner.record.add(Event::Note { text });
-        }
         Ok((Baseline { judge, pace: Pace { period, settle } }, verdict::baseline(&log.trace, period)))
     }
 
@@ -168,7 +165,7 @@ impl Execution<'_> {
     ) -> Result<Option<Duration>> {
         let (mut working, deadline) = (None, since + timeout);
         self.wait(|log, now| {
-            working = pace.working(&log.trace, since, now).map(|streak| streak.last);
+            working = pace.steady_streak(&log.trace, since, now).map(|streak| streak.last);
             let streak = log.trace.streak(since, now, pace.stall().min(timeout.max(pace.period)));
             working.is_some()
                 || gives_up(log)

@@ -27,7 +27,7 @@ impl Pace {
 
     /// The streak that shows the client to be working at `now`. A single success may be luck, or belong to an
     /// operation from before `since`.
-    pub(super) fn working(self, trace: &Trace, since: Duration, now: Duration) -> Option<Streak> {
+    pub(super) fn steady_streak(self, trace: &Trace, since: Duration, now: Duration) -> Option<Streak> {
         trace.streak(since, now, self.stall()).filter(|streak| streak.length() >= self.settle)
     }
 }
@@ -43,11 +43,11 @@ pub(super) struct FaultHistory {
     pub(super) healed: Option<Duration>,
     /// The end of the round.
     pub(super) end: Duration,
-    pub(super) hits: Hits,
+    pub(super) hits: FaultOutcome,
 }
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Hits {
+pub(super) struct FaultOutcome {
     pub(super) packets: Packets,
     pub(super) early_ends: Vec<String>,
 }
@@ -67,13 +67,18 @@ pub(super) fn skipped(kind: DrillKind) -> RoundReport {
 pub(super) fn judge(trace: &Trace, fault: &FaultHistory, pace: Pace, limits: Limits) -> RoundReport {
     let measured = Measured::new(trace, fault, pace);
     let untested = untested(fault, &measured);
-    let reasons = if untested.is_empty() { measured.failures(fault, limits) } else { untested.clone() };
-    let result = match () {
-        () if !untested.is_empty() => RoundResult::Untested,
-        () if !reasons.is_empty() => RoundResult::Failed,
-        () => RoundResult::Passed,
-    };
     let exited = trace.since(fault.injected).iter().find(|sample| matches!(sample.observed, Observed::Exit(_)));
+    let mut failures = measured.failures(fault, limits);
+    if exited.is_some() && !limits.allows_restart {
+        failures.push("the client exited; use --allow-restart if a supervisor would restart it".into());
+    }
+    let (result, reasons) = if !untested.is_empty() {
+        (RoundResult::Untested, untested.clone())
+    } else if failures.is_empty() {
+        (RoundResult::Passed, failures)
+    } else {
+        (RoundResult::Failed, failures)
+    };
     let last_success_before = trace.successes().rfind(|at| *at < fault.injected).unwrap_or(fault.injected);
     let (successes, errors) = trace.counts();
     RoundReport {
@@ -121,7 +126,7 @@ impl<'a> Measured<'a> {
                 && trace.first_error(last).is_none_or(|(at, _)| at >= fault_end)
         });
         let start = healed.unwrap_or(active);
-        let recovery = pace.working(trace, start, end).map(|streak| match healed {
+        let recovery = pace.steady_streak(trace, start, end).map(|streak| match healed {
             Some(healed)
                 if works_at_heal && trace.streak(active, end, pace.stall()).is_some_and(|all| all.first < healed) =>
             {
@@ -147,7 +152,7 @@ impl<'a> Measured<'a> {
     fn failures(&self, fault: &FaultHistory, limits: Limits) -> Vec<String> {
         let waited = fault.end.saturating_sub(fault.healed.unwrap_or(fault.injected));
         let recovery = match (self.recovery, limits.recover) {
-            (None, _) => Some(format!("did not recover within {}", text(waited))),
+            (None, _) => Some(format!("did not recover in the {} that drill waited", text(waited))),
             (Some(took), Some(limit)) if took > limit => Some(exceeded("recovered after", took, "recover", limit)),
             (Some(_), _) => None,
         };
@@ -199,7 +204,7 @@ fn exceeded(what: &str, time: Duration, option: &str, limit: Duration) -> String
 
 /// The reasons why the round proves nothing.
 fn untested(fault: &FaultHistory, measured: &Measured) -> Vec<String> {
-    let Hits { packets, early_ends } = &fault.hits;
+    let FaultOutcome { packets, early_ends } = &fault.hits;
     // dead-process counts each connection that it closes, even an idle one of another process.
     let has_only_closed = fault.kind == DrillKind::DeadProcess && packets.to == 0 && measured.works_without_error();
     if early_ends.is_empty() && (packets.total() == 0 || has_only_closed) {

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::trace::{Observed, Trace};
-use super::verdict::{FaultHistory, Hits, Pace, judge};
+use super::verdict::{FaultHistory, FaultOutcome, Pace, judge};
 use crate::record::RoundReport;
 use crate::record::RoundResult::{Failed, Passed, Untested};
 use crate::scenario::drill::DrillKind::{self, DeadHost, DeadProcess, Forgotten, HungProcess, PowerCycle, Slow};
@@ -26,10 +26,10 @@ struct Case {
 impl Case {
     /// A client that succeeds every 100 ms until the fault, with limits of 5 s.
     fn new(kind: DrillKind) -> Self {
-        let hits = Hits { packets: [3, 1].into(), early_ends: Vec::new() };
+        let hits = FaultOutcome { packets: [3, 1].into(), early_ends: Vec::new() };
         let healed = kind.is_healed().then_some(ms(12_000));
         let fault = FaultHistory { kind, injected: ms(2000), active: ms(2010), healed, end: ms(END), hits };
-        let limits = Limits { notice: Some(ms(5000)), recover: Some(ms(5000)) };
+        let limits = Limits { notice: Some(ms(5000)), recover: Some(ms(5000)), allows_restart: false };
         Self { events: Vec::new(), fault, period: 100, limits }.ok(0..2000)
     }
 
@@ -128,7 +128,7 @@ fn successes_before_a_late_error_are_not_a_failover() {
 #[test]
 fn a_lucky_success_is_not_a_recovery() {
     let lucky = || Case::new(DeadHost).error(3000).ok(12_100..12_400);
-    assert_fails(&lucky().without_limits().judge(), "did not recover within 30.0 s");
+    assert_fails(&lucky().without_limits().judge(), "did not recover in the 30.0 s");
     assert_fails(&lucky().ok(END - 200..END).judge(), "did not recover");
     assert_eq!(lucky().ok(20_000..END).judge().recovery_ms, Some(8000.0));
     assert_eq!(lucky().ok(12_400..14_000).error(14_000).ok(14_100..END).judge().recovery_ms, Some(2100.0));
@@ -137,7 +137,7 @@ fn a_lucky_success_is_not_a_recovery() {
 #[test]
 fn forgotten_connections_recover_from_the_injection_and_not_by_a_success_in_flight() {
     let in_flight = || Case::new(Forgotten).ok_every(20, 2020..2100);
-    assert_fails(&in_flight().without_limits().judge(), "did not recover within 40.0 s");
+    assert_fails(&in_flight().without_limits().judge(), "did not recover in the 40.0 s");
     assert_eq!(in_flight().error(5000).ok(5100..END).judge().recovery_ms, Some(3100.0));
     let silent = in_flight().ok(5100..END).judge();
     assert_eq!((silent.result, silent.failed_over, silent.recovery_ms), (Passed, true, Some(3100.0)));
@@ -156,9 +156,11 @@ fn a_long_period_does_not_hide_a_stall() {
 }
 
 #[test]
-fn an_exit_is_an_error_and_is_reported() {
+fn an_exit_fails_the_round_unless_restarts_are_allowed() {
     let exit = |case: &mut Case| case.events.push((2100, Observed::Exit("exited with code 1".into())));
-    let report = Case::new(DeadProcess).with(exit).ok(12_200..END).judge();
+    let case = || Case::new(DeadProcess).with(exit).ok(12_200..END);
+    assert_fails(&case().judge(), "the client exited");
+    let report = case().with(|case| case.limits.allows_restart = true).judge();
     assert_eq!((report.result, report.first_error_ms), (Passed, Some(100.0)));
     assert_eq!(report.exited.as_deref(), Some("exited with code 1"));
 }

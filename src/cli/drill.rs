@@ -51,7 +51,12 @@ pub(super) fn run(selection: Selection, args: &DrillArgs, json: bool) -> Result<
     let record = Record::open(args.out.as_deref(), owner, progress())?;
     let ended = scenario::run(&context, &record, false, &cancel_on_signals()?)?;
     let written = record.finish();
-    let report = report::Report { ended: &ended, events: &record.events(), out: args.out.as_deref() };
+    let report = report::Report {
+        ended: &ended,
+        events: &record.events(),
+        out: args.out.as_deref(),
+        has_notice_limit: args.notice_within.is_some(),
+    };
     out::print(&if json { out::json(&report.document()) } else { report.text() })?;
     ended.error.map_or(written, Err)?;
     Ok(if ended.outcome == Outcome::Passed { ExitCode::SUCCESS } else { ExitCode::from(3) })

@@ -20,6 +20,8 @@ pub(crate) struct RoundReport {
     pub(crate) recovery_ms: Option<f64>,
     /// Whether the client worked during the fault without an error.
     pub(crate) failed_over: bool,
+    /// The last line that counted as a success under the fault, so that the user can check the failover.
+    pub(crate) failover_line: Option<String>,
     /// How a long-running client first exited.
     pub(crate) exited: Option<String>,
     pub(crate) successes: u64,
@@ -42,7 +44,12 @@ pub(crate) enum RoundResult {
 
 impl RoundReport {
     pub(super) fn texts(&mut self) -> Vec<&mut String> {
-        self.reasons.iter_mut().chain(&mut self.first_error).chain(&mut self.exited).collect()
+        self.reasons
+            .iter_mut()
+            .chain(&mut self.first_error)
+            .chain(&mut self.failover_line)
+            .chain(&mut self.exited)
+            .collect()
     }
 
     /// The measurements and the hint in one line.

@@ -62,7 +62,7 @@ fn a_slow_recovery_exceeds_its_limit() {
 fn a_failover_without_an_error_passes() {
     run(
         r#"drill 0 --down 3s --notice-within 3s --kinds dead-process,dead-host -- client 10.0.0.1,10.0.0.2 --timeout 0.7
-        each_fault '.result == "passed" and .failed_over and .errors == 0'"#,
+        each_fault '.result == "passed" and .failed_over and .failover_line != null and .errors == 0'"#,
     );
 }
 
@@ -76,6 +76,12 @@ fn a_command_is_judged_by_its_exit_code_whatever_it_prints() {
             sh -c 'while sleep 0.05; do echo working; done & client 10.0.0.1 --once'
         holds '.rounds[1] | .result == "failed" and .errors == 0 and .longest_gap_ms >= 2000'
         holds '.rounds[2] | .result == "untested" and (.hint | test("leave forgotten out"))'"#);
+}
+
+#[test]
+fn errors_on_stdout_are_not_mistaken_for_a_failover() {
+    run(r#"drill 3 --down 1500ms --kinds dead-process -- sh -c 'exec client 10.0.0.1 2>&1'
+        each_fault '.result == "untested" and (.reasons[0] | test("looks like an error")) and (.hint | test("--error"))'"#);
 }
 
 #[test]

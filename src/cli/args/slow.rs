@@ -13,12 +13,12 @@ pub(crate) struct SlowArgs {
     /// Delay in each direction (e.g. 100ms).
     ///
     /// A round trip takes twice this much longer, unless --direction selects one direction. The maximum is 10m.
-    #[arg(long, value_name = "DURATION", value_parser = pause)]
+    #[arg(long, value_name = "DURATION", value_parser = delay)]
     delay: Option<Duration>,
     /// Randomly vary the delay by up to this much either way.
     ///
     /// Packets stay in order. The value must not exceed --delay.
-    #[arg(long, value_name = "DURATION", value_parser = pause)]
+    #[arg(long, value_name = "DURATION", value_parser = delay)]
     delay_jitter: Option<Duration>,
     /// Bandwidth in each direction (e.g. 500kbit, 10mbit).
     ///
@@ -44,6 +44,13 @@ pub(crate) struct SlowArgs {
     mtu: Option<u16>,
     #[command(flatten)]
     pub(crate) fault: FaultArgs,
+}
+
+/// Suggests milliseconds for a bare number, where other durations suggest seconds.
+fn delay(text: &str) -> Result<Duration, String> {
+    let with_unit = format!("{text}ms");
+    pause(text)
+        .map_err(|error| pause(&with_unit).map_or(error, |_| format!("the unit is missing; use e.g. {with_unit}")))
 }
 
 impl SlowArgs {

@@ -18,6 +18,7 @@ pub(super) struct Report<'a> {
     pub(super) ended: &'a Ended,
     pub(super) events: &'a [Stamped],
     pub(super) out: Option<&'a Path>,
+    pub(super) has_notice_limit: bool,
 }
 
 impl Report<'_> {
@@ -55,6 +56,9 @@ impl Report<'_> {
         let (faults, failed) = (rounds.iter().filter(|round| round.packets.is_some()).count(), self.ended.failed.len());
         let verdict = match self.ended.outcome {
             Outcome::Unmet => format!("{failed} of {faults} rounds with a fault did not pass"),
+            Outcome::Passed if !self.has_notice_limit => {
+                "passed; add --notice-within to fail a client that hangs".into()
+            }
             outcome => outcome.text().into(),
         };
         let record = self.out.map(|directory| format!("; record saved in {}", directory.display()));
@@ -97,9 +101,10 @@ fn details(round: &RoundReport) -> Option<String> {
     let is_cut = |error: &&String| error.chars().count() > MESSAGE_CHARS && Some(*error) != round.exited.as_ref();
     let error = round.first_error.as_ref().filter(is_cut).map(|error| format!("first error: {error}"));
     let exited = round.exited.as_ref().map(|exited| format!("drill restarted the client, which {exited}"));
+    let failover = round.failover_line.as_ref().map(|line| format!("counted as a success under the fault: {line}"));
     let hint = round.hint.map(|hint| format!("hint: {hint}"));
     let mut text = String::new();
-    for detail in round.reasons.iter().cloned().chain(error).chain(exited).chain(hint) {
+    for detail in round.reasons.iter().cloned().chain(error).chain(exited).chain(failover).chain(hint) {
         text.extend([INDENT, &wrapped(&detail, COLUMNS - 2 * INDENT.len()).join(&format!("\n{INDENT}{INDENT}")), "\n"]);
     }
     (!text.is_empty()).then(|| format!("{}:\n{text}", round.kind))

@@ -1,7 +1,9 @@
 //! Planning step: describes how a planned fault differs from the real failure.
 
 use super::super::facts::Ways;
-use crate::fault::{BridgeReject, Fault, FaultRequest, Host, Kind, Loss, LossScope, Members, NetnsFacts, in_place};
+use crate::fault::{
+    BridgeReject, Fault, FaultRequest, Host, Kind, Loss, LossScope, Members, NetnsFacts, Shape, in_place,
+};
 
 /// Hiding the etcd leader from a client does not cause an election.
 pub(super) fn leader_is_kept(request: &FaultRequest, ways: &Ways) -> Option<String> {
@@ -42,6 +44,11 @@ pub(super) fn limits(label: &str, fault: &Fault, facts: &NetnsFacts, ways: &Ways
         notes.push(format!("nft cannot express these device names: {}; {effect}", names.join(", ")));
     }
     match fault.kind {
+        Kind::Slow(Shape { rate: Some(_), .. }) if fault.peers.iter().any(|peer| peer.net.addr().is_loopback()) => {
+            notes.push(
+                "with loopback's default MTU, TCP can fall short of a low --rate; try `ip link set lo mtu 1500`".into(),
+            );
+        }
         Kind::Slow(_) if facts.is_nat_router() && !(fault.with.is_empty() && fault.except.is_empty()) => {
             notes.push("for masqueraded traffic, --with and --except see this host's address, not the client's".into());
         }

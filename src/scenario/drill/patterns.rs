@@ -1,10 +1,16 @@
 //! Classifies the lines of a client as successes and errors.
 
 use std::str::FromStr;
+use std::sync::LazyLock;
 
 use regex::Regex;
 
 use crate::error::last_line;
+
+/// Words that suggest an error. "failed over" does not.
+static ERROR_WORDS: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    Regex::new(r"(?i)(error|exception|fatal|refused|timed? ?out|failure)\b|\bfail(ed)?\b( *$|[^ -]| [^o]| o[^v])").ok()
+});
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stream {
@@ -64,12 +70,34 @@ impl Patterns {
             _ => Class::Ignored,
         }
     }
+
+    /// Whether the line looks like an error, but does not count as one, and no pattern says that this is intended.
+    pub(crate) fn may_miss_error(&self, stream: Stream, line: &str) -> bool {
+        let is_intended = self.error.is_some() || self.ok.as_ref().is_some_and(|ok| ok.is_match(line));
+        stream == Stream::Stdout && !is_intended && ERROR_WORDS.as_ref().is_some_and(|words| words.is_match(line))
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::Class::{Error, Ignored, Success};
     use super::*;
+
+    #[test]
+    fn an_error_on_stdout_is_suspected_until_a_pattern_classifies_it() {
+        let is_suspected = |line| Patterns::default().may_miss_error(Stream::Stdout, line);
+        for line in ["error closed", "ConnectionError: x", "read timed out", "GET failed: 5", "FAIL", "failed on a"] {
+            assert!(is_suspected(line), "{line}");
+        }
+        for line in ["ok", "failed over to b", "failover to b", "ok errors=0"] {
+            assert!(!is_suspected(line), "{line}");
+        }
+        let with_ok = Patterns { ok: "^ok".parse().ok(), error: None };
+        assert_eq!(
+            ["ok after timeout", "timeout"].map(|line| with_ok.may_miss_error(Stream::Stdout, line)),
+            [false, true]
+        );
+    }
 
     #[test]
     fn a_pattern_applies_to_both_streams_and_replaces_only_its_own_default() {

@@ -57,6 +57,9 @@ pub(super) struct Log {
     pub(super) trace: Trace,
     /// Describes the last exit that was an error.
     pub(super) last_exit: Option<String>,
+    last_success: Option<String>,
+    /// The first line that [`Patterns::may_miss_error`] has flagged.
+    pub(super) missed_error: Option<String>,
     output: RunOutput,
     pub(super) transcript: File,
     transcript_bytes: usize,
@@ -84,6 +87,8 @@ impl<'a> Client<'a> {
             patterns: drill.patterns.clone(),
             trace: Trace::default(),
             last_exit: None,
+            last_success: None,
+            missed_error: None,
             output: RunOutput::default(),
             transcript: unnamed_file().context("cannot create a temporary file for the client's output")?,
             transcript_bytes: 0,
@@ -163,9 +168,15 @@ impl Log {
     fn add_line(&mut self, stream: Stream, line: &str, is_complete: bool) {
         let is_judged = is_complete && self.judge != Some(Judge::ExitCode);
         match self.patterns.classify(stream, line) {
-            Class::Success if is_judged => self.trace.add(self.start.elapsed(), Observed::Success),
+            Class::Success if is_judged => {
+                self.trace.add(self.start.elapsed(), Observed::Success);
+                line.clone_into(self.last_success.get_or_insert_default());
+            }
             Class::Error if is_judged => self.trace.add(self.start.elapsed(), Observed::Error(message(line))),
             _ => {}
+        }
+        if is_judged && self.missed_error.is_none() && self.patterns.may_miss_error(stream, line) {
+            self.missed_error = Some(message(line));
         }
         self.write(if stream == Stream::Stdout { "stdout" } else { "stderr" }, line);
         let matches = |pattern: &Option<Pattern>| pattern.as_ref().is_some_and(|pattern| pattern.is_match(line));
@@ -205,6 +216,10 @@ impl Log {
 
     pub(super) fn last_line(&self) -> Option<String> {
         self.output.last_line.as_ref().map(|(_, line)| message(line))
+    }
+
+    pub(super) fn last_success(&self) -> Option<String> {
+        self.last_success.as_deref().map(message)
     }
 
     /// Adds a line to the transcript. The verdict does not depend on it, so errors are ignored.

@@ -127,6 +127,8 @@ impl Execution<'_> {
         let start = self.client.log().start;
         let warm = self.wait_until_working(pace, Duration::ZERO, timeout, |_| false)?;
         let Some(warm) = warm else { return Err(self.not_working(&format!("stopped working before {}", kind.name()))) };
+        // Such words mean nothing if the client also prints them while it works.
+        let has_usual_words = self.client.log().missed_error.is_some();
         let injected = injector.inject(&faults[0], kind.name())? - start;
         let active = self.client.now();
         if let Some((_, error)) = self.client.log().trace.first_error(warm).filter(|(at, _)| *at < injected) {
@@ -135,6 +137,7 @@ impl Execution<'_> {
         self.phase("the fault is active");
         self.wait(|_, now| now >= active + down)?;
 
+        let last_success = self.client.log().last_success();
         let mut healed = None;
         if let Some(boot) = faults.get(1) {
             healed = Some(injector.inject(boot, boot.request.kind.verb())? - start);
@@ -145,14 +148,15 @@ impl Execution<'_> {
         self.phase(if healed.is_some() { "healed; waiting for recovery" } else { "waiting for recovery" });
         let since = healed.unwrap_or(active);
         self.wait_until_working(pace, since, timeout.max(limits.recover.unwrap_or_default()), |_| false)?;
-        let (trace, end) = {
+        let (trace, end, missed_error) = {
             let log = self.client.log();
-            (log.trace.clone(), start.elapsed())
+            (log.trace.clone(), start.elapsed(), log.missed_error.clone().filter(|_| !has_usual_words))
         };
         // Healing comes first, because the packets of an exiting client are not hits.
         injector.heal()?;
-        let fault = FaultHistory { kind, injected, active, healed, end, hits: injector.hits() };
-        Ok(verdict::judge(&trace, &fault, pace, limits))
+        let fault = FaultHistory { kind, injected, active, healed, end, hits: injector.hits(), missed_error };
+        let report = verdict::judge(&trace, &fault, pace, limits);
+        Ok(RoundReport { failover_line: last_success.filter(|_| report.failed_over), ..report })
     }
 
     /// Returns the time of the client's last success, or `None` if it has not begun to work `timeout` after `since`.
@@ -197,7 +201,7 @@ impl Execution<'_> {
         }
         let (steady, timeout) = (if successes > 0 { "steady successes" } else { "success" }, text(self.drill.timeout));
         let output = match last_line.or_else(|| log.last_line()) {
-            Some(line) => format!("its last output was: {line}"),
+            Some(line) => format!("its last output was: {line}; if that is a success, match it with --ok"),
             None => "it printed nothing; if it writes through a pipe, make it flush each line".into(),
         };
         anyhow!("the client {what}: no {steady} within {timeout} (--timeout); {output}")

@@ -44,6 +44,8 @@ pub(super) struct FaultHistory {
     /// The end of the round.
     pub(super) end: Duration,
     pub(super) hits: FaultOutcome,
+    /// A line under the fault that looks like an error, but was not counted as one.
+    pub(super) missed_error: Option<String>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -91,6 +93,7 @@ pub(super) fn judge(trace: &Trace, fault: &FaultHistory, pace: Pace, limits: Lim
         longest_gap_ms: ms(trace.longest_gap(last_success_before, fault.end)),
         recovery_ms: measured.recovery.map(ms),
         failed_over: untested.is_empty() && measured.works_without_error() && fault.kind != DrillKind::Slow,
+        failover_line: None,
         exited: exited.and_then(|sample| sample.error()).map(str::to_owned),
         successes,
         errors,
@@ -210,11 +213,13 @@ fn untested(fault: &FaultHistory, measured: &Measured) -> Vec<String> {
     if early_ends.is_empty() && (packets.total() == 0 || has_only_closed) {
         return vec!["the fault matched no traffic of the client".into()];
     }
-    early_ends.iter().map(|reason| format!("the fault ended early: {reason}")).collect()
+    let missed = fault.missed_error.iter().map(|line| format!("a line on stdout looks like an error: {line}"));
+    early_ends.iter().map(|reason| format!("the fault ended early: {reason}")).chain(missed).collect()
 }
 
 fn untested_hint(fault: &FaultHistory) -> Option<&'static str> {
     fault.hits.early_ends.is_empty().then_some(match fault.kind {
+        _ if fault.missed_error.is_some() => "match errors with --error, or this line with --ok if it is a success",
         DrillKind::Forgotten => "if the client connects for each operation, leave forgotten out of --kinds",
         _ => "check the peer's address and port, and that the client's traffic passes the target (see --inside)",
     })

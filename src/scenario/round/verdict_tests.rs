@@ -28,7 +28,8 @@ impl Case {
     fn new(kind: DrillKind) -> Self {
         let hits = FaultOutcome { packets: [3, 1].into(), early_ends: Vec::new() };
         let healed = kind.is_healed().then_some(ms(12_000));
-        let fault = FaultHistory { kind, injected: ms(2000), active: ms(2010), healed, end: ms(END), hits };
+        let fault =
+            FaultHistory { kind, injected: ms(2000), active: ms(2010), healed, end: ms(END), hits, missed_error: None };
         let limits = Limits { notice: Some(ms(5000)), recover: Some(ms(5000)), allows_restart: false };
         Self { events: Vec::new(), fault, period: 100, limits }.ok(0..2000)
     }

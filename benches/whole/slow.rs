@@ -96,13 +96,14 @@ fn throughput(places: &Places, bytes: u32) -> Result<f64> {
     Ok(f64::from(bytes - untimed) * 8.0 / 1e6 / start.elapsed().as_secs_f64())
 }
 
-/// Each transfer takes about 2 s. The queue of tbf holds all of it, so retransmissions do not lower the baseline.
+/// Each transfer takes at least 2 s and has at least 1 MB, so that the losses of slow start are repaired before it is
+/// timed. The queue of tbf holds all of it, so retransmissions do not lower the baseline.
 fn rate_row(extent: Extent, mbit: u32) -> Result<Row> {
     let (ours, tbf) = (Places::pair("slow-rate")?, Places::pair("slow-tbf")?);
     let _fault = Slow::inject(&ours, SERVER, &format!("--rate {mbit}mbit"))?;
     ip(&format!("netns exec {} tc qdisc add dev eth0 root tbf rate {mbit}mbit burst 16kb limit 64mb", tbf.name(0)))?;
-    let mut turns =
-        [&ours, &tbf].map(|places| -> Turn { Box::new(move || Ok(vec![throughput(places, mbit * 250_000)?])) });
+    let bytes = mbit.max(4) * 250_000;
+    let mut turns = [&ours, &tbf].map(|places| -> Turn { Box::new(move || Ok(vec![throughput(places, bytes)?])) });
     let contest = Contest::hold(extent.rounds(5), &mut turns)?;
     let what = format!("slow --rate {mbit}mbit, TCP throughput");
     Ok(Row::of(&contest, &what, 0, 0, ("tbf", 1)).unit("Mbit/s").goal(1.0))

@@ -11,7 +11,9 @@ use super::out;
 use crate::cli::args::Cli;
 use crate::fault::observation::Probe;
 use crate::fault::signature::{Expect, allowed};
-use crate::fault::{BridgeReject, Device, Direction, Fault, Kind, Lifetime, NetnsFacts, PeerSpec, Target};
+use crate::fault::{
+    BridgeReject, DelayLine, Device, Direction, Fault, Kind, Lifetime, Link, LinkKind, NetnsFacts, PeerSpec, Target,
+};
 use crate::nft::compile;
 
 pub(super) fn run(kind: &str, json: bool) -> Result<ExitCode> {
@@ -111,8 +113,11 @@ pub(super) fn example(kind: Kind) -> Fault {
 }
 
 fn facts() -> NetnsFacts {
+    let eth0 = Device { index: 2, name: "eth0".into() };
+    let links = vec![Link { device: eth0.clone(), kind: LinkKind::Ethernet }];
     NetnsFacts {
-        devices: vec![Device { index: 2, name: "eth0".into() }],
+        devices: vec![eth0],
+        delay_line: DelayLine { links, ..DelayLine::default() },
         bridge_reject: BridgeReject::Bridge,
         accept_queue: crate::inject::DEFAULT_QUEUE,
         ..NetnsFacts::default()

@@ -83,7 +83,7 @@ ends 2 playdead slow 10.0.0.1 --rate 1mbps; says "invalid rate"
 ends 2 playdead $slow --jitter 20ms; says "did you mean --delay-jitter"
 ends 0 playdead $slow --delay-jitter 20ms --rate 1mbit --reorder 5% --duplicate 1 --corrupt 0.1% --dry-run
 says "delay 50ms, delay-jitter 20ms, rate 1mbit, reorder 5%, duplicate 1%, corrupt 0.1%, mtu 500" "do not load them"
-ends 0 playdead explain slow; says "but later" "table netdev"
+ends 0 playdead explain slow; says "but later" "table netdev" "ip daddr @hosts4" 'fwd to "pdslow0"'
 mount -t tmpfs tmpfs /dev/net
 ends 4 playdead $slow --after 1h -- touch ran; says /dev/net/tun
 [ ! -e ran ]

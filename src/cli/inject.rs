@@ -13,7 +13,7 @@ use signal_hook::iterator::Handle;
 
 use self::around::Active;
 use self::delegated::HoldSession;
-pub(super) use self::delegated::{HoldRequest, ReleaseRequest, RootSession, check_version, receive};
+pub(super) use self::delegated::{HoldRequest, ReleaseRequest, RootSession, receive};
 pub(super) use self::injection::Ending;
 use self::injection::{Announcement, Injection, Subject};
 use super::args::{CommitArgs, FaultCommand, PartitionArgs, TlsArgs};

@@ -1,7 +1,7 @@
 //! Renews the lease that stands in for an owner table on kernels before Linux 5.12.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
@@ -12,7 +12,7 @@ use super::transaction::retry_on_race;
 use crate::error::LeaseLapsed;
 use crate::fault::Name;
 use crate::linux::nft::Nft;
-use crate::linux::thread::start;
+use crate::linux::thread::{lock, start};
 use crate::nft::encode::Builder;
 use crate::nft::{HOLD_LEASE, renewed};
 
@@ -82,10 +82,6 @@ impl Keepalive {
         );
         Ok(())
     }
-}
-
-fn lock(lease: &Mutex<Lease>) -> MutexGuard<'_, Lease> {
-    lease.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Does nothing if the fault is gone, which its holder reports. A rollback may still restore it.

@@ -1,6 +1,6 @@
 //! Turns the shares of a partition into faults, and compiles them for namespaces of this host.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -107,22 +107,7 @@ fn compile_share(target: NetnsTarget, fault: Fault, sockets: &mut Sockets) -> Re
             in_place(&target.label)
         ));
     }
-    let (open, theirs, companions) = (Vec::new(), HashSet::new(), Vec::new());
-    Ok((
-        FaultPlan {
-            place: target,
-            fault,
-            facts,
-            rules,
-            open,
-            theirs,
-            notes,
-            companions,
-            line: None,
-            replace_by_name: false,
-        },
-        nft,
-    ))
+    Ok((FaultPlan { notes, ..FaultPlan::new(target, fault, facts, rules) }, nft))
 }
 
 /// A fault that drops all packets from `peers`. Its name is a placeholder.

@@ -30,12 +30,24 @@ pub mod users;
 pub mod veth;
 
 use std::io;
+use std::os::fd::AsFd;
 
 use nix::errno::Errno;
+use nix::sys::socket::{setsockopt, sockopt};
 
 /// The kernel's words for an error, without Rust's "(os error N)".
 pub fn reason(error: &io::Error) -> String {
     error.raw_os_error().map_or_else(|| error.to_string(), |errno| Errno::from_raw(errno).desc().to_owned())
+}
+
+/// Without `CAP_NET_ADMIN` in the initial user namespace, the size is limited to `net.core.rmem_max`.
+fn set_receive_buffer(socket: &impl AsFd, bytes: usize) -> nix::Result<()> {
+    setsockopt(socket, sockopt::RcvBufForce, &bytes).or_else(|_| setsockopt(socket, sockopt::RcvBuf, &bytes))
+}
+
+/// Like [`set_receive_buffer`], with the limit `net.core.wmem_max`.
+fn set_send_buffer(socket: &impl AsFd, bytes: usize) -> nix::Result<()> {
+    setsockopt(socket, sockopt::SndBufForce, &bytes).or_else(|_| setsockopt(socket, sockopt::SndBuf, &bytes))
 }
 
 /// Whether this process has run out of file descriptors or memory.

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, anyhow, bail};
 use nix::errno::Errno;
-use nix::sys::socket::{NetlinkAddr, SockProtocol, getsockname, setsockopt, sockopt};
+use nix::sys::socket::{NetlinkAddr, SockProtocol, getsockname};
 use nix::sys::stat::fstat;
 
 use super::netlink::{DATAGRAM, Message, NetlinkSocket, status};
@@ -189,12 +189,8 @@ impl Nft {
     /// The kernel takes a batch in one piece. Forcing needs `CAP_NET_ADMIN` in the first user namespace.
     fn make_room(&self, length: usize) {
         let (fd, room) = (&self.socket.fd, length * 2 + DATAGRAM);
-        if setsockopt(fd, sockopt::SndBufForce, &room).is_err() {
-            let _ = setsockopt(fd, sockopt::SndBuf, &room);
-        }
-        if setsockopt(fd, sockopt::RcvBufForce, &room).is_err() {
-            let _ = setsockopt(fd, sockopt::RcvBuf, &room);
-        }
+        let _ = super::set_send_buffer(fd, room);
+        let _ = super::set_receive_buffer(fd, room);
     }
 
     /// Reads until the last message is answered. An error for the batch as a whole carries the number of its

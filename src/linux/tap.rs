@@ -12,14 +12,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Error, Result, bail};
 use nix::errno::Errno;
-use nix::sys::socket::sockopt::{RcvBuf, RcvBufForce, ReceiveTimestampns, SndBuf, SndBufForce};
+use nix::sys::socket::sockopt::ReceiveTimestampns;
 use nix::sys::socket::{ControlMessageOwned, LinkAddr, MsgFlags, SockaddrLike, bind, recvmsg, sendto, setsockopt};
 use nix::sys::time::TimeSpec;
 use socket2::{Domain, Socket, Type};
 
 use super::netns::NetNs;
-use super::reason;
 use super::route::RouteSocket;
+use super::{is_out_of_resources, reason, set_receive_buffer, set_send_buffer};
 use crate::error::Missing;
 
 /// The length of `struct virtio_net_hdr`.
@@ -118,7 +118,7 @@ fn create(prefix: &str, offloads: bool) -> Result<(File, String)> {
         } else {
             "load the tun module, or start the container with --device /dev/net/tun"
         };
-        missing(&error, format!("cannot open {TUN_PATH}: {}; {advice}", reason(&error)))
+        missing(error, |reason| format!("cannot open {TUN_PATH}: {reason}; {advice}"))
     })?;
     // SAFETY: all zeroes are a valid `ifreq`.
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
@@ -129,7 +129,7 @@ fn create(prefix: &str, offloads: bool) -> Result<(File, String)> {
     // SAFETY: the kernel reads and writes one `ifreq`.
     if unsafe { libc::ioctl(device.as_raw_fd(), libc::TUNSETIFF, &raw mut request) } < 0 {
         let error = io::Error::last_os_error();
-        bail!(missing(&error, format!("cannot create a TAP device (needs CAP_NET_ADMIN): {}", reason(&error))));
+        bail!(missing(error, |reason| format!("cannot create a TAP device (needs CAP_NET_ADMIN): {reason}")));
     }
     let features = if offloads { libc::TUN_F_CSUM | libc::TUN_F_TSO4 | libc::TUN_F_TSO6 } else { 0 };
     // SAFETY: the argument is a number.
@@ -141,7 +141,7 @@ fn create(prefix: &str, offloads: bool) -> Result<(File, String)> {
 
 fn capture(device: u32) -> Result<Socket> {
     let socket = Socket::new(Domain::PACKET, Type::RAW.nonblocking(), None).map_err(|error| {
-        missing(&error, format!("cannot open a packet socket (needs CAP_NET_RAW): {}", reason(&error)))
+        missing(error, |reason| format!("cannot open a packet socket (needs CAP_NET_RAW): {reason}"))
     })?;
     if enable(&socket, libc::SOL_SOCKET, SO_RCVMARK).is_err() {
         bail!(Missing("the kernel lacks SO_RCVMARK (Linux 5.19)".into()));
@@ -149,9 +149,8 @@ fn capture(device: u32) -> Result<Socket> {
     let configure = || {
         enable(&socket, libc::SOL_PACKET, libc::PACKET_VNET_HDR)?;
         setsockopt(&socket, ReceiveTimestampns, &true)?;
-        // In a user namespace, the buffers are limited to net.core.rmem_max and wmem_max.
-        setsockopt(&socket, RcvBufForce, &SOCKET_BUFFER).or_else(|_| setsockopt(&socket, RcvBuf, &SOCKET_BUFFER))?;
-        setsockopt(&socket, SndBufForce, &SOCKET_BUFFER).or_else(|_| setsockopt(&socket, SndBuf, &SOCKET_BUFFER))?;
+        set_receive_buffer(&socket, SOCKET_BUFFER)?;
+        set_send_buffer(&socket, SOCKET_BUFFER)?;
         let every_protocol = u16::try_from(libc::ETH_P_ALL).map_err(|_| Errno::EINVAL)?;
         bind(socket.as_raw_fd(), &link_address(device, every_protocol)?)
     };
@@ -160,9 +159,9 @@ fn capture(device: u32) -> Result<Socket> {
 }
 
 /// Running out of file descriptors or memory is an ordinary failure, not a missing feature or privilege.
-fn missing(error: &io::Error, text: String) -> Error {
-    let is_exhausted = matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM));
-    if is_exhausted { Error::msg(text) } else { Missing(text).into() }
+fn missing(error: io::Error, describe: impl FnOnce(String) -> String) -> Error {
+    let text = describe(reason(&error));
+    if is_out_of_resources(&error.into()) { Error::msg(text) } else { Missing(text).into() }
 }
 
 fn enable(socket: &Socket, level: libc::c_int, option: libc::c_int) -> nix::Result<()> {

@@ -1,7 +1,7 @@
 //! Threads. Starting one fails at a limit of the user or of the control group, and without memory (`clone(2)`, EAGAIN).
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{self, Builder, JoinHandle, Scope, ScopedJoinHandle};
 
 use anyhow::{Context, Result, anyhow};
@@ -28,6 +28,11 @@ pub fn start_in<'scope, T: Send + 'scope>(
     Builder::new().spawn_scoped(scope, work).context(NO_MORE)
 }
 
+/// Locks the mutex even if a thread has panicked while holding it, so that cleanup can continue.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 /// Gives the calling thread the lowest real-time priority, if that is permitted, so that it wakes on time under load.
 pub fn try_realtime_priority() {
     let priority = libc::sched_param { sched_priority: 1 };
@@ -47,7 +52,7 @@ pub fn at_most<T: Send>(threads: usize, tasks: Vec<impl FnOnce() -> Result<T> + 
     let threads = threads.min(tasks.len());
     let mut results: Vec<_> = tasks.iter().map(|_| None).collect();
     let left = Mutex::new(tasks.into_iter().zip(&mut results));
-    let next = || left.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let next = || lock(&left).next();
     let work = || {
         while let Some((task, result)) = next() {
             *result = catch_unwind(AssertUnwindSafe(task)).ok();

@@ -2,16 +2,17 @@
 
 use std::io::BufReader;
 use std::process::ChildStdout;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use anyhow::Result;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::cli::inject::{RootSession, check_version, receive};
+use crate::cli::inject::{RootSession, receive};
 use crate::cluster::protocol::Request;
 use crate::fault::{FaultRequest, Name};
 use crate::inject::Packets;
+use crate::linux::thread::lock;
 use crate::scenario::FaultHolder;
 
 pub(super) struct SudoSession(Mutex<(RootSession, BufReader<ChildStdout>)>);
@@ -30,13 +31,11 @@ struct Injected {
 
 impl SudoSession {
     pub(super) fn start() -> Result<Self> {
-        let session = Self(Mutex::new(RootSession::start()?));
-        check_version(session.call(&Request::Capabilities))?;
-        Ok(session)
+        Ok(Self(Mutex::new(RootSession::start()?)))
     }
 
     fn call<T: DeserializeOwned>(&self, request: &impl Serialize) -> Result<T> {
-        let (session, replies) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (session, replies) = &mut *lock(&self.0);
         // If the session has exited, the missing reply reports that.
         let _ = session.send(request);
         receive(replies)

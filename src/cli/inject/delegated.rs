@@ -97,8 +97,6 @@ impl HoldSession {
     pub(super) fn start(injection: Injection, cluster: &Cluster, is_deferred: bool) -> Result<Self> {
         let request = HoldRequest::new(injection, cluster, is_deferred)?;
         let (mut session, mut replies) = RootSession::start()?;
-        session.send(&Request::Capabilities)?;
-        check_version(receive(&mut replies))?;
         session.send(&request)?;
         if is_deferred {
             receive::<()>(&mut replies)?;
@@ -152,7 +150,7 @@ impl Delegated {
 }
 
 /// The fields of [`HoldRequest`] may differ between versions.
-pub(in crate::cli) fn check_version(reply: Result<Capabilities>) -> Result<()> {
+fn check_version(reply: Result<Capabilities>) -> Result<()> {
     let own = env!("CARGO_PKG_VERSION");
     let version = match reply {
         // Only 0.1.0 rejects the request.
@@ -171,6 +169,7 @@ pub(in crate::cli) struct RootSession {
 }
 
 impl RootSession {
+    /// Fails if sudo runs another version of playdead.
     pub(in crate::cli) fn start() -> Result<(Self, BufReader<ChildStdout>)> {
         let mut command = sudo::session_with_prompt().context("writing nftables rules needs root or CAP_NET_ADMIN")?;
         // If any stream were the terminal, sudo could change its modes while COMMAND uses it.
@@ -178,7 +177,10 @@ impl RootSession {
         let mut sudo = command.spawn().context("cannot run sudo")?;
         let (stdout, stderr) = sudo.stdout.take().zip(sudo.stderr.take()).context("sudo has no pipes")?;
         let stderr_relay = Some(start(move || relay_to_stderr(stderr))?);
-        Ok((Self { sudo, stderr_relay }, BufReader::new(stdout)))
+        let (mut session, mut replies) = (Self { sudo, stderr_relay }, BufReader::new(stdout));
+        session.send(&Request::Capabilities)?;
+        check_version(receive(&mut replies))?;
+        Ok((session, replies))
     }
 
     pub(in crate::cli) fn send(&mut self, request: &impl Serialize) -> Result<()> {

@@ -1,6 +1,6 @@
 //! Decides which faults need a companion, and warns where one is needed but impossible.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::path::Path;
 use std::rc::Rc;
@@ -130,19 +130,7 @@ fn add_companion(plan: &mut FaultPlan, devices: &[u32], upstream: &Upstream) -> 
         }
         plan.notes.push(format!("the fault also has rules {place}, where some of this traffic is NATed"));
     }
-    let (place, open, theirs, notes) = (upstream.target.try_clone()?, Vec::new(), HashSet::new(), Vec::new());
-    let companion = FaultPlan {
-        place,
-        fault,
-        facts,
-        rules,
-        open,
-        theirs,
-        notes,
-        companions: Vec::new(),
-        line: None,
-        replace_by_name: false,
-    };
+    let companion = FaultPlan::new(upstream.target.try_clone()?, fault, facts, rules);
     plan.companions.push((companion, Arc::clone(&upstream.nft)));
     Ok(())
 }

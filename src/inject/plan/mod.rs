@@ -39,6 +39,22 @@ pub(crate) struct FaultPlan {
 }
 
 impl FaultPlan {
+    /// A plan without open connections, notes or companions.
+    pub(super) fn new(place: NetnsTarget, fault: Fault, facts: NetnsFacts, rules: Ruleset) -> Self {
+        Self {
+            place,
+            fault,
+            facts,
+            rules,
+            open: Vec::new(),
+            theirs: HashSet::new(),
+            notes: Vec::new(),
+            companions: Vec::new(),
+            line: None,
+            replace_by_name: false,
+        }
+    }
+
     /// False for an empty share of a partition.
     pub(crate) fn has_rules(&self) -> bool {
         !self.rules.tables.is_empty()
@@ -103,16 +119,11 @@ pub(super) fn plan(
     notes.extend(notes::limits(&target.label, &fault, &facts, &ways));
     let rules = compile(&fault, &facts);
     Ok(FaultPlan {
-        place: target,
-        fault,
-        facts,
-        rules,
         open: open.connections,
         theirs: open.inodes,
         notes,
-        companions: Vec::new(),
-        line: None,
         replace_by_name: request.replace_by_name,
+        ..FaultPlan::new(target, fault, facts, rules)
     })
 }
 

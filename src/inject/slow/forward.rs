@@ -10,11 +10,10 @@ use fastrand::Rng;
 
 use super::dropped::Dropped;
 use super::frame::{ETHERNET_HEADER, Frame, IPV4, IPV6};
-use super::lock;
 use super::queue::Queue;
 use crate::fault::{DelayLine, Shape};
 use crate::linux::tap::{MAX_FRAME, OFFLOAD_HEADER, Tap};
-use crate::linux::thread::try_realtime_priority;
+use crate::linux::thread::{lock, try_realtime_priority};
 use crate::linux::timer::{self, Timer};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);

@@ -8,7 +8,7 @@ mod frame;
 mod links;
 mod queue;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 use anyhow::{Context, Result, bail};
@@ -21,7 +21,7 @@ use crate::fault::{DelayLine, Shape};
 use crate::linux::netns::NetNs;
 use crate::linux::route::RouteSocket;
 use crate::linux::tap::Tap;
-use crate::linux::thread::start;
+use crate::linux::thread::{lock, start};
 use crate::linux::timer::{self, Stop, Timer};
 
 /// A delay line that is ready for packets. Dropping it releases them and removes the device.
@@ -80,8 +80,4 @@ impl Drop for RunningLine {
     fn drop(&mut self) {
         self.release();
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -8,12 +8,12 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::socket::sockopt::{RcvBuf, RcvBufForce};
-use nix::sys::socket::{MsgFlags, sendto, setsockopt};
+use nix::sys::socket::{MsgFlags, sendto};
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 
 use super::Ending;
 use super::segment::{self, Heard};
+use crate::linux::set_receive_buffer;
 use crate::linux::veth::Hops;
 
 /// Bytes kept of a captured packet: the longest IPv4 and TCP headers.
@@ -124,10 +124,8 @@ fn tap(endings: &[Ending]) -> io::Result<Socket> {
     ports.sort_unstable();
     ports.dedup();
     socket.attach_filter(&filter(&ports))?;
-    // More than net.core.rmem_max takes CAP_NET_ADMIN in the first user namespace; what overruns less is asked again.
-    if setsockopt(&socket, RcvBufForce, &CAPTURE).is_err() {
-        setsockopt(&socket, RcvBuf, &CAPTURE)?;
-    }
+    // If a smaller buffer overflows, the probes are sent again.
+    set_receive_buffer(&socket, CAPTURE)?;
     Ok(socket)
 }
 

@@ -1,7 +1,7 @@
 //! Commits a fault on several hosts at the same time, renews it, and heals it.
 
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ use crate::cluster::protocol::{Committed, PrepareReply, Request, nanos};
 use crate::cluster::{REPLY_TIMEOUT, RemoteSession};
 use crate::fault::{Kind, Lifetime, Name};
 use crate::inject::{Dropped, Packets};
-use crate::linux::thread::{at_once, start};
+use crate::linux::thread::{at_once, lock, start};
 use crate::linux::timer;
 use crate::ops::dropped::DropReport;
 use crate::ops::request::{HealRequest, RenewRequest};
@@ -275,8 +275,4 @@ fn renew(session: &mut RemoteSession, name: &Name) -> Result<()> {
     own.context("the fault was removed")?;
     let request = RenewRequest { name: name.clone(), lease: HELD_LEASE };
     session.call::<IgnoredAny>(&Operation::Renew(&request), REPLY_TIMEOUT).map(drop)
-}
-
-fn lock(session: &Mutex<RemoteSession>) -> MutexGuard<'_, RemoteSession> {
-    session.lock().unwrap_or_else(PoisonError::into_inner)
 }

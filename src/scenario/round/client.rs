@@ -5,7 +5,7 @@ use std::io::Write;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::fchown;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ use crate::error::Missing;
 use crate::linux::netns::NetNs;
 use crate::linux::output::unnamed_file;
 use crate::linux::pty;
-use crate::linux::thread::start;
+use crate::linux::thread::{lock, start};
 use crate::mask::mask;
 use crate::ops::Place;
 use crate::record::plain;
@@ -158,10 +158,6 @@ impl<'a> Client<'a> {
         let on_line = move |stream, line: &str, is_complete| lock(&log).add_line(stream, line, is_complete);
         Ok(Run { job, reader: start(move || output::read(stdout, stderr, &stop, on_line))?, stop_reading })
     }
-}
-
-fn lock(log: &Mutex<Log>) -> MutexGuard<'_, Log> {
-    log.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Log {

@@ -53,6 +53,9 @@ compare 1 2 dead-process=pass hung-process=pass dead-host=pass forgotten=recover
 #[test]
 fn an_etcd_client_fails_over_from_a_silent_member_only_with_a_timeout() {
     run(r#"
+# A follower that has just returned may lose the proposal that it forwards to the leader. etcd then fails the request
+# after 5 s plus two election timeouts, and the request itself may have been retransmitted late.
+recover_within=15
 server_port=2379
 start_server() { start_etcd "$1" 3 --pre-vote --election-timeout 2500; }
 is_ready() { etcdctl --endpoints "10.0.0.$1:2379" endpoint health; }

@@ -1,8 +1,16 @@
-# Runs playdead on every node for use with `kubectl exec`. See kubernetes.md.
+# Runs playdead on every node, for `--kube` and `kubectl exec`. Set the image first. See kubernetes.md.
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: playdead
+  labels:
+    pod-security.kubernetes.io/enforce: privileged
+---
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
   name: playdead
+  namespace: playdead
 spec:
   selector:
     matchLabels: { app: playdead }
@@ -10,6 +18,7 @@ spec:
     metadata:
       labels: { app: playdead }
     spec:
+      automountServiceAccountToken: false
       hostPID: true  # needed to find pods and their files through /proc
       tolerations:
         - operator: Exists  # include control plane nodes
@@ -17,5 +26,7 @@ spec:
         - name: playdead
           image: registry.example.org/playdead
           command: [sleep, infinity]
+          env:
+            - { name: PLAYDEAD_REQUIRE_TARGET, value: "1" }  # refuse faults in this pod itself
           securityContext:
             privileged: true

@@ -54,6 +54,9 @@ pub(super) fn fault(
 }
 
 pub(super) fn partition(selection: Selection, args: &PartitionArgs, json: bool) -> Result<ExitCode> {
+    if args.tls != TlsArgs::default() && !args.kube.is_given() {
+        bail!(Usage("--cacert, --cert and --key apply only to --kube; for nodes, set them in the nodes file".into()));
+    }
     // A script may pass the same --seed whether it isolates a-follower, the leader or a named node.
     let seed = args.commit.new_seed(args.is_random() || (args.isolate.is_some() && args.commit.seed.is_some()))?;
     let cluster = &selection.into_cluster(args.lab.as_deref())?;

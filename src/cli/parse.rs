@@ -26,9 +26,8 @@ fn move_subcommand_first(mut args: Vec<OsString>) -> Vec<OsString> {
         let (name, has_value) = arg.split_once('=').map_or((arg, false), |(name, _)| (name, true));
         command += match name {
             "--json" | "-v" | "--verbose" => 1,
-            "--netns" | "--pid" | "--container" | "--pod" | "--node" | "--nodes" | "--compose" | "--seed" => {
-                2 - usize::from(has_value)
-            }
+            "--netns" | "--pid" | "--container" | "--pod" | "--node" | "--nodes" | "--compose" | "--kube"
+            | "--seed" => 2 - usize::from(has_value),
             "flap" if args.get(command + 1).is_some_and(|next| next != "-h" && next != "--help") => {
                 args[command] = "--flap".into();
                 command = legacy::next_positional(&args, command + 1).unwrap_or(command + 1);

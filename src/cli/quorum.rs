@@ -12,7 +12,7 @@ use super::selection::Selection;
 use super::table;
 use crate::cluster::{
     Cluster, EtcdCluster, Live, Node, Observer, OtherNames, PeerReachability, Question, Quorum, Snapshot, State, View,
-    check_health, poll_health,
+    check_health, poll_health, stateful_set_deadlock,
 };
 use crate::error::{NotRunning, Usage};
 use crate::fault::{Host, Members, PeerSpec};
@@ -21,9 +21,9 @@ pub(super) fn run(selection: Selection, args: &QuorumArgs, json: bool) -> Result
     if let [url, others @ ..] = &entries(&args.endpoints)[..] {
         return of_etcd_url(&selection, url, others, args, json);
     }
-    if args.tls != TlsArgs::default() {
+    if args.tls != TlsArgs::default() && !args.place.kube.is_given() {
         bail!(Usage(
-            "--cacert, --cert and --key apply only to etcd://HOST:PORT; for nodes, set them in the nodes file".into()
+            "--cacert, --cert and --key apply only to etcd://HOST:PORT and --kube; for nodes, set them in the nodes file".into()
         ));
     }
     let mut observers: Vec<_> = args.from.iter().cloned().map(Observer::Node).collect();
@@ -45,7 +45,12 @@ pub(super) fn run(selection: Selection, args: &QuorumArgs, json: bool) -> Result
             out::note(&format!("node {}: {text}", member.node.name));
         }
     }
-    show(args, json, || check_health(&cluster, &observers, args.timeout))
+    show(
+        args,
+        json,
+        || check_health(&cluster, &observers, args.timeout),
+        |snapshot| stateful_set_deadlock(&cluster, snapshot),
+    )
 }
 
 /// Reads the member list for every check, because members may start, join or leave during `--wait` and `--watch`.
@@ -67,7 +72,7 @@ fn of_etcd_url(
     let mut etcd = EtcdCluster::discover_any(&target.ns, &contacts)?;
     let (mut ids, observers) = (etcd.select(*which)?, [Observer::Namespace(target.try_clone()?)]);
     let mut is_first_check = true;
-    show(args, json, || {
+    let check = || {
         if !is_first_check {
             etcd.refresh(args.timeout);
         }
@@ -77,7 +82,8 @@ fn of_etcd_url(
             ids = etcd.select(*which)?;
         }
         check_health(&Cluster::new(etcd.nodes(&ids).0, OtherNames::Rejected), &observers, args.timeout)
-    })
+    };
+    show(args, json, check, |_| None)
 }
 
 /// Returns the `HOST:PORT` of an endpoint after the first, whose URL selects the members `selected`.
@@ -91,7 +97,20 @@ fn further_endpoint(peer: &PeerSpec, selected: Members) -> Result<&str, Usage> {
     }
 }
 
-fn show(args: &QuorumArgs, json: bool, mut check: impl FnMut() -> Result<Snapshot>) -> Result<ExitCode> {
+fn show(
+    args: &QuorumArgs,
+    json: bool,
+    mut check: impl FnMut() -> Result<Snapshot>,
+    deadlock: impl Fn(&Snapshot) -> Option<String>,
+) -> Result<ExitCode> {
+    let outcome = |snapshot: &Snapshot| {
+        let (mut text, mut document) = (text(snapshot), document(snapshot));
+        if let Some(deadlock) = deadlock(snapshot) {
+            text = format!("{text}{deadlock}\n");
+            document["deadlock"] = deadlock.into();
+        }
+        Outcome::new(text, document)
+    };
     let Some(limit) = args.wait else {
         return out::watch(args.watch, json, || Ok((Some(outcome(&check()?)), Vec::new())));
     };
@@ -99,12 +118,8 @@ fn show(args: &QuorumArgs, json: bool, mut check: impl FnMut() -> Result<Snapsho
     if snapshot.is_healthy() {
         return outcome(&snapshot).print(json);
     }
-    let text = text(&snapshot) + "timed out: not every voter has a quorum\n";
-    Outcome { code: 3, ..Outcome::new(text, document(&snapshot)) }.print(json)
-}
-
-fn outcome(snapshot: &Snapshot) -> Outcome {
-    Outcome::new(text(snapshot), document(snapshot))
+    let last = outcome(&snapshot);
+    Outcome { code: 3, text: last.text + "timed out: not every voter has a quorum\n", ..last }.print(json)
 }
 
 /// The fields are listed in `docs/json.md`.

@@ -1,5 +1,7 @@
 //! The nodes and namespaces that a command line selects.
 
+mod kube;
+
 use std::path::{Path, PathBuf};
 
 use anyhow::{Error, Result, bail};
@@ -7,7 +9,7 @@ use anyhow::{Error, Result, bail};
 use super::args::{PlaceArgs, Verb};
 use super::out;
 use crate::cluster::{self, Cluster, NodesFile, OtherNames};
-use crate::error::Usage;
+use crate::error::{NotRunning, Usage, is_of};
 use crate::fault::{Host, PeerSpec};
 use crate::linux::machine::allow_more_files;
 use crate::ops::{Place, Scope, Targets};
@@ -21,15 +23,17 @@ pub(super) struct Selection {
 
 impl Selection {
     pub(super) fn of(verb: &Verb) -> Result<Self> {
-        let args = verb.place();
+        let mut args = verb.place();
         let file = match &args.nodes {
             Some(path) => {
                 Some(NodesFile::read(path).inspect(print_notes).map_err(|error| as_usage_error(path, error))?)
             }
+            None if args.kube.is_given() => Some(kube::read_nodes(verb, &mut args)?),
             None if needs_nodes(verb, &args) => find_nodes_file()?,
             None => None,
         };
-        let other_names = if args.nodes.is_some() { OtherNames::Rejected } else { OtherNames::InLab(None) };
+        let is_named = file.as_ref().is_some_and(|file| !file.is_found);
+        let other_names = if is_named { OtherNames::Rejected } else { OtherNames::InLab(None) };
         let cluster = Cluster::new(file.iter().flat_map(|file| file.nodes.clone()).collect(), other_names);
         Ok(Self { file, cluster, places: args.places() })
     }
@@ -68,6 +72,9 @@ impl Selection {
         if !places.is_empty() && places.len() < peers.len() {
             bail!(Usage("only some of the peers are nodes; choose where to inject the fault with --node NODE".into()));
         }
+        if places.is_empty() && self.cluster.has_kube_pods() {
+            bail!(Usage("the peer is not a pod; choose the client pod to inject the fault in with --pod NAME".into()));
+        }
         places.dedup();
         Ok(places)
     }
@@ -80,8 +87,10 @@ impl Selection {
         };
         let mut places = Vec::new();
         for node in &file.nodes {
-            match self.cluster.target(&node.name) {
-                Err(error) if node.via().is_none() => out::note(&format!("skipped: {error:#}")),
+            match self.cluster.require_present(node) {
+                Err(error) if node.via().is_none() || is_of::<NotRunning>(&error) => {
+                    out::note(&format!("skipped: {error:#}"));
+                }
                 _ => places.push(Place::Node(node.name.clone())),
             }
         }
@@ -115,19 +124,13 @@ fn print_notes(file: &NodesFile) {
 
 /// Whether to search for a nodes file. `heal` and `status` must not depend on the working directory.
 fn needs_nodes(verb: &Verb, place: &PlaceArgs) -> bool {
-    let has_name = |peers: &[PeerSpec]| peers.iter().any(|peer| matches!(peer.host, Host::Name(_)));
     let names_node = !place.node.is_empty();
     match verb {
         Verb::Partition(args) => args.lab.is_none(),
         Verb::Quorum(args) => args.lab.is_none() && (args.endpoints.is_empty() || names_node),
         // A session reads no files, and a scenario searches only if it has no nodes.
         Verb::Session(_) | Verb::Run(_) | Verb::Storm(_) => false,
-        Verb::Drill(args) => names_node || has_name(&args.request().peers) || has_name(&args.request().except),
-        Verb::Probe(args) => names_node || has_name(&args.peers()),
-        verb => {
-            names_node
-                || verb.fault().is_some_and(|fault| has_name(&[fault.args.peers(), fault.args.except()].concat()))
-        }
+        verb => names_node || verb.peers().iter().any(|peer| matches!(peer.host, Host::Name(_))),
     }
 }
 

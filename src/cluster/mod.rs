@@ -8,6 +8,7 @@ mod capability;
 mod check;
 mod export;
 mod health;
+mod kube;
 mod node;
 mod peers;
 mod remote;
@@ -22,13 +23,16 @@ pub(crate) use agent::{check_from_agent, wait_for_lab};
 pub(crate) use capability::{Capabilities, Capability};
 pub(crate) use check::{Access, Check, Live, Question, Quorum, TlsFiles};
 pub(crate) use export::ExportedCluster;
-pub(crate) use health::{HEALTH_TIMEOUT, Observer, Role, Snapshot, answer_query, check_health, poll_health};
+pub(crate) use health::{
+    HEALTH_TIMEOUT, Observer, Role, Snapshot, answer_query, check_health, poll_health, stateful_set_deadlock,
+};
+pub(crate) use kube::KubeOptions;
 pub(crate) use node::{Commands, Location, Node};
 pub(crate) use peers::{resolve_peer, socket_addresses, suggest_nodes};
 pub(crate) use remote::{LOGIN_TIMEOUT, REPLY_TIMEOUT, RemoteSession};
 pub(crate) use resolve::{Cluster, OtherNames, ResolvedNode, State};
 pub(crate) use source::{
-    EtcdCluster, Lines, Nodes, NodesFile, directory_of, in_file, is_compose, lab_nodes, parse_toml,
+    EtcdCluster, KubeSource, Lines, Nodes, NodesFile, directory_of, in_file, is_compose, lab_nodes, parse_toml,
 };
 pub(crate) use via::{Via, script};
 pub(crate) use view::{PeerReachability, View};

@@ -7,6 +7,7 @@ use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
 use super::check::{Access, Check, Question, TlsFiles};
+use super::kube::KubePod;
 use super::via::Via;
 use crate::fault::shares::NodeFacts;
 use crate::inject::{NetnsTarget, Selector};
@@ -20,6 +21,9 @@ pub(crate) struct Node {
     /// `None` if the node is known only by its addresses.
     #[serde(skip)]
     pub(crate) location: Option<Location>,
+    /// Set if the node comes from the Kubernetes API.
+    #[serde(skip)]
+    pub(crate) pod: Option<KubePod>,
     /// Where the other nodes reach it. If empty, the addresses are detected.
     pub(crate) addresses: Vec<IpAddr>,
     pub(crate) client_port: Option<u16>,
@@ -147,6 +151,11 @@ impl Node {
 
     pub(crate) fn via(&self) -> Option<&Via> {
         if let Some(Location::Via(via)) = &self.location { Some(via) } else { None }
+    }
+
+    /// Whether a lookup shows if the node is running, and notices a new address. A failed login through `via` does not.
+    pub(crate) fn is_tracked(&self) -> bool {
+        self.via().is_none() || self.pod.is_some()
     }
 
     pub(crate) fn require_location(&self) -> Result<&Location> {

@@ -9,7 +9,8 @@ use super::node::Node;
 use super::source::{EtcdCluster, lab_nodes, look_up_host};
 use crate::error::Usage;
 use crate::fault::{Host, Members, PeerSpec, Ports, Target, in_place, is_single};
-use crate::inject::{NetnsTarget, Selector};
+use crate::inject::{NetnsTarget, Selector, node_facts};
+use crate::linux::pod;
 
 /// A peer name that is not a node and does not resolve as a host name.
 #[derive(Debug)]
@@ -45,9 +46,17 @@ pub(crate) fn suggest_nodes(mut error: Error, nodes: &[Node]) -> Error {
 pub(crate) fn resolve_peer(target: &NetnsTarget, peer: &PeerSpec, as_process: bool) -> Result<Vec<Target>> {
     let found = match &peer.host {
         Host::Etcd { endpoint, which } => etcd_members(target, endpoint, *which, as_process),
-        _ => look_up_host(&target.ns, peer),
+        _ => look_up_host(&target.ns, peer).or_else(|error| look_up_pod(target, peer).unwrap_or(Err(error))),
     };
     found.map_err(|error| lookup_error(error, target, peer))
+}
+
+/// A pod's name is not in the DNS. From another pod, it means the pod of this host in the same Kubernetes namespace.
+fn look_up_pod(target: &NetnsTarget, peer: &PeerSpec) -> Option<Result<Vec<Target>>> {
+    let (Selector::Pod(client), Host::Name(name)) = (&target.origin, &peer.host) else { return None };
+    let addresses = node_facts(name, &pod::sibling(client, name).ok()?).ok()?.detected();
+    let host = (!addresses.is_empty()).then(|| Host::Node { name: name.clone(), addresses })?;
+    Some(look_up_host(&target.ns, &PeerSpec { host, ..peer.clone() }))
 }
 
 fn lookup_error(error: Error, target: &NetnsTarget, peer: &PeerSpec) -> Error {

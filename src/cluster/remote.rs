@@ -11,8 +11,10 @@ use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::capability::{self, Capabilities, Capability};
+use super::kube::Route;
 use super::node::{Location, Node};
 use super::protocol::{Hello, PROTOCOL, Reply, Request};
+use super::via::Via;
 use crate::error::{Missing, Usage, is_of, last_line};
 use crate::inject::Selector;
 use crate::linux::child::{kill_group, poll_until, spawn_for_life, wait};
@@ -195,11 +197,19 @@ fn read_replies(mut stdout: impl BufRead, send: &Sender<Vec<u8>>) {
 }
 
 fn command(node: &Node) -> Result<Command> {
+    let remote = |via: &Via, option: Option<&str>| {
+        let mut command = via.command(&["playdead", "session"]);
+        node.privilege()?.apply(command.args(option));
+        Ok(command)
+    };
     let option = match node.require_location()? {
         Location::Via(via) => {
-            let mut command = via.command(&["playdead", "session"]);
-            node.privilege()?.apply(&mut command);
-            return Ok(command);
+            let Some(pod) = &node.pod else { return remote(via, None) };
+            let option = format!("--pod={}", pod.qualified_name());
+            match pod.route()? {
+                Route::Agent(agent) => return remote(&agent, Some(&option)),
+                Route::ThisHost => Some(option),
+            }
         }
         Location::Lab(name) => Some(format!("--node={name}")),
         Location::Local(Selector::Here) => None,
@@ -215,7 +225,9 @@ fn command(node: &Node) -> Result<Command> {
 }
 
 fn explain_exit(node: &Node, status: ExitStatus, stderr: &str) -> Error {
-    let via = node.via().map(|via| format!("{via}: ")).unwrap_or_default();
+    let via = node.via().filter(|_| node.pod.is_none()).map(|via| format!("{via}: ")).unwrap_or_default();
+    // `kubectl exec` appends a line with the exit code.
+    let stderr = stderr.rsplit_once("command terminated with exit code").map_or(stderr, |(earlier, _)| earlier);
     let message = last_line(stderr).trim_start_matches("playdead: ");
     let message = if message.is_empty() { "no error message" } else { message };
     match status.code() {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, bail};
 use serde::de::DeserializeOwned;
@@ -23,6 +23,8 @@ use crate::linux::thread::at_most;
 
 /// Maximum number of concurrent lookups on this host. Each remote node gets an additional thread.
 const LOCAL_LOOKUP_THREADS: usize = 32;
+/// Minimum time between two Kubernetes API queries about a pod that is not running.
+const ABSENT_POD_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A set of nodes. It caches only lookups that it can cheaply verify to be still valid.
 pub(crate) struct Cluster {
@@ -52,6 +54,10 @@ struct Cache {
     last_remote_facts: NodeFacts,
     last_addresses: Vec<IpAddr>,
     idle_sessions: Vec<RemoteSession>,
+    /// Counts how often the sessions were dropped. A session that was busy meanwhile is outdated too.
+    generation: u64,
+    /// When Kubernetes last reported that the pod is not running.
+    absence: Option<(Instant, NotRunning)>,
     access: Option<Access>,
     voter: Option<bool>,
 }
@@ -147,6 +153,19 @@ impl Cluster {
         self.nodes.iter().any(|node| node.via().is_some())
     }
 
+    pub(crate) fn has_kube_pods(&self) -> bool {
+        self.nodes.iter().any(|node| node.pod.is_some())
+    }
+
+    /// Fails if the node is known not to be running. Does not log in.
+    pub(crate) fn require_present(&self, node: &Node) -> Result<()> {
+        match (node.via(), &node.pod) {
+            (None, _) => self.target(&node.name).map(drop),
+            (Some(_), Some(pod)) => pod.require_running().map(drop),
+            (Some(_), None) => Ok(()),
+        }
+    }
+
     /// Reports mistakes in the definitions: unreadable TLS files, and lookups that fail for a reason other than a node
     /// or host being down. Returns the resolved nodes.
     pub(crate) fn validate(&self, wanted: impl Fn(&Node) -> bool) -> Result<Vec<ResolvedNode>> {
@@ -163,7 +182,7 @@ impl Cluster {
     /// The current namespace of a node on this host.
     pub(crate) fn target(&self, name: &str) -> Result<NetnsTarget> {
         match (self.node(name), &self.other_names) {
-            (Ok(node), _) => self.cache(name)?.open(node.require_location()?).with_context(|| format!("node {name}")),
+            (Ok(node), _) => self.open(node, node.require_location()?).with_context(|| format!("node {name}")),
             (Err(_), OtherNames::InLab(lab)) => NetnsTarget::named(&lab::node(lab.as_deref(), name)?.netns),
             (Err(error), OtherNames::Rejected) => Err(error),
         }
@@ -195,11 +214,14 @@ impl Cluster {
 
     fn resolve_one(&self, node: &Node) -> Result<ResolvedNode> {
         let found = match &node.location {
+            Some(Location::Via(_)) if node.pod.is_some() => {
+                self.hello_from_pod(node).map(|hello| (State::Elsewhere, hello.facts()))
+            }
             Some(Location::Via(_)) if node.addresses.is_empty() => {
                 self.hello(node).map(|hello| (State::Elsewhere, hello.facts()))
             }
             Some(Location::Via(_)) | None => Ok((State::Elsewhere, NodeFacts::default())),
-            Some(location) => self.cache(&node.name)?.open(location).and_then(|target| {
+            Some(location) => self.open(node, location).and_then(|target| {
                 let facts = node_facts(&node.name, &target.ns)?;
                 Ok((State::Local(target), facts))
             }),
@@ -237,6 +259,39 @@ impl Cluster {
         Ok(self.caches[index].lock().unwrap_or_else(PoisonError::into_inner))
     }
 
+    fn open(&self, node: &Node, location: &Location) -> Result<NetnsTarget> {
+        let target = self.cache(&node.name)?.open(location);
+        match (target, &node.pod) {
+            (Err(error), Some(pod)) if is_of::<NotRunning>(&error) => {
+                self.unless_absent(node, || Err(pod.explain_absence()))
+            }
+            (target, _) => target,
+        }
+    }
+
+    /// Runs a lookup that queries Kubernetes, or repeats its recent answer that the pod is not running.
+    fn unless_absent<T>(&self, node: &Node, look_up: impl FnOnce() -> Result<T>) -> Result<T> {
+        let absence = self.cache(&node.name)?.absence.clone();
+        if let Some((_, reason)) = absence.filter(|(since, _)| since.elapsed() < ABSENT_POD_INTERVAL) {
+            bail!(reason);
+        }
+        let result = look_up();
+        let reason = result.as_ref().err().and_then(Error::downcast_ref::<NotRunning>);
+        self.cache(&node.name)?.absence = reason.map(|reason| (Instant::now(), reason.clone()));
+        result
+    }
+
+    /// A session outlives its pod, so it is asked every time. The namespace of a deleted pod has no addresses.
+    fn hello_from_pod(&self, node: &Node) -> Result<Hello> {
+        if self.cache(&node.name)?.is_current() {
+            match self.call::<Hello>(node, &Request::Hello { name: node.name.clone() }, REPLY_TIMEOUT) {
+                Ok(hello) if !hello.addresses.is_empty() => return Ok(hello),
+                _ => self.cache(&node.name)?.drop_sessions(),
+            }
+        }
+        self.unless_absent(node, || self.hello(node))
+    }
+
     fn hello(&self, node: &Node) -> Result<Hello> {
         let mut cache = self.cache(&node.name)?;
         cache.drop_dead_sessions();
@@ -255,14 +310,17 @@ impl Cluster {
 
     /// Sends a request to a `via` node, and keeps the session for the next one.
     pub(super) fn call<T: DeserializeOwned>(&self, node: &Node, request: &Request, timeout: Duration) -> Result<T> {
-        let idle = {
+        let (idle, generation) = {
             let mut cache = self.cache(&node.name)?;
             cache.drop_dead_sessions();
-            cache.idle_sessions.pop()
+            (cache.idle_sessions.pop(), cache.generation)
         };
         let mut session = idle.map_or_else(|| RemoteSession::start(node), Ok)?;
         let reply = session.request(request, timeout);
-        self.cache(&node.name)?.idle_sessions.push(session);
+        let mut cache = self.cache(&node.name)?;
+        if cache.generation == generation {
+            cache.idle_sessions.push(session);
+        }
         reply
     }
 
@@ -289,9 +347,13 @@ impl Cache {
 
     fn drop_dead_sessions(&mut self) {
         if self.idle_sessions.iter_mut().any(RemoteSession::is_unresponsive) {
-            self.idle_sessions.clear();
-            self.hello = None;
+            self.drop_sessions();
         }
+    }
+
+    fn drop_sessions(&mut self) {
+        self.idle_sessions.clear();
+        (self.hello, self.generation) = (None, self.generation + 1);
     }
 
     fn open(&mut self, location: &Location) -> Result<NetnsTarget> {

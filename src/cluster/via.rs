@@ -46,7 +46,12 @@ impl Via {
         if words.first().is_none_or(String::is_empty) {
             return Err("via is empty; set it to a command, e.g. \"ssh HOST\"".into());
         }
-        Ok(Self { words, directory: PathBuf::from("/"), ssh_config: None })
+        Ok(Self::of_words(words))
+    }
+
+    /// `words` must not be empty.
+    pub(super) fn of_words(words: Vec<String>) -> Self {
+        Self { words, directory: PathBuf::from("/"), ssh_config: None }
     }
 
     /// Translates the `ssh` and `ssh-config` keys of release 08086de, with the options that it passed to ssh.
@@ -56,7 +61,7 @@ impl Via {
             return Err(format!("invalid ssh destination {destination:?}; use HOST or USER@HOST, or set via"));
         }
         let words = SSH_PREFIX.split(' ').chain([destination]).map(str::to_owned).collect();
-        Ok(Self { words, directory: PathBuf::from("/"), ssh_config })
+        Ok(Self { ssh_config, ..Self::of_words(words) })
     }
 
     pub(super) fn relative_to(&mut self, directory: &Path) {

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use super::fallback;
 use super::plan::{FaultPlan, FaultPlans, stamp};
 use super::routing;
-use super::target::NetnsTarget;
+use super::target::{NetnsTarget, Selector};
 use crate::error::Usage;
 use crate::fault::shares::NodeFacts;
 use crate::fault::{Fault, Gateway, Kind, Overrides, Target, in_place, is_single};
@@ -24,6 +24,7 @@ use crate::nft::compile;
 /// Documentation addresses (RFC 5737, RFC 3849), used to look up the default routes.
 const BEHIND_DEFAULT_ROUTE: [&str; 2] = ["198.51.100.1", "2001:db8::1"];
 const DNS_PORT: u16 = 53;
+const REQUIRE_TARGET: &str = "PLAYDEAD_REQUIRE_TARGET";
 
 /// Plans that passed the safety checks. Only [`preflight`] creates this type, and a commit accepts no other.
 pub(crate) struct Approved {
@@ -66,6 +67,7 @@ impl Approved {
 /// Runs every safety check that `overrides` does not turn off. A refusal is a usage error.
 pub(super) fn preflight(mut plans: FaultPlans, overrides: Overrides) -> Result<Approved> {
     fallback::assume(&mut plans)?;
+    plans.iter().try_for_each(|(plan, _)| check_explicit_target(&plan.place))?;
     for plan in plans.iter().flat_map(|(plan, _)| plan.with_companions()).filter(|plan| plan.has_rules()) {
         if !overrides.allow_host_network {
             check_host_network(&plan.place)?;
@@ -88,6 +90,16 @@ pub(crate) fn check_remote_lockout(node: &NodeFacts, fault: &Fault) -> Result<()
     let mut logins = session::connections(&here)?;
     logins.retain(|login| !login.remote.ip().is_loopback() && node.has_address(&login.remote.ip()));
     check_logins(&logins, fault)
+}
+
+/// docs/daemonset.yaml sets the variable, because a fault in playdead's own pod affects nothing.
+fn check_explicit_target(target: &NetnsTarget) -> Result<()> {
+    if target.origin == Selector::Here && std::env::var_os(REQUIRE_TARGET).is_some_and(|value| !value.is_empty()) {
+        bail!(Usage(format!(
+            "this fault would affect only playdead's own pod; add --pod NAMESPACE/NAME ({REQUIRE_TARGET} is set)"
+        )));
+    }
+    Ok(())
 }
 
 fn check_host_network(target: &NetnsTarget) -> Result<()> {

@@ -16,11 +16,13 @@ use crate::error::{Missing, NotRunning, Usage};
 /// The root directory of the machine, also for a playdead in a pod that sees the machine's processes (`hostPID`).
 const MACHINE: &str = "/proc/1/root";
 
-/// Of containerd, of the one that k3s brings along, and of CRI-O: a directory for each container, and the file in there that
-/// says its first process. The bundle is around that file.
-const CONTAINERS: [(&str, &str); 3] = [
+/// The state directories of containerd (standalone, k3s, k0s and `MicroK8s`) and CRI-O. Each has a subdirectory per
+/// container, with this PID file beside the OCI configuration.
+const CONTAINERS: [(&str, &str); 5] = [
     ("/run/containerd/io.containerd.runtime.v2.task/k8s.io", "init.pid"),
     ("/run/k3s/containerd/io.containerd.runtime.v2.task/k8s.io", "init.pid"),
+    ("/run/k0s/containerd/io.containerd.runtime.v2.task/k8s.io", "init.pid"),
+    ("/var/snap/microk8s/common/run/containerd/io.containerd.runtime.v2.task/k8s.io", "init.pid"),
     ("/run/containers/storage/overlay-containers", "userdata/pidfile"),
 ];
 
@@ -50,6 +52,29 @@ struct Annotations {
 /// # Errors
 /// When no such pod runs on this machine, several could be meant, or their runtime's files may not be read.
 pub fn namespace(name: &str) -> Result<NetNs> {
+    let (pod, pid) = find(name)?;
+    NetNs::of_container(pid).with_context(|| format!("pod {pod}"))
+}
+
+/// The network namespace of the pod `name` in the same Kubernetes namespace as `pod`.
+///
+/// # Errors
+/// As [`namespace`], for either pod.
+pub fn sibling(pod: &str, name: &str) -> Result<NetNs> {
+    let (pod, _) = find(pod)?;
+    namespace(&format!("{}/{name}", pod.split('/').next().unwrap_or_default()))
+}
+
+/// Whether the pod with this UID runs on this host, and this process may inspect it.
+pub fn is_running(uid: &str) -> bool {
+    // Not every runtime has an annotation for the UID, but it is part of the cgroup, log and volume paths.
+    let has_uid =
+        |file: &PathBuf| fs::read_to_string(file.with_file_name("config.json")).is_ok_and(|text| text.contains(uid));
+    pid_files().unwrap_or_default().iter().any(|file| has_uid(file) && read(file).is_some())
+}
+
+/// Returns `NAMESPACE/NAME` and a process of the pod.
+fn find(name: &str) -> Result<(String, u32)> {
     let is_word = |word: &str| !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-.".contains(c));
     if name.split('/').count() > 2 || !name.split('/').all(is_word) {
         bail!(Usage(format!("invalid pod name {name:?}; expected NAMESPACE/NAME")));
@@ -58,7 +83,7 @@ pub fn namespace(name: &str) -> Result<NetNs> {
     let is_meant = |pod: &&String| **pod == name || pod.rsplit('/').next() == Some(name);
     let found: Vec<_> = pods.keys().filter(is_meant).collect();
     match found.as_slice() {
-        [pod] => NetNs::of_container(pods[*pod].1).with_context(|| format!("pod {pod}")),
+        [pod] => Ok(((*pod).clone(), pods[*pod].1)),
         [] if pods.is_empty() => {
             let text = "no pods are running on this host; run playdead on the pod's node";
             bail!(NotRunning::not_found(text.into()))
@@ -78,6 +103,16 @@ pub fn namespace(name: &str) -> Result<NetNs> {
 /// the files of any container but the sandbox.
 fn running() -> Result<BTreeMap<String, (bool, u32)>> {
     let mut pods = BTreeMap::new();
+    // A container that exits meanwhile is left out.
+    for (pod, process) in pid_files()?.iter().filter_map(|file| read(file)) {
+        pods.entry(pod).and_modify(|known| *known = process.max(*known)).or_insert(process);
+    }
+    Ok(pods)
+}
+
+/// The PID file of each container of each runtime.
+fn pid_files() -> Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
     for (directory, pid_file) in CONTAINERS {
         let containers = match fs::read_dir(format!("{MACHINE}{directory}")) {
             Ok(containers) => containers,
@@ -87,12 +122,9 @@ fn running() -> Result<BTreeMap<String, (bool, u32)>> {
             }
             Err(error) => return Err(error).context(directory),
         };
-        // One that ends while it is read is none.
-        for (pod, process) in containers.filter_map(|container| read(&container.ok()?.path().join(pid_file))) {
-            pods.entry(pod).and_modify(|known| *known = process.max(*known)).or_insert(process);
-        }
+        files.extend(containers.filter_map(|container| Some(container.ok()?.path().join(pid_file))));
     }
-    Ok(pods)
+    Ok(files)
 }
 
 /// The pod of a container, whether it is an ordinary one, and its first process.

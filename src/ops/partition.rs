@@ -5,7 +5,7 @@ use anyhow::{Context, Result, bail};
 use super::prepared::{Plans, Prepared};
 use super::remote;
 use super::targets::not_remote;
-use crate::cluster::{Cluster, HEALTH_TIMEOUT, Question, ResolvedNode, Role, State, check_health};
+use crate::cluster::{Cluster, HEALTH_TIMEOUT, Node, Question, ResolvedNode, Role, State, check_health};
 use crate::error::Usage;
 use crate::fault::{FlapSchedule, Partition, PartitionRequest, Sides};
 use crate::inject::{Sockets, plan_partition};
@@ -22,7 +22,7 @@ pub(crate) fn prepare_partition(
     }
     let (mut local, mut absent, mut notes) = (Vec::new(), Vec::new(), Vec::new());
     let mut candidates = candidates(cluster, &request.sides);
-    for node in cluster.resolve(|node| node.via().is_none())? {
+    for node in cluster.resolve(Node::is_tracked)? {
         match node.require_running() {
             Ok(()) => local.push(node),
             Err(error) if is_required(&node, &request.sides, &candidates) => return Err(error),

@@ -9,11 +9,11 @@ use crate::inject::{ActiveFault, Surveyed, everywhere, faults_of, outlines};
 
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Describes each peer that is a node of this host and has changed its address.
+/// Describes each peer that is a tracked node and has changed its address.
 pub(super) fn moved_peers(cluster: &Cluster, peers: &[Target]) -> Vec<String> {
     let is_of = |peer: &Target, node: &Node| peer.label.as_ref() == Some(&node.name);
     let can_move =
-        |node: &Node| node.addresses.is_empty() && node.via().is_none() && peers.iter().any(|peer| is_of(peer, node));
+        |node: &Node| node.addresses.is_empty() && node.is_tracked() && peers.iter().any(|peer| is_of(peer, node));
     if !cluster.nodes().iter().any(can_move) {
         return Vec::new();
     }

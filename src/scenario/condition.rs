@@ -28,6 +28,10 @@ impl Runner<'_> {
                 break verdict;
             }
         };
+        let verdict = verdict.map_err(|reason| match self.stateful_set_deadlock() {
+            Some(deadlock) => format!("{deadlock}; {reason}"),
+            None => reason,
+        });
         self.record_expectation(title, &verdict, start);
         verdict.map(drop).map_err(Failure::Unmet)
     }

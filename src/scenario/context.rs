@@ -260,7 +260,9 @@ impl ScenarioContext {
         let own = self.node(name);
         if let Some((node, command)) = own.and_then(|node| Some((node, command_for(&node.commands, verb)?))) {
             let (directory, as_caller) = (node.directory.clone(), node.as_caller);
-            let script = Script { directory, as_caller, ..self.script(command, Some(name))? };
+            let mut script = Script { directory, as_caller, ..self.script(command, Some(name))? };
+            // The commands of a pod call kubectl on this host.
+            script.via.take_if(|_| node.pod.is_some());
             return Ok(CleanupAction::Run(name.to_owned(), script));
         }
         if let Some(node) = own.and_then(lab_name).or(self.lab.as_ref().map(|lab| format!("{lab}/{name}"))) {
@@ -269,6 +271,12 @@ impl ScenarioContext {
                 bail!("cannot {} node {name}: it does not run etcd and supports only unplug and plug", verb.name());
             }
             return Ok(CleanupAction::Lab(node, verb));
+        }
+        if own.is_some_and(|node| node.pod.is_some()) {
+            bail!(
+                "cannot {} pod {name}; --kube supports only kill, stop and restart, for pods of a StatefulSet",
+                verb.name()
+            );
         }
         let file =
             self.cluster.node(name)?.file.as_ref().map(|file| format!(" in {}", file.display())).unwrap_or_default();

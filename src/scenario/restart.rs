@@ -33,8 +33,8 @@ impl Runner<'_> {
     }
 
     fn restart_in_order(&self, spec: &Restart, nodes: &[String]) -> Result<(), Failure> {
-        // If all nodes are running, restart them all. Otherwise start only those that are down.
-        let is_rolling = self.down_after_exit(nodes)?.is_empty();
+        // If all nodes are running, restart them all. Otherwise start only those that are down. Pods are always deleted.
+        let is_rolling = nodes.iter().all(|node| self.is_pod(node)) || self.down_after_exit(nodes)?.is_empty();
         if spec.order == Order::AllAtOnce {
             self.restart_nodes(nodes, is_rolling)?;
             return nodes.iter().try_for_each(|node| self.wait_ready(spec, node, nodes, &[]));
@@ -50,7 +50,9 @@ impl Runner<'_> {
         if is_rolling {
             self.act_on_nodes(nodes, Verb::Stop)?;
         }
-        let down = self.down_after_exit(nodes)?;
+        // A deleted pod is gone, although its successor may be running already.
+        let down =
+            if nodes.iter().all(|node| self.is_pod(node)) { nodes.to_vec() } else { self.down_after_exit(nodes)? };
         for node in nodes.iter().filter(|node| !down.contains(node)) {
             self.record.add(Event::Note { text: format!("{node} is already running") });
         }
@@ -107,6 +109,9 @@ impl Runner<'_> {
             if (timed_out || !matches!(spec.ready, ReadyCheck::Command(_)))
                 && let Some(deadlock) = self.find_deadlock(&spec.ready, node, [all, later])?
             {
+                return Err(Failure::Deadlock(deadlock));
+            }
+            if timed_out && let Some(deadlock) = self.stateful_set_deadlock() {
                 return Err(Failure::Deadlock(deadlock));
             }
             if timed_out || !self.cancel.sleep(POLL_INTERVAL) {

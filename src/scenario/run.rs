@@ -79,7 +79,9 @@ pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel
 /// Heals all faults on the nodes and repairs a lab, since an earlier run may have left them broken.
 fn clean_up_before(context: &ScenarioContext, record: &Record) -> Result<()> {
     let note = |text: &str| record.add(Event::Note { text: format!("before the run: {text}") });
-    let remote = context.cluster.nodes().iter().filter(|node| node.via().is_some()).cloned().collect();
+    let cluster = &context.cluster;
+    let remote = cluster.nodes().iter().filter(|node| node.via().is_some() && cluster.require_present(node).is_ok());
+    let remote = remote.cloned().collect();
     for targets in [Targets::Local(deduplicate(context.running_targets()?)?), Targets::Remote(remote)] {
         let report = ops::heal(Scope::AllNodes(targets), &HealRequest::default())?;
         for FaultLocation { place, name, .. } in report.healed {

@@ -9,7 +9,7 @@ use super::context::ScenarioContext;
 use super::faults::Faults;
 use super::file::{Names, Verb};
 use super::guard::Guard;
-use crate::cluster::{HEALTH_TIMEOUT, Role, Snapshot};
+use crate::cluster::{HEALTH_TIMEOUT, Role, Snapshot, stateful_set_deadlock};
 use crate::linux::thread::at_once;
 use crate::record::{Event, Record};
 
@@ -57,11 +57,26 @@ impl Runner<'_> {
                 Ok(pid) => {
                     self.guard.done(action)?;
                     self.record.add(Event::Node { node: node.clone(), did: verb.name().to_owned(), pid });
+                    if verb == Verb::Kill && self.is_pod(node) {
+                        let text = format!("deleted pod {node}; it does not stay down, because Kubernetes replaces it");
+                        self.record.add(Event::Note { text });
+                    }
                 }
                 Err(error) => outcome = Err(error.context(format!("cannot {} {node}", verb.name()))),
             }
         }
         outcome
+    }
+
+    /// Whether Kubernetes starts the node again by itself.
+    pub(super) fn is_pod(&self, node: &str) -> bool {
+        self.context.cluster.node(node).is_ok_and(|node| node.pod.is_some())
+    }
+
+    /// Describes the deadlock of a `StatefulSet`, if that is why the cluster has no quorum.
+    pub(super) fn stateful_set_deadlock(&self) -> Option<String> {
+        let cluster = &self.context.cluster;
+        stateful_set_deadlock(cluster, &cluster.has_kube_pods().then(|| self.check_health(&[]))?.ok()?)
     }
 
     /// Expands `all`, `leader` and `a-follower`.

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use jiff::Timestamp;
 
+use super::kube::KubeArgs;
 use crate::cluster::TlsFiles;
 use crate::inject::Selector;
 use crate::ops::Place;
@@ -37,12 +38,14 @@ pub(crate) struct PlaceArgs {
     /// directory or a parent. See docs/nodes-file.md.
     #[arg(id = "nodes-file", long = "nodes", visible_alias = "compose", value_name = "FILE|DIR")]
     pub(crate) nodes: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) kube: KubeArgs,
     /// Network namespace, by `ip netns` name or absolute path.
     ///
     /// Can be repeated.
     #[arg(long, value_name = "NAME|PATH")]
     pub(crate) netns: Vec<String>,
-    /// Kubernetes pod running on this host.
+    /// Kubernetes pod on this host, or anywhere with --kube.
     ///
     /// Can be repeated.
     #[arg(long, value_name = "NAMESPACE/NAME")]
@@ -79,7 +82,7 @@ impl IgnoredTargets {
 
 /// TLS files for connecting to etcd.
 #[derive(Debug, Default, Clone, PartialEq, Eq, Args)]
-#[command(next_help_heading = "TLS for etcd:// URLs")]
+#[command(next_help_heading = "TLS for etcd:// URLs and --kube")]
 pub(crate) struct TlsArgs {
     /// CA bundle for verifying the etcd servers [default: `$ETCDCTL_CACERT`].
     #[arg(long, value_name = "FILE", hide_short_help = true)]

@@ -3,6 +3,7 @@
 mod common;
 mod drill;
 mod fault;
+mod kube;
 mod lab;
 mod list;
 mod partition;
@@ -20,10 +21,11 @@ use clap::{Args, Parser, Subcommand};
 use jiff::Timestamp;
 
 use self::common::{IgnoredTargets, moment};
+use self::kube::KubeArgs;
 use self::list::{List, ListParser};
 use self::slow::SlowArgs;
 use crate::fault::time::duration;
-use crate::fault::{Kind, Name, parse_names_or_peers, verb};
+use crate::fault::{Kind, Name, PeerSpec, parse_names_or_peers, verb};
 pub(crate) use common::{PlaceArgs, TlsArgs};
 pub(crate) use drill::DrillArgs;
 pub(crate) use fault::{
@@ -370,11 +372,15 @@ impl Verb {
     }
 
     pub(crate) fn place(&self) -> PlaceArgs {
-        let nodes_only = |nodes: &Option<PathBuf>| PlaceArgs { nodes: nodes.clone(), ..PlaceArgs::default() };
+        let nodes_only = |nodes: &Option<PathBuf>, kube: &KubeArgs| PlaceArgs {
+            nodes: nodes.clone(),
+            kube: kube.clone(),
+            ..PlaceArgs::default()
+        };
         match self {
-            Self::Partition(args) => nodes_only(&args.nodes),
-            Self::Run(args) => nodes_only(&args.play.nodes),
-            Self::Storm(args) => nodes_only(&args.play.nodes),
+            Self::Partition(args) => nodes_only(&args.nodes, &args.kube),
+            Self::Run(args) => nodes_only(&args.play.nodes, &args.play.kube),
+            Self::Storm(args) => nodes_only(&args.play.nodes, &args.play.kube),
             Self::Drill(args) => args.place.clone(),
             Self::Heal(args) => args.place.clone(),
             Self::Renew(args) => args.place.clone(),
@@ -383,6 +389,15 @@ impl Verb {
             Self::Quorum(args) => args.place.clone(),
             Self::Session(place) | Self::Doctor(place) => place.clone(),
             _ => self.fault().map(|fault| fault.args.place.clone()).unwrap_or_default(),
+        }
+    }
+
+    /// The peers and exceptions on the command line.
+    pub(crate) fn peers(&self) -> Vec<PeerSpec> {
+        match self {
+            Self::Drill(args) => [args.request().peers, args.request().except].concat(),
+            Self::Probe(args) => args.peers(),
+            _ => self.fault().map(|fault| [fault.args.peers(), fault.args.except()].concat()).unwrap_or_default(),
         }
     }
 
@@ -399,6 +414,7 @@ impl Verb {
         Some(match self {
             Self::Probe(args) => &args.tls,
             Self::Quorum(args) => &args.tls,
+            Self::Partition(args) => &args.tls,
             Self::Drill(args) => &args.tls,
             Self::Run(args) => &args.play.tls,
             Self::Storm(args) => &args.play.tls,

@@ -4,7 +4,9 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
 
+use super::common::TlsArgs;
 use super::fault::CommitArgs;
+use super::kube::KubeArgs;
 use super::lab::lab_name;
 use crate::fault::{Overrides, PartitionRequest, Sides, Split};
 
@@ -36,13 +38,18 @@ pub(crate) struct PartitionArgs {
     /// docs/nodes-file.md.
     #[arg(id = "nodes-file", long = "nodes", visible_alias = "compose", value_name = "FILE|DIR")]
     pub(crate) nodes: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) kube: KubeArgs,
     /// Use the nodes of this lab.
     ///
     /// Without a nodes file, the default is the lab named "lab", or the only lab that exists.
-    #[arg(long, value_name = "NAME", conflicts_with = "nodes-file", value_parser = lab_name, hide_short_help = true)]
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["nodes-file", "kube"], value_parser = lab_name)]
+    #[arg(hide_short_help = true)]
     pub(crate) lab: Option<String>,
     #[command(flatten)]
     pub(crate) commit: CommitArgs,
+    #[command(flatten)]
+    pub(crate) tls: TlsArgs,
 }
 
 impl PartitionArgs {

@@ -14,7 +14,7 @@ pub(crate) struct QuorumArgs {
     ///
     /// You can list several endpoints of one cluster, e.g. `etcd://db1:2379,db2:2379`; the first that responds is used.
     /// By default, the members come from the nodes file or the lab.
-    #[arg(value_name = "etcd://HOST:PORT", conflicts_with_all = ["nodes-file", "lab", "from"])]
+    #[arg(value_name = "etcd://HOST:PORT", conflicts_with_all = ["nodes-file", "kube", "lab", "from"])]
     #[arg(value_parser = ListParser(parse_peers))]
     pub(crate) endpoints: Vec<List<PeerSpec>>,
     /// Wait until every voter has a quorum; exit with 3 on timeout.
@@ -34,7 +34,7 @@ pub(crate) struct QuorumArgs {
     /// Use the nodes of this lab.
     ///
     /// Without a nodes file, the default is the lab named "lab", or the only lab that exists.
-    #[arg(long, value_name = "NAME", conflicts_with = "nodes-file", value_parser = lab_name)]
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["nodes-file", "kube"], value_parser = lab_name)]
     pub(crate) lab: Option<String>,
     #[command(flatten)]
     pub(crate) place: PlaceArgs,

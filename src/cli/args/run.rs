@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::common::{ADVANCED, TlsArgs};
+use super::kube::KubeArgs;
 use super::lab::lab_name;
 
 #[derive(Debug, Clone, Args)]
@@ -34,8 +35,10 @@ pub(crate) struct PlayArgs {
     /// playdead.toml from this directory or a parent. See docs/nodes-file.md.
     #[arg(id = "nodes-file", long = "nodes", visible_alias = "compose", value_name = "FILE|DIR")]
     pub(crate) nodes: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) kube: KubeArgs,
     /// Use the nodes of this lab.
-    #[arg(long, value_name = "NAME", value_parser = lab_name)]
+    #[arg(long, value_name = "NAME", conflicts_with = "kube", value_parser = lab_name)]
     pub(crate) lab: Option<String>,
     /// Print the planned steps and rules without running them.
     #[arg(long)]

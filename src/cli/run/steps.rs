@@ -66,6 +66,9 @@ fn parse_step(text: &str, seed: Option<u64>) -> Result<Verb> {
     let seed = seed.map(|seed| format!("--seed={}", seed & u64::from(u32::MAX)));
     let arguments = std::iter::once("playdead".to_owned()).chain(seed).chain(arguments);
     let verb = parse(arguments.map(OsString::from)).map_err(|error| Usage(one_line(&error)))?.verb;
+    if verb.place().kube.is_given() {
+        bail!(unsupported("--kube", "pass it to playdead run"));
+    }
     if verb.tls().is_some_and(|tls| *tls != TlsArgs::default()) {
         bail!(Usage("--cacert, --cert and --key are not allowed in a step; pass them to playdead run".into()));
     }

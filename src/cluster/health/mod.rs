@@ -5,11 +5,13 @@
 //! - *quorum*: does the cluster answer through it?
 
 mod command;
+mod deadlock;
 mod member;
 mod monitor;
 mod role;
 mod snapshot;
 
+pub(crate) use deadlock::stateful_set_deadlock;
 pub(crate) use member::answer_query;
 pub(crate) use monitor::{HEALTH_TIMEOUT, Observer, check_health, poll_health};
 pub(crate) use role::Role;

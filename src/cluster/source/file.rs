@@ -11,7 +11,7 @@ use anyhow::{Context, Result, anyhow};
 use nix::unistd::{getegid, geteuid};
 use serde::{Deserialize, Deserializer};
 
-use super::{compose, lab, toml_errors};
+use super::{KubeSource, compose, lab, toml_errors};
 use crate::cluster::check::{Access, Check, TlsFiles};
 use crate::cluster::node::{Commands, Location, Node, check_name};
 use crate::cluster::via::Via;
@@ -146,7 +146,7 @@ impl TryFrom<Raw> for Entry {
     }
 }
 
-/// The nodes of `--nodes` or `--compose`.
+/// The nodes of `--nodes`, `--compose` or `--kube`.
 #[derive(Debug, Clone)]
 pub(crate) struct NodesFile {
     pub(crate) path: PathBuf,
@@ -161,6 +161,15 @@ impl NodesFile {
     /// Reads the `[nodes]` table of any TOML file, or the containers of a Compose project.
     pub(crate) fn read(path: &Path) -> Result<Self> {
         Self::read_open(path, open_file(path)?)
+    }
+
+    pub(crate) fn of_kube(source: &KubeSource) -> Result<Self> {
+        Ok(Self {
+            path: source.workloads.join(" and ").into(),
+            nodes: source.nodes()?,
+            is_found: false,
+            notes: Vec::new(),
+        })
     }
 
     /// Reads a file that the user did not name. It gets only the privileges of the user who called sudo. Returns `None`

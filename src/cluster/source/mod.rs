@@ -1,8 +1,10 @@
-//! Where nodes come from: a nodes file, a Compose project, a lab, or the member list of a running etcd.
+//! Where nodes come from: a nodes file, a Compose project, Kubernetes, a lab, or the member list of a running etcd.
 
 mod compose;
+mod detect;
 mod etcd;
 mod file;
+mod kubernetes;
 mod lab;
 mod stray_nodes;
 mod toml_errors;
@@ -10,5 +12,6 @@ mod toml_errors;
 pub(crate) use compose::is_compose;
 pub(crate) use etcd::EtcdCluster;
 pub(crate) use file::{Nodes, NodesFile, directory_of, in_file};
+pub(crate) use kubernetes::KubeSource;
 pub(crate) use lab::{lab_nodes, look_up_host};
 pub(crate) use toml_errors::{Lines, parse as parse_toml};

@@ -14,6 +14,7 @@ use super::call::Operation;
 use super::host::{Clock, Host};
 use crate::cluster::protocol::{Committed, PrepareReply, Request, nanos};
 use crate::cluster::{REPLY_TIMEOUT, RemoteSession};
+use crate::error::{NotRunning, is_of};
 use crate::fault::{Kind, Lifetime, Name};
 use crate::inject::{Dropped, Packets};
 use crate::linux::thread::{at_once, lock, start};
@@ -149,8 +150,11 @@ impl RemoteFault {
     pub(crate) fn restarted_nodes(&self) -> Vec<&str> {
         let has_restarted = |part: &RemotePart| {
             let mut session = lock(&part.session);
-            Ok(!session.is_unresponsive()
-                && RemoteSession::open(&session.node, REPLY_TIMEOUT)?.1.namespace != part.namespace)
+            if session.is_unresponsive() {
+                return Ok(false);
+            }
+            let login = RemoteSession::open(&session.node, REPLY_TIMEOUT);
+            Ok(login.map_or_else(|error| is_of::<NotRunning>(&error), |(_, hello)| hello.namespace != part.namespace))
         };
         let results = at_once(self.parts.iter().map(|part| || has_restarted(part)).collect());
         self.parts

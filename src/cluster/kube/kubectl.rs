@@ -1,0 +1,147 @@
+//! Runs `kubectl` with a fixed context.
+
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::objects::List;
+use crate::error::{Missing, Usage, is_of, last_line};
+use crate::linux::child::{kill_group, spawn_for_life, wait};
+use crate::linux::file::reopen;
+use crate::linux::output::unnamed_file;
+use crate::linux::privilege::{Privilege, as_caller, in_own_session, sudo_user};
+
+/// `--request-timeout` cannot set this, because it turns off the in-cluster configuration.
+const TIMEOUT: Duration = Duration::from_secs(20);
+const SERVICE_ACCOUNT_NAMESPACE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
+
+/// Overrides for kubectl's configuration.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct KubeOptions {
+    pub(crate) kubeconfig: Option<PathBuf>,
+    pub(crate) context: Option<String>,
+    pub(crate) namespace: Option<String>,
+    /// The namespace of playdead's `DaemonSet`.
+    pub(crate) agent_namespace: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::cluster) struct Kubectl {
+    /// The options that select the cluster.
+    options: Vec<String>,
+    /// The default namespace.
+    pub(in crate::cluster) namespace: String,
+    pub(super) agent_namespace: Option<String>,
+    /// The base of relative paths in `$KUBECONFIG`.
+    pub(in crate::cluster) directory: PathBuf,
+    /// Whether kubectl runs as the user who called sudo.
+    pub(in crate::cluster) as_caller: bool,
+}
+
+impl Kubectl {
+    /// Pins the context, so that `kubectl config use-context` cannot redirect a running scenario to another cluster.
+    pub(in crate::cluster) fn new(given: &KubeOptions) -> Result<Self> {
+        let kubeconfig = given.kubeconfig.as_deref().map(std::path::absolute).transpose()?;
+        let mut kubectl = Self {
+            options: kubeconfig.iter().map(|path| format!("--kubeconfig={}", path.display())).collect(),
+            namespace: String::new(),
+            agent_namespace: given.agent_namespace.clone(),
+            directory: std::env::current_dir().unwrap_or_else(|_| "/".into()),
+            as_caller: caller_has_kubeconfig(kubeconfig)?,
+        };
+        let config: Value = kubectl.query(&["config", "view"])?.unwrap_or_default();
+        let name = given.context.as_deref().or(config["current-context"].as_str()).filter(|name| !name.is_empty());
+        let context = name.map(|name| find_context(&config, name)).transpose()?;
+        kubectl.options.extend(name.map(|name| format!("--context={name}")));
+        let configured = match context {
+            Some(context) => context["namespace"].as_str().map(str::to_owned),
+            None => std::fs::read_to_string(SERVICE_ACCOUNT_NAMESPACE).ok(),
+        };
+        kubectl.namespace = given.namespace.clone().or(configured).unwrap_or_else(|| "default".into());
+        Ok(kubectl)
+    }
+
+    /// The command line for `kubectl ARGUMENTS` in a namespace.
+    pub(super) fn words(&self, namespace: &str, arguments: &[&str]) -> Vec<String> {
+        let start = ["kubectl".to_owned()].into_iter().chain(self.options.clone());
+        start.chain([format!("--namespace={namespace}")]).chain(arguments.iter().map(|&word| word.into())).collect()
+    }
+
+    /// Returns `None` if there is no such object. `resource` is `TYPE/NAME`.
+    pub(in crate::cluster) fn get<T: DeserializeOwned>(&self, namespace: &str, resource: &str) -> Result<Option<T>> {
+        self.query(&["get", &format!("--namespace={namespace}"), "--ignore-not-found", "--", resource])
+    }
+
+    /// `labels` is a label selector, which may be empty.
+    pub(in crate::cluster) fn list<T: DeserializeOwned>(
+        &self,
+        namespace: &str,
+        kind: &str,
+        labels: &str,
+    ) -> Result<Vec<T>> {
+        let list = self.query(&["get", &format!("--namespace={namespace}"), &format!("--selector={labels}"), kind])?;
+        Ok(list.map(|List { items }| items).unwrap_or_default())
+    }
+
+    /// Returns `None` if kubectl prints nothing.
+    fn query<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<Option<T>> {
+        log::debug!("running kubectl {}", arguments.join(" "));
+        let (stdout, stderr) = (unnamed_file()?, unnamed_file()?);
+        let mut command = Command::new("kubectl");
+        command.args(&self.options).arg("--output=json").args(arguments);
+        command.stdin(Stdio::null()).stdout(stdout.try_clone()?).stderr(stderr.try_clone()?);
+        // Ctrl-C must not end a lookup that is needed to heal.
+        Privilege::of_caller_if(self.as_caller)?.apply(in_own_session(&mut command));
+        let mut child = match spawn_for_life(command) {
+            Err(error) if is_of::<io::Error>(&error) => bail!(cannot_run(&error)),
+            child => child?,
+        };
+        let Some(status) = wait(&mut child, Instant::now() + TIMEOUT)? else {
+            kill_group(&mut child);
+            bail!("kubectl did not respond within {} s", TIMEOUT.as_secs());
+        };
+        let read = |file: &File| -> Result<String> { Ok(io::read_to_string(reopen(file)?)?) };
+        if !status.success() {
+            bail!("kubectl: {}", last_line(&read(&stderr)?).trim_start_matches("error: "));
+        }
+        let text = read(&stdout)?;
+        (!text.trim().is_empty())
+            .then(|| serde_json::from_str(&text).context("unexpected output from kubectl"))
+            .transpose()
+    }
+}
+
+fn cannot_run(error: &anyhow::Error) -> Missing {
+    let is_absent = error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == ErrorKind::NotFound);
+    Missing(match sudo_user() {
+        _ if !is_absent => format!("cannot run kubectl: {error}"),
+        Ok(Some(_)) => "kubectl is not on sudo's PATH; install it, or use `sudo env PATH=\"$PATH\" playdead`".into(),
+        _ => "kubectl not found; --kube needs it on the PATH".into(),
+    })
+}
+
+/// Otherwise kubectl runs as root, because on a node the configuration is often readable only by root.
+fn caller_has_kubeconfig(given: Option<PathBuf>) -> Result<bool> {
+    let Some(caller) = sudo_user()? else { return Ok(false) };
+    let paths = match (given, std::env::var_os("KUBECONFIG").filter(|paths| !paths.is_empty())) {
+        (Some(path), _) => vec![path],
+        (None, Some(paths)) => std::env::split_paths(&paths).collect(),
+        (None, None) => vec![caller.dir.join(".kube/config")],
+    };
+    as_caller(|| paths.iter().any(|path| File::open(path).is_ok()))
+}
+
+fn find_context<'a>(config: &'a Value, name: &str) -> Result<&'a Value, Usage> {
+    let entries = config["contexts"].as_array().map(Vec::as_slice).unwrap_or_default();
+    entries.iter().find(|entry| entry["name"] == name).map(|entry| &entry["context"]).ok_or_else(|| {
+        let names: Vec<_> = entries.iter().filter_map(|entry| entry["name"].as_str()).collect();
+        let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+        Usage(format!("unknown kubectl context {name:?}; contexts: {names}"))
+    })
+}

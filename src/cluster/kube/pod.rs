@@ -1,0 +1,120 @@
+//! A pod by its name: where it runs now, how to reach it, and how to delete it.
+
+use anyhow::{Error, Result, bail};
+
+use super::kubectl::Kubectl;
+use super::objects::{Pod, PodSpec};
+use crate::cluster::via::Via;
+use crate::error::{Missing, NotRunning};
+use crate::linux::pod;
+
+/// The label of the pods in docs/daemonset.yaml, and their namespace.
+const AGENT_LABEL: &str = "app=playdead";
+const AGENT_NAMESPACE: &str = "playdead";
+/// Keeps a graceful deletion within the time limit for a node's commands.
+const MAX_GRACE_SECONDS: u64 = 20;
+
+/// A `StatefulSet` replaces a pod under the same name, possibly on another Kubernetes node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct KubePod {
+    pub(in crate::cluster) kubectl: Kubectl,
+    pub(in crate::cluster) namespace: String,
+    pub(in crate::cluster) name: String,
+    pub(in crate::cluster) stateful_set: Option<String>,
+    /// The Kubernetes node that playdead runs on, if known.
+    pub(in crate::cluster) local_node: Option<String>,
+}
+
+/// Where to start a session for a pod.
+pub(in crate::cluster) enum Route {
+    ThisHost,
+    /// The `DaemonSet` pod on the pod's node.
+    Agent(Via),
+}
+
+/// Compares UIDs, because a cluster on this host may have pods with the same names as the cluster of the context.
+pub(in crate::cluster) fn is_on_this_host(pod: &Pod) -> bool {
+    pod::is_running(pod.runtime_uid())
+}
+
+impl KubePod {
+    /// `NAMESPACE/NAME`.
+    pub(in crate::cluster) fn qualified_name(&self) -> String {
+        format!("{}/{}", self.namespace, self.name)
+    }
+
+    /// Runs programs in the pod's default container.
+    pub(in crate::cluster) fn exec(&self) -> Via {
+        self.exec_in(&self.namespace, &self.name)
+    }
+
+    fn exec_in(&self, namespace: &str, pod: &str) -> Via {
+        let mut via = Via::of_words(self.kubectl.words(namespace, &["exec", "-i", pod, "--"]));
+        via.relative_to(&self.kubectl.directory);
+        via
+    }
+
+    /// The shell commands that delete the pod at once and gracefully. Both wait until it is gone.
+    pub(in crate::cluster) fn delete_commands(&self, spec: &PodSpec) -> Result<[String; 2]> {
+        let delete = |grace: u64| {
+            let grace = format!("--grace-period={grace}");
+            let words =
+                self.kubectl.words(&self.namespace, &["delete", "pod", &self.name, "--ignore-not-found", &grace]);
+            shlex::try_join(words.iter().map(String::as_str)).map(|command| command + " >/dev/null")
+        };
+        // With 0, the API would forget the pod before its containers have stopped.
+        Ok([delete(1)?, delete(spec.termination_grace_period_seconds.clamp(1, MAX_GRACE_SECONDS))?])
+    }
+
+    /// Fails with [`NotRunning`] unless the API reports that the pod has an address.
+    pub(in crate::cluster) fn require_running(&self) -> Result<Pod> {
+        match self.kubectl.get::<Pod>(&self.namespace, &format!("pod/{}", self.name))? {
+            Some(pod) if !pod.addresses().is_empty() => Ok(pod),
+            Some(pod) => Err(self.not_running(&format!("is {}", pod.status.phase))),
+            None => Err(self.not_running("does not exist")),
+        }
+    }
+
+    fn not_running(&self, state: &str) -> Error {
+        NotRunning { text: format!("pod {} {state}", self.qualified_name()), exists: true }.into()
+    }
+
+    /// Explains why a pod is no longer on this host. A pod that has moved must not count as down.
+    pub(in crate::cluster) fn explain_absence(&self) -> Error {
+        match self.require_running().map(|pod| pod.spec.node_name) {
+            Ok(node) if Some(&node) == self.local_node.as_ref() => self.not_running("is not running"),
+            Ok(node) => Error::msg(format!(
+                "pod {} is now on Kubernetes node {node}; run playdead again to reach it there",
+                self.qualified_name()
+            )),
+            Err(error) => error,
+        }
+    }
+
+    pub(in crate::cluster) fn route(&self) -> Result<Route> {
+        let pod = self.require_running()?;
+        if is_on_this_host(&pod) { Ok(Route::ThisHost) } else { self.agent_on(&pod.spec.node_name).map(Route::Agent) }
+    }
+
+    /// Does not search all namespaces, because an agent receives TLS keys and any tenant can use its label.
+    fn agent_on(&self, node: &str) -> Result<Via> {
+        let given = self.kubectl.agent_namespace.as_deref();
+        let mut namespaces = given.map_or_else(|| vec![AGENT_NAMESPACE, &self.namespace], |given| vec![given]);
+        namespaces.dedup();
+        let is_agent = |pod: &Pod| pod.spec.node_name == node && pod.is_ready() && !pod.is_terminating();
+        let mut failure = String::new();
+        for namespace in &namespaces {
+            // The user may be allowed to read only one of the namespaces.
+            match self.kubectl.list(namespace, "pods", AGENT_LABEL).map(|pods| pods.into_iter().find(is_agent)) {
+                Ok(Some(agent)) => return Ok(self.exec_in(namespace, &agent.metadata.name)),
+                Ok(None) => {}
+                Err(error) => failure = format!(" ({error:#})"),
+            }
+        }
+        bail!(Missing(format!(
+            "no ready playdead pod on Kubernetes node {node} in namespace {}{failure}; apply docs/daemonset.yaml, or \
+             run playdead as root on that node",
+            namespaces.join(" or ")
+        )))
+    }
+}

@@ -1,0 +1,245 @@
+//! The pods of Kubernetes workloads as nodes, including those that a `StatefulSet` has not created.
+
+use anyhow::{Context, Error, Result, bail};
+
+use super::detect::detect_check;
+use crate::cluster::check::{Check, TlsFiles};
+use crate::cluster::kube::objects::{Container, Object, Pod, Service, Workload, selector};
+use crate::cluster::kube::{KubeOptions, KubePod, Kubectl, is_on_this_host};
+use crate::cluster::node::{Commands, Location, Node, check_name};
+use crate::error::Usage;
+use crate::inject::Selector;
+
+/// The nodes of `--kube`.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct KubeSource {
+    /// Each is `TYPE/NAME` or a label selector.
+    pub(crate) workloads: Vec<String>,
+    pub(crate) options: KubeOptions,
+    /// Further pods, as `NAME` or `NAMESPACE/NAME`. They are not members.
+    pub(crate) clients: Vec<String>,
+    /// Host names to look up as pods or Services.
+    pub(crate) peers: Vec<String>,
+    pub(crate) tls_files: TlsFiles,
+}
+
+/// A pod that exists, or that a `StatefulSet` should have.
+struct Entry {
+    /// The template, if the pod does not exist.
+    pod: Pod,
+    /// The workload that selected the pod.
+    group: Option<String>,
+    stateful_set: Option<Workload>,
+}
+
+impl Entry {
+    fn new(pod: Pod) -> Self {
+        Self { pod, group: None, stateful_set: None }
+    }
+
+    fn is(&self, namespace: &str, name: &str) -> bool {
+        self.pod.metadata.namespace == namespace && self.pod.metadata.name == name
+    }
+}
+
+impl KubeSource {
+    pub(crate) fn nodes(&self) -> Result<Vec<Node>> {
+        let mut found = Found { kubectl: Kubectl::new(&self.options)?, entries: Vec::new(), services: Vec::new() };
+        for workload in &self.workloads {
+            found.add_workload(workload).with_context(|| format!("--kube {workload}"))?;
+        }
+        let selected = found.entries.len();
+        self.clients.iter().try_for_each(|name| found.add_client(name))?;
+        self.peers.iter().try_for_each(|name| found.add_peer(name))?;
+        found.into_nodes(selected, &self.tls_files)
+    }
+}
+
+struct Found {
+    kubectl: Kubectl,
+    entries: Vec<Entry>,
+    services: Vec<Node>,
+}
+
+impl Found {
+    fn add(&mut self, entry: Entry) {
+        let id = &entry.pod.metadata;
+        match self.entries.iter_mut().find(|known| known.is(&id.namespace, &id.name)) {
+            Some(known) if known.stateful_set.is_none() => *known = entry,
+            Some(_) => {}
+            None => self.entries.push(entry),
+        }
+    }
+
+    fn pods(&self, labels: &str) -> Result<Vec<Pod>> {
+        self.kubectl.list(&self.kubectl.namespace, "pods", labels)
+    }
+
+    fn add_workload(&mut self, text: &str) -> Result<()> {
+        let namespace = self.kubectl.namespace.clone();
+        let entries = if text.contains(['=', '(']) {
+            self.by_labels(text)?
+        } else if text.contains('/') {
+            match self.kubectl.get(&namespace, text)?.with_context(|| format!("not found in namespace {namespace}"))? {
+                Object::StatefulSet(set) => self.of_stateful_set(&set)?,
+                Object::Deployment(workload) => {
+                    let entry = |pod| Entry { group: Some(workload.metadata.name.clone()), ..Entry::new(pod) };
+                    self.pods(&workload.selector())?.into_iter().filter(is_current).map(entry).collect()
+                }
+                Object::Pod(pod) => vec![Entry::new(pod)],
+                Object::Service(service) => return self.add_service(service),
+                Object::Other => bail!(Usage("expected a StatefulSet, Deployment, DaemonSet, pod or Service".into())),
+            }
+        } else {
+            bail!(Usage(format!("expected TYPE/NAME or a label selector, e.g. sts/{text} or app={text}")));
+        };
+        if entries.is_empty() {
+            bail!("no pods found in namespace {namespace}");
+        }
+        entries.into_iter().for_each(|entry| self.add(entry));
+        Ok(())
+    }
+
+    fn of_stateful_set(&self, set: &Workload) -> Result<Vec<Entry>> {
+        let existing = self.pods(&set.selector())?;
+        let entry = |name: String| {
+            let mut pod = existing.iter().find(|pod| pod.metadata.name == name).unwrap_or(&set.spec.template).clone();
+            (pod.metadata.name, pod.metadata.namespace) = (name, set.metadata.namespace.clone());
+            Entry { pod, group: Some(set.metadata.name.clone()), stateful_set: Some(set.clone()) }
+        };
+        Ok(set.pod_names().into_iter().map(entry).collect())
+    }
+
+    /// Labels find only the pods that exist, so a matching pod or template selects its whole `StatefulSet`.
+    fn by_labels(&self, labels: &str) -> Result<Vec<Entry>> {
+        let (pods, mut entries) = (self.pods(labels)?, Vec::new());
+        for set in self.kubectl.list::<Workload>(&self.kubectl.namespace, "statefulsets", "")? {
+            let template = &set.spec.template.metadata.labels;
+            let is_in_template = |term: &str| {
+                term.split_once('=').is_some_and(|(key, value)| template.get(key).is_some_and(|own| own == value))
+            };
+            if labels.split(',').all(is_in_template)
+                || pods.iter().any(|pod| pod.stateful_set() == Some(&set.metadata.name))
+            {
+                entries.extend(self.of_stateful_set(&set)?);
+            }
+        }
+        entries.extend(pods.into_iter().filter(|pod| pod.stateful_set().is_none() && is_current(pod)).map(Entry::new));
+        Ok(entries)
+    }
+
+    /// Returns whether the pod is known now.
+    fn add_pod(&mut self, namespace: &str, name: &str) -> Result<bool> {
+        if self.entries.iter().any(|known| known.is(namespace, name)) {
+            return Ok(true);
+        }
+        let pod = self.kubectl.get(namespace, &format!("pod/{name}"))?;
+        Ok(pod.map(|pod| self.add(Entry::new(pod))).is_some())
+    }
+
+    fn is_group(&self, name: &str) -> bool {
+        self.entries.iter().any(|entry| entry.group.as_deref() == Some(name))
+    }
+
+    fn add_client(&mut self, text: &str) -> Result<()> {
+        let default = self.kubectl.namespace.clone();
+        let (namespace, name) = text.split_once('/').unwrap_or((&default, text));
+        if !self.is_group(text) && !self.add_pod(namespace, name)? {
+            bail!(Usage(format!("pod {name:?} not found in namespace {namespace}")));
+        }
+        Ok(())
+    }
+
+    /// Any other name is left to the DNS of the target.
+    fn add_peer(&mut self, name: &str) -> Result<()> {
+        let namespace = self.kubectl.namespace.clone();
+        if check_name(name).is_err() || self.is_group(name) || self.add_pod(&namespace, name)? {
+            return Ok(());
+        }
+        self.kubectl.get(&namespace, &format!("service/{name}"))?.map_or(Ok(()), |service| self.add_service(service))
+    }
+
+    /// A Service is a node with only addresses: its cluster IPs, or those of its pods if it is headless.
+    fn add_service(&mut self, Service { metadata, spec }: Service) -> Result<()> {
+        let mut addresses: Vec<_> = spec.cluster_ips.iter().filter_map(|address| address.parse().ok()).collect();
+        if addresses.is_empty() && !spec.selector.is_empty() {
+            addresses = self.pods(&selector(&spec.selector))?.iter().flat_map(Pod::addresses).collect();
+        }
+        if !addresses.is_empty() && self.services.iter().all(|known| known.name != metadata.name) {
+            self.services.push(Node { addresses, ..Node::new(metadata.name, None, None) });
+        }
+        Ok(())
+    }
+
+    /// The first `selected` entries can be members. Beside a `StatefulSet`, other pods are its clients or jobs.
+    fn into_nodes(self, selected: usize, tls_files: &TlsFiles) -> Result<Vec<Node>> {
+        let running = self.entries.iter().map(|entry| &entry.pod).filter(|pod| !pod.addresses().is_empty());
+        let local_node = running.clone().find(|pod| is_on_this_host(pod)).map(|pod| pod.spec.node_name.clone());
+        let is_local = local_node.as_ref().is_some_and(|own| running.clone().all(|pod| pod.spec.node_name == *own));
+        let has_stateful_set = self.entries.iter().any(|entry| entry.stateful_set.is_some());
+        let mut nodes: Vec<Node> = Vec::new();
+        for (index, entry) in self.entries.iter().enumerate() {
+            let Pod { metadata, spec, .. } = &entry.pod;
+            check_name(&metadata.name).map_err(Error::msg)?;
+            if nodes.iter().any(|node| node.name == metadata.name) {
+                bail!(Usage(format!("pods named {} exist in two namespaces; select only one", metadata.name)));
+            }
+            let pod = KubePod {
+                kubectl: self.kubectl.clone(),
+                namespace: metadata.namespace.clone(),
+                name: metadata.name.clone(),
+                stateful_set: entry
+                    .stateful_set
+                    .as_ref()
+                    .map(|set| &*set.metadata.name)
+                    .or(entry.pod.stateful_set())
+                    .map(Into::into),
+                local_node: local_node.clone(),
+            };
+            let location =
+                if is_local { Location::Local(Selector::Pod(pod.qualified_name())) } else { Location::Via(pod.exec()) };
+            let can_be_member = index < selected && (entry.stateful_set.is_some() || !has_stateful_set);
+            let check = spec.containers.iter().find_map(check_of).filter(|_| can_be_member);
+            let mut node = Node {
+                commands: commands(&pod, &entry.pod)?,
+                tls_files: tls_files.clone(),
+                directory: self.kubectl.directory.clone(),
+                as_caller: self.kubectl.as_caller,
+                pod: Some(pod),
+                ..Node::new(metadata.name.clone(), Some(location), check)
+            };
+            node.access.server_names = server_names(entry);
+            nodes.push(node);
+        }
+        Ok([nodes, self.services].concat())
+    }
+}
+
+/// A pod that has ended or is ending has no successor under its name.
+fn is_current(pod: &Pod) -> bool {
+    !pod.has_finished() && !pod.is_terminating()
+}
+
+fn check_of(container: &Container) -> Option<Check> {
+    // Without `command`, the arguments go to an entry point that the API does not show.
+    let arguments = if container.command.is_empty() { &[][..] } else { &container.args };
+    let ports: Vec<_> = container.ports.iter().map(|port| port.container_port).collect();
+    detect_check(&container.image, &[&container.command, arguments].concat(), &ports)
+}
+
+/// Only a `StatefulSet` brings a deleted pod back under its name. It does so by itself.
+fn commands(pod: &KubePod, object: &Pod) -> Result<Commands> {
+    if pod.stateful_set.is_none() {
+        return Ok(Commands::default());
+    }
+    let [kill, stop] = pod.delete_commands(&object.spec)?.map(Some);
+    Ok(Commands { kill, stop, start: Some("true".into()), ..Commands::default() })
+}
+
+/// The DNS names that a member's TLS certificate is likely to have.
+fn server_names(Entry { pod, stateful_set, .. }: &Entry) -> Vec<String> {
+    let Some(service) = stateful_set.as_ref().map(|set| &set.spec.service_name) else { return Vec::new() };
+    let (name, namespace) = (&pod.metadata.name, &pod.metadata.namespace);
+    let domains = [format!(".{namespace}.svc.cluster.local"), format!(".{namespace}.svc"), String::new()];
+    domains.iter().map(|domain| format!("{name}.{service}{domain}")).chain(["localhost".into()]).collect()
+}

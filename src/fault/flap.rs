@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::time::MAX_DURATION;
+
 /// How it comes and goes. It begins with the fault, and ends with health.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -32,6 +34,21 @@ pub struct Edge {
 }
 
 impl FlapSchedule {
+    /// Applies the limits of the command line's options.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        let is_valid = |time: &Duration| (Duration::from_millis(1)..=MAX_DURATION).contains(time);
+        if ![self.up, self.down].iter().chain(&self.total).all(is_valid) {
+            return Err("a flap needs up and down times, and each of its times must be from 1ms to one year".into());
+        }
+        if self.jitter > 90 {
+            return Err("the jitter of a flap must be from 0 to 90 percent".into());
+        }
+        if self.cycles == Some(0) {
+            return Err("a flap needs at least one cycle".into());
+        }
+        Ok(())
+    }
+
     /// Every edge, in order. Each is counted from the start, so that no lateness adds up.
     pub fn edges(&self) -> impl Iterator<Item = Edge> {
         let schedule = *self;

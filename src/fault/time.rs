@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Span, SpanRelativeTo};
 
-const MAX_DURATION: Duration = Duration::from_secs(366 * 86_400);
+pub(super) const MAX_DURATION: Duration = Duration::from_secs(366 * 86_400);
 
 /// Parses a duration of at least 1ms, such as `500ms`, `1.5s` or `1m30s`.
 ///

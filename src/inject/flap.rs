@@ -4,12 +4,15 @@
 //! which is the smallest possible transaction. If this process is stopped while the fault is active, the lease expires
 //! one second after the planned transition. Without owner tables, the lease is short and is renewed while it is active.
 
+mod runner;
+
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+pub(crate) use self::runner::{FlapEvent, FlapRunner};
 use super::commit;
 use super::connections::Closed;
 use super::counters::{BothHits, Packets};

@@ -5,13 +5,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Error, Result};
 
-use super::flap::{Flap, FlapEvent};
 use super::remote::RemoteFault;
 use super::stale::moved_peers;
 use crate::cluster::Cluster;
-use crate::error::{LeaseLapsed, NotRunning};
+use crate::error::LeaseLapsed;
 use crate::fault::{Fault, Lifetime, Name, in_place};
-use crate::inject::{Closed, Dropped, FlapReport, LocalFault, LocalPart, Packets};
+use crate::inject::{Closed, Departure, Dropped, FlapEvent, FlapReport, FlapRunner, LocalFault, LocalPart, Packets};
 
 /// Dropping the handle leaves the fault to its lifetime.
 pub(crate) struct FaultHandle {
@@ -29,7 +28,7 @@ pub(crate) struct FaultHandle {
 
 pub(super) enum Backend {
     Local(LocalFault),
-    Flap(Flap),
+    Flap(FlapRunner),
     Remote(RemoteFault),
 }
 
@@ -199,13 +198,10 @@ impl FaultHandle {
     fn record_restarts(&mut self, cluster: &Cluster) -> Vec<String> {
         let (mut restarts, mut notes) = (Vec::new(), Vec::new());
         for part in self.backend.local().into_iter().flat_map(LocalFault::active_parts) {
-            let origin = &part.plan.place.origin;
-            match part.plan.place.is_replaced() {
-                Ok(true) => restarts.push(format!("{origin} restarted with a new network namespace")),
-                Ok(false) => {}
-                Err(_) if !origin.is_container() => {}
-                Err(error) if error.is::<NotRunning>() => notes.push(format!("{origin} has stopped")),
-                Err(error) => restarts.push(format!("{origin} has stopped and may have restarted ({error:#})")),
+            match Departure::of(&part.plan.place) {
+                Some(Departure::Restarted(reason)) => restarts.push(reason),
+                Some(Departure::Stopped(note)) => notes.push(note),
+                None => {}
             }
             restarts.extend(part.restarted_processes().map(|node| format!("node {node} restarted in a new cgroup")));
         }
@@ -280,11 +276,7 @@ impl FaultHandle {
     pub(crate) fn roll_back(self, cause: Error) -> Error {
         match self.backend {
             Backend::Local(fault) => fault.roll_back(cause),
-            Backend::Flap(mut flap) => {
-                // The flap thread uses the same netlink sockets. `cause` matters more than its result.
-                drop(flap.stop());
-                flap.fault().roll_back(cause)
-            }
+            Backend::Flap(flap) => flap.roll_back(cause),
             Backend::Remote(remote) => remote.roll_back(&cause),
         }
     }

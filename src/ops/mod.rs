@@ -5,7 +5,6 @@
 
 mod dropped;
 mod fault;
-mod flap;
 mod handle;
 mod heal;
 mod partition;
@@ -21,7 +20,6 @@ mod verify;
 
 pub(crate) use dropped::DropReport;
 pub(crate) use fault::prepare_fault;
-pub(crate) use flap::FlapEvent;
 pub(crate) use handle::{CommittedPart, FaultHandle, HealedFault};
 pub(crate) use heal::{FaultLocation, HealReport, heal};
 pub(crate) use partition::prepare_partition;
@@ -33,3 +31,5 @@ pub(crate) use request::{HealRequest, ProbeRequest, RenewRequest};
 pub(crate) use status::{FaultStatus, StatusReport, status};
 pub(crate) use targets::{Place, Scope, Targets};
 pub(crate) use verify::{FaultVerdict, VerifyReport, readable_reason, verify};
+
+pub(crate) use crate::inject::FlapEvent;

@@ -6,12 +6,11 @@ use std::fmt::Display;
 use anyhow::{Result, bail};
 use jiff::Timestamp;
 
-use super::flap::Flap;
 use super::handle::{Backend, FaultHandle};
 use super::remote::RemotePlan;
 use crate::error::Usage;
 use crate::fault::{Fault, FlapSchedule, Partition};
-use crate::inject::{self, Approved, Flapping};
+use crate::inject::{self, Approved, FlapRunner, Flapping};
 
 pub(crate) struct Prepared {
     pub(super) plans: Plans,
@@ -91,7 +90,7 @@ impl Prepared {
     pub(crate) fn commit(self, is_interrupted: impl FnMut() -> bool) -> Result<FaultHandle> {
         let backend = match (self.plans, self.flap) {
             (Plans::Local(approved), None) => Backend::Local(inject::commit(approved)?),
-            (Plans::Local(approved), Some(schedule)) => Backend::Flap(Flap::new(Flapping::commit(approved)?, schedule)),
+            (Plans::Local(approved), Some(schedule)) => Backend::Flap(FlapRunner::new(Flapping::commit(approved)?, schedule)),
             (Plans::Remote(remote), _) => Backend::Remote(remote.commit(is_interrupted)?),
         };
         Ok(FaultHandle::new(backend, self.left_out, self.notes))

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use serde_json::{Value, json};
@@ -11,10 +12,10 @@ use super::out::{self, Outcome};
 use super::selection::Selection;
 use super::table;
 use crate::cluster::{
-    Cluster, EtcdCluster, Live, Node, Observer, OtherNames, PeerReachability, Question, Quorum, Snapshot, State, View,
-    check_health, poll_health, stateful_set_deadlock,
+    Cluster, EtcdCluster, Live, Observer, OtherNames, PeerReachability, Quorum, Snapshot, View, check_health,
+    poll_health, stateful_set_deadlock, validate_members,
 };
-use crate::error::{NotRunning, Usage};
+use crate::error::Usage;
 use crate::fault::{Host, Members, PeerSpec};
 
 pub(super) fn run(selection: Selection, args: &QuorumArgs, json: bool) -> Result<ExitCode> {
@@ -34,17 +35,9 @@ pub(super) fn run(selection: Selection, args: &QuorumArgs, json: bool) -> Result
     observers.retain(|observer| labels.insert(observer.label().to_owned()));
 
     let cluster = selection.into_cluster(args.lab.as_deref())?;
-    cluster.require_members()?;
-    if args.wait.is_some() {
-        cluster.possible_voters().try_for_each(|member| member.require(Question::Quorum)).map_err(Usage)?;
-    }
+    let notes = validate_members(&cluster, args.wait.is_some())?;
     args.from.iter().try_for_each(|name| cluster.target(name).map(drop))?;
-    for member in cluster.validate(Node::is_member)? {
-        // The name may be mistyped.
-        if let State::NotRunning(NotRunning { text, exists: false }) = member.state {
-            out::note(&format!("node {}: {text}", member.node.name));
-        }
-    }
+    out::notes(&notes);
     show(
         args,
         json,
@@ -103,23 +96,30 @@ fn show(
     mut check: impl FnMut() -> Result<Snapshot>,
     deadlock: impl Fn(&Snapshot) -> Option<String>,
 ) -> Result<ExitCode> {
-    let outcome = |snapshot: &Snapshot| {
-        let (mut text, mut document) = (text(snapshot), document(snapshot));
-        if let Some(deadlock) = deadlock(snapshot) {
-            text = format!("{text}{deadlock}\n");
-            document["deadlock"] = deadlock.into();
-        }
-        Outcome::new(text, document)
-    };
-    let Some(limit) = args.wait else {
-        return out::watch(args.watch, json, || Ok((Some(outcome(&check()?)), Vec::new())));
-    };
-    let snapshot = poll_health(limit, check, Snapshot::is_healthy)?;
-    if snapshot.is_healthy() {
-        return outcome(&snapshot).print(json);
+    if args.wait.is_some() {
+        return report(args.wait, check, deadlock)?.print(json);
     }
-    let last = outcome(&snapshot);
-    Outcome { code: 3, text: last.text + "timed out: not every voter has a quorum\n", ..last }.print(json)
+    out::watch(args.watch, json, || Ok((Some(report(None, &mut check, &deadlock)?), Vec::new())))
+}
+
+/// Checks once, or until every voter has a quorum. The exit code is 3 if that takes longer than `wait`.
+pub(super) fn report(
+    wait: Option<Duration>,
+    check: impl FnMut() -> Result<Snapshot>,
+    deadlock: impl Fn(&Snapshot) -> Option<String>,
+) -> Result<Outcome> {
+    let is_done = |snapshot: &Snapshot| wait.is_none() || snapshot.is_healthy();
+    let snapshot = poll_health(wait.unwrap_or_default(), check, is_done)?;
+    let mut outcome = Outcome::new(text(&snapshot), document(&snapshot));
+    if let Some(deadlock) = deadlock(&snapshot) {
+        outcome.text = format!("{}{deadlock}\n", outcome.text);
+        outcome.document["deadlock"] = deadlock.into();
+    }
+    if !is_done(&snapshot) {
+        outcome.text.push_str("timed out: not every voter has a quorum\n");
+        outcome.code = 3;
+    }
+    Ok(outcome)
 }
 
 /// The fields are listed in `docs/json.md`.

@@ -1,33 +1,49 @@
 //! `playdead session`: reads requests as JSON lines, and replies to each with one line.
 
+mod caller;
 mod channel;
+mod engines;
+mod faults;
 mod hold;
 mod operations;
+mod quorum;
+mod relay;
+mod requests;
 mod scheduled;
+mod target;
 
-use std::os::unix::process::CommandExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
 use self::channel::{Channel, invalid};
-use self::operations::Faults;
+use self::faults::Faults;
+use self::operations::Operation;
+use self::relay::RelayRequest;
+use self::target::{Target, take_selector};
 use super::selection::Selection;
 use super::{doctor, sudo};
 use crate::cluster::protocol::{Request, nanos};
 use crate::cluster::{Capabilities, answer_query};
 use crate::error::{Missing, Usage, is_of, without_sudo_advice};
-use crate::inject::NetnsTarget;
+use crate::inject::{NetnsTarget, Selector};
+use crate::linux::container::EngineEnvironment;
 use crate::linux::timer;
 
 pub(super) fn run(selection: &Selection) -> Result<ExitCode> {
-    // Without sudo the session continues, because some requests need no privileges.
-    let sudo_denial = if selection.places.is_empty() && sudo::is_needed()? { Some(restart_as_root()?) } else { None };
+    let sudo_denial = match (selection.places.is_empty() && sudo::is_needed()?).then(sudo::session) {
+        Some(Ok(sudo)) => return relay::run(sudo),
+        // Without sudo the session continues, because some requests need no privileges.
+        Some(Err(denial)) => Some(denial),
+        None => None,
+    };
     let home = selection.targets()?.into_single("a session")?;
-    let mut session = Session { home, faults: Faults::default(), channel: Channel::open()? };
+    let is_restricted = caller::is_other_user();
+    let mut session = Session { home, is_restricted, faults: Faults::default(), channel: Channel::open()? };
     while let Some(request) = session.channel.receive(None) {
         // A panic must not end the faults of earlier requests.
         let result = catch_unwind(AssertUnwindSafe(|| session.handle(request?)));
@@ -46,55 +62,71 @@ pub(super) fn run(selection: &Selection) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Replaces this process with a root session. Returns only if that fails, with sudo's refusal.
-fn restart_as_root() -> Result<Missing> {
-    match sudo::session() {
-        Ok(mut session) => Err(session.exec()).context("cannot run sudo"),
-        Err(denial) => Ok(denial),
-    }
+fn parse<T: DeserializeOwned>(request: Map<String, Value>) -> Result<T, Usage> {
+    serde_json::from_value(request.into()).map_err(|error| invalid(&error))
 }
 
 struct Session {
-    /// Where a request without `netns` acts.
+    /// Where a request without a target acts.
     home: NetnsTarget,
+    /// Whether the requests come from a user who must not gain this process's privileges.
+    is_restricted: bool,
     faults: Faults,
     channel: Channel,
 }
 
 impl Session {
     fn handle(&mut self, mut request: Map<String, Value>) -> Result<Value> {
-        let target = match request.remove("netns") {
-            None => self.home()?,
-            Some(Value::String(name)) => NetnsTarget::named(&name)?,
-            Some(other) => bail!(Usage(format!("netns must be the name of a network namespace, got {other}"))),
-        };
-        Ok(match Request::deserialize(&request).map_err(|error| invalid(&error))? {
+        let selector = take_selector(&mut request)?;
+        let kind = Request::deserialize(&request).map_err(|error| invalid(&error))?;
+        if kind.ends_with_caller() {
+            self.channel.exit_with_reader()?;
+        }
+        // `hold` and `relay` bring the caller's engine settings, and `capabilities` precedes them. For a container on the
+        // command line, sudo has already allowed root's engine.
+        let sets_engines = matches!(kind, Request::Capabilities | Request::Hold {} | Request::Relay {});
+        if self.is_restricted && !sets_engines && !matches!(self.home.origin, Selector::Container(_)) {
+            caller::restrict_engines(EngineEnvironment::current());
+        }
+        Ok(match kind {
             Request::Public => {
-                let operation = serde_json::from_value(request.into()).map_err(|error| invalid(&error))?;
-                // A scheduled commit must outlive its controller, but an operation such as a long probe must not.
-                self.channel.exit_with_reader()?;
-                let reply = self.faults.run(operation, target);
+                let (operation, target) = (parse::<Operation>(request)?, self.target(selector)?);
+                let reply = operation.run(&mut self.faults, target);
                 self.faults.sockets.close_unused();
                 reply?
             }
-            Request::Hold {} => {
-                let request = serde_json::from_value(request.into()).map_err(|error| invalid(&error))?;
-                json!(hold::hold(request, &mut self.channel)?)
+            Request::Quorum {} => json!(quorum::run(request, selector, self.is_restricted)?),
+            Request::RelayedQuorum {} => json!(quorum::run_relayed(parse(request)?, selector)?),
+            Request::Hold {} => json!(hold::hold(parse(request)?, &mut self.channel)?),
+            Request::Relay {} => {
+                let RelayRequest { engines } = parse(request)?;
+                engines::leave_to_relay(&self.channel);
+                caller::restrict_engines(engines);
+                Value::Null
             }
             Request::Capabilities => json!(Capabilities::own()),
-            Request::Doctor => json!(doctor::examine(&target)?),
+            Request::Doctor => json!(doctor::examine(&self.target(selector)?.opened?)?),
             Request::Hello { name } => {
+                let target = self.target(selector)?.opened?;
                 self.home.label = name;
                 json!(scheduled::hello(&target.ns)?)
             }
             Request::Clock => json!(nanos(timer::now()?)),
             Request::Prepare(part) => {
+                let target = self.target(selector)?.opened?;
                 json!(scheduled::prepare_and_commit(&part, target, &mut self.channel, &mut self.faults)?)
             }
             Request::Commit { .. } => bail!(Usage("commit needs a preceding prepare request".into())),
-            Request::Count { name, heal } => json!(self.faults.count(&name, &target, heal)?),
-            Request::Health(query) => json!(answer_query(&target.ns, &query)?),
+            Request::Count { name, heal } => {
+                let target = self.target(selector)?;
+                json!(self.faults.count(&name, target, heal)?)
+            }
+            Request::Health(query) => json!(answer_query(&self.target(selector)?.opened?.ns, &query)?),
         })
+    }
+
+    fn target(&mut self, selector: Option<Selector>) -> Result<Target> {
+        selector.map_or_else(|| self.home().map(Target::from), Target::open)
     }
 
     /// Follows a restarted container. The faults in its old namespace then no longer count as this session's.

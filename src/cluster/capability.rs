@@ -12,21 +12,28 @@ use crate::fault::{FaultRequest, Kind, OpenConnections, PeerSpec};
 pub(crate) enum Capability {
     Doctor,
     ExtendedChecks,
+    Flap,
     KeepConnections,
+    Quorum,
     /// `--except`, and peers with a /0 prefix.
     Selectors,
     Slow,
+    /// `container`, `pod` and `pid` in requests, and faults without a peer.
+    Targets,
     /// `status` and `heal` cover faults that the host cannot parse.
     UnrecognizedFaults,
 }
 
 impl Capability {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 9] = [
         Self::Doctor,
         Self::ExtendedChecks,
+        Self::Flap,
         Self::KeepConnections,
+        Self::Quorum,
         Self::Selectors,
         Self::Slow,
+        Self::Targets,
         Self::UnrecognizedFaults,
     ];
 
@@ -34,9 +41,12 @@ impl Capability {
         match self {
             Self::Doctor => "doctor",
             Self::ExtendedChecks => "extended-checks",
+            Self::Flap => "flap",
             Self::KeepConnections => "keep-connections",
+            Self::Quorum => "quorum",
             Self::Selectors => "selectors",
             Self::Slow => "slow",
+            Self::Targets => "targets",
             Self::UnrecognizedFaults => "unrecognized-faults",
         }
     }
@@ -46,9 +56,12 @@ impl Capability {
         match self {
             Self::Doctor => "remote `doctor`",
             Self::ExtendedChecks => "this node's health check settings (check type, credentials or server-name)",
+            Self::Flap => "flapping in a session",
             Self::KeepConnections => "--open-connections keep",
+            Self::Quorum => "`quorum` in a session",
             Self::Selectors => "--except and /0 peers",
             Self::Slow => "slow faults",
+            Self::Targets => "containers, pods and pids in a session",
             Self::UnrecognizedFaults => "listing or healing `keep` faults and kinds of later releases",
         }
     }
@@ -77,6 +90,7 @@ impl Capabilities {
 pub(super) fn needed_for(request: &Request) -> Option<Capability> {
     match request {
         Request::Doctor => Some(Capability::Doctor),
+        Request::Quorum {} => Some(Capability::Quorum),
         Request::Health(HealthQuery { members, .. }) => {
             members.iter().any(has_extended_check).then_some(Capability::ExtendedChecks)
         }
@@ -87,6 +101,8 @@ pub(super) fn needed_for(request: &Request) -> Option<Capability> {
         | Request::Commit { .. }
         | Request::Count { .. }
         | Request::Hold {}
+        | Request::Relay {}
+        | Request::RelayedQuorum {}
         | Request::Public => None,
     }
 }

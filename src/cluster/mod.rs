@@ -25,6 +25,7 @@ pub(crate) use check::{Access, Check, Live, Question, Quorum, TlsFiles};
 pub(crate) use export::ExportedCluster;
 pub(crate) use health::{
     HEALTH_TIMEOUT, Observer, Role, Snapshot, answer_query, check_health, poll_health, stateful_set_deadlock,
+    validate_members,
 };
 pub(crate) use kube::KubeOptions;
 pub(crate) use node::{Commands, Location, Node};
@@ -32,7 +33,8 @@ pub(crate) use peers::{resolve_peer, socket_addresses, suggest_nodes};
 pub(crate) use remote::{LOGIN_TIMEOUT, REPLY_TIMEOUT, RemoteSession};
 pub(crate) use resolve::{Cluster, OtherNames, ResolvedNode, State};
 pub(crate) use source::{
-    EtcdCluster, KubeSource, Lines, Nodes, NodesFile, directory_of, in_file, is_compose, lab_nodes, parse_toml,
+    EtcdCluster, KubeSource, Lines, MemberSource, NamedSelector, Nodes, NodesFile, add_node, directory_of, in_file,
+    is_compose, lab_nodes, parse_toml,
 };
 pub(crate) use via::{Via, script};
 pub(crate) use view::{PeerReachability, View};

@@ -34,6 +34,12 @@ pub(crate) enum Request {
     Health(HealthQuery),
     /// Holds a fault for an unprivileged playdead on the same host. The command line defines the fields.
     Hold {},
+    /// Announces that an unprivileged `playdead session` on the same host relays the requests.
+    Relay {},
+    /// A `quorum` request whose nodes the relay has read.
+    RelayedQuorum {},
+    /// The `quorum` request of docs/session.md.
+    Quorum {},
     /// Returns the host's version and its additions to the protocol. Release cef9f62 replies with a usage error.
     Capabilities,
     /// Returns the findings of `playdead doctor`.
@@ -41,6 +47,13 @@ pub(crate) enum Request {
     /// One of the other requests in docs/session.md.
     #[serde(other)]
     Public,
+}
+
+impl Request {
+    /// A scheduled commit must outlive its controller, but an operation such as a long probe must not.
+    pub(crate) fn ends_with_caller(&self) -> bool {
+        matches!(self, Self::Public | Self::Quorum {} | Self::RelayedQuorum {})
+    }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

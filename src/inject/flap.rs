@@ -19,6 +19,7 @@ use super::counters::{BothHits, Packets};
 use super::injected::{LocalFault, LocalPart};
 use super::plan::FaultPlan;
 use super::preflight::Approved;
+use crate::error::Usage;
 use crate::fault::{Edge, Feature, FlapSchedule, Kind, LatencyStats, Lifetime, in_place};
 use crate::linux::nft::Nft;
 use crate::linux::thread::start_in;
@@ -33,6 +34,16 @@ const START_DELAY: Duration = Duration::from_millis(10);
 /// A lease that outlasts every active phase.
 pub(crate) fn lease(schedule: &FlapSchedule) -> Lifetime {
     Lifetime::Lease(schedule.longest_down() + LEASE_MARGIN)
+}
+
+/// Validates a schedule and limits it to the fault's lease, which it replaces by the [`lease`] that flapping needs.
+pub(crate) fn apply(mut schedule: FlapSchedule, lifetime: &mut Lifetime) -> Result<FlapSchedule> {
+    if let Lifetime::Lease(total) = *lifetime {
+        schedule.total = Some(total);
+    }
+    schedule.check().map_err(Usage)?;
+    *lifetime = lease(&schedule);
+    Ok(schedule)
 }
 
 /// A fault whose tables are committed but inactive until [`run`](Self::run).

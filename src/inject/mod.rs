@@ -44,7 +44,9 @@ pub(crate) use counters::{BothHits, Hits, Packets};
 pub(crate) use document::{FaultDocument, Peer};
 pub(crate) use facts::{DEFAULT_QUEUE, read as read_facts};
 pub(crate) use fallback::cost as fallback_cost;
-pub(crate) use flap::{FlapEvent, FlapReport, FlapRunner, Flapping, Transition, lease as flap_lease};
+pub(crate) use flap::{
+    FlapEvent, FlapReport, FlapRunner, Flapping, Transition, apply as apply_flap, lease as flap_lease,
+};
 pub(crate) use heal::{concerns, find_active, heal, is_about, outlines};
 pub(crate) use injected::{LocalFault, LocalPart, overlap_note};
 pub(crate) use kernel::detect as detect_kernel;

@@ -19,7 +19,7 @@ pub(crate) enum OwnedFault {
 }
 
 impl OwnedFault {
-    /// A flap must be planned with its own [`Sockets`](super::Sockets), and with [`flap_lease`](super::flap_lease).
+    /// A flap must be planned with its own [`Sockets`](super::Sockets), and with [`apply_flap`](super::apply_flap).
     pub(crate) fn commit(approved: Approved, flap: Option<FlapSchedule>) -> Result<Self> {
         let Some(schedule) = flap else { return commit(approved).map(Self::Steady) };
         let mut runner = FlapRunner::new(Flapping::commit(approved)?, schedule);
@@ -73,7 +73,13 @@ impl OwnedFault {
         departures.filter_map(reason).collect()
     }
 
+    pub(crate) fn require_no_early_end(&self) -> Result<()> {
+        let (name, reasons) = (self.local().name(), self.early_ends().join("; "));
+        name.filter(|_| !reasons.is_empty()).map_or(Ok(()), |name| bail!("{name} ended early: {reasons}"))
+    }
+
     pub(crate) fn renew(&self, lease: Duration) -> Result<()> {
+        self.require_no_early_end()?;
         match self {
             Self::Steady(fault) => fault.renew(lease),
             Self::Flapping(_) => bail!(Usage("a flapping fault follows its schedule and cannot be renewed".into())),

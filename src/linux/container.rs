@@ -12,6 +12,7 @@ use nix::unistd::{User, geteuid};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::engine_proxy;
 use super::netns::NetNs;
 
 use super::privilege::{Privilege, sudo_user};
@@ -91,7 +92,7 @@ pub fn of_compose(directory: &Path) -> Result<Vec<Service>> {
     let mut has_engine = false;
     for user in std::iter::once(None).chain(sudo_user()?.map(Some)) {
         for program in ["docker", "podman"] {
-            let ask = |words: &[&str]| engine(program, user.as_ref()).args(words).output();
+            let ask = |words: &[&str]| engine_proxy::output(engine(program, user.as_ref()).args(words));
             let Ok(listed) = ask(&["ps", "-aq", "--no-trunc", "--filter", &format!("label={COMPOSE}.service")]) else {
                 continue;
             };
@@ -191,7 +192,7 @@ impl Found {
     fn ask_engines(&mut self, user: Option<&User>, name: &str) -> Result<()> {
         for program in ["docker", "podman"] {
             let engine = user.map_or(program.to_owned(), |user| format!("{program} as user {}", user.name));
-            let output = match inspect(program, user).args(["--", name]).output() {
+            let output = match engine_proxy::output(inspect(program, user).args(["--", name])) {
                 Ok(output) => output,
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 Err(error) => return Err(error).with_context(|| format!("cannot run {engine}")),

@@ -5,6 +5,7 @@ pub mod child;
 pub mod conntrack;
 pub mod container;
 pub mod distance;
+pub(crate) mod engine_proxy;
 pub mod file;
 pub mod machine;
 pub mod nat;

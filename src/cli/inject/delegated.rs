@@ -1,7 +1,7 @@
 //! Lets `sudo playdead session` hold a fault, so that COMMAND can run in the caller's own environment.
 
 use std::io::{self, BufRead, BufReader, Write};
-use std::process::{Child, ChildStdout, Stdio};
+use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -171,16 +171,25 @@ pub(in crate::cli) struct RootSession {
 impl RootSession {
     /// Fails if sudo runs another version of playdead.
     pub(in crate::cli) fn start() -> Result<(Self, BufReader<ChildStdout>)> {
-        let mut command = sudo::session_with_prompt().context("writing nftables rules needs root or CAP_NET_ADMIN")?;
+        let command = sudo::session_with_prompt().context("writing nftables rules needs root or CAP_NET_ADMIN")?;
+        let (mut session, mut replies) = Self::spawn(command)?;
+        session.send(&Request::Capabilities)?;
+        check_version(receive(&mut replies))?;
+        Ok((session, replies))
+    }
+
+    pub(in crate::cli) fn spawn(mut command: Command) -> Result<(Self, BufReader<ChildStdout>)> {
         // If any stream were the terminal, sudo could change its modes while COMMAND uses it.
         sudo::in_background(&mut command).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut sudo = command.spawn().context("cannot run sudo")?;
         let (stdout, stderr) = sudo.stdout.take().zip(sudo.stderr.take()).context("sudo has no pipes")?;
         let stderr_relay = Some(start(move || relay_to_stderr(stderr))?);
-        let (mut session, mut replies) = (Self { sudo, stderr_relay }, BufReader::new(stdout));
-        session.send(&Request::Capabilities)?;
-        check_version(receive(&mut replies))?;
-        Ok((session, replies))
+        Ok((Self { sudo, stderr_relay }, BufReader::new(stdout)))
+    }
+
+    /// Ends the session's input, and waits until it has exited.
+    pub(in crate::cli) fn close(mut self) -> Result<ExitStatus> {
+        self.sudo.wait().context("cannot wait for sudo")
     }
 
     pub(in crate::cli) fn send(&mut self, request: &impl Serialize) -> Result<()> {

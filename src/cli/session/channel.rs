@@ -3,16 +3,17 @@
 use std::io::{BufRead, Read};
 use std::os::fd::AsFd;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use serde_json::{Map, Value, json};
 
 use crate::cli::out;
 use crate::cluster::protocol::Reply;
 use crate::error::Usage;
-use crate::linux::thread::start;
+use crate::linux::thread::{lock, start};
 use crate::record;
 
 /// Maximum length of a request, without its newline.
@@ -23,7 +24,7 @@ type Line = Result<Vec<u8>, Usage>;
 
 pub(super) struct Channel {
     /// `None` marks the end of the input.
-    lines: Receiver<Option<Line>>,
+    lines: Arc<Mutex<Receiver<Option<Line>>>>,
     sender: SyncSender<Option<Line>>,
     is_closed: bool,
     /// The `id` of the last request, which its reply repeats.
@@ -42,7 +43,7 @@ impl Channel {
             let requests = lines.filter(|line| !line.as_ref().is_ok_and(|line| line.trim_ascii().is_empty()));
             requests.map(Some).chain([None]).try_for_each(|line| from_stdin.send(line))
         })?;
-        Ok(Self { lines, sender, is_closed: false, id: None, exits_with_reader: false })
+        Ok(Self { lines: Arc::new(Mutex::new(lines)), sender, is_closed: false, id: None, exits_with_reader: false })
     }
 
     /// Returns a function that ends the input, as EOF does.
@@ -51,12 +52,27 @@ impl Channel {
         move || drop(sender.send(None))
     }
 
+    /// Returns a function that sends a question in the middle of a request, and returns the next line as its answer.
+    /// Only a relay can be asked, because it sends no request before it has the previous reply.
+    pub(super) fn asker(&self) -> impl Fn(&Value) -> Result<Vec<u8>> + use<> {
+        let (lines, close) = (Arc::clone(&self.lines), self.closer());
+        move |question| {
+            let lines = lock(&lines);
+            out::print(&out::json(question))?;
+            let Ok(Some(answer)) = lines.recv() else {
+                close();
+                bail!("the caller has exited");
+            };
+            Ok(answer?)
+        }
+    }
+
     /// Returns `None` at EOF or on timeout.
     pub(super) fn receive(&mut self, timeout: Option<Duration>) -> Option<Result<Map<String, Value>, Usage>> {
         if self.is_closed {
             return None;
         }
-        let Some(line) = self.lines.recv_timeout(timeout.unwrap_or(Duration::MAX)).ok()? else {
+        let Some(line) = lock(&self.lines).recv_timeout(timeout.unwrap_or(Duration::MAX)).ok()? else {
             self.is_closed = true;
             return None;
         };

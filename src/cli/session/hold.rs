@@ -1,19 +1,18 @@
 //! Holds a fault for an unprivileged `playdead ... -- COMMAND`. The request comes from a user who must not gain root.
 
-use anyhow::{Context, Error, Result, bail};
+use anyhow::{Context, Error, Result};
 use serde_json::json;
 
+use super::caller::reject_paths;
 use super::channel::Channel;
 use crate::cli::inject::{Ending, HoldRequest, ReleaseRequest};
 use crate::cli::logging;
 use crate::cli::shown::HeldUntil;
-use crate::cluster::{Cluster, EtcdCluster, Location};
-use crate::error::{Missing, Usage};
-use crate::inject::Selector;
+use crate::cluster::EtcdCluster;
+use crate::error::Usage;
 use crate::linux::container;
 use crate::linux::privilege::sudo_user;
 use crate::linux::thread::start;
-use crate::ops::Place;
 
 /// Replies once the fault is active, and returns the reply to the request or signal that ends it.
 pub(super) fn hold(request: HoldRequest, channel: &mut Channel) -> Result<Ending> {
@@ -46,28 +45,4 @@ pub(super) fn hold(request: HoldRequest, channel: &mut Channel) -> Result<Ending
     let mut ending = fault.heal();
     ending.is_interrupted = release.is_none();
     Ok(ending)
-}
-
-/// Opening a path as root would reveal whether it exists.
-fn reject_paths(places: &[Place], cluster: &Cluster) -> Result<()> {
-    for place in places {
-        if let Place::Namespace(selector) = place {
-            reject_path(selector)?;
-        }
-    }
-    for node in cluster.nodes() {
-        if let Some(Location::Local(selector)) = &node.location {
-            reject_path(selector).with_context(|| format!("node {}", node.name))?;
-        }
-    }
-    Ok(())
-}
-
-fn reject_path(selector: &Selector) -> Result<()> {
-    match selector {
-        Selector::NetNs(path) if path.starts_with('/') => {
-            bail!(Missing(format!("opening the namespace path {path} needs root; use sudo, or give a name or a pid")))
-        }
-        _ => Ok(()),
-    }
 }

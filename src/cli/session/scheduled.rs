@@ -6,10 +6,10 @@ use anyhow::{Context, Error, Result, bail};
 use serde_json::json;
 
 use super::channel::Channel;
-use super::operations::Faults;
+use super::faults::Faults;
 use crate::cluster::protocol::{Committed, Hello, PROTOCOL, Part, PrepareReply, Request, nanos};
 use crate::error::{Missing, is_of};
-use crate::inject::{self, ActiveFault, NetnsTarget};
+use crate::inject::{self, ActiveFault, NetnsTarget, OwnedFault};
 use crate::linux::netns::NetNs;
 use crate::linux::nft::Nft;
 use crate::linux::timer::{self, Timer};
@@ -60,7 +60,7 @@ pub(super) fn prepare_and_commit(
         (committed.took, committed.closed, committed.replaced) =
             (part.took, part.closed.clone(), part.replaced_counts());
     }
-    faults.keep(Some(namespace), fault)?;
+    faults.keep(Some(namespace), OwnedFault::Steady(fault))?;
     Ok(committed)
 }
 

@@ -7,12 +7,13 @@ use anyhow::{Result, bail};
 
 use super::snapshot::Snapshot;
 use super::{command, member};
-use crate::cluster::check::{Access, Answer, Check, Live, Quorum};
+use crate::cluster::check::{Access, Answer, Check, Live, Question, Quorum};
 use crate::cluster::node::Node;
 use crate::cluster::protocol::{HealthQuery, Request};
 use crate::cluster::remote::REPLY_TIMEOUT;
 use crate::cluster::resolve::{Cluster, ResolvedNode, State};
 use crate::cluster::view::{PeerReachability, View};
+use crate::error::{NotRunning, Usage};
 use crate::fault::in_place;
 use crate::inject::NetnsTarget;
 use crate::linux::netns::NetNs;
@@ -43,6 +44,19 @@ impl Observer {
             Self::Namespace(target) => target.origin.open(),
         }
     }
+}
+
+/// Reports mistakes in the members before the first check, and returns notes about names that may be mistyped.
+pub(crate) fn validate_members(cluster: &Cluster, needs_quorum: bool) -> Result<Vec<String>> {
+    cluster.require_members()?;
+    if needs_quorum {
+        cluster.possible_voters().try_for_each(|member| member.require(Question::Quorum)).map_err(Usage)?;
+    }
+    let note = |ResolvedNode { node, state, .. }| match state {
+        State::NotRunning(NotRunning { text, exists: false }) => Some(format!("node {}: {text}", node.name)),
+        _ => None,
+    };
+    Ok(cluster.validate(Node::is_member)?.into_iter().filter_map(note).collect())
 }
 
 /// Resolves and checks all members. Fails only if playdead itself lacks something; a member's failure is an answer.

@@ -6,6 +6,8 @@ mod etcd;
 mod file;
 mod kubernetes;
 mod lab;
+mod members;
+mod selectors;
 mod stray_nodes;
 mod toml_errors;
 
@@ -14,4 +16,6 @@ pub(crate) use etcd::EtcdCluster;
 pub(crate) use file::{Nodes, NodesFile, directory_of, in_file};
 pub(crate) use kubernetes::KubeSource;
 pub(crate) use lab::{lab_nodes, look_up_host};
+pub(crate) use members::MemberSource;
+pub(crate) use selectors::{NamedSelector, add_node};
 pub(crate) use toml_errors::{Lines, parse as parse_toml};

@@ -51,7 +51,9 @@ impl FlapRunner {
                 let _ = on_transition.send(());
                 listener(FlapEvent::Transition(transition));
             });
-            outcome.get_or_init(|| report.as_ref().map(|report| report.hits.clone()).map_err(|error| format!("{error:#}")));
+            outcome.get_or_init(|| {
+                report.as_ref().map(|report| report.hits.clone()).map_err(|error| format!("{error:#}"))
+            });
             // If this fails, the inactive tables end with their sockets. Only a bypassed slow link affects the result.
             let mut errors = flapping.fault.heal().into_iter().filter_map(Result::err);
             let bypassed = errors.find(|error| error.is::<LeaseLapsed>() && flapping.fault.needs_holder());

@@ -1,5 +1,6 @@
 //! The library API for test suites. See [`Fault`] and [`Partition`] for examples.
 
+mod flap;
 mod kind;
 mod slow;
 
@@ -10,16 +11,17 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
+pub use self::flap::Flap;
 pub use self::kind::{Kind, OpenConnections};
 pub use self::slow::SlowLink;
 use crate::error::{Missing, Usage, is_of};
 use crate::fault::observation::Observation;
 use crate::fault::shares::NodeFacts;
 use crate::fault::{
-    self, Code, Connections, Direction, FaultRequest, Lifetime, Loss, LossScope, Name, Overrides, PartitionRequest,
-    PeerSpec, Ports, Proto, parse_peers,
+    self, Code, Connections, Direction, FaultRequest, FlapSchedule, Lifetime, Loss, LossScope, Name, Overrides,
+    PartitionRequest, PeerSpec, Ports, Proto, parse_peers,
 };
-use crate::inject::{self, Approved, BothHits, Dropped, Hits, LocalFault, NetnsTarget, PlanOptions, Selector, Sockets};
+use crate::inject::{self, Approved, BothHits, Dropped, Hits, NetnsTarget, OwnedFault, PlanOptions, Selector, Sockets};
 use crate::linux::netns::NetNs;
 use crate::probe;
 
@@ -73,8 +75,9 @@ impl From<anyhow::Error> for Error {
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// A handle to a network namespace. It stays valid after the namespace's name is deleted or its last process exits.
+/// The handle of a container or pod is an exception: it works only while that is running.
 #[derive(Debug)]
-pub struct Netns(NetnsTarget);
+pub struct Netns(pub(crate) NetnsTarget);
 
 impl Netns {
     /// Opens the calling thread's namespace.
@@ -101,6 +104,36 @@ impl Netns {
         Ok(Self(Selector::Pid(pid).open()?))
     }
 
+    /// Opens the namespace of a running Docker or Podman container by its name or ID. This runs `docker inspect` and
+    /// `podman inspect`. Peer names are resolved as in the container.
+    ///
+    /// After a restart, the handle refers to the container's new namespace, but earlier faults stay in the old one.
+    /// See [`InjectedFault::early_ends`].
+    ///
+    /// ```no_run
+    /// # fn main() -> playdead::Result<()> {
+    /// use playdead::{Fault, Netns};
+    ///
+    /// let fault = Fault::dead_process("db:5432").inject(&Netns::of_container("app")?)?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Fails if no engine on this host runs exactly one such container, or if permission is denied.
+    pub fn of_container(name: &str) -> Result<Self> {
+        Ok(Self(Selector::Container(name.to_owned()).open()?))
+    }
+
+    /// Opens the namespace of a Kubernetes pod on this host by `NAMESPACE/NAME`, or by `NAME` if that is unique. The
+    /// handle follows a replaced pod like that of a [container](Self::of_container).
+    ///
+    /// # Errors
+    /// Fails if this host does not run exactly one such pod, or if permission is denied.
+    pub fn of_pod(name: &str) -> Result<Self> {
+        Ok(Self(Selector::Pod(name.to_owned()).open()?))
+    }
+
     /// Opens a namespace file such as `/proc/PID/ns/net`.
     ///
     /// # Errors
@@ -115,7 +148,7 @@ impl Netns {
     /// # Errors
     /// Fails if the namespace cannot be entered. Entering any but the current one requires `CAP_SYS_ADMIN`.
     pub fn run<T: Send>(&self, f: impl FnOnce() -> T + Send) -> Result<T> {
-        Ok(self.0.ns.run(f)?)
+        Ok(self.target()?.ns.run(f)?)
     }
 
     /// Probes a peer from this namespace over TCP (with an HTTP request), UDP and ping. `timeout` applies to each
@@ -125,7 +158,14 @@ impl Netns {
     /// Fails only if the probes cannot be run. An unresponsive peer is reported in the observations.
     pub fn probe(&self, peer: SocketAddr, timeout: Duration) -> Result<Vec<Observation>> {
         let options = probe::Options { timeout, ..probe::Options::default() };
-        Ok(probe::look(&self.0.ns, &[peer], &options)?)
+        Ok(probe::look(&self.target()?.ns, &[peer], &options)?)
+    }
+
+    /// A fault in the former namespace of a container would affect nothing.
+    pub(crate) fn target(&self) -> anyhow::Result<NetnsTarget> {
+        let Self(target) = self;
+        let has_left = target.origin.is_container() && !target.ns.is_still_at_path();
+        if has_left { target.origin.open() } else { target.try_clone() }
     }
 }
 
@@ -157,6 +197,7 @@ pub struct Fault {
     peers: Vec<Result<Vec<PeerSpec>, String>>,
     except: Vec<Result<Vec<PeerSpec>, String>>,
     name: Option<String>,
+    flap: Option<Flap>,
     /// An invalid option of the kind.
     error: Option<String>,
 }
@@ -214,7 +255,14 @@ impl Fault {
 
     fn of_kind(kind: fault::Kind, peer: impl Display) -> Self {
         let request = FaultRequest { lifetime: Lifetime::Held, ..FaultRequest::new(kind, Vec::new()) };
-        Self { request, peers: vec![parse_peers(&peer.to_string())], except: Vec::new(), name: None, error: None }
+        Self {
+            request,
+            peers: vec![parse_peers(&peer.to_string())],
+            except: Vec::new(),
+            name: None,
+            flap: None,
+            error: None,
+        }
     }
 
     /// Adds another peer.
@@ -296,6 +344,19 @@ impl Fault {
         self
     }
 
+    /// Allows the fault in a container or pod that uses the host's network. It then affects the whole host.
+    #[must_use]
+    pub fn allow_host_network(mut self) -> Self {
+        self.request.allow_host_network = true;
+        self
+    }
+
+    /// Turns the fault on and off repeatedly. A [`lease`](Self::lease) then limits the total time.
+    #[must_use]
+    pub fn flap(self, flap: Flap) -> Self {
+        Self { flap: Some(flap), ..self }
+    }
+
     /// Injects the fault into `netns`.
     ///
     /// # Errors
@@ -305,12 +366,16 @@ impl Fault {
     /// - a different fault has the same name
     /// - the lease is under 1 ms ([`ErrorKind::Usage`])
     /// - the fault would cut the caller's SSH connection, unless [`allow_lockout`](Self::allow_lockout) is set
+    /// - a container or pod has stopped, or uses the host's network without
+    ///   [`allow_host_network`](Self::allow_host_network)
     /// - the caller lacks `CAP_NET_ADMIN`
     pub fn inject(&self, netns: &Netns) -> Result<InjectedFault> {
-        let (request, targets) = (self.request()?, vec![netns.0.try_clone()?]);
+        let (mut request, targets) = (self.request()?, vec![netns.target()?]);
+        let flap = self.flap.map(|flap| flap.schedule(&mut request.lifetime)).transpose()?;
+        let options = PlanOptions { dry_run: false, flap };
         let resolve = |target: &NetnsTarget, peer: &PeerSpec| inject::look_up(&target.ns, peer);
-        let approved = inject::plan_fault(targets, &request, PlanOptions::default(), &mut Sockets::default(), resolve)?;
-        InjectedFault::commit(approved)
+        let approved = inject::plan_fault(targets, &request, options, &mut Sockets::default(), resolve)?;
+        InjectedFault::commit(approved, flap)
     }
 
     fn request(&self) -> anyhow::Result<FaultRequest> {
@@ -346,6 +411,7 @@ pub struct Partition<'a> {
     one_way: bool,
     lease: Option<Duration>,
     name: Option<String>,
+    flap: Option<Flap>,
     overrides: Overrides,
 }
 
@@ -396,6 +462,19 @@ impl<'a> Partition<'a> {
         self
     }
 
+    /// Allows a container or pod that uses the host's network. The partition then affects the whole host.
+    #[must_use]
+    pub fn allow_host_network(mut self) -> Self {
+        self.overrides.allow_host_network = true;
+        self
+    }
+
+    /// Turns the partition on and off repeatedly. A [`lease`](Self::lease) then limits the total time.
+    #[must_use]
+    pub fn flap(self, flap: Flap) -> Self {
+        Self { flap: Some(flap), ..self }
+    }
+
     /// Injects the partition into all namespaces at the same time.
     ///
     /// # Errors
@@ -405,16 +484,21 @@ impl<'a> Partition<'a> {
     /// - a namespace has no address
     /// - the lease is under 1 ms ([`ErrorKind::Usage`])
     /// - the partition would cut the caller's SSH connection, unless [`allow_lockout`](Self::allow_lockout) is set
+    /// - a container or pod has stopped, or uses the host's network without
+    ///   [`allow_host_network`](Self::allow_host_network)
     /// - the caller lacks the required privileges
     pub fn inject(&self) -> Result<InjectedFault> {
-        InjectedFault::commit(self.plan()?)
+        let mut lifetime = self.lease.map_or(Lifetime::Held, Lifetime::Lease);
+        let flap = self.flap.map(|flap| flap.schedule(&mut lifetime)).transpose()?;
+        InjectedFault::commit(self.plan(lifetime)?, flap)
     }
 
-    fn plan(&self) -> anyhow::Result<Approved> {
+    fn plan(&self, lifetime: Lifetime) -> anyhow::Result<Approved> {
         let (mut nodes, mut targets, mut groups) = (Vec::<NodeFacts>::new(), Vec::new(), Vec::new());
         for group in &self.groups {
             let mut names = Vec::new();
-            for Netns(target) in group {
+            for netns in group {
+                let target = netns.target()?;
                 let mut node = inject::node_facts(&target.label, &target.ns)?;
                 if let Some(known) = nodes.iter().find(|known| known.namespace == node.namespace) {
                     names.push(known.name.clone());
@@ -426,7 +510,7 @@ impl<'a> Partition<'a> {
                 }
                 names.push(node.name.clone());
                 nodes.push(node);
-                targets.push(Some(target));
+                targets.push(target);
             }
             groups.push(names);
         }
@@ -435,10 +519,11 @@ impl<'a> Partition<'a> {
         let request = PartitionRequest {
             one_way: self.one_way,
             name: self.name.as_deref().map(str::parse).transpose().map_err(Usage)?,
-            lifetime: self.lease.map_or(Lifetime::Held, Lifetime::Lease),
+            lifetime,
             overrides: self.overrides,
             ..PartitionRequest::of_groups(groups)
         };
+        let targets: Vec<_> = targets.iter().map(Some).collect();
         inject::plan_partition(&request, &partition, &nodes, &targets, &mut Sockets::default())
     }
 }
@@ -446,7 +531,8 @@ impl<'a> Partition<'a> {
 /// An active fault or partition. Healed when dropped: keep it in a variable (`let _ = …` drops it at once).
 #[must_use = "the fault is healed when this is dropped"]
 pub struct InjectedFault {
-    fault: LocalFault,
+    fault: OwnedFault,
+    is_healed: bool,
     notes: Vec<String>,
 }
 
@@ -469,14 +555,14 @@ pub struct Traffic {
 }
 
 impl InjectedFault {
-    fn commit(approved: Approved) -> Result<Self> {
-        let fault = inject::commit(approved)?;
-        Ok(Self { notes: fault.notes(), fault })
+    fn commit(approved: Approved, flap: Option<FlapSchedule>) -> Result<Self> {
+        let fault = OwnedFault::commit(approved, flap)?;
+        Ok(Self { notes: fault.local().notes(), fault, is_healed: false })
     }
 
     /// Returns the name shown in `playdead status`.
     pub fn name(&self) -> String {
-        self.fault.name().map(ToString::to_string).unwrap_or_default()
+        self.fault.local().name().map(ToString::to_string).unwrap_or_default()
     }
 
     /// Returns one-line caveats, such as how the fault differs from the real failure in this environment.
@@ -495,14 +581,20 @@ impl InjectedFault {
     /// Returns the number of packets that a [slow](Fault::slow) fault has dropped, e.g. because its queue was full.
     /// Other kinds have no queue and return 0.
     pub fn dropped(&self) -> u64 {
-        self.fault.dropped().map_or(0, Dropped::total)
+        self.fault.local().dropped().map_or(0, Dropped::total)
+    }
+
+    /// Describes each container or pod that has restarted since the injection, and so no longer has the fault. One that
+    /// has only stopped is not listed, because no traffic escapes the fault through it.
+    pub fn early_ends(&self) -> Vec<String> {
+        self.fault.early_ends()
     }
 
     /// Resets the lease so that it expires `lease` from now.
     ///
     /// # Errors
-    /// Fails if the fault has no lease, has expired or was removed. A lease under 1 ms is an [`ErrorKind::Usage`]
-    /// error.
+    /// Fails if the fault has no lease, flaps, has expired, has ended early or was removed. A lease under 1 ms is an
+    /// [`ErrorKind::Usage`] error.
     pub fn renew(&self, lease: Duration) -> Result<()> {
         Ok(self.fault.renew(lease)?)
     }
@@ -510,11 +602,12 @@ impl InjectedFault {
     /// Heals the fault. Unlike dropping it, this reports errors.
     ///
     /// # Errors
-    /// Fails if the kernel rejects the removal.
+    /// Fails if the kernel rejects the removal, or if flapping has failed. Also fails, after healing, if the fault has
+    /// [ended early](Self::early_ends). Drop the fault instead if the test restarts a container on purpose.
     pub fn heal(mut self) -> Result<()> {
-        let healed = self.fault.heal();
-        self.fault.parts.clear();
-        Ok(healed.into_iter().try_for_each(|part| part.map(drop))?)
+        self.is_healed = true;
+        self.fault.heal()?;
+        Ok(self.fault.require_no_early_end()?)
     }
 }
 
@@ -534,6 +627,8 @@ impl fmt::Debug for InjectedFault {
 impl Drop for InjectedFault {
     fn drop(&mut self) {
         // If healing fails, the fault still ends when its netlink socket closes or its lease expires.
-        drop(self.fault.heal());
+        if !self.is_healed {
+            drop(self.fault.heal());
+        }
     }
 }

@@ -1,12 +1,14 @@
 //! Network fault injection that makes a peer of a distributed system look dead.
 //!
 //! A test suite injects a [`Fault`] into a network namespace, or a [`Partition`] between several, and clients observe
-//! the same symptoms as in the real failure. `docs/faults.md` lists the guarantees of each fault kind.
+//! the same symptoms as in the real failure. A [`Netns`] can belong to a container, pod or process, and a fault can
+//! [`Flap`]. `docs/faults.md` lists the guarantees of each fault kind.
 //!
 //! Calls work from any thread and never change the caller's namespace. They also work in async programs, but may block
 //! for a few milliseconds. They require root privileges over the namespace, as given by `sudo` or `unshare -Urn`.
 //!
-//! The default feature `cli` builds the command line tool. Test suites can set `default-features = false`.
+//! The default feature `cli` builds the command line tool. Test suites can set `default-features = false`, and add
+//! the feature `quorum` for `Quorum`, which waits until a cluster has recovered.
 //!
 //! # Layers
 //!
@@ -21,6 +23,7 @@
 //! - `probe`: tests connectivity to a peer
 //! - `lab`: simulated hosts in namespaces, running real etcd
 //! - `cluster`: named nodes with their locations, addresses, health and leader
+//! - `quorum`: the public API for health checks
 //! - `ops`: operations on local and remote hosts
 //! - `record`, `scenario`: records of runs; parsing, validating and running scenarios
 //! - `cli`: argument parsing, and text and JSON output
@@ -43,15 +46,17 @@ pub mod probe;
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod cli;
-#[cfg(feature = "cli")]
+#[cfg(feature = "quorum")]
 mod cluster;
-#[cfg(feature = "cli")]
+#[cfg(feature = "quorum")]
 #[doc(hidden)]
 pub mod lab;
 #[cfg(feature = "cli")]
 mod mask;
 #[cfg(feature = "cli")]
 mod ops;
+#[cfg(feature = "quorum")]
+mod quorum;
 #[cfg(feature = "cli")]
 mod record;
 #[cfg(feature = "cli")]
@@ -59,9 +64,11 @@ mod record;
 pub mod scenario;
 
 pub use api::{
-    Counters, Error, ErrorKind, Fault, InjectedFault, Kind, Netns, OpenConnections, Partition, Result, SlowLink,
+    Counters, Error, ErrorKind, Fault, Flap, InjectedFault, Kind, Netns, OpenConnections, Partition, Result, SlowLink,
     Traffic,
 };
 pub use fault::observation::{Observation, Outcome, Probe};
 pub use fault::{Code, Connections, Direction, Loss, LossScope, Proto};
 pub use ipnet::IpNet;
+#[cfg(feature = "quorum")]
+pub use quorum::{Quorum, QuorumStatus};

@@ -90,7 +90,9 @@ impl Prepared {
     pub(crate) fn commit(self, is_interrupted: impl FnMut() -> bool) -> Result<FaultHandle> {
         let backend = match (self.plans, self.flap) {
             (Plans::Local(approved), None) => Backend::Local(inject::commit(approved)?),
-            (Plans::Local(approved), Some(schedule)) => Backend::Flap(FlapRunner::new(Flapping::commit(approved)?, schedule)),
+            (Plans::Local(approved), Some(schedule)) => {
+                Backend::Flap(FlapRunner::new(Flapping::commit(approved)?, schedule))
+            }
             (Plans::Remote(remote), _) => Backend::Remote(remote.commit(is_interrupted)?),
         };
         Ok(FaultHandle::new(backend, self.left_out, self.notes))

@@ -7,7 +7,7 @@ mod paths;
 use paths::{Found, Source, blank, sources};
 
 /// Each layer, and those of the others that it may use; `error` is for all. `cli` is where all of them meet.
-const LAYERS: [(&str, &[&str]); 14] = [
+const LAYERS: [(&str, &[&str]); 15] = [
     ("error", &[]),
     ("mask", &[]),
     ("fault", &[]),
@@ -18,6 +18,7 @@ const LAYERS: [(&str, &[&str]); 14] = [
     ("api", &["fault", "inject", "linux", "nft", "probe"]),
     ("lab", &["linux"]),
     ("cluster", &["fault", "inject", "lab", "linux", "nft"]),
+    ("quorum", &["api", "cluster", "inject"]),
     ("ops", &["cluster", "fault", "inject", "lab", "linux", "probe"]),
     ("record", &["linux", "mask"]),
     ("scenario", &["cluster", "fault", "inject", "lab", "linux", "mask", "ops", "record"]),

@@ -21,10 +21,10 @@ use super::hold::{Command, Signals};
 use super::selection::Selection;
 use super::shown::{self, HeldUntil};
 use super::{flap, moment, out, sudo};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Role};
 use crate::error::{Missing, Usage};
-use crate::fault::{Kind, Lifetime, Loss, LossScope, time};
-use crate::ops::Prepared;
+use crate::fault::{FaultRequest, Kind, Lifetime, Loss, LossScope, time};
+use crate::ops::{self, Prepared};
 
 pub(super) fn fault(
     selection: &Selection,
@@ -38,10 +38,18 @@ pub(super) fn fault(
     let (request, commit, cluster) = (args.request(kind), &args.commit, &selection.cluster);
     // A usage error takes precedence over a namespace that cannot be opened.
     request.check().map_err(Usage)?;
-    let seed = commit.new_seed(matches!(kind, Kind::Lossy(Loss { scope: LossScope::Connection { .. }, .. })))?;
     let places = selection.fault_places(&request.peers)?;
-    if places.iter().any(|place| place.is_remote(cluster)) {
-        let targets = selection.locate(&places)?;
+    if places.is_empty() && request.is_about_target() {
+        bail!(Usage(FaultRequest::NO_PEER.into()));
+    }
+    let roles = ops::roles(cluster, &request, &places);
+    let is_random = matches!(kind, Kind::Lossy(Loss { scope: LossScope::Connection { .. }, .. }))
+        || roles.contains(&Role::Follower)
+        || (!roles.is_empty() && commit.seed.is_some());
+    let seed = commit.new_seed(is_random)?;
+    let needs_local = then.is_some() || (request.is_live() && args.tls != TlsArgs::default());
+    if needs_local && places.iter().any(|place| place.is_remote(cluster)) {
+        let targets = selection.locate(&ops::name_nodes(cluster, &request, &places, commit.seed())?.1)?;
         if then.is_some() {
             targets.require_local("--then")?;
         }
@@ -49,7 +57,8 @@ pub(super) fn fault(
             targets.require_local("etcd:// with certificates")?;
         }
     }
-    let subject = Subject::Fault { allow_host_network: request.allow_host_network, request, places };
+    let subject =
+        Subject::Fault { allow_host_network: request.allow_host_network, request, places, seed: commit.seed() };
     Invocation { cluster, args: commit, seed, then, json }.run(subject)
 }
 

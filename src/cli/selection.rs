@@ -63,12 +63,15 @@ impl Selection {
 
     /// With `--nodes` and no place, a fault is injected on the nodes that are its peers.
     pub(super) fn fault_places(&self, peers: &[PeerSpec]) -> Result<Vec<Place>> {
-        let Some(file) = self.implied_by_file() else { return Ok(self.places.clone()) };
-        let node = |peer: &PeerSpec| match &peer.host {
-            Host::Name(name) => file.nodes.iter().find(|node| node.name == *name && node.location.is_some()),
-            _ => None,
+        if self.implied_by_file().is_none() {
+            return Ok(self.places.clone());
+        }
+        let has_location = |name: &&str| match self.cluster.role(name) {
+            Some(_) => self.cluster.has_located_member(),
+            None => self.cluster.named(name).any(|node| node.location.is_some()),
         };
-        let mut places: Vec<_> = peers.iter().filter_map(node).map(|node| Place::Node(node.name.clone())).collect();
+        let nodes = peers.iter().filter_map(PeerSpec::name).filter(has_location);
+        let mut places: Vec<_> = nodes.map(|name| Place::Node(name.to_owned())).collect();
         if !places.is_empty() && places.len() < peers.len() {
             bail!(Usage("only some of the peers are nodes; choose where to inject the fault with --node NODE".into()));
         }

@@ -23,6 +23,8 @@ struct ExportedNode {
     node: Node,
     location: Option<Location>,
     voter: Option<bool>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    group: Option<String>,
     /// Used only in messages.
     file: Option<PathBuf>,
 }
@@ -33,6 +35,7 @@ impl ExportedCluster {
             node: node.clone(),
             location: node.location.clone(),
             voter: node.voter,
+            group: node.group.clone(),
             file: node.file.clone(),
         });
         Self { nodes: local.collect(), other_names: cluster.other_names.clone() }
@@ -48,9 +51,9 @@ impl ExportedCluster {
 
     /// A check command would run as root, so it becomes a TCP check. Neither kind reports leaders or voters.
     pub(crate) fn import(self) -> Cluster {
-        let nodes = self.nodes.into_iter().map(|ExportedNode { node, location, voter, file }| {
+        let nodes = self.nodes.into_iter().map(|ExportedNode { node, location, voter, group, file }| {
             let check = if node.check_command().is_some() { Some(Check::Tcp) } else { node.check };
-            Node { location, check, voter, file, ..node }
+            Node { location, check, voter, group, file, ..node }
         });
         Cluster::new(nodes.collect(), self.other_names)
     }

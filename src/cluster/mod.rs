@@ -7,6 +7,7 @@ mod agent;
 mod capability;
 mod check;
 mod export;
+mod group;
 mod health;
 mod kube;
 mod node;

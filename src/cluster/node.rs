@@ -18,6 +18,9 @@ use crate::linux::privilege::{Privilege, as_caller};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Node {
     pub(crate) name: String,
+    /// The service or workload of which it is a replica. That name stands for all replicas.
+    #[serde(skip)]
+    pub(crate) group: Option<String>,
     /// `None` if the node is known only by its addresses.
     #[serde(skip)]
     pub(crate) location: Option<Location>,

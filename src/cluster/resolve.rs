@@ -146,7 +146,8 @@ impl Cluster {
     }
 
     pub(crate) fn is_remote_node(&self, name: &str) -> bool {
-        self.node(name).is_ok_and(|node| node.via().is_some())
+        let has_role = self.role(name).is_some();
+        self.named(name).chain(self.members().filter(|_| has_role)).any(|node| node.via().is_some())
     }
 
     pub(crate) fn has_remote_nodes(&self) -> bool {
@@ -238,6 +239,7 @@ impl Cluster {
     /// Replaces peers that are node names by the current addresses of those nodes. An address that one of the `users`
     /// also has is left out. A node that has stopped keeps its last addresses.
     pub(crate) fn substitute_nodes(&self, peers: &[PeerSpec], users: &[Node]) -> Result<Vec<PeerSpec>> {
+        let peers = &self.expand_peers(peers)?;
         let is_named = |peer: &PeerSpec, node: &Node| matches!(&peer.host, Host::Name(name) if *name == node.name);
         let is_peer = |node: &Node| peers.iter().any(|peer| is_named(peer, node));
         let detects = self.nodes.iter().any(|node| is_peer(node) && node.addresses.is_empty());

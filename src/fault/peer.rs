@@ -81,6 +81,8 @@ pub enum Host {
         /// All of them.
         addresses: Vec<IpAddr>,
     },
+    /// The target in which the fault is injected, written as `:PORT` or by giving no peer.
+    Itself,
     /// A process of the place, with all ports that it serves.
     Process(u32),
     /// A service or scope of systemd, like `etcd.service`, with all ports that its processes serve.
@@ -119,6 +121,17 @@ pub struct PeerSpec {
 }
 
 impl PeerSpec {
+    /// A host or node, with or without ports.
+    pub(crate) fn named(name: &str, ports: Option<Ports>) -> Self {
+        let text = ports.map_or_else(|| name.to_owned(), |ports| format!("{name}:{ports}"));
+        Self { text, host: Host::Name(name.to_owned()), ports }
+    }
+
+    /// The name of the host or node, if it is not resolved yet.
+    pub(crate) fn name(&self) -> Option<&str> {
+        if let Host::Name(name) = &self.host { Some(name) } else { None }
+    }
+
     /// As typed, but the same for every way to write the same peer.
     pub fn canonical(&self) -> String {
         match &self.host {
@@ -146,6 +159,7 @@ impl PeerSpec {
     /// Whether its ports are known once it is looked up.
     pub fn finds_ports(&self) -> bool {
         matches!(self.host, Host::Etcd { .. } | Host::Process(_) | Host::Unit(_))
+            || (self.host == Host::Itself && self.ports.is_none())
     }
 }
 
@@ -359,6 +373,7 @@ mod tests {
             ("[fd00::/64]:80", net("fd00::/64"), ports(80, 80)),
             ("0.0.0.0/0:53", net("0.0.0.0/0"), ports(53, 53)),
             ("[::/0]:80-90", net("::/0"), ports(80, 90)),
+            (":80", Host::Itself, ports(80, 80)),
             ("etcd1", name("etcd1"), None),
             ("lab/etcd1:2379", name("lab/etcd1"), ports(2379, 2379)),
             ("http://etcd1:2379", name("etcd1"), ports(2379, 2379)),
@@ -396,7 +411,8 @@ mod tests {
     fn every_malformed_peer_is_refused_with_a_line_that_names_it() {
         for text in [
             "",
-            ":80",
+            ":",
+            ":0",
             "10.0.0.1:",
             "10.0.0.1:0",
             "10.0.0.1:65536",

@@ -18,7 +18,7 @@ pub struct FaultRequest {
     /// The failure to simulate.
     #[serde(deserialize_with = "any_case")]
     pub kind: Kind,
-    /// The peers that appear to fail.
+    /// The peers that appear to fail. Empty means the target itself.
     #[serde(deserialize_with = "deserialize_peers")]
     pub peers: Vec<PeerSpec>,
     /// For process faults, the destination ports of the process's outgoing connections. Defaults to its listening
@@ -132,6 +132,10 @@ pub fn parse_names_or_peers(text: &str) -> Result<Vec<String>, String> {
 }
 
 impl FaultRequest {
+    /// The error if the fault is about its target, but none was chosen.
+    pub(crate) const NO_PEER: &str =
+        "at least one peer is required, as HOST or HOST:PORT; to make a container fail, use --container NAME";
+
     /// Creates a request that affects all traffic of the peers until it is healed.
     pub fn new(kind: Kind, peers: Vec<PeerSpec>) -> Self {
         Self {
@@ -161,6 +165,17 @@ impl FaultRequest {
         self
     }
 
+    /// Whether the target itself is among the peers.
+    pub(crate) fn is_about_target(&self) -> bool {
+        self.peers.is_empty() || self.peers.iter().any(|peer| peer.host == Host::Itself)
+    }
+
+    /// The peers, with [`Host::Itself`] if there are none.
+    pub(crate) fn peers_or_target(&self) -> Vec<PeerSpec> {
+        let itself = || PeerSpec { text: "itself".into(), host: Host::Itself, ports: None };
+        if self.peers.is_empty() { vec![itself()] } else { self.peers.clone() }
+    }
+
     pub(crate) fn overrides(&self) -> Overrides {
         let Self { replace, allow_lockout, allow_host_network, .. } = *self;
         Overrides { replace, allow_lockout, allow_host_network }
@@ -169,12 +184,9 @@ impl FaultRequest {
     /// Validates the request without resolving names.
     ///
     /// # Errors
-    /// Fails if there is no peer, a required port is missing, a value is out of range, an option does not apply to the
-    /// kind, or `with` has no address in a peer's family.
+    /// Fails if a required port is missing, a value is out of range, an option does not apply to the kind,
+    /// or `with` has no address in a peer's family.
     pub fn check(&self) -> Result<(), String> {
-        if self.peers.is_empty() {
-            return Err("at least one peer is required".into());
-        }
         self.lifetime.check()?;
         if matches!(self.kind, Kind::Lossy(loss) if !(1..=10_000).contains(&loss.per_myriad)) {
             return Err("lossy needs a percentage from 0.01 to 100".into());
@@ -200,7 +212,7 @@ impl FaultRequest {
         if self.connects_to.is_some() && !self.kind.needs_port() {
             return Err(format!("--connects-to applies only to process faults, not to {}", self.kind.verb()));
         }
-        if self.connects_to.is_some() && self.peers.iter().all(PeerSpec::is_every_host) {
+        if self.connects_to.is_some() && self.peers_or_target().iter().all(PeerSpec::is_every_host) {
             return Err("--connects-to does not apply to a /0 peer; add those ports as peers instead".into());
         }
         if let Some(PeerSpec { text, .. }) = self.except.iter().find(|exception| exception.finds_ports()) {

@@ -14,6 +14,7 @@ mod fallback;
 mod flap;
 mod heal;
 mod injected;
+mod itself;
 mod keepalive;
 mod kernel;
 mod machine;

@@ -102,13 +102,15 @@ fn check_explicit_target(target: &NetnsTarget) -> Result<()> {
     Ok(())
 }
 
-fn check_host_network(target: &NetnsTarget) -> Result<()> {
-    if !target.origin.is_container() {
-        return Ok(());
-    }
+/// Whether this is the namespace of playdead or of PID 1.
+pub(crate) fn is_host_network(ns: &NetNs) -> Result<bool> {
     // The namespace of PID 1 may not be readable.
     let host = [NetNs::current()?.id().ok(), NetNs::id_at(&NetNs::path_of_pid(1)).ok()];
-    if host.contains(&Some(target.ns.id()?)) {
+    Ok(host.contains(&Some(ns.id()?)))
+}
+
+fn check_host_network(target: &NetnsTarget) -> Result<()> {
+    if target.origin.is_container() && is_host_network(&target.ns)? {
         bail!(Usage(format!(
             "{} uses the host network, so the fault would affect the whole host; use --allow-host-network to proceed",
             target.origin

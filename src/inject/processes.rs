@@ -161,6 +161,17 @@ pub(crate) fn served_by(ns: &NetNs, ids: &[u32], name: &str) -> Result<Vec<Targe
     Ok(targets)
 }
 
+/// The ports on which any process of `ns` listens at one of these addresses.
+pub(super) fn ports_served_at(ns: &NetNs, addresses: &[IpAddr]) -> Result<BTreeSet<u16>> {
+    let all = sockets::served(ns)?;
+    let served = addresses_of(ns, &all, &all.iter().map(|one| one.inode).collect(), IMPLIED)?;
+    Ok(served
+        .iter()
+        .filter(|one| addresses.contains(&one.net.addr()))
+        .filter_map(|one| Some(one.ports?.first))
+        .collect())
+}
+
 /// The addresses and ports of these sockets. An unconnected UDP socket on an ephemeral port counts as a client.
 fn addresses_of(ns: &NetNs, all: &[Served], sockets: &HashSet<u32>, label: &str) -> Result<Vec<Target>> {
     let mut own: Vec<_> = route::addresses(ns)?.into_iter().map(|(_, net)| net.addr()).collect();

@@ -2,12 +2,12 @@
 
 use anyhow::Result;
 
-use super::companion;
-use super::plan::plan;
+use super::plan::{FaultPlans, plan};
 use super::preflight::{Approved, preflight};
 use super::sockets::Sockets;
 use super::survey::readable;
 use super::target::NetnsTarget;
+use super::{companion, itself};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, FlapSchedule, PeerSpec, Target};
 
@@ -28,8 +28,9 @@ pub(crate) fn plan_fault(
     resolve_peer: impl Fn(&NetnsTarget, &PeerSpec) -> Result<Vec<Target>>,
 ) -> Result<Approved> {
     request.check().map_err(Usage)?;
-    let mut plans = Vec::new();
+    let (mut plans, is_about_target) = (FaultPlans::new(), request.is_about_target());
     for target in targets {
+        let request = &itself::substitute(&target, request)?;
         let nft = sockets.open(&target)?;
         let mut peers = Vec::new();
         for peer in &request.peers {
@@ -43,6 +44,10 @@ pub(crate) fn plan_fault(
         // The same fault may also be active without flapping.
         if options.flap.is_some() && request.name.is_none() {
             plan.rename(format!("flap-{}", plan.fault.name).parse().map_err(Usage)?);
+        }
+        // Default names depend on the peers, which here differ between the targets.
+        if let Some((first, _)) = plans.first().filter(|_| is_about_target) {
+            plan.rename(first.fault.name.clone());
         }
         if !options.dry_run {
             plan.start_line()?;

@@ -9,7 +9,7 @@ use anyhow::{Error, Result};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::processes;
+use super::{itself, processes};
 use crate::error::Usage;
 use crate::fault::{Host, PeerSpec, Target, checked};
 use crate::linux::netns::NetNs;
@@ -96,6 +96,7 @@ pub(crate) fn look_up(ns: &NetNs, peer: &PeerSpec) -> Result<Vec<Target>> {
         Host::Net(net) => return Ok(vec![Target { net: *net, ports: peer.ports, label: None }]),
         Host::Name(name) => (name, &resolve::addresses(ns, name)?),
         Host::Node { name, addresses } => (name, addresses),
+        Host::Itself => (&"itself".to_owned(), &itself::addresses(ns)?),
         Host::Process(pid) => return processes::served_by(ns, &[*pid], &peer.text),
         Host::Unit(unit) => return processes::served_by(ns, &cgroup::processes_of(unit)?, &peer.text),
         Host::Etcd { .. } => {

@@ -23,8 +23,9 @@ pub(crate) fn prepare_fault(
         targets.require_local("flapping")?;
     }
     let remote_nodes = if let Targets::Remote(nodes) = &targets { &nodes[..] } else { &[] };
-    let mut peers = cluster.substitute_nodes(&[&request.peers[..], &request.except].concat(), remote_nodes)?;
-    let except = peers.split_off(request.peers.len());
+    let (peers, except) = (cluster.expand_peers(&request.peers)?, &request.except);
+    let mut substituted = cluster.substitute_nodes(&[&peers[..], except].concat(), remote_nodes)?;
+    let (except, peers) = (substituted.split_off(peers.len()), substituted);
     let request = FaultRequest { peers, except, ..request.clone() };
     let plans = match targets {
         Targets::Remote(nodes) => Plans::Remote(remote::prepare_fault(&nodes, &request)?),

@@ -17,6 +17,10 @@ pub(crate) enum Place {
 }
 
 impl Place {
+    pub(crate) fn node(&self) -> Option<&str> {
+        if let Self::Node(name) = self { Some(name) } else { None }
+    }
+
     pub(crate) fn is_remote(&self, cluster: &Cluster) -> bool {
         matches!(self, Self::Node(name) if cluster.is_remote_node(name))
     }
@@ -43,6 +47,11 @@ impl Targets {
         places: &[Place],
         open: impl Fn(&Place) -> Result<NetnsTarget>,
     ) -> Result<Self> {
+        let expand = |place: &Place| match place {
+            Place::Node(name) => Ok(cluster.expand_to_running(name)?.into_iter().map(Place::Node).collect()),
+            Place::Namespace(_) => Ok(vec![place.clone()]),
+        };
+        let places = places.iter().map(expand).collect::<Result<Vec<_>>>()?.concat();
         let node = |place: &Place| match place {
             Place::Node(name) => cluster.node(name).cloned(),
             Place::Namespace(_) => bail!(Usage(

@@ -12,7 +12,7 @@ use super::drill::Round;
 use super::file::{Action, Inject, Names, Pick, Test, Verb};
 use super::plan::PlannedStep;
 use super::prepare::Part;
-use super::request::{Injection, Then};
+use super::request::{FaultStep, Injection, Then};
 use super::text::describe_action;
 use crate::cluster::{Question, Role, socket_addresses, suggest_nodes};
 use crate::error::{Missing, Usage, is_of};
@@ -125,9 +125,9 @@ impl Checker<'_> {
         if let Some(Then::Kill(node)) = injection.then() {
             self.act_on_nodes(&Names(vec![node.clone()]), Verb::Kill)?;
         }
-        if injection.depends_on_cluster() {
+        if injection.depends_on_cluster(&self.context.cluster) {
             return match &injection {
-                Injection::Fault(step) => self.context.fault_targets(step).map(|_| None),
+                Injection::Fault(step) => self.fault_at_run_time(step).map(|()| None),
                 Injection::Partition(_) => Role::require_support(&self.context.cluster).map(|()| None),
             };
         }
@@ -135,6 +135,20 @@ impl Checker<'_> {
         let parts: Vec<_> = prepared.parts().iter().map(Part::from).collect();
         self.faults.extend(parts.iter().map(|part| part.name.clone()));
         Ok(Some(Writes { partition: prepared.partition, parts }))
+    }
+
+    /// Validates a fault whose peers or targets are known only at run time.
+    fn fault_at_run_time(&self, step: &FaultStep) -> Result<()> {
+        let cluster = &self.context.cluster;
+        if step.has_roles(cluster) {
+            Role::require_support(cluster)?;
+        }
+        let mut places = step.places.clone();
+        places.retain(|place| place.node().is_none_or(|name| cluster.role(name).is_none()));
+        if places.is_empty() && !step.places.is_empty() {
+            return Ok(());
+        }
+        self.context.fault_targets(step, &places).map(drop)
     }
 
     /// The nodes that `name` may resolve to. There are several for `leader` and `a-follower`.

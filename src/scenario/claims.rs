@@ -67,7 +67,7 @@ pub(super) fn validate_recovery(cluster: &Cluster) -> Result<()> {
 /// The nodes that a claim is about. For claims about the quorum, `all` means the voters.
 fn subjects(claim: Claim, names: &Names, cluster: &Cluster, is_voter: impl Fn(&Node) -> bool) -> Vec<String> {
     if !names.is_all() {
-        return names.0.clone();
+        return cluster.expand_groups(&names.0);
     }
     let needs_vote = matches!(claim, Claim::Quorum | Claim::NoQuorum | Claim::Able | Claim::NotAble);
     cluster.members().filter(|member| !needs_vote || is_voter(member)).map(|member| member.name.clone()).collect()

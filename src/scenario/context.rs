@@ -219,9 +219,9 @@ impl ScenarioContext {
         Ok(ns.with_hosts(&lines.collect::<String>()))
     }
 
-    /// Replaces `all` by the names of the members.
+    /// Replaces `all` by the names of the members, and a group by its nodes.
     pub(super) fn expand_all(&self, names: &Names) -> Vec<String> {
-        if names.is_all() { self.cluster.member_names() } else { names.0.clone() }
+        if names.is_all() { self.cluster.member_names() } else { self.cluster.expand_groups(&names.0) }
     }
 
     /// Whether `name` is a node. A lab's switch and router count as nodes here.

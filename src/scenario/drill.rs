@@ -176,7 +176,7 @@ impl Round {
     /// The faults of the round, in order.
     pub(super) fn faults(&self) -> Vec<FaultStep> {
         let requests = self.kind.into_iter().flat_map(|kind| self.drill.requests(kind));
-        let step = |request| FaultStep { request, flap: None, then: None, places: self.drill.places.clone() };
+        let step = |request| FaultStep { request, flap: None, then: None, places: self.drill.places.clone(), seed: 0 };
         requests.map(step).collect()
     }
 }

@@ -76,15 +76,16 @@ impl ScenarioContext {
             Injection::Partition(request) => ops::prepare_partition(&self.cluster, request, None, sockets),
             Injection::Fault(step) => {
                 let options = PlanOptions { dry_run, flap: step.flap };
-                ops::prepare_fault(&self.cluster, self.fault_targets(step)?, &step.request, options, sockets)
+                let (request, places) = ops::name_nodes(&self.cluster, &step.request, &step.places, step.seed)?;
+                ops::prepare_fault(&self.cluster, self.fault_targets(step, &places)?, &request, options, sockets)
             }
         }?
         // The record shows the rules before they are committed.
         .for_this_kernel()
     }
 
-    pub(super) fn fault_targets(&self, step: &FaultStep) -> Result<Targets> {
-        let targets = self.targets(&step.places)?;
+    pub(super) fn fault_targets(&self, step: &FaultStep, places: &[Place]) -> Result<Targets> {
+        let targets = self.targets(places)?;
         if matches!(step.then, Some(Then::Run(_))) {
             targets.require_local("--then")?;
         }

@@ -2,9 +2,9 @@
 
 use anyhow::Result;
 
-use crate::cluster::Role;
+use crate::cluster::Cluster;
 use crate::fault::{FaultRequest, FlapSchedule, Name, PartitionRequest, Sides};
-use crate::ops::{Place, ProbeRequest};
+use crate::ops::{self, Place, ProbeRequest};
 
 /// Parses the command-line syntax of scenario files. The command line provides it.
 #[derive(Clone, Copy)]
@@ -27,6 +27,8 @@ pub(crate) struct FaultStep {
     pub(crate) flap: Option<FlapSchedule>,
     pub(crate) then: Option<Then>,
     pub(crate) places: Vec<Place>,
+    /// Chooses `a-follower`.
+    pub(crate) seed: u64,
 }
 
 /// How the real process is stopped once `hush` is active.
@@ -43,12 +45,18 @@ pub(crate) struct ProbeStep {
     pub(crate) places: Vec<Place>,
 }
 
+impl FaultStep {
+    pub(super) fn has_roles(&self, cluster: &Cluster) -> bool {
+        !ops::roles(cluster, &self.request, &self.places).is_empty()
+    }
+}
+
 impl Injection {
     /// Whether the rules depend on the state of the cluster at the time of the step.
-    pub(super) fn depends_on_cluster(&self) -> bool {
+    pub(super) fn depends_on_cluster(&self, cluster: &Cluster) -> bool {
         match self {
-            Self::Fault(step) => step.request.is_live(),
-            Self::Partition(request) => matches!(&request.sides, Sides::Isolate(name) if Role::parse(name).is_some()),
+            Self::Fault(step) => step.request.is_live() || step.has_roles(cluster),
+            Self::Partition(request) => matches!(&request.sides, Sides::Isolate(name) if cluster.role(name).is_some()),
         }
     }
 

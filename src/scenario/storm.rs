@@ -10,8 +10,7 @@ use super::request::{FaultStep, Injection, Then};
 use super::text;
 use crate::cluster::Node;
 use crate::fault::{
-    Code, FaultRequest, Host, Kind, Lifetime, Loss, LossScope, OpenConnections, PartitionRequest, PeerSpec, Ports,
-    Shape,
+    Code, FaultRequest, Kind, Lifetime, Loss, LossScope, OpenConnections, PartitionRequest, PeerSpec, Ports, Shape,
 };
 use crate::ops::Place;
 
@@ -168,12 +167,8 @@ fn random_action(kinds: &[StormKind], members: &[&Node], rng: &mut Rng) -> Resul
 /// A fault in the victim's own namespace, where all other nodes see it.
 fn fault_on(victim: &Node, kind: Kind) -> Result<FaultStep, String> {
     let name = &victim.name;
-    let host = PeerSpec { text: name.clone(), host: Host::Name(name.clone()), ports: None };
-    let at_port = |port: u16| PeerSpec {
-        text: format!("{name}:{port}"),
-        ports: Some(Ports { first: port, last: port }),
-        ..host.clone()
-    };
+    let host = PeerSpec::named(name, None);
+    let at_port = |port: u16| PeerSpec::named(name, Some(Ports { first: port, last: port }));
     let peers = if kind.needs_port() { victim.ports().into_iter().map(at_port).collect() } else { vec![host] };
     if peers.is_empty() {
         return Err(format!("{} needs a port; set client-port on node {name}", kind.verb()));
@@ -183,6 +178,7 @@ fn fault_on(victim: &Node, kind: Kind) -> Result<FaultStep, String> {
         flap: None,
         then: (kind == Kind::Hush).then(|| Then::Kill(name.clone())),
         places: vec![Place::Node(name.clone())],
+        seed: 0,
     })
 }
 

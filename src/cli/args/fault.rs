@@ -27,6 +27,8 @@ const PEER_HELP: &str = "Hosts or processes that appear to fail, separated by sp
   db1                       all addresses of a host name or node
   db1:5432, [fd00::12]:80   one port
   db1:2379-2380             port range
+  :5432                     one port of the target itself
+  leader, a-follower        the cluster member that has this role now
   0.0.0.0/0:53, [::/0]:53   one port on every IPv4 or IPv6 host, including
                             loopback and the target; /0 needs a port
   redis://db1/0             host and port of a URL (default: the scheme's port)
@@ -36,13 +38,16 @@ const PEER_HELP: &str = "Hosts or processes that appear to fail, separated by sp
                             ?followers or ?others to select some of them
 
 dead-process, hung-process and hush need a port. For other kinds, an http:// or
-https:// URL without a port means the whole host.";
+https:// URL without a port means the whole host.
+
+Without a peer, the target itself fails for all its clients, as in
+`dead-host --container db`. A process fault then affects its listening ports.";
 
 /// Arguments shared by all fault kinds.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct FaultArgs {
-    /// Address, host name or node that appears to fail, as HOST or HOST:PORT.
-    #[arg(value_name = "PEER", required = true, value_parser = ListParser(parse_peers), long_help = PEER_HELP)]
+    /// Address, host name or node that appears to fail, as HOST or HOST:PORT [default: the target].
+    #[arg(value_name = "PEER", value_parser = ListParser(parse_peers), long_help = PEER_HELP)]
     peers: Vec<List<PeerSpec>>,
     #[command(flatten)]
     pub(crate) place: PlaceArgs,
@@ -178,8 +183,8 @@ pub(crate) struct CommitArgs {
     pub(crate) at: Option<Timestamp>,
     /// Random seed, for reproducing an earlier run.
     ///
-    /// Applies to --jitter, `lossy --per-connection`, `partition --split` and `partition --isolate a-follower`. By
-    /// default, playdead picks a seed and prints it.
+    /// Applies to --jitter, `lossy --per-connection`, `partition --split` and `a-follower`. By default,
+    /// playdead picks a seed and prints it.
     #[arg(long, value_name = "N", overrides_with = "seed", help_heading = ADVANCED, hide_short_help = true)]
     pub(crate) seed: Option<u64>,
     /// The seed to use without `--seed`.
@@ -253,9 +258,9 @@ impl CommitArgs {
     /// A seed was given, and nothing is random.
     pub(crate) fn new_seed(&self, is_random: bool) -> Result<Option<u32>, Usage> {
         match (self.seed, is_random || self.flap.jitter.is_some()) {
-            (Some(_), false) => Err(Usage(
-                "--seed has no effect without --per-connection, --jitter, --split or --isolate a-follower".into(),
-            )),
+            (Some(_), false) => {
+                Err(Usage("--seed has no effect without --per-connection, --jitter, --split or a-follower".into()))
+            }
             (None, true) => Ok(Some(self.random_seed)),
             _ => Ok(None),
         }

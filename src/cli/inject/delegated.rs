@@ -22,6 +22,7 @@ use crate::error::{Missing, Usage, is_of};
 use crate::fault::{Host, PeerSpec, Sides};
 use crate::linux::container::EngineEnvironment;
 use crate::linux::thread::start;
+use crate::ops;
 
 /// The session request that injects the fault. The reply is an [`Announcement`].
 #[derive(Serialize, Deserialize)]
@@ -52,7 +53,14 @@ impl HoldRequest {
     fn new(mut injection: Injection, cluster: &Cluster, is_deferred: bool) -> Result<Self> {
         let (mut exported, mut access) = (ExportedCluster::new(cluster), Access::default());
         match &mut injection.subject {
-            Subject::Fault { request, .. } => {
+            Subject::Fault { request, places, seed, .. } => {
+                if !ops::roles(cluster, request, places).is_empty() {
+                    exported.load_access()?;
+                    // The session cannot query remote members.
+                    if cluster.has_remote_nodes() {
+                        (*request, _) = ops::name_nodes(cluster, request, &[], *seed)?;
+                    }
+                }
                 resolve_remote_peers(&mut request.peers, cluster)?;
                 resolve_remote_peers(&mut request.except, cluster)?;
                 if request.is_live() {
@@ -67,8 +75,9 @@ impl HoldRequest {
     }
 }
 
-fn resolve_remote_peers(peers: &mut [PeerSpec], cluster: &Cluster) -> Result<()> {
-    let mut remote = peers.to_vec();
+fn resolve_remote_peers(peers: &mut Vec<PeerSpec>, cluster: &Cluster) -> Result<()> {
+    *peers = cluster.expand_peers(peers)?;
+    let mut remote = peers.clone();
     remote.retain(|peer| matches!(&peer.host, Host::Name(name) if cluster.is_remote_node(name)));
     let resolved = cluster.substitute_nodes(&remote, &[])?;
     for (peer, resolved) in peers.iter_mut().filter(|peer| remote.contains(peer)).zip(resolved) {

@@ -37,6 +37,9 @@ pub(super) enum Subject {
         request: FaultRequest,
         allow_host_network: bool,
         places: Vec<Place>,
+        /// Chooses `a-follower`.
+        #[serde(default)]
+        seed: u64,
     },
     Partition(PartitionRequest),
 }
@@ -60,9 +63,10 @@ impl Injection {
     pub(crate) fn prepare(&self, cluster: &Cluster, dry_run: bool) -> Result<Prepared> {
         let sockets = &mut Sockets::default();
         match &self.subject {
-            Subject::Fault { request, allow_host_network, places } => {
+            Subject::Fault { request, allow_host_network, places, seed } => {
                 let request = FaultRequest { allow_host_network: *allow_host_network, ..request.clone() };
-                let targets = Targets::locate(cluster, places, |place| place.open(cluster))?;
+                let (request, places) = ops::name_nodes(cluster, &request, places, *seed)?;
+                let targets = Targets::locate(cluster, &places, |place| place.open(cluster))?;
                 ops::prepare_fault(cluster, targets, &request, PlanOptions { dry_run, flap: self.flap }, sockets)
             }
             Subject::Partition(request) => ops::prepare_partition(cluster, request, self.flap, sockets),

@@ -38,7 +38,7 @@ fn injection(text: &str, seed: u64) -> Result<Injection> {
     }
     request.check().map_err(Usage)?;
     let then = then.map(|command| Then::Run(command.to_string_lossy().into_owned()));
-    Ok(Injection::Fault(FaultStep { request, flap, then, places: args.place.places() }))
+    Ok(Injection::Fault(FaultStep { request, flap, then, places: args.place.places(), seed: args.commit.seed() }))
 }
 
 fn probe(text: &str) -> Result<ProbeStep> {

@@ -19,6 +19,13 @@ pub(crate) enum Role {
     Follower,
 }
 
+impl Cluster {
+    /// The role that a peer or target stands for. Without members, or if a service has that name, it is no role.
+    pub(crate) fn role(&self, name: &str) -> Option<Role> {
+        Role::parse(name).filter(|_| self.members().next().is_some() && self.replicas(name).next().is_none())
+    }
+}
+
 impl Role {
     pub(crate) fn parse(name: &str) -> Option<Self> {
         match name {

@@ -29,20 +29,15 @@ pub(super) fn nodes(directory: &Path) -> Result<Vec<Node>> {
         }
         let location = Location::Local(Selector::Container(container.container.clone()));
         let check = detect_check(container).filter(|_| !is_finished_job(container, &containers));
-        nodes.push(Node::new(name, Some(location), check));
+        nodes.push(Node { group: is_scaled.then(|| service.clone()), ..Node::new(name, Some(location), check) });
     }
     Ok(nodes)
 }
 
 fn detect_check(container: &Service) -> Option<Check> {
-    if runs_etcd(container) {
-        return Some(Check::Etcd);
-    }
-    let exposes = |port: Option<u16>| port.is_some_and(|port| container.ports.contains(&format!("{port}/tcp")));
-    [Check::Etcd, Check::Zookeeper].into_iter().find(|check| {
-        let ports = check.driver().default_ports();
-        exposes(ports.client) && exposes(ports.peer)
-    })
+    let command = [std::slice::from_ref(&container.program), &container.arguments].concat();
+    let ports: Vec<_> = container.ports.iter().filter_map(|port| port.strip_suffix("/tcp")?.parse().ok()).collect();
+    super::detect::detect_check("", &command, &ports)
 }
 
 fn runs_etcd(container: &Service) -> bool {

@@ -1,9 +1,283 @@
-//! Chooses a health check for a container.
-
-use std::path::Path;
+//! Chooses the health check of a container from its image, command and ports.
+//!
+//! Omitting a member gives wrong quorum verdicts, whereas a client that counts as a member shows up as a dead one. So
+//! a container with a server's image is a member unless its command is known to run only other programs.
 
 use crate::cluster::check::Check;
 
-pub(super) fn detect_check(_image: &str, command: &[String], _ports: &[u16]) -> Option<Check> {
-    command.first().is_some_and(|program| Path::new(program).ends_with("etcd")).then_some(Check::Etcd)
+/// How to recognize the servers of one system.
+struct System {
+    check: Check,
+    /// Last components of image names.
+    images: &'static [&'static str],
+    /// Programs that run the server.
+    servers: &'static [&'static str],
+    /// If not empty, the program is a server only with one of these arguments.
+    subcommands: &'static [&'static str],
+}
+
+const SYSTEMS: [System; 7] = [
+    System { check: Check::Etcd, images: &["etcd"], servers: &["etcd"], subcommands: &[] },
+    System {
+        check: Check::Zookeeper,
+        images: &["zookeeper", "cp-zookeeper"],
+        servers: &["zkServer.sh", "zookeeper-server-start.sh", "zookeeper-server-start"],
+        subcommands: &[],
+    },
+    System { check: Check::Consul, images: &["consul"], servers: &["consul"], subcommands: &["agent"] },
+    System {
+        check: Check::Cockroachdb,
+        images: &["cockroach", "cockroachdb"],
+        servers: &["cockroach", "cockroach.sh"],
+        subcommands: &["start", "start-single-node"],
+    },
+    System { check: Check::Patroni, images: &["patroni", "spilo"], servers: &["patroni"], subcommands: &[] },
+    System { check: Check::Nats, images: &["nats", "nats-server"], servers: &["nats-server"], subcommands: &[] },
+    System {
+        check: Check::RedisSentinel,
+        images: &["redis-sentinel", "valkey-sentinel"],
+        servers: &["redis-sentinel", "valkey-sentinel"],
+        subcommands: &[],
+    },
+];
+
+const SHELLS: [&str; 4] = ["sh", "bash", "ash", "dash"];
+
+/// Programs and keywords that run the rest of their arguments.
+const WRAPPERS: [&str; 18] = [
+    "exec",
+    "env",
+    "tini",
+    "dumb-init",
+    "docker-init",
+    "nohup",
+    "timeout",
+    "watch",
+    "if",
+    "then",
+    "elif",
+    "else",
+    "while",
+    "until",
+    "do",
+    "!",
+    "{",
+    "}",
+];
+
+/// Clients, utilities and keywords that never start a server.
+const OTHER_PROGRAMS: [&str; 43] = [
+    "etcdctl",
+    "etcdutl",
+    "benchmark",
+    "zkCli.sh",
+    "zookeeper-shell",
+    "patronictl",
+    "psql",
+    "pg_isready",
+    "nats",
+    "redis-cli",
+    "valkey-cli",
+    "sleep",
+    "tail",
+    "cat",
+    "echo",
+    "printf",
+    "date",
+    "true",
+    "false",
+    ":",
+    "test",
+    "[",
+    "[[",
+    "set",
+    "export",
+    "cd",
+    "trap",
+    "wait",
+    "exit",
+    "break",
+    "continue",
+    "for",
+    "done",
+    "fi",
+    "seq",
+    "grep",
+    "curl",
+    "wget",
+    "nc",
+    "ping",
+    "touch",
+    "read",
+    "pause",
+];
+
+/// `command` is the program with its arguments, and may be empty. `ports` are the declared TCP ports.
+pub(super) fn detect_check(image: &str, command: &[String], ports: &[u16]) -> Option<Check> {
+    let commands = simple_commands(command);
+    let is_sentinel = commands.iter().flatten().any(|word| word == "--sentinel");
+    let by_command = SYSTEMS.iter().find(|system| commands.iter().any(|words| system.is_run_by(words)));
+    if let Some(check) = by_command.map(|system| &system.check).or(is_sentinel.then_some(&Check::RedisSentinel)) {
+        return is_usable(check, &commands).then(|| check.clone());
+    }
+    if !command.is_empty() && commands.iter().all(|words| is_client(words)) {
+        return None;
+    }
+    let by_image = SYSTEMS.iter().map(|system| (system, image_name(image))).find(|(one, name)| one.has_image(name));
+    let by_ports = || {
+        // The ports of the other systems are too common to be evidence.
+        [Check::Etcd, Check::Zookeeper].into_iter().find(|check| {
+            let default = check.driver().default_ports();
+            [default.client, default.peer].iter().all(|port| port.is_some_and(|port| ports.contains(&port)))
+        })
+    };
+    by_image.map(|(system, _)| system.check.clone()).or_else(by_ports).filter(|check| is_usable(check, &commands))
+}
+
+impl System {
+    /// Spilo's images are named after their PostgreSQL version, as in `spilo-16`.
+    fn has_image(&self, name: &str) -> bool {
+        let unversioned = name.trim_end_matches(|c: char| c.is_ascii_digit()).trim_end_matches('-');
+        self.images.contains(&unversioned)
+    }
+
+    fn is_run_by(&self, words: &[String]) -> bool {
+        let Some((program, arguments)) = words.split_first() else { return false };
+        let has_subcommand = arguments.iter().any(|word| self.subcommands.contains(&word.as_str()));
+        self.servers.contains(&file_name(program))
+            && (self.subcommands.is_empty() || has_subcommand)
+            && !is_proxy(words)
+    }
+}
+
+/// The NATS check needs JetStream, which only a flag or a configuration file of the user can enable.
+fn is_usable(check: &Check, commands: &[Vec<String>]) -> bool {
+    let may_enable = |word: &String| {
+        ["-js", "--js", "-jetstream", "--jetstream"].contains(&word.as_str())
+            || (word.contains(".conf") && word != "nats-server.conf")
+    };
+    *check != Check::Nats || commands.iter().flatten().any(may_enable)
+}
+
+fn is_proxy(words: &[String]) -> bool {
+    matches!(words, [program, mode, ..] if file_name(program) == "etcd" && ["grpc-proxy", "gateway"].contains(&mode.as_str()))
+}
+
+/// Whether a simple command is known not to start a member.
+fn is_client(words: &[String]) -> bool {
+    let Some(program) = words.first().map(|program| file_name(program)) else { return true };
+    // The entry points of Consul and CockroachDB take a subcommand without the program.
+    let is_subcommand = ["init", "sql", "workload", "kv", "members"].contains(&words[0].as_str());
+    let is_idle_shell = SHELLS.contains(&program) && words.len() == 1;
+    let is_other_subcommand =
+        SYSTEMS.iter().any(|system| system.servers.contains(&program) && words.len() > 1 && !system.is_run_by(words));
+    OTHER_PROGRAMS.contains(&program) || is_subcommand || is_idle_shell || is_other_subcommand
+}
+
+/// The commands that a container runs, each starting with its program. Shell scripts are split only roughly.
+fn simple_commands(command: &[String]) -> Vec<Vec<String>> {
+    let is_prefix = |word: &String| {
+        WRAPPERS.contains(&file_name(word))
+            || word.starts_with(|c: char| c == '-' || c.is_ascii_digit())
+            || word.contains('=')
+    };
+    let words: Vec<_> = command.iter().skip_while(|word| is_prefix(word)).cloned().collect();
+    match &words[..] {
+        // These are flags for the image's own entry point.
+        [] if command.first().is_some_and(|word| word.starts_with('-')) => {
+            vec![[&["entrypoint".to_owned()], command].concat()]
+        }
+        [program, next, ..] if file_name(program).contains("entrypoint") && !next.starts_with('-') => {
+            simple_commands(&words[1..])
+        }
+        [shell, arguments @ ..] if SHELLS.contains(&file_name(shell)) => {
+            let is_script_flag = |word: &String| word.starts_with('-') && !word.starts_with("--") && word.contains('c');
+            match arguments.iter().skip_while(|word| !is_script_flag(word)).find(|word| !word.starts_with('-')) {
+                Some(script) => script_commands(script),
+                None => vec![words],
+            }
+        }
+        _ => vec![words],
+    }
+}
+
+fn script_commands(script: &str) -> Vec<Vec<String>> {
+    let script = script.replace("\\\n", " ").replace(">&", ">").replace("$((", "").replace("))", "");
+    let split = |part: &str| -> Vec<_> {
+        part.split_whitespace().map(|word| word.trim_matches(['"', '\'']).to_owned()).collect()
+    };
+    let parts = script.split([';', '&', '|', '\n', '(', ')', '`']).filter(|part| !part.trim_start().starts_with('#'));
+    parts.flat_map(|part| simple_commands(&split(part))).collect()
+}
+
+/// `etcd` for `quay.io/coreos/etcd:v3.5@sha256:...`.
+fn image_name(image: &str) -> &str {
+    file_name(image.split('@').next().unwrap_or(image)).split(':').next().unwrap_or_default()
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn detect(image: &str, command: &str, ports: &[u16]) -> Option<Check> {
+        detect_check(image, &shlex::split(command).unwrap(), ports)
+    }
+
+    #[test]
+    fn servers_are_members_however_they_are_started() {
+        for (image, command, check) in [
+            ("quay.io/coreos/etcd:v3.5.9", "", Check::Etcd),
+            ("localhost:5000/etcd@sha256:00", "--name a", Check::Etcd),
+            ("mine", "/usr/local/bin/etcd --name a", Check::Etcd),
+            ("mine", "sh -c 'sleep 1; ETCD_NAME=a exec etcd'", Check::Etcd),
+            ("etcd", "bash -ec 'etcdctl member add a && etcd --name a & wait'", Check::Etcd),
+            ("etcd", "sh -c 'sleep 1; $SERVER --name a'", Check::Etcd),
+            ("etcd", "sh -c 'sleep 1; /start.sh'", Check::Etcd),
+            ("etcd", "sh /start.sh", Check::Etcd),
+            ("bitnami/etcd", "/opt/bitnami/scripts/etcd/entrypoint.sh /opt/bitnami/scripts/etcd/run.sh", Check::Etcd),
+            ("zookeeper:3.9", "/docker-entrypoint.sh zkServer.sh start-foreground", Check::Zookeeper),
+            ("confluentinc/cp-zookeeper", "/etc/confluent/docker/run", Check::Zookeeper),
+            ("hashicorp/consul", "docker-entrypoint.sh agent -server", Check::Consul),
+            ("cockroachdb/cockroach", "/cockroach/cockroach.sh start --insecure", Check::Cockroachdb),
+            ("ghcr.io/zalando/spilo-16:3.2", "/bin/sh /launch.sh init", Check::Patroni),
+            ("nats", "/nats-server -js -m 8222", Check::Nats),
+            ("nats:alpine", "docker-entrypoint.sh -c /etc/nats/cluster.conf", Check::Nats),
+            ("redis:7", "docker-entrypoint.sh redis-server /s.conf --sentinel", Check::RedisSentinel),
+            ("redis:7", "sh -c 'cp /s.conf /tmp && redis-sentinel /tmp/s.conf'", Check::RedisSentinel),
+            ("bitnami/redis-sentinel", "", Check::RedisSentinel),
+        ] {
+            assert_eq!(detect(image, command, &[]), Some(check), "{image} {command}");
+        }
+        assert_eq!(detect("mine", "/start.sh", &[2379, 2380]), Some(Check::Etcd));
+    }
+
+    #[test]
+    fn clients_with_the_image_and_ports_of_a_server_are_not_members() {
+        for (image, command) in [
+            ("etcd", "sleep infinity"),
+            ("etcd", "/bin/sh"),
+            ("etcd", "tail -f /dev/null"),
+            ("etcd", "etcdctl --endpoints etcd:2379 watch etcd"),
+            ("etcd", "etcd grpc-proxy start"),
+            (
+                "etcd",
+                "sh -c 'while true; do etcdctl put a $(date) >/dev/null 2>&1 || echo \"etcd down\"; sleep 1; done'",
+            ),
+            ("etcd", "sh -c 'i=0; until etcdctl get a; do i=$((i+1)); done'"),
+            ("bitnami/etcd", "/opt/bitnami/scripts/etcd/entrypoint.sh sleep 100"),
+            ("zookeeper", "/docker-entrypoint.sh zkCli.sh -server zoo1"),
+            ("consul", "consul kv put a b"),
+            ("cockroachdb/cockroach", "/cockroach/cockroach.sh init --insecure"),
+        ] {
+            assert_eq!(detect(image, command, &[2379, 2380]), None, "{image} {command}");
+        }
+        for (image, command) in [("redis", "redis-server"), ("nats", "/nats-server --config nats-server.conf")] {
+            assert_eq!(detect(image, command, &[6379, 8222, 6222]), None, "{image} {command}");
+        }
+        assert_eq!(detect("etcd-browser", "node server.js", &[8000]), None);
+    }
 }

@@ -143,6 +143,9 @@ fn parse_plain(text: &str) -> Result<PeerSpec, String> {
         _ if text.trim().contains(|c: char| c.is_whitespace() || c == ';') => {
             return Err(format!("{text:?} contains whitespace or ';'; separate peers with commas"));
         }
+        Some(("", ports)) if !ports.contains(':') => {
+            (Host::Itself, Some(ports.parse().map_err(|error| format!("{text}: {error}"))?))
+        }
         Some(("pid", pid)) => {
             (Host::Process(pid.parse().map_err(|_| format!("{text}: invalid process ID {pid:?}"))?), None)
         }

@@ -1,0 +1,56 @@
+//! Names that stand for all replicas of a service.
+
+use anyhow::Result;
+
+use super::node::Node;
+use super::resolve::{Cluster, State};
+use crate::fault::PeerSpec;
+
+impl Cluster {
+    /// The nodes of the group with this name. Empty if there is none, or if a node has that name.
+    pub(crate) fn replicas<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Node> {
+        let is_node = self.nodes().iter().any(|node| node.name == name);
+        self.nodes().iter().filter(move |node| !is_node && node.group.as_deref() == Some(name))
+    }
+
+    /// The node with this name, or the nodes of that group.
+    pub(crate) fn named<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Node> {
+        self.nodes().iter().filter(move |node| node.name == name).chain(self.replicas(name))
+    }
+
+    /// Replaces each group by its nodes. Other names are unchanged.
+    pub(crate) fn expand_groups(&self, names: &[String]) -> Vec<String> {
+        let expand = |name: &String| {
+            let replicas: Vec<_> = self.replicas(name).map(|node| node.name.clone()).collect();
+            if replicas.is_empty() { vec![name.clone()] } else { replicas }
+        };
+        names.iter().flat_map(expand).collect()
+    }
+
+    /// Replaces each peer that is a group by its running nodes.
+    pub(crate) fn expand_peers(&self, peers: &[PeerSpec]) -> Result<Vec<PeerSpec>> {
+        let mut expanded = Vec::new();
+        for peer in peers {
+            match peer.name().filter(|name| self.replicas(name).next().is_some()) {
+                Some(group) => {
+                    expanded
+                        .extend(self.expand_to_running(group)?.iter().map(|name| PeerSpec::named(name, peer.ports)));
+                }
+                None => expanded.push(peer.clone()),
+            }
+        }
+        Ok(expanded)
+    }
+
+    /// Like [`expand_groups`](Self::expand_groups) for one name, but omits stopped replicas unless all are stopped.
+    pub(crate) fn expand_to_running(&self, name: &str) -> Result<Vec<String>> {
+        let all = self.expand_groups(&[name.to_owned()]);
+        if all.len() == 1 {
+            return Ok(all);
+        }
+        let resolved = self.resolve(|node| all.contains(&node.name))?;
+        let running = resolved.into_iter().filter(|one| !matches!(one.state, State::NotRunning(_)));
+        let running: Vec<_> = running.map(|one| one.node.name).collect();
+        Ok(if running.is_empty() { all } else { running })
+    }
+}

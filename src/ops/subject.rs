@@ -1,0 +1,97 @@
+//! Decides which nodes a fault is about when it names them indirectly: by role, or by being injected on them.
+
+use anyhow::{Context, Result, bail};
+
+use super::targets::Place;
+use crate::cluster::{Cluster, HEALTH_TIMEOUT, Node, Role, check_health};
+use crate::error::Usage;
+use crate::fault::{FaultRequest, Host, PeerSpec, Ports};
+
+/// Returns the request and its places with node names instead of roles, and instead of peers that mean the target.
+pub(crate) fn name_nodes(
+    cluster: &Cluster,
+    request: &FaultRequest,
+    places: &[Place],
+    seed: u64,
+) -> Result<(FaultRequest, Vec<Place>)> {
+    let (mut request, mut places) = (request.clone(), places.to_vec());
+    for role in [Role::Leader, Role::Follower] {
+        if !roles(cluster, &request, &places).contains(&role) {
+            continue;
+        }
+        // One choice per role, so that a peer and a place with the same role are the same node.
+        let holder = holder(cluster, role, seed)?;
+        let has_role = |name: &str| cluster.role(name) == Some(role);
+        for peer in request.peers.iter_mut().chain(&mut request.except) {
+            if peer.name().is_some_and(has_role) {
+                *peer = PeerSpec::named(&holder, peer.ports);
+            }
+        }
+        for place in places.iter_mut().filter(|place| place.node().is_some_and(has_role)) {
+            *place = Place::Node(holder.clone());
+        }
+    }
+    if !places.is_empty() {
+        let needs_port = request.kind.needs_port();
+        request.peers = without_itself(cluster, request.peers_or_target(), &places, needs_port)?;
+        request.except = without_itself(cluster, request.except, &places, needs_port)?;
+    }
+    Ok((request, places))
+}
+
+/// The roles among the peers and places of a fault.
+pub(crate) fn roles(cluster: &Cluster, request: &FaultRequest, places: &[Place]) -> Vec<Role> {
+    let peers = request.peers.iter().chain(&request.except).filter_map(PeerSpec::name);
+    peers.chain(places.iter().filter_map(Place::node)).filter_map(|name| cluster.role(name)).collect()
+}
+
+/// One of the nodes that have the role now.
+pub(super) fn holder(cluster: &Cluster, role: Role, seed: u64) -> Result<String> {
+    let holders = role.find(cluster, || check_health(cluster, &[], HEALTH_TIMEOUT))?;
+    fastrand::Rng::with_seed(seed).choice(holders).context("no node has that role")
+}
+
+/// A node may declare its addresses and ports, share its namespace or be remote, so it is named as a peer. Other
+/// targets are left to the planner.
+fn without_itself(
+    cluster: &Cluster,
+    peers: Vec<PeerSpec>,
+    places: &[Place],
+    needs_port: bool,
+) -> Result<Vec<PeerSpec>> {
+    let mut named = Vec::new();
+    for peer in peers {
+        if peer.host != Host::Itself {
+            named.push(peer);
+            continue;
+        }
+        let mut is_needed = false;
+        for place in places {
+            let names = place.node().map(|name| cluster.expand_to_running(name)).transpose()?.unwrap_or_default();
+            let nodes: Vec<_> = names.iter().filter_map(|name| cluster.node(name).ok()).collect();
+            is_needed |= nodes.is_empty();
+            for node in nodes {
+                let found = as_peers(node, peer.ports, needs_port)?;
+                is_needed |= found.is_empty();
+                named.extend(found);
+            }
+        }
+        named.extend(is_needed.then_some(peer));
+    }
+    Ok(named)
+}
+
+/// Empty if the node's ports have to be looked up in its namespace.
+fn as_peers(node: &Node, ports: Option<Ports>, needs_port: bool) -> Result<Vec<PeerSpec>> {
+    if ports.is_some() || !needs_port {
+        return Ok(vec![PeerSpec::named(&node.name, ports)]);
+    }
+    if node.ports().is_empty() && node.via().is_some() {
+        bail!(Usage(format!("cannot list the ports of remote node {}; name the port as :PORT", node.name)));
+    }
+    Ok(node
+        .ports()
+        .into_iter()
+        .map(|port| PeerSpec::named(&node.name, Some(Ports { first: port, last: port })))
+        .collect())
+}

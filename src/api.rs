@@ -169,6 +169,32 @@ impl Netns {
     }
 }
 
+/// The peer that stands for the namespace in which the fault is injected, so that all of its clients are affected. A
+/// process fault covers all ports that it listens on. For one port, use a peer such as `":5432"`.
+///
+/// ```no_run
+/// # fn main() -> playdead::Result<()> {
+/// use playdead::{Fault, Itself, Netns};
+///
+/// let fault = Fault::dead_host(Itself).inject(&Netns::of_container("db")?)?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug, Clone, Copy)]
+pub struct Itself;
+
+impl Display for Itself {
+    /// No host can have this name.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("<itself>")
+    }
+}
+
+fn parse_peer(peer: &impl Display) -> Result<Vec<PeerSpec>, String> {
+    let text = peer.to_string();
+    if text == Itself.to_string() { Ok(vec![PeerSpec::itself()]) } else { parse_peers(&text) }
+}
+
 /// A builder for a simulated peer failure. The fault affects every client whose traffic to the peer starts in or passes
 /// through the namespace where it is injected.
 ///
@@ -207,7 +233,7 @@ impl Fault {
     ///
     /// In every constructor, `peer` is `ADDR`, `ADDR/PREFIX`, `ADDR:PORT`, `[ADDR6]:PORT`, `NAME:PORT`, a URL such as
     /// `postgres://app@db1/app`, or a comma-separated list of these. `0.0.0.0/0:PORT` and `[::/0]:PORT` select a
-    /// port on every host.
+    /// port on every host. [`Itself`] and `:PORT` select the namespace in which the fault is injected.
     pub fn dead_host(peer: impl Display) -> Self {
         Self::new(Kind::DeadHost, peer)
     }
@@ -255,20 +281,13 @@ impl Fault {
 
     fn of_kind(kind: fault::Kind, peer: impl Display) -> Self {
         let request = FaultRequest { lifetime: Lifetime::Held, ..FaultRequest::new(kind, Vec::new()) };
-        Self {
-            request,
-            peers: vec![parse_peers(&peer.to_string())],
-            except: Vec::new(),
-            name: None,
-            flap: None,
-            error: None,
-        }
+        Self { request, peers: vec![parse_peer(&peer)], except: Vec::new(), name: None, flap: None, error: None }
     }
 
     /// Adds another peer.
     #[must_use]
     pub fn and(mut self, peer: impl Display) -> Self {
-        self.peers.push(parse_peers(&peer.to_string()));
+        self.peers.push(parse_peer(&peer));
         self
     }
 

@@ -64,8 +64,8 @@ mod record;
 pub mod scenario;
 
 pub use api::{
-    Counters, Error, ErrorKind, Fault, Flap, InjectedFault, Kind, Netns, OpenConnections, Partition, Result, SlowLink,
-    Traffic,
+    Counters, Error, ErrorKind, Fault, Flap, InjectedFault, Itself, Kind, Netns, OpenConnections, Partition, Result,
+    SlowLink, Traffic,
 };
 pub use fault::observation::{Observation, Outcome, Probe};
 pub use fault::{Code, Connections, Direction, Loss, LossScope, Proto};

@@ -90,7 +90,9 @@ impl Session {
         }
         Ok(match kind {
             Request::Public => {
-                let (operation, target) = (parse::<Operation>(request)?, self.target(selector)?);
+                let operation: Operation = parse(request)?;
+                let target =
+                    if operation.names_fault() { self.target_of_fault(selector) } else { self.target(selector) }?;
                 let reply = operation.run(&mut self.faults, target);
                 self.faults.sockets.close_unused();
                 reply?
@@ -118,7 +120,7 @@ impl Session {
             }
             Request::Commit { .. } => bail!(Usage("commit needs a preceding prepare request".into())),
             Request::Count { name, heal } => {
-                let target = self.target(selector)?;
+                let target = self.target_of_fault(selector)?;
                 json!(self.faults.count(&name, target, heal)?)
             }
             Request::Health(query) => json!(answer_query(&self.target(selector)?.opened?.ns, &query)?),
@@ -127,6 +129,14 @@ impl Session {
 
     fn target(&mut self, selector: Option<Selector>) -> Result<Target> {
         selector.map_or_else(|| self.home().map(Target::from), Target::open)
+    }
+
+    /// Does not query the container engine, which may be slow or down, while the faults are where they were injected.
+    fn target_of_fault(&mut self, selector: Option<Selector>) -> Result<Target> {
+        match selector.as_ref().and_then(|selector| self.faults.unchanged_container(selector)) {
+            Some(known) => Ok(Target { named: selector, opened: known.try_clone() }),
+            None => self.target(selector),
+        }
     }
 
     /// Follows a restarted container. The faults in its old namespace then no longer count as this session's.

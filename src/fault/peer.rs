@@ -121,6 +121,11 @@ pub struct PeerSpec {
 }
 
 impl PeerSpec {
+    /// The target of the fault, with all of its ports.
+    pub(crate) fn itself() -> Self {
+        Self { text: "itself".into(), host: Host::Itself, ports: None }
+    }
+
     /// A host or node, with or without ports.
     pub(crate) fn named(name: &str, ports: Option<Ports>) -> Self {
         let text = ports.map_or_else(|| name.to_owned(), |ports| format!("{name}:{ports}"));

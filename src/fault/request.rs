@@ -172,8 +172,7 @@ impl FaultRequest {
 
     /// The peers, with [`Host::Itself`] if there are none.
     pub(crate) fn peers_or_target(&self) -> Vec<PeerSpec> {
-        let itself = || PeerSpec { text: "itself".into(), host: Host::Itself, ports: None };
-        if self.peers.is_empty() { vec![itself()] } else { self.peers.clone() }
+        if self.peers.is_empty() { vec![PeerSpec::itself()] } else { self.peers.clone() }
     }
 
     pub(crate) fn overrides(&self) -> Overrides {

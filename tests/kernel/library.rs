@@ -4,7 +4,7 @@ use std::panic::catch_unwind;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use playdead::{ErrorKind, Fault, InjectedFault, Netns, Partition};
+use playdead::{ErrorKind, Fault, Flap, InjectedFault, Netns, Partition};
 use testkit::net::{At, Segment, targets};
 use testkit::{eventually, net};
 
@@ -132,4 +132,34 @@ fn a_lease_cannot_be_renewed_to_zero() {
         assert_eq!(fault.renew(lease).unwrap_err().kind(), ErrorKind::Usage);
     }
     assert!(segment.status(At::Client)[0]["left_ms"].as_u64() > Some(3_000_000));
+}
+
+#[test]
+fn a_flap_is_active_at_once_recovers_by_itself_and_is_healed_when_dropped() {
+    let segment = Segment::new();
+    let (_server, client) = (segment.serve(), client(&segment));
+    let (short, long) = (Duration::from_millis(200), Duration::from_secs(3600));
+    let flap = Flap::new().up(short).down(long);
+    let fault = Fault::dead_host("10.99.0.2").flap(flap).inject(&client).unwrap();
+    segment.assert_connect_is_silent(At::Client, targets()[0]);
+    assert!(fault.counters().unwrap().to_peer.packets > 0);
+    assert_eq!(fault.renew(long).unwrap_err().kind(), ErrorKind::Usage);
+    drop(fault);
+    assert_eq!(segment.listed(At::Client), "");
+
+    let peer = Netns::named(&segment.name(At::Peer)).unwrap();
+    let partition = Partition::new().group([&client]).group([&peer]);
+    let flapping = partition.clone().flap(Flap::new().up(long).down(short)).inject().unwrap();
+    eventually("the up phase has begun", || {
+        [At::Client, At::Peer].map(|at| segment.status(at)[0]["active"] == false) == [true; 2]
+    });
+    flapping.heal().unwrap();
+    let limited = partition.clone().flap(flap).lease(short).inject().unwrap();
+    segment.wait_until_healed(At::Client);
+    limited.heal().unwrap();
+
+    for invalid in [Flap::new().up(short), flap.jitter(91), flap.cycles(0), flap.down(Duration::MAX)] {
+        assert_eq!(partition.clone().flap(invalid).inject().unwrap_err().kind(), ErrorKind::Usage);
+    }
+    assert_eq!(segment.listed(At::Client), "");
 }

@@ -39,6 +39,7 @@ mod scenario_input;
 mod scope;
 mod selectors;
 mod session;
+mod session_sudo;
 mod several;
 mod silence;
 mod slow;

@@ -1,56 +1,24 @@
 //! `playdead session`, as a test suite in any language uses it.
 
-use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, ChildStdin, ChildStdout, Stdio};
+use std::io::{BufRead, Write};
 
 use serde_json::{Value, json};
 use testkit::cli::playdead;
 use testkit::counters::matched_by_fault;
-use testkit::net::{At, Segment};
+use testkit::eventually;
+use testkit::net::{At, Segment, targets};
+use testkit::session::Session;
 
-struct Session {
-    child: Child,
-    stdin: Option<ChildStdin>,
-    answers: Option<BufReader<ChildStdout>>,
-}
-
-impl Session {
-    fn in_place(segment: &Segment) -> Self {
-        let mut command = playdead();
-        // With an empty PATH nothing could be started.
-        command.args(["--netns", &segment.name(At::Client), "session"]).env("PATH", "");
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let (stdin, answers) = (child.stdin.take(), child.stdout.take().map(BufReader::new));
-        Self { child, stdin, answers }
-    }
-
-    fn ask(&mut self, line: &str) -> Value {
-        writeln!(self.stdin.as_mut().unwrap(), "{line}").unwrap();
-        let mut answer = String::new();
-        self.answers.as_mut().unwrap().read_line(&mut answer).unwrap();
-        serde_json::from_str(&answer).unwrap_or_else(|error| panic!("{line}: {error}: {answer}"))
-    }
-
-    #[track_caller]
-    fn done(&mut self, request: &Value) -> Value {
-        let answer = self.ask(&request.to_string());
-        assert!(!answer["ok"].is_null(), "{request}: {answer}");
-        answer["ok"].clone()
-    }
-}
-
-impl Drop for Session {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+fn session_in(segment: &Segment) -> Session {
+    // With an empty PATH nothing could be started.
+    Session::start(playdead().args(["--netns", &segment.name(At::Client), "session"]).env("PATH", ""))
 }
 
 #[test]
 fn faults_are_made_counted_renewed_looked_at_and_healed() {
     let segment = Segment::new();
     let _server = segment.serve();
-    let mut session = Session::in_place(&segment);
+    let mut session = session_in(&segment);
     let inject = json!({ "id": 7, "do": "inject", "kind": "dead-host", "peers": ["10.99.0.2"], "name": "gone" });
     let answer = session.ask(&inject.to_string());
     assert_eq!((&answer["id"], &answer["ok"]["name"]), (&json!(7), &json!("gone")), "{answer}");
@@ -74,7 +42,7 @@ fn faults_are_made_counted_renewed_looked_at_and_healed() {
 #[test]
 fn a_partition_is_made_and_the_end_of_the_session_heals() {
     let segment = Segment::new();
-    let mut session = Session::in_place(&segment);
+    let mut session = session_in(&segment);
     let groups = [[segment.name(At::Client)], [segment.name(At::Peer)]];
     session.done(&json!({ "do": "partition", "groups": groups }));
     let [client, peer] = [At::Client, At::Peer].map(|at| segment.listed(at));
@@ -84,7 +52,7 @@ fn a_partition_is_made_and_the_end_of_the_session_heals() {
         segment.wait_until_healed(at);
     }
     assert!(session.child.wait().unwrap().success());
-    let mut session = Session::in_place(&segment);
+    let mut session = session_in(&segment);
     let inject = |peer: &str| json!({ "do": "inject", "kind": "dead-host", "peers": [peer] });
     session.done(&inject("10.99.0.2"));
     session.child.kill().unwrap();
@@ -94,7 +62,7 @@ fn a_partition_is_made_and_the_end_of_the_session_heals() {
 #[test]
 fn a_name_is_unique_in_its_namespace_only_and_a_partition_is_found_from_everywhere() {
     let segment = Segment::new();
-    let mut session = Session::in_place(&segment);
+    let mut session = session_in(&segment);
     let [client, peer, switch] = [At::Client, At::Peer, At::Switch].map(|at| segment.name(at));
     let inject = |netns: &str| {
         let (peers, with) = (["10.99.0.9"], ["10.99.0.1"]);
@@ -125,7 +93,7 @@ fn a_name_is_unique_in_its_namespace_only_and_a_partition_is_found_from_everywhe
 #[test]
 fn a_session_ends_at_once_with_its_client_also_during_a_probe() {
     let segment = Segment::new();
-    let mut session = Session::in_place(&segment);
+    let mut session = session_in(&segment);
     session.done(&json!({ "do": "inject", "kind": "dead-host", "peers": ["10.99.0.2"] }));
     let probe = json!({ "do": "probe", "peers": ["10.99.0.2:2379"], "timeout": "1h" });
     matched_by_fault(&segment.client(), || writeln!(session.stdin.as_mut().unwrap(), "{probe}").unwrap());
@@ -139,7 +107,7 @@ fn a_session_ends_at_once_with_its_client_also_during_a_probe() {
 #[test]
 fn the_last_request_is_answered_after_the_end_of_the_input() {
     let segment = Segment::new();
-    let mut session = Session::in_place(&segment);
+    let mut session = session_in(&segment);
     let probe = json!({ "do": "probe", "peers": ["10.99.0.2:2379"], "timeout": "300ms" });
     writeln!(session.stdin.as_mut().unwrap(), "{probe}").unwrap();
     session.stdin = None;
@@ -151,7 +119,7 @@ fn the_last_request_is_answered_after_the_end_of_the_input() {
 #[test]
 fn errors_are_lines_and_the_session_goes_on() {
     let segment = Segment::new();
-    let mut session = Session::in_place(&segment);
+    let mut session = session_in(&segment);
     for (line, code, says) in [
         ("nonsense", 2, "invalid request"),
         ("[]", 2, "invalid request"),
@@ -181,7 +149,7 @@ fn errors_are_lines_and_the_session_goes_on() {
 #[test]
 fn a_session_replaces_its_own_partition() {
     let segment = Segment::routed();
-    let mut session = Session::in_place(&segment);
+    let mut session = session_in(&segment);
     let [client, peer, router] = [At::Client, At::Peer, At::Router].map(|at| segment.name(at));
     let first = json!({ "do": "partition", "groups": [[client], [peer, router]] });
     assert_eq!(session.done(&first)["name"], session.done(&first)["name"]);
@@ -190,4 +158,69 @@ fn a_session_replaces_its_own_partition() {
     session.done(&json!({ "do": "partition", "groups": [[client], [peer]], "name": "second", "replace": true }));
     let names = |at| segment.status(at).iter().map(|fault| fault["name"].clone()).collect::<Value>();
     assert_eq!([At::Client, At::Peer, At::Router].map(names), [json!(["second"]), json!(["second"]), json!([])]);
+}
+
+#[test]
+fn malformed_targets_flaps_and_quorum_requests_are_usage_errors() {
+    let segment = Segment::new();
+    let mut session = session_in(&segment);
+    let flap = |flap: Value| json!({ "do": "inject", "kind": "dead-host", "peers": "10.99.0.2", "flap": flap });
+    for (request, text) in [
+        (json!({ "do": "status", "container": "a", "pid": 1 }), "only one of"),
+        (json!({ "do": "status", "container": "" }), "container must be"),
+        (json!({ "do": "status", "pid": "1" }), "pid must be"),
+        (json!({ "do": "status", "pod": "a/b/c" }), "NAMESPACE/NAME"),
+        (json!({ "do": "partition", "groups": [[{}], [{ "pid": 1 }]] }), "exactly one field"),
+        (json!({ "do": "partition", "groups": [[{ "pid": 1, "port": 2 }], ["a"]] }), "exactly one field"),
+        (flap(json!({ "up": "1s" })), "missing field `down`"),
+        (flap(json!({ "up": "0s", "down": "1s" })), "too short"),
+        (flap(json!({ "up": "1s", "down": "1s", "jitter": 91 })), "0 to 90"),
+        (flap(json!({ "up": "1s", "down": "1s", "count": 0 })), "at least one cycle"),
+        (flap(json!({ "up": "1s", "down": "1s", "seed": 1 })), "without jitter"),
+        (json!({ "do": "quorum" }), "exactly one of"),
+        (json!({ "do": "quorum", "members": [] }), "empty"),
+        (json!({ "do": "quorum", "kube": [] }), "empty"),
+        (json!({ "do": "quorum", "members": ["a"], "kube-context": "b" }), "need kube"),
+        (json!({ "do": "quorum", "members": ["a"], "check": "no-such" }), "no-such"),
+        (json!({ "do": "quorum", "nodes": "/no/such.toml" }), "cannot read"),
+    ] {
+        session.refuses(&request, 2, text);
+    }
+    assert_eq!(segment.listed(At::Client), "");
+}
+
+#[test]
+fn a_flapping_fault_is_counted_and_healed_in_either_phase() {
+    let segment = Segment::new();
+    let _server = segment.serve();
+    let mut session = session_in(&segment);
+    let inject = |flap: Value| json!({ "do": "inject", "kind": "dead-host", "peers": "10.99.0.2", "flap": flap });
+    let name = session.done(&inject(json!({ "up": "1ms", "down": "1h" })))["name"].clone();
+    segment.assert_connect_is_silent(At::Client, targets()[0]);
+    let counters = json!({ "do": "counters", "name": name });
+    assert!(session.done(&counters)["to_peer"]["packets"].as_u64() > Some(0));
+    session.refuses(&json!({ "do": "renew", "name": name, "for": "1m" }), 2, "cannot be renewed");
+    for replace in [false, true] {
+        let again = json!({ "do": "inject", "kind": "hush", "peers": "10.99.0.2", "name": name, "replace": replace });
+        session.refuses(&again, 1, name.as_str().unwrap());
+    }
+    session.refuses(&inject(json!({ "up": "1h", "down": "1h" })), 1, name.as_str().unwrap());
+    assert!(session.done(&json!({ "do": "count", "name": name, "heal": true }))[0].as_u64() > Some(0));
+    assert_eq!(segment.listed(At::Client), "");
+
+    let mostly_up = json!({ "up": "1h", "down": "200ms" });
+    let partition = json!({ "do": "partition", "groups": [[segment.name(At::Client)], [segment.name(At::Peer)]], "flap": mostly_up });
+    for (request, heal) in [
+        (inject(mostly_up.clone()), json!({ "do": "heal", "names": "10.99.0.2" })),
+        (partition, json!({ "do": "heal" })),
+    ] {
+        let name = session.done(&request)["name"].clone();
+        eventually("the up phase has begun", || segment.status(At::Client)[0]["active"] == false);
+        assert_eq!(session.done(&heal)["document"]["healed"][0]["name"], name);
+        assert_eq!([At::Client, At::Peer].map(|at| segment.listed(at)), ["", ""]);
+    }
+
+    session.done(&inject(json!({ "up": "10ms", "down": "10ms", "count": 2, "jitter": 10 })));
+    segment.wait_until_healed(At::Client);
+    assert!(session.done(&counters)["to_peer"]["packets"].is_u64());
 }

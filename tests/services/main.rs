@@ -1,6 +1,8 @@
 //! Tests that need container engines, an SSH server, servers other than etcd, Ansible or Go. `scripts/test --all` runs them.
 
 mod ansible;
+mod api_library;
+mod api_session;
 mod container_nodes;
 mod containers;
 mod examples;

@@ -10,7 +10,7 @@ use super::target::Target;
 use crate::api::Counters;
 use crate::error::NotRunning;
 use crate::fault::{Name, in_place};
-use crate::inject::{self, ActiveFault, NetnsTarget, OwnedFault, Packets, Sockets, find_active, is_about};
+use crate::inject::{self, ActiveFault, NetnsTarget, OwnedFault, Packets, Selector, Sockets, find_active, is_about};
 use crate::linux::nft::Nft;
 use crate::ops::{
     self, DropReport, FaultLocation, HealReport, HealRequest, Prepared, RenewReport, RenewRequest, Scope, Targets,
@@ -48,6 +48,12 @@ impl Faults {
         }
         self.owned.insert((namespace, name), fault);
         Ok(())
+    }
+
+    /// The namespace of a container or pod that has a fault and has not restarted since.
+    pub(super) fn unchanged_container(&self, selector: &Selector) -> Option<&NetnsTarget> {
+        let mut targets = self.owned.values().flat_map(places);
+        targets.find(|target| selector.is_container() && target.origin == *selector && target.ns.is_still_at_path())
     }
 
     /// Prefers the target's current namespace to one that it has left, and either to a partition.

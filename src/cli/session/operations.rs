@@ -26,6 +26,14 @@ pub(super) enum Operation {
 }
 
 impl Operation {
+    pub(super) fn names_fault(&self) -> bool {
+        match self {
+            Self::Counters { .. } | Self::Renew(_) => true,
+            Self::Heal(request) => !request.names.is_empty(),
+            Self::Inject(_) | Self::Partition(_) | Self::Status {} | Self::Probe(_) => false,
+        }
+    }
+
     pub(super) fn run(self, faults: &mut Faults, target: Target) -> Result<Value> {
         let no_nodes = &Cluster::new(Vec::new(), OtherNames::Rejected);
         let (outcome, errors) = match self {

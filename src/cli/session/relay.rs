@@ -9,7 +9,7 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::channel::{Channel, invalid};
+use super::channel::Channel;
 use super::engines::EngineCall;
 use super::quorum::{self, Route};
 use crate::cli::inject::RootSession;
@@ -61,7 +61,14 @@ pub(super) fn run(sudo: Command) -> Result<ExitCode> {
             break;
         }
     }
-    Ok(shell_code(relay.root.close()?).into())
+    let status = relay.root.close()?;
+    // `prepare` and `hold` reply once more when their input ends.
+    for message in relay.messages {
+        if let Message::Reply(reply) = message {
+            relay.client.reply(reply.into_result())?;
+        }
+    }
+    Ok(shell_code(status).into())
 }
 
 impl Relay {
@@ -75,7 +82,7 @@ impl Relay {
     }
 
     fn route(&mut self, request: Map<String, Value>) -> Result<Route> {
-        let kind = Request::deserialize(&request).map_err(|error| invalid(&error))?;
+        let Ok(kind) = Request::deserialize(&request) else { return Ok(Route::Root(request)) };
         if kind.ends_with_caller() {
             self.client.exit_with_reader()?;
         }

@@ -201,6 +201,7 @@ impl Found {
             let can_be_member = index < selected && (entry.stateful_set.is_some() || !has_stateful_set);
             let check = spec.containers.iter().find_map(check_of).filter(|_| can_be_member);
             let mut node = Node {
+                group: entry.group.clone(),
                 commands: commands(&pod, &entry.pod)?,
                 tls_files: tls_files.clone(),
                 directory: self.kubectl.directory.clone(),
@@ -221,10 +222,8 @@ fn is_current(pod: &Pod) -> bool {
 }
 
 fn check_of(container: &Container) -> Option<Check> {
-    // Without `command`, the arguments go to an entry point that the API does not show.
-    let arguments = if container.command.is_empty() { &[][..] } else { &container.args };
     let ports: Vec<_> = container.ports.iter().map(|port| port.container_port).collect();
-    detect_check(&container.image, &[&container.command, arguments].concat(), &ports)
+    detect_check(&container.image, &[&container.command[..], &container.args].concat(), &ports)
 }
 
 /// Only a `StatefulSet` brings a deleted pod back under its name. It does so by itself.

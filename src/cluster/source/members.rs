@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 
+use super::compose::is_compose;
 use super::file::NodesFile;
 use super::kubernetes::KubeSource;
 use super::selectors::{NamedSelector, add_node};
@@ -22,7 +23,10 @@ pub(crate) enum MemberSource {
 impl MemberSource {
     /// Returns the nodes and warnings about them. `check` has the syntax of `--check`.
     pub(crate) fn read(&self, check: Option<&str>) -> Result<(Vec<Node>, Vec<String>)> {
-        let check: Option<Check> = check.map(|name| serde_json::from_value(name.into())).transpose()?;
+        let check: Option<Check> = check
+            .map(|name| serde_json::from_value(name.into()))
+            .transpose()
+            .map_err(|error| Usage(error.to_string()))?;
         let file = match self {
             Self::Selectors(selectors) => {
                 ensure!(!selectors.is_empty(), Usage("the list of members is empty".into()));
@@ -32,7 +36,9 @@ impl MemberSource {
                 }
                 return Ok((nodes, Vec::new()));
             }
-            Self::Path(path) => NodesFile::read(path)?,
+            Self::Path(path) if is_compose(path) => NodesFile::read(path)?,
+            Self::Path(path) => NodesFile::read(path).map_err(|error| Usage(format!("{error:#}")))?,
+            Self::Kube(source) if source.workloads.is_empty() => bail!(Usage("the list of workloads is empty".into())),
             Self::Kube(source) => NodesFile::of_kube(source)?,
         };
         Ok((file.nodes, file.notes))

@@ -114,7 +114,9 @@ fn add_companion(plan: &mut FaultPlan, devices: &[u32], upstream: &Upstream) -> 
     };
     let (ns, mut facts, mut rules) = (&upstream.target.ns, NetnsFacts::default(), Ruleset { tables: Vec::new() });
     let is_needed = !fault.peers.is_empty() && !own.is_empty() && is_nated(plan, &own, upstream)?;
-    let place = in_place(&upstream.target.label);
+    // That is how a pod with `hostPID` sees its node.
+    let is_node = upstream.target.origin == Selector::Pid(1) && is_pod(&plan.place);
+    let place = if is_node { "on the pod's node".to_owned() } else { in_place(&upstream.target.label) };
     if is_needed && matches!(fault.kind, Kind::Slow(_)) {
         plan.notes.push(format!(
             "traffic that is NATed to the peer {place} is not slowed; add the address that the client connects to"

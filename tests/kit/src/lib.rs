@@ -13,6 +13,7 @@ pub mod own_etc;
 pub mod own_machine;
 pub mod process;
 pub mod scenarios;
+pub mod session;
 pub mod tcp;
 mod threads;
 mod wait;

@@ -15,7 +15,9 @@ use crate::ops::{self, FaultLocation, HealReport, HealRequest, Scope, Targets};
 pub(super) fn run(selection: &Selection, args: &HealArgs, json: bool) -> Result<ExitCode> {
     moment::check_and_wait(args.at)?;
     allow_more_files();
-    let request = HealRequest { names: entries(&args.names), wait: args.wait, ..HealRequest::default() };
+    let names = entries(&args.names).into_iter().map(|name| selection.cluster.expand_to_running(&name));
+    let request =
+        HealRequest { names: names.collect::<Result<Vec<_>>>()?.concat(), wait: args.wait, ..HealRequest::default() };
     // With remote nodes, `--everywhere` must not heal this host instead.
     let is_everywhere = args.everywhere && !matches!(selection.targets(), Ok(Targets::Remote(_)));
     let report = ops::heal(if is_everywhere { Scope::Everywhere } else { selection.scope(Scope::Nearby)? }, &request)?;
@@ -23,7 +25,7 @@ pub(super) fn run(selection: &Selection, args: &HealArgs, json: bool) -> Result<
 }
 
 pub(super) fn render(request: &HealRequest, report: &HealReport) -> Outcome {
-    let line = |FaultLocation { place, name, .. }: &FaultLocation| format!("healed {name} {}\n", in_place(place));
+    let line = |healed: &FaultLocation| format!("healed {} {}\n", healed.name, in_place(&healed.shown_place()));
     let has_nothing = report.healed.is_empty() && request.names.is_empty();
     Outcome {
         text: if has_nothing { "nothing to heal\n".into() } else { report.healed.iter().map(line).collect() },

@@ -27,7 +27,7 @@ fn move_subcommand_first(mut args: Vec<OsString>) -> Vec<OsString> {
         command += match name {
             "--json" | "-v" | "--verbose" => 1,
             "--netns" | "--pid" | "--container" | "--pod" | "--node" | "--nodes" | "--compose" | "--kube"
-            | "--seed" => 2 - usize::from(has_value),
+            | "--check" | "--seed" => 2 - usize::from(has_value),
             "flap" if args.get(command + 1).is_some_and(|next| next != "-h" && next != "--help") => {
                 args[command] = "--flap".into();
                 command = legacy::next_positional(&args, command + 1).unwrap_or(command + 1);

@@ -27,7 +27,8 @@ pub(super) fn run(selection: Selection, args: &QuorumArgs, json: bool) -> Result
             "--cacert, --cert and --key apply only to etcd://HOST:PORT and --kube; for nodes, set them in the nodes file".into()
         ));
     }
-    let mut observers: Vec<_> = args.from.iter().cloned().map(Observer::Node).collect();
+    let from = selection.cluster.expand_groups(&args.from);
+    let mut observers: Vec<_> = from.iter().cloned().map(Observer::Node).collect();
     if !selection.places.is_empty() {
         observers.extend(selection.targets()?.into_local("quorum --node")?.into_iter().map(Observer::Namespace));
     }
@@ -36,7 +37,7 @@ pub(super) fn run(selection: Selection, args: &QuorumArgs, json: bool) -> Result
 
     let cluster = selection.into_cluster(args.lab.as_deref())?;
     let notes = validate_members(&cluster, args.wait.is_some())?;
-    args.from.iter().try_for_each(|name| cluster.target(name).map(drop))?;
+    from.iter().try_for_each(|name| cluster.target(name).map(drop))?;
     out::notes(&notes);
     show(
         args,

@@ -79,6 +79,7 @@ fn run_plan(
     for note in &context.plan.notes {
         out::note(&format!("{}:{note}", file.display()));
     }
+    out::notes(&context.notes);
     if args.seed.or(context.scenario.seed).is_none() {
         let seed = context.plan.seed;
         out::note(&format!("seed {seed}: use --seed {seed} to repeat this run"));

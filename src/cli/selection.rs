@@ -8,7 +8,7 @@ use anyhow::{Error, Result, bail};
 
 use super::args::{PlaceArgs, Verb};
 use super::out;
-use crate::cluster::{self, Cluster, NodesFile, OtherNames};
+use crate::cluster::{self, Cluster, NodesFile, OtherNames, ResolvedNode, Role};
 use crate::error::{NotRunning, Usage, is_of};
 use crate::fault::{Host, PeerSpec};
 use crate::linux::machine::allow_more_files;
@@ -24,7 +24,7 @@ pub(super) struct Selection {
 impl Selection {
     pub(super) fn of(verb: &Verb) -> Result<Self> {
         let mut args = verb.place();
-        let file = match &args.nodes {
+        let mut file = match &args.nodes {
             Some(path) => {
                 Some(NodesFile::read(path).inspect(print_notes).map_err(|error| as_usage_error(path, error))?)
             }
@@ -32,9 +32,21 @@ impl Selection {
             None if needs_nodes(verb, &args) => find_nodes_file()?,
             None => None,
         };
+        let choices = &args.checks.check;
+        match &mut file {
+            Some(file) => out::notes(&cluster::choose_checks(&mut file.nodes, choices, &args.node).map_err(Usage)?),
+            None if !choices.is_empty() => bail!(Usage("--check needs --compose, --kube or --nodes".into())),
+            None => {}
+        }
         let is_named = file.as_ref().is_some_and(|file| !file.is_found);
         let other_names = if is_named { OtherNames::Rejected } else { OtherNames::InLab(None) };
-        let cluster = Cluster::new(file.iter().flat_map(|file| file.nodes.clone()).collect(), other_names);
+        let nodes = match &file {
+            Some(file) => file.nodes.clone(),
+            // Only a role needs the members of the lab. Its other names are looked up when they are used.
+            None if names_role(verb, &args) => cluster::lab_nodes(None).unwrap_or_default(),
+            None => Vec::new(),
+        };
+        let cluster = Cluster::new(nodes, other_names);
         Ok(Self { file, cluster, places: args.places() })
     }
 
@@ -89,13 +101,21 @@ impl Selection {
             return if self.places.is_empty() { Ok(default) } else { self.targets().map(Scope::Named) };
         };
         let mut places = Vec::new();
+        let optional = self.cluster.resolve(|node| node.is_optional() && node.via().is_none())?;
         for node in &file.nodes {
+            let name = &node.name;
             match self.cluster.require_present(node) {
+                Ok(()) if optional.iter().any(|one| one.node.name == *name && one.is_optional_on_host()) => {
+                    out::note(&format!("skipped: node {name} uses the host network; select it with --node {name}"));
+                }
                 Err(error) if node.via().is_none() || is_of::<NotRunning>(&error) => {
                     out::note(&format!("skipped: {error:#}"));
                 }
                 _ => places.push(Place::Node(node.name.clone())),
             }
+        }
+        if places.is_empty() && optional.iter().any(ResolvedNode::is_optional_on_host) {
+            return Ok(Scope::AllNodes(Targets::Local(Vec::new())));
         }
         if places.is_empty() {
             bail!("none of the nodes in {} is running", file.path.display());
@@ -135,6 +155,12 @@ fn needs_nodes(verb: &Verb, place: &PlaceArgs) -> bool {
         Verb::Session(_) | Verb::Run(_) | Verb::Storm(_) => false,
         verb => names_node || verb.peers().iter().any(|peer| matches!(peer.host, Host::Name(_))),
     }
+}
+
+fn names_role(verb: &Verb, place: &PlaceArgs) -> bool {
+    let peers = verb.peers();
+    let mut names = peers.iter().filter_map(PeerSpec::name).chain(place.node.iter().map(String::as_str));
+    verb.fault().is_some() && names.any(|name| Role::parse(name).is_some())
 }
 
 /// A Compose project that is not running is not a mistake in the arguments.

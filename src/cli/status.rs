@@ -56,7 +56,7 @@ fn blocks_inbound(FaultStatus { fault, .. }: &FaultStatus) -> bool {
 /// Renders a fault's warnings, which appear below the table.
 fn notes(status: &FaultStatus) -> String {
     let damage = status.damage.as_ref().map(|damage| format!("INCOMPLETE: {damage}; inject the fault again"));
-    let (name, place) = (&status.fault.name, in_place(&status.fault.place));
+    let (name, place) = (&status.fault.name, in_place(&status.shown_place()));
     let unrecognized = status.unrecognized.as_ref().map(|comment| {
         let origin = status.version.as_ref().map(|version| format!(" from playdead {version}")).unwrap_or_default();
         format!("unrecognized fault {comment:?}{origin}; `playdead heal {name}` removes it")
@@ -104,7 +104,7 @@ fn row(all: &[&FaultStatus]) -> [String; 8] {
         format!("{} packets, {} bytes", sum(|hits| hits.packets), sum(|hits| hits.bytes))
     };
     [
-        all.iter().map(|one| one.fault.place.as_str()).collect::<Vec<_>>().join(", "),
+        all.iter().map(|one| one.shown_place()).collect::<Vec<_>>().join(", "),
         fault.name.clone(),
         kind,
         peers,

@@ -4,6 +4,7 @@
 //! `health` queries all members with their `check` and combines the answers into a [`Snapshot`].
 
 mod agent;
+mod bystander;
 mod capability;
 mod check;
 mod export;
@@ -30,12 +31,12 @@ pub(crate) use health::{
 };
 pub(crate) use kube::KubeOptions;
 pub(crate) use node::{Commands, Location, Node};
-pub(crate) use peers::{resolve_peer, socket_addresses, suggest_nodes};
+pub(crate) use peers::{resolve_peer, socket_addresses, suggest_container, suggest_nodes};
 pub(crate) use remote::{LOGIN_TIMEOUT, REPLY_TIMEOUT, RemoteSession};
 pub(crate) use resolve::{Cluster, OtherNames, ResolvedNode, State};
 pub(crate) use source::{
-    EtcdCluster, KubeSource, Lines, MemberSource, NamedSelector, Nodes, NodesFile, add_node, directory_of, in_file,
-    is_compose, lab_nodes, parse_toml,
+    CheckChoice, EtcdCluster, KubeSource, Lines, MemberSource, NamedSelector, Nodes, NodesFile, add_node,
+    choose_checks, directory_of, in_file, is_compose, lab_nodes, parse_toml,
 };
 pub(crate) use via::{Via, script};
 pub(crate) use view::{PeerReachability, View};

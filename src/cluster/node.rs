@@ -18,7 +18,7 @@ use crate::linux::privilege::{Privilege, as_caller};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Node {
     pub(crate) name: String,
-    /// The service or workload of which it is a replica. That name stands for all replicas.
+    /// The Compose service or Kubernetes workload that it was found with. That name stands for all replicas.
     #[serde(skip)]
     pub(crate) group: Option<String>,
     /// `None` if the node is known only by its addresses.
@@ -124,6 +124,17 @@ impl Node {
     pub(crate) fn new(name: String, location: Option<Location>, check: Option<Check>) -> Self {
         let ports = check.as_ref().map(|check| check.driver().default_ports()).unwrap_or_default();
         Self { name, location, check, client_port: ports.client, peer_port: ports.peer, ..Self::default() }
+    }
+
+    /// Also sets the ports, unless the node has this check already and `client_port` is `None`.
+    pub(super) fn set_check(&mut self, check: Option<Check>, client_port: Option<u16>) {
+        if check == self.check && client_port.is_none() {
+            return;
+        }
+        let ports = check.as_ref().map(|check| check.driver().default_ports()).unwrap_or_default();
+        (self.check, self.client_port) = (check, client_port.or(ports.client));
+        // Patroni and Redis Sentinel use one port for clients and peers.
+        self.peer_port = if ports.peer.is_some() && ports.peer == ports.client { self.client_port } else { ports.peer };
     }
 
     pub(crate) fn is_member(&self) -> bool {

@@ -8,9 +8,10 @@ use anyhow::{Error, Result, bail};
 use super::node::Node;
 use super::source::{EtcdCluster, lab_nodes, look_up_host};
 use crate::error::Usage;
-use crate::fault::{Host, Members, PeerSpec, Ports, Target, in_place, is_single};
+use crate::fault::{FaultRequest, Host, Members, PeerSpec, Ports, Target, in_place, is_single};
 use crate::inject::{NetnsTarget, Selector, node_facts};
 use crate::linux::pod;
+use crate::linux::{container, process};
 
 /// A peer name that is not a node and does not resolve as a host name.
 #[derive(Debug)]
@@ -19,12 +20,16 @@ struct UnknownPeer {
     /// Where the name was looked up, unless that is the current namespace.
     target: Option<String>,
     nodes: Vec<String>,
+    /// The arguments that select the running container of that name.
+    container_command: Option<String>,
 }
 
 impl fmt::Display for UnknownPeer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let place = self.target.as_deref().map(|label| format!(" {}", in_place(label))).unwrap_or_default();
-        if self.nodes.is_empty() {
+        if let Some(command) = &self.container_command {
+            write!(f, "{:?} is a container, not a host name{place}; use `playdead {command}`", self.name)
+        } else if self.nodes.is_empty() {
             write!(f, "cannot resolve host {:?}{place}; check the name or use an IP address", self.name)
         } else {
             write!(f, "unknown node or host {:?}{place}; nodes: {}", self.name, self.nodes.join(", "))
@@ -39,6 +44,28 @@ pub(crate) fn suggest_nodes(mut error: Error, nodes: &[Node]) -> Error {
     if let Some(unknown) = error.downcast_mut::<UnknownPeer>().filter(|_| !nodes.is_empty()) {
         unknown.nodes = nodes.iter().map(|node| node.name.clone()).collect();
     }
+    error
+}
+
+/// Makes an error about an unknown peer suggest `--container`, if a running container or Compose service has that name.
+pub(crate) fn suggest_container(mut error: Error, request: &FaultRequest) -> Error {
+    let Some(unknown) = error.downcast_mut::<UnknownPeer>() else { return error };
+    let Some(peer) = request.peers.iter().find(|peer| peer.name() == Some(&unknown.name)) else { return error };
+    // The engines are slow to query.
+    let running = if process::all().any(process::has_own_root) { container::running() } else { Vec::new() };
+    let by_name =
+        running.iter().find(|one| one.name() == unknown.name).map(|one| format!("--container {}", one.name()));
+    let by_service = || {
+        let found = running.iter().find(|one| one.compose_label("service") == Some(&unknown.name))?;
+        Some(format!(
+            "--node {} --compose {}",
+            unknown.name,
+            shlex::try_quote(found.compose_label("project.working_dir")?).ok()?
+        ))
+    };
+    let ports = peer.ports.map(|ports| format!(" :{ports}")).unwrap_or_default();
+    unknown.container_command =
+        by_name.or_else(by_service).map(|target| format!("{}{ports} {target}", request.kind.verb()));
     error
 }
 
@@ -69,6 +96,7 @@ fn lookup_error(error: Error, target: &NetnsTarget, peer: &PeerSpec) -> Error {
                 name: name.clone(),
                 target: (target.origin != Selector::Here).then(|| target.label.clone()),
                 nodes: lab_nodes(None).unwrap_or_default().into_iter().map(|node| node.name).collect(),
+                container_command: None,
             })
         }
         _ if target.origin == Selector::Here => error.context(format!("peer {}", peer.text)),

@@ -133,9 +133,9 @@ impl Cluster {
     pub(crate) fn require_members(&self) -> Result<()> {
         if self.members().next().is_none() {
             let names = self.names().join(", ");
-            bail!(Usage(format!(
-                "no node has a health check; add one to each member, e.g. check = \"etcd\"; nodes: {names}"
-            )));
+            let is_from_file = self.nodes.iter().all(|node| node.group.is_none() && node.pod.is_none());
+            let example = if is_from_file { "check = \"etcd\"" } else { "--check etcd or --check db=tcp:5432" };
+            bail!(Usage(format!("no node has a health check; add one to each member, e.g. {example}; nodes: {names}")));
         }
         Ok(())
     }

@@ -1,6 +1,5 @@
 //! A fault whose peer is the target itself, so that all of its clients are affected.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use anyhow::{Result, bail};
@@ -49,7 +48,7 @@ pub(super) fn substitute(target: &NetnsTarget, request: &FaultRequest) -> Result
                 bail!("{} has no address other than loopback; name a peer such as localhost:PORT", target.origin)
             }
             (Host::Itself, None) if request.kind.needs_port() => {
-                let ports: BTreeSet<_> = processes::ports_served_at(&target.ns, &own)?;
+                let ports = processes::ports_served_at(&target.ns, &own)?;
                 if ports.is_empty() {
                     bail!("{} is not listening on any port; name the port as :PORT", target.origin);
                 }

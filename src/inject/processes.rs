@@ -162,7 +162,7 @@ pub(crate) fn served_by(ns: &NetNs, ids: &[u32], name: &str) -> Result<Vec<Targe
 }
 
 /// The ports on which any process of `ns` listens at one of these addresses.
-pub(super) fn ports_served_at(ns: &NetNs, addresses: &[IpAddr]) -> Result<BTreeSet<u16>> {
+pub(crate) fn ports_served_at(ns: &NetNs, addresses: &[IpAddr]) -> Result<BTreeSet<u16>> {
     let all = sockets::served(ns)?;
     let served = addresses_of(ns, &all, &all.iter().map(|one| one.inode).collect(), IMPLIED)?;
     Ok(served

@@ -1,17 +1,23 @@
 //! Containers, known by their engine's own command.
 
-use std::collections::{BTreeMap, HashSet};
+mod compose;
+mod control;
+mod inspect;
+
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
-use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
 use anyhow::{Context, Error, Result, anyhow, bail};
 use nix::unistd::{User, geteuid};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
+pub(crate) use self::compose::of_project;
+pub(crate) use self::control::{Control, control};
+use self::inspect::Engine;
+pub(crate) use self::inspect::{Details, running};
 use super::engine_proxy;
 use super::netns::NetNs;
 
@@ -47,124 +53,39 @@ pub fn query_only_as(user: User, mut environment: EngineEnvironment) {
 /// When no engine is installed or may be asked, none runs a container of that name, several do, the engine is not of
 /// this machine, or the namespace cannot be opened.
 pub fn namespace(name: &str) -> Result<NetNs> {
+    let container = find(name)?.only_one(name)?;
+    container.check_is_here(name)?;
+    NetNs::of_container(container.pid).with_context(|| format!("container {name:?}"))
+}
+
+fn find(name: &str) -> Result<Found> {
     let mut found = Found::default();
     found.ask_engines(None, name)?;
     if found.running.is_empty()
-        && !found.is_stopped
+        && found.stopped.is_empty()
         && ONLY_USER.get().is_none()
         && let Some(user) = sudo_user()?
     {
         found.ask_engines(Some(&user), name)?;
     }
-    let container = found.only_one(name)?;
-    container.check_is_here(name)?;
-    NetNs::of_container(container.pid).with_context(|| format!("container {name:?}"))
+    Ok(found)
 }
 
-/// A container of a Docker Compose project.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Service {
-    /// What the project calls it.
-    pub service: String,
-    /// Which of several of the same service it is, as the project counts them.
-    pub number: String,
-    /// The container's name, or its id where another user's engine could know the name, too.
-    pub container: String,
-    /// The program that it starts.
-    pub program: String,
-    /// The ports that it exposes, as `2379/tcp`.
-    pub ports: Vec<String>,
-    /// The arguments of the program.
-    pub arguments: Vec<String>,
-    /// Whether it has exited with code 0.
-    pub has_succeeded: bool,
-    is_running: bool,
-    project: String,
-}
-
-/// The running and stopped containers of the Docker Compose project in a directory, by the labels that `docker compose` and
-/// `podman-compose` set; also of a rootless engine of the user who called sudo.
-///
-/// # Errors
-/// When there are none.
-pub fn of_compose(directory: &Path) -> Result<Vec<Service>> {
-    let (mut services, mut known, mut reasons) = (Vec::new(), HashSet::new(), Vec::new());
-    let mut has_engine = false;
-    for user in std::iter::once(None).chain(sudo_user()?.map(Some)) {
-        for program in ["docker", "podman"] {
-            let ask = |words: &[&str]| engine_proxy::output(engine(program, user.as_ref()).args(words));
-            let Ok(listed) = ask(&["ps", "-aq", "--no-trunc", "--filter", &format!("label={COMPOSE}.service")]) else {
-                continue;
-            };
-            has_engine = true;
-            if !listed.status.success() {
-                reasons.push(format!("{program}: {}", reason(&listed.stderr)));
-            }
-            let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
-            // Docker's command may be Podman's under another name.
-            let ids: Vec<_> = listed.lines().filter(|id| known.insert((*id).to_owned())).collect();
-            if ids.is_empty() {
-                continue;
-            }
-            let inspected = ask(&[&["inspect", "--type", "container"], &*ids].concat())?;
-            let containers: Vec<Value> = serde_json::from_slice(&inspected.stdout).unwrap_or_default();
-            services.extend(containers.iter().filter_map(|one| service(one, directory, user.is_some())));
-        }
-    }
-    if services.is_empty() {
-        let (project, reasons) = (format!("a Docker Compose project in {}", directory.display()), reasons.join("; "));
-        no_engine(&project, has_engine, &reasons)?;
-        let reasons = if reasons.is_empty() { reasons } else { format!(" ({reasons})") };
-        bail!("no running services found for {project}; run `docker compose up` in that directory{reasons}");
-    }
-    // The directory may also have stopped containers of earlier projects with other names.
-    let running: HashSet<_> = services.iter().filter(|one| one.is_running).map(|one| one.project.clone()).collect();
-    services.retain(|one| running.is_empty() || running.contains(&one.project));
-    services.sort();
-    Ok(services)
-}
-
-const COMPOSE: &str = "com.docker.compose";
-
-/// What `inspect` says of a container, if it is one of that directory, and not of `docker compose run`.
-fn service(container: &Value, directory: &Path, is_of_user: bool) -> Option<Service> {
-    let label = |name| container["Config"]["Labels"][format!("{COMPOSE}.{name}")].as_str();
-    // It stands there as the shell had it, with links.
-    let is_here = Path::new(label("project.working_dir")?).canonicalize().ok()? == directory;
-    let is_once = label("oneoff").is_some_and(|once| once.eq_ignore_ascii_case("true"));
-    let name = container[if is_of_user { "Id" } else { "Name" }].as_str()?.trim_start_matches('/').to_owned();
-    let exposed = [&container["Config"]["ExposedPorts"], &container["NetworkSettings"]["Ports"]];
-    let ports = exposed.into_iter().filter_map(Value::as_object).flat_map(|ports| ports.keys().cloned()).collect();
-    (is_here && !is_once).then_some(Service {
-        service: label("service")?.to_owned(),
-        number: label("container-number").unwrap_or("1").to_owned(),
-        container: name,
-        program: container["Path"].as_str().unwrap_or_default().to_owned(),
-        ports,
-        arguments: serde_json::from_value(container["Args"].clone()).unwrap_or_default(),
-        has_succeeded: container["State"]["Pid"] == 0 && container["State"]["ExitCode"] == 0,
-        is_running: container["State"]["Pid"] != 0,
-        project: label("project").unwrap_or_default().to_owned(),
-    })
-}
-
-/// A running container.
+/// A container that an engine knows.
 #[derive(Debug)]
 struct Container {
     /// The command of its engine, and whose engine that is.
     engine: String,
+    owner: Engine,
     id: String,
     /// Its first process, as the engine counts processes.
     pid: u32,
 }
 
 impl Container {
-    /// The id of a process means something only where the engine runs. That it is the container's is known by what the
-    /// engine mounts there (a hosts file, say) or by its control group: the container's id is in their paths.
     fn check_is_here(&self, name: &str) -> Result<()> {
-        let Self { engine, id, pid } = self;
-        let texts = ["mountinfo", "cgroup"].map(|file| fs::read_to_string(format!("/proc/{pid}/{file}")));
-        if texts.iter().flatten().any(|text| text.contains(id)) {
+        let Self { engine, id, pid, .. } = self;
+        if is_here(id, *pid) {
             return Ok(());
         }
         let variables = ONLY_USER.get().map_or_else(|| EngineEnvironment::current().0, |(_, sent)| sent.0.clone());
@@ -176,11 +97,18 @@ impl Container {
     }
 }
 
+/// A PID is meaningful only where the engine runs. A container's process has the container's ID in the paths of its
+/// mounts or of its cgroup.
+fn is_here(id: &str, pid: u32) -> bool {
+    let texts = ["mountinfo", "cgroup"].map(|file| fs::read_to_string(format!("/proc/{pid}/{file}")));
+    texts.iter().flatten().any(|text| text.contains(id))
+}
+
 /// What the engines know of a name.
 #[derive(Default)]
 struct Found {
     running: Vec<Container>,
-    is_stopped: bool,
+    stopped: Vec<Container>,
     /// Why the other engines have none.
     reasons: Vec<String>,
     /// Whether an engine could not be queried, so that the container may be running there.
@@ -199,10 +127,13 @@ impl Found {
             };
             let answer = String::from_utf8_lossy(&output.stdout);
             match answer.trim().split_once(' ').map(|(pid, id)| (pid.parse(), id)) {
-                Some((Ok(0), _)) => self.is_stopped = true,
                 // Docker's command may be Podman's under another name, or ask Podman's socket.
-                Some((Ok(_), id)) if self.running.iter().any(|known| known.id == id) => {}
-                Some((Ok(pid), id)) => self.running.push(Container { engine, id: id.to_owned(), pid }),
+                Some((Ok(_), id)) if self.running.iter().chain(&self.stopped).any(|known| known.id == id) => {}
+                Some((Ok(pid), id)) => {
+                    let owner = Engine { program, user: user.cloned() };
+                    let list = if pid == 0 { &mut self.stopped } else { &mut self.running };
+                    list.push(Container { engine, owner, id: id.to_owned(), pid });
+                }
                 _ => {
                     // The engines use the same exit code for an unknown name and for an unreachable daemon.
                     let reason = reason(&output.stderr);
@@ -215,6 +146,18 @@ impl Found {
         Ok(())
     }
 
+    /// The engine and the ID. A running container must be on this host.
+    fn running_or_stopped(mut self, name: &str) -> Result<(Engine, String)> {
+        if self.running.is_empty() {
+            self.running = std::mem::take(&mut self.stopped);
+        }
+        let container = self.only_one(name)?;
+        if container.pid != 0 {
+            container.check_is_here(name)?;
+        }
+        Ok((container.owner, container.id))
+    }
+
     fn only_one(mut self, name: &str) -> Result<Container> {
         match (self.running.pop(), self.running.pop()) {
             (Some(only), None) => Ok(only),
@@ -222,7 +165,7 @@ impl Found {
                 let [one, other] = [one, other].map(|one| format!("{:.12} ({})", one.id, one.engine));
                 bail!("container name {name:?} is ambiguous; use the ID {other} or {one}")
             }
-            (None, _) if self.is_stopped => {
+            (None, _) if !self.stopped.is_empty() => {
                 bail!(NotRunning { text: format!("container {name:?} is not running"), exists: true })
             }
             (None, _) => Err(none_found(name, &self)),

@@ -73,6 +73,12 @@ pub fn is_running(uid: &str) -> bool {
     pid_files().unwrap_or_default().iter().any(|file| has_uid(file) && read(file).is_some())
 }
 
+/// `NAMESPACE/NAME` of the running pods that this process may inspect, by the [`NetNs::id`] of their namespaces.
+pub fn by_namespace() -> BTreeMap<(u64, u64), String> {
+    let pods = running().unwrap_or_default().into_iter();
+    pods.filter_map(|(pod, (_, pid))| Some((NetNs::id_at(&NetNs::path_of_pid(pid)).ok()?, pod))).collect()
+}
+
 /// Returns `NAMESPACE/NAME` and a process of the pod.
 fn find(name: &str) -> Result<(String, u32)> {
     let is_word = |word: &str| !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-.".contains(c));

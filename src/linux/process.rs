@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io::Read;
 use std::iter::successors;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -21,6 +22,12 @@ const NETFILTER: &str = "12";
 pub fn all() -> impl Iterator<Item = u32> {
     let entries = Path::new("/proc").read_dir().into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+}
+
+/// Whether the process has another root directory than this one, as a container does. False if that cannot be read.
+pub fn has_own_root(pid: u32) -> bool {
+    let id = |path: &str| std::fs::metadata(path).ok().map(|root| (root.dev(), root.ino()));
+    id(&format!("/proc/{pid}/root/")).is_some_and(|root| Some(root) != id("/"))
 }
 
 /// What a process's file in `/proc` holds. These files have no length: what reads them by small pieces enters the kernel ten

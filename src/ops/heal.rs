@@ -12,7 +12,7 @@ use super::request::HealRequest;
 use super::targets::{Scope, nearby};
 use crate::cluster::{LOGIN_TIMEOUT, Node};
 use crate::fault::{Name, in_place};
-use crate::inject::{self, ActiveFault, Selector, concerns, everywhere, find_active};
+use crate::inject::{self, ActiveFault, Selector, concerns, everywhere, find_active, owners};
 
 /// Maximum number of faults outside the scope that get their own note.
 const MAX_LISTED: usize = 8;
@@ -37,6 +37,9 @@ pub(crate) struct HealReport {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct FaultLocation {
     pub(crate) place: String,
+    /// The container or pod behind a namespace that was found by searching the host.
+    #[serde(flatten, skip_deserializing)]
+    pub(crate) owner: Option<Selector>,
     pub(crate) name: Name,
     /// Only the process that held a slow fault knows this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -45,7 +48,12 @@ pub(crate) struct FaultLocation {
 
 impl FaultLocation {
     pub(crate) fn new(place: String, name: Name) -> Self {
-        Self { place, name, dropped: None }
+        Self { place, owner: None, name, dropped: None }
+    }
+
+    /// The name of its namespace for the user.
+    pub(crate) fn shown_place(&self) -> String {
+        self.owner.as_ref().map_or_else(|| self.place.clone(), ToString::to_string)
     }
 }
 
@@ -86,11 +94,16 @@ fn heal_local(scope: Scope, request: &HealRequest) -> Result<HealReport> {
 
     let is_elsewhere = |name: &str| elsewhere.iter().any(|(_, fault)| concerns(fault, name));
     let unknown: BTreeSet<_> = local.unknown.iter().filter(|name| !is_elsewhere(name)).cloned().collect();
+    let outside: Vec<_> = elsewhere.iter().map(|(origin, fault)| (origin.to_string(), fault.name.clone())).collect();
+    let searched = local.healed.iter().filter(|_| lenient && !is_default_scope).chain(&outside);
+    let owners = owners(searched.map(|(place, _)| place.as_str()));
     let location =
-        |(origin, fault): &(Selector, ActiveFault)| FaultLocation::new(origin.to_string(), fault.name.clone());
+        |(place, name)| FaultLocation { owner: owners.get(&place).cloned(), ..FaultLocation::new(place, name) };
+    let named = |origin: &Selector| owners.get(&origin.to_string()).unwrap_or(origin).clone();
+    let elsewhere: Vec<_> = elsewhere.into_iter().map(|(origin, fault)| (named(&origin), fault)).collect();
     Ok(HealReport {
-        healed: local.healed.into_iter().map(|(place, name)| FaultLocation::new(place, name)).collect(),
-        elsewhere: elsewhere.iter().map(location).collect(),
+        healed: local.healed.into_iter().map(location).collect(),
+        elsewhere: outside.into_iter().map(location).collect(),
         unknown: unknown.into_iter().map(|name| UnknownName { name, others_active: local.others_stay }).collect(),
         notes: [elsewhere_notes(&elsewhere), local.notes].concat(),
         is_incomplete: local.peer_stays || (!local.unknown.is_empty() && !elsewhere.is_empty()),
@@ -114,6 +127,8 @@ fn elsewhere_notes(elsewhere: &[(Selector, ActiveFault)]) -> Vec<String> {
         let option = match origins[..] {
             [Selector::Pid(pid)] => format!("--pid {pid}"),
             [Selector::NetNs(netns)] => format!("--netns {netns}"),
+            [Selector::Container(container)] => format!("--container {container}"),
+            [Selector::Pod(pod)] => format!("--pod {pod}"),
             _ => "--everywhere".into(),
         };
         let places = origins.iter().map(|origin| in_place(&origin.to_string())).collect::<Vec<_>>().join(", ");

@@ -1,9 +1,10 @@
 //! Prepares a partition: chooses the sides, and collects the facts for the planner.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 
 use super::prepared::{Plans, Prepared};
 use super::remote;
+use super::subject::holder;
 use super::targets::not_remote;
 use crate::cluster::{Cluster, HEALTH_TIMEOUT, Node, Question, ResolvedNode, Role, State, check_health};
 use crate::error::Usage;
@@ -21,11 +22,12 @@ pub(crate) fn prepare_partition(
         bail!(not_remote("flapping", cluster.nodes()));
     }
     let (mut local, mut absent, mut notes) = (Vec::new(), Vec::new(), Vec::new());
-    let mut candidates = candidates(cluster, &request.sides);
+    let named = named_groups(cluster, request)?;
+    let mut candidates = candidates(cluster, &request.sides, &named.concat());
     for node in cluster.resolve(Node::is_tracked)? {
         match node.require_running() {
             Ok(()) => local.push(node),
-            Err(error) if is_required(&node, &request.sides, &candidates) => return Err(error),
+            Err(error) if is_required(&node, &request.sides, &named.concat(), &candidates) => return Err(error),
             Err(error) => {
                 notes.push(format!("excluded from the partition: {error:#}"));
                 absent.push(node.node.name);
@@ -33,9 +35,18 @@ pub(crate) fn prepare_partition(
         }
     }
     let left_out = candidates.extract_if(.., |name| absent.contains(name)).collect();
+    for node in local.iter().filter(|node| !named.concat().contains(&node.node.name)) {
+        let is_allowed = request.overrides.allow_host_network && node.is_optional_on_host();
+        if let Some(reason) =
+            node.lacks_own_network(&local).filter(|_| !is_allowed && candidates.contains(&node.node.name))
+        {
+            notes.push(format!("excluded from the partition: {reason}"));
+            candidates.retain(|name| *name != node.node.name);
+        }
+    }
     let mut names = cluster.names();
     names.retain(|name| !absent.contains(name));
-    let partition = choose_sides(cluster, request, &names, candidates)?;
+    let partition = choose_sides(cluster, request, &names, named, candidates)?;
     log::debug!("partition into {}", partition.shown_groups());
 
     let plans = if cluster.has_remote_nodes() {
@@ -49,41 +60,60 @@ pub(crate) fn prepare_partition(
     Ok(Prepared { plans, flap, partition: Some(partition), left_out, notes })
 }
 
-/// The nodes to divide: those in the groups, else the members, else all nodes.
-fn candidates(cluster: &Cluster, sides: &Sides) -> Vec<String> {
+/// The groups or the isolated nodes, with roles and services replaced by their running nodes.
+fn named_groups(cluster: &Cluster, request: &PartitionRequest) -> Result<Vec<Vec<String>>> {
+    let expand = |names: &[String]| -> Result<Vec<String>> {
+        Ok(names.iter().map(|name| cluster.expand_to_running(name)).collect::<Result<Vec<_>>>()?.concat())
+    };
+    match &request.sides {
+        Sides::Groups(groups) => groups.iter().map(|group| expand(group)).collect(),
+        Sides::Isolate(name) => match Role::parse(name).filter(|_| cluster.replicas(name).next().is_none()) {
+            Some(role) => Ok(vec![vec![holder(cluster, role, request.seed)?]]),
+            None => Ok(vec![cluster.expand_to_running(name)?]),
+        },
+        Sides::Split(_) => Ok(Vec::new()),
+    }
+}
+
+/// The nodes to divide: those in the groups, else the members, else all nodes. A service that is no member, or that has
+/// all the members, is isolated from all nodes.
+fn candidates(cluster: &Cluster, sides: &Sides, named: &[String]) -> Vec<String> {
+    let members = cluster.member_names();
+    let is_isolated_from_all = |name: &str| {
+        cluster.named(name).any(Node::is_optional)
+            || members
+                .iter()
+                .all(|member| named.contains(member) || cluster.named(name).any(|node| node.name == *member))
+    };
     match sides {
-        Sides::Groups(groups) => groups.concat(),
-        _ if cluster.members().next().is_some() => cluster.member_names(),
-        _ => cluster.names(),
+        Sides::Groups(groups) => cluster.expand_groups(&groups.concat()),
+        Sides::Isolate(name) if is_isolated_from_all(name) => cluster.names(),
+        _ if members.is_empty() => cluster.names(),
+        _ => members,
     }
 }
 
 /// A stopped container may be left out, unless it was named or the size of a side depends on it.
-fn is_required(node: &ResolvedNode, sides: &Sides, candidates: &[String]) -> bool {
+fn is_required(node: &ResolvedNode, sides: &Sides, named: &[String], candidates: &[String]) -> bool {
     let is_candidate = candidates.contains(&node.node.name);
     let is_stopped = matches!(&node.state, State::NotRunning(reason) if reason.exists);
-    match sides {
-        Sides::Groups(_) => is_candidate,
-        Sides::Isolate(name) => *name == node.node.name || (is_candidate && !is_stopped),
-        Sides::Split(_) => is_candidate && (node.node.is_member() || !is_stopped),
-    }
+    let decides_size = matches!(sides, Sides::Split(_)) && node.node.is_member();
+    named.contains(&node.node.name) || (is_candidate && (decides_size || !is_stopped))
 }
 
 fn choose_sides(
     cluster: &Cluster,
     request: &PartitionRequest,
     names: &[String],
+    mut named: Vec<Vec<String>>,
     mut candidates: Vec<String>,
 ) -> Result<Partition> {
     let partition = match &request.sides {
-        Sides::Groups(groups) => Partition::new(names, groups, request.one_way),
-        Sides::Isolate(name) => {
-            let choices = match Role::parse(name) {
-                Some(role) => role.find(cluster, || check_health(cluster, &[], HEALTH_TIMEOUT))?,
-                None => vec![name.clone()],
-            };
-            let isolated = fastrand::Rng::with_seed(request.seed).choice(choices).context("no node has that role")?;
-            Partition::isolate(names, &candidates, &isolated, request.one_way)
+        Sides::Groups(_) => Partition::new(names, &named, request.one_way),
+        Sides::Isolate(_) => {
+            candidates.retain(|name| !named[0].contains(name));
+            named.push(candidates);
+            Partition::new(names, &named, request.one_way)
         }
         Sides::Split(how) => {
             let non_voters = non_voters(cluster)?;

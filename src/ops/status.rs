@@ -11,7 +11,9 @@ use super::stale::{missing_local_shares, missing_shares, moved_peers, search_hos
 use super::targets::Scope;
 use crate::cluster::{Cluster, LOGIN_TIMEOUT, Node};
 use crate::fault::{Name, PartitionExtent};
-use crate::inject::{ActiveFault, BothHits, FaultDocument, Surveyed, faults_of, is_companion_missing};
+use crate::inject::{
+    ActiveFault, BothHits, FaultDocument, Selector, Surveyed, faults_of, is_companion_missing, owners,
+};
 use crate::linux::process::table_owner;
 
 const COMPANION_MISSING: &str = "its rules in the NAT namespace are gone or not visible; inject it again";
@@ -21,6 +23,9 @@ const COMPANION_MISSING: &str = "its rules in the NAT namespace are gone or not 
 pub(crate) struct FaultStatus {
     #[serde(flatten)]
     pub(crate) fault: FaultDocument,
+    /// The container or pod behind a namespace that was found by searching the host.
+    #[serde(flatten, skip_deserializing)]
+    pub(crate) owner: Option<Selector>,
     pub(crate) active: bool,
     pub(crate) damage: Option<String>,
     pub(crate) stale: Option<String>,
@@ -42,6 +47,7 @@ impl FaultStatus {
         let ms = |duration: Duration| u64::try_from(duration.as_millis()).ok();
         Self {
             fault: FaultDocument::of_active(place, fault),
+            owner: None,
             active: fault.is_active(),
             damage: fault.damage(),
             stale: None,
@@ -55,6 +61,11 @@ impl FaultStatus {
             holder_pid: None,
             hits: fault.hits(),
         }
+    }
+
+    /// The name of its namespace for the user.
+    pub(crate) fn shown_place(&self) -> String {
+        self.owner.as_ref().map_or_else(|| self.fault.place.clone(), ToString::to_string)
     }
 
     /// Warns about devices that were added after the fault.
@@ -78,8 +89,13 @@ pub(crate) fn status(cluster: &Cluster, scope: Scope) -> Result<StatusReport> {
     if let Some(nodes) = scope.remote_nodes() {
         return Ok(remote_status(nodes, matches!(scope, Scope::AllNodes(_))));
     }
-    let survey = scope.survey()?;
-    Ok(StatusReport { faults: describe(cluster, &survey.found), notes: Vec::new(), errors: survey.failed })
+    let (is_search, survey) = (matches!(scope, Scope::Everywhere), scope.survey()?);
+    let mut faults = describe(cluster, &survey.found);
+    if is_search {
+        let owners = owners(faults.iter().map(|status| status.fault.place.as_str()));
+        faults.iter_mut().for_each(|status| status.owner = owners.get(&status.fault.place).cloned());
+    }
+    Ok(StatusReport { faults, notes: Vec::new(), errors: survey.failed })
 }
 
 pub(super) fn describe(cluster: &Cluster, surveyed: &[Surveyed]) -> Vec<FaultStatus> {

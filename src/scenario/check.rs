@@ -213,6 +213,7 @@ impl Checker<'_> {
         match test {
             Test::Cluster(test) => claims::validate(test, &self.context.cluster),
             Test::Recovered(_) => claims::validate_recovery(&self.context.cluster),
+            Test::Running(_) => Ok(()),
             Test::Probe(arguments) => self.probe(arguments, true),
             Test::Command(test) => self.command(&test.command, test.node.as_deref()),
             Test::Hits { fault, .. } => self.fault(fault),

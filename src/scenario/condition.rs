@@ -55,6 +55,12 @@ impl Runner<'_> {
                 let unmet = steady.observe(&snapshot, claims::unrecovered(cluster, &snapshot), *duration);
                 Ok(if unmet.is_empty() { Ok(steady.summary(&snapshot)) } else { Err(unmet.join("; ")) })
             }
+            Test::Running(names) => {
+                let nodes = cluster.resolve(|node| names.contains(&node.name))?;
+                let down = nodes.iter().filter_map(|node| Some(format!("{:#}", node.require_running().err()?)));
+                let down: Vec<_> = down.collect();
+                Ok(if down.is_empty() { Ok("running; health was not checked".into()) } else { Err(down.join("; ")) })
+            }
             Test::Probe(arguments) => self.probe(arguments),
             Test::Command(run) => {
                 let command = match self.run_command(&run.command, run.node.as_deref(), timeout) {

@@ -16,13 +16,15 @@ use super::guard::{CleanupAction, Guard, Script};
 use super::plan::{Plan, plan};
 use super::request::StepParser;
 use super::storm::Storm;
+use super::victims::Victims;
 use crate::cluster::{
     self, Cluster, Commands, Lines, Location, Node, NodesFile, Observer, OtherNames, ResolvedNode, Snapshot, State,
 };
 use crate::error::Usage;
 use crate::fault::Overrides;
-use crate::inject::NetnsTarget;
+use crate::inject::{NetnsTarget, Selector};
 use crate::lab;
+use crate::linux::container::Control;
 use crate::linux::file::read_text;
 use crate::linux::machine::{Capability, Rights};
 use crate::linux::netns::NetNs;
@@ -52,6 +54,8 @@ pub(crate) struct ScenarioContext {
     pub(crate) name: String,
     pub(crate) scenario: Scenario,
     pub(crate) plan: Plan,
+    /// What a storm leaves out or cannot verify.
+    pub(crate) notes: Vec<String>,
     pub(super) parser: StepParser,
     pub(super) overrides: Overrides,
     pub(crate) cluster: Arc<Cluster>,
@@ -117,6 +121,7 @@ impl ScenarioContext {
             name,
             scenario,
             plan,
+            notes: Vec::new(),
             parser,
             overrides,
             cluster,
@@ -128,10 +133,9 @@ impl ScenarioContext {
             holder: None,
         };
         if let Some(storm) = storm {
-            context.cluster.require_members()?;
-            let members: Vec<_> = context.cluster.members().collect();
-            let can = |verb| members.iter().all(|member| context.action(&member.name, verb).is_ok());
-            context.plan = storm.plan(&members, can(Verb::Kill) && can(Verb::Start), seed).map_err(Usage)?;
+            let Victims { nodes, default_kinds, notes } = Victims::choose(&context, storm)?;
+            context.plan = storm.plan(&Vec::from_iter(&nodes), &default_kinds, seed).map_err(Usage)?;
+            context.notes = notes;
         }
         Ok(context)
     }
@@ -141,6 +145,7 @@ impl ScenarioContext {
             name: "drill".into(),
             scenario: Scenario { about: drill.about(), ..Scenario::default() },
             plan: Plan::of_drill(drill),
+            notes: Vec::new(),
             parser,
             overrides: Overrides::default(),
             cluster: Arc::new(cluster),
@@ -175,11 +180,11 @@ impl ScenarioContext {
         self.cluster.resolve(|node| node.via().is_none())
     }
 
-    /// The namespaces of the running nodes of this host.
+    /// The namespaces of the running nodes of this host, except the host's own if a service merely uses it.
     pub(super) fn running_targets(&self) -> Result<Vec<NetnsTarget>> {
         self.resolve_local_nodes()?
             .iter()
-            .filter(|node| node.target().is_some())
+            .filter(|node| node.target().is_some() && !node.is_optional_on_host())
             .map(|node| self.target(&node.node.name))
             .collect()
     }
@@ -211,10 +216,9 @@ impl ScenarioContext {
         }
         self.resolve_local_nodes()?;
         let lines = self.cluster.nodes().iter().flat_map(|node| {
-            self.cluster
-                .last_known_addresses(&node.name)
-                .into_iter()
-                .map(|address| format!("{address} {}\n", node.name))
+            let group = node.group.as_deref().filter(|group| *group != node.name).unwrap_or_default();
+            let addresses = self.cluster.last_known_addresses(&node.name);
+            addresses.into_iter().map(move |address| format!("{address} {} {group}\n", node.name))
         });
         Ok(ns.with_hosts(&lines.collect::<String>()))
     }
@@ -265,6 +269,9 @@ impl ScenarioContext {
             script.via.take_if(|_| node.pod.is_some());
             return Ok(CleanupAction::Run(name.to_owned(), script));
         }
+        if let Some((container, control)) = own.and_then(container_of).zip(control_for(verb)) {
+            return Ok(CleanupAction::Container { node: name.to_owned(), container: container.to_owned(), control });
+        }
         if let Some(node) = own.and_then(lab_name).or(self.lab.as_ref().map(|lab| format!("{lab}/{name}"))) {
             let has_etcd = lab::node(None, &node)?.role.is_etcd();
             if !has_etcd && !matches!(verb, Verb::Plug | Verb::Unplug) {
@@ -277,6 +284,9 @@ impl ScenarioContext {
                 "cannot {} pod {name}; --kube supports only kill, stop and restart, for pods of a StatefulSet",
                 verb.name()
             );
+        }
+        if own.is_some_and(|node| node.group.is_some()) {
+            bail!("cannot {} service {name}; use a dead-host fault, or a nodes file with commands", verb.name());
         }
         let file =
             self.cluster.node(name)?.file.as_ref().map(|file| format!(" in {}", file.display())).unwrap_or_default();
@@ -352,6 +362,21 @@ fn command_for(commands: &Commands, verb: Verb) -> Option<&str> {
         Verb::Plug => &commands.plug,
     };
     command.as_deref()
+}
+
+pub(super) fn container_of(node: &Node) -> Option<&str> {
+    if let Some(Location::Local(Selector::Container(name))) = &node.location { Some(name) } else { None }
+}
+
+fn control_for(verb: Verb) -> Option<Control> {
+    match verb {
+        Verb::Kill => Some(Control::Kill),
+        Verb::Stop => Some(Control::Stop),
+        Verb::Start => Some(Control::Start),
+        Verb::Pause => Some(Control::Pause),
+        Verb::Resume => Some(Control::Resume),
+        Verb::Unplug | Verb::Plug => None,
+    }
 }
 
 /// Returns `LAB/NODE` if the node belongs to a lab.

@@ -273,6 +273,8 @@ pub(crate) enum Test {
     Cluster(ClusterTest),
     /// Every member has been as healthy as its check can show, for this long and under one leader.
     Recovered(Duration),
+    /// These nodes are running. It ends a storm on nodes without health checks.
+    Running(Vec<String>),
     Probe(String),
     Command(Run),
     Hits {

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::file::Verb;
 use crate::cluster::Via;
+use crate::linux::container::Control;
 
 /// A shell command with everything that another process needs to run it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +32,8 @@ pub(super) struct Script {
 pub(super) enum CleanupAction {
     /// Acts on `LAB/NODE`.
     Lab(String, Verb),
+    /// Lets the engine act on this node's container.
+    Container { node: String, container: String, control: Control },
     /// Runs a command of this node.
     Run(String, Script),
     /// Deletes a directory.
@@ -42,7 +45,7 @@ pub(super) enum CleanupAction {
 impl CleanupAction {
     pub(super) fn node(&self) -> Option<&str> {
         match self {
-            Self::Lab(node, _) | Self::Run(node, _) => node.rsplit('/').next(),
+            Self::Lab(node, _) | Self::Container { node, .. } | Self::Run(node, _) => node.rsplit('/').next(),
             Self::Remove(_) | Self::End(_) => None,
         }
     }

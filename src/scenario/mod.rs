@@ -30,6 +30,7 @@ mod storm;
 mod telemetry;
 mod text;
 mod texts;
+mod victims;
 
 pub(crate) use cancel::CancelToken;
 pub(crate) use capture::check as check_capture;

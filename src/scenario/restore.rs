@@ -11,6 +11,7 @@ use super::cancel::CancelToken;
 use super::file::Verb;
 use super::guard::{CleanupAction, Guard, Message};
 use crate::lab;
+use crate::linux::container;
 use crate::linux::thread::at_once;
 
 impl CleanupAction {
@@ -18,6 +19,7 @@ impl CleanupAction {
     pub(super) fn execute(&self, guard: Option<&Guard>, cancel: &CancelToken) -> Result<Option<u32>> {
         match self {
             Self::Lab(node, verb) => on_lab(&lab::node(None, node)?, *verb),
+            Self::Container { container, control, .. } => container::control(container, *control).map(|()| None),
             Self::Run(_, script) => script.run(guard, cancel).map(|()| None),
             Self::Remove(directory) => match std::fs::remove_dir_all(directory) {
                 // The runner ended before creating the directory.

@@ -11,6 +11,7 @@ use super::request::Then;
 use super::round::Baseline;
 use super::runner::{Failure, Runner};
 use super::text;
+use crate::error::{NotRunning, is_of};
 use crate::inject::Sockets;
 use crate::record::Event;
 
@@ -61,6 +62,10 @@ impl<'a> Steps<'a> {
         self.background.end(self.runner.record, &mut self.failures)
     }
 
+    fn has_no_members(&self) -> bool {
+        self.runner.context.cluster.members().next().is_none()
+    }
+
     fn is_obsolete(&mut self, step: &Step) -> bool {
         step.while_running && self.background.has_ended()
     }
@@ -87,7 +92,16 @@ impl<'a> Steps<'a> {
         let text = text::describe(&step);
         log::debug!("step {}: {text}", planned.id);
         record.add(Event::Begin { text: text.clone(), late_ms });
-        let result = self.execute(&step);
+        let result = match self.execute(&step) {
+            // A service may exit because of an earlier fault. The end of the storm shows whether it has come back.
+            Err(Failure::Error(error))
+                if step.while_running && is_of::<NotRunning>(&error) && self.has_no_members() =>
+            {
+                record.add(Event::Note { text: format!("skipped: {error:#}") });
+                Ok(())
+            }
+            result => result,
+        };
         let failed = match &result {
             // The signal has healed the faults, so the step's result means nothing.
             _ if self.runner.cancel.is_cancelled() => Some("interrupted".to_owned()),

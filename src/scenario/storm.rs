@@ -54,7 +54,7 @@ pub(crate) struct Storm {
     pub(crate) command: Option<String>,
     /// The node on which the command runs. Defaults to playdead's own namespace.
     pub(crate) node: Option<String>,
-    /// If empty, defaults to `dead-host`, plus `partition` and `kill` where possible.
+    /// If empty, the default depends on the nodes.
     pub(crate) kinds: Vec<StormKind>,
     /// Interval between the starts of consecutive faults.
     pub(crate) every: Duration,
@@ -72,7 +72,7 @@ impl Storm {
     }
 
     /// The same seed, members and kinds give the same faults at the same times. Fails if there are too few members.
-    pub(super) fn plan(&self, members: &[&Node], can_kill: bool, seed: u64) -> Result<Plan, String> {
+    pub(super) fn plan(&self, members: &[&Node], default_kinds: &[StormKind], seed: u64) -> Result<Plan, String> {
         if self.lasts <= self.every {
             return Err("--for must be longer than --every".into());
         }
@@ -86,12 +86,7 @@ impl Storm {
                 members[0].name
             ));
         }
-        let mut kinds = self.kinds.clone();
-        if kinds.is_empty() {
-            kinds.push(StormKind::DeadHost);
-            kinds.extend((members.len() > 1).then_some(StormKind::Partition));
-            kinds.extend(can_kill.then_some(StormKind::Kill));
-        }
+        let kinds = if self.kinds.is_empty() { default_kinds } else { &self.kinds };
         // A partition lists every member.
         let partitions = kinds.iter().filter(|kind| **kind == StormKind::Partition).count();
         let partition_bytes: usize = members.iter().map(|member| size_of::<String>() + member.name.len()).sum();
@@ -109,7 +104,7 @@ impl Storm {
             steps.push(step("run", Action::Run(run)));
         }
         for at in (1..).map(|round| self.every * round).take_while(|at| *at < self.lasts) {
-            let (key, action) = random_action(&kinds, members, &mut rng)?;
+            let (key, action) = random_action(kinds, members, &mut rng)?;
             // Leave the rest of the interval for recovery.
             let lasts = Some(self.every.mul_f64(0.25 + rng.f64() / 2.0));
             steps.push(Step { at: Some(at), lasts, while_running: true, ..step(key, action) });
@@ -121,7 +116,11 @@ impl Storm {
         let mark_quiet = Action::Run(run(": >\"$PLAYDEAD_WORK/quiet\""));
         steps.extend(closing_step(self.lasts, "no more faults", "run", mark_quiet));
         if !self.quiet_end.is_zero() {
-            let test = Test::Recovered(STABLE_LEADER_PERIOD);
+            let test = if members.iter().any(|member| member.is_optional()) {
+                Test::Running(members.iter().map(|member| member.name.clone()).collect())
+            } else {
+                Test::Recovered(STABLE_LEADER_PERIOD)
+            };
             steps.push(step("wait", Action::Wait(Condition { test, within: Some(self.quiet_end) })));
         }
         let no_op = Action::Sleep(Sleep { least: Duration::ZERO, most: Duration::ZERO });
@@ -198,7 +197,7 @@ mod tests {
         };
         let members = ["a", "b", "c"].map(|name| Node::new(name.into(), None, None));
         storm
-            .plan(&members.each_ref(), true, seed)
+            .plan(&members.each_ref(), &[], seed)
             .unwrap()
             .steps
             .iter()

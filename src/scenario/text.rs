@@ -95,6 +95,7 @@ pub(super) fn ready(ready: &ReadyCheck) -> String {
 pub(super) fn condition(condition: &Condition) -> String {
     let what = match &condition.test {
         Test::Cluster(test) => cluster(test),
+        Test::Running(nodes) => format!("{} to be running", nodes.join(", ")),
         Test::Recovered(duration) => format!("a steady cluster for {}", time(*duration)),
         Test::Probe(arguments) => arguments.clone(),
         Test::Command(run) => {

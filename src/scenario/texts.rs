@@ -99,7 +99,7 @@ fn texts(step: &mut Step) -> Vec<&mut String> {
         Action::Run(run) => run_texts(run),
         Action::Wait(condition) | Action::Expect(condition) => match &mut condition.test {
             Test::Probe(text) | Test::Hits { fault: text, .. } => vec![text],
-            Test::Recovered(_) => Vec::new(),
+            Test::Recovered(_) | Test::Running(_) => Vec::new(),
             Test::Command(run) => run_texts(run),
             Test::Cluster(test) => {
                 test.claims.iter_mut().flat_map(|(_, names)| &mut names.0).chain(&mut test.from).collect()

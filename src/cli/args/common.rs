@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use jiff::Timestamp;
 
+use super::check::CheckArgs;
 use super::kube::KubeArgs;
 use crate::cluster::TlsFiles;
 use crate::inject::Selector;
@@ -29,7 +30,7 @@ pub(crate) struct PlaceArgs {
     /// Use LAB/NODE to select a lab. Can be repeated.
     #[arg(long, value_name = "NODE")]
     pub(crate) node: Vec<String>,
-    /// Nodes file or Docker Compose directory.
+    /// Nodes file, or Docker Compose directory or file.
     ///
     /// If no other target is given, a fault is injected on the nodes named as its peers, while heal, renew, status and
     /// probe (without a peer) cover all nodes.
@@ -40,6 +41,8 @@ pub(crate) struct PlaceArgs {
     pub(crate) nodes: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) kube: KubeArgs,
+    #[command(flatten)]
+    pub(crate) checks: CheckArgs,
     /// Network namespace, by `ip netns` name or absolute path.
     ///
     /// Can be repeated.

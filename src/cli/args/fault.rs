@@ -48,6 +48,7 @@ Without a peer, the target itself fails for all its clients, as in
 pub(crate) struct FaultArgs {
     /// Address, host name or node that appears to fail, as HOST or HOST:PORT [default: the target].
     #[arg(value_name = "PEER", value_parser = ListParser(parse_peers), long_help = PEER_HELP)]
+    #[arg(required_unless_present_any = ["container", "node", "netns", "pod", "pid"])]
     peers: Vec<List<PeerSpec>>,
     #[command(flatten)]
     pub(crate) place: PlaceArgs,

@@ -1,5 +1,6 @@
 //! Command-line arguments. The first paragraph of a doc comment is the `-h` text, and `--help` adds the rest.
 
+mod check;
 mod common;
 mod drill;
 mod fault;
@@ -20,6 +21,7 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 use jiff::Timestamp;
 
+use self::check::CheckArgs;
 use self::common::{IgnoredTargets, moment};
 use self::kube::KubeArgs;
 use self::list::{List, ListParser};
@@ -196,7 +198,7 @@ Examples:
     /// that of the first tenth.
     ///
     /// Exits with 0 after a signal, or with the exit code of COMMAND if there is one.
-    #[command(override_usage = "playdead flap <KIND> <PEER>... --up <DURATION> --down <DURATION> [OPTIONS]")]
+    #[command(override_usage = "playdead flap <KIND> [PEER]... --up <DURATION> --down <DURATION> [OPTIONS]")]
     #[command(after_help = "Examples:
   sudo playdead flap dead-host 10.0.0.12 --up 10s --down 2s --cycles 5
   sudo playdead flap partition a b,c --up 10s --down 2s --for 1m
@@ -286,6 +288,8 @@ Examples:
     ///
     /// Faults are injected one at a time. Each affects one cluster member or partitions the cluster. A quiet period at
     /// the end lets COMMAND verify its results. Use --seed to repeat a storm with the same faults and timing.
+    ///
+    /// If no service of a Compose project has a health check, the storm affects all running services.
     #[command(after_help = "Examples:
   sudo playdead storm --for 5m -- ./test
   sudo playdead storm --kinds kill,pause --every 1s --seed 7 --out record -- ./test")]
@@ -372,15 +376,16 @@ impl Verb {
     }
 
     pub(crate) fn place(&self) -> PlaceArgs {
-        let nodes_only = |nodes: &Option<PathBuf>, kube: &KubeArgs| PlaceArgs {
+        let nodes_only = |nodes: &Option<PathBuf>, kube: &KubeArgs, checks: &CheckArgs| PlaceArgs {
+            checks: checks.clone(),
             nodes: nodes.clone(),
             kube: kube.clone(),
             ..PlaceArgs::default()
         };
         match self {
-            Self::Partition(args) => nodes_only(&args.nodes, &args.kube),
-            Self::Run(args) => nodes_only(&args.play.nodes, &args.play.kube),
-            Self::Storm(args) => nodes_only(&args.play.nodes, &args.play.kube),
+            Self::Partition(args) => nodes_only(&args.nodes, &args.kube, &args.checks),
+            Self::Run(args) => nodes_only(&args.play.nodes, &args.play.kube, &args.play.checks),
+            Self::Storm(args) => nodes_only(&args.play.nodes, &args.play.kube, &args.play.checks),
             Self::Drill(args) => args.place.clone(),
             Self::Heal(args) => args.place.clone(),
             Self::Renew(args) => args.place.clone(),

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
 
+use super::check::CheckArgs;
 use super::common::TlsArgs;
 use super::fault::CommitArgs;
 use super::kube::KubeArgs;
@@ -32,7 +33,7 @@ pub(crate) struct PartitionArgs {
     /// Packets from later groups to earlier groups are dropped. With --isolate, the node can send but not receive.
     #[arg(long)]
     pub(crate) one_way: bool,
-    /// Nodes file or Docker Compose directory.
+    /// Nodes file, or Docker Compose directory or file.
     ///
     /// By default, playdead loads `$PLAYDEAD_NODES`, or else playdead.toml from this directory or a parent. See
     /// docs/nodes-file.md.
@@ -40,6 +41,8 @@ pub(crate) struct PartitionArgs {
     pub(crate) nodes: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) kube: KubeArgs,
+    #[command(flatten)]
+    pub(crate) checks: CheckArgs,
     /// Use the nodes of this lab.
     ///
     /// Without a nodes file, the default is the lab named "lab", or the only lab that exists.

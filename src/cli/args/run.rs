@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use super::check::CheckArgs;
 use super::common::{ADVANCED, TlsArgs};
 use super::kube::KubeArgs;
 use super::lab::lab_name;
@@ -29,7 +30,7 @@ pub(crate) struct PlayArgs {
     /// Overrides the seed in a scenario file. If neither is set, playdead picks a seed and prints it.
     #[arg(long, value_name = "N")]
     pub(crate) seed: Option<u64>,
-    /// Nodes file or Docker Compose directory.
+    /// Nodes file, or Docker Compose directory or file.
     ///
     /// Nodes defined in a scenario file take precedence. By default, playdead loads `$PLAYDEAD_NODES`, or else
     /// playdead.toml from this directory or a parent. See docs/nodes-file.md.
@@ -37,6 +38,8 @@ pub(crate) struct PlayArgs {
     pub(crate) nodes: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) kube: KubeArgs,
+    #[command(flatten)]
+    pub(crate) checks: CheckArgs,
     /// Use the nodes of this lab.
     #[arg(long, value_name = "NAME", conflicts_with = "kube", value_parser = lab_name)]
     pub(crate) lab: Option<String>,

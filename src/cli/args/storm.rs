@@ -32,7 +32,8 @@ pub(crate) struct StormArgs {
     /// direction), partition, kill (crash and restart a member) and pause (suspend and resume a member).
     ///
     /// The default is dead-host, plus partition if there are several members, plus kill if every member can be killed
-    /// and started.
+    /// and started, plus pause with --compose. Containers in a nodes file are killed by default only if they have kill
+    /// and start commands.
     #[arg(long, value_enum, ignore_case = true, value_name = "KIND", value_delimiter = ',')]
     #[arg(hide_possible_values = true)]
     pub(crate) kinds: Vec<StormKind>,

@@ -10,8 +10,8 @@ use serde_json::json;
 use crate::cli::hold::Signals;
 use crate::cli::shown::{self, HeldUntil};
 use crate::cli::{flap, moment, out};
-use crate::cluster::Cluster;
 use crate::cluster::protocol::Reply;
+use crate::cluster::{Cluster, suggest_container};
 use crate::error::all_of;
 use crate::fault::{FaultRequest, FlapSchedule, Kind, Partition, PartitionRequest};
 use crate::inject::{Dropped, Packets, PlanOptions, Sockets};
@@ -68,6 +68,7 @@ impl Injection {
                 let (request, places) = ops::name_nodes(cluster, &request, places, *seed)?;
                 let targets = Targets::locate(cluster, &places, |place| place.open(cluster))?;
                 ops::prepare_fault(cluster, targets, &request, PlanOptions { dry_run, flap: self.flap }, sockets)
+                    .map_err(|error| suggest_container(error, &request))
             }
             Subject::Partition(request) => ops::prepare_partition(cluster, request, self.flap, sockets),
         }

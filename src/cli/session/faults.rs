@@ -194,7 +194,7 @@ impl Healing<'_> {
         if let Some(name) = fault.heal()?.and(fault.local().name()) {
             self.rest.names.retain(|text| !is_named(text, name, listed, self.names));
             let dropped = || fault.local().dropped().map(DropReport::from);
-            let location = |place| FaultLocation { place, name: name.clone(), dropped: dropped() };
+            let location = |place| FaultLocation { dropped: dropped(), ..FaultLocation::new(place, name.clone()) };
             self.healed.extend(places.into_iter().map(location));
         }
         self.faults.push(fault);

@@ -5,59 +5,80 @@ use std::path::Path;
 
 use anyhow::{Error, Result, bail};
 
+use super::detect::{detect_check, runs_server};
 use crate::cluster::check::Check;
 use crate::cluster::node::{Location, Node, check_name};
 use crate::inject::Selector;
-use crate::linux::container::{self, Service};
+use crate::linux::container::{self, Details};
 
 /// Whether the path is a project's directory or its Compose file.
 pub(crate) fn is_compose(path: &Path) -> bool {
     path.is_dir() || path.extension().is_some_and(|extension| extension == "yaml" || extension == "yml")
 }
 
-/// A node is named after its service, with a number if the service is scaled.
-pub(super) fn nodes(directory: &Path) -> Result<Vec<Node>> {
-    let containers = container::of_compose(directory)?;
+/// A node is named after its service, with a number if the service is scaled or its name is reserved.
+pub(super) fn nodes(path: &Path, notes: &mut Vec<String>) -> Result<Vec<Node>> {
+    let mut containers = container::of_project(path)?;
+    let number =
+        |one: &Details| one.compose_label("container-number").and_then(|text| text.parse().ok()).unwrap_or(1u32);
+    // Of the nodes that share a namespace, the first one stands for it.
+    containers.sort_by_key(|one| (one.network_owner().is_some(), service(one).to_owned(), number(one)));
     let mut nodes: Vec<Node> = Vec::new();
     for container in &containers {
-        let service = &container.service;
-        let is_scaled = containers.iter().filter(|other| other.service == *service).count() > 1;
-        let name = if is_scaled { format!("{service}-{}", container.number) } else { service.clone() };
+        let service = service(container);
+        let is_scaled = containers.iter().filter(|other| self::service(other) == service).count() > 1;
+        let needs_number = is_scaled || check_name(service).is_err();
+        let name = if needs_number { format!("{service}-{}", number(container)) } else { service.to_owned() };
         check_name(&name).map_err(Error::msg)?;
         if nodes.iter().any(|node| node.name == name) {
-            bail!("{}: service {name} exists in several Compose projects; use a nodes file", directory.display());
+            bail!("{}: several containers would be named {name}; use a nodes file", path.display());
         }
-        let location = Location::Local(Selector::Container(container.container.clone()));
-        let check = detect_check(container).filter(|_| !is_finished_job(container, &containers));
-        nodes.push(Node { group: is_scaled.then(|| service.clone()), ..Node::new(name, Some(location), check) });
+        let mut check = check_of(container);
+        if check.take_if(|check| is_client(container, check, &containers)).is_some() && container.is_running() {
+            notes.push(format!("{name} counts as a client, since it runs no server; to change that, use --check"));
+        }
+        let location = Location::Local(Selector::Container(container.reference().to_owned()));
+        nodes.push(Node { group: Some(service.to_owned()), ..Node::new(name, Some(location), check) });
     }
     Ok(nodes)
 }
 
-fn detect_check(container: &Service) -> Option<Check> {
-    let command = [std::slice::from_ref(&container.program), &container.arguments].concat();
-    let ports: Vec<_> = container.ports.iter().filter_map(|port| port.strip_suffix("/tcp")?.parse().ok()).collect();
-    super::detect::detect_check("", &command, &ports)
+fn service(container: &Details) -> &str {
+    container.compose_label("service").unwrap_or_default()
 }
 
-fn runs_etcd(container: &Service) -> bool {
-    Path::new(&container.program).ends_with("etcd")
+fn check_of(container: &Details) -> Option<Check> {
+    detect_check(container.image(), &container.command(), &container.ports())
 }
 
-/// A set-up job often uses the server's image, and so exposes the server's ports. A stopped server can also exit with 0,
-/// so a job must run a client, or something other than what all remaining servers run.
-fn is_finished_job(container: &Service, all: &[Service]) -> bool {
-    if !container.has_succeeded || runs_etcd(container) {
+/// A client or set-up job often has the server's image and ports, and an unknown command. A member can also be stopped
+/// or still starting. So a client must differ from all servers, and must not appear in their configuration.
+fn is_client(container: &Details, check: &Check, all: &[Details]) -> bool {
+    let ports = check.driver().default_ports();
+    let ports: Vec<_> = ports.client.into_iter().chain(ports.peer).collect();
+    let is_idle = |one: &Details| {
+        one.has_succeeded()
+            || (one.is_running() && !runs_server(&one.command()) && one.listens_on(&ports) == Some(false))
+    };
+    if runs_server(&container.command()) || !is_idle(container) {
         return false;
     }
-    let mut command = std::iter::once(&container.program).chain(&container.arguments);
-    let servers = all.iter().filter(|other| !other.has_succeeded && detect_check(other) == detect_check(container));
-    let launchers: HashSet<_> = servers.map(launcher).collect();
-    command.any(|word| word.contains("etcdctl") || word.contains("zkCli"))
-        || (launchers.len() == 1 && !launchers.contains(&launcher(container)))
+    let servers: Vec<_> =
+        all.iter().filter(|other| check_of(other).as_ref() == Some(check) && !is_idle(other)).collect();
+    let launchers: HashSet<_> = servers.iter().map(|server| launcher(server)).collect();
+    let used_client = container.command().iter().any(|word| word.contains("etcdctl") || word.contains("zkCli"));
+    let differs = launchers.len() == 1 && !launchers.contains(&launcher(container));
+    (differs || (used_client && container.has_succeeded())) && !servers.iter().any(|server| mentions(server, container))
 }
 
 /// The program and, since that may be a shell or an entry point, its first argument unless that is a flag.
-fn launcher(container: &Service) -> (&str, Option<&String>) {
-    (&container.program, container.arguments.first().filter(|word| !word.starts_with('-')))
+fn launcher(container: &Details) -> Vec<String> {
+    container.command().into_iter().take(2).take_while(|word| !word.starts_with('-')).collect()
+}
+
+/// Whether the arguments or variables of `server` have the service or container name of `other`, as a member list does.
+fn mentions(server: &Details, other: &Details) -> bool {
+    let texts = [&server.command()[1..], server.environment()].concat();
+    let mut words = texts.iter().flat_map(|text| text.split(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c)));
+    words.any(|word| word == service(other) || word == other.name())
 }

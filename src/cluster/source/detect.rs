@@ -16,7 +16,7 @@ struct System {
     subcommands: &'static [&'static str],
 }
 
-const SYSTEMS: [System; 7] = [
+static SYSTEMS: [System; 7] = [
     System { check: Check::Etcd, images: &["etcd"], servers: &["etcd"], subcommands: &[] },
     System {
         check: Check::Zookeeper,
@@ -115,9 +115,7 @@ const OTHER_PROGRAMS: [&str; 43] = [
 /// `command` is the program with its arguments, and may be empty. `ports` are the declared TCP ports.
 pub(super) fn detect_check(image: &str, command: &[String], ports: &[u16]) -> Option<Check> {
     let commands = simple_commands(command);
-    let is_sentinel = commands.iter().flatten().any(|word| word == "--sentinel");
-    let by_command = SYSTEMS.iter().find(|system| commands.iter().any(|words| system.is_run_by(words)));
-    if let Some(check) = by_command.map(|system| &system.check).or(is_sentinel.then_some(&Check::RedisSentinel)) {
+    if let Some(check) = server_check(&commands) {
         return is_usable(check, &commands).then(|| check.clone());
     }
     if !command.is_empty() && commands.iter().all(|words| is_client(words)) {
@@ -132,6 +130,22 @@ pub(super) fn detect_check(image: &str, command: &[String], ports: &[u16]) -> Op
         })
     };
     by_image.map(|(system, _)| system.check.clone()).or_else(by_ports).filter(|check| is_usable(check, &commands))
+}
+
+/// Whether the command itself shows that it starts a server.
+pub(super) fn runs_server(command: &[String]) -> bool {
+    server_check(&simple_commands(command)).is_some()
+}
+
+/// The checks that can be detected. If a project has several systems, the first one is the default.
+pub(super) fn known_checks() -> impl Iterator<Item = &'static Check> {
+    SYSTEMS.iter().map(|system| &system.check)
+}
+
+fn server_check(commands: &[Vec<String>]) -> Option<&'static Check> {
+    let is_sentinel = commands.iter().flatten().any(|word| word == "--sentinel");
+    let system = SYSTEMS.iter().find(|system| commands.iter().any(|words| system.is_run_by(words)));
+    system.map(|system| &system.check).or(is_sentinel.then_some(&Check::RedisSentinel))
 }
 
 impl System {
@@ -150,13 +164,17 @@ impl System {
     }
 }
 
-/// The NATS check needs JetStream, which only a flag or a configuration file of the user can enable.
+/// The NATS check needs JetStream and the monitoring port. Only flags or the user's own configuration enable both.
 fn is_usable(check: &Check, commands: &[Vec<String>]) -> bool {
-    let may_enable = |word: &String| {
-        ["-js", "--js", "-jetstream", "--jetstream"].contains(&word.as_str())
-            || (word.contains(".conf") && word != "nats-server.conf")
+    let words = || commands.iter().flatten();
+    let has_flag = |names: [&str; 2]| {
+        words().any(|word| {
+            word.starts_with('-')
+                && word.trim_start_matches('-').split('=').next().is_some_and(|name| names.contains(&name))
+        })
     };
-    *check != Check::Nats || commands.iter().flatten().any(may_enable)
+    let has_own_file = words().any(|word| word.contains(".conf") && file_name(word) != "nats-server.conf");
+    *check != Check::Nats || has_own_file || (has_flag(["js", "jetstream"]) && has_flag(["m", "http_port"]))
 }
 
 fn is_proxy(words: &[String]) -> bool {

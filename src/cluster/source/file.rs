@@ -117,21 +117,14 @@ impl TryFrom<Raw> for Entry {
         if raw.server_name.is_some() && raw.cacert.is_none() && raw.cert.is_none() {
             return Err("server-name needs cacert or cert".into());
         }
-        let defaults = Node::new(String::new(), location, check);
-        let client_port = raw.client_port.map(NonZeroU16::get).or(defaults.client_port);
-        if client_port.is_none() && defaults.is_member() && defaults.check_command().is_none() {
+        let mut defaults = Node::new(String::new(), location, None);
+        defaults.set_check(check, raw.client_port.map(NonZeroU16::get));
+        if defaults.client_port.is_none() && defaults.is_member() && defaults.check_command().is_none() {
             return Err("this check needs a client-port".into());
         }
-        // Patroni and Redis Sentinel use one port for clients and peers.
-        let has_one_port = defaults.peer_port.is_some() && defaults.peer_port == defaults.client_port;
         Ok(Self(Node {
             addresses: raw.addresses,
-            client_port,
-            peer_port: raw.peer_port.map(NonZeroU16::get).or(if has_one_port {
-                client_port
-            } else {
-                defaults.peer_port
-            }),
+            peer_port: raw.peer_port.map(NonZeroU16::get).or(defaults.peer_port),
             voter: raw.voter,
             access: Access {
                 server_names: raw.server_name.into_iter().collect(),
@@ -153,7 +146,7 @@ pub(crate) struct NodesFile {
     pub(crate) nodes: Vec<Node>,
     /// Whether playdead found the file by itself.
     pub(crate) is_found: bool,
-    /// Warnings about tables that look like nodes but are ignored.
+    /// Warnings, such as about tables that look like nodes but are ignored.
     pub(crate) notes: Vec<String>,
 }
 
@@ -197,7 +190,7 @@ impl NodesFile {
         let directory = directory_of(&path_of(&open));
         let mut warnings = Vec::new();
         let nodes = if compose::is_compose(path) {
-            compose::nodes(&if path.is_dir() { path.canonicalize()? } else { directory })?
+            compose::nodes(&path_of(&open).canonicalize()?, &mut warnings)?
         } else {
             let text = read_found(open).with_context(|| format!("cannot read {}", path.display()))?;
             let with_path = |message: String| format!("{}:{message}", path.display());

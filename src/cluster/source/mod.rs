@@ -1,5 +1,6 @@
 //! Where nodes come from: a nodes file, a Compose project, Kubernetes, a lab, or the member list of a running etcd.
 
+mod choice;
 mod compose;
 mod detect;
 mod etcd;
@@ -11,6 +12,7 @@ mod selectors;
 mod stray_nodes;
 mod toml_errors;
 
+pub(crate) use choice::{CheckChoice, choose_checks};
 pub(crate) use compose::is_compose;
 pub(crate) use etcd::EtcdCluster;
 pub(crate) use file::{Nodes, NodesFile, directory_of, in_file};

@@ -1,0 +1,212 @@
+//! Lists containers with their configuration and state.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fs;
+use std::io;
+use std::process::Output;
+
+use anyhow::Result;
+use nix::unistd::User;
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Deserializer};
+
+use super::{ONLY_USER, engine, is_here, reason};
+use crate::linux::engine_proxy;
+use crate::linux::privilege::sudo_user;
+
+/// Docker or Podman, of one user.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Engine {
+    pub(super) program: &'static str,
+    /// Set for the rootless engine of the user who called sudo.
+    pub(super) user: Option<User>,
+}
+
+impl Engine {
+    fn output(&self, arguments: &[&str]) -> io::Result<Output> {
+        engine_proxy::output(engine(self.program, self.user.as_ref()).args(arguments))
+    }
+
+    /// The containers that `ps` prints with these options, or the engine's error message.
+    pub(super) fn list(&self, options: &[&str]) -> io::Result<Result<Vec<Details>, String>> {
+        let listed = self.output(&[&["ps", "-q", "--no-trunc"], options].concat())?;
+        if !listed.status.success() {
+            return Ok(Err(format!("{}: {}", self.program, reason(&listed.stderr))));
+        }
+        self.inspect(&String::from_utf8_lossy(&listed.stdout).lines().collect::<Vec<_>>()).map(Ok)
+    }
+
+    /// Omits containers that have been removed.
+    pub(super) fn inspect(&self, names: &[&str]) -> io::Result<Vec<Details>> {
+        if names.is_empty() {
+            return Ok(Vec::new());
+        }
+        let output = self.output(&[&["inspect", "--type", "container", "--"], names].concat())?;
+        let found: Vec<Details> =
+            if output.stdout.is_empty() { Vec::new() } else { serde_json::from_slice(&output.stdout)? };
+        Ok(found.into_iter().map(|details| Details { engine: self.clone(), ..details }).collect())
+    }
+}
+
+/// The parts of `inspect` that Docker and Podman have in common.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Details {
+    #[serde(skip)]
+    pub(super) engine: Engine,
+    pub(super) id: String,
+    name: String,
+    #[serde(default, deserialize_with = "nullable")]
+    path: String,
+    #[serde(default, deserialize_with = "nullable")]
+    args: Vec<String>,
+    pub(super) state: State,
+    config: Config,
+    pub(super) host_config: HostConfig,
+    #[serde(default, deserialize_with = "nullable")]
+    network_settings: NetworkSettings,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct State {
+    pub(super) pid: u32,
+    pub(super) paused: bool,
+    exit_code: i64,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Config {
+    image: String,
+    #[serde(deserialize_with = "nullable")]
+    env: Vec<String>,
+    #[serde(deserialize_with = "nullable")]
+    labels: BTreeMap<String, String>,
+    #[serde(deserialize_with = "nullable")]
+    exposed_ports: BTreeMap<String, IgnoredAny>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct HostConfig {
+    pub(super) auto_remove: bool,
+    network_mode: String,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct NetworkSettings {
+    #[serde(deserialize_with = "nullable")]
+    ports: BTreeMap<String, IgnoredAny>,
+}
+
+/// The engines print an empty list or map as `null`.
+fn nullable<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(deserializer: D) -> Result<T, D::Error> {
+    Ok(Option::deserialize(deserializer)?.unwrap_or_default())
+}
+
+impl Details {
+    pub(crate) fn name(&self) -> &str {
+        self.name.trim_start_matches('/')
+    }
+
+    /// The name, or the ID where root's engine could have a container of the same name.
+    pub(crate) fn reference(&self) -> &str {
+        if self.engine.user.is_some() { &self.id } else { self.name() }
+    }
+
+    pub(crate) fn image(&self) -> &str {
+        &self.config.image
+    }
+
+    /// The program and its arguments.
+    pub(crate) fn command(&self) -> Vec<String> {
+        std::iter::once(&self.path).chain(&self.args).cloned().collect()
+    }
+
+    /// The variables, as `NAME=VALUE`.
+    pub(crate) fn environment(&self) -> &[String] {
+        &self.config.env
+    }
+
+    /// The exposed and published TCP ports.
+    pub(crate) fn ports(&self) -> Vec<u16> {
+        let ports = self.config.exposed_ports.keys().chain(self.network_settings.ports.keys());
+        ports.filter_map(|port| port.strip_suffix("/tcp")?.parse().ok()).collect()
+    }
+
+    /// The value of `com.docker.compose.NAME`, which Docker Compose and podman-compose set.
+    pub(crate) fn compose_label(&self, name: &str) -> Option<&str> {
+        self.config.labels.get(&format!("com.docker.compose.{name}")).map(String::as_str)
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        self.state.pid != 0
+    }
+
+    /// Whether it has exited with code 0.
+    pub(crate) fn has_succeeded(&self) -> bool {
+        !self.is_running() && self.state.exit_code == 0
+    }
+
+    /// The name or ID of the container whose network namespace it uses.
+    pub(crate) fn network_owner(&self) -> Option<&str> {
+        self.host_config.network_mode.strip_prefix("container:")
+    }
+
+    /// Its first process, if it runs on this host.
+    pub(crate) fn pid(&self) -> Option<u32> {
+        Some(self.state.pid).filter(|pid| is_here(&self.id, *pid))
+    }
+
+    /// Whether a TCP socket in its network namespace listens on one of the ports. `None` if that is unknown. This reads
+    /// procfs, because entering the namespace would need privileges.
+    pub(crate) fn listens_on(&self, ports: &[u16]) -> Option<bool> {
+        const LISTEN: &str = "0A";
+        let read = |table: &str| fs::read_to_string(format!("/proc/{}/net/{table}", self.pid()?)).ok();
+        let tables = read("tcp")? + &read("tcp6").unwrap_or_default();
+        let port = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
+            [_, local, _, LISTEN, ..] => u16::from_str_radix(local.rsplit(':').next()?, 16).ok(),
+            _ => None,
+        };
+        Some(tables.lines().filter_map(port).any(|port| ports.contains(&port)))
+    }
+}
+
+/// The containers of all engines.
+#[derive(Default)]
+pub(super) struct Listing {
+    pub(super) containers: Vec<Details>,
+    pub(super) has_engine: bool,
+    /// The error messages of the engines that could not be queried.
+    pub(super) reasons: Vec<String>,
+}
+
+impl Listing {
+    /// Runs `ps` with these options. Includes a rootless engine of the user who called sudo.
+    pub(super) fn read(options: &[&str]) -> Result<Self> {
+        let (mut listing, mut ids) = (Self::default(), HashSet::new());
+        let caller = if ONLY_USER.get().is_none() { sudo_user()? } else { None };
+        for user in std::iter::once(None).chain(caller.map(Some)) {
+            for program in ["docker", "podman"] {
+                match (Engine { program, user: user.clone() }).list(options) {
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                    Err(error) => listing.reasons.push(format!("{program}: {error}")),
+                    Ok(Err(reason)) => listing.reasons.push(reason),
+                    // `docker` may be Podman under another name.
+                    Ok(Ok(found)) => {
+                        listing.containers.extend(found.into_iter().filter(|one| ids.insert(one.id.clone())))
+                    }
+                }
+                listing.has_engine = true;
+            }
+        }
+        Ok(listing)
+    }
+}
+
+/// The running containers of the engines that can be queried.
+pub(crate) fn running() -> Vec<Details> {
+    Listing::read(&[]).map(|listing| listing.containers).unwrap_or_default()
+}

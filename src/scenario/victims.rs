@@ -1,0 +1,92 @@
+//! Chooses the nodes that a storm affects, and its default kinds of faults.
+
+use anyhow::{Result, bail};
+
+use super::context::{ScenarioContext, container_of};
+use super::file::Verb;
+use super::storm::{Storm, StormKind};
+use crate::cluster::{Node, ResolvedNode};
+use crate::error::Usage;
+use crate::inject::ports_served_at;
+
+pub(super) struct Victims {
+    pub(super) nodes: Vec<Node>,
+    /// The kinds to use without `--kinds`.
+    pub(super) default_kinds: Vec<StormKind>,
+    /// What the storm leaves out or cannot verify.
+    pub(super) notes: Vec<String>,
+}
+
+impl Victims {
+    /// The members, or else the running services of a project that has none.
+    pub(super) fn choose(context: &ScenarioContext, storm: &Storm) -> Result<Self> {
+        let cluster = &context.cluster;
+        let (mut nodes, mut notes, mut has_network) = (cluster.members().cloned().collect(), Vec::new(), true);
+        if cluster.nodes().iter().all(Node::is_optional) {
+            (nodes, has_network) = services(context, storm, &mut notes)?;
+            notes.push(
+                "no service has a health check, so the storm verifies only that they are running afterwards; add one \
+                 with --check, e.g. --check db=tcp:5432"
+                    .into(),
+            );
+        } else {
+            cluster.require_members()?;
+            let others: Vec<_> =
+                cluster.nodes().iter().filter(|node| node.is_optional()).map(|node| &*node.name).collect();
+            notes.extend((!others.is_empty()).then(|| {
+                format!("left out of the storm: {} (no health check); add one with --check", others.join(", "))
+            }));
+        }
+        let in_project = |node: &Node| node.group.is_some() && container_of(node).is_some();
+        // The containers of a nodes file are killed only on request, so that a seed keeps the plan of earlier releases.
+        let has_commands = |node: &Node| node.commands.kill.is_some() && node.commands.start.is_some();
+        let can_kill = |node: &Node| match container_of(node) {
+            Some(_) => in_project(node) || has_commands(node),
+            None => [Verb::Kill, Verb::Start].iter().all(|verb| context.action(&node.name, *verb).is_ok()),
+        };
+        let kinds = [
+            (StormKind::DeadHost, has_network),
+            (StormKind::Partition, has_network && nodes.len() > 1),
+            (StormKind::Kill, nodes.iter().all(can_kill)),
+            (StormKind::Pause, nodes.iter().all(in_project)),
+        ];
+        let default_kinds = kinds.into_iter().filter_map(|(kind, is_possible)| is_possible.then_some(kind)).collect();
+        Ok(Self { nodes, default_kinds, notes })
+    }
+}
+
+/// The services that the storm can affect, and whether they have their own networks.
+fn services(context: &ScenarioContext, storm: &Storm, notes: &mut Vec<String>) -> Result<(Vec<Node>, bool)> {
+    let all = context.cluster.resolve(|_| true)?;
+    let is_client = |one: &ResolvedNode| storm.node.as_ref() == Some(&one.node.name);
+    let is_cuttable = |one: &ResolvedNode| one.require_running().is_ok() && one.lacks_own_network(&all).is_none();
+    let needs_network = if storm.kinds.is_empty() {
+        context.overrides.allow_host_network || all.iter().any(|one| is_cuttable(one) && !is_client(one))
+    } else {
+        storm.kinds.iter().any(|kind| !matches!(kind, StormKind::Kill | StormKind::Pause))
+    };
+    let needs_port = storm
+        .kinds
+        .iter()
+        .any(|kind| matches!(kind, StormKind::DeadProcess | StormKind::HungProcess | StormKind::Hush));
+    let mut nodes = Vec::new();
+    for one in all.iter().filter(|one| !is_client(one)) {
+        let is_allowed = context.overrides.allow_host_network && one.is_optional_on_host();
+        let port = match one.target().filter(|_| needs_port) {
+            Some(target) => ports_served_at(&target.ns, &one.facts.detected())?.first().copied(),
+            None => None,
+        };
+        let reason = (one.require_running().err().map(|error| format!("{error:#}")))
+            .or_else(|| one.lacks_own_network(&all).filter(|_| needs_network && !is_allowed))
+            .or_else(|| (needs_port && port.is_none()).then(|| format!("node {} has no known port", one.node.name)));
+        match reason {
+            Some(reason) => notes.push(format!("left out of the storm: {reason}")),
+            None => nodes.push(Node { client_port: port, ..one.node.clone() }),
+        }
+    }
+    if nodes.is_empty() {
+        let reasons: String = notes.iter().flat_map(|note| ["; ", note]).collect();
+        bail!(Usage(format!("the storm has no service to affect{reasons}")));
+    }
+    Ok((nodes, needs_network))
+}

@@ -39,7 +39,7 @@ pub struct Quorum<'a> {
     source: MemberSource,
     kube_context: Option<String>,
     kube_namespace: Option<String>,
-    check: Option<String>,
+    checks: Vec<String>,
     timeout: Duration,
     /// `source` refers to their descriptors.
     members: PhantomData<&'a Netns>,
@@ -71,7 +71,7 @@ impl<'a> Quorum<'a> {
 
     fn new(source: MemberSource) -> Self {
         let timeout = HEALTH_TIMEOUT;
-        Self { source, kube_context: None, kube_namespace: None, check: None, timeout, members: PhantomData }
+        Self { source, kube_context: None, kube_namespace: None, checks: Vec::new(), timeout, members: PhantomData }
     }
 
     /// Overrides the current context for [`of_kube`](Self::of_kube).
@@ -86,10 +86,12 @@ impl<'a> Quorum<'a> {
         Self { kube_namespace: Some(name.into()), ..self }
     }
 
-    /// Chooses the health check as `--check` does, e.g. `zookeeper`. The default for [`of`](Self::of) is `etcd`.
+    /// Chooses the health check as `--check` does, e.g. `zookeeper`, `etcd:12379` or `web=http:8080/health`. Repeat
+    /// the call for further services. The default for [`of`](Self::of) is `etcd`.
     #[must_use]
-    pub fn check(self, check: impl Into<String>) -> Self {
-        Self { check: Some(check.into()), ..self }
+    pub fn check(mut self, check: impl Into<String>) -> Self {
+        self.checks.push(check.into());
+        self
     }
 
     /// Sets the timeout for each request to a member. The default is 1 s.
@@ -129,7 +131,7 @@ impl<'a> Quorum<'a> {
             (_, None, None) => {}
             _ => anyhow::bail!(Usage("kube_context and kube_namespace need Quorum::of_kube".into())),
         }
-        let (nodes, mut notes) = source.read(self.check.as_deref())?;
+        let (nodes, mut notes) = source.read(&self.checks)?;
         let cluster = Cluster::new(nodes, OtherNames::Rejected);
         notes.extend(validate_members(&cluster, wait.is_some())?);
         let is_done = |snapshot: &Snapshot| wait.is_none() || snapshot.is_healthy();

@@ -112,7 +112,8 @@ impl Flapping {
                     return self.set_active(false);
                 }
                 let woke = elapsed()?;
-                if edge.down && edges.next_if(|end| end.at <= woke).is_some() {
+                // The first cycle is never skipped, because callers wait for it.
+                if edge.down && !report.transitions.is_empty() && edges.next_if(|end| end.at <= woke).is_some() {
                     report.missed += 1;
                     continue;
                 }

@@ -201,7 +201,8 @@ fn a_flapping_fault_is_counted_and_healed_in_either_phase() {
     assert!(session.done(&counters)["to_peer"]["packets"].as_u64() > Some(0));
     session.refuses(&json!({ "do": "renew", "name": name, "for": "1m" }), 2, "cannot be renewed");
     for replace in [false, true] {
-        let again = json!({ "do": "inject", "kind": "hush", "peers": "10.99.0.2", "name": name, "replace": replace });
+        let again =
+            json!({ "do": "inject", "kind": "unreachable", "peers": "10.99.0.2", "name": name, "replace": replace });
         session.refuses(&again, 1, name.as_str().unwrap());
     }
     session.refuses(&inject(json!({ "up": "1h", "down": "1h" })), 1, name.as_str().unwrap());

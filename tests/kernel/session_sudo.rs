@@ -79,6 +79,7 @@ fn root_runs_no_program_and_reads_no_file_of_the_caller() {
         open as_tester playdead session
         ask "$members" '.ok.code == 0 and .ok.document.quorum.leader == "n1"'
         ask '{"do":"quorum","nodes":"nodes.toml","wait":"60s"}' '.ok.code == 0'
+        ask '{"do":"quorum","members":["n1"],"check":"etcd:1","wait":"1ms"}' '.ok.code == 3'
         ask '{"do":"quorum","nodes":"via.toml","wait":"60s"}' '.ok.code == 0'
         refuses '{"do":"status","container":"db"}' 1 'no running container'
         refuses '{"do":"quorum","kube":"sts/etcd"}' 1 kubectl

@@ -42,6 +42,9 @@ fn suite() {
     partition.heal().unwrap();
     let project = Quorum::of_nodes(std::env::var("PROJECT").unwrap());
     assert_eq!(project.wait(DEADLINE).unwrap().through(), ["member1", "member2", "member3"]);
+    // This handle must keep its namespace on other threads.
+    let opened_inside = b.run(Netns::current).unwrap().unwrap();
+    assert_eq!(Quorum::of([&opened_inside]).wait(DEADLINE).unwrap().through(), ["here"]);
     assert_eq!(quorum.clone().check("no-such").status().unwrap_err().kind(), ErrorKind::Usage);
 
     let etcd2: SocketAddr = std::env::var("ETCD2").unwrap().parse().unwrap();

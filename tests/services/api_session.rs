@@ -11,8 +11,10 @@ use crate::rig::engines::Machine;
 fn unprivileged_session(machine: &Machine) -> Session {
     let allow_session = format!("echo 'user ALL=(root) NOPASSWD: {} session' >/etc/sudoers", program());
     assert!(machine.command("sh").args(["-c", &allow_session]).status().unwrap().success());
+    // Every lookup would also start a rootless Podman, which is slow.
+    machine.done(&format!("install {} /run/podman", machine.file("podman", "#!/bin/sh\necho no such container >&2")));
     let user = "--reuid user --regid user --init-groups --reset-env env DOCKER_HOST=tcp://127.0.0.1:2375";
-    Session::start(machine.command("setpriv").args(user.split(' ')).args([program(), "session"]))
+    Session::start(machine.command("setpriv").args(user.split(' ')).args(["PATH=/run:/usr/bin", program(), "session"]))
 }
 
 fn about(container: &str, request: &str, name: &str) -> Value {

@@ -25,22 +25,31 @@ use crate::inject::Selector;
 struct QuorumRequest {
     members: Option<Vec<Value>>,
     nodes: Option<PathBuf>,
-    kube: Option<Workloads>,
+    kube: Option<Texts>,
     kube_context: Option<String>,
     kube_namespace: Option<String>,
     kube_agent_namespace: Option<String>,
     kubeconfig: Option<PathBuf>,
-    check: Option<String>,
+    check: Option<Texts>,
     wait: Option<TimeLimit>,
     timeout: Option<TimeLimit>,
 }
 
-/// Not split at commas, because a label selector may contain them.
+/// Not split at commas, because a label selector or an HTTP path may contain them.
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "expected a workload such as \"sts/etcd\", or a list of them")]
-enum Workloads {
+#[serde(untagged, expecting = "expected a string or a list of strings")]
+enum Texts {
     One(String),
     Several(Vec<String>),
+}
+
+impl Texts {
+    fn into_list(self) -> Vec<String> {
+        match self {
+            Self::One(text) => vec![text],
+            Self::Several(texts) => texts,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -144,16 +153,12 @@ impl Query {
             }
             (None, Some(path), None) => MemberSource::Path(path),
             (None, None, Some(kube)) => {
-                let workloads = match kube {
-                    Workloads::One(workload) => vec![workload],
-                    Workloads::Several(workloads) => workloads,
-                };
                 let options = KubeOptions { kubeconfig, context, namespace, agent_namespace };
-                MemberSource::Kube(KubeSource { workloads, options, ..KubeSource::default() })
+                MemberSource::Kube(KubeSource { workloads: kube.into_list(), options, ..KubeSource::default() })
             }
             _ => bail!(Usage("quorum needs exactly one of members, nodes and kube".into())),
         };
-        let (nodes, notes) = source.read(check.as_deref())?;
+        let (nodes, notes) = source.read(&check.map(Texts::into_list).unwrap_or_default())?;
         Ok(Self { cluster: Cluster::new(nodes, OtherNames::Rejected), notes, wait, timeout })
     }
 

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail, ensure};
 
+use super::choice::choose_checks;
 use super::compose::is_compose;
 use super::file::NodesFile;
 use super::kubernetes::KubeSource;
@@ -21,18 +22,22 @@ pub(crate) enum MemberSource {
 }
 
 impl MemberSource {
-    /// Returns the nodes and warnings about them. `check` has the syntax of `--check`.
-    pub(crate) fn read(&self, check: Option<&str>) -> Result<(Vec<Node>, Vec<String>)> {
-        let check: Option<Check> = check
-            .map(|name| serde_json::from_value(name.into()))
-            .transpose()
-            .map_err(|error| Usage(error.to_string()))?;
+    /// Returns the nodes and warnings about them. `checks` are values of `--check`.
+    pub(crate) fn read(&self, checks: &[String]) -> Result<(Vec<Node>, Vec<String>)> {
+        let parse = |text: &String| text.parse().map_err(|error| Usage(format!("invalid check {text:?}: {error}")));
+        let choices = checks.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
+        let (mut nodes, mut notes) = self.nodes()?;
+        notes.extend(choose_checks(&mut nodes, &choices, &[]).map_err(Usage)?);
+        Ok((nodes, notes))
+    }
+
+    fn nodes(&self) -> Result<(Vec<Node>, Vec<String>)> {
         let file = match self {
             Self::Selectors(selectors) => {
                 ensure!(!selectors.is_empty(), Usage("the list of members is empty".into()));
-                let (mut nodes, check) = (Vec::new(), check.unwrap_or(Check::Etcd));
+                let mut nodes = Vec::new();
                 for selector in selectors {
-                    add_node(&mut nodes, selector.clone(), Some(check.clone()));
+                    add_node(&mut nodes, selector.clone(), Some(Check::Etcd));
                 }
                 return Ok((nodes, Vec::new()));
             }

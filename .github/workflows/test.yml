@@ -1,4 +1,4 @@
-# Runs all tests. A self-hosted runner needs passwordless sudo and a kernel that passes `playdead doctor`.
+# Runs all tests except Kubernetes. A self-hosted runner needs passwordless sudo and a kernel that passes `playdead doctor`.
 name: test
 on: [push, pull_request]
 permissions:
@@ -15,4 +15,5 @@ jobs:
         run: |
           cargo build --bins --examples
           sudo target/debug/playdead doctor | tee -a "$GITHUB_STEP_SUMMARY"
-      - run: .ci/run
+      # GitHub's runners have only cgroup v2, on which the Kubernetes test cluster cannot start.
+      - run: .ci/run --no-kubernetes

@@ -8,6 +8,7 @@ mod containers;
 mod examples;
 mod go;
 mod hosts;
+mod kubernetes;
 mod lost_reply;
 mod lost_session;
 mod pods;

@@ -50,6 +50,22 @@ const SCRIPT: &str = r#"
     cp init.pid /run/containers/storage/overlay-containers/api/userdata/pidfile
     ends 0 playdead status --pod default/api; says "nothing is active"
 
+    # Distributions that bundle containerd keep its state elsewhere. The bind mount moves one container there.
+    install "$PLAYDEAD" /run/playdead; original=$PLAYDEAD PLAYDEAD=/run/playdead
+    mount -t tmpfs tmpfs /var
+    for state in /run/k3s /run/k0s /var/snap/microk8s/common/run; do
+        tasks=containerd/io.containerd.runtime.v2.task
+        mkdir -p $state/$tasks/k8s.io/web
+        mount --bind /run/$tasks/k8s.io/default-web-sandbox $state/$tasks/k8s.io/web
+        mount -t tmpfs tmpfs /run/$tasks/k8s.io
+        ends 1 playdead status --pod default/db
+        ends 0 playdead dead-host 127.0.0.9 --pod default/web
+        umount /run/$tasks/k8s.io $state/$tasks/k8s.io/web
+        ends 0 playdead probe 127.0.0.9:80 --only connect --timeout 300ms --expect dead-host --pod default/web
+        ends 0 playdead heal --pod default/web
+    done
+    umount /var; PLAYDEAD=$original
+
     # In a pod that has the machine's processes, but none of its files.
     ends 0 unshare --mount bash -c 'mount -t tmpfs tmpfs /run && "$PLAYDEAD" status --pod default/db'
 

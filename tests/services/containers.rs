@@ -325,11 +325,7 @@ fn a_restarted_container_has_no_fault(machine: &Machine, name: &str) {
 #[test]
 fn a_rootless_container_is_its_users_and_what_is_missing_is_told() {
     let machine = Machine::with(&["user", "docker"]);
-    let as_user = |line: &str| {
-        let line = format!("cd; export XDG_RUNTIME_DIR=/run/user/$(id -u); {line}");
-        let user = ["--reuid", "user", "--regid", "user", "--init-groups", "--reset-env", "bash", "-c", &line];
-        machine.command("setpriv").args(user).output().unwrap()
-    };
+    let as_user = |line: &str| machine.as_user(line);
     let playdead = program();
     machine.start("docker", "roots", "", "sleep infinity");
     let run = "tar -C /run/image -c . | podman import - localhost/etcd && \

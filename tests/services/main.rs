@@ -3,6 +3,7 @@
 mod ansible;
 mod api_library;
 mod api_session;
+mod compose;
 mod container_nodes;
 mod containers;
 mod examples;

@@ -67,7 +67,8 @@ fn is_client(container: &Details, check: &Check, all: &[Details]) -> bool {
         all.iter().filter(|other| check_of(other).as_ref() == Some(check) && !is_idle(other)).collect();
     let launchers: HashSet<_> = servers.iter().map(|server| launcher(server)).collect();
     let used_client = container.command().iter().any(|word| word.contains("etcdctl") || word.contains("zkCli"));
-    let differs = launchers.len() == 1 && !launchers.contains(&launcher(container));
+    let lists_all = |server: &&Details| servers.len() > 1 && servers.iter().all(|other| mentions(server, other));
+    let differs = (launchers.len() == 1 || servers.iter().any(lists_all)) && !launchers.contains(&launcher(container));
     (differs || (used_client && container.has_succeeded())) && !servers.iter().any(|server| mentions(server, container))
 }
 

@@ -138,6 +138,20 @@ impl Machine {
         self.done(&format!("{engine} run -d --name {name} {group} {options} localhost/etcd {command}"));
     }
 
+    /// Writes a Compose file and starts it as this project.
+    #[track_caller]
+    pub(crate) fn compose_up(&self, project: &str, name: &str, yaml: &str) {
+        let file = self.file(name, yaml);
+        self.done(&format!("env DOCKER_CONFIG=/run/docker-config docker-compose -p {project} -f {file} up -d"));
+    }
+
+    /// Runs a shell command as the user who has a rootless engine.
+    pub(crate) fn as_user(&self, line: &str) -> Output {
+        let line = format!("cd; export XDG_RUNTIME_DIR=/run/user/$(id -u); {line}");
+        let user = ["--reuid", "user", "--regid", "user", "--init-groups", "--reset-env", "bash", "-c", &line];
+        self.command("setpriv").args(user).output().unwrap()
+    }
+
     /// Three members that are called by their names; clients reach them by ports 12371 to 12373 of the machine, too.
     #[track_caller]
     pub(crate) fn start_cluster(&self, engine: &str) {

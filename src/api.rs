@@ -1,29 +1,29 @@
 //! The library API for test suites. See [`Fault`] and [`Partition`] for examples.
 
 mod flap;
+mod injected;
 mod kind;
+mod netns;
+mod partition;
 mod slow;
 
 use std::fmt::{self, Display};
-use std::net::SocketAddr;
-use std::path::Path;
 use std::time::Duration;
 
 use ipnet::IpNet;
 
 pub use self::flap::Flap;
+pub use self::injected::{Counters, InjectedFault, Traffic};
 pub use self::kind::{Kind, OpenConnections};
+pub use self::netns::Netns;
+pub use self::partition::Partition;
 pub use self::slow::SlowLink;
 use crate::error::{Missing, Usage, is_of};
-use crate::fault::observation::Observation;
-use crate::fault::shares::NodeFacts;
 use crate::fault::{
-    self, Code, Connections, Direction, FaultRequest, FlapSchedule, Lifetime, Loss, LossScope, Name, Overrides,
-    PartitionRequest, PeerSpec, Ports, Proto, parse_peers,
+    self, Code, Connections, Direction, FaultRequest, Lifetime, Loss, LossScope, Name, PeerSpec, Ports, Proto,
+    parse_peers,
 };
-use crate::inject::{self, Approved, BothHits, Dropped, Hits, NetnsTarget, OwnedFault, PlanOptions, Selector, Sockets};
-use crate::linux::netns::NetNs;
-use crate::probe;
+use crate::inject::{self, NetnsTarget, PlanOptions, Sockets};
 
 /// An error from this library. It displays as one line: what failed, where, and how to fix it.
 pub struct Error(anyhow::Error);
@@ -73,101 +73,6 @@ impl From<anyhow::Error> for Error {
 
 /// The result type of this library.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
-
-/// A handle to a network namespace. It stays valid after the namespace's name is deleted or its last process exits.
-/// The handle of a container or pod is an exception: it works only while that is running.
-#[derive(Debug)]
-pub struct Netns(pub(crate) NetnsTarget);
-
-impl Netns {
-    /// Opens the calling thread's namespace.
-    ///
-    /// # Errors
-    /// Fails if `/proc` is not mounted.
-    pub fn current() -> Result<Self> {
-        Ok(Self(Selector::Here.open()?))
-    }
-
-    /// Opens a namespace by its `ip netns` name.
-    ///
-    /// # Errors
-    /// Fails if the namespace does not exist or permission is denied.
-    pub fn named(name: &str) -> Result<Self> {
-        Ok(Self(NetnsTarget::named(name)?))
-    }
-
-    /// Opens the namespace of a running process, such as one in a container.
-    ///
-    /// # Errors
-    /// Fails if the process does not exist or permission is denied.
-    pub fn of_process(pid: u32) -> Result<Self> {
-        Ok(Self(Selector::Pid(pid).open()?))
-    }
-
-    /// Opens the namespace of a running Docker or Podman container by its name or ID. This runs `docker inspect` and
-    /// `podman inspect`. Peer names are resolved as in the container.
-    ///
-    /// After a restart, the handle refers to the container's new namespace, but earlier faults stay in the old one.
-    /// See [`InjectedFault::early_ends`].
-    ///
-    /// ```no_run
-    /// # fn main() -> playdead::Result<()> {
-    /// use playdead::{Fault, Netns};
-    ///
-    /// let fault = Fault::dead_process("db:5432").inject(&Netns::of_container("app")?)?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// Fails if no engine on this host runs exactly one such container, or if permission is denied.
-    pub fn of_container(name: &str) -> Result<Self> {
-        Ok(Self(Selector::Container(name.to_owned()).open()?))
-    }
-
-    /// Opens the namespace of a Kubernetes pod on this host by `NAMESPACE/NAME`, or by `NAME` if that is unique. The
-    /// handle follows a replaced pod like that of a [container](Self::of_container).
-    ///
-    /// # Errors
-    /// Fails if this host does not run exactly one such pod, or if permission is denied.
-    pub fn of_pod(name: &str) -> Result<Self> {
-        Ok(Self(Selector::Pod(name.to_owned()).open()?))
-    }
-
-    /// Opens a namespace file such as `/proc/PID/ns/net`.
-    ///
-    /// # Errors
-    /// Fails if the file does not refer to a network namespace.
-    pub fn at(path: &Path) -> Result<Self> {
-        Ok(Self(NetnsTarget::new(Selector::NetNs(path.display().to_string()), NetNs::open(path)?)))
-    }
-
-    /// Runs `f` on a thread inside the namespace. Sockets and processes that `f` creates stay in the namespace. The
-    /// calling thread's namespace does not change.
-    ///
-    /// # Errors
-    /// Fails if the namespace cannot be entered. Entering any but the current one requires `CAP_SYS_ADMIN`.
-    pub fn run<T: Send>(&self, f: impl FnOnce() -> T + Send) -> Result<T> {
-        Ok(self.target()?.ns.run(f)?)
-    }
-
-    /// Probes a peer from this namespace over TCP (with an HTTP request), UDP and ping. `timeout` applies to each
-    /// probe.
-    ///
-    /// # Errors
-    /// Fails only if the probes cannot be run. An unresponsive peer is reported in the observations.
-    pub fn probe(&self, peer: SocketAddr, timeout: Duration) -> Result<Vec<Observation>> {
-        let options = probe::Options { timeout, ..probe::Options::default() };
-        Ok(probe::look(&self.target()?.ns, &[peer], &options)?)
-    }
-
-    /// A fault in the former namespace of a container would affect nothing.
-    pub(crate) fn target(&self) -> anyhow::Result<NetnsTarget> {
-        let Self(target) = self;
-        let has_left = target.origin.is_container() && !target.ns.is_still_at_path();
-        if has_left { target.origin.open() } else { target.try_clone() }
-    }
-}
 
 /// The peer that stands for the namespace in which the fault is injected, so that all of its clients are affected. A
 /// process fault covers all ports that it listens on. For one port, use a peer such as `":5432"`.
@@ -406,248 +311,5 @@ impl Fault {
         let (peers, except) = (parsed(&self.peers)?.concat(), parsed(&self.except)?.concat());
         let name = self.name.as_ref().map(|name| name.parse::<Name>()).transpose().map_err(Usage)?;
         Ok(FaultRequest { peers, except, name, ..self.request.clone() }.with_default_ports())
-    }
-}
-
-/// A builder for a network partition between two or more groups of namespaces. Each namespace drops packets from the
-/// other groups. Namespaces in no group keep full connectivity.
-///
-/// ```standalone_crate
-/// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kit/doctests.rs"));
-/// # fn main() -> playdead::Result<()> {
-/// # let _nodes = namespaces(&["doc-a", "doc-b"]);
-/// use playdead::{Netns, Partition};
-///
-/// let (a, b) = (Netns::named("doc-a")?, Netns::named("doc-b")?);
-/// let partition = Partition::new().group([&a]).group([&b]).inject()?;
-/// partition.heal()?;
-/// # Ok(())
-/// # }
-/// ```
-#[derive(Debug, Clone, Default)]
-pub struct Partition<'a> {
-    groups: Vec<Vec<&'a Netns>>,
-    one_way: bool,
-    lease: Option<Duration>,
-    name: Option<String>,
-    flap: Option<Flap>,
-    overrides: Overrides,
-}
-
-impl<'a> Partition<'a> {
-    /// Creates a partition with no groups.
-    pub fn new() -> Self {
-        Self::default()
-    }
-
-    /// Adds a group of namespaces that stay connected to each other. A namespace in several groups stays connected to
-    /// all of them.
-    #[must_use]
-    pub fn group(mut self, group: impl IntoIterator<Item = &'a Netns>) -> Self {
-        self.groups.push(group.into_iter().collect());
-        self
-    }
-
-    /// Blocks only packets from later groups to earlier ones.
-    #[must_use]
-    pub fn one_way(self) -> Self {
-        Self { one_way: true, ..self }
-    }
-
-    /// Makes the kernel end the partition after `lease` instead of when this process exits. Dropping the
-    /// [`InjectedFault`] still heals it. [`inject`](Self::inject) rejects a lease under 1 ms with [`ErrorKind::Usage`].
-    #[must_use]
-    pub fn lease(self, lease: Duration) -> Self {
-        Self { lease: Some(lease), ..self }
-    }
-
-    /// Sets the name in `playdead status`. By default it is derived from the groups.
-    #[must_use]
-    pub fn name(self, name: impl Into<String>) -> Self {
-        Self { name: Some(name.into()), ..self }
-    }
-
-    /// Replaces faults that have the same name or overlap, unless they are held without a lease.
-    #[must_use]
-    pub fn replace(mut self) -> Self {
-        self.overrides.replace = true;
-        self
-    }
-
-    /// Allows the partition to cut the SSH connection from which this process was started.
-    #[must_use]
-    pub fn allow_lockout(mut self) -> Self {
-        self.overrides.allow_lockout = true;
-        self
-    }
-
-    /// Allows a container or pod that uses the host's network. The partition then affects the whole host.
-    #[must_use]
-    pub fn allow_host_network(mut self) -> Self {
-        self.overrides.allow_host_network = true;
-        self
-    }
-
-    /// Turns the partition on and off repeatedly. A [`lease`](Self::lease) then limits the total time.
-    #[must_use]
-    pub fn flap(self, flap: Flap) -> Self {
-        Self { flap: Some(flap), ..self }
-    }
-
-    /// Injects the partition into all namespaces at the same time.
-    ///
-    /// # Errors
-    /// Fails without changing anything if:
-    ///
-    /// - there are fewer than two distinct groups
-    /// - a namespace has no address
-    /// - the lease is under 1 ms ([`ErrorKind::Usage`])
-    /// - the partition would cut the caller's SSH connection, unless [`allow_lockout`](Self::allow_lockout) is set
-    /// - a container or pod has stopped, or uses the host's network without
-    ///   [`allow_host_network`](Self::allow_host_network)
-    /// - the caller lacks the required privileges
-    pub fn inject(&self) -> Result<InjectedFault> {
-        let mut lifetime = self.lease.map_or(Lifetime::Held, Lifetime::Lease);
-        let flap = self.flap.map(|flap| flap.schedule(&mut lifetime)).transpose()?;
-        InjectedFault::commit(self.plan(lifetime)?, flap)
-    }
-
-    fn plan(&self, lifetime: Lifetime) -> anyhow::Result<Approved> {
-        let (mut nodes, mut targets, mut groups) = (Vec::<NodeFacts>::new(), Vec::new(), Vec::new());
-        for group in &self.groups {
-            let mut names = Vec::new();
-            for netns in group {
-                let target = netns.target()?;
-                let mut node = inject::node_facts(&target.label, &target.ns)?;
-                if let Some(known) = nodes.iter().find(|known| known.namespace == node.namespace) {
-                    names.push(known.name.clone());
-                    continue;
-                }
-                // `Netns::current` has the same label in every namespace.
-                while nodes.iter().any(|known| known.name == node.name) {
-                    node.name.push_str("-other");
-                }
-                names.push(node.name.clone());
-                nodes.push(node);
-                targets.push(target);
-            }
-            groups.push(names);
-        }
-        let names: Vec<_> = nodes.iter().map(|node| node.name.clone()).collect();
-        let partition = crate::fault::Partition::new(&names, &groups, self.one_way).map_err(Usage)?;
-        let request = PartitionRequest {
-            one_way: self.one_way,
-            name: self.name.as_deref().map(str::parse).transpose().map_err(Usage)?,
-            lifetime,
-            overrides: self.overrides,
-            ..PartitionRequest::of_groups(groups)
-        };
-        let targets: Vec<_> = targets.iter().map(Some).collect();
-        inject::plan_partition(&request, &partition, &nodes, &targets, &mut Sockets::default())
-    }
-}
-
-/// An active fault or partition. Healed when dropped: keep it in a variable (`let _ = …` drops it at once).
-#[must_use = "the fault is healed when this is dropped"]
-pub struct InjectedFault {
-    fault: OwnedFault,
-    is_healed: bool,
-    notes: Vec<String>,
-}
-
-/// The traffic that a fault has matched so far.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize)]
-pub struct Counters {
-    /// Traffic sent to the peers.
-    pub to_peer: Traffic,
-    /// Traffic sent by the peers.
-    pub from_peer: Traffic,
-}
-
-/// Packet and byte counts.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize)]
-pub struct Traffic {
-    /// Number of packets.
-    pub packets: u64,
-    /// Number of bytes, measured at the network layer.
-    pub bytes: u64,
-}
-
-impl InjectedFault {
-    fn commit(approved: Approved, flap: Option<FlapSchedule>) -> Result<Self> {
-        let fault = OwnedFault::commit(approved, flap)?;
-        Ok(Self { notes: fault.local().notes(), fault, is_healed: false })
-    }
-
-    /// Returns the name shown in `playdead status`.
-    pub fn name(&self) -> String {
-        self.fault.local().name().map(ToString::to_string).unwrap_or_default()
-    }
-
-    /// Returns one-line caveats, such as how the fault differs from the real failure in this environment.
-    pub fn notes(&self) -> &[String] {
-        &self.notes
-    }
-
-    /// Returns the traffic matched so far, summed over all namespaces.
-    ///
-    /// # Errors
-    /// Fails if the fault was removed externally.
-    pub fn counters(&self) -> Result<Counters> {
-        Ok(Counters::new(self.fault.hits()?))
-    }
-
-    /// Returns the number of packets that a [slow](Fault::slow) fault has dropped, e.g. because its queue was full.
-    /// Other kinds have no queue and return 0.
-    pub fn dropped(&self) -> u64 {
-        self.fault.local().dropped().map_or(0, Dropped::total)
-    }
-
-    /// Describes each container or pod that has restarted since the injection, and so no longer has the fault. One that
-    /// has only stopped is not listed, because no traffic escapes the fault through it.
-    pub fn early_ends(&self) -> Vec<String> {
-        self.fault.early_ends()
-    }
-
-    /// Resets the lease so that it expires `lease` from now.
-    ///
-    /// # Errors
-    /// Fails if the fault has no lease, flaps, has expired, has ended early or was removed. A lease under 1 ms is an
-    /// [`ErrorKind::Usage`] error.
-    pub fn renew(&self, lease: Duration) -> Result<()> {
-        Ok(self.fault.renew(lease)?)
-    }
-
-    /// Heals the fault. Unlike dropping it, this reports errors.
-    ///
-    /// # Errors
-    /// Fails if the kernel rejects the removal, or if flapping has failed. Also fails, after healing, if the fault has
-    /// [ended early](Self::early_ends). Drop the fault instead if the test restarts a container on purpose.
-    pub fn heal(mut self) -> Result<()> {
-        self.is_healed = true;
-        self.fault.heal()?;
-        Ok(self.fault.require_no_early_end()?)
-    }
-}
-
-impl Counters {
-    pub(crate) fn new(hits: BothHits) -> Self {
-        let traffic = |Hits { packets, bytes }| Traffic { packets, bytes };
-        Self { to_peer: traffic(hits.to), from_peer: traffic(hits.from) }
-    }
-}
-
-impl fmt::Debug for InjectedFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "InjectedFault({})", self.name())
-    }
-}
-
-impl Drop for InjectedFault {
-    fn drop(&mut self) {
-        // If healing fails, the fault still ends when its netlink socket closes or its lease expires.
-        if !self.is_healed {
-            drop(self.fault.heal());
-        }
     }
 }

@@ -66,7 +66,10 @@ impl<'a> Quorum<'a> {
 
     /// Checks the pods of a Kubernetes workload such as `sts/etcd` or `app=etcd`, as `--kube` does. This runs `kubectl`.
     pub fn of_kube(workload: impl Into<String>) -> Self {
-        Self::new(MemberSource::Kube(KubeSource { workloads: vec![workload.into()], ..KubeSource::default() }))
+        Self::new(MemberSource::Kube(Box::new(KubeSource {
+            workloads: vec![workload.into()],
+            ..KubeSource::default()
+        })))
     }
 
     fn new(source: MemberSource) -> Self {
@@ -131,8 +134,8 @@ impl<'a> Quorum<'a> {
             (_, None, None) => {}
             _ => anyhow::bail!(Usage("kube_context and kube_namespace need Quorum::of_kube".into())),
         }
-        let (nodes, mut notes) = source.read(&self.checks)?;
-        let cluster = Cluster::new(nodes, OtherNames::Rejected);
+        let (members, mut notes) = source.read(&self.checks)?;
+        let cluster = Cluster::new(members, OtherNames::Rejected);
         notes.extend(validate_members(&cluster, wait.is_some())?);
         let is_done = |snapshot: &Snapshot| wait.is_none() || snapshot.is_healthy();
         let snapshot = poll_health(wait.unwrap_or_default(), || check_health(&cluster, &[], self.timeout), is_done)?;

@@ -154,12 +154,16 @@ impl Query {
             (None, Some(path), None) => MemberSource::Path(path),
             (None, None, Some(kube)) => {
                 let options = KubeOptions { kubeconfig, context, namespace, agent_namespace };
-                MemberSource::Kube(KubeSource { workloads: kube.into_list(), options, ..KubeSource::default() })
+                MemberSource::Kube(Box::new(KubeSource {
+                    workloads: kube.into_list(),
+                    options,
+                    ..KubeSource::default()
+                }))
             }
             _ => bail!(Usage("quorum needs exactly one of members, nodes and kube".into())),
         };
-        let (nodes, notes) = source.read(&check.map(Texts::into_list).unwrap_or_default())?;
-        Ok(Self { cluster: Cluster::new(nodes, OtherNames::Rejected), notes, wait, timeout })
+        let (members, notes) = source.read(&check.map(Texts::into_list).unwrap_or_default())?;
+        Ok(Self { cluster: Cluster::new(members, OtherNames::Rejected), notes, wait, timeout })
     }
 
     fn run(self, observer: Option<Selector>) -> Result<Outcome> {

@@ -18,7 +18,7 @@ pub(crate) enum MemberSource {
     Selectors(Vec<NamedSelector>),
     /// A nodes file, or the directory or file of a Compose project.
     Path(PathBuf),
-    Kube(KubeSource),
+    Kube(Box<KubeSource>),
 }
 
 impl MemberSource {
@@ -26,9 +26,9 @@ impl MemberSource {
     pub(crate) fn read(&self, checks: &[String]) -> Result<(Vec<Node>, Vec<String>)> {
         let parse = |text: &String| text.parse().map_err(|error| Usage(format!("invalid check {text:?}: {error}")));
         let choices = checks.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
-        let (mut nodes, mut notes) = self.nodes()?;
-        notes.extend(choose_checks(&mut nodes, &choices, &[]).map_err(Usage)?);
-        Ok((nodes, notes))
+        let (mut nodes, mut warnings) = self.nodes()?;
+        warnings.extend(choose_checks(&mut nodes, &choices, &[]).map_err(Usage)?);
+        Ok((nodes, warnings))
     }
 
     fn nodes(&self) -> Result<(Vec<Node>, Vec<String>)> {

@@ -73,7 +73,10 @@ impl FlapRunner {
 
     /// Fails if flapping has ended with an error.
     pub(crate) fn check(&self) -> Result<()> {
-        if let Some(Err(reason)) = self.outcome.get() { bail!("flapping failed: {reason}") } else { Ok(()) }
+        if let Some(Err(reason)) = self.outcome.get() {
+            bail!("flapping failed: {reason}");
+        }
+        Ok(())
     }
 
     /// The counters of the namespaces that have the fault, or that had it when flapping ended.

@@ -19,7 +19,7 @@ use super::{hold, out, sudo};
 use crate::error::{Missing, Usage};
 use crate::inject::Selector;
 use crate::linux::privilege::sudo_user;
-use crate::ops::Place;
+use crate::ops::{self, Place};
 use crate::record::{self, Event, Outcome, Owner, Record, Stamped};
 use crate::scenario::{self, Drill, DrillKind, Limits, Patterns, ScenarioContext};
 
@@ -34,6 +34,9 @@ pub(super) fn run(selection: Selection, args: &DrillArgs, json: bool) -> Result<
     if needs_sudo && (args.privileged || args.user.is_some() || !drill.places.is_empty() || drill.request.is_live()) {
         bail!(Missing("a drill with a target, an etcd:// peer, --user or --privileged needs root; use sudo".into()));
     }
+    // All rounds affect the same node, even if its role changes.
+    let peers = drill.request.peers.iter_mut().chain(&mut drill.request.except);
+    ops::name_holders(&selection.cluster, peers, &mut drill.places, 0)?;
     // A remote commit is scheduled ahead, which would distort the times.
     selection.locate(&drill.places)?.require_local("drill")?;
     if drill.places.is_empty() {

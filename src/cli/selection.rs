@@ -160,7 +160,8 @@ fn needs_nodes(verb: &Verb, place: &PlaceArgs) -> bool {
 fn names_role(verb: &Verb, place: &PlaceArgs) -> bool {
     let peers = verb.peers();
     let mut names = peers.iter().filter_map(PeerSpec::name).chain(place.node.iter().map(String::as_str));
-    verb.fault().is_some() && names.any(|name| Role::parse(name).is_some())
+    let takes_roles = verb.fault().is_some() || matches!(verb, Verb::Probe(_) | Verb::Drill(_));
+    takes_roles && names.any(|name| Role::parse(name).is_some())
 }
 
 /// A Compose project that is not running is not a mistake in the arguments.

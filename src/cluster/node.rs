@@ -163,6 +163,10 @@ impl Node {
         if let Some(Check::Command(command)) = &self.check { Some(command) } else { None }
     }
 
+    pub(crate) fn container(&self) -> Option<&str> {
+        if let Some(Location::Local(Selector::Container(name))) = &self.location { Some(name) } else { None }
+    }
+
     pub(crate) fn via(&self) -> Option<&Via> {
         if let Some(Location::Via(via)) = &self.location { Some(via) } else { None }
     }

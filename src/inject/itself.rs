@@ -4,13 +4,11 @@ use std::net::IpAddr;
 
 use anyhow::{Result, bail};
 
-use super::partition::node_facts;
 use super::preflight::is_host_network;
 use super::processes;
-use super::target::{NetnsTarget, Selector};
+use super::target::{NetnsTarget, Selector, routable_addresses};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, Host, PeerSpec, Ports};
-use crate::linux::netns::NetNs;
 
 /// Longer names do not fit into an nftables comment.
 const MAX_NAME_BYTES: usize = 100;
@@ -35,7 +33,7 @@ pub(super) fn substitute(target: &NetnsTarget, request: &FaultRequest) -> Result
         Selector::Container(name) | Selector::Pod(name) if name.len() <= MAX_NAME_BYTES => name,
         _ => "itself",
     };
-    let own = addresses(&target.ns)?;
+    let own = routable_addresses(&target.ns)?;
     let peer = |ports: Option<Ports>, addresses: Vec<IpAddr>| PeerSpec {
         text: ports.map_or_else(|| name.to_owned(), |ports| format!("{name}:{ports}")),
         host: Host::Node { name: name.to_owned(), addresses },
@@ -59,9 +57,4 @@ pub(super) fn substitute(target: &NetnsTarget, request: &FaultRequest) -> Result
         }
     }
     Ok(FaultRequest { peers, ..request.clone() })
-}
-
-/// The addresses at which other hosts reach the namespace.
-pub(super) fn addresses(ns: &NetNs) -> Result<Vec<IpAddr>> {
-    Ok(node_facts("", ns)?.detected())
 }

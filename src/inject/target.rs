@@ -9,11 +9,12 @@ use anyhow::{Error, Result};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::{itself, processes};
+use super::processes;
 use crate::error::Usage;
+use crate::fault::shares::is_routable;
 use crate::fault::{Host, PeerSpec, Target, checked};
 use crate::linux::netns::NetNs;
-use crate::linux::{cgroup, container, is_out_of_resources, pod, process, resolve};
+use crate::linux::{cgroup, container, is_out_of_resources, pod, process, resolve, route};
 
 /// Selects a network namespace of this host. After a restart, the same selector can lead to another namespace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,7 +97,7 @@ pub(crate) fn look_up(ns: &NetNs, peer: &PeerSpec) -> Result<Vec<Target>> {
         Host::Net(net) => return Ok(vec![Target { net: *net, ports: peer.ports, label: None }]),
         Host::Name(name) => (name, &resolve::addresses(ns, name)?),
         Host::Node { name, addresses } => (name, addresses),
-        Host::Itself => (&"itself".to_owned(), &itself::addresses(ns)?),
+        Host::Itself => (&"itself".to_owned(), &routable_addresses(ns)?),
         Host::Process(pid) => return processes::served_by(ns, &[*pid], &peer.text),
         Host::Unit(unit) => return processes::served_by(ns, &cgroup::processes_of(unit)?, &peer.text),
         Host::Etcd { .. } => {
@@ -112,6 +113,11 @@ pub(crate) fn look_up(ns: &NetNs, peer: &PeerSpec) -> Result<Vec<Target>> {
         Ok(Target { net, ports: peer.ports, label: Some(name.clone()) })
     };
     addresses.iter().map(target).collect()
+}
+
+/// The addresses at which other hosts reach the namespace.
+pub(super) fn routable_addresses(ns: &NetNs) -> Result<Vec<IpAddr>> {
+    Ok(route::addresses(ns)?.into_iter().map(|(_, net)| net.addr()).filter(is_routable).collect())
 }
 
 /// Keeps the first target of each namespace.

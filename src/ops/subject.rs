@@ -15,28 +15,41 @@ pub(crate) fn name_nodes(
     seed: u64,
 ) -> Result<(FaultRequest, Vec<Place>)> {
     let (mut request, mut places) = (request.clone(), places.to_vec());
-    for role in [Role::Leader, Role::Follower] {
-        if !roles(cluster, &request, &places).contains(&role) {
-            continue;
-        }
-        // One choice per role, so that a peer and a place with the same role are the same node.
-        let holder = holder(cluster, role, seed)?;
-        let has_role = |name: &str| cluster.role(name) == Some(role);
-        for peer in request.peers.iter_mut().chain(&mut request.except) {
-            if peer.name().is_some_and(has_role) {
-                *peer = PeerSpec::named(&holder, peer.ports);
-            }
-        }
-        for place in places.iter_mut().filter(|place| place.node().is_some_and(has_role)) {
-            *place = Place::Node(holder.clone());
-        }
-    }
+    name_holders(cluster, request.peers.iter_mut().chain(&mut request.except), &mut places, seed)?;
     if !places.is_empty() {
         let needs_port = request.kind.needs_port();
         request.peers = without_itself(cluster, request.peers_or_target(), &places, needs_port)?;
         request.except = without_itself(cluster, request.except, &places, needs_port)?;
     }
     Ok((request, places))
+}
+
+/// Replaces each role by one node that has it now, which is the same for all peers and places.
+pub(crate) fn name_holders<'a>(
+    cluster: &Cluster,
+    peers: impl IntoIterator<Item = &'a mut PeerSpec>,
+    places: &mut [Place],
+    seed: u64,
+) -> Result<()> {
+    let mut chosen: Vec<(Role, String)> = Vec::new();
+    let mut holder_of = |name: Option<&str>| -> Result<Option<String>> {
+        let Some(role) = name.and_then(|name| cluster.role(name)) else { return Ok(None) };
+        if chosen.iter().all(|(known, _)| *known != role) {
+            chosen.push((role, holder(cluster, role, seed)?));
+        }
+        Ok(chosen.iter().find(|(known, _)| *known == role).map(|(_, name)| name.clone()))
+    };
+    for peer in peers {
+        if let Some(name) = holder_of(peer.name())? {
+            *peer = PeerSpec::named(&name, peer.ports);
+        }
+    }
+    for place in places {
+        if let Some(name) = holder_of(place.node())? {
+            *place = Place::Node(name);
+        }
+    }
+    Ok(())
 }
 
 /// The roles among the peers and places of a fault.

@@ -22,7 +22,7 @@ use crate::cluster::{
 };
 use crate::error::Usage;
 use crate::fault::Overrides;
-use crate::inject::{NetnsTarget, Selector};
+use crate::inject::NetnsTarget;
 use crate::lab;
 use crate::linux::container::Control;
 use crate::linux::file::read_text;
@@ -133,7 +133,10 @@ impl ScenarioContext {
             holder: None,
         };
         if let Some(storm) = storm {
-            let Victims { nodes, default_kinds, notes } = Victims::choose(&context, storm)?;
+            let can_kill =
+                |node: &Node| [Verb::Kill, Verb::Start].iter().all(|verb| context.action(&node.name, *verb).is_ok());
+            let Victims { nodes, default_kinds, notes } =
+                Victims::choose(&context.cluster, storm, overrides, can_kill)?;
             context.plan = storm.plan(&Vec::from_iter(&nodes), &default_kinds, seed).map_err(Usage)?;
             context.notes = notes;
         }
@@ -269,7 +272,7 @@ impl ScenarioContext {
             script.via.take_if(|_| node.pod.is_some());
             return Ok(CleanupAction::Run(name.to_owned(), script));
         }
-        if let Some((container, control)) = own.and_then(container_of).zip(control_for(verb)) {
+        if let Some((container, control)) = own.and_then(Node::container).zip(control_for(verb)) {
             return Ok(CleanupAction::Container { node: name.to_owned(), container: container.to_owned(), control });
         }
         if let Some(node) = own.and_then(lab_name).or(self.lab.as_ref().map(|lab| format!("{lab}/{name}"))) {
@@ -362,10 +365,6 @@ fn command_for(commands: &Commands, verb: Verb) -> Option<&str> {
         Verb::Plug => &commands.plug,
     };
     command.as_deref()
-}
-
-pub(super) fn container_of(node: &Node) -> Option<&str> {
-    if let Some(Location::Local(Selector::Container(name))) = &node.location { Some(name) } else { None }
 }
 
 fn control_for(verb: Verb) -> Option<Control> {

@@ -80,12 +80,15 @@ impl Runner<'_> {
 
     /// The nodes that are presumably down. This decides what to start, and is no evidence for a verdict.
     fn down(&self, nodes: &[String]) -> Result<Vec<String>> {
-        if self.context.cluster.members().next().is_none() {
-            return Ok(nodes.to_vec());
-        }
-        let observed = self.check_health(&[])?;
+        let cluster = &self.context.cluster;
+        let observed = cluster.members().next().map(|_| self.check_health(&[])).transpose()?;
         let is_down = |node: &&String| {
-            let Some(view) = observed.view(node, None) else { return true };
+            let Some(view) = observed.as_ref().and_then(|observed| observed.view(node, None)) else {
+                // Without a health check, only an engine knows what its own `start` would do.
+                let has_engine =
+                    cluster.node(node).is_ok_and(|node| node.container().is_some() && node.commands.start.is_none());
+                return !has_engine || cluster.target(node).is_err();
+            };
             // A local port that gives an unclear answer still has a server. A remote host may be switched off.
             let has_local_port = self.context.cluster.node(node).is_ok_and(|node| node.client_port.is_some())
                 && self.context.cluster.target(node).is_ok();

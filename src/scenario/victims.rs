@@ -2,11 +2,10 @@
 
 use anyhow::{Result, bail};
 
-use super::context::{ScenarioContext, container_of};
-use super::file::Verb;
 use super::storm::{Storm, StormKind};
-use crate::cluster::{Node, ResolvedNode};
+use crate::cluster::{Cluster, Node, ResolvedNode};
 use crate::error::Usage;
+use crate::fault::Overrides;
 use crate::inject::ports_served_at;
 
 pub(super) struct Victims {
@@ -19,11 +18,15 @@ pub(super) struct Victims {
 
 impl Victims {
     /// The members, or else the running services of a project that has none.
-    pub(super) fn choose(context: &ScenarioContext, storm: &Storm) -> Result<Self> {
-        let cluster = &context.cluster;
+    pub(super) fn choose(
+        cluster: &Cluster,
+        storm: &Storm,
+        overrides: Overrides,
+        can_kill: impl Fn(&Node) -> bool,
+    ) -> Result<Self> {
         let (mut nodes, mut notes, mut has_network) = (cluster.members().cloned().collect(), Vec::new(), true);
         if cluster.nodes().iter().all(Node::is_optional) {
-            (nodes, has_network) = services(context, storm, &mut notes)?;
+            (nodes, has_network) = services(cluster, storm, overrides, &mut notes)?;
             notes.push(
                 "no service has a health check, so the storm verifies only that they are running afterwards; add one \
                  with --check, e.g. --check db=tcp:5432"
@@ -37,17 +40,15 @@ impl Victims {
                 format!("left out of the storm: {} (no health check); add one with --check", others.join(", "))
             }));
         }
-        let in_project = |node: &Node| node.group.is_some() && container_of(node).is_some();
+        let in_project = |node: &Node| node.group.is_some() && node.container().is_some();
         // The containers of a nodes file are killed only on request, so that a seed keeps the plan of earlier releases.
         let has_commands = |node: &Node| node.commands.kill.is_some() && node.commands.start.is_some();
-        let can_kill = |node: &Node| match container_of(node) {
-            Some(_) => in_project(node) || has_commands(node),
-            None => [Verb::Kill, Verb::Start].iter().all(|verb| context.action(&node.name, *verb).is_ok()),
-        };
+        let kills_by_default =
+            |node: &Node| can_kill(node) && (node.container().is_none() || in_project(node) || has_commands(node));
         let kinds = [
             (StormKind::DeadHost, has_network),
             (StormKind::Partition, has_network && nodes.len() > 1),
-            (StormKind::Kill, nodes.iter().all(can_kill)),
+            (StormKind::Kill, nodes.iter().all(kills_by_default)),
             (StormKind::Pause, nodes.iter().all(in_project)),
         ];
         let default_kinds = kinds.into_iter().filter_map(|(kind, is_possible)| is_possible.then_some(kind)).collect();
@@ -56,12 +57,17 @@ impl Victims {
 }
 
 /// The services that the storm can affect, and whether they have their own networks.
-fn services(context: &ScenarioContext, storm: &Storm, notes: &mut Vec<String>) -> Result<(Vec<Node>, bool)> {
-    let all = context.cluster.resolve(|_| true)?;
+fn services(
+    cluster: &Cluster,
+    storm: &Storm,
+    overrides: Overrides,
+    notes: &mut Vec<String>,
+) -> Result<(Vec<Node>, bool)> {
+    let all = cluster.resolve(|_| true)?;
     let is_client = |one: &ResolvedNode| storm.node.as_ref() == Some(&one.node.name);
     let is_cuttable = |one: &ResolvedNode| one.require_running().is_ok() && one.lacks_own_network(&all).is_none();
     let needs_network = if storm.kinds.is_empty() {
-        context.overrides.allow_host_network || all.iter().any(|one| is_cuttable(one) && !is_client(one))
+        overrides.allow_host_network || all.iter().any(|one| is_cuttable(one) && !is_client(one))
     } else {
         storm.kinds.iter().any(|kind| !matches!(kind, StormKind::Kill | StormKind::Pause))
     };
@@ -71,7 +77,7 @@ fn services(context: &ScenarioContext, storm: &Storm, notes: &mut Vec<String>) -
         .any(|kind| matches!(kind, StormKind::DeadProcess | StormKind::HungProcess | StormKind::Hush));
     let mut nodes = Vec::new();
     for one in all.iter().filter(|one| !is_client(one)) {
-        let is_allowed = context.overrides.allow_host_network && one.is_optional_on_host();
+        let is_allowed = overrides.allow_host_network && one.is_optional_on_host();
         let port = match one.target().filter(|_| needs_port) {
             Some(target) => ports_served_at(&target.ns, &one.facts.detected())?.first().copied(),
             None => None,

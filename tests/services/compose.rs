@@ -28,6 +28,8 @@ struct Project {
     machine: Machine,
     /// `--compose DIRECTORY`.
     option: String,
+    /// The command for playdead. Its PATH lacks Podman, which is slow to answer every lookup.
+    playdead: String,
 }
 
 impl Project {
@@ -35,17 +37,25 @@ impl Project {
         let machine = Machine::with(engines);
         machine.done("docker tag localhost/etcd localhost/app");
         machine.compose_up("shop", "compose.yaml", yaml);
-        Self { option: format!("--compose {}", machine.directory().display()), machine }
+        let link = "mkdir /run/bin && ln -s $(which docker sh grep env ip) /run/bin";
+        assert!(machine.command("sh").args(["-c", link]).status().unwrap().success());
+        let playdead = format!("env PATH=/run/bin {}", program());
+        Self { option: format!("--compose {}", machine.directory().display()), playdead, machine }
     }
 
-    /// Runs playdead with `--compose` in place of `PROJECT`, and returns stdout and stderr.
+    /// Runs playdead with `--compose` in place of `PROJECT`.
+    fn run(&self, line: &str) -> Output {
+        self.machine.run(&format!("{} {}", self.playdead, line.replace("PROJECT", &self.option)))
+    }
+
+    /// Returns stdout and stderr.
     #[track_caller]
     fn ends(&self, line: &str, code: i32, expected: &[&str]) -> String {
-        assert_ends(line, &self.machine.try_playdead(&line.replace("PROJECT", &self.option)), code, expected)
+        assert_ends(line, &self.run(line), code, expected)
     }
 
     fn heal(&self) {
-        self.machine.playdead("heal --everywhere");
+        self.ends("heal --everywhere", 0, &[]);
     }
 
     fn inspect(&self, container: &str, field: &str) -> String {
@@ -68,7 +78,7 @@ impl Project {
     }
 
     fn faults(&self) -> Vec<Value> {
-        let status: Value = serde_json::from_str(&self.machine.playdead("status --json")).unwrap();
+        let status: Value = serde_json::from_slice(&self.run("status --json").stdout).unwrap();
         status["faults"].as_array().unwrap().clone()
     }
 
@@ -99,12 +109,17 @@ fn shop() -> Project {
 }
 
 #[test]
-fn containers_and_services_fail_by_name() {
+fn containers_and_projects_are_selected_by_name() {
     let project = shop();
     a_target_without_a_peer_fails_itself(&project);
+    a_compose_file_selects_only_its_project(&project);
+}
+
+#[test]
+fn services_are_cut_with_all_replicas_and_without_unrelated_services() {
+    let project = shop();
     a_scaled_service_means_all_replicas(&project);
     services_without_their_own_network_are_left_out(&project);
-    a_compose_file_selects_only_its_project(&project);
 }
 
 fn a_target_without_a_peer_fails_itself(project: &Project) {
@@ -169,9 +184,9 @@ fn a_scaled_service_means_all_replicas(project: &Project) {
     project.heal();
 
     project.machine.done("docker stop shop-web-2");
-    project.ends("dead-host web PROJECT", 0, &[]);
+    project.ends("dead-host web PROJECT --name web", 0, &[]);
     assert_eq!(project.faulty(), ["shop-web-1"]);
-    project.heal();
+    project.ends("heal web PROJECT", 0, &["healed web"]);
     project.ends("partition web client PROJECT --dry-run", 0, &["node web-2", "is not running"]);
     project.machine.done("docker start shop-web-2");
 }
@@ -249,9 +264,13 @@ fn a_storm_kills_and_pauses_any_project_and_restores_it() {
     ]";
     project.ends(&format!("run {} PROJECT {checks}", machine.file("kill.toml", steps)), 0, &[]);
     assert_restored(&project);
+    let started = project.inspect("client", ".State.StartedAt");
+    let steps = "steps = [{ restart = { nodes = 'client', ready.command = 'true' } }]";
+    project.ends(&format!("run {} PROJECT", machine.file("restart.toml", steps)), 0, &[]);
+    assert_ne!(project.inspect("client", ".State.StartedAt"), started);
 
     let steps = "steps = [{ stop = 'web' }, { pause = 'db' }, { sleep = '10m' }]";
-    let line = format!("exec {} run {} {}", program(), machine.file("crash.toml", steps), project.option);
+    let line = format!("exec {} run {} {}", project.playdead, machine.file("crash.toml", steps), project.option);
     let line = format!("echo $$ >{}; {line}", machine.file("pid", ""));
     let mut run = machine.command("sh").args(["-c", &line]).stdout(Stdio::null()).spawn().unwrap();
     eventually("db is paused", || project.inspect("db", ".State.Paused") == "true");
@@ -305,8 +324,9 @@ fn roles_select_the_members_of_a_project_and_never_its_clients() {
     let project = Project::up(&["user", "docker"], &etcd_project());
     let machine = &project.machine;
     let leader = || {
-        let seen = machine.playdead(&format!("quorum {} --wait 120s --json", project.option));
-        let seen: Value = serde_json::from_str(&seen).unwrap();
+        let output = project.run("quorum PROJECT --wait 120s --json");
+        assert_ends("quorum", &output, 0, &[]);
+        let seen: Value = serde_json::from_slice(&output.stdout).unwrap();
         let members: Vec<_> = seen["views"].as_array().unwrap().iter().map(|view| view["member"].clone()).collect();
         assert_eq!(members, ["a", "b", "c"], "{seen}");
         format!("shop-{}-1", seen["quorum"]["leader"].as_str().unwrap())
@@ -318,11 +338,9 @@ fn roles_select_the_members_of_a_project_and_never_its_clients() {
         let plan = project.ends("dead-host leader PROJECT --dry-run --json", 0, &[]);
         plan.contains(&format!("\"container {dead}\"")) && leader() == dead
     });
-    project.ends("dead-host leader PROJECT", 0, &[]);
+    eventually("the leader is dead", || project.run("dead-host leader PROJECT").status.success());
     let [dead] = &project.faulty()[..] else { panic!("{:?}", project.faults()) };
-    eventually("a follower is chosen", || {
-        machine.try_playdead(&format!("dead-host a-follower --node idle {}", project.option)).status.success()
-    });
+    eventually("a follower is chosen", || project.run("dead-host a-follower --node idle PROJECT").status.success());
     let on_client = project.faults().into_iter().find(|fault| fault["container"] == "shop-idle-1").unwrap();
     assert_ne!(&format!("shop-{}-1", on_client["peers"][0]["name"].as_str().unwrap()), dead);
     project.heal();
@@ -335,6 +353,7 @@ fn roles_select_the_members_of_a_project_and_never_its_clients() {
     project.ends(&format!("run {} PROJECT", machine.file("leader.toml", steps)), 0, &[]);
 
     leader();
+    project.ends("probe leader:2379 --node idle PROJECT --only connect --timeout 30s --expect alive", 0, &[]);
     let allow_session = format!("echo 'user ALL=(root) NOPASSWD: {} session' >/etc/sudoers", program());
     assert!(machine.command("sh").args(["-c", &allow_session]).status().unwrap().success());
     let as_user = "setpriv --reuid user --regid user --init-groups --reset-env env DOCKER_HOST=tcp://127.0.0.1:2375";

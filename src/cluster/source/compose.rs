@@ -47,8 +47,14 @@ fn service(container: &Details) -> &str {
     container.compose_label("service").unwrap_or_default()
 }
 
+/// An entry point may start the server in the background, whatever the command is.
 fn check_of(container: &Details) -> Option<Check> {
-    detect_check(container.image(), &container.command(), &container.ports())
+    let detect = |command: &[String]| detect_check(container.image(), command, &container.ports());
+    let serves_peers = |check: &Check| {
+        container.has_own_network()
+            && container.listens_on(check.driver().default_ports().peer.as_slice()) == Some(true)
+    };
+    detect(&container.command()).or_else(|| detect(&[]).filter(serves_peers))
 }
 
 /// A client or set-up job often has the server's image and ports, and an unknown command. A member can also be stopped

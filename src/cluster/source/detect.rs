@@ -118,7 +118,8 @@ pub(super) fn detect_check(image: &str, command: &[String], ports: &[u16]) -> Op
     if let Some(check) = server_check(&commands) {
         return is_usable(check, &commands).then(|| check.clone());
     }
-    if !command.is_empty() && commands.iter().all(|words| is_client(words)) {
+    let is_idle_shell = matches!(&commands[..], [words] if words.len() == 1 && SHELLS.contains(&file_name(&words[0])));
+    if is_idle_shell || (!command.is_empty() && commands.iter().all(|words| is_client(words))) {
         return None;
     }
     let by_image = SYSTEMS.iter().map(|system| (system, image_name(image))).find(|(one, name)| one.has_image(name));
@@ -186,25 +187,24 @@ fn is_client(words: &[String]) -> bool {
     let Some(program) = words.first().map(|program| file_name(program)) else { return true };
     // The entry points of Consul and CockroachDB take a subcommand without the program.
     let is_subcommand = ["init", "sql", "workload", "kv", "members"].contains(&words[0].as_str());
-    let is_idle_shell = SHELLS.contains(&program) && words.len() == 1;
+    let has_subcommand = words.get(1).is_some_and(|word| !word.starts_with('$'));
     let is_other_subcommand =
-        SYSTEMS.iter().any(|system| system.servers.contains(&program) && words.len() > 1 && !system.is_run_by(words));
-    OTHER_PROGRAMS.contains(&program) || is_subcommand || is_idle_shell || is_other_subcommand
+        SYSTEMS.iter().any(|system| system.servers.contains(&program) && has_subcommand && !system.is_run_by(words));
+    OTHER_PROGRAMS.contains(&program) || is_subcommand || is_other_subcommand
 }
 
-/// The commands that a container runs, each starting with its program. Shell scripts are split only roughly.
+/// The commands that a container runs, each starting with its program. Shell scripts are split only roughly. Leading
+/// flags belong to the entry point of the image.
 fn simple_commands(command: &[String]) -> Vec<Vec<String>> {
+    if command.first().is_some_and(|word| word.starts_with('-')) {
+        return vec![[&["entrypoint".to_owned()], command].concat()];
+    }
+    let is_duration = |word: &str| word.trim_end_matches(['s', 'm']).parse::<u32>().is_ok();
     let is_prefix = |word: &String| {
-        WRAPPERS.contains(&file_name(word))
-            || word.starts_with(|c: char| c == '-' || c.is_ascii_digit())
-            || word.contains('=')
+        WRAPPERS.contains(&file_name(word)) || word.starts_with('-') || word.contains('=') || is_duration(word)
     };
     let words: Vec<_> = command.iter().skip_while(|word| is_prefix(word)).cloned().collect();
     match &words[..] {
-        // These are flags for the image's own entry point.
-        [] if command.first().is_some_and(|word| word.starts_with('-')) => {
-            vec![[&["entrypoint".to_owned()], command].concat()]
-        }
         [program, next, ..] if file_name(program).contains("entrypoint") && !next.starts_with('-') => {
             simple_commands(&words[1..])
         }
@@ -220,11 +220,12 @@ fn simple_commands(command: &[String]) -> Vec<Vec<String>> {
 }
 
 fn script_commands(script: &str) -> Vec<Vec<String>> {
-    let script = script.replace("\\\n", " ").replace(">&", ">").replace("$((", "").replace("))", "");
+    // A command substitution becomes part of a word, like a variable.
+    let script = script.replace("\\\n", " ").replace(">&", ">").replace("$(", "$").replace('`', "$");
     let split = |part: &str| -> Vec<_> {
-        part.split_whitespace().map(|word| word.trim_matches(['"', '\'']).to_owned()).collect()
+        part.split_whitespace().map(|word| word.trim_matches(['"', '\'', '(', ')']).to_owned()).collect()
     };
-    let parts = script.split([';', '&', '|', '\n', '(', ')', '`']).filter(|part| !part.trim_start().starts_with('#'));
+    let parts = script.split([';', '&', '|', '\n']).filter(|part| !part.trim_start().starts_with('#'));
     parts.flat_map(|part| simple_commands(&split(part))).collect()
 }
 
@@ -256,6 +257,11 @@ mod tests {
             ("etcd", "sh -c 'sleep 1; $SERVER --name a'", Check::Etcd),
             ("etcd", "sh -c 'sleep 1; /start.sh'", Check::Etcd),
             ("etcd", "sh /start.sh", Check::Etcd),
+            ("etcd", "01-start.sh", Check::Etcd),
+            ("etcd", "--name test", Check::Etcd),
+            ("etcd", "sh -c 'cat /start.sh | sh'", Check::Etcd),
+            ("consul", "sh -c 'exec consul $ARGUMENTS'", Check::Consul),
+            ("nats", "--cluster_name nats --jetstream --http_port=8222", Check::Nats),
             ("bitnami/etcd", "/opt/bitnami/scripts/etcd/entrypoint.sh /opt/bitnami/scripts/etcd/run.sh", Check::Etcd),
             ("zookeeper:3.9", "/docker-entrypoint.sh zkServer.sh start-foreground", Check::Zookeeper),
             ("confluentinc/cp-zookeeper", "/etc/confluent/docker/run", Check::Zookeeper),

@@ -155,6 +155,10 @@ impl Details {
         self.host_config.network_mode.strip_prefix("container:")
     }
 
+    pub(crate) fn has_own_network(&self) -> bool {
+        self.network_owner().is_none() && self.host_config.network_mode != "host"
+    }
+
     /// Its first process, if it runs on this host.
     pub(crate) fn pid(&self) -> Option<u32> {
         Some(self.state.pid).filter(|pid| is_here(&self.id, *pid))

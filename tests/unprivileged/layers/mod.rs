@@ -159,7 +159,9 @@ fn no_other_program_writes_rules_or_links_for_us() {
 /// `--then`, the commands of scenarios and of nodes, and checks: what people wrote for a shell, in their words alone.
 #[test]
 fn a_shell_is_started_only_for_what_was_written_for_one() {
-    let expected = ["cli/hold.rs", "cluster/health/command.rs", "cluster/via.rs", "scenario/job.rs"];
+    // detect.rs starts nothing. It recognizes a shell in the command of a container.
+    let expected =
+        ["cli/hold.rs", "cluster/health/command.rs", "cluster/source/detect.rs", "cluster/via.rs", "scenario/job.rs"];
     let expected = expected.map(|file| format!("src/{file}"));
     let starts = |source: &Source| {
         let text = blank(&source.text, false);

@@ -9,7 +9,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
+	"strings"
 	"sync"
 	"time"
 )
@@ -21,20 +23,32 @@ type Session struct {
 	input   io.WriteCloser
 	output  *json.Decoder
 	stderr  bytes.Buffer
+	// capabilities is nil until a request needs one.
+	capabilities map[string]bool
+	// faultsLock guards active and the state of the faults. Take it before lock.
+	faultsLock sync.Mutex
+	active     map[*Fault]bool
 }
 
 // Fault is an active fault or partition.
 type Fault struct {
 	Name string
 	// Notes are differences from the real failure, and other warnings.
-	Notes   []string
-	session *Session
-	netns   []Option
+	Notes        []string
+	session      *Session
+	request      map[string]any
+	target       []Option
+	requiresHits bool
+	injectedAt   time.Time
+	savedHits    int
+	earlyEnds    []string
+	isHealed     bool
 }
 
 // Start starts a session.
 func Start() (*Session, error) {
-	s := &Session{process: exec.Command("playdead", "session")}
+	s := &Session{process: exec.Command("playdead", "session"), active: map[*Fault]bool{}}
+	s.process.Env = environment()
 	s.process.Stderr = &s.stderr
 	input, err := s.process.StdinPipe()
 	if err != nil {
@@ -45,7 +59,21 @@ func Start() (*Session, error) {
 		return nil, err
 	}
 	s.input, s.output = input, json.NewDecoder(output)
-	return s, s.process.Start()
+	if err = s.process.Start(); errors.Is(err, exec.ErrNotFound) {
+		err = fmt.Errorf("%w; the Go package does not include the binary, so install it or add its directory to PATH", err)
+	}
+	return s, err
+}
+
+// environment omits the variables that would make a root session act for the user who ran `sudo go test`.
+func environment() (variables []string) {
+	for _, variable := range os.Environ() {
+		name, _, _ := strings.Cut(variable, "=")
+		if os.Geteuid() != 0 || (name != "SUDO_UID" && name != "DOAS_USER" && name != "PKEXEC_UID") {
+			variables = append(variables, variable)
+		}
+	}
+	return variables
 }
 
 // Close stops the session and heals its faults, except those injected with For.
@@ -57,8 +85,16 @@ func (s *Session) Close() error {
 }
 
 // Inject injects a fault such as "dead-host" or "unreachable:net"; docs/session.md lists the kinds. Peers use the
-// command-line syntax: "10.0.0.12", "db1:5432", "10.0.0.0/24", "postgres://app@db1/app".
+// command-line syntax: "10.0.0.12", "db1:5432", "10.0.0.0/24", "postgres://app@db1/app". With a Container, Pod or Pid,
+// the peer Self is that target itself.
 func (s *Session) Inject(kind string, peers []string, options ...Option) (*Fault, error) {
+	// An empty list that was not intended must not select the whole target.
+	if len(peers) == 0 {
+		return nil, errors.New("the list of peers is empty; use Self for the Container, Pod or Pid itself")
+	}
+	if len(peers) == 1 && peers[0] == Self {
+		peers = []string{}
+	}
 	return s.inject(map[string]any{"do": "inject", "kind": kind, "peers": peers}, options)
 }
 
@@ -68,12 +104,12 @@ func (s *Session) Partition(groups [][]string, options ...Option) (*Fault, error
 }
 
 func (s *Session) inject(fields map[string]any, options []Option) (*Fault, error) {
-	fault := &Fault{session: s}
-	err := s.Request(fields, fault, options...)
-	if netns, ok := fields["netns"]; ok {
-		fault.netns = []Option{Field("netns", netns)}
+	for _, option := range options {
+		option(fields)
 	}
-	return fault, err
+	fault := &Fault{session: s, request: fields, target: targetOf(fields), requiresHits: fields[requireHitsField] == true}
+	delete(fields, requireHitsField)
+	return fault, s.commit(fault)
 }
 
 // Probe tests connectivity to a peer ("10.0.0.12:2379"). It returns an error with the probe results if they do not
@@ -98,29 +134,37 @@ func (s *Session) Status(options ...Option) (string, error) {
 	return report.Text, err
 }
 
-// Hits returns the number of packets that matched the fault, in both directions.
+// Hits returns the number of packets that matched the fault, in both directions. After the fault is healed or
+// replaced, it returns the final count.
 func (f *Fault) Hits() (int, error) {
-	var counters map[string]struct{ Packets int }
-	err := f.session.Request(map[string]any{"do": "counters", "name": f.Name}, &counters, f.netns...)
-	return counters["to_peer"].Packets + counters["from_peer"].Packets, err
+	f.session.faultsLock.Lock()
+	defer f.session.faultsLock.Unlock()
+	if !f.session.active[f] {
+		return f.savedHits, nil
+	}
+	counters, err := f.counters()
+	return counters.hits(), err
 }
 
 // Dropped returns the number of packets that a slow fault has dropped, e.g. because its queue was full. It is 0 for
 // other kinds.
 func (f *Fault) Dropped() (int, error) {
-	var counters struct{ Dropped struct{ Packets int } }
-	err := f.session.Request(map[string]any{"do": "counters", "name": f.Name}, &counters, f.netns...)
+	counters, err := f.counters()
 	return counters.Dropped.Packets, err
 }
 
 // Renew sets a fault injected with For to expire after limit, measured from now.
 func (f *Fault) Renew(limit time.Duration) error {
-	return f.session.Request(map[string]any{"do": "renew", "name": f.Name, "for": limit.String()}, nil, f.netns...)
+	return f.session.Request(map[string]any{"do": "renew", "name": f.Name, "for": limit.String()}, nil, f.target...)
 }
 
-// Heal removes the fault. It does nothing if the fault is already gone.
+// Heal removes the fault. It does nothing if the fault is already gone. See also RequireHits.
 func (f *Fault) Heal() error {
-	return f.session.Request(map[string]any{"do": "heal", "names": []string{f.Name}}, nil, f.netns...)
+	problem, err := f.end()
+	if err == nil && f.requiresHits {
+		return problem
+	}
+	return err
 }
 
 // Request sends a raw request (see docs/session.md) and decodes the response's "ok" field into result.
@@ -132,12 +176,20 @@ func (s *Session) Request(fields map[string]any, result any, options ...Option) 
 	if with, ok := fields["with"].([]string); ok && len(with) == 0 {
 		return errors.New("the list of addresses for With is empty; omit With to affect all traffic of the peers")
 	}
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	if err := s.checkCapabilities(fields); err != nil {
+		return err
+	}
+	return s.exchange(fields, result)
+}
+
+// exchange sends one request and reads its reply. The caller holds s.lock.
+func (s *Session) exchange(fields map[string]any, result any) error {
 	answer := struct {
 		OK    any
 		Error string
 	}{OK: result}
-	s.lock.Lock()
-	defer s.lock.Unlock()
 	err := json.NewEncoder(s.input).Encode(fields)
 	if err == nil {
 		err = s.output.Decode(&answer)

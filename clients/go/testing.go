@@ -75,11 +75,32 @@ func Partition(t testing.TB, groups [][]string, options ...Option) *TestFault {
 	return healAtEnd(t, fault, err)
 }
 
+// PartitionTargets blocks traffic between groups of containers, pods or other targets.
+func PartitionTargets(t testing.TB, groups [][]Target, options ...Option) *TestFault {
+	t.Helper()
+	fault, err := Shared(t).PartitionTargets(groups, options...)
+	return healAtEnd(t, fault, err)
+}
+
+// WaitForQuorum ends the test unless every voter has a quorum within limit. The cluster is Members, Nodes or Kube.
+// It waits in a session of its own, so that other goroutines can inject and heal meanwhile.
+func WaitForQuorum(t testing.TB, limit time.Duration, cluster Option, options ...Option) {
+	t.Helper()
+	session, err := Start()
+	check(t, err)
+	defer session.Close()
+	check(t, session.WaitForQuorum(limit, cluster, options...))
+}
+
 func healAtEnd(t testing.TB, fault *Fault, err error) *TestFault {
 	t.Helper()
 	check(t, err)
-	t.Cleanup(func() { check(t, fault.Heal()) })
-	return &TestFault{fault, t}
+	testFault := &TestFault{fault, t}
+	t.Cleanup(func() {
+		t.Helper()
+		testFault.Heal()
+	})
+	return testFault
 }
 
 // Hits returns the number of packets that matched the fault, in both directions.
@@ -104,10 +125,17 @@ func (f *TestFault) Renew(limit time.Duration) {
 	check(f.t, f.Fault.Renew(limit))
 }
 
-// Heal removes the fault without waiting for test cleanup.
+// Heal removes the fault without waiting for test cleanup. If it matched no packets, Heal logs a warning, or with
+// RequireHits fails the test.
 func (f *TestFault) Heal() {
 	f.t.Helper()
-	check(f.t, f.Fault.Heal())
+	problem, err := f.end()
+	check(f.t, err)
+	if problem != nil && f.requiresHits {
+		f.t.Error(problem)
+	} else if problem != nil {
+		f.t.Log("warning:", problem)
+	}
 }
 
 var (

@@ -13,6 +13,7 @@ fn the_python_package_passes_its_tests() {
     // Debian's python3-pytest belongs to this Python; another one may come first in PATH.
     let mut pytest = Command::new("/usr/bin/python3");
     pytest.args(["-m", "pytest", "-p", "no:cacheprovider", "--basetemp"]).arg(&files).current_dir(package);
+    pytest.arg("--ignore=tests/services");
     pytest.env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap()));
     pytest.env("PYTHONPATH", package).env("PYTHONDONTWRITEBYTECODE", "1");
     // An installed package registers its plugin by itself.

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-use testkit::cli::program;
+use crate::rig::clients::{docker_with_cluster_and_pod, path_with_playdead, run_tests};
 
 /// A home directory for Go, which writes its cache there.
 struct Home(PathBuf);
@@ -19,8 +19,7 @@ impl Home {
     /// Runs a command without network, with the playdead under test in its PATH, and returns what it prints.
     #[track_caller]
     fn run(&self, directory: &Path, command: &str) -> String {
-        let program = Path::new(program()).parent().unwrap();
-        let path = format!("{}:{}", program.display(), env::var("PATH").unwrap());
+        let path = path_with_playdead();
         let variables = [("PATH", path.as_str()), ("GOFLAGS", "-mod=mod"), ("GOPROXY", "off"), ("GOWORK", "off")];
         let mut words = command.split(' ');
         let mut command = Command::new(words.next().unwrap());
@@ -42,7 +41,7 @@ fn the_client_and_the_example_of_its_readme_pass_their_tests() {
     let example = home.0.join("failover");
     fs::create_dir_all(&example).unwrap();
     assert_eq!(home.run(&client, "gofmt -l ."), "");
-    home.run(&client, "go vet ./...");
+    home.run(&client, "go vet -tags containers ./...");
     home.run(&client, "go test ./...");
 
     let readme = fs::read_to_string(client.join("README.md")).unwrap();
@@ -52,4 +51,16 @@ fn the_client_and_the_example_of_its_readme_pass_their_tests() {
     fs::write(example.join("failover_test.go"), test.trim_start_matches("go\n")).unwrap();
     fs::write(example.join("go.mod"), format!("module failover\n{module}")).unwrap();
     assert!(home.run(&example, "go test -v").contains("--- PASS: TestFailover"));
+}
+
+#[test]
+fn the_client_targets_containers_and_pods() {
+    let machine = docker_with_cluster_and_pod();
+    let home = Home(machine.directory().join("go"));
+    fs::create_dir(&home.0).unwrap();
+    let tests = home.0.join("tests").display().to_string();
+    let client = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/go");
+    home.run(&client, &format!("go test -c -tags containers -o {tests}"));
+    let output = run_tests(machine.command(&tests).args(["-test.v", "-test.run", "^TestContainer"]));
+    assert!(output.contains("--- PASS: TestContainer"), "{output}");
 }

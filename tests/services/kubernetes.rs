@@ -248,7 +248,8 @@ run_as tester control
 install -m 644 "$REPOSITORY/scripts/scenarios/statefulset-kubernetes.toml" outage.toml
 
 step "storm"
-ends 0 playdead storm --kube sts/etcd --for 8s --every 3s --seed 1 --quiet-end 60s
+ends 0 playdead storm --kube sts/etcd --for 8s --every 3s --seed 1 --quiet-end 60s --out storm
+jq -es 'any(.event == "fault" or .event == "node")' storm/events.jsonl >/dev/null
 has_no_faults
 healthy
 

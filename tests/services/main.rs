@@ -13,6 +13,7 @@ mod kubernetes;
 mod lost_reply;
 mod lost_session;
 mod pods;
+mod python;
 mod redis;
 mod rig;
 mod shipped;

@@ -3,37 +3,40 @@
 from __future__ import annotations
 
 import json
-import subprocess
+import os
 import tempfile
 import threading
-from collections.abc import Sequence
-from contextlib import ExitStack
-from datetime import timedelta
+import time
+import warnings
+from collections.abc import Iterable, Sequence
+from contextlib import ExitStack, suppress
 from ipaddress import ip_network
-from typing import TYPE_CHECKING, Any, Literal, TypedDict, Union
+from typing import TYPE_CHECKING, Any, Literal, Union
+
+from ._errors import Error, MissingProgramError
+from ._process import start
+from ._requests import Flapping, encode, may_remove, needed_capabilities, nest_flapping
+from ._targets import ContainerObject, Member, Target, group_members, member_target, split_container, target_of
+from ._values import Duration, Peers, duration_text, flatten, flatten_peers, has_port, peer_text
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
 
 __all__ = ["Duration", "Error", "Fault", "Options", "Session"]
+__all__ += ["Flapping", "Member", "MissingProgramError", "Peers", "Target"]
 __tracebackhide__ = True  # pytest then shows the test's own line
 
-Duration = Union[str, timedelta]
-"""A string is written as on the command line: "500ms", "30s", "1m30s"."""
+_Subject = Union[Peers, ContainerObject, tuple[ContainerObject, int]]
 
 
-class Error(Exception):
-    """What playdead reports, in one line."""
-
-
-class Options(TypedDict, total=False):
+class Options(Target, Flapping, total=False):
     """Options of every kind of fault."""
 
     for_: Duration
     """End the fault after this time, even if the session has ended before."""
-    with_: str | Sequence[str]
+    with_: Peers
     """Affect only traffic between the peers and these addresses or prefixes."""
-    except_: str | Sequence[str]
+    except_: Peers
     """Spare traffic to and from these addresses, prefixes or host names, each with an optional port."""
     direction: Literal["both", "to", "from"]
     """Affect only packets to the peers, or only packets from them."""
@@ -43,10 +46,12 @@ class Options(TypedDict, total=False):
     connects_to: int | str | Sequence[int | str]
     """Ports of other services to which a dead or hung process has connections."""
     name: str
-    netns: str
-    """Name of the network namespace for the rules. Default: that of the session."""
+    replace: bool
+    """Remove the active faults that overlap this one, in the same transaction."""
     allow_lockout: bool
     """Allow a fault that cuts your own SSH connection, the default gateway or the name server."""
+    allow_host_network: bool
+    """Allow a container or pod that uses the host network as the target."""
     require_hits: bool
     """Raise AssertionError at the end of the `with` if no packet matched the fault. Default: that of the session."""
 
@@ -54,16 +59,20 @@ class Options(TypedDict, total=False):
 class Fault:
     """An active fault. It is healed at the end of its `with`, or by `heal()`."""
 
-    def __init__(self, session: Session, answer: dict[str, Any], places: list[str | None], require_hits: bool):
+    def __init__(self, session: Session, answer: dict[str, Any], request: dict[str, Any], require_hits: bool):
         self.name: str = answer["name"]
         self.notes: list[str] = answer["notes"]
         """Differences from the real failure, and other warnings."""
         self._session = session
-        self._places = places
+        self._request = request
+        self._injected_at = time.monotonic()
+        self._places = [target_of(request)]
         self._require_hits = require_hits
         self._final_hits: int | None = None
         self._has_queue = False
         self._final_dropped = 0
+        self._saved_hits = 0
+        self._early_ends: list[str] = []
         session._faults.append(self)
 
     @property
@@ -76,33 +85,72 @@ class Fault:
         """Number of packets that a slow fault has dropped, e.g. because its queue was full. 0 for other kinds."""
         if not self._has_queue or self._final_hits is not None:
             return self._final_dropped
-        packets: int = self._session.request("counters", name=self.name, netns=self._places[0])["dropped"]["packets"]
+        packets: int = self._session.request("counters", name=self.name, **self._places[0])["dropped"]["packets"]
         return packets
 
     def heal(self) -> None:
         """Removes the fault, unless that was done before."""
+        self._session._check_owner()
         if self in self._session._faults:
             self._session._faults.remove(self)
-            try:
-                self._final_dropped = self.dropped
-            finally:
-                self._final_hits = self._count(heal=True)
+            if self._final_hits is None:
+                try:
+                    self._final_dropped = self.dropped
+                finally:
+                    self._final_hits = self._count(heal=True)
+            if self._early_ends:
+                message = f"{self.name} ended early: {'; '.join(self._early_ends)}"
+                if self._require_hits:
+                    raise AssertionError(f"{message} (pass require_hits=False to allow that)")
+                warnings.warn(message, stacklevel=2)
 
     def renew(self, for_: Duration) -> None:
         """Lets a fault that was made with `for_` last for this time from now on."""
-        for netns in self._places:
-            self._session.request("renew", name=self.name, for_=for_, netns=netns)
+        if self._final_hits is not None:
+            raise Error(f"cannot renew {self.name}: it has ended")
+        for place in self._places:
+            self._session.request("renew", name=self.name, for_=for_, **place)
 
     def _count(self, heal: bool) -> int:
-        packets = self._session.request("count", name=self.name, heal=heal, netns=self._places[0])
-        if packets is None:
+        if "targets" in needed_capabilities("count", self._request):
+            self._read_early_ends()
+        packets = self._session.request("count", name=self.name, heal=heal, **self._places[0])
+        if packets is None and not self._early_ends:
             raise Error(f"{self.name} was removed by another process")
-        return sum(packets)
+        # A partition loses the counters of a share that is replaced.
+        return max(self._saved_hits, sum(packets or ()))
+
+    def _read_early_ends(self) -> None:
+        """A container or pod that restarts leaves the fault behind in its old namespace."""
+        with suppress(Error):
+            counters = self._session.request("counters", name=self.name, **self._places[0])
+            self._early_ends = counters.get("early_ends", [])
+            self._saved_hits = counters["to_peer"]["packets"] + counters["from_peer"]["packets"]
+
+    def _save_counters_before(self, request: dict[str, Any]) -> bool:
+        """Returns whether the request may remove this fault. If it is already gone, `heal` reports that."""
+        if may_remove(request, self._request, time.monotonic() - self._injected_at):
+            with suppress(Error):
+                self._saved_hits, self._final_dropped = self.hits, self.dropped
+                return True
+        return False
+
+    def _end_if_removed(self) -> None:
+        if self._session.request("count", name=self.name, heal=False, **self._places[0]) is None:
+            self._final_hits = self._saved_hits
+            self._session.request("count", name=self.name, heal=True, **self._places[0])
+
+    def _has_name_of(self, other: Fault) -> bool:
+        """Names are local to a target. Those of partitions are separate."""
+        scopes = ["groups" in fault._request or target_of(fault._request) for fault in (self, other)]
+        return self.name == other.name and scopes[0] == scopes[1]
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, exc_type: type[BaseException] | None, *_: object) -> None:
+        if self._session._is_inherited():
+            return
         self.heal()
         if exc_type is None and self._require_hits and not self.hits:
             raise AssertionError(
@@ -115,7 +163,12 @@ class Session:
     """A `playdead session` process. Faults without `for_` are healed when it ends, which it does with this process.
 
     Each kind of fault is a method. Peers are written as on the command line: "10.0.0.12", "db1:5432", "10.0.0.0/24",
-    "postgres://app@db1/app".
+    "postgres://app@db1/app". Objects of `ipaddress`, `(host, port)` and lists of peers also work.
+
+    Without peers, a fault with a `container`, `pod` or `pid` affects that target itself, for all its clients. So does a
+    container object as the peer: `dead_host(db)`, or `dead_process((db, 5432))` with a port inside the container.
+
+    A forked child cannot use the session of its parent.
     """
 
     def __init__(self, command: Sequence[str] = ("playdead", "session"), require_hits: bool = False):
@@ -124,46 +177,41 @@ class Session:
         self._lock = threading.Lock()
         self._last_id = 0
         self._stderr = tempfile.TemporaryFile("w+")
-        # In a session of its own, so that Ctrl-C reaches only the tests, which then heal.
-        self._process = subprocess.Popen(
-            command,
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=self._stderr,
-            text=True,
-            start_new_session=True,
-        )
+        self._command = command
+        self._owner = os.getpid()
+        self._capabilities: list[str] | None = None
+        self._process = start(command, self._stderr)
 
-    def dead_host(self, *peers: str, **options: Unpack[Options]) -> Fault:
+    def dead_host(self, *peers: _Subject, **options: Unpack[Options]) -> Fault:
         """The machine lost power: silence."""
         return self._inject("dead-host", peers, options)
 
     def dead_process(
-        self, *peers: str, open_connections: Literal["fin", "reset"] = "fin", **options: Unpack[Options]
+        self, *peers: _Subject, open_connections: Literal["fin", "reset"] = "fin", **options: Unpack[Options]
     ) -> Fault:
         """The process died: connects are refused, and open connections are closed."""
         return self._inject(f"dead-process:{open_connections}", peers, options)
 
-    def hung_process(self, *peers: str, backlog: int | None = None, **options: Unpack[Options]) -> Fault:
+    def hung_process(self, *peers: _Subject, backlog: int | None = None, **options: Unpack[Options]) -> Fault:
         """The process hangs: connects succeed until the accept queue (`backlog`) is full, requests get no answer."""
         return self._inject("hung-process" if backlog is None else f"hung-process:{backlog}", peers, options)
 
-    def hush(self, *peers: str, **options: Unpack[Options]) -> Fault:
+    def hush(self, *peers: _Subject, **options: Unpack[Options]) -> Fault:
         """Hides that a process was really stopped: its RST, FIN and ICMP errors are dropped."""
         return self._inject("hush", peers, options)
 
-    def unreachable(self, *peers: str, code: str = "host", **options: Unpack[Options]) -> Fault:
+    def unreachable(self, *peers: _Subject, code: str = "host", **options: Unpack[Options]) -> Fault:
         """A router cannot reach the machine, and answers with this ICMP code: `host`, `net`, `admin-prohibited` ..."""
         return self._inject(f"unreachable:{code}", peers, options)
 
-    def lossy(self, *peers: str, percent: float, seed: int | None = None, **options: Unpack[Options]) -> Fault:
+    def lossy(self, *peers: _Subject, percent: float, seed: int | None = None, **options: Unpack[Options]) -> Fault:
         """The link loses packets. With a seed, it loses whole connections: the same ones for the same seed."""
         kind = f"lossy:{percent:.2f}%"
         return self._inject(kind if seed is None else f"{kind}:seed={seed}", peers, options)
 
     def slow(
         self,
-        *peers: str,
+        *peers: _Subject,
         delay: Duration | None = None,
         delay_jitter: Duration | None = None,
         rate: str | int | None = None,
@@ -179,74 +227,124 @@ class Session:
         The session forwards the packets, so the fault ends with the session even if it has `for_`.
         """
         link = {
-            "delay": delay,
-            "delay-jitter": delay_jitter,
+            "delay": None if delay is None else duration_text(delay),
+            "delay-jitter": None if delay_jitter is None else duration_text(delay_jitter),
             "rate": f"{rate}bit" if isinstance(rate, int) else rate,
             "reorder": reorder,
             "duplicate": duplicate,
             "corrupt": corrupt,
             "mtu": mtu,
         }
-        settings = [
-            f"{name}={_duration_to_json(value) if isinstance(value, timedelta) else value}"
-            for name, value in link.items()
-            if value is not None
-        ]
+        settings = [f"{name}={value}" for name, value in link.items() if value is not None]
         fault = self._inject("slow:" + ",".join(settings), peers, options)
         fault._has_queue = True
         return fault
 
-    def rebooted(self, *peers: str, **options: Unpack[Options]) -> Fault:
+    def rebooted(self, *peers: _Subject, **options: Unpack[Options]) -> Fault:
         """The machine restarted: it resets connections that it no longer knows."""
         return self._inject("rebooted", peers, options)
 
     def partition(
         self,
-        groups: Sequence[Sequence[str]],
+        groups: Iterable[Member | Iterable[Member]],
         *,
         one_way: bool = False,
         name: str | None = None,
         replace: bool | None = None,
         allow_lockout: bool | None = None,
+        allow_host_network: bool | None = None,
         for_: Duration | None = None,
         require_hits: bool | None = None,
+        **flapping: Unpack[Flapping],
     ) -> Fault:
-        """Cuts groups of network namespaces off from each other. `one_way`: only later groups hear earlier ones."""
-        answer = self.request(
-            "partition", groups=groups, one_way=one_way, name=name, replace=replace, allow_lockout=allow_lockout, for_=for_
-        )
-        members = {member for group in groups for member in group}
+        """Cuts groups off from each other. `one_way`: only later groups hear earlier ones.
+
+        A member is the name of a network namespace, a container object, or a target such as `{"container": "etcd1"}`.
+        """
+        members = [group_members(group) for group in groups]
+        fields: dict[str, Any] = dict(flapping, groups=members, one_way=one_way, name=name, replace=replace, for_=for_)
+        fields.update(allow_lockout=allow_lockout, allow_host_network=allow_host_network)
+        fault = self._commit("partition", fields, self.require_hits if require_hits is None else require_hits)
+        namespaces = {member for group in members for member in group if isinstance(member, str)}
         # A member that hears all others has no rules.
-        places: list[str | None] = [
-            member for member in members if any(fault["name"] == answer["name"] for fault in self.status(member))
-        ]
-        return Fault(self, answer, places, self.require_hits if require_hits is None else require_hits)
+        fault._places = [
+            {"netns": netns} for netns in namespaces if any(other["name"] == fault.name for other in self.status(netns))
+        ] or [{}]
+        return fault
+
+    def wait_for_quorum(
+        self,
+        *members: Member | Iterable[Member],
+        nodes: str | os.PathLike[str] | None = None,
+        kube: str | None = None,
+        kube_context: str | None = None,
+        kube_namespace: str | None = None,
+        check: str | None = None,
+        wait: Duration = 60,
+        timeout: Duration | None = None,
+    ) -> dict[str, Any]:
+        """Waits until every voter has a quorum. Raises AssertionError if that takes longer than `wait`.
+
+        Give one of `members` (as for `partition`), `nodes` (a nodes file, Compose file or Compose directory) and `kube`
+        ("sts/etcd"). `check` names the health check, and `timeout` limits each request to a member. Returns the
+        document of `playdead quorum --json`.
+        """
+        self._check_owner()
+        # A session handles one request at a time, and other threads must be able to heal during the wait.
+        session = Session(self._command)
+        assert session._process.stdout
+        # Closing its stdout ends the wait after Ctrl-C.
+        with session, session._process.stdout:
+            outcome = session.request(
+                "quorum",
+                members=[member_target(member) for member in flatten(list(members))] if members else None,
+                nodes=None if nodes is None else os.fspath(nodes),
+                kube=kube,
+                kube_context=kube_context,
+                kube_namespace=kube_namespace,
+                check=check,
+                wait=duration_text(wait),
+                timeout=timeout,
+            )
+        if outcome["code"] != 0:
+            raise AssertionError("\n".join([outcome["text"].rstrip(), *outcome["notes"]]))
+        document: dict[str, Any] = outcome["document"]
+        return document
 
     def probe(
         self,
-        *peers: str,
+        *peers: Peers,
         expect: str | None = None,
         timeout: Duration | None = None,
         established: bool = False,
         only: Sequence[str] = (),
-        netns: str | None = None,
+        **target: Unpack[Target],
     ) -> dict[str, Any]:
         """Looks at peers ("10.0.0.12:2379") as a client does, or without peers at those of all active faults.
 
         Returns the document of `playdead probe --json`. Raises AssertionError if a peer does not look as expected: like
         this kind of fault, or `alive`.
         """
+        texts = [peer_text(peer) for peer in flatten_peers(peers)]
         outcome = self.request(
-            "probe", peers=peers, expect=expect, timeout=timeout, established=established, only=only, netns=netns
+            "probe", peers=texts, expect=expect, timeout=timeout, established=established, only=only, **target
         )
         if outcome["code"] != 0:
             raise AssertionError(outcome["text"].rstrip())
         document: dict[str, Any] = outcome["document"]
         return document
 
-    def status(self, netns: str | None = None) -> list[dict[str, Any]]:
+    def status(
+        self,
+        netns: str | None = None,
+        *,
+        container: str | ContainerObject | None = None,
+        pod: str | None = None,
+        pid: int | None = None,
+    ) -> list[dict[str, Any]]:
         """The active faults in a network namespace, whoever made them, as `playdead status --json` lists them."""
-        faults: list[dict[str, Any]] = self.request("status", netns=netns)["document"]["faults"]
+        report = self.request("status", netns=netns, container=container, pod=pod, pid=pid)
+        faults: list[dict[str, Any]] = report["document"]["faults"]
         return faults
 
     def heal(self) -> None:
@@ -260,12 +358,15 @@ class Session:
 
         Raises Error with playdead's message, or with the standard error of a session that has ended.
         """
-        given = {name.rstrip("_").replace("_", "-"): value for name, value in fields.items() if value is not None}
+        self._check_owner()
+        given = encode(fields)
+        for capability, feature in needed_capabilities(do, given).items():
+            self._require(capability, feature)
         stdin, stdout = self._process.stdin, self._process.stdout
         assert stdin and stdout
         with self._lock:
             self._last_id += 1
-            line = json.dumps({"do": do, "id": self._last_id, **given}, default=_duration_to_json)
+            line = json.dumps({"do": do, "id": self._last_id, **given}, default=duration_text)
             try:
                 print(line, file=stdin, flush=True)
             except BrokenPipeError:
@@ -285,25 +386,61 @@ class Session:
             raise Error(answer["error"])
         return answer["ok"]
 
-    def _inject(self, kind: str, peers: Sequence[str], options: Options) -> Fault:
+    def _is_inherited(self) -> bool:
+        return os.getpid() != self._owner
+
+    def _check_owner(self) -> None:
+        if self._is_inherited():
+            raise Error(f"this session belongs to process {self._owner}; a forked child must start its own Session")
+
+    def _require(self, capability: str, feature: str) -> None:
+        if self._capabilities is None:
+            try:
+                self._capabilities = self.request("capabilities")["capabilities"]
+            except Error:
+                if self._process.returncode is not None:
+                    raise
+                self._capabilities = []  # Release cef9f62 does not know the request.
+        if capability not in self._capabilities:
+            raise Error(f"the playdead binary is too old for {feature} in a session; upgrade it")
+
+    def _commit(self, do: str, fields: dict[str, Any], require_hits: bool) -> Fault:
+        """Injects a fault. The faults of this session that it removes keep their last counters."""
+        earlier = [fault for fault in self._faults if fault._final_hits is None]
+        at_risk = [fault for fault in earlier if fault._save_counters_before(fields)]
+        new = Fault(self, self.request(do, **nest_flapping(fields)), fields, require_hits)
+        for fault in earlier:
+            if fault._has_name_of(new):
+                fault._final_hits = fault._saved_hits
+            elif fault in at_risk:
+                with suppress(Error):
+                    fault._end_if_removed()
+        return new
+
+    def _inject(self, kind: str, peers: tuple[_Subject, ...], options: Options) -> Fault:
         fields: dict[str, Any] = dict(options)
         require_hits = fields.pop("require_hits", self.require_hits)
         if "with_" in fields:
-            fields["with_"] = [_to_prefix(address) for address in _to_list(fields["with_"])]
+            if has_port(fields["with_"]):
+                raise Error("with_ takes addresses and prefixes, without a port")
+            fields["with_"] = [_to_prefix(address) for address in flatten(fields["with_"])]
             # The session reads an empty list as "no filter".
             if not fields["with_"]:
                 raise Error("with_ is empty; omit it to affect all traffic of the peers")
         if "except_" in fields:
-            fields["except_"] = [str(address) for address in _to_list(fields["except_"])]
+            fields["except_"] = [peer_text(peer) for peer in flatten(fields["except_"])]
         if "connects_to" in fields:
             fields["connects_to"] = [str(port) for port in _to_list(fields["connects_to"])]
-        answer = self.request("inject", kind=kind, peers=peers, **fields)
-        return Fault(self, answer, [fields.get("netns")], require_hits)
+        items, target = split_container(flatten_peers(peers), target_of(fields))
+        fields.update(target, kind=kind, peers=[peer_text(peer) for peer in items])
+        return self._commit("inject", fields, require_hits)
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
+        if self._is_inherited():
+            return
         try:
             self.heal()
         finally:
@@ -321,8 +458,3 @@ def _to_prefix(address: object) -> str:
 
 def _to_list(value: Any) -> Any:
     return [value] if isinstance(value, (str, int)) else value
-
-
-def _duration_to_json(duration: timedelta) -> str:
-    microseconds = duration // timedelta(microseconds=1)
-    return f"{microseconds}us" if microseconds % 1000 else f"{microseconds // 1000}ms"

@@ -1,0 +1,40 @@
+package playdead
+
+import "fmt"
+
+// neededCapabilities maps each capability that a request needs to its description.
+func neededCapabilities(fields map[string]any) map[string]string {
+	needed := map[string]string{}
+	_, hasTargetGroups := fields["groups"].([][]map[string]any)
+	if hasTargetGroups || fields["container"] != nil || fields["pod"] != nil || fields["pid"] != nil {
+		needed["targets"] = "container, pod and pid targets"
+	}
+	if fields["flap"] != nil {
+		needed["flap"] = "flapping"
+	}
+	if fields["do"] == "quorum" {
+		needed["quorum"] = "waiting for a quorum"
+	}
+	return needed
+}
+
+// checkCapabilities fails if the binary is too old for the request. The caller holds s.lock.
+func (s *Session) checkCapabilities(fields map[string]any) error {
+	for capability, feature := range neededCapabilities(fields) {
+		if s.capabilities == nil {
+			var reply struct{ Capabilities []string }
+			// Release cef9f62 replies with an error, and has none.
+			if err := s.exchange(map[string]any{"do": "capabilities"}, &reply); s.process.ProcessState != nil {
+				return err
+			}
+			s.capabilities = map[string]bool{}
+			for _, name := range reply.Capabilities {
+				s.capabilities[name] = true
+			}
+		}
+		if !s.capabilities[capability] {
+			return fmt.Errorf("the playdead binary is too old for %s in a session; upgrade it", feature)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,71 @@
+"""Builds session requests and tells what they need and affect. Fields have their Python names, such as `for_`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, TypedDict
+
+from ._errors import Error
+from ._targets import target_of
+from ._values import Duration, duration_text, minimum_seconds
+
+__tracebackhide__ = True
+
+# Time to allow between reading the counters of a fault and the commit of the next one.
+_INJECTION_SECONDS = 2
+
+
+class Flapping(TypedDict, total=False):
+    """Give both `up` and `down` to turn a fault on and off until it is healed. Each cycle starts with `down`."""
+
+    up: Duration
+    """Time that the peer is healthy in each cycle."""
+    down: Duration
+    """Time that the fault is active in each cycle."""
+    cycles: int
+    """Stop after this many cycles."""
+    jitter: int
+    """Randomly vary `up` and `down` by up to this percentage (0 to 90)."""
+    jitter_seed: int
+    """The same seed repeats the variation of `jitter`."""
+
+
+_FLAP_FIELDS = {"up": "up", "down": "down", "cycles": "count", "jitter": "jitter", "jitter_seed": "seed"}
+
+
+def nest_flapping(fields: Mapping[str, Any]) -> dict[str, Any]:
+    """Moves the options of `Flapping` into the `flap` field."""
+    rest = {name: value for name, value in fields.items() if name not in _FLAP_FIELDS}
+    flap = {field: fields[name] for name, field in _FLAP_FIELDS.items() if fields.get(name) is not None}
+    if not flap:
+        return rest
+    if "up" not in flap or "down" not in flap:
+        raise Error("a flapping fault needs both up and down")
+    return {**rest, "flap": {**flap, "up": duration_text(flap["up"]), "down": duration_text(flap["down"])}}
+
+
+def encode(fields: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the fields as the session expects them."""
+    given = {name.rstrip("_").replace("_", "-"): value for name, value in fields.items() if value is not None}
+    durations: dict[str, str] = {name: duration_text(given[name]) for name in ("for", "wait", "timeout") if name in given}
+    return {**given, **durations, **target_of(given)}
+
+
+def needed_capabilities(do: str, fields: Mapping[str, Any]) -> dict[str, str]:
+    """Maps each capability that a request needs to its description."""
+    needed = {}
+    members = [member for group in fields.get("groups", ()) for member in group]
+    if target_of(fields).keys() - {"netns"} or any(isinstance(member, Mapping) for member in members):
+        needed["targets"] = "container, pod and pid targets"
+    if "flap" in fields:
+        needed["flap"] = "flapping"
+    if do == "quorum":
+        needed["quorum"] = "waiting for a quorum"
+    return needed
+
+
+def may_remove(new: Mapping[str, Any], old: Mapping[str, Any], age: float) -> bool:
+    """Whether injecting `new` may remove `old`. Each injection removes expired faults and an identical one."""
+    is_repeat = all(new.get(name) == old.get(name) for name in ("kind", "peers", "groups"))
+    may_expire = old.get("for_") is not None and age + _INJECTION_SECONDS > minimum_seconds(old["for_"])
+    return bool(new.get("replace") or new.get("replace_by_name") or is_repeat or may_expire)

@@ -15,7 +15,13 @@ pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli
     legacy::rewrite_verify(&mut arguments);
     let mut matches = Cli::command().try_get_matches_from(arguments)?;
     reject_trailing_comma(&matches)?;
-    Cli::from_arg_matches_mut(&mut matches)
+    let cli = Cli::from_arg_matches_mut(&mut matches)?;
+    if let Some(option) = cli.verb.fault().and_then(|fault| fault.args.option_hiding_peer()) {
+        let text =
+            format!("no PEER: put the peers before {option}; for the target itself, join its values with commas");
+        return Err(clap::Error::raw(ErrorKind::MissingRequiredArgument, text));
+    }
+    Ok(cli)
 }
 
 /// Moves the subcommand ahead of any options that precede it, where clap would reject them. Also rewrites `flap KIND`

@@ -53,7 +53,7 @@ impl ExportedCluster {
     pub(crate) fn import(self) -> Cluster {
         let nodes = self.nodes.into_iter().map(|ExportedNode { node, location, voter, group, file }| {
             let check = if node.check_command().is_some() { Some(Check::Tcp) } else { node.check };
-            Node { location, check, voter, group, file, ..node }
+            Node { group, location, check, voter, file, ..node }
         });
         Cluster::new(nodes.collect(), self.other_names)
     }

@@ -22,6 +22,7 @@ struct UnknownPeer {
     nodes: Vec<String>,
     /// The arguments that select the running container of that name.
     container_command: Option<String>,
+    is_in_pod: bool,
 }
 
 impl fmt::Display for UnknownPeer {
@@ -29,6 +30,12 @@ impl fmt::Display for UnknownPeer {
         let place = self.target.as_deref().map(|label| format!(" {}", in_place(label))).unwrap_or_default();
         if let Some(command) = &self.container_command {
             write!(f, "{:?} is a container, not a host name{place}; use `playdead {command}`", self.name)
+        } else if self.nodes.is_empty() && self.is_in_pod {
+            write!(
+                f,
+                "cannot resolve host {:?}{place}; check the name, or use --kube for a pod on another node",
+                self.name
+            )
         } else if self.nodes.is_empty() {
             write!(f, "cannot resolve host {:?}{place}; check the name or use an IP address", self.name)
         } else {
@@ -97,6 +104,7 @@ fn lookup_error(error: Error, target: &NetnsTarget, peer: &PeerSpec) -> Error {
                 target: (target.origin != Selector::Here).then(|| target.label.clone()),
                 nodes: lab_nodes(None).unwrap_or_default().into_iter().map(|node| node.name).collect(),
                 container_command: None,
+                is_in_pod: matches!(target.origin, Selector::Pod(_)),
             })
         }
         _ if target.origin == Selector::Here => error.context(format!("peer {}", peer.text)),

@@ -95,12 +95,12 @@ fn heal_local(scope: Scope, request: &HealRequest) -> Result<HealReport> {
     let is_elsewhere = |name: &str| elsewhere.iter().any(|(_, fault)| concerns(fault, name));
     let unknown: BTreeSet<_> = local.unknown.iter().filter(|name| !is_elsewhere(name)).cloned().collect();
     let outside: Vec<_> = elsewhere.iter().map(|(origin, fault)| (origin.to_string(), fault.name.clone())).collect();
-    let searched = local.healed.iter().filter(|_| lenient && !is_default_scope).chain(&outside);
-    let owners = owners(searched.map(|(place, _)| place.as_str()));
+    let unnamed = local.healed.iter().filter(|_| lenient && !is_default_scope).chain(&outside);
+    let owners = owners(unnamed.map(|(place, _)| place.as_str()));
     let location =
         |(place, name)| FaultLocation { owner: owners.get(&place).cloned(), ..FaultLocation::new(place, name) };
-    let named = |origin: &Selector| owners.get(&origin.to_string()).unwrap_or(origin).clone();
-    let elsewhere: Vec<_> = elsewhere.into_iter().map(|(origin, fault)| (named(&origin), fault)).collect();
+    let by_owner = |origin: &Selector| owners.get(&origin.to_string()).unwrap_or(origin).clone();
+    let elsewhere: Vec<_> = elsewhere.into_iter().map(|(origin, fault)| (by_owner(&origin), fault)).collect();
     Ok(HealReport {
         healed: local.healed.into_iter().map(location).collect(),
         elsewhere: outside.into_iter().map(location).collect(),

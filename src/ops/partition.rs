@@ -22,12 +22,12 @@ pub(crate) fn prepare_partition(
         bail!(not_remote("flapping", cluster.nodes()));
     }
     let (mut local, mut absent, mut notes) = (Vec::new(), Vec::new(), Vec::new());
-    let named = named_groups(cluster, request)?;
-    let mut candidates = candidates(cluster, &request.sides, &named.concat());
+    let listed = named_groups(cluster, request)?;
+    let mut candidates = candidates(cluster, &request.sides, &listed.concat());
     for node in cluster.resolve(Node::is_tracked)? {
         match node.require_running() {
             Ok(()) => local.push(node),
-            Err(error) if is_required(&node, &request.sides, &named.concat(), &candidates) => return Err(error),
+            Err(error) if is_required(&node, &request.sides, &listed.concat(), &candidates) => return Err(error),
             Err(error) => {
                 notes.push(format!("excluded from the partition: {error:#}"));
                 absent.push(node.node.name);
@@ -35,7 +35,7 @@ pub(crate) fn prepare_partition(
         }
     }
     let left_out = candidates.extract_if(.., |name| absent.contains(name)).collect();
-    for node in local.iter().filter(|node| !named.concat().contains(&node.node.name)) {
+    for node in local.iter().filter(|node| !listed.concat().contains(&node.node.name)) {
         let is_allowed = request.overrides.allow_host_network && node.is_optional_on_host();
         if let Some(reason) =
             node.lacks_own_network(&local).filter(|_| !is_allowed && candidates.contains(&node.node.name))
@@ -46,7 +46,7 @@ pub(crate) fn prepare_partition(
     }
     let mut names = cluster.names();
     names.retain(|name| !absent.contains(name));
-    let partition = choose_sides(cluster, request, &names, named, candidates)?;
+    let partition = choose_sides(cluster, request, &names, listed, candidates)?;
     log::debug!("partition into {}", partition.shown_groups());
 
     let plans = if cluster.has_remote_nodes() {
@@ -77,13 +77,13 @@ fn named_groups(cluster: &Cluster, request: &PartitionRequest) -> Result<Vec<Vec
 
 /// The nodes to divide: those in the groups, else the members, else all nodes. A service that is no member, or that has
 /// all the members, is isolated from all nodes.
-fn candidates(cluster: &Cluster, sides: &Sides, named: &[String]) -> Vec<String> {
+fn candidates(cluster: &Cluster, sides: &Sides, listed: &[String]) -> Vec<String> {
     let members = cluster.member_names();
     let is_isolated_from_all = |name: &str| {
         cluster.named(name).any(Node::is_optional)
             || members
                 .iter()
-                .all(|member| named.contains(member) || cluster.named(name).any(|node| node.name == *member))
+                .all(|member| listed.contains(member) || cluster.named(name).any(|node| node.name == *member))
     };
     match sides {
         Sides::Groups(groups) => cluster.expand_groups(&groups.concat()),
@@ -94,26 +94,26 @@ fn candidates(cluster: &Cluster, sides: &Sides, named: &[String]) -> Vec<String>
 }
 
 /// A stopped container may be left out, unless it was named or the size of a side depends on it.
-fn is_required(node: &ResolvedNode, sides: &Sides, named: &[String], candidates: &[String]) -> bool {
+fn is_required(node: &ResolvedNode, sides: &Sides, listed: &[String], candidates: &[String]) -> bool {
     let is_candidate = candidates.contains(&node.node.name);
     let is_stopped = matches!(&node.state, State::NotRunning(reason) if reason.exists);
     let decides_size = matches!(sides, Sides::Split(_)) && node.node.is_member();
-    named.contains(&node.node.name) || (is_candidate && (decides_size || !is_stopped))
+    listed.contains(&node.node.name) || (is_candidate && (decides_size || !is_stopped))
 }
 
 fn choose_sides(
     cluster: &Cluster,
     request: &PartitionRequest,
     names: &[String],
-    mut named: Vec<Vec<String>>,
+    mut listed: Vec<Vec<String>>,
     mut candidates: Vec<String>,
 ) -> Result<Partition> {
     let partition = match &request.sides {
-        Sides::Groups(_) => Partition::new(names, &named, request.one_way),
+        Sides::Groups(_) => Partition::new(names, &listed, request.one_way),
         Sides::Isolate(_) => {
-            candidates.retain(|name| !named[0].contains(name));
-            named.push(candidates);
-            Partition::new(names, &named, request.one_way)
+            candidates.retain(|name| !listed[0].contains(name));
+            listed.push(candidates);
+            Partition::new(names, &listed, request.one_way)
         }
         Sides::Split(how) => {
             let non_voters = non_voters(cluster)?;

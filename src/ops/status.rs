@@ -93,7 +93,9 @@ pub(crate) fn status(cluster: &Cluster, scope: Scope) -> Result<StatusReport> {
     let mut faults = describe(cluster, &survey.found);
     if is_search {
         let owners = owners(faults.iter().map(|status| status.fault.place.as_str()));
-        faults.iter_mut().for_each(|status| status.owner = owners.get(&status.fault.place).cloned());
+        for status in &mut faults {
+            status.owner = owners.get(&status.fault.place).cloned();
+        }
     }
     Ok(StatusReport { faults, notes: Vec::new(), errors: survey.failed })
 }

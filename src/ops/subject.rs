@@ -72,10 +72,10 @@ fn without_itself(
     places: &[Place],
     needs_port: bool,
 ) -> Result<Vec<PeerSpec>> {
-    let mut named = Vec::new();
+    let mut replaced = Vec::new();
     for peer in peers {
         if peer.host != Host::Itself {
-            named.push(peer);
+            replaced.push(peer);
             continue;
         }
         let mut is_needed = false;
@@ -86,12 +86,12 @@ fn without_itself(
             for node in nodes {
                 let found = as_peers(node, peer.ports, needs_port)?;
                 is_needed |= found.is_empty();
-                named.extend(found);
+                replaced.extend(found);
             }
         }
-        named.extend(is_needed.then_some(peer));
+        replaced.extend(is_needed.then_some(peer));
     }
-    Ok(named)
+    Ok(replaced)
 }
 
 /// Empty if the node's ports have to be looked up in its namespace.

@@ -24,9 +24,9 @@ impl Victims {
         overrides: Overrides,
         can_kill: impl Fn(&Node) -> bool,
     ) -> Result<Self> {
-        let (mut nodes, mut notes, mut has_network) = (cluster.members().cloned().collect(), Vec::new(), true);
+        let (mut chosen, mut notes, mut has_network) = (cluster.members().cloned().collect(), Vec::new(), true);
         if cluster.nodes().iter().all(Node::is_optional) {
-            (nodes, has_network) = services(cluster, storm, overrides, &mut notes)?;
+            (chosen, has_network) = services(cluster, storm, overrides, &mut notes)?;
             notes.push(
                 "no service has a health check, so the storm verifies only that they are running afterwards; add one \
                  with --check, e.g. --check db=tcp:5432"
@@ -47,12 +47,12 @@ impl Victims {
             |node: &Node| can_kill(node) && (node.container().is_none() || in_project(node) || has_commands(node));
         let kinds = [
             (StormKind::DeadHost, has_network),
-            (StormKind::Partition, has_network && nodes.len() > 1),
-            (StormKind::Kill, nodes.iter().all(kills_by_default)),
-            (StormKind::Pause, nodes.iter().all(in_project)),
+            (StormKind::Partition, has_network && chosen.len() > 1),
+            (StormKind::Kill, chosen.iter().all(kills_by_default)),
+            (StormKind::Pause, chosen.iter().all(in_project)),
         ];
         let default_kinds = kinds.into_iter().filter_map(|(kind, is_possible)| is_possible.then_some(kind)).collect();
-        Ok(Self { nodes, default_kinds, notes })
+        Ok(Self { nodes: chosen, default_kinds, notes })
     }
 }
 
@@ -75,7 +75,7 @@ fn services(
         .kinds
         .iter()
         .any(|kind| matches!(kind, StormKind::DeadProcess | StormKind::HungProcess | StormKind::Hush));
-    let mut nodes = Vec::new();
+    let mut chosen = Vec::new();
     for one in all.iter().filter(|one| !is_client(one)) {
         let is_allowed = overrides.allow_host_network && one.is_optional_on_host();
         let port = match one.target().filter(|_| needs_port) {
@@ -87,12 +87,12 @@ fn services(
             .or_else(|| (needs_port && port.is_none()).then(|| format!("node {} has no known port", one.node.name)));
         match reason {
             Some(reason) => notes.push(format!("left out of the storm: {reason}")),
-            None => nodes.push(Node { client_port: port, ..one.node.clone() }),
+            None => chosen.push(Node { client_port: port, ..one.node.clone() }),
         }
     }
-    if nodes.is_empty() {
+    if chosen.is_empty() {
         let reasons: String = notes.iter().flat_map(|note| ["; ", note]).collect();
         bail!(Usage(format!("the storm has no service to affect{reasons}")));
     }
-    Ok((nodes, needs_network))
+    Ok((chosen, needs_network))
 }

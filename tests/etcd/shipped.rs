@@ -57,9 +57,12 @@ fn statefulset() {
 #[test]
 fn every_shipped_scenario_has_its_test() {
     let tests = [include_str!("shipped.rs"), include_str!("../services/shipped.rs")].concat();
+    let on_kubernetes = include_str!("../services/kubernetes.rs");
     for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/scenarios")).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
         let Some(name) = name.strip_suffix(".toml") else { continue };
-        assert!(tests.contains(&format!("run_shipped(\"{name}\"")), "{name}");
+        let is_run = tests.contains(&format!("run_shipped(\"{name}\""))
+            || on_kubernetes.contains(&format!("scripts/scenarios/{name}.toml"));
+        assert!(is_run, "{name}");
     }
 }

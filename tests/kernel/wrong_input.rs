@@ -20,7 +20,6 @@ fn assert_refused(output: &Output, code: i32, says: &str, what: &str) {
 fn what_cannot_be_meant_is_wrong_usage() {
     let segment = Segment::new();
     let lines = [
-        ("dead-host", "PEER"),
         ("no-such-verb 10.0.0.1", "no-such-verb"),
         ("dead-hots 10.0.0.1", "dead-host"),
         ("dead-host 10.0.0.1 --nmae x", "--name"),
@@ -108,6 +107,7 @@ fn what_cannot_be_meant_is_wrong_usage() {
     for (line, says) in lines {
         assert_refused(&segment.run(At::Client, line), 2, says, line);
     }
+    assert_refused(&playdead().arg("dead-host").output().unwrap(), 2, "PEER", "neither a peer nor a target");
     for (name, says) in [("", "name"), (&*"x".repeat(101), "xxx")] {
         let output = in_place(&segment).args(["dead-host", "10.0.0.1", "--name", name]).output().unwrap();
         assert_refused(&output, 2, says, name);

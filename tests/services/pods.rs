@@ -36,6 +36,9 @@ const SCRIPT: &str = r#"
     ends 0 playdead probe 127.0.0.9:80 --only connect --timeout 300ms --expect dead-process --pod default/web
     printf 'nodes.db.pod = "db"\nnodes.web.pod = "default/web"\n' >/run/nodes.toml
     ends 0 playdead status --nodes /run/nodes.toml; says "pod db"
+    ends 0 playdead status; says "pod default/db"
+    playdead status --json | jq -e '.faults[0] | .pod == "default/db" and (.place | startswith("pid "))'
+    ends 0 playdead heal; says "still active in pod default/db" "--pod default/db"
     ends 0 playdead heal --nodes /run/nodes.toml
     ends 0 playdead status --pod db; says "nothing is active"
 

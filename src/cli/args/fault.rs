@@ -106,6 +106,12 @@ impl FaultArgs {
         entries(&self.except)
     }
 
+    /// An option with several values that may have taken the peer, so that the fault would hit the target instead.
+    pub(crate) fn option_hiding_peer(&self) -> Option<&'static str> {
+        let options = [("--with", self.with.len()), ("--except", self.except.len())];
+        options.into_iter().find(|(_, values)| self.peers.is_empty() && *values > 1).map(|(option, _)| option)
+    }
+
     /// The fault to inject.
     pub(crate) fn request(&self, kind: Kind) -> FaultRequest {
         FaultRequest {

@@ -53,9 +53,9 @@ pub(crate) fn choose_checks(
     choices: &[CheckChoice],
     clients: &[String],
 ) -> Result<Vec<String>, String> {
-    let mut notes = Vec::new();
+    let mut warnings = Vec::new();
     match choices.iter().filter(|choice| choice.service.is_none()).collect::<Vec<_>>()[..] {
-        [] => notes.extend(keep_one_system(nodes, choices)),
+        [] => warnings.extend(keep_one_system(nodes, choices)),
         [choice] => {
             let is_recognized = choice.check.is_some() && nodes.iter().any(|node| node.check == choice.check);
             for node in nodes.iter_mut().filter(|node| node.location.is_some() || node.is_member()) {
@@ -78,7 +78,7 @@ pub(crate) fn choose_checks(
             node.set_check(choice.check.clone(), choice.port);
         }
     }
-    Ok(notes)
+    Ok(warnings)
 }
 
 impl CheckChoice {
@@ -128,15 +128,15 @@ mod tests {
             node("test", None),
         ];
         let choices = choices.split_whitespace().map(str::parse).collect::<Result<Vec<_>, _>>()?;
-        let notes = choose_checks(&mut nodes, &choices, &["test".into()])?;
+        let warnings = choose_checks(&mut nodes, &choices, &["test".into()])?;
         let members = nodes.iter().filter(|node| node.is_member());
         let members: Vec<_> = members.map(|node| format!("{}:{}", node.name, node.client_port.unwrap())).collect();
-        Ok((members.join(" "), notes.len()))
+        Ok((members.join(" "), warnings.len()))
     }
 
     #[test]
     fn choices_select_the_members_and_their_ports() {
-        for (choices, expected, notes) in [
+        for (choices, expected, warnings) in [
             ("", "dcs:2379", 1),
             ("patroni", "pg-1:8008 pg-2:8008", 0),
             ("pg-2=none patroni:80", "pg-1:80", 0),
@@ -145,7 +145,7 @@ mod tests {
             ("tcp:1", "dcs:1 pg-1:1 pg-2:1 web:1", 0),
             ("none web=http:8080/health?a=b", "web:8080", 0),
         ] {
-            assert_eq!(members(choices), Ok((expected.into(), notes)), "{choices}");
+            assert_eq!(members(choices), Ok((expected.into(), warnings)), "{choices}");
         }
     }
 

@@ -17,7 +17,7 @@ pub(crate) fn is_compose(path: &Path) -> bool {
 }
 
 /// A node is named after its service, with a number if the service is scaled or its name is reserved.
-pub(super) fn nodes(path: &Path, notes: &mut Vec<String>) -> Result<Vec<Node>> {
+pub(super) fn nodes(path: &Path, warnings: &mut Vec<String>) -> Result<Vec<Node>> {
     let mut containers = container::of_project(path)?;
     let number =
         |one: &Details| one.compose_label("container-number").and_then(|text| text.parse().ok()).unwrap_or(1u32);
@@ -35,7 +35,7 @@ pub(super) fn nodes(path: &Path, notes: &mut Vec<String>) -> Result<Vec<Node>> {
         }
         let mut check = check_of(container);
         if check.take_if(|check| is_client(container, check, &containers)).is_some() && container.is_running() {
-            notes.push(format!("{name} counts as a client, since it runs no server; to change that, use --check"));
+            warnings.push(format!("{name} counts as a client, since it runs no server; to change that, use --check"));
         }
         let location = Location::Local(Selector::Container(container.reference().to_owned()));
         nodes.push(Node { group: Some(service.to_owned()), ..Node::new(name, Some(location), check) });

@@ -165,7 +165,7 @@ impl System {
     }
 }
 
-/// The NATS check needs JetStream and the monitoring port. Only flags or the user's own configuration enable both.
+/// The NATS check needs `JetStream` and the monitoring port. Only flags or the user's own configuration enable both.
 fn is_usable(check: &Check, commands: &[Vec<String>]) -> bool {
     let words = || commands.iter().flatten();
     let has_flag = |names: [&str; 2]| {
@@ -179,7 +179,8 @@ fn is_usable(check: &Check, commands: &[Vec<String>]) -> bool {
 }
 
 fn is_proxy(words: &[String]) -> bool {
-    matches!(words, [program, mode, ..] if file_name(program) == "etcd" && ["grpc-proxy", "gateway"].contains(&mode.as_str()))
+    let [program, mode, ..] = words else { return false };
+    file_name(program) == "etcd" && ["grpc-proxy", "gateway"].contains(&mode.as_str())
 }
 
 /// Whether a simple command is known not to start a member.

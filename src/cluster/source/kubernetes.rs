@@ -96,7 +96,9 @@ impl Found {
         if entries.is_empty() {
             bail!("no pods found in namespace {namespace}");
         }
-        entries.into_iter().for_each(|entry| self.add(entry));
+        for entry in entries {
+            self.add(entry);
+        }
         Ok(())
     }
 

@@ -7,8 +7,8 @@ use std::process::Output;
 
 use anyhow::Result;
 use nix::unistd::User;
-use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
+use serde_json::Value;
 
 use super::{ONLY_USER, engine, is_here, reason};
 use crate::linux::engine_proxy;
@@ -84,7 +84,7 @@ struct Config {
     #[serde(deserialize_with = "nullable")]
     labels: BTreeMap<String, String>,
     #[serde(deserialize_with = "nullable")]
-    exposed_ports: BTreeMap<String, IgnoredAny>,
+    exposed_ports: BTreeMap<String, Value>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -98,7 +98,7 @@ pub(super) struct HostConfig {
 #[serde(rename_all = "PascalCase", default)]
 struct NetworkSettings {
     #[serde(deserialize_with = "nullable")]
-    ports: BTreeMap<String, IgnoredAny>,
+    ports: BTreeMap<String, Value>,
 }
 
 /// The engines print an empty list or map as `null`.
@@ -200,7 +200,7 @@ impl Listing {
                     Ok(Err(reason)) => listing.reasons.push(reason),
                     // `docker` may be Podman under another name.
                     Ok(Ok(found)) => {
-                        listing.containers.extend(found.into_iter().filter(|one| ids.insert(one.id.clone())))
+                        listing.containers.extend(found.into_iter().filter(|one| ids.insert(one.id.clone())));
                     }
                 }
                 listing.has_engine = true;

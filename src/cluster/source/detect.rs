@@ -150,7 +150,7 @@ fn server_check(commands: &[Vec<String>]) -> Option<&'static Check> {
 }
 
 impl System {
-    /// Spilo's images are named after their PostgreSQL version, as in `spilo-16`.
+    /// Spilo's images are named after their database version, as in `spilo-16`.
     fn has_image(&self, name: &str) -> bool {
         let unversioned = name.trim_end_matches(|c: char| c.is_ascii_digit()).trim_end_matches('-');
         self.images.contains(&unversioned)
@@ -165,7 +165,7 @@ impl System {
     }
 }
 
-/// The NATS check needs `JetStream` and the monitoring port. Only flags or the user's own configuration enable both.
+/// The NATS check needs JetStream and the monitoring port. Only flags or the user's own configuration enable both.
 fn is_usable(check: &Check, commands: &[Vec<String>]) -> bool {
     let words = || commands.iter().flatten();
     let has_flag = |names: [&str; 2]| {

@@ -179,7 +179,7 @@ impl QuorumStatus {
         self.snapshot.term()
     }
 
-    /// Returns one-line warnings, such as a member that does not exist or a deadlocked `StatefulSet`.
+    /// Returns one-line warnings, such as a member that does not exist or a deadlocked StatefulSet.
     pub fn notes(&self) -> &[String] {
         &self.notes
     }

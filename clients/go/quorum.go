@@ -27,6 +27,12 @@ func Check(name string) Option { return Field("check", name) }
 // WaitForQuorum waits until every voter of a cluster has a quorum. The cluster is Members, Nodes or Kube. If there is
 // no quorum within limit, the error shows the state of each member. The session handles no other request meanwhile.
 func (s *Session) WaitForQuorum(limit time.Duration, cluster Option, options ...Option) error {
+	_, err := s.waitForQuorum(limit, cluster, options)
+	return err
+}
+
+// waitForQuorum also returns warnings, such as about a container that does not count as a member.
+func (s *Session) waitForQuorum(limit time.Duration, cluster Option, options []Option) ([]string, error) {
 	var report struct {
 		Text  string
 		Notes []string
@@ -38,5 +44,5 @@ func (s *Session) WaitForQuorum(limit time.Duration, cluster Option, options ...
 	if err == nil && report.Code != 0 {
 		err = errors.New(strings.TrimSpace(report.Text + strings.Join(report.Notes, "\n")))
 	}
-	return err
+	return report.Notes, err
 }

@@ -65,11 +65,15 @@ func Start() (*Session, error) {
 	return s, err
 }
 
-// environment omits the variables that would make a root session act for the user who ran `sudo go test`.
-func environment() (variables []string) {
+// environment tells a root session that its client is root too, also under `sudo go test`.
+func environment() []string {
+	if os.Geteuid() != 0 {
+		return os.Environ()
+	}
+	variables := []string{"PLAYDEAD_TRUST_CLIENT=1"}
 	for _, variable := range os.Environ() {
 		name, _, _ := strings.Cut(variable, "=")
-		if os.Geteuid() != 0 || (name != "SUDO_UID" && name != "DOAS_USER" && name != "PKEXEC_UID") {
+		if name != "SUDO_UID" && name != "DOAS_USER" && name != "PKEXEC_UID" {
 			variables = append(variables, variable)
 		}
 	}

@@ -89,7 +89,11 @@ func WaitForQuorum(t testing.TB, limit time.Duration, cluster Option, options ..
 	session, err := Start()
 	check(t, err)
 	defer session.Close()
-	check(t, session.WaitForQuorum(limit, cluster, options...))
+	notes, err := session.waitForQuorum(limit, cluster, options)
+	check(t, err)
+	for _, note := range notes {
+		t.Logf("playdead: %s", note)
+	}
 }
 
 func healAtEnd(t testing.TB, fault *Fault, err error) *TestFault {

@@ -36,7 +36,7 @@ pub(super) fn run(selection: Selection, args: &DrillArgs, json: bool) -> Result<
     }
     // All rounds affect the same node, even if its role changes.
     let peers = drill.request.peers.iter_mut().chain(&mut drill.request.except);
-    ops::name_holders(&selection.cluster, peers, &mut drill.places, 0)?;
+    ops::resolve_roles(&selection.cluster, peers, &mut drill.places, 0)?;
     // A remote commit is scheduled ahead, which would distort the times.
     selection.locate(&drill.places)?.require_local("drill")?;
     if drill.places.is_empty() {

@@ -49,7 +49,7 @@ pub(super) fn fault(
     let seed = commit.new_seed(is_random)?;
     let needs_local = then.is_some() || (request.is_live() && args.tls != TlsArgs::default());
     if needs_local && places.iter().any(|place| place.is_remote(cluster)) {
-        let targets = selection.locate(&ops::name_nodes(cluster, &request, &places, commit.seed())?.1)?;
+        let targets = selection.locate(&ops::resolve_subjects(cluster, &request, &places, commit.seed())?.1)?;
         if then.is_some() {
             targets.require_local("--then")?;
         }

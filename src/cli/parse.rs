@@ -17,8 +17,7 @@ pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli
     reject_trailing_comma(&matches)?;
     let cli = Cli::from_arg_matches_mut(&mut matches)?;
     if let Some(option) = cli.verb.fault().and_then(|fault| fault.args.option_hiding_peer()) {
-        let text =
-            format!("no PEER: put the peers before {option}; for the target itself, join its values with commas");
+        let text = format!("no PEER; put the peers before {option}, or separate the values of {option} with commas");
         return Err(clap::Error::raw(ErrorKind::MissingRequiredArgument, text));
     }
     Ok(cli)

@@ -26,7 +26,7 @@ use crate::probe::{Ran, Report};
 
 pub(super) fn run(selection: &Selection, args: &ProbeArgs, json: bool) -> Result<ExitCode> {
     let mut request = args.request();
-    ops::name_holders(&selection.cluster, &mut request.peers, &mut [], 0)?;
+    ops::resolve_roles(&selection.cluster, &mut request.peers, &mut [], 0)?;
     request.peers = selection.cluster.substitute_nodes(&request.peers, &[])?;
     if !args.peer.is_empty() && request.fault.is_empty() {
         request.fault = all_faults(selection)?;

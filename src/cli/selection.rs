@@ -28,13 +28,13 @@ impl Selection {
             Some(path) => {
                 Some(NodesFile::read(path).inspect(print_notes).map_err(|error| as_usage_error(path, error))?)
             }
-            None if args.kube.is_given() => Some(kube::read_nodes(verb, &mut args)?),
+            None if args.kube.is_given() => Some(kube::read_nodes(verb, &mut args).inspect(print_notes)?),
             None if needs_nodes(verb, &args) => find_nodes_file()?,
             None => None,
         };
         let choices = &args.checks.check;
         match &mut file {
-            Some(file) => out::notes(&cluster::choose_checks(&mut file.nodes, choices, &args.node).map_err(Usage)?),
+            Some(file) => out::notes(&cluster::choose_checks(&mut file.nodes, choices).map_err(Usage)?),
             None if !choices.is_empty() => bail!(Usage("--check needs --compose, --kube or --nodes".into())),
             None => {}
         }
@@ -42,8 +42,8 @@ impl Selection {
         let other_names = if is_named { OtherNames::Rejected } else { OtherNames::InLab(None) };
         let nodes = match &file {
             Some(file) => file.nodes.clone(),
-            // Only a role needs the members of the lab. Its other names are looked up when they are used.
-            None if names_role(verb, &args) => cluster::lab_nodes(None).unwrap_or_default(),
+            // The lab's other names are looked up when they are used.
+            None if needs_lab_nodes(verb, &args) => cluster::lab_nodes(None).unwrap_or_default(),
             None => Vec::new(),
         };
         let cluster = Cluster::new(nodes, other_names);
@@ -157,11 +157,15 @@ fn needs_nodes(verb: &Verb, place: &PlaceArgs) -> bool {
     }
 }
 
-fn names_role(verb: &Verb, place: &PlaceArgs) -> bool {
+/// Whether a fault names a lab node by its role or as its own peer. In a container, `leader` is a host name.
+fn needs_lab_nodes(verb: &Verb, place: &PlaceArgs) -> bool {
     let peers = verb.peers();
+    let is_in_container = !(place.container.is_empty() && place.pod.is_empty() && place.pid.is_empty());
+    let is_own_peer = peers.is_empty() || peers.iter().any(|peer| peer.host == Host::Itself);
     let mut names = peers.iter().filter_map(PeerSpec::name).chain(place.node.iter().map(String::as_str));
     let takes_roles = verb.fault().is_some() || matches!(verb, Verb::Probe(_) | Verb::Drill(_));
-    takes_roles && names.any(|name| Role::parse(name).is_some())
+    let names_role = takes_roles && !is_in_container && names.any(|name| Role::parse(name).is_some());
+    names_role || (verb.fault().is_some() && is_own_peer && !place.node.is_empty())
 }
 
 /// A Compose project that is not running is not a mistake in the arguments.

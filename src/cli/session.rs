@@ -32,6 +32,7 @@ use crate::cluster::{Capabilities, answer_query};
 use crate::error::{Missing, Usage, is_of, without_sudo_advice};
 use crate::inject::{NetnsTarget, Selector};
 use crate::linux::container::EngineEnvironment;
+use crate::linux::privilege::is_started_for_other_user;
 use crate::linux::timer;
 
 pub(super) fn run(selection: &Selection) -> Result<ExitCode> {
@@ -42,7 +43,7 @@ pub(super) fn run(selection: &Selection) -> Result<ExitCode> {
         None => None,
     };
     let home = selection.targets()?.into_single("a session")?;
-    let is_restricted = caller::is_other_user();
+    let is_restricted = is_started_for_other_user();
     let mut session = Session { home, is_restricted, faults: Faults::default(), channel: Channel::open()? };
     while let Some(request) = session.channel.receive(None) {
         // A panic must not end the faults of earlier requests.
@@ -97,7 +98,7 @@ impl Session {
                 self.faults.sockets.close_unused();
                 reply?
             }
-            Request::Quorum {} => json!(quorum::run(request, selector, self.is_restricted)?),
+            Request::Quorum {} => json!(quorum::run(request, selector)?),
             Request::RelayedQuorum {} => json!(quorum::run_relayed(parse(request)?, selector)?),
             Request::Hold {} => json!(hold::hold(parse(request)?, &mut self.channel)?),
             Request::Relay {} => {

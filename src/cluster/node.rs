@@ -132,9 +132,10 @@ impl Node {
             return;
         }
         let ports = check.as_ref().map(|check| check.driver().default_ports()).unwrap_or_default();
+        let peer_port = if check == self.check { self.peer_port } else { ports.peer };
         (self.check, self.client_port) = (check, client_port.or(ports.client));
         // Patroni and Redis Sentinel use one port for clients and peers.
-        self.peer_port = if ports.peer.is_some() && ports.peer == ports.client { self.client_port } else { ports.peer };
+        self.peer_port = if ports.peer.is_some() && ports.peer == ports.client { self.client_port } else { peer_port };
     }
 
     pub(crate) fn is_member(&self) -> bool {

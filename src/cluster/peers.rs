@@ -117,6 +117,9 @@ pub(crate) fn socket_addresses(target: &NetnsTarget, peers: &[PeerSpec]) -> Resu
     let mut found = Vec::new();
     for peer in peers {
         let text = &peer.text;
+        if peer.host == Host::Itself && !target.origin.can_be_own_peer() {
+            bail!(Usage(format!("cannot probe {text} without a host; use HOST:PORT")));
+        }
         if peer.finds_ports() {
             bail!(Usage(format!("cannot probe {text}, which may have several addresses and ports; use HOST:PORT")));
         }

@@ -63,15 +63,6 @@ impl Partition {
         Ok(partition)
     }
 
-    /// Cuts one node off from the other members.
-    ///
-    /// # Errors
-    /// As [`new`](Self::new).
-    pub fn isolate(nodes: &[String], members: &[String], node: &str, one_way: bool) -> Result<Self, String> {
-        let others = members.iter().filter(|member| *member != node).cloned().collect();
-        Self::new(nodes, &[vec![node.to_owned()], others], one_way)
-    }
-
     /// Splits the members; the same seed splits the same members in the same way.
     ///
     /// # Errors

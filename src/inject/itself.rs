@@ -18,7 +18,7 @@ pub(super) fn substitute(target: &NetnsTarget, request: &FaultRequest) -> Result
     if !request.is_about_target() {
         return Ok(request.clone());
     }
-    if target.origin == Selector::Here {
+    if !target.origin.can_be_own_peer() {
         bail!(Usage(FaultRequest::NO_PEER.into()));
     }
     // The preflight covers only containers, because other faults in the host's namespace are limited to their peers.

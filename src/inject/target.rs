@@ -44,6 +44,12 @@ impl Selector {
         Ok(NetnsTarget::new(self.clone(), ns))
     }
 
+    /// Whether a missing peer or host may mean the target itself. For a plain namespace, which is usually a client, an
+    /// empty shell variable is the more likely cause.
+    pub(crate) fn can_be_own_peer(&self) -> bool {
+        self.is_container() || matches!(self, Self::Pid(_))
+    }
+
     /// Whether this is a container or a pod.
     pub(crate) fn is_container(&self) -> bool {
         matches!(self, Self::Container(_) | Self::Pod(_))

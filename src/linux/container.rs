@@ -130,15 +130,13 @@ impl Found {
                 // Docker's command may be Podman's under another name, or ask Podman's socket.
                 Some((Ok(_), id)) if self.running.iter().chain(&self.stopped).any(|known| known.id == id) => {}
                 Some((Ok(pid), id)) => {
-                    let owner = Engine { program, user: user.cloned() };
+                    let owner = Engine { program, user: user.cloned(), path: None };
                     let list = if pid == 0 { &mut self.stopped } else { &mut self.running };
                     list.push(Container { engine, owner, id: id.to_owned(), pid });
                 }
                 _ => {
-                    // The engines use the same exit code for an unknown name and for an unreachable daemon.
                     let reason = reason(&output.stderr);
-                    let not_found = ["no such container", "no such object"];
-                    self.is_uncertain |= !not_found.iter().any(|text| reason.to_lowercase().contains(text));
+                    self.is_uncertain |= !is_not_found(&reason);
                     self.reasons.push(format!("{engine}: {reason}"));
                 }
             }
@@ -171,6 +169,11 @@ impl Found {
             (None, _) => Err(none_found(name, &self)),
         }
     }
+}
+
+/// The engines use the same exit code for an unknown name and for an unreachable daemon.
+fn is_not_found(message: &str) -> bool {
+    ["no such container", "no such object"].iter().any(|text| message.to_lowercase().contains(text))
 }
 
 fn none_found(name: &str, found: &Found) -> Error {

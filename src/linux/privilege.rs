@@ -13,7 +13,8 @@ use nix::errno::Errno;
 use nix::sys::prctl::{get_no_new_privs, set_no_new_privs};
 use nix::sys::signal::{SigHandler, Signal, signal};
 use nix::unistd::{
-    Gid, Uid, User, geteuid, getgrouplist, getppid, getsid, setfsgid, setfsuid, setgid, setgroups, setsid, setuid,
+    Gid, Uid, User, geteuid, getgrouplist, getppid, getsid, getuid, setfsgid, setfsuid, setgid, setgroups, setsid,
+    setuid,
 };
 
 use super::machine::Rights;
@@ -167,6 +168,15 @@ pub fn has_no_new_privs() -> bool {
 /// Whether this process was started under sudo but runs as the non-root user who called sudo.
 pub fn has_dropped_sudo() -> bool {
     !geteuid().is_root() && std::env::var("SUDO_UID").is_ok_and(|uid| uid.parse() == Ok(geteuid().as_raw()))
+}
+
+/// Whether sudo, doas or pkexec has started this process for another user. Unlike [`sudo_user`], this also holds in a
+/// user namespace, such as that of an LXC container.
+pub fn is_started_for_other_user() -> bool {
+    let differs = |variable: &str, own: &str| std::env::var_os(variable).is_some_and(|value| value != own);
+    let uid = getuid().to_string();
+    let name = User::from_uid(getuid()).ok().flatten().map(|user| user.name).unwrap_or_default();
+    differs("SUDO_UID", &uid) || differs("PKEXEC_UID", &uid) || differs("DOAS_USER", &name)
 }
 
 /// The user who called sudo, if this process is root by it. In a user namespace of its own there may be no other user.

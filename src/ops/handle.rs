@@ -200,13 +200,16 @@ impl FaultHandle {
         for part in self.backend.local().into_iter().flat_map(LocalFault::active_parts) {
             match Departure::of(&part.plan.place) {
                 Some(Departure::Restarted(reason)) => restarts.push(reason),
+                // Kubernetes may have replaced the pod on another host.
+                Some(Departure::Stopped(reason)) if cluster.has_kube_pods() => restarts.push(reason),
                 Some(Departure::Stopped(note)) => notes.push(note),
                 None => {}
             }
             restarts.extend(part.restarted_processes().map(|node| format!("node {node} restarted in a new cgroup")));
         }
         restarts.extend(self.faults().iter().flat_map(|fault| moved_peers(cluster, &fault.peers)));
-        let started = self.left_out.iter().filter(|node| cluster.target(node).is_ok());
+        let is_present = |name: &&String| cluster.node(name).and_then(|node| cluster.require_present(node)).is_ok();
+        let started = self.left_out.iter().filter(is_present);
         restarts.extend(started.map(|node| format!("node {node} started after the partition and is not part of it")));
         self.early_ends.extend(restarts);
         notes

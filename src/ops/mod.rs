@@ -30,7 +30,7 @@ pub(crate) use remote::{NodeFailures, RemoteFault, SessionReport, plan_part};
 pub(crate) use renew::{RenewReport, renew};
 pub(crate) use request::{HealRequest, ProbeRequest, RenewRequest};
 pub(crate) use status::{FaultStatus, StatusReport, status};
-pub(crate) use subject::{name_holders, name_nodes, roles};
+pub(crate) use subject::{resolve_roles, resolve_subjects, roles};
 pub(crate) use targets::{Place, Scope, Targets};
 pub(crate) use verify::{FaultVerdict, VerifyReport, readable_reason, verify};
 

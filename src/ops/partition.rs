@@ -75,15 +75,12 @@ fn named_groups(cluster: &Cluster, request: &PartitionRequest) -> Result<Vec<Vec
     }
 }
 
-/// The nodes to divide: those in the groups, else the members, else all nodes. A service that is no member, or that has
-/// all the members, is isolated from all nodes.
+/// The nodes to divide: those in the groups, else the members, else all nodes. A service that has all the members is
+/// isolated from all nodes.
 fn candidates(cluster: &Cluster, sides: &Sides, listed: &[String]) -> Vec<String> {
     let members = cluster.member_names();
     let is_isolated_from_all = |name: &str| {
-        cluster.named(name).any(Node::is_optional)
-            || members
-                .iter()
-                .all(|member| listed.contains(member) || cluster.named(name).any(|node| node.name == *member))
+        members.iter().all(|member| listed.contains(member) || cluster.named(name).any(|node| node.name == *member))
     };
     match sides {
         Sides::Groups(groups) => cluster.expand_groups(&groups.concat()),

@@ -8,14 +8,14 @@ use crate::error::Usage;
 use crate::fault::{FaultRequest, Host, PeerSpec, Ports};
 
 /// Returns the request and its places with node names instead of roles, and instead of peers that mean the target.
-pub(crate) fn name_nodes(
+pub(crate) fn resolve_subjects(
     cluster: &Cluster,
     request: &FaultRequest,
     places: &[Place],
     seed: u64,
 ) -> Result<(FaultRequest, Vec<Place>)> {
     let (mut request, mut places) = (request.clone(), places.to_vec());
-    name_holders(cluster, request.peers.iter_mut().chain(&mut request.except), &mut places, seed)?;
+    resolve_roles(cluster, request.peers.iter_mut().chain(&mut request.except), &mut places, seed)?;
     if !places.is_empty() {
         let needs_port = request.kind.needs_port();
         request.peers = without_itself(cluster, request.peers_or_target(), &places, needs_port)?;
@@ -25,7 +25,7 @@ pub(crate) fn name_nodes(
 }
 
 /// Replaces each role by one node that has it now, which is the same for all peers and places.
-pub(crate) fn name_holders<'a>(
+pub(crate) fn resolve_roles<'a>(
     cluster: &Cluster,
     peers: impl IntoIterator<Item = &'a mut PeerSpec>,
     places: &mut [Place],

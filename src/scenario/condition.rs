@@ -8,11 +8,14 @@ use super::claims::{self, Steady};
 use super::file::{Condition, Test};
 use super::runner::{Failure, Runner, Verdict};
 use super::text::first_line;
+use crate::cluster::ResolvedNode;
 use crate::error::NotRunning;
 use crate::fault::observation::Observation;
 use crate::ops;
 use crate::record::Event;
 
+/// A service in a crash loop runs for less than this.
+const MIN_UPTIME: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time limit for the command of a condition without `within`.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
@@ -56,9 +59,15 @@ impl Runner<'_> {
                 Ok(if unmet.is_empty() { Ok(steady.summary(&snapshot)) } else { Err(unmet.join("; ")) })
             }
             Test::Running(names) => {
-                let nodes = cluster.resolve(|node| names.contains(&node.name))?;
-                let down = nodes.iter().filter_map(|node| Some(format!("{:#}", node.require_running().err()?)));
-                let down: Vec<_> = down.collect();
+                let earlier = cluster.resolve(|node| names.contains(&node.name))?;
+                self.cancel.sleep(MIN_UPTIME);
+                let problem = |(earlier, now): (&ResolvedNode, ResolvedNode)| match now.require_running() {
+                    Err(error) => Some(format!("{error:#}")),
+                    Ok(()) if earlier.facts.namespace == now.facts.namespace => None,
+                    Ok(()) => Some(format!("node {} has just restarted", now.node.name)),
+                };
+                let nodes = earlier.iter().zip(cluster.resolve(|node| names.contains(&node.name))?);
+                let down: Vec<_> = nodes.filter_map(problem).collect();
                 Ok(if down.is_empty() { Ok("running; health was not checked".into()) } else { Err(down.join("; ")) })
             }
             Test::Probe(arguments) => self.probe(arguments),

@@ -159,7 +159,7 @@ pub(crate) struct Restart {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Order {
-    /// The next one when the last is ready, as a `StatefulSet` does.
+    /// The next one when the last is ready, as a StatefulSet does.
     #[default]
     OneByOne,
     AllAtOnce,

@@ -76,7 +76,7 @@ impl ScenarioContext {
             Injection::Partition(request) => ops::prepare_partition(&self.cluster, request, None, sockets),
             Injection::Fault(step) => {
                 let options = PlanOptions { dry_run, flap: step.flap };
-                let (request, places) = ops::name_nodes(&self.cluster, &step.request, &step.places, step.seed)?;
+                let (request, places) = ops::resolve_subjects(&self.cluster, &step.request, &step.places, step.seed)?;
                 ops::prepare_fault(&self.cluster, self.fault_targets(step, &places)?, &request, options, sockets)
             }
         }?

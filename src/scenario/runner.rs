@@ -57,10 +57,6 @@ impl Runner<'_> {
                 Ok(pid) => {
                     self.guard.done(action)?;
                     self.record.add(Event::Node { node: node.clone(), did: verb.name().to_owned(), pid });
-                    if verb == Verb::Kill && self.is_pod(node) {
-                        let text = format!("deleted pod {node}; it does not stay down, because Kubernetes replaces it");
-                        self.record.add(Event::Note { text });
-                    }
                 }
                 Err(error) => outcome = Err(error.context(format!("cannot {} {node}", verb.name()))),
             }
@@ -73,7 +69,7 @@ impl Runner<'_> {
         self.context.cluster.node(node).is_ok_and(|node| node.pod.is_some())
     }
 
-    /// Describes the deadlock of a `StatefulSet`, if that is why the cluster has no quorum.
+    /// Describes the deadlock of a StatefulSet, if that is why the cluster has no quorum.
     pub(super) fn stateful_set_deadlock(&self) -> Option<String> {
         let cluster = &self.context.cluster;
         stateful_set_deadlock(cluster, &cluster.has_kube_pods().then(|| self.check_health(&[]))?.ok()?)

@@ -13,7 +13,7 @@ use super::runner::{Failure, Runner};
 use super::text;
 use crate::error::{NotRunning, is_of};
 use crate::inject::Sockets;
-use crate::record::Event;
+use crate::record::{Event, Stamped};
 
 const DEFAULT_WAIT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -23,6 +23,8 @@ pub(super) struct Steps<'a> {
     sockets: Sockets,
     background: Background,
     baseline: Option<Baseline>,
+    /// Whether a storm has skipped a fault because its service was not running.
+    has_skipped: bool,
     /// One line per failure, those of steps first.
     pub(super) failures: Vec<String>,
 }
@@ -34,6 +36,7 @@ impl<'a> Steps<'a> {
             sockets: Sockets::default(),
             background: Background::default(),
             baseline: None,
+            has_skipped: false,
             failures: Vec::new(),
         }
     }
@@ -54,6 +57,11 @@ impl<'a> Steps<'a> {
             if !is_overdue && !self.is_obsolete(step) {
                 self.run_step(planned, late.map(|late| late.as_secs_f64() * 1e3))?;
             }
+        }
+        let is_fault = |stamped: &Stamped| matches!(stamped.event, Event::Fault { .. } | Event::Node { .. });
+        if self.has_skipped && !self.runner.record.events().iter().any(is_fault) {
+            self.failures
+                .push("every fault was skipped because a service was not running, so nothing was tested".into());
         }
         Ok(())
     }
@@ -98,6 +106,7 @@ impl<'a> Steps<'a> {
                 if step.while_running && is_of::<NotRunning>(&error) && self.has_no_members() =>
             {
                 record.add(Event::Note { text: format!("skipped: {error:#}") });
+                self.has_skipped = true;
                 Ok(())
             }
             result => result,
@@ -131,6 +140,10 @@ impl<'a> Steps<'a> {
             Action::Do(verb, nodes) => {
                 let nodes = self.runner.nodes(nodes)?;
                 self.runner.act_on_nodes(&nodes, *verb)?;
+                if *verb != Verb::Start && nodes.iter().any(|node| self.runner.is_pod(node)) {
+                    let text = "a deleted pod does not stay down, because Kubernetes replaces it".into();
+                    self.runner.record.add(Event::Note { text });
+                }
                 if let Some(undo) = verb.undone_by()
                     && self.wait_for_duration(step)
                 {

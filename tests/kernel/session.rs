@@ -11,7 +11,11 @@ use testkit::session::Session;
 
 fn session_in(segment: &Segment) -> Session {
     // With an empty PATH nothing could be started.
-    Session::start(playdead().args(["--netns", &segment.name(At::Client), "session"]).env("PATH", ""))
+    Session::start(
+        playdead()
+            .args(["--netns", &segment.name(At::Client), "session"])
+            .envs([("PATH", ""), ("PLAYDEAD_TRUST_CLIENT", "1")]),
+    )
 }
 
 #[test]

@@ -110,10 +110,16 @@ fn root_runs_no_program_and_reads_no_file_of_the_caller() {
         refuses '{"do":"quorum","nodes":"command.toml"}' 4 'without sudo'
         refuses '{"do":"status","container":"db"}' 1 'without sudo'
         close
+        # A wrapper may have hidden the caller.
+        open playdead session
+        refuses '{"do":"quorum","nodes":"command.toml"}' 4 PLAYDEAD_TRUST_CLIENT=1
+        close
+        open env PLAYDEAD_TRUST_CLIENT=1 DOAS_USER=tester playdead session
+        refuses '{"do":"quorum","nodes":"command.toml"}' 4 'without sudo'
+        close
         [ ! -s ran ]
 
-        # Root's own session does everything itself.
-        open playdead session
+        open env PLAYDEAD_TRUST_CLIENT=1 playdead session
         ask '{"do":"quorum","nodes":"command.toml","wait":"60s"}' '.ok.code == 0'
         close
         [ "$(sort -u ran)" = root ]"#].concat());

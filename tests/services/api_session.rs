@@ -42,6 +42,7 @@ fn partition_and_quorum(machine: &Machine, session: &mut Session) {
     let [a, b, c] = ["etcd1", "etcd2", "etcd3"].map(|name| json!({ "container": name }));
     let quorum = |wait: &str| json!({ "do": "quorum", "members": [a, b, c], "wait": wait });
     assert_eq!(session.done(&quorum("60s"))["code"], 0);
+    session.refuses(&json!({ "do": "quorum", "members": [a, b, { "container": "mistyped" }] }), 2, "mistyped");
 
     let reply = session.done(&json!({ "do": "partition", "groups": [[a], [b, c]] }));
     eventually("only the majority has a quorum", || {

@@ -127,6 +127,11 @@ fn a_target_without_a_peer_fails_itself(project: &Project) {
     project.assert_connection("client", "db", "silent");
     project.assert_connection("client", "shop-web-1", "open");
     assert!(!project.ends("status", 0, &["container db"]).contains("pid "));
+    let plant = "mkdir /run/own && printf '#!/bin/sh\\n: >/run/own/ran' >/run/own/docker && chmod 755 /run/own/docker";
+    assert!(project.machine.command("sh").args(["-c", plant]).status().unwrap().success());
+    let under_doas = project.machine.done(&format!("env DOAS_USER=user PATH=/run/own {} status", program()));
+    assert!(under_doas.contains("container db"), "{under_doas}");
+    project.machine.done("test ! -e /run/own/ran");
     let place = project.faults()[0]["place"].as_str().unwrap().to_owned();
     project.ends(&format!("status --{place}"), 0, &["dead-host-db-"]);
     project.ends("heal --all", 0, &["still active in container db", "--container db`"]);

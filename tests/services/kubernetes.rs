@@ -2,7 +2,7 @@
 
 use testkit::own_machine::run_with_sudo;
 
-/// Checks that must pass both on the node and through the `DaemonSet`.
+/// Checks that must pass both on the node and through the DaemonSet.
 const CHECKS: &str = r#"
 # Only a leader logs this.
 step_downs() { kubectl logs "$1" | grep -c "stepped down to follower since quorum is not active" || true; }
@@ -88,7 +88,8 @@ peers_by_name() {
 
 session_waits_for_a_quorum() {
   step "quorum in a session"
-  echo '{"do":"quorum","kube":"sts/etcd","kube-namespace":"default","wait":"60s"}' | playdead session >document.json
+  echo '{"do":"quorum","kube":"sts/etcd","kube-namespace":"default","wait":"60s"}' |
+    on "${caller[@]}" env PLAYDEAD_TRUST_CLIENT=1 playdead session >document.json
   holds '.ok.code == 0 and (.ok.document.quorum.through | sort == ["etcd-0", "etcd-1", "etcd-2"])'
 }
 
@@ -107,6 +108,13 @@ session_reports_a_replaced_pod() {
   ask '{"do":"heal","names":"x","pod":"default/etcd-0"}'
   holds '.ok.document | .healed[0].name == "x" and (.early_ends[0] | contains("pod default/etcd-0 restarted"))'
   exec 3>&-; wait $!; exec 4<&-
+}
+
+a_deleted_pod_ends_its_fault() {
+  step "a pod is deleted during its fault"
+  ends 3 playdead dead-host etcd-1 --kube sts/etcd --require-hits -- kubectl delete pod etcd-1; says "ended early"
+  healthy
+  ends 0 on node1 playdead heal --everywhere
 }
 
 steps_delete_pods() {
@@ -132,6 +140,10 @@ step "selecting pods"
 has_members='[.views[].member] | sort == ["etcd-0", "etcd-1", "etcd-2"]'
 shows "$has_members" quorum --kube sts/etcd --kube pod/web --kube app=etcd
 refused 2 playdead quorum --kube sts/etcd --kube-context typo; says typo rig
+ends 0 playdead quorum --kube sts/etcd --kube pod/web; says "pod web is not in the StatefulSet"
+ends 0 playdead dead-host etcd --pod web --kube sts/etcd --dry-run
+for member in "${members[@]}"; do says "$(field $member .status.podIP)"; done
+shows '[.views[].member] == ["web"]' quorum --kube sts/etcd --kube pod/web --check etcd=none --check web=tcp:1
 refused 2 playdead quorum --kube etcd; says sts/etcd app=etcd
 refused 1 playdead quorum --kube sts/typo; says sts/typo "not found"
 refused 1 playdead quorum --kube app=typo; says app=typo "no pods"
@@ -184,6 +196,7 @@ step "kubelet has restarted the container"
 times_out etcd-2.etcd
 heals
 steps_delete_pods
+a_deleted_pod_ends_its_fault
 session_waits_for_a_quorum
 session_reports_a_replaced_pod
 "#);

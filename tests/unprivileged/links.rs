@@ -67,7 +67,8 @@ fn source_names_only_existing_pages() {
     let root = Path::new(ROOT);
     for source in files(&root.join("src"), "rs") {
         for rest in fs::read_to_string(&source).unwrap().split("docs/").skip(1) {
-            let page = rest.split_inclusive(".md").next().unwrap();
+            let page =
+                rest.split(|c: char| !c.is_alphanumeric() && !"-.".contains(c)).next().unwrap().trim_end_matches('.');
             assert!(root.join("docs").join(page).is_file(), "{}: docs/{page:.40}", source.display());
         }
     }

@@ -308,6 +308,8 @@ class Session:
             )
         if outcome["code"] != 0:
             raise AssertionError("\n".join([outcome["text"].rstrip(), *outcome["notes"]]))
+        for note in outcome["notes"]:
+            warnings.warn(f"playdead: {note}", stacklevel=2)
         document: dict[str, Any] = outcome["document"]
         return document
 

@@ -43,9 +43,11 @@ def start(command: Sequence[str], stderr: IO[str]) -> subprocess.Popen[str]:
 
 
 def _environment() -> dict[str, str]:
-    """Under `sudo pytest` the caller is root. With these variables, the session would act for the user who ran sudo."""
-    hidden = ("SUDO_UID", "DOAS_USER", "PKEXEC_UID") if os.geteuid() == 0 else ()
-    return {name: value for name, value in os.environ.items() if name not in hidden}
+    """Tells a root session that its client is root too, also under `sudo pytest`."""
+    if os.geteuid() != 0:
+        return dict(os.environ)
+    hidden = ("SUDO_UID", "DOAS_USER", "PKEXEC_UID")
+    return {**{name: value for name, value in os.environ.items() if name not in hidden}, "PLAYDEAD_TRUST_CLIENT": "1"}
 
 
 def _describe_missing(filename: str) -> str:

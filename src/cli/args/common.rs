@@ -25,7 +25,7 @@ pub(crate) struct PlaceArgs {
     /// injected in all targets or in none. Without a target, faults are injected in the current namespace.
     #[arg(long, value_name = "NAME")]
     pub(crate) container: Vec<String>,
-    /// Node from the nodes file or the lab.
+    /// Node from the nodes file, --compose, --kube or the lab.
     ///
     /// Use LAB/NODE to select a lab. Can be repeated.
     #[arg(long, value_name = "NODE")]

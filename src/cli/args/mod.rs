@@ -177,8 +177,8 @@ Examples:
     Rebooted(FaultArgs),
     /// Split a cluster into groups that cannot reach each other.
     ///
-    /// List the groups, or let --isolate or --split choose them. Nodes come from a nodes file, a Docker Compose project
-    /// or the lab. The partition has the same name on every node, so `playdead heal NAME` removes all of it.
+    /// List the groups, or let --isolate or --split choose them. Nodes come from a nodes file, Docker Compose,
+    /// Kubernetes or the lab. The partition has the same name on every node, so `playdead heal NAME` removes all of it.
     ///
     /// Cutting a node off from its gateway also stops the traffic routed through that gateway.
     #[command(after_help = "Examples:
@@ -300,8 +300,8 @@ Examples:
     /// Serve JSON requests on stdin and stdout.
     ///
     /// Client libraries and remote nodes use this protocol. Each request and response is one line; see docs/session.md.
-    /// Faults without a lease are healed when the session ends, even by SIGKILL. Requests cannot run programs as root
-    /// or open paths chosen by the caller.
+    /// Faults without a lease are healed when the session ends, even by SIGKILL. Requests cannot make root run
+    /// programs or open paths that the caller chooses, unless root itself sets `PLAYDEAD_TRUST_CLIENT=1`.
     #[command(after_help = "Examples:
   echo '{\"do\":\"status\"}' | sudo playdead session
   sudo playdead session --netns client")]

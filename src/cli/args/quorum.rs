@@ -13,7 +13,7 @@ pub(crate) struct QuorumArgs {
     /// Discover the members from this etcd endpoint.
     ///
     /// You can list several endpoints of one cluster, e.g. `etcd://db1:2379,db2:2379`; the first that responds is used.
-    /// By default, the members come from the nodes file or the lab.
+    /// By default, the members come from the nodes file, --compose, --kube or the lab.
     #[arg(value_name = "etcd://HOST:PORT", conflicts_with_all = ["nodes-file", "kube", "lab", "from"])]
     #[arg(value_parser = ListParser(parse_peers))]
     pub(crate) endpoints: Vec<List<PeerSpec>>,

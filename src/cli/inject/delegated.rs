@@ -58,7 +58,7 @@ impl HoldRequest {
                     exported.load_access()?;
                     // The session cannot query remote members.
                     if cluster.has_remote_nodes() {
-                        (*request, _) = ops::name_nodes(cluster, request, &[], *seed)?;
+                        (*request, _) = ops::resolve_subjects(cluster, request, &[], *seed)?;
                     }
                 }
                 resolve_remote_peers(&mut request.peers, cluster)?;

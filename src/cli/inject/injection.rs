@@ -65,7 +65,7 @@ impl Injection {
         match &self.subject {
             Subject::Fault { request, allow_host_network, places, seed } => {
                 let request = FaultRequest { allow_host_network: *allow_host_network, ..request.clone() };
-                let (request, places) = ops::name_nodes(cluster, &request, places, *seed)?;
+                let (request, places) = ops::resolve_subjects(cluster, &request, places, *seed)?;
                 let targets = Targets::locate(cluster, &places, |place| place.open(cluster))?;
                 ops::prepare_fault(cluster, targets, &request, PlanOptions { dry_run, flap: self.flap }, sockets)
                     .map_err(|error| suggest_container(error, &request))

@@ -3,25 +3,34 @@
 use std::io;
 
 use anyhow::{Context, Result, bail};
-use nix::unistd::{User, getuid};
+use nix::unistd::geteuid;
 
 use crate::cluster::{Cluster, Location};
 use crate::error::Missing;
 use crate::inject::Selector;
 use crate::linux::container::{self, EngineEnvironment};
 use crate::linux::engine_proxy;
-use crate::linux::privilege::sudo_user;
+use crate::linux::privilege::{is_started_for_other_user, sudo_user};
 use crate::ops::Place;
 
-pub(super) const WITHOUT_SUDO: &str = "start `playdead session` without sudo";
+const TRUST_VARIABLE: &str = "PLAYDEAD_TRUST_CLIENT";
+const WITHOUT_SUDO: &str = "start `playdead session` without sudo";
 
-/// Whether sudo, doas or pkexec has started this process for another user. Unlike [`sudo_user`], this also holds in a
-/// user namespace, such as that of an LXC container.
-pub(super) fn is_other_user() -> bool {
-    let differs = |variable: &str, own: &str| std::env::var_os(variable).is_some_and(|value| value != own);
-    let uid = getuid().to_string();
-    let name = User::from_uid(getuid()).ok().flatten().map(|user| user.name).unwrap_or_default();
-    differs("SUDO_UID", &uid) || differs("PKEXEC_UID", &uid) || differs("DOAS_USER", &name)
+/// Whether requests may name files to read and programs to run. A wrapper such as an SSH forced command can hide the
+/// caller, so root needs an explicit sign that the client is root too.
+pub(super) fn is_trusted() -> bool {
+    !is_started_for_other_user()
+        && (!geteuid().is_root() || std::env::var_os(TRUST_VARIABLE).is_some_and(|value| value == "1"))
+}
+
+/// The error for a request that [`is_trusted`] rules out.
+pub(super) fn distrust() -> Missing {
+    let advice = if is_started_for_other_user() {
+        WITHOUT_SUDO.into()
+    } else {
+        format!("if its client is root, set {TRUST_VARIABLE}=1")
+    };
+    Missing(format!("a root session reads no files and runs no kubectl; {advice}"))
 }
 
 /// From now on, `docker` and `podman` never run with this process's privileges, because the caller may control PATH.

@@ -7,7 +7,7 @@ use anyhow::{Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::caller::{WITHOUT_SUDO, reject_paths};
+use super::caller::{distrust, is_trusted, reject_paths};
 use super::parse;
 use super::target::{self, parse_node};
 use crate::cli::out::Outcome;
@@ -74,18 +74,14 @@ pub(super) struct RelayedQuorum {
 }
 
 /// What the relay does with a request.
-pub(super) enum Route {
+pub(super) enum Dispatch {
     Root(Map<String, Value>),
     Done(Outcome),
 }
 
 /// Answers a request that did not come through a relay. The request's target is a further observer.
-pub(super) fn run(request: Map<String, Value>, observer: Option<Selector>, is_restricted: bool) -> Result<Outcome> {
-    let query = Query::read(request, is_restricted)?;
-    if is_restricted {
-        require_exportable(&query.cluster)?;
-    }
-    query.run(observer)
+pub(super) fn run(request: Map<String, Value>, observer: Option<Selector>) -> Result<Outcome> {
+    Query::read(request, is_trusted())?.run(observer)
 }
 
 pub(super) fn run_relayed(request: RelayedQuorum, observer: Option<Selector>) -> Result<Outcome> {
@@ -96,13 +92,13 @@ pub(super) fn run_relayed(request: RelayedQuorum, observer: Option<Selector>) ->
 }
 
 /// Reads the nodes as the caller. Checks them too, unless that needs a namespace of this host.
-pub(super) fn route(mut request: Map<String, Value>) -> Result<Route> {
+pub(super) fn dispatch(mut request: Map<String, Value>) -> Result<Dispatch> {
     let observer = target::FIELDS.into_iter().filter_map(|field| request.remove_entry(field));
     let mut relayed: Map<_, _> = observer.collect();
-    let query = Query::read(request, false)?;
+    let query = Query::read(request, true)?;
     let is_local = |member: &Node| member.location.is_some() && member.via().is_none();
     if relayed.is_empty() && !query.cluster.members().any(is_local) {
-        return query.run(None).map(Route::Done);
+        return query.run(None).map(Dispatch::Done);
     }
     require_exportable(&query.cluster)?;
     let Query { cluster, notes, wait, timeout } = query;
@@ -110,7 +106,7 @@ pub(super) fn route(mut request: Map<String, Value>) -> Result<Route> {
     cluster.load_access()?;
     let fields = serde_json::to_value(RelayedQuorum { cluster, notes, wait, timeout })?;
     relayed.append(&mut serde_json::from_value(fields)?);
-    Ok(Route::Root(relayed))
+    Ok(Dispatch::Root(relayed))
 }
 
 /// Exporting leaves out remote members and check commands, which would change the verdict.
@@ -127,7 +123,7 @@ fn require_exportable(cluster: &Cluster) -> Result<()> {
 }
 
 impl Query {
-    fn read(mut request: Map<String, Value>, is_restricted: bool) -> Result<Self> {
+    fn read(mut request: Map<String, Value>, is_trusted: bool) -> Result<Self> {
         request.remove("do");
         let QuorumRequest {
             members,
@@ -148,9 +144,7 @@ impl Query {
             (Some(members), None, None) => {
                 MemberSource::Selectors(members.into_iter().map(parse_node).collect::<Result<_>>()?)
             }
-            (None, Some(_), None) | (None, None, Some(_)) if is_restricted => {
-                bail!(Missing(format!("a session under sudo reads no files and runs no kubectl; {WITHOUT_SUDO}")))
-            }
+            (None, Some(_), None) | (None, None, Some(_)) if !is_trusted => bail!(distrust()),
             (None, Some(path), None) => MemberSource::Path(path),
             (None, None, Some(kube)) => {
                 let options = KubeOptions { kubeconfig, context, namespace, agent_namespace };

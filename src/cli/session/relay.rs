@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::channel::Channel;
 use super::engines::EngineCall;
-use super::quorum::{self, Route};
+use super::quorum::{self, Dispatch};
 use crate::cli::inject::RootSession;
 use crate::cluster::protocol::{Reply, Request};
 use crate::error::shell_code;
@@ -74,19 +74,19 @@ pub(super) fn run(sudo: Command) -> Result<ExitCode> {
 impl Relay {
     /// Returns `None` if the root session has exited.
     fn handle(&mut self, request: Map<String, Value>) -> Option<Result<Value>> {
-        match self.route(request) {
-            Ok(Route::Root(request)) => self.forward(&request),
-            Ok(Route::Done(outcome)) => Some(Ok(json!(outcome))),
+        match self.dispatch(request) {
+            Ok(Dispatch::Root(request)) => self.forward(&request),
+            Ok(Dispatch::Done(outcome)) => Some(Ok(json!(outcome))),
             Err(error) => Some(Err(error)),
         }
     }
 
-    fn route(&mut self, request: Map<String, Value>) -> Result<Route> {
-        let Ok(kind) = Request::deserialize(&request) else { return Ok(Route::Root(request)) };
+    fn dispatch(&mut self, request: Map<String, Value>) -> Result<Dispatch> {
+        let Ok(kind) = Request::deserialize(&request) else { return Ok(Dispatch::Root(request)) };
         if kind.ends_with_caller() {
             self.client.exit_with_reader()?;
         }
-        if let Request::Quorum {} = kind { quorum::route(request) } else { Ok(Route::Root(request)) }
+        if let Request::Quorum {} = kind { quorum::dispatch(request) } else { Ok(Dispatch::Root(request)) }
     }
 
     fn forward(&mut self, request: &impl Serialize) -> Option<Result<Value>> {

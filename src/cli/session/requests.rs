@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -10,7 +10,7 @@ use super::target::parse_node;
 use crate::cluster::{Cluster, OtherNames, add_node};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, FlapSchedule, Lifetime, Name, Overrides, PartitionRequest, time};
-use crate::inject::{NetnsTarget, PlanOptions, Selector, Sockets, apply_flap};
+use crate::inject::{NetnsTarget, PlanOptions, Sockets, apply_flap};
 use crate::ops::{self, Prepared, Targets};
 
 #[derive(Deserialize)]
@@ -34,10 +34,6 @@ impl TryFrom<Map<String, Value>> for Inject {
 impl Inject {
     pub(super) fn prepare(self, target: NetnsTarget, sockets: &mut Sockets) -> Result<Prepared> {
         let Self { mut request, flap } = self;
-        // In a namespace, which may be the default, an empty list is probably an accident.
-        if request.peers.is_empty() && matches!(target.origin, Selector::Here | Selector::NetNs(_)) {
-            bail!(Usage("at least one peer is required, unless the target is a container, pod or pid".into()));
-        }
         let flap = flap.map(|flap| flap.schedule(&mut request.lifetime)).transpose()?;
         let (no_nodes, options) =
             (Cluster::new(Vec::new(), OtherNames::Rejected), PlanOptions { dry_run: false, flap });

@@ -3,7 +3,7 @@
 use super::snapshot::Snapshot;
 use crate::cluster::resolve::Cluster;
 
-/// Describes the readiness deadlock of a `StatefulSet`, if there is one.
+/// Describes the readiness deadlock of a StatefulSet, if there is one.
 pub(crate) fn stateful_set_deadlock(cluster: &Cluster, snapshot: &Snapshot) -> Option<String> {
     if !snapshot.with_quorum().is_empty() {
         return None;

@@ -53,10 +53,14 @@ pub(crate) fn validate_members(cluster: &Cluster, needs_quorum: bool) -> Result<
         cluster.possible_voters().try_for_each(|member| member.require(Question::Quorum)).map_err(Usage)?;
     }
     let note = |ResolvedNode { node, state, .. }| match state {
-        State::NotRunning(NotRunning { text, exists: false }) => Some(format!("node {}: {text}", node.name)),
+        // In a test that expects no quorum, a mistyped name would pass.
+        State::NotRunning(NotRunning { text, exists: false }) if node.file.is_none() && node.container().is_some() => {
+            Some(Err(Usage(text).into()))
+        }
+        State::NotRunning(NotRunning { text, exists: false }) => Some(Ok(format!("node {}: {text}", node.name))),
         _ => None,
     };
-    Ok(cluster.validate(Node::is_member)?.into_iter().filter_map(note).collect())
+    cluster.validate(Node::is_member)?.into_iter().filter_map(note).collect()
 }
 
 /// Resolves and checks all members. Fails only if playdead itself lacks something; a member's failure is an answer.

@@ -1,4 +1,4 @@
-//! Detects a `StatefulSet` that waits for a quorum of pods that it has not created yet.
+//! Detects a StatefulSet that waits for a quorum of pods that it has not created yet.
 
 use anyhow::Result;
 use jiff::{SignedDuration, Timestamp};
@@ -7,7 +7,7 @@ use super::objects::{Pod, Probe, Workload};
 use super::pod::KubePod;
 
 impl KubePod {
-    /// Describes the deadlock if this pod blocks its `StatefulSet`. The caller knows that the pod is live without a
+    /// Describes the deadlock if this pod blocks its StatefulSet. The caller knows that the pod is live without a
     /// quorum. `voters` are the names of all voting members.
     pub(in crate::cluster) fn blocks_stateful_set(&self, voters: &[&str]) -> Result<Option<String>> {
         let Some(name) = &self.stateful_set else { return Ok(None) };

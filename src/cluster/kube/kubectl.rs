@@ -27,7 +27,7 @@ pub(crate) struct KubeOptions {
     pub(crate) kubeconfig: Option<PathBuf>,
     pub(crate) context: Option<String>,
     pub(crate) namespace: Option<String>,
-    /// The namespace of playdead's `DaemonSet`.
+    /// The namespace of playdead's DaemonSet.
     pub(crate) agent_namespace: Option<String>,
 }
 

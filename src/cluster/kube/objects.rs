@@ -193,7 +193,7 @@ impl Workload {
         labels.into_iter().chain(match_expressions.iter().map(term)).collect::<Vec<_>>().join(",")
     }
 
-    /// The pods that a `StatefulSet` should have, in the order in which it creates them.
+    /// The pods that a StatefulSet should have, in the order in which it creates them.
     pub(in crate::cluster) fn pod_names(&self) -> Vec<String> {
         let first = self.spec.ordinals.start;
         (first..first + self.spec.replicas).map(|ordinal| format!("{}-{ordinal}", self.metadata.name)).collect()

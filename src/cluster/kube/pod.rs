@@ -14,7 +14,7 @@ const AGENT_NAMESPACE: &str = "playdead";
 /// Keeps a graceful deletion within the time limit for a node's commands.
 const MAX_GRACE_SECONDS: u64 = 20;
 
-/// A `StatefulSet` replaces a pod under the same name, possibly on another Kubernetes node.
+/// A StatefulSet replaces a pod under the same name, possibly on another Kubernetes node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct KubePod {
     pub(in crate::cluster) kubectl: Kubectl,
@@ -28,7 +28,7 @@ pub(crate) struct KubePod {
 /// Where to start a session for a pod.
 pub(in crate::cluster) enum Route {
     ThisHost,
-    /// The `DaemonSet` pod on the pod's node.
+    /// The DaemonSet pod on the pod's node.
     Agent(Via),
 }
 

@@ -36,7 +36,7 @@ impl FromStr for CheckChoice {
             "none" if port.is_some() => return Err("none takes no port".into()),
             "none" => None,
             _ => Some(Check::deserialize::<StrDeserializer<Error>>(name.into_deserializer()).map_err(|_| {
-                let known: Vec<_> = known_checks().map(check_name).collect();
+                let known: Vec<_> = known_checks().map(name_of_check).collect();
                 format!("expected tcp:PORT, http:PORT/PATH, none, {}", known.join(", "))
             })?),
         };
@@ -47,23 +47,15 @@ impl FromStr for CheckChoice {
     }
 }
 
-/// Applies the choices, and returns notes. `clients` become members only if a choice names them.
-pub(crate) fn choose_checks(
-    nodes: &mut [Node],
-    choices: &[CheckChoice],
-    clients: &[String],
-) -> Result<Vec<String>, String> {
+/// Applies the choices, and returns notes.
+pub(crate) fn choose_checks(nodes: &mut [Node], choices: &[CheckChoice]) -> Result<Vec<String>, String> {
     let mut warnings = Vec::new();
     match choices.iter().filter(|choice| choice.service.is_none()).collect::<Vec<_>>()[..] {
         [] => warnings.extend(keep_one_system(nodes, choices)),
         [choice] => {
             let is_recognized = choice.check.is_some() && nodes.iter().any(|node| node.check == choice.check);
             for node in nodes.iter_mut().filter(|node| node.location.is_some() || node.is_member()) {
-                let is_chosen = if is_recognized {
-                    node.check == choice.check
-                } else {
-                    node.is_member() || !clients.contains(&node.name)
-                };
+                let is_chosen = !is_recognized || node.check == choice.check;
                 node.set_check(choice.check.clone().filter(|_| is_chosen), choice.port.filter(|_| is_chosen));
             }
         }
@@ -99,12 +91,12 @@ fn keep_one_system(nodes: &mut [Node], choices: &[CheckChoice]) -> Option<String
     for node in nodes.iter_mut().filter(|node| is_detected(node) && node.check.as_ref() != Some(kept)) {
         node.set_check(None, None);
     }
-    let (kept, other) = (check_name(kept), check_name(other));
+    let (kept, other) = (name_of_check(kept), name_of_check(other));
     Some(format!("only the {kept} servers count as members; to choose the {other} servers, use --check {other}"))
 }
 
 /// The name of a check that has no options.
-fn check_name(check: &Check) -> String {
+fn name_of_check(check: &Check) -> String {
     serde_json::to_value(check).ok().and_then(|name| Some(name.as_str()?.to_owned())).unwrap_or_default()
 }
 
@@ -125,10 +117,9 @@ mod tests {
             node("pg-1", Some(Check::Patroni)),
             node("pg-2", Some(Check::Patroni)),
             node("web", None),
-            node("test", None),
         ];
         let choices = choices.split_whitespace().map(str::parse).collect::<Result<Vec<_>, _>>()?;
-        let warnings = choose_checks(&mut nodes, &choices, &["test".into()])?;
+        let warnings = choose_checks(&mut nodes, &choices)?;
         let members = nodes.iter().filter(|node| node.is_member());
         let members: Vec<_> = members.map(|node| format!("{}:{}", node.name, node.client_port.unwrap())).collect();
         Ok((members.join(" "), warnings.len()))
@@ -147,6 +138,13 @@ mod tests {
         ] {
             assert_eq!(members(choices), Ok((expected.into(), warnings)), "{choices}");
         }
+    }
+
+    #[test]
+    fn another_client_port_keeps_the_peer_port() {
+        let mut nodes = [Node { peer_port: Some(12380), ..Node::new("a".into(), None, Some(Check::Etcd)) }];
+        choose_checks(&mut nodes, &["etcd:12379".parse().unwrap()]).unwrap();
+        assert_eq!(nodes[0].ports(), [12379, 12380]);
     }
 
     #[test]

@@ -157,12 +157,9 @@ impl NodesFile {
     }
 
     pub(crate) fn of_kube(source: &KubeSource) -> Result<Self> {
-        Ok(Self {
-            path: source.workloads.join(" and ").into(),
-            nodes: source.nodes()?,
-            is_found: false,
-            notes: Vec::new(),
-        })
+        let mut warnings = Vec::new();
+        let nodes = source.nodes(&mut warnings)?;
+        Ok(Self { path: source.workloads.join(" and ").into(), nodes, is_found: false, notes: warnings })
     }
 
     /// Reads a file that the user did not name. It gets only the privileges of the user who called sudo. Returns `None`

@@ -1,4 +1,4 @@
-//! The pods of Kubernetes workloads as nodes, including those that a `StatefulSet` has not created.
+//! The pods of Kubernetes workloads as nodes, including those that a StatefulSet has not created.
 
 use anyhow::{Context, Error, Result, bail};
 
@@ -23,7 +23,7 @@ pub(crate) struct KubeSource {
     pub(crate) tls_files: TlsFiles,
 }
 
-/// A pod that exists, or that a `StatefulSet` should have.
+/// A pod that exists, or that a StatefulSet should have.
 struct Entry {
     /// The template, if the pod does not exist.
     pod: Pod,
@@ -43,15 +43,18 @@ impl Entry {
 }
 
 impl KubeSource {
-    pub(crate) fn nodes(&self) -> Result<Vec<Node>> {
+    pub(super) fn nodes(&self, warnings: &mut Vec<String>) -> Result<Vec<Node>> {
         let mut found = Found { kubectl: Kubectl::new(&self.options)?, entries: Vec::new(), services: Vec::new() };
         for workload in &self.workloads {
             found.add_workload(workload).with_context(|| format!("--kube {workload}"))?;
         }
         let selected = found.entries.len();
         self.clients.iter().try_for_each(|name| found.add_client(name))?;
-        self.peers.iter().try_for_each(|name| found.add_peer(name))?;
-        found.into_nodes(selected, &self.tls_files)
+        // A short name means what it means to the client.
+        let of_client = self.clients.iter().find_map(|client| Some(client.split_once('/')?.0));
+        let namespace = of_client.unwrap_or(&found.kubectl.namespace).to_owned();
+        self.peers.iter().try_for_each(|name| found.add_peer(&namespace, name))?;
+        found.into_nodes(selected, &self.tls_files, warnings)
     }
 }
 
@@ -112,7 +115,7 @@ impl Found {
         Ok(set.pod_names().into_iter().map(entry).collect())
     }
 
-    /// Labels find only the pods that exist, so a matching pod or template selects its whole `StatefulSet`.
+    /// Labels find only the pods that exist, so a matching pod or template selects its whole StatefulSet.
     fn by_labels(&self, labels: &str) -> Result<Vec<Entry>> {
         let (pods, mut entries) = (self.pods(labels)?, Vec::new());
         for set in self.kubectl.list::<Workload>(&self.kubectl.namespace, "statefulsets", "")? {
@@ -153,19 +156,20 @@ impl Found {
     }
 
     /// Any other name is left to the DNS of the target.
-    fn add_peer(&mut self, name: &str) -> Result<()> {
-        let namespace = self.kubectl.namespace.clone();
-        if check_name(name).is_err() || self.is_group(name) || self.add_pod(&namespace, name)? {
+    fn add_peer(&mut self, namespace: &str, name: &str) -> Result<()> {
+        let is_known = self.is_group(name) || self.entries.iter().any(|known| known.pod.metadata.name == name);
+        if check_name(name).is_err() || is_known || self.add_pod(namespace, name)? {
             return Ok(());
         }
-        self.kubectl.get(&namespace, &format!("service/{name}"))?.map_or(Ok(()), |service| self.add_service(service))
+        self.kubectl.get(namespace, &format!("service/{name}"))?.map_or(Ok(()), |service| self.add_service(service))
     }
 
     /// A Service is a node with only addresses: its cluster IPs, or those of its pods if it is headless.
     fn add_service(&mut self, Service { metadata, spec }: Service) -> Result<()> {
         let mut addresses: Vec<_> = spec.cluster_ips.iter().filter_map(|address| address.parse().ok()).collect();
         if addresses.is_empty() && !spec.selector.is_empty() {
-            addresses = self.pods(&selector(&spec.selector))?.iter().flat_map(Pod::addresses).collect();
+            let pods = self.kubectl.list(&metadata.namespace, "pods", &selector(&spec.selector))?;
+            addresses = pods.iter().flat_map(Pod::addresses).collect();
         }
         if !addresses.is_empty() && self.services.iter().all(|known| known.name != metadata.name) {
             self.services.push(Node { addresses, ..Node::new(metadata.name, None, None) });
@@ -173,8 +177,8 @@ impl Found {
         Ok(())
     }
 
-    /// The first `selected` entries can be members. Beside a `StatefulSet`, other pods are its clients or jobs.
-    fn into_nodes(self, selected: usize, tls_files: &TlsFiles) -> Result<Vec<Node>> {
+    /// The first `selected` entries can be members. Beside a StatefulSet, other pods are its clients or jobs.
+    fn into_nodes(self, selected: usize, tls_files: &TlsFiles, warnings: &mut Vec<String>) -> Result<Vec<Node>> {
         let running = self.entries.iter().map(|entry| &entry.pod).filter(|pod| !pod.addresses().is_empty());
         let local_node = running.clone().find(|pod| is_on_this_host(pod)).map(|pod| pod.spec.node_name.clone());
         let is_local = local_node.as_ref().is_some_and(|own| running.clone().all(|pod| pod.spec.node_name == *own));
@@ -200,8 +204,14 @@ impl Found {
             };
             let location =
                 if is_local { Location::Local(Selector::Pod(pod.qualified_name())) } else { Location::Via(pod.exec()) };
-            let can_be_member = index < selected && (entry.stateful_set.is_some() || !has_stateful_set);
-            let check = spec.containers.iter().find_map(check_of).filter(|_| can_be_member);
+            let mut check = spec.containers.iter().find_map(check_of).filter(|_| index < selected);
+            if check.take_if(|_| has_stateful_set && entry.stateful_set.is_none()).is_some() {
+                let name = &metadata.name;
+                warnings.push(format!(
+                    "pod {name} is not in the StatefulSet, so it counts as a client; if it is a member, use --check \
+                     {name}=CHECK"
+                ));
+            }
             let mut node = Node {
                 group: entry.group.clone(),
                 commands: commands(&pod, &entry.pod)?,
@@ -228,7 +238,7 @@ fn check_of(container: &Container) -> Option<Check> {
     detect_check(&container.image, &[&container.command[..], &container.args].concat(), &ports)
 }
 
-/// Only a `StatefulSet` brings a deleted pod back under its name. It does so by itself.
+/// Only a StatefulSet brings a deleted pod back under its name. It does so by itself.
 fn commands(pod: &KubePod, object: &Pod) -> Result<Commands> {
     if pod.stateful_set.is_none() {
         return Ok(Commands::default());

@@ -27,7 +27,7 @@ impl MemberSource {
         let parse = |text: &String| text.parse().map_err(|error| Usage(format!("invalid check {text:?}: {error}")));
         let choices = checks.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
         let (mut nodes, mut warnings) = self.nodes()?;
-        warnings.extend(choose_checks(&mut nodes, &choices, &[]).map_err(Usage)?);
+        warnings.extend(choose_checks(&mut nodes, &choices).map_err(Usage)?);
         Ok((nodes, warnings))
     }
 

@@ -17,7 +17,7 @@ const PROJECT_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
 /// Compose files.
 pub(crate) fn of_project(path: &Path) -> Result<Vec<Details>> {
     let Listing { mut containers, has_engine, reasons } =
-        Listing::read(&["-a", "--filter", "label=com.docker.compose.service"])?;
+        Listing::read(&["-a", "--filter", "label=com.docker.compose.service"], None)?;
     let name = std::env::var(PROJECT_VARIABLE).ok().filter(|name| !name.is_empty());
     containers.retain(|one| !is_one_off(one) && name.as_ref().is_none_or(|name| project(one) == name));
     let mut found = if path.is_dir() { in_directory(containers, path) } else { from_file(containers, path) };

@@ -10,9 +10,11 @@ use nix::unistd::User;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-use super::{ONLY_USER, engine, is_here, reason};
+use super::{ONLY_USER, engine, is_here, is_not_found, reason};
 use crate::linux::engine_proxy;
-use crate::linux::privilege::sudo_user;
+use crate::linux::privilege::{is_started_for_other_user, sudo_user};
+
+const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/snap/bin";
 
 /// Docker or Podman, of one user.
 #[derive(Debug, Clone, Default)]
@@ -20,11 +22,15 @@ pub(super) struct Engine {
     pub(super) program: &'static str,
     /// Set for the rootless engine of the user who called sudo.
     pub(super) user: Option<User>,
+    /// Replaces PATH.
+    pub(super) path: Option<&'static str>,
 }
 
 impl Engine {
     fn output(&self, arguments: &[&str]) -> io::Result<Output> {
-        engine_proxy::output(engine(self.program, self.user.as_ref()).args(arguments))
+        engine_proxy::output(
+            engine(self.program, self.user.as_ref()).envs(self.path.map(|path| ("PATH", path))).args(arguments),
+        )
     }
 
     /// The containers that `ps` prints with these options, or the engine's error message.
@@ -42,6 +48,9 @@ impl Engine {
             return Ok(Vec::new());
         }
         let output = self.output(&[&["inspect", "--type", "container", "--"], names].concat())?;
+        if !output.status.success() && !is_not_found(&reason(&output.stderr)) {
+            return Err(io::Error::other(reason(&output.stderr)));
+        }
         let found: Vec<Details> =
             if output.stdout.is_empty() { Vec::new() } else { serde_json::from_slice(&output.stdout)? };
         Ok(found.into_iter().map(|details| Details { engine: self.clone(), ..details }).collect())
@@ -189,12 +198,12 @@ pub(super) struct Listing {
 
 impl Listing {
     /// Runs `ps` with these options. Includes a rootless engine of the user who called sudo.
-    pub(super) fn read(options: &[&str]) -> Result<Self> {
+    pub(super) fn read(options: &[&str], path: Option<&'static str>) -> Result<Self> {
         let (mut listing, mut ids) = (Self::default(), HashSet::new());
         let caller = if ONLY_USER.get().is_none() { sudo_user()? } else { None };
         for user in std::iter::once(None).chain(caller.map(Some)) {
             for program in ["docker", "podman"] {
-                match (Engine { program, user: user.clone() }).list(options) {
+                match (Engine { program, user: user.clone(), path }).list(options) {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                     Err(error) => listing.reasons.push(format!("{program}: {error}")),
                     Ok(Err(reason)) => listing.reasons.push(reason),
@@ -210,7 +219,10 @@ impl Listing {
     }
 }
 
-/// The running containers of the engines that can be queried.
+/// The running containers of the engines that can be queried. A sudoers rule for `status` or `heal` must not let its
+/// user choose the program through PATH.
 pub(crate) fn running() -> Vec<Details> {
-    Listing::read(&[]).map(|listing| listing.containers).unwrap_or_default()
+    Listing::read(&[], is_started_for_other_user().then_some(SYSTEM_PATH))
+        .map(|listing| listing.containers)
+        .unwrap_or_default()
 }

@@ -88,7 +88,10 @@ impl Selection {
             bail!(Usage("only some of the peers are nodes; choose where to inject the fault with --node NODE".into()));
         }
         if places.is_empty() && self.cluster.has_kube_pods() {
-            bail!(Usage("the peer is not a pod; choose the client pod to inject the fault in with --pod NAME".into()));
+            let pods: Vec<_> =
+                self.cluster.nodes().iter().filter(|node| node.pod.is_some()).map(|node| &*node.name).collect();
+            let pods = pods.join(", ");
+            bail!(Usage(format!("name a pod ({pods}) as the peer, or choose the client pod with --pod NAME")));
         }
         places.dedup();
         Ok(places)

@@ -31,11 +31,7 @@ impl fmt::Display for UnknownPeer {
         if let Some(command) = &self.container_command {
             write!(f, "{:?} is a container, not a host name{place}; use `playdead {command}`", self.name)
         } else if self.nodes.is_empty() && self.is_in_pod {
-            write!(
-                f,
-                "cannot resolve host {:?}{place}; check the name, or use --kube for a pod on another node",
-                self.name
-            )
+            write!(f, "cannot resolve host {:?}{place}; check the name (a pod on another node needs --kube)", self.name)
         } else if self.nodes.is_empty() {
             write!(f, "cannot resolve host {:?}{place}; check the name or use an IP address", self.name)
         } else {

@@ -91,7 +91,7 @@ fn find(name: &str) -> Result<(String, u32)> {
     match found.as_slice() {
         [pod] => Ok(((*pod).clone(), pods[*pod].1)),
         [] if pods.is_empty() => {
-            let text = "no pods are running on this host; run playdead on the pod's node";
+            let text = "no pods are running on this host; use --kube, or run playdead on the pod's node";
             bail!(NotRunning::not_found(text.into()))
         }
         [] => {

@@ -88,6 +88,11 @@ impl Targets {
 }
 
 pub(super) fn not_remote(feature: &str, nodes: &[Node]) -> Usage {
+    if nodes.iter().any(|node| node.pod.is_some()) {
+        return Usage(format!(
+            "{feature} is not supported through the DaemonSet; run playdead as root on the pods' node"
+        ));
+    }
     let via = nodes.iter().find_map(Node::via).map(ToString::to_string).unwrap_or_default();
     Usage(format!("{feature} is not supported on a remote node ({via}); run playdead on that host"))
 }

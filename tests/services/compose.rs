@@ -369,6 +369,10 @@ fn roles_select_the_members_of_a_project_and_never_its_clients() {
     assert!(!text.lines().any(|line| line.starts_with("c ")), "{text}");
     project.ends("quorum PROJECT --check none", 2, &["no node has a health check", "--check"]);
     project.ends("quorum PROJECT --check x=etcd", 2, &["unknown node \"x\""]);
+
+    assert!(!project.ends("quorum PROJECT", 0, &[]).contains("initial cluster"));
+    machine.done("docker rm -f shop-c-1");
+    project.ends("quorum PROJECT", 0, &["initial cluster has 3 members, but only the 2"]);
 }
 
 #[test]

@@ -144,6 +144,15 @@ ends 0 playdead quorum --kube sts/etcd --kube pod/web; says "pod web is not in t
 ends 0 playdead dead-host etcd --pod web --kube sts/etcd --dry-run
 for member in "${members[@]}"; do says "$(field $member .status.podIP)"; done
 shows '[.views[].member] == ["web"]' quorum --kube sts/etcd --kube pod/web --check etcd=none --check web=tcp:1
+refused 2 playdead dead-host etcd-client --kube svc/etcd-client; says --pod
+kubectl create deployment api --image localhost/etcd:1 --replicas 2 >/dev/null
+kubectl expose deployment api --port 80 --target-port 8080 >/dev/null
+kubectl rollout status deployment/api --timeout "${DEADLINE}s" >/dev/null
+ends 0 playdead dead-process api:80 --pod web --kube deploy/api --dry-run
+says "$(kubectl get service api -o 'jsonpath={.spec.clusterIP}')"
+ends 0 playdead dead-host api --kube deploy/api --dry-run
+says $(kubectl get pods -l app=api -o 'jsonpath={.items[*].status.podIP}')
+kubectl delete deployment api >/dev/null
 refused 2 playdead quorum --kube etcd; says sts/etcd app=etcd
 refused 1 playdead quorum --kube sts/typo; says sts/typo "not found"
 refused 1 playdead quorum --kube app=typo; says app=typo "no pods"

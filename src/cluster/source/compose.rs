@@ -40,7 +40,26 @@ pub(super) fn nodes(path: &Path, warnings: &mut Vec<String>) -> Result<Vec<Node>
         let location = Location::Local(Selector::Container(container.reference().to_owned()));
         nodes.push(Node { group: Some(service.to_owned()), ..Node::new(name, Some(location), check) });
     }
+    let found = nodes.iter().filter(|node| node.check == Some(Check::Etcd)).count();
+    if let Some(listed) =
+        containers.iter().filter_map(initial_cluster_size).max().filter(|listed| (1..*listed).contains(&found))
+    {
+        warnings.push(format!(
+            "etcd's initial cluster has {listed} members, but only the {found} with a container in this project are checked"
+        ));
+    }
     Ok(nodes)
+}
+
+/// A member whose container was removed is known only from the configuration of the others.
+fn initial_cluster_size(container: &Details) -> Option<usize> {
+    let text = [container.environment(), &container.command()].concat().join(" ");
+    let keys = ["--initial-cluster=", "--initial-cluster ", "ETCD_INITIAL_CLUSTER="];
+    let list = keys.iter().find_map(|key| text.split_once(key))?.1.split_whitespace().next()?;
+    // A member with several peer URLs appears once for each.
+    let names: HashSet<_> =
+        list.trim_matches(['"', '\'']).split(',').filter_map(|entry| Some(entry.split_once('=')?.0)).collect();
+    Some(names.len())
 }
 
 fn service(container: &Details) -> &str {

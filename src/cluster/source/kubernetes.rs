@@ -50,10 +50,13 @@ impl KubeSource {
         }
         let selected = found.entries.len();
         self.clients.iter().try_for_each(|name| found.add_client(name))?;
+        if found.entries.is_empty() {
+            bail!(Usage("a Service is only an address; also select pods, e.g. --kube sts/NAME or --pod NAME".into()));
+        }
         // A short name means what it means to the client.
         let of_client = self.clients.iter().find_map(|client| Some(client.split_once('/')?.0));
         let namespace = of_client.unwrap_or(&found.kubectl.namespace).to_owned();
-        self.peers.iter().try_for_each(|name| found.add_peer(&namespace, name))?;
+        self.peers.iter().try_for_each(|name| found.add_peer(&namespace, name, !self.clients.is_empty()))?;
         found.into_nodes(selected, &self.tls_files, warnings)
     }
 }
@@ -155,19 +158,24 @@ impl Found {
         Ok(())
     }
 
-    /// Any other name is left to the DNS of the target.
-    fn add_peer(&mut self, namespace: &str, name: &str) -> Result<()> {
-        let is_known = self.is_group(name) || self.entries.iter().any(|known| known.pod.metadata.name == name);
-        if check_name(name).is_err() || is_known || self.add_pod(namespace, name)? {
+    /// Any other name is left to the DNS of the target. For a client, a workload's name means the Service of that name.
+    fn add_peer(&mut self, namespace: &str, name: &str, has_client: bool) -> Result<()> {
+        let is_known = self.entries.iter().any(|known| known.pod.metadata.name == name);
+        if check_name(name).is_err()
+            || is_known
+            || (self.is_group(name) && !has_client)
+            || self.add_pod(namespace, name)?
+        {
             return Ok(());
         }
         self.kubectl.get(namespace, &format!("service/{name}"))?.map_or(Ok(()), |service| self.add_service(service))
     }
 
-    /// A Service is a node with only addresses: its cluster IPs, or those of its pods if it is headless.
+    /// A Service is a node with only addresses: its cluster IPs, or those of its pods if it is headless. The
+    /// headless Service of a selected workload is left to that workload.
     fn add_service(&mut self, Service { metadata, spec }: Service) -> Result<()> {
         let mut addresses: Vec<_> = spec.cluster_ips.iter().filter_map(|address| address.parse().ok()).collect();
-        if addresses.is_empty() && !spec.selector.is_empty() {
+        if addresses.is_empty() && !spec.selector.is_empty() && !self.is_group(&metadata.name) {
             let pods = self.kubectl.list(&metadata.namespace, "pods", &selector(&spec.selector))?;
             addresses = pods.iter().flat_map(Pod::addresses).collect();
         }
@@ -213,7 +221,7 @@ impl Found {
                 ));
             }
             let mut node = Node {
-                group: entry.group.clone(),
+                group: entry.group.clone().filter(|group| self.services.iter().all(|service| service.name != *group)),
                 commands: commands(&pod, &entry.pod)?,
                 tls_files: tls_files.clone(),
                 directory: self.kubectl.directory.clone(),

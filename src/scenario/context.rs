@@ -284,7 +284,7 @@ impl ScenarioContext {
         }
         if own.is_some_and(|node| node.pod.is_some()) {
             bail!(
-                "cannot {} pod {name}; --kube supports only kill, stop and restart, for pods of a StatefulSet",
+                "cannot {} pod {name}; --kube supports only kill, stop, start and restart, for pods of a StatefulSet",
                 verb.name()
             );
         }

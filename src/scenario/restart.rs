@@ -50,7 +50,7 @@ impl Runner<'_> {
         if is_rolling {
             self.act_on_nodes(nodes, Verb::Stop)?;
         }
-        // A deleted pod is gone, although its successor may be running already.
+        // Stopping a pod waits until it is down.
         let down =
             if nodes.iter().all(|node| self.is_pod(node)) { nodes.to_vec() } else { self.down_after_exit(nodes)? };
         for node in nodes.iter().filter(|node| !down.contains(node)) {

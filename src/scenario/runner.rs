@@ -64,7 +64,7 @@ impl Runner<'_> {
         outcome
     }
 
-    /// Whether Kubernetes starts the node again by itself.
+    /// Whether the node comes from `--kube`.
     pub(super) fn is_pod(&self, node: &str) -> bool {
         self.context.cluster.node(node).is_ok_and(|node| node.pod.is_some())
     }

@@ -140,8 +140,8 @@ impl<'a> Steps<'a> {
             Action::Do(verb, nodes) => {
                 let nodes = self.runner.nodes(nodes)?;
                 self.runner.act_on_nodes(&nodes, *verb)?;
-                if *verb != Verb::Start && nodes.iter().any(|node| self.runner.is_pod(node)) {
-                    let text = "a deleted pod does not stay down, because Kubernetes replaces it".into();
+                if *verb == Verb::Kill && nodes.iter().any(|node| self.runner.is_pod(node)) {
+                    let text = "Kubernetes replaces a killed pod at once; use `stop` to keep it down".into();
                     self.runner.record.add(Event::Note { text });
                 }
                 if let Some(undo) = verb.undone_by()

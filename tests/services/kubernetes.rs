@@ -121,6 +121,10 @@ steps_delete_pods() {
   step "kill and restart steps"
   echo 'steps = [{ kill = "etcd-1" }, { restart = { nodes = "etcd-2", ready = "quorum", within = "60s" } }]' >steps.toml
   replaces "etcd-1 etcd-2" run steps.toml --kube sts/etcd
+
+  step "a stopped pod stays down until the run ends"
+  echo 'steps = [{ stop = "etcd-1" }, { sleep = "5s" }, { expect = { not-live = "etcd-1", within = "10s" } }]' >steps.toml
+  replaces etcd-1 run steps.toml --kube sts/etcd
 }
 "#;
 

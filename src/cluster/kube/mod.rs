@@ -1,5 +1,6 @@
 //! Kubernetes, through the user's `kubectl`.
 
+mod commands;
 mod deadlock;
 mod kubectl;
 mod pod;

@@ -1,9 +1,9 @@
-//! A pod by its name: where it runs now, how to reach it, and how to delete it.
+//! A pod by its name: where it runs now, and how to reach it.
 
 use anyhow::{Error, Result, bail};
 
 use super::kubectl::Kubectl;
-use super::objects::{Pod, PodSpec};
+use super::objects::Pod;
 use crate::cluster::via::Via;
 use crate::error::{Missing, NotRunning};
 use crate::linux::pod;
@@ -11,8 +11,6 @@ use crate::linux::pod;
 /// The label of the pods in docs/daemonset.yaml, and their namespace.
 const AGENT_LABEL: &str = "app=playdead";
 const AGENT_NAMESPACE: &str = "playdead";
-/// Keeps a graceful deletion within the time limit for a node's commands.
-const MAX_GRACE_SECONDS: u64 = 20;
 
 /// A StatefulSet replaces a pod under the same name, possibly on another Kubernetes node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,22 +52,11 @@ impl KubePod {
         via
     }
 
-    /// The shell commands that delete the pod at once and gracefully. Both wait until it is gone.
-    pub(in crate::cluster) fn delete_commands(&self, spec: &PodSpec) -> Result<[String; 2]> {
-        let delete = |grace: u64| {
-            let grace = format!("--grace-period={grace}");
-            let words =
-                self.kubectl.words(&self.namespace, &["delete", "pod", &self.name, "--ignore-not-found", &grace]);
-            shlex::try_join(words.iter().map(String::as_str)).map(|command| command + " >/dev/null")
-        };
-        // With 0, the API would forget the pod before its containers have stopped.
-        Ok([delete(1)?, delete(spec.termination_grace_period_seconds.clamp(1, MAX_GRACE_SECONDS))?])
-    }
-
     /// Fails with [`NotRunning`] unless the API reports that the pod has an address.
     pub(in crate::cluster) fn require_running(&self) -> Result<Pod> {
         match self.kubectl.get::<Pod>(&self.namespace, &format!("pod/{}", self.name))? {
             Some(pod) if !pod.addresses().is_empty() => Ok(pod),
+            Some(pod) if pod.is_terminating() => Err(self.not_running("is terminating")),
             Some(pod) => Err(self.not_running(&format!("is {}", pod.status.phase))),
             None => Err(self.not_running("does not exist")),
         }

@@ -6,7 +6,7 @@ use super::detect::detect_check;
 use crate::cluster::check::{Check, TlsFiles};
 use crate::cluster::kube::objects::{Container, Object, Pod, Service, Workload, selector};
 use crate::cluster::kube::{KubeOptions, KubePod, Kubectl, is_on_this_host};
-use crate::cluster::node::{Commands, Location, Node, check_name};
+use crate::cluster::node::{Location, Node, check_name};
 use crate::error::Usage;
 use crate::inject::Selector;
 
@@ -222,7 +222,7 @@ impl Found {
             }
             let mut node = Node {
                 group: entry.group.clone().filter(|group| self.services.iter().all(|service| service.name != *group)),
-                commands: commands(&pod, &entry.pod)?,
+                commands: pod.commands(spec)?,
                 tls_files: tls_files.clone(),
                 directory: self.kubectl.directory.clone(),
                 as_caller: self.kubectl.as_caller,
@@ -244,15 +244,6 @@ fn is_current(pod: &Pod) -> bool {
 fn check_of(container: &Container) -> Option<Check> {
     let ports: Vec<_> = container.ports.iter().map(|port| port.container_port).collect();
     detect_check(&container.image, &[&container.command[..], &container.args].concat(), &ports)
-}
-
-/// Only a StatefulSet brings a deleted pod back under its name. It does so by itself.
-fn commands(pod: &KubePod, object: &Pod) -> Result<Commands> {
-    if pod.stateful_set.is_none() {
-        return Ok(Commands::default());
-    }
-    let [kill, stop] = pod.delete_commands(&object.spec)?.map(Some);
-    Ok(Commands { kill, stop, start: Some("true".into()), ..Commands::default() })
 }
 
 /// The DNS names that a member's TLS certificate is likely to have.

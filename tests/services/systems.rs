@@ -41,6 +41,20 @@ isolate leader
 "#);
 }
 
+/// nats-server 2.9 responds like this for the rest of its life if it was queried while it started.
+#[test]
+fn a_nats_server_that_omits_its_jetstream_configuration_is_a_voter() {
+    run(r#"
+mkdir /run/pages
+echo '{"server_name":"nats1","jetstream":{"stats":{}}}' >/run/pages/varz
+echo '{"status":"ok"}' >/run/pages/healthz
+echo '{"meta_cluster":{"leader":"nats1"}}' >/run/pages/jsz
+spawn 1 http python3 -m http.server --directory /run/pages 8222
+nodes 1 'check = "nats"'
+becomes "n1:yes/yes leader:n1"
+"#);
+}
+
 #[test]
 fn the_leader_of_redis_sentinel_is_the_node_of_the_master() {
     run(r#"

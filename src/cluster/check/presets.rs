@@ -90,7 +90,8 @@ fn nats_server(response: &Response, answer: &mut Answer) -> Result<(), QueryErro
     let server: Value = response.json()?;
     let name =
         server["server_name"].as_str().ok_or_else(|| QueryError::Unexpected("/varz returned no server_name".into()))?;
-    let has_jetstream = server["jetstream"]["config"].is_object();
+    // If the server gets its first request for `/varz` while it is starting, it never reports `config`.
+    let has_jetstream = ["config", "stats"].iter().any(|key| server["jetstream"][key].is_object());
     (answer.id, answer.voter) = (Some(name.to_owned()), Some(has_jetstream));
     // Without JetStream, `/healthz` always returns 200.
     if has_jetstream { Ok(()) } else { Err(QueryError::Unexpected("JetStream is disabled".into())) }

@@ -68,7 +68,7 @@ impl Kubectl {
     }
 
     /// The command line for `kubectl ARGUMENTS` in a namespace.
-    pub(super) fn words(&self, namespace: &str, arguments: &[&str]) -> Vec<String> {
+    pub(in crate::cluster) fn words(&self, namespace: &str, arguments: &[&str]) -> Vec<String> {
         let start = ["kubectl".to_owned()].into_iter().chain(self.options.clone());
         start.chain([format!("--namespace={namespace}")]).chain(arguments.iter().map(|&word| word.into())).collect()
     }

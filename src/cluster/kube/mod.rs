@@ -1,6 +1,5 @@
 //! Kubernetes, through the user's `kubectl`.
 
-mod commands;
 mod deadlock;
 mod kubectl;
 mod pod;

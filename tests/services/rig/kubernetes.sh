@@ -100,10 +100,10 @@ serves() {
   for member in "$@"; do eventually put web "$member.etcd"; done
 }
 
-# times_out HOST: a write from the client pod must time out.
+# times_out HOST: a write from the client pod must time out. The server gets the same deadline, and may notice first.
 times_out() {
   ends 1 put web "$1"
-  says "deadline exceeded"
+  [[ $said = *"etcdserver: request timed out"* ]] || says "deadline exceeded"
 }
 
 members=(etcd-0 etcd-1 etcd-2)

@@ -102,8 +102,7 @@ fn run_plan(
         return Err(error);
     }
     written?;
-    let is_fault = |stamped: &Stamped| matches!(stamped.event, Event::Fault { .. } | Event::Node { .. });
-    if has_command && !events.iter().any(is_fault) {
+    if has_command && !events.iter().any(|stamped| stamped.event.is_disruption()) {
         out::error("warning: COMMAND exited before the first fault, so nothing was tested; try a shorter --every");
     }
     let code = events.iter().find_map(|stamped| match stamped.event {

@@ -49,6 +49,11 @@ pub(crate) enum Event {
 }
 
 impl Event {
+    /// Whether it records a fault or an action on a node.
+    pub(crate) fn is_disruption(&self) -> bool {
+        matches!(self, Self::Fault { .. } | Self::Node { .. })
+    }
+
     /// Masks credentials in every field that can hold a command, its output or an error.
     pub(super) fn mask_credentials(&mut self) {
         let texts: Vec<&mut String> = match self {

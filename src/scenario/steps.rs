@@ -13,7 +13,7 @@ use super::runner::{Failure, Runner};
 use super::text;
 use crate::error::{NotRunning, is_of};
 use crate::inject::Sockets;
-use crate::record::{Event, Stamped};
+use crate::record::Event;
 
 const DEFAULT_WAIT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -58,8 +58,7 @@ impl<'a> Steps<'a> {
                 self.run_step(planned, late.map(|late| late.as_secs_f64() * 1e3))?;
             }
         }
-        let is_fault = |stamped: &Stamped| matches!(stamped.event, Event::Fault { .. } | Event::Node { .. });
-        if self.has_skipped && !self.runner.record.events().iter().any(is_fault) {
+        if self.has_skipped && !self.runner.record.events().iter().any(|stamped| stamped.event.is_disruption()) {
             self.failures
                 .push("every fault was skipped because a service was not running, so nothing was tested".into());
         }

@@ -173,10 +173,10 @@ pub fn has_dropped_sudo() -> bool {
 /// Whether sudo, doas or pkexec has started this process for another user. Unlike [`sudo_user`], this also holds in a
 /// user namespace, such as that of an LXC container.
 pub fn is_started_for_other_user() -> bool {
-    let differs = |variable: &str, own: &str| std::env::var_os(variable).is_some_and(|value| value != own);
-    let uid = getuid().to_string();
-    let name = User::from_uid(getuid()).ok().flatten().map(|user| user.name).unwrap_or_default();
-    differs("SUDO_UID", &uid) || differs("PKEXEC_UID", &uid) || differs("DOAS_USER", &name)
+    let differs = |variable: &str, own: fn() -> String| std::env::var_os(variable).is_some_and(|value| value != *own());
+    let uid = || getuid().to_string();
+    let name = || User::from_uid(getuid()).ok().flatten().map(|user| user.name).unwrap_or_default();
+    differs("SUDO_UID", uid) || differs("PKEXEC_UID", uid) || differs("DOAS_USER", name)
 }
 
 /// The user who called sudo, if this process is root by it. In a user namespace of its own there may be no other user.

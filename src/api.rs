@@ -74,7 +74,7 @@ impl From<anyhow::Error> for Error {
 /// The result type of this library.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// The peer that stands for the namespace in which the fault is injected, so that all of its clients are affected. A
+/// The peer that stands for the targeted container, pod or process, so that all of its clients are affected. A
 /// process fault covers all ports that it listens on. For one port, use a peer such as `":5432"`.
 ///
 /// ```no_run
@@ -138,7 +138,7 @@ impl Fault {
     ///
     /// In every constructor, `peer` is `ADDR`, `ADDR/PREFIX`, `ADDR:PORT`, `[ADDR6]:PORT`, `NAME:PORT`, a URL such as
     /// `postgres://app@db1/app`, or a comma-separated list of these. `0.0.0.0/0:PORT` and `[::/0]:PORT` select a
-    /// port on every host. [`Itself`] and `:PORT` select the namespace in which the fault is injected.
+    /// port on every host. [`Itself`] and `:PORT` select the target, if it is a container, pod or process.
     pub fn dead_host(peer: impl Display) -> Self {
         Self::new(Kind::DeadHost, peer)
     }

@@ -40,15 +40,16 @@ const PEER_HELP: &str = "Hosts or processes that appear to fail, separated by sp
 dead-process, hung-process and hush need a port. For other kinds, an http:// or
 https:// URL without a port means the whole host.
 
-Without a peer, the target itself fails for all its clients, as in
-`dead-host --container db`. A process fault then affects its listening ports.";
+Without a peer, a container, pod, PID or node itself fails for all its clients,
+as in `dead-host --container db`. A process fault then affects its listening
+ports.";
 
 /// Arguments shared by all fault kinds.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct FaultArgs {
     /// Address, host name or node that appears to fail, as HOST or HOST:PORT [default: the target].
     #[arg(value_name = "PEER", value_parser = ListParser(parse_peers), long_help = PEER_HELP)]
-    #[arg(required_unless_present_any = ["container", "node", "netns", "pod", "pid"])]
+    #[arg(required_unless_present_any = ["container", "node", "pod", "pid"])]
     peers: Vec<List<PeerSpec>>,
     #[command(flatten)]
     pub(crate) place: PlaceArgs,

@@ -210,7 +210,8 @@ fn a_full_queue_reports_what_it_dropped() {
         slow here 127.0.0.1:7 --delay 10m
         traffic here datagrams 127.0.0.1 2000 60000 0 >/run/replies &
         eventually grep -q sent /run/replies
-        [ $(awk '/VmHWM/ { print $2 }' /proc/$holder/status) -lt 100000 ]
+        # The queue holds 65,536 KiB. The pages of the program file vary with the build and the page cache.
+        [ $(awk '/VmHWM/ { peak = $2 } /RssFile/ { print peak - $2 }' /proc/$holder/status) -lt 70900 ]
         release
         grep -E '[0-9]{3,} overflowed' $log
     ");

@@ -310,6 +310,6 @@ impl Fault {
             |lists: &[Result<_, String>]| lists.iter().cloned().collect::<Result<Vec<Vec<_>>, _>>().map_err(Usage);
         let (peers, except) = (parsed(&self.peers)?.concat(), parsed(&self.except)?.concat());
         let name = self.name.as_ref().map(|name| name.parse::<Name>()).transpose().map_err(Usage)?;
-        Ok(FaultRequest { peers, except, name, ..self.request.clone() }.with_default_ports())
+        Ok(FaultRequest { peers: peers.into(), except, name, ..self.request.clone() }.with_default_ports())
     }
 }

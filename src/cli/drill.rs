@@ -35,7 +35,7 @@ pub(super) fn run(selection: Selection, args: &DrillArgs, json: bool) -> Result<
         bail!(Missing("a drill with a target, an etcd:// peer, --user or --privileged needs root; use sudo".into()));
     }
     // All rounds affect the same node, even if its role changes.
-    let peers = drill.request.peers.iter_mut().chain(&mut drill.request.except);
+    let peers = drill.request.peers_and_exceptions_mut();
     ops::resolve_roles(&selection.cluster, peers, &mut drill.places, 0)?;
     // A remote commit is scheduled ahead, which would distort the times.
     selection.locate(&drill.places)?.require_local("drill")?;

@@ -11,7 +11,8 @@ use crate::fault::Name;
 
 /// The long names and aliases of the options that take a value. Only legacy command lines pay for building this.
 static OPTIONS_WITH_VALUE: LazyLock<HashSet<String>> = LazyLock::new(|| {
-    let root = Cli::command();
+    let mut root = Cli::command();
+    root.build();
     let options = root.get_subcommands().flat_map(clap::Command::get_arguments);
     options
         .filter(|option| option.get_action().takes_values())

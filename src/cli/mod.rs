@@ -69,9 +69,12 @@ pub fn run() -> ExitCode {
     })
 }
 
-fn dispatch(Cli { json, verbose, verb }: Cli) -> Result<ExitCode> {
+fn dispatch(Cli { json, verbose, mut verb }: Cli) -> Result<ExitCode> {
     if verbose {
         logging::enable();
+    }
+    if let Some(args) = verb.fault_args_mut() {
+        args.load_peers()?;
     }
     if let Some(tls) = verb.tls() {
         tls.files().use_for_etcd_urls();

@@ -156,15 +156,16 @@ fn needs_nodes(verb: &Verb, place: &PlaceArgs) -> bool {
         Verb::Quorum(args) => args.lab.is_none() && (args.endpoints.is_empty() || names_node),
         // A session reads no files, and a scenario searches only if it has no nodes.
         Verb::Session(_) | Verb::Run(_) | Verb::Storm(_) => false,
-        verb => names_node || verb.peers().iter().any(|peer| matches!(peer.host, Host::Name(_))),
+        verb => names_node || verb.named_peers().iter().any(|peer| matches!(peer.host, Host::Name(_))),
     }
 }
 
 /// Whether a fault names a lab node by its role or as its own peer. In a container, `leader` is a host name.
 fn needs_lab_nodes(verb: &Verb, place: &PlaceArgs) -> bool {
-    let peers = verb.peers();
+    let peers = verb.named_peers();
     let is_in_container = !(place.container.is_empty() && place.pod.is_empty() && place.pid.is_empty());
-    let is_own_peer = peers.is_empty() || peers.iter().any(|peer| peer.host == Host::Itself);
+    let has_no_peer = verb.fault().is_some_and(|fault| fault.args.peers().is_empty());
+    let is_own_peer = has_no_peer || peers.iter().any(|peer| peer.host == Host::Itself);
     let mut names = peers.iter().filter_map(PeerSpec::name).chain(place.node.iter().map(String::as_str));
     let takes_roles = verb.fault().is_some() || matches!(verb, Verb::Probe(_) | Verb::Drill(_));
     let names_role = takes_roles && !is_in_container && names.any(|name| Role::parse(name).is_some());

@@ -71,8 +71,8 @@ pub struct Meta {
 }
 
 impl Meta {
-    /// Describes a fault that has this number of tables.
-    pub fn new(fault: &Fault, tables: usize) -> Self {
+    /// Describes a fault that has this [`Fault::digest`] and this number of tables.
+    pub fn new(fault: &Fault, digest: u32, tables: usize) -> Self {
         Self {
             kind: fault.kind,
             direction: fault.direction,
@@ -83,7 +83,7 @@ impl Meta {
                 Lifetime::Lease(lease) => Some(lease),
                 Lifetime::Open | Lifetime::Held => None,
             },
-            digest: fault.digest(),
+            digest,
             tables,
             partition: fault.partition,
         }

@@ -5,7 +5,7 @@ mod parse;
 mod scheme;
 mod url;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -256,14 +256,17 @@ pub(crate) fn has_host(peers: &[Target], address: IpAddr) -> bool {
 
 /// Those that were named, a prefix as a whole.
 pub fn named(peers: &[Target]) -> Vec<Target> {
+    named_iter(peers).collect()
+}
+
+pub(super) fn named_iter(peers: &[Target]) -> impl Iterator<Item = Target> {
     wholes(peers.iter().filter(|peer| peer.is_named()))
 }
 
-/// The parts of a prefix stand side by side.
-fn wholes<'a>(peers: impl Iterator<Item = &'a Target>) -> Vec<Target> {
-    let mut wholes: Vec<_> = peers.map(Target::whole).collect();
-    wholes.dedup();
-    wholes
+/// Joins the parts of each prefix, which are adjacent.
+fn wholes<'a>(peers: impl Iterator<Item = &'a Target>) -> impl Iterator<Item = Target> {
+    let mut previous = None;
+    peers.map(Target::whole).filter(move |whole| previous.replace(whole.clone()).as_ref() != Some(whole))
 }
 
 /// Whether any of ours meets any of theirs, in the time of sorting them.
@@ -284,27 +287,29 @@ pub fn meet(ours: &[Target], theirs: &[Target]) -> bool {
 
 /// `etcd1 (10.77.0.11:2379, [fd77::11]:2379), 10.0.0.9`
 pub fn list_peers(peers: &[Target]) -> String {
-    let peers = wholes(peers.iter());
-    let mut shown: Vec<(Option<&str>, Vec<String>)> = Vec::new();
+    let peers: Vec<_> = wholes(peers.iter()).collect();
+    let mut by_label: HashMap<&str, Vec<&Target>> = HashMap::new();
+    let mut entries = Vec::new();
     for peer in &peers {
         let label = peer.label.as_deref();
-        let same_name = label.and_then(|_| shown.iter_mut().find(|(known, _)| *known == label));
-        match same_name {
-            Some((_, addresses)) => addresses.push(peer.to_string()),
-            None => shown.push((label, vec![peer.to_string()])),
+        if label.is_none_or(|label| !by_label.contains_key(label)) {
+            entries.push(peer);
+        }
+        if let Some(label) = label {
+            by_label.entry(label).or_default().push(peer);
         }
     }
-    let of = |(label, addresses): &(Option<&str>, Vec<String>)| match *label {
-        Some(label) => format!("{} ({})", display_label(label), addresses.join(", ")),
-        None => addresses.join(", "),
+    let text = |peer: &Target| {
+        let Some(label) = peer.label.as_deref() else { return peer.to_string() };
+        let addresses: Vec<_> = by_label[label].iter().map(ToString::to_string).collect();
+        format!("{} ({})", display_label(label), addresses.join(", "))
     };
-    abbreviate(shown.iter().map(of))
+    abbreviate(entries.into_iter().map(text))
 }
 
 /// Lists each peer's name, or its address if it has no name: `10.0.0.9, etcd1`. Omits related addresses.
 pub fn list_peer_names(peers: &[Target]) -> String {
-    let peers = wholes(peers.iter().filter(|peer| peer.label.as_deref() != Some(IMPLIED)));
-    let names = peers.iter().map(|peer| peer.label.as_deref().map_or_else(|| peer.to_string(), display_label));
+    let names = named_iter(peers).map(|peer| peer.label.as_deref().map_or_else(|| peer.to_string(), display_label));
     abbreviate(names.collect::<BTreeSet<_>>().into_iter())
 }
 
@@ -322,11 +327,11 @@ fn abbreviate(items: impl ExactSizeIterator<Item = String>) -> String {
 
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let host = if is_single(&self.net) { self.net.addr().to_string() } else { self.net.to_string() };
+        let host: &dyn fmt::Display = if is_single(&self.net) { &self.net.addr() } else { &self.net };
         match self.ports {
-            Some(ports) if host.contains(':') => write!(f, "[{host}]:{ports}"),
+            Some(ports) if self.net.addr().is_ipv6() => write!(f, "[{host}]:{ports}"),
             Some(ports) => write!(f, "{host}:{ports}"),
-            None => f.write_str(&host),
+            None => write!(f, "{host}"),
         }
     }
 }

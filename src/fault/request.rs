@@ -1,5 +1,7 @@
 //! Fault and partition requests, shared by the command line, scenarios, sessions and the library.
 
+use std::sync::Arc;
+
 use ipnet::IpNet;
 use serde::de::{DeserializeOwned, IntoDeserializer};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -18,9 +20,10 @@ pub struct FaultRequest {
     /// The failure to simulate.
     #[serde(deserialize_with = "any_case")]
     pub kind: Kind,
-    /// The peers that appear to fail. Empty means the target itself.
-    #[serde(deserialize_with = "deserialize_peers")]
-    pub peers: Vec<PeerSpec>,
+    /// The peers that appear to fail. Empty means the target itself. Clones of a request share this list, because it
+    /// can be long.
+    #[serde(deserialize_with = "shared_peers")]
+    pub peers: Arc<Vec<PeerSpec>>,
     /// For process faults, the destination ports of the process's outgoing connections. Defaults to its listening
     /// ports, because cluster members listen on the same ones.
     #[serde(default, deserialize_with = "optional_ports")]
@@ -96,6 +99,10 @@ fn any_case<'de, D: Deserializer<'de>, T: DeserializeOwned>(deserializer: D) -> 
     T::deserialize(String::deserialize(deserializer)?.to_ascii_lowercase().into_deserializer())
 }
 
+fn shared_peers<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<Vec<PeerSpec>>, D::Error> {
+    deserialize_peers(deserializer).map(Arc::new)
+}
+
 fn prefixes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<IpNet>, D::Error> {
     deserialize_list(deserializer, parse_prefixes)
 }
@@ -140,7 +147,7 @@ impl FaultRequest {
     pub fn new(kind: Kind, peers: Vec<PeerSpec>) -> Self {
         Self {
             kind,
-            peers,
+            peers: peers.into(),
             connects_to: None,
             with: Vec::new(),
             except: Vec::new(),
@@ -159,8 +166,8 @@ impl FaultRequest {
     /// Completes the peers of a process fault with [`PeerSpec::with_default_port`].
     #[must_use]
     pub fn with_default_ports(mut self) -> Self {
-        if self.kind.needs_port() {
-            self.peers = self.peers.into_iter().map(PeerSpec::with_default_port).collect();
+        if self.kind.needs_port() && self.peers.iter().any(|peer| peer.ports.is_none()) {
+            self.peers = Arc::new(self.peers.iter().cloned().map(PeerSpec::with_default_port).collect());
         }
         self
     }
@@ -170,9 +177,19 @@ impl FaultRequest {
         self.peers.is_empty() || self.peers.iter().any(|peer| peer.host == Host::Itself)
     }
 
+    /// The peers, followed by the exceptions.
+    pub(crate) fn peers_and_exceptions(&self) -> impl Iterator<Item = &PeerSpec> {
+        self.peers.iter().chain(&self.except)
+    }
+
+    /// Like [`peers_and_exceptions`](Self::peers_and_exceptions). Copies the peers if they are shared.
+    pub(crate) fn peers_and_exceptions_mut(&mut self) -> impl Iterator<Item = &mut PeerSpec> {
+        Arc::make_mut(&mut self.peers).iter_mut().chain(&mut self.except)
+    }
+
     /// The peers, with [`Host::Itself`] if there are none.
     pub(crate) fn peers_or_target(&self) -> Vec<PeerSpec> {
-        if self.peers.is_empty() { vec![PeerSpec::itself()] } else { self.peers.clone() }
+        if self.peers.is_empty() { vec![PeerSpec::itself()] } else { self.peers.to_vec() }
     }
 
     pub(crate) fn overrides(&self) -> Overrides {
@@ -224,7 +241,7 @@ impl FaultRequest {
                 return Err(format!("--connections cannot be used with {what}"));
             }
         }
-        for peer in &self.peers {
+        for peer in self.peers.iter() {
             let Host::Net(net) = peer.host else { continue };
             if !self.with.is_empty() && !self.with.iter().any(|with| same_family(net, *with)) {
                 let (text, family) = (&peer.text, if matches!(net, IpNet::V4(_)) { "IPv4" } else { "IPv6" });

@@ -1,7 +1,7 @@
 //! A fault: a value that can be printed, compared and tested without a machine.
 
 use std::collections::BTreeSet;
-use std::fmt;
+use std::fmt::{self, Write};
 use std::net::SocketAddr;
 use std::str::FromStr;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::kind::{Connections, Direction, Kind, Loss, LossScope, Proto};
-use super::peer::{Target, named};
+use super::peer::{Target, named, named_iter};
 use super::socket_owner::ControlGroup;
 use super::time;
 
@@ -225,9 +225,14 @@ impl Fault {
     /// The same for two faults that break the same in the same way, whatever they are called, however long they last and
     /// whichever connections they draw.
     pub fn digest(&self) -> u32 {
-        let mut peers: Vec<_> = named(&self.peers).iter().map(ToString::to_string).collect();
+        // One string for all peers needs far less memory than one for each.
+        let mut lines = String::new();
+        for peer in named_iter(&self.peers) {
+            let _ = writeln!(lines, "{peer}");
+        }
+        let mut peers: Vec<_> = lines.lines().collect();
         let mut with: Vec<_> = self.with.iter().map(ToString::to_string).collect();
-        peers.sort();
+        peers.sort_unstable();
         with.sort();
         // The ports of the peers themselves are what is taken without being asked for.
         let mut connects_to: Vec<_> = self

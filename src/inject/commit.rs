@@ -1,9 +1,7 @@
 //! Commits a fault to one or more namespaces at the same time. If any commit fails, the others are rolled back.
 
 use std::collections::BTreeSet;
-use std::num::NonZero;
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Error, Result};
@@ -20,7 +18,7 @@ use super::{facts, fallback};
 use crate::error::{Missing, is_of};
 use crate::fault::{Device, Kind, Name, NetnsFacts, in_place};
 use crate::linux::nft::{Nft, Refused, Unanswered, is_race};
-use crate::linux::thread::at_most;
+use crate::linux::thread::{at_most, per_cpu};
 use crate::nft::compile;
 use crate::nft::encode::{Builder, Finalized};
 
@@ -262,9 +260,7 @@ impl<'a> Committer<'a> {
             .iter()
             .zip(&prepared)
             .map(|((planned, nft), one)| move || one.as_ref().map(|one| one.commit(planned, nft)).transpose());
-        // More threads than CPUs would only add contention.
-        let processors = thread::available_parallelism().map_or(1, NonZero::get);
-        let (committed, failed) = split_first_error(at_most(processors, commit.collect()));
+        let (committed, failed) = split_first_error(per_cpu(commit.collect()));
         for (one, committed) in prepared.iter_mut().zip(committed) {
             if let Some(one) = one {
                 one.committed = committed;

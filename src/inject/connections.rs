@@ -105,7 +105,7 @@ impl fmt::Display for Closed {
 
 /// Ends them as the kind says: most have none to end.
 pub(crate) fn close(
-    FaultPlan { place, fault, facts, open, theirs, .. }: &FaultPlan,
+    FaultPlan { place, fault, facts, theirs, .. }: &FaultPlan,
     replaced: &[ActiveFault],
 ) -> Result<Closed> {
     let (ns, has_sockets) = (&place.ns, facts.has_sockets());
@@ -138,12 +138,9 @@ pub(crate) fn close(
     closed.unlisted = !is_listed && fault.kind != Kind::Rebooted;
     let mut hops = Hops::new();
     for round in 0..=ROUNDS {
-        // To list all takes milliseconds, so those that are known end first.
-        let (mut connections, theirs) = if round == 0 {
-            (sockets::ends(ns, open)?, theirs.clone())
-        } else {
-            (sockets::connections(ns)?, processes::find(ns, &fault.peers, &facts.here)?.sockets)
-        };
+        // Finding the processes again takes milliseconds, so the first round uses the plan's result.
+        let theirs = if round == 0 { theirs.clone() } else { processes::find(ns, &fault.peers, &facts.here)?.sockets };
+        let mut connections = sockets::connections(ns)?;
         if let Some(links) = &links {
             let is_meant = |connection: &Connection| fault.is_about(connection.local, connection.remote);
             let mut list = |other: &NetnsTarget| links.passing(&other.ns, is_meant, &mut hops).unwrap_or_default();
@@ -170,7 +167,7 @@ pub(crate) fn close(
             break;
         }
         if told.is_none() {
-            closed.guessed += ask_peers(&mut endings, &connections, hung)?;
+            closed.guessed += ask_peers(&mut endings, &connections, hung);
         }
         if has_sockets && facts.support.has(Feature::Socket) {
             closed.ended += finish(&mut endings, &theirs, &connections);
@@ -197,32 +194,35 @@ fn is_redirected(ending: &Ending) -> bool {
 }
 
 /// Only the peer's own sockets tell what it has not read. They may be in any namespace of this machine. Gives how many are not.
-fn ask_peers(endings: &mut [Ending], connections: &[Connection], hung: bool) -> Result<usize> {
+fn ask_peers(endings: &mut [Ending], connections: &[Connection], hung: bool) -> usize {
     let here: HashSet<_> = connections.iter().map(|one| (one.local, one.remote)).collect();
     let ends = |one: &Ending| (one.peer, one.translated.map_or(one.client, |(_, known_client)| known_client));
     let mut asked: BTreeMap<IpAddr, Vec<_>> = BTreeMap::new();
     for ends in endings.iter().map(ends).filter(|ends| !here.contains(ends)) {
         asked.entry(ends.0.ip()).or_default().push(ends);
     }
-    let mut found = HashMap::new();
-    // Of each peer one connection shows in which namespace it is.
-    for place in everywhere()?.filter_map(Result::ok) {
-        if asked.is_empty() {
-            break;
-        }
-        asked.retain(|_, all| {
-            let is_elsewhere = sockets::ends(&place.ns, &all[..1]).unwrap_or_default().is_empty();
-            if !is_elsewhere {
-                let theirs = sockets::ends(&place.ns, all).unwrap_or_default();
-                found.extend(theirs.iter().map(|one| ((one.local, one.remote), as_killed(one, hung))));
-            }
-            is_elsewhere
-        });
+    let (mut found, mut namespaces) = (HashMap::new(), std::iter::once_with(everywhere).flatten().flatten().flatten());
+    while !asked.is_empty()
+        && let Some(place) = namespaces.next()
+    {
+        // One connection per peer is enough to identify its namespace.
+        let take_local_peers = || {
+            asked.retain(|_, all| {
+                let is_elsewhere = sockets::ends(&place.ns, &all[..1]).unwrap_or_default().is_empty();
+                if !is_elsewhere {
+                    let theirs = sockets::ends(&place.ns, all).unwrap_or_default();
+                    found.extend(theirs.iter().map(|one| ((one.local, one.remote), as_killed(one, hung))));
+                }
+                is_elsewhere
+            });
+        };
+        // A namespace that cannot be entered hides its peers.
+        let _ = place.ns.run(take_local_peers);
     }
     for ending in endings {
         ending.how = found.get(&ends(ending)).copied().flatten().unwrap_or(ending.how);
     }
-    Ok(asked.values().map(Vec::len).sum())
+    asked.values().map(Vec::len).sum()
 }
 
 /// Closes the peer's own sockets that have unsent data, so that its kernel sends that, and then FIN. Takes them out of `endings`.

@@ -1,6 +1,6 @@
 //! The facts about a place that rules are compiled for.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -32,6 +32,10 @@ const PATIENCE: Duration = Duration::from_millis(150);
 /// Reads them. Without `nft` (a dry run without privilege) the kernel's abilities are taken for granted and address
 /// translation for absent.
 pub(crate) fn read(ns: &NetNs, nft: Option<&Nft>) -> Result<NetnsFacts> {
+    ns.run(|| read_inside(ns, nft))?
+}
+
+fn read_inside(ns: &NetNs, nft: Option<&Nft>) -> Result<NetnsFacts> {
     let nat = nft.map(|nft| nat_rules(ns, nft)).transpose()?.unwrap_or_default();
     let rewrites = nft.map(|nft| rewrites(ns, nft)).transpose()?.unwrap_or(true);
     let facts = devices(ns, nft, true)?;
@@ -138,13 +142,10 @@ pub(crate) struct Ways {
 /// Looks up the routes. With `ping`, single addresses behind a router are asked how far away they are.
 pub(crate) fn ways(ns: &NetNs, peers: &[Target], forwards: bool, ping: bool) -> Result<Ways> {
     // Of the parts of a prefix the widest stands for it.
-    let mut nets: BTreeMap<IpNet, IpNet> = BTreeMap::new();
-    for peer in peers.iter().filter(|peer| !peer.is_every_host()) {
-        let part = nets.entry(peer.whole().net).or_insert(peer.net);
-        if peer.net.prefix_len() < part.prefix_len() {
-            *part = peer.net;
-        }
-    }
+    let parts = peers.iter().filter(|peer| !peer.is_every_host());
+    let mut nets: Vec<_> = parts.map(|peer| (peer.whole().net, peer.net)).collect();
+    nets.sort_by_key(|(whole, part)| (*whole, part.prefix_len()));
+    nets.dedup_by_key(|(whole, _)| *whole);
     let socket = RouteSocket::open(ns)?;
     let first = nets.iter().take(MAX_PEERS);
     let found: Vec<_> = first.filter_map(|(net, part)| Some((*net, socket.way_to(within(*part))?))).collect();
@@ -152,7 +153,7 @@ pub(crate) fn ways(ns: &NetNs, peers: &[Target], forwards: bool, ping: bool) -> 
     let here = found.iter().filter(|(_, way)| *way == Way::Here).map(|(net, _)| *net).collect();
     let mut ways = Ways { here, routed: is(Way::Routed), ..Ways::default() };
     if nets.len() > MAX_PEERS {
-        ways.guessed = nets.into_keys().collect();
+        ways.guessed = nets.into_iter().map(|(whole, _)| whole).collect();
         return Ok(ways);
     }
     let asked: Vec<_> = found

@@ -172,7 +172,7 @@ fn hold_inactive(FaultPlan { rules, facts, companions, .. }: &mut FaultPlan) {
     for table in &mut rules.tables {
         table.owner = facts.support.has(Feature::Owner);
         table.holder = facts.holder.filter(|_| !table.owner);
-        table.sets.iter_mut().filter(|set| set.name == GATE_SET).for_each(|gate| gate.elements = [].into());
+        table.sets.iter_mut().filter(|set| set.name == GATE_SET).for_each(|gate| gate.elements = Vec::new().into());
     }
 }
 

@@ -73,6 +73,11 @@ pub(crate) fn heal(
     let by_peer = |fault: &ActiveFault| is_selected(fault) && !names.contains(&fault.name.to_string());
     let peer_stays = !selection.shared.is_empty() || left.iter().any(|one| overlaps(one, &by_peer));
     let others_stay = !remaining.is_empty();
+    // A socket that is being closed blocks commits in its namespace. With several, that could delay one share of the
+    // next partition after the others have started.
+    if let Ok([only]) = <[Surveyed; 1]>::try_from(found) {
+        only.nft.close_in_background();
+    }
     LocalHeal { healed, notes, unknown: selection.unknown, others_stay, peer_stays, failed }
 }
 

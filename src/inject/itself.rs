@@ -56,5 +56,5 @@ pub(super) fn substitute(target: &NetnsTarget, request: &FaultRequest) -> Result
             _ => peers.push(spec),
         }
     }
-    Ok(FaultRequest { peers, ..request.clone() })
+    Ok(FaultRequest { peers: peers.into(), ..request.clone() })
 }

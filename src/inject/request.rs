@@ -32,11 +32,11 @@ pub(crate) fn plan_fault(
     for target in targets {
         let request = &itself::substitute(&target, request)?;
         let nft = sockets.open(&target)?;
-        let mut peers = Vec::new();
-        for peer in &request.peers {
+        let mut peers = Vec::with_capacity(request.peers.len());
+        for peer in request.peers.iter() {
             peers.extend(resolve_peer(&target, peer)?);
         }
-        peers.sort();
+        peers.sort_unstable();
         peers.dedup();
         let except =
             request.except.iter().map(|spec| resolve_peer(&target, spec)).collect::<Result<Vec<_>>>()?.concat();

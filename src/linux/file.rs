@@ -1,4 +1,4 @@
-//! Files that others name. Opening one neither blocks nor asks a device's driver, and at most 1 MiB is read.
+//! Files that others name. Opening one neither blocks nor asks a device's driver, and its size is limited.
 
 use std::fs::{File, FileType};
 use std::io::{self, Read};
@@ -14,8 +14,8 @@ use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
 
 use super::thread::start;
 
-/// The most that is read of a file (bytes).
-const MOST: u64 = 1 << 20;
+/// The default size limit in bytes.
+const MAX_BYTES: u64 = 1 << 20;
 /// Time limit for reading a pipe to EOF.
 const PIPE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -67,8 +67,18 @@ fn reopen_plain(found: &File) -> Result<File> {
 /// One line with the path: it cannot be read, is a device or a directory, too long, no text, or a pipe into which nobody
 /// writes.
 pub fn read_text(path: &Path) -> Result<String> {
-    let found = open_path(path).map_err(Into::into);
-    found.and_then(read_found).with_context(|| format!("cannot read {}", path.display()))
+    read_text_up_to(path, MAX_BYTES)
+}
+
+/// Like [`read_text`], with another size limit.
+pub fn read_text_up_to(path: &Path, max_bytes: u64) -> Result<String> {
+    let read = || read_found_up_to(open_path(path)?, max_bytes);
+    read().with_context(|| format!("cannot read {}", path.display()))
+}
+
+/// Like [`read_text_up_to`] for stdin, which may be a terminal and has no time limit.
+pub fn read_stdin(max_bytes: u64) -> Result<String> {
+    read_bounded(io::stdin(), max_bytes).and_then(text).context("cannot read stdin")
 }
 
 /// The text of what [`open_path`] has found.
@@ -76,23 +86,28 @@ pub fn read_text(path: &Path) -> Result<String> {
 /// # Errors
 /// As [`read_text`], without the path.
 pub fn read_found(found: File) -> Result<String> {
+    read_found_up_to(found, MAX_BYTES)
+}
+
+fn read_found_up_to(found: File, max_bytes: u64) -> Result<String> {
     let is_pipe = found.metadata()?.file_type().is_fifo();
-    text(if is_pipe { read_pipe(found) } else { read_bounded(reopen_plain(&found)?) }?)
+    text(if is_pipe { read_pipe(found, max_bytes) } else { read_bounded(reopen_plain(&found)?, max_bytes) }?)
 }
 
 /// Opening and reading a pipe block until something is written. So a thread does it, which is left behind when time is up.
-fn read_pipe(found: File) -> Result<Vec<u8>> {
+fn read_pipe(found: File, max_bytes: u64) -> Result<Vec<u8>> {
     let (send, bytes) = channel();
-    start(move || send.send(File::open(path_of(&found)).map_err(Into::into).and_then(read_bounded)))?;
+    let read = move || read_bounded(File::open(path_of(&found))?, max_bytes);
+    start(move || send.send(read()))?;
     let late = |_| anyhow!("timed out after {} s waiting for EOF on the pipe", PIPE_TIMEOUT.as_secs());
     bytes.recv_timeout(PIPE_TIMEOUT).map_err(late)?
 }
 
-fn read_bounded(file: File) -> Result<Vec<u8>> {
+fn read_bounded(file: impl Read, max_bytes: u64) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    file.take(MOST + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > MOST {
-        bail!("file is larger than the {} KiB limit", MOST / 1024);
+    file.take(max_bytes + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > max_bytes {
+        bail!("file is larger than the {} KiB limit", max_bytes / 1024);
     }
     Ok(bytes)
 }
@@ -115,7 +130,7 @@ fn text(bytes: Vec<u8>) -> Result<String> {
 pub fn read_inside(root: &Path, path: &str) -> Option<Vec<u8>> {
     let how = OpenHow::new().flags(OFlag::O_PATH | OFlag::O_CLOEXEC).resolve(ResolveFlag::RESOLVE_IN_ROOT);
     let found = openat2(File::open(root).ok()?, path, how).ok()?;
-    read_bounded(reopen_plain(&found.into()).ok()?).ok()
+    read_bounded(reopen_plain(&found.into()).ok()?, MAX_BYTES).ok()
 }
 
 /// What stands where a file should.

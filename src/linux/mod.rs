@@ -2,6 +2,7 @@
 
 pub mod cgroup;
 pub mod child;
+mod close;
 pub mod conntrack;
 pub mod container;
 pub mod distance;

@@ -3,6 +3,7 @@
 //! A netlink socket belongs for ever to the namespace of the thread that opened it. So only opening it happens inside;
 //! requests are sent from wherever the caller is.
 
+use std::cell::RefCell;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -17,13 +18,16 @@ use rtnetlink::packet_core::{
 };
 
 use super::netns::NetNs;
-use crate::nft::encode::netlink::{HEADER, NLM_F_DUMP_INTR, NLMSG_DONE, NLMSG_ERROR, u16_at, u32_at};
-use crate::nft::encode::split;
+use crate::nft::encode::netlink::{HEADER, NLM_F_DUMP_INTR, NLMSG_DONE, NLMSG_ERROR, messages, u16_at, u32_at};
 
 /// How often a list is asked for that changes while the kernel writes it.
 const ATTEMPTS: usize = 50;
 /// Room for one datagram (bytes). The kernel sends at most 32 KiB of a list at once.
 pub(super) const DATAGRAM: usize = 0x1_0000;
+
+thread_local! {
+    static RECEIVE_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; DATAGRAM]);
+}
 
 /// A message of an answer, with its header.
 pub(super) type Message = Vec<u8>;
@@ -52,10 +56,15 @@ impl NetlinkSocket {
     ///
     /// A long list does not overrun the socket: the kernel writes its next part when there is room.
     pub(super) fn request(&self, request: &[u8]) -> nix::Result<Vec<Message>> {
+        self.request_parsed(request, |message| Some(message.to_vec()))
+    }
+
+    /// Like [`request`](Self::request), but keeps only what `parse` returns for each message.
+    pub(super) fn request_parsed<T>(&self, request: &[u8], parse: impl Fn(&[u8]) -> Option<T>) -> nix::Result<Vec<T>> {
         let deadline = self.take_turn();
         for _ in 0..ATTEMPTS {
             self.send(request)?;
-            match self.read_answer(*deadline) {
+            match self.read_answer(*deadline, &parse) {
                 Err(Errno::EINTR) => {}
                 answer => return answer,
             }
@@ -73,33 +82,37 @@ impl NetlinkSocket {
     }
 
     /// Reads up to the acknowledgement or the end of the list.
-    fn read_answer(&self, deadline: Option<Instant>) -> nix::Result<Vec<Message>> {
+    fn read_answer<T>(&self, deadline: Option<Instant>, parse: impl Fn(&[u8]) -> Option<T>) -> nix::Result<Vec<T>> {
         let (mut answer, mut is_whole) = (Vec::new(), true);
-        loop {
-            if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-                return Err(Errno::ETIMEDOUT);
+        let result = self.receive_until(deadline, |message| {
+            is_whole &= u16_at(message, 6).is_some_and(|flags| flags & NLM_F_DUMP_INTR == 0);
+            let status = status(message);
+            if status.is_none() {
+                answer.extend(parse(message));
             }
-            for message in self.receive()? {
-                is_whole &= u16_at(&message, 6).is_some_and(|flags| flags & NLM_F_DUMP_INTR == 0);
-                match status(&message) {
-                    None => answer.push(message),
-                    Some(Ok(())) if is_whole => return Ok(answer),
-                    Some(Ok(())) => return Err(Errno::EINTR),
-                    Some(Err(errno)) => return Err(errno),
-                }
-            }
-        }
+            status
+        })?;
+        result.and(if is_whole { Ok(answer) } else { Err(Errno::EINTR) })
     }
 
-    /// The messages of the next datagram.
-    pub(super) fn receive(&self) -> nix::Result<Vec<Message>> {
-        let mut datagram = vec![0; DATAGRAM];
-        loop {
-            match recv(self.fd.as_raw_fd(), &mut datagram, MsgFlags::empty()) {
-                Err(Errno::EINTR) => {}
-                received => return received.map(|length| split(&datagram[..length])),
+    /// Passes each received message to `handle`, until that returns a result.
+    pub(super) fn receive_until<T>(
+        &self,
+        deadline: Option<Instant>,
+        mut handle: impl FnMut(&[u8]) -> Option<T>,
+    ) -> nix::Result<T> {
+        RECEIVE_BUFFER.with_borrow_mut(|buffer| {
+            while deadline.is_none_or(|deadline| Instant::now() < deadline) {
+                let length = match recv(self.fd.as_raw_fd(), buffer, MsgFlags::empty()) {
+                    Err(Errno::EINTR) => continue,
+                    received => received?,
+                };
+                if let Some(result) = messages(&buffer[..length]).find_map(&mut handle) {
+                    return Ok(result);
+                }
             }
-        }
+            Err(Errno::ETIMEDOUT)
+        })
     }
 
     /// Drops what is still on its way: it would be taken for the answer to the next request.

@@ -22,6 +22,8 @@ use crate::error::{Missing, NotRunning};
 pub const NAMES: &str = "/run/netns";
 /// Where `ip netns` keeps the files that replace those of `/etc` inside a named namespace.
 pub const ETC: &str = "/etc/netns";
+/// The namespace of the calling thread.
+const CURRENT: &str = "/proc/thread-self/ns/net";
 
 nix::ioctl_none_bad!(
     /// The kind of namespace behind a file of nsfs: the `CLONE_NEW*` constant (`ioctl_ns(2)`, Linux 4.11).
@@ -56,7 +58,7 @@ pub struct NetNs {
 impl NetNs {
     /// The namespace of the calling thread (`/proc/self` would be the main thread's).
     pub fn current() -> Result<Self> {
-        Self::open(Path::new("/proc/thread-self/ns/net"))
+        Self::open(Path::new(CURRENT))
     }
 
     /// The namespace that `ip netns` calls `name`. Errors say whether the name or the namespace is bad.
@@ -185,8 +187,11 @@ impl NetNs {
 
     /// Runs `f` on a thread inside the namespace and gives its result. Sockets opened by `f` stay in the
     /// namespace, and so do processes it starts. Needs `CAP_SYS_ADMIN` unless it is the current one.
+    ///
+    /// Nested calls need no further thread, so wrap a series of queries in one call.
     pub fn run<T: Send>(&self, f: impl FnOnce() -> T + Send) -> Result<T> {
-        if Self::current()?.id()? == self.id()? {
+        let current = Path::new(CURRENT);
+        if Self::id_at(current).map_err(|error| cannot_open(current, error))? == self.id()? {
             return Ok(f());
         }
         on_own_thread(|| {
@@ -244,7 +249,7 @@ impl NetNs {
         let made = on_own_thread(|| {
             unshare(CloneFlags::CLONE_NEWNET).context("cannot create a network namespace (use sudo)")?;
             let none: Option<&Path> = None;
-            mount(Some("/proc/thread-self/ns/net"), &path, none, MsFlags::MS_BIND, none)
+            mount(Some(CURRENT), &path, none, MsFlags::MS_BIND, none)
                 .with_context(|| format!("cannot mount the network namespace at {}", path.display()))
         });
         if made.is_err() {

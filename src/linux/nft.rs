@@ -9,6 +9,7 @@ use nix::errno::Errno;
 use nix::sys::socket::{NetlinkAddr, SockProtocol, getsockname};
 use nix::sys::stat::fstat;
 
+use super::close::close_in_background;
 use super::netlink::{DATAGRAM, Message, NetlinkSocket, status};
 use super::netns::NetNs;
 use super::process::netfilter_socket;
@@ -130,6 +131,11 @@ impl Nft {
         Ok(nft)
     }
 
+    /// Closes the socket without waiting until the kernel has freed deleted rules. The socket must not own any tables.
+    pub fn close_in_background(self) {
+        close_in_background(self.socket.fd);
+    }
+
     /// Lists have to be read by then from now on; `None`: they may take any time. After a failure the socket is of no use.
     pub fn read_until(&self, deadline: Option<Instant>) {
         *self.socket.take_turn() = deadline;
@@ -197,17 +203,15 @@ impl Nft {
     /// begin; of several errors the first is the cause.
     fn read_refusals(&self, sent: &Sent) -> Result<Vec<Refused>> {
         let mut refusals = Vec::new();
-        loop {
-            for message in self.socket.receive().map_err(Unanswered)? {
-                let (Some(status), Some(sequence)) = (status(&message), u32_at(&message, 8)) else { continue };
-                if let Err(errno) = status {
-                    refusals.push(Refused { errno, what: sent.meaning(sequence).into() });
-                }
-                if sequence == sent.last || (status.is_err() && sequence == 0) {
-                    return Ok(refusals);
-                }
+        let record = |message: &[u8]| {
+            let (status, sequence) = (status(message)?, u32_at(message, 8)?);
+            if let Err(errno) = status {
+                refusals.push(Refused { errno, what: sent.meaning(sequence).into() });
             }
-        }
+            (sequence == sent.last || (status.is_err() && sequence == 0)).then_some(())
+        };
+        self.socket.receive_until(None, record).map_err(Unanswered)?;
+        Ok(refusals)
     }
 
     /// The generation of the ruleset now.

@@ -34,7 +34,8 @@ pub fn has_own_root(pid: u32) -> bool {
 /// times for each.
 pub fn read(pid: u32, file: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::with_capacity(ROOM);
-    File::open(format!("/proc/{pid}/{file}")).ok()?.read_to_end(&mut bytes).ok()?;
+    // `take` keeps `read_to_end` from asking for the length and the position.
+    File::open(format!("/proc/{pid}/{file}")).ok()?.take(u64::MAX).read_to_end(&mut bytes).ok()?;
     Some(bytes)
 }
 
@@ -73,7 +74,15 @@ impl Stat {
 
 /// A process, its parent, and so on.
 pub fn ancestors(pid: u32) -> impl Iterator<Item = u32> {
-    successors(Some(pid), |pid| Some(Stat::of(*pid)?.parent).filter(|parent| *parent != 0))
+    ancestors_with_stat(pid).map(|(pid, _)| pid)
+}
+
+/// The [`ancestors`], each with its status if that is readable.
+pub fn ancestors_with_stat(pid: u32) -> impl Iterator<Item = (u32, Option<Stat>)> {
+    let with_stat = |pid| (pid, Stat::of(pid));
+    successors(Some(with_stat(pid)), move |(_, stat)| {
+        Some(stat.as_ref()?.parent).filter(|parent| *parent != 0).map(with_stat)
+    })
 }
 
 /// Whether all of `members` belong to the program that consists of `pids`. Its descendants do, and so does an ancestor

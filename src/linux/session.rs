@@ -19,9 +19,9 @@ const SERVERS: [&str; 3] = ["sshd", "sshd-session", "dropbear"];
 ///
 /// Fails if the namespace cannot be entered or the kernel does not list its sockets.
 pub fn connections(ns: &NetNs) -> Result<Vec<Connection>> {
-    let ancestors: Vec<u32> = process::ancestors(std::process::id()).collect();
-    let mut inodes = server_sockets(ancestors.iter().copied());
-    let announced: HashSet<_> = ancestors.iter().filter_map(|pid| ssh_connection(*pid)).collect();
+    let ancestors: Vec<_> = process::ancestors_with_stat(std::process::id()).collect();
+    let announced: HashSet<_> = ancestors.iter().filter_map(|(pid, _)| ssh_connection(*pid)).collect();
+    let mut inodes = server_sockets(ancestors.into_iter());
     if inodes.is_empty() && announced.is_empty() {
         return Ok(Vec::new());
     }
@@ -31,16 +31,17 @@ pub fn connections(ns: &NetNs) -> Result<Vec<Connection>> {
         && !connections.iter().any(is_announced)
         && !sockets::connections(&NetNs::current()?)?.iter().any(is_announced)
     {
-        inodes = server_sockets(process::all());
+        inodes = server_sockets(process::all().map(|pid| (pid, Stat::of(pid))));
     }
     connections.retain(|one| inodes.contains(&one.inode) || is_announced(one));
     Ok(connections)
 }
 
 /// The inodes of the sockets of those processes that are SSH servers.
-fn server_sockets(pids: impl Iterator<Item = u32>) -> HashSet<u32> {
-    let is_server = |pid: &u32| Stat::of(*pid).is_some_and(|stat| SERVERS.contains(&stat.name.as_str()));
-    pids.filter(is_server).flat_map(process::sockets).collect()
+fn server_sockets(processes: impl Iterator<Item = (u32, Option<Stat>)>) -> HashSet<u32> {
+    let is_server = |stat: &Stat| SERVERS.contains(&stat.name.as_str());
+    let servers = processes.filter(|(_, stat)| stat.as_ref().is_some_and(is_server));
+    servers.flat_map(|(pid, _)| process::sockets(pid)).collect()
 }
 
 /// Both ends of the connection, this one first, as SSH has told the process.

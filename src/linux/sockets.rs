@@ -1,31 +1,35 @@
 //! The sockets of a namespace, by `sock_diag(7)`. Functions that take a namespace fail when it cannot be entered, or when the
 //! kernel does not list its sockets.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, SocketAddrV6};
 
 use anyhow::{Context, Result};
-use netlink_packet_sock_diag::inet::nlas::Nla;
-use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, InetResponse, SocketId, StateFlags};
+use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, InetResponseHeader, SocketId, StateFlags};
 use netlink_packet_sock_diag::{
     AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP, SockDiagMessage, TCP_CLOSE_WAIT, TCP_ESTABLISHED, TCP_FIN_WAIT1,
     TCP_FIN_WAIT2, TCP_SYN_RECV,
 };
 use nix::sys::socket::SockProtocol;
-use rtnetlink::packet_core::{NLM_F_DUMP, Nla as _};
+use rtnetlink::packet_core::{NLM_F_DUMP, Parseable};
 use socket2::Socket;
 
-use super::netlink::{NetlinkSocket, decode, encode};
+use super::netlink::{NetlinkSocket, encode};
 use super::netns::NetNs;
 use super::process;
-use crate::nft::encode::netlink::u32_at;
-use crate::nft::encode::{Attributes, split};
+use crate::nft::encode::Attributes;
+use crate::nft::encode::netlink::{HEADER, messages, u32_at};
 
 /// Where `struct tcp_info` has the shifts of both windows, the peer's window and one's own (Linux 5.4 and 6.2).
 const WINDOW_SHIFTS: usize = 6;
 const HEARD_WINDOW: usize = 228;
 const SENT_WINDOW: usize = 232;
 
+/// The size of `struct inet_diag_msg`.
+const SOCKET_HEADER: usize = 72;
+/// `INET_DIAG_INFO` and `INET_DIAG_SKV6ONLY`.
+const TCP_INFO: u16 = 2;
+const V6_ONLY: u16 = 11;
 /// `INET_DIAG_MD5SIG` and `INET_DIAG_ULP_INFO`: keys of TCP-MD5, and what else is built on the socket.
 const MD5_KEYS: u16 = 18;
 const ULP_INFO: u16 = 19;
@@ -34,6 +38,9 @@ const MPTCP: u16 = 3;
 const MPTCP_FLAGS: u16 = 8;
 /// `MPTCP_SUBFLOW_FLAG_MCAP_REM`, `JOIN_REM` and `JOIN_LOC`: the other end speaks MPTCP, too. Else it is plain TCP.
 const BOTH_SPEAK: u32 = 0b1101;
+
+/// For more connections than this, listing all sockets is faster than looking up each.
+const MAX_LOOKUPS: usize = 100;
 
 /// `INET_DIAG_NOCOOKIE`.
 const ANY_COOKIE: [u8; 8] = [0xff; 8];
@@ -92,17 +99,13 @@ pub struct Connection {
 }
 
 impl Connection {
-    fn from_socket(socket: &InetResponse) -> Option<Self> {
+    fn from_socket(socket: &ListedSocket) -> Option<Self> {
         let header = &socket.header;
         let state = State::from_number(header.state)?;
         // The FIN takes a sequence number, and the kernel counts it as one byte until end of file was read.
         let fin = u32::from(state == State::CloseWait);
-        let info = socket.nlas.iter().find_map(|attribute| match attribute {
-            Nla::TcpInfo(info) => Some(info.as_slice()),
-            _ => None,
-        });
         // A half-open connection has none.
-        let info = info.unwrap_or_default();
+        let info = socket.attributes.get(TCP_INFO).unwrap_or_default();
         let shifts = info.get(WINDOW_SHIFTS).copied().unwrap_or_default();
         Some(Self {
             local: local_address(socket),
@@ -112,25 +115,16 @@ impl Connection {
             unsent: header.send_queue,
             accepted: header.inode != 0,
             inode: header.inode,
-            keyed: socket.nlas.iter().any(has_keys),
+            keyed: has_keys(socket.attributes),
             sent_window: window(info, SENT_WINDOW, shifts >> 4),
             heard_window: window(info, HEARD_WINDOW, shifts & 0xf),
         })
     }
 }
 
-fn has_keys(attribute: &Nla) -> bool {
-    let Nla::Other(other) = attribute else { return false };
-    match other.kind() {
-        MD5_KEYS => true,
-        ULP_INFO => {
-            let mut value = vec![0; other.value_len()];
-            other.emit_value(&mut value);
-            let flags = Attributes(&value).inside(MPTCP).get(MPTCP_FLAGS).and_then(|flags| u32_at(flags, 0));
-            flags.is_some_and(|flags| flags & BOTH_SPEAK != 0)
-        }
-        _ => false,
-    }
+fn has_keys(attributes: Attributes) -> bool {
+    let mptcp_flags = attributes.inside(ULP_INFO).inside(MPTCP).get(MPTCP_FLAGS).and_then(|flags| u32_at(flags, 0));
+    attributes.get(MD5_KEYS).is_some() || mptcp_flags.is_some_and(|flags| flags & BOTH_SPEAK != 0)
 }
 
 fn window(info: &[u8], at: usize, shift: u8) -> u16 {
@@ -152,8 +146,7 @@ pub fn finish(inodes: &BTreeSet<u32>, mark: u32) -> BTreeSet<u32> {
 /// The TCP connections in `ns`, one for each end that is there, that are open in at least one direction.
 pub fn connections(ns: &NetNs) -> Result<Vec<Connection>> {
     let half_closed = StateFlags::FIN_WAIT1 | StateFlags::FIN_WAIT2 | StateFlags::CLOSE_WAIT;
-    let sockets = list(ns, IPPROTO_TCP, &(StateFlags::ESTABLISHED | StateFlags::SYN_RECV | half_closed))?;
-    Ok(sockets.iter().filter_map(Connection::from_socket).collect())
+    list(ns, IPPROTO_TCP, &(StateFlags::ESTABLISHED | StateFlags::SYN_RECV | half_closed), Connection::from_socket)
 }
 
 /// A TCP socket that a process holds and that is connected or connecting.
@@ -171,25 +164,29 @@ pub struct HeldSocket {
 
 /// Lists the [`HeldSocket`]s of `ns`.
 pub fn held(ns: &NetNs) -> Result<Vec<HeldSocket>> {
-    let sockets = list(ns, IPPROTO_TCP, &(StateFlags::SYN_SENT | StateFlags::ESTABLISHED | StateFlags::CLOSE_WAIT))?;
-    let held = |socket: &InetResponse| HeldSocket {
+    let states = StateFlags::SYN_SENT | StateFlags::ESTABLISHED | StateFlags::CLOSE_WAIT;
+    let held = |socket: &ListedSocket| HeldSocket {
         local: local_address(socket),
         remote: remote_address(socket),
         inode: socket.header.inode,
         uid: socket.header.uid,
     };
-    Ok(sockets.iter().map(held).filter(|socket| socket.inode != 0).collect())
+    list(ns, IPPROTO_TCP, &states, |socket| (socket.header.inode != 0).then(|| held(socket)))
 }
 
 /// Both ends, the local one first, of the TCP connections in `ns`, also of those that both sides have closed and that have not
 /// ended yet.
 pub fn all_ends(ns: &NetNs) -> Result<Vec<(SocketAddr, SocketAddr)>> {
     let states = StateFlags::all() & !(StateFlags::LISTEN | StateFlags::CLOSE | StateFlags::TIME_WAIT);
-    Ok(list(ns, IPPROTO_TCP, &states)?.iter().map(|socket| (local_address(socket), remote_address(socket))).collect())
+    list(ns, IPPROTO_TCP, &states, |socket| Some((local_address(socket), remote_address(socket))))
 }
 
 /// The first ends of these connections, local and remote address, as far as they are in `ns`.
-pub fn ends(ns: &NetNs, connections: &[(SocketAddr, SocketAddr)]) -> Result<Vec<Connection>> {
+pub fn ends(ns: &NetNs, wanted: &[(SocketAddr, SocketAddr)]) -> Result<Vec<Connection>> {
+    if wanted.len() > MAX_LOOKUPS {
+        let wanted: HashSet<_> = wanted.iter().collect();
+        return Ok(connections(ns)?.into_iter().filter(|one| wanted.contains(&(one.local, one.remote))).collect());
+    }
     let netlink = NetlinkSocket::open(ns, SockProtocol::NetlinkSockDiag)?;
     let ask = |(local, remote): &(SocketAddr, SocketAddr)| {
         let socket_id = SocketId {
@@ -204,7 +201,7 @@ pub fn ends(ns: &NetNs, connections: &[(SocketAddr, SocketAddr)]) -> Result<Vec<
         // Where there is none, the kernel names the socket that listens there.
         Connection::from_socket(&read(answer.first()?)?)
     };
-    Ok(connections.iter().filter_map(ask).collect())
+    Ok(wanted.iter().filter_map(ask).collect())
 }
 
 fn scope(address: &SocketAddr) -> u32 {
@@ -214,12 +211,12 @@ fn scope(address: &SocketAddr) -> u32 {
 /// The connections in a datagram of the kernel's list of sockets.
 #[doc(hidden)] // For the fuzzer, which has no kernel to ask.
 pub fn read_datagram(datagram: &[u8]) -> Vec<Connection> {
-    split(datagram).iter().filter_map(|message| Connection::from_socket(&read(message)?)).collect()
+    messages(datagram).filter_map(|message| Connection::from_socket(&read(message)?)).collect()
 }
 
 /// The addresses at which TCP listens in `ns`. A listener on `[::]` that takes IPv4 as well is given as both wildcards.
 pub fn listeners(ns: &NetNs) -> Result<Vec<SocketAddr>> {
-    let mut addresses: Vec<_> = list(ns, IPPROTO_TCP, &StateFlags::LISTEN)?.iter().flat_map(bound_addresses).collect();
+    let mut addresses = list(ns, IPPROTO_TCP, &StateFlags::LISTEN, |socket| Some(bound_addresses(socket)))?.concat();
     addresses.sort();
     addresses.dedup();
     Ok(addresses)
@@ -254,9 +251,8 @@ pub fn served(ns: &NetNs) -> Result<Vec<Served>> {
     for (number, state, protocol) in
         [(IPPROTO_TCP, StateFlags::LISTEN, Protocol::Tcp), (IPPROTO_UDP, StateFlags::CLOSE, Protocol::Udp)]
     {
-        for socket in list(ns, number, &state)? {
-            let inode = socket.header.inode;
-            served.extend(bound_addresses(&socket).into_iter().map(|at| Served { at, protocol, inode }));
+        for (addresses, inode) in list(ns, number, &state, |one| Some((bound_addresses(one), one.header.inode)))? {
+            served.extend(addresses.into_iter().map(|at| Served { at, protocol, inode }));
         }
     }
     Ok(served)
@@ -265,28 +261,27 @@ pub fn served(ns: &NetNs) -> Result<Vec<Served>> {
 /// The addresses at which TCP listens in `ns`, as in [`listeners`], and how many more connections each takes before its
 /// process accepts one: one more than its backlog (`sk_acceptq_is_full`).
 pub fn accept_queues(ns: &NetNs) -> Result<Vec<(SocketAddr, u32)>> {
-    let mut queues = Vec::new();
-    for socket in list(ns, IPPROTO_TCP, &StateFlags::LISTEN)? {
+    let queues = |socket: &ListedSocket| {
         // Of a listening socket these are its backlog, and the connections that wait for `accept`.
         let left = socket.header.send_queue.saturating_add(1).saturating_sub(socket.header.recv_queue);
-        queues.extend(bound_addresses(&socket).into_iter().map(|address| (address, left)));
-    }
-    Ok(queues)
+        Some(bound_addresses(socket).into_iter().map(move |address| (address, left)))
+    };
+    Ok(list(ns, IPPROTO_TCP, &StateFlags::LISTEN, queues)?.into_iter().flatten().collect())
 }
 
-fn bound_addresses(socket: &InetResponse) -> Vec<SocketAddr> {
+fn bound_addresses(socket: &ListedSocket) -> Vec<SocketAddr> {
     let local = local_address(socket);
-    let takes_ipv4 = local.is_ipv6() && local.ip().is_unspecified() && !socket.nlas.contains(&Nla::SkV6Only(true));
+    let takes_ipv4 = local.is_ipv6() && local.ip().is_unspecified() && socket.attributes.get(V6_ONLY) != Some(&[1]);
     let ipv4 = SocketAddr::from((Ipv4Addr::UNSPECIFIED, local.port()));
     if takes_ipv4 { vec![local, ipv4] } else { vec![local] }
 }
 
-fn local_address(socket: &InetResponse) -> SocketAddr {
+fn local_address(socket: &ListedSocket) -> SocketAddr {
     let id = &socket.header.socket_id;
     address(id.source_address, id.source_port, id.interface_id)
 }
 
-fn remote_address(socket: &InetResponse) -> SocketAddr {
+fn remote_address(socket: &ListedSocket) -> SocketAddr {
     let id = &socket.header.socket_id;
     address(id.destination_address, id.destination_port, id.interface_id)
 }
@@ -299,16 +294,21 @@ fn address(ip: IpAddr, port: u16, interface: u32) -> SocketAddr {
     }
 }
 
-/// The sockets of `protocol` in `ns` that are in one of the states.
-fn list(ns: &NetNs, protocol: u8, states: &StateFlags) -> Result<Vec<InetResponse>> {
+/// Converts the sockets of `protocol` in `ns` that are in one of the states.
+fn list<T>(
+    ns: &NetNs,
+    protocol: u8,
+    states: &StateFlags,
+    convert: impl Fn(&ListedSocket) -> Option<T>,
+) -> Result<Vec<T>> {
     let netlink = NetlinkSocket::open(ns, SockProtocol::NetlinkSockDiag)?;
     let mut sockets = Vec::new();
     for socket_id in [SocketId::new_v4(), SocketId::new_v6()] {
         let request = InetRequest { states: states.clone(), ..request(protocol, socket_id) };
-        let answer = netlink.request(&encode(SockDiagMessage::InetRequest(request), NLM_F_DUMP));
+        let request = encode(SockDiagMessage::InetRequest(request), NLM_F_DUMP);
+        let answer = netlink.request_parsed(&request, |message| convert(&read(message)?));
         // ENOENT: neither built in nor to be had as a module.
-        let answer = answer.context("cannot list sockets (needs the kernel modules tcp_diag and udp_diag)")?;
-        sockets.extend(answer.iter().filter_map(|message| read(message)));
+        sockets.extend(answer.context("cannot list sockets (needs the kernel modules tcp_diag and udp_diag)")?);
     }
     Ok(sockets)
 }
@@ -318,9 +318,13 @@ fn request(protocol: u8, socket_id: SocketId) -> InetRequest {
     InetRequest { family, protocol, extensions: ExtensionFlags::INFO, states: StateFlags::all(), socket_id }
 }
 
-fn read(message: &[u8]) -> Option<InetResponse> {
-    match decode(message)? {
-        SockDiagMessage::InetResponse(socket) => Some(*socket),
-        _ => None,
-    }
+/// One entry of the kernel's list. The crate's own type would copy every attribute.
+struct ListedSocket<'a> {
+    header: InetResponseHeader,
+    attributes: Attributes<'a>,
+}
+
+fn read(message: &[u8]) -> Option<ListedSocket<'_>> {
+    let (header, attributes) = message.get(HEADER..)?.split_at_checked(SOCKET_HEADER)?;
+    Some(ListedSocket { header: InetResponseHeader::parse(header).ok()?, attributes: Attributes(attributes) })
 }

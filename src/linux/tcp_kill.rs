@@ -1,32 +1,39 @@
-//! Ends open TCP connections as their peer would, without the peer.
+//! Ends established TCP connections as a dying peer would, without that peer's help.
 //!
-//! Only a segment with the exact sequence number ends a connection for certain, and nobody but the two ends knows
-//! it. But an end tells both of its numbers to whoever sends it a segment that lies outside its window (RFC 9293,
-//! 3.10.7.4; RFC 5961). So the peer gets such a question in the client's name; its answer, which must not reach the
-//! client, is captured on its way, and a FIN or RST is forged from it as the peer's kernel would send it next. A
-//! client that cannot take it objects at once. A peer that does not answer, since it is gone or cannot be reached,
-//! tells nothing: then the client is asked in the peer's name, which it hears, and a second time to see whether the
-//! end was taken.
+//! A FIN or RST needs the exact sequence number, which only the two ends know. But an end reveals its numbers in reply
+//! to any segment outside its window (RFC 9293, 3.10.7.4). For each connection, playdead therefore:
+//!
+//! 1. sends such a probe to the peer, in the client's name;
+//! 2. captures the reply, which the fault's rules keep from the client;
+//! 3. sends the client the FIN or RST that the peer's kernel would send next;
+//! 4. resets the peer's end, unless the client rejects that segment.
+//!
+//! If the peer does not reply, the client is probed instead. It then receives segments that a real crash does not send.
 
+mod filter;
+mod forge;
 mod killer;
 pub(super) mod segment;
 mod wire;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use self::killer::{ConnectionKiller, Packet};
-use self::segment::Heard;
+use self::forge::Packet;
+use self::killer::ConnectionKiller;
 use self::wire::Wire;
 use super::netns::NetNs;
 use super::sockets::{Connection, State};
+use super::thread::at_once;
 use super::veth::Hops;
 
-/// Connections that are asked about before answers are looked for, so that these do not overrun the capture.
+/// Maximum number of connections served between two reads of the capture, so that it does not overflow.
 const BATCH: usize = 64;
+/// The kernel delivers each packet in the sender's thread, so threads help. But each also captures the others' replies.
+const MAX_THREADS: usize = 2;
 
 /// How the peer ends a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -57,37 +64,37 @@ pub fn as_killed(connection: &Connection) -> Option<How> {
 /// A connection that is to end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Ending {
-    /// The end that seems to act.
+    /// The end that appears to die.
     pub peer: SocketAddr,
-    /// The end that sees it. A link-local address needs its scope, here or in `peer`.
+    /// The other end. A link-local address needs its scope, here or in `peer`.
     pub client: SocketAddr,
-    /// What it sees.
+    /// What the client receives.
     pub how: How,
-    /// Where addresses are translated between them: the peer as the client knows it, and the client as the peer does.
+    /// Behind NAT: the peer as the client sees it, and the client as the peer sees it.
     pub translated: Option<(SocketAddr, SocketAddr)>,
 }
 
 /// What became of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// The client's kernel took the FIN or RST, or at least did not object to it, and heard nothing else.
+    /// The client did not reject the FIN or RST, and received no other segment.
     Ended,
-    /// The same, but the peer did not tell its numbers, and the client has heard a challenge before.
+    /// The connection is closed, but the peer did not reply, so the client also received probes.
     EndedByChallenge,
     /// The client's kernel did not answer, or could not be reached, in time.
     NoAnswer,
-    /// The client's kernel had no such connection any more, or had heard the end of it from the peer before.
+    /// The client no longer had the connection, or had already received the peer's FIN.
     AlreadyGone,
 }
 
-/// Ends the connections, each named once, from within `ns`: the client's namespace, the peer's, or that of a router or
-/// bridge between them. Every packet that is sent bears `mark`, by which rules can tell it from the peer's own; it takes the
-/// route to its end, or its hop, if `hops` has one.
+/// Ends distinct connections from within `ns`, which is the namespace of the client, of the peer, or of a router or
+/// bridge between them. Returns the outcomes in the given order, after `timeout` at the latest.
 ///
-/// The peer should be silenced before: what it still sends moves the numbers on, an RST of it can come first, and the
-/// client would hear what it answers.
-/// Returns, in the given order, once every outcome is known, at the latest after `timeout`.
-/// Fails if the raw sockets cannot be opened (`CAP_NET_RAW` and `CAP_NET_ADMIN`) or the capture breaks.
+/// Rules must already block the peer's traffic. They can recognize the forged packets by `mark`. A packet takes its
+/// hop if `hops` has one, and is routed otherwise.
+///
+/// # Errors
+/// Fails if the sockets cannot be opened, which needs `CAP_NET_RAW` and `CAP_NET_ADMIN`, or if capturing fails.
 pub fn end(
     ns: &NetNs,
     endings: &[Ending],
@@ -96,86 +103,94 @@ pub fn end(
     mark: u32,
     timeout: Duration,
 ) -> Result<Vec<(Ending, Outcome)>> {
-    if endings.is_empty() {
-        return Ok(Vec::new());
-    }
-    let start = Instant::now();
     let windows = windows(connections);
-    let wire = ns.run(|| Wire::open(endings, hops, mark))??;
-    let mut chase = Chase::new(endings, &windows, start);
-    chase.run(&wire, start + timeout)?;
-    Ok(chase.killers.iter().map(ConnectionKiller::result).collect())
+    let end_all = |endings: &[Ending]| {
+        let wire = ns.run(|| Wire::open(endings, hops, mark))??;
+        let outcomes = Driver::new(&wire, endings, &windows).run(Instant::now() + timeout);
+        wire.close();
+        outcomes
+    };
+    let per_thread = endings.len().div_ceil(MAX_THREADS).max(BATCH);
+    let outcomes = at_once(endings.chunks(per_thread).map(|endings| || end_all(endings)).collect());
+    Ok(outcomes.into_iter().collect::<Result<Vec<_>>>()?.concat())
 }
 
-/// Peer and client of a connection, without scopes: captured packets have none.
+/// The peer and the client of a connection, without scopes, as in captured packets.
 type Ends = (SocketAddr, SocketAddr);
 
 fn ends(peer: SocketAddr, client: SocketAddr) -> Ends {
-    (segment::bare(peer), segment::bare(client))
+    (segment::unscoped(peer), segment::unscoped(client))
 }
 
-/// The window field that the peer's next segment would have, as far as the sockets in this namespace tell.
+/// The peer's window field for each connection that has a local socket. The client's view wins if both ends are local.
 fn windows(connections: &[Connection]) -> HashMap<Ends, u16> {
-    let heard = connections.iter().map(|c| (ends(c.remote, c.local), c.heard_window));
+    let received = connections.iter().map(|c| (ends(c.remote, c.local), c.heard_window));
     let sent = connections.iter().map(|c| (ends(c.local, c.remote), c.sent_window));
-    // The client's view wins where both ends are here: the peer's last word is what the client knows.
-    sent.chain(heard).filter(|(_, window)| *window > 0).collect()
+    sent.chain(received).filter(|(_, window)| *window > 0).collect()
 }
 
-struct Chase {
+/// The event loop, which passes timer events and captured segments to the state machine of each connection.
+struct Driver<'a> {
+    wire: &'a Wire<'a>,
     killers: Vec<ConnectionKiller>,
+    /// Indexes into `killers`. A NATed connection has two entries.
     by_ends: HashMap<Ends, usize>,
+    /// The due time and index of each unfinished killer. All start at the same time, so every connection is probed
+    /// before any peer is reset.
+    timers: BTreeSet<(Instant, usize)>,
 }
 
-impl Chase {
-    fn new(endings: &[Ending], windows: &HashMap<Ends, u16>, now: Instant) -> Self {
-        let pursue = |ending: &Ending| {
-            ConnectionKiller::new(*ending, windows.get(&ends(ending.peer, ending.client)).copied(), now)
-        };
-        // What is captured on one side of a translation has other addresses than on the other.
-        let names = |ending: &Ending| {
-            let (known_peer, known_client) = ending.translated.unwrap_or((ending.peer, ending.client));
-            [ends(ending.peer, known_client), ends(known_peer, ending.client)]
-        };
-        let by_ends = endings.iter().zip(0..).flat_map(|(ending, index)| names(ending).map(|ends| (ends, index)));
-        Self { killers: endings.iter().map(pursue).collect(), by_ends: by_ends.collect() }
-    }
-
-    fn run(&mut self, wire: &Wire, deadline: Instant) -> Result<()> {
-        loop {
-            let now = Instant::now();
-            let Some(due) = self.killers.iter().filter_map(ConnectionKiller::due).min() else { return Ok(()) };
-            if now >= deadline {
-                self.killers.iter_mut().for_each(ConnectionKiller::give_up);
-                return Ok(());
-            }
-            self.act(wire, now)?;
-            wire.wait(due.min(deadline).saturating_duration_since(now))?;
-            // A flood of other segments must not keep it here.
-            while Instant::now() < deadline
-                && let Some(heard) = wire.hear()?
-            {
-                self.answer(wire, &heard)?;
-            }
+impl<'a> Driver<'a> {
+    fn new(wire: &'a Wire, endings: &[Ending], windows: &HashMap<Ends, u16>) -> Self {
+        let now = Instant::now();
+        let (mut killers, mut by_ends) = (Vec::with_capacity(endings.len()), HashMap::with_capacity(endings.len()));
+        for (index, ending) in endings.iter().enumerate() {
+            let (visible_peer, visible_client) = ending.translated.unwrap_or((ending.peer, ending.client));
+            by_ends.insert(ends(ending.peer, visible_client), index);
+            by_ends.insert(ends(visible_peer, ending.client), index);
+            killers.push(ConnectionKiller::new(*ending, windows.get(&ends(ending.peer, ending.client)).copied(), now));
         }
+        Self { wire, killers, by_ends, timers: (0..endings.len()).map(|index| (now, index)).collect() }
     }
 
-    fn act(&mut self, wire: &Wire, now: Instant) -> Result<()> {
-        let due = self.killers.iter_mut().filter(|killer| killer.due().is_some_and(|due| due <= now));
-        for killer in due.take(BATCH) {
-            send(wire, &killer.act(now)?, &killer.result().0)?;
+    fn run(mut self, deadline: Instant) -> Result<Vec<(Ending, Outcome)>> {
+        while let Some(&(due, _)) = self.timers.first()
+            && Instant::now() < deadline
+        {
+            self.wire.wait(due.min(deadline).saturating_duration_since(Instant::now()))?;
+            // A timer that expires while the capture is read must wait, because a rejection may still be unread.
+            let now = Instant::now();
+            self.read_capture(deadline)?;
+            self.fire_timers(now)?;
+        }
+        (0..self.killers.len()).try_for_each(|index| self.update(index, ConnectionKiller::give_up))?;
+        Ok(self.killers.iter().map(|killer| (*killer.ending(), killer.outcome())).collect())
+    }
+
+    fn read_capture(&mut self, deadline: Instant) -> Result<()> {
+        while Instant::now() < deadline
+            && let Some(segment) = self.wire.receive()?
+        {
+            let keys = [ends(segment.to, segment.from), ends(segment.from, segment.to)];
+            if let Some(&index) = keys.iter().find_map(|key| self.by_ends.get(key)) {
+                self.update(index, |killer| killer.on_segment(&segment, Instant::now()))?;
+            }
         }
         Ok(())
     }
 
-    fn answer(&mut self, wire: &Wire, heard: &Heard) -> Result<()> {
-        let keys = [ends(heard.to, heard.from), ends(heard.from, heard.to)];
-        let index = keys.iter().find_map(|ends| self.by_ends.get(ends));
-        let Some(killer) = index.and_then(|index| self.killers.get_mut(*index)) else { return Ok(()) };
-        send(wire, &killer.hear(heard, Instant::now())?, &killer.result().0)
+    fn fire_timers(&mut self, expired_by: Instant) -> Result<()> {
+        let expired: Vec<_> = self.timers.range(..=(expired_by, usize::MAX)).take(BATCH).copied().collect();
+        expired.into_iter().try_for_each(|(_, index)| self.update(index, |killer| killer.on_timer(Instant::now())))
     }
-}
 
-fn send(wire: &Wire, packets: &[Packet], ending: &Ending) -> Result<()> {
-    packets.iter().try_for_each(|(packet, to)| wire.send(packet, *to, ending))
+    /// Applies an event to one killer, reschedules it and sends its packets.
+    fn update(&mut self, index: usize, event: impl FnOnce(&mut ConnectionKiller) -> Result<Vec<Packet>>) -> Result<()> {
+        let killer = &mut self.killers[index];
+        let Some(due) = killer.due() else { return Ok(()) };
+        let packets = event(killer)?;
+        self.timers.remove(&(due, index));
+        self.timers.extend(killer.due().map(|due| (due, index)));
+        packets.iter().try_for_each(|packet| self.wire.send(packet, killer.ending()))
+    }
 }

@@ -7,7 +7,7 @@ use etherparse::{Icmpv4Header, Icmpv4Type, Icmpv6Header, Icmpv6Type, icmpv4, icm
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::netns::NetNs;
-use super::tcp_kill::segment::{Labels, header, packet};
+use super::tcp_kill::segment::{IpFields, header, packet};
 
 /// A connection ends after about so many attempts (`net.ipv4.tcp_retries2`).
 const ATTEMPTS: usize = 15;
@@ -44,7 +44,8 @@ pub fn resend<T>(ns: &NetNs, said: &mut Vec<T>, unheard: impl Fn(&T) -> Option<U
 
 /// The ICMP error, which quotes the segment.
 fn no_route(Unheard { from, to, sequence }: &Unheard) -> Result<Vec<u8>> {
-    let quoted = packet(from.ip(), to.ip(), Labels { id: 0, flow: 0 }, header(*from, *to, *sequence, 0, 0), &[])?;
+    let quoted =
+        packet(from.ip(), to.ip(), IpFields { id: 0, flow_label: 0 }, header(*from, *to, *sequence, 0, 0), &[])?;
     let error = if from.is_ipv4() {
         let host = Icmpv4Type::DestinationUnreachable(icmpv4::DestUnreachableHeader::Host);
         Icmpv4Header::with_checksum(host, &quoted).to_bytes().to_vec()

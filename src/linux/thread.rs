@@ -1,5 +1,6 @@
 //! Threads. Starting one fails at a limit of the user or of the control group, and without memory (`clone(2)`, EAGAIN).
 
+use std::num::NonZero;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{self, Builder, JoinHandle, Scope, ScopedJoinHandle};
@@ -44,6 +45,13 @@ pub fn try_realtime_priority() {
 /// Runs all tasks at the same time, each on a thread of its own; gives their results in their order.
 pub fn at_once<T: Send>(tasks: Vec<impl FnOnce() -> Result<T> + Send>) -> Vec<Result<T>> {
     at_most(tasks.len(), tasks)
+}
+
+/// Like [`at_once`], with one thread per CPU.
+pub fn per_cpu<T: Send>(tasks: Vec<impl FnOnce() -> Result<T> + Send>) -> Vec<Result<T>> {
+    // Counting the CPUs reads several cgroup files.
+    let threads = if tasks.len() > 1 { thread::available_parallelism().map_or(1, NonZero::get) } else { 1 };
+    at_most(threads, tasks)
 }
 
 /// The same, but not more than so many at once. This thread is one of those that do it, and where there may be no more

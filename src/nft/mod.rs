@@ -5,6 +5,7 @@
 //! witness.
 
 mod compile;
+mod element;
 pub mod encode;
 mod key;
 mod sets;
@@ -12,11 +13,13 @@ mod text;
 mod trial;
 mod value;
 
+pub(crate) use compile::compile_with_digest;
 pub use compile::{COVERED_SET, ENDPOINT_SETS, FIRST, FORGED_MARK, HOLD_LEASE, RUNNING_SET, SAID, compile, uncovered};
+pub use element::{Element, ElementKey};
 pub use key::Key;
 pub use sets::{READ_BACK, disjoint, read_back, renewed};
 pub use trial::{feature_trial, reject_trial, write_trial};
 pub use value::{
-    Chain, Element, Entry, Family, GATE_SET, Hook, IcmpCode, Order, Per, Rate, Reject, Rule, Ruleset, Set, Span, Stmt,
-    Table, Update, Verdict,
+    Chain, Dynamic, Entry, Family, GATE_SET, Hook, IcmpCode, Order, Per, Rate, Reject, Rule, Ruleset, Set, Stmt, Table,
+    Update, Verdict,
 };

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
-use super::key::{Base, Ip, Key, Kind};
-use super::value::{Element, GATE_SET, Set, Span};
+use super::element::Element;
+use super::key::{Base, Ip, Key};
+use super::value::{GATE_SET, Set};
 use crate::fault::{Fault, Lifetime, Ports, Target};
 
 /// Peers without ports.
@@ -109,31 +110,33 @@ const MOST_SINGLE: u16 = 8;
 /// The set of those targets of one family that the key is for: with protocol and port, or the address alone. `None` if
 /// there are none.
 fn target_set(name: &'static str, ip: Ip, key: Vec<Key>, targets: &[Target], protos: &[u8]) -> Option<Set> {
-    let kinds: Vec<_> = key.iter().map(Key::kind).collect();
     let is_meant =
-        |target: &&Target| target.net.addr().is_ipv4() == (ip == Ip::V4) && target.ports.is_some() == (kinds.len() > 1);
-    let mut elements = Vec::new();
-    // What was named stays known as such.
-    let (named, others): (Vec<_>, Vec<_>) = targets.iter().filter(is_meant).partition(|target| target.is_named());
-    for target in [disjoint(named.into_iter()), disjoint(others.into_iter())].concat() {
-        let address = span(kinds[0], &target.net);
-        let mut add = |key| elements.push(Element { key, timeout: None, comment: target.label.clone() });
+        |target: &&Target| target.net.addr().is_ipv4() == (ip == Ip::V4) && target.ports.is_some() == (key.len() > 1);
+    // Implied peers are not merged with named ones, so that `status` can tell them apart.
+    let (named, implied): (Vec<_>, Vec<_>) = targets.iter().filter(is_meant).partition(|target| target.is_named());
+    let mut elements = Vec::with_capacity(named.len() + implied.len());
+    for target in [named, implied].into_iter().flat_map(|targets| disjoint(targets.into_iter())) {
+        let mut add = |element| elements.push(Element { comment: target.label.as_deref().map(Into::into), ..element });
+        let (first_address, last_address): (&[u8], &[u8]) = match target.net {
+            IpNet::V4(net) => (&net.network().octets(), &net.broadcast().octets()),
+            IpNet::V6(net) => (&net.network().octets(), &net.broadcast().octets()),
+        };
         let Some(ports) = target.ports else {
-            add(vec![address]);
+            add(Element::range(&[first_address], &[last_address]));
             continue;
         };
         // Ranges in concatenations match only a little after the rules have been committed (`nft_set_commit_update`).
         let is_short = ports.last - ports.first < MOST_SINGLE;
         let single = (ports.first..=ports.last).filter(|_| is_short).map(|port| (port, port));
         for (first, last) in single.chain((!is_short).then_some((ports.first, ports.last))) {
+            let (first, last) = (first.to_be_bytes(), last.to_be_bytes());
             for proto in protos {
-                let ports = Span::range(kinds[2], first.to_be_bytes(), last.to_be_bytes());
-                add(vec![address.clone(), Span::one(kinds[1], [*proto]), ports]);
+                add(Element::range(&[first_address, &[*proto], &first], &[last_address, &[*proto], &last]));
             }
         }
     }
     // A hash is faster than an interval tree, and grows better.
-    let interval = elements.iter().flat_map(|element| &element.key).any(|span| !span.is_one());
+    let interval = elements.iter().any(Element::is_range);
     let set = Set { name, key, data: None, interval, timeout: false, dynamic: None, elements: elements.into() };
     (!set.elements.is_empty()).then_some(set)
 }
@@ -187,18 +190,11 @@ fn without(ranges: Vec<Ports>, taken: Ports) -> Vec<Ports> {
     ranges.into_iter().flat_map(cut).collect()
 }
 
-fn span(kind: Kind, net: &IpNet) -> Span {
-    match net {
-        IpNet::V4(net) => Span::range(kind, net.network().octets(), net.broadcast().octets()),
-        IpNet::V6(net) => Span::range(kind, net.network().octets(), net.broadcast().octets()),
-    }
-}
-
 /// A set that holds the protocols of all frames until the time has passed, if it does. One look-up decides for a whole
 /// chain, however many peers there are, and opening or renewing touches three elements.
 pub(super) fn gate(name: &'static str, timeout: Option<Duration>, ether_types: &[[u8; 2]]) -> Set {
-    let element = |proto: &[u8; 2]| Element { key: vec![Span::one(Kind::ETHER_TYPE, *proto)], timeout, comment: None };
-    let elements = ether_types.iter().map(element).collect();
+    let element = |proto: &[u8; 2]| Element { timeout, ..Element::one(&[proto]) };
+    let elements = ether_types.iter().map(element).collect::<Vec<_>>().into();
     Set { name, key: vec![Key::Protocol], data: None, interval: false, timeout: true, dynamic: None, elements }
 }
 
@@ -285,12 +281,11 @@ mod tests {
 
         #[test]
         fn what_is_written_is_read_back(target in target()) {
-            let span = span(Kind::IPV4, &target.net);
-            let ports = target.ports.unwrap();
-            let key = |address: &[u8], port: u16| {
-                [address, &[6, 0, 0, 0], &port.to_be_bytes(), &[0, 0]].concat()
-            };
-            let read = read_back(&key(&span.first, ports.first), &key(&span.last, ports.last), None);
+            let key = vec![Ip::V4.daddr(), Key::L4proto, Key::Dport];
+            let set = target_set("ports4", Ip::V4, key, std::slice::from_ref(&target), &[6]).unwrap();
+            // A short range has one element per port.
+            let (first, last) = (set.elements[0].first, set.elements.last().unwrap().last);
+            let read = read_back(first.as_bytes(), last.as_bytes(), None);
             prop_assert_eq!(read, Some(target));
         }
     }

@@ -3,11 +3,11 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
+use super::element::Element;
 use super::key::{Key, Kind, concat, quoted};
 use super::sets::common_bits;
 use super::value::{
-    Chain, Element, Entry, Family, Hook, Order, Per, Rate, Reject, Rule, Ruleset, Set, Span, Stmt, Table, Update,
-    Verdict,
+    Chain, Dynamic, Entry, Family, Hook, Order, Per, Rate, Reject, Rule, Ruleset, Set, Stmt, Table, Update, Verdict,
 };
 
 impl Display for Ruleset {
@@ -78,41 +78,58 @@ impl Display for Set {
         if !flags.is_empty() {
             writeln!(f, "\t\tflags {}", flags.join(","))?;
         }
-        if let Some((_, timeout)) = self.dynamic {
+        if let Some(Dynamic { timeout, .. }) = self.dynamic {
             writeln!(f, "\t\ttimeout {}", Time(timeout))?;
         }
         if !self.elements.is_empty() {
-            let elements: Vec<_> = self.elements.iter().map(Element::to_string).collect();
+            let elements: Vec<_> = self.elements.iter().map(|element| self.element_text(element).to_string()).collect();
             writeln!(f, "\t\telements = {{ {} }}", elements.join(",\n\t\t\t     "))?;
         }
         writeln!(f, "\t}}")
     }
 }
 
-impl Display for Element {
+impl Set {
+    /// One of its elements as nft text.
+    pub(super) fn element_text<'a>(&'a self, element: &'a Element) -> impl Display + 'a {
+        ElementText { key: &self.key, element }
+    }
+}
+
+struct ElementText<'a> {
+    key: &'a [Key],
+    element: &'a Element,
+}
+
+impl Display for ElementText<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str(&concat(&self.key))?;
-        if let Some(timeout) = self.timeout {
-            write!(f, " timeout {}", Time(timeout))?;
+        let Element { first, last, timeout, comment } = self.element;
+        let mut offset = 0;
+        for kind in self.key.iter().map(Key::kind) {
+            f.write_str(if offset == 0 { "" } else { " . " })?;
+            let [first, last] = [first, last].map(|key| &key.as_bytes()[offset..][..kind.size.into()]);
+            write_range(f, kind, first, last)?;
+            offset += kind.padded() as usize;
         }
-        if let Some(comment) = &self.comment {
+        if let Some(timeout) = timeout {
+            write!(f, " timeout {}", Time(*timeout))?;
+        }
+        if let Some(comment) = comment {
             write!(f, " comment {}", quoted(comment))?;
         }
         Ok(())
     }
 }
 
-impl Display for Span {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        self.kind.write(f, &self.first)?;
-        match self.kind {
-            _ if self.is_one() => Ok(()),
-            // Ranges of addresses are prefixes.
-            Kind::IPV4 | Kind::IPV6 => write!(f, "/{}", common_bits(&self.first, &self.last)),
-            kind => {
-                f.write_str("-")?;
-                kind.write(f, &self.last)
-            }
+fn write_range(f: &mut Formatter<'_>, kind: Kind, first: &[u8], last: &[u8]) -> fmt::Result {
+    kind.write(f, first)?;
+    match kind {
+        _ if first == last => Ok(()),
+        // Ranges of addresses are prefixes.
+        Kind::IPV4 | Kind::IPV6 => write!(f, "/{}", common_bits(first, last)),
+        _ => {
+            f.write_str("-")?;
+            kind.write(f, last)
         }
     }
 }
@@ -223,7 +240,7 @@ fn write_is(f: &mut Formatter<'_>, key: &Key, order: Order, value: &[u8]) -> fmt
             let (first, last) = value.split_at(kind.size.into());
             // Numbers of a range are hexadecimals.
             let kind = if kind == Kind::decimal(kind.size) { Kind::hex(kind.size) } else { kind };
-            return Span::range(kind, first, last).fmt(f);
+            return write_range(f, kind, first, last);
         }
     }
     kind.write(f, value)

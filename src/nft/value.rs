@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::key::{Key, Kind};
+use super::element::Element;
+use super::key::Key;
 use crate::fault::{ControlGroup, Device, Field, Holder};
 
 /// The set without whose elements nothing of a fault applies: a lease that has run out, an edge of a flap, a partition whose
@@ -77,10 +78,10 @@ pub struct Set {
     pub interval: bool,
     /// Whether elements may expire.
     pub timeout: bool,
-    /// Filled by rules: how many elements it may hold, and how long each lives.
-    pub dynamic: Option<(u32, Duration)>,
-    /// The tables of a fault have the same ones.
-    pub elements: Arc<[Element]>,
+    /// Set if rules add the elements.
+    pub dynamic: Option<Dynamic>,
+    /// Shared between the tables of a fault.
+    pub elements: Arc<Vec<Element>>,
 }
 
 impl Set {
@@ -89,7 +90,7 @@ impl Set {
     pub fn size(&self) -> Option<u32> {
         let is_fixed = !self.interval && !self.timeout && !self.elements.is_empty();
         let fixed = || is_fixed.then(|| u32::try_from(self.elements.len()).ok()).flatten();
-        self.dynamic.map(|(size, _)| size).or_else(fixed)
+        self.dynamic.map_or_else(fixed, |dynamic| dynamic.size)
     }
 
     /// nft declares a set of raw bytes by an expression, since plain integers have no size.
@@ -98,37 +99,14 @@ impl Set {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Element {
-    /// One range a field of the key.
-    pub key: Vec<Span>,
-    /// When it stops matching, counted from the commit.
-    pub timeout: Option<Duration>,
-    /// How the user named it.
-    pub comment: Option<String>,
-}
-
-/// From the first to the last value, both included; bytes as in the packet.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Span {
-    pub kind: Kind,
-    pub first: Vec<u8>,
-    pub last: Vec<u8>,
-}
-
-impl Span {
-    pub fn one(kind: Kind, value: impl Into<Vec<u8>>) -> Self {
-        let first = value.into();
-        Self { kind, last: first.clone(), first }
-    }
-
-    pub fn range(kind: Kind, first: impl Into<Vec<u8>>, last: impl Into<Vec<u8>>) -> Self {
-        Self { kind, first: first.into(), last: last.into() }
-    }
-
-    pub fn is_one(&self) -> bool {
-        self.first == self.last
-    }
+/// The limits of a set that rules fill.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Dynamic {
+    /// The kernel allocates a hash table for this many elements at once. Without a size, the table starts small and
+    /// grows up to 65,535 elements.
+    pub size: Option<u32>,
+    /// How long each element lives.
+    pub timeout: Duration,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use anyhow::Result;
 use super::prepared::{Plans, Prepared};
 use super::remote;
 use super::targets::Targets;
-use crate::cluster::{Cluster, resolve_peer, suggest_nodes};
+use crate::cluster::{Cluster, Node, resolve_peer, suggest_nodes};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, PeerSpec};
 use crate::inject::{NetnsTarget, PlanOptions, Sockets, plan_fault};
@@ -23,10 +23,7 @@ pub(crate) fn prepare_fault(
         targets.require_local("flapping")?;
     }
     let remote_nodes = if let Targets::Remote(nodes) = &targets { &nodes[..] } else { &[] };
-    let (peers, except) = (cluster.expand_peers(&request.peers)?, &request.except);
-    let mut substituted = cluster.substitute_nodes(&[&peers[..], except].concat(), remote_nodes)?;
-    let (except, peers) = (substituted.split_off(peers.len()), substituted);
-    let request = FaultRequest { peers, except, ..request.clone() };
+    let request = substitute_nodes(cluster, request, remote_nodes)?;
     let plans = match targets {
         Targets::Remote(nodes) => Plans::Remote(remote::prepare_fault(&nodes, &request)?),
         Targets::Local(targets) => {
@@ -40,4 +37,15 @@ pub(crate) fn prepare_fault(
         }
     };
     Ok(Prepared { plans, flap: options.flap, partition: None, left_out: Vec::new(), notes: Vec::new() })
+}
+
+/// Replaces the names of nodes and groups by their addresses.
+fn substitute_nodes(cluster: &Cluster, request: &FaultRequest, remote_nodes: &[Node]) -> Result<FaultRequest> {
+    if request.peers_and_exceptions().all(|peer| peer.name().is_none()) {
+        return Ok(request.clone());
+    }
+    let peers = cluster.expand_peers(&request.peers)?;
+    let mut substituted = cluster.substitute_nodes(&[&peers[..], &request.except].concat(), remote_nodes)?;
+    let except = substituted.split_off(peers.len());
+    Ok(FaultRequest { peers: substituted.into(), except, ..request.clone() })
 }

@@ -15,10 +15,14 @@ pub(crate) fn resolve_subjects(
     seed: u64,
 ) -> Result<(FaultRequest, Vec<Place>)> {
     let (mut request, mut places) = (request.clone(), places.to_vec());
-    resolve_roles(cluster, request.peers.iter_mut().chain(&mut request.except), &mut places, seed)?;
+    if !roles(cluster, &request, &places).is_empty() {
+        resolve_roles(cluster, request.peers_and_exceptions_mut(), &mut places, seed)?;
+    }
     if !places.is_empty() {
         let needs_port = request.kind.needs_port();
-        request.peers = without_itself(cluster, request.peers_or_target(), &places, needs_port)?;
+        if request.is_about_target() {
+            request.peers = without_itself(cluster, request.peers_or_target(), &places, needs_port)?.into();
+        }
         request.except = without_itself(cluster, request.except, &places, needs_port)?;
     }
     Ok((request, places))
@@ -54,7 +58,7 @@ pub(crate) fn resolve_roles<'a>(
 
 /// The roles among the peers and places of a fault.
 pub(crate) fn roles(cluster: &Cluster, request: &FaultRequest, places: &[Place]) -> Vec<Role> {
-    let peers = request.peers.iter().chain(&request.except).filter_map(PeerSpec::name);
+    let peers = request.peers_and_exceptions().filter_map(PeerSpec::name);
     peers.chain(places.iter().filter_map(Place::node)).filter_map(|name| cluster.role(name)).collect()
 }
 

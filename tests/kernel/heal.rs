@@ -234,3 +234,30 @@ are_active a
 "#,
     );
 }
+
+#[test]
+fn the_kernel_closes_the_sockets_that_playdead_leaves_to_it() {
+    own_machine::run(
+        false,
+        r#"
+        link one two
+        has_no_sockets() {
+            ip netns exec one awk '$2 == 12 && $3 != 0 { exit 1 }' /proc/net/netlink &&
+                ip netns exec one awk 'NR > 1 { exit 1 }' /proc/net/packet
+        }
+        connect_and_kill='import socket, subprocess, sys
+server = socket.create_server(("127.0.0.1", 0))
+client = socket.create_connection(server.getsockname())
+accepted = server.accept()
+subprocess.run([sys.argv[1], "dead-process", "%s:%d" % server.getsockname()], check=True)'
+        for _ in $(seq 5); do
+            ends 0 ip netns exec one python3 -c "$connect_and_kill" "$PLAYDEAD"
+            says "1 open connection closed"
+            eventually has_no_sockets
+            ends 0 playdead --netns one heal
+            [ -z "$(ip netns exec one nft list tables)" ]
+            eventually has_no_sockets
+        done
+        "#,
+    );
+}

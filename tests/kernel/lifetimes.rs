@@ -409,7 +409,8 @@ fn an_answer_that_is_lost_is_not_taken_for_a_failure() {
     let alone = Alone::new();
     let trace = |inject: &str| {
         let mut command = Command::new("strace");
-        command.args(["-f", "-qq", "-e", "trace=sendto,recvfrom"]);
+        // strace counts calls per thread, so only the main thread, which commits, is traced.
+        command.args(["-qq", "-e", "trace=sendto,recvfrom"]);
         command.args((!inject.is_empty()).then(|| format!("--inject={inject}")));
         command.args([program(), "--netns", &alone.name, "dead-host", PEER]);
         command.env_remove("SUDO_UID").output().unwrap()

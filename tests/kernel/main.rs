@@ -26,6 +26,7 @@ mod nodes;
 mod ordinary_input;
 mod other_kinds;
 mod parallel;
+mod peers_file;
 mod probe;
 mod probe_faults;
 mod python;

@@ -72,6 +72,16 @@ fn short_help_fits_two_screens_and_has_examples() {
 }
 
 #[test]
+fn each_subcommand_has_the_description_that_the_top_level_lists() {
+    let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let top_level = words(&stdout("-h"));
+    for name in subcommands().iter().filter(|path| !path.is_empty() && !path.contains(' ')) {
+        let summary = words(stdout(&format!("{name} -h")).lines().next().unwrap());
+        assert!(top_level.contains(&format!(" {name} {summary} ")), "{name}: {summary}");
+    }
+}
+
+#[test]
 fn long_help_lists_every_option() {
     let completions = stdout("generate completions elvish");
     for path in subcommands() {

@@ -15,7 +15,7 @@ use crate::ops::Place;
 /// Heading for options that only `--help` lists.
 pub(super) const ADVANCED: &str = "Advanced";
 
-/// Selects the network namespaces that a subcommand acts on.
+// Selects the network namespaces that a subcommand acts on.
 #[derive(Debug, Default, Clone, Args)]
 #[command(next_help_heading = "Target (where playdead acts)")]
 pub(crate) struct PlaceArgs {
@@ -70,7 +70,7 @@ impl PlaceArgs {
     }
 }
 
-/// Release 08086de accepted the target options with every subcommand, and ignored them where they did not apply.
+// Release 08086de accepted the target options with every subcommand, and ignored them where they did not apply.
 #[derive(Debug, Args)]
 pub(crate) struct IgnoredTargets {
     #[arg(long = "netns", aliases = ["pid", "container", "node", "nodes"], global = true, hide = true)]
@@ -83,7 +83,7 @@ impl IgnoredTargets {
     }
 }
 
-/// TLS files for connecting to etcd.
+// TLS files for connecting to etcd.
 #[derive(Debug, Default, Clone, PartialEq, Eq, Args)]
 #[command(next_help_heading = "TLS for etcd:// URLs and --kube")]
 pub(crate) struct TlsArgs {

@@ -20,25 +20,6 @@ const EXAMPLES: &str = "Examples:
   playdead drill db1:5432 --down 10s --notice-within 5s --recover-within 5s -- ./client
   sudo playdead drill db1:5432 --container app --inside --out record -- ./client";
 
-/// Test how a client copes with each kind of failure.
-///
-/// drill runs COMMAND once without a fault, and then once per failure. Each round starts the client, waits until it
-/// works, injects the fault, heals it after --down, and waits until the client works again.
-///
-/// A long-running client prints a line per operation. By default, a line on stdout is a success and a line on stderr is
-/// an error. Its stdout is a terminal, so most programs flush each line. If it exits under a fault, it is started again,
-/// but the round fails.
-///
-/// A command that exits in the round without a fault, such as curl, is rerun and judged by its exit code. It
-/// keeps no connection between runs, so forgotten is skipped unless --kinds names it.
-///
-/// The report shows the time from the injection to the first error, the longest gap between successes, and the time
-/// from the heal to the recovery.
-///
-/// Without a target or an etcd:// peer, drill calls sudo itself and runs COMMAND with your user, PATH and environment.
-///
-/// Exits with 3 if a limit is exceeded, the client exits or does not recover, or a fault matches no traffic or ends early.
-/// Exits with 1 if the client does not work without a fault.
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 #[derive(Debug, Clone, Args)]
 #[command(after_help = EXAMPLES)]

@@ -1,6 +1,8 @@
 //! Arguments of the fault subcommands, some of which `partition` shares.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
@@ -9,6 +11,7 @@ use jiff::Timestamp;
 
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
 use super::list::{List, ListParser, entries};
+use super::peers_file;
 use crate::error::Usage;
 use crate::fault::time::{duration, pause};
 use crate::fault::{
@@ -44,13 +47,19 @@ Without a peer, a container, pod, PID or node itself fails for all its clients,
 as in `dead-host --container db`. A process fault then affects its listening
 ports.";
 
-/// Arguments shared by all fault kinds.
+// Arguments shared by all fault kinds.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct FaultArgs {
     /// Address, host name or node that appears to fail, as HOST or HOST:PORT [default: the target].
     #[arg(value_name = "PEER", value_parser = ListParser(parse_peers), long_help = PEER_HELP)]
-    #[arg(required_unless_present_any = ["container", "node", "pod", "pid"])]
+    #[arg(required_unless_present_any = ["peers_from", "container", "node", "pod", "pid"])]
     peers: Vec<List<PeerSpec>>,
+    /// Read more peers from this file, or from stdin if FILE is `-`.
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
+    pub(crate) peers_from: Vec<PathBuf>,
+    /// All peers, once the files have been read.
+    #[arg(skip)]
+    loaded_peers: Option<Arc<Vec<PeerSpec>>>,
     #[command(flatten)]
     pub(crate) place: PlaceArgs,
     /// Only traffic between the peers and these addresses.
@@ -99,8 +108,18 @@ pub(crate) struct FaultArgs {
 }
 
 impl FaultArgs {
-    pub(crate) fn peers(&self) -> Vec<PeerSpec> {
-        entries(&self.peers)
+    /// Adds the peers of `--peers-from` to those on the command line.
+    pub(crate) fn load_peers(&mut self) -> Result<(), Usage> {
+        let mut peers = entries(&std::mem::take(&mut self.peers));
+        for path in &self.peers_from {
+            peers_file::read_into(path, &mut peers)?;
+        }
+        self.loaded_peers = Some(peers.into());
+        Ok(())
+    }
+
+    pub(crate) fn peers(&self) -> Arc<Vec<PeerSpec>> {
+        self.loaded_peers.clone().unwrap_or_else(|| entries(&self.peers).into())
     }
 
     pub(crate) fn except(&self) -> Vec<PeerSpec> {
@@ -110,7 +129,8 @@ impl FaultArgs {
     /// An option with several values that may have taken the peer, so that the fault would hit the target instead.
     pub(crate) fn option_hiding_peer(&self) -> Option<&'static str> {
         let options = [("--with", self.with.len()), ("--except", self.except.len())];
-        options.into_iter().find(|(_, values)| self.peers.is_empty() && *values > 1).map(|(option, _)| option)
+        let has_no_peer = self.peers.is_empty() && self.peers_from.is_empty();
+        options.into_iter().find(|(_, values)| has_no_peer && *values > 1).map(|(option, _)| option)
     }
 
     /// The fault to inject.
@@ -135,7 +155,7 @@ impl FaultArgs {
     }
 }
 
-/// How the rules of a fault or a partition are committed, and how long they last.
+// How the rules of a fault or a partition are committed, and how long they last.
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = None)]
@@ -275,7 +295,7 @@ impl CommitArgs {
     }
 }
 
-/// The schedule of a flapping fault.
+// The schedule of a flapping fault.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct FlapArgs {
     /// Time that the peer is healthy in each cycle.
@@ -303,7 +323,7 @@ pub(crate) struct FlapArgs {
     pub(crate) flap: bool,
 }
 
-/// The command to run while a fault is active.
+// The command to run while a fault is active.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct CommandArgs {
     /// Runs here, not in a --container, --netns or --node; its exit ends the fault.
@@ -339,6 +359,21 @@ pub(crate) struct CommandArgs {
 }
 
 #[derive(Debug, Clone, Args)]
+#[command(mut_arg("connects_to", |arg| arg.hide(true)))]
+pub(crate) struct DeadHostArgs {
+    #[command(flatten)]
+    pub(crate) fault: FaultArgs,
+}
+
+#[derive(Debug, Clone, Args)]
+#[command(mut_arg("connects_to", |arg| arg.hide(true)))]
+#[command(mut_arg("connections", |arg| arg.hide(true)))]
+pub(crate) struct RebootedArgs {
+    #[command(flatten)]
+    pub(crate) fault: FaultArgs,
+}
+
+#[derive(Debug, Clone, Args)]
 pub(crate) struct DeadProcessArgs {
     /// Close established connections with fin or reset.
     ///
@@ -352,6 +387,7 @@ pub(crate) struct DeadProcessArgs {
 }
 
 #[derive(Debug, Clone, Args)]
+#[command(mut_arg("connections", |arg| arg.hide(true)))]
 pub(crate) struct HushArgs {
     /// Shell command that stops the process.
     ///
@@ -375,6 +411,7 @@ pub(crate) struct HungProcessArgs {
 }
 
 #[derive(Debug, Clone, Args)]
+#[command(mut_arg("connects_to", |arg| arg.hide(true)))]
 pub(crate) struct UnreachableArgs {
     /// ICMP error to send.
     #[arg(long, value_enum, ignore_case = true, default_value = "host")]
@@ -384,6 +421,8 @@ pub(crate) struct UnreachableArgs {
 }
 
 #[derive(Debug, Clone, Args)]
+#[command(mut_arg("connects_to", |arg| arg.hide(true)))]
+#[command(mut_arg("connections", |arg| arg.hide(true)))]
 pub(crate) struct LossyArgs {
     /// Percentage of packets to drop (0.01 to 100).
     #[arg(long, value_name = "PERCENT", value_parser = per_myriad)]

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 
 use crate::lab::{self, MOST_MEMBERS};
 
-/// Arguments of `playdead lab`.
+// Arguments of `playdead lab`.
 #[derive(Debug, Args)]
 #[command(subcommand_value_name = "SUBCOMMAND", subcommand_help_heading = "Subcommands")]
 pub(crate) struct LabArgs {

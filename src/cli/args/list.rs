@@ -8,7 +8,7 @@ use clap::{Arg, ArgMatches, Command, Error};
 
 /// The entries of one argument.
 #[derive(Debug, Clone)]
-pub(crate) struct List<T>(Vec<T>);
+pub(crate) struct List<T>(Box<[T]>);
 
 /// The entries of all arguments.
 pub(crate) fn entries<T: Clone>(lists: &[List<T>]) -> Vec<T> {
@@ -27,7 +27,7 @@ impl<T: Clone + Send + Sync + 'static> TypedValueParser for ListParser<T> {
         let text = StringValueParser::new().parse_ref(command, arg, value)?;
         // The shell splits an unquoted `a, b` after the comma.
         let entries = self.0(text.trim_end().strip_suffix(',').unwrap_or(&text));
-        entries.map(List).map_err(|reason| {
+        entries.map(|entries| List(entries.into())).map_err(|reason| {
             let name = arg.map(ToString::to_string).unwrap_or_default();
             Error::raw(ErrorKind::ValueValidation, format!("invalid value for '{name}': {reason}"))
         })

@@ -1,4 +1,7 @@
 //! Command-line arguments. The first paragraph of a doc comment is the `-h` text, and `--help` adds the rest.
+//!
+//! To start faster, clap builds only the arguments of the chosen subcommand. A doc comment on an `Args` struct would
+//! then replace the subcommand's description, so those structs have plain comments.
 
 mod check;
 mod common;
@@ -8,6 +11,7 @@ mod kube;
 mod lab;
 mod list;
 mod partition;
+mod peers_file;
 mod probe;
 mod quorum;
 mod run;
@@ -23,11 +27,12 @@ use jiff::Timestamp;
 
 use self::check::CheckArgs;
 use self::common::{IgnoredTargets, moment};
+use self::fault::{DeadHostArgs, RebootedArgs};
 use self::kube::KubeArgs;
 use self::list::{List, ListParser};
 use self::slow::SlowArgs;
 use crate::fault::time::duration;
-use crate::fault::{Kind, Name, PeerSpec, parse_names_or_peers, verb};
+use crate::fault::{Host, Kind, Name, PeerSpec, parse_names_or_peers, verb};
 pub(crate) use common::{PlaceArgs, TlsArgs};
 pub(crate) use drill::DrillArgs;
 pub(crate) use fault::{
@@ -41,10 +46,6 @@ pub(crate) use probe::ProbeArgs;
 pub(crate) use quorum::QuorumArgs;
 pub(crate) use run::{PlayArgs, RunArgs};
 pub(crate) use storm::StormArgs;
-
-const SLOW_FOR_HELP: &str = "Heal after this long (e.g. 500ms, 30s, 2m).
-
-The time counts from the injection. playdead stays in the foreground until then, or until COMMAND exits.";
 
 /// Make a host or process look dead to its clients, without stopping it.
 ///
@@ -83,6 +84,7 @@ pub(crate) struct Cli {
 }
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub(crate) enum Verb {
     /// Simulate a host that lost power: drop all its traffic.
     ///
@@ -94,8 +96,7 @@ pub(crate) enum Verb {
     #[command(after_help = "Examples:
   playdead dead-host 10.0.0.12 --require-hits -- ./test
   sudo playdead dead-host db1 --container client --for 30s")]
-    #[command(mut_arg("connects_to", |arg| arg.hide(true)))]
-    DeadHost(FaultArgs),
+    DeadHost(DeadHostArgs),
     /// Simulate a killed process: refuse and close its connections.
     ///
     /// On the given ports, new TCP connections get a RST and UDP datagrams get an ICMP port unreachable error.
@@ -114,7 +115,6 @@ pub(crate) enum Verb {
     #[command(after_help = "Examples:
   sudo playdead hush 10.0.0.12:2379 --then 'systemctl stop etcd'
   sudo playdead hush db1:5432 --hold")]
-    #[command(mut_arg("connections", |arg| arg.hide(true)))]
     Hush(HushArgs),
     /// Simulate a hung process: accept connections but never reply.
     ///
@@ -134,7 +134,6 @@ Examples:
     #[command(after_help = "Examples:
   playdead unreachable 10.0.0.12 -- ./test
   sudo playdead unreachable 10.0.0.0/24 --code net --for 30s")]
-    #[command(mut_arg("connects_to", |arg| arg.hide(true)))]
     Unreachable(UnreachableArgs),
     /// Simulate a bad link: drop a percentage of packets.
     ///
@@ -143,8 +142,6 @@ Examples:
     #[command(after_help = "Examples:
   playdead lossy 10.0.0.12 --percent 20 -- ./test
   sudo playdead lossy db1 --percent 5 --per-connection --for 10m")]
-    #[command(mut_arg("connects_to", |arg| arg.hide(true)))]
-    #[command(mut_arg("connections", |arg| arg.hide(true)))]
     Lossy(LossyArgs),
     /// Simulate a slow link: delay, throttle or damage packets.
     ///
@@ -159,11 +156,6 @@ Examples:
     #[command(after_help = "Examples:
   playdead slow 10.0.0.12 --delay 100ms --delay-jitter 20ms -- ./test
   sudo playdead slow db1:5432 --rate 1mbit --for 30s")]
-    #[command(mut_arg("connects_to", |arg| arg.hide(true)))]
-    #[command(mut_arg("connections", |arg| arg.hide(true)))]
-    #[command(mut_arg("hold", |arg| arg.hide(true)))]
-    #[command(mut_arg("lease", |arg| arg.long_help(SLOW_FOR_HELP)))]
-    #[command(mut_arg("dry_run", |arg| arg.long_help(None)))]
     Slow(SlowArgs),
     /// Simulate a rebooted host: reset established connections.
     ///
@@ -172,9 +164,7 @@ Examples:
     #[command(after_help = "Examples:
   playdead rebooted 10.0.0.12 -- ./test
   sudo playdead rebooted db1 --for 30s")]
-    #[command(mut_arg("connects_to", |arg| arg.hide(true)))]
-    #[command(mut_arg("connections", |arg| arg.hide(true)))]
-    Rebooted(FaultArgs),
+    Rebooted(RebootedArgs),
     /// Split a cluster into groups that cannot reach each other.
     ///
     /// List the groups, or let --isolate or --split choose them. Nodes come from a nodes file, Docker Compose,
@@ -268,6 +258,26 @@ Examples:
   sudo playdead quorum --wait 30s --nodes cluster.toml
   sudo playdead quorum etcd://10.0.0.12:2379")]
     Quorum(QuorumArgs),
+    /// Test how a client copes with each kind of failure.
+    ///
+    /// drill runs COMMAND once without a fault, and then once per failure. Each round starts the client, waits until it
+    /// works, injects the fault, heals it after --down, and waits until the client works again.
+    ///
+    /// A long-running client prints a line per operation. By default, a line on stdout is a success and a line on
+    /// stderr is an error. Its stdout is a terminal, so most programs flush each line. If it exits under a fault, it is
+    /// started again, but the round fails.
+    ///
+    /// A command that exits in the round without a fault, such as curl, is rerun and judged by its exit code. It
+    /// keeps no connection between runs, so forgotten is skipped unless --kinds names it.
+    ///
+    /// The report shows the time from the injection to the first error, the longest gap between successes, and the
+    /// time from the heal to the recovery.
+    ///
+    /// Without a target or an etcd:// peer, drill calls sudo itself and runs COMMAND with your user, PATH and
+    /// environment.
+    ///
+    /// Exits with 3 if a limit is exceeded, the client exits or does not recover, or a fault matches no traffic or
+    /// ends early. Exits with 1 if the client does not work without a fault.
     Drill(DrillArgs),
     /// Run a scenario file.
     ///
@@ -362,17 +372,31 @@ pub(crate) struct FaultCommand<'a> {
 impl Verb {
     pub(crate) fn fault(&self) -> Option<FaultCommand<'_>> {
         let (kind, args, then) = match self {
-            Self::DeadHost(args) => (Kind::DeadHost, args, None),
+            Self::DeadHost(args) => (Kind::DeadHost, &args.fault, None),
             Self::DeadProcess(args) => (Kind::DeadProcess(args.open_connections), &args.fault, None),
             Self::Hush(args) => (Kind::Hush, &args.fault, args.then.as_deref()),
             Self::HungProcess(args) => (Kind::HungProcess(args.backlog), &args.fault, None),
             Self::Unreachable(args) => (Kind::Unreachable(args.code), &args.fault, None),
             Self::Lossy(args) => (args.kind(), &args.fault, None),
             Self::Slow(args) => (Kind::Slow(args.shape()), &args.fault, None),
-            Self::Rebooted(args) => (Kind::Rebooted, args, None),
+            Self::Rebooted(args) => (Kind::Rebooted, &args.fault, None),
             _ => return None,
         };
         Some(FaultCommand { kind, args, then })
+    }
+
+    pub(crate) fn fault_args_mut(&mut self) -> Option<&mut FaultArgs> {
+        match self {
+            Self::DeadHost(DeadHostArgs { fault })
+            | Self::DeadProcess(DeadProcessArgs { fault, .. })
+            | Self::Hush(HushArgs { fault, .. })
+            | Self::HungProcess(HungProcessArgs { fault, .. })
+            | Self::Unreachable(UnreachableArgs { fault, .. })
+            | Self::Lossy(LossyArgs { fault, .. })
+            | Self::Slow(SlowArgs { fault, .. })
+            | Self::Rebooted(RebootedArgs { fault }) => Some(fault),
+            _ => None,
+        }
     }
 
     pub(crate) fn place(&self) -> PlaceArgs {
@@ -397,13 +421,14 @@ impl Verb {
         }
     }
 
-    /// The peers and exceptions on the command line.
-    pub(crate) fn peers(&self) -> Vec<PeerSpec> {
-        match self {
-            Self::Drill(args) => [args.request().peers, args.request().except].concat(),
-            Self::Probe(args) => args.peers(),
-            _ => self.fault().map(|fault| [fault.args.peers(), fault.args.except()].concat()).unwrap_or_default(),
-        }
+    /// The peers and exceptions, without literal addresses and prefixes.
+    pub(crate) fn named_peers(&self) -> Vec<PeerSpec> {
+        let (peers, except) = match self {
+            Self::Drill(args) => (args.request().peers, args.request().except),
+            Self::Probe(args) => (args.peers().into(), Vec::new()),
+            _ => self.fault().map(|fault| (fault.args.peers(), fault.args.except())).unwrap_or_default(),
+        };
+        peers.iter().chain(&except).filter(|peer| !matches!(peer.host, Host::Net(_))).cloned().collect()
     }
 
     pub(crate) fn has_ignored_targets(&self) -> bool {

@@ -28,7 +28,7 @@ const ONLY_HELP: &str = "Run only these probes, separated by commas.
   keepalive     idle TCP connection with SO_KEEPALIVE
   raw-ping      ICMP echo from a raw socket without an error queue";
 
-/// Arguments of `playdead probe`.
+// Arguments of `playdead probe`.
 #[derive(Debug, Clone, Parser)]
 pub(crate) struct ProbeArgs {
     /// Peers to probe [default: the peers of all active faults].

@@ -18,7 +18,7 @@ pub(crate) struct RunArgs {
     pub(crate) play: PlayArgs,
 }
 
-/// The options that `run` and `storm` share.
+// The options that `run` and `storm` share.
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 #[derive(Debug, Clone, Args)]
 pub(crate) struct PlayArgs {

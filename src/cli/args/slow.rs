@@ -8,7 +8,16 @@ use super::fault::FaultArgs;
 use crate::fault::time::pause;
 use crate::fault::{Percent, Shape, parse_mtu, parse_rate};
 
+const SLOW_FOR_HELP: &str = "Heal after this long (e.g. 500ms, 30s, 2m).
+
+The time counts from the injection. playdead stays in the foreground until then, or until COMMAND exits.";
+
 #[derive(Debug, Clone, Args)]
+#[command(mut_arg("connects_to", |arg| arg.hide(true)))]
+#[command(mut_arg("connections", |arg| arg.hide(true)))]
+#[command(mut_arg("hold", |arg| arg.hide(true)))]
+#[command(mut_arg("lease", |arg| arg.long_help(SLOW_FOR_HELP)))]
+#[command(mut_arg("dry_run", |arg| arg.long_help(None)))]
 pub(crate) struct SlowArgs {
     /// Delay in each direction (e.g. 100ms).
     ///

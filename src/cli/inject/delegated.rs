@@ -61,7 +61,7 @@ impl HoldRequest {
                         (*request, _) = ops::resolve_subjects(cluster, request, &[], *seed)?;
                     }
                 }
-                resolve_remote_peers(&mut request.peers, cluster)?;
+                resolve_remote_peers(Arc::make_mut(&mut request.peers), cluster)?;
                 resolve_remote_peers(&mut request.except, cluster)?;
                 if request.is_live() {
                     access = EtcdCluster::access()?;

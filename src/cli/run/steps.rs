@@ -69,6 +69,9 @@ fn parse_step(text: &str, seed: Option<u64>) -> Result<Verb> {
     if verb.place().kube.is_given() {
         bail!(unsupported("--kube", "pass it to playdead run"));
     }
+    if verb.fault().is_some_and(|fault| !fault.args.peers_from.is_empty()) {
+        bail!(unsupported("--peers-from", "list the peers in the step"));
+    }
     if verb.tls().is_some_and(|tls| *tls != TlsArgs::default()) {
         bail!(Usage("--cacert, --cert and --key are not allowed in a step; pass them to playdead run".into()));
     }

@@ -14,7 +14,7 @@ pub(super) fn read_nodes(verb: &Verb, args: &mut PlaceArgs) -> Result<NodesFile>
         workloads: args.kube.kube.clone(),
         options: args.kube.options(),
         clients: [&args.pod[..], &args.node].concat(),
-        peers: verb.peers().into_iter().filter_map(name).collect(),
+        peers: verb.named_peers().into_iter().filter_map(name).collect(),
         tls_files: verb.tls().map(TlsArgs::files).unwrap_or_default(),
     };
     args.pod.clear();

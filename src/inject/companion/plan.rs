@@ -79,13 +79,14 @@ pub(in crate::inject) fn attach(plans: &mut FaultPlans, sockets: &mut Sockets) -
 }
 
 fn inspect(target: &Rc<NetnsTarget>, sockets: &mut Sockets) -> Result<FarEnd> {
+    let ns = &target.ns;
     let mut read = || -> Result<FarEnd> {
         // A socket in `sockets` would keep every neighbouring namespace alive.
-        let rules = facts::nat_rules(&target.ns, &Nft::open(&target.ns)?)?;
+        let rules = ns.run(|| facts::nat_rules(ns, &Nft::open(ns)?))??;
         if !rules.exist() {
             return Ok(FarEnd::WithoutNat);
         }
-        let (nft, devices) = (sockets.open(target)?, route::interfaces(&target.ns)?);
+        let (nft, devices) = (sockets.open(target)?, route::interfaces(ns)?);
         Ok(FarEnd::Nat(Rc::new(Upstream {
             target: Rc::clone(target),
             destinations: rules.destinations(&nft)?,

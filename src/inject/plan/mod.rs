@@ -5,7 +5,6 @@ mod peers;
 mod process;
 
 use std::collections::HashSet;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
@@ -16,7 +15,7 @@ use super::target::NetnsTarget;
 use super::{except, facts, machine};
 use crate::fault::{Connections, Fault, FaultRequest, Kind, Name, NetnsFacts, PeerSpec, Proto, Target, in_place};
 use crate::linux::nft::Nft;
-use crate::nft::{Ruleset, compile};
+use crate::nft::{Ruleset, compile, compile_with_digest};
 
 /// The ruleset for one namespace, and what it was compiled from.
 pub(crate) struct FaultPlan {
@@ -24,8 +23,6 @@ pub(crate) struct FaultPlan {
     pub(crate) fault: Fault,
     pub(crate) facts: NetnsFacts,
     pub(crate) rules: Ruleset,
-    /// Both ends of the connections that were open then and may have to be ended.
-    pub(crate) open: Vec<(SocketAddr, SocketAddr)>,
     /// The sockets of the peers' processes, by inode.
     pub(crate) theirs: HashSet<u32>,
     /// Notes for the user.
@@ -39,14 +36,13 @@ pub(crate) struct FaultPlan {
 }
 
 impl FaultPlan {
-    /// A plan without open connections, notes or companions.
+    /// A plan without processes, notes or companions.
     pub(super) fn new(place: NetnsTarget, fault: Fault, facts: NetnsFacts, rules: Ruleset) -> Self {
         Self {
             place,
             fault,
             facts,
             rules,
-            open: Vec::new(),
             theirs: HashSet::new(),
             notes: Vec::new(),
             companions: Vec::new(),
@@ -93,23 +89,29 @@ pub(super) fn plan(
     nft: Option<&Nft>,
 ) -> Result<FaultPlan> {
     let (ns, mut notes) = (&target.ns, Vec::new());
-    let selected = peers::select(ns, request, resolved, &mut notes)?;
+    let mut selected = peers::select(ns, request, resolved, &mut notes)?;
     let except = peers::exceptions(ns, except)?;
-    let peers = peers::without_excepted(&selected, &except, &request.with)?;
+    // Only the notes on exceptions need `selected` later.
+    let peers = if except.is_empty() {
+        std::mem::take(&mut selected)
+    } else {
+        peers::without_excepted(&selected, &except, &request.with)?
+    };
     let mut fault = Fault { except, ..unnamed_fault(request, peers) };
     let needs_distance = matches!(fault.kind, Kind::DeadHost | Kind::DeadProcess(_) | Kind::Rebooted);
     let facts = facts::read(ns, nft)?;
     let ways = facts::ways(ns, &fault.peers, facts.forwards, needs_distance && nft.is_some())?;
     let mut facts = NetnsFacts { here: ways.here.clone(), hops: ways.hops.clone(), ..facts };
     check_loopback(&target, fault.kind, &facts)?;
-    let open = process::include(ns, nft, request, &mut fault, &mut facts, &mut notes)?;
+    let theirs = process::include(ns, nft, request, &mut fault, &mut facts, &mut notes)?;
     notes.extend(machine::include(ns, &mut fault, &mut facts, nft.is_some())?);
     facts.spared_neighbours = except::spared_neighbours(ns, &fault, &facts)?;
     if let Kind::Slow(_) = fault.kind {
         facts.delay_line = slow::read_links(ns, &fault.peers, &facts).with_context(|| in_place(&target.label))?;
     }
     notes.extend(except::notes(ns, &fault, &facts, &selected)?);
-    fault.name = request.name.clone().unwrap_or_else(|| default_name(request, &fault));
+    let digest = fault.digest();
+    fault.name = request.name.clone().unwrap_or_else(|| default_name(request, digest));
     notes.extend(notes::leader_is_kept(request, &ways));
     if nft.is_none() && !facts.ports.is_empty() {
         notes.push(
@@ -117,10 +119,9 @@ pub(super) fn plan(
         );
     }
     notes.extend(notes::limits(&target.label, &fault, &facts, &ways));
-    let rules = compile(&fault, &facts);
+    let rules = compile_with_digest(&fault, digest, &facts);
     Ok(FaultPlan {
-        open: open.connections,
-        theirs: open.inodes,
+        theirs,
         notes,
         replace_by_name: request.replace_by_name,
         ..FaultPlan::new(target, fault, facts, rules)
@@ -147,9 +148,9 @@ fn unnamed_fault(request: &FaultRequest, peers: Vec<Target>) -> Fault {
     }
 }
 
-fn default_name(request: &FaultRequest, fault: &Fault) -> Name {
+fn default_name(request: &FaultRequest, digest: u32) -> Name {
     let first = request.peers.first().map(PeerSpec::canonical).unwrap_or_default();
-    Name::made_up(fault.kind, &first, fault.digest())
+    Name::made_up(request.kind, &first, digest)
 }
 
 /// Packets forged in the peer's name reach local sockets through the loopback device.
@@ -199,11 +200,11 @@ mod tests {
     #[test]
     fn the_default_name_depends_on_the_request_but_not_on_implied_peers() {
         let (request, mut fault) = requested(Kind::DeadHost, "10.0.0.2");
-        let name = default_name(&request, &fault);
+        let name = default_name(&request, fault.digest());
         assert!(name.to_string().starts_with("dead-host-10-0-0-2-"), "{name}");
         fault.peers.push(Target::implied("fe80::2".parse().unwrap()));
-        assert_eq!(default_name(&request, &fault), name);
+        assert_eq!(default_name(&request, fault.digest()), name);
         fault.with.push("10.0.0.1/32".parse().unwrap());
-        assert_ne!(default_name(&request, &fault), name);
+        assert_ne!(default_name(&request, fault.digest()), name);
     }
 }

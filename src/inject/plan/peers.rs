@@ -77,9 +77,6 @@ fn own_addresses(ns: &NetNs) -> Result<Vec<IpNet>> {
 
 /// Removes the excepted hosts, so that later steps do not treat them as dead machines, gateways or processes.
 pub(super) fn without_excepted(peers: &[Target], except: &[Target], with: &[IpNet]) -> Result<Vec<Target>> {
-    if except.is_empty() {
-        return Ok(peers.to_vec());
-    }
     let hosts: Vec<_> = except.iter().filter(|one| one.ports.is_none()).map(|one| one.net).collect();
     let merged = disjoint(except.iter());
     let mut peers: Vec<_> = peers.iter().flat_map(|peer| split(peer, &hosts)).collect();

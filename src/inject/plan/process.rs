@@ -35,15 +35,8 @@ const STILL_CONNECTS: &str = "the process can still open new connections; add --
 const STILL_EXECUTES: &str =
     "the server still executes requests, and only its replies are dropped; use SIGSTOP to prevent that";
 
-/// The sockets that a fault may have to close after its commit.
-pub(super) struct OpenSockets {
-    /// The local and remote address of each affected connection.
-    pub(super) connections: Vec<(SocketAddr, SocketAddr)>,
-    /// The inodes of all sockets of the peers' processes.
-    pub(super) inodes: HashSet<u32>,
-}
-
-/// Adds the other ports and the outgoing connections of the peers' processes to the fault.
+/// Adds the other ports and the outgoing connections of the peers' processes to the fault. Returns the
+/// inodes of their sockets.
 pub(super) fn include(
     ns: &NetNs,
     nft: Option<&Nft>,
@@ -51,15 +44,11 @@ pub(super) fn include(
     fault: &mut Fault,
     facts: &mut NetnsFacts,
     notes: &mut Vec<String>,
-) -> Result<OpenSockets> {
+) -> Result<HashSet<u32>> {
     let is_here = !facts.here.is_empty();
-    let needs_open = match fault.kind {
-        Kind::DeadProcess(_) | Kind::HungProcess(_) | Kind::Rebooted | Kind::Hush => fault.proto != Proto::Udp,
-        Kind::DeadHost | Kind::Unreachable(_) | Kind::Lossy(_) | Kind::Slow(_) => false,
-    };
-    let mut open = if needs_open { sockets::connections(ns)? } else { Vec::new() };
     let mut inodes = HashSet::new();
     if fault.kind.needs_port() {
+        let open = if fault.proto == Proto::Udp { Vec::new() } else { sockets::connections(ns)? };
         let processes = processes::find(ns, &fault.peers, &facts.here)?;
         let mut step = Step { ns, nft, explicit: request.connects_to.as_deref(), open: &open, fault, facts, notes };
         step.include_listening_ports(&processes);
@@ -73,8 +62,7 @@ pub(super) fn include(
         }
         notes.push(STILL_EXECUTES.into());
     }
-    open.retain(|one| fault.is_about(one.local, one.remote) || inodes.contains(&one.inode));
-    Ok(OpenSockets { connections: open.iter().map(|one| (one.local, one.remote)).collect(), inodes })
+    Ok(inodes)
 }
 
 /// The inputs and results of this step for a process fault.

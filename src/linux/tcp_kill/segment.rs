@@ -1,4 +1,4 @@
-//! The segments that are forged and heard: bytes to values and back, without any effect.
+//! Parses and builds TCP packets.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -8,71 +8,71 @@ use etherparse::{
     TransportSlice,
 };
 
-/// Linux's own default for both IPv4's time to live and IPv6's hop limit.
+/// Linux's default TTL and hop limit.
 const TTL: u8 = 64;
 
 /// The value and the echo of the timestamp option (RFC 7323).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Stamps {
+pub(super) struct Timestamps {
     pub(super) value: u32,
     pub(super) echo: u32,
 }
 
-/// By what one packet of a connection is told from the next, below TCP.
+/// The IP header fields that belong to a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::linux) struct Labels {
+pub(in crate::linux) struct IpFields {
     /// IPv4's identification: Linux counts it up for connected sockets, and fills in one of its own for a zero.
     pub(in crate::linux) id: u16,
     /// IPv6's flow label.
-    pub(in crate::linux) flow: u32,
+    pub(in crate::linux) flow_label: u32,
 }
 
-/// What matters of a TCP segment that was captured.
+/// A captured TCP segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Heard {
+pub(super) struct Segment {
     pub(super) from: SocketAddr,
     pub(super) to: SocketAddr,
     pub(super) seq: u32,
     pub(super) ack: u32,
-    pub(super) reset: bool,
-    /// A segment of an opened connection: it acknowledges and opens nothing.
-    pub(super) plain: bool,
-    /// It carries nothing and ends nothing: its sequence number is the next one.
-    pub(super) bare: bool,
+    pub(super) is_reset: bool,
+    /// It has ACK set, and neither SYN nor RST.
+    pub(super) is_established: bool,
+    /// It has neither data nor FIN.
+    pub(super) is_empty: bool,
     pub(super) window: u16,
-    pub(super) labels: Labels,
-    pub(super) stamps: Option<Stamps>,
+    pub(super) ip_fields: IpFields,
+    pub(super) timestamps: Option<Timestamps>,
 }
 
 /// Reads a packet that starts with its IP header and may be cut off behind the TCP header.
-pub(super) fn parse(packet: &[u8]) -> Option<Heard> {
+pub(super) fn parse(packet: &[u8]) -> Option<Segment> {
     let sliced = LaxSlicedPacket::from_ip(packet).ok()?;
-    let (from, to, length, labels): (IpAddr, IpAddr, _, _) = match sliced.net? {
+    let (from, to, length, ip_fields): (IpAddr, IpAddr, _, _) = match sliced.net? {
         LaxNetSlice::Ipv4(ip) => {
             let header = ip.header();
-            let labels = Labels { id: header.identification(), flow: 0 };
-            (header.source_addr().into(), header.destination_addr().into(), header.payload_len().ok()?, labels)
+            let ip_fields = IpFields { id: header.identification(), flow_label: 0 };
+            (header.source_addr().into(), header.destination_addr().into(), header.payload_len().ok()?, ip_fields)
         }
         LaxNetSlice::Ipv6(ip) => {
             let header = ip.header();
-            let labels = Labels { id: 0, flow: header.flow_label().value() };
-            (header.source_addr().into(), header.destination_addr().into(), header.payload_length(), labels)
+            let ip_fields = IpFields { id: 0, flow_label: header.flow_label().value() };
+            (header.source_addr().into(), header.destination_addr().into(), header.payload_length(), ip_fields)
         }
         LaxNetSlice::Arp(_) => return None,
     };
     let Some(TransportSlice::Tcp(tcp)) = sliced.transport else { return None };
-    Some(Heard {
+    Some(Segment {
         from: SocketAddr::new(from, tcp.source_port()),
         to: SocketAddr::new(to, tcp.destination_port()),
         seq: tcp.sequence_number(),
         ack: tcp.acknowledgment_number(),
-        reset: tcp.rst(),
-        plain: tcp.ack() && !tcp.syn() && !tcp.rst(),
-        bare: !tcp.fin() && length == 4 * u16::from(tcp.data_offset()),
+        is_reset: tcp.rst(),
+        is_established: tcp.ack() && !tcp.syn() && !tcp.rst(),
+        is_empty: !tcp.fin() && length == 4 * u16::from(tcp.data_offset()),
         window: tcp.window_size(),
-        labels,
-        stamps: tcp.options_iterator().flatten().find_map(|option| match option {
-            TcpOptionElement::Timestamp(value, echo) => Some(Stamps { value, echo }),
+        ip_fields,
+        timestamps: tcp.options_iterator().flatten().find_map(|option| match option {
+            TcpOptionElement::Timestamp(value, echo) => Some(Timestamps { value, echo }),
             _ => None,
         }),
     })
@@ -87,14 +87,14 @@ pub(in crate::linux) fn header(from: SocketAddr, to: SocketAddr, seq: u32, ack: 
 }
 
 /// Adds the timestamps the way Linux lays them out: two NOPs before, to align them.
-pub(super) fn stamp(tcp: &mut TcpHeader, stamps: Stamps) {
-    let option = TcpOptionElement::Timestamp(stamps.value, stamps.echo);
+pub(super) fn add_timestamps(tcp: &mut TcpHeader, timestamps: Timestamps) {
+    let option = TcpOptionElement::Timestamp(timestamps.value, timestamps.echo);
     let written = tcp.set_options(&[TcpOptionElement::Noop, TcpOptionElement::Noop, option]);
     debug_assert!(written.is_ok(), "12 bytes of options always fit");
 }
 
 /// An address as captured packets have it: without a scope.
-pub(super) fn bare(address: SocketAddr) -> SocketAddr {
+pub(super) fn unscoped(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
@@ -102,7 +102,7 @@ pub(super) fn bare(address: SocketAddr) -> SocketAddr {
 pub(in crate::linux) fn packet(
     from: IpAddr,
     to: IpAddr,
-    labels: Labels,
+    ip_fields: IpFields,
     mut tcp: TcpHeader,
     data: &[u8],
 ) -> Result<Vec<u8>> {
@@ -110,7 +110,7 @@ pub(in crate::linux) fn packet(
     let mut bytes = match (from, to) {
         (IpAddr::V4(from), IpAddr::V4(to)) => {
             let mut ip = Ipv4Header::new(length, TTL, IpNumber::TCP, from.octets(), to.octets())?;
-            ip.identification = labels.id;
+            ip.identification = ip_fields.id;
             ip.dont_fragment = true;
             ip.header_checksum = ip.calc_header_checksum();
             tcp.checksum = tcp.calc_checksum_ipv4(&ip, data)?;
@@ -118,7 +118,7 @@ pub(in crate::linux) fn packet(
         }
         (IpAddr::V6(from), IpAddr::V6(to)) => {
             let ip = Ipv6Header {
-                flow_label: Ipv6FlowLabel::try_new(labels.flow)?,
+                flow_label: Ipv6FlowLabel::try_new(ip_fields.flow_label)?,
                 payload_length: length,
                 next_header: IpNumber::TCP,
                 hop_limit: TTL,
@@ -145,14 +145,29 @@ mod tests {
         for (from, to) in [("10.0.0.1:2379", "10.0.0.2:40000"), ("[fd00::1]:2379", "[fd00::2]:40000")] {
             let (from, to): (SocketAddr, SocketAddr) = (from.parse().unwrap(), to.parse().unwrap());
             let mut tcp = header(from, to, 7, 9, 63);
-            let stamps = Stamps { value: 3, echo: 4 };
-            stamp(&mut tcp, stamps);
-            let labels = Labels { id: if from.is_ipv4() { 5 } else { 0 }, flow: if from.is_ipv4() { 0 } else { 6 } };
-            for (data, bare) in [(&[0; 500][..], false), (&[], true)] {
-                let bytes = packet(from.ip(), to.ip(), labels, tcp.clone(), data).unwrap();
-                let heard = parse(&bytes[..bytes.len().min(100)]).unwrap();
-                let (stamps, reset, plain) = (Some(stamps), false, true);
-                assert_eq!(heard, Heard { from, to, seq: 7, ack: 9, reset, plain, bare, window: 63, labels, stamps });
+            let timestamps = Timestamps { value: 3, echo: 4 };
+            add_timestamps(&mut tcp, timestamps);
+            let ip_fields =
+                IpFields { id: if from.is_ipv4() { 5 } else { 0 }, flow_label: if from.is_ipv4() { 0 } else { 6 } };
+            for (data, is_empty) in [(&[0; 500][..], false), (&[], true)] {
+                let bytes = packet(from.ip(), to.ip(), ip_fields, tcp.clone(), data).unwrap();
+                let segment = parse(&bytes[..bytes.len().min(100)]).unwrap();
+                let (timestamps, is_reset, is_established) = (Some(timestamps), false, true);
+                assert_eq!(
+                    segment,
+                    Segment {
+                        from,
+                        to,
+                        seq: 7,
+                        ack: 9,
+                        is_reset,
+                        is_established,
+                        is_empty,
+                        window: 63,
+                        ip_fields,
+                        timestamps
+                    }
+                );
             }
         }
     }
@@ -161,7 +176,7 @@ mod tests {
     fn two_families_make_no_packet() {
         let (from, to): (IpAddr, IpAddr) = ("10.0.0.1".parse().unwrap(), "fd00::2".parse().unwrap());
         assert!(
-            packet(from, to, Labels { id: 1, flow: 0 }, header((from, 1).into(), (to, 2).into(), 0, 0, 0), &[])
+            packet(from, to, IpFields { id: 1, flow_label: 0 }, header((from, 1).into(), (to, 2).into(), 0, 0, 0), &[])
                 .is_err()
         );
     }

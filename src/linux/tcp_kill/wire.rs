@@ -1,4 +1,4 @@
-//! The sockets of one ending: raw ones that send in anybody's name, and a capture of what both ends answer.
+//! Raw sockets for the forged segments, and a packet socket that captures the replies.
 
 use std::io::{self, ErrorKind, Read};
 use std::net::SocketAddr;
@@ -9,25 +9,23 @@ use anyhow::{Context, Result};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{MsgFlags, sendto};
-use socket2::{Domain, Protocol, SockFilter, Socket, Type};
+use socket2::{Domain, Protocol, Socket, Type};
 
 use super::Ending;
-use super::segment::{self, Heard};
+use super::filter::{self, SNAP_LENGTH};
+use super::forge::Packet;
+use super::segment::{self, Segment};
+use crate::linux::close::close_in_background;
 use crate::linux::set_receive_buffer;
 use crate::linux::veth::Hops;
 
-/// Bytes kept of a captured packet: the longest IPv4 and TCP headers.
-const SNAP: u16 = 120;
-/// Bytes of memory for captured packets: each small one takes about 1 KiB, and is seen up to four times.
-const CAPTURE: usize = 32 << 20;
-/// More ports than this are not told apart in the filter, whose jumps reach 255 instructions.
-const PORTS: usize = 120;
-/// Every protocol, outgoing packets included (`ETH_P_ALL`).
-const EVERYTHING: u16 = 3;
+/// The size of the capture buffer. A small packet takes about 1 KiB, and can be captured up to four times.
+const CAPTURE_BYTES: usize = 32 << 20;
+/// `ETH_P_ALL`, which also captures outgoing packets.
+const ALL_PROTOCOLS: u16 = 3;
 
-/// Sends segments in the name of either end and hears what the other answers.
 pub(super) struct Wire<'a> {
-    tap: Socket,
+    capture: Socket,
     v4: Option<Socket>,
     v6: Option<Socket>,
     frames: Option<Socket>,
@@ -42,7 +40,8 @@ impl<'a> Wire<'a> {
             raw(domain, mark).context("cannot open a raw socket (needs CAP_NET_RAW and CAP_NET_ADMIN; use sudo)")
         };
         Ok(Self {
-            tap: tap(endings).context("cannot capture packets (needs CAP_NET_RAW and CAP_NET_ADMIN; use sudo)")?,
+            capture: capture(endings, mark)
+                .context("cannot capture packets (needs CAP_NET_RAW and CAP_NET_ADMIN; use sudo)")?,
             v4: any(true).then(|| raw(Domain::IPV4)).transpose()?,
             v6: any(false).then(|| raw(Domain::IPV6)).transpose()?,
             frames: (!hops.is_empty()).then(|| raw(Domain::PACKET)).transpose()?,
@@ -50,19 +49,26 @@ impl<'a> Wire<'a> {
         })
     }
 
-    /// Sends one packet. What the network refuses counts as lost: a later one tries again.
+    /// Unlike dropping, this does not wait for the packet socket.
+    pub(super) fn close(self) {
+        close_in_background(self.capture.into());
+    }
+
+    /// Sends one packet. A packet that the kernel refuses counts as lost.
     ///
     /// A packet of a NATed connection is always routed, because a frame sent to a bridge would bypass the NAT.
-    pub(super) fn send(&self, packet: &[u8], to: SocketAddr, ending: &Ending) -> Result<()> {
+    pub(super) fn send(&self, Packet { bytes, to }: &Packet, ending: &Ending) -> Result<()> {
         let sent = match (&self.frames, self.hops.get(&to.ip()).filter(|_| ending.translated.is_none())) {
             (Some(socket), Some(hop)) => {
-                let frame = [&hop.header, packet].concat();
+                let frame = [&hop.header[..], bytes].concat();
                 sendto(socket.as_raw_fd(), &frame, &hop.bridge, MsgFlags::empty()).map_err(io::Error::from)
             }
-            _ => self.send_by_route(packet, to),
+            _ => self.send_by_route(bytes, *to),
         };
         match sent {
-            Err(error) if !lost(&error) => Err(error).with_context(|| format!("cannot send a forged segment to {to}")),
+            Err(error) if !is_lost(&error) => {
+                Err(error).with_context(|| format!("cannot send a forged segment to {to}"))
+            }
             _ => Ok(()),
         }
     }
@@ -78,20 +84,20 @@ impl<'a> Wire<'a> {
     pub(super) fn wait(&self, time: Duration) -> Result<()> {
         // Rounded up: a wait that ends too early would spin.
         let timeout = PollTimeout::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(PollTimeout::MAX);
-        match poll(&mut [PollFd::new(self.tap.as_fd(), PollFlags::POLLIN)], timeout) {
+        match poll(&mut [PollFd::new(self.capture.as_fd(), PollFlags::POLLIN)], timeout) {
             Ok(_) | Err(Errno::EINTR) => Ok(()),
             Err(errno) => Err(errno).context("cannot wait for captured packets"),
         }
     }
 
-    /// The next captured TCP segment, if there is one by now.
-    pub(super) fn hear(&self) -> Result<Option<Heard>> {
-        let mut bytes = [0; SNAP as usize];
+    /// The next captured segment. Does not block.
+    pub(super) fn receive(&self) -> Result<Option<Segment>> {
+        let mut bytes = [0; SNAP_LENGTH as usize];
         loop {
-            match (&self.tap).read(&mut bytes) {
+            match (&self.capture).read(&mut bytes) {
                 Ok(length) => {
-                    if let Some(heard) = segment::parse(&bytes[..length]) {
-                        return Ok(Some(heard));
+                    if let Some(segment) = segment::parse(&bytes[..length]) {
+                        return Ok(Some(segment));
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(None),
@@ -102,8 +108,7 @@ impl<'a> Wire<'a> {
 }
 
 fn raw(domain: Domain, mark: u32) -> io::Result<Socket> {
-    // This protocol number stands for "the caller writes the IP header", and such a socket receives nothing. One for frames
-    // receives nothing without a protocol.
+    // With these protocols, the caller writes the headers and the socket receives nothing.
     let protocol = (domain != Domain::PACKET).then(|| Protocol::from(libc::IPPROTO_RAW));
     let socket = Socket::new(domain, Type::RAW, protocol)?;
     socket.set_mark(mark)?;
@@ -111,9 +116,9 @@ fn raw(domain: Domain, mark: u32) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// All interfaces, both directions, without link headers.
-fn tap(endings: &[Ending]) -> io::Result<Socket> {
-    let all = Protocol::from(i32::from(EVERYTHING.to_be()));
+/// Captures on all interfaces, in both directions and without link headers.
+fn capture(endings: &[Ending], mark: u32) -> io::Result<Socket> {
+    let all = Protocol::from(i32::from(ALL_PROTOCOLS.to_be()));
     let socket = Socket::new(Domain::PACKET, Type::DGRAM, Some(all))?;
     socket.set_nonblocking(true)?;
     let mut ports: Vec<_> = endings
@@ -123,56 +128,14 @@ fn tap(endings: &[Ending]) -> io::Result<Socket> {
         .collect();
     ports.sort_unstable();
     ports.dedup();
-    socket.attach_filter(&filter(&ports))?;
+    socket.attach_filter(&filter::program(&ports, mark))?;
     // If a smaller buffer overflows, the probes are sent again.
-    set_receive_buffer(&socket, CAPTURE)?;
+    set_receive_buffer(&socket, CAPTURE_BYTES)?;
     Ok(socket)
 }
 
-/// TCP over IPv4 or IPv6 (no extension headers: Linux sends none with TCP) to or from one of the ports.
-fn filter(ports: &[u16]) -> Vec<SockFilter> {
-    const LOAD_BYTE: u16 = 0x30;
-    const LOAD_HALF_BEHIND_HEADER: u16 = 0x48;
-    const LOAD_INDEX: u16 = 0x01;
-    const LOAD_HEADER_LENGTH: u16 = 0xb1;
-    const SHIFT_RIGHT: u16 = 0x74;
-    const JUMP: u16 = 0x05;
-    const JUMP_EQUAL: u16 = 0x15;
-    const RETURN: u16 = 0x06;
-    const SOURCE: u32 = 0;
-    const DESTINATION: u32 = 2;
-
-    let ports = if ports.len() > PORTS { &[] } else { ports };
-    let count = u8::try_from(ports.len()).unwrap_or_default();
-    // Behind the ports: what becomes of all others, drop, accept.
-    let others = if count == 0 { u32::from(SNAP) } else { 0 };
-    let step = |code, value| SockFilter::new(code, 0, 0, value);
-    let length = 2 * (count + 1);
-    let mut program = vec![
-        step(LOAD_BYTE, 0),
-        step(SHIFT_RIGHT, 4),
-        SockFilter::new(JUMP_EQUAL, 4, 0, 6),
-        step(LOAD_BYTE, 9),
-        SockFilter::new(JUMP_EQUAL, 0, 6 + length, 6),
-        step(LOAD_HEADER_LENGTH, 0),
-        step(JUMP, 3),
-        step(LOAD_BYTE, 6),
-        SockFilter::new(JUMP_EQUAL, 0, 2 + length, 6),
-        step(LOAD_INDEX, 40),
-    ];
-    for (half, before_accept) in [(DESTINATION, count + 3), (SOURCE, 2)] {
-        program.push(step(LOAD_HALF_BEHIND_HEADER, half));
-        let to_accept = (before_accept..before_accept + count).rev();
-        program.extend(
-            ports.iter().zip(to_accept).map(|(port, jump)| SockFilter::new(JUMP_EQUAL, jump, 0, u32::from(*port))),
-        );
-    }
-    program.extend([step(RETURN, others), step(RETURN, 0), step(RETURN, u32::from(SNAP))]);
-    program
-}
-
-/// Full queues, unresolved neighbours, missing routes and filters: the packet is lost, as it may be anywhere on its way.
-fn lost(error: &io::Error) -> bool {
+/// Whether the error means a full queue, an unresolved neighbour, a missing route or a firewall.
+fn is_lost(error: &io::Error) -> bool {
     use Errno::{EACCES, EAGAIN, EHOSTUNREACH, ENETDOWN, ENETUNREACH, ENOBUFS, EPERM};
     let errno = Errno::from_raw(error.raw_os_error().unwrap_or_default());
     [EACCES, EAGAIN, EHOSTUNREACH, ENETDOWN, ENETUNREACH, ENOBUFS, EPERM].contains(&errno)

@@ -1,12 +1,13 @@
 //! Where packets are judged: one table a family, one chain a hook.
 
+use super::super::element::Element;
 use super::neighbours::asks;
 use super::statements::{accept, goto, has_vlan_tag, is_mark, is_neighbour_discovery, is_udp};
 use super::verdict_chains::{FROM_PEER, REFUSE, TO_PEER, count_and_drop_of};
 use super::{
     ABSORB, COPY_MARK, COVERED_SET, Chain, Compiler, DOOMED_MARK, DropMethod, FIN_WAIT, FIRST, FORGED_MARK, Failure,
-    Family, Hook, Ip, Key, Kind, LAST, Order, PACED, PACED_LIFE, Per, Rate, Rule, Set, Span, Stmt, TO, Table, Update,
-    Verdict, Way, chain, rule, sets, when, with_extra,
+    Family, Hook, Ip, Key, LAST, Order, PACED, PACED_LIFE, Per, Rate, Rule, Set, Stmt, TO, Table, Update, Verdict, Way,
+    chain, rule, sets, when, with_extra,
 };
 use crate::fault::{BridgeReject, Connections, Device, Feature, NetnsFacts, Proto};
 
@@ -239,11 +240,10 @@ impl Compiler<'_> {
         let lo = Device { index: self.facts.loopback, name: "lo".into() };
         let element = |device: &Device| {
             let [index, name] = covered_by(device);
-            let key = vec![Span::one(Kind::IF_INDEX, index), Span::one(Kind::IF_NAME, name)];
-            super::super::value::Element { key, timeout: None, comment: None }
+            Element::one(&[&index, &name])
         };
         let ports = ports_with_rules(self.fault.kind, self.facts);
-        let elements = self.facts.devices.iter().chain(ports).chain([&lo]).map(element).collect();
+        let elements = self.facts.devices.iter().chain(ports).chain([&lo]).map(element).collect::<Vec<_>>().into();
         let (name, key) = (COVERED_SET, covered_key());
         Set { name, key, data: None, interval: false, timeout: false, dynamic: None, elements }
     }

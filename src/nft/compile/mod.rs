@@ -32,6 +32,7 @@ mod verdict_chains;
 mod without_writes;
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 pub use fallback::HOLD_LEASE;
@@ -39,10 +40,10 @@ pub use owner::ENDPOINT_SETS;
 pub use slow::RUNNING_SET;
 pub use tcp_seq::SAID;
 
-use super::key::{Base, Ip, Key, Kind};
+use super::key::{Base, Ip, Key};
 use super::sets;
 use super::value::{
-    Chain, Family, GATE_SET, Hook, Order, Per, Rate, Rule, Ruleset, Set, Span, Stmt, Table, Update, Verdict,
+    Chain, Dynamic, Family, GATE_SET, Hook, Order, Per, Rate, Rule, Ruleset, Set, Stmt, Table, Update, Verdict,
 };
 use crate::fault::{
     Bounds, BridgeReject, Connections, Device, Fault, Field, Kind as Failure, Lifetime, LossScope, Meta, NetnsFacts,
@@ -94,6 +95,11 @@ const FROM: &str = "from";
 
 /// The rules of `fault` for a namespace of which `facts` tells.
 pub fn compile(fault: &Fault, facts: &NetnsFacts) -> Ruleset {
+    compile_with_digest(fault, fault.digest(), facts)
+}
+
+/// Like [`compile`], for a caller that already has the [`Fault::digest`], which is slow for many peers.
+pub(crate) fn compile_with_digest(fault: &Fault, digest: u32, facts: &NetnsFacts) -> Ruleset {
     let (requested, fault) = (fault, &*fallback::with_lease(fault, facts));
     let compiler = Compiler { fault, facts, sets: [peer_sets(fault), owner::endpoint_sets(facts)].concat() };
     let mut tables: Vec<_> = if fault.name.is_companion() {
@@ -108,7 +114,7 @@ pub fn compile(fault: &Fault, facts: &NetnsFacts) -> Ruleset {
         compiler.between_processes().into_iter().collect()
     };
     fallback::adapt(&mut tables, requested, facts);
-    let comment = Meta::new(fault, tables.len()).to_string();
+    let comment = Meta::new(fault, digest, tables.len()).to_string();
     for table in &mut tables {
         table.comment.clone_from(&comment);
     }
@@ -343,12 +349,14 @@ fn peer_sets(fault: &Fault) -> Vec<Set> {
 
 /// A set that rules fill. Each element lives so long.
 fn filled(name: &'static str, key: Vec<Key>, life: Duration) -> Set {
-    let dynamic = Some((FILLED_SIZE, life));
-    Set { name, key, data: None, interval: false, timeout: true, dynamic, elements: [].into() }
+    let dynamic = Some(Dynamic { size: Some(FILLED_SIZE), timeout: life });
+    Set { name, key, data: None, interval: false, timeout: true, dynamic, elements: Arc::default() }
 }
 
+/// This set has few elements, and allocating the full size would delay the commit.
 fn paced(fault: &Fault, ip: Ip) -> Set {
-    filled(ip.name(PACED), paced_key(fault, ip), PACED_LIFE)
+    let dynamic = Some(Dynamic { size: None, timeout: PACED_LIFE });
+    Set { dynamic, ..filled(ip.name(PACED), paced_key(fault, ip), PACED_LIFE) }
 }
 
 /// Who sends an error to whom: each peer, or the one router in front of all.

@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 
-use super::super::value::Element;
+use super::super::element::Element;
 use super::statements::{is_mark, mark};
-use super::{Compiler, Ip, Key, Kind, Order, Rule, Set, Span, Stmt, rule, sets};
+use super::{Compiler, Ip, Key, Order, Rule, Set, Stmt, rule, sets};
 use crate::fault::{NetnsFacts, Proto, SocketOwner};
 
 /// Marks packets from sockets that a peer's process opened ("open").
@@ -50,15 +50,10 @@ pub(super) fn endpoint_sets(facts: &NetnsFacts) -> Vec<Set> {
     let of = |ip: Ip| {
         let element = |endpoint: &SocketAddr| {
             let (version, address) = Ip::encode(endpoint.ip());
-            let key = vec![
-                Span::one(ip.kind(), address),
-                Span::one(Kind::PROTO, Proto::Tcp.numbers()),
-                Span::one(Kind::PORT, endpoint.port().to_be_bytes()),
-            ];
-            (version == ip).then_some(Element { key, timeout: None, comment: None })
+            (version == ip).then(|| Element::one(&[&address, Proto::Tcp.numbers(), &endpoint.port().to_be_bytes()]))
         };
         let (name, key) = (ip.name(ENDPOINT_SETS), vec![ip.daddr(), Key::L4proto, Key::Dport]);
-        let elements = endpoints.iter().filter_map(element).collect();
+        let elements = endpoints.iter().filter_map(element).collect::<Vec<_>>().into();
         Set { name, key, data: None, interval: false, timeout: false, dynamic: None, elements }
     };
     Ip::BOTH.into_iter().map(of).filter(|set| !set.elements.is_empty()).collect()

@@ -5,14 +5,18 @@ use std::ffi::c_int;
 use libc::{NLM_F_APPEND, NLM_F_CREATE, NLM_F_EXCL};
 use nftnl::nftnl_sys as sys;
 
+use super::elements::put_elements;
 use super::lower::lower;
-use super::object::{self, Message, Object};
+use super::netlink::{put_attribute, update_length};
+use super::object::{self, Object};
 use super::parse::OBJECT_COUNTER;
-use super::sets::{add_element, comment, elements_object, set_object, table_userdata};
+use super::sets::{comment, elements_object, set_object, table_userdata};
 use crate::nft::{Chain, Family, GATE_SET, Hook, Rule, Ruleset, Set, Stmt, Table, Verdict};
 
 /// Elements in one message: with keys of 24 bytes, ranges and comments they stay well below 64 KiB.
 const ELEMENTS_AT_ONCE: usize = 200;
+/// The encoded size of an IPv4 address, with its share of the message headers.
+const TYPICAL_ELEMENT_BYTES: usize = 17;
 
 /// The chain by which a table is known that is being deleted.
 pub const HEALING: &str = "healing";
@@ -20,9 +24,11 @@ pub const HEALING: &str = "healing";
 /// A batch that grows. Finalizing consumes it.
 #[derive(Clone)]
 pub struct Builder {
-    /// Each stands at its sequence number.
-    messages: Vec<Message>,
-    /// What each message writes.
+    /// The messages so far.
+    bytes: Vec<u8>,
+    /// The length of the last message.
+    last_length: usize,
+    /// What each message writes, indexed by its sequence number.
     meanings: Vec<String>,
     lo: u32,
 }
@@ -30,19 +36,18 @@ pub struct Builder {
 impl Builder {
     /// An empty batch for a namespace in which `lo` has this index.
     pub fn new(lo: u32) -> Self {
-        Self { messages: vec![object::begin()], meanings: vec![WHOLE.into()], lo }
+        let bytes = object::begin();
+        Self { last_length: bytes.len(), bytes, meanings: vec![WHOLE.into()], lo }
     }
 
-    /// Makes the kernel refuse the batch (`ERESTART`) if anything has changed since it told this generation
-    /// (`NFNL_BATCH_GENID`, Linux 4.10).
+    /// Makes the kernel refuse the batch (`ERESTART`) if the ruleset has changed since this generation
+    /// (`NFNL_BATCH_GENID`, Linux 4.10). Call this before adding any message.
     pub fn only_in(&mut self, generation: u32) {
         const GENID: u16 = 1;
-        let begin = &mut self.messages[0];
-        begin.extend(8u16.to_ne_bytes());
-        begin.extend(GENID.to_ne_bytes());
-        begin.extend(generation.to_be_bytes());
-        let len = u32::try_from(begin.len()).unwrap_or(u32::MAX);
-        begin[..4].copy_from_slice(&len.to_ne_bytes());
+        assert_eq!(self.next(), 1, "the generation belongs to the first message");
+        put_attribute(&mut self.bytes, GENID, &generation.to_be_bytes());
+        update_length(&mut self.bytes);
+        self.last_length = self.bytes.len();
     }
 
     /// Deletes a table. The kernel fails the whole batch if it is not there.
@@ -71,6 +76,8 @@ impl Builder {
 
     /// Adds all tables of a fault. The kernel fails the whole batch if one of them is there already.
     pub fn add(&mut self, ruleset: &Ruleset) {
+        let sets = ruleset.tables.iter().flat_map(|table| &table.sets);
+        self.bytes.reserve(sets.map(|set| set.elements.len() * TYPICAL_ELEMENT_BYTES).sum());
         ruleset.tables.iter().for_each(|table| self.add_table(table, false));
     }
 
@@ -153,39 +160,43 @@ impl Builder {
     }
 
     fn add_elements(&mut self, family: Family, table: &str, set: &Set) {
+        let object = elements_object(table, set.name);
         for elements in set.elements.chunks(ELEMENTS_AT_ONCE) {
-            let meaning = format!("elements of set {} {table} {}: {} ...", family.name(), set.name, elements[0]);
-            let mut object = elements_object(table, set.name);
-            for element in elements {
-                add_element(&mut object, set, element);
-            }
-            self.push(meaning, family, libc::NFT_MSG_NEWSETELEM, NLM_F_CREATE, &object);
+            let mut message = object.message(libc::NFT_MSG_NEWSETELEM, family, NLM_F_CREATE, self.next());
+            put_elements(&mut message, set, elements);
+            update_length(&mut message);
+            let first = set.element_text(&elements[0]);
+            self.push_message(format!("elements of set {} {table} {}: {first} ...", family.name(), set.name), &message);
         }
     }
 
     /// The sequence number of the next message.
     fn next(&self) -> u32 {
-        u32::try_from(self.messages.len()).unwrap_or(u32::MAX)
+        u32::try_from(self.meanings.len()).unwrap_or(u32::MAX)
     }
 
     /// Adds a message of this type (`NFT_MSG_*`) about an object.
     fn push(&mut self, meaning: String, family: Family, kind: c_int, flags: c_int, object: &impl Object) {
-        self.messages.push(object.message(kind, family, flags, self.next()));
+        self.push_message(meaning, &object.message(kind, family, flags, self.next()));
+    }
+
+    fn push_message(&mut self, meaning: String, message: &[u8]) {
+        self.bytes.extend_from_slice(message);
+        self.last_length = message.len();
         self.meanings.push(meaning);
     }
 
     /// The batch as it is sent.
     pub fn finalize(mut self) -> Finalized {
         const ACK: u16 = 4;
-        let (last, end) = (self.next() - 1, object::end(self.next()));
-        if let Some(message) = self.messages.last_mut() {
-            // The end of a batch is acknowledged from Linux 6.10 on only, so the last message asks for it.
-            // The flags stand in bytes 6 and 7 of a netlink header.
-            let flags = u16::from_ne_bytes([message[6], message[7]]) | ACK;
-            message[6..8].copy_from_slice(&flags.to_ne_bytes());
-        }
-        self.messages.push(end);
-        Finalized { bytes: self.messages.concat(), sent: Sent { last, meanings: self.meanings } }
+        const FLAGS_OFFSET: usize = 6;
+        // Linux acknowledges the end of a batch only from 6.10 on, so the last message requests an acknowledgement.
+        let at = self.bytes.len() - self.last_length + FLAGS_OFFSET;
+        let flags = u16::from_ne_bytes([self.bytes[at], self.bytes[at + 1]]) | ACK;
+        self.bytes[at..at + 2].copy_from_slice(&flags.to_ne_bytes());
+        let last = self.next() - 1;
+        self.bytes.extend(object::end(last + 1));
+        Finalized { bytes: self.bytes, sent: Sent { last, meanings: self.meanings } }
     }
 
     /// The same with a last message that always fails: the kernel checks everything and changes nothing. All

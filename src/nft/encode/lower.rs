@@ -344,7 +344,7 @@ fn dynset(set: &str, operation: c_int, life: Option<Duration>) -> Expr {
         .u32(sys::NFTNL_EXPR_DYNSET_SREG_KEY, REG)
         .int(sys::NFTNL_EXPR_DYNSET_OP, operation)
         .str(sys::NFTNL_EXPR_DYNSET_SET_NAME, set);
-    life.iter().fold(expr, |expr, life| expr.data(sys::NFTNL_EXPR_DYNSET_TIMEOUT, &millis(*life)))
+    life.iter().fold(expr, |expr, life| expr.data(sys::NFTNL_EXPR_DYNSET_TIMEOUT, &millis(*life).to_ne_bytes()))
 }
 
 /// Packets (type 0) by the second or day, inverted (`NFT_LIMIT_F_INV`).

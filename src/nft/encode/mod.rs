@@ -2,6 +2,7 @@
 
 mod batch;
 mod conntrack;
+mod elements;
 mod lower;
 mod nat;
 pub(crate) mod netlink;

@@ -9,7 +9,7 @@ use nftnl::nftnl_sys as sys;
 
 use crate::nft::Family;
 
-/// Room for one message: its biggest attribute is a list of set elements, and no attribute exceeds 64 KiB.
+/// Room for one message. Each has at most one list, and no attribute exceeds 64 KiB.
 const MESSAGE_ROOM: usize = 0x1_8000;
 
 thread_local! {
@@ -96,10 +96,8 @@ objects! {
     Expr: nftnl_expr, nftnl_expr_alloc(name), nftnl_expr_set, nftnl_expr_build_payload, nftnl_expr_free;
     Counter: nftnl_obj, nftnl_obj_alloc(), nftnl_obj_set_data, nftnl_obj_nlmsg_build_payload, nftnl_obj_free;
     Set: nftnl_set, nftnl_set_alloc(), nftnl_set_set_data, nftnl_set_nlmsg_build_payload, nftnl_set_free;
-    // A set in messages about its elements, which have to fit into one attribute of 64 KiB.
+    // The name of a set, in messages about its elements.
     Elements: nftnl_set, nftnl_set_alloc(), nftnl_set_set_data, nftnl_set_elems_nlmsg_build_payload, nftnl_set_free;
-    Element: nftnl_set_elem, nftnl_set_elem_alloc(), nftnl_set_elem_set, nftnl_set_elem_nlmsg_build_payload,
-        nftnl_set_elem_free;
 }
 
 impl Chain {
@@ -112,14 +110,6 @@ impl Chain {
         // SAFETY: a null-terminated array of strings, which libnftnl copies.
         unsafe { sys::nftnl_chain_set_array(self.0.as_ptr(), attribute, pointers.as_mut_ptr().cast()) };
         self
-    }
-}
-
-impl Elements {
-    pub(super) fn push(&mut self, element: Element) {
-        // SAFETY: both live; the set takes the element over, so it is not freed here.
-        unsafe { sys::nftnl_set_elem_add(self.0.as_ptr(), element.0.as_ptr()) };
-        std::mem::forget(element);
     }
 }
 

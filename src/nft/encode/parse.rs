@@ -74,17 +74,9 @@ pub fn family(number: u8) -> Option<Family> {
     Family::ALL.into_iter().find(|family| *family as u8 == number)
 }
 
-/// The messages in a datagram; what does not fit into it by its own length is left out.
-pub fn split(mut bytes: &[u8]) -> Vec<Vec<u8>> {
-    let mut messages = Vec::new();
-    while let Some(len) = u32_at(bytes, 0).map(|len| len as usize) {
-        if len < HEADER || len > bytes.len() {
-            break;
-        }
-        messages.push(bytes[..len].to_vec());
-        bytes = &bytes[len.next_multiple_of(4).min(bytes.len())..];
-    }
-    messages
+/// Copies the messages of a datagram.
+pub fn split(datagram: &[u8]) -> Vec<Vec<u8>> {
+    netlink::messages(datagram).map(<[u8]>::to_vec).collect()
 }
 
 /// A table as the kernel shows it.

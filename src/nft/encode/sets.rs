@@ -1,11 +1,11 @@
-//! Sets and their elements, as the kernel keeps them and as nft's user data describes them.
+//! Set declarations, and the user data that nft reads from tables and sets.
 
 use std::time::Duration;
 
 use nftnl::nftnl_sys as sys;
 
 use super::object::{self, Object};
-use crate::nft::{Element, Key, Set, Span, Table};
+use crate::nft::{Dynamic, Key, Set, Table};
 
 /// `NFT_SET_CONCAT`, which the libc crate lacks.
 const SET_CONCAT: i32 = 0x80;
@@ -35,9 +35,9 @@ fn tlv(kind: u8, value: &[u8]) -> Vec<u8> {
     [&[kind, u8::try_from(value.len()).unwrap_or(u8::MAX)], value].concat()
 }
 
-/// A time as libnftnl takes it: milliseconds.
-pub(super) fn millis(time: Duration) -> [u8; 8] {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX).to_ne_bytes()
+/// nftables counts time in milliseconds.
+pub(super) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// A set by its name, for messages about its elements.
@@ -75,8 +75,8 @@ pub(super) fn set_object(table: &str, set: &Set, id: u32) -> object::Set {
     if let Some(size) = set.size() {
         object = object.u32(sys::NFTNL_SET_DESC_SIZE, size);
     }
-    if let Some((_, timeout)) = set.dynamic {
-        object = object.data(sys::NFTNL_SET_TIMEOUT, &millis(timeout));
+    if let Some(Dynamic { timeout, .. }) = set.dynamic {
+        object = object.data(sys::NFTNL_SET_TIMEOUT, &millis(timeout).to_ne_bytes());
     }
     object
 }
@@ -114,48 +114,4 @@ fn set_userdata(set: &Set) -> Vec<u8> {
     // Of what a map finds: the byte order is that of packets.
     userdata.extend(set.data.iter().flat_map(|data| [number(1, 2), tlv(4, &expression(data))].concat()));
     userdata
-}
-
-/// Adds an element. The kernel keeps a plain interval as two: its first value, and the first value behind it.
-pub(super) fn add_element(elements: &mut object::Elements, set: &Set, element: &Element) {
-    let (first, last) = (padded(&element.key, |span| &span.first), padded(&element.key, |span| &span.last));
-    let mut object = object::Element::new().data(sys::NFTNL_SET_ELEM_KEY, &first);
-    if let Some(timeout) = element.timeout {
-        object = object.data(sys::NFTNL_SET_ELEM_TIMEOUT, &millis(timeout));
-    }
-    if let Some(text) = &element.comment {
-        object = object.data(sys::NFTNL_SET_ELEM_USERDATA, &comment(text));
-    }
-    if set.interval && set.key.len() > 1 {
-        object = object.data(sys::NFTNL_SET_ELEM_KEY_END, &last);
-    }
-    elements.push(object);
-    if let Some(behind) = successor(last).filter(|_| set.interval && set.key.len() == 1) {
-        let end = object::Element::new().data(sys::NFTNL_SET_ELEM_KEY, &behind);
-        elements.push(end.int(sys::NFTNL_SET_ELEM_FLAGS, libc::NFT_SET_ELEM_INTERVAL_END));
-    }
-}
-
-/// The fields side by side; in a concatenation each begins with a word.
-fn padded(spans: &[Span], value: impl Fn(&Span) -> &Vec<u8>) -> Vec<u8> {
-    let mut key = Vec::new();
-    for span in spans {
-        key.extend(value(span));
-        if spans.len() > 1 {
-            key.resize(key.len().next_multiple_of(4), 0);
-        }
-    }
-    key
-}
-
-/// The next number of as many bytes; `None` behind the last.
-fn successor(mut bytes: Vec<u8>) -> Option<Vec<u8>> {
-    for byte in bytes.iter_mut().rev() {
-        let (sum, carry) = byte.overflowing_add(1);
-        *byte = sum;
-        if !carry {
-            return Some(bytes);
-        }
-    }
-    None
 }

@@ -73,7 +73,7 @@ impl Delegated<'_> {
 impl Injector for Delegated<'_> {
     fn inject(&mut self, fault: &FaultStep, title: &str) -> Result<Instant> {
         let (Runner { context, record, .. }, mut request) = (self.runner, fault.request.clone());
-        request.peers = context.cluster.substitute_nodes(&request.peers, &[])?;
+        request.peers = context.cluster.substitute_nodes(&request.peers, &[])?.into();
         request.except = context.cluster.substitute_nodes(&request.except, &[])?;
         self.end_active(|holder, name| holder.packets(name))?;
         let before = Instant::now();

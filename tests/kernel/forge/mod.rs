@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use playdead::linux::netns::NetNs;
 use playdead::linux::sockets::connections;
+use playdead::linux::sysctl;
 use playdead::linux::tcp_kill::{self, Ending, How, Outcome};
 use playdead::linux::veth::Hops;
 use socket2::SockRef;
@@ -231,11 +232,23 @@ fn a_thousand_connections_end_in_one_go() {
         net.silence_at_client(at(peer).ip());
         let outcomes = end(&net.client, &endings, DEADLINE);
         assert!(outcomes.iter().all(|(_, outcome)| *outcome == Outcome::Ended));
-        for (mut client, _) in pairs {
+        assert!(outcomes.iter().map(|(ending, _)| ending).eq(&endings));
+        for (mut client, mut server) in pairs {
             client.set_nonblocking(true).unwrap();
             assert_eq!(client.read(&mut [0; 8]).unwrap(), 0);
+            server.set_read_timeout(Some(DEADLINE)).unwrap();
+            assert_eq!(server.read(&mut [0; 8]).unwrap_err().kind(), ErrorKind::ConnectionReset);
         }
     }
+}
+
+#[test]
+fn a_reset_that_reflects_the_mark_of_the_probe_is_captured() {
+    let net = Net::wire();
+    sysctl::set(&net.client, &[("ipv4/fwmark_reflect", "1")]).unwrap();
+    let gone = Ending { peer: at(PEERS[0]), client: "10.77.0.1:9".parse().unwrap(), how: How::Fin, translated: None };
+    net.deafen_peer();
+    assert_eq!(end(&net.client, &[gone], DEADLINE)[0].1, Outcome::AlreadyGone);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! The contestants of a row take turns, and the ratio of a row is the median of the ratios of its rounds: what disturbs
 //! the machine for longer than a round disturbs both.
 
+mod connections;
 mod contest;
 mod edges;
 mod growth;
@@ -10,13 +11,13 @@ mod inside;
 mod many;
 mod one;
 mod peers;
-mod picture;
 mod places;
 mod process;
 mod reaction;
 mod report;
 mod slow;
 mod start;
+mod summary;
 mod traffic;
 
 use std::path::PathBuf;
@@ -45,7 +46,8 @@ impl Extent {
 
 type Part = fn(Extent) -> Result<Vec<Row>>;
 
-const PARTS: [(&str, Part); 10] = [
+const PARTS: [(&str, Part); 11] = [
+    ("connections", connections::rows),
     ("one fault", one::rows),
     ("inside", inside::rows),
     ("peers", peers::rows),
@@ -75,10 +77,8 @@ fn main() -> Result<()> {
     }
     print!("{}", report::text(&rows));
     if let Some(file) = std::env::var_os("PLAYDEAD_BENCH_TABLE").map(PathBuf::from) {
-        std::fs::write(&file, report::markdown(&rows)).with_context(|| format!("cannot write {}", file.display()))?;
-    }
-    if let Some(file) = std::env::var_os("PLAYDEAD_BENCH_SVG").map(PathBuf::from) {
-        svg::save(&file, &picture::draw(&rows)?).with_context(|| format!("cannot write {}", file.display()))?;
+        let text = format!("{}\n{}", summary::markdown(&rows)?, report::markdown(&rows));
+        std::fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
     }
     Ok(())
 }

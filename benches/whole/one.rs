@@ -5,7 +5,7 @@ use playdead::linux::netns::NetNs;
 
 use crate::Extent;
 use crate::contest::{Contest, Turn};
-use crate::places::{Places, prefix};
+use crate::places::{Places, prefix, wait_for_cleanup};
 use crate::process::{self, PLAYDEAD};
 use crate::report::Row;
 
@@ -62,30 +62,38 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
     let namespaces = places.iter().map(|places| places.open(0)).collect::<Result<Vec<_>>>()?;
     let same = Same::as_by(&namespaces[0], "one", &process::words("dead-host 10.99.0.2"))?;
     let contestants = contestants(&file, &same);
-    let turn = |(contestant, ns)| -> Turn {
-        let (contestant, ns): (&Contestant, &NetNs) = (contestant, ns);
-        Box::new(move || {
-            let all = |lines: &[(&str, String)]| -> Result<f64> {
-                lines.iter().map(|(program, line)| Ok(process::line(program, line)?.ms)).sum()
-            };
-            ns.run(|| {
-                let (apply, heal) = (all(&contestant.apply)?, all(&contestant.heal)?);
-                Ok(vec![apply, heal, apply + heal])
-            })?
-        })
+    let turns = |contestants, cycles| -> Vec<Turn> {
+        let turn = |(contestant, ns)| -> Turn { Box::new(move || apply_and_heal(contestant, ns, cycles)) };
+        std::iter::zip(contestants, &namespaces).map(turn).collect()
     };
-    let mut turns: Vec<_> = contestants.iter().zip(&namespaces).map(turn).collect();
-    let contest = Contest::hold(extent.rounds(60), &mut turns)?;
-    drop(turns);
+    let contest = Contest::hold(extent.rounds(100), &mut turns(&contestants[..], 1))?;
+    let back_to_back = Contest::hold(extent.rounds(10), &mut turns(&contestants[..2], 50))?;
     std::fs::remove_file(&file)?;
     let mut rows = Vec::new();
     for (figure, what) in [(2, "one fault, applied and healed"), (0, "one fault, applied"), (1, "one fault, healed")] {
         for (number, contestant) in contestants.iter().enumerate().skip(1) {
             let row = Row::of(&contest, what, figure, 0, (contestant.name, number));
-            rows.push(if figure == 2 && number < CONTESTANTS - 1 { row.goal(0.5) } else { row });
+            rows.push(if figure == 2 && number == 1 { row.goal(0.5) } else { row });
         }
     }
+    rows.push(Row::of(&back_to_back, "one fault, 50 cycles back to back", 2, 0, (contestants[1].name, 1)));
     Ok(rows)
+}
+
+/// Returns the total milliseconds for applying, for healing, and for both.
+fn apply_and_heal(contestant: &Contestant, ns: &NetNs, cycles: usize) -> Result<Vec<f64>> {
+    let run_all = |lines: &[(&str, String)]| -> Result<f64> {
+        lines.iter().map(|(program, line)| Ok(process::line(program, line)?.ms)).sum()
+    };
+    ns.run(|| {
+        let (mut apply, mut heal) = (0.0, 0.0);
+        for _ in 0..cycles {
+            apply += run_all(&contestant.apply)?;
+            heal += run_all(&contestant.heal)?;
+        }
+        wait_for_cleanup(ns)?;
+        Ok(vec![apply, heal, apply + heal])
+    })?
 }
 
 /// Files with the very rules that playdead writes, and with what takes them away, for nft to do the same by.

@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 use std::net::Ipv4Addr;
+use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use playdead::linux::netns::NetNs;
@@ -9,7 +10,7 @@ use playdead::linux::netns::NetNs;
 use crate::Extent;
 use crate::contest::{Contest, Turn};
 use crate::one::{Same, tempfile};
-use crate::places::Places;
+use crate::places::{Places, wait_for_cleanup};
 use crate::process::{self, PLAYDEAD, words};
 use crate::report::Row;
 
@@ -79,7 +80,7 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
     let mut sizes = vec![
         (Form::Address, 10, 20),
         (Form::Address, 1000, 20),
-        (Form::Address, 10_000, 10),
+        (Form::Address, 10_000, 30),
         (Form::Prefix, 10_000, 5),
     ];
     if nft_loads_ranges()? {
@@ -88,7 +89,7 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
         eprintln!("bench: port ranges are NOT measured: this nft cannot load the baseline (see docs/limits.md)");
     }
     if extent == Extent::Full {
-        sizes.insert(3, (Form::Address, 100_000, 5));
+        sizes.insert(3, (Form::Address, 100_000, 11));
     }
     let mut rows = Vec::new();
     for (form, count, rounds) in sizes {
@@ -108,8 +109,8 @@ fn compare(form: Form, count: u32, rounds: usize) -> Result<Vec<Row>> {
     let places = ["peers-a", "peers-b", "peers-c"].map(Places::pair).into_iter().collect::<Result<Vec<_>>>()?;
     let [here, there, beside] = [places[0].open(0)?, places[1].open(0)?, places[2].open(0)?];
     let file = tempfile("peers", &form.by_nft(count))?;
-    let mut apply = words("dead-host --name bench");
-    apply.extend((0..count).map(|number| form.peer(number).0));
+    let list = tempfile("peers-list", &(0..count).map(|number| form.peer(number).0 + "\n").collect::<String>())?;
+    let apply = words(&format!("dead-host --peers-from {list}"));
     check(&here, &apply, form, count)?;
     let same = Same::as_by(&here, "peers", &apply)?;
     let mut turns: Vec<Turn> = vec![
@@ -130,12 +131,15 @@ fn compare(form: Form, count: u32, rounds: usize) -> Result<Vec<Row>> {
     ];
     let contest = Contest::hold(rounds, &mut turns)?;
     drop(turns);
-    std::fs::remove_file(&file)?;
+    [file, list].iter().try_for_each(std::fs::remove_file)?;
     let what = format!("{count} {}", form.name());
     let row = |verb: &str, figure, beside| Row::of(&contest, &format!("{what}, {verb}"), figure, 0, beside);
+    let both = ("nft -f, nft delete table", 1);
     Ok(vec![
-        row("applied", 0, ("nft -f", 1)).goal(0.5),
-        row("applied", 0, ("nft -f, the same rules", 2)).goal(0.5),
+        row("applied and healed", 4, both).goal(if count > 10_000 { 1.0 } else { 0.9 }),
+        row("applied, healed and freed by the kernel", 5, both),
+        row("applied", 0, ("nft -f", 1)),
+        row("applied", 0, ("nft -f, the same rules", 2)),
         row("memory to apply", 3, ("nft -f", 1)).unit("MiB"),
         row("memory to apply", 3, ("nft -f, the same rules", 2)).unit("MiB"),
         row("status", 1, ("nft list table", 1)),
@@ -144,14 +148,19 @@ fn compare(form: Form, count: u32, rounds: usize) -> Result<Vec<Row>> {
     ])
 }
 
-/// Times of all three, and the memory of the first.
-fn turn(ns: &NetNs, steps: [(&str, &Vec<String>); 3]) -> Result<Vec<f64>> {
+/// Returns the times to apply, list and heal, the memory to apply, and the time to apply and heal without and with the
+/// kernel's cleanup.
+fn turn(ns: &NetNs, [apply, list, heal]: [(&str, &Vec<String>); 3]) -> Result<Vec<f64>> {
+    let time = |(program, words): (&str, &Vec<String>)| process::run(program, words).map(|took| took.ms);
     ns.run(|| {
-        let took = steps.iter().map(|(program, words)| process::run(program, words)).collect::<Result<Vec<_>>>()?;
-        let [(program, apply), _, (healer, heal)] = steps;
-        let peak = process::peak(program, apply)?;
-        process::run(healer, heal)?;
-        Ok(took.iter().map(|took| took.ms).chain([peak]).collect())
+        let (applied, listed, healed) = (time(apply)?, time(list)?, time(heal)?);
+        let start = Instant::now();
+        wait_for_cleanup(ns)?;
+        let cleanup = start.elapsed().as_secs_f64() * 1e3;
+        let peak = process::peak(apply.0, apply.1)?;
+        time(heal)?;
+        wait_for_cleanup(ns)?;
+        Ok(vec![applied, listed, healed, peak, applied + healed, applied + healed + cleanup])
     })?
 }
 

@@ -4,6 +4,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use playdead::linux::netns::NetNs;
+use playdead::linux::nft::Nft;
 
 /// Namespaces with names of this process's own. Gone when dropped.
 pub(crate) struct Places(Vec<String>);
@@ -53,6 +54,12 @@ impl Drop for Places {
             let _ = NetNs::delete(name);
         }
     }
+}
+
+/// Waits until the kernel has freed the deleted rules of `ns`, so that this work does not disturb the next measurement.
+/// Closing an `nf_tables` socket does that.
+pub(crate) fn wait_for_cleanup(ns: &NetNs) -> Result<()> {
+    Nft::open(ns).map(drop)
 }
 
 /// What all names of this run begin with.

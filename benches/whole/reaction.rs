@@ -1,9 +1,7 @@
-//! How quickly playdead ends connections, gives up a health check, exits after a signal, writes a long record, and
-//! commits on several hosts.
+//! How quickly playdead gives up a health check, exits after a signal, writes a long record, and commits on several
+//! hosts.
 
-use std::io::{BufRead, BufReader, Read};
-use std::net::{TcpListener, TcpStream};
-use std::os::fd::OwnedFd;
+use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
@@ -11,7 +9,6 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use playdead::linux::netns::NetNs;
 
 use crate::Extent;
 use crate::contest::{Contest, Turn};
@@ -20,14 +17,12 @@ use crate::places::Places;
 use crate::process::{self, PLAYDEAD};
 use crate::report::Row;
 
-const SERVER: &str = "10.99.0.2:2379";
-
 /// Returns a time in milliseconds.
 type Measurement<'a> = &'a (dyn Fn() -> Result<f64> + Sync);
 
 pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
     let places = Places::pair("reaction")?;
-    let (client, server) = (places.open(0)?, places.open(1)?);
+    let client = places.open(0)?;
     let compare = |what: &str, ours: Measurement, baseline: &str, theirs: Measurement| -> Result<Row> {
         let client = &client;
         let mut turns = [ours, theirs].map(|measure| -> Turn { Box::new(move || Ok(vec![client.run(measure)??])) });
@@ -43,12 +38,6 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
     let directory = Path::new(PLAYDEAD).parent().context("playdead has no directory")?.display();
     let sleeper = |signal| time_to_exit("sh", &["-c", "echo; exec sleep 60"], signal);
     let rows = vec![
-        compare(
-            "dead-process, until the client reads EOF",
-            &|| time_to_eof(&server, Death::Simulated),
-            "kill -9",
-            &|| time_to_eof(&server, Death::Real),
-        )?,
         compare(
             "quorum of 3 hung nodes, timeout 300 ms",
             &|| Ok(process::line(PLAYDEAD, &format!("quorum --nodes {nodes} --timeout 300ms"))?.ms),
@@ -83,33 +72,6 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
     ];
     [nodes, scenario, long].iter().try_for_each(std::fs::remove_file)?;
     Ok(rows)
-}
-
-#[derive(Clone, Copy)]
-enum Death {
-    Real,
-    Simulated,
-}
-
-/// From the start of `kill -9` or `playdead dead-process` until the client of an idle connection reads EOF.
-fn time_to_eof(server: &NetNs, death: Death) -> Result<f64> {
-    let listener = server.run(|| TcpListener::bind(SERVER))??;
-    let mut client = TcpStream::connect(SERVER)?;
-    let accepted = OwnedFd::from(listener.accept()?.0);
-    // The process owns the server's end of the connection.
-    let mut victim = server.run(|| Command::new("sleep").arg("60").stdin(accepted).spawn())??;
-    let start = Instant::now();
-    let mut killer = match death {
-        Death::Real => Command::new("kill").args(["-9", &victim.id().to_string()]).spawn()?,
-        Death::Simulated => Command::new(PLAYDEAD).args(["dead-process", SERVER]).stdout(Stdio::null()).spawn()?,
-    };
-    ensure!(client.read(&mut [0])? == 0, "the client read data instead of EOF");
-    let ms = start.elapsed().as_secs_f64() * 1e3;
-    killer.wait()?;
-    victim.kill()?;
-    victim.wait()?;
-    process::line(PLAYDEAD, "heal")?;
-    Ok(ms)
 }
 
 /// Signals a program after its first line of output, and measures until it has exited.

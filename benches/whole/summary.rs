@@ -1,0 +1,47 @@
+//! The table of docs/bench.md.
+
+use std::fmt::Write;
+
+use anyhow::{Context, Result};
+
+use crate::report::{Row, number};
+
+/// The task and baseline in the table, followed by their names in the full results.
+const ROWS: [[&str; 4]; 15] = [
+    ["`dead-process`, 1 connection", "`kill -9`", "dead-process, until the last EOF of 1", "kill -9"],
+    ["`dead-process`, 100 connections", "`kill -9`", "dead-process, until the last EOF of 100", "kill -9"],
+    ["`dead-process`, 2,000 connections", "`kill -9`", "dead-process, until the last EOF of 2000", "kill -9"],
+    ["Inject, 1 peer", "nft", "one fault, applied", NFT],
+    ["Inject and heal, 1 peer", "nft", "one fault, applied and healed", NFT],
+    ["Inject and heal, 1 peer", "iptables-legacy", "one fault, applied and healed", "iptables (legacy), four times"],
+    ["Inject and heal, 50 times in a row", "nft", "one fault, 50 cycles back to back", NFT],
+    ["Inject and heal, 10,000 peers", "nft", "10000 addresses, applied and healed", NFT],
+    ["Inject and heal, 100,000 peers", "nft", "100000 addresses, applied and healed", NFT],
+    ["Peak memory, 100,000 peers", "nft", "100000 addresses, memory to apply", "nft -f"],
+    ["Partition 30 namespaces", "nft in each", "30 namespaces, partition", "nft -f in each"],
+    ["Spread of that partition", "nft in each", "30 namespaces, first to last cut", "nft -f in each"],
+    ["Unaffected round trip", "No rules", "a round trip within one thread, beside 100000 cut peers", "no rules"],
+    ["`slow --rate 10mbit`", "tbf", "slow --rate 10mbit, TCP throughput", "tbf"],
+    ["Error of `slow --delay 10ms`", "", "slow --delay 10ms, error to the peer", ""],
+];
+const NFT: &str = "nft -f, nft delete table";
+
+/// Fails if `rows` lacks one of the results.
+pub(crate) fn markdown(rows: &[Row]) -> Result<String> {
+    let mut text = String::from("| Task | Compared with | playdead | Baseline | Ratio |\n|---|---|--:|--:|--:|\n");
+    for [task, baseline, full_task, full_baseline] in ROWS {
+        let is_wanted =
+            |row: &&Row| row.what == full_task && row.beside.as_ref().map_or("", |(name, ..)| name) == full_baseline;
+        let row = rows.iter().find(is_wanted).with_context(|| format!("no result for {full_task:?}"))?;
+        let figure = |value: f64| format!("{} {}", number(value), row.unit);
+        let comparison =
+            row.beside.as_ref().map(|(_, theirs, ratio)| (figure(theirs.median), ratio_text(ratio.median)));
+        let (theirs, ratio) = comparison.unwrap_or_default();
+        writeln!(text, "| {task} | {baseline} | {} | {theirs} | {ratio} |", figure(row.ours.median))?;
+    }
+    Ok(text)
+}
+
+fn ratio_text(ratio: f64) -> String {
+    if ratio < 0.01 { "<0.01".into() } else { format!("{ratio:.2}") }
+}

@@ -137,7 +137,7 @@ fn compare(form: Form, count: u32, rounds: usize) -> Result<Vec<Row>> {
     let both = ("nft -f, nft delete table", 1);
     Ok(vec![
         row("applied and healed", 4, both).goal(if count > 10_000 { 1.0 } else { 0.9 }),
-        row("applied, healed and freed by the kernel", 5, both),
+        row("applied, healed and freed", 5, both),
         row("applied", 0, ("nft -f", 1)),
         row("applied", 0, ("nft -f, the same rules", 2)),
         row("memory to apply", 3, ("nft -f", 1)).unit("MiB"),

@@ -20,7 +20,11 @@ pub(super) fn run(selection: &Selection, args: &HealArgs, json: bool) -> Result<
         HealRequest { names: names.collect::<Result<Vec<_>>>()?.concat(), wait: args.wait, ..HealRequest::default() };
     // With remote nodes, `--everywhere` must not heal this host instead.
     let is_everywhere = args.everywhere && !matches!(selection.targets(), Ok(Targets::Remote(_)));
-    let report = ops::heal(if is_everywhere { Scope::Everywhere } else { selection.scope(Scope::Nearby)? }, &request)?;
+    let mut report =
+        ops::heal(if is_everywhere { Scope::Everywhere } else { selection.scope(Scope::Nearby)? }, &request)?;
+    if let Some(socket) = report.socket.take() {
+        socket.close_in_background();
+    }
     out::print_partial(&render(&request, &report), !report.healed.is_empty(), report.errors, json)
 }
 

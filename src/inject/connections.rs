@@ -138,9 +138,17 @@ pub(crate) fn close(
     closed.unlisted = !is_listed && fault.kind != Kind::Rebooted;
     let mut hops = Hops::new();
     for round in 0..=ROUNDS {
-        // Finding the processes again takes milliseconds, so the first round uses the plan's result.
-        let theirs = if round == 0 { theirs.clone() } else { processes::find(ns, &fault.peers, &facts.here)?.sockets };
         let mut connections = sockets::connections(ns)?;
+        // Finding the processes again takes milliseconds. The first round does that only if `finish` needs a socket that
+        // is newer than the plan.
+        let is_new_with_data = |one: &Connection| {
+            one.unsent > 0 && !theirs.contains(&one.inode) && fault.is_between(one.local, one.remote)
+        };
+        let theirs = if round > 0 || connections.iter().any(is_new_with_data) {
+            &processes::find(ns, &fault.peers, &facts.here)?.sockets
+        } else {
+            theirs
+        };
         if let Some(links) = &links {
             let is_meant = |connection: &Connection| fault.is_about(connection.local, connection.remote);
             let mut list = |other: &NetnsTarget| links.passing(&other.ns, is_meant, &mut hops).unwrap_or_default();
@@ -149,7 +157,7 @@ pub(crate) fn close(
                 connections.extend(linked(links)?.flat_map(|client| list(&client)));
             }
         }
-        let mut endings = open_now(ns, fault, (told, hung), &theirs, &connections)?;
+        let mut endings = open_now(ns, fault, (told, hung), theirs, &connections)?;
         endings.retain(|ending| !(facts.spares_proxy() && is_redirected(ending)));
         endings.retain(|ending| known.insert((ending.peer, ending.client)));
         // Once it is ended, connection tracking no longer tells whom the peer's socket is connected to.
@@ -167,10 +175,10 @@ pub(crate) fn close(
             break;
         }
         if told.is_none() {
-            closed.guessed += ask_peers(&mut endings, &connections, hung);
+            closed.guessed += ask_peers(&mut endings, &connections, hung)?;
         }
         if has_sockets && facts.support.has(Feature::Socket) {
-            closed.ended += finish(&mut endings, &theirs, &connections);
+            closed.ended += finish(&mut endings, theirs, &connections);
         }
         for (_, outcome) in tcp_kill::end(ns, &endings, &connections, &hops, FORGED_MARK, PATIENCE)? {
             match outcome {
@@ -194,17 +202,18 @@ fn is_redirected(ending: &Ending) -> bool {
 }
 
 /// Only the peer's own sockets tell what it has not read. They may be in any namespace of this machine. Gives how many are not.
-fn ask_peers(endings: &mut [Ending], connections: &[Connection], hung: bool) -> usize {
+fn ask_peers(endings: &mut [Ending], connections: &[Connection], hung: bool) -> Result<usize> {
     let here: HashSet<_> = connections.iter().map(|one| (one.local, one.remote)).collect();
     let ends = |one: &Ending| (one.peer, one.translated.map_or(one.client, |(_, known_client)| known_client));
     let mut asked: BTreeMap<IpAddr, Vec<_>> = BTreeMap::new();
     for ends in endings.iter().map(ends).filter(|ends| !here.contains(ends)) {
         asked.entry(ends.0.ip()).or_default().push(ends);
     }
-    let (mut found, mut namespaces) = (HashMap::new(), std::iter::once_with(everywhere).flatten().flatten().flatten());
-    while !asked.is_empty()
-        && let Some(place) = namespaces.next()
-    {
+    if asked.is_empty() {
+        return Ok(0);
+    }
+    let mut found = HashMap::new();
+    for place in everywhere()?.filter_map(Result::ok) {
         // One connection per peer is enough to identify its namespace.
         let take_local_peers = || {
             asked.retain(|_, all| {
@@ -216,13 +225,16 @@ fn ask_peers(endings: &mut [Ending], connections: &[Connection], hung: bool) -> 
                 is_elsewhere
             });
         };
-        // A namespace that cannot be entered hides its peers.
+        // Peers in a namespace that cannot be entered count as not found.
         let _ = place.ns.run(take_local_peers);
+        if asked.is_empty() {
+            break;
+        }
     }
     for ending in endings {
         ending.how = found.get(&ends(ending)).copied().flatten().unwrap_or(ending.how);
     }
-    asked.values().map(Vec::len).sum()
+    Ok(asked.values().map(Vec::len).sum())
 }
 
 /// Closes the peer's own sockets that have unsent data, so that its kernel sends that, and then FIN. Takes them out of `endings`.

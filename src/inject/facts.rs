@@ -1,6 +1,6 @@
 //! The facts about a place that rules are compiled for.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -147,8 +147,13 @@ pub(crate) fn ways(ns: &NetNs, peers: &[Target], forwards: bool, ping: bool) -> 
     nets.sort_by_key(|(whole, part)| (*whole, part.prefix_len()));
     nets.dedup_by_key(|(whole, _)| *whole);
     let socket = RouteSocket::open(ns)?;
-    let first = nets.iter().take(MAX_PEERS);
-    let found: Vec<_> = first.filter_map(|(net, part)| Some((*net, socket.way_to(within(*part))?))).collect();
+    // Among the remaining peers, only local addresses are looked up.
+    let (first, remaining) = nets.split_at(nets.len().min(MAX_PEERS));
+    let own = if remaining.is_empty() { Vec::new() } else { route::addresses(ns)? };
+    let own: HashSet<_> = own.into_iter().map(|(_, net)| net.addr()).collect();
+    let local = remaining.iter().filter(|(_, part)| part.addr().is_loopback() || own.contains(&part.addr()));
+    let found: Vec<_> =
+        first.iter().chain(local).filter_map(|(net, part)| Some((*net, socket.way_to(within(*part))?))).collect();
     let is = |wanted: Way| found.iter().any(|(_, way)| *way == wanted);
     let here = found.iter().filter(|(_, way)| *way == Way::Here).map(|(net, _)| *net).collect();
     let mut ways = Ways { here, routed: is(Way::Routed), ..Ways::default() };

@@ -43,6 +43,8 @@ pub(crate) struct LocalHeal {
     pub(crate) peer_stays: bool,
     /// Errors from reading namespaces or removing faults.
     pub(crate) failed: Vec<Error>,
+    /// One for each namespace that had faults. Closing them waits until the kernel has freed the deleted rules.
+    pub(crate) sockets: Vec<Nft>,
 }
 
 /// Heals the faults that `names` selects (see [`is_about`]), or all faults if it is empty. With `lenient`, skips
@@ -73,12 +75,8 @@ pub(crate) fn heal(
     let by_peer = |fault: &ActiveFault| is_selected(fault) && !names.contains(&fault.name.to_string());
     let peer_stays = !selection.shared.is_empty() || left.iter().any(|one| overlaps(one, &by_peer));
     let others_stay = !remaining.is_empty();
-    // A socket that is being closed blocks commits in its namespace. With several, that could delay one share of the
-    // next partition after the others have started.
-    if let Ok([only]) = <[Surveyed; 1]>::try_from(found) {
-        only.nft.close_in_background();
-    }
-    LocalHeal { healed, notes, unknown: selection.unknown, others_stay, peer_stays, failed }
+    let sockets = found.into_iter().map(|one| one.nft).collect();
+    LocalHeal { healed, notes, unknown: selection.unknown, others_stay, peer_stays, failed, sockets }
 }
 
 /// Finds the active faults whose name or any peer is in `names`, or all active faults if it is empty.

@@ -8,9 +8,9 @@ use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
 
 /// Has a kernel worker close the socket, so that neither this call nor the exit of the process waits.
 ///
-/// The socket is put into the queue of a Unix socket that only that same queue refers to. The kernel's garbage collector
-/// for such cycles then closes both. If the collector is synchronous, as on older kernels, or if a step fails,
-/// this is an ordinary `close`.
+/// Sending `socket` and `receiver` to `receiver` creates a reference cycle, which the kernel's garbage collector for
+/// Unix sockets then closes. If that collector is synchronous, as on older kernels, or if a step fails, this is an
+/// ordinary `close`.
 pub(super) fn close_in_background(socket: OwnedFd) {
     let Ok((sender, receiver)) = UnixDatagram::pair() else { return };
     let descriptors = [receiver.as_raw_fd(), socket.as_raw_fd()];

@@ -34,7 +34,7 @@ pub fn has_own_root(pid: u32) -> bool {
 /// times for each.
 pub fn read(pid: u32, file: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::with_capacity(ROOM);
-    // `take` keeps `read_to_end` from asking for the length and the position.
+    // `take` avoids the `statx` and `lseek` calls of `File::read_to_end`.
     File::open(format!("/proc/{pid}/{file}")).ok()?.take(u64::MAX).read_to_end(&mut bytes).ok()?;
     Some(bytes)
 }

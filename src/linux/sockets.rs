@@ -318,7 +318,7 @@ fn request(protocol: u8, socket_id: SocketId) -> InetRequest {
     InetRequest { family, protocol, extensions: ExtensionFlags::INFO, states: StateFlags::all(), socket_id }
 }
 
-/// One entry of the kernel's list. The crate's own type would copy every attribute.
+/// One entry of the kernel's list. `InetResponse` would copy every attribute.
 struct ListedSocket<'a> {
     header: InetResponseHeader,
     attributes: Attributes<'a>,

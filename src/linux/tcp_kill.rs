@@ -32,7 +32,8 @@ use super::veth::Hops;
 
 /// Maximum number of connections served between two reads of the capture, so that it does not overflow.
 const BATCH: usize = 64;
-/// The kernel delivers each packet in the sender's thread, so threads help. But each also captures the others' replies.
+/// The kernel processes a forged packet on the sending thread, so threads add throughput. Each thread also captures the
+/// other threads' replies, which limits the gain.
 const MAX_THREADS: usize = 2;
 
 /// How the peer ends a connection.
@@ -88,7 +89,7 @@ pub enum Outcome {
 }
 
 /// Ends distinct connections from within `ns`, which is the namespace of the client, of the peer, or of a router or
-/// bridge between them. Returns the outcomes in the given order, after `timeout` at the latest.
+/// bridge between them. Returns the outcomes in the given order. Gives up on a connection after `timeout`.
 ///
 /// Rules must already block the peer's traffic. They can recognize the forged packets by `mark`. A packet takes its
 /// hop if `hops` has one, and is routed otherwise.
@@ -107,10 +108,12 @@ pub fn end(
     let end_all = |endings: &[Ending]| {
         let wire = ns.run(|| Wire::open(endings, hops, mark))??;
         let outcomes = Driver::new(&wire, endings, &windows).run(Instant::now() + timeout);
-        wire.close();
+        wire.close_in_background();
         outcomes
     };
-    let per_thread = endings.len().div_ceil(MAX_THREADS).max(BATCH);
+    // In another user namespace, the capture buffer is too small for the replies to a second thread.
+    let threads = if ns.is_of_first_user_namespace() { MAX_THREADS } else { 1 };
+    let per_thread = endings.len().div_ceil(threads).max(BATCH);
     let outcomes = at_once(endings.chunks(per_thread).map(|endings| || end_all(endings)).collect());
     Ok(outcomes.into_iter().collect::<Result<Vec<_>>>()?.concat())
 }
@@ -135,8 +138,7 @@ struct Driver<'a> {
     killers: Vec<ConnectionKiller>,
     /// Indexes into `killers`. A NATed connection has two entries.
     by_ends: HashMap<Ends, usize>,
-    /// The due time and index of each unfinished killer. All start at the same time, so every connection is probed
-    /// before any peer is reset.
+    /// The due time and index of each unfinished killer. First probes are due before any deferred reset of a peer.
     timers: BTreeSet<(Instant, usize)>,
 }
 
@@ -154,6 +156,13 @@ impl<'a> Driver<'a> {
     }
 
     fn run(mut self, deadline: Instant) -> Result<Vec<(Ending, Outcome)>> {
+        let served = self.serve(deadline);
+        // Even after an error, the peers of closed connections must be reset.
+        served.and((0..self.killers.len()).try_for_each(|index| self.update(index, ConnectionKiller::give_up)))?;
+        Ok(self.killers.iter().map(|killer| (*killer.ending(), killer.outcome())).collect())
+    }
+
+    fn serve(&mut self, deadline: Instant) -> Result<()> {
         while let Some(&(due, _)) = self.timers.first()
             && Instant::now() < deadline
         {
@@ -163,8 +172,7 @@ impl<'a> Driver<'a> {
             self.read_capture(deadline)?;
             self.fire_timers(now)?;
         }
-        (0..self.killers.len()).try_for_each(|index| self.update(index, ConnectionKiller::give_up))?;
-        Ok(self.killers.iter().map(|killer| (*killer.ending(), killer.outcome())).collect())
+        Ok(())
     }
 
     fn read_capture(&mut self, deadline: Instant) -> Result<()> {

@@ -13,6 +13,7 @@ use super::targets::{Scope, nearby};
 use crate::cluster::{LOGIN_TIMEOUT, Node};
 use crate::fault::{Name, in_place};
 use crate::inject::{self, ActiveFault, Selector, concerns, everywhere, find_active, owners};
+use crate::linux::nft::Nft;
 
 /// Maximum number of faults outside the scope that get their own note.
 const MAX_LISTED: usize = 8;
@@ -32,6 +33,9 @@ pub(crate) struct HealReport {
     /// Healing continues after an error.
     #[serde(skip)]
     pub(crate) errors: Vec<Error>,
+    /// Set if a single namespace was healed. Dropping it waits until the kernel has freed the deleted rules.
+    #[serde(skip)]
+    pub(crate) socket: Option<Nft>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -85,6 +89,7 @@ fn heal_local(scope: Scope, request: &HealRequest) -> Result<HealReport> {
     let (names, deadline) = (&request.names, Instant::now() + request.wait);
     let (lenient, is_default_scope) = (scope.is_lenient(), matches!(scope, Scope::Nearby));
     let local = inject::heal(scope.namespaces()?, names, lenient, deadline);
+    let socket = <[Nft; 1]>::try_from(local.sockets).ok().map(|[only]| only);
 
     // A healed partition may have more shares outside the scope.
     let healed_names = local.healed.iter().filter(|_| !names.is_empty()).map(|(_, name)| name.to_string());
@@ -108,6 +113,7 @@ fn heal_local(scope: Scope, request: &HealRequest) -> Result<HealReport> {
         notes: [elsewhere_notes(&elsewhere), local.notes].concat(),
         is_incomplete: local.peer_stays || (!local.unknown.is_empty() && !elsewhere.is_empty()),
         errors: local.failed,
+        socket,
     })
 }
 

@@ -87,3 +87,22 @@ fn node_names_resolve_and_the_list_passes_through_sudo() {
         has_no_rules"#,
     );
 }
+
+#[test]
+fn a_local_process_at_the_end_of_a_long_list_is_found() {
+    own_machine::run(
+        false,
+        r#"
+        link one two; cd /run
+        ip netns exec two python3 -c 'import socket, time
+servers = [socket.create_server(("10.0.0.2", port)) for port in (80, 81)]
+print(flush=True)
+time.sleep(60)' >ready & server=$!
+        eventually [ -s ready ]
+        { seq -f '9.0.0.%g:80' 100; echo 10.0.0.2:80; } >peers
+        ends 0 playdead --netns two dead-process --peers-from peers --dry-run
+        says "10.0.0.2 . tcp . 81"
+        kill "$server"
+        "#,
+    );
+}

@@ -1,6 +1,6 @@
 //! A process is more than the port that it listens on: it has connections that it opened itself, and its own side of all.
 
-use std::io::{ErrorKind, Read, Write};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -114,6 +114,24 @@ fn a_slow_reader_gets_all_that_a_dead_process_had_written() {
             assert_eq!(read(false, is_service, target), killed, "{target}, as a service: {is_service}");
         }
     }
+}
+
+#[test]
+fn a_connection_that_is_newer_than_the_plan_also_gets_all_that_was_written() {
+    let segment = Segment::new();
+    let mut server = segment.serve();
+    let at = (jiff::Timestamp::now() + Duration::from_secs(5)).to_string();
+    let mut command = testkit::cli::playdead();
+    command.args(["-v", "--netns", &segment.name(At::Peer), "dead-process", "10.99.0.2:2379", "--at", &at]);
+    let mut playdead = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut log = BufReader::new(playdead.stderr.take().unwrap()).lines().map(Result::unwrap);
+    assert!(log.any(|line| line.contains("passed the safety checks")));
+    let mut client = segment.connect(targets()[0]);
+    client.set_read_timeout(Some(DEADLINE)).unwrap();
+    client.write_all(b"MEGABYTE").unwrap();
+    server.wait_until_written();
+    assert!(playdead.wait().unwrap().success());
+    assert_eq!(client.read_to_end(&mut Vec::new()).unwrap(), 1 << 20);
 }
 
 /// What a stopped process had not read when it was killed resets the connection.

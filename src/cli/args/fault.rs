@@ -119,6 +119,7 @@ impl FaultArgs {
     }
 
     pub(crate) fn peers(&self) -> Arc<Vec<PeerSpec>> {
+        assert!(self.loaded_peers.is_some() || self.peers_from.is_empty(), "--peers-from has not been read");
         self.loaded_peers.clone().unwrap_or_else(|| entries(&self.peers).into())
     }
 

@@ -61,7 +61,9 @@ impl HoldRequest {
                         (*request, _) = ops::resolve_subjects(cluster, request, &[], *seed)?;
                     }
                 }
-                resolve_remote_peers(Arc::make_mut(&mut request.peers), cluster)?;
+                if request.peers.iter().any(|peer| peer.name().is_some()) {
+                    resolve_remote_peers(Arc::make_mut(&mut request.peers), cluster)?;
+                }
                 resolve_remote_peers(&mut request.except, cluster)?;
                 if request.is_live() {
                     access = EtcdCluster::access()?;

@@ -12,6 +12,8 @@ const LOAD_BYTE: u16 = 0x30;
 /// These two load relative to the index register, which holds the offset of the TCP header.
 const LOAD_TCP_HALF_WORD: u16 = 0x48;
 const LOAD_TCP_BYTE: u16 = 0x50;
+const LOAD_LENGTH: u16 = 0x80;
+const SUBTRACT_INDEX: u16 = 0x1c;
 const SET_INDEX: u16 = 0x01;
 const SET_INDEX_TO_IPV4_LENGTH: u16 = 0xb1;
 const SHIFT_RIGHT: u16 = 0x74;
@@ -47,16 +49,21 @@ fn require_tcp() -> [SockFilter; 10] {
     ]
 }
 
-/// Keeps RSTs, because `fwmark_reflect` gives the kernel's RST the mark of the probe that caused it.
-fn drop_forged(mark: u32) -> [SockFilter; 5] {
-    const FLAGS: u32 = 13;
-    const RST: u32 = 4;
+/// Drops only marked FINs and probes. A real ACK or RST can inherit the mark, through `fwmark_reflect` or conntrack.
+fn drop_forged(mark: u32) -> [SockFilter; 8] {
     const MARK: u32 = (libc::SKF_AD_OFF + libc::SKF_AD_MARK).cast_unsigned();
+    const FLAGS: u32 = 13;
+    const FIN: u32 = 1;
+    /// A TCP header without options, and one byte.
+    const PROBE_LENGTH: u32 = 21;
     [
-        step(LOAD_TCP_BYTE, FLAGS),
-        branch(IF_BITS_SET, RST, 3, 0),
         step(LOAD_WORD, MARK),
-        branch(IF_EQUAL, mark, 0, 1),
+        branch(IF_EQUAL, mark, 0, 6),
+        step(LOAD_TCP_BYTE, FLAGS),
+        branch(IF_BITS_SET, FIN, 3, 0),
+        step(LOAD_LENGTH, 0),
+        step(SUBTRACT_INDEX, 0),
+        branch(IF_EQUAL, PROBE_LENGTH, 0, 1),
         DROP,
     ]
 }

@@ -10,9 +10,9 @@ use super::{Ending, How, Outcome};
 
 /// The time to wait for the reply to a probe. It doubles with each retry, up to 16 times this.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(20);
-/// How often the peer is probed before the client is.
+/// Number of probes to the peer before falling back to the client.
 const MAX_PEER_PROBES: u32 = 2;
-/// The minimum time to wait for the client to reject a FIN or RST. It does that at once, but may delay its ACK.
+/// Minimum wait for a rejection. A client rejects at once, but may delay the ACK of a valid FIN.
 const REJECTION_TIMEOUT: Duration = Duration::from_millis(10);
 /// A client that ignores this many FINs has already received one.
 const MAX_FINS: u32 = 3;
@@ -103,7 +103,7 @@ impl ConnectionKiller {
     pub(super) fn on_segment(&mut self, segment: &Segment, now: Instant) -> Result<Vec<Packet>> {
         if self.forger.is_from_peer(segment) {
             self.on_peer_segment(segment, now)
-        } else if segment.is_reset || (segment.is_established && !self.forger.is_probe(segment)) {
+        } else if segment.is_reset || (segment.is_plain_ack && !self.forger.is_probe(segment)) {
             self.on_client_segment(segment, now)
         } else {
             Ok(Vec::new())
@@ -116,7 +116,7 @@ impl ConnectionKiller {
         let is_reset = self.ending.how == How::Reset;
         match self.state {
             State::Closed { sent } => self.reset_peer(sent),
-            State::Closing { sent, .. } if is_reset => self.reset_peer(sent),
+            State::Closing { sent, client_expects: None } if is_reset => self.reset_peer(sent),
             State::ProbingClient(progress) if is_reset && progress.closes > 0 => {
                 Ok(self.finish(Outcome::EndedByChallenge))
             }
@@ -129,7 +129,7 @@ impl ConnectionKiller {
             // The peer has no such connection, or a firewall replies in its name.
             State::ProbingPeer { probes: 1.. } if segment.is_reset => self.fall_back_to_client(now),
             // A segment with data may be a retransmission, so only a bare ACK has the next sequence number.
-            State::ProbingPeer { probes: 1.. } if segment.is_established && segment.is_empty => {
+            State::ProbingPeer { probes: 1.. } if segment.is_plain_ack && segment.is_empty => {
                 let next = NextSegment::after(segment);
                 if self.ending.how == How::Forget { self.reset_peer(next) } else { self.close(next, now) }
             }

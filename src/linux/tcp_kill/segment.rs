@@ -36,7 +36,7 @@ pub(super) struct Segment {
     pub(super) ack: u32,
     pub(super) is_reset: bool,
     /// It has ACK set, and neither SYN nor RST.
-    pub(super) is_established: bool,
+    pub(super) is_plain_ack: bool,
     /// It has neither data nor FIN.
     pub(super) is_empty: bool,
     pub(super) window: u16,
@@ -67,7 +67,7 @@ pub(super) fn parse(packet: &[u8]) -> Option<Segment> {
         seq: tcp.sequence_number(),
         ack: tcp.acknowledgment_number(),
         is_reset: tcp.rst(),
-        is_established: tcp.ack() && !tcp.syn() && !tcp.rst(),
+        is_plain_ack: tcp.ack() && !tcp.syn() && !tcp.rst(),
         is_empty: !tcp.fin() && length == 4 * u16::from(tcp.data_offset()),
         window: tcp.window_size(),
         ip_fields,
@@ -152,7 +152,7 @@ mod tests {
             for (data, is_empty) in [(&[0; 500][..], false), (&[], true)] {
                 let bytes = packet(from.ip(), to.ip(), ip_fields, tcp.clone(), data).unwrap();
                 let segment = parse(&bytes[..bytes.len().min(100)]).unwrap();
-                let (timestamps, is_reset, is_established) = (Some(timestamps), false, true);
+                let (timestamps, is_reset, is_plain_ack) = (Some(timestamps), false, true);
                 assert_eq!(
                     segment,
                     Segment {
@@ -161,7 +161,7 @@ mod tests {
                         seq: 7,
                         ack: 9,
                         is_reset,
-                        is_established,
+                        is_plain_ack,
                         is_empty,
                         window: 63,
                         ip_fields,

@@ -49,8 +49,8 @@ impl<'a> Wire<'a> {
         })
     }
 
-    /// Unlike dropping, this does not wait for the packet socket.
-    pub(super) fn close(self) {
+    /// Closes the capture socket without waiting for an RCU grace period.
+    pub(super) fn close_in_background(self) {
         close_in_background(self.capture.into());
     }
 
@@ -129,7 +129,6 @@ fn capture(endings: &[Ending], mark: u32) -> io::Result<Socket> {
     ports.sort_unstable();
     ports.dedup();
     socket.attach_filter(&filter::program(&ports, mark))?;
-    // If a smaller buffer overflows, the probes are sent again.
     set_receive_buffer(&socket, CAPTURE_BYTES)?;
     Ok(socket)
 }

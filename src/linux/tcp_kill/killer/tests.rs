@@ -25,7 +25,7 @@ fn from_client(killer: &ConnectionKiller, seq: u32, ack: u32) -> Segment {
         seq,
         ack,
         is_reset: false,
-        is_established: true,
+        is_plain_ack: true,
         is_empty: true,
         window: 9,
         ip_fields,
@@ -98,7 +98,7 @@ fn a_close_that_the_client_does_not_reject_has_succeeded() {
 fn a_peer_without_the_connection_leads_to_the_client() {
     let mut refused = killer(How::Fin);
     fire_timer(&mut refused);
-    let reset = Segment { is_reset: true, is_established: false, ..from_peer(&refused, 0, 0) };
+    let reset = Segment { is_reset: true, is_plain_ack: false, ..from_peer(&refused, 0, 0) };
     assert_eq!(capture(&mut refused, &reset)[0].to, refused.ending.client);
 }
 
@@ -133,7 +133,7 @@ fn a_reset_from_the_client_is_success_only_after_a_close() {
         fire_timer(&mut killer);
         let segment = from_client(&killer, 100, 200);
         assert_eq!(is_ended, is_ended && !capture(&mut killer, &segment).is_empty());
-        capture(&mut killer, &Segment { is_reset: true, is_established: false, ..segment });
+        capture(&mut killer, &Segment { is_reset: true, is_plain_ack: false, ..segment });
         assert_eq!(killer.outcome(), outcome);
     }
 }
@@ -159,9 +159,7 @@ fn whatever_the_real_numbers_are_one_probe_looks_old_in_both() {
     let all = fire_timer(&mut killer);
     for (seq, ack) in [(0, 0), (1 << 31, 5), (7, 3 << 30), (u32::MAX, 1 << 31)] {
         let old = |segment: &&Segment| {
-            segment.is_established
-                && segment.seq.wrapping_sub(seq) >> 31 == 1
-                && segment.ack.wrapping_sub(ack) >> 31 == 1
+            segment.is_plain_ack && segment.seq.wrapping_sub(seq) >> 31 == 1 && segment.ack.wrapping_sub(ack) >> 31 == 1
         };
         assert_eq!(all.iter().filter(old).count(), 1);
     }
@@ -179,4 +177,14 @@ fn giving_up_still_resets_the_peer_of_a_closed_connection() {
         }
         assert_eq!((killer.give_up().unwrap().len(), killer.outcome(), killer.due()), (resets, outcome, None));
     }
+}
+
+#[test]
+fn a_reset_that_the_client_has_rejected_is_no_success_when_time_is_up() {
+    let mut killer = killer(How::Reset);
+    fire_timer(&mut killer);
+    for segment in [from_peer(&killer, 200, 100), from_client(&killer, 100, 150)] {
+        capture(&mut killer, &segment);
+    }
+    assert_eq!((killer.give_up().unwrap().len(), killer.outcome()), (0, Outcome::NoAnswer));
 }

@@ -54,7 +54,13 @@ pub(crate) struct FaultArgs {
     #[arg(value_name = "PEER", value_parser = ListParser(parse_peers), long_help = PEER_HELP)]
     #[arg(required_unless_present_any = ["peers_from", "container", "node", "pod", "pid"])]
     peers: Vec<List<PeerSpec>>,
-    /// Read more peers from this file, or from stdin if FILE is `-`.
+    /// Read peers from this file, or from stdin if FILE is `-`.
+    ///
+    /// Each line has one peer or a comma-separated list, in PEER syntax. Blank lines are ignored, and `#` starts a
+    /// comment at the start of a line or after whitespace. A file without peers or with an invalid line is an error.
+    ///
+    /// You can repeat this option and combine it with PEER arguments. With `-`, playdead reads stdin to the end, so
+    /// COMMAND gets no input.
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub(crate) peers_from: Vec<PathBuf>,
     /// All peers, once the files have been read.

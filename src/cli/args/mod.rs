@@ -101,7 +101,7 @@ pub(crate) enum Verb {
     ///
     /// On the given ports, new TCP connections get a RST and UDP datagrams get an ICMP port unreachable error.
     /// Established connections are closed immediately with a FIN, as after `kill -9`. The host still responds to ping
-    /// and on other ports.
+    /// and on other ports. If the process is in the target namespace, its other listening ports fail too.
     #[command(after_help = "Examples:
   playdead dead-process 10.0.0.12:2379 -- ./test
   sudo playdead dead-process db1:5432 --open-connections reset --for 30s")]

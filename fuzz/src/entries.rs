@@ -7,7 +7,7 @@ use std::str::FromStr;
 use playdead::fault::time::{duration, pause};
 use playdead::fault::{Host, Kind, Meta, Name, PeerSpec, Ports, Target};
 use playdead::linux::{route, sockets};
-use playdead::nft::encode::{parse_chain, parse_counter, parse_elements, parse_flowtable, parse_table, split};
+use playdead::nft::encode::{messages, parse_chain, parse_counter, parse_elements, parse_flowtable, parse_table};
 use playdead::nft::read_back;
 use playdead::scenario;
 
@@ -95,12 +95,12 @@ pub fn netlink(data: &[u8]) {
 
 fn nf_tables(datagram: &[u8]) {
     // Also what no datagram could be split into.
-    for message in split(datagram).into_iter().chain([datagram.to_vec()]) {
-        if let Some(table) = parse_table(&message) {
+    for message in messages(datagram).chain([datagram]) {
+        if let Some(table) = parse_table(message) {
             let _ = table.comment.unwrap_or_default().parse::<Meta>();
         }
-        let _ = (parse_counter(&message), parse_chain(&message), parse_flowtable(&message));
-        for element in parse_elements(&message) {
+        let _ = (parse_counter(message), parse_chain(message), parse_flowtable(message));
+        for element in parse_elements(message) {
             let last = if element.key_end.is_empty() { &element.key } else { &element.key_end };
             let _ = read_back(&element.key, last, element.comment);
         }

@@ -22,8 +22,7 @@ use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
 
 use super::netlink::{Message, NetlinkSocket, decode, encode};
 use super::netns::NetNs;
-use crate::nft::encode::netlink::{HEADER, attributes, u16_at, u32_at};
-use crate::nft::encode::split;
+use crate::nft::encode::netlink::{HEADER, attributes, messages, u16_at, u32_at};
 
 /// `struct ifinfomsg` and `struct ifaddrmsg`, in bytes.
 const LINK: usize = 16;
@@ -139,9 +138,7 @@ fn gateway(attributes: &[RouteAttribute]) -> Option<IpAddr> {
 /// The interfaces and addresses in a datagram.
 #[doc(hidden)] // For the fuzzer, which has no kernel to ask.
 pub fn read_datagram(datagram: &[u8]) -> (Vec<Interface>, Vec<(u32, IpNet)>) {
-    let messages = split(datagram);
-    let interfaces = messages.iter().filter_map(|message| interface(message)).collect();
-    (interfaces, messages.iter().filter_map(|message| address(message)).collect())
+    (messages(datagram).filter_map(interface).collect(), messages(datagram).filter_map(address).collect())
 }
 
 /// A socket for requests to the routing part of the kernel, bound to one namespace.

@@ -21,7 +21,7 @@ pub(crate) fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
 }
 
 /// The messages of a datagram, up to the first whose length is invalid.
-pub(crate) fn messages(datagram: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub fn messages(datagram: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = datagram;
     std::iter::from_fn(move || {
         let length = u32_at(rest, 0).map(|length| length as usize).filter(|length| *length >= HEADER)?;

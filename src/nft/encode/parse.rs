@@ -74,11 +74,6 @@ pub fn family(number: u8) -> Option<Family> {
     Family::ALL.into_iter().find(|family| *family as u8 == number)
 }
 
-/// Copies the messages of a datagram.
-pub fn split(datagram: &[u8]) -> Vec<Vec<u8>> {
-    netlink::messages(datagram).map(<[u8]>::to_vec).collect()
-}
-
 /// A table as the kernel shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableInfo {

@@ -18,7 +18,7 @@ use super::{facts, fallback};
 use crate::error::{Missing, is_of};
 use crate::fault::{Device, Kind, Name, NetnsFacts, in_place};
 use crate::linux::nft::{Nft, Refused, Unanswered, is_race};
-use crate::linux::thread::{at_most, per_cpu};
+use crate::linux::thread::{at_most, threads_for};
 use crate::nft::compile;
 use crate::nft::encode::{Builder, Finalized};
 
@@ -260,7 +260,7 @@ impl<'a> Committer<'a> {
             .iter()
             .zip(&prepared)
             .map(|((planned, nft), one)| move || one.as_ref().map(|one| one.commit(planned, nft)).transpose());
-        let (committed, failed) = split_first_error(per_cpu(commit.collect()));
+        let (committed, failed) = split_first_error(at_most(threads_for(self.planned.len()), commit.collect()));
         for (one, committed) in prepared.iter_mut().zip(committed) {
             if let Some(one) = one {
                 one.committed = committed;

@@ -12,7 +12,7 @@ use super::tables::outline;
 use super::transaction::RACE_TIMEOUT;
 use crate::linux::netns::NetNs;
 use crate::linux::nft::{Nft, Unanswered, is_race};
-use crate::linux::thread::per_cpu;
+use crate::linux::thread::{at_most, threads_for};
 use crate::nft::Family;
 use crate::nft::encode::{Builder, Finalized, family, parse_chain, request_chains};
 
@@ -36,10 +36,11 @@ pub(crate) struct Removed {
 /// somebody else has taken away before is not among them; what another process holds stays. What has expired goes as well.
 pub(crate) fn remove(sites: &[Site]) -> Vec<Removed> {
     let until = Instant::now() + RACE_TIMEOUT;
+    let threads = threads_for(sites.len());
     let mut removed: Vec<_> = sites.iter().map(|_| Removed::default()).collect();
     let mut left: Vec<_> = (0..sites.len()).collect();
     while !left.is_empty() {
-        let prepared = per_cpu(left.iter().map(|index| || Round::prepare(&sites[*index])).collect());
+        let prepared = at_most(threads, left.iter().map(|index| || Round::prepare(&sites[*index])).collect());
         let mut rounds = Vec::new();
         for (index, prepared) in left.drain(..).zip(prepared) {
             match prepared {
@@ -47,11 +48,11 @@ pub(crate) fn remove(sites: &[Site]) -> Vec<Removed> {
                 Err(error) => removed[index].failed = Some(error),
             }
         }
-        let passed = per_cpu(rounds.iter().map(|(_, round)| || round.nft.commit(&round.pass)).collect());
+        let passed = at_most(threads, rounds.iter().map(|(_, round)| || round.nft.commit(&round.pass)).collect());
         let indices: Vec<_> = rounds.iter().map(|(index, _)| *index).collect();
         let delete =
             rounds.into_iter().zip(passed).map(|((_, round), passed)| move || passed.and_then(|()| round.delete()));
-        for (index, deleted) in indices.into_iter().zip(per_cpu(delete.collect())) {
+        for (index, deleted) in indices.into_iter().zip(at_most(threads, delete.collect())) {
             match deleted {
                 Ok(faults) => removed[index].faults.extend(faults),
                 // Somebody else was faster with some of it, or it is not known what came of it: the next look tells.

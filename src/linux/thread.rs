@@ -47,13 +47,6 @@ pub fn at_once<T: Send>(tasks: Vec<impl FnOnce() -> Result<T> + Send>) -> Vec<Re
     at_most(tasks.len(), tasks)
 }
 
-/// Like [`at_once`], with one thread per CPU.
-pub fn per_cpu<T: Send>(tasks: Vec<impl FnOnce() -> Result<T> + Send>) -> Vec<Result<T>> {
-    // Counting the CPUs reads several cgroup files.
-    let threads = if tasks.len() > 1 { thread::available_parallelism().map_or(1, NonZero::get) } else { 1 };
-    at_most(threads, tasks)
-}
-
 /// The same, but not more than so many at once. This thread is one of those that do it, and where there may be no more
 /// (EAGAIN of `clone(2)`), fewer do it all.
 pub fn at_most<T: Send>(threads: usize, tasks: Vec<impl FnOnce() -> Result<T> + Send>) -> Vec<Result<T>> {
@@ -76,6 +69,12 @@ pub fn at_most<T: Send>(threads: usize, tasks: Vec<impl FnOnce() -> Result<T> + 
     });
     drop(left);
     results.into_iter().map(|result| result.unwrap_or_else(|| Err(anyhow!("a thread panicked")))).collect()
+}
+
+/// The number of threads for this many CPU-bound tasks.
+pub fn threads_for(tasks: usize) -> usize {
+    // Counting the CPUs reads several cgroup files.
+    if tasks > 1 { thread::available_parallelism().map_or(1, NonZero::get) } else { 1 }
 }
 
 #[cfg(test)]

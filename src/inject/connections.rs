@@ -139,8 +139,8 @@ pub(crate) fn close(
     let mut hops = Hops::new();
     for round in 0..=ROUNDS {
         let mut connections = sockets::connections(ns)?;
-        // Finding the processes again takes milliseconds. The first round does that only if `finish` needs a socket that
-        // is newer than the plan.
+        // Finding the processes again takes milliseconds. The first round does that only if `finish` needs a socket
+        // that is newer than the plan.
         let is_new_with_data = |one: &Connection| {
             one.unsent > 0 && !theirs.contains(&one.inode) && fault.is_between(one.local, one.remote)
         };

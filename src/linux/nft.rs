@@ -133,9 +133,9 @@ impl Nft {
 
     /// Closes the socket without waiting until the kernel has freed deleted rules. The socket must not own any tables.
     ///
-    /// Use this only just before exiting: the kernel deletes the tables of whichever socket has the same port ID by then.
-    /// Use it for only one namespace: background closes run one after another, and each blocks commits in its namespace,
-    /// so a late one could delay one share of the next partition.
+    /// Use this only just before exiting: the kernel deletes the tables of whichever socket has the same port ID by
+    /// then. Use it for only one namespace: background closes run one after another, and each blocks commits in its
+    /// namespace, so a late one could delay one share of the next partition.
     pub fn close_in_background(self) {
         close_in_background(self.socket.fd);
     }

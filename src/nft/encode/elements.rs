@@ -1,4 +1,4 @@
-//! Encodes set elements. libnftnl would allocate an object for each, which takes longer than the kernel's insertion.
+//! Encodes set elements. libnftnl would allocate an object for each, which is slow for large sets.
 
 use super::netlink::{put_attribute, put_nested};
 use super::sets::{comment, millis};

@@ -56,20 +56,36 @@ make_user() {
   printf '%s\n' '[storage]' 'driver = "vfs"' | install -D -o user /dev/stdin /home/user/.config/containers/storage.conf
 }
 
+# start_daemon READY_CHECK PROGRAM [ARGUMENT...]
+start_daemon() {
+  local ready_check=$1 log=$logs/$2.log
+  "${@:2}" >"$log" 2>&1 &
+  until $ready_check >/dev/null 2>&1; do
+    kill -0 $! || { tail -n 3 "$log"; exit 1; }
+    sleep 0.05
+  done
+}
+
+# containerd starts first, as under systemd. If dockerd starts containerd itself and the machine is busy, dockerd
+# kills it when the first connection is refused, or gives up after 15 s.
+start_docker() {
+  cat >/run/containerd.toml <<END
+version = 2
+root = "/run/containerd-data"
+disabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]
+END
+  start_daemon "ctr version" containerd --config /run/containerd.toml
+  start_daemon "docker version" dockerd --containerd /run/containerd/containerd.sock --data-root /run/docker-data \
+    --exec-root /run/docker --pidfile /run/docker.pid --cgroup-parent "/$group" \
+    --exec-opt native.cgroupdriver=cgroupfs --host unix:///run/docker.sock --host tcp://127.0.0.1:2375 --tls=false
+}
+
 for engine in "$@"; do
   if [ "$engine" = user ]; then
     make_user
     continue
   fi
-  if [ "$engine" = docker ]; then
-    dockerd --data-root /run/docker-data --exec-root /run/docker --pidfile /run/docker.pid --cgroup-parent "/$group" \
-      --exec-opt native.cgroupdriver=cgroupfs --host unix:///run/docker.sock --host tcp://127.0.0.1:2375 --tls=false \
-      >"$logs/dockerd.log" 2>&1 &
-    until docker version >/dev/null 2>&1; do
-      kill -0 $! || { tail -n 3 "$logs/dockerd.log"; exit 1; }
-      sleep 0.05
-    done
-  fi
+  [ "$engine" != docker ] || start_docker
   if ! tar -C "$image" -c . | "$engine" import - localhost/etcd >>"$logs/import.log" 2>&1; then
     tail -n 3 "$logs/import.log"
     exit 1

@@ -15,6 +15,8 @@ const SCRIPT: &str = r#"
     ends 1 playdead status --pod web; says "no pods are running on this host"
     ends 2 playdead status --pod a/b/c; says "expected NAMESPACE/NAME"
     printf 'version = 2\nroot = "/run/root"\nstate = "/run/containerd"\n' >/run/config.toml
+    # This plugin creates /opt/containerd on the host.
+    echo 'disabled_plugins = ["io.containerd.internal.v1.opt"]' >>/run/config.toml
     containerd --config /run/config.toml >/run/containerd.log 2>&1 &
     eventually ctr version
     # Their control groups are the one thing that is not of this machine's own.

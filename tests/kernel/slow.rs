@@ -211,7 +211,7 @@ fn a_full_queue_reports_what_it_dropped() {
         traffic here datagrams 127.0.0.1 2000 60000 0 >/run/replies &
         eventually grep -q sent /run/replies
         # The queue holds 65,536 KiB. The pages of the program file vary with the build and the page cache.
-        [ $(awk '/VmHWM/ { peak = $2 } /RssFile/ { print peak - $2 }' /proc/$holder/status) -lt 70900 ]
+        [ $(awk '/VmHWM/ { peak = $2 } /RssFile/ { print peak - $2 }' /proc/$holder/status) -lt 68500 ]
         release
         grep -E '[0-9]{3,} overflowed' $log
     ");

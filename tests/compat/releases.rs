@@ -45,21 +45,34 @@ fn command_lines_of_cef9f62_give_the_same_results() {
 }
 
 #[test]
-fn faults_of_both_releases_are_listed_renewed_and_healed() {
+fn command_lines_of_27cbf08_give_the_same_results() {
+    check("27cbf08", "commands");
+}
+
+#[test]
+fn faults_of_every_release_are_listed_renewed_and_healed() {
     check("08086de", "faults");
     check("cef9f62", "faults");
+    check("27cbf08", "faults");
 }
 
 #[test]
-fn labs_of_both_releases_restart_with_their_data() {
+fn a_fault_of_27cbf08_is_renewed_and_healed_with_its_companion() {
+    check("27cbf08", "companion");
+}
+
+#[test]
+fn labs_of_every_release_restart_with_their_data() {
     check("08086de", "lab");
     check("cef9f62", "lab");
+    check("27cbf08", "lab");
 }
 
 #[test]
-fn scenarios_of_both_releases_pass_and_their_records_keep_every_field() {
+fn scenarios_of_every_release_pass_and_their_records_keep_every_field() {
     check("08086de", "scenario");
     check("cef9f62", "scenario");
+    check("27cbf08", "scenario");
 }
 
 #[test]
@@ -75,6 +88,21 @@ fn a_cef9f62_controller_can_use_this_host() {
 #[test]
 fn this_controller_can_use_a_cef9f62_host() {
     check("cef9f62", "controller");
+}
+
+#[test]
+fn session_requests_of_27cbf08_get_the_same_replies() {
+    check("27cbf08", "session");
+}
+
+#[test]
+fn a_27cbf08_controller_can_use_this_host() {
+    check("27cbf08", "host");
+}
+
+#[test]
+fn this_controller_can_use_a_27cbf08_host() {
+    check("27cbf08", "controller");
 }
 
 #[test]

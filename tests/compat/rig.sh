@@ -23,6 +23,38 @@ record() {
   jq -cRs --arg command "$*" --argjson code "$code" '{$command, $code, stdout: (try fromjson catch null)}' /run/stdout >&3
 }
 
+# record_held ARGUMENT...: like record, for a held fault. It can print two documents, and uses stderr with a COMMAND.
+record_held() {
+  local code=0
+  playdead "$@" >/run/stdout 2>/run/stderr || code=$?
+  sed -n '/^{/p' /run/stderr | cat /run/stdout - |
+    jq -cs --arg command "$*" --argjson code "$code" '{$command, $code, documents: .}' >&3
+}
+
+# Makes this namespace DNAT 10.96.0.1 to n2, so that a fault in n1 on 10.0.0.2 needs a companion here.
+publish_service() {
+  sysctl -qw net.ipv4.ip_forward=1
+  ip -n n1 route add default via 10.0.0.254
+  nft -f - <<'END'
+table ip proxy {
+  chain pre { type nat hook prerouting priority -100; ip daddr 10.96.0.1 dnat to 10.0.0.2; }
+  chain post { type nat hook postrouting priority 100; ct status dnat masquerade; }
+}
+END
+  eventually is_reachable 10.96.0.1
+}
+
+has_no_companion() { [ "$(nft list tables)" = "table ip proxy" ]; }
+
+# companion_name NAME: the hash is FNV-1a of the name and the inode of n1, which differs in each run.
+companion_name() {
+  local byte hash=$((0x811c9dc5))
+  for byte in $(printf '%s %s' "$1" "$(stat -Lc %i /run/netns/n1)" | od -An -v -tu1); do
+    hash=$(((hash ^ byte) * 0x01000193 & 0xffffffff))
+  done
+  printf '%s.nat-%08x' "$1" "$hash"
+}
+
 # The options that the release documents.
 check_commands() {
   # shellcheck source=/dev/null
@@ -30,7 +62,7 @@ check_commands() {
   has_no_tables
 }
 
-# The release's rulesets can be listed, renewed and healed. The keep fault exists only in 08086de.
+# The release's rulesets can be listed, renewed and healed. cef9f62 has no keep fault.
 check_faults() {
   ip netns exec n1 nft -f faults.nft
   if is_reachable 10.0.0.2; then exit 1; fi
@@ -41,6 +73,23 @@ check_faults() {
   record heal --netns n1 --json
   has_no_tables
   eventually is_reachable 10.0.0.2
+}
+
+# A fault of the release is renewed and healed together with its companion.
+check_companion() {
+  local name
+  name=$(companion_name natted)
+  publish_service
+  ip netns exec n1 nft -f natted.nft
+  sed "s/natted.nat-HASH/$name/" companion.nft | nft -f -
+  if is_reachable 10.96.0.1; then exit 1; fi
+  record status --json 3>&1 | sed "s/$name/natted.nat-HASH/g" >&3
+  record renew natted --for 2h --netns n1 --json
+  playdead status --json | jq -en 'input.faults | length == 2 and all(.left_ms > 3600000)'
+  record heal natted --netns n1 --json 3>&1 | sed "s/$name/natted.nat-HASH/g" >&3
+  has_no_tables
+  has_no_companion
+  eventually is_reachable 10.96.0.1
 }
 
 # A lab with the release's files can be restarted with its data, and removed.
@@ -83,12 +132,16 @@ control() {
   record probe 10.0.0.2:80 --node n1 --only connect --timeout 30s --expect dead-process "$@"
   record heal remote "$@"
   record quorum --timeout 30s "$@"
+  # shellcheck source=/dev/null
+  [ ! -e control.sh ] || source control.sh
 }
 
 # Today's host answers the requests of the release's controller. The recorded commit time is replaced by a past one.
+# All but the first of doctor's findings depend on the machine.
 check_host() {
   jq -c '.request | if .do == "commit" then ."at-ns" = 1 else . end' exchanges.jsonl | playdead session --netns n1 |
-    jq -c 'if .ok | type == "number" then {clock_ns: .ok} else . end' >&3
+    jq -c 'if .ok | type == "number" then {clock_ns: .ok}
+      elif .ok | type == "array" and (.[0] | type == "object") then .ok |= .[0] else . end' >&3
   has_no_tables
 }
 

@@ -5,8 +5,9 @@ use std::mem::discriminant;
 use serde_json::{Value, json};
 
 /// Fields whose values are prose or measurements. They must still exist and have the same type.
-const VOLATILE: &str = "about allowed bytes error first_line holder_pid max median namespace nanos note notes packets pid \
-                        plan rules said secs seen sent since term text version wall what why";
+const VOLATILE: &str = "about allowed bytes error errors first_error first_line found holder_pid max median namespace \
+                        nanos note notes packets pid plan rules said secs seen sent since successes term text version \
+                        wall what why";
 
 fn may_differ(path: &str, key: &str, released: &Value) -> bool {
     let is_time = matches!(key.rsplit(['_', '-']).next(), Some("ms" | "ns" | "s" | "ends"));
@@ -17,7 +18,7 @@ fn may_differ(path: &str, key: &str, released: &Value) -> bool {
     (is_volatile && !has_fields) || (path.contains(".observations[") && ["steps", "tcp"].contains(&key))
 }
 
-/// Lists what `today` has lost or changed. New fields are allowed.
+/// Lists what `today` has lost or changed. New fields and capabilities are allowed.
 pub(crate) fn differences(path: &str, released: &Value, today: &Value) -> Vec<String> {
     match (released, today) {
         (Value::Object(released), Value::Object(today)) => {
@@ -27,6 +28,9 @@ pub(crate) fn differences(path: &str, released: &Value, today: &Value) -> Vec<St
                 Some(new) => differences(&format!("{path}.{key}"), old, new),
             };
             released.iter().flat_map(field).collect()
+        }
+        (Value::Array(released), Value::Array(today)) if path.ends_with(".capabilities") => {
+            released.iter().filter(|name| !today.contains(name)).map(|name| format!("{path} lacks {name}")).collect()
         }
         (Value::Array(released), Value::Array(today)) if released.len() == today.len() => {
             let items = released.iter().zip(today).enumerate();
@@ -48,4 +52,10 @@ fn only_new_fields_prose_and_measurements_may_differ() {
     assert_eq!([count("new", json!(1)), count("text", json!("b")), count("took_ms", json!(2))], [0; 3]);
     assert_eq!([count("code", json!(3)), count("text", json!(null)), count("lease_ms", json!(6))], [1; 3]);
     assert_eq!([count("faults", json!([])), count("faults", json!([{}]))], [1; 2]);
+}
+
+#[test]
+fn capabilities_may_be_added_but_not_removed() {
+    let (fewer, more) = (json!({ "capabilities": ["slow"] }), json!({ "capabilities": ["flap", "slow"] }));
+    assert_eq!([differences("", &fewer, &more).len(), differences("", &more, &fewer).len()], [0, 1]);
 }

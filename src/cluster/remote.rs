@@ -198,6 +198,7 @@ fn read_replies(mut stdout: impl BufRead, send: &Sender<Vec<u8>>) {
 
 fn command(node: &Node) -> Result<Command> {
     let remote = |via: &Via, option: Option<&str>| {
+        via.require_ssh_config()?;
         let mut command = via.command(&["playdead", "session"]);
         node.privilege()?.apply(command.args(option));
         Ok(command)

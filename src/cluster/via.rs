@@ -7,9 +7,11 @@ use std::fmt::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use anyhow::bail;
+use nix::unistd::{geteuid, getuid};
 use serde::{Deserialize, Serialize};
 
-use crate::linux::privilege::in_own_session;
+use crate::linux::privilege::{in_own_session, is_started_for_other_user};
 
 /// Runs `$command` and kills its process group at EOF on stdin, which occurs when the connection closes. Stdin is
 /// duplicated to descriptor 3 because background jobs inherit every descriptor except stdin. [`script`] wraps this in
@@ -31,9 +33,12 @@ pub(crate) struct Via {
     words: Vec<String>,
     /// The local working directory, against which relative paths in the prefix resolve.
     directory: PathBuf,
-    /// The `ssh-config` key, until [`Via::relative_to`] has added it to the words.
+    /// The `ssh-config` key, until [`Via::locate_ssh_config`] has added it to the words.
     #[serde(skip)]
     ssh_config: Option<PathBuf>,
+    /// A relative `ssh-config` that is not beside the nodes file, and must not be read from the working directory.
+    #[serde(skip)]
+    missing_ssh_config: Option<PathBuf>,
 }
 
 impl Via {
@@ -51,7 +56,7 @@ impl Via {
 
     /// `words` must not be empty.
     pub(super) fn of_words(words: Vec<String>) -> Self {
-        Self { words, directory: PathBuf::from("/"), ssh_config: None }
+        Self { words, directory: PathBuf::from("/"), ssh_config: None, missing_ssh_config: None }
     }
 
     /// Translates the `ssh` and `ssh-config` keys of release 08086de, with the options that it passed to ssh.
@@ -66,12 +71,35 @@ impl Via {
 
     pub(super) fn relative_to(&mut self, directory: &Path) {
         directory.clone_into(&mut self.directory);
-        if let Some(config) = self.ssh_config.take() {
-            // 08086de used the working directory, which a sudo user chooses. So a file beside the nodes file wins.
-            let beside = directory.join(&config);
-            let path = if beside.exists() { beside } else { std::path::absolute(config).unwrap_or(beside) };
-            self.words.splice(1..1, ["-F".into(), path.display().to_string()]);
+    }
+
+    /// Passes `ssh-config` to ssh. Call [`Via::relative_to`] first, because a file beside the nodes file is preferred.
+    ///
+    /// Release 08086de used the working directory. The caller chooses that directory and ssh runs the file's
+    /// `ProxyCommand`, so the fallback applies only if ssh has the caller's privileges. ssh inherits a setuid program's
+    /// user, but no file capabilities. `as_caller` means that ssh runs as the user who called sudo.
+    pub(super) fn locate_ssh_config(&mut self, as_caller: bool) {
+        let Some(config) = self.ssh_config.take() else { return };
+        let mut path = self.directory.join(&config);
+        if config.is_relative() && !path.exists() {
+            if as_caller || (!is_started_for_other_user() && getuid() == geteuid()) {
+                path = std::path::absolute(config).unwrap_or(path);
+            } else {
+                self.missing_ssh_config = Some(config);
+            }
         }
+        self.words.splice(1..1, ["-F".into(), path.display().to_string()]);
+    }
+
+    /// Fails if `ssh-config` is missing. Reading the nodes file does not fail, so that its other nodes can be healed.
+    pub(super) fn require_ssh_config(&self) -> anyhow::Result<()> {
+        let Some(config) = &self.missing_ssh_config else { return Ok(()) };
+        bail!(
+            "ssh-config not found, and the working directory is not searched under sudo; move {} to {}, or set an \
+             absolute path",
+            config.display(),
+            self.directory.join(config).display()
+        )
     }
 
     /// Builds a remote command. It has no controlling terminal, because no user is there to answer a password prompt.

@@ -153,7 +153,7 @@ pub(crate) struct NodesFile {
 impl NodesFile {
     /// Reads the `[nodes]` table of any TOML file, or the containers of a Compose project.
     pub(crate) fn read(path: &Path) -> Result<Self> {
-        Self::read_open(path, open_file(path)?)
+        Self::read_open(path, open_file(path)?, false)
     }
 
     pub(crate) fn of_kube(source: &KubeSource) -> Result<Self> {
@@ -174,20 +174,20 @@ impl NodesFile {
         if !is_own(found.uid(), uid.as_raw()) || by_group || found.mode() & 0o002 != 0 {
             return Ok(None);
         }
-        let mut file = Self { is_found: true, ..as_caller(|| Self::read_open(path, open))?? };
-        file.nodes.iter_mut().for_each(|node| node.as_caller = caller.is_some());
-        Ok(Some(file))
+        Ok(Some(Self { is_found: true, ..as_caller(|| Self::read_open(path, open, caller.is_some()))?? }))
     }
 
-    fn read_open(path: &Path, open: File) -> Result<Self> {
+    /// `as_caller` becomes [`Node::as_caller`].
+    fn read_open(path: &Path, open: File, as_caller: bool) -> Result<Self> {
         #[derive(Deserialize)]
         struct Content {
             nodes: Nodes,
         }
         let directory = directory_of(&path_of(&open));
         let mut warnings = Vec::new();
+        let with_privileges = |nodes: Vec<Node>| nodes.into_iter().map(|node| Node { as_caller, ..node }).collect();
         let nodes = if compose::is_compose(path) {
-            compose::nodes(&path_of(&open).canonicalize()?, &mut warnings)?
+            with_privileges(compose::nodes(&path_of(&open).canonicalize()?, &mut warnings)?)
         } else {
             let text = read_found(open).with_context(|| format!("cannot read {}", path.display()))?;
             let with_path = |message: String| format!("{}:{message}", path.display());
@@ -196,7 +196,7 @@ impl NodesFile {
             });
             warnings.extend(strays.map_err(|wrong| anyhow!(with_path(wrong)))?.into_iter().map(with_path));
             let Content { nodes } = toml_errors::parse(&text).map_err(|wrong| anyhow!(with_path(wrong)))?;
-            in_file(path, &directory, nodes.0)
+            in_file(path, &directory, with_privileges(nodes.0))
         };
         Ok(Self { path: path.to_owned(), nodes, is_found: false, notes: warnings })
     }
@@ -221,7 +221,10 @@ pub(crate) fn in_file(path: &Path, directory: &Path, mut nodes: Vec<Node>) -> Ve
         match &mut node.location {
             // Its log is relative to the lab's log directory.
             Some(Location::Lab(_)) => {}
-            Some(Location::Via(via)) => via.relative_to(directory),
+            Some(Location::Via(via)) => {
+                via.relative_to(directory);
+                via.locate_ssh_config(node.as_caller);
+            }
             _ => node.log = node.log.take().map(|log| directory.join(log)),
         }
     }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use super::code::Code;
+use super::every_variant::every_variant;
 use super::verb;
 
 /// What is expected of a peer: health, or one kind of failure.
@@ -25,20 +26,26 @@ pub enum Expect {
     Rebooted,
 }
 
-pub(super) const KINDS: [(Expect, &str); 7] = [
-    (Expect::Alive, "alive"),
-    (Expect::DeadHost, verb::DEAD_HOST),
-    (Expect::DeadProcess, verb::DEAD_PROCESS),
-    (Expect::Hush, verb::HUSH),
-    (Expect::HungProcess, verb::HUNG_PROCESS),
-    (Expect::Unreachable(None), verb::UNREACHABLE),
-    (Expect::Rebooted, verb::REBOOTED),
-];
+pub(super) const KINDS: [Expect; 7] =
+    every_variant![Expect: Alive, DeadHost, DeadProcess, Hush, HungProcess, Unreachable(None), Rebooted];
 
 impl Expect {
+    /// Returns the name without an ICMP code.
+    fn name(self) -> &'static str {
+        match self {
+            Self::Alive => "alive",
+            Self::DeadHost => verb::DEAD_HOST,
+            Self::DeadProcess => verb::DEAD_PROCESS,
+            Self::Hush => verb::HUSH,
+            Self::HungProcess => verb::HUNG_PROCESS,
+            Self::Unreachable(_) => verb::UNREACHABLE,
+            Self::Rebooted => verb::REBOOTED,
+        }
+    }
+
     /// Everything else that may be expected; the codes only beside a code, which is never told from "any".
     pub(super) fn others(self) -> Vec<Self> {
-        let kinds = KINDS.into_iter().map(|(kind, _)| kind).filter(|kind| *kind != self);
+        let kinds = KINDS.into_iter().filter(|kind| *kind != self);
         let Self::Unreachable(Some(own)) = self else { return kinds.collect() };
         let codes = Code::ALL.into_iter().filter(|code| *code != own).map(|code| Self::Unreachable(Some(code)));
         kinds.filter(|kind| *kind != Self::Unreachable(None)).chain(codes).collect()
@@ -56,11 +63,10 @@ impl FromStr for Expect {
                 .map(|code| Self::Unreachable(Some(code)))
                 .ok_or_else(|| format!("unknown ICMP code; expected one of {}", Code::ALL.map(Code::name).join(", ")));
         }
-        let found = KINDS.iter().find(|(_, name)| *name == text);
-        found.map(|(kind, _)| *kind).ok_or_else(|| {
+        KINDS.into_iter().find(|kind| kind.name() == text).ok_or_else(|| {
             format!(
                 "probes cannot verify {text:?}; expected one of {}, unreachable:CODE",
-                KINDS.map(|(_, name)| name).join(", ")
+                KINDS.map(Self::name).join(", ")
             )
         })
     }
@@ -71,7 +77,7 @@ impl fmt::Display for Expect {
         if let Self::Unreachable(Some(code)) = self {
             return write!(f, "{}:{}", verb::UNREACHABLE, code.name());
         }
-        f.write_str(KINDS.iter().find(|(kind, _)| kind == self).map_or("", |(_, name)| name))
+        f.write_str(self.name())
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::code::Code;
+use super::every_variant::every_variant;
 use super::shape::Shape;
 use super::verb;
 
@@ -33,18 +34,147 @@ pub enum Kind {
     Slow(Shape),
 }
 
+/// The properties of a kind that validation, planning and the rules depend on.
+#[derive(Debug, Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "the properties are independent")]
+pub(crate) struct Properties {
+    /// The name of the subcommand.
+    pub(crate) verb: &'static str,
+    /// It is a process fault, whose peers need a port.
+    pub(crate) needs_port: bool,
+    /// It ends with the process that injected it, even if it has a lease.
+    pub(crate) needs_holder: bool,
+    /// It rejects packets on the peer's behalf.
+    pub(crate) refuses: bool,
+    /// It rejects TCP with RST instead of an ICMP error.
+    pub(crate) resets: bool,
+    /// It affects the traffic of a running peer, and not only the FIN, RST and ICMP errors of one that has exited.
+    pub(crate) disrupts_traffic: bool,
+    /// A link or router on the way to the peer fails, rather than the peer's host or process.
+    pub(crate) is_path_failure: bool,
+    /// ARP and neighbour discovery for the peer fail too.
+    pub(crate) affects_neighbours: bool,
+    /// The kind or one of its options applies only to TCP, so `--proto udp` is an error.
+    pub(crate) is_tcp_only: bool,
+    /// `--connections` can limit it to open or new connections.
+    pub(crate) supports_connections: bool,
+}
+
 impl Kind {
-    /// Every kind, with default options.
-    pub const PLAIN: [Self; verb::ALL.len()] = [
-        Self::DeadHost,
-        Self::DeadProcess(OpenConnections::Fin),
-        Self::Hush,
-        Self::HungProcess(None),
-        Self::Unreachable(Code::Host),
-        Self::Lossy(Loss { per_myriad: 2000, scope: LossScope::Packet }),
-        Self::Rebooted,
-        Self::Slow(Shape::with_delay(Duration::from_millis(100))),
+    /// Every kind, with default options, in the order of [`verb::ALL`].
+    pub const PLAIN: [Self; verb::ALL.len()] = every_variant![
+        Kind:
+        DeadHost,
+        DeadProcess(OpenConnections::Fin),
+        Hush,
+        HungProcess(None),
+        Unreachable(Code::Host),
+        Lossy(Loss { per_myriad: 2000, scope: LossScope::Packet }),
+        Rebooted,
+        Slow(Shape::with_delay(Duration::from_millis(100))),
     ];
+
+    /// Every arm lists every field, so that neither a new kind nor a new property gets a default by accident.
+    pub(crate) fn properties(self) -> Properties {
+        match self {
+            Self::DeadHost => Properties {
+                verb: verb::DEAD_HOST,
+                needs_port: false,
+                needs_holder: false,
+                refuses: false,
+                resets: false,
+                disrupts_traffic: true,
+                is_path_failure: false,
+                affects_neighbours: true,
+                is_tcp_only: false,
+                supports_connections: true,
+            },
+            Self::DeadProcess(open) => Properties {
+                verb: verb::DEAD_PROCESS,
+                needs_port: true,
+                needs_holder: false,
+                refuses: true,
+                resets: true,
+                disrupts_traffic: true,
+                is_path_failure: false,
+                affects_neighbours: false,
+                is_tcp_only: open == OpenConnections::Reset,
+                supports_connections: true,
+            },
+            Self::Hush => Properties {
+                verb: verb::HUSH,
+                needs_port: true,
+                needs_holder: false,
+                refuses: false,
+                resets: false,
+                disrupts_traffic: false,
+                is_path_failure: false,
+                affects_neighbours: false,
+                is_tcp_only: false,
+                supports_connections: false,
+            },
+            Self::HungProcess(backlog) => Properties {
+                verb: verb::HUNG_PROCESS,
+                needs_port: true,
+                needs_holder: false,
+                refuses: false,
+                resets: false,
+                disrupts_traffic: true,
+                is_path_failure: false,
+                affects_neighbours: false,
+                is_tcp_only: backlog.is_some(),
+                supports_connections: true,
+            },
+            Self::Unreachable(_) => Properties {
+                verb: verb::UNREACHABLE,
+                needs_port: false,
+                needs_holder: false,
+                refuses: true,
+                resets: false,
+                disrupts_traffic: true,
+                is_path_failure: true,
+                affects_neighbours: false,
+                is_tcp_only: false,
+                supports_connections: true,
+            },
+            Self::Lossy(_) => Properties {
+                verb: verb::LOSSY,
+                needs_port: false,
+                needs_holder: false,
+                refuses: false,
+                resets: false,
+                disrupts_traffic: true,
+                is_path_failure: true,
+                affects_neighbours: true,
+                is_tcp_only: false,
+                supports_connections: false,
+            },
+            Self::Rebooted => Properties {
+                verb: verb::REBOOTED,
+                needs_port: false,
+                needs_holder: false,
+                refuses: true,
+                resets: true,
+                disrupts_traffic: true,
+                is_path_failure: false,
+                affects_neighbours: false,
+                is_tcp_only: true,
+                supports_connections: false,
+            },
+            Self::Slow(_) => Properties {
+                verb: verb::SLOW,
+                needs_port: false,
+                needs_holder: true,
+                refuses: false,
+                resets: false,
+                disrupts_traffic: true,
+                is_path_failure: true,
+                affects_neighbours: false,
+                is_tcp_only: false,
+                supports_connections: false,
+            },
+        }
+    }
 
     /// Returns the kind with this subcommand name, with default options.
     pub fn plain(verb: &str) -> Option<Self> {
@@ -53,36 +183,44 @@ impl Kind {
 
     /// Returns the name of the kind's subcommand.
     pub fn verb(self) -> &'static str {
-        match self {
-            Self::DeadHost => verb::DEAD_HOST,
-            Self::DeadProcess(_) => verb::DEAD_PROCESS,
-            Self::Hush => verb::HUSH,
-            Self::HungProcess(_) => verb::HUNG_PROCESS,
-            Self::Unreachable(_) => verb::UNREACHABLE,
-            Self::Lossy(_) => verb::LOSSY,
-            Self::Rebooted => verb::REBOOTED,
-            Self::Slow(_) => verb::SLOW,
-        }
+        self.properties().verb
     }
 
     /// Whether this is a process fault, whose peers need a port.
     pub fn needs_port(self) -> bool {
-        matches!(self, Self::DeadProcess(_) | Self::Hush | Self::HungProcess(_))
+        self.properties().needs_port
     }
 
     /// Whether the fault ends with the process that injected it, even if it has a lease.
     pub fn needs_holder(self) -> bool {
-        matches!(self, Self::Slow(_))
+        self.properties().needs_holder
     }
 
     /// Whether the fault rejects packets on the peer's behalf.
     pub fn refuses(self) -> bool {
-        matches!(self, Self::DeadProcess(_) | Self::Unreachable(_) | Self::Rebooted)
+        self.properties().refuses
     }
 
     /// Whether ARP and neighbour discovery for the peer fail too.
     pub fn affects_neighbours(self) -> bool {
-        matches!(self, Self::DeadHost | Self::Lossy(_))
+        self.properties().affects_neighbours
+    }
+
+    /// Validates the values of the kind's own options.
+    pub(super) fn check(self) -> Result<(), String> {
+        match self {
+            Self::Lossy(loss) if !(1..=10_000).contains(&loss.per_myriad) => {
+                Err("lossy needs a percentage from 0.01 to 100".into())
+            }
+            Self::Slow(shape) => shape.check(),
+            Self::DeadHost
+            | Self::DeadProcess(_)
+            | Self::Hush
+            | Self::HungProcess(_)
+            | Self::Unreachable(_)
+            | Self::Lossy(_)
+            | Self::Rebooted => Ok(()),
+        }
     }
 }
 
@@ -96,7 +234,7 @@ impl fmt::Display for Kind {
             Self::HungProcess(Some(backlog)) => write!(f, ":{backlog}"),
             Self::Lossy(loss) => write!(f, ":{loss}"),
             Self::Slow(shape) if *shape != Shape::default() => write!(f, ":{shape}"),
-            _ => Ok(()),
+            Self::DeadHost | Self::Hush | Self::HungProcess(None) | Self::Rebooted | Self::Slow(_) => Ok(()),
         }
     }
 }
@@ -106,17 +244,14 @@ impl FromStr for Kind {
 
     fn from_str(text: &str) -> Result<Self, ()> {
         let (verb, detail) = text.split_once(':').unwrap_or((text, ""));
-        Ok(match verb {
-            verb::DEAD_HOST => Self::DeadHost,
-            verb::DEAD_PROCESS => Self::DeadProcess(OpenConnections::from_name(detail).ok_or(())?),
-            verb::HUSH => Self::Hush,
-            verb::HUNG_PROCESS if detail.is_empty() => Self::HungProcess(None),
-            verb::HUNG_PROCESS => Self::HungProcess(Some(detail.parse().map_err(drop)?)),
-            verb::UNREACHABLE => Self::Unreachable(Code::from_name(detail).ok_or(())?),
-            verb::LOSSY => Self::Lossy(detail.parse()?),
-            verb::REBOOTED => Self::Rebooted,
-            verb::SLOW => Self::Slow(detail.parse().map_err(drop)?),
-            _ => return Err(()),
+        Ok(match Self::plain(verb).ok_or(())? {
+            kind @ (Self::DeadHost | Self::Hush | Self::Rebooted) => kind,
+            Self::DeadProcess(_) => Self::DeadProcess(OpenConnections::from_name(detail).ok_or(())?),
+            Self::HungProcess(_) if detail.is_empty() => Self::HungProcess(None),
+            Self::HungProcess(_) => Self::HungProcess(Some(detail.parse().map_err(drop)?)),
+            Self::Unreachable(_) => Self::Unreachable(Code::from_name(detail).ok_or(())?),
+            Self::Lossy(_) => Self::Lossy(detail.parse()?),
+            Self::Slow(_) => Self::Slow(detail.parse().map_err(drop)?),
         })
     }
 }
@@ -125,17 +260,26 @@ impl FromStr for Kind {
 impl<'de> Deserialize<'de> for Kind {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        let kind = match text.as_str() {
-            verb::DEAD_PROCESS => Ok(Self::DeadProcess(OpenConnections::Fin)),
-            verb::UNREACHABLE => Ok(Self::Unreachable(Code::Host)),
-            text => text.parse(),
+        let kind = match Self::plain(&text) {
+            Some(
+                kind @ (Self::DeadHost
+                | Self::DeadProcess(_)
+                | Self::Hush
+                | Self::HungProcess(_)
+                | Self::Unreachable(_)
+                | Self::Rebooted),
+            ) => Ok(kind),
+            Some(Self::Lossy(_) | Self::Slow(_)) | None => text.parse(),
         };
         let codes = || Code::ALL.map(Code::name).join(", ");
-        let why = || match text.split_once(':').unwrap_or((&text, "")) {
-            (verb::SLOW, options) => options.parse::<Shape>().err().unwrap_or_default(),
-            (verb::LOSSY, _) => "lossy needs a percentage from 0.01 to 100, e.g. lossy:20%".to_owned(),
-            (verb::UNREACHABLE, _) => format!("the code must be one of {}", codes()),
-            _ => format!("expected one of {}", verb::ALL.join(", ")),
+        let (name, options) = text.split_once(':').unwrap_or((&text, ""));
+        let why = || match Self::plain(name) {
+            Some(Self::Slow(_)) => options.parse::<Shape>().err().unwrap_or_default(),
+            Some(Self::Lossy(_)) => "lossy needs a percentage from 0.01 to 100, e.g. lossy:20%".to_owned(),
+            Some(Self::Unreachable(_)) => format!("the code must be one of {}", codes()),
+            Some(Self::DeadHost | Self::DeadProcess(_) | Self::Hush | Self::HungProcess(_) | Self::Rebooted) | None => {
+                format!("expected one of {}", verb::ALL.join(", "))
+            }
         };
         kind.map_err(|()| serde::de::Error::custom(format!("invalid fault kind {text:?}: {}", why())))
     }
@@ -343,6 +487,21 @@ impl Proto {
             Self::All | Self::Ip => &[6, 17],
             Self::Tcp => &[6],
             Self::Udp => &[17],
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_kind_has_its_own_name_and_is_parsed_as_it_is_formatted() {
+        assert_eq!(Kind::PLAIN.map(Kind::verb), verb::ALL);
+        for kind in Kind::PLAIN {
+            assert_eq!(Kind::plain(kind.verb()), Some(kind));
+            assert_eq!(kind.to_string().parse(), Ok(kind));
+            assert_eq!(serde_json::from_value::<Kind>(kind.to_string().into()).unwrap(), kind);
         }
     }
 }

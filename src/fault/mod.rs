@@ -6,6 +6,7 @@ mod code;
 mod companion;
 mod delay_line;
 mod device;
+mod every_variant;
 mod flap;
 mod kind;
 mod list;

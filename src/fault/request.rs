@@ -6,7 +6,7 @@ use ipnet::IpNet;
 use serde::de::{DeserializeOwned, IntoDeserializer};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::kind::{Connections, Direction, Kind, OpenConnections, Proto};
+use super::kind::{Connections, Direction, Kind, Proto};
 use super::list::{deserialize_list, parse_list};
 use super::partition::Split;
 use super::peer::{Host, PeerSpec, Ports, deserialize_peers, parse_peers, parse_peers_or};
@@ -204,12 +204,7 @@ impl FaultRequest {
     /// or `with` has no address in a peer's family.
     pub fn check(&self) -> Result<(), String> {
         self.lifetime.check()?;
-        if matches!(self.kind, Kind::Lossy(loss) if !(1..=10_000).contains(&loss.per_myriad)) {
-            return Err("lossy needs a percentage from 0.01 to 100".into());
-        }
-        if let Kind::Slow(shape) = self.kind {
-            shape.check()?;
-        }
+        self.kind.check()?;
         if self.kind.needs_holder() && self.lifetime == Lifetime::Open {
             return Err(format!("{} lasts only as long as the process that holds it", self.kind.verb()));
         }
@@ -218,11 +213,7 @@ impl FaultRequest {
         {
             return Err(format!("{} needs a port, e.g. {}", self.kind.verb(), peer.text_with_port("PORT")));
         }
-        let is_tcp_only = matches!(
-            self.kind,
-            Kind::Rebooted | Kind::DeadProcess(OpenConnections::Reset) | Kind::HungProcess(Some(_))
-        );
-        if self.proto == Proto::Udp && is_tcp_only {
+        if self.proto == Proto::Udp && self.kind.properties().is_tcp_only {
             return Err(format!("{} applies only to TCP; remove --proto udp", self.kind));
         }
         if self.connects_to.is_some() && !self.kind.needs_port() {
@@ -235,7 +226,7 @@ impl FaultRequest {
             return Err(format!("{text}: --except takes an address, prefix or name, with an optional port"));
         }
         if self.connections != Connections::All {
-            let ignores_connections = matches!(self.kind, Kind::Hush | Kind::Lossy(_) | Kind::Rebooted | Kind::Slow(_));
+            let ignores_connections = !self.kind.properties().supports_connections;
             if ignores_connections || self.proto == Proto::Udp {
                 let what = if ignores_connections { self.kind.verb() } else { "UDP" };
                 return Err(format!("--connections cannot be used with {what}"));

@@ -23,7 +23,7 @@ fn met(expect: Expect, probe: Probe, outcome: Outcome) -> bool {
 
 fn all_kinds() -> impl Iterator<Item = Expect> {
     let codes = Code::ALL.into_iter().map(|code| Expect::Unreachable(Some(code)));
-    KINDS.into_iter().map(|(kind, _)| kind).chain(codes)
+    KINDS.into_iter().chain(codes)
 }
 
 #[test]
@@ -152,9 +152,8 @@ fn a_refusal_of_somebody_else_is_no_dead_process() {
 /// One pair may: the last router before a dead host reports it as unreachable.
 #[test]
 fn every_two_kinds_differ_in_at_least_one_probe() {
-    let kinds: Vec<_> = KINDS.into_iter().map(|(kind, _)| kind).collect();
-    for (index, one) in kinds.iter().enumerate() {
-        for other in &kinds[index + 1..] {
+    for (index, one) in KINDS.iter().enumerate() {
+        for other in &KINDS[index + 1..] {
             let apart = Probe::ALL.into_iter().any(|probe| {
                 let theirs = allowed(*other, probe, false);
                 allowed(*one, probe, false).iter().all(|outcome| !theirs.contains(outcome))

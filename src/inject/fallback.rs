@@ -55,7 +55,8 @@ fn check_slow(FaultPlan { fault, facts, .. }: &FaultPlan) -> Result<()> {
 
 /// Whether the fault drops packets that this namespace sends to other hosts.
 fn drops_outgoing(FaultPlan { fault, facts, .. }: &FaultPlan) -> bool {
-    (fault.direction.to() && fault.kind != Kind::Hush) || (fault.direction.from() && !facts.here.is_empty())
+    (fault.direction.to() && fault.kind.properties().disrupts_traffic)
+        || (fault.direction.from() && !facts.here.is_empty())
 }
 
 /// Without the egress hook, outgoing packets are discarded by routing them to the loopback device.

@@ -14,7 +14,7 @@ use super::routing;
 use super::target::{NetnsTarget, Selector};
 use crate::error::Usage;
 use crate::fault::shares::NodeFacts;
-use crate::fault::{Fault, Gateway, Kind, Overrides, Target, in_place, is_single};
+use crate::fault::{Fault, Gateway, Overrides, Target, in_place, is_single};
 use crate::linux::netns::NetNs;
 use crate::linux::route::{self, RouteSocket};
 use crate::linux::session;
@@ -150,7 +150,10 @@ fn check_lockout(ns: &NetNs, fault: &Fault) -> Result<()> {
 
 fn check_logins(logins: &[Connection], fault: &Fault) -> Result<()> {
     // `hush` drops only packets that end a connection.
-    match logins.iter().find(|login| fault.kind != Kind::Hush && fault.is_about(login.local, login.remote)) {
+    match logins
+        .iter()
+        .find(|login| fault.kind.properties().disrupts_traffic && fault.is_about(login.local, login.remote))
+    {
         Some(login) => Err(login_lockout(login, fault, "")),
         None => Ok(()),
     }

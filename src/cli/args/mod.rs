@@ -531,3 +531,22 @@ pub(crate) enum Generate {
         shell: clap_complete::Shell,
     },
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_fault_kind_has_a_subcommand() {
+        for kind in Kind::PLAIN {
+            let required: &[&str] = match kind {
+                Kind::Lossy(_) => &["--percent", "20"],
+                Kind::Slow(_) => &["--delay", "100ms"],
+                _ => &[],
+            };
+            let mut cli = Cli::try_parse_from([&["playdead", kind.verb(), "10.0.0.2:80"], required].concat()).unwrap();
+            assert_eq!(cli.verb.fault().map(|fault| fault.kind), Some(kind));
+            assert!(cli.verb.fault_args_mut().is_some(), "{kind}");
+        }
+    }
+}

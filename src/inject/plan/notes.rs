@@ -65,7 +65,7 @@ pub(super) fn limits(label: &str, fault: &Fault, facts: &NetnsFacts, ways: &Ways
         }
         _ => {}
     }
-    if matches!(fault.kind, Kind::DeadProcess(_) | Kind::Rebooted)
+    if fault.kind.properties().resets
         && let Some(first) = ways.guessed.first()
     {
         let more = match ways.guessed.len() {

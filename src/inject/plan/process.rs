@@ -170,7 +170,7 @@ impl Step<'_> {
             self.fault.connects_to.extend(earlier);
             self.block_by_port(&unknown);
         }
-        if !unknown.is_empty() && self.fault.kind != Kind::Hush && self.facts.here.is_empty() {
+        if !unknown.is_empty() && self.fault.kind.properties().disrupts_traffic && self.facts.here.is_empty() {
             self.notes.extend(processes::not_affected(self.ns, self.open, self.fault)?);
         }
         unknown.retain(|peer| surroundings.sees_traffic_to(peer.ports));
@@ -197,7 +197,7 @@ impl Step<'_> {
         let name = list_peer_names(&host.peers);
         self.notes.extend(decision.bystander_note(&name));
         // `hush` does not stop the process from connecting or accepting.
-        if self.fault.kind != Kind::Hush {
+        if self.fault.kind.properties().disrupts_traffic {
             self.notes.extend(decision.gap_notes(&name, &host.unnamed_ports()));
         }
         for peer in &host.peers {

@@ -81,7 +81,7 @@ impl Compiler<'_> {
 
     /// Whether TCP is refused by TCP.
     pub(super) fn resets(&self) -> bool {
-        matches!(self.fault.kind, Failure::DeadProcess(_) | Failure::Rebooted)
+        self.fault.kind.properties().resets
     }
 }
 

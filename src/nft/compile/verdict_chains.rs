@@ -62,8 +62,7 @@ impl Compiler<'_> {
 
     /// A machine that is there for its neighbours answers them, over IPv6 by packets of its own address.
     fn sparing_neighbours(&self, mut rules: Vec<Rule>) -> Vec<Rule> {
-        let every_protocol =
-            matches!(self.fault.kind, Failure::Unreachable(_) | Failure::Lossy(_)) || self.fault.proto == Proto::Ip;
+        let every_protocol = self.fault.kind.properties().is_path_failure || self.fault.proto == Proto::Ip;
         if every_protocol && !self.silences_neighbours() && !rules.is_empty() {
             rules.insert(0, rule([is_neighbour_discovery(), accept()]));
         }

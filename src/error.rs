@@ -1,4 +1,4 @@
-//! Errors, by what they ask of the caller. Inside, anyhow adds where and why.
+//! Error classes, which determine the exit code. Context is added with anyhow.
 
 use std::fmt;
 use std::os::unix::process::ExitStatusExt;
@@ -6,11 +6,11 @@ use std::process::ExitStatus;
 
 use anyhow::{Error, Result};
 
-/// What was asked for makes no sense: exit code 2.
+/// Invalid usage: exit code 2.
 #[derive(Debug)]
 pub struct Usage(pub String);
 
-/// Rights or a part of the kernel are missing: exit code 4. The text says which, and what to do.
+/// Privileges or kernel support are missing: exit code 4. The text says which, and how to fix it.
 #[derive(Debug)]
 pub struct Missing(pub String);
 
@@ -68,7 +68,7 @@ pub fn is_of<E: std::error::Error + 'static>(error: &Error) -> bool {
     error.chain().any(<dyn std::error::Error>::is::<E>)
 }
 
-/// The exit code that stands for the error.
+/// Returns the exit code for the error.
 pub fn exit_code(error: &Error) -> u8 {
     match () {
         () if is_of::<Usage>(error) => 2,
@@ -81,13 +81,13 @@ pub fn exit_code(error: &Error) -> u8 {
 pub const NOT_EXECUTABLE: u8 = 126;
 pub const NOT_FOUND: u8 = 127;
 
-/// How a program ended, as a shell gives it: its exit code, or 128 and the number of the signal.
+/// Returns a program's status as a shell reports it: the exit code, or 128 plus the signal number.
 pub fn shell_code(status: ExitStatus) -> u8 {
     let code = status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0));
     u8::try_from(code & 0xff).unwrap_or(1)
 }
 
-/// Several errors as one: the first, if it is the only one.
+/// Combines errors into one. A single error is returned unchanged.
 pub fn all_of(mut failed: Vec<Error>) -> Result<()> {
     match failed.len() {
         0 => Ok(()),
@@ -121,7 +121,7 @@ pub(crate) fn without_sudo_advice(error: &Error) -> String {
     format!("{error:#}").split("; ").filter(|clause| !is_sudo_advice(clause)).collect::<Vec<_>>().join("; ")
 }
 
-/// The last line that says something, where a program tells why it failed; empty if there is none.
+/// Returns the last non-blank line, which is where a program usually reports why it failed. Empty if there is none.
 pub fn last_line(output: &str) -> &str {
     output.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or_default()
 }

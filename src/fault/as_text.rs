@@ -1,4 +1,4 @@
-//! Types that are text in JSON: written as they are shown, and read as they are typed.
+//! Serializes types as strings, using `Display` and `FromStr`.
 
 /// Implements serde's traits for types whose `FromStr` has a `String` for an error.
 macro_rules! as_text {

@@ -1,4 +1,4 @@
-//! The ICMP codes by which a router refuses.
+//! The ICMP codes with which a router rejects packets.
 
 /// The ICMP error that a router sends (RFC 792 and 1812 for IPv4, RFC 4443 for IPv6).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! What may be expected of a peer.
+//! The state that probes expect a peer to be in.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,19 +10,19 @@ use super::verb;
 /// What is expected of a peer: health, or one kind of failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Expect {
-    /// Nothing is wrong.
+    /// The peer is healthy.
     Alive,
-    /// The machine lost its power.
+    /// The host lost power.
     DeadHost,
-    /// The process died, its machine lives.
+    /// The process crashed on a running host.
     DeadProcess,
-    /// The process is gone and its refusals are filtered.
+    /// The process has exited, and its FIN, RST and ICMP errors are dropped.
     Hush,
-    /// The process is stuck.
+    /// The process hangs.
     HungProcess,
-    /// A router refuses; with this code, or with any.
+    /// A router rejects packets with this code, or with any code if `None`.
     Unreachable(Option<Code>),
-    /// The machine came back without its connections.
+    /// The host rebooted and lost its connections.
     Rebooted,
 }
 
@@ -43,7 +43,8 @@ impl Expect {
         }
     }
 
-    /// Everything else that may be expected; the codes only beside a code, which is never told from "any".
+    /// Returns the alternatives to this expectation. Specific ICMP codes are alternatives only to another specific
+    /// code, because a code cannot be distinguished from "any code".
     pub(super) fn others(self) -> Vec<Self> {
         let kinds = KINDS.into_iter().filter(|kind| *kind != self);
         let Self::Unreachable(Some(own)) = self else { return kinds.collect() };
@@ -55,7 +56,7 @@ impl Expect {
 impl FromStr for Expect {
     type Err = String;
 
-    /// A kind's name; `unreachable:CODE` for one code.
+    /// Parses a kind's name, or `unreachable:CODE` for a specific code.
     fn from_str(text: &str) -> Result<Self, String> {
         let text = &*text.to_ascii_lowercase();
         if let Some((verb::UNREACHABLE, code)) = text.split_once(':') {

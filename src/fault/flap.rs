@@ -1,4 +1,4 @@
-//! A fault that comes and goes: when it does.
+//! The schedule of a flapping fault.
 
 use std::time::Duration;
 
@@ -6,30 +6,30 @@ use serde::{Deserialize, Serialize};
 
 use super::time::MAX_DURATION;
 
-/// How it comes and goes. It begins with the fault, and ends with health.
+/// When a flapping fault is active. It starts active and ends inactive.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FlapSchedule {
-    /// How long it is healthy each time.
+    /// How long the fault is inactive in each cycle.
     pub up: Duration,
-    /// How long the fault is active each time.
+    /// How long the fault is active in each cycle.
     pub down: Duration,
-    /// By how much each of these times varies, in percent of it, at most 90.
+    /// Random variation of `up` and `down`, in percent, at most 90.
     pub jitter: u8,
-    /// The same seed varies them in the same way.
+    /// The seed for the jitter.
     pub seed: u64,
-    /// How many times the fault comes; `None`: without an end.
+    /// The number of cycles, or `None` for no limit.
     pub cycles: Option<u64>,
-    /// When it is over; `None`: without an end.
+    /// The total duration, or `None` for no limit.
     pub total: Option<Duration>,
 }
 
-/// The moment at which the fault comes or goes.
+/// A transition between active and inactive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Edge {
-    /// Since the start.
+    /// The time since the start.
     pub at: Duration,
-    /// Whether it comes.
+    /// Whether the fault becomes active.
     pub down: bool,
 }
 
@@ -49,7 +49,7 @@ impl FlapSchedule {
         Ok(())
     }
 
-    /// Every edge, in order. Each is counted from the start, so that no lateness adds up.
+    /// Returns every transition in order. Times count from the start, so that delays do not accumulate.
     pub fn edges(&self) -> impl Iterator<Item = Edge> {
         let schedule = *self;
         let mut rng = fastrand::Rng::with_seed(self.seed);
@@ -73,23 +73,23 @@ impl FlapSchedule {
         .flatten()
     }
 
-    /// The longest that the fault can be active at once.
+    /// The longest time for which the fault can be continuously active.
     pub fn longest_down(&self) -> Duration {
         self.down.mul_f64(1.0 + f64::from(self.jitter) / 100.0)
     }
 }
 
-/// How late something was, of many times.
+/// A summary of measured delays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LatencyStats {
-    /// Half of the times it was later.
+    /// The median delay.
     pub median: Duration,
-    /// It was never later.
+    /// The longest delay.
     pub max: Duration,
 }
 
 impl LatencyStats {
-    /// Of none it is zero.
+    /// Both values are zero if `times` is empty.
     pub fn of(times: impl Iterator<Item = Duration>) -> Self {
         let mut times: Vec<_> = times.collect();
         times.sort_unstable();

@@ -50,21 +50,21 @@ impl Field {
 /// The comment of a fault's tables. The peers are in the tables' sets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Meta {
-    /// What happened.
+    /// The simulated failure.
     pub kind: Kind,
-    /// Which way.
+    /// The affected direction.
     pub direction: Direction,
-    /// Which protocols.
+    /// The affected protocols.
     pub proto: Proto,
-    /// Which connections.
+    /// The affected TCP connections.
     pub connections: Connections,
-    /// When, as RFC 3339.
+    /// The injection time, in RFC 3339 format.
     pub since: String,
-    /// How long it was to last, when that is the kernel's to end.
+    /// The original length of the lease, if the kernel ends the fault.
     pub lease: Option<Duration>,
     /// [`Fault::digest`].
     pub digest: u32,
-    /// How many tables it has. One that has fewer was damaged by somebody.
+    /// The number of tables. If fewer exist, another program has damaged the fault.
     pub tables: usize,
     /// [`Fault::partition`].
     pub partition: Option<PartitionExtent>,
@@ -141,7 +141,7 @@ impl FromStr for Meta {
         else {
             return Err(());
         };
-        // Anybody may write such a comment, and what stands there is shown.
+        // Any program can write such a comment, and this value is displayed, so validate it.
         since.parse::<Timestamp>().map_err(drop)?;
         let lease = match rest {
             [] => None,

@@ -1,4 +1,4 @@
-//! What is broken, where and for how long. Pure: no I/O, no clock.
+//! The fault model: what fails, where and for how long. This layer does no I/O and reads no clock.
 
 mod as_text;
 mod bounds;

@@ -1,4 +1,4 @@
-//! What rules have to know of the place they are written in.
+//! The properties of a network namespace that its rules depend on.
 
 use std::net::IpAddr;
 
@@ -9,22 +9,22 @@ use super::device::Device;
 use super::socket_owner::SocketOwner;
 use super::support::{Holder, KernelSupport};
 
-/// The facts about a namespace that rules are compiled for. They name interfaces and what the kernel can do;
-/// nothing in them decides who is affected.
+/// The properties of a namespace that rules are compiled for. They describe interfaces and kernel support, and do not
+/// select the affected peers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts about a namespace, not a state machine")]
 pub struct NetnsFacts {
-    /// Devices by which packets of this host leave: Ethernet, not loopback, and no part of a bridge, bond or team.
+    /// The devices on which this host sends: Ethernet, not loopback, and not part of a bridge, bond or team.
     pub devices: Vec<Device>,
-    /// The same, but with names that nft cannot write: they are judged in the IP stack only.
+    /// Like `devices`, but with names that nft cannot express. Only the IP hooks handle their packets.
     pub unnamed: Vec<Device>,
     /// The index of the loopback device.
     pub loopback: u32,
-    /// Whether that is set up. A namespace is made without.
+    /// Whether the loopback device is up. It is down in a new namespace.
     pub loopback_is_up: bool,
     /// Devices that are ports of a bridge.
     pub ports: Vec<Device>,
-    /// Whether addresses are translated here (a chain of type `nat` is there).
+    /// Whether the namespace has a chain of type `nat`.
     pub translates: bool,
     /// Whether a NAT rule redirects connections to this host, as for a sidecar proxy.
     pub redirects: bool,
@@ -32,15 +32,16 @@ pub struct NetnsFacts {
     pub forwards: bool,
     /// The traffic that is routed through the peers.
     pub routing: Routing,
-    /// How a frame on its way through a bridge can be refused here.
+    /// How bridged frames can be rejected.
     pub bridge_reject: BridgeReject,
-    /// Whether rules may write into packets (`ip daddr set`): current kernels allow it in namespaces of the first user
-    /// namespace only.
+    /// Whether rules may rewrite packets (`ip daddr set`). Current kernels allow this only in network namespaces that
+    /// belong to the initial user namespace.
     pub rewrites: bool,
-    /// How many routers are between this host and peers in whose name it may send: what they send arrives here with a
-    /// time to live that is smaller by so many. Peers at this host are left out.
+    /// The number of routers between this host and each remote peer for which it may forge packets. The TTL of a real
+    /// packet from that peer would be lower by this number.
     pub hops: Vec<(IpNet, u8)>,
-    /// How many more connections the kernel takes for a process that does not accept them, where nobody says.
+    /// How many more connections the kernel queues for a process that does not accept them, unless `--backlog` is
+    /// given.
     pub accept_queue: u32,
     /// How many ICMPv6 errors a second the kernel sends to one host.
     pub icmp6_errors: u64,
@@ -62,7 +63,7 @@ pub struct NetnsFacts {
     pub delay_line: DelayLine,
 }
 
-/// A host without devices, bridges and translation; its loopback device is the first, as the kernel makes it.
+/// A host without devices, bridges or NAT. The loopback device has index 1, as in every new namespace.
 impl Default for NetnsFacts {
     fn default() -> Self {
         Self {
@@ -93,7 +94,8 @@ impl Default for NetnsFacts {
 }
 
 impl NetnsFacts {
-    /// Whether the peers' own sockets hear what is sent to them. Frames for a host with a bridge are judged before.
+    /// Whether the peers' own sockets receive the packets sent to them. On a host with a bridge, the bridge rules
+    /// handle those frames first.
     pub(crate) fn has_sockets(&self) -> bool {
         !self.here.is_empty() && self.ports.is_empty()
     }
@@ -134,13 +136,13 @@ pub struct Gateway {
     pub mac: Option<[u8; 6]>,
 }
 
-/// How a frame on its way through a bridge can be refused.
+/// How bridged frames can be rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BridgeReject {
     /// In the bridge itself (`CONFIG_NFT_BRIDGE_REJECT`).
     Bridge,
-    /// At the bridge's ports that exist when the fault is armed (`CONFIG_NFT_REJECT_NETDEV`, Linux 5.12).
+    /// At the bridge ports that exist when the fault is injected (`CONFIG_NFT_REJECT_NETDEV`, Linux 5.12).
     Ports,
-    /// Not at all.
+    /// The kernel supports neither.
     Missing,
 }

@@ -1,4 +1,5 @@
-//! What a client saw of a peer: plain data, made by [`probe`](crate::probe), judged by [`signature`](super::signature).
+//! What a client observed of a peer. [`probe`](crate::probe) produces these values, and they are compared with the
+//! [`signature`](super::signature) of a kind.
 //!
 //! An unexpected observation is a value, never an error. Every time is in milliseconds.
 
@@ -99,7 +100,7 @@ pub enum Outcome {
     Answered,
     /// The connection was established, and no request was sent.
     Connected,
-    /// The peer's kernel acknowledged what was sent; its process never answered.
+    /// The peer's kernel acknowledged the data, but its process never replied.
     Acknowledged,
     /// The peer never acknowledged the data.
     Unacknowledged,
@@ -153,22 +154,22 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// Something that happened on the way to the outcome.
+/// An event during a probe.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "what", rename_all = "kebab-case")]
 pub enum What {
-    /// The connection was made.
+    /// The connection was established.
     Connected,
-    /// Something was sent, and the call succeeded.
+    /// A send succeeded.
     Sent,
-    /// A sending call failed.
+    /// A send failed.
     SendFailed {
-        /// Its name.
+        /// The name of the errno.
         errno: String,
     },
-    /// Something was received.
+    /// Data was received.
     Received {
-        /// How much, in bytes.
+        /// The number of bytes.
         bytes: usize,
     },
     /// The peer's FIN was read.
@@ -178,19 +179,19 @@ pub enum What {
         /// The events it reported: `POLLOUT|POLLERR|POLLHUP`.
         events: String,
     },
-    /// An ICMP error came as a packet.
+    /// An ICMP error arrived as a packet.
     IcmpError {
         /// ICMP or ICMPv6 type.
         #[serde(rename = "type")]
         kind: u8,
         /// ICMP or ICMPv6 code.
         code: u8,
-        /// Who sent it.
+        /// The sender of the error.
         from: IpAddr,
     },
-    /// A receiving call failed.
+    /// A receive failed.
     ReceiveFailed {
-        /// Its name.
+        /// The name of the errno.
         errno: String,
     },
 }
@@ -215,7 +216,7 @@ pub struct Tcp {
     pub unacked: u32,
     /// Bytes written by the program and never sent.
     pub not_sent: u32,
-    /// Segments sent again since the connection was made, SYNs included.
+    /// Segments retransmitted since the connection was opened, including SYNs.
     pub retransmits: u32,
     /// Bytes that the peer's kernel acknowledged.
     pub bytes_acked: u64,
@@ -226,14 +227,14 @@ pub struct Tcp {
 /// An entry of a socket's error queue (`IP_RECVERR`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueuedError {
-    /// Who made the error: `local`, `icmp`, `icmp6` or the number of another origin.
+    /// The origin of the error: `local`, `icmp`, `icmp6` or the number of another origin.
     pub origin: String,
     /// ICMP or ICMPv6 type.
     #[serde(rename = "type")]
     pub kind: u8,
     /// ICMP or ICMPv6 code.
     pub code: u8,
-    /// The errno that the kernel made of it.
+    /// The errno to which the kernel mapped the error.
     pub errno: String,
     /// Who sent the ICMP error, if the kernel knows.
     pub from: Option<IpAddr>,

@@ -1,4 +1,4 @@
-//! A network that is split: between which machines nothing passes any more, one direction at a time.
+//! Network partitions: which nodes cannot reach each other, in each direction.
 
 use std::fmt;
 
@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::kind::Proto;
 
-/// Groups of machines that hear each other. Two machines of different groups do not, unless they have a group in
-/// common; a machine in no group is connected to all.
+/// Groups of connected nodes. Two nodes are disconnected unless they share a group. A node that is in no group is
+/// connected to all nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Partition {
     nodes: Vec<String>,
@@ -31,8 +31,8 @@ pub enum Split {
 }
 
 impl Partition {
-    /// Splits `nodes` into groups of names. `one_way`: the earlier group hears nothing of the later ones any more, but
-    /// what it says still arrives.
+    /// Splits `nodes` into groups of names. With `one_way`, packets from later groups to earlier ones are blocked, but
+    /// those in the other direction still arrive.
     ///
     /// # Errors
     /// When a name is not that of a node, a group is empty, or nothing would be cut.
@@ -84,7 +84,7 @@ impl Partition {
                 sides.into_iter().map(|side| [vec![bridge.clone()], side].concat()).collect()
             }
             Split::Ring => {
-                // To either side half of what a majority takes besides oneself, rounded up.
+                // Each member needs `count / 2` others for a majority. Take half of them, rounded up, from each side.
                 let reach = (count / 2).div_ceil(2);
                 let around = |first: usize| (0..=reach).map(|step| drawn[(first + step) % count].clone()).collect();
                 (0..count).map(around).collect()
@@ -110,12 +110,12 @@ impl Partition {
         self.groups.iter().map(named).collect()
     }
 
-    /// As typed: `etcd1 etcd2,etcd3`.
+    /// Formats the groups as on the command line: `etcd1 etcd2,etcd3`.
     pub fn shown_groups(&self) -> String {
         self.groups().iter().map(|group| group.join(",")).collect::<Vec<_>>().join(" ")
     }
 
-    /// What is cut. In one direction only IP: a sender that gets no answers to ARP does not send for long.
+    /// The blocked protocols. A one-way partition blocks only IP, because a sender soon stops without ARP replies.
     pub fn proto(&self) -> Proto {
         if self.one_way { Proto::Ip } else { Proto::All }
     }
@@ -129,14 +129,14 @@ impl Partition {
         together || (self.one_way && sender < receiver)
     }
 
-    /// Every pair of which the second no longer hears the first.
+    /// Returns every blocked pair of sender and receiver.
     pub fn cuts(&self) -> Vec<(&str, &str)> {
         let pairs = (0..self.nodes.len()).flat_map(|to| (0..self.nodes.len()).map(move |from| (from, to)));
         let cut = pairs.filter(|(from, to)| !self.arrives(*from, *to));
         cut.map(|(from, to)| (self.nodes[from].as_str(), self.nodes[to].as_str())).collect()
     }
 
-    /// The nodes that no longer hear somebody, each with those whom it does not hear.
+    /// Returns each node that blocks packets, with the senders that it blocks.
     pub fn blocked_senders(&self) -> Vec<(&str, Vec<&str>)> {
         let mut deaf: Vec<(&str, Vec<&str>)> = Vec::new();
         for (from, to) in self.cuts() {
@@ -149,13 +149,13 @@ impl Partition {
     }
 }
 
-/// The reachability matrix: a row says whom a node still hears. Faults of others may cut more.
+/// The reachability matrix: each row shows which senders reach that node. Other faults may block more.
 impl fmt::Display for Partition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "Connectivity (row receives from column), ignoring other faults:")?;
         let title = "NODE";
         let first = self.nodes.iter().map(String::len).chain([title.len()]).max().unwrap_or(0);
-        // "cut" is as wide as a cell gets.
+        // "cut" is the widest cell.
         let widths: Vec<_> = std::iter::once(first).chain(self.nodes.iter().map(|name| name.len().max(3))).collect();
         let mut line = |cells: Vec<&str>| {
             let padded: Vec<_> = cells.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}")).collect();

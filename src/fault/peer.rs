@@ -31,12 +31,12 @@ impl Ports {
     /// The default of `net.ipv4.ip_local_port_range`.
     pub(crate) const EPHEMERAL: Self = Self { first: 32768, last: 60999 };
 
-    /// Whether the port is one of them.
+    /// Whether the range contains the port.
     pub fn contains(self, port: u16) -> bool {
         (self.first..=self.last).contains(&port)
     }
 
-    /// Whether one is in both.
+    /// Whether the ranges overlap.
     pub fn meets(self, other: Self) -> bool {
         self.first <= other.last && other.first <= self.last
     }
@@ -72,40 +72,40 @@ super::as_text::as_text!(Ports);
 pub enum Host {
     /// An address or a prefix.
     Net(IpNet),
-    /// A name that has to be looked up in the place.
+    /// A name that has to be resolved in the target namespace.
     Name(String),
-    /// A name whose addresses are known, whatever the place knows by it.
+    /// A name whose addresses are already known, so it is not resolved in the target namespace.
     Node {
-        /// As typed.
+        /// The name as the user wrote it.
         name: String,
-        /// All of them.
+        /// All of its addresses.
         addresses: Vec<IpAddr>,
     },
     /// The target in which the fault is injected, written as `:PORT` or by giving no peer.
     Itself,
-    /// A process of the place, with all ports that it serves.
+    /// A process in the target namespace, with all ports that it serves.
     Process(u32),
     /// A service or scope of systemd, like `etcd.service`, with all ports that its processes serve.
     Unit(String),
-    /// Members of a live etcd cluster: the host and port to ask, and which of its members are meant.
+    /// Members of a live etcd cluster.
     Etcd {
-        /// Whom to ask for the members, `HOST:PORT`.
+        /// The `HOST:PORT` to query for the member list.
         endpoint: String,
-        /// Which of them.
+        /// The selected members.
         which: Members,
     },
 }
 
-/// Which members of a cluster are meant.
+/// A selection of a cluster's members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Members {
-    /// Every one.
+    /// All members.
     All,
     /// The leader.
     Leader,
     /// All but the leader.
     Followers,
-    /// All but the one that is asked.
+    /// All but the member that is queried.
     Others,
 }
 
@@ -137,7 +137,7 @@ impl PeerSpec {
         if let Host::Name(name) = &self.host { Some(name) } else { None }
     }
 
-    /// As typed, but the same for every way to write the same peer.
+    /// Returns a text that is the same for all spellings of the peer.
     pub fn canonical(&self) -> String {
         match &self.host {
             Host::Net(net) => Target { net: *net, ports: self.ports, label: None }.to_string(),
@@ -168,7 +168,7 @@ impl PeerSpec {
     }
 }
 
-/// Refuses addresses that never name a machine. `text` is what the error says they stand in.
+/// Rejects addresses that cannot identify a host. Errors quote `text`.
 ///
 /// # Errors
 ///
@@ -185,23 +185,23 @@ pub fn checked(text: &str, net: IpNet) -> Result<IpNet, String> {
     Ok(net)
 }
 
-/// Whether it is one address and no prefix.
+/// Whether the prefix contains exactly one address.
 pub fn is_single(net: &IpNet) -> bool {
     net.prefix_len() == net.max_prefix_len()
 }
 
-/// A peer after its name was looked up: one address or prefix.
+/// A resolved peer: one address or prefix.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Target {
     /// Its address or addresses.
     pub net: IpNet,
     /// Its ports; `None` for the whole machine.
     pub ports: Option<Ports>,
-    /// How the user called it, when that was not the address itself: a name, or the prefix that this is a part of.
+    /// What the user wrote, if that was not this address: a name, or the prefix that contains it.
     pub label: Option<String>,
 }
 
-/// The label of what belongs to a peer, its process or its machine, and nobody has named.
+/// The label of an address or port that the user did not name, but that belongs to a peer's process or host.
 pub const IMPLIED: &str = "and with it";
 
 impl Target {
@@ -210,7 +210,7 @@ impl Target {
         Self { net: address.into(), ports: None, label: Some(IMPLIED.to_owned()) }
     }
 
-    /// Whether it was named, and does not only belong to a peer that was.
+    /// Whether the user named it, as opposed to it being implied by another peer.
     pub fn is_named(&self) -> bool {
         self.label.as_deref() != Some(IMPLIED)
     }
@@ -220,14 +220,14 @@ impl Target {
         self.net.prefix_len() == 0
     }
 
-    /// The prefix that this is a part of, else itself.
+    /// Returns the prefix that this was split from, or else a copy.
     #[must_use]
     pub fn whole(&self) -> Self {
         let prefix = self.label.as_ref().and_then(|label| label.parse().ok());
         prefix.map_or_else(|| self.clone(), |net| Self { net, ports: self.ports, label: None })
     }
 
-    /// Whether all that the other names is named by this one too.
+    /// Whether this includes every address and port of `other`.
     pub fn covers(&self, other: &Self) -> bool {
         let ports = match (self.ports, other.ports) {
             (None, _) => true,
@@ -237,13 +237,13 @@ impl Target {
         ports && self.net.contains(&other.net)
     }
 
-    /// Whether both name something in common: of the same machine, one of its ports, or all of it.
+    /// Whether the two have an address and a port in common.
     pub fn meets(&self, other: &Self) -> bool {
         let ports = self.ports.zip(other.ports).is_none_or(|(mine, theirs)| mine.meets(theirs));
         ports && (self.net.contains(&other.net) || other.net.contains(&self.net))
     }
 
-    /// Whether it names this address and port.
+    /// Whether it includes this address and port.
     pub fn names(&self, address: IpAddr, port: u16) -> bool {
         self.net.contains(&address) && self.ports.is_none_or(|ports| ports.contains(port))
     }
@@ -254,7 +254,7 @@ pub(crate) fn has_host(peers: &[Target], address: IpAddr) -> bool {
     peers.iter().any(|peer| peer.ports.is_none() && peer.net.contains(&address))
 }
 
-/// Those that were named, a prefix as a whole.
+/// Returns the peers that the user named, with split prefixes joined again.
 pub fn named(peers: &[Target]) -> Vec<Target> {
     named_iter(peers).collect()
 }
@@ -269,11 +269,11 @@ fn wholes<'a>(peers: impl Iterator<Item = &'a Target>) -> impl Iterator<Item = T
     peers.map(Target::whole).filter(move |whole| previous.replace(whole.clone()).as_ref() != Some(whole))
 }
 
-/// Whether any of ours meets any of theirs, in the time of sorting them.
+/// Whether any of `ours` overlaps any of `theirs`. Sorting avoids comparing every pair.
 pub fn meet(ours: &[Target], theirs: &[Target]) -> bool {
     let mut all: Vec<_> = ours.iter().map(|our| (our, 0)).chain(theirs.iter().map(|their| (their, 1))).collect();
     all.sort_unstable_by_key(|(target, _)| target.net);
-    // Prefixes are disjoint or one is in the other, and whatever is in one comes behind it.
+    // Two prefixes are either disjoint or nested, and a prefix sorts before those that it contains.
     let mut around: Vec<(&Target, usize)> = Vec::new();
     all.into_iter().any(|(target, side)| {
         while around.last().is_some_and(|(last, _)| !last.net.contains(&target.net)) {
@@ -346,7 +346,7 @@ mod tests {
     use super::*;
 
     fn target() -> impl Strategy<Value = Target> {
-        // Few addresses, so that prefixes meet.
+        // Few distinct addresses, so that prefixes often overlap.
         let ports = prop::option::of((1u16..4, 0u16..2).prop_map(|(first, more)| Ports { first, last: first + more }));
         (any::<bool>(), any::<u8>(), 24u8..=32, ports).prop_map(|(is_v6, host, bits, ports)| {
             let net: IpNet = if is_v6 {

@@ -1,13 +1,13 @@
-//! What a client must see of each kind of failure, by each probe.
+//! The symptoms that each probe must observe for each kind of failure.
 //!
-//! The table is [`allowed`], by which [`judge`](super::verdict::judge) judges; what it rests on was measured on real failures
-//! (`docs/fidelity.md`).
+//! [`judge`](super::verdict::judge) compares observations with the table in [`allowed`]. The table is based on
+//! measurements of real failures (`docs/fidelity.md`).
 
 pub use super::code::Code;
 pub use super::expect::Expect;
 use super::observation::{Outcome, Probe};
 
-/// The outcomes that this probe may have when the peer is what is expected.
+/// Returns the outcomes that the probe may have if the peer is in the expected state.
 pub fn allowed(expect: Expect, probe: Probe, v6: bool) -> Vec<Outcome> {
     match probe {
         Probe::Connect => new_connection(expect, v6),
@@ -28,14 +28,14 @@ fn new_connection(expect: Expect, v6: bool) -> Vec<Outcome> {
         Expect::Alive | Expect::Rebooted => vec![Outcome::Answered, Outcome::Connected, Outcome::EndOfFile],
         Expect::DeadHost => vec![Outcome::Silence, timed_out(), no_neighbour()],
         Expect::DeadProcess => vec![refused()],
-        // The machine lives, so its neighbours do find it.
+        // The host is running, so neighbour discovery succeeds.
         Expect::Hush => vec![Outcome::Silence, timed_out()],
         Expect::HungProcess => vec![Outcome::Acknowledged],
         Expect::Unreachable(code) => errnos(code, v6),
     }
 }
 
-/// A connection is all that it wants: no process has a part in that.
+/// This probe only connects, which the peer's kernel handles without the process.
 fn polled_connection(expect: Expect, v6: bool) -> Vec<Outcome> {
     match expect {
         Expect::Alive | Expect::Rebooted | Expect::HungProcess => vec![Outcome::Connected],
@@ -65,8 +65,8 @@ fn writing_connection(expect: Expect) -> Vec<Outcome> {
     }
 }
 
-/// `TCP_USER_TIMEOUT` ends what stays unacknowledged; the error is that of the last ICMP error, if there was one
-/// (`sk_err_soft`).
+/// `TCP_USER_TIMEOUT` ends a connection with unacknowledged data. The errno is that of the last ICMP error, if there
+/// was one (`sk_err_soft`).
 fn impatient_connection(expect: Expect, v6: bool) -> Vec<Outcome> {
     match expect {
         Expect::DeadHost => vec![timed_out(), no_neighbour()],
@@ -76,15 +76,14 @@ fn impatient_connection(expect: Expect, v6: bool) -> Vec<Outcome> {
     }
 }
 
-/// A keepalive asks about a byte before the window, so an ICMP error about it is not believed: the connection times out
-/// even where a router refuses. An RST ends it at once.
+/// A keepalive has a sequence number before the window, so the kernel ignores ICMP errors about it. The connection
+/// therefore times out even if a router rejects its packets. An RST ends it at once.
 fn kept_connection(expect: Expect) -> Vec<Outcome> {
     match expect {
         Expect::Alive | Expect::HungProcess => vec![Outcome::Silence],
         Expect::DeadHost => vec![timed_out(), no_neighbour()],
         Expect::DeadProcess => idle_connection(expect),
-        // The kernel of the killed process still waits for its FIN to be acknowledged and acknowledges what it hears,
-        // until it gives that up.
+        // The killed process's kernel acknowledges keepalives until it stops waiting for the ACK of its FIN.
         Expect::Hush => vec![Outcome::Silence, timed_out()],
         Expect::Unreachable(_) => vec![timed_out()],
         Expect::Rebooted => vec![reset()],
@@ -123,7 +122,7 @@ fn echo(expect: Expect, v6: bool) -> Vec<Outcome> {
 fn raw_echo(expect: Expect, v6: bool) -> Vec<Outcome> {
     let packet = |(kind, code): &(u8, u8)| Outcome::IcmpError { kind: *kind, code: *code };
     match expect {
-        // The host itself says that it found no neighbour.
+        // The sender's own kernel reports the failed neighbour lookup.
         Expect::DeadHost => [vec![Outcome::Silence], Code::Host.icmp(v6).iter().map(packet).collect()].concat(),
         Expect::Unreachable(code) => {
             let codes = code.map_or_else(|| Code::ALL.to_vec(), |code| vec![code]);

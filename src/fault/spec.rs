@@ -1,4 +1,4 @@
-//! A fault: a value that can be printed, compared and tested without a machine.
+//! The definition of a fault: a plain value that can be printed, compared and tested without a kernel.
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Write};
@@ -14,7 +14,7 @@ use super::peer::{Target, named, named_iter};
 use super::socket_owner::ControlGroup;
 use super::time;
 
-/// What tables are called, before the fault's own name.
+/// The prefix of table names, which the fault's name follows.
 const PREFIX: &str = "playdead-";
 
 /// The name of a fault, unique in a namespace.
@@ -32,7 +32,7 @@ impl Name {
         table.strip_prefix(PREFIX)?.parse().ok()
     }
 
-    /// A name made of what is broken, the same for the same fault: verb, first peer, and a digest of the rest.
+    /// Returns the default name, which is the same for equal faults: the kind, the first peer and a digest.
     pub fn made_up(kind: Kind, first: &str, digest: u32) -> Self {
         let mut first: String = first.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '-' }).collect();
         first.truncate(40);
@@ -65,7 +65,7 @@ impl FromStr for Name {
         if text.is_empty() || text.len() > 100 || !text.chars().all(plain) {
             return Err(format!("invalid fault name {text:?}; use 1 to 100 letters, digits, '-', '_' or '.'"));
         }
-        // `heal -x` would not be about a fault called -x.
+        // `heal -x` would be parsed as an option.
         if text.starts_with('-') {
             return Err(format!("invalid fault name {text:?}; names cannot start with '-'"));
         }
@@ -86,9 +86,9 @@ super::as_text::as_text!(Name);
 pub enum Lifetime {
     /// Until it is healed.
     Open,
-    /// Until the kernel lets its elements expire.
+    /// Until its set elements expire in the kernel.
     Lease(Duration),
-    /// As long as the process that made it.
+    /// Until the process that injected it exits.
     Held,
 }
 
@@ -106,7 +106,7 @@ impl Lifetime {
     }
 }
 
-/// In JSON the duration of a lease, and nothing for a fault that ends with its process.
+/// In JSON, a lease is its duration, and a fault that ends with its process is `null`.
 impl Serialize for Lifetime {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
@@ -129,11 +129,11 @@ impl<'de> Deserialize<'de> for Lifetime {
 pub struct Member {
     /// The node's name.
     pub name: String,
-    /// By which its packets are known from those of the others.
+    /// The cgroup that distinguishes its packets from those of the other members.
     pub group: ControlGroup,
     /// Where it accepts connections.
     pub serves: Vec<SocketAddr>,
-    /// Those that it does not hear, by their places in the list.
+    /// The indices of the members whose packets it blocks.
     pub unheard: Vec<u32>,
 }
 
@@ -149,33 +149,34 @@ pub enum PartitionExtent {
     Unknown,
 }
 
-/// What one fault is.
+/// A fault with resolved peers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
     /// Its name.
     pub name: Name,
-    /// What happened.
+    /// The simulated failure.
     pub kind: Kind,
-    /// To whom.
+    /// The peers that appear to fail.
     pub peers: Vec<Target>,
-    /// The ports of other ends that the processes connect to: a connection from one of these addresses to that port is theirs.
+    /// The ports that the peers' processes connect to. A connection from one of these addresses to that port on another
+    /// host counts as theirs.
     pub connects_to: Vec<Target>,
-    /// Only traffic with these other ends; empty: with everybody.
+    /// Limits the fault to traffic between the peers and these networks. Empty means no limit.
     pub with: Vec<IpNet>,
     /// Traffic from or to these addresses and ports is not affected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub except: Vec<Target>,
-    /// Which way.
+    /// The affected direction.
     pub direction: Direction,
-    /// Which protocols.
+    /// The affected protocols.
     pub proto: Proto,
-    /// Which connections; only TCP has some, and `proto` says so unless it is all.
+    /// The affected connections. Only TCP has connections, so `proto` is TCP unless this is `All`.
     pub connections: Connections,
-    /// For how long.
+    /// When the fault ends.
     pub lifetime: Lifetime,
-    /// When, as RFC 3339 in UTC with seconds.
+    /// The injection time, in RFC 3339 format and UTC.
     pub since: String,
-    /// The members of a partition that are processes of this namespace; else none. Nothing reads them back.
+    /// The partition's members, if they are processes in this namespace. They are not read back from the kernel.
     #[serde(skip)]
     pub members: Vec<Member>,
     /// Set if the fault is a share of a partition.
@@ -199,10 +200,10 @@ impl Fault {
         is_inbound_block(self.kind, self.direction, self.proto)
     }
 
-    /// Whether it is about the traffic of this peer with that other end.
+    /// Whether the fault affects traffic between `peer`, as the failing end, and `other`.
     pub fn is_between(&self, peer: SocketAddr, other: SocketAddr) -> bool {
         let is_peer = self.peers.iter().any(|target| target.names(peer.ip(), peer.port()))
-            // Between two ends with the same address nothing tells who has connected to whom.
+            // If both ends have the same address, the rules cannot tell which one opened the connection.
             || (peer.ip() != other.ip() && self.connects_to.iter().any(|target| target.names(peer.ip(), other.port())));
         is_peer && !self.excepts(peer) && self.includes(other)
     }
@@ -217,13 +218,13 @@ impl Fault {
         self.except.iter().any(|exception| exception.names(end.ip(), end.port()))
     }
 
-    /// Whether it is about a TCP connection with these ends, whichever of them is a peer.
+    /// Whether the fault affects a TCP connection with these ends. Either end may be the peer.
     pub fn is_about(&self, one: SocketAddr, other: SocketAddr) -> bool {
         self.proto != Proto::Udp && (self.is_between(one, other) || self.is_between(other, one))
     }
 
-    /// The same for two faults that break the same in the same way, whatever they are called, however long they last and
-    /// whichever connections they draw.
+    /// A hash that is equal for faults with the same effect. It ignores the name, the lifetime and the seed that
+    /// selects lossy connections.
     pub fn digest(&self) -> u32 {
         // One string for all peers needs far less memory than one for each.
         let mut lines = String::new();
@@ -234,7 +235,7 @@ impl Fault {
         let mut with: Vec<_> = self.with.iter().map(ToString::to_string).collect();
         peers.sort_unstable();
         with.sort();
-        // The ports of the peers themselves are what is taken without being asked for.
+        // The peers' own ports are the default, so they do not count.
         let mut connects_to: Vec<_> = self
             .connects_to
             .iter()

@@ -54,7 +54,7 @@ fn syntax_error(text: &str) -> String {
     }
 }
 
-/// A time without more digits than anyone reads.
+/// Formats a duration with only as many digits as are useful.
 pub fn text(duration: Duration) -> String {
     match duration.as_secs() {
         0 => format!("{} ms", duration.as_millis()),

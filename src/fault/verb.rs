@@ -1,21 +1,21 @@
-//! The kinds of failure by name: as typed, as read in tables, and as expected of a peer.
+//! The names of the fault kinds, as used in subcommands, table comments and `--expect`.
 
-/// The machine lost its power.
+/// The host lost power.
 pub const DEAD_HOST: &str = "dead-host";
-/// The process died.
+/// The process crashed.
 pub const DEAD_PROCESS: &str = "dead-process";
-/// The process is gone and its refusals are filtered.
+/// The process has exited, and its FIN, RST and ICMP errors are dropped.
 pub const HUSH: &str = "hush";
-/// The process is stuck.
+/// The process hangs.
 pub const HUNG_PROCESS: &str = "hung-process";
-/// A router says no.
+/// A router rejects packets.
 pub const UNREACHABLE: &str = "unreachable";
-/// A bad link.
+/// A link drops packets.
 pub const LOSSY: &str = "lossy";
-/// The machine came back.
+/// The host rebooted.
 pub const REBOOTED: &str = "rebooted";
 /// A link with delay or limited bandwidth.
 pub const SLOW: &str = "slow";
 
-/// Every one.
+/// All names.
 pub const ALL: [&str; 8] = [DEAD_HOST, DEAD_PROCESS, HUSH, HUNG_PROCESS, UNREACHABLE, LOSSY, REBOOTED, SLOW];

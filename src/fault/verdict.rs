@@ -1,4 +1,4 @@
-//! Whether what a client saw is what it must see, and what else it may be.
+//! Compares observations with the expected symptoms, and lists other states that would also explain them.
 
 use std::fmt::Write;
 use std::net::SocketAddr;
@@ -10,54 +10,54 @@ use super::expect::Expect;
 use super::observation::{Observation, Outcome, Probe, QueuedError};
 use super::signature::{allowed, no_neighbour};
 
-/// One observation, judged.
+/// The result of checking one observation.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Check {
-    /// The address that was looked at.
+    /// The probed address.
     pub target: SocketAddr,
-    /// By which probe.
+    /// The probe that ran.
     pub probe: Probe,
-    /// Whether what was seen is what had to be seen; nothing when the probe could not be made.
+    /// Whether the observation is as expected. `None` if the probe could not run.
     pub agrees: Option<bool>,
-    /// What was seen, in words.
+    /// A description of the observation.
     pub seen: String,
-    /// What may be seen.
+    /// The allowed outcomes.
     pub allowed: Vec<String>,
-    /// What to bear in mind.
+    /// A caveat or a likely explanation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
 }
 
-/// Something else that a peer may be, as far as was looked.
+/// Another state that is consistent with the observations.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Alternative {
-    /// What it may be.
+    /// The other state.
     pub expect: Expect,
-    /// The probes that would tell it from what was expected, by names; none: no probe does.
+    /// The probes that would distinguish it from the expected state. Empty if none can.
     pub told_by: Vec<Probe>,
 }
 
-/// Whether a peer is what was expected of it.
+/// Whether a peer is in the expected state.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Verdict {
     /// What was expected.
     pub expect: Expect,
-    /// True when at least one probe could be made and all of those agree.
+    /// True if at least one probe ran, and all that ran agree.
     pub met: bool,
-    /// What else would have been met by the same observations, which therefore cannot tell it apart.
+    /// The other states that would give the same observations.
     pub also_fits: Vec<Alternative>,
-    /// Every observation, judged, in the order given.
+    /// One check per observation, in the given order.
     pub checks: Vec<Check>,
 }
 
 impl Verdict {
-    /// The probes that saw something else.
+    /// Returns the checks that failed.
     pub fn differing(&self) -> impl Iterator<Item = &Check> {
         self.checks.iter().filter(|check| check.agrees == Some(false))
     }
 }
 
-/// Judges what was seen against what the kind promises.
+/// Compares the observations with the symptoms of the expected state.
 pub fn judge(expect: Expect, seen: &[Observation]) -> Verdict {
     let checks = checked(expect, seen);
     let others = expect.others().into_iter().filter(|other| met(&checked(*other, seen)));
@@ -74,7 +74,7 @@ fn met(checks: &[Check]) -> bool {
     made && checks.iter().all(|check| check.agrees != Some(false))
 }
 
-/// The probes that were not made and by which the two have no outcome in common.
+/// Returns the probes that did not run and for which the two states have no outcome in common.
 fn told_by(one: Expect, other: Expect, seen: &[Observation]) -> Vec<Probe> {
     let v6 = seen.first().is_some_and(|observation| is_v6(observation.target));
     let made = |probe: Probe| seen.iter().any(|observation| observation.probe == probe);
@@ -89,7 +89,7 @@ fn check(expect: Expect, seen: &Observation) -> Check {
     let allowed = allowed(expect, seen.probe, is_v6(seen.target));
     let agrees = match seen.outcome {
         Outcome::Untried { .. } => None,
-        // An errno on a connection that was made is not the errno of an attempt.
+        // An error on an established connection must not count as a failure to connect.
         Outcome::Errno { .. } if seen.probe == Probe::Connect && seen.connected_ms().is_some() => Some(false),
         _ => Some(allowed.contains(&seen.outcome) && errors_agree(expect, seen) && is_timely(expect, seen)),
     };
@@ -103,7 +103,7 @@ fn check(expect: Expect, seen: &Observation) -> Check {
     }
 }
 
-/// What was seen, with that in it which differs.
+/// Describes the observation, including the timing or ICMP error if that is what differs.
 fn described(expect: Expect, seen: &Observation) -> String {
     let mut text = seen.summary();
     if !is_timely(expect, seen) {
@@ -116,8 +116,8 @@ fn described(expect: Expect, seen: &Observation) -> String {
     text
 }
 
-/// Several codes share an errno, and a router may refuse as a machine without the process does: the error queue tells
-/// them apart.
+/// Several ICMP codes share an errno, and a router's rejection can have the errno of a closed port. The error queue
+/// distinguishes them.
 fn errors_agree(expect: Expect, seen: &Observation) -> bool {
     seen.errors.iter().all(|error| error_agrees(expect, seen, error))
 }
@@ -133,18 +133,18 @@ fn error_agrees(expect: Expect, seen: &Observation, error: &QueuedError) -> bool
     }
 }
 
-/// A router says at once that a host is unreachable, and again to each retransmission; the kernel says so of a neighbour
-/// only when it has asked three times, one second apart. Somebody else's packet may have begun to ask before.
+/// A router reports an unreachable host at once, and again for each retransmission. The local kernel does so only after
+/// three neighbour solicitations, one second apart. Another program's packet may have started that lookup earlier.
 const ROUTER_MS: f64 = 200.0;
 const NEIGHBOUR_MS: f64 = 1900.0;
 
-/// Whether an outcome that two kinds share came when it comes of this kind.
+/// Whether "host unreachable", which two kinds share, arrived at the right time for the expected kind.
 fn is_timely(expect: Expect, seen: &Observation) -> bool {
     if !says_no_neighbour(seen) {
         return true;
     }
     match expect {
-        // A timer of the connection ends it after a router's error.
+        // After a router's error, an open connection is ended by one of its own timers.
         Expect::DeadHost if seen.probe.opens_before() => seen.took_ms >= NEIGHBOUR_MS,
         Expect::DeadHost => seen.took_ms >= ROUTER_MS,
         Expect::Unreachable(_) if !seen.probe.opens_before() => seen.took_ms < NEIGHBOUR_MS,
@@ -161,7 +161,7 @@ fn says_no_neighbour(seen: &Observation) -> bool {
     }
 }
 
-/// An IPv4 peer of an IPv6 socket is spoken to, and answers, in IPv4.
+/// An IPv6 socket uses IPv4 for an IPv4-mapped address.
 fn is_v6(target: SocketAddr) -> bool {
     matches!(target, SocketAddr::V6(address) if address.ip().to_ipv4_mapped().is_none())
 }

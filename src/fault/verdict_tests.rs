@@ -149,7 +149,7 @@ fn a_refusal_of_somebody_else_is_no_dead_process() {
 
 /// flux-core#4086: power-off was never noticed, a kill at once; the kinds must not look alike.
 ///
-/// One pair may: the last router before a dead host reports it as unreachable.
+/// One pair is exempt, because the last router before a dead host reports it as unreachable.
 #[test]
 fn every_two_kinds_differ_in_at_least_one_probe() {
     for (index, one) in KINDS.iter().enumerate() {

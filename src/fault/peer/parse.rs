@@ -236,7 +236,7 @@ fn prefix_length(address: IpAddr, text: &str) -> Option<u8> {
     (number.to_string() == text).then_some(number)
 }
 
-/// Resolvers take `0x7f000001` and `10.1.0x2` for IPv4 addresses (`inet_aton(3)`); no name of a host ends so.
+/// Resolvers read `0x7f000001` and `10.1.0x2` as IPv4 addresses (`inet_aton(3)`). No host name ends like that.
 fn ends_in_a_number(host: &str) -> bool {
     let last = host.trim_end_matches('.').rsplit('.').next().unwrap_or(host).to_ascii_lowercase();
     let hex = last.strip_prefix("0x").is_some_and(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()));

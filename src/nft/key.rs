@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Kind {
     pub(super) name: &'static str,
-    /// By which `nft list` prints elements (`enum datatypes` of nft).
+    /// Determines how `nft list` prints elements (nft's `enum datatypes`).
     pub(super) number: u32,
     /// Bytes in a packet.
     pub(super) size: u8,
@@ -47,7 +47,7 @@ impl Kind {
         Self::new("integer", 4, size)
     }
 
-    /// The same, which prints as a hexadecimal.
+    /// A number of that many bytes, which prints as a hexadecimal.
     pub(super) const fn hex(size: u8) -> Self {
         Self { hex: true, ..Self::decimal(size) }
     }
@@ -60,7 +60,7 @@ impl Kind {
     /// Writes a value as nft does.
     pub(super) fn write(self, f: &mut fmt::Formatter<'_>, value: &[u8]) -> fmt::Result {
         let number = match self {
-            // What the kernel itself keeps is in the machine's byte order, unlike what comes from a packet.
+            // The kernel's metadata is in native byte order, unlike packet fields.
             Self::MARK | Self::UID | Self::IF_INDEX | Self::ADDRESS_TYPE => {
                 value.first_chunk().map_or(0, |word| u32::from_ne_bytes(*word)).into()
             }
@@ -108,17 +108,17 @@ pub enum Base {
     Network,
     /// TCP, UDP or ICMP.
     Transport,
-    /// What the transport header carries (Linux 5.16).
+    /// The transport payload (Linux 5.16).
     Inner,
 }
 
-/// A header, and what a rule has to know of a packet before it may look there.
+/// A header, with the checks that a rule needs before it may read from it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Header {
     pub(super) base: Base,
     pub(super) version: Option<Ip>,
     pub(super) protocol: Option<u8>,
-    /// Where its checksum is, which a write has to mend.
+    /// The offset of its checksum, which a write has to update.
     pub(super) checksum: Option<u32>,
 }
 
@@ -129,27 +129,27 @@ const ICMP6: Header = Header { base: Base::Transport, version: Some(Ip::V6), pro
 const TCP: Header = Header { base: Base::Transport, version: None, protocol: Some(6), checksum: Some(16) };
 const UDP: Header = Header { base: Base::Transport, version: None, protocol: Some(17), checksum: Some(6) };
 
-/// One that a rule may look at whatever it is.
+/// A header that a rule may read without any check.
 const fn any(base: Base) -> Header {
     Header { base, version: None, protocol: None, checksum: None }
 }
 
-/// Where the kernel finds what a key stands for.
+/// Where the kernel loads a key from.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Source<'a> {
-    /// So many bytes into a header.
+    /// A byte offset in a header.
     Packet(Header, u32),
     /// `NFT_META_*` of `linux/netfilter/nf_tables.h`.
     Meta(u32),
     /// `NFT_CT_*`.
     Ct(u32),
-    /// The same, of the packets that go the way of a connection's first one.
+    /// `NFT_CT_*` of the original direction.
     CtOriginal(u32),
     /// `NFT_CT_*` of the reply direction.
     CtReply(u32),
     /// `NFT_RT_*`.
     Route(u32),
-    /// What the routes say of the destination.
+    /// The route type of the destination.
     AddressType,
     /// A random number below this one.
     Random(u32),
@@ -162,7 +162,7 @@ pub(super) enum Source<'a> {
 pub enum Key {
     /// IPv4, IPv6 or ARP.
     Protocol,
-    /// The same in the IP stack.
+    /// The IP version, as the hooks of the IP stack see it.
     Nfproto,
     L4proto,
     Mark,
@@ -176,7 +176,7 @@ pub enum Key {
     IifName,
     /// Whether a frame was sent to this host, to all, or to a group: `PACKET_*`.
     PktType,
-    /// What sort of device a packet came in by (`bridge`, `veth`, ...).
+    /// The type of the device that a packet arrived on (`bridge`, `veth`, ...).
     IifKind,
     /// The index of the device that a packet leaves by.
     Oif,
@@ -205,7 +205,7 @@ pub enum Key {
     Icmp6Type,
     Icmp6Code,
     FibDaddrType,
-    /// Whom the sender named before NAT: an address of that type.
+    /// The destination before NAT: an address of that type.
     CtOriginalDaddr(Kind),
     CtOriginalDport,
     /// The sender before NAT: an address of that type.
@@ -215,14 +215,14 @@ pub enum Key {
     /// The gateway of the packet's route, or else its destination: an address of that type.
     Nexthop(Kind),
     CtDirection,
-    /// Whether the address that the sender named was replaced.
+    /// Whether DNAT has changed the destination address.
     Translated,
-    /// Whether the sender's address was replaced.
+    /// Whether SNAT has changed the source address.
     SourceTranslated,
     /// Whether conntrack has stored the connection, which it does after the first packet.
     Confirmed,
     TcpSequence,
-    /// Those in this mask.
+    /// The TCP flags in this mask.
     TcpFlags(u8),
     /// Any bytes of the packet: the offset and the length are in bits.
     Raw(Base, u16, u16),
@@ -373,7 +373,7 @@ impl Ip {
         self.select([Key::Daddr4, Key::Daddr6])
     }
 
-    /// How many routers a packet may still pass.
+    /// The TTL or hop limit.
     pub(super) fn ttl(self) -> Key {
         self.select([Key::Ttl, Key::HopLimit])
     }

@@ -1,8 +1,7 @@
-//! What is written into a namespace: nftables objects as plain values that print as `nft -f` text.
+//! nftables objects as plain values, which print as `nft -f` text.
 //!
-//! [`compile()`] turns a fault of the model into a [`Ruleset`]. Nothing here does I/O: `--dry-run` prints
-//! the value, the netlink encoder sends the very same one, and a test proves both equal with `nft` as
-//! witness.
+//! [`compile()`] turns a fault into a [`Ruleset`]. Nothing here does I/O. `--dry-run` prints the same value that the
+//! netlink encoder sends, and a test uses `nft` to check that both give the same rules.
 
 mod compile;
 mod element;

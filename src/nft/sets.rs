@@ -1,4 +1,4 @@
-//! The sets of a fault: who it is about, and for how long.
+//! The sets that hold a fault's peers and its lease.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub(super) const WITH: [&str; 2] = ["with4", "with6"];
 const LOCAL: [&str; 2] = ["local4", "local6"];
 /// Peers with ports, as an ICMP error quotes them.
 pub(super) const QUOTED: [&str; 2] = ["quoted4", "quoted6"];
-/// IPv6 peers, as neighbour discovery asks for them.
+/// IPv6 peers, as the target of a neighbour solicitation.
 pub(super) const SOUGHT: &str = "sought6";
 /// Exceptions without ports.
 pub(super) const EXCEPT_HOSTS: [&str; 2] = ["except_hosts4", "except_hosts6"];
@@ -43,7 +43,7 @@ fn quoted_key(ip: Ip) -> Vec<Key> {
     }
 }
 
-/// Where a neighbour solicitation or advertisement says whom it is about: behind type, code, checksum and flags.
+/// The target address of a neighbour solicitation or advertisement, which follows the type, code, checksum and flags.
 pub(super) fn sought_key() -> Key {
     Key::Raw(Base::Transport, 64, 128)
 }
@@ -87,28 +87,28 @@ fn without_ports(nets: &[IpNet]) -> Vec<Target> {
     nets.iter().map(|net| Target { net: *net, ports: None, label: None }).collect()
 }
 
-/// The peers with ports of one family, one element a protocol.
+/// The peers with ports of one family, with one element per protocol.
 pub(super) fn ports(fault: &Fault, ip: Ip) -> Option<Set> {
     let key = vec![ip.daddr(), Key::L4proto, Key::Dport];
     target_set(ip.name(PORTS), ip, key, &fault.peers, fault.proto.numbers())
 }
 
-/// Whom the peers' processes connect to, by the peer's address and the port of the other end.
+/// The outgoing connections of the peers' processes, by the peer's address and the destination port.
 pub(super) fn outgoing(fault: &Fault, ip: Ip) -> Option<Set> {
     let key = vec![ip.saddr(), Key::L4proto, Key::Dport];
     target_set(ip.name(OUTGOING), ip, key, &fault.connects_to, fault.proto.numbers())
 }
 
-/// The same as an ICMP error quotes them.
+/// The peers with ports, as an ICMP error quotes them.
 pub(super) fn quoted(fault: &Fault, ip: Ip) -> Option<Set> {
     target_set(ip.name(QUOTED), ip, quoted_key(ip), &fault.peers, fault.proto.numbers())
 }
 
-/// So many ports of a range are elements of their own.
+/// A range of up to this many ports is stored as one element per port.
 const MOST_SINGLE: u16 = 8;
 
-/// The set of those targets of one family that the key is for: with protocol and port, or the address alone. `None` if
-/// there are none.
+/// Builds a set of the targets of one family that fit the key: those with ports if the key has a protocol and port, and
+/// otherwise those without. Returns `None` if there are none.
 fn target_set(name: &'static str, ip: Ip, key: Vec<Key>, targets: &[Target], protos: &[u8]) -> Option<Set> {
     let is_meant =
         |target: &&Target| target.net.addr().is_ipv4() == (ip == Ip::V4) && target.ports.is_some() == (key.len() > 1);
@@ -125,7 +125,7 @@ fn target_set(name: &'static str, ip: Ip, key: Vec<Key>, targets: &[Target], pro
             add(Element::range(&[first_address], &[last_address]));
             continue;
         };
-        // Ranges in concatenations match only a little after the rules have been committed (`nft_set_commit_update`).
+        // Ranges in concatenations start to match slightly after the commit (`nft_set_commit_update`).
         let is_short = ports.last - ports.first < MOST_SINGLE;
         let single = (ports.first..=ports.last).filter(|_| is_short).map(|port| (port, port));
         for (first, last) in single.chain((!is_short).then_some((ports.first, ports.last))) {
@@ -141,8 +141,8 @@ fn target_set(name: &'static str, ip: Ip, key: Vec<Key>, targets: &[Target], pro
     (!set.elements.is_empty()).then_some(set)
 }
 
-/// The kernel refuses elements of an interval set that overlap, so each address and port is kept once: ranges of
-/// one prefix are merged, and what a wider prefix names already is left out of the narrower.
+/// The kernel refuses overlapping elements in an interval set, so each address and port is kept once. The port ranges
+/// of one prefix are merged, and ports that a wider prefix covers are removed from the narrower one.
 pub fn disjoint<'a>(targets: impl Iterator<Item = &'a Target>) -> Vec<Target> {
     let mut sorted: Vec<_> = targets.collect();
     sorted.sort();
@@ -180,7 +180,7 @@ fn merged(ports: impl Iterator<Item = Ports>) -> Vec<Ports> {
     merged
 }
 
-/// What is left of the ranges before and behind the ports that are taken.
+/// Removes the `taken` ports from the ranges.
 fn without(ranges: Vec<Ports>, taken: Ports) -> Vec<Ports> {
     let cut = |Ports { first, last }: Ports| {
         let before = (first < taken.first).then(|| Ports { first, last: last.min(taken.first - 1) });
@@ -190,15 +190,15 @@ fn without(ranges: Vec<Ports>, taken: Ports) -> Vec<Ports> {
     ranges.into_iter().flat_map(cut).collect()
 }
 
-/// A set that holds the protocols of all frames until the time has passed, if it does. One look-up decides for a whole
-/// chain, however many peers there are, and opening or renewing touches three elements.
+/// Builds a set of frame protocols that expire after `timeout`, if one is given. One lookup then enables a whole chain
+/// for any number of peers, and opening or renewing it changes only three elements.
 pub(super) fn gate(name: &'static str, timeout: Option<Duration>, ether_types: &[[u8; 2]]) -> Set {
     let element = |proto: &[u8; 2]| Element { timeout, ..Element::one(&[proto]) };
     let elements = ether_types.iter().map(element).collect::<Vec<_>>().into();
     Set { name, key: vec![Key::Protocol], data: None, interval: false, timeout: true, dynamic: None, elements }
 }
 
-/// The gate of a fault that has one: its lease ends with it, or it is a share that begins when the others do.
+/// Returns the fault's gate, if it needs one: to end its lease, or to start a share together with the other shares.
 pub(super) fn gate_of(fault: &Fault) -> Option<Set> {
     match fault.lifetime {
         Lifetime::Lease(lease) => Some(renewed(lease)),
@@ -214,11 +214,11 @@ pub fn renewed(lease: Duration) -> Set {
 /// IPv4, IPv6 and ARP.
 const EVERY_PROTOCOL: [[u8; 2]; 3] = [[0x08, 0x00], [0x86, 0xdd], [0x08, 0x06]];
 
-/// The sets that say who a fault is about, as they are read back.
+/// The sets from which a fault's peers and scope are read back.
 pub const READ_BACK: &[&str] = [HOSTS, PORTS, OUTGOING, WITH, EXCEPT_HOSTS, EXCEPT_PORTS].as_flattened();
 
-/// What an element of one of [`READ_BACK`] stands for: `first` and `last` are keys as the kernel keeps them, every
-/// field padded to four bytes, both included.
+/// Decodes an element of a [`READ_BACK`] set. `first` and `last` are its inclusive bounds in the kernel's layout, with
+/// each field padded to four bytes.
 pub fn read_back(first: &[u8], last: &[u8], label: Option<String>) -> Option<Target> {
     let address_len = match first.len() {
         4 | 12 => 4,
@@ -231,7 +231,7 @@ pub fn read_back(first: &[u8], last: &[u8], label: Option<String>) -> Option<Tar
         Err(_) => IpAddr::from(<[u8; 16]>::try_from(from).ok()?),
     };
     let net = IpNet::new(address, u8::try_from(common_bits(from, to)).ok()?).ok()?;
-    // Behind the address and the protocol.
+    // The port follows the address and the protocol.
     let port = |key: &[u8]| Some(u16::from_be_bytes(*key.get(address_len + 4..)?.first_chunk()?));
     let ports = port(first).zip(port(last)).map(|(first, last)| Ports { first, last });
     Some(Target { net, ports, label })
@@ -256,7 +256,7 @@ mod tests {
     use super::*;
 
     fn target() -> impl Strategy<Value = Target> {
-        // Few addresses and ports, so that prefixes and ranges meet.
+        // Few distinct addresses and ports, so that prefixes and ranges often overlap.
         (0u8..8, 28u8..=32, 1u16..12, 0u16..4).prop_map(|(host, bits, first, more)| {
             let net = ipnet::Ipv4Net::new([10, 0, 0, host].into(), bits).unwrap().trunc();
             Target { net: net.into(), ports: Some(Ports { first, last: first + more }), label: None }

@@ -1,4 +1,4 @@
-//! Tables that a kernel takes only if it has what is in question: for dry transactions.
+//! Tables for dry transactions that test whether the kernel has a feature.
 
 use std::net::Ipv4Addr;
 
@@ -7,7 +7,7 @@ use super::key::{Base, Key};
 use super::value::{Chain, Family, Hook, Order, Reject, Rule, Ruleset, Stmt, Table, Verdict};
 use crate::fault::{ControlGroup, Feature};
 
-/// Taken only if TCP can be refused in that family.
+/// Accepted only if the family can reject TCP.
 pub fn reject_trial(family: Family) -> Ruleset {
     let hook = match family {
         Family::Netdev => Hook::Ingress(FIRST, vec!["lo".into()]),

@@ -7,19 +7,19 @@ use super::element::Element;
 use super::key::Key;
 use crate::fault::{ControlGroup, Device, Field, Holder};
 
-/// The set without whose elements nothing of a fault applies: a lease that has run out, an edge of a flap, a partition whose
-/// moment has not come.
+/// The set that enables a fault's rules. It is empty after a lease has expired, while a flapping fault is inactive, and
+/// before a partition's commit time.
 pub const GATE_SET: &str = "gate";
 
 /// Everything that one fault writes into one namespace, in one transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ruleset {
-    /// One table a family; all have the same name.
+    /// One table per family. All have the same name.
     pub tables: Vec<Table>,
 }
 
 impl Ruleset {
-    /// Whether every table has a gate, and that is open: it could be written shut and opened later.
+    /// Whether every table has an open gate, so that the ruleset can be committed inactive and activated later.
     pub fn has_gates(&self) -> bool {
         let is_gate = |set: &Set| set.name == GATE_SET && !set.elements.is_empty();
         self.tables.iter().all(|table| table.sets.iter().any(is_gate))
@@ -50,7 +50,7 @@ impl Family {
 pub struct Table {
     pub family: Family,
     pub name: String,
-    /// What `status` needs to know and the rules do not say (at most 126 bytes).
+    /// What `status` needs to know and cannot read from the rules (at most 126 bytes).
     pub comment: String,
     /// Metadata beyond the comment.
     pub fields: Vec<(Field, String)>,
@@ -63,16 +63,16 @@ pub struct Table {
     pub holder: Option<Holder>,
     pub counters: Vec<&'static str>,
     pub sets: Vec<Set>,
-    /// Those that others jump to first.
+    /// Chains come before those that jump to them.
     pub chains: Vec<Chain>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Set {
     pub name: &'static str,
-    /// What is looked up in it.
+    /// The fields of its key.
     pub key: Vec<Key>,
-    /// What is found there, if it is a map.
+    /// The value, if it is a map.
     pub data: Option<Key>,
     /// Whether elements are ranges.
     pub interval: bool,
@@ -85,8 +85,8 @@ pub struct Set {
 }
 
 impl Set {
-    /// How many elements it may hold, where that is said. A hash whose size is not said grows behind what is put into it
-    /// (`rhashtable`): its chains are long while a transaction fills it, which took a third of the time of 100,000.
+    /// The declared capacity, if any. Without one, the hash table (`rhashtable`) grows only after elements are added.
+    /// Its chains are then long while a transaction fills it, which took a third of the time for 100,000 elements.
     pub fn size(&self) -> Option<u32> {
         let is_fixed = !self.interval && !self.timeout && !self.elements.is_empty();
         let fixed = || is_fixed.then(|| u32::try_from(self.elements.len()).ok()).flatten();
@@ -112,7 +112,7 @@ pub struct Dynamic {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Chain {
     pub name: String,
-    /// Where packets come in; `None` for one that others jump to.
+    /// The hook of a base chain. `None` for a regular chain.
     pub hook: Option<Hook>,
     pub rules: Vec<Rule>,
 }
@@ -148,47 +148,47 @@ pub enum Order {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Stmt {
-    /// Goes on if the key compares so with the bytes (for `Within`: the first and the last value).
+    /// Matches if the key compares with the bytes in this way. For `Within`, they are the first and the last value.
     Is(Key, Order, Vec<u8>),
-    /// Goes on if the socket that sends or receives the packet was opened in this control group or below it.
+    /// Matches if the sending or receiving socket was opened in this cgroup or below it.
     Opened(ControlGroup),
-    /// Goes on if the socket that receives the packet has this mark.
+    /// Matches if the receiving socket has this mark.
     Marked(u32),
-    /// Goes on if the keys are in the set.
+    /// Matches if the keys are in the set.
     In(Vec<Key>, &'static str),
-    /// Goes on if the keys are not in the set.
+    /// Matches if the keys are not in the set.
     NotIn(Vec<Key>, &'static str),
     /// Adds the packet to a named counter.
     Count(&'static str),
     /// Writes constant bytes into the packet, checksums included.
     Write(Key, Vec<u8>),
-    /// Writes other bytes of the packet into the packet.
+    /// Copies one field of the packet to another.
     Copy(Key, Key),
     /// Inverts these bits in a one-byte field of the packet.
     Flip(Key, u8),
-    /// Adds or refreshes an element, and goes on if there are more packets of it than it may have.
+    /// Adds or refreshes an element. With a rate, matches only the packets that exceed it.
     Update(Update),
     /// Removes the element with these keys from a dynamic set.
     Delete(Vec<Key>, &'static str),
-    /// Puts what the packet has there into a map, for so long. What the map has already stays, and lives anew.
+    /// Stores a packet field in a map, with this timeout. An existing entry keeps its value, and its timeout restarts.
     Learn(Entry, Duration),
-    /// Takes it out of the map.
+    /// Removes the entry from the map.
     Forget(Entry),
-    /// Writes what the map has into the packet, checksum included; goes on only if it has something.
+    /// Writes the map's value into the packet and updates the checksum. Matches only if the map has an entry.
     Recall(Entry),
-    /// Steals the frame and hands it to `lo`; its sender is told that it was sent.
+    /// Redirects the frame to `lo`. Its sender gets no error.
     RedirectToLo,
-    /// Steals the frame and sends it on this device.
+    /// Redirects the frame to this device.
     Forward(Device),
-    /// `meta pkttype set host`: the frame is for this host after all.
+    /// `meta pkttype set host`: treats the frame as addressed to this host.
     ForThisHost,
     /// Sends a copy to a host.
     CopyTo(Vec<u8>),
     /// Sends a copy on to the host whose address is this field of the packet.
     CopyOnward(Key),
-    /// Keeps connection tracking, and with it the translation of addresses, from the packet.
+    /// Exempts the packet from conntrack, and therefore from NAT.
     NoTrack,
-    /// Answers and drops.
+    /// Drops the packet and sends an error.
     Reject(Reject),
     /// Ends the rule.
     Do(Verdict),
@@ -201,7 +201,7 @@ pub struct Update {
     pub key: Vec<Key>,
     /// How long the element lives.
     pub timeout: Duration,
-    /// How many packets of each element do not go on; `None`: every packet goes on.
+    /// The rate per element up to which packets do not match. With `None`, every packet matches.
     pub over: Option<Rate>,
 }
 
@@ -209,31 +209,31 @@ pub struct Update {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     pub map: &'static str,
-    /// What it is found by. Of a map's key, nft 1.0.6 has room for no more than 16 bytes in a rule that adds to it.
+    /// The key. In a rule that adds to a map, nft 1.0.6 supports keys of at most 16 bytes.
     pub key: Vec<Key>,
-    /// The field of the packet that it is about.
+    /// The packet field that is stored or rewritten.
     pub data: Key,
 }
 
-/// So many packets at once, and then so many in a time.
+/// A packet rate with a burst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rate {
-    /// Packets in the time.
+    /// Packets per unit of time.
     pub packets: u64,
     pub per: Per,
-    /// Packets at once.
+    /// The maximum burst, in packets.
     pub burst: u32,
 }
 
-/// A unit of time that nft has a word for, in seconds.
+/// One of nft's units of time, in seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Per {
     Second = 1,
-    /// The longest but for a week.
+    /// The longest unit apart from a week.
     Day = 86_400,
 }
 
-/// How a packet is refused.
+/// How a packet is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reject {
     /// By a TCP segment with RST.
@@ -251,9 +251,9 @@ pub struct IcmpCode(pub u8, pub &'static str);
 /// What happens to the packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// Goes on to the next table.
+    /// Continues with the next table.
     Accept,
     Drop,
-    /// Through that chain and not back.
+    /// Continues in that chain without returning.
     Goto(&'static str),
 }

@@ -1,5 +1,4 @@
-//! Packets made here in the name of a peer that is behind routers: each of these would have taken one off the time to
-//! live on the way.
+//! Adjusts the TTL of packets that are forged for a peer behind routers. Each router would have decremented it.
 
 use ipnet::IpNet;
 
@@ -7,11 +6,11 @@ use super::statements::{accept, is_ip};
 use super::{Compiler, Failure, Ip, Key, Order, Rule, Stmt, rule};
 use crate::fault::is_single;
 
-/// What Linux sends with, IPv4 (`net.ipv4.ip_default_ttl`) and IPv6 (`net.ipv6.conf.*.hop_limit`).
+/// Linux's initial TTL, for IPv4 (`net.ipv4.ip_default_ttl`) and IPv6 (`net.ipv6.conf.*.hop_limit`).
 const TTL: u8 = 64;
 
 impl Compiler<'_> {
-    /// What leaves in a peer's name. Sent on to another host, it would have passed this one too.
+    /// Sets the TTL of forged packets. For a packet to another host, this host counts as one more router.
     pub(super) fn in_their_name(&self) -> Vec<Rule> {
         if !self.resets() {
             return Vec::new();
@@ -29,7 +28,7 @@ impl Compiler<'_> {
         self.facts.hops.iter().flat_map(of).collect()
     }
 
-    /// A packet whose time to live ends at a router before a dead machine gets that router's answer, as `traceroute` expects.
+    /// Accepts packets whose TTL expires before the dead host, so that the router replies as `traceroute` expects.
     pub(super) fn before_the_peer(&self) -> Vec<Rule> {
         let of = |(peers, hops): &(IpNet, u8)| {
             let ip = version(peers);
@@ -41,7 +40,8 @@ impl Compiler<'_> {
         self.facts.hops.iter().filter(|one| is_dead && is_behind(one)).map(of).collect()
     }
 
-    /// An ICMP error quotes a packet as it was when it arrived.
+    /// Lowers the TTL of a packet before it is rejected, because an ICMP error quotes the packet as it arrived at the
+    /// peer.
     pub(super) fn after_the_way(&self, conditions: &[Stmt]) -> Vec<Rule> {
         let quotes = matches!(self.fault.kind, Failure::DeadProcess(_));
         let of = |(peers, hops): &(IpNet, u8)| {

@@ -1,4 +1,4 @@
-//! Where packets are judged: one table a family, one chain a hook.
+//! Builds the base chains: one table per family, and one chain per hook.
 
 use super::super::element::Element;
 use super::neighbours::asks;
@@ -11,7 +11,7 @@ use super::{
 };
 use crate::fault::{BridgeReject, Connections, Device, Feature, NetnsFacts, Proto};
 
-/// `XRLIM_BURST_FACTOR`: so many ICMP errors to one host may be sent at once.
+/// `XRLIM_BURST_FACTOR`: the maximum burst of ICMP errors to one host.
 pub(super) const ICMP_BURST: u32 = 6;
 /// The class selector of precedence 6.
 const INTERNETWORK_CONTROL: u8 = 0x30;
@@ -57,19 +57,19 @@ impl Compiler<'_> {
         self.table(Family::Inet, sets, chains)
     }
 
-    /// Packets that have just come in, before they are routed.
+    /// Handles incoming packets before they are routed.
     fn prerouting(&self, to: bool, from: bool, refuses: bool) -> Vec<Rule> {
         let mut rules = vec![rule([is_mark(DOOMED_MARK), Stmt::Do(Verdict::Drop)])];
         rules.extend(self.untracked());
         if self.is_lossy() {
-            // The dice must not roll twice: what a bridge passes on or up to this host was judged there. With
-            // br_netfilter even what it passes on comes by here.
+            // The bridge table has already applied the loss to bridged and locally delivered frames. With
+            // `br_netfilter`, even bridged ones pass this hook.
             rules.push(rule([by_bridge(), accept()]));
         }
         rules.extend(self.local_is_spared(&[on_lo(), fib(Order::Eq, LOCAL)]));
         rules.extend(self.errors(DropMethod::Drop));
         if from {
-            // A packet that only passes through is judged when it leaves.
+            // The loss is applied to a forwarded packet when it leaves.
             let here = self.is_lossy().then(|| fib(Order::Ne, UNICAST));
             rules.extend(when(&with_extra(self.matches_here(Way::From), here.as_ref()), &goto(FROM_PEER)));
             rules.extend(self.opened().map(|opened| rule([opened, goto(FROM_PEER)])));
@@ -85,7 +85,7 @@ impl Compiler<'_> {
         // Without the egress hook only copies come back on lo, and the input chain rejects those. On Linux 5.10,
         // rejecting them here leaks a route, which keeps the namespace from ever being freed.
         if refuses && self.uses_egress() {
-            // Stolen on their way out, they come back on lo as if they were for this host; copies do so by themselves.
+            // Packets that the egress hook redirected arrive on lo as if they were for this host. So do copies.
             let stolen = [on_lo(), fib(Order::Ne, LOCAL)];
             rules.extend(self.after_the_way(&stolen));
             rules.extend(self.refused_unlimited(&stolen));
@@ -93,8 +93,8 @@ impl Compiler<'_> {
         rules
     }
 
-    /// A dead machine hears nothing of what is sent to all, or to a group, on its segment. Its other addresses are still
-    /// looked for by such packets.
+    /// Drops broadcasts and multicasts on the devices of a dead host. Neighbour discovery is exempt, because the host's
+    /// other addresses still need it.
     fn sent_to_all(&self) -> Vec<Rule> {
         let of = |device: &String| {
             [1, 2].map(|kind| {
@@ -107,8 +107,8 @@ impl Compiler<'_> {
         discovery.into_iter().chain(rules).collect()
     }
 
-    /// Refuses what meets the conditions, by ICMP no more often than the peer or router would: the kernel limits the
-    /// errors that it sends to another host, but not those that it sends to itself, or below the IP stack.
+    /// Rejects matching packets, and limits ICMP errors to the rate of a real peer or router. The kernel limits the
+    /// errors that it sends to other hosts, but not those to itself or those generated below the IP stack.
     pub(super) fn refused_unlimited(&self, conditions: &[Stmt]) -> Vec<Rule> {
         Ip::BOTH.into_iter().flat_map(|ip| self.refused_unlimited_of(ip, conditions)).collect()
     }
@@ -121,7 +121,7 @@ impl Compiler<'_> {
             Failure::Unreachable(_) if self.fault.connections == Connections::All => None,
             _ => return when(&conditions, &goto(REFUSE)),
         };
-        // One a second to one host (`icmp_ratelimit`); ICMPv6 allows more.
+        // One per second and host (`icmp_ratelimit`). ICMPv6 allows more.
         let per_second = if ip == Ip::V4 { 1 } else { self.facts.icmp6_errors };
         let rate = Rate { packets: per_second, per: Per::Second, burst: ICMP_BURST };
         let key = super::paced_key(self.fault, ip);
@@ -135,7 +135,7 @@ impl Compiler<'_> {
     fn input(&self, to: bool, from: bool, refuses: bool) -> Vec<Rule> {
         let mut judged = Vec::new();
         if refuses {
-            // What a dead process had written goes on its way, and is acknowledged.
+            // Data that the dead process had already written is still sent, so its socket must receive the ACKs.
             judged.extend(
                 (self.ends_open() && self.facts.has_sockets()).then(|| rule([Stmt::Marked(FORGED_MARK), accept()])),
             );
@@ -151,12 +151,12 @@ impl Compiler<'_> {
         spared.into_iter().chain(judged).collect()
     }
 
-    /// No router is asked about what a host sends to itself.
+    /// Exempts a host's packets to itself from `unreachable`, because they cross no router.
     fn local_is_spared(&self, local: &[Stmt]) -> Option<Rule> {
         matches!(self.fault.kind, Failure::Unreachable(_)).then(|| rule(local.iter().cloned().chain([accept()])))
     }
 
-    /// Packets on their way through this router.
+    /// Handles forwarded packets.
     fn forward(&self, to: bool, from: bool, refuses: bool) -> Vec<Rule> {
         let mut rules = self.stop_forwarding(to, from);
         if refuses {
@@ -189,7 +189,8 @@ impl Compiler<'_> {
         ways.filter(|(affected, ..)| *affected).flat_map(|(_, way, chain)| self.forwarded_by_peer(way, chain)).collect()
     }
 
-    /// Packets of this host, before they are given a device that has no egress hook of ours, or are cut into fragments.
+    /// Handles this host's packets before they are fragmented, or reach a device without one of the fault's egress
+    /// hooks.
     fn output(&self, to: bool, from: bool) -> Vec<Rule> {
         let mut rules = self.errors(DropMethod::Reroute);
         if from {
@@ -214,10 +215,10 @@ impl Compiler<'_> {
         [untracked, self.signed_by_peer(), self.in_their_name(), self.whole(), marked, rules].concat()
     }
 
-    /// The kernel signs an ICMP error with an address of the host that rejects; a client can read it, and has to find
-    /// the peer's. The quoted packet has it as its destination.
+    /// Sets the source of ICMP errors to the peer's address, which is the destination of the quoted packet. The kernel
+    /// uses an address of the rejecting host, and a client can see the difference.
     fn signed_by_peer(&self) -> Vec<Rule> {
-        // TCP is refused by RST.
+        // TCP is rejected with RST.
         let is_tcp = self.fault.proto == Proto::Tcp;
         if !matches!(self.fault.kind, Failure::DeadProcess(_)) || !self.fault.direction.to() || is_tcp {
             return Vec::new();
@@ -234,8 +235,9 @@ impl Compiler<'_> {
         port_unreachable.into_iter().filter_map(of).collect()
     }
 
-    /// What `output` need not look at: devices with an egress hook of ours, and lo, whose packets come in again. From
-    /// Linux 6.16 on a hook belongs to a name, before to a device: only one with both is sure to have it.
+    /// The devices that `output` can skip: those with one of the fault's egress hooks, and lo, whose packets come back
+    /// in. A hook belongs to a device name since Linux 6.16 and to a device before that, so both the index and the name
+    /// must match.
     pub(super) fn covered(&self) -> Set {
         let lo = Device { index: self.facts.loopback, name: "lo".into() };
         let element = |device: &Device| {
@@ -271,7 +273,7 @@ impl Compiler<'_> {
             let rules = self.egress(!fates[0].rules.is_empty(), !fates[1].rules.is_empty());
             chains.extend(super::chains("egress", Hook::Egress, devices, &rules));
             if self.fault.kind.refuses() && self.fault.direction.to() {
-                // lo gives a stolen frame to nobody, since its address is another machine's.
+                // lo would discard a redirected frame, because it has another host's MAC address.
                 let rules = when(&self.matches(Way::To), &Stmt::ForThisHost);
                 chains.push(chain("ingress_lo", Some(Hook::Ingress(FIRST, vec!["lo".into()])), rules));
             }
@@ -283,7 +285,7 @@ impl Compiler<'_> {
                 chains.push(refuse);
                 chains.extend(super::chains("ingress", Hook::Ingress, ports, &self.refused_unlimited(&[])));
             }
-            // What is refused in the bridge leaves by the port that the packet came by, too.
+            // A rejection from the bridge table also leaves through the port on which the packet arrived.
             if self.uses_egress() {
                 chains.extend(super::chains("egress_ports", Hook::Egress, ports, &self.as_by_the_stack()));
             }
@@ -292,9 +294,9 @@ impl Compiler<'_> {
         self.table(Family::Netdev, self.netdev_sets(), chains)
     }
 
-    /// An ICMP error that is made in a bridge or at its port has DF, no id and no type of service
-    /// (`nf_reject_iphdr_put`); `icmp_send` gives it an id, may cut it, and has it sent as internetwork control
-    /// (RFC 1812, 4.3.2.5).
+    /// Makes an ICMP error from a bridge or its port look like one from the IP stack. `nf_reject_iphdr_put` sets DF,
+    /// and no ID or type of service. `icmp_send` sets an ID, allows fragmentation and uses the precedence "internetwork
+    /// control" (RFC 1812, 4.3.2.5).
     fn as_by_the_stack(&self) -> Vec<Rule> {
         let Some(set) = self.set(sets::QUOTED[0]).filter(|_| matches!(self.fault.kind, Failure::DeadProcess(_))) else {
             return Vec::new();
@@ -302,7 +304,7 @@ impl Compiler<'_> {
         let is = |key: Key, value: &[u8]| Stmt::Is(key, Order::Eq, value.to_vec());
         let error = [is(Key::IcmpType, &[3]), is(Key::IcmpCode, &[3]), is(Key::Id, &[0, 0])];
         let about = Stmt::In(set.key.clone(), set.name);
-        // Any number will do that differs from one to the next: the checksum of the error.
+        // The ID only has to vary between errors, so use the ICMP checksum.
         let id = Stmt::Copy(Key::Id, Key::IcmpChecksum);
         // Linux 7.3 does not let a rule clear DF and ends the rule there, so that comes last.
         let rest = [Stmt::Write(Key::Dscp, vec![INTERNETWORK_CONTROL]), id, Stmt::Write(Key::FragOff, vec![0, 0])];
@@ -317,7 +319,7 @@ impl Compiler<'_> {
         sets
     }
 
-    /// The set that is there while bare acknowledgments are taken in silently.
+    /// The set that has elements for as long as bare ACKs are dropped instead of rejected.
     pub(super) fn absorb(&self) -> Option<Set> {
         self.ends_open().then(|| sets::gate(ABSORB, Some(FIN_WAIT), &Ip::BOTH.map(Ip::ether_type)))
     }
@@ -327,14 +329,14 @@ impl Compiler<'_> {
         let mut rules = self.errors(DropMethod::RedirectToLo);
         if from {
             if !self.facts.devices_of_peers.is_empty() && self.silences_neighbours() {
-                // The kernel's own ARP is silent already; that of programs passes no other hook.
+                // The kernel's own ARP is already dropped. ARP that programs send passes no other hook.
                 rules.extend(self.arp_rules(Family::Bridge, false, true));
             }
             rules.extend(when(&self.matches(Way::From), &goto(FROM_PEER)));
             rules.extend(self.opened().map(|opened| rule([opened, goto(FROM_PEER)])));
         }
         if to {
-            // The question whether the peer is there goes out, as it does when nobody answers it.
+            // Neighbour solicitations are still sent, as they would be to a host that does not reply.
             rules.extend(self.sends_neighbour_requests().then(|| rule([asks(), accept()])));
             rules.extend(self.allow_detour());
             rules.extend(when(&self.matches(Way::To), &goto(TO_PEER)));
@@ -376,12 +378,12 @@ impl Compiler<'_> {
         self.table(Family::Bridge, sets, vec![to, from, refuse, through, forward])
     }
 
-    /// ICMP errors about the peers' ports, whoever sends them.
+    /// Drops ICMP errors about the peers' ports, from any sender.
     fn errors(&self, drop: DropMethod) -> Vec<Rule> {
         if self.fault.kind != Failure::Hush || !self.fault.direction.from() {
             return Vec::new();
         }
-        // A message that a packet was too big is about the path: IPv4 has it as a code, IPv6 as a type.
+        // "Packet too big" is about the path, so it must pass. It is a code in IPv4 and a separate type in IPv6.
         let too_big = Stmt::Is(Key::IcmpCode, Order::Ne, vec![4]);
         let v4 = vec![Stmt::Is(Key::IcmpType, Order::Eq, vec![3]), too_big];
         let v6 = vec![Stmt::Is(Key::Icmp6Type, Order::Eq, vec![1])];
@@ -411,12 +413,12 @@ fn on_lo() -> Stmt {
     Stmt::Is(Key::IifName, Order::Eq, sixteen_bytes("lo"))
 }
 
-/// Index and name, as they stand in the set.
+/// The device's index and name, as stored in the set.
 pub(super) fn covered_by(device: &Device) -> [Vec<u8>; 2] {
     [device.index.to_ne_bytes().to_vec(), sixteen_bytes(&device.name)]
 }
 
-/// The ports of a bridge at which frames are refused, or what refuses them leaves.
+/// The bridge ports that need rules, because frames are rejected there or the rejections leave through them.
 pub(super) fn ports_with_rules(kind: Failure, facts: &NetnsFacts) -> &[Device] {
     let there = facts.bridge_reject != BridgeReject::Missing && kind.refuses();
     if there || matches!(kind, Failure::Slow(_)) { &facts.ports } else { &[] }

@@ -1,4 +1,4 @@
-//! ARP and neighbour discovery: a machine that is gone answers neither.
+//! Rules for ARP and neighbour discovery. A dead host answers neither.
 
 use super::statements::goto;
 use super::verdict_chains::{FROM_PEER, TO_PEER};
@@ -11,12 +11,13 @@ use crate::fault::Direction;
 const SOLICITATION: u8 = 135;
 
 impl Compiler<'_> {
-    /// Whether this host's own questions for a neighbour leave it: the answers are silenced anyway.
+    /// Whether this host's own ARP requests and neighbour solicitations may leave, since the replies are dropped
+    /// anyway.
     pub(super) fn sends_neighbour_requests(&self) -> bool {
         self.fault.kind == Failure::DeadHost && self.fault.direction == Direction::Both
     }
 
-    /// Questions by IPv6 for a peer that is this host, or that a bridge leads to.
+    /// Matches neighbour solicitations for a peer that is local or behind a bridge.
     pub(super) fn sought(&self, end: Stmt) -> Vec<Rule> {
         let scope = self.scope(Ip::V6, Key::Saddr6);
         match (self.set(sets::SOUGHT), scope, self.silences_neighbours()) {
@@ -59,7 +60,7 @@ impl Compiler<'_> {
     }
 }
 
-/// Asks for a neighbour by IPv6.
+/// Matches a neighbour solicitation.
 pub(super) fn asks() -> Stmt {
     Stmt::Is(Key::Icmp6Type, Order::Eq, vec![SOLICITATION])
 }

@@ -1,8 +1,8 @@
-//! Refusing what this host itself sends, where no egress hook can.
+//! Rejects this host's own packets where the egress hook cannot.
 //!
-//! A sender whose packet is refused in the output hook gets EPERM, since it is dropped there. So it is a copy that is
-//! refused, and the packet itself ends on lo, unnoticed. This works for devices that have no hook, and for datagrams
-//! that are yet to be cut into fragments, of which none can be refused.
+//! Rejecting a packet in the output hook drops it, so its sender gets EPERM. Instead, a copy is rejected and the
+//! original is silently discarded on lo. This covers devices without an egress hook, and datagrams that will be
+//! fragmented, since fragments cannot be rejected.
 
 use super::hooks::rerouting;
 use super::statements::{accept, goto, is_mark, is_not_tcp, is_tcp, mark};
@@ -13,13 +13,13 @@ use super::{
 };
 use crate::fault::Feature;
 
-/// The MTU that every link has that carries IPv6: what is longer may be cut.
+/// The minimum MTU of IPv6. Longer packets may be fragmented.
 const MIN_MTU: u16 = 1280;
-/// An IPv6 packet states its length without its header.
+/// The length field of an IPv6 packet excludes the header.
 const HEADER6: u16 = 40;
 
 impl Compiler<'_> {
-    /// Where the copies are made. Only the tables of one IP version know how to.
+    /// The table that makes the copies. Only the `ip` and `ip6` families support `dup`.
     pub(super) fn copies(&self, ip: Ip) -> Option<Table> {
         if !self.refuses() || self.matches_of(Way::To, ip).is_empty() {
             return None;
@@ -28,10 +28,10 @@ impl Compiler<'_> {
             let refused = [is_mark(REFUSED_MARK)].into_iter().chain(conditions);
             rule(refused.chain([mark(COPY_MARK), copy]).chain(doomed(ip)))
         };
-        // To lo, where those who end open connections listen for what the client says.
+        // Copy to lo, where the code that closes open connections captures the client's segments.
         let by_tcp = self.resets().then(|| aside(Some(is_tcp()), Stmt::CopyTo(ip.loopback())));
-        // An ICMP error about a packet that leaves by lo would be signed with the peer's address, which the kernel
-        // has not got.
+        // An ICMP error about a packet on lo would need the peer's address as its source, which this host does not
+        // have.
         let by_icmp = aside(None, Stmt::CopyOnward(ip.daddr()));
         let family = if ip == Ip::V4 { Family::Ip } else { Family::Ip6 };
         let answers = self.copies_answers().then(|| {
@@ -41,7 +41,7 @@ impl Compiler<'_> {
         self.table(family, Vec::new(), vec![chain("copy", Some(Hook::Reroute(FIRST + 2)), rules)])
     }
 
-    /// Copies on their way out; those that go to lo are refused when they come in there.
+    /// Rejects outgoing copies. Copies to lo are rejected when they come back in.
     pub(super) fn answer(&self) -> Chain {
         let mut rules = Vec::new();
         if self.refuses() {
@@ -52,7 +52,7 @@ impl Compiler<'_> {
         chain("answer", Some(Hook::Output(FIRST + 1)), rules)
     }
 
-    /// Spares copies, and has datagrams refused as long as they are whole.
+    /// Accepts copies, and selects long datagrams for rejection before they are fragmented.
     pub(super) fn whole(&self) -> Vec<Rule> {
         if !self.refuses() {
             return Vec::new();
@@ -63,7 +63,7 @@ impl Compiler<'_> {
             let whole = self.matches_of(Way::To, ip).into_iter().map(move |stmts| [&stmts[..], &long].concat());
             when(&whole.collect::<Vec<_>>(), &goto(rerouting(Way::To)))
         };
-        // Where they could not be rerouted, their senders would get EPERM instead.
+        // If rules cannot reroute the datagrams, their senders would get EPERM instead.
         let refused_whole = self.fault.kind != Failure::Rebooted && self.facts.rewrites;
         let datagrams = refused_whole.then(|| Ip::BOTH.into_iter().flat_map(of));
         [rule([is_mark(COPY_MARK), accept()])].into_iter().chain(datagrams.into_iter().flatten()).collect()
@@ -79,7 +79,7 @@ impl Compiler<'_> {
         self.fault.kind.refuses() && self.fault.direction.to()
     }
 
-    /// Whether TCP is refused by TCP.
+    /// Whether TCP is rejected with RST.
     pub(super) fn resets(&self) -> bool {
         self.fault.kind.properties().resets
     }

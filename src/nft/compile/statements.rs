@@ -2,7 +2,7 @@
 
 use super::{Base, Ip, Key, Order, Stmt, Verdict};
 
-/// The first and the last type of neighbour discovery's messages (RFC 4861).
+/// The first and last ICMPv6 type of neighbour discovery (RFC 4861).
 const NEIGHBOUR_DISCOVERY: [u8; 2] = [133, 137];
 
 pub(super) fn accept() -> Stmt {

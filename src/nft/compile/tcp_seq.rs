@@ -1,29 +1,29 @@
-//! Where a stopped process's connections stand.
+//! Freezes the sequence numbers in the ACKs of a hung process.
 //!
-//! A process that only seems to hang goes on to answer, and its answers are dropped. Its kernel acknowledges with the
-//! sequence number behind them; that of a stopped process with the one that it stood at. That is the number of the
-//! first segment that was dropped, and it is written into the acknowledgements that pass.
+//! Under `hung-process`, the process keeps replying and its replies are dropped. Its kernel's ACKs then carry the
+//! sequence number after those replies, whereas that of a stopped process would not advance. So the rules store the
+//! number of the first dropped segment, and write it into the ACKs that pass.
 
 use super::super::key::{FIN, SYN};
 use super::super::value::Entry;
 use super::statements::{carries_data, has_flags, is_ip, is_tcp};
 use super::{Base, FRESH_LIFE, Ip, Key, Order, Rule, Set, Stmt, filled, rule};
 
-/// The sequence number that a stopped process's kernel would stand at, by connection.
+/// The maps from each connection to the sequence number that a stopped process would have.
 pub const SAID: [&str; 2] = ["said4", "said6"];
 
 /// Both ports.
 const PORTS: Key = Key::Raw(Base::Transport, 0, 32);
 /// Both addresses.
 const ADDRESSES4: Key = Key::Raw(Base::Network, 96, 64);
-/// The half of the destination's that is its own, not its network's.
+/// The interface identifier, which is the lower half of the destination address.
 const INTERFACE6: Key = Key::Raw(Base::Network, 256, 64);
-/// Of the size of a hash, for the declaration of the map: nft declares no field by an expression that is a hash.
+/// A placeholder with the size of a hash. nft cannot declare a map's field by a hash expression.
 const HASHED6: Key = Key::Raw(Base::Network, 64, 32);
-/// The longest TCP header that has no option but timestamps, in the upper half of its byte, is of 8 words.
+/// The data offset byte of a TCP header of 9 words. A header with only the timestamp option has 8.
 const LONG_HEADER: u8 = 0x90;
 
-/// The map. It is as big, and its entries live as long, as that of the connections made since a reboot.
+/// Declares the map, with the same size and timeout as the set of connections opened since a reboot.
 pub(super) fn said(ip: Ip) -> Set {
     let key = match ip {
         Ip::V4 => vec![PORTS, ADDRESSES4],
@@ -32,7 +32,7 @@ pub(super) fn said(ip: Ip) -> Set {
     Set { data: Some(Key::TcpSequence), ..filled(ip.name(SAID), key, FRESH_LIFE) }
 }
 
-/// IPv6 addresses are longer than a key may be: a hash of both stands for what is left out of them.
+/// Two IPv6 addresses do not fit into a key, so a hash of both replaces the omitted parts.
 fn entry(ip: Ip) -> Entry {
     let key = match ip {
         Ip::V4 => vec![PORTS, ADDRESSES4],
@@ -41,9 +41,10 @@ fn entry(ip: Ip) -> Entry {
     Entry { map: ip.name(SAID), key, data: Key::TcpSequence }
 }
 
-/// Before anything is dropped: what takes up a sequence number is learned, the first for good. A SYN begins anew.
+/// Stores the sequence number of the first segment with data or FIN. A SYN clears the entry. These rules must precede
+/// those that drop.
 ///
-/// Bare acknowledgements teach nothing: a keepalive's is one less than where the kernel stands.
+/// Bare ACKs are not stored, because the sequence number of a keepalive is one too low.
 pub(super) fn learned() -> Vec<Rule> {
     let of = |ip: Ip| {
         let learn =
@@ -54,9 +55,9 @@ pub(super) fn learned() -> Vec<Rule> {
     Ip::BOTH.into_iter().flat_map(of).collect()
 }
 
-/// What is left are bare acknowledgements. One that selects (SACK) stays as it is: it says that something was sent
-/// twice, perhaps since the client could not take the last one. That is so if what was learned had been sent before,
-/// and the client has it.
+/// Rewrites the sequence number of the remaining packets, which are bare ACKs. An ACK with SACK stays unchanged: it
+/// reports a duplicate, which may mean that the client rejected the previous ACK. That happens if the stored segment
+/// was a retransmission of data that the client already has.
 pub(super) fn recalled() -> Vec<Rule> {
     let short = || Stmt::Is(Key::Raw(Base::Transport, 96, 8), Order::Lt, vec![LONG_HEADER]);
     let of = |ip: Ip| rule([is_ip(ip), is_tcp(), short(), Stmt::Recall(entry(ip))]);

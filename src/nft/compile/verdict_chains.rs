@@ -1,4 +1,4 @@
-//! What becomes of a packet to or from a peer, kind by kind: the chains that all sites share.
+//! The chains that decide the fate of a packet to or from a peer, for each kind. All hooks share them.
 
 use super::super::key::{ACK, FIN, RST, SYN};
 use super::super::value::{IcmpCode, Reject};
@@ -16,13 +16,13 @@ use crate::fault::{Code, Loss, Proto};
 pub(super) const TO_PEER: &str = "to_peer";
 /// The chain for packets from a peer.
 pub(super) const FROM_PEER: &str = "from_peer";
-/// The chain that answers in the peer's stead.
+/// The chain that rejects packets on the peer's behalf.
 pub(super) const REFUSE: &str = "refuse";
 /// The mark of a local peer's bare ACKs that are to be copied to lo ("answ").
 pub(super) const ANSWER_MARK: u32 = 0x616e_7377;
 
 impl Compiler<'_> {
-    /// The chain for packets that go `way`; without rules where they pass.
+    /// The chain for packets in this direction. It is empty if they are not affected.
     pub(super) fn peer_chain(&self, way: Way, drop: DropMethod) -> Chain {
         let mut chain = self.chain_without_ttl(way, drop);
         if way == Way::To && !chain.rules.is_empty() {
@@ -31,7 +31,7 @@ impl Compiler<'_> {
         chain
     }
 
-    /// The same without the rules about the time to live, which ARP does not have.
+    /// Like [`peer_chain`](Self::peer_chain), but without the TTL rules, because ARP has no TTL.
     pub(super) fn chain_without_ttl(&self, way: Way, drop: DropMethod) -> Chain {
         let (name, affected) = match way {
             Way::To => (TO_PEER, self.fault.direction.to()),
@@ -45,8 +45,8 @@ impl Compiler<'_> {
         chain(name, None, self.by_age(way, self.sparing_neighbours(rules)))
     }
 
-    /// Puts first what lets connections pass that are too old or too new for the fault. Each direction learns by SYN or
-    /// SYN-ACK which were made since: no connection tracking is needed.
+    /// Prepends rules that accept the connections which `--connections` excludes. Each direction records new
+    /// connections from their SYN or SYN-ACK, so conntrack is not needed.
     fn by_age(&self, way: Way, rules: Vec<Rule>) -> Vec<Rule> {
         let first = match self.fault.connections {
             _ if rules.is_empty() => Vec::new(),
@@ -60,7 +60,8 @@ impl Compiler<'_> {
         [first, rules].concat()
     }
 
-    /// A machine that is there for its neighbours answers them, over IPv6 by packets of its own address.
+    /// Accepts neighbour discovery if the peer is still visible to its neighbours. Unlike ARP, it uses the peer's IP
+    /// address, so the rules would match it.
     fn sparing_neighbours(&self, mut rules: Vec<Rule>) -> Vec<Rule> {
         let every_protocol = self.fault.kind.properties().is_path_failure || self.fault.proto == Proto::Ip;
         if every_protocol && !self.silences_neighbours() && !rules.is_empty() {
@@ -82,7 +83,7 @@ impl Compiler<'_> {
             Failure::Unreachable(_) => refused(drop, vec![]),
             Failure::Rebooted if drop != DropMethod::Drop => {
                 let new = known(Way::To, Some(&accept()));
-                // This host refuses what the rebooted one asks for.
+                // Accept the RST with which this host refuses a connection from the rebooted peer.
                 let refusal = rule([has_flags(RST), accept()]);
                 self.question().into_iter().chain([refusal]).chain(new).chain(refused(drop, vec![is_tcp()])).collect()
             }
@@ -91,7 +92,7 @@ impl Compiler<'_> {
     }
 
     /// The kernel drops a SYN when more connections wait for `accept` than the backlog allows (`tcp_conn_request`,
-    /// `sk_acceptq_is_full`). What the process accepts here would wait there.
+    /// `sk_acceptq_is_full`). The process still accepts connections, so the rules count those that would be waiting.
     fn beyond_the_queue(&self, backlog: Option<u32>, drop: DropMethod) -> Vec<Rule> {
         let places = backlog.map_or(self.facts.accept_queue, |backlog| backlog.saturating_add(1));
         let of = |ip: Ip| {
@@ -115,16 +116,18 @@ impl Compiler<'_> {
                 let opens = Stmt::Is(Key::TcpFlags(SYN | ACK), Order::Eq, vec![SYN]);
                 let lost = [vec![has_flags(FIN | RST)], vec![opens], carries_data(), vec![is_udp()]];
                 let lost = lost.into_iter().flat_map(|conditions| count_and_drop(way, drop, conditions));
-                // A process that is really killed meanwhile: its kernel refuses a SYN, which has told it no number.
+                // If the process is really killed meanwhile, its kernel refuses a SYN with an RST whose sequence number
+                // is 0.
                 let refuses = Stmt::Is(Key::TcpFlags(RST | ACK), Order::Eq, vec![RST | ACK]);
                 let refusal = rule([refuses, Stmt::Is(Key::TcpSequence, Order::Eq, vec![0; 4]), accept()]);
                 [refusal].into_iter().chain(tcp_seq::learned()).chain(lost).chain(tcp_seq::recalled()).collect()
             }
             Failure::DeadProcess(_) => {
-                // What refuses in the process's stead passes here too, and so do the FINs that end its connections.
+                // The rejections on the process's behalf also pass this chain, and so do the FINs that close its
+                // connections.
                 let mut rules = vec![rule([is_mark(FORGED_MARK), accept()]), rule([has_flags(RST), accept()])];
                 if self.fault.direction.to() {
-                    // Whoever was connecting when the fault began is refused by what the peer has answered.
+                    // A client that was connecting when the fault began receives the peer's SYN-ACK as a refusal.
                     rules.push(syn_ack_to_reset());
                 }
                 if self.ends_open() {
@@ -134,7 +137,7 @@ impl Compiler<'_> {
                 rules
             }
             Failure::Unreachable(_) => {
-                // On the peer itself the refusal has the peer's address.
+                // In the peer's own namespace, the ICMP error has the peer's address.
                 let mut rules = own_errors().to_vec();
                 rules.extend(count_and_drop(way, drop, vec![]));
                 rules
@@ -148,7 +151,7 @@ impl Compiler<'_> {
         }
     }
 
-    /// The chain that answers in the peer's stead; it has rules only for kinds that refuse.
+    /// The chain that rejects packets on the peer's behalf. It is empty unless the kind refuses.
     pub(super) fn refuse(&self) -> Chain {
         let count = Stmt::Count(TO);
         let rules = match self.fault.kind {
@@ -170,18 +173,19 @@ impl Compiler<'_> {
         chain(REFUSE, None, self.by_age(Way::To, self.sparing_neighbours(rules)))
     }
 
-    /// Lets the segment pass that asks the peer for the sequence numbers of a connection (`linux::tcp_kill`).
+    /// Accepts the probes that query the peer for a connection's sequence numbers (`linux::tcp_kill`).
     fn question(&self) -> Option<Rule> {
         self.speaks_for_others().then(|| rule([is_mark(FORGED_MARK), accept()]))
     }
 
-    /// As the kernel answers for a port that nobody listens on.
+    /// Rejects packets as the kernel does for a closed port.
     fn refuse_as_closed_port(&self) -> Vec<Rule> {
         let reset = || [Stmt::Count(TO), Stmt::Reject(Reject::TcpReset)];
         let mut rules = Vec::new();
         rules.extend(self.question());
         if self.ends_open() {
-            // The acknowledgment of the FIN, and those of a challenge, must not be answered: FIN-WAIT-2 takes them in.
+            // The ACKs for the FIN and for probes must not be rejected, because a socket in FIN-WAIT-2 accepts them
+            // silently.
             rules.push(rule(carries_data().into_iter().chain(reset())));
             rules.push(rule([has_flags(SYN | FIN)].into_iter().chain(reset())));
             rules.push(rule([Stmt::In(vec![Key::Protocol], ABSORB), is_tcp(), Stmt::Do(Verdict::Drop)]));
@@ -213,8 +217,8 @@ impl Compiler<'_> {
 
 /// Turns a SYN-ACK into an RST-ACK.
 ///
-/// The kernel updates a checksum correctly only for whole 16-bit words, and Linux 7.3 does not let a rule write the word
-/// with the flags. So the rule changes the flags byte alone, and keeps the checksum valid by adding the opposite
+/// The kernel updates a checksum correctly only for whole 16-bit words, and Linux 7.3 does not let a rule write the
+/// word with the flags. So the rule changes the flags byte alone, and keeps the checksum valid by adding the opposite
 /// difference to the urgent pointer, which is 0 in a SYN-ACK and ignored without URG.
 fn syn_ack_to_reset() -> Rule {
     let (flags, urgent_pointer) = (Key::Raw(Base::Transport, 104, 8), Key::Raw(Base::Transport, 144, 16));
@@ -228,17 +232,17 @@ fn syn_ack_to_reset() -> Rule {
     ])
 }
 
-/// The kernel refuses no packet whose checksum it finds wrong, and that of a datagram is never right for its first
-/// fragment alone; without one (RFC 768) it is refused. The others carry no ports, and are never answered.
+/// Clears the UDP checksum of a first fragment (RFC 768). The kernel does not reject a packet with a wrong checksum,
+/// and a datagram's checksum never matches its first fragment alone. Later fragments have no ports, and get no reply.
 fn fragments_without_checksum() -> [Rule; 2] {
-    // Both versions have it in byte 6: IPv4 the flag that more follow, beside that not to cut further; IPv6 the
-    // protocol of what comes next, a fragment header.
+    // Byte 6 identifies a fragment in both versions. In IPv4 it has the "more fragments" flag, next to DF. In IPv6 it
+    // is the next header, which is a fragment header.
     let byte = |value: u8| Stmt::Is(Key::Raw(Base::Network, 48, 8), Order::Eq, vec![value]);
     let no_checksum = Stmt::Write(Key::UdpChecksum, vec![0, 0]);
     [(Ip::V4, 0x20), (Ip::V6, 44)].map(|(ip, value)| rule([is_ip(ip), is_udp(), byte(value), no_checksum.clone()]))
 }
 
-/// Where the refusal is made and counted elsewhere.
+/// Passes packets on to the hook that rejects and counts them.
 fn refused(drop: DropMethod, conditions: Vec<Stmt>) -> Vec<Rule> {
     match drop {
         DropMethod::Drop => Vec::new(),
@@ -269,18 +273,18 @@ fn icmp6(code: Code) -> IcmpCode {
     }
 }
 
-/// Counts and makes drop what meets the conditions.
+/// Counts and drops the packets that match the conditions.
 fn count_and_drop(way: Way, drop: DropMethod, conditions: Vec<Stmt>) -> Vec<Rule> {
     count_and_drop_of(way, drop, &Ip::BOTH, conditions)
 }
 
-/// The same for conditions that only packets of these versions can meet.
+/// Like [`count_and_drop`], for conditions that only these IP versions can match.
 pub(super) fn count_and_drop_of(way: Way, drop: DropMethod, ips: &[Ip], conditions: Vec<Stmt>) -> Vec<Rule> {
     let count = Stmt::Count(if way == Way::To { TO } else { FROM });
     drop_unnoticed(drop, ips, &conditions.into_iter().chain([count]).collect::<Vec<_>>())
 }
 
-/// Makes drop, uncounted.
+/// Drops packets without counting them.
 fn drop_unnoticed(drop: DropMethod, ips: &[Ip], base: &[Stmt]) -> Vec<Rule> {
     let then = |end| vec![rule(base.iter().cloned().chain([end]))];
     match drop {
@@ -294,12 +298,13 @@ fn rerouted(ip: Ip, conditions: &[Stmt]) -> Rule {
     rule([is_ip(ip)].into_iter().chain(conditions.iter().cloned()).chain(doomed(ip)))
 }
 
-/// Gives a packet a loopback address. It never arrives there: its mark sees to that.
+/// Reroutes a packet to a loopback address, and marks it so that it is dropped before delivery.
 pub(super) fn doomed(ip: Ip) -> [Stmt; 3] {
     [mark(DOOMED_MARK), Stmt::Write(ip.daddr(), ip.loopback()), accept()]
 }
 
-/// Rolls the dice. One that survives is accepted here: it must not be judged twice when both ends are peers.
+/// Drops packets at random. A surviving packet is accepted, so that the loss is not applied twice if both ends are
+/// peers.
 fn lost(loss: Loss, way: Way, drop: DropMethod) -> Vec<Rule> {
     let below = |key: Key| Stmt::Is(key, Order::Lt, loss.per_myriad.to_be_bytes().to_vec());
     let roll = |keys: Vec<Key>, seed| below(Key::Hash(keys, MYRIAD, seed));
@@ -325,14 +330,14 @@ fn lost(loss: Loss, way: Way, drop: DropMethod) -> Vec<Rule> {
 
 const MYRIAD: u32 = 10_000;
 
-/// Who talks to whom, the other end first, so that both directions of a connection hash alike.
+/// The keys of a connection, with the non-peer end first, so that both directions have the same hash.
 fn tuple(way: Way, ip: Ip, ports: bool) -> Vec<Key> {
     let (other, peer) = ([ip.saddr(), Key::Sport], [ip.daddr(), Key::Dport]);
     let ends = if way == Way::To { [other, peer] } else { [peer, other] };
     ends.into_iter().flat_map(|end| end.into_iter().take(if ports { 2 } else { 1 })).collect()
 }
 
-/// Learns the connections that were made since the fault began, and does that with them.
+/// Records the connections opened since the fault began, and applies `then` to their packets.
 fn known(way: Way, then: Option<&Stmt>) -> Vec<Rule> {
     let of = |ip: Ip| {
         let key = tuple(way, ip, true);

@@ -1,9 +1,9 @@
-//! The same rules for a namespace in which none may write into packets.
+//! Adapts rules to a namespace in which the kernel forbids packet rewriting.
 
 use super::{Chain, DOOMED_MARK, Key, Rule, Stmt, Verdict, statements};
 
-/// A packet of this host that would be rerouted to lo is dropped instead, and its sender gets EPERM. A rule that only makes a
-/// packet look more like the real one goes.
+/// Drops local packets instead of rerouting them to lo, so their senders get EPERM. Removes the rules that only make a
+/// packet look more realistic.
 pub(super) fn remove_from(chain: &mut Chain) {
     chain.rules.iter_mut().for_each(drop_instead_of_reroute);
     chain.rules.retain(|rule| !rule.0.iter().any(writes));
@@ -16,7 +16,7 @@ fn drop_instead_of_reroute(rule: &mut Rule) {
     }
 }
 
-/// Learning what would be written is of no use without writing it.
+/// Statements that only store values for a later rewrite count too, because they are useless without it.
 fn writes(stmt: &Stmt) -> bool {
     match stmt {
         Stmt::Write(key, _) => !matches!(key, Key::Mark | Key::Priority),

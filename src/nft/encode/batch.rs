@@ -1,4 +1,4 @@
-//! One transaction: building it, and knowing afterwards which message failed.
+//! Builds a transaction, and maps the kernel's errors back to its messages.
 
 use std::ffi::c_int;
 
@@ -13,15 +13,15 @@ use super::parse::OBJECT_COUNTER;
 use super::sets::{comment, elements_object, set_object, table_userdata};
 use crate::nft::{Chain, Family, GATE_SET, Hook, Rule, Ruleset, Set, Stmt, Table, Verdict};
 
-/// Elements in one message: with keys of 24 bytes, ranges and comments they stay well below 64 KiB.
+/// Maximum number of elements per message. With 24-byte keys, ranges and comments, that is well below 64 KiB.
 const ELEMENTS_AT_ONCE: usize = 200;
 /// The encoded size of an IPv4 address, with its share of the message headers.
 const TYPICAL_ELEMENT_BYTES: usize = 17;
 
-/// The chain by which a table is known that is being deleted.
+/// The name of the chain that marks a table as being deleted.
 pub const HEALING: &str = "healing";
 
-/// A batch that grows. Finalizing consumes it.
+/// A batch under construction. Finalizing consumes it.
 #[derive(Clone)]
 pub struct Builder {
     /// The messages so far.
@@ -56,11 +56,10 @@ impl Builder {
         self.push(format!("delete table {} {name}", family.name()), family, libc::NFT_MSG_DELTABLE, 0, &object);
     }
 
-    /// Lets all packets pass that meet these base chains, before any of their rules, and marks the table as one that is
-    /// being deleted.
+    /// Inserts an `accept` rule at the start of these base chains, and marks the table as being deleted.
     ///
-    /// A new first rule counts for all packets from one moment on. A chain that is deleted keeps its rules until it is
-    /// unhooked, one chain after the other; rules that are deleted first cost another grace period of RCU.
+    /// A new first rule takes effect for all packets at once. A deleted chain keeps its rules until it is unhooked,
+    /// which happens one chain at a time, and deleting the rules first would cost another RCU grace period.
     pub fn let_pass<'a>(&mut self, family: Family, table: &str, chains: impl Iterator<Item = &'a String>) {
         let meaning = format!("flush table {} {table}", family.name());
         let mark = object::Chain::new().str(sys::NFTNL_CHAIN_TABLE, table).str(sys::NFTNL_CHAIN_NAME, HEALING);
@@ -81,13 +80,13 @@ impl Builder {
         ruleset.tables.iter().for_each(|table| self.add_table(table, false));
     }
 
-    /// The same with empty gates: all is there, and applies to no packet before [`Builder::open`].
+    /// Like [`add`](Self::add), but with empty gates, so that the rules match nothing until [`Builder::open`].
     pub fn add_shut(&mut self, ruleset: &Ruleset) {
         ruleset.tables.iter().for_each(|table| self.add_table(table, true));
     }
 
-    /// Fills the gates of a fault, from which moment a lease counts. The kernel fails the whole batch if one of its
-    /// tables has gone.
+    /// Fills the gates of a fault, which starts its lease. The kernel fails the whole batch if one of its tables is
+    /// missing.
     pub fn open(&mut self, ruleset: &Ruleset) {
         for table in &ruleset.tables {
             let gates = table.sets.iter().filter(|set| set.name == GATE_SET);
@@ -95,13 +94,13 @@ impl Builder {
         }
     }
 
-    /// Empties a set and fills it again, so that the time of its elements starts anew.
+    /// Empties and refills a set, which restarts the timeouts of its elements.
     pub fn renew(&mut self, family: Family, table: &str, set: &Set) {
         self.empty(family, table, set.name);
         self.add_elements(family, table, set);
     }
 
-    /// Empties a set; it is empty already: nothing happens.
+    /// Empties a set. Does nothing if it is already empty.
     pub fn empty(&mut self, family: Family, table: &str, set: &str) {
         let meaning = format!("flush set {} {table} {set}", family.name());
         self.push(meaning, family, libc::NFT_MSG_DELSETELEM, 0, &elements_object(table, set));
@@ -126,7 +125,7 @@ impl Builder {
             self.push(format!("counter {place} {counter}"), family, libc::NFT_MSG_NEWOBJ, NLM_F_CREATE, &object);
         }
         for set in &table.sets {
-            // Sets of one batch are told apart by an id of ours.
+            // Each set in a batch needs a unique ID.
             let object = set_object(name, set, self.next());
             self.push(format!("set {place} {}", set.name), family, libc::NFT_MSG_NEWSET, NLM_F_CREATE, &object);
             if !(shut && set.name == GATE_SET) {
@@ -186,7 +185,7 @@ impl Builder {
         self.meanings.push(meaning);
     }
 
-    /// The batch as it is sent.
+    /// Finishes the batch for sending.
     pub fn finalize(mut self) -> Finalized {
         const ACK: u16 = 4;
         const FLAGS_OFFSET: usize = 6;
@@ -199,8 +198,8 @@ impl Builder {
         Finalized { bytes: self.bytes, sent: Sent { last, meanings: self.meanings } }
     }
 
-    /// The same with a last message that always fails: the kernel checks everything and changes nothing. All
-    /// errors but that of the message with [`Sent::last`] are real.
+    /// Finishes the batch with a message that always fails, so that the kernel validates everything and changes
+    /// nothing. All errors are real except that for [`Sent::last`].
     pub fn finalize_dry(mut self) -> Finalized {
         self.delete_table(Family::Inet, "playdead:dry:run");
         self.finalize()
@@ -211,18 +210,18 @@ impl Builder {
 pub struct Finalized {
     /// The messages, begin and end included.
     pub bytes: Vec<u8>,
-    /// What they mean.
+    /// Describes the messages, for errors.
     pub sent: Sent,
 }
 
-/// What has been sent.
+/// The descriptions of a batch's messages.
 pub struct Sent {
     /// The sequence number of the message whose acknowledgment ends the answer.
     pub last: u32,
     meanings: Vec<String>,
 }
 
-/// What an error is about that is about no message.
+/// The subject of an error that does not belong to a single message.
 const WHOLE: &str = "the transaction";
 
 impl Sent {

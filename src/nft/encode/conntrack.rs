@@ -1,4 +1,4 @@
-//! What connection tracking says of TCP connections (`linux/netfilter/nfnetlink_conntrack.h`).
+//! Requests and parses conntrack's TCP entries (`linux/netfilter/nfnetlink_conntrack.h`).
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -8,32 +8,32 @@ use super::parse::object as read;
 /// A TCP connection that is tracked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct TrackedConnection {
-    /// The end that opened it.
+    /// The client's own address.
     pub from: SocketAddr,
-    /// The end that took it, by the address that the other knows.
+    /// The address that the client connected to.
     pub to: SocketAddr,
-    /// The end that took it, by its own address: another one where addresses are translated.
+    /// The server's own address. It differs from `to` after DNAT.
     pub server: SocketAddr,
-    /// The end that opened it, by the address that the other knows.
+    /// The client's address as the server sees it.
     pub client: SocketAddr,
 }
 
 /// A request for all tracked connections of the namespace.
 pub fn request_connections() -> Vec<u8> {
-    // IPCTNL_MSG_CT_GET of NFNL_SUBSYS_CTNETLINK. libnftnl makes every type one of nf_tables.
+    // IPCTNL_MSG_CT_GET of NFNL_SUBSYS_CTNETLINK. libnftnl can build only nf_tables message types.
     const GET: u16 = 0x0101;
     let mut request = object::request(0, libc::NLM_F_DUMP);
     request[4..6].copy_from_slice(&GET.to_ne_bytes());
     request
 }
 
-/// The connection in an `IPCTNL_MSG_CT_NEW` message, if it is an established one of TCP.
+/// Parses an `IPCTNL_MSG_CT_NEW` message. Returns `None` unless it is an established TCP connection.
 pub fn parse_established(message: &[u8]) -> Option<TrackedConnection> {
     const TCP: &[u8] = &[6];
     const ESTABLISHED: &[u8] = &[3];
     let (_, connection) = read(message)?;
     let state = connection.inside(4).inside(1).get(1)?;
-    // Both ends as the packets of one direction have them: 1 the first, 2 the answers.
+    // The tuple of one direction: 1 is the original direction, and 2 the reply.
     let ends = |direction: u16| {
         let (addresses, protocol) = (connection.inside(direction).inside(1), connection.inside(direction).inside(2));
         let end = |v4: u16, v6: u16, port: u16| {

@@ -1,6 +1,6 @@
-//! From statements to the expressions of the kernel's virtual machine.
+//! Lowers statements to the expressions of the kernel's virtual machine.
 //!
-//! They are those that `nft` itself compiles the same text to, so that `nft list` prints the rules as they were meant.
+//! The expressions are those that `nft` generates for the same text, so that `nft list` prints the rules as written.
 
 use std::ffi::c_int;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::nft::{Entry, Family, Order, Rate, Reject, Rule, Stmt, Verdict};
 
 /// The first 16-byte register; verdicts go to register 0.
 const REG: u32 = 1;
-/// The one behind it.
+/// The second 16-byte register.
 const SECOND: u32 = 2;
 /// `NFT_REG32_00`: the same memory as register 1, counted in steps of four bytes.
 const REG32: u32 = 8;
@@ -46,9 +46,9 @@ pub(super) fn lower(rule: &Rule, family: Family, lo: u32) -> object::Rule {
 struct Lowering {
     family: Family,
     lo: u32,
-    /// Whether the rule has checked which version of IP it is about.
+    /// Whether the rule has already checked the IP version.
     knows_version: bool,
-    /// The same of the transport protocol.
+    /// Whether the rule has already checked the transport protocol.
     knows_protocol: bool,
     rule: object::Rule,
 }
@@ -194,7 +194,7 @@ impl Lowering {
             .add_to(&mut self.rule);
     }
 
-    /// Does something to an entry of a map, with what the packet has for it.
+    /// Applies a dynset operation to a map entry, with the key and value from the packet.
     fn entry(&mut self, entry: &Entry, operation: c_int, life: Option<Duration>) {
         self.check_headers(&entry.data);
         self.load_all(&entry.key, REG);
@@ -202,7 +202,7 @@ impl Lowering {
         dynset(entry.map, operation, life).u32(sys::NFTNL_EXPR_DYNSET_SREG_DATA, SECOND).add_to(&mut self.rule);
     }
 
-    /// Loads keys side by side from this register on, as a concatenation is kept there. Gives the length of all.
+    /// Loads keys into consecutive registers, in the layout of a concatenation. Returns their total length.
     fn load_all(&mut self, keys: &[Key], first: u32) -> u32 {
         let mut len = 0;
         for key in keys {
@@ -231,7 +231,7 @@ impl Lowering {
                 .u32(sys::NFTNL_EXPR_NG_MODULUS, modulus)
                 .int(sys::NFTNL_EXPR_NG_TYPE, libc::NFT_NG_RANDOM)
                 .u32(sys::NFTNL_EXPR_NG_OFFSET, 0),
-            // NFT_HASH_JENKINS is 0. The keys are behind register 1, where the result goes.
+            // NFT_HASH_JENKINS is 0. The keys follow register 1, which receives the result.
             Source::Hash(keys, modulus, seed) => Expr::new(c"hash")
                 .u32(sys::NFTNL_EXPR_HASH_LEN, self.load_all(keys, SECOND))
                 .u32(sys::NFTNL_EXPR_HASH_SREG, SECOND)
@@ -284,7 +284,7 @@ impl Lowering {
         }
     }
 
-    /// Writes what is loaded into the packet, or makes it its mark.
+    /// Writes the loaded value into the packet or its mark.
     fn store(&mut self, key: &Key) {
         let (header, offset) = match key.source() {
             Source::Packet(header, offset) => (header, offset),
@@ -338,7 +338,7 @@ fn verdict(verdict: c_int) -> Expr {
     Expr::new(c"immediate").u32(sys::NFTNL_EXPR_IMM_DREG, 0).int(sys::NFTNL_EXPR_IMM_VERDICT, verdict)
 }
 
-/// An operation on the element whose key is loaded; what it adds lives so long.
+/// Builds an operation on the element whose key is loaded. `life` is the timeout of an added element.
 fn dynset(set: &str, operation: c_int, life: Option<Duration>) -> Expr {
     let expr = Expr::new(c"dynset")
         .u32(sys::NFTNL_EXPR_DYNSET_SREG_KEY, REG)
@@ -347,7 +347,7 @@ fn dynset(set: &str, operation: c_int, life: Option<Duration>) -> Expr {
     life.iter().fold(expr, |expr, life| expr.data(sys::NFTNL_EXPR_DYNSET_TIMEOUT, &millis(*life).to_ne_bytes()))
 }
 
-/// Packets (type 0) by the second or day, inverted (`NFT_LIMIT_F_INV`).
+/// A limit in packets (type 0) per second or day, inverted (`NFT_LIMIT_F_INV`).
 fn limit(rate: Rate) -> Expr {
     Expr::new(c"limit")
         .data(sys::NFTNL_EXPR_LIMIT_RATE, &rate.packets.to_ne_bytes())

@@ -1,4 +1,4 @@
-//! From the values of [`crate::nft`] to netlink: one batch a namespace, and which message is which rule.
+//! Encodes the values of [`crate::nft`] as one netlink batch per namespace, and records which message is which rule.
 
 mod batch;
 mod conntrack;

@@ -1,5 +1,4 @@
-//! What all of netlink has in common (`linux/netlink.h`): numbers in this machine's own order of bytes, the header of a
-//! message, and attributes.
+//! Generic netlink encoding (`linux/netlink.h`): integers in native byte order, message headers and attributes.
 
 /// `struct nlmsghdr`, in bytes.
 pub(crate) const HEADER: usize = 16;
@@ -7,15 +6,15 @@ pub(crate) const HEADER: usize = 16;
 pub(crate) const NLMSG_ERROR: u16 = 2;
 pub(crate) const NLMSG_DONE: u16 = 3;
 
-/// What is listed has changed meanwhile.
+/// The dump was interrupted by a concurrent change.
 pub(crate) const NLM_F_DUMP_INTR: u16 = 0x10;
 
-/// The number that stands there, if all of it does.
+/// Reads a 16-bit integer. Returns `None` if it is out of bounds.
 pub(crate) fn u16_at(bytes: &[u8], at: usize) -> Option<u16> {
     Some(u16::from_ne_bytes(*bytes.get(at..)?.first_chunk()?))
 }
 
-/// The same of 32 bits.
+/// Reads a 32-bit integer. Returns `None` if it is out of bounds.
 pub(crate) fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     Some(u32::from_ne_bytes(*bytes.get(at..)?.first_chunk()?))
 }
@@ -31,7 +30,8 @@ pub fn messages(datagram: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Type and value of attributes that stand one behind the other, each value padded to words; up to one that does not fit.
+/// Iterates over the types and values of consecutive attributes, which are padded to four bytes. Stops at the first one
+/// that does not fit.
 pub(crate) fn attributes(bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     let mut rest = bytes;
     std::iter::from_fn(move || {

@@ -1,4 +1,4 @@
-//! libnftnl's objects with Rust's ownership: the only file that calls into C.
+//! Wraps libnftnl's objects in Rust's ownership. This is the only file that calls libnftnl.
 
 use std::cell::RefCell;
 use std::ffi::{CStr, CString, c_char, c_int};
@@ -9,23 +9,24 @@ use nftnl::nftnl_sys as sys;
 
 use crate::nft::Family;
 
-/// Room for one message. Each has at most one list, and no attribute exceeds 64 KiB.
+/// The buffer size for one message. A message has at most one list, and no attribute exceeds 64 KiB.
 const MESSAGE_ROOM: usize = 0x1_8000;
 
 thread_local! {
-    /// Where messages are made: words, since a header has to be aligned. libmnl fills all that it counts, padding too.
+    /// The buffer for building messages. It consists of words, because headers must be aligned. libmnl initializes
+    /// every byte that it counts, including padding.
     static ROOM: RefCell<Vec<u32>> = RefCell::new(vec![0; MESSAGE_ROOM / 4]);
 }
 
-/// A netlink message, header and all.
+/// A netlink message, including its header.
 pub(super) type Message = Vec<u8>;
 
 /// An object of libnftnl. The names of its attributes begin with `NFTNL_`.
 pub(super) trait Object: Sized {
-    /// Sets an attribute to bytes in the order that the kernel takes them; numbers in the machine's order.
+    /// Sets an attribute to bytes in the kernel's layout. Integers are in native byte order.
     fn data(self, attribute: u32, value: &[u8]) -> Self;
 
-    /// Writes its attributes into a message that has room for them.
+    /// Appends its attributes to a message, whose buffer must be large enough.
     unsafe fn write(&self, header: *mut nlmsghdr);
 
     fn u32(self, attribute: u32, value: u32) -> Self {
@@ -44,7 +45,7 @@ pub(super) trait Object: Sized {
     /// A message of this type (`NFT_MSG_*`) about the object.
     fn message(&self, kind: c_int, family: Family, flags: c_int, seq: u32) -> Message {
         build(|room| {
-            // SAFETY: the buffer has room for a header and the biggest object.
+            // SAFETY: the buffer is large enough for a header and the largest object.
             unsafe {
                 let header = sys::nftnl_nlmsg_build_hdr(room, short(kind), family as u16, short(flags), seq);
                 self.write(header);
@@ -54,14 +55,15 @@ pub(super) trait Object: Sized {
     }
 }
 
-/// Objects by their functions in libnftnl: those that allocate one, set an attribute, write it into a message, and free it.
+/// Defines an object type from its libnftnl functions, which allocate it, set an attribute, serialize it and free it.
 macro_rules! objects {
     ($($name:ident: $type:ident, $alloc:ident($($arg:ident)?), $set:ident, $write:ident, $free:ident;)*) => {$(
         pub(super) struct $name(NonNull<sys::$type>);
 
         impl $name {
             pub(super) fn new($($arg: &CStr)?) -> Self {
-                // SAFETY: allocates; null means that memory is out, or that no expression has this name.
+                // SAFETY: this only allocates. Null means that memory is exhausted, or that no expression has this
+                // name.
                 let raw = unsafe { sys::$alloc($($arg.as_ptr())?) };
                 Self(NonNull::new(raw).expect("libnftnl allocates"))
             }
@@ -69,13 +71,13 @@ macro_rules! objects {
 
         impl Object for $name {
             fn data(self, attribute: u32, value: &[u8]) -> Self {
-                // SAFETY: the object lives; libnftnl copies the bytes.
+                // SAFETY: the object is valid, and libnftnl copies the bytes.
                 unsafe { sys::$set(self.0.as_ptr(), short(attribute), value.as_ptr().cast(), long(value.len())) };
                 self
             }
 
             unsafe fn write(&self, header: *mut nlmsghdr) {
-                // SAFETY: the object lives; the caller has made the room.
+                // SAFETY: the object is valid, and the caller provides a large enough buffer.
                 unsafe { sys::$write(header, self.0.as_ptr()) }
             }
         }
@@ -116,14 +118,14 @@ impl Chain {
 impl Expr {
     /// Makes it the last expression of the rule.
     pub(super) fn add_to(self, rule: &mut Rule) {
-        // SAFETY: both live; the rule takes the expression over, so it is not freed here.
+        // SAFETY: both are valid. The rule takes ownership of the expression, so it is not freed here.
         unsafe { sys::nftnl_rule_add_expr(rule.0.as_ptr(), self.0.as_ptr()) };
         std::mem::forget(self);
     }
 
     /// Puts an expression into this one.
     pub(super) fn nested(self, attribute: u32, expr: Self) -> Self {
-        // SAFETY: both live; this expression takes the other over, so it is not freed here.
+        // SAFETY: both are valid. This expression takes ownership of the other, so it is not freed here.
         unsafe { sys::nftnl_expr_set(self.0.as_ptr(), short(attribute), expr.0.as_ptr().cast(), 0) };
         std::mem::forget(expr);
         self
@@ -142,13 +144,13 @@ pub(super) fn end(seq: u32) -> Message {
     build(|room| unsafe { sys::nftnl_batch_end(room, seq) })
 }
 
-/// A message of this type (`NFT_MSG_*`) that is about everything.
+/// Builds a message of this type (`NFT_MSG_*`) without attributes, which applies to all objects.
 pub(super) fn request(kind: c_int, flags: c_int) -> Message {
     // SAFETY: the buffer has room for a header.
     build(|room| unsafe { sys::nftnl_nlmsg_build_hdr(room, short(kind), 0, short(flags), 1) })
 }
 
-/// Copies the message that `write` makes in the buffer; it gives the header.
+/// Copies the message that `write` builds in the buffer. `write` returns the message's header.
 fn build(write: impl FnOnce(*mut c_char) -> *mut nlmsghdr) -> Message {
     ROOM.with_borrow_mut(|room| {
         let start = room.as_mut_ptr().cast::<c_char>();
@@ -160,7 +162,7 @@ fn build(write: impl FnOnce(*mut c_char) -> *mut nlmsghdr) -> Message {
     })
 }
 
-/// libnftnl takes as 16 bits what C declares as plain enumerations.
+/// libnftnl takes 16-bit values for constants that C declares as plain enums.
 fn short(constant: impl TryInto<u16>) -> u16 {
     constant.try_into().ok().expect("constants of netlink are small")
 }

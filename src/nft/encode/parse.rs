@@ -1,4 +1,4 @@
-//! What the kernel is asked for, and what it says, as plain values.
+//! Builds requests for the kernel's nftables objects, and parses the replies into plain values.
 
 use std::ffi::c_int;
 
@@ -59,7 +59,7 @@ pub fn request_sets() -> Vec<u8> {
     object::request(libc::NFT_MSG_GETSET, libc::NLM_F_DUMP)
 }
 
-/// A request for the generation of the ruleset, which each transaction of the namespace makes a new one.
+/// A request for the ruleset's generation, which changes with every transaction in the namespace.
 pub fn request_generation() -> Vec<u8> {
     object::request(libc::NFT_MSG_GETGEN, libc::NLM_F_ACK)
 }
@@ -106,9 +106,9 @@ pub struct ElementInfo {
     pub key: Vec<u8>,
     /// The last key of a range in a concatenation; empty where there is none.
     pub key_end: Vec<u8>,
-    /// What a map has for the key.
+    /// The value, if the set is a map.
     pub data: Vec<u8>,
-    /// It is the first value behind an interval.
+    /// Whether it is the first value after an interval.
     pub ends_interval: bool,
     pub comment: Option<String>,
     /// Milliseconds until it stops matching.
@@ -131,9 +131,9 @@ pub struct ChainInfo {
     pub family: u8,
     pub table: String,
     pub name: String,
-    /// How many rules it has, and how many lead to it.
+    /// The number of its rules plus the number of rules that jump to it.
     pub uses: u32,
-    /// Where it is hooked, if it is.
+    /// `None` unless it is a base chain.
     pub hook: Option<HookInfo>,
     pub comment: Option<String>,
 }
@@ -143,7 +143,7 @@ pub struct ChainInfo {
 pub struct HookInfo {
     /// `filter`, `nat` or `route`.
     pub chain_type: String,
-    /// Its number, which means another one in each family.
+    /// The hook number, whose meaning depends on the family.
     pub number: u32,
     pub priority: i32,
 }
@@ -172,7 +172,7 @@ pub fn parse_table(message: &[u8]) -> Option<TableInfo> {
     Some(TableInfo { family, name: table.text(1)?, comment, bounds, owner: table.u32(7), holder })
 }
 
-/// The counter in a `NFT_MSG_NEWOBJ` message; other objects are none.
+/// Parses the counter in a `NFT_MSG_NEWOBJ` message. Returns `None` for other objects.
 pub fn parse_counter(message: &[u8]) -> Option<CounterInfo> {
     let (_, object) = object(message)?;
     if object.u32(3)? != OBJECT_COUNTER.cast_unsigned() {
@@ -234,9 +234,9 @@ fn read_element(element: Attributes) -> ElementInfo {
     }
 }
 
-/// The family of the object that a message is about, and its attributes, whose numbers are those of
-/// `linux/netfilter/nf_tables.h` (`NFTA_TABLE_*` and so on). libnftnl is not asked: it ends the whole process when it does
-/// not like the length of an attribute.
+/// Returns the family and the attributes of a message. The attribute numbers are from `linux/netfilter/nf_tables.h`
+/// (`NFTA_TABLE_*` and so on). This does not use libnftnl, which aborts the process if an attribute has an unexpected
+/// length.
 pub(super) fn object(message: &[u8]) -> Option<(u8, Attributes<'_>)> {
     let is_whole = u32_at(message, 0)? as usize == message.len();
     // `struct nfgenmsg` begins with the family.
@@ -256,7 +256,7 @@ impl<'a> Attributes<'a> {
         self.each().find(|(other, _)| *other == kind).map(|(_, value)| value)
     }
 
-    /// Those in the value of another; none where there is no such one.
+    /// Returns the attributes nested in another one. Empty if that attribute is missing.
     pub(crate) fn inside(self, kind: u16) -> Self {
         Self(self.get(kind).unwrap_or_default())
     }
@@ -274,7 +274,7 @@ impl<'a> Attributes<'a> {
     }
 }
 
-/// Up to the zero byte that ends it.
+/// Reads a NUL-terminated string.
 fn string(bytes: &[u8]) -> String {
     let text = bytes.split(|byte| *byte == 0).next().unwrap_or_default();
     String::from_utf8_lossy(text).into_owned()

@@ -15,7 +15,7 @@ pub(super) const COMMENT: u8 = 0;
 pub(super) const BOUNDS: u8 = 0x70;
 pub(super) const HOLDER: u8 = 0x71;
 
-/// User data that `nft list` prints as a comment, of which it takes no more than this.
+/// Encodes the user data that `nft list` prints as a comment, truncated to nft's limit.
 pub(super) fn comment(text: &str) -> Vec<u8> {
     let mut text = text.as_bytes().to_vec();
     text.truncate(126);
@@ -45,7 +45,7 @@ pub(super) fn elements_object(table: &str, name: &str) -> object::Elements {
     object::Elements::new().str(sys::NFTNL_SET_TABLE, table).str(sys::NFTNL_SET_NAME, name)
 }
 
-/// A set as it is declared; `id` tells it from the others of its batch.
+/// Declares a set. `id` distinguishes it from the other sets in its batch.
 pub(super) fn set_object(table: &str, set: &Set, id: u32) -> object::Set {
     let kinds: Vec<_> = set.key.iter().map(Key::kind).collect();
     let concat = kinds.len() > 1;
@@ -111,7 +111,7 @@ fn set_userdata(set: &Set) -> Vec<u8> {
         }
     };
     userdata.extend(tlv(3, &key));
-    // Of what a map finds: the byte order is that of packets.
+    // A map's values are in network byte order.
     userdata.extend(set.data.iter().flat_map(|data| [number(1, 2), tlv(4, &expression(data))].concat()));
     userdata
 }

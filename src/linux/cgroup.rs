@@ -1,4 +1,4 @@
-//! Control groups (version 2), by which rules tell the sockets of one service from those of all others.
+//! Finds the cgroup (version 2) of a service, by which rules distinguish its sockets from all others.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -10,20 +10,20 @@ use anyhow::{Result, bail};
 use super::process;
 use crate::error::Usage;
 
-/// Where nft looks for the groups that its rules name.
+/// Where nft looks up the cgroups in its rules.
 const NFT_ROOT: &str = "/sys/fs/cgroup";
 
-/// The control group of some processes.
+/// The cgroup of some processes.
 pub struct Group {
     /// The inode of its directory.
     pub id: u64,
-    /// How far it is below the root.
+    /// Its depth below the root.
     pub level: u32,
     /// Its directory below `/sys/fs/cgroup`, as nft names it.
     pub path: String,
     /// The processes in it or below it.
     pub members: Vec<u32>,
-    /// Whether nobody else is in it.
+    /// Whether it contains no other program.
     pub is_own: bool,
 }
 
@@ -36,7 +36,7 @@ pub fn of_processes(pids: &[u32], has_sockets: impl Fn(u32) -> bool) -> Option<G
         let common = one.components().zip(other.components()).take_while(|(one, other)| one == other);
         common.map(|(part, _)| part).collect()
     })?;
-    // Others may come into a group that only groups units or containers.
+    // Other programs may later join a cgroup that is only the parent of units or containers.
     let is_unit = path.extension().is_some_and(|kind| kind == "service" || kind == "scope");
     (is_unit || paths.contains(&path)).then_some(())?;
     let path = path.strip_prefix("/").ok()?;
@@ -54,7 +54,7 @@ pub fn of_processes(pids: &[u32], has_sockets: impl Fn(u32) -> bool) -> Option<G
     })
 }
 
-/// The processes in a group and below it; one that is not visible from here has the id 0.
+/// The processes in a cgroup and its descendants. A process outside this PID namespace is listed as 0.
 fn members_of(group: &Path) -> Option<Vec<u32>> {
     let members = fs::read_to_string(group.join("cgroup.procs")).ok()?;
     let below = group.read_dir().ok()?.flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
@@ -88,7 +88,7 @@ fn is_in_system_unit(cgroup: &Path, init: &Path, unit: &str) -> bool {
     names.find(|name| *name == unit || name.strip_suffix(".slice").is_none()) == Some(unit)
 }
 
-/// As seen from this process's control group namespace.
+/// The process's cgroup, as seen from playdead's cgroup namespace.
 fn path_of(pid: u32) -> Option<PathBuf> {
     let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
     groups.lines().find_map(|line| line.strip_prefix("0::")).map(PathBuf::from)

@@ -1,4 +1,4 @@
-//! Programs that this process starts: ending them with it, and waiting for their end.
+//! Waits for child processes, and makes them exit with this process.
 
 use std::io;
 use std::process::{Child, Command, ExitStatus};
@@ -17,7 +17,7 @@ use super::thread::start;
 
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// Checks every 5 ms until a condition is met; false if it was not met when `deadline` came.
+/// Checks the condition every 5 ms. Returns false if it is still not met at `deadline`.
 pub fn poll_until(deadline: Instant, mut condition: impl FnMut() -> bool) -> bool {
     while !condition() {
         if Instant::now() >= deadline {
@@ -28,7 +28,7 @@ pub fn poll_until(deadline: Instant, mut condition: impl FnMut() -> bool) -> boo
     true
 }
 
-/// Waits for the end of a program; `None` if it still runs when `deadline` comes.
+/// Waits for the child to exit. Returns `None` if it is still running at `deadline`.
 ///
 /// # Errors
 /// As `waitpid(2)`.
@@ -37,23 +37,23 @@ pub fn wait(child: &mut Child, deadline: Instant) -> io::Result<Option<ExitStatu
     child.try_wait()
 }
 
-/// Kills the process group that a program leads, and waits for the program's end.
+/// Kills the child's process group, and waits for the child to exit.
 pub fn kill_group(child: &mut Child) {
     let _ = killpg(Pid::from_raw(child.id().cast_signed()), Signal::SIGKILL);
     let _ = child.wait();
 }
 
-/// Starts a program that gets `SIGTERM` when this process ends, however that ends.
+/// Starts a program that receives `SIGTERM` when this process exits for any reason.
 ///
 /// # Errors
-/// When the program cannot be started, or there may be no more threads.
+/// Fails if the program or a thread cannot be started.
 pub fn spawn_for_life(mut command: Command) -> Result<Child> {
     let (started, child) = channel();
     start(move || {
         let child = end_with_parent(&mut command).spawn();
         let pid = child.as_ref().ok().map(|child| Pid::from_raw(child.id().cast_signed()));
         let _ = started.send(child);
-        // The program gets the signal when the thread ends that started it: so this one stays until the program has ended.
+        // The signal is sent when the spawning thread exits, so this thread must outlive the program.
         let has_ended = |pid| waitid(Id::Pid(pid), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT) != Err(Errno::EINTR);
         while pid.is_some_and(|pid| !has_ended(pid)) {}
     })?;
@@ -64,10 +64,10 @@ pub fn spawn_for_life(mut command: Command) -> Result<Child> {
 fn end_with_parent(command: &mut Command) -> &mut Command {
     let parent = getpid();
     before_exec(command, move || {
-        // What this process does at SIGTERM is no end of the other, until it is the program.
+        // Until exec, the child has this process's SIGTERM handler, which would not terminate it.
         reset_to_default(Signal::SIGTERM)?;
         set_pdeathsig(Signal::SIGTERM)?;
-        // It may have ended before it was asked for.
+        // The parent may have exited before the signal was requested.
         if getppid() == parent { Ok(()) } else { Err(Errno::ESRCH.into()) }
     })
 }

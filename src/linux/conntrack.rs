@@ -1,4 +1,4 @@
-//! The TCP connections that pass through a namespace, where it tracks connections.
+//! Lists the TCP connections that conntrack tracks in a namespace.
 
 use anyhow::Result;
 
@@ -8,12 +8,13 @@ use super::sysctl;
 pub use crate::nft::encode::TrackedConnection;
 use crate::nft::encode::{parse_established, request_connections};
 
-/// The established TCP connections that are tracked in `ns`, its own included; none where the kernel does not list them.
+/// Returns the established TCP connections that are tracked in `ns`, both local and forwarded. Empty if the kernel
+/// cannot list them.
 ///
 /// # Errors
 /// When the namespace cannot be entered.
 pub fn established(ns: &NetNs) -> Result<Vec<TrackedConnection>> {
-    // To ask a kernel that tracks nothing would load the module.
+    // Querying a kernel without conntrack would load the module.
     if sysctl::get(ns, "netfilter/nf_conntrack_count")?.is_none_or(|count| count == "0") {
         return Ok(Vec::new());
     }

@@ -1,4 +1,4 @@
-//! Containers, known by their engine's own command.
+//! Looks up containers with the `docker` and `podman` commands.
 
 mod compose;
 mod control;
@@ -24,7 +24,7 @@ use super::netns::NetNs;
 use super::privilege::{Privilege, sudo_user};
 use crate::error::{Missing, NotRunning, last_line};
 
-/// Variables that make an engine's command ask an engine on another machine.
+/// Variables that point an engine's command at an engine on another host.
 const REMOTE_ENGINE: [&str; 4] = ["DOCKER_HOST", "DOCKER_CONTEXT", "CONTAINER_HOST", "CONTAINER_CONNECTION"];
 
 static ONLY_USER: OnceLock<(User, EngineEnvironment)> = OnceLock::new();
@@ -46,12 +46,12 @@ pub fn query_only_as(user: User, mut environment: EngineEnvironment) {
     let _ = ONLY_USER.set((user, environment));
 }
 
-/// The network namespace of a running Docker or Podman container, by its name or id. Root by sudo also finds those of
-/// the user who called sudo: a rootless engine knows its own user's containers only, and root's knows none of them.
+/// Returns the network namespace of a running Docker or Podman container, given its name or ID. Under sudo, this also
+/// queries as the calling user, because only that user's rootless engine knows their containers.
 ///
 /// # Errors
-/// When no engine is installed or may be asked, none runs a container of that name, several do, the engine is not of
-/// this machine, or the namespace cannot be opened.
+/// Fails if no engine is installed or accessible, the name matches no running container or several, the engine is on
+/// another host, or the namespace cannot be opened.
 pub fn namespace(name: &str) -> Result<NetNs> {
     let container = find(name)?.only_one(name)?;
     container.check_is_here(name)?;
@@ -74,11 +74,11 @@ fn find(name: &str) -> Result<Found> {
 /// A container that an engine knows.
 #[derive(Debug)]
 struct Container {
-    /// The command of its engine, and whose engine that is.
+    /// The engine's command and its user, for messages.
     engine: String,
     owner: Engine,
     id: String,
-    /// Its first process, as the engine counts processes.
+    /// The PID of its main process, in the engine's PID namespace.
     pid: u32,
 }
 
@@ -104,7 +104,7 @@ fn is_here(id: &str, pid: u32) -> bool {
     texts.iter().flatten().any(|text| text.contains(id))
 }
 
-/// What the engines know of a name.
+/// The containers that the engines report for a name.
 #[derive(Default)]
 struct Found {
     running: Vec<Container>,
@@ -116,7 +116,7 @@ struct Found {
 }
 
 impl Found {
-    /// Asks the engines that are installed, as the user if one is given.
+    /// Queries the installed engines, as `user` if one is given.
     fn ask_engines(&mut self, user: Option<&User>, name: &str) -> Result<()> {
         for program in ["docker", "podman"] {
             let engine = user.map_or(program.to_owned(), |user| format!("{program} as user {}", user.name));
@@ -127,7 +127,7 @@ impl Found {
             };
             let answer = String::from_utf8_lossy(&output.stdout);
             match answer.trim().split_once(' ').map(|(pid, id)| (pid.parse(), id)) {
-                // Docker's command may be Podman's under another name, or ask Podman's socket.
+                // `docker` may be Podman under another name, or may use Podman's socket.
                 Some((Ok(_), id)) if self.running.iter().chain(&self.stopped).any(|known| known.id == id) => {}
                 Some((Ok(pid), id)) => {
                     let owner = Engine { program, user: user.cloned(), path: None };
@@ -190,7 +190,7 @@ fn none_found(name: &str, found: &Found) -> Error {
     if found.is_uncertain { anyhow!(text) } else { NotRunning::not_found(text).into() }
 }
 
-/// Errors: it cannot be looked for.
+/// Fails if no engine is installed, or if access to one was denied.
 fn no_engine(what: &str, has_engine: bool, reasons: &str) -> Result<()> {
     if !has_engine {
         bail!(Missing(format!("cannot find {what}: neither docker nor podman is installed")));
@@ -201,7 +201,7 @@ fn no_engine(what: &str, has_engine: bool, reasons: &str) -> Result<()> {
     Ok(())
 }
 
-/// The command that prints the process and the id of a container.
+/// The command that prints a container's PID and ID.
 fn inspect(program: &str, user: Option<&User>) -> Command {
     let mut command = engine(program, user);
     command.args(["inspect", "--type", "container", "--format", "{{.State.Pid}} {{.Id}}"]);
@@ -211,21 +211,21 @@ fn inspect(program: &str, user: Option<&User>) -> Command {
 fn engine(program: &str, user: Option<&User>) -> Command {
     let mut command = Command::new(program);
     command.stdin(Stdio::null());
-    // What it says is read in one case (`permission denied`).
+    // Error messages are matched in English (`permission denied`).
     command.env("LC_ALL", "C");
     let only_user = ONLY_USER.get().map(|(user, environment)| {
         command.envs(&environment.0);
         user
     });
     if let Some(user) = only_user.or(user) {
-        // The user may not be allowed to be where root is.
+        // The user may have no access to root's working directory.
         Privilege::Dropped(Some(user.clone())).apply(command.current_dir("/"));
         command.env("XDG_RUNTIME_DIR", format!("/run/user/{}", user.uid));
     }
     command
 }
 
-/// Podman warns of other things first.
+/// Takes the last line, because Podman prints unrelated warnings first.
 fn reason(text: &[u8]) -> String {
     let text = String::from_utf8_lossy(text);
     let line = last_line(&text).trim_start_matches("Error: ");

@@ -1,4 +1,4 @@
-//! How many routers are between a namespace and other hosts, by the time to live of their answers to a ping.
+//! Measures the number of routers on the way to other hosts, from the TTL of their ping replies.
 
 use std::collections::HashMap;
 use std::io::{self, IoSliceMut};
@@ -14,11 +14,11 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use super::netns::NetNs;
 
-/// The times to live that systems send with.
+/// The initial TTLs that operating systems use.
 const INITIAL: [u8; 3] = [64, 128, 255];
 
-/// The hosts that answered one echo request each within `patience`, with the number of routers in between. Without the
-/// right to ping (`CAP_NET_RAW`) nobody answers.
+/// Pings each host once, and returns the number of routers for those that reply within `timeout`. Without
+/// `CAP_NET_RAW`, the result is empty.
 ///
 /// # Errors
 /// When the namespace cannot be entered, or the sockets cannot be waited for.
@@ -77,12 +77,12 @@ impl Pinger {
         self.socket.send_to(&packet, &SocketAddr::new(host, 0).into())
     }
 
-    /// The answers that have come; a raw socket hears those to others too.
+    /// Returns the replies received so far. A raw socket also receives the replies to other programs.
     fn hear(&self) -> Vec<(IpAddr, u8)> {
         std::iter::from_fn(|| self.packet().ok()).flatten().collect()
     }
 
-    /// The next packet: `None` if it is no answer to us; an error if none has come.
+    /// Reads one packet. Returns `None` if it is not a reply to this socket, and an error if no packet is waiting.
     fn packet(&self) -> nix::Result<Option<(IpAddr, u8)>> {
         let mut buffer = [0; 128];
         let mut control = nix::cmsg_space!(i32);
@@ -97,7 +97,7 @@ impl Pinger {
         Ok(self.answer(&buffer[..bytes], hop_limit).and_then(|ttl| Some((from?, ttl))))
     }
 
-    /// The time to live of an answer to us. IPv4 gives the packet with its header.
+    /// Returns the TTL if the packet is a reply to this socket. An IPv4 packet includes its IP header.
     fn answer(&self, packet: &[u8], hop_limit: Option<u8>) -> Option<u8> {
         let (ttl, icmp) = if self.v6 {
             (hop_limit?, packet)

@@ -1,4 +1,4 @@
-//! Files that others name. Opening one neither blocks nor asks a device's driver, and its size is limited.
+//! Reads files at untrusted paths. Opening one never blocks or calls a device driver, and its size is limited.
 
 use std::fs::{File, FileType};
 use std::io::{self, Read};
@@ -19,7 +19,7 @@ const MAX_BYTES: u64 = 1 << 20;
 /// Time limit for reading a pipe to EOF.
 const PIPE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A handle on whatever is there (`O_PATH`): no pipe is waited for, and no driver of a device is asked.
+/// Opens any type of file with `O_PATH`, which neither waits for a pipe nor calls a device driver.
 ///
 /// # Errors
 /// As `open(2)`.
@@ -27,7 +27,7 @@ pub fn open_path(path: &Path) -> io::Result<File> {
     File::options().read(true).custom_flags(libc::O_PATH).open(path)
 }
 
-/// Opens for reading what [`open_path`] has found, whatever its path leads to by now.
+/// Opens the result of [`open_path`] for reading, even if its path now leads elsewhere.
 ///
 /// # Errors
 /// As `open(2)`.
@@ -35,16 +35,16 @@ pub fn reopen(found: &File) -> io::Result<File> {
     File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path_of(found))
 }
 
-/// A path to an open file, whatever its own leads to by now.
+/// Returns a path to an open file that stays valid if the original path changes.
 pub fn path_of(open: &File) -> PathBuf {
     PathBuf::from(format!("/proc/self/fd/{}", open.as_raw_fd()))
 }
 
-/// Opens a plain file without following links: whoever may write a log could replace it by a link to a file that only root
-/// may read (`openat2(2)`, Linux 5.6).
+/// Opens a regular file without following symbolic links (`openat2(2)`, Linux 5.6). A user who can write a log could
+/// otherwise replace it by a link to a file that only root may read.
 ///
 /// # Errors
-/// As `open(2)`, when there is a link in its path, or when it is no plain file.
+/// Fails as `open(2)` does, if the path contains a symbolic link, or if the file is not a regular file.
 pub fn open_unlinked(path: &Path) -> Result<File> {
     let how = OpenHow::new().flags(OFlag::O_PATH | OFlag::O_CLOEXEC).resolve(ResolveFlag::RESOLVE_NO_SYMLINKS);
     match openat2(AT_FDCWD, path, how) {
@@ -61,11 +61,11 @@ fn reopen_plain(found: &File) -> Result<File> {
     Ok(reopen(found)?)
 }
 
-/// A text of at most 1 MiB. From a pipe as well, as `<(COMMAND)` of a shell is one: it can be read only once.
+/// Reads up to 1 MiB of text. Also accepts a pipe, such as a shell's `<(COMMAND)`, which can be read only once.
 ///
 /// # Errors
-/// One line with the path: it cannot be read, is a device or a directory, too long, no text, or a pipe into which nobody
-/// writes.
+/// Fails if the file is unreadable, a device, a directory, too long, not text, or a pipe that is not closed in time.
+/// The error is one line that includes the path.
 pub fn read_text(path: &Path) -> Result<String> {
     read_text_up_to(path, MAX_BYTES)
 }
@@ -81,7 +81,7 @@ pub fn read_stdin(max_bytes: u64) -> Result<String> {
     read_bounded(io::stdin(), max_bytes).and_then(text).context("cannot read stdin")
 }
 
-/// The text of what [`open_path`] has found.
+/// Reads text from the result of [`open_path`].
 ///
 /// # Errors
 /// As [`read_text`], without the path.
@@ -94,7 +94,7 @@ fn read_found_up_to(found: File, max_bytes: u64) -> Result<String> {
     text(if is_pipe { read_pipe(found, max_bytes) } else { read_bounded(reopen_plain(&found)?, max_bytes) }?)
 }
 
-/// Opening and reading a pipe block until something is written. So a thread does it, which is left behind when time is up.
+/// Opening and reading a pipe can block, so this uses a thread and abandons it on timeout.
 fn read_pipe(found: File, max_bytes: u64) -> Result<Vec<u8>> {
     let (send, bytes) = channel();
     let read = move || read_bounded(File::open(path_of(&found))?, max_bytes);
@@ -112,7 +112,8 @@ fn read_bounded(file: impl Read, max_bytes: u64) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Removes a byte order mark and converts CRLF to LF. A CR in a multi-line command would reach the shell as part of a word.
+/// Removes a byte order mark and converts CRLF to LF. A CR in a multi-line command would reach the shell as part of a
+/// word.
 fn text(bytes: Vec<u8>) -> Result<String> {
     if matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
         bail!("the file is encoded as UTF-16; save it as UTF-8");
@@ -125,15 +126,15 @@ fn text(bytes: Vec<u8>) -> Result<String> {
     Ok(lines.collect::<Vec<_>>().join("\n"))
 }
 
-/// A plain file as whoever has `root` as their root directory finds it, at most 1 MiB; none if there is no such file. Links
-/// in it lead to where they lead there (`openat2(2)`, Linux 5.6).
+/// Reads a regular file of up to 1 MiB with `root` as the root directory, also for symbolic links (`openat2(2)`, Linux
+/// 5.6). Returns `None` if there is no such file.
 pub fn read_inside(root: &Path, path: &str) -> Option<Vec<u8>> {
     let how = OpenHow::new().flags(OFlag::O_PATH | OFlag::O_CLOEXEC).resolve(ResolveFlag::RESOLVE_IN_ROOT);
     let found = openat2(File::open(root).ok()?, path, how).ok()?;
     read_bounded(reopen_plain(&found.into()).ok()?, MAX_BYTES).ok()
 }
 
-/// What stands where a file should.
+/// Describes a file type other than a regular file.
 fn name(kind: FileType) -> &'static str {
     match () {
         () if kind.is_dir() => "a directory",

@@ -1,4 +1,4 @@
-//! What the machine is, and what this process may do on it.
+//! Reads the capabilities and limits of this process, and the host's legacy iptables tables.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -9,31 +9,32 @@ use nix::unistd::geteuid;
 
 use super::netns::NetNs;
 
-/// A right, by its number in `linux/capability.h`.
+/// A capability, numbered as in `linux/capability.h`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Capability {
     /// Change rules, links and addresses.
     NetAdmin = 12,
-    /// Send and capture packets as they are.
+    /// Send and capture raw packets.
     NetRaw = 13,
-    /// Look into processes of other users.
+    /// Inspect the processes of other users.
     SysPtrace = 19,
     /// Enter namespaces, and mount.
     SysAdmin = 21,
 }
 
-/// What a process may do.
+/// The privileges of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rights {
     effective: u64,
     /// The effective user id.
     pub user: u32,
-    /// Whether it is in the first user namespace: in another one, rights end with the namespaces that belong to it.
+    /// Whether it is in the initial user namespace. In any other, capabilities apply only to the namespaces that this
+    /// user namespace owns.
     pub first_user_namespace: bool,
 }
 
 impl Rights {
-    /// Those of this process.
+    /// Reads the privileges of this process.
     ///
     /// # Errors
     /// When `/proc` is not there.
@@ -47,38 +48,38 @@ impl Rights {
         })
     }
 
-    /// Whether it has this one, in its own user namespace.
+    /// Whether the process has the capability in its own user namespace.
     pub fn has(self, capability: Capability) -> bool {
         self.effective & (1 << capability as u32) != 0
     }
 }
 
-/// Has this process open as many files as it may (`RLIMIT_NOFILE`): there may be more namespaces than the usual 1024.
+/// Raises `RLIMIT_NOFILE` to the hard limit, because a host may have more namespaces than the usual limit of 1024.
 pub fn allow_more_files() {
-    // Where it may not have more, what does not fit is named.
+    // If this fails, each namespace that cannot be opened is reported later.
     let _ = getrlimit(Resource::RLIMIT_NOFILE).and_then(|(_, most)| setrlimit(Resource::RLIMIT_NOFILE, most, most));
 }
 
-/// Whether this process was started with that signal ignored, as `nohup` does with `SIGHUP`; `false` without `/proc`.
-/// One that is caught is not ignored any more.
+/// Whether this process was started with the signal ignored, as `nohup` does for `SIGHUP`. False without `/proc`, and
+/// once a handler is installed.
 pub fn ignores(signal: i32) -> bool {
     let status = fs::read_to_string("/proc/thread-self/status").unwrap_or_default();
     mask(&status, "SigIgn:") & (1 << (signal - 1)) != 0
 }
 
-/// A set of bits in what `/proc/PID/status` says (`proc_pid_status(5)`).
+/// Parses a bit mask from `/proc/PID/status` (`proc_pid_status(5)`).
 fn mask(status: &str, name: &str) -> u64 {
     let line = status.lines().find_map(|line| line.strip_prefix(name));
     line.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok()).unwrap_or(0)
 }
 
-/// The first user namespace maps all ids to themselves; another one can only be made to look so by root.
+/// The initial user namespace maps all IDs to themselves. Only root can give another one such a map.
 fn maps_everybody(map: &str) -> bool {
     map.split_whitespace().eq(["0", "0", "4294967295"])
 }
 
-/// The tables of the old xtables in the namespace, as `ip:nat`; they are not nftables', and `nft list` does not show
-/// them. `None`: only root of the namespace may know.
+/// Lists the namespace's legacy xtables tables, such as `ip:nat`, which `nft list` does not show. Returns `None`
+/// without permission, which only the namespace's root has.
 ///
 /// # Errors
 /// When the namespace cannot be entered, or `/proc` is not there.
@@ -88,7 +89,7 @@ pub fn legacy_tables(ns: &NetNs) -> Result<Option<Vec<String>>> {
         for protocol in ["ip", "ip6", "arp"] {
             match fs::read_to_string(format!("/proc/thread-self/net/{protocol}_tables_names")) {
                 Ok(names) => tables.extend(names.lines().map(|name| format!("{protocol}:{name}"))),
-                // Its module is not there.
+                // The kernel module is not loaded.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(error) if error.kind() == ErrorKind::PermissionDenied => return Ok(None),
                 Err(error) => return Err(error).context("cannot list the iptables-legacy tables"),

@@ -1,4 +1,4 @@
-//! The only effects: sockets and namespaces. This layer knows no kinds of fault.
+//! System calls: namespaces, netlink, sockets and processes. This layer does not depend on the fault kinds.
 
 pub mod cgroup;
 pub mod child;
@@ -37,7 +37,7 @@ use std::os::fd::AsFd;
 use nix::errno::Errno;
 use nix::sys::socket::{setsockopt, sockopt};
 
-/// The kernel's words for an error, without Rust's "(os error N)".
+/// The error's message without Rust's "(os error N)".
 pub fn reason(error: &io::Error) -> String {
     error.raw_os_error().map_or_else(|| error.to_string(), |errno| Errno::from_raw(errno).desc().to_owned())
 }

@@ -1,7 +1,7 @@
-//! Requests to the kernel by netlink, each with its whole answer.
+//! Sends netlink requests and reads their complete replies.
 //!
-//! A netlink socket belongs for ever to the namespace of the thread that opened it. So only opening it happens inside;
-//! requests are sent from wherever the caller is.
+//! A netlink socket stays in the namespace of the thread that opened it. So only opening it has to enter the namespace,
+//! and any thread can send requests.
 
 use std::cell::RefCell;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -20,28 +20,28 @@ use rtnetlink::packet_core::{
 use super::netns::NetNs;
 use crate::nft::encode::netlink::{HEADER, NLM_F_DUMP_INTR, NLMSG_DONE, NLMSG_ERROR, messages, u16_at, u32_at};
 
-/// How often a list is asked for that changes while the kernel writes it.
+/// Maximum number of attempts for a dump that is interrupted by concurrent changes.
 const ATTEMPTS: usize = 50;
-/// Room for one datagram (bytes). The kernel sends at most 32 KiB of a list at once.
+/// The buffer size for one datagram, in bytes. The kernel sends at most 32 KiB of a dump at once.
 pub(super) const DATAGRAM: usize = 0x1_0000;
 
 thread_local! {
     static RECEIVE_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; DATAGRAM]);
 }
 
-/// A message of an answer, with its header.
+/// One message of a reply, with its header.
 pub(super) type Message = Vec<u8>;
 
-/// A socket to one part of the kernel, in one namespace.
+/// A socket for one netlink protocol in one namespace.
 #[derive(Debug)]
 pub(super) struct NetlinkSocket {
     pub(super) fd: OwnedFd,
-    /// Whose turn it is; and by when answers have to be read (`ETIMEDOUT`). After that the socket is of no use.
+    /// Serializes requests, and holds the deadline for reading replies. After `ETIMEDOUT`, the socket is unusable.
     turn: Mutex<Option<Instant>>,
 }
 
 impl NetlinkSocket {
-    /// Opens it in the namespace, which it keeps alive.
+    /// Opens a socket in the namespace. The socket keeps the namespace alive.
     pub(super) fn open(ns: &NetNs, protocol: SockProtocol) -> Result<Self> {
         let fd = ns.run(|| -> nix::Result<OwnedFd> {
             let fd = socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC, protocol)?;
@@ -52,9 +52,10 @@ impl NetlinkSocket {
         Ok(Self { fd, turn: Mutex::default() })
     }
 
-    /// Sends a request and gives the messages of its answer. `EINTR`: the list changed during each of many readings.
+    /// Sends a request and returns the messages of its reply. Fails with `EINTR` if a dump changed during every
+    /// attempt.
     ///
-    /// A long list does not overrun the socket: the kernel writes its next part when there is room.
+    /// A long dump cannot overflow the socket, because the kernel sends the next part only when there is space.
     pub(super) fn request(&self, request: &[u8]) -> nix::Result<Vec<Message>> {
         self.request_parsed(request, |message| Some(message.to_vec()))
     }
@@ -72,7 +73,7 @@ impl NetlinkSocket {
         Err(Errno::EINTR)
     }
 
-    /// Held from a request to the end of its answer: a thread must not read the answer to another one's.
+    /// Hold this lock from a request to the end of its reply, so that no thread reads another thread's reply.
     pub(super) fn take_turn(&self) -> MutexGuard<'_, Option<Instant>> {
         self.turn.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -81,7 +82,7 @@ impl NetlinkSocket {
         send(self.fd.as_raw_fd(), bytes, MsgFlags::empty()).map(drop)
     }
 
-    /// Reads up to the acknowledgement or the end of the list.
+    /// Reads up to the acknowledgement or the end of the dump.
     fn read_answer<T>(&self, deadline: Option<Instant>, parse: impl Fn(&[u8]) -> Option<T>) -> nix::Result<Vec<T>> {
         let (mut answer, mut is_whole) = (Vec::new(), true);
         let result = self.receive_until(deadline, |message| {
@@ -115,14 +116,14 @@ impl NetlinkSocket {
         })
     }
 
-    /// Drops what is still on its way: it would be taken for the answer to the next request.
+    /// Discards pending messages, which would otherwise be mistaken for the reply to the next request.
     pub(super) fn discard_answers(&self) {
         let mut start = [0; HEADER];
         while recv(self.fd.as_raw_fd(), &mut start, MsgFlags::MSG_DONTWAIT).is_ok() {}
     }
 }
 
-/// How the request went, if the message says so: it is an acknowledgement, an error, or the end of a list.
+/// Returns the request's result if the message is an acknowledgement, an error or the end of a dump.
 pub(super) fn status(message: &[u8]) -> Option<nix::Result<()>> {
     if !matches!(u16_at(message, 4)?, NLMSG_ERROR | NLMSG_DONE) {
         return None;
@@ -131,13 +132,13 @@ pub(super) fn status(message: &[u8]) -> Option<nix::Result<()>> {
     Some(if errno > 0 { Err(Errno::from_raw(errno)) } else { Ok(()) })
 }
 
-/// A request as it is sent.
+/// Serializes a request.
 pub(super) fn encode<T>(message: T, flags: u16) -> Vec<u8>
 where
     T: NetlinkSerializable + Into<NetlinkPayload<T>>,
 {
     let mut request = NetlinkMessage::from(message);
-    // An acknowledgement after a list would come behind its end and be taken for the next answer.
+    // An acknowledgement would follow the end of a dump, and be mistaken for the next reply.
     let ack = if flags & NLM_F_DUMP == NLM_F_DUMP { 0 } else { NLM_F_ACK };
     request.header.flags = NLM_F_REQUEST | ack | flags;
     request.finalize();
@@ -146,7 +147,7 @@ where
     bytes
 }
 
-/// A message of an answer as a value; `None` if it cannot be read.
+/// Parses one message of a reply. Returns `None` if it is invalid.
 pub(super) fn decode<T: NetlinkDeserializable>(message: &[u8]) -> Option<T> {
     match NetlinkMessage::deserialize(message).ok()?.payload {
         NetlinkPayload::InnerMessage(value) => Some(value),

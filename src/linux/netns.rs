@@ -1,7 +1,7 @@
 //! Network namespaces: the one file that calls `setns` and `unshare`.
 //!
-//! Namespaces belong to threads. Every entry happens on a thread of its own that ends with the call,
-//! so that no other code ever finds itself somewhere else.
+//! Each thread has its own namespace. A namespace is always entered on a temporary thread that ends with the call, so
+//! no other code runs in the wrong one.
 
 use std::fs::{File, Permissions};
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
@@ -40,7 +40,7 @@ nix::ioctl_none_bad!(
     socket_get_netns,
     0x894c
 );
-/// The inode of the first user namespace (`PROC_USER_INIT_INO`).
+/// The inode of the initial user namespace (`PROC_USER_INIT_INO`).
 const FIRST_USER_NAMESPACE: u64 = 0xefff_fffd;
 
 /// An open network namespace. It stays usable after its name or its last process has gone.
@@ -51,7 +51,8 @@ pub struct NetNs {
     path: PathBuf,
     /// The directory with files that replace those of `/etc` for programs and look-ups inside, as for `ip netns exec`.
     etc: Option<PathBuf>,
-    /// The same of a container, by name and content: mounts of another mount namespace cannot be mounted here.
+    /// A container's `/etc` files, by name and content. They are copies, because a mount from another mount namespace
+    /// cannot be bound here.
     etc_copies: Vec<(&'static str, Vec<u8>)>,
 }
 
@@ -81,19 +82,19 @@ impl NetNs {
         Self::open(&Self::path_of_pid(pid))
     }
 
-    /// The namespace of a container's running process: names are looked up in there by the container's own hosts file
-    /// and name servers, where it has such files.
+    /// Opens the namespace of a container's process. Name lookups in it use the container's own hosts file and name
+    /// servers, if it has them.
     pub fn of_container(pid: u32) -> Result<Self> {
         let mut ns = Self::of_pid(pid)?;
-        // What is there is the container's to choose: a link may lead anywhere in it, and a pipe or a device is no file.
+        // The container controls these paths. They may be symbolic links to anywhere in it, pipes or devices.
         let root = PathBuf::from(format!("/proc/{pid}/root"));
         let read = |name: &'static str| Some((name, file::read_inside(&root, &format!("etc/{name}"))?));
         ns.etc_copies = ["hosts", "resolv.conf"].into_iter().filter_map(read).collect();
         Ok(ns)
     }
 
-    /// A namespace by the file that stands for it. Whatever else is there is not opened: a pipe would make wait, and some
-    /// devices do something when they are.
+    /// Opens a namespace file. Checks the file type first, because opening a pipe would block, and opening some devices
+    /// has side effects.
     pub fn open(path: &Path) -> Result<Self> {
         let found = file::open_path(path).map_err(|error| cannot_open(path, error))?;
         ensure!(fstatfs(&found)?.filesystem_type() == NSFS_MAGIC, "{} is not a network namespace", path.display());
@@ -119,14 +120,14 @@ impl NetNs {
         Ok(Self { file, path: PathBuf::new(), etc: None, etc_copies: Vec::new() })
     }
 
-    /// Whether it belongs to the first user namespace; false as well where the kernel does not tell.
+    /// Whether the initial user namespace owns it. False if the kernel does not report the owner.
     pub fn is_of_first_user_namespace(&self) -> bool {
         self.user_namespace() == Some(FIRST_USER_NAMESPACE)
     }
 
     /// The inode of the user namespace that owns it.
     pub fn user_namespace(&self) -> Option<u64> {
-        // SAFETY: the ioctl takes no argument, and what it gives is a new descriptor that nobody else has.
+        // SAFETY: the ioctl takes no argument, and returns a new descriptor that nothing else owns.
         #[expect(unsafe_code, reason = "the ioctl has no safe wrapper")]
         let owner = unsafe { ns_get_userns(self.file.as_raw_fd()).map(|fd| OwnedFd::from_raw_fd(fd)) };
         Some(File::from(owner.ok()?).metadata().ok()?.ino())
@@ -150,19 +151,19 @@ impl NetNs {
         Self::id_at(&self.path).is_ok_and(|id| self.id().is_ok_and(|own| own == id))
     }
 
-    /// The [`id`](Self::id) of the namespace behind a path, without opening it: a host has more processes than one process may
-    /// have files open.
+    /// Returns the [`id`](Self::id) of the namespace at a path without opening it, because a host can have more
+    /// processes than the limit of open files.
     pub fn id_at(path: &Path) -> std::io::Result<(u64, u64)> {
         let meta = path.metadata()?;
         Ok((meta.dev(), meta.ino()))
     }
 
-    /// The file that stands for the namespace of a process.
+    /// The path of a process's namespace file.
     pub fn path_of_pid(pid: u32) -> PathBuf {
         PathBuf::from(format!("/proc/{pid}/ns/net"))
     }
 
-    /// The file that stands for the namespace that `ip netns` calls `name`.
+    /// The path of the namespace that `ip netns` calls `name`.
     pub fn path_of_name(name: &str) -> Result<PathBuf> {
         let mut parts = Path::new(name).components();
         let plain = matches!((parts.next(), parts.next()), (Some(Component::Normal(_)), None)) && !name.contains('/');
@@ -200,8 +201,8 @@ impl NetNs {
         })
     }
 
-    /// As [`run`](Self::run), with the namespace's own `/etc/hosts`, `/etc/resolv.conf` and whatever else
-    /// stands in `/etc/netns/NAME`: for look-ups of names and for programs. `/sys` stays the caller's.
+    /// Like [`run`](Self::run), but with the namespace's own `/etc/hosts`, `/etc/resolv.conf` and other files from
+    /// `/etc/netns/NAME`. Use it to resolve names and start programs. `/sys` stays the caller's.
     pub fn run_with_etc<T: Send>(&self, f: impl FnOnce() -> T + Send) -> Result<T> {
         if self.etc.is_none() && self.etc_copies.is_empty() {
             return self.run(f);
@@ -219,7 +220,7 @@ impl NetNs {
         })
     }
 
-    /// The same, where [`run_with_etc`](Self::run_with_etc) also knows these lines of `/etc/hosts`.
+    /// Adds these lines to the `/etc/hosts` that [`run_with_etc`](Self::run_with_etc) uses.
     #[must_use]
     pub fn with_hosts(mut self, lines: &str) -> Self {
         let copied = self.etc_copies.extract_if(.., |(name, _)| *name == "hosts").next().map(|(_, text)| text);
@@ -240,7 +241,7 @@ impl NetNs {
         })
     }
 
-    /// Makes a namespace and gives it a name, as `ip netns add` does.
+    /// Creates a named namespace, as `ip netns add` does.
     pub fn create(name: &str) -> Result<Self> {
         let path = Self::path_of_name(name)?;
         std::fs::create_dir_all(NAMES).with_context(|| format!("cannot create {NAMES}"))?;
@@ -259,13 +260,14 @@ impl NetNs {
         Self::named(name)
     }
 
-    /// Takes the name of a namespace away; the namespace goes with its last process. No such name is success.
+    /// Removes a namespace's name. The namespace itself ends with its last process. Succeeds if the name does not
+    /// exist.
     pub fn delete(name: &str) -> Result<()> {
         let path = Self::path_of_name(name)?;
         if !path.exists() {
             return Ok(());
         }
-        // EINVAL: a half-made one, a plain file that nothing is mounted on.
+        // EINVAL means a partly created namespace: a regular file with nothing mounted on it.
         match umount2(&path, MntFlags::MNT_DETACH) {
             Ok(()) | Err(Errno::EINVAL) => {}
             Err(errno) => return Err(errno).with_context(|| format!("cannot unmount {}", path.display())),
@@ -282,7 +284,7 @@ impl NetNs {
     }
 }
 
-/// Mounts every file of the directory over that of `/etc`, if there is one.
+/// Mounts each file of the directory over the file of the same name in `/etc`, if that exists.
 fn mount_over_etc(directory: &Path) -> Result<()> {
     let none: Option<&Path> = None;
     for entry in directory.read_dir().with_context(|| format!("cannot read {}", directory.display()))? {
@@ -297,28 +299,28 @@ fn mount_over_etc(directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// What is mounted there from now on does not appear in other mount namespaces. Other mounts stay shared, so that `ip netns add`
-/// in a step works for everybody.
+/// Keeps later mounts at this path from propagating to other mount namespaces. Other mounts stay shared, so that
+/// `ip netns add` in a scenario step is visible everywhere.
 fn hide_mounts_at(path: &Path) -> Result<()> {
     let none: Option<&Path> = None;
-    // Links of /etc may lead to another file system.
+    // A symbolic link in /etc may lead to another file system.
     let path = path.canonicalize()?;
-    // EINVAL: it is not where a file system is mounted, but below.
+    // EINVAL means that the path is not a mount point, so try its parent.
     let hidden = path.ancestors().map(|path| mount(none, path, none, MsFlags::MS_SLAVE, none));
     let hidden = hidden.into_iter().find(|hidden| *hidden != Err(Errno::EINVAL));
     hidden.unwrap_or(Err(Errno::EINVAL)).context("cannot disable mount propagation")
 }
 
-/// The same with files that exist in this mount namespace only, and are gone with it.
+/// Mounts copies over the files in `/etc`. The copies exist only in this mount namespace.
 fn mount_copies(files: &[(&'static str, Vec<u8>)]) -> Result<()> {
-    // Nobody mounts anything in there.
+    // No other program mounts anything there.
     let (none, scratch): (Option<&Path>, _) = (None, Path::new("/usr"));
     hide_mounts_at(scratch)?;
     mount(none, scratch, Some("tmpfs"), MsFlags::empty(), none)
         .context("cannot mount a tmpfs for the container's /etc files")?;
     for (name, text) in files {
         let copy = scratch.join(name);
-        // Whatever the umask is: commands of other users look names up, too.
+        // Ignore the umask, because commands of other users resolve names too.
         std::fs::write(&copy, text)
             .and_then(|()| std::fs::set_permissions(&copy, Permissions::from_mode(0o644)))
             .with_context(|| format!("cannot copy the container's /etc/{name}"))?;
@@ -327,10 +329,11 @@ fn mount_copies(files: &[(&'static str, Vec<u8>)]) -> Result<()> {
     umount2(scratch, MntFlags::MNT_DETACH).context("cannot unmount the tmpfs for the container's /etc files")
 }
 
-/// Other mount namespaces must see names come and go, else a name deleted here stays busy there.
+/// Makes the directory of names a shared mount. Otherwise a name that is deleted here stays busy in other mount
+/// namespaces.
 ///
-/// The directory is bound to itself once after a boot. Two that did so at once would each copy what the other had bound,
-/// and more of them thousands of mounts, so all wait for the one that has its lock, as `ip netns` does.
+/// The directory is bind-mounted on itself once per boot. Concurrent processes would copy each other's mounts and could
+/// create thousands, so this locks the directory, as `ip netns` does.
 fn share_names() -> Result<()> {
     let none: Option<&Path> = None;
     let share = || mount(none, NAMES, none, MsFlags::MS_SHARED | MsFlags::MS_REC, none);
@@ -345,7 +348,7 @@ fn share_names() -> Result<()> {
         .with_context(cannot)
 }
 
-/// Without `/proc`, no path in it says whether a process is there.
+/// Without `/proc`, a missing path does not mean that the process has exited.
 fn has_proc() -> bool {
     Path::new("/proc/version").exists()
 }

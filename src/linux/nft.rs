@@ -17,13 +17,15 @@ use crate::error::Missing;
 use crate::nft::encode::netlink::u32_at;
 use crate::nft::encode::{Finalized, Sent, parse_generation, request_generation};
 
-/// An open connection to `nf_tables`. Tables made with the owner flag are the kernel's to delete when it is closed.
+/// An open connection to `nf_tables`. When it is closed, the kernel deletes the tables that it created with the owner
+/// flag.
 #[derive(Debug)]
 pub struct Nft {
     socket: NetlinkSocket,
 }
 
-/// The kernel's answer to a transaction was lost, as when its socket has no more room (`ENOBUFS`): it was done, or refused.
+/// The kernel's reply to a transaction was lost, e.g. to a full socket buffer (`ENOBUFS`). The transaction may have
+/// been committed or refused.
 #[derive(Debug)]
 pub struct Unanswered(Errno);
 
@@ -35,7 +37,7 @@ impl fmt::Display for Unanswered {
 
 impl std::error::Error for Unanswered {}
 
-/// The kernel refused a transaction: nothing of it was done.
+/// The kernel refused a transaction, and applied none of it.
 #[derive(Debug)]
 pub struct Refused {
     /// The kernel's reason.
@@ -53,25 +55,26 @@ impl fmt::Display for Refused {
 impl std::error::Error for Refused {}
 
 impl Refused {
-    /// What the kernel says when a table is missing.
+    /// Returns the refusal that the kernel sends for a missing table.
     pub fn missing_table(table: &str) -> Self {
         Self { errno: Errno::ENOENT, what: format!("table {table}") }
     }
 
-    /// Whether another process was faster: what was to be made is there, what was to be deleted or filled is missing, or
-    /// it belongs to another process by now (EPERM for a table; who has no rights at all cannot begin a batch).
+    /// Whether a concurrent process caused the refusal: a new table already exists, an object to delete or fill is
+    /// missing, or another process now owns the table. EPERM for a table means the last, because a process without
+    /// privileges cannot even begin a batch.
     pub fn is_race(&self) -> bool {
         let about = |kinds: &[&str]| kinds.iter().any(|kind| self.what.starts_with(kind));
         match self.errno {
             Errno::EEXIST | Errno::EPERM => about(&["table ", "delete table ", "flush table "]),
             Errno::ENOENT => about(&["table ", "delete table ", "flush table ", "flush set ", "elements of set "]),
-            // Something has changed since what the transaction builds on was read.
+            // The ruleset has changed since the transaction was prepared.
             Errno::ERESTART => true,
             _ => false,
         }
     }
 
-    /// Whether rights or a part of the kernel are missing.
+    /// Whether privileges or kernel support are missing.
     fn is_missing(&self) -> bool {
         matches!(
             self.errno,
@@ -84,7 +87,7 @@ impl Refused {
         matches!(self.errno, Errno::EOPNOTSUPP | Errno::EAFNOSUPPORT | Errno::ENOENT | Errno::EINVAL)
     }
 
-    /// As an error: [`Missing`] where rights or a part of the kernel are, itself otherwise.
+    /// Converts the refusal to an error, which is [`Missing`] if privileges or kernel support are missing.
     pub fn into_error(self) -> anyhow::Error {
         if self.is_missing() && !self.is_race() { Missing(self.to_string()).into() } else { self.into() }
     }
@@ -112,19 +115,19 @@ impl Refused {
     }
 }
 
-/// Whether the cause of an error is that another process was faster: [`Refused::is_race`].
+/// Whether a concurrent process caused the error. See [`Refused::is_race`].
 pub fn is_race(error: &anyhow::Error) -> bool {
     error.chain().any(|cause| cause.downcast_ref::<Refused>().is_some_and(Refused::is_race))
 }
 
 impl Nft {
-    /// Opens it in that namespace, where it stays.
+    /// Opens a socket, which stays in that namespace.
     pub fn open(ns: &NetNs) -> Result<Self> {
         let socket = NetlinkSocket::open(ns, SockProtocol::NetlinkNetFilter)?;
         Ok(Self { socket })
     }
 
-    /// The same, but lists have to be read by then.
+    /// Like [`open`](Self::open), with a deadline for dumps.
     pub fn open_until(ns: &NetNs, deadline: Instant) -> Result<Self> {
         let nft = Self::open(ns)?;
         nft.read_until(Some(deadline));
@@ -140,12 +143,12 @@ impl Nft {
         close_in_background(self.socket.fd);
     }
 
-    /// Lists have to be read by then from now on; `None`: they may take any time. After a failure the socket is of no use.
+    /// Sets or removes the deadline for dumps. After a timeout, the socket is unusable.
     pub fn read_until(&self, deadline: Option<Instant>) {
         *self.socket.take_turn() = deadline;
     }
 
-    /// Its netlink port: the owner of the tables that it makes with the owner flag.
+    /// The socket's netlink port, which the kernel reports as the owner of its tables.
     pub fn port(&self) -> Result<u32> {
         let name: NetlinkAddr =
             getsockname(self.socket.fd.as_raw_fd()).context("cannot read the netlink socket's address")?;
@@ -162,7 +165,7 @@ impl Nft {
         Ok(netfilter_socket(&NetNs::of_socket(self.socket.fd.as_fd())?, port)? == Some(inode))
     }
 
-    /// Sends a transaction: all of it is done, or nothing.
+    /// Commits a transaction atomically.
     pub fn commit(&self, batch: &Finalized) -> Result<()> {
         match self.transact(batch)?.into_iter().next() {
             None => Ok(()),
@@ -170,8 +173,8 @@ impl Nft {
         }
     }
 
-    /// Sends a transaction made by [`finalize_dry`](crate::nft::encode::Builder::finalize_dry): the kernel checks all
-    /// of it and changes nothing. Gives the first real refusal.
+    /// Sends a transaction from [`finalize_dry`](crate::nft::encode::Builder::finalize_dry), which the kernel validates
+    /// without applying it. Returns the first real refusal.
     pub fn check(&self, batch: &Finalized) -> Result<Option<Refused>> {
         Ok(self.check_all(batch)?.into_iter().next())
     }
@@ -196,15 +199,16 @@ impl Nft {
         self.read_refusals(&batch.sent).inspect_err(|_| self.socket.discard_answers())
     }
 
-    /// The kernel takes a batch in one piece. Forcing needs `CAP_NET_ADMIN` in the first user namespace.
+    /// The kernel needs the whole batch in one send. Exceeding the system's buffer limits needs `CAP_NET_ADMIN` in the
+    /// initial user namespace.
     fn make_room(&self, length: usize) {
         let (fd, room) = (&self.socket.fd, length * 2 + DATAGRAM);
         let _ = super::set_send_buffer(fd, room);
         let _ = super::set_receive_buffer(fd, room);
     }
 
-    /// Reads until the last message is answered. An error for the batch as a whole carries the number of its
-    /// begin; of several errors the first is the cause.
+    /// Reads until the last message is acknowledged. An error about the whole batch has the sequence number of its
+    /// begin message. If there are several errors, the first is the cause.
     fn read_refusals(&self, sent: &Sent) -> Result<Vec<Refused>> {
         let mut refusals = Vec::new();
         let record = |message: &[u8]| {
@@ -218,13 +222,13 @@ impl Nft {
         Ok(refusals)
     }
 
-    /// The generation of the ruleset now.
+    /// Returns the current generation of the ruleset.
     pub fn generation(&self) -> Result<u32> {
         let answer = self.dump(&request_generation())?;
         answer.iter().find_map(|message| parse_generation(message)).context("nf_tables returned no ruleset generation")
     }
 
-    /// The messages that the kernel answers a request with; none if its table or set has just been deleted.
+    /// Returns the messages of the kernel's reply. Empty if the table or set has just been deleted.
     pub fn dump(&self, request: &[u8]) -> Result<Vec<Message>> {
         match self.socket.request(request) {
             Ok(answer) => Ok(answer),

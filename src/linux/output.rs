@@ -46,7 +46,7 @@ pub(crate) fn contains(file: &File, text: &str) -> io::Result<bool> {
     }
 }
 
-/// The last line that is not blank, without trailing whitespace. Of a longer line, the first 64 KiB.
+/// Returns the last non-blank line without trailing whitespace, truncated to 64 KiB.
 pub(crate) fn last_line(file: &File) -> io::Result<String> {
     let end = search_backwards(file, file.metadata()?.len(), |block| block.trim_ascii_end().len())?;
     let after_newline = |block: &[u8]| {

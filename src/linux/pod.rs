@@ -1,5 +1,5 @@
-//! Kubernetes pods of this machine. containerd and CRI-O keep the bundle of each running container, as the OCI runtime
-//! specification has it, in a directory of its own; the pod's name is in there.
+//! Finds the Kubernetes pods on this host. containerd and CRI-O keep an OCI bundle for each running container in its
+//! own directory, and the bundle contains the pod's name.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,7 +13,7 @@ use serde::Deserialize;
 use super::netns::NetNs;
 use crate::error::{Missing, NotRunning, Usage};
 
-/// The root directory of the machine, also for a playdead in a pod that sees the machine's processes (`hostPID`).
+/// The host's root directory, even if playdead runs in a pod with `hostPID`.
 const MACHINE: &str = "/proc/1/root";
 
 /// The state directories of containerd (standalone, k3s, k0s and `MicroK8s`) and CRI-O. Each has a subdirectory per
@@ -47,10 +47,10 @@ struct Annotations {
     kind: String,
 }
 
-/// The network namespace of a running pod, by `NAMESPACE/NAME`, or by NAME if only one is called so.
+/// Returns the network namespace of a running pod, given as `NAMESPACE/NAME` or as an unambiguous `NAME`.
 ///
 /// # Errors
-/// When no such pod runs on this machine, several could be meant, or their runtime's files may not be read.
+/// Fails if no such pod runs on this host, the name is ambiguous, or the runtime's files are not readable.
 pub fn namespace(name: &str) -> Result<NetNs> {
     let (pod, pid) = find(name)?;
     NetNs::of_container(pid).with_context(|| format!("pod {pod}"))
@@ -105,8 +105,8 @@ fn find(name: &str) -> Result<(String, u32)> {
     }
 }
 
-/// The pods by `NAMESPACE/NAME`, each with the process of one of its containers. What the pod's own programs know of names is in
-/// the files of any container but the sandbox.
+/// Returns the pods by `NAMESPACE/NAME`, each with the process of one of its containers. Prefers any container to the
+/// sandbox, which lacks the files that the pod's programs use to resolve names.
 fn running() -> Result<BTreeMap<String, (bool, u32)>> {
     let mut pods = BTreeMap::new();
     // A container that exits meanwhile is left out.
@@ -133,7 +133,7 @@ fn pid_files() -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// The pod of a container, whether it is an ordinary one, and its first process.
+/// Returns a container's pod, whether the container is not the sandbox, and its main process.
 fn read(pid_file: &Path) -> Option<(String, (bool, u32))> {
     let config = fs::read(pid_file.with_file_name("config.json")).ok()?;
     let Spec { root, annotations } = serde_json::from_slice(&config).ok()?;
@@ -142,7 +142,7 @@ fn read(pid_file: &Path) -> Option<(String, (bool, u32))> {
         Ok(path) => Path::new(MACHINE).join(path),
         Err(_) => pid_file.with_file_name(root.path),
     };
-    // Another process may have the number by now, but not the same root directory.
+    // Another process may have reused the PID, but it would have another root directory.
     let id = |path: &Path| fs::metadata(path).ok().map(|meta| (meta.dev(), meta.ino()));
     let is_its = id(&root)? == id(Path::new(&format!("/proc/{pid}/root/")))?;
     let Annotations { namespace, name, kind } = annotations;

@@ -1,4 +1,4 @@
-//! The rights with which other programs are started.
+//! Controls the privileges of the programs that playdead starts.
 
 use std::ffi::CString;
 use std::fs::File;
@@ -23,27 +23,27 @@ use super::thread::start_in;
 /// `_LINUX_CAPABILITY_VERSION_3`: sets of 64 bits, in two halves.
 const VERSION: u32 = 0x2008_0522;
 
-/// What a program keeps of the rights of this process.
+/// The privileges that a started program inherits from this process.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Privilege {
-    /// All.
+    /// All privileges.
     Kept,
-    /// No capabilities. As another user also that user's id and groups, `HOME`, `USER` and `LOGNAME`, and so what this
-    /// user may do anyway, by sudo as well. Who stays root has no way back to capabilities (`no_new_privs`), but what
-    /// belongs to root on disks still does.
+    /// No capabilities. With a user, the program also gets that user's ID, groups, `HOME`, `USER` and `LOGNAME`, and
+    /// can do whatever that user can, including sudo. A program that stays root cannot regain capabilities
+    /// (`no_new_privs`), but still owns root's files.
     Dropped(Option<User>),
 }
 
 impl Privilege {
-    /// Dropped to those of the user who called sudo, if somebody did.
+    /// Drops privileges, and switches to the user who called sudo if there is one.
     ///
     /// # Errors
-    /// When `SUDO_UID` names nobody who is known here.
+    /// Fails if `SUDO_UID` is not a known user.
     pub fn of_caller() -> Result<Self> {
         sudo_user().map(Self::Dropped)
     }
 
-    /// What programs keep that the user who called sudo names, and not root.
+    /// Drops privileges if the program was chosen by the user who called sudo, and keeps them if root chose it.
     ///
     /// # Errors
     /// As [`of_caller`](Self::of_caller).
@@ -56,7 +56,7 @@ impl Privilege {
         if let Self::Dropped(user) = self { user.as_ref() } else { None }
     }
 
-    /// Makes the command start so. Starting it fails where the kernel does not let this process become that user.
+    /// Applies these privileges to the command. Starting it fails if this process may not switch to the user.
     pub fn apply<'a>(&self, command: &'a mut Command) -> &'a mut Command {
         let Self::Dropped(user) = self else { return command };
         if let Some(user) = user {
@@ -65,7 +65,7 @@ impl Privilege {
         let user = user.as_ref().map(|user| (user.uid, user.gid, groups(user)));
         before_exec(command, move || {
             if let Some((uid, gid, groups)) = &user {
-                // The user's groups instead of root's, and then the user: in this order, since setting groups takes rights.
+                // Replace root's groups before changing the user, because setting groups needs privileges.
                 setgroups(groups)?;
                 setgid(*gid)?;
                 setuid(*uid)?;
@@ -97,8 +97,8 @@ pub(super) fn before_exec(
     unsafe { command.pre_exec(act) }
 }
 
-/// Starts the program in a session of its own: without a controlling terminal it can neither type into the one that this
-/// process has (`TIOCSTI`) nor be sent what is typed there.
+/// Starts the program in its own session. Without a controlling terminal, it can neither inject input into this
+/// process's terminal (`TIOCSTI`) nor receive input from it.
 pub fn in_own_session(command: &mut Command) -> &mut Command {
     before_exec(command, || {
         setsid()?;
@@ -106,7 +106,8 @@ pub fn in_own_session(command: &mut Command) -> &mut Command {
     })
 }
 
-/// Whether root reads what is typed on the terminal of this process. A terminal that sudo made for this command alone ends with it.
+/// Whether a root process reads the input of this process's terminal. A terminal that sudo created for this command
+/// does not count, because it closes with the command.
 pub fn is_on_terminal_of_root() -> bool {
     let Ok(leader) = getsid(None) else { return false };
     let process = Path::new("/proc").join(leader.to_string());
@@ -115,17 +116,18 @@ pub fn is_on_terminal_of_root() -> bool {
     is_roots && !(is_sudo && getppid() == leader) && File::open("/dev/tty").is_ok()
 }
 
-/// Opens files with the rights of the user who called sudo, if somebody did: on a thread of its own, since these are a thread's.
+/// Runs `open` with the file permissions of the user who called sudo, if there is one. The IDs for file access are per
+/// thread, so this uses a temporary thread.
 ///
 /// # Errors
-/// As [`sudo_user`], and when the thread cannot take these rights.
+/// Fails as [`sudo_user`] does, or if the thread cannot switch to the user.
 pub fn as_caller<T: Send>(open: impl FnOnce() -> T + Send) -> Result<T> {
     let Some(user) = sudo_user()? else { return Ok(open()) };
     std::thread::scope(|scope| {
         let opening = start_in(scope, || {
             set_groups_of_thread(&groups(&user)).context("cannot switch to the sudo user's groups")?;
             setfsgid(user.gid);
-            // With another user's id for files, root has no capabilities for them.
+            // Changing the file system user ID also drops root's capabilities for files.
             setfsuid(user.uid);
             Ok(open())
         })?;
@@ -141,7 +143,7 @@ fn set_groups_of_thread(groups: &[Gid]) -> nix::Result<()> {
     Errno::result(unsafe { libc::syscall(libc::SYS_setgroups, groups.len(), groups.as_ptr()) }).map(drop)
 }
 
-/// A program that root executes gets all of its bounding set again, unless it may not have more than before.
+/// A program that root executes regains its whole bounding set, unless `no_new_privs` is set.
 fn drop_capabilities() -> io::Result<()> {
     set_capabilities(&[0; 6])?;
     if geteuid().is_root() {
@@ -150,17 +152,17 @@ fn drop_capabilities() -> io::Result<()> {
     Ok(())
 }
 
-/// Effective, permitted and inheritable ones, in halves; the ambient ones cannot be more.
+/// `sets` has the effective, permitted and inheritable sets, in two halves. The ambient set cannot exceed them.
 #[expect(unsafe_code, reason = "neither std nor nix nor libc has capset(2)")]
 fn set_capabilities(sets: &[u32; 6]) -> io::Result<()> {
-    // The version, and this thread.
+    // PID 0 means the calling thread.
     let header = [VERSION, 0];
     // SAFETY: both arrays are laid out as the kernel reads them and outlive the call.
     Errno::result(unsafe { libc::syscall(libc::SYS_capset, header.as_ptr(), sets.as_ptr()) })?;
     Ok(())
 }
 
-/// Whether this process and all that it starts get no more rights by executing a program.
+/// Whether `no_new_privs` is set, so that this process and its descendants cannot gain privileges through exec.
 pub fn has_no_new_privs() -> bool {
     get_no_new_privs().unwrap_or(false)
 }
@@ -179,10 +181,11 @@ pub fn is_started_for_other_user() -> bool {
     differs("SUDO_UID", uid) || differs("PKEXEC_UID", uid) || differs("DOAS_USER", name)
 }
 
-/// The user who called sudo, if this process is root by it. In a user namespace of its own there may be no other user.
+/// Returns the user who called sudo, if this process is root through sudo. Returns `None` outside the initial user
+/// namespace, where that user may not exist.
 ///
 /// # Errors
-/// When `SUDO_UID` names nobody who is known here: who is meant shall not be guessed.
+/// Fails if `SUDO_UID` is not a known user, rather than guessing one.
 pub fn sudo_user() -> Result<Option<User>> {
     let Some(named) = std::env::var_os("SUDO_UID") else { return Ok(None) };
     let first = Rights::read().is_ok_and(|rights| rights.first_user_namespace);

@@ -1,4 +1,4 @@
-//! Processes as `/proc` shows them. One that has ended or is not ours to look into shows nothing.
+//! Reads processes from `/proc`. A process that has exited or may not be inspected gives empty results.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -13,7 +13,7 @@ use socket2::Socket;
 
 use super::netns::NetNs;
 
-/// More than an environment usually has (bytes).
+/// In bytes. Large enough for a typical environment.
 const ROOM: usize = 0x8000;
 /// `NETLINK_NETFILTER`, as the column `Eth` of `/proc/net/netlink` has it.
 const NETFILTER: &str = "12";
@@ -30,8 +30,8 @@ pub fn has_own_root(pid: u32) -> bool {
     id(&format!("/proc/{pid}/root/")).is_some_and(|root| Some(root) != id("/"))
 }
 
-/// What a process's file in `/proc` holds. These files have no length: what reads them by small pieces enters the kernel ten
-/// times for each.
+/// Reads a file in `/proc/PID`. These files report no size, and growing the buffer in small steps would take about ten
+/// system calls for each.
 pub fn read(pid: u32, file: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::with_capacity(ROOM);
     // `take` avoids the `statx` and `lseek` calls of `File::read_to_end`.
@@ -44,7 +44,7 @@ pub fn program(pid: u32) -> Option<PathBuf> {
     fs::read_link(format!("/proc/{pid}/exe")).ok()
 }
 
-/// What `/proc/PID/stat` says of a process (`proc_pid_stat(5)`).
+/// Fields of `/proc/PID/stat` (`proc_pid_stat(5)`).
 #[derive(Debug, PartialEq, Eq)]
 pub struct Stat {
     /// Its name.
@@ -58,7 +58,7 @@ pub struct Stat {
 }
 
 impl Stat {
-    /// Reads it.
+    /// Reads the status of a process.
     pub fn of(pid: u32) -> Option<Self> {
         Self::parse(&String::from_utf8_lossy(&read(pid, "stat")?))
     }
@@ -107,7 +107,7 @@ fn descriptors(pid: u32) -> impl Iterator<Item = (u32, i32)> {
     })
 }
 
-/// Copies of these sockets, as far as a process has them that we may trace. Needs Linux 5.6.
+/// Duplicates the descriptors of these sockets from the processes that playdead may trace. Needs Linux 5.6.
 pub fn copies(inodes: &BTreeSet<u32>) -> Vec<(u32, Socket)> {
     let mut copies = BTreeMap::new();
     if inodes.is_empty() {
@@ -127,20 +127,21 @@ pub fn copies(inodes: &BTreeSet<u32>) -> Vec<(u32, Socket)> {
 fn copy(pid: u32, descriptor: i32) -> Option<Socket> {
     let own = |descriptor: libc::c_long| {
         let descriptor = i32::try_from(descriptor).ok().filter(|descriptor| *descriptor >= 0)?;
-        // SAFETY: the kernel has just made it, and nobody else knows its number.
+        // SAFETY: the kernel has just created the descriptor, and nothing else owns it.
         Some(unsafe { OwnedFd::from_raw_fd(descriptor) })
     };
-    // SAFETY: the kernel takes numbers only, and makes a descriptor.
+    // SAFETY: the call takes only integers, and returns a new descriptor.
     let process = own(unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) })?;
-    // SAFETY: the same.
+    // SAFETY: as above.
     own(unsafe { libc::syscall(libc::SYS_pidfd_getfd, process.as_raw_fd(), descriptor, 0) }).map(Socket::from)
 }
 
-/// The process that owns the tables in `ns` that were made with `flags owner` by the netlink socket with the port id `portid`.
+/// The process that owns the tables in `ns` that were made with `flags owner` by the netlink socket with the port id
+/// `portid`.
 ///
-/// A port id is often, but by no means always, the id of a process: so the kernel's list gives the socket's inode,
-/// and the holder is whoever has that inode open. If several share it (after a fork), the lowest id is given.
-/// `None` if there is no such socket, or nobody whose descriptors we may read has it.
+/// A port ID often equals the PID, but not always. So this looks up the socket's inode in the kernel's list, and finds
+/// the process that has the inode open. If several share it after a fork, the lowest PID is returned. Returns `None` if
+/// there is no such socket, or if no process that playdead may inspect has it.
 pub fn table_owner(ns: &NetNs, portid: u32) -> Result<Option<u32>> {
     let Some(inode) = netfilter_socket(ns, portid)? else { return Ok(None) };
     Ok(all().find(|pid| sockets(*pid).contains(&inode)))

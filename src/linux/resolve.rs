@@ -1,4 +1,4 @@
-//! Names, looked up where the rules will be.
+//! Resolves host names inside a target namespace.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, ToSocketAddrs};

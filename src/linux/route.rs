@@ -1,7 +1,7 @@
 //! Interfaces, addresses and routes, by rtnetlink. Functions that take a namespace fail when it cannot be entered.
 //!
-//! The crate `rtnetlink` makes the requests and reads routes. Links and addresses are read here: the crate refuses a whole
-//! answer because of one name that is not UTF-8, so anybody who may name a device could keep others from reading it.
+//! The `rtnetlink` crate builds the requests and parses routes. Links and addresses are parsed here, because the crate
+//! rejects a whole reply if one name is not UTF-8. Any user who can name a device could otherwise break the listing.
 
 mod tap;
 mod write;
@@ -57,15 +57,16 @@ pub struct Interface {
     pub master_is_bridge: bool,
     /// The index of its master, a bridge or another.
     pub master: Option<u32>,
-    /// Whether it is a port of a bridge, a bond or a team: what it sends was sent by that device before. A VRF only routes.
+    /// Whether it is a port of a bridge, bond or team, so that its frames have already passed that master. A VRF does
+    /// not count, because it only routes.
     pub sends_for_master: bool,
     /// Whether it is set up, with or without a carrier.
     pub up: bool,
     /// Whether an XDP program sees its frames before the network stack does.
     pub has_xdp: bool,
-    /// The other end of a `veth` that leads to another namespace: its index there.
+    /// For a `veth` that leads to another namespace, the index of its other end there.
     pub far_index: Option<u32>,
-    /// The number by which this namespace knows that other one ([`RouteSocket::number_of`]).
+    /// The ID of that other namespace in this one ([`RouteSocket::number_of`]).
     pub far_netns: Option<u32>,
 }
 
@@ -74,9 +75,9 @@ pub struct Interface {
 pub enum Way {
     /// It is an address of the namespace itself.
     Here,
-    /// Without a router.
+    /// Directly, without a router.
     OnLink,
-    /// By a router, and maybe others behind it.
+    /// Through one or more routers.
     Routed,
 }
 
@@ -87,20 +88,20 @@ pub fn interfaces(ns: &NetNs) -> Result<Vec<Interface>> {
     Ok(answer.iter().filter_map(|message| interface(message)).collect())
 }
 
-/// Every address of the namespace, each with the index of its interface and the length of its prefix.
-/// Of a point-to-point interface it is the near end.
+/// Returns every address of the namespace, with its interface index and prefix length. For a point-to-point interface,
+/// this is the local end.
 pub fn addresses(ns: &NetNs) -> Result<Vec<(u32, IpNet)>> {
     let request = RouteNetlinkMessage::GetAddress(AddressMessage::default());
     let answer = RouteSocket::open(ns)?.request(request, NLM_F_DUMP).context("cannot list the addresses")?;
     Ok(answer.iter().filter_map(|message| address(message)).collect())
 }
 
-/// Whether it is an address of IPv6 that is known on one link only.
+/// Whether it is an IPv6 link-local address.
 pub fn is_link_local(address: &IpAddr) -> bool {
     matches!(address, IpAddr::V6(address) if address.is_unicast_link_local())
 }
 
-/// The neighbours that the namespace knows by their link-layer address: interface, IP address, link-layer address.
+/// Returns the resolved neighbour entries: interface index, IP address and link-layer address.
 pub fn neighbours(ns: &NetNs) -> Result<Vec<(u32, IpAddr, Vec<u8>)>> {
     let request = RouteNetlinkMessage::GetNeighbour(NeighbourMessage::default());
     let answer = RouteSocket::open(ns)?.request(request, NLM_F_DUMP).context("cannot list the neighbours")?;
@@ -141,7 +142,7 @@ pub fn read_datagram(datagram: &[u8]) -> (Vec<Interface>, Vec<(u32, IpNet)>) {
     (messages(datagram).filter_map(interface).collect(), messages(datagram).filter_map(address).collect())
 }
 
-/// A socket for requests to the routing part of the kernel, bound to one namespace.
+/// An rtnetlink socket in one namespace.
 pub struct RouteSocket(NetlinkSocket);
 
 impl RouteSocket {
@@ -154,7 +155,7 @@ impl RouteSocket {
         self.0.request(&encode(message, flags))
     }
 
-    /// How the namespace reaches the address; `None` where the kernel refuses to say since there is no route.
+    /// Looks up how the namespace reaches the address. Returns `None` if there is no route.
     pub fn way_to(&self, address: IpAddr) -> Option<Way> {
         let route = self.route_to(address)?;
         let is_router =
@@ -166,12 +167,12 @@ impl RouteSocket {
         })
     }
 
-    /// The router by which the namespace reaches the address; `None` if it takes none, or there is no route.
+    /// Returns the gateway for the address. `None` if it is reached directly or there is no route.
     pub fn gateway_to(&self, address: IpAddr) -> Option<IpAddr> {
         gateway(&self.route_to(address)?.attributes)
     }
 
-    /// The number by which the namespace knows another one; `None` if it knows it by none.
+    /// Returns the ID that this namespace has assigned to another one, if any.
     pub fn number_of(&self, other: &NetNs) -> Option<u32> {
         let mut message = NsidMessage::default();
         message.attributes.push(NsidAttribute::Fd(other.as_raw_fd().cast_unsigned()));
@@ -264,7 +265,7 @@ fn address(message: &[u8]) -> Option<(u32, IpNet)> {
     Some((u32_at(message, HEADER + 4)?, IpNet::new(address, prefix_length).ok()?))
 }
 
-/// Up to the zero byte that ends it.
+/// Reads a NUL-terminated string.
 fn text(bytes: &[u8]) -> String {
     let text = bytes.split(|byte| *byte == 0).next().unwrap_or_default();
     String::from_utf8_lossy(text).replace(char::REPLACEMENT_CHARACTER, "?")

@@ -1,4 +1,4 @@
-//! The connections by which the caller is logged in from another machine.
+//! Finds the caller's SSH connections.
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
@@ -12,10 +12,10 @@ use super::sockets::{self, Connection};
 /// SSH servers, by the names of their processes.
 const SERVERS: [&str; 3] = ["sshd", "sshd-session", "dropbear"];
 
-/// The TCP connections in `ns` by which the calling process is controlled from another machine: those of the SSH
-/// servers that it descends from, and those that SSH told an ancestor of (`SSH_CONNECTION`: a terminal multiplexer
-/// does not descend from the server, and sudo forgets the variable). Who works in a multiplexer that was attached anew was told
-/// of a connection that is gone: then it may be any of those that SSH servers have in `ns`.
+/// Returns the TCP connections in `ns` through which this process is controlled remotely: those of the SSH servers
+/// among its ancestors, and those in any ancestor's `SSH_CONNECTION`. The variable is needed because a terminal
+/// multiplexer does not descend from the server, and is read from the ancestors because sudo removes it. In a
+/// reattached multiplexer it names a closed connection, and then every connection of an SSH server in `ns` counts.
 ///
 /// Fails if the namespace cannot be entered or the kernel does not list its sockets.
 pub fn connections(ns: &NetNs) -> Result<Vec<Connection>> {
@@ -44,7 +44,7 @@ fn server_sockets(processes: impl Iterator<Item = (u32, Option<Stat>)>) -> HashS
     servers.flat_map(|(pid, _)| process::sockets(pid)).collect()
 }
 
-/// Both ends of the connection, this one first, as SSH has told the process.
+/// Returns the local and remote address from the process's `SSH_CONNECTION`.
 fn ssh_connection(pid: u32) -> Option<(SocketAddr, SocketAddr)> {
     let environment = process::read(pid, "environ")?;
     let variable = environment.split(|byte| *byte == 0).find_map(|line| line.strip_prefix(b"SSH_CONNECTION="))?;

@@ -1,5 +1,5 @@
-//! The sockets of a namespace, by `sock_diag(7)`. Functions that take a namespace fail when it cannot be entered, or when the
-//! kernel does not list its sockets.
+//! Lists the sockets of a namespace with `sock_diag(7)`. Functions that take a namespace fail if it cannot be entered,
+//! or if the kernel does not list its sockets.
 
 use std::collections::{BTreeSet, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, SocketAddrV6};
@@ -20,7 +20,7 @@ use super::process;
 use crate::nft::encode::Attributes;
 use crate::nft::encode::netlink::{HEADER, messages, u32_at};
 
-/// Where `struct tcp_info` has the shifts of both windows, the peer's window and one's own (Linux 5.4 and 6.2).
+/// Offsets in `struct tcp_info` of both window scales, the peer's window (Linux 5.4) and the local window (Linux 6.2).
 const WINDOW_SHIFTS: usize = 6;
 const HEARD_WINDOW: usize = 228;
 const SENT_WINDOW: usize = 232;
@@ -30,13 +30,14 @@ const SOCKET_HEADER: usize = 72;
 /// `INET_DIAG_INFO` and `INET_DIAG_SKV6ONLY`.
 const TCP_INFO: u16 = 2;
 const V6_ONLY: u16 = 11;
-/// `INET_DIAG_MD5SIG` and `INET_DIAG_ULP_INFO`: keys of TCP-MD5, and what else is built on the socket.
+/// `INET_DIAG_MD5SIG` and `INET_DIAG_ULP_INFO`: the TCP-MD5 keys, and the socket's upper layer protocol.
 const MD5_KEYS: u16 = 18;
 const ULP_INFO: u16 = 19;
-/// Of that: `INET_ULP_INFO_MPTCP`, and `MPTCP_SUBFLOW_ATTR_FLAGS` in it.
+/// `INET_ULP_INFO_MPTCP` within `ULP_INFO`, and `MPTCP_SUBFLOW_ATTR_FLAGS` within that.
 const MPTCP: u16 = 3;
 const MPTCP_FLAGS: u16 = 8;
-/// `MPTCP_SUBFLOW_FLAG_MCAP_REM`, `JOIN_REM` and `JOIN_LOC`: the other end speaks MPTCP, too. Else it is plain TCP.
+/// `MPTCP_SUBFLOW_FLAG_MCAP_REM`, `JOIN_REM` and `JOIN_LOC`. Without any of them, the other end does not use MPTCP and
+/// the connection is plain TCP.
 const BOTH_SPEAK: u32 = 0b1101;
 
 /// For more connections than this, listing all sockets is faster than looking up each.
@@ -45,7 +46,7 @@ const MAX_LOOKUPS: usize = 100;
 /// `INET_DIAG_NOCOOKIE`.
 const ANY_COOKIE: [u8; 8] = [0xff; 8];
 
-/// How far an open TCP connection is, as seen from the end that owns the socket.
+/// The state of an open TCP connection, as seen from the end that owns the socket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum State {
     /// Both directions are open.
@@ -90,11 +91,11 @@ pub struct Connection {
     pub accepted: bool,
     /// The inode of the socket, as in `/proc/PID/fd`; 0 if no process has it.
     pub inode: u32,
-    /// Whether only its two ends can end it, since they alone have its keys: MPTCP, TCP-MD5.
+    /// Whether it uses MPTCP or TCP-MD5. Only its two ends have the keys that are needed to close it.
     pub keyed: bool,
-    /// The window field (unscaled) of the segments that this end sends now; 0 where the kernel does not tell (before 6.2).
+    /// The unscaled window field of the segments that this end sends. 0 before Linux 6.2.
     pub sent_window: u16,
-    /// The window field (unscaled) of the last segment that came from the other end; 0 where the kernel does not tell (before 5.4).
+    /// The unscaled window field of the last segment from the other end. 0 before Linux 5.4.
     pub heard_window: u16,
 }
 
@@ -102,7 +103,7 @@ impl Connection {
     fn from_socket(socket: &ListedSocket) -> Option<Self> {
         let header = &socket.header;
         let state = State::from_number(header.state)?;
-        // The FIN takes a sequence number, and the kernel counts it as one byte until end of file was read.
+        // The FIN takes a sequence number, and the kernel counts it as one byte until EOF is read.
         let fin = u32::from(state == State::CloseWait);
         // A half-open connection has none.
         let info = socket.attributes.get(TCP_INFO).unwrap_or_default();
@@ -132,8 +133,9 @@ fn window(info: &[u8], at: usize, shift: u8) -> u16 {
     u16::try_from(window).unwrap_or(u16::MAX)
 }
 
-/// Has the kernel end connections as when their processes are killed: it sends what they have written, and then FIN. All of it
-/// bears `mark`. Gives the inodes of those sockets that could be had and have no mark of their own, by which they may be routed.
+/// Shuts down sockets as if their processes were killed: the kernel sends the pending data and then FIN, all with
+/// `mark`. Skips sockets that cannot be duplicated, and those with their own mark, on which routing may depend. Returns
+/// the inodes of the others.
 pub fn finish(inodes: &BTreeSet<u32>, mark: u32) -> BTreeSet<u32> {
     let finish = |(inode, socket): (u32, Socket)| {
         let is_unmarked = socket.mark().is_ok_and(|own| own == 0);
@@ -174,14 +176,14 @@ pub fn held(ns: &NetNs) -> Result<Vec<HeldSocket>> {
     list(ns, IPPROTO_TCP, &states, |socket| (socket.header.inode != 0).then(|| held(socket)))
 }
 
-/// Both ends, the local one first, of the TCP connections in `ns`, also of those that both sides have closed and that have not
-/// ended yet.
+/// Returns the local and remote address of each TCP connection in `ns`, including those that are still closing after
+/// both sides have sent FIN.
 pub fn all_ends(ns: &NetNs) -> Result<Vec<(SocketAddr, SocketAddr)>> {
     let states = StateFlags::all() & !(StateFlags::LISTEN | StateFlags::CLOSE | StateFlags::TIME_WAIT);
     list(ns, IPPROTO_TCP, &states, |socket| Some((local_address(socket), remote_address(socket))))
 }
 
-/// The first ends of these connections, local and remote address, as far as they are in `ns`.
+/// Looks up connections by their local and remote address, and returns those whose local end is in `ns`.
 pub fn ends(ns: &NetNs, wanted: &[(SocketAddr, SocketAddr)]) -> Result<Vec<Connection>> {
     if wanted.len() > MAX_LOOKUPS {
         let wanted: HashSet<_> = wanted.iter().collect();
@@ -198,7 +200,7 @@ pub fn ends(ns: &NetNs, wanted: &[(SocketAddr, SocketAddr)]) -> Result<Vec<Conne
             cookie: ANY_COOKIE,
         };
         let answer = netlink.request(&encode(SockDiagMessage::InetRequest(request(IPPROTO_TCP, socket_id)), 0)).ok()?;
-        // Where there is none, the kernel names the socket that listens there.
+        // If there is no such connection, the kernel returns the listening socket instead.
         Connection::from_socket(&read(answer.first()?)?)
     };
     Ok(wanted.iter().filter_map(ask).collect())
@@ -227,9 +229,9 @@ pub fn listeners(ns: &NetNs) -> Result<Vec<SocketAddr>> {
 pub struct Served {
     /// The address.
     pub at: SocketAddr,
-    /// Of the socket.
+    /// The type of the socket.
     pub protocol: Protocol,
-    /// By which a process's descriptor is known to be of it.
+    /// The inode, which links the socket to a process's descriptor.
     pub inode: u32,
 }
 
@@ -238,7 +240,7 @@ pub struct Served {
 pub enum Protocol {
     /// A listening socket.
     Tcp,
-    /// An unconnected socket: a server's, or a client's that has not asked yet.
+    /// An unconnected socket, of a server or of a client that has not sent yet.
     Udp,
 }
 
@@ -258,11 +260,11 @@ pub fn served(ns: &NetNs) -> Result<Vec<Served>> {
     Ok(served)
 }
 
-/// The addresses at which TCP listens in `ns`, as in [`listeners`], and how many more connections each takes before its
-/// process accepts one: one more than its backlog (`sk_acceptq_is_full`).
+/// Returns the listening TCP addresses in `ns`, as in [`listeners`], and how many more connections each can queue
+/// before its process accepts one. The queue holds one more than the backlog (`sk_acceptq_is_full`).
 pub fn accept_queues(ns: &NetNs) -> Result<Vec<(SocketAddr, u32)>> {
     let queues = |socket: &ListedSocket| {
-        // Of a listening socket these are its backlog, and the connections that wait for `accept`.
+        // For a listening socket, these fields are the backlog and the number of connections that wait for `accept`.
         let left = socket.header.send_queue.saturating_add(1).saturating_sub(socket.header.recv_queue);
         Some(bound_addresses(socket).into_iter().map(move |address| (address, left)))
     };
@@ -307,7 +309,7 @@ fn list<T>(
         let request = InetRequest { states: states.clone(), ..request(protocol, socket_id) };
         let request = encode(SockDiagMessage::InetRequest(request), NLM_F_DUMP);
         let answer = netlink.request_parsed(&request, |message| convert(&read(message)?));
-        // ENOENT: neither built in nor to be had as a module.
+        // ENOENT means that support is neither built in nor available as a module.
         sockets.extend(answer.context("cannot list sockets (needs the kernel modules tcp_diag and udp_diag)")?);
     }
     Ok(sockets)

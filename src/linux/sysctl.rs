@@ -21,7 +21,7 @@ pub fn set(ns: &NetNs, settings: &[(&str, &str)]) -> Result<()> {
     })?
 }
 
-/// What a `net.*` setting is; `None` if this kernel does not have it or shows it to others only.
+/// Reads a `net.*` setting. Returns `None` if the kernel lacks it or does not show it to this process.
 ///
 /// # Errors
 /// When the namespace cannot be entered.

@@ -39,19 +39,19 @@ const MAX_THREADS: usize = 2;
 /// How the peer ends a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum How {
-    /// With FIN, as when its process dies: the client reads end of file.
+    /// With FIN, as when its process dies: the client reads EOF.
     Fin,
     /// With RST, as when its process dies with unread data: the client gets `ECONNRESET`.
     Reset,
-    /// Not at all: only the peer's kernel loses the connection, as when its machine restarts.
+    /// Silently: only the peer's kernel loses the connection, as when its host reboots.
     Forget,
 }
 
 /// What the kernel would send on this connection if its process got SIGKILL now; `None` if nothing, since the
 /// process has already sent its FIN or closed it, or the connection is only half open.
 ///
-/// Data that nobody will read makes the kernel reset instead of finish (RFC 2525, 2.17), and so does a connection
-/// that nobody accepted. `SO_LINGER` with a time of 0 would reset too, but no other process can see that option.
+/// The kernel sends RST instead of FIN if there is unread data (RFC 2525, 2.17), or if the connection was never
+/// accepted. `SO_LINGER` with a time of 0 would also cause RST, but other processes cannot see that option.
 pub fn as_killed(connection: &Connection) -> Option<How> {
     let lost = connection.unread > 0 || !connection.accepted;
     match connection.state {

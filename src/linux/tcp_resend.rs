@@ -1,4 +1,4 @@
-//! Has hosts send again at once what nobody has acknowledged.
+//! Makes hosts retransmit unacknowledged TCP data at once.
 
 use std::net::SocketAddr;
 
@@ -9,22 +9,23 @@ use socket2::{Domain, Protocol, Socket, Type};
 use super::netns::NetNs;
 use super::tcp_kill::segment::{IpFields, header, packet};
 
-/// A connection ends after about so many attempts (`net.ipv4.tcp_retries2`).
+/// A connection times out after about this many retransmissions (`net.ipv4.tcp_retries2`).
 const ATTEMPTS: usize = 15;
 
-/// What a host has sent on a connection and sends again.
+/// Unacknowledged data on one connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Unheard {
-    /// The end that has sent it.
+    /// The sender.
     pub from: SocketAddr,
-    /// The end that has not heard it.
+    /// The receiver, which has not got the data.
     pub to: SocketAddr,
     /// The first sequence number that is not acknowledged.
     pub sequence: u32,
 }
 
-/// Says from within `ns` that the way is clear. A host waits twice as long after each attempt; that a router had no route then
-/// takes back one doubling (RFC 6069). Leaves in `said` what is not known to be `unheard`, and whom no route leads to.
+/// Undoes the senders' retransmission backoff by sending them ICMP errors from `ns`. The timeout doubles with each
+/// retransmission, and each "no route" error reverts one doubling (RFC 6069). Keeps the entries of `said` for which
+/// `unheard` returns `None`, or whose sender cannot be reached.
 ///
 /// # Errors
 /// When the namespace cannot be entered.

@@ -1,4 +1,4 @@
-//! Threads. Starting one fails at a limit of the user or of the control group, and without memory (`clone(2)`, EAGAIN).
+//! Starts threads. That can fail at a user or cgroup limit, or without memory (`clone(2)`, EAGAIN).
 
 use std::num::NonZero;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -7,18 +7,18 @@ use std::thread::{self, Builder, JoinHandle, Scope, ScopedJoinHandle};
 
 use anyhow::{Context, Result, anyhow};
 
-/// How the error begins when there may be no more threads.
+/// The start of the error message if a thread cannot be started.
 pub const NO_MORE: &str = "cannot start a thread";
 
 /// Starts a thread.
 ///
 /// # Errors
-/// When there may be no more threads.
+/// Fails if no more threads can be created.
 pub fn start<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<JoinHandle<T>> {
     Builder::new().spawn(work).context(NO_MORE)
 }
 
-/// The same by a thread that ends with `scope`.
+/// Starts a thread that ends with `scope`.
 ///
 /// # Errors
 /// As [`start`].
@@ -42,13 +42,13 @@ pub fn try_realtime_priority() {
     let _ = unsafe { libc::sched_setscheduler(0, libc::SCHED_FIFO, &raw const priority) };
 }
 
-/// Runs all tasks at the same time, each on a thread of its own; gives their results in their order.
+/// Runs all tasks concurrently, one per thread. Returns the results in the order of the tasks.
 pub fn at_once<T: Send>(tasks: Vec<impl FnOnce() -> Result<T> + Send>) -> Vec<Result<T>> {
     at_most(tasks.len(), tasks)
 }
 
-/// The same, but not more than so many at once. This thread is one of those that do it, and where there may be no more
-/// (EAGAIN of `clone(2)`), fewer do it all.
+/// Like [`at_once`], but uses at most `threads` threads, including the calling one. If a thread cannot be started
+/// (EAGAIN from `clone(2)`), the others do its work.
 pub fn at_most<T: Send>(threads: usize, tasks: Vec<impl FnOnce() -> Result<T> + Send>) -> Vec<Result<T>> {
     let threads = threads.min(tasks.len());
     let mut results: Vec<_> = tasks.iter().map(|_| None).collect();

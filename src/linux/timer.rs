@@ -1,4 +1,4 @@
-//! Waiting for moments of `CLOCK_MONOTONIC`.
+//! Waits for absolute times of `CLOCK_MONOTONIC`.
 
 use std::io::{PipeReader, PipeWriter, pipe};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -19,29 +19,29 @@ pub fn now() -> Result<Duration> {
     Ok(clock_gettime(Clock::CLOCK_MONOTONIC).context("cannot read the monotonic clock")?.into())
 }
 
-/// Waits for absolute moments, so that no lateness adds up; a timer of the kernel's has no slack as a sleep has.
+/// Waits for absolute times, so that delays do not accumulate. Unlike a sleep, a timerfd has no timer slack.
 #[derive(Debug)]
 pub struct Timer {
     timer: TimerFd,
     stopped: PipeReader,
 }
 
-/// Ends the waiting of a [`Timer`] when dropped.
+/// Stops a [`Timer`] when dropped.
 #[derive(Debug)]
 pub struct Stop(#[expect(dead_code, reason = "the reader sees it closed")] PipeWriter);
 
 impl Timer {
-    /// A timer, and what stops it.
+    /// Creates a timer and the handle that stops it.
     ///
     /// # Errors
-    /// When there is no room for more open files.
+    /// Fails at the limit of open files.
     pub fn new() -> Result<(Self, Stop)> {
         let timer = TimerFd::new(ClockId::CLOCK_MONOTONIC, TimerFlags::TFD_CLOEXEC).context("cannot create a timer")?;
         let (stopped, stop) = pipe().context("cannot create a pipe")?;
         Ok((Self { timer, stopped }, Stop(stop)))
     }
 
-    /// Waits until the clock shows `at`; at once if that has passed. False: it was stopped.
+    /// Waits until `at`, or returns at once if that has passed. Returns false if the timer was stopped.
     ///
     /// # Errors
     /// When the kernel refuses the timer.
@@ -71,7 +71,7 @@ impl Timer {
     }
 }
 
-/// Waits for a moment of the wall clock, also if that is set meanwhile; at once if it has passed.
+/// Waits until a wall-clock time, even if the clock is set meanwhile. Returns at once if the time has passed.
 ///
 /// # Errors
 /// When the kernel refuses the timer.
@@ -84,7 +84,7 @@ pub fn wait_for_wall_clock(since_1970: Duration) -> Result<()> {
 
 /// Whether the wall clock is synchronized (NTP, PTP), as the kernel knows it (`adjtimex(2)`).
 pub fn is_synchronized() -> bool {
-    // SAFETY: all bits zero are a `timex` that asks and changes nothing, and the kernel writes no more than that.
+    // SAFETY: an all-zero `timex` is valid and only queries the clock, and the kernel writes only within it.
     #[expect(unsafe_code, reason = "the call has no safe wrapper")]
     let state = unsafe { libc::adjtimex(&mut std::mem::zeroed()) };
     state != libc::TIME_ERROR

@@ -1,4 +1,4 @@
-//! Connections of other namespaces that pass through this one, a bridge or a router, by the `veth` devices between them.
+//! Finds the connections of other namespaces that this one bridges or routes, by following its `veth` devices.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -12,7 +12,7 @@ use super::netns::NetNs;
 use super::route::{Interface, RouteSocket, interfaces, neighbours};
 use super::sockets::{Connection, connections};
 
-/// How frames reach an address by a bridge that may have no address itself.
+/// How to send frames to an address through a bridge, which may have no IP address itself.
 #[derive(Debug, Clone, Copy)]
 pub struct Hop {
     /// The bridge.
@@ -24,16 +24,17 @@ pub struct Hop {
 /// The hops to the ends of connections that pass through bridges.
 pub type Hops = HashMap<IpAddr, Hop>;
 
-/// The devices of a namespace that lead to other ones, and by which traffic of these may pass through.
+/// The devices that lead to other namespaces and whose traffic this namespace may forward.
 pub struct Links {
     socket: RouteSocket,
     devices: Vec<Interface>,
-    /// Those of all devices of the namespace.
+    /// The link-layer addresses of all devices in the namespace.
     addresses: HashMap<u32, LinkAddr>,
 }
 
 impl Links {
-    /// Those of `ns`: ports of its bridges, and all others as well if it is a router. `None` if there are none.
+    /// Finds the links of `ns`: its bridge ports, and in a router all other links too. Returns `None` if there are
+    /// none.
     pub fn find(ns: &NetNs, is_router: bool) -> Result<Option<Self>> {
         let mut devices = interfaces(ns)?;
         devices.retain(|device| device.far_netns.is_some() && (device.master_is_bridge || is_router));
@@ -49,8 +50,8 @@ impl Links {
         number.is_some() && self.devices.iter().any(|device| device.far_netns == number)
     }
 
-    /// Those connections of `other` that are meant and whose packets leave it by one of these devices. Adds the hops to the
-    /// ends of those that pass through a bridge.
+    /// Returns the connections of `other` that match `is_meant` and leave it through one of these devices. For bridged
+    /// connections, adds the hops to both ends.
     pub fn passing(
         &self,
         other: &NetNs,
@@ -72,11 +73,11 @@ impl Links {
                 device.master.filter(|_| device.master_is_bridge).and_then(|master| self.addresses.get(&master));
             let own = addresses.get(index).and_then(LinkAddr::addr);
             if let (Some(bridge), Some(own), Some(next)) = (bridge, own, next.first_chunk())
-                // What is sent to the bridge itself is routed.
+                // A frame that is addressed to the bridge itself is routed.
                 && bridge.addr() != Some(*next)
             {
                 hops.insert(local, Hop::new(*bridge, own, *next, local));
-                // An end that is at the bridge itself says better how it is reached.
+                // A hop that was learned from the remote end's own link is more reliable, so keep it.
                 hops.entry(remote).or_insert_with(|| Hop::new(*bridge, *next, own, remote));
             }
         }

@@ -1,5 +1,5 @@
-//! Makes and changes links, addresses and routes. All of it fails when the kernel refuses: an interface is missing or there
-//! already, say.
+//! Creates and changes links, addresses and routes. Every function fails if the kernel refuses, e.g. because an
+//! interface is missing or already exists.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -15,15 +15,15 @@ use super::{NetNs, RouteSocket};
 use crate::nft::encode::netlink::{HEADER, u32_at};
 
 impl RouteSocket {
-    /// Makes a bridge that is up and behaves as a plain switch: no spanning tree, so that a port forwards at
-    /// once, and no multicast snooping, which would eat neighbour solicitations while it learns.
+    /// Creates a bridge that is up and behaves like a plain switch. Spanning tree is off, so that ports forward at
+    /// once. Multicast snooping is off, because it would drop neighbour solicitations while it learns.
     pub fn add_bridge(&self, name: &str) -> Result<()> {
         let bridge = LinkBridge::new(name).append_info_data(InfoBridge::MulticastSnooping(false));
         self.create(RouteNetlinkMessage::NewLink(bridge.build()))
             .with_context(|| format!("cannot create bridge {name}"))
     }
 
-    /// Makes a virtual cable: `name` here and `far_name` in `far`, both up.
+    /// Creates a veth pair with `name` here and `far_name` in `far`, both up.
     pub fn add_veth(&self, name: &str, far: &NetNs, far_name: &str) -> Result<()> {
         let end = LinkMessageBuilder::<LinkUnspec>::new().name(far_name).setns_by_fd(far.as_raw_fd());
         let pair = LinkMessageBuilder::<LinkVeth>::new(name, far_name)
@@ -31,19 +31,18 @@ impl RouteSocket {
             .up();
         self.create(RouteNetlinkMessage::NewLink(pair.build()))
             .with_context(|| format!("cannot create veth pair {name} and {far_name}"))?;
-        // Not as a part of the request: the far end is made first, and is ENOTCONN while it has no near one.
+        // This needs a separate request: the far end is created first, and fails with ENOTCONN while it has no peer.
         RouteSocket::open(far)?.set_up(far_name)
     }
 
-    /// Makes the interface a port of the bridge; it is one already: nothing happens.
+    /// Adds the interface to the bridge. Does nothing if it is already a port.
     pub fn attach(&self, name: &str, bridge: &str) -> Result<()> {
         let master = self.index(bridge)?;
         self.set_link(LinkUnspec::new_with_name(name).controller(master).build())
             .with_context(|| format!("cannot attach {name} to bridge {bridge}"))
     }
 
-    /// Takes the interface out of its bridge and leaves it up, so that the far end keeps its carrier. It is
-    /// in none: nothing happens.
+    /// Removes the interface from its bridge, if any. It stays up, so that the far end keeps its carrier.
     pub fn detach(&self, name: &str) -> Result<()> {
         self.set_link(LinkUnspec::new_with_name(name).nocontroller().build())
             .with_context(|| format!("cannot detach {name} from its bridge"))
@@ -54,8 +53,8 @@ impl RouteSocket {
         self.set_link(LinkUnspec::new_with_name(name).up().build()).with_context(|| format!("cannot bring up {name}"))
     }
 
-    /// Gives the interface an address, at once usable: IPv6 without duplicate address detection, which would
-    /// keep it tentative for a second or two.
+    /// Adds an address that is usable at once. IPv6 duplicate address detection is skipped, because it would keep the
+    /// address tentative for a second or two.
     pub fn add_address(&self, name: &str, address: IpNet) -> Result<()> {
         let index = self.index(name)?;
         let request = RouteNetlinkMessage::NewAddress(address_message(index, address));

@@ -21,7 +21,7 @@ pub(super) struct Timestamps {
 /// The IP header fields that belong to a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::linux) struct IpFields {
-    /// IPv4's identification: Linux counts it up for connected sockets, and fills in one of its own for a zero.
+    /// The IPv4 identification. Linux increments it for connected sockets, and replaces a zero with its own value.
     pub(in crate::linux) id: u16,
     /// IPv6's flow label.
     pub(in crate::linux) flow_label: u32,

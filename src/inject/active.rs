@@ -1,4 +1,4 @@
-//! A fault as the kernel has it. There is no other record of it.
+//! A fault as read from the kernel, which holds the only record of it.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -25,7 +25,8 @@ pub(crate) struct ActiveFault {
     pub(crate) families: Vec<Family>,
     /// Its rules are switched off: a partition's commit time has not come, or a slow fault's holder is stopped.
     pub(crate) is_shut: bool,
-    /// How many of its tables have rules: who heals takes these first, and may be killed then. Only a complete reading tells.
+    /// The number of its tables that have rules. Healing disables the rules first, and may be killed before it deletes
+    /// the tables. Only accurate after a complete read.
     pub(crate) with_rules: usize,
     /// The netlink port of the socket that holds it.
     pub(crate) owner: Option<u32>,
@@ -40,7 +41,7 @@ pub(crate) struct ActiveFault {
     pub(crate) from: Hits,
     /// What is left of a lease; zero once it has expired.
     pub(crate) left: Option<Duration>,
-    /// Devices that came, or got another name, after it was made: only a survey looks for them.
+    /// Devices that were added or renamed after the injection. Only a survey fills this in.
     pub(crate) late: Vec<String>,
 }
 
@@ -99,7 +100,7 @@ impl ActiveFault {
         self.meta.is_none() || (self.with_rules > 0 && !self.is_shut && self.left.is_none_or(|left| !left.is_zero()))
     }
 
-    /// Whether it had a lease that is over. One that flaps only seems to.
+    /// Whether its lease has expired. A flapping fault only looks expired while it is inactive.
     pub(crate) fn has_expired(&self) -> bool {
         self.owner.is_none() && self.left.is_some_and(|left| left.is_zero())
     }
@@ -110,7 +111,7 @@ impl ActiveFault {
         self.is_share() && has_one_table && self.peers.iter().all(|peer| peer.ports.is_some())
     }
 
-    /// What is amiss with it, if somebody has taken a part of it away.
+    /// Describes the problem if the fault is incomplete or switched off.
     pub(crate) fn damage(&self) -> Option<String> {
         let (left, all) = (self.families.len(), self.meta.as_ref()?.tables);
         if self.with_rules == 0 {
@@ -129,7 +130,7 @@ impl ActiveFault {
         (self.with_rules < all).then(|| format!("only {} of {all} tables still have rules", self.with_rules))
     }
 
-    /// The fault that would write the same rules for what is left of its time. `None` if it is unrecognized.
+    /// Returns a fault with the same rules and the remaining lifetime. `None` if it is unrecognized.
     pub(crate) fn fault(&self) -> Option<Fault> {
         let meta = self.meta.as_ref()?;
         let lifetime = match (self.owner, self.left) {

@@ -1,4 +1,4 @@
-//! Ends the connections that were open when a process seems to die.
+//! Closes the connections that are open when a process appears to die.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
@@ -24,26 +24,27 @@ use crate::linux::veth::{Hops, Links};
 use crate::linux::{route, sysctl};
 use crate::nft::FORGED_MARK;
 
-/// The kernel answers a challenge at once; on a slow path it takes a round trip.
+/// A kernel replies to a sequence number probe at once, so this only has to cover the round trip on a slow path.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// A connection that was accepted while others were ended is ended in the next round.
+/// A connection that is accepted during one round is closed in the next.
 const ROUNDS: usize = 3;
 
-/// What became of the open connections.
+/// The result of closing the open connections.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Closed {
-    /// How many were ended.
+    /// The number of closed connections.
     pub(crate) ended: usize,
     challenged: usize,
     silent: usize,
     keyed: usize,
     guessed: usize,
-    /// Whether others may have passed through that nobody here knows.
+    /// Whether there may be forwarded connections that could not be listed.
     unlisted: bool,
 }
 
 impl Closed {
-    /// The FIN or RST that ended a connection is a hit, because the client received it. `rebooted` sends clients nothing.
+    /// The FIN or RST that ended a connection is a hit, because the client received it. `rebooted` sends clients
+    /// nothing.
     pub(crate) fn hits(&self, kind: Kind) -> Packets {
         Packets { to: 0, from: if kind == Kind::Rebooted { 0 } else { self.ended as u64 } }
     }
@@ -103,7 +104,7 @@ impl fmt::Display for Closed {
     }
 }
 
-/// Ends them as the kind says: most have none to end.
+/// Closes the open connections as the fault's kind requires. Most kinds close none.
 pub(crate) fn close(
     FaultPlan { place, fault, facts, theirs, .. }: &FaultPlan,
     replaced: &[ActiveFault],
@@ -132,8 +133,8 @@ pub(crate) fn close(
     let passes = passes_traffic(facts);
     let links = if passes { Links::find(ns, facts.forwards)? } else { None };
     let (peers, knows_all) = links.as_ref().map(|links| with_peers(links, fault)).transpose()?.unwrap_or_default();
-    // The peers' own namespaces know all of their connections. Clients are asked only if nobody else knows: that takes
-    // milliseconds for each.
+    // The peers' own namespaces list all of their connections. Querying the clients' namespaces takes milliseconds
+    // each, so it is the last resort.
     let is_listed = !passes || knows_all || tracks_passing(ns, facts)?;
     closed.unlisted = !is_listed && fault.kind != Kind::Rebooted;
     let mut hops = Hops::new();
@@ -160,7 +161,7 @@ pub(crate) fn close(
         let mut endings = open_now(ns, fault, (told, hung), theirs, &connections)?;
         endings.retain(|ending| !(facts.spares_proxy() && is_redirected(ending)));
         endings.retain(|ending| known.insert((ending.peer, ending.client)));
-        // Once it is ended, connection tracking no longer tells whom the peer's socket is connected to.
+        // Once a connection is closed, conntrack no longer maps the peer's socket to its client.
         known.extend(endings.iter().filter_map(|one| Some((one.peer, one.translated?.1))));
         let keyed: HashSet<_> = connections.iter().filter(|one| one.keyed).map(|one| (one.local, one.remote)).collect();
         let is_keyed = |one: &mut Ending| {
@@ -201,7 +202,8 @@ fn is_redirected(ending: &Ending) -> bool {
     is_proxy && ending.translated.is_some_and(|(dialled, _)| dialled != ending.peer)
 }
 
-/// Only the peer's own sockets tell what it has not read. They may be in any namespace of this machine. Gives how many are not.
+/// Chooses FIN or RST from the peers' own sockets, because only those show unread data. They may be in any namespace of
+/// this host. Returns the number of sockets that were not found.
 fn ask_peers(endings: &mut [Ending], connections: &[Connection], hung: bool) -> Result<usize> {
     let here: HashSet<_> = connections.iter().map(|one| (one.local, one.remote)).collect();
     let ends = |one: &Ending| (one.peer, one.translated.map_or(one.client, |(_, known_client)| known_client));
@@ -237,9 +239,10 @@ fn ask_peers(endings: &mut [Ending], connections: &[Connection], hung: bool) -> 
     Ok(asked.values().map(Vec::len).sum())
 }
 
-/// Closes the peer's own sockets that have unsent data, so that its kernel sends that, and then FIN. Takes them out of `endings`.
+/// Shuts down the peer's own sockets that have unsent data, so that its kernel sends the data and then FIN. Removes
+/// them from `endings`.
 fn finish(endings: &mut Vec<Ending>, theirs: &HashSet<u32>, connections: &[Connection]) -> usize {
-    // What is sent in the name of a peer is not translated, and what its own sockets send then would not be either.
+    // Data segments with the mark of forged packets bypass NAT, and these sockets would send theirs with that mark.
     let is_plain = |one: &&Ending| one.how == How::Fin && one.translated.is_none();
     let ends: HashSet<_> = endings.iter().filter(is_plain).map(|one| (one.peer, one.client)).collect();
     let has_unsent =
@@ -264,16 +267,16 @@ fn with_peers(links: &Links, fault: &Fault) -> Result<(Vec<NetnsTarget>, bool)> 
     Ok((with_peers, missing.is_empty()))
 }
 
-/// Whether the connections that pass through are tracked.
+/// Whether conntrack tracks forwarded connections.
 fn tracks_passing(ns: &NetNs, facts: &NetnsFacts) -> Result<bool> {
-    // What a bridge forwards is tracked only if it passes the hooks of IP, too.
+    // Bridged packets are tracked only if they also pass the IP hooks.
     let is_bridge = facts.ports.len() > 1;
     let tracks = !is_bridge || sysctl::get(ns, "bridge/bridge-nf-call-iptables")?.is_some_and(|value| value == "1");
     Ok(tracks && !conntrack::established(ns)?.is_empty())
 }
 
-/// How a connection ends when its process is killed. One that seemed to hang would not have read what it has answered since, and
-/// whoever asked has not got the answer.
+/// How a connection ends when its process is killed. After `hung-process`, unacknowledged data is a dropped reply. A
+/// process that really hung would not have read the request, so the connection is reset.
 fn as_killed(connection: &Connection, hung: bool) -> Option<How> {
     match tcp_kill::as_killed(connection) {
         Some(How::Fin) if hung && connection.unsent > 0 => Some(How::Reset),
@@ -281,8 +284,8 @@ fn as_killed(connection: &Connection, hung: bool) -> Option<How> {
     }
 }
 
-/// The connections of the peers that are among these, or pass through and are tracked, each once. They end as told, else as
-/// those of a killed process.
+/// Returns the peers' connections, each once: those in `connections`, and forwarded ones that conntrack tracks. They
+/// end as `told` specifies, or else as those of a killed process.
 fn open_now(
     ns: &NetNs,
     fault: &Fault,
@@ -291,16 +294,16 @@ fn open_now(
     connections: &[Connection],
 ) -> Result<Vec<Ending>> {
     let mut endings: BTreeMap<(SocketAddr, SocketAddr), How> = BTreeMap::new();
-    // Only the peer's own socket tells what it has not read.
+    // Only the peer's own socket shows whether it has unread data.
     let elsewhere = told.unwrap_or(How::Fin);
     let as_killed = |connection| as_killed(connection, hung).map(|killed| told.unwrap_or(killed));
     for connection in connections {
         let Connection { local, remote, .. } = *connection;
         if fault.is_between(local, remote) {
-            // The peer's own end tells what its kernel would send; where both ends are here it decides.
+            // The peer's own socket shows what its kernel would send, so it wins if both ends are local.
             endings.extend(as_killed(connection).map(|how| ((local, remote), how)));
         } else if fault.is_between(remote, local) && is_open(connection) {
-            // What a client has sent and nobody has acknowledged, the peer would not have read.
+            // Unacknowledged data from the client counts as unread by the peer.
             let how = if connection.unsent > 0 { How::Reset } else { How::Fin };
             endings.entry((remote, local)).or_insert(told.unwrap_or(how));
         }
@@ -327,15 +330,15 @@ fn open_now(
     Ok(endings.into_iter().map(ending).collect())
 }
 
-/// A connection of which this host knows by its connection tracking, with the addresses as in [`Ending`].
+/// A connection from conntrack, with the addresses as in [`Ending`].
 struct Passing {
     peer: SocketAddr,
     client: SocketAddr,
     translated: Option<(SocketAddr, SocketAddr)>,
 }
 
-/// Both ends of what is tracked, each as the peer and as the client. Of its own connections a host knows more, unless their
-/// addresses are translated.
+/// Returns each tracked connection twice, with either end as the peer. Omits this host's own connections unless they
+/// are NATed, because their sockets give more detail.
 fn passing_through(ns: &NetNs) -> Result<Vec<Passing>> {
     let tracked = conntrack::established(ns)?;
     if tracked.is_empty() {
@@ -352,7 +355,7 @@ fn passing_through(ns: &NetNs) -> Result<Vec<Passing>> {
     Ok(tracked.into_iter().flat_map(both).collect())
 }
 
-/// A client in CLOSE-WAIT has heard the end of it already.
+/// A client in CLOSE-WAIT has already received the peer's FIN.
 fn is_open(connection: &Connection) -> bool {
     connection.state != sockets::State::CloseWait
 }

@@ -9,7 +9,7 @@ use crate::fault::{Fault, Ports, Target};
 /// Stands for the properties of an unrecognized fault.
 const UNKNOWN: &str = "unknown";
 
-/// The fields that every document has of a fault.
+/// The fields that describe a fault in every JSON document.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct FaultDocument {
     pub(crate) place: String,

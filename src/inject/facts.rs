@@ -1,4 +1,4 @@
-//! The facts about a place that rules are compiled for.
+//! Reads the properties of a namespace that rules are compiled for.
 
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
@@ -20,17 +20,16 @@ use crate::linux::{distance, sockets, sysctl};
 use crate::nft::encode::Builder;
 use crate::nft::{Family, Ruleset, compile, reject_trial, write_trial};
 
-/// One more than the kernel's default of `net.core.somaxconn`, which is as much as any backlog can be.
+/// One more than the default of `net.core.somaxconn`, which caps every backlog.
 pub(crate) const DEFAULT_QUEUE: u32 = 4097;
-/// A burst that a rule counts by the day is kept in nanoseconds, of which 64 bits hold no more.
+/// The kernel stores the burst of a per-day limit in nanoseconds, so a larger one would overflow 64 bits.
 const MAX_QUEUE: u32 = 65_536;
-/// Of more peers than this the hops are not looked for: each has rules that every packet in a peer's name passes.
+/// With more peers than this, hop counts are not measured. Each count adds rules that every forged packet passes.
 const MAX_PEERS: usize = 64;
 /// How long a peer behind a router has to answer a ping.
 const PATIENCE: Duration = Duration::from_millis(150);
 
-/// Reads them. Without `nft` (a dry run without privilege) the kernel's abilities are taken for granted and address
-/// translation for absent.
+/// Reads the facts. Without `nft`, as in an unprivileged dry run, assumes full kernel support and no NAT.
 pub(crate) fn read(ns: &NetNs, nft: Option<&Nft>) -> Result<NetnsFacts> {
     ns.run(|| read_inside(ns, nft))?
 }
@@ -39,7 +38,7 @@ fn read_inside(ns: &NetNs, nft: Option<&Nft>) -> Result<NetnsFacts> {
     let nat = nft.map(|nft| nat_rules(ns, nft)).transpose()?.unwrap_or_default();
     let rewrites = nft.map(|nft| rewrites(ns, nft)).transpose()?.unwrap_or(true);
     let facts = devices(ns, nft, true)?;
-    // Kernels with this default have no more of them for a /64.
+    // Kernels with this default send at most 10 errors per second to a /64.
     let has_many = sysctl::get(ns, "ipv6/icmp/ratelimit")?.as_deref() == Some("100");
     Ok(NetnsFacts {
         translates: nat.exist(),
@@ -51,18 +50,19 @@ fn read_inside(ns: &NetNs, nft: Option<&Nft>) -> Result<NetnsFacts> {
     })
 }
 
-/// Whether rules may write into packets here. Only where that is in doubt does it take a dry transaction, of some 10 ms.
+/// Whether rules may rewrite packets. Outside the initial user namespace, this takes a dry transaction of about 10 ms.
 fn rewrites(ns: &NetNs, nft: &Nft) -> Result<bool> {
     if ns.is_of_first_user_namespace() {
         return Ok(true);
     }
     let mut trial = Builder::new(0);
     trial.add(&write_trial());
-    // Of any other refusal the fault's own rules will tell.
+    // Any other error is reported when the fault's own rules are committed.
     Ok(nft.check(&trial.finalize_dry())?.is_none_or(|refused| refused.errno != Errno::EPERM))
 }
 
-/// Only the devices, which is cheap. How a bridge refuses takes dry transactions, and is read if `refuses`.
+/// Reads only the devices, which is cheap. Detecting how a bridge can reject takes dry transactions, so it is done only
+/// if `refuses` is set.
 pub(crate) fn devices(ns: &NetNs, nft: Option<&Nft>, refuses: bool) -> Result<NetnsFacts> {
     let interfaces = route::interfaces(ns)?;
     let lo = interfaces.iter().find(|interface| interface.loopback).context("the namespace has no loopback device")?;
@@ -86,15 +86,15 @@ pub(crate) fn devices(ns: &NetNs, nft: Option<&Nft>, refuses: bool) -> Result<Ne
     })
 }
 
-/// Frames of this host enter the stack's egress hook at the topmost device. What leaves by a bridge's port has
-/// passed the bridge; a device without Ethernet has no header by which lo would know the frame for a stranger's.
+/// This host's frames pass the egress hook of the topmost device first, so a frame on a bridge port has already passed
+/// the bridge. A non-Ethernet device has no header from which lo could tell that a frame is for another host.
 fn sends_frames(interface: &Interface) -> bool {
     let is_delay_line = DelayLine::number_in(&interface.name).is_some();
     interface.ethernet && !interface.loopback && !interface.sends_for_master && !is_delay_line
 }
 
-/// Whether rules as text can be about the device: nft ends a string at the next quotation mark, and an asterisk stands
-/// for the rest of any name. What leaves by such a device is judged as for one that came after the fault.
+/// Whether nft's syntax can express the device name: a quotation mark ends a string, and an asterisk is a wildcard.
+/// Packets on other devices are handled like those on a device that was added after the fault.
 pub(super) fn nft_can_name(device: &str) -> bool {
     !device.contains(['"', '*'])
 }
@@ -114,7 +114,7 @@ pub(super) fn nat_rules(ns: &NetNs, nft: &Nft) -> Result<NatRules> {
     NatRules::read(ns, nft, &families)
 }
 
-/// How a bridge of the namespace can refuse: two dry transactions.
+/// Detects how the namespace's bridges can reject packets, with up to two dry transactions.
 pub(crate) fn bridge_reject(nft: &Nft, lo: u32) -> Result<BridgeReject> {
     for (family, able) in [(Family::Bridge, BridgeReject::Bridge), (Family::Netdev, BridgeReject::Ports)] {
         let mut trial = Builder::new(lo);
@@ -126,22 +126,22 @@ pub(crate) fn bridge_reject(nft: &Nft, lo: u32) -> Result<BridgeReject> {
     Ok(BridgeReject::Missing)
 }
 
-/// Where the peers of a fault are, seen from a place.
+/// The routes from a namespace to the peers of a fault.
 #[derive(Debug, Default)]
 pub(crate) struct Ways {
-    /// Those that are addresses of the place itself.
+    /// The peers that are local addresses.
     pub(crate) here: Vec<IpNet>,
-    /// Some are behind a router.
+    /// Whether any peer is behind a router.
     pub(crate) routed: bool,
-    /// How many routers away each is that is not here; those on link only where the place is a router itself.
+    /// The number of routers on the way to each remote peer. On-link peers are listed only if the namespace forwards.
     pub(crate) hops: Vec<(IpNet, u8)>,
-    /// Those behind routers of which nobody told how many there are.
+    /// The peers whose hop count could not be measured.
     pub(crate) guessed: Vec<IpNet>,
 }
 
-/// Looks up the routes. With `ping`, single addresses behind a router are asked how far away they are.
+/// Looks up the routes. With `ping`, measures the hop count of single addresses behind a router.
 pub(crate) fn ways(ns: &NetNs, peers: &[Target], forwards: bool, ping: bool) -> Result<Ways> {
-    // Of the parts of a prefix the widest stands for it.
+    // A split prefix is represented by its widest part.
     let parts = peers.iter().filter(|peer| !peer.is_every_host());
     let mut nets: Vec<_> = parts.map(|peer| (peer.whole().net, peer.net)).collect();
     nets.sort_by_key(|(whole, part)| (*whole, part.prefix_len()));
@@ -195,12 +195,12 @@ pub(super) fn restored_rules(ns: &NetNs, old: &ActiveFault, facts: &NetnsFacts) 
     Ok(Some(compile(&fault, &facts)))
 }
 
-/// An address of the network that a host may have.
+/// Returns a host address within the prefix.
 fn within(net: IpNet) -> IpAddr {
     net.hosts().next().unwrap_or(net.addr())
 }
 
-/// Whether the place is a router.
+/// Whether IP forwarding is on.
 fn forwards(ns: &NetNs) -> Result<bool> {
     for key in ["ipv4/ip_forward", "ipv6/conf/all/forwarding"] {
         if sysctl::get(ns, key)?.is_some_and(|value| value != "0") {
@@ -210,8 +210,8 @@ fn forwards(ns: &NetNs) -> Result<bool> {
     Ok(false)
 }
 
-/// How many more connections the peers take before their processes accept one: the fewest of those that listen here. Sockets
-/// that share an address (`SO_REUSEPORT`) take them in turn. `None`: nothing listens.
+/// How many more connections the local peers can queue without accepting one: the minimum over their listening
+/// addresses. Sockets that share an address (`SO_REUSEPORT`) add up. `None` if no peer listens here.
 pub(crate) fn accept_queue(ns: &NetNs, peers: &[Target]) -> Result<Option<u32>> {
     let is_peer = |at| peers.iter().any(|peer| processes::serves(at, peer));
     let mut here: HashMap<_, u32> = HashMap::new();

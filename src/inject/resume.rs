@@ -1,5 +1,7 @@
-//! What a process that hung was asked meanwhile is answered as soon as it goes on. One that only seemed to hang has sent its
-//! answers already, and they were dropped.
+//! Triggers the retransmission of dropped replies when `hung-process` is healed.
+//!
+//! A process that really hung answers its pending requests as soon as it resumes. Under the fault, the process has
+//! already sent those replies, and they were dropped.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -16,14 +18,15 @@ use crate::linux::sockets;
 use crate::linux::tcp_resend::{Unheard, resend};
 use crate::nft::SAID;
 
-/// Has the answers of these faults' processes sent again. Their rules let everything pass by now, and are still there.
+/// Makes the processes of these faults retransmit their replies. The tables must still exist, but already accept all
+/// packets.
 pub(super) fn send_answers(ns: &NetNs, nft: &Nft, faults: &[ActiveFault]) -> Result<()> {
     let hung = faults.iter().filter(|fault| matches!(fault.kind(), Some(Kind::HungProcess(_))));
     let maps = hung.flat_map(|fault| fault.families.iter().map(move |family| (*family, fault.name.table())));
     let entries =
         maps.flat_map(|(family, table)| SAID.into_iter().flat_map(move |map| elements(nft, family, &table, map)));
     let mut said: Vec<_> = entries.flatten().map(|entry| (entry.key, entry.data)).collect();
-    // The tables of a fault know the same.
+    // The tables of one fault can have the same entries.
     said.sort_unstable();
     said.dedup();
     if said.is_empty() {
@@ -35,10 +38,11 @@ pub(super) fn send_answers(ns: &NetNs, nft: &Nft, faults: &[ActiveFault]) -> Res
     if said.is_empty() {
         return Ok(());
     }
-    // A bridge has no address to speak from, and a router knows only half of an IPv6 address.
+    // A bridge has no address to send from, and on a router the map holds only half of an IPv6 address. So search the
+    // other namespaces for the process's socket.
     for other in everywhere()?.filter_map(Result::ok) {
         let theirs = by_key(sockets::all_ends(&other.ns).unwrap_or_default().into_iter());
-        // One that is gone meanwhile has nobody left to answer.
+        // A namespace that has disappeared has nothing to retransmit.
         let _ = resend(&other.ns, &mut said, |(key, sequence)| unheard(sequence, *theirs.get(&short(key))?));
         if said.is_empty() {
             return Ok(());
@@ -47,7 +51,7 @@ pub(super) fn send_answers(ns: &NetNs, nft: &Nft, faults: &[ActiveFault]) -> Res
     resend(ns, &mut said, |(key, sequence)| unheard(sequence, ends4(key)?))
 }
 
-/// The process's end of a connection, and the other.
+/// The process's end of a connection, and the other end.
 type Ends = (SocketAddr, SocketAddr);
 
 fn unheard(sequence: &[u8], (from, to): Ends) -> Option<Unheard> {
@@ -58,7 +62,7 @@ fn by_key(all: impl Iterator<Item = Ends>) -> HashMap<Vec<u8>, Ends> {
     all.map(|ends| (key(ends), ends)).collect()
 }
 
-/// Both ports, and both addresses, or of IPv6 addresses the lower half of the other end's.
+/// The lookup key: both ports, followed by both IPv4 addresses or by the lower half of the other end's IPv6 address.
 fn key((from, to): Ends) -> Vec<u8> {
     let ports = [from.port().to_be_bytes(), to.port().to_be_bytes()].concat();
     let addresses = match (from.ip(), to.ip()) {
@@ -69,7 +73,7 @@ fn key((from, to): Ends) -> Vec<u8> {
     [ports, addresses].concat()
 }
 
-/// The same of a key of the map, which has a hash of IPv6 addresses in between.
+/// Converts a key of the kernel's map to a lookup key, by removing the hash of the IPv6 addresses.
 fn short(key: &[u8]) -> Vec<u8> {
     let (ports, rest) = key.split_at(key.len().min(4));
     [ports, &rest[rest.len().saturating_sub(8)..]].concat()

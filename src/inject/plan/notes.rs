@@ -77,7 +77,7 @@ pub(super) fn limits(label: &str, fault: &Fault, facts: &NetnsFacts, ways: &Ways
     notes
 }
 
-/// What is less exact where rules may not write into packets.
+/// Describes how the fault differs if rules may not rewrite packets.
 fn without_writes(fault: &Fault) -> Option<String> {
     let what = match fault.kind {
         Kind::DeadProcess(_) => {

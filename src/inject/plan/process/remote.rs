@@ -19,8 +19,8 @@ pub(super) struct Decision {
     ends_connections: bool,
 }
 
-/// `traffic` must be limited to what the rules can see. `same_port_servers` are the servers that listen on a named port of the
-/// peer, and `earlier` are the ports that an earlier fault blocks.
+/// `traffic` must be limited to what the rules can see. `same_port_servers` are the servers that listen on a named port
+/// of the peer, and `earlier` are the ports that an earlier fault blocks.
 pub(super) fn decide(traffic: &Traffic, same_port_servers: &BTreeSet<SocketAddr>, earlier: BTreeSet<u16>) -> Decision {
     let mut ports = earlier;
     ports.extend(traffic.opened.iter().map(|socket| socket.remote.port()));

@@ -1,4 +1,4 @@
-//! ICMP and ICMPv6 echo as packets: what is sent, and what of the received is about it.
+//! Builds ICMP and ICMPv6 echo requests, and recognizes the replies and errors that belong to them.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -11,7 +11,7 @@ static NEXT_ID: AtomicU16 = AtomicU16::new(0);
 
 /// The errors of RFC 792 about a packet that was not delivered.
 const ERRORS_V4: [u8; 3] = [icmpv4::TYPE_DEST_UNREACH, icmpv4::TYPE_TIME_EXCEEDED, icmpv4::TYPE_PARAMETER_PROBLEM];
-/// Every type below is an error (RFC 4443, 2.1).
+/// All lower types are errors (RFC 4443, 2.1).
 const FIRST_INFORMATION_V6: u8 = 128;
 
 /// A series of echo requests.
@@ -21,14 +21,14 @@ pub(super) struct Echo {
 }
 
 impl Echo {
-    /// With an identifier that differs in every probe of this process, and most likely in other processes.
+    /// Chooses an identifier that is unique within this process, and probably differs from those of other processes.
     pub(super) fn to(target: SocketAddr) -> Self {
         let [.., high, low] = std::process::id().to_be_bytes();
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed).wrapping_add(u16::from_be_bytes([high, low]));
         Self { v6: target.is_ipv6(), id }
     }
 
-    /// The kernel fills in the checksum for ICMPv6 and for ping sockets, and for these the identifier.
+    /// The kernel fills in the checksum for ICMPv6 and for ping sockets. For ping sockets, it also sets the identifier.
     pub(super) fn request(&self, turn: u32) -> Vec<u8> {
         let echo = IcmpEchoHeader { id: self.id, seq: u16::try_from(turn).unwrap_or(u16::MAX) };
         let mut packet = if self.v6 {
@@ -40,7 +40,7 @@ impl Echo {
         packet
     }
 
-    /// Whether an ICMP packet is a reply, to whomever.
+    /// Whether an ICMP packet is an echo reply, with any identifier.
     pub(super) fn is_any_reply(&self, icmp: &[u8]) -> bool {
         icmp.first() == Some(if self.v6 { &icmpv6::TYPE_ECHO_REPLY } else { &icmpv4::TYPE_ECHO_REPLY })
     }
@@ -59,10 +59,10 @@ impl Echo {
     }
 }
 
-/// Ours are sent without extension headers.
+/// The probe's requests have no extension headers.
 const IPV6_HEADER: usize = 40;
 
-/// A raw IPv4 socket, and an ICMP error, give the IP header too.
+/// Packets from a raw IPv4 socket, and those quoted in an ICMP error, start with the IP header.
 pub(super) fn behind_ipv4_header(packet: &[u8]) -> &[u8] {
     let length = packet.first().map_or(0, |first| usize::from(first & 0x0f) * 4);
     packet.get(length..).unwrap_or_default()

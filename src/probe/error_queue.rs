@@ -13,7 +13,7 @@ use socket2::Socket;
 use super::QueuedError;
 use super::socket::name_of;
 
-/// Asks the kernel to keep errors, the soft ones too, with who sent them.
+/// Makes the kernel queue all errors, including soft ones, with their senders.
 pub(super) fn enable(socket: &Socket, target: SocketAddr) -> Result<()> {
     match target {
         SocketAddr::V4(_) => setsockopt(socket, sockopt::Ipv4RecvErr, &true),
@@ -22,8 +22,8 @@ pub(super) fn enable(socket: &Socket, target: SocketAddr) -> Result<()> {
     .context("cannot enable the socket error queue")
 }
 
-/// Takes everything out of the queue. `about` sees the packet that each error is about, from its transport
-/// header on, and says whether it is the caller's.
+/// Drains the queue. `about` receives the packet that caused each error, starting at its transport header, and returns
+/// whether it belongs to the caller.
 pub(super) fn drain(socket: &Socket, mut about: impl FnMut(&[u8]) -> bool) -> Result<Vec<QueuedError>> {
     let mut found = Vec::new();
     loop {

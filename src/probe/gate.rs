@@ -1,4 +1,4 @@
-//! What all threads of a watch wait for.
+//! The start signal for the threads of a watch.
 
 use std::io::PipeReader;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -8,22 +8,22 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use super::socket::wait;
 
-/// Keeps the threads of the open connections until [`super::Watch::finish`]: a byte in the pipe opens it, and the pipe's
-/// end without a byte means that the watch was given up. The byte is never taken out, so all threads see it.
+/// Blocks the threads of the open connections until [`super::Watch::finish`]. A byte in the pipe opens the gate, and
+/// EOF without a byte means that the watch was dropped. The byte is never read, so all threads see it.
 pub(super) struct Gate(PipeReader);
 
 impl Gate {
-    /// Closed until something comes by the pipe.
+    /// Creates a gate that stays closed until the pipe is readable.
     pub(super) fn new(pipe: PipeReader) -> Self {
         Self(pipe)
     }
 
-    /// Whether there is nothing more to wait for: opened, or given up.
+    /// Whether the gate has opened or the watch was dropped.
     pub(super) fn is_open(&self) -> Result<bool> {
         Ok(!self.flags()?.is_empty())
     }
 
-    /// Waits for the gate; false when the watch was given up.
+    /// Waits for the gate. Returns false if the watch was dropped.
     pub(super) fn wait(&self) -> Result<bool> {
         wait(&mut [PollFd::new(self.as_fd(), PollFlags::POLLIN)], None)?;
         Ok(self.flags()?.contains(PollFlags::POLLIN))

@@ -1,7 +1,7 @@
-//! Looks at a peer exactly as a client does: by sockets, from a namespace, with the monotonic clock.
+//! Probes a peer as a client does: with ordinary sockets in a namespace, timed by the monotonic clock.
 //!
-//! What is seen is a value, an [`Observation`]; an error is always playdead's own failure (no descriptor left,
-//! a namespace that cannot be entered).
+//! Every result of a probe is an [`Observation`]. An error always means that playdead itself failed, e.g. because it
+//! ran out of descriptors or could not enter a namespace.
 
 mod echo;
 mod error_queue;
@@ -30,7 +30,7 @@ use crate::linux::netns::NetNs;
 pub(crate) use report::{Ran, Report};
 pub use watch::Watch;
 
-/// How long to look, by which probes, and what to ask.
+/// The probes to run, with their timeouts and request.
 #[derive(Debug, Clone)]
 pub struct Options {
     /// How long each probe waits: for a connection, then again for the answer on it.
@@ -41,23 +41,23 @@ pub struct Options {
     pub request: Request,
     /// `TCP_USER_TIMEOUT` of [`Probe::UserTimeout`].
     pub user_timeout: Duration,
-    /// Of [`Probe::Keepalive`].
+    /// The timers of [`Probe::Keepalive`].
     pub keepalive: Keepalive,
 }
 
-/// When the kernel asks an idle connection whether its peer is there (tcp(7)); it counts in seconds.
+/// TCP keepalive settings, in seconds (tcp(7)).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Keepalive {
-    /// `TCP_KEEPIDLE`: the first question comes so many seconds after the last thing heard.
+    /// `TCP_KEEPIDLE`: the idle time before the first keepalive.
     pub idle: u16,
-    /// `TCP_KEEPINTVL`: seconds from one question to the next.
+    /// `TCP_KEEPINTVL`: the interval between keepalives.
     pub interval: u16,
-    /// `TCP_KEEPCNT`: so many questions without an answer end the connection.
+    /// `TCP_KEEPCNT`: the number of unanswered keepalives that ends the connection.
     pub count: u8,
 }
 
-/// A second each, and one question.
+/// One second for both timers, and a single keepalive.
 impl Default for Keepalive {
     fn default() -> Self {
         Self { idle: 1, interval: 1, count: 1 }
@@ -65,22 +65,22 @@ impl Default for Keepalive {
 }
 
 impl Keepalive {
-    /// How long after the last thing heard the connection ends.
+    /// The time from the last received segment until the connection times out.
     pub fn patience(self) -> Duration {
         let seconds = u64::from(self.idle) + u64::from(self.interval) * u64::from(self.count);
         Duration::from_secs(seconds)
     }
 }
 
-/// How late the kernel's timers may fire before it counts as not at all.
+/// How late a kernel timer may fire before the probe concludes that it did not.
 const TIMER_SLACK: Duration = Duration::from_millis(500);
 
 impl Options {
-    /// How long an open connection is watched after the event: for the timeout, but at least until the kernel must
-    /// have given it up.
+    /// How long an open connection is watched after the event: for the timeout, but at least until the kernel's own
+    /// timer must have ended it.
     fn watched(&self, probe: Probe) -> Duration {
         match probe {
-            // The kernel looks at it when a retransmission is due, and counts from the first of them.
+            // The kernel checks this timeout only when a retransmission is due, and counts from the first one.
             Probe::UserTimeout => self.timeout.max(self.user_timeout * 2 + TIMER_SLACK),
             Probe::Keepalive => self.timeout.max(self.keepalive.patience() + TIMER_SLACK),
             _ => self.timeout,
@@ -108,7 +108,7 @@ pub enum Request {
     HealthOverHttp,
     /// These bytes.
     Bytes(Vec<u8>),
-    /// Nothing: a new connection is only made.
+    /// Nothing. The probe only connects.
     Nothing,
 }
 
@@ -122,7 +122,7 @@ impl Request {
         }
     }
 
-    /// The request of an open connection, on which many follow one another: HTTP/1.0 would end it.
+    /// The request for an open connection, which is sent repeatedly. HTTP/1.0 would close the connection.
     fn repeated(&self) -> &[u8] {
         match self {
             Self::HealthOverHttp => b"GET /health HTTP/1.1\r\nHost: peer\r\n\r\n",
@@ -132,8 +132,8 @@ impl Request {
     }
 }
 
-/// The address that packets to `target` leave `ns` with; none: there is no route, or it refuses. Nothing is sent.
-/// Errors: the namespace cannot be entered, no sockets.
+/// Returns the source address for packets from `ns` to `target`, without sending any. `None` if there is no route, or
+/// if the route rejects packets. Fails if the namespace cannot be entered or a socket cannot be created.
 pub fn source_address(ns: &NetNs, target: SocketAddr) -> Result<Option<IpAddr>> {
     ns.run(|| {
         let socket = socket::make(target, Type::DGRAM, Some(Protocol::UDP))?;
@@ -144,8 +144,8 @@ pub fn source_address(ns: &NetNs, target: SocketAddr) -> Result<Option<IpAddr>> 
     })?
 }
 
-/// Looks at every target by every probe of `how`, all at once, from inside `ns`. Time zero is the beginning.
-/// Errors: the namespace cannot be entered, or sockets or threads cannot be made.
+/// Runs every probe of `how` against every target concurrently, from inside `ns`. Time zero is the start of the call.
+/// Fails if the namespace cannot be entered, or if sockets or threads cannot be created.
 pub fn look(ns: &NetNs, targets: &[SocketAddr], how: &Options) -> Result<Vec<Observation>> {
     let mut watch = Watch::open(ns, targets, how)?;
     watch.event();

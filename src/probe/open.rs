@@ -1,4 +1,4 @@
-//! Connections that were open before the event: one that stays idle, one that sends after it.
+//! Probes on connections that were opened before the event, which then stay idle or send.
 
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
@@ -17,12 +17,12 @@ use super::tcp_info::tcp_info;
 use super::trace::{Ended, Trace};
 use super::{Keepalive, Options, Outcome, Probe, What};
 
-/// From one request to the next of the connection that sends: several fit into any timeout.
+/// The interval between the requests of the sending connection. Several fit into any timeout.
 fn pace(watched: Duration) -> Duration {
     Duration::from_millis(100).min(watched / 4)
 }
 
-/// A connection, or why there is none, with the trace of it.
+/// A connection or the reason why it failed, with its trace.
 pub(super) struct Opened {
     trace: Trace,
     socket: Result<Socket, String>,
@@ -93,7 +93,7 @@ struct Connection {
 }
 
 impl Connection {
-    /// False when the watch was given up.
+    /// Returns false if the watch was dropped.
     fn read_until_gate(&mut self, gate: &Gate) -> Result<bool> {
         while self.read.is_none() && !gate.is_open()? {
             let both = [self.socket.as_fd(), gate.as_fd()];
@@ -126,11 +126,11 @@ impl Connection {
         }
     }
 
-    /// Sends at this pace. After the peer's FIN it goes on: only the write after the next one fails, for the first
-    /// draws the RST.
+    /// Sends at this interval. Continues after the peer's FIN, because the first write only triggers the RST and the
+    /// second one fails.
     fn write_until(&mut self, request: &[u8], pace: Duration, until: Instant) -> Result<()> {
         let mut next = Instant::now();
-        // The last request has a whole pace to be acknowledged in.
+        // The last request needs a whole interval to be acknowledged.
         while next + pace <= until && !self.is_over() {
             self.write_once(request);
             next += pace;
@@ -140,10 +140,11 @@ impl Connection {
         Ok(())
     }
 
-    /// What is sent behind the peer's FIN draws the RST. It has no part in the outcome, but in what the kernel says.
+    /// Waits for the RST that a write after the peer's FIN triggers. It does not change the outcome, but it changes the
+    /// reported TCP state.
     fn wait_for_reset(&self, until: Instant) -> Result<()> {
         if self.read == Some(Outcome::EndOfFile) {
-            // The end of the file is always readable: only an error or a hang-up ends the wait.
+            // A socket at EOF is always readable, so wait only for an error or a hang-up.
             wait(&mut [PollFd::new(self.socket.as_fd(), PollFlags::empty())], Some(until))?;
         }
         Ok(())
@@ -152,13 +153,13 @@ impl Connection {
     fn write_once(&mut self, request: &[u8]) {
         match send(&self.socket, request) {
             Ok(()) => self.trace.sent(),
-            // The buffer is full of what nobody took: no end of the connection.
+            // The send buffer is full, but the connection is still open.
             Err(nix::errno::Errno::EAGAIN) => {}
             Err(errno) => self.write = Some(self.trace.send_failed(errno)),
         }
     }
 
-    /// An HTTP server may well close after it answered; that is the end of it.
+    /// An HTTP server may close the connection after it has replied, which ends the probe.
     fn is_over(&self) -> bool {
         match &self.read {
             Some(Outcome::EndOfFile) => self.answered || self.write.is_some(),
@@ -177,7 +178,7 @@ impl Connection {
         Ok(self.trace.end(outcome))
     }
 
-    /// An error tells more than an answer before it, an answer more than the FIN behind it.
+    /// An error takes precedence over an earlier reply, and a reply over the FIN that follows it.
     fn ended_by(&mut self) -> Option<Outcome> {
         match self.read.take() {
             Some(error @ Outcome::Errno { .. }) => Some(error),

@@ -1,4 +1,4 @@
-//! A few packets in the time of the timeout.
+//! Sends a few packets, spread over the timeout.
 
 use std::time::Instant;
 
@@ -7,13 +7,14 @@ use anyhow::Result;
 use super::trace::Trace;
 use super::{Options, Outcome};
 
-/// How many are sent. ICMP errors are rate limited (a burst of six, then one a second and peer): several packets, spread
-/// over the time, get one even when others ask too.
+/// The number of packets. ICMP errors are limited to a burst of six and then one per second and peer. Spreading several
+/// packets over the timeout gets an error even if other clients compete for them.
 const PACKETS: u32 = 4;
 
 /// Sends at even intervals until an outcome is known, or the time is over.
 ///
-/// `send` gets the number of the packet, from 1 on, and gives the outcome if it fails; `answer` waits until the time.
+/// `send` receives the packet's number, starting at 1, and returns an outcome if it fails. `answer` waits until the
+/// given time.
 pub(super) fn exchange(
     trace: &mut Trace,
     how: &Options,

@@ -12,7 +12,7 @@ use super::socket::{Received, errno_of, icmp, readable, receive, send, without_p
 use super::trace::{Ended, Trace};
 use super::{Options, Outcome, Probe, error_queue, pace};
 
-/// Sends echo requests until one is answered or draws an error, or the time is over.
+/// Sends echo requests until one gets a reply or an error, or until the timeout.
 pub(super) fn probe(target: SocketAddr, how: &Options) -> Result<Ended> {
     let mut trace = Trace::begin(target, Probe::Ping);
     let pinger = match Pinger::open(target) {
@@ -38,7 +38,7 @@ struct Pinger {
 }
 
 impl Pinger {
-    /// A ping socket, whose identifier the kernel chooses, or where our group may not have one, a raw socket.
+    /// A ping socket, whose identifier the kernel chooses, or a raw socket if this process's group may not open one.
     fn open(target: SocketAddr) -> Result<Self, Errno> {
         let (socket, raw) = match icmp(target, Type::DGRAM) {
             Ok(socket) => (socket, false),
@@ -47,7 +47,7 @@ impl Pinger {
         Ok(Self { socket, raw, echo: Echo::to(target) })
     }
 
-    /// Connected, the socket hears only the peer and the errors about packets to it.
+    /// A connected socket receives only the peer's packets, and errors about packets to the peer.
     fn connect(&self, target: SocketAddr) -> Result<(), Errno> {
         self.socket.connect(&without_port(target)).map_err(|error| errno_of(&error))
     }
@@ -85,7 +85,7 @@ impl Pinger {
         Ok(None)
     }
 
-    /// A raw socket also hears of the errors of other programs that ping the same peer.
+    /// A raw socket also receives the errors for other programs that ping the same peer.
     fn own_errors(&self) -> Result<Vec<super::QueuedError>> {
         error_queue::drain(&self.socket, |packet| !self.raw || self.echo.is_ours(packet))
     }

@@ -1,7 +1,7 @@
 //! ICMP and ICMPv6 echo from a plain raw socket, as monitors and C libraries do it.
 //!
-//! Neither connected nor with an error queue, the socket is told of no error about its packets (`raw_err`, `rawv6_err`);
-//! but it gets a copy of every ICMP packet that comes in, errors included.
+//! The socket is not connected and has no error queue, so the kernel reports no errors on it (`raw_err`, `rawv6_err`).
+//! But it receives a copy of every incoming ICMP packet, including errors.
 
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsRawFd;
@@ -17,7 +17,7 @@ use super::socket::{errno_of, icmp, readable, without_port};
 use super::trace::{Ended, Trace};
 use super::{Options, Outcome, Probe, What, pace};
 
-/// Sends echo requests until one is answered or draws an error, or the time is over.
+/// Sends echo requests until one gets a reply or an error, or until the timeout.
 pub(super) fn probe(target: SocketAddr, how: &Options) -> Result<Ended> {
     let mut trace = Trace::begin(target, Probe::RawPing);
     let socket = match icmp(target, Type::RAW) {
@@ -65,7 +65,7 @@ impl Pinger {
         Ok(None)
     }
 
-    /// Every raw socket hears every ICMP packet: what is about our requests counts.
+    /// A raw socket receives every ICMP packet, so this ignores those that are not about the probe's requests.
     fn heard(&self, trace: &mut Trace, packet: &[u8], from: IpAddr) -> Option<Outcome> {
         let icmp = if self.echo.v6 { packet } else { behind_ipv4_header(packet) };
         if self.echo.is_any_reply(icmp) && self.echo.is_ours(icmp) && from == self.target.ip() {

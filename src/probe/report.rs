@@ -1,4 +1,4 @@
-//! What all probes together saw, and how it was judged.
+//! The observations of all probes, and their verdict.
 
 use std::time::Duration;
 
@@ -8,13 +8,14 @@ use crate::fault::observation::{Observation, Probe};
 use crate::fault::signature::Expect;
 use crate::fault::verdict::{Check, Verdict, judge};
 
-/// After so long without any, a host may be sent six ICMP errors at once again (`XRLIM_BURST_FACTOR`, `icmp_ratelimit`).
+/// After this long without ICMP errors, a host can receive a full burst of six again (`XRLIM_BURST_FACTOR`,
+/// `icmp_ratelimit`).
 const ICMP_REST: Duration = Duration::from_secs(6);
-/// The version of the JSON document; it grows when a field changes its meaning or goes.
+/// The version of the JSON document. It increases when a field is removed or changes its meaning.
 const FORMAT: &str = "playdead-probe/1";
 
-/// The result of `playdead probe`, also as its JSON document. Times are milliseconds since time zero: the start of the
-/// command that makes the failure, or else of the probes.
+/// The result of `playdead probe`, and its JSON document. Times are milliseconds since time zero: the start of the
+/// command that causes the failure, or else of the probes.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Report {
     format: String,
@@ -26,7 +27,7 @@ pub(crate) struct Report {
     pub(crate) verdict: Option<Verdict>,
 }
 
-/// The command that made the failure: it started at time zero.
+/// The command that caused the failure. It started at time zero.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Ran {
     pub(crate) argv: Vec<String>,
@@ -35,7 +36,7 @@ pub(crate) struct Ran {
 }
 
 impl Report {
-    /// What was seen, and judged if something was expected.
+    /// Creates a report, with a verdict if there is an expectation.
     pub(crate) fn new(
         timeout: Duration,
         expect: Option<Expect>,
@@ -46,8 +47,9 @@ impl Report {
         Self { format: FORMAT.into(), timeout_ms: timeout.as_secs_f64() * 1e3, command, observations, verdict }
     }
 
-    /// When to look again, if other clients may be why it differs. A neighbour that one of them had just asked for is given
-    /// up early, which looks like a router's refusal. ICMP errors are limited, and one of them may have got the last.
+    /// Returns the delay before a retry, if other clients may have caused the mismatch. A neighbour lookup that another
+    /// client started fails early, which looks like a router's rejection. Another client may also have used up the ICMP
+    /// rate limit.
     pub(crate) fn look_again_after(&self) -> Option<Duration> {
         let verdict = self.verdict.as_ref().filter(|verdict| !verdict.met)?;
         if verdict.expect == Expect::DeadHost {

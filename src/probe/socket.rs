@@ -1,4 +1,4 @@
-//! Sockets that never block, waiting on them, and the names of errors.
+//! Non-blocking sockets, waiting for them, and errno names.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sys::time::TimeSpec;
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 
-/// The errno's name, `ECONNREFUSED`; of one that nix does not know its text.
+/// Returns the errno's name, such as `ECONNREFUSED`, or its message if nix does not know it.
 pub(super) fn name_of(errno: Errno) -> String {
     match errno {
         Errno::UnknownErrno => "unknown errno".to_owned(),
@@ -46,17 +46,17 @@ pub(super) fn without_port(mut target: SocketAddr) -> SockAddr {
     target.into()
 }
 
-/// Waits until the socket can be read or has an error; false when `until` came first.
+/// Waits until the socket is readable or has an error. Returns false on timeout.
 pub(super) fn readable(socket: &impl AsFd, until: Instant) -> Result<bool> {
     wait(&mut [PollFd::new(socket.as_fd(), PollFlags::POLLIN)], Some(until))
 }
 
-/// Waits until a connection is made or has failed; false when `until` came first.
+/// Waits until a connection is established or has failed. Returns false on timeout.
 pub(super) fn writable(socket: &impl AsFd, until: Instant) -> Result<bool> {
     wait(&mut [PollFd::new(socket.as_fd(), PollFlags::POLLOUT)], Some(until))
 }
 
-/// Waits for any of `fds`; without `until` for ever. `ppoll` because `poll` counts in whole milliseconds.
+/// Waits for any of `fds`, indefinitely without `until`. Uses `ppoll`, because `poll` counts in whole milliseconds.
 pub(super) fn wait(fds: &mut [PollFd<'_>], until: Option<Instant>) -> Result<bool> {
     loop {
         let left = until.map(|until| TimeSpec::from_duration(until.saturating_duration_since(Instant::now())));
@@ -68,7 +68,7 @@ pub(super) fn wait(fds: &mut [PollFd<'_>], until: Option<Instant>) -> Result<boo
     }
 }
 
-/// What a receiving call that does not block gave.
+/// The result of a non-blocking receive.
 pub(super) enum Received {
     Data(usize),
     EndOfFile,
@@ -88,7 +88,7 @@ pub(super) fn receive(socket: &Socket, buffer: &mut [u8]) -> Received {
     }
 }
 
-/// One sending call. `MSG_NOSIGNAL`: a connection that is gone is an observation, not the end of this process.
+/// Sends once. With `MSG_NOSIGNAL`, a closed connection gives an error instead of killing this process.
 pub(super) fn send(socket: &Socket, data: &[u8]) -> Result<(), Errno> {
     socket.send_with_flags(data, libc::MSG_NOSIGNAL).map(drop).map_err(|error| errno_of(&error))
 }

@@ -14,7 +14,7 @@ use super::tcp_info::tcp_info;
 use super::trace::{Ended, Trace};
 use super::{Options, Outcome, Probe, Tcp, What};
 
-/// What became of a connect.
+/// The result of a connection attempt.
 pub(super) enum Dial {
     Connected(Socket),
     Failed(Errno),
@@ -40,7 +40,7 @@ pub(super) fn dial(target: SocketAddr, timeout: Duration) -> Result<Dial> {
     })
 }
 
-/// Connects and asks.
+/// Connects and sends the request.
 pub(super) fn probe(target: SocketAddr, how: &Options) -> Result<Ended> {
     let mut trace = Trace::begin(target, Probe::Connect);
     match dial(target, how.timeout)? {
@@ -59,7 +59,7 @@ pub(super) fn probe(target: SocketAddr, how: &Options) -> Result<Ended> {
     }
 }
 
-/// Connects and lets `poll` tell what comes of it, as an event loop does.
+/// Connects and reads the result with `poll`, as an event loop does.
 pub(super) fn poll_probe(target: SocketAddr, how: &Options) -> Result<Ended> {
     let mut trace = Trace::begin(target, Probe::PollConnect);
     let socket = make(target, Type::STREAM, Some(Protocol::TCP))?;
@@ -92,8 +92,8 @@ fn connected(trace: &mut Trace) -> Outcome {
     Outcome::Connected
 }
 
-/// Sends the request and waits for the first byte of an answer. A stopped process is told from a healthy one only
-/// here: its kernel goes on to accept and to acknowledge.
+/// Sends the request and waits for the first byte of a reply. Only this step detects a stopped process, because its
+/// kernel still accepts connections and acknowledges data.
 fn ask(mut trace: Trace, socket: &Socket, how: &Options) -> Result<Ended> {
     let request = how.request.once();
     let outcome = if request.is_empty() {
@@ -128,15 +128,15 @@ fn answer(trace: &mut Trace, socket: &Socket, until: Instant) -> Result<Outcome>
     unanswered(socket)
 }
 
-/// No answer: did at least the peer's kernel take the data?
+/// Without a reply, checks whether the peer's kernel has acknowledged the data.
 pub(super) fn unanswered(socket: &Socket) -> Result<Outcome> {
     let tcp = tcp_info(socket)?;
     let taken = tcp.unacked == 0 && tcp.not_sent == 0;
     Ok(if taken { Outcome::Acknowledged } else { Outcome::Unacknowledged })
 }
 
-/// A connection without an answer is reset, not closed: its kernel would else go on to send data and FIN again
-/// long after the probe, and a process that is continued would find the requests of the dead.
+/// Resets an unanswered connection instead of closing it. Otherwise the kernel would retransmit the data and FIN long
+/// after the probe, and a resumed process would receive stale requests.
 pub(super) fn leave_quietly(socket: &Socket, outcome: &Outcome) {
     if matches!(outcome, Outcome::Acknowledged | Outcome::Unacknowledged) {
         let _ = socket.set_linger(Some(Duration::ZERO));

@@ -8,8 +8,8 @@ use nix::sys::socket::getsockopt;
 use super::Tcp;
 use crate::fault::observation::TCP_STATES;
 
-/// The beginning of the kernel's `struct tcp_info`, as far as Linux 4.6 has it. The kernel fills as much as is
-/// asked for; libc's longer struct would be filled only in part by older kernels, which nix takes for a mistake.
+/// The fields of `struct tcp_info` that Linux 4.6 has. The kernel fills in only as much as is requested. Older kernels
+/// would fill libc's longer struct only in part, which nix treats as an error.
 #[repr(C)]
 #[derive(Debug, Clone, Copy)]
 struct RawTcpInfo {

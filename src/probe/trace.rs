@@ -1,5 +1,5 @@
-//! What a probe writes down while it runs: instants of the monotonic clock, turned into milliseconds at the end,
-//! since time zero is not known yet when a connection is opened before the event.
+//! Records the events of a probe. Times are instants of the monotonic clock and are converted to milliseconds at the
+//! end, because time zero is not yet known when a connection is opened before the event.
 
 use std::net::SocketAddr;
 use std::time::Instant;
@@ -66,12 +66,12 @@ impl Trace {
         Outcome::Errno { errno: name_of(errno) }
     }
 
-    /// The outcome is known now.
+    /// Ends the trace at the current time.
     pub(super) fn end(self, outcome: Outcome) -> Ended {
         Ended { trace: self, outcome, decided: Instant::now() }
     }
 
-    /// The outcome was known at the last step already; the rest was only watched.
+    /// Ends the trace at its last event, which decided the outcome.
     pub(super) fn end_at_last_step(self, outcome: Outcome) -> Ended {
         let decided = self.steps.last().map_or_else(Instant::now, |(at, _)| *at);
         Ended { trace: self, outcome, decided }

@@ -1,4 +1,4 @@
-//! Connected UDP: datagrams out, and whatever comes back.
+//! Probes with a connected UDP socket.
 
 use std::net::SocketAddr;
 use std::time::Instant;
@@ -10,8 +10,8 @@ use super::socket::{Received, errno_of, make, readable, receive, send};
 use super::trace::{Ended, Trace};
 use super::{Options, Outcome, Probe, error_queue, pace};
 
-/// Sends datagrams until one draws an outcome or the time is over. With [`Probe::UdpRecverr`] the socket hears soft
-/// errors as well and the error queue is read.
+/// Sends datagrams until one gets a reply or an error, or until the timeout. With [`Probe::UdpRecverr`], the socket
+/// also reports soft errors, and its error queue is read.
 pub(super) fn probe(target: SocketAddr, probe: Probe, how: &Options) -> Result<Ended> {
     let mut trace = Trace::begin(target, probe);
     let socket = make(target, Type::DGRAM, Some(Protocol::UDP))?;

@@ -1,4 +1,4 @@
-//! Looking in two phases: connections are opened, something happens, and then everything is looked at.
+//! Probes in two phases: opens connections before an event, and runs all probes after it.
 
 use std::io::{PipeWriter, Write};
 use std::net::SocketAddr;
@@ -16,7 +16,7 @@ use crate::linux::netns::NetNs;
 
 /// Open connections under observation, and what is still to be probed.
 ///
-/// Given up before [`finish`](Self::finish), its threads end by themselves.
+/// If it is dropped before [`finish`](Self::finish), its threads exit by themselves.
 #[must_use = "nothing is reported before `finish`"]
 pub struct Watch<'a> {
     ns: &'a NetNs,
@@ -30,8 +30,8 @@ pub struct Watch<'a> {
 }
 
 impl<'a> Watch<'a> {
-    /// Opens, from inside `ns`, the connections that `how` wants open before the event, and watches them. One that
-    /// cannot be opened is an observation. Errors: no entry into `ns`, or no sockets or threads to be had.
+    /// Opens and watches the connections that `how` needs before the event, from inside `ns`. A failure to connect is
+    /// an observation. Fails if `ns` cannot be entered, or if sockets or threads cannot be created.
     pub fn open(ns: &'a NetNs, targets: &[SocketAddr], how: &Options) -> Result<Self> {
         let (reader, starter) = std::io::pipe().context("cannot create a pipe")?;
         let gate = Arc::new(Gate::new(reader));
@@ -41,14 +41,14 @@ impl<'a> Watch<'a> {
         Ok(Self { ns, targets: targets.to_vec(), how: how.clone(), zero: None, starter, gate, watching })
     }
 
-    /// Marks time zero: what is going to happen to the peer begins now.
+    /// Marks time zero, the start of the event.
     pub fn event(&mut self) {
         self.zero = Some(Instant::now());
     }
 
-    /// What happens to the peer has happened: makes every probe, sends on the open connection that is to send,
-    /// watches for the timeout, and reports by target and probe. Without [`event`](Self::event) time zero is now.
-    /// Errors are those of [`open`](Self::open).
+    /// Call this after the event. Runs every probe, sends on the open connections that should, and watches them for the
+    /// timeout. Returns the observations by target and probe. Without [`event`](Self::event), time zero is now. Fails
+    /// as [`open`](Self::open) does.
     pub fn finish(mut self) -> Result<Vec<Observation>> {
         let zero = self.zero.unwrap_or_else(Instant::now);
         self.starter.write_all(b"!").context("cannot start the probes on open connections")?;
@@ -77,7 +77,7 @@ fn watch(opened: Opened, gate: &Arc<Gate>, how: &Options) -> Result<JoinHandle<R
     Ok(thread)
 }
 
-/// Every target by every wanted probe. The same address twice is one.
+/// Pairs every target with every selected probe, ignoring duplicate addresses.
 fn jobs(targets: &[SocketAddr], how: &Options, wanted: impl Fn(Probe) -> bool) -> Vec<(SocketAddr, Probe)> {
     let mut jobs = Vec::new();
     for target in targets {

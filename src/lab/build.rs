@@ -1,4 +1,4 @@
-//! Makes the namespaces of a lab and the cables between them.
+//! Creates the namespaces of a lab and the veth pairs between them.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -17,29 +17,29 @@ use crate::linux::sysctl;
 /// The name of the bridge in the switch's namespace; its ports are named after the nodes behind them.
 pub(super) const BRIDGE: &str = "br0";
 
-/// A new namespace takes IPv4's settings from the host, which may forward or have turned IPv6 off.
+/// A new namespace inherits settings from the host, which may have forwarding on or IPv6 off.
 const NODE: [(&str, &str); 4] = [
     ("ipv4/ip_forward", "0"),
     ("ipv6/conf/all/disable_ipv6", "0"),
     ("ipv6/conf/default/disable_ipv6", "0"),
-    // Link-local addresses, too, shall be usable at once.
+    // Makes link-local addresses usable at once too.
     ("ipv6/conf/default/accept_dad", "0"),
 ];
 const ROUTER: [(&str, &str); 2] = [("ipv4/ip_forward", "1"), ("ipv6/conf/all/forwarding", "1")];
-/// An unplugged port is an interface of the switch's own: without IPv6 (and with no IPv4 address) nothing
-/// in the switch answers a node that talks into it.
+/// An unplugged port is an ordinary interface of the switch's namespace. Without IPv6 or an IPv4 address, it never
+/// replies to its node.
 const SWITCH: [(&str, &str); 2] = [("ipv6/conf/all/disable_ipv6", "1"), ("ipv6/conf/default/disable_ipv6", "1")];
-/// Where `br_netfilter` is loaded, bridged packets would pass the IP hooks as well. A switch has none.
+/// With `br_netfilter` loaded, bridged packets would also pass the IP hooks, which a real switch does not have.
 const PLAIN_SWITCH: [(&str, &str); 3] = [
     ("bridge/bridge-nf-call-iptables", "0"),
     ("bridge/bridge-nf-call-ip6tables", "0"),
     ("bridge/bridge-nf-call-arptables", "0"),
 ];
 
-/// Takes the lab's name. Of several that try at once, one succeeds.
+/// Reserves the lab's name. If several processes try at once, only one succeeds.
 ///
 /// # Errors
-/// When there is such a lab, whole or in part, or something of somebody else's in its place.
+/// Fails if all or part of the lab exists, or if another program uses one of its names.
 pub(super) fn claim(layout: &Layout) -> Result<()> {
     for role in Role::every() {
         refuse_what_is_there(layout, role)?;
@@ -77,10 +77,10 @@ fn refuse_what_is_there(layout: &Layout, role: Role) -> Result<()> {
     Ok(())
 }
 
-/// Makes every namespace with its hosts file and its cables. The name must be claimed.
+/// Creates every namespace with its hosts file and its links. The name must have been claimed.
 ///
 /// # Errors
-/// When the kernel refuses something (the rest stays as it is then), or when `cancelled`.
+/// Fails if the kernel refuses a step, or if `cancelled` is set. Nothing is rolled back.
 pub(super) fn build(layout: &Layout, cancelled: &AtomicBool) -> Result<()> {
     for role in layout.roles() {
         ensure!(!cancelled.load(Ordering::Relaxed), "interrupted");
@@ -96,7 +96,7 @@ pub(super) fn build(layout: &Layout, cancelled: &AtomicBool) -> Result<()> {
     if layout.routed { wire_agent_to_router(layout) } else { Ok(()) }
 }
 
-/// The mark is made before the namespace, so that whatever is made can be known and removed.
+/// Writes the marker before creating the namespace, so that `down` can recognize and remove whatever exists.
 fn make_node(layout: &Layout, role: Role) -> Result<()> {
     let etc = nodes::etc(&layout.name, role);
     fs::create_dir_all(&etc).with_context(|| format!("cannot create {}", etc.display()))?;
@@ -118,7 +118,7 @@ fn make_node(layout: &Layout, role: Role) -> Result<()> {
     RouteSocket::open(&ns)?.set_up("lo")
 }
 
-/// Lays the cable from a node to the switch, if it has one, and gives it its addresses there.
+/// Connects a node to the switch and assigns its addresses, if the node is on that segment.
 fn wire(layout: &Layout, role: Role, switch: &NetNs, bridge: &RouteSocket) -> Result<()> {
     if !layout.segments(role).contains(&Segment::Switch) {
         return Ok(());
@@ -134,7 +134,7 @@ fn wire(layout: &Layout, role: Role, switch: &NetNs, bridge: &RouteSocket) -> Re
     Ok(())
 }
 
-/// The agent's cable ends in the router itself, so that its packets cross the switch once.
+/// The agent is connected directly to the router, so that its packets cross the switch only once.
 fn wire_agent_to_router(layout: &Layout) -> Result<()> {
     let router = Node::of(layout, Role::Router).namespace()?;
     let agent = RouteSocket::open(&Node::of(layout, Role::Agent).namespace()?)?;

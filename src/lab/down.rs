@@ -1,4 +1,4 @@
-//! Removes a lab, whole or half made.
+//! Removes a complete or partly created lab.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -12,7 +12,7 @@ use super::process;
 use super::{check_name, log_directory};
 use crate::linux::netns::{NAMES, NetNs};
 
-/// What [`down`] found and left.
+/// The result of [`down`].
 #[derive(Debug)]
 pub struct Removed {
     /// The names of the nodes that were removed; none when there was no such lab.
@@ -21,11 +21,11 @@ pub struct Removed {
     pub logs: Option<PathBuf>,
 }
 
-/// Removes a lab: kills what runs in its namespaces, deletes those, their `/etc/netns` entries and etcd's data.
-/// The logs stay unless `purge`. No such lab is success.
+/// Removes a lab: kills the processes in its namespaces, and deletes the namespaces, their `/etc/netns` entries and
+/// etcd's data. Keeps the logs unless `purge` is set. Succeeds if the lab does not exist.
 ///
 /// # Errors
-/// Everything that could not be removed, in one error; what could be is.
+/// Removes as much as possible, and reports the rest in one error.
 pub fn down(lab: &str, purge: bool) -> Result<Removed> {
     check_name(lab)?;
     let nodes = nodes::nodes(lab);
@@ -42,9 +42,9 @@ pub fn down(lab: &str, purge: bool) -> Result<Removed> {
     Ok(Removed { nodes: nodes.into_iter().map(|node| node.name).collect(), logs })
 }
 
-/// The mark goes last, and only once the rest is gone: until then `down` can be repeated.
+/// Removes the marker last, and only after everything else, so that a failed `down` can be repeated.
 fn remove_node(node: &Node) -> Result<()> {
-    // One that cannot be opened was never mounted and has no processes.
+    // A namespace that cannot be opened was never mounted, and has no processes.
     let killed = node.namespace().map_or(Ok(()), |ns| process::kill_all(&ns));
     let deleted = NetNs::delete(&node.netns);
     killed?;
@@ -53,7 +53,7 @@ fn remove_node(node: &Node) -> Result<()> {
     gone(fs::remove_dir_all(&etc)).with_context(|| format!("cannot remove {}", etc.display()))
 }
 
-/// Removes what an `up` left that was killed before it could write a mark.
+/// Removes the leftovers of an `up` that was killed before it wrote a marker.
 fn remove_unmarked(lab: &str) -> Result<()> {
     let named = |role: Role| Path::new(NAMES).join(netns_name(lab, role)).exists();
     for role in Role::every().filter(|role| nodes::is_nobodys(lab, *role) && !named(*role)) {
@@ -63,7 +63,7 @@ fn remove_unmarked(lab: &str) -> Result<()> {
     Ok(())
 }
 
-/// Gives the directory that the logs are in, if there are any.
+/// Returns the log directory, if any logs remain.
 fn remove_files(lab: &str, purge: bool) -> Result<Option<PathBuf>> {
     let directory = log_directory(lab);
     let removed = if purge { gone(fs::remove_dir_all(&directory)) } else { keep_logs(&directory) };
@@ -82,7 +82,7 @@ fn keep_logs(directory: &Path) -> io::Result<()> {
         gone(fs::remove_file(node.join("command")))?;
         // Older versions wrote `flags` instead of `command`.
         gone(fs::remove_file(node.join("flags")))?;
-        // Without a log in it.
+        // Succeeds only if the directory has no log.
         let _ = fs::remove_dir(&node);
     }
     let _ = fs::remove_dir(directory);

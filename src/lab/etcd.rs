@@ -1,4 +1,4 @@
-//! The etcd processes: started, killed, paused and stopped for real.
+//! Starts, kills, pauses and stops a lab's etcd processes.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -16,20 +16,20 @@ use crate::linux::privilege::in_own_session;
 use crate::linux::sockets::listeners;
 
 const PEER_PORT: u16 = 2380;
-/// How long a signal may take to act.
+/// How long a signal may take to have an effect.
 const AT_ONCE: Duration = Duration::from_secs(5);
-/// A leader first hands over, which takes up to nine seconds where no other member answers.
+/// A leader first transfers its leadership, which takes up to 9 s if no other member responds.
 const LEAVING: Duration = Duration::from_secs(30);
-/// How long a member may take until it listens to the other members.
+/// How long a member may take to open its peer port.
 const STARTING: Duration = Duration::from_secs(10);
 
-/// A lab's data is nothing that must survive a loss of power.
+/// A lab's data does not need to survive a power failure.
 const NO_FSYNC: &str = "--unsafe-no-fsync";
 
 /// The absolute path of the program, or of the `etcd` that is on the `PATH`.
 ///
 /// # Errors
-/// When it is not there.
+/// Fails if the program does not exist.
 pub(super) fn find(program: Option<&Path>) -> Result<PathBuf> {
     if let Some(program) = program {
         return program.canonicalize().with_context(|| format!("cannot find {}", program.display()));
@@ -39,7 +39,7 @@ pub(super) fn find(program: Option<&Path>) -> Result<PathBuf> {
     found.context("etcd not found in PATH; install it (Debian package: etcd-server)")
 }
 
-/// Whether etcd takes the flags: it looks at all of them before it prints its version.
+/// Validates the flags with `etcd --version`, which parses all flags first.
 ///
 /// # Errors
 /// When it cannot be run, or does not know one of the flags.
@@ -53,8 +53,8 @@ pub(super) fn check_flags(program: &Path, flags: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// The flags of one member. They would be the same for a member that joins again: etcd heeds
-/// `--initial-cluster` only while it has no data.
+/// The flags of one member. They also work for a restart, because etcd uses `--initial-cluster` only while it has no
+/// data.
 fn flags(layout: &Layout, node: &Node, heartbeat: Option<u32>) -> Vec<String> {
     let mut flags = vec![
         format!("--name={}", node.name),
@@ -62,10 +62,10 @@ fn flags(layout: &Layout, node: &Node, heartbeat: Option<u32>) -> Vec<String> {
         format!("--initial-cluster-token={}", layout.name),
         format!("--initial-cluster={}", initial_cluster(layout)),
         format!("--initial-advertise-peer-urls={}", peer_url(node)),
-        // The unspecified IPv6 address takes IPv4 as well.
+        // The unspecified IPv6 address also accepts IPv4.
         format!("--listen-peer-urls=http://[::]:{PEER_PORT}"),
         "--listen-client-urls=http://[::]:2379".to_owned(),
-        // By name: it stands for every address of the member, in both families.
+        // The name resolves to all addresses of the member, in both families.
         format!("--advertise-client-urls=http://{}:2379", node.name),
         NO_FSYNC.to_owned(),
     ];
@@ -76,7 +76,8 @@ fn flags(layout: &Layout, node: &Node, heartbeat: Option<u32>) -> Vec<String> {
     flags
 }
 
-/// Makes the node's directory, empty but for its command: the program, and each flag on a line. A log of an earlier lab goes.
+/// Creates the node's directory with only its `command` file: the program and its flags, one per line. Deletes the log
+/// of an earlier lab.
 ///
 /// # Errors
 /// When a file cannot be written.
@@ -110,18 +111,18 @@ fn initial_cluster(layout: &Layout) -> String {
     members.map(|member| format!("{}={}", member.name, peer_url(&member))).collect::<Vec<_>>().join(",")
 }
 
-/// Of the caller's environment only what finds programs: etcd takes flags from `ETCD_*`, and would talk to
-/// its peers through a proxy.
+/// Passes on only the variables that etcd needs to start. It would read flags from `ETCD_*`, and use a configured proxy
+/// to reach its peers.
 fn environment() -> Vec<(String, String)> {
     let wanted = ["PATH", "ETCD_UNSUPPORTED_ARCH"];
     wanted.iter().filter_map(|name| Some(((*name).to_owned(), std::env::var(name).ok()?))).collect()
 }
 
-/// Starts etcd on the node by the command in its directory, in a session of its own: neither the end of
-/// this process nor a closed terminal reaches it.
+/// Starts etcd on the node from its `command` file. It gets its own session, so it survives the exit of this process
+/// and a closed terminal.
 ///
 /// # Errors
-/// When the command cannot be read or the process cannot be started. Whether etcd likes its flags shows later.
+/// Fails if the command cannot be read or started. Invalid flags are not detected here.
 pub(super) fn spawn(node: &Node) -> Result<Process> {
     let command = read_command(node)?;
     let mut words = command.lines().filter(|word| !word.is_empty());
@@ -146,7 +147,7 @@ fn read_command(node: &Node) -> Result<String> {
     read(&command)
 }
 
-/// The node's etcd process, if it runs or is stopped. A client's `etcd` in the same namespace is another one.
+/// Returns the node's etcd process if it is running or paused. Ignores other `etcd` processes in the namespace.
 ///
 /// # Errors
 /// When the namespace is gone or `/proc` cannot be read.
@@ -156,8 +157,8 @@ pub(super) fn running(node: &Node) -> Result<Option<Process>> {
     Ok(all.into_iter().find(|process| process.command_line().contains(&data)))
 }
 
-/// Starts a node's etcd again with the data that it had, and waits until it listens to its peers. (It
-/// serves clients only once there is a quorum.) Gives its process id.
+/// Restarts a node's etcd with its existing data, and returns its PID. Waits only for the peer port, because etcd
+/// serves clients only once it has a quorum.
 ///
 /// # Errors
 /// When it runs already, cannot be started, or ends at once.
@@ -167,7 +168,7 @@ pub fn start(node: &Node) -> Result<u32> {
         bail!("etcd is already running on {} (pid {})", node.name, process.pid);
     }
     let (ns, process) = (node.namespace()?, spawn(node)?);
-    // By the kernel's own list: no rule in the namespace can get in the way.
+    // Reads the kernel's socket list instead of connecting, so that no fault can interfere.
     let listens = || listeners(&ns).is_ok_and(|all| all.iter().any(|at| at.port() == PEER_PORT));
     let is_done = wait_until(STARTING, || !process.is_alive() || listens());
     if !process.is_alive() {
@@ -192,8 +193,8 @@ pub fn kill(node: &Node) -> Result<u32> {
     signal(node, &[Signal::SIGKILL], |process| process.wait_for_end(DYING))
 }
 
-/// Asks a node's etcd to end with `SIGTERM`, and waits until it has: up to nine seconds where it is the
-/// leader of members that do not answer. One that is paused goes on for that.
+/// Sends `SIGTERM` to a node's etcd and waits until it exits. That takes up to 9 s for a leader whose followers do not
+/// respond. A paused process is resumed so that it can exit.
 ///
 /// # Errors
 /// When it does not run, or has not ended after 30 s.
@@ -201,7 +202,7 @@ pub fn stop(node: &Node) -> Result<u32> {
     signal(node, &[Signal::SIGTERM, Signal::SIGCONT], |process| process.wait_for_end(LEAVING))
 }
 
-/// Stops a node's etcd in its tracks with `SIGSTOP`; it is already: nothing happens.
+/// Pauses a node's etcd with `SIGSTOP`. Does nothing if it is already paused.
 ///
 /// # Errors
 /// When it does not run.
@@ -209,7 +210,7 @@ pub fn pause(node: &Node) -> Result<u32> {
     signal(node, &[Signal::SIGSTOP], |process| process.wait_for_stop(true, AT_ONCE))
 }
 
-/// Lets a paused etcd go on with `SIGCONT`; it is not paused: nothing happens.
+/// Resumes a node's etcd with `SIGCONT`. Does nothing if it is not paused.
 ///
 /// # Errors
 /// When it does not run.
@@ -232,7 +233,7 @@ fn ensure_etcd(node: &Node) -> Result<()> {
     Ok(())
 }
 
-/// The error for a member that ended by itself, with the last that it said.
+/// Returns the error for a member that exited by itself, with the last line of its log.
 pub(super) fn ended(node: &Node) -> anyhow::Error {
     let line = fs::File::open(node.log()).and_then(|log| last_line(&log)).unwrap_or_default();
     anyhow!("etcd on {} exited; last line of {}: {}", node.name, node.log().display(), line.trim())

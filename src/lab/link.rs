@@ -1,10 +1,10 @@
-//! Cables pulled for real, at the switch.
+//! Unplugs nodes from the switch and plugs them back in.
 //!
-//! A node is unplugged by taking its port out of the bridge; the port itself stays up. The node keeps its
-//! carrier and its addresses and talks into a void, and to the others it is a machine that is gone: no answer to
-//! anything, nor to ARP or neighbour solicitations. (Were the port set down, the node's own carrier would go,
-//! which its kernel tells its programs; a dead *other* machine never does that.) The bridge forgets at once
-//! behind which port the node was, as a switch does that sees a cable pulled.
+//! A node is unplugged by removing its port from the bridge. The port stays up, so the node keeps its carrier and its
+//! addresses, but its packets go nowhere. To the other nodes it is a dead host, which does not even answer ARP or
+//! neighbour solicitations. Setting the port down would remove the node's carrier, which its programs can detect and
+//! which the death of another host never causes. The bridge forgets the node's MAC address at once, as a switch does
+//! when a cable is pulled.
 
 use anyhow::{Context, Result, bail};
 
@@ -14,7 +14,7 @@ use super::plan::{Role, netns_name};
 use crate::linux::netns::NetNs;
 use crate::linux::route::{self, RouteSocket};
 
-/// Takes the node's port out of the switch; it is out already: nothing happens.
+/// Removes the node's port from the switch. Does nothing if it is already unplugged.
 ///
 /// # Errors
 /// When the node has no port there, or the kernel refuses.
@@ -22,7 +22,7 @@ pub fn unplug(node: &Node) -> Result<()> {
     switch_socket(node)?.detach(&node.name).with_context(|| why(node))
 }
 
-/// Puts the node's port back into the switch; it is in already: nothing happens.
+/// Adds the node's port to the switch again. Does nothing if it is already plugged in.
 ///
 /// # Errors
 /// When the node has no port there, or the kernel refuses.
@@ -30,7 +30,7 @@ pub fn plug(node: &Node) -> Result<()> {
     switch_socket(node)?.attach(&node.name, BRIDGE).with_context(|| why(node))
 }
 
-/// The nodes of the lab whose port is in the switch, and those whose port is not.
+/// Returns the name of each node that has a port, and whether that port is plugged in.
 pub(super) fn ports(lab: &str) -> Result<Vec<(String, bool)>> {
     let switch = NetNs::named(&netns_name(lab, Role::Switch))?;
     let interfaces = route::interfaces(&switch)?;

@@ -1,9 +1,8 @@
-//! Hosts in network namespaces on this machine, with a real etcd cluster on them. Knows nothing of faults.
+//! Simulated hosts in network namespaces, running a real etcd cluster. This layer does not depend on faults.
 //!
-//! There is no state file. A lab is what the machine shows: its namespaces are named `LAB-NODE`, the hosts
-//! files of `/etc/netns/LAB-NODE` begin with a line that says whose they are (a namespace without that line is
-//! somebody else's and never touched), its processes are those in the namespaces, and a node is plugged in when
-//! its port is in the bridge.
+//! There is no state file, so a lab's state is read from the system. Its namespaces are named `LAB-NODE`. The hosts
+//! file in `/etc/netns/LAB-NODE` starts with a marker line, and a namespace without that marker is never touched. The
+//! lab's processes are those in its namespaces, and a node is plugged in if its port is in the bridge.
 
 mod build;
 mod down;

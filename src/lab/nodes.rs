@@ -1,4 +1,4 @@
-//! Which labs and nodes there are, and where they keep their files.
+//! Finds labs, their nodes and their files.
 
 use std::fs;
 use std::net::IpAddr;
@@ -9,17 +9,17 @@ use anyhow::{Result, anyhow, bail};
 use super::plan::{self, DEFAULT_NAME, Layout, MOST_MEMBERS, Role};
 use crate::linux::netns::{ETC, NetNs};
 
-/// Below it every lab has a directory, and in that every etcd node one: with `data`, `command` and `log`.
+/// Contains a directory `LAB/NODE` for each etcd node, with `data`, `command` and `log`.
 const FILES: &str = "/var/lib/playdead";
 
-/// A node of a lab that is there, or was half made.
+/// A node of a complete or partly created lab.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
     /// The lab's name.
     pub lab: String,
-    /// Its own name, as in the lab's hosts file.
+    /// The node's name, as in the lab's hosts file.
     pub name: String,
-    /// What it is.
+    /// The node's role.
     pub role: Role,
     /// Its network namespace as `ip netns` names it: `LAB-NODE`.
     pub netns: String,
@@ -28,7 +28,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// The node of that role in a lab of that shape.
+    /// Returns the node with this role in the layout.
     pub(super) fn of(layout: &Layout, role: Role) -> Self {
         Self {
             lab: layout.name.clone(),
@@ -47,23 +47,23 @@ impl Node {
         NetNs::named(&self.netns)
     }
 
-    /// Where its files are.
+    /// The directory of the node's files.
     pub(super) fn directory(&self) -> PathBuf {
         log_directory(&self.lab).join(&self.name)
     }
 
-    /// Where what etcd says goes.
+    /// The path of etcd's log.
     pub(super) fn log(&self) -> PathBuf {
         self.directory().join("log")
     }
 }
 
-/// The directory of a lab's logs, which outlive it: `NODE/log` below this.
+/// The directory that contains a lab's logs as `NODE/log`. The logs outlive the lab.
 pub fn log_directory(lab: &str) -> PathBuf {
     Path::new(FILES).join(lab)
 }
 
-/// The labs on this machine, sorted, with those that were only half made or half removed.
+/// Returns the sorted names of the labs on this host, including partly created or removed ones.
 pub fn labs() -> Vec<String> {
     let Ok(entries) = fs::read_dir(ETC) else { return Vec::new() };
     let names = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok());
@@ -86,10 +86,10 @@ pub fn nodes(lab: &str) -> Vec<Node> {
     roles.into_iter().map(|role| Node::of(&layout, role)).collect()
 }
 
-/// The running lab that is meant: the named one, else the one named [`DEFAULT_NAME`], else the only one.
+/// Selects a lab: the named one, or else the one named [`DEFAULT_NAME`], or else the only one.
 ///
 /// # Errors
-/// When there is none, or one would have to guess.
+/// Fails if there is no such lab, or if the choice is ambiguous.
 pub fn choose(lab: Option<&str>) -> Result<String> {
     let all = labs();
     match lab {
@@ -104,11 +104,11 @@ pub fn choose(lab: Option<&str>) -> Result<String> {
     }
 }
 
-/// Looks a node up by `NODE` or `LAB/NODE`. A plain `NODE` is one of the lab given, else of the one that
-/// [`choose`] would take. `None`: there is no such lab or node, and the name may mean something else.
+/// Looks up `NODE` or `LAB/NODE`. A plain `NODE` belongs to `lab`, or else to the lab that [`choose`] selects. Returns
+/// `None` if there is no such lab or node, because the name may mean something else.
 ///
 /// # Errors
-/// When several labs could be meant.
+/// Fails if the lab is ambiguous.
 pub fn find(lab: Option<&str>, node: &str) -> Result<Option<Node>> {
     let (lab, name) = match node.split_once('/') {
         Some((lab, name)) => (Some(lab), name),
@@ -123,10 +123,10 @@ pub fn find(lab: Option<&str>, node: &str) -> Result<Option<Node>> {
     Ok(lab.and_then(|lab| nodes(lab).into_iter().find(|node| node.role == role)))
 }
 
-/// As [`find`], for where it can be nothing else than a node.
+/// Like [`find`], for a name that must be a node.
 ///
 /// # Errors
-/// When there is no such node, or several labs could be meant.
+/// Fails if there is no such node, or if the lab is ambiguous.
 pub fn node(lab: Option<&str>, name: &str) -> Result<Node> {
     if let Some(node) = find(lab, name)? {
         return Ok(node);
@@ -155,8 +155,8 @@ pub(super) fn is_ours(lab: &str, role: Role) -> bool {
     plan::check_name(lab).is_ok() && fs::read_to_string(hosts).is_ok_and(|text| text.starts_with(&plan::mark(lab)))
 }
 
-/// Whether nothing is said for the node in `/etc/netns`. An `up` that was killed before it could write its mark
-/// leaves an empty directory or an empty hosts file.
+/// Whether the node's directory in `/etc/netns` is missing or has no content. An `up` that was killed before it wrote
+/// its marker leaves an empty directory or an empty hosts file.
 pub(super) fn is_nobodys(lab: &str, role: Role) -> bool {
     let Ok(entries) = fs::read_dir(etc(lab, role)) else { return !etc(lab, role).exists() };
     entries.flatten().all(|entry| entry.file_name() == "hosts" && entry.metadata().is_ok_and(|meta| meta.len() == 0))

@@ -1,4 +1,4 @@
-//! What a lab consists of: its nodes, their names and addresses. Pure.
+//! The layout of a lab: its nodes, their names and their addresses. This module does no I/O.
 //!
 //! Labs are isolated from each other and from the host, so the addresses are the same in every one:
 //!
@@ -17,18 +17,18 @@ use ipnet::IpNet;
 
 /// The lab's name when none is given.
 pub const DEFAULT_NAME: &str = "lab";
-/// As many etcd members as a lab can have. More than seven make no sense with etcd.
+/// Maximum number of etcd members. More than seven are not useful with etcd.
 pub const MOST_MEMBERS: u8 = 9;
 const LONGEST_NAME: usize = 32;
 
-/// What a node is; its text form is the node's name.
+/// The role of a node. Its text form is the node's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
     /// The bridge that the others are plugged into. It has no addresses.
     Switch,
     /// Forwards between the agent and the switch.
     Router,
-    /// The client's machine: nothing runs on it.
+    /// The host for clients. The lab starts no process on it.
     Agent,
     /// A member of the etcd cluster, counted from 1.
     Etcd(u8),
@@ -44,7 +44,7 @@ pub(super) enum Segment {
 }
 
 impl Role {
-    /// The role that a node's name stands for.
+    /// Returns the role of the node with this name.
     pub fn named(name: &str) -> Option<Self> {
         match name {
             "switch" => Some(Self::Switch),
@@ -95,7 +95,7 @@ impl fmt::Display for Role {
     }
 }
 
-/// A lab's shape.
+/// The name and topology of a lab.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layout {
     /// Its name.
@@ -107,7 +107,7 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// A shape that can be made.
+    /// Creates a validated layout.
     ///
     /// # Errors
     /// When the name or the number of members is bad.
@@ -142,7 +142,7 @@ impl Layout {
         }
     }
 
-    /// The hosts file of every node of the lab. Its first line says whose it is.
+    /// The hosts file of every node of the lab. Its first line is the marker.
     pub fn hosts(&self) -> String {
         let mut text = mark(&self.name) + "127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n";
         for role in self.roles() {
@@ -154,7 +154,7 @@ impl Layout {
     }
 }
 
-/// The line by which playdead knows its own work again.
+/// The marker line by which playdead recognizes its own namespaces.
 pub(super) fn mark(lab: &str) -> String {
     format!("# playdead lab {lab}: made by `playdead lab up`, removed by `playdead lab down`\n")
 }
@@ -164,7 +164,7 @@ pub(super) fn netns_name(lab: &str, role: Role) -> String {
     format!("{lab}-{role}")
 }
 
-/// The lab and the node that a namespace's name would stand for. No node has a dash in its name, so labs may.
+/// Splits a namespace's name into lab and role. Node names contain no dash, so lab names may.
 pub(super) fn split_netns_name(name: &str) -> Option<(&str, Role)> {
     let (lab, node) = name.rsplit_once('-')?;
     check_name(lab).ok()?;

@@ -1,4 +1,4 @@
-//! Processes inside a network namespace, found by looking at every process of the machine.
+//! Finds the processes in a network namespace by scanning `/proc`.
 
 use std::time::{Duration, Instant};
 
@@ -11,10 +11,10 @@ use crate::linux::child::poll_until;
 use crate::linux::netns::NetNs;
 use crate::linux::process::{self, Stat};
 
-/// How long a killed process may take to end: one that waits for a disk ends once that has answered.
+/// How long a killed process may take to exit. It first has to finish any disk I/O that it is waiting for.
 pub(super) const DYING: Duration = Duration::from_secs(30);
 
-/// A process whose network namespace is a certain one.
+/// A process in a particular network namespace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Process {
     /// Its id.
@@ -23,10 +23,10 @@ pub(super) struct Process {
 }
 
 impl Process {
-    /// The process of that id, as long as it is in the namespace.
+    /// Refers to the process with this PID for as long as it is in the namespace.
     ///
     /// # Errors
-    /// When the namespace cannot be looked at.
+    /// Fails if the namespace cannot be identified.
     pub(super) fn new(pid: u32, ns: &NetNs) -> Result<Self> {
         Ok(Self { pid, ns: ns.id()? })
     }
@@ -34,15 +34,15 @@ impl Process {
     /// The processes in the namespace that `/proc` shows, without the calling one.
     ///
     /// # Errors
-    /// When the namespace cannot be looked at.
+    /// Fails if the namespace cannot be identified.
     pub(super) fn all_in(ns: &NetNs) -> Result<Vec<Self>> {
         let ns = ns.id()?;
         let all = process::all().map(|pid| Self { pid, ns });
         Ok(all.filter(|process| process.pid != std::process::id() && process.is_alive()).collect())
     }
 
-    /// Whether it still runs (or is stopped) in that namespace. A zombie has left its namespaces already, and
-    /// another process that was given the same id since is in another one.
+    /// Whether the process is still running or stopped in the namespace. A zombie has already left its namespaces, and
+    /// a process that reuses the PID is in another one.
     pub(super) fn is_alive(&self) -> bool {
         self.namespace() == Some(self.ns)
     }
@@ -52,11 +52,11 @@ impl Process {
         NetNs::id_at(&NetNs::path_of_pid(self.pid)).ok()
     }
 
-    /// Whether all that it had is closed: the kernel closes a process's sockets after it has left its namespaces, with the
-    /// last of its threads, and before it is a zombie of one.
+    /// Whether the process has closed all of its files. The kernel closes its sockets when the last thread exits: after
+    /// the process has left its namespaces, and before it becomes a zombie with a single thread.
     fn has_ended(&self) -> bool {
         match self.namespace() {
-            // One that runs in another namespace was given the same id since.
+            // A process in another namespace has reused the PID.
             Some(ns) => ns != self.ns,
             None => Stat::of(self.pid).is_none_or(|stat| matches!(stat.state, 'Z' | 'X') && stat.threads <= 1),
         }
@@ -67,17 +67,17 @@ impl Process {
         Stat::of(self.pid).is_some_and(|stat| stat.state == 'T')
     }
 
-    /// The words of its command line; none once it has ended.
+    /// Returns its arguments. Empty once it has exited.
     pub(super) fn command_line(&self) -> Vec<String> {
         let text = process::read(self.pid, "cmdline").unwrap_or_default();
         let words = text.strip_suffix(b"\0").unwrap_or(&text).split(|byte| *byte == 0);
         words.map(|word| String::from_utf8_lossy(word).into_owned()).collect()
     }
 
-    /// Sends a signal; it has ended: nothing happens.
+    /// Sends a signal. Does nothing if the process has exited.
     ///
     /// # Errors
-    /// When the rights are missing.
+    /// Fails without permission to signal the process.
     pub(super) fn signal(&self, signal: Signal) -> Result<()> {
         if !self.is_alive() {
             return Ok(());
@@ -91,17 +91,17 @@ impl Process {
     /// Waits until it has ended.
     ///
     /// # Errors
-    /// When it has not after `patience`.
+    /// Fails if it is still running after `timeout`.
     pub(super) fn wait_for_end(&self, patience: Duration) -> Result<()> {
         let ended = wait_until(patience, || self.has_ended());
         ensure!(ended, "process {} did not exit within {} s", self.pid, patience.as_secs());
         Ok(())
     }
 
-    /// Waits until it is stopped, or no longer is.
+    /// Waits until the process is stopped or resumed, as `stopped` specifies.
     ///
     /// # Errors
-    /// When it is not after `patience`, or has ended.
+    /// Fails after `timeout`, or if the process has exited.
     pub(super) fn wait_for_stop(&self, stopped: bool, patience: Duration) -> Result<()> {
         let so = wait_until(patience, || self.is_stopped() == stopped || !self.is_alive());
         ensure!(so && self.is_alive(), "process {} did not {}", self.pid, if stopped { "stop" } else { "resume" });
@@ -109,13 +109,13 @@ impl Process {
     }
 }
 
-/// Looks every few milliseconds; false when it never was so.
+/// Polls the condition every few milliseconds. Returns false on timeout.
 pub(super) fn wait_until(patience: Duration, so: impl FnMut() -> bool) -> bool {
     poll_until(Instant::now() + patience, so)
 }
 
-/// Kills everything in the namespace, also what is forked meanwhile, and waits until all of it has ended: a process whose
-/// first thread has left its namespaces may still be making a file with another.
+/// Kills all processes in the namespace, including those forked meanwhile, and waits until they have fully exited.
+/// After the main thread has left its namespaces, another thread may still be creating a file.
 ///
 /// # Errors
 /// When something cannot be killed, or has not ended after [`DYING`].

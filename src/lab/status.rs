@@ -1,36 +1,36 @@
-//! What of a lab is there and what it does, read from the machine.
+//! Reads the current state of a lab from the system.
 
 use anyhow::Result;
 
 use super::nodes::{self, Node};
 use super::{etcd, link};
 
-/// A node as it is now.
+/// The current state of a node.
 #[derive(Debug)]
 pub struct NodeStatus {
-    /// Which one.
+    /// The node.
     pub node: Node,
-    /// Whether its namespace is there; not so after a reboot, or when it was half made.
+    /// Whether its namespace exists. It does not after a reboot, or in a partly created lab.
     pub exists: bool,
     /// Whether its port is in the switch; `None` where it has none.
     pub plugged: Option<bool>,
-    /// Of its etcd; `None` where none belongs.
+    /// The state of its etcd process. `None` if it is not an etcd node.
     pub etcd: Option<EtcdStatus>,
 }
 
-/// An etcd process as it is now.
+/// The current state of an etcd process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EtcdStatus {
-    /// The process; `None`: dead.
+    /// The PID, or `None` if etcd is not running.
     pub pid: Option<u32>,
     /// Whether it is stopped by a signal.
     pub paused: bool,
 }
 
-/// Looks at every node of the lab, the switch first.
+/// Returns the state of every node of the lab, the switch first.
 ///
 /// # Errors
-/// When `/proc` or a namespace cannot be read. What is missing or half made is a value.
+/// Fails if `/proc` or a namespace cannot be read. A missing or partly created node is not an error.
 pub fn status(lab: &str) -> Result<Vec<NodeStatus>> {
     let ports = link::ports(lab).unwrap_or_default();
     let looked = nodes::nodes(lab).into_iter().map(|node| {

@@ -1,4 +1,4 @@
-//! Makes a lab and starts its cluster.
+//! Creates a lab and starts its cluster.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
@@ -11,17 +11,17 @@ use super::plan::Layout;
 use super::process::Process;
 use super::{build, down, etcd};
 
-/// What lab to make.
+/// The options for a new lab.
 #[derive(Debug)]
 pub struct Options {
     /// Its name and nodes.
     pub layout: Layout,
-    /// etcd's heartbeat interval in milliseconds, its election timeout being ten times that; `None`: etcd's own,
-    /// 100 ms and 1 s.
+    /// etcd's heartbeat interval in milliseconds. The election timeout is ten times as long. `None` keeps etcd's
+    /// defaults of 100 ms and 1 s.
     pub heartbeat: Option<u32>,
     /// The program; `None`: the one on the `PATH`.
     pub etcd: Option<PathBuf>,
-    /// More flags for every etcd, as they stand on its command line; these win over the lab's own.
+    /// Extra command-line flags for every etcd. They override the lab's own.
     pub etcd_flags: Vec<String>,
 }
 
@@ -36,11 +36,11 @@ pub struct Made {
     members: Vec<(Node, Process)>,
 }
 
-/// Makes a lab and starts its etcd cluster.
+/// Creates a lab and starts its etcd cluster.
 ///
 /// # Errors
-/// When etcd is not installed or does not know a flag, or something of that name is there: nothing is made then. When the kernel
-/// refuses something or `cancelled` becomes true: what was made is removed again.
+/// Fails without creating anything if etcd is missing, a flag is unknown or the name is taken. Fails and rolls back if
+/// the kernel refuses a step or `cancelled` is set.
 pub fn up(options: &Options, cancelled: &AtomicBool) -> Result<Made> {
     let program = etcd::find(options.etcd.as_deref())?;
     etcd::check_flags(&program, &options.etcd_flags)?;
@@ -63,19 +63,20 @@ fn make(options: &Options, program: &Path, cancelled: &AtomicBool) -> Result<Mad
 
 impl Made {
     /// # Errors
-    /// When a member has ended, with the last that it said.
+    /// Fails if a member has exited. The error includes the last line of its log.
     pub fn check_members(&self) -> Result<()> {
         let ended = self.members.iter().find(|(_, process)| !process.is_alive());
         ended.map_or(Ok(()), |(member, _)| Err(etcd::ended(member)))
     }
 
-    /// Removes it again, with its logs; gives the error that says so beside the reason.
+    /// Removes the lab and its logs. Returns an error that reports both `why` and the rollback.
     pub fn undo(&self, why: &Error) -> Error {
         undo(&self.layout, why, true)
     }
 }
 
-/// The error, with what could not be undone. The logs go, too, once they are this lab's and not those of an earlier one.
+/// Rolls back, and adds the result to the error. `purge` also deletes the logs, so set it only once they belong to this
+/// lab rather than to an earlier one.
 fn undo(layout: &Layout, error: &Error, purge: bool) -> Error {
     let lab = &layout.name;
     match down::down(lab, purge) {

@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::round::RoundReport;
 use crate::mask::mask;
 
-/// The version of the record; it grows when a field changes its meaning or goes.
+/// The version of the record. It increases when a field is removed or changes its meaning.
 pub(crate) const FORMAT: &str = "playdead-record/1";
 
 /// An event with its times.
@@ -16,7 +16,7 @@ pub(crate) struct Stamped {
     pub(crate) ms: f64,
     /// RFC 3339 in UTC, by the wall clock.
     pub(crate) wall: String,
-    /// The number of the step that it belongs to; `None`: to the whole scenario.
+    /// The number of its step, or `None` if it belongs to the whole scenario.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) step: Option<String>,
     #[serde(flatten)]
@@ -88,7 +88,7 @@ fn strings(value: &mut Value) -> Vec<&mut String> {
     }
 }
 
-/// How well a member does, best last.
+/// The health of a member, from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum State {
@@ -106,11 +106,11 @@ pub(crate) enum State {
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Outcome {
     Passed,
-    /// Something that was expected was not so.
+    /// An expectation was not met.
     Unmet,
-    /// Something could not be done.
+    /// A step could not be carried out.
     Broken,
-    /// By a signal.
+    /// A signal ended the run.
     Interrupted,
 }
 

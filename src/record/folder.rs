@@ -1,7 +1,7 @@
-//! The directory of a record, in which only what the record itself made is written to.
+//! The directory of a record. Only files that the record itself created are written to.
 //!
-//! Somebody else may be allowed to write there, too (`/tmp`, a workspace), and root may be who records. So every file is
-//! made anew below one open directory, and no link is followed on the way to it (`openat2(2)`, Linux 5.6).
+//! Other users may have write access to the location (`/tmp`, a workspace), and the recording process may be root. So
+//! every file is newly created below one open directory, without following symbolic links (`openat2(2)`, Linux 5.6).
 
 use std::fs::{File, Permissions};
 use std::io::{self, Read};
@@ -19,7 +19,7 @@ use nix::unistd::{Gid, Uid, UnlinkatFlags, setfsgid, setfsuid, unlinkat};
 
 use crate::linux::thread::start_in;
 
-/// An open directory, its path as shown, and whose it is.
+/// An open directory, with its display path and its owner.
 #[derive(Debug)]
 pub(super) struct Folder {
     path: PathBuf,
@@ -27,7 +27,7 @@ pub(super) struct Folder {
     owner: Option<Owner>,
 }
 
-/// The user to whom a record belongs, if that is not the one who writes it.
+/// The user who owns a record, if another user writes it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Owner {
     pub(crate) user: Uid,
@@ -35,24 +35,25 @@ pub(crate) struct Owner {
 }
 
 impl Folder {
-    /// Makes it if need be, with no more rights than its owner has, and for nobody else to read: logs and captures are in it.
+    /// Creates the directory if needed, using only the owner's permissions. Other users cannot read it, because it
+    /// holds logs and packet captures.
     ///
     /// # Errors
-    /// When it cannot be made, is another user's or is not empty.
+    /// Fails if the directory cannot be created, belongs to another user or is not empty.
     pub(super) fn begin(path: &Path, owner: Option<Owner>) -> Result<Self> {
         let open = as_owner(owner, || make_empty(path)).with_context(|| format!("cannot write {}", path.display()))?;
         Ok(Self { path: path.to_owned(), open, owner })
     }
 
-    /// A new file, to append to and to read.
+    /// Creates a file for appending and reading.
     ///
     /// # Errors
-    /// When it is there or cannot be made.
+    /// Fails if the file exists or cannot be created.
     pub(super) fn create(&self, name: &str) -> Result<File> {
         self.within(name, |parent, name| Ok(new_file(parent, name)?))
     }
 
-    /// Puts a file in its place, of which a former one goes: all of it, or nothing. Returns the new file.
+    /// Creates or replaces a file atomically. Returns the new file.
     ///
     /// # Errors
     /// When it cannot be written.
@@ -60,7 +61,7 @@ impl Folder {
         self.within(name, |parent, name| {
             let new = format!(".{name}");
             let remove = || unlinkat(parent, new.as_str(), UnlinkatFlags::NoRemoveDir);
-            // Nobody but the record has business there.
+            // The directory belongs to the record, so any file with this name can be removed.
             let _ = remove();
             let written = new_file(parent, &new).map_err(io::Error::from).and_then(|mut file| {
                 io::copy(content, &mut file)?;
@@ -74,7 +75,7 @@ impl Folder {
         })
     }
 
-    /// Does something in the directory of a file, which is made if need be.
+    /// Runs `act` in the parent directory of a file, and creates that directory if needed.
     fn within<T: Send>(&self, path: &str, act: impl FnOnce(&File, &str) -> Result<T> + Send) -> Result<T> {
         let (parent, name) = path.rsplit_once('/').unwrap_or((".", path));
         as_owner(self.owner, || act(&directory(&self.open, Path::new(parent))?, name))
@@ -82,7 +83,7 @@ impl Folder {
     }
 }
 
-/// Does it by a thread with the owner's rights on files (`setfsuid(2)`, which is a thread's own).
+/// Runs `act` with the owner's file permissions, on a temporary thread because `setfsuid(2)` is per thread.
 fn as_owner<T: Send>(owner: Option<Owner>, act: impl FnOnce() -> Result<T> + Send) -> Result<T> {
     let Some(Owner { user, group }) = owner else { return act() };
     thread::scope(|scope| {
@@ -95,13 +96,13 @@ fn as_owner<T: Send>(owner: Option<Owner>, act: impl FnOnce() -> Result<T> + Sen
     })
 }
 
-/// The mode is less what the umask takes.
+/// The umask still applies to the mode.
 fn new_file(parent: &File, name: &str) -> nix::Result<File> {
     let flags = OFlag::O_RDWR | OFlag::O_APPEND | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_CLOEXEC;
     openat(parent, name, flags, Mode::S_IRUSR | Mode::S_IWUSR).map(File::from)
 }
 
-/// Opens a directory, which is made if need be, as are those above it. No link is followed on the way to it: it could lead
+/// Opens a directory, and creates it and its parents if needed. Does not follow symbolic links, which could lead
 /// anywhere.
 fn directory(base: impl AsFd + Copy, path: &Path) -> nix::Result<File> {
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC;
@@ -116,7 +117,7 @@ fn directory(base: impl AsFd + Copy, path: &Path) -> nix::Result<File> {
     open().map(File::from)
 }
 
-/// An empty directory of the calling thread's user.
+/// Opens or creates a directory, which must be empty and belong to the calling thread's user.
 fn make_empty(path: &Path) -> Result<File> {
     let open = match directory(AT_FDCWD, path) {
         Err(Errno::ELOOP) => bail!("the path contains a symbolic link; pass the real path to --out"),

@@ -1,4 +1,4 @@
-//! The record for a CI server: each step is a test case, and so is the whole.
+//! Writes `junit.xml`, with one test case per step and one for the whole run.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(super) fn junit(story: &Story, outputs: &HashMap<String, Arc<str>>) -> Resul
             Some(why) => status(Outcome::Unmet, why),
         };
         let took = step.end.map_or(0.0, |(_, took)| took);
-        // What was seen, and behind that all that its command has printed.
+        // The step's observations, followed by its command's output.
         let printed = outputs.get(step.id).filter(|printed| !printed.is_empty());
         let output = step.results().into_iter().chain(printed.map(ToString::to_string)).collect::<Vec<_>>().join("\n");
         add(format!("{} {}", step.id, step.text), status, took, &output);

@@ -1,7 +1,7 @@
-//! What a scenario leaves behind: a directory that is written as things happen.
+//! The record of a scenario: a directory that is written during the run.
 //!
-//! `events.jsonl` is the truth and is appended to, one line an event; the other views are made of the same events and
-//! replaced as a whole, so that none of them is ever seen half written.
+//! `events.jsonl` is the primary data, with one line appended per event. The other views are generated from the same
+//! events and replaced atomically, so a reader never sees a partial file.
 
 mod event;
 mod excerpts;

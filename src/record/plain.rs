@@ -1,15 +1,15 @@
-//! Texts of others as they may stand in a document or on a terminal.
+//! Sanitizes untrusted text for documents and terminals.
 
 use crate::mask::mask;
 
-/// With what XML 1.0 has no place for (section 2.2: control characters and two more), and what would make a terminal do
-/// something, replaced by U+FFFD. Ends of lines and tabs stay.
+/// Replaces control characters, U+FFFE and U+FFFF by U+FFFD, because XML 1.0 forbids them (section 2.2) or a terminal
+/// would interpret them. Keeps newlines and tabs.
 pub(crate) fn plain(text: &str) -> String {
     let is_plain = |c: char| matches!(c, '\n' | '\t') || !(c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}'));
     text.chars().map(|c| if is_plain(c) { c } else { '\u{fffd}' }).collect()
 }
 
-/// As long as a word, and a line, of an error may be: more is cut out of its middle.
+/// Maximum lengths of a word and of a line in an error. Longer ones are shortened in the middle.
 const LONGEST_WORD: usize = 200;
 const LONGEST_LINE: usize = 2000;
 
@@ -19,7 +19,7 @@ pub(crate) fn line(text: &str) -> String {
     plain(&cut(&words.join(" "), LONGEST_LINE))
 }
 
-/// Without what is too much in the middle.
+/// Shortens the text by replacing its middle with an ellipsis.
 fn cut(text: &str, most: usize) -> String {
     let len = text.chars().count();
     if len <= most {
@@ -30,8 +30,8 @@ fn cut(text: &str, most: usize) -> String {
     format!("{head}\u{2026}{tail}")
 }
 
-/// A JSON document with the control characters that JSON itself lets stand (DEL and the C1 set, which a terminal takes for
-/// the beginning of a sequence) in JSON's own notation: they can only be inside of strings.
+/// Escapes the control characters that JSON allows unescaped: DEL and the C1 set, which can start a terminal sequence.
+/// They can occur only inside strings.
 pub(crate) fn json(document: &str) -> String {
     let shown = |c: char| if c.is_control() { format!("\\u{:04x}", u32::from(c)) } else { c.into() };
     if document.contains(char::is_control) { document.chars().map(shown).collect() } else { document.to_owned() }

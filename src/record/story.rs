@@ -1,4 +1,4 @@
-//! The events of a record, put together once for all of its views.
+//! Aggregates the events of a record once, for all of its views.
 
 use std::collections::{HashMap, HashSet};
 
@@ -13,7 +13,7 @@ pub(super) struct Story<'a> {
     pub(super) seed: u64,
     pub(super) nodes: &'a [String],
     pub(super) plan: &'a [[String; 2]],
-    /// Those that have begun, in their order.
+    /// The steps that have started, in order.
     pub(super) steps: Vec<Step<'a>>,
     pub(super) faults: Vec<FaultSpan<'a>>,
     /// Indices in `faults` of those that are not healed yet, by name.
@@ -48,7 +48,7 @@ pub(super) struct FaultSpan<'a> {
     /// When it was healed, its lease expired or its last cycle ended; infinite if none of this has happened.
     pub(super) end: f64,
     pub(super) packets: Option<[u64; 2]>,
-    /// Of a flap: from when to when it was active.
+    /// For a flapping fault, the start and end of each active phase.
     pub(super) cycles: Vec<(f64, f64)>,
 }
 
@@ -66,11 +66,11 @@ pub(super) struct CommandSpan<'a> {
     pub(super) has_failed: bool,
 }
 
-/// What one place saw of one member.
+/// The health of one member, as seen from one namespace.
 pub(super) struct MemberView<'a> {
     pub(super) node: &'a str,
     pub(super) from: Option<&'a str>,
-    /// Since when it was in which state.
+    /// Each state with its start time.
     changes: Vec<(f64, State)>,
 }
 
@@ -90,7 +90,7 @@ impl Step<'_> {
         self.failed.is_some() || self.failed_command.is_some()
     }
 
-    /// What was seen in it.
+    /// The observations of the step.
     pub(super) fn results(&self) -> Vec<String> {
         let result = |event: &&Event| {
             Some(match event {
@@ -158,7 +158,7 @@ impl<'a> Story<'a> {
                 });
             }
             Event::Fault { name, text, nodes, faults, .. } => {
-                // In no place longer than its lease.
+                // The fault ends at the latest with its longest lease.
                 let leases = faults.iter().map(|fault| fault["lease_ms"].as_f64().unwrap_or(f64::INFINITY));
                 let end = ms + leases.reduce(f64::max).unwrap_or(f64::INFINITY);
                 let (packets, cycles) = (None, Vec::new());
@@ -231,7 +231,7 @@ impl<'a> Story<'a> {
         self.outcome.map_or("no result: still running or killed", Outcome::text)
     }
 
-    /// From when to when a member was in which state.
+    /// The start and end of each of a member's states.
     pub(super) fn spans(&self, view: &MemberView) -> Vec<(f64, f64, State)> {
         let ends = view.changes.iter().skip(1).map(|(ms, _)| *ms).chain([self.end]);
         view.changes.iter().zip(ends).map(|((from, state), to)| (*from, to, *state)).collect()

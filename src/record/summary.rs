@@ -1,4 +1,4 @@
-//! The record for a CI page: a verdict and tables, in Markdown.
+//! The Markdown summary for a CI page: a verdict and tables.
 
 use std::fmt::Write;
 
@@ -6,7 +6,7 @@ use super::event::State;
 use super::markdown::{cell, inline, paragraph};
 use super::story::{Step, Story};
 
-/// The scenario as a page: what happened, what failed, and the times that matter.
+/// Summarizes the run: its steps, failures and main timings.
 pub(super) fn summary(story: &Story) -> String {
     let mut text = format!("# {}: {}\n\n", inline(story.name), story.verdict());
     if !story.about.is_empty() {
@@ -31,7 +31,7 @@ pub(super) fn summary(story: &Story) -> String {
     text + &table("## Members\n\n", head, members(story))
 }
 
-/// Nothing where there are no rows.
+/// Writes nothing if there are no rows.
 fn table<const N: usize>(title: &str, head: &str, rows: Vec<[String; N]>) -> String {
     let mut text = String::new();
     for (index, row) in rows.into_iter().enumerate() {
@@ -59,7 +59,7 @@ fn steps(story: &Story) -> Vec<[String; 5]> {
 
 fn faults(story: &Story) -> Vec<[String; 6]> {
     let mut rows = Vec::new();
-    // A partition has an event for each node, all of one step, and is counted once, in all of them.
+    // A partition has one event per node in the same step. Its packets are a total, so they are shown only once.
     let mut counted = None;
     for fault in &story.faults {
         let this = Some((fault.step, fault.name));
@@ -84,7 +84,7 @@ fn leaders(story: &Story) -> Vec<[String; 3]> {
     story.leaders.iter().map(row).collect()
 }
 
-/// For how long the cluster answered through each member, seen from each place.
+/// How long each member had a quorum, as seen from each namespace.
 fn members(story: &Story) -> Vec<[String; 6]> {
     let row = |view: &super::story::MemberView| {
         let spans = story.spans(view);

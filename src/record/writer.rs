@@ -16,7 +16,7 @@ use super::story::Story;
 use super::{junit, summary, timeline};
 use crate::mask::Masked;
 
-/// The views are made anew at most so often while the scenario plays.
+/// Minimum interval between updates of the views during a run.
 const BETWEEN_VIEWS: Duration = Duration::from_secs(1);
 
 /// A record: in memory, and in a directory if there is one.
@@ -31,18 +31,18 @@ struct Shared {
 struct Inner {
     zero: Option<Instant>,
     next_views: Option<Instant>,
-    /// To which new events belong.
+    /// The step that new events belong to.
     step: Option<String>,
     lines: Option<File>,
     events: Vec<Stamped>,
     excerpts: Excerpts,
-    /// What could not be written, each thing once.
+    /// The write errors, without duplicates.
     failed: Vec<String>,
     listener: Box<dyn FnMut(&Stamped) + Send>,
 }
 
 impl Record {
-    /// Begins a record. A directory is made if need be, and must be empty. The listener hears of every event.
+    /// Starts a record. The directory is created if needed, and must be empty. `listener` is called for every event.
     ///
     /// # Errors
     /// When the directory cannot be made, is another user's or is not empty.
@@ -71,18 +71,18 @@ impl Record {
         self.0.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Time zero is now. What was before has it, too.
+    /// Sets time zero to now. Earlier events also have time zero.
     pub(crate) fn zero(&self) {
         self.lock().zero = Some(Instant::now());
     }
 
-    /// Milliseconds from time zero to then.
+    /// Converts an instant to milliseconds since time zero.
     pub(crate) fn ms(&self, then: Instant) -> f64 {
         self.lock().ms(then)
     }
 
-    /// What is [added](Self::add) from now on belongs to this step; `None`: to the whole scenario. Makes the views of what was
-    /// before, if it is time for that.
+    /// Assigns the events [added](Self::add) from now on to this step, or with `None` to the whole scenario. Updates
+    /// the views if that is due.
     pub(crate) fn set_step(&self, id: Option<&str>) {
         let mut inner = self.lock();
         inner.step = id.map(str::to_owned);
@@ -93,25 +93,25 @@ impl Record {
         }
     }
 
-    /// Adds an event, which is on its way to the disk when this returns.
+    /// Adds an event. It has been written, but not synced, when this returns.
     pub(crate) fn add(&self, event: Event) {
         let mut inner = self.lock();
         let step = inner.step.clone();
         inner.add(step, event);
     }
 
-    /// The same of an event that belongs to another step than the present one.
+    /// Like [`add`](Self::add), for an event of a step other than the current one.
     pub(crate) fn add_to(&self, step: Option<&str>, event: Event) {
         self.lock().add(step.map(str::to_owned), event);
     }
 
-    /// Writes a file of the record; gives its name. Without a directory only the name is made.
+    /// Writes a file of the record and returns its name. Without a directory, nothing is written.
     pub(crate) fn file(&self, name: String, content: &[u8]) -> String {
         self.put(&name, &mut Masked::new(content));
         name
     }
 
-    /// Keeps what the command of a step has printed so far. Gives the name of its file.
+    /// Saves the output of a step's command so far. Returns the name of the file.
     pub(crate) fn output(&self, step: &str, printed: &File) -> String {
         let name = format!("output/{step}.txt");
         if let Some(saved) = self.copy(&name, printed, 0) {
@@ -137,7 +137,7 @@ impl Record {
     /// A new file of the record, open for writing; none without a directory.
     ///
     /// # Errors
-    /// When it cannot be made, or is there.
+    /// Fails if the file exists or cannot be created.
     pub(crate) fn create(&self, name: &str) -> Result<Option<File>> {
         self.0.folder.as_ref().map(|folder| folder.create(name)).transpose()
     }
@@ -151,10 +151,10 @@ impl Record {
         self.lock().events.clone()
     }
 
-    /// Makes the last views.
+    /// Writes the final views.
     ///
     /// # Errors
-    /// All that could not be written, then or before.
+    /// Reports every write that has failed during the run.
     pub(crate) fn finish(&self) -> Result<()> {
         self.make_views();
         let failed = self.lock().failed.join("; ");
@@ -173,7 +173,7 @@ impl Record {
         }
         self.put("summary.md", &mut plain(&summary::summary(&story)).as_bytes());
         self.put("timeline.svg", &mut plain(&timeline::svg(&story)).as_bytes());
-        // Views of very many events take a while: that must not become all that this machine does.
+        // Large records take long to render, so limit the share of time that this uses.
         self.lock().next_views = Some(Instant::now() + BETWEEN_VIEWS.max(start.elapsed() * 20));
     }
 }
@@ -181,7 +181,7 @@ impl Record {
 impl Inner {
     fn add(&mut self, step: Option<String>, mut event: Event) {
         event.mask_credentials();
-        // Both under the lock, so that the lines are in the order of their times.
+        // Both clocks are read under the lock, so that the lines are in chronological order.
         let (ms, wall) = (self.ms(Instant::now()), format!("{:.6}", jiff::Timestamp::now()));
         let stamped = Stamped { ms, wall, step, event };
         if let Err(error) = self.append(&stamped) {
@@ -204,14 +204,14 @@ impl Inner {
         (since.as_secs_f64() * 1e6).round() / 1e3
     }
 
-    /// One write a line: a reader, or whoever comes after a crash, never sees half of one.
+    /// Writes each line with one call, so that a reader never sees a partial line, even after a crash.
     fn append(&mut self, event: &Stamped) -> Result<()> {
         let Some(lines) = &mut self.lines else { return Ok(()) };
         let line = json(&serde_json::to_string(event)?) + "\n";
         let before = lines.metadata()?.len();
         let written = lines.write_all(line.as_bytes());
         if written.is_err() {
-            // On a full disk a part of it may be there.
+            // On a full disk, part of the line may have been written.
             let _ = lines.set_len(before);
         }
         written.context("cannot write events.jsonl")

@@ -72,7 +72,7 @@ pub(super) fn svg(story: &Story) -> String {
 }
 
 struct Page {
-    /// Where the next thing goes.
+    /// The vertical position of the next element.
     y: f64,
     /// The time at the right edge, in milliseconds.
     end: f64,
@@ -127,7 +127,7 @@ impl Page {
         self.add(line([0.0, self.y], [WIDTH, self.y], "#bbbbbb"));
     }
 
-    /// Each item in the first lane in which it and its text touch nothing. Gives how many lanes there are.
+    /// Draws each item in the first lane in which it and its label overlap nothing. Returns the number of lanes.
     fn items(&mut self, items: &[Item]) -> usize {
         let mut taken: Vec<f64> = Vec::new();
         for item in items {
@@ -135,7 +135,7 @@ impl Page {
             let (x0, x1) = (self.x(item.from), self.x(item.to).max(self.x(item.from) + 3.0));
             #[expect(clippy::cast_precision_loss, reason = "a few dozen letters")]
             let width = if has_label { item.label.chars().count() as f64 * LETTER } else { -4.0 };
-            // Before the bar, the text ends at it, however wide its letters are.
+            // A label left of its bar is right-aligned, so that it ends at the bar in any font.
             let (text, anchor, left, right) = match () {
                 () if width + 6.0 <= x1 - x0 => (x0 + 4.0, "start", x0, x1),
                 () if x1 + 4.0 + width <= LEFT + CHART => (x1 + 4.0, "start", x0, x1 + 4.0 + width),
@@ -259,7 +259,7 @@ fn line([x1, y1]: [f64; 2], [x2, y2]: [f64; 2], stroke: &str) -> Line {
     ends.into_iter().fold(Line::new(), |line, (name, value)| line.set(name, round(value))).set("stroke", stroke)
 }
 
-/// From one mark of the axis to the next, in milliseconds: at most a dozen marks.
+/// The interval between axis ticks in milliseconds, chosen to give at most a dozen ticks.
 fn tick(end: f64) -> f64 {
     let mut step = 100.0;
     for factor in [2.0, 2.5, 2.0].into_iter().cycle() {

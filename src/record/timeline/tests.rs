@@ -23,7 +23,7 @@ fn what_would_touch_goes_into_another_lane() {
     let item = |from: f64, to: f64| Item { from, to, label: "ten words".into(), paint: FAULT };
     assert_eq!(page.items(&[item(0.0, 500.0), item(600.0, 1000.0)]), 1);
     assert_eq!(page.items(&[item(0.0, 500.0), item(400.0, 1000.0)]), 2);
-    // Its text stands behind a short one, and before it at the right edge.
+    // The label is to the right of a short bar, and to the left of a bar at the right edge.
     assert_eq!(page.items(&[item(0.0, 10.0), item(30.0, 500.0)]), 2);
     assert_eq!(page.items(&[item(0.0, 930.0), item(990.0, 1000.0)]), 2);
     let many: Vec<_> = (0..50).map(|_| item(0.0, 1000.0)).collect();

@@ -1,4 +1,4 @@
-//! The end of a scenario that somebody asks for by a signal.
+//! Cancels a scenario when a signal arrives.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -10,14 +10,14 @@ use anyhow::{Result, bail};
 
 use crate::linux::thread::start;
 
-/// How often is looked whether the end is asked for.
+/// Interval between checks for cancellation.
 const POLL: Duration = Duration::from_millis(5);
 
-/// Whether a scenario is to end. Whoever asks again wants to wait no longer for what is put right.
+/// Whether a scenario has been cancelled. A second cancellation also stops waiting for the cleanup.
 #[derive(Clone)]
 pub(crate) struct CancelToken {
     asked: Arc<AtomicU8>,
-    /// How often must be asked until this one is cancelled.
+    /// The number of requests that cancels this token.
     needed: u8,
 }
 
@@ -26,12 +26,12 @@ impl CancelToken {
         Self { asked: Arc::default(), needed: 1 }
     }
 
-    /// One that is cancelled when the end is asked for again.
+    /// Returns a token that is cancelled by the second request.
     pub(super) fn second(&self) -> Self {
         Self { asked: Arc::clone(&self.asked), needed: 2 }
     }
 
-    /// Asks for the end.
+    /// Requests cancellation.
     pub(crate) fn cancel(&self) {
         if !self.second().is_cancelled() {
             self.asked.fetch_add(1, Ordering::Relaxed);
@@ -42,7 +42,7 @@ impl CancelToken {
         self.asked.load(Ordering::Relaxed) >= self.needed
     }
 
-    /// Sleeps; false when the end was asked for meanwhile.
+    /// Sleeps. Returns false if the token was cancelled meanwhile.
     pub(super) fn sleep(&self, time: Duration) -> bool {
         let until = Instant::now() + time;
         while !self.is_cancelled() && Instant::now() < until {
@@ -51,8 +51,7 @@ impl CancelToken {
         !self.is_cancelled()
     }
 
-    /// Does something that cannot be stopped, by a thread of its own, which is left to end with the process when the end is
-    /// asked for first.
+    /// Runs uninterruptible work on its own thread. On cancellation, this returns an error and abandons the thread.
     pub(super) fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
         let (send, done) = channel();
         start(move || send.send(work()))?;

@@ -1,4 +1,4 @@
-//! What the nodes' logs say and, by tcpdump, what they send and receive while a scenario plays.
+//! Collects the nodes' logs, and captures their packets with tcpdump, while a scenario runs.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -18,10 +18,10 @@ use crate::linux::machine::Rights;
 use crate::linux::output::{contains, last_line};
 use crate::record::{Event, Record};
 
-/// How long tcpdump may take until it listens.
+/// How long tcpdump may take to start capturing.
 const STARTING: Duration = Duration::from_secs(10);
 
-/// Whether there can be captures.
+/// Checks that tcpdump is installed.
 pub(crate) fn check() -> Result<()> {
     match Command::new("tcpdump").arg("--version").output() {
         Ok(_) => Ok(()),
@@ -32,7 +32,7 @@ pub(crate) fn check() -> Result<()> {
     }
 }
 
-/// Starts a capture on every node that has a place. Each ends when it is dropped.
+/// Starts a capture on every node that has a namespace. Each capture stops when it is dropped.
 pub(super) fn start(context: &ScenarioContext, record: &Record, guard: &Guard) -> Result<Vec<Job>> {
     let targets = context.running_targets()?;
     let nodes = targets.iter().map(|target| &target.label);
@@ -44,9 +44,11 @@ pub(super) fn start(context: &ScenarioContext, record: &Record, guard: &Guard) -
 fn capture(context: &ScenarioContext, record: &Record, guard: &Guard, node: &str) -> Result<Job> {
     let create = |end: &str| record.create(&format!("pcap/{node}.{end}"))?.context("--pcap needs --out");
     let (file, said): (File, File) = (create("pcap")?, create("log")?);
-    // There may be no other user here to become. (Elsewhere tcpdump 4.99.4 of Ubuntu 24.04 dies of it.)
+    // In a user namespace, there may be no other user to switch to. Elsewhere, `-Z root` crashes tcpdump 4.99.4 of
+    // Ubuntu 24.04.
     let user = if Rights::read()?.first_user_namespace { "" } else { "-Z root" };
-    // Written and read at once, so that a crash loses nothing. Whether it listens is read from what it says.
+    // Packets are read and written unbuffered, so that a crash loses nothing. tcpdump reports on stderr when it is
+    // ready.
     let command = format!("exec tcpdump -i any -n -U --immediate-mode -s 256 -w - {user}");
     let mut script = context.script(&command, Some(node))?;
     script.env.insert("LC_ALL".into(), "C".into());
@@ -63,14 +65,14 @@ fn capture(context: &ScenarioContext, record: &Record, guard: &Guard, node: &str
     Ok(tcpdump)
 }
 
-/// What the nodes' logs say from now on: each with its length so far.
+/// The nodes' logs with their initial lengths, so that only new output is copied.
 pub(super) struct Logs(Vec<(Node, PathBuf, u64)>);
 
 impl Logs {
     pub(super) fn mark(context: &ScenarioContext) -> Self {
         let logs = context.cluster.nodes().iter().filter(|_| !context.is_drill).filter_map(|node| {
             let (node, path) = (node.clone(), node.log.clone()?);
-            // One that is not there yet may be written by a process that is started meanwhile.
+            // A missing log may be created by a process that starts during the run.
             let length = open(&node, &path).and_then(|log| Ok(log.metadata()?.len())).unwrap_or(0);
             Some((node, path, length))
         });
@@ -81,7 +83,7 @@ impl Logs {
         for (node, path, from) in &self.0 {
             match open(node, path) {
                 Ok(log) => {
-                    // One that is shorter now was begun anew.
+                    // A log that has shrunk was truncated or replaced, so copy all of it.
                     let from = log.metadata().map_or(0, |now| if now.len() < *from { 0 } else { *from });
                     record.copy(&format!("logs/{}.log", node.name), &log, from);
                 }

@@ -32,17 +32,17 @@ pub struct Scenario {
     pub(crate) steps: Vec<Spanned<Step>>,
 }
 
-/// How the cluster is watched while the scenario plays.
+/// How the cluster's health is polled while the scenario runs.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub(crate) struct Telemetry {
-    /// From one look to the next; a look at a cluster that does not answer takes up to `patience`.
+    /// The interval between health checks. A check of an unresponsive cluster takes up to the timeout (`patience`).
     #[serde(deserialize_with = "some_time")]
     pub(crate) every: Time,
     /// How long a member may take to answer.
     #[serde(rename = "patience", deserialize_with = "some_time")]
     pub(crate) timeout: Time,
-    /// From which nodes, besides each member's own.
+    /// The nodes to check from, in addition to each member's own namespace.
     pub(crate) from: Spanned<Names>,
     pub(crate) on: bool,
 }
@@ -58,15 +58,16 @@ impl Default for Telemetry {
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(try_from = "Raw")]
 pub(crate) struct Step {
-    /// Not before this time since the start; without it, right after the step before.
+    /// The earliest start, relative to the start of the scenario. By default, the step follows the previous one at
+    /// once.
     pub(crate) at: Option<Duration>,
     pub(crate) name: Option<String>,
-    /// What it does is undone after this time, and the step ends then.
+    /// The step is undone after this time, and ends then.
     pub(crate) lasts: Option<Duration>,
-    /// Not once the commands in the background have ended.
+    /// Skips the step if the background commands have exited.
     #[serde(skip)]
     pub(crate) while_running: bool,
-    /// The field that says what it does.
+    /// The name of the field that selects the action.
     #[serde(skip)]
     pub(crate) key: &'static str,
     pub(crate) action: Action,
@@ -77,14 +78,14 @@ pub(crate) enum Action {
     Inject(Inject),
     /// Faults of these names, or `all`.
     Heal(Names),
-    /// Something is done to the processes or cables of nodes.
+    /// An action on the processes or links of nodes.
     Do(Verb, Names),
     Restart(Restart),
     Run(Run),
-    /// In the words of the command line.
+    /// The arguments are in command-line syntax.
     Probe(String),
     Sleep(Sleep),
-    /// The scenario goes on when this is so, and ends if it does not become so.
+    /// Waits until the condition holds. The scenario ends if it never does.
     Wait(Condition),
     Expect(Condition),
     Pick(Pick),
@@ -103,7 +104,7 @@ pub(crate) enum Inject {
     Request(Box<Injection>),
 }
 
-/// What is done to a node.
+/// An action on a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Verb {
     Kill,
@@ -128,7 +129,7 @@ impl Verb {
         }
     }
 
-    /// What puts it right again.
+    /// Returns the action that undoes this one.
     pub(crate) fn undone_by(self) -> Option<Self> {
         match self {
             Self::Kill | Self::Stop => Some(Self::Start),
@@ -139,19 +140,19 @@ impl Verb {
     }
 }
 
-/// Nodes come back.
+/// Restarts nodes.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) struct Restart {
-    /// In this order.
+    /// The nodes, in the order in which they start.
     pub(crate) nodes: Names,
     #[serde(default)]
     pub(crate) order: Order,
     pub(crate) ready: ReadyCheck,
-    /// How long one may take to become ready.
+    /// How long each node may take to become ready.
     #[serde(default = "Time::seconds::<30>")]
     pub(crate) within: Time,
-    /// The author knows that this can never end, and wants to see it found.
+    /// The restart is expected to deadlock, and the step checks that this is detected.
     #[serde(default)]
     pub(crate) deadlock: bool,
 }
@@ -159,7 +160,7 @@ pub(crate) struct Restart {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Order {
-    /// The next one when the last is ready, as a StatefulSet does.
+    /// Starts each node once the previous one is ready, as a StatefulSet does.
     #[default]
     OneByOne,
     AllAtOnce,
@@ -173,14 +174,14 @@ pub(crate) enum ReadyCheck {
     Quorum,
     /// It reaches enough others for a quorum.
     Able,
-    /// Its process serves.
+    /// Its process responds.
     Live,
-    /// This succeeds, run on the node by `sh -c`.
+    /// This command succeeds when run on the node with `sh -c`.
     Command(String),
 }
 
 impl ReadyCheck {
-    /// What must be so for a node to be ready.
+    /// Returns the condition under which a node is ready.
     pub(crate) fn test(&self, node: &str) -> Test {
         let claims: &[_] = match self {
             Self::Quorum => &[Claim::Quorum],
@@ -200,21 +201,21 @@ impl ReadyCheck {
 #[serde(rename_all = "kebab-case", deny_unknown_fields, expecting = "a table, such as { command = \"true\" }")]
 pub(crate) struct Run {
     pub(crate) command: String,
-    /// `None`: where playdead runs.
+    /// The node to run on. Defaults to playdead's own namespace.
     pub(crate) node: Option<String>,
-    /// `None`: 0, unless `any_exit`.
+    /// The expected exit code. Defaults to 0, unless `any_exit` is set.
     pub(crate) exit: Option<u8>,
     #[serde(default)]
     pub(crate) any_exit: bool,
     /// What its output must contain.
     pub(crate) output: Option<String>,
-    /// It runs while the scenario goes on, and is ended with it.
+    /// The command runs alongside the later steps, and is stopped when the scenario ends.
     #[serde(default)]
     pub(crate) background: bool,
-    /// What it prints is playdead's own output, and not kept.
+    /// The command inherits playdead's output, which is not recorded.
     #[serde(skip)]
     pub(crate) is_shown: bool,
-    /// It is killed after that time, which is a failure.
+    /// After this time, the command is killed and counts as failed.
     #[serde(default = "Time::seconds::<60>")]
     pub(crate) within: Time,
 }
@@ -227,7 +228,7 @@ impl Run {
     }
 }
 
-/// Steps again and again. Times inside are not since the start, so a step in here has no `at`.
+/// Repeats steps. They cannot have `at`, because that is relative to the start of the scenario.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) struct Repeat {
@@ -236,7 +237,7 @@ pub(crate) struct Repeat {
     pub(crate) steps: Vec<Spanned<Step>>,
 }
 
-/// A list of steps that may be drawn.
+/// One branch of `one-of`.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) struct Branch {
@@ -244,30 +245,31 @@ pub(crate) struct Branch {
     pub(crate) steps: Vec<Spanned<Step>>,
 }
 
-/// From then on `{{NAME}}` stands for one of several.
+/// Defines `{{NAME}}` for the following steps as one of several values.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) struct Pick {
     #[serde(rename = "as")]
     pub(crate) name: String,
-    /// `leader` and `a-follower` are asked of the live cluster.
+    /// `leader` and `a-follower` are resolved by querying the live cluster.
     #[serde(default)]
     pub(crate) of: Names,
-    /// Instead: what this prints.
+    /// A command whose output is the value, as an alternative to `of`.
     pub(crate) command: Option<String>,
     pub(crate) node: Option<String>,
 }
 
-/// What must be so.
+/// The condition of a `wait` or `expect` step.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(try_from = "RawCondition")]
 pub(crate) struct Condition {
     pub(crate) test: Test,
-    /// How long it may take to become so; `None`: it must be so at the first look.
+    /// How long to wait for the condition. With `None`, it must hold at the first check.
     pub(crate) within: Option<Duration>,
 }
 
-/// What is looked at. A probe is in the words of the command line, with `--expect`. Hits are packets in all places of a fault.
+/// What a condition checks. A probe is in command-line syntax, with `--expect`. Hits are the packets that a fault
+/// matched in all of its namespaces.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Test {
     Cluster(ClusterTest),
@@ -284,17 +286,17 @@ pub(crate) enum Test {
     },
 }
 
-/// What the members answer; all of it must be so.
+/// Claims about the members' health, all of which must hold.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ClusterTest {
     pub(crate) claims: Vec<(Claim, Names)>,
     /// The cluster answers through every member, and neither leader nor term have changed for so long.
     pub(crate) steady: Option<Duration>,
-    /// Seen from this node; without it, each member from its own place.
+    /// The node to check from. By default, each member is checked from its own namespace.
     pub(crate) from: Option<String>,
 }
 
-/// What is so of each of some members; of the leader: that it is one of them, or none.
+/// A claim about each of the listed members. For the leader, the claim is that it is one of them, or none of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Claim {
     Quorum,
@@ -341,10 +343,10 @@ impl Names {
     }
 }
 
-/// What would be passed over in silence.
+/// An empty list would silently do nothing.
 const EMPTY: &str = "the list must not be empty";
 
-/// A list with something in it.
+/// Deserializes a non-empty list.
 fn some<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
     let list = Vec::deserialize(deserializer)?;
     if list.is_empty() { Err(D::Error::custom(EMPTY)) } else { Ok(list) }
@@ -354,7 +356,7 @@ fn some_if_any<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) 
     some(deserializer).map(Some)
 }
 
-/// A duration as people write it.
+/// A duration such as `500ms` or `1m30s`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Text")]
 pub(crate) struct Time(pub(crate) Duration);
@@ -373,7 +375,7 @@ impl TryFrom<Text> for Time {
     }
 }
 
-/// A duration, or `1s..3s`: one of that range, drawn.
+/// A duration, or a range such as `1s..3s` from which one is chosen at random.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Text")]
 pub(crate) struct Sleep {
@@ -404,7 +406,7 @@ fn some_time<'de, D: Deserializer<'de>>(from: D) -> Result<Time, D::Error> {
     }
 }
 
-/// What the kernel takes for the name of a variable (environ(7)).
+/// A valid name for an environment variable (environ(7)).
 fn variables<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, String>, D::Error> {
     let all = BTreeMap::<String, String>::deserialize(from)?;
     let is_none = |name: &&String| name.is_empty() || name.contains(['=', '\0']);
@@ -548,7 +550,7 @@ impl TryFrom<RawCondition> for Condition {
         }
         let run = |command| Run { node: raw.node, exit: raw.exit, output: raw.output, ..Run::new(command) };
         let steady = raw.steady.map(|time| time.0);
-        // At most so many may be none at all.
+        // With `at-most`, the default minimum is 0 instead of 1.
         let at_least = raw.at_least.unwrap_or(u64::from(raw.at_most.is_none()));
         let tests = [
             asks_cluster.then_some(Test::Cluster(ClusterTest { claims, steady, from: raw.from })),

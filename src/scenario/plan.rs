@@ -1,4 +1,4 @@
-//! From a file and a seed to a list of steps: everything that is left to chance is decided here.
+//! Expands a scenario file and a seed into a list of steps. All random choices are made here.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +16,7 @@ const MAX_STEPS: usize = 100_000;
 /// Maximum size of the texts of those steps. The record of a run holds several copies of them.
 pub(super) const MAX_PLAN_BYTES: usize = 64 << 20;
 
-/// What will happen.
+/// The steps that a run will execute.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
     pub(crate) seed: u64,
@@ -26,18 +26,18 @@ pub struct Plan {
     pub(crate) notes: Vec<String>,
 }
 
-/// One step of a plan: nothing in it is a block or left to chance.
+/// One step of a plan, with blocks expanded and random choices made.
 #[derive(Debug, Clone, PartialEq)]
 pub struct PlannedStep {
     /// Its number: `3`, or `3.2.1` for the first step of the second round of step 3.
     pub(crate) id: String,
-    /// Where in the file.
+    /// Its line in the file.
     pub(crate) line: usize,
     /// `steps[2]`
     pub(crate) path: String,
-    /// The earliest time at which it begins: waiting and commands take longer than nothing.
+    /// The earliest start time. Waits and commands can delay the step further.
     pub earliest: Duration,
-    /// The step. A `{{NAME}}` that is left stands for a node that the live cluster will tell.
+    /// The step. Any remaining `{{NAME}}` is resolved during the run.
     pub(crate) step: Step,
 }
 
@@ -56,7 +56,7 @@ impl Plan {
 }
 
 impl PlannedStep {
-    /// With the names that the live cluster told. Fails with a name that was never picked.
+    /// Returns the step with the values from the run substituted. Fails if a name was never picked.
     pub(crate) fn filled(&self, live: &BTreeMap<String, String>) -> Result<Step, String> {
         let mut step = self.step.clone();
         fill(&mut step, live)?;
@@ -64,14 +64,15 @@ impl PlannedStep {
     }
 }
 
-/// Makes the plan. The same text and seed make the same one.
+/// Builds the plan. The same text and seed give the same plan.
 ///
 /// # Errors
 /// `LINE: FIELD: what is wrong`.
 pub fn plan(scenario: &Scenario, text: &str, seed: u64) -> Result<Plan, String> {
     let mut planner = Planner { lines: Lines::new(text), rng: Rng::with_seed(seed), ..Planner::default() };
     planner.block(&scenario.steps, "", "steps", true)?;
-    // Earlier releases passed `{{ NAME }}` on to tools such as Ansible, so it is an error only if it resembles a variable.
+    // Earlier releases passed `{{ NAME }}` on to tools such as Ansible, so it is an error only if it resembles a
+    // variable.
     let (variables, mut notes) = (variables(&scenario.steps), Vec::new());
     for (name, location) in planner.undefined {
         if variables.iter().any(|variable| is_same_or_misspelt(&name, variable)) {
@@ -105,7 +106,7 @@ fn is_same_or_misspelt(name: &str, variable: &str) -> bool {
 struct Planner {
     lines: Lines,
     rng: Rng,
-    /// What each `{{NAME}}` stands for; for itself, until the live cluster has told.
+    /// The value of each `{{NAME}}`. A name that is resolved only during the run maps to its own placeholder.
     values: BTreeMap<String, String>,
     /// The names that [`fill`] left in the text, each with its first `LINE: FIELD`.
     undefined: BTreeMap<String, String>,
@@ -120,14 +121,14 @@ impl Planner {
             let line = self.lines.number(spanned.span().start);
             let (id, path) = (format!("{id}{}", index + 1), format!("{path}[{index}]"));
             self.step(spanned.get_ref(), &id, line, &path, outermost).map_err(|error| {
-                // An inner step has told where it is already.
+                // The error of a nested step already starts with its location.
                 if error.starts_with(|c: char| c.is_ascii_digit()) { error } else { format!("{line}: {path}{error}") }
             })?;
         }
         Ok(())
     }
 
-    /// The error begins behind the step's path.
+    /// The caller prefixes an error with the step's path.
     fn step(&mut self, step: &Step, id: &str, line: usize, path: &str, outermost: bool) -> Result<(), String> {
         if let Some(at) = step.at {
             if !outermost {
@@ -189,7 +190,7 @@ impl Planner {
         Ok(())
     }
 
-    /// Afterwards the pick names the one that was drawn.
+    /// Chooses a value, and reduces the pick's list to that value.
     fn pick(&mut self, pick: &mut Pick) -> Result<(), String> {
         if !is_name(&pick.name) {
             return Err(format!(".pick.as: invalid name {:?}; use letters, digits, '-' and '_'", pick.name));

@@ -94,7 +94,7 @@ fn texts(step: &mut Step) -> Vec<&mut String> {
             let command = if let ReadyCheck::Command(command) = &mut restart.ready { Some(command) } else { None };
             restart.nodes.0.iter_mut().chain(command).collect()
         }
-        // Those of a storm are words of the command line.
+        // A storm's command comes from the command line, so it has no variables.
         Action::Run(run) if run.is_shown => Vec::new(),
         Action::Run(run) => run_texts(run),
         Action::Wait(condition) | Action::Expect(condition) => match &mut condition.test {

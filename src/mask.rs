@@ -11,7 +11,8 @@ use std::ops::Range;
 
 const MASK: &[u8] = b"***";
 
-/// Endings of the names of options, variables and fields whose value is a secret. They ignore case, and `-` matches `_`.
+/// Endings of the names of options, variables and fields whose value is a secret. They ignore case, and `-` matches
+/// `_`.
 const SECRET_SUFFIXES: [&str; 14] = [
     "password",
     "passwd",

@@ -64,7 +64,8 @@ impl<'a> Quorum<'a> {
         Self::new(MemberSource::Path(path.into()))
     }
 
-    /// Checks the pods of a Kubernetes workload such as `sts/etcd` or `app=etcd`, as `--kube` does. This runs `kubectl`.
+    /// Checks the pods of a Kubernetes workload such as `sts/etcd` or `app=etcd`, as `--kube` does. This runs
+    /// `kubectl`.
     pub fn of_kube(workload: impl Into<String>) -> Self {
         Self::new(MemberSource::Kube(Box::new(KubeSource {
             workloads: vec![workload.into()],

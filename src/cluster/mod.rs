@@ -1,7 +1,7 @@
 //! The nodes of a distributed system: where they are now, and how healthy they are.
 //!
-//! A [`Node`] comes from a `source` and is only an identity. A [`Cluster`] looks up its current namespace and addresses.
-//! `health` queries all members with their `check` and combines the answers into a [`Snapshot`].
+//! A [`Node`] comes from a `source` and is only an identity. A [`Cluster`] looks up its current namespace and
+//! addresses. `health` queries all members with their `check` and combines the answers into a [`Snapshot`].
 
 mod agent;
 mod bystander;

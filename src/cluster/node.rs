@@ -14,7 +14,8 @@ use crate::inject::{NetnsTarget, Selector};
 use crate::lab;
 use crate::linux::privilege::{Privilege, as_caller};
 
-/// A member of the cluster, or one of its clients. The serialized fields are what a remote host needs for a health check.
+/// A member of the cluster, or one of its clients. The serialized fields are what a remote host needs for a health
+/// check.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Node {
     pub(crate) name: String,

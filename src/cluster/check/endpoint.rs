@@ -1,4 +1,4 @@
-//! Connections to a member that end on time, and the ways in which they fail.
+//! Connections to a member with deadlines, and their errors.
 
 use std::fmt;
 use std::io::{self, ErrorKind, Read, Write};

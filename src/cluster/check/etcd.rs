@@ -1,8 +1,8 @@
 //! The etcd check.
 //!
-//! A member reports its status even without a quorum, so only a linearizable read proves one. The check prefers the JSON
-//! gateway of the v3 API. If the gateway is off or refuses a request, it uses `/metrics` and `/health`, which need no
-//! credentials.
+//! A member reports its status even without a quorum, so only a linearizable read proves one. The check prefers the
+//! JSON gateway of the v3 API. If the gateway is off or refuses a request, it uses `/metrics` and `/health`, which need
+//! no credentials.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -14,7 +14,8 @@ type Reader = fn(&Response, &mut Answer) -> Result<(), QueryError>;
 pub(super) struct Preset {
     pub(super) ports: DefaultPorts,
     pub(super) questions: &'static [Question],
-    /// Paths with their readers, in the order of the requests. Any response to the first shows that the process is live.
+    /// Paths with their readers, in the order of the requests. Any response to the first shows that the process is
+    /// live.
     pub(super) requests: &'static [(&'static str, Reader)],
 }
 

@@ -1,4 +1,4 @@
-//! The answers of all members at one time, and what follows from them. Pure.
+//! The answers of all members at one time, and the conclusions drawn from them. This module does no I/O.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! A pod by its name: where it runs now, and how to reach it.
+//! Looks up where a named pod currently runs, and how to reach it.
 
 use anyhow::{Error, Result, bail};
 

@@ -140,7 +140,7 @@ const NEIGHBOUR_MS: f64 = 1900.0;
 
 /// Whether "host unreachable", which two kinds share, arrived at the right time for the expected kind.
 fn is_timely(expect: Expect, seen: &Observation) -> bool {
-    if !says_no_neighbour(seen) {
+    if !is_host_unreachable(seen) {
         return true;
     }
     match expect {
@@ -152,7 +152,7 @@ fn is_timely(expect: Expect, seen: &Observation) -> bool {
     }
 }
 
-fn says_no_neighbour(seen: &Observation) -> bool {
+fn is_host_unreachable(seen: &Observation) -> bool {
     let packets = Code::Host.icmp(is_v6(seen.target));
     match &seen.outcome {
         Outcome::Errno { .. } => seen.outcome == no_neighbour(),
@@ -201,11 +201,11 @@ fn caveat(expect: Expect, seen: &Observation) -> Option<&'static str> {
         (Expect::DeadProcess, _, _) if !errors_agree(expect, seen) => {
             "the ICMP error did not come from the peer, which suggests that a router rejected the packet"
         }
-        (Expect::DeadHost, _, _) if says_no_neighbour(seen) && !is_timely(expect, seen) => {
+        (Expect::DeadHost, _, _) if is_host_unreachable(seen) && !is_timely(expect, seen) => {
             "error came too early for a dead host (neighbour lookup takes up to 3 s); a router sent it, or a \
              lookup was already in progress; retry to confirm"
         }
-        (Expect::Unreachable(_), _, _) if says_no_neighbour(seen) && !is_timely(expect, seen) => {
+        (Expect::Unreachable(_), _, _) if is_host_unreachable(seen) && !is_timely(expect, seen) => {
             "error came too late for a router; a neighbour lookup timed out, or the router hit its ICMP rate \
              limit; retry to confirm"
         }

@@ -25,7 +25,7 @@ use crate::linux::{route, sysctl};
 use crate::nft::FORGED_MARK;
 
 /// A kernel replies to a sequence number probe at once, so this only has to cover the round trip on a slow path.
-const PATIENCE: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A connection that is accepted during one round is closed in the next.
 const ROUNDS: usize = 3;
 
@@ -176,12 +176,12 @@ pub(crate) fn close(
             break;
         }
         if told.is_none() {
-            closed.guessed += ask_peers(&mut endings, &connections, hung)?;
+            closed.guessed += inspect_peer_sockets(&mut endings, &connections, hung)?;
         }
         if has_sockets && facts.support.has(Feature::Socket) {
             closed.ended += finish(&mut endings, theirs, &connections);
         }
-        for (_, outcome) in tcp_kill::end(ns, &endings, &connections, &hops, FORGED_MARK, PATIENCE)? {
+        for (_, outcome) in tcp_kill::end(ns, &endings, &connections, &hops, FORGED_MARK, CLOSE_TIMEOUT)? {
             match outcome {
                 Outcome::Ended => closed.ended += 1,
                 Outcome::EndedByChallenge => {
@@ -204,7 +204,7 @@ fn is_redirected(ending: &Ending) -> bool {
 
 /// Chooses FIN or RST from the peers' own sockets, because only those show unread data. They may be in any namespace of
 /// this host. Returns the number of sockets that were not found.
-fn ask_peers(endings: &mut [Ending], connections: &[Connection], hung: bool) -> Result<usize> {
+fn inspect_peer_sockets(endings: &mut [Ending], connections: &[Connection], hung: bool) -> Result<usize> {
     let here: HashSet<_> = connections.iter().map(|one| (one.local, one.remote)).collect();
     let ends = |one: &Ending| (one.peer, one.translated.map_or(one.client, |(_, known_client)| known_client));
     let mut asked: BTreeMap<IpAddr, Vec<_>> = BTreeMap::new();

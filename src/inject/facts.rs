@@ -27,7 +27,7 @@ const MAX_QUEUE: u32 = 65_536;
 /// With more peers than this, hop counts are not measured. Each count adds rules that every forged packet passes.
 const MAX_PEERS: usize = 64;
 /// How long a peer behind a router has to answer a ping.
-const PATIENCE: Duration = Duration::from_millis(150);
+const PING_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// Reads the facts. Without `nft`, as in an unprivileged dry run, assumes full kernel support and no NAT.
 pub(crate) fn read(ns: &NetNs, nft: Option<&Nft>) -> Result<NetnsFacts> {
@@ -166,7 +166,7 @@ pub(crate) fn ways(ns: &NetNs, peers: &[Target], forwards: bool, ping: bool) -> 
         .filter(|(net, way)| ping && *way == Way::Routed && is_single(net))
         .map(|(net, _)| net.addr())
         .collect();
-    let measured = distance::hops(ns, &asked, PATIENCE)?;
+    let measured = distance::hops(ns, &asked, PING_TIMEOUT)?;
     for (net, way) in found {
         match (way, measured.get(&net.addr())) {
             (Way::Here, _) => {}

@@ -17,11 +17,11 @@ use crate::linux::sockets::listeners;
 
 const PEER_PORT: u16 = 2380;
 /// How long a signal may take to have an effect.
-const AT_ONCE: Duration = Duration::from_secs(5);
+const SIGNAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// A leader first transfers its leadership, which takes up to 9 s if no other member responds.
-const LEAVING: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a member may take to open its peer port.
-const STARTING: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A lab's data does not need to survive a power failure.
 const NO_FSYNC: &str = "--unsafe-no-fsync";
@@ -170,7 +170,7 @@ pub fn start(node: &Node) -> Result<u32> {
     let (ns, process) = (node.namespace()?, spawn(node)?);
     // Reads the kernel's socket list instead of connecting, so that no fault can interfere.
     let listens = || listeners(&ns).is_ok_and(|all| all.iter().any(|at| at.port() == PEER_PORT));
-    let is_done = wait_until(STARTING, || !process.is_alive() || listens());
+    let is_done = wait_until(START_TIMEOUT, || !process.is_alive() || listens());
     if !process.is_alive() {
         return Err(ended(node));
     }
@@ -179,7 +179,7 @@ pub fn start(node: &Node) -> Result<u32> {
         "etcd on {} (pid {}) did not open its peer port within {} s; see {}",
         node.name,
         process.pid,
-        STARTING.as_secs(),
+        START_TIMEOUT.as_secs(),
         node.log().display()
     );
     Ok(process.pid)
@@ -199,7 +199,7 @@ pub fn kill(node: &Node) -> Result<u32> {
 /// # Errors
 /// When it does not run, or has not ended after 30 s.
 pub fn stop(node: &Node) -> Result<u32> {
-    signal(node, &[Signal::SIGTERM, Signal::SIGCONT], |process| process.wait_for_end(LEAVING))
+    signal(node, &[Signal::SIGTERM, Signal::SIGCONT], |process| process.wait_for_end(STOP_TIMEOUT))
 }
 
 /// Pauses a node's etcd with `SIGSTOP`. Does nothing if it is already paused.
@@ -207,7 +207,7 @@ pub fn stop(node: &Node) -> Result<u32> {
 /// # Errors
 /// When it does not run.
 pub fn pause(node: &Node) -> Result<u32> {
-    signal(node, &[Signal::SIGSTOP], |process| process.wait_for_stop(true, AT_ONCE))
+    signal(node, &[Signal::SIGSTOP], |process| process.wait_for_stop(true, SIGNAL_TIMEOUT))
 }
 
 /// Resumes a node's etcd with `SIGCONT`. Does nothing if it is not paused.
@@ -215,7 +215,7 @@ pub fn pause(node: &Node) -> Result<u32> {
 /// # Errors
 /// When it does not run.
 pub fn resume(node: &Node) -> Result<u32> {
-    signal(node, &[Signal::SIGCONT], |process| process.wait_for_stop(false, AT_ONCE))
+    signal(node, &[Signal::SIGCONT], |process| process.wait_for_stop(false, SIGNAL_TIMEOUT))
 }
 
 fn signal(node: &Node, signals: &[Signal], wait: impl FnOnce(&Process) -> Result<()>) -> Result<u32> {

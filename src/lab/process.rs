@@ -92,9 +92,9 @@ impl Process {
     ///
     /// # Errors
     /// Fails if it is still running after `timeout`.
-    pub(super) fn wait_for_end(&self, patience: Duration) -> Result<()> {
-        let ended = wait_until(patience, || self.has_ended());
-        ensure!(ended, "process {} did not exit within {} s", self.pid, patience.as_secs());
+    pub(super) fn wait_for_end(&self, timeout: Duration) -> Result<()> {
+        let ended = wait_until(timeout, || self.has_ended());
+        ensure!(ended, "process {} did not exit within {} s", self.pid, timeout.as_secs());
         Ok(())
     }
 
@@ -102,16 +102,16 @@ impl Process {
     ///
     /// # Errors
     /// Fails after `timeout`, or if the process has exited.
-    pub(super) fn wait_for_stop(&self, stopped: bool, patience: Duration) -> Result<()> {
-        let so = wait_until(patience, || self.is_stopped() == stopped || !self.is_alive());
-        ensure!(so && self.is_alive(), "process {} did not {}", self.pid, if stopped { "stop" } else { "resume" });
+    pub(super) fn wait_for_stop(&self, stopped: bool, timeout: Duration) -> Result<()> {
+        let reached = wait_until(timeout, || self.is_stopped() == stopped || !self.is_alive());
+        ensure!(reached && self.is_alive(), "process {} did not {}", self.pid, if stopped { "stop" } else { "resume" });
         Ok(())
     }
 }
 
 /// Polls the condition every few milliseconds. Returns false on timeout.
-pub(super) fn wait_until(patience: Duration, so: impl FnMut() -> bool) -> bool {
-    poll_until(Instant::now() + patience, so)
+pub(super) fn wait_until(timeout: Duration, condition: impl FnMut() -> bool) -> bool {
+    poll_until(Instant::now() + timeout, condition)
 }
 
 /// Kills all processes in the namespace, including those forked meanwhile, and waits until they have fully exited.

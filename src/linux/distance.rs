@@ -22,14 +22,14 @@ const INITIAL: [u8; 3] = [64, 128, 255];
 ///
 /// # Errors
 /// When the namespace cannot be entered, or the sockets cannot be waited for.
-pub fn hops(ns: &NetNs, hosts: &[IpAddr], patience: Duration) -> Result<HashMap<IpAddr, u8>> {
+pub fn hops(ns: &NetNs, hosts: &[IpAddr], timeout: Duration) -> Result<HashMap<IpAddr, u8>> {
     if hosts.is_empty() {
         return Ok(HashMap::new());
     }
     let pingers = ns.run(|| [false, true].into_iter().filter_map(|v6| Pinger::open(v6).ok()).collect::<Vec<_>>())?;
-    let until = Instant::now() + patience;
+    let until = Instant::now() + timeout;
     // A socket refuses hosts of the other family.
-    let is_asked = |host: &IpAddr| pingers.iter().any(|pinger| pinger.ask(*host).is_ok());
+    let is_asked = |host: &IpAddr| pingers.iter().any(|pinger| pinger.ping(*host).is_ok());
     let mut open: Vec<IpAddr> = hosts.iter().copied().filter(is_asked).collect();
     let mut found = HashMap::new();
     while !open.is_empty() {
@@ -38,7 +38,7 @@ pub fn hops(ns: &NetNs, hosts: &[IpAddr], patience: Duration) -> Result<HashMap<
         if left.is_zero() || poll(&mut fds, PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX))? == 0 {
             break;
         }
-        for (host, ttl) in pingers.iter().flat_map(Pinger::hear) {
+        for (host, ttl) in pingers.iter().flat_map(Pinger::replies) {
             open.retain(|waiting| *waiting != host);
             found.insert(host, hops_of(ttl));
         }
@@ -66,7 +66,7 @@ impl Pinger {
         Ok(Self { socket, v6 })
     }
 
-    fn ask(&self, host: IpAddr) -> io::Result<usize> {
+    fn ping(&self, host: IpAddr) -> io::Result<usize> {
         let echo = IcmpEchoHeader { id: id(), seq: 1 };
         let packet = if self.v6 {
             // The kernel fills in the checksum.
@@ -78,7 +78,7 @@ impl Pinger {
     }
 
     /// Returns the replies received so far. A raw socket also receives the replies to other programs.
-    fn hear(&self) -> Vec<(IpAddr, u8)> {
+    fn replies(&self) -> Vec<(IpAddr, u8)> {
         std::iter::from_fn(|| self.packet().ok()).flatten().collect()
     }
 

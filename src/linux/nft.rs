@@ -187,7 +187,7 @@ impl Nft {
     }
 
     fn transact(&self, batch: &Finalized) -> Result<Vec<Refused>> {
-        self.make_room(batch.bytes.len());
+        self.grow_buffers(batch.bytes.len());
         let _turn = self.socket.take_turn();
         self.socket.send(&batch.bytes).map_err(|errno| match errno {
             Errno::EMSGSIZE => anyhow!(
@@ -201,10 +201,10 @@ impl Nft {
 
     /// The kernel needs the whole batch in one send. Exceeding the system's buffer limits needs `CAP_NET_ADMIN` in the
     /// initial user namespace.
-    fn make_room(&self, length: usize) {
-        let (fd, room) = (&self.socket.fd, length * 2 + DATAGRAM);
-        let _ = super::set_send_buffer(fd, room);
-        let _ = super::set_receive_buffer(fd, room);
+    fn grow_buffers(&self, length: usize) {
+        let (fd, size) = (&self.socket.fd, length * 2 + DATAGRAM);
+        let _ = super::set_send_buffer(fd, size);
+        let _ = super::set_receive_buffer(fd, size);
     }
 
     /// Reads until the last message is acknowledged. An error about the whole batch has the sequence number of its

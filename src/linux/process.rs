@@ -14,7 +14,7 @@ use socket2::Socket;
 use super::netns::NetNs;
 
 /// In bytes. Large enough for a typical environment.
-const ROOM: usize = 0x8000;
+const READ_BUFFER_BYTES: usize = 0x8000;
 /// `NETLINK_NETFILTER`, as the column `Eth` of `/proc/net/netlink` has it.
 const NETFILTER: &str = "12";
 
@@ -33,7 +33,7 @@ pub fn has_own_root(pid: u32) -> bool {
 /// Reads a file in `/proc/PID`. These files report no size, and growing the buffer in small steps would take about ten
 /// system calls for each.
 pub fn read(pid: u32, file: &str) -> Option<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(ROOM);
+    let mut bytes = Vec::with_capacity(READ_BUFFER_BYTES);
     // `take` avoids the `statx` and `lseek` calls of `File::read_to_end`.
     File::open(format!("/proc/{pid}/{file}")).ok()?.take(u64::MAX).read_to_end(&mut bytes).ok()?;
     Some(bytes)

@@ -22,7 +22,7 @@ use crate::nft::encode::netlink::{HEADER, messages, u32_at};
 
 /// Offsets in `struct tcp_info` of both window scales, the peer's window (Linux 5.4) and the local window (Linux 6.2).
 const WINDOW_SHIFTS: usize = 6;
-const HEARD_WINDOW: usize = 228;
+const RECEIVED_WINDOW: usize = 228;
 const SENT_WINDOW: usize = 232;
 
 /// The size of `struct inet_diag_msg`.
@@ -38,7 +38,7 @@ const MPTCP: u16 = 3;
 const MPTCP_FLAGS: u16 = 8;
 /// `MPTCP_SUBFLOW_FLAG_MCAP_REM`, `JOIN_REM` and `JOIN_LOC`. Without any of them, the other end does not use MPTCP and
 /// the connection is plain TCP.
-const BOTH_SPEAK: u32 = 0b1101;
+const REMOTE_USES_MPTCP: u32 = 0b1101;
 
 /// For more connections than this, listing all sockets is faster than looking up each.
 const MAX_LOOKUPS: usize = 100;
@@ -118,14 +118,14 @@ impl Connection {
             inode: header.inode,
             keyed: has_keys(socket.attributes),
             sent_window: window(info, SENT_WINDOW, shifts >> 4),
-            heard_window: window(info, HEARD_WINDOW, shifts & 0xf),
+            heard_window: window(info, RECEIVED_WINDOW, shifts & 0xf),
         })
     }
 }
 
 fn has_keys(attributes: Attributes) -> bool {
     let mptcp_flags = attributes.inside(ULP_INFO).inside(MPTCP).get(MPTCP_FLAGS).and_then(|flags| u32_at(flags, 0));
-    attributes.get(MD5_KEYS).is_some() || mptcp_flags.is_some_and(|flags| flags & BOTH_SPEAK != 0)
+    attributes.get(MD5_KEYS).is_some() || mptcp_flags.is_some_and(|flags| flags & REMOTE_USES_MPTCP != 0)
 }
 
 fn window(info: &[u8], at: usize, shift: u8) -> u16 {

@@ -105,7 +105,7 @@ pub(super) fn quoted(fault: &Fault, ip: Ip) -> Option<Set> {
 }
 
 /// A range of up to this many ports is stored as one element per port.
-const MOST_SINGLE: u16 = 8;
+const MAX_SINGLE_PORTS: u16 = 8;
 
 /// Builds a set of the targets of one family that fit the key: those with ports if the key has a protocol and port, and
 /// otherwise those without. Returns `None` if there are none.
@@ -126,7 +126,7 @@ fn target_set(name: &'static str, ip: Ip, key: Vec<Key>, targets: &[Target], pro
             continue;
         };
         // Ranges in concatenations start to match slightly after the commit (`nft_set_commit_update`).
-        let is_short = ports.last - ports.first < MOST_SINGLE;
+        let is_short = ports.last - ports.first < MAX_SINGLE_PORTS;
         let single = (ports.first..=ports.last).filter(|_| is_short).map(|port| (port, port));
         for (first, last) in single.chain((!is_short).then_some((ports.first, ports.last))) {
             let (first, last) = (first.to_be_bytes(), last.to_be_bytes());

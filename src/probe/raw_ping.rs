@@ -54,7 +54,7 @@ impl Pinger {
             match recvfrom::<SockaddrStorage>(self.socket.as_raw_fd(), &mut buffer) {
                 Ok((bytes, from)) => {
                     let from = from.as_ref().and_then(address_of).context("a raw packet has no source address")?;
-                    if let Some(outcome) = self.heard(trace, &buffer[..bytes], from) {
+                    if let Some(outcome) = self.outcome_of(trace, &buffer[..bytes], from) {
                         return Ok(Some(outcome));
                     }
                 }
@@ -66,7 +66,7 @@ impl Pinger {
     }
 
     /// A raw socket receives every ICMP packet, so this ignores those that are not about the probe's requests.
-    fn heard(&self, trace: &mut Trace, packet: &[u8], from: IpAddr) -> Option<Outcome> {
+    fn outcome_of(&self, trace: &mut Trace, packet: &[u8], from: IpAddr) -> Option<Outcome> {
         let icmp = if self.echo.v6 { packet } else { behind_ipv4_header(packet) };
         if self.echo.is_any_reply(icmp) && self.echo.is_ours(icmp) && from == self.target.ip() {
             trace.note(What::Received { bytes: packet.len() });

@@ -46,7 +46,7 @@ pub(super) fn probe(target: SocketAddr, how: &Options) -> Result<Ended> {
     match dial(target, how.timeout)? {
         Dial::Connected(socket) => {
             trace.note(What::Connected);
-            ask(trace, &socket, how)
+            send_request(trace, &socket, how)
         }
         Dial::Failed(errno) => {
             let outcome = trace.receive_failed(errno);
@@ -94,7 +94,7 @@ fn connected(trace: &mut Trace) -> Outcome {
 
 /// Sends the request and waits for the first byte of a reply. Only this step detects a stopped process, because its
 /// kernel still accepts connections and acknowledges data.
-fn ask(mut trace: Trace, socket: &Socket, how: &Options) -> Result<Ended> {
+fn send_request(mut trace: Trace, socket: &Socket, how: &Options) -> Result<Ended> {
     let request = how.request.once();
     let outcome = if request.is_empty() {
         Outcome::Connected

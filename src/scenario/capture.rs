@@ -19,7 +19,7 @@ use crate::linux::output::{contains, last_line};
 use crate::record::{Event, Record};
 
 /// How long tcpdump may take to start capturing.
-const STARTING: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Checks that tcpdump is installed.
 pub(crate) fn check() -> Result<()> {
@@ -58,7 +58,7 @@ fn capture(context: &ScenarioContext, record: &Record, guard: &Guard, node: &str
         Ok(target.ns.run(|| shell.spawn())??)
     })?;
     let listens = || contains(&said, "listening on").unwrap_or(false);
-    poll_until(tcpdump.started + STARTING, || listens() || !matches!(tcpdump.has_ended(), Ok(false)));
+    poll_until(tcpdump.started + START_TIMEOUT, || listens() || !matches!(tcpdump.has_ended(), Ok(false)));
     if !listens() {
         bail!("tcpdump failed to start: {}", last_line(&said)?);
     }

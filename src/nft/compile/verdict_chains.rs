@@ -77,7 +77,7 @@ impl Compiler<'_> {
             Failure::HungProcess(backlog) => self.beyond_the_queue(backlog, drop),
             Failure::DeadProcess(_) => {
                 let refused = refused(drop, vec![]);
-                let asked = self.question().filter(|_| !refused.is_empty());
+                let asked = self.accept_probes().filter(|_| !refused.is_empty());
                 asked.into_iter().chain(refused).collect()
             }
             Failure::Unreachable(_) => refused(drop, vec![]),
@@ -85,7 +85,12 @@ impl Compiler<'_> {
                 let new = known(Way::To, Some(&accept()));
                 // Accept the RST with which this host refuses a connection from the rebooted peer.
                 let refusal = rule([has_flags(RST), accept()]);
-                self.question().into_iter().chain([refusal]).chain(new).chain(refused(drop, vec![is_tcp()])).collect()
+                self.accept_probes()
+                    .into_iter()
+                    .chain([refusal])
+                    .chain(new)
+                    .chain(refused(drop, vec![is_tcp()]))
+                    .collect()
             }
             Failure::Hush | Failure::Rebooted | Failure::Slow(_) => Vec::new(),
         }
@@ -164,7 +169,7 @@ impl Compiler<'_> {
             }
             Failure::Rebooted => {
                 let old = rule([is_tcp(), count, Stmt::Reject(Reject::TcpReset)]);
-                self.question().into_iter().chain(known(Way::To, Some(&accept()))).chain([old]).collect()
+                self.accept_probes().into_iter().chain(known(Way::To, Some(&accept()))).chain([old]).collect()
             }
             Failure::DeadHost | Failure::Hush | Failure::HungProcess(_) | Failure::Lossy(_) | Failure::Slow(_) => {
                 Vec::new()
@@ -174,7 +179,7 @@ impl Compiler<'_> {
     }
 
     /// Accepts the probes that query the peer for a connection's sequence numbers (`linux::tcp_kill`).
-    fn question(&self) -> Option<Rule> {
+    fn accept_probes(&self) -> Option<Rule> {
         self.speaks_for_others().then(|| rule([is_mark(FORGED_MARK), accept()]))
     }
 
@@ -182,7 +187,7 @@ impl Compiler<'_> {
     fn refuse_as_closed_port(&self) -> Vec<Rule> {
         let reset = || [Stmt::Count(TO), Stmt::Reject(Reject::TcpReset)];
         let mut rules = Vec::new();
-        rules.extend(self.question());
+        rules.extend(self.accept_probes());
         if self.ends_open() {
             // The ACKs for the FIN and for probes must not be rejected, because a socket in FIN-WAIT-2 accepts them
             // silently.

@@ -10,12 +10,12 @@ use nftnl::nftnl_sys as sys;
 use crate::nft::Family;
 
 /// The buffer size for one message. A message has at most one list, and no attribute exceeds 64 KiB.
-const MESSAGE_ROOM: usize = 0x1_8000;
+const MESSAGE_BYTES: usize = 0x1_8000;
 
 thread_local! {
     /// The buffer for building messages. It consists of words, because headers must be aligned. libmnl initializes
     /// every byte that it counts, including padding.
-    static ROOM: RefCell<Vec<u32>> = RefCell::new(vec![0; MESSAGE_ROOM / 4]);
+    static BUFFER: RefCell<Vec<u32>> = RefCell::new(vec![0; MESSAGE_BYTES / 4]);
 }
 
 /// A netlink message, including its header.
@@ -44,10 +44,10 @@ pub(super) trait Object: Sized {
 
     /// A message of this type (`NFT_MSG_*`) about the object.
     fn message(&self, kind: c_int, family: Family, flags: c_int, seq: u32) -> Message {
-        build(|room| {
+        build(|buffer| {
             // SAFETY: the buffer is large enough for a header and the largest object.
             unsafe {
-                let header = sys::nftnl_nlmsg_build_hdr(room, short(kind), family as u16, short(flags), seq);
+                let header = sys::nftnl_nlmsg_build_hdr(buffer, short(kind), family as u16, short(flags), seq);
                 self.write(header);
                 header
             }
@@ -135,28 +135,28 @@ impl Expr {
 /// The first message of a batch.
 pub(super) fn begin() -> Message {
     // SAFETY: the buffer has room for a header.
-    build(|room| unsafe { sys::nftnl_batch_begin(room, 0) })
+    build(|buffer| unsafe { sys::nftnl_batch_begin(buffer, 0) })
 }
 
 /// The last message of a batch.
 pub(super) fn end(seq: u32) -> Message {
     // SAFETY: the buffer has room for a header.
-    build(|room| unsafe { sys::nftnl_batch_end(room, seq) })
+    build(|buffer| unsafe { sys::nftnl_batch_end(buffer, seq) })
 }
 
 /// Builds a message of this type (`NFT_MSG_*`) without attributes, which applies to all objects.
 pub(super) fn request(kind: c_int, flags: c_int) -> Message {
     // SAFETY: the buffer has room for a header.
-    build(|room| unsafe { sys::nftnl_nlmsg_build_hdr(room, short(kind), 0, short(flags), 1) })
+    build(|buffer| unsafe { sys::nftnl_nlmsg_build_hdr(buffer, short(kind), 0, short(flags), 1) })
 }
 
 /// Copies the message that `write` builds in the buffer. `write` returns the message's header.
 fn build(write: impl FnOnce(*mut c_char) -> *mut nlmsghdr) -> Message {
-    ROOM.with_borrow_mut(|room| {
-        let start = room.as_mut_ptr().cast::<c_char>();
+    BUFFER.with_borrow_mut(|buffer| {
+        let start = buffer.as_mut_ptr().cast::<c_char>();
         // SAFETY: the header has just been filled in, and lies in the buffer.
         let len = unsafe { (*write(start)).nlmsg_len } as usize;
-        assert!(len <= MESSAGE_ROOM, "a message of {len} bytes fits into its buffer");
+        assert!(len <= MESSAGE_BYTES, "a message of {len} bytes fits into its buffer");
         // SAFETY: the buffer holds that many bytes, as just checked.
         unsafe { std::slice::from_raw_parts(start.cast::<u8>(), len) }.to_vec()
     })

@@ -35,9 +35,9 @@ pub(super) fn run(selection: &Selection, args: &RunArgs, json: bool) -> Result<E
 /// Runs a scenario generated from a seed.
 pub(super) fn storm(selection: &Selection, args: &StormArgs, json: bool) -> Result<ExitCode> {
     let command = Some(shell_command(&args.command)?).filter(|command| !command.is_empty());
-    let StormArgs { every, lasts, quiet_end, .. } = *args;
+    let StormArgs { every, lasts, quiet_end, require_hits, .. } = *args;
     let (node, kinds) = (args.node.clone(), args.kinds.clone());
-    let storm = Storm { command, node, kinds, every, lasts, quiet_end };
+    let storm = Storm { command, node, kinds, every, lasts, quiet_end, require_hits };
     run_plan(selection, Path::new("storm"), Some(&storm), &args.play, json)
 }
 
@@ -102,9 +102,6 @@ fn run_plan(
         return Err(error);
     }
     written?;
-    if has_command && !events.iter().any(|stamped| stamped.event.is_disruption()) {
-        out::error("warning: COMMAND exited before the first fault, so nothing was tested; try a shorter --every");
-    }
     let code = events.iter().find_map(|stamped| match stamped.event {
         Event::Command { exit, .. } => exit.filter(|code| has_command && *code != 0),
         _ => None,

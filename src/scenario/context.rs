@@ -83,7 +83,7 @@ impl ScenarioContext {
         let usage_error = |error: anyhow::Error| Usage(format!("{error:#}"));
         let file_error = |error| Usage(format!("{}:{error}", file.display()));
         let (text, scenario, directory) = if let Some(storm) = storm {
-            (String::new(), Scenario { about: storm.about(), ..Scenario::default() }, std::env::current_dir()?)
+            (String::new(), storm.scenario(), std::env::current_dir()?)
         } else {
             let text = read_text(file).map_err(usage_error)?;
             let scenario = parse(&text).map_err(file_error)?;

@@ -23,8 +23,8 @@ pub(super) struct Steps<'a> {
     sockets: Sockets,
     background: Background,
     baseline: Option<Baseline>,
-    /// Whether a storm has skipped a fault because its service was not running.
-    has_skipped: bool,
+    /// Why a storm first skipped a step.
+    skip_reason: Option<&'static str>,
     /// One line per failure, those of steps first.
     pub(super) failures: Vec<String>,
 }
@@ -36,7 +36,7 @@ impl<'a> Steps<'a> {
             sockets: Sockets::default(),
             background: Background::default(),
             baseline: None,
-            has_skipped: false,
+            skip_reason: None,
             failures: Vec::new(),
         }
     }
@@ -52,15 +52,19 @@ impl<'a> Steps<'a> {
             if self.runner.cancel.is_cancelled() {
                 break;
             }
-            // A storm skips faults that are overdue, so that it ends on time.
-            let is_overdue = step.while_running && step.lasts.is_some() && late > step.lasts;
-            if !is_overdue && !self.is_obsolete(step) {
+            if self.is_obsolete(step) {
+                self.skip_reason.get_or_insert("COMMAND exited before the first fault; try a shorter --every");
+            } else if step.while_running && step.lasts.is_some() && late > step.lasts {
+                // A storm skips faults that are overdue, so that it ends on time.
+                self.skip_reason.get_or_insert("the faults were overdue; try a longer --every");
+            } else {
                 self.run_step(planned, late.map(|late| late.as_secs_f64() * 1e3))?;
             }
         }
-        if self.has_skipped && !self.runner.record.events().iter().any(|stamped| stamped.event.is_disruption()) {
-            self.failures
-                .push("every fault was skipped because a service was not running, so nothing was tested".into());
+        if let Some(reason) = self.skip_reason
+            && !self.runner.record.events().iter().any(|stamped| stamped.event.is_disruption())
+        {
+            self.failures.push(format!("no fault was injected, so nothing was tested: {reason}"));
         }
         Ok(())
     }
@@ -105,7 +109,7 @@ impl<'a> Steps<'a> {
                 if step.while_running && is_of::<NotRunning>(&error) && self.has_no_members() =>
             {
                 record.add(Event::Note { text: format!("skipped: {error:#}") });
-                self.has_skipped = true;
+                self.skip_reason.get_or_insert("a service was not running");
                 Ok(())
             }
             result => result,

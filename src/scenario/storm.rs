@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use super::file::{Action, Condition, Inject, Names, Run, Sleep, Step, Test, Verb};
+use super::file::{Action, Condition, Inject, Names, Run, Scenario, Sleep, Step, Test, Verb};
 use super::plan::{MAX_PLAN_BYTES, Plan, PlannedStep};
 use super::request::{FaultStep, Injection, Then};
 use super::text;
@@ -62,13 +62,16 @@ pub(crate) struct Storm {
     pub(crate) lasts: Duration,
     /// Time for the cluster to recover and for the command to check its results.
     pub(crate) quiet_end: Duration,
+    /// Whether a network fault that matches no packet or ends early fails the storm.
+    pub(crate) require_hits: bool,
 }
 
 impl Storm {
-    /// Describes the storm for the record.
-    pub(super) fn about(&self) -> String {
+    /// The description and settings of the storm. Its steps come from [`plan`](Self::plan).
+    pub(super) fn scenario(&self) -> Scenario {
         let suffix = self.command.as_ref().map(|command| format!(" while `{command}` ran")).unwrap_or_default();
-        format!("A random fault every {}{suffix}.", text::time(self.every))
+        let about = format!("A random fault every {}{suffix}.", text::time(self.every));
+        Scenario { about, require_hits: self.require_hits, ..Scenario::default() }
     }
 
     /// The same seed, members and kinds give the same faults at the same times. Fails if there are too few members.
@@ -194,6 +197,7 @@ mod tests {
             every: Duration::from_secs(2),
             lasts: Duration::from_secs(60),
             quiet_end: Duration::from_secs(30),
+            require_hits: false,
         };
         let members = ["a", "b", "c"].map(|name| Node::new(name.into(), None, None));
         storm

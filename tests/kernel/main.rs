@@ -46,6 +46,7 @@ mod silence;
 mod slow;
 mod slow_entry_points;
 mod staged;
+mod storm;
 mod through_sudo;
 mod translated;
 mod undone;

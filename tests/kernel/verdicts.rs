@@ -147,7 +147,7 @@ fn a_storm_on_tcp_checks_waits_for_liveness() {
     with_servers(
         r#"
 nodes 2 'check = "tcp", client-port = 8080'
-storm="playdead storm --nodes nodes.toml --every 100ms --for 300ms"
+storm="playdead storm --nodes nodes.toml --every 500ms --for 2s"
 ends 0 $storm --quiet-end 60s
 signal KILL 2
 ends 3 $storm --quiet-end 100ms; says "n2 is not live"

@@ -68,7 +68,7 @@ fn no_entry_point_writes_into_the_host_through_a_container_unless_allowed() {
     let mixed = machine.file("mixed.toml", &format!("{whole}nodes.far.{via}"));
     for line in [
         format!("run {scenario}"),
-        format!("storm --nodes {nodes} --every 100ms --for 200ms"),
+        format!("storm --nodes {nodes} --every 500ms --for 2s"),
         format!("dead-host 192.0.2.1 --nodes {mixed} --node whole --node far --for 1s"),
         format!("partition whole far --nodes {mixed} --for 1s"),
     ] {

@@ -13,7 +13,7 @@ use crate::scenario::StormKind;
 pub(crate) struct StormArgs {
     /// Command to run during the storm (after --).
     ///
-    /// If COMMAND fails, playdead passes on its exit code.
+    /// If COMMAND fails, playdead passes on its exit code. If it succeeds before the first fault, playdead exits with 3.
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
     /// How long to inject faults.
@@ -44,6 +44,12 @@ pub(crate) struct StormArgs {
     /// storm fails.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
     pub(crate) quiet_end: Duration,
+    /// Exit with 3 if a network fault matched no packet.
+    ///
+    /// playdead also exits with 3 if a fault ended early, e.g. because a node restarted. The kinds kill and pause are
+    /// not checked. If COMMAND fails, its exit code takes precedence.
+    #[arg(long)]
+    pub(crate) require_hits: bool,
     /// Run COMMAND in this node's network namespace.
     #[arg(long, value_name = "NODE", requires = "command")]
     pub(crate) node: Option<String>,

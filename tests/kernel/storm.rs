@@ -1,0 +1,56 @@
+//! A storm that tested nothing does not pass (issue 37).
+
+use testkit::own_machine::run_cluster;
+
+const SETUP: &str = r#"
+hosts 2; nodes 2 'check.command = "echo >>checks"'
+options="--nodes nodes.toml --seed 1 --privileged --kinds dead-host --quiet-end 60s --out o"
+storm() { rm -rf o; playdead storm $options "$@"; }
+junit_fails_with() { grep -q 'failures="1" errors="0"' o/junit.xml && grep -q "<failure message=\"[^\"]*$1" o/junit.xml; }
+untested="no fault was injected, so nothing was tested"
+"#;
+
+#[track_caller]
+fn run(script: &str) {
+    run_cluster(&[SETUP, script].concat());
+}
+
+#[test]
+fn a_command_that_exits_before_the_first_fault_fails_the_storm() {
+    run(r#"
+reason="$untested: COMMAND exited before the first fault"
+ends 3 storm --every 10m -- true; says "FAILED $reason"
+[[ $said != *passed* && $said != *warning* ]]
+junit_fails_with "$reason"
+ends 3 storm --every 10m --json -- true
+jq -en --arg reason "$reason" 'input | .outcome == "unmet" and (.failed | length == 1 and (.[0] | startswith($reason)))' <<<"$said"
+ends 7 storm --every 10m -- sh -c 'exit 7'; says "$reason" "exit code 7"
+"#);
+}
+
+#[test]
+fn a_storm_without_a_command_fails_if_every_fault_was_overdue() {
+    run(r#"
+"$PLAYDEAD" storm $options --every 4s --for 5s >log 2>&1 &
+is_under_way() { [ "$(wc -l <checks)" -ge 6 ]; }
+eventually is_under_way
+kill -STOP $!; sleep 7; kill -CONT $!
+code=0; wait $! || code=$?
+[ $code = 3 ] || { cat log; exit 1; }
+grep -q "FAILED $untested: the faults were overdue" log
+junit_fails_with "$untested"
+"#);
+}
+
+#[test]
+fn require_hits_fails_a_storm_whose_fault_matched_no_packet() {
+    run(r#"
+one_fault="until grep -q '\"event\":\"healed\"' o/events.jsonl; do sleep 0.05; done"
+ends 0 storm --every 1s -- sh -c "$one_fault"
+ends 3 storm --every 1s --require-hits -- sh -c "$one_fault"; says "FAILED step" "matched no packets"
+junit_fails_with "matched no packets"
+ends 7 storm --every 1s --require-hits -- sh -c "$one_fault; exit 7"
+for host in 1 2; do spawn "$host" ping ping -i 0.01 "10.0.0.$((3 - host))"; done
+ends 0 storm --every 1s --for 4s --require-hits
+"#);
+}

@@ -1,6 +1,6 @@
 //! Decides which nodes a fault is about when it names them indirectly: by role, or by being injected on them.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 
 use super::targets::Place;
 use crate::cluster::{Cluster, HEALTH_TIMEOUT, Node, Role, check_health};
@@ -64,8 +64,7 @@ pub(crate) fn roles(cluster: &Cluster, request: &FaultRequest, places: &[Place])
 
 /// One of the nodes that have the role now.
 pub(super) fn holder(cluster: &Cluster, role: Role, seed: u64) -> Result<String> {
-    let holders = role.find(cluster, || check_health(cluster, &[], HEALTH_TIMEOUT))?;
-    fastrand::Rng::with_seed(seed).choice(holders).context("no node has that role")
+    role.choose(cluster, seed, || check_health(cluster, &[], HEALTH_TIMEOUT))
 }
 
 /// A node may declare its addresses and ports, share its namespace or be remote, so it is named as a peer. Other

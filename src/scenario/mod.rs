@@ -38,6 +38,7 @@ pub(crate) use check::{Writes, check};
 pub(crate) use context::{Options, ScenarioContext};
 pub(crate) use drill::{Drill, DrillKind, FaultHolder, Judge, Limits, Pattern, Patterns};
 pub use file::{Scenario, parse};
+pub(crate) use plan::step_seed;
 pub use plan::{Plan, PlannedStep, plan};
 pub(crate) use prepare::Part;
 pub(crate) use request::{FaultStep, Injection, ProbeStep, StepParser, Then};

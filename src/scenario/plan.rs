@@ -83,6 +83,11 @@ pub fn plan(scenario: &Scenario, text: &str, seed: u64) -> Result<Plan, String> 
     Ok(Plan { seed, steps: planner.steps, notes })
 }
 
+/// The seed for the choices that a step makes at run time, such as `a-follower`.
+pub(crate) fn step_seed(run_seed: u64) -> u64 {
+    run_seed & u64::from(u32::MAX)
+}
+
 /// The names that the pick steps define, including those in branches that the seed does not choose.
 fn variables(steps: &[Spanned<Step>]) -> Vec<&str> {
     let mut names = Vec::new();

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Error, Result, ensure};
+use anyhow::{Error, Result, ensure};
 
 use super::cancel::CancelToken;
 use super::context::ScenarioContext;
 use super::faults::Faults;
 use super::file::{Names, Verb};
 use super::guard::Guard;
+use super::plan::step_seed;
 use crate::cluster::{HEALTH_TIMEOUT, Role, Snapshot, stateful_set_deadlock};
 use crate::linux::thread::at_once;
 use crate::record::{Event, Record};
@@ -86,7 +87,7 @@ impl Runner<'_> {
             ensure!(!self.cancel.is_cancelled(), "interrupted");
             self.check_health(&[])
         };
-        role.find(&self.context.cluster, check)?.into_iter().next().context("no node has that role")
+        role.choose(&self.context.cluster, step_seed(self.context.plan.seed), check)
     }
 
     /// A short telemetry timeout makes the timeline precise, but must not decide a verdict.

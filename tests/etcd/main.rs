@@ -3,6 +3,7 @@
 mod configurations;
 mod expect;
 mod flap;
+mod follower;
 mod lab;
 mod localhost;
 mod manual;

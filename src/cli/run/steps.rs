@@ -8,7 +8,7 @@ use crate::cli::args::{CommitArgs, FaultCommand, TlsArgs, Verb};
 use crate::cli::parse::{one_line, parse};
 use crate::error::Usage;
 use crate::fault::{Lifetime, PartitionRequest};
-use crate::scenario::{FaultStep, Injection, ProbeStep, StepParser, Then};
+use crate::scenario::{FaultStep, Injection, ProbeStep, StepParser, Then, step_seed};
 
 pub(in crate::cli) const PARSER: StepParser = StepParser { injection, probe };
 
@@ -63,7 +63,7 @@ fn parse_step(text: &str, seed: Option<u64>) -> Result<Verb> {
     if arguments.is_empty() {
         bail!(Usage("the step is empty".into()));
     }
-    let seed = seed.map(|seed| format!("--seed={}", seed & u64::from(u32::MAX)));
+    let seed = seed.map(|seed| format!("--seed={}", step_seed(seed)));
     let arguments = std::iter::once("playdead".to_owned()).chain(seed).chain(arguments);
     let verb = parse(arguments.map(OsString::from)).map_err(|error| Usage(one_line(&error)))?.verb;
     if verb.place().kube.is_given() {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 use super::monitor::poll_health;
 use super::snapshot::Snapshot;
@@ -42,11 +42,11 @@ impl Role {
         Ok(any.unwrap_or(Ok(())).map_err(Usage)?)
     }
 
-    /// The nodes that have the role, at least one. Waits for a running election.
-    pub(crate) fn find(self, cluster: &Cluster, check: impl Fn() -> Result<Snapshot>) -> Result<Vec<String>> {
+    /// Chooses one of the nodes that have the role, by `seed`. Waits for a running election.
+    pub(crate) fn choose(self, cluster: &Cluster, seed: u64, check: impl Fn() -> Result<Snapshot>) -> Result<String> {
         Self::require_support(cluster)?;
         let snapshot = poll_health(ELECTION_TIMEOUT, check, |snapshot| self.holders(cluster, snapshot).is_ok())?;
-        self.holders(cluster, &snapshot)
+        fastrand::Rng::with_seed(seed).choice(self.holders(cluster, &snapshot)?).context("no node has that role")
     }
 
     fn holders(self, cluster: &Cluster, snapshot: &Snapshot) -> Result<Vec<String>> {

@@ -15,10 +15,11 @@ use crate::linux::privilege::{in_own_session, is_started_for_other_user};
 
 /// Runs `$command` and kills its process group at EOF on stdin, which occurs when the connection closes. Stdin is
 /// duplicated to descriptor 3 because background jobs inherit every descriptor except stdin. [`script`] wraps this in
-/// braces so that the shell reads all of it before running any of it.
+/// braces so that the shell reads all of it before running any of it. The watcher waits in a builtin, so that it has
+/// no child process with the command's environment.
 const SUPERVISOR_SCRIPT: &str = "exec 3<&0
 setsid sh -c \"$command\" 3<&- </dev/null & child=$!
-{ cat <&3; kill -s TERM -- -$child; sleep 2; kill -s KILL -- -$child; } >/dev/null 2>&1 & watch=$!
+{ while read -r _; do :; done <&3; kill -s TERM -- -$child; sleep 2; kill -s KILL -- -$child; } >/dev/null 2>&1 & watch=$!
 exec 3<&-
 wait $child; code=$?
 kill $watch

@@ -58,7 +58,7 @@ impl Process {
         match self.namespace() {
             // A process in another namespace has reused the PID.
             Some(ns) => ns != self.ns,
-            None => Stat::of(self.pid).is_none_or(|stat| matches!(stat.state, 'Z' | 'X') && stat.threads <= 1),
+            None => Stat::of(self.pid).is_none_or(|stat| stat.has_exited()),
         }
     }
 

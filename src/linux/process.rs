@@ -2,19 +2,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::Read;
+use std::io::{self, Read};
 use std::iter::successors;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
+use std::process::{Child, ExitStatus};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use nix::errno::Errno;
 use socket2::Socket;
 
+use super::child::poll_until;
 use super::netns::NetNs;
 
 /// In bytes. Large enough for a typical environment.
 const READ_BUFFER_BYTES: usize = 0x8000;
+/// Maximum time to wait for another process to finish `execve`.
+const EXEC_TIMEOUT: Duration = Duration::from_millis(500);
 /// `NETLINK_NETFILTER`, as the column `Eth` of `/proc/net/netlink` has it.
 const NETFILTER: &str = "12";
 
@@ -44,6 +51,18 @@ pub fn program(pid: u32) -> Option<PathBuf> {
     fs::read_link(format!("/proc/{pid}/exe")).ok()
 }
 
+/// Whether the process was started with this `NAME=VALUE` in its environment, and has not overwritten it.
+pub fn has_variable(pid: u32, variable: &str) -> bool {
+    let mut environment = read(pid, "environ");
+    if environment.as_ref().is_some_and(Vec::is_empty) {
+        // During `execve`, both the environment and the command line are empty. Kernel threads have no program.
+        let is_in_exec = || read(pid, "cmdline").is_some_and(|line| line.is_empty()) && program(pid).is_some();
+        poll_until(Instant::now() + EXEC_TIMEOUT, || !is_in_exec());
+        environment = read(pid, "environ");
+    }
+    environment.is_some_and(|all| all.split(|byte| *byte == 0).any(|entry| entry == variable.as_bytes()))
+}
+
 /// Fields of `/proc/PID/stat` (`proc_pid_stat(5)`).
 #[derive(Debug, PartialEq, Eq)]
 pub struct Stat {
@@ -53,8 +72,14 @@ pub struct Stat {
     pub state: char,
     /// The id of its parent.
     pub parent: u32,
+    /// The ID of its process group.
+    pub group: u32,
+    /// The ID of its session.
+    pub session: u32,
     /// The number of its threads.
     pub threads: u32,
+    /// Its start time in clock ticks since boot, which distinguishes it from a later process with the same ID.
+    pub started: u64,
 }
 
 impl Stat {
@@ -63,13 +88,43 @@ impl Stat {
         Self::parse(&String::from_utf8_lossy(&read(pid, "stat")?))
     }
 
+    /// Whether all of its threads have exited.
+    pub fn has_exited(&self) -> bool {
+        matches!(self.state, 'Z' | 'X') && self.threads <= 1
+    }
+
     /// `PID (NAME) STATE PARENT ...`, with the threads in field 20; a name may have parentheses and blanks, too.
     fn parse(stat: &str) -> Option<Self> {
         let (name, fields) = stat.split_once('(')?.1.rsplit_once(") ")?;
         let fields: Vec<_> = fields.split(' ').collect();
         let number = |field: usize| fields.get(field - 3)?.parse().ok();
-        Some(Self { name: name.to_owned(), state: fields[0].chars().next()?, parent: number(4)?, threads: number(20)? })
+        Some(Self {
+            name: name.to_owned(),
+            state: fields[0].chars().next()?,
+            parent: number(4)?,
+            // Both are -1 while the process is being reaped.
+            group: number(5).unwrap_or(0),
+            session: number(6).unwrap_or(0),
+            threads: number(20)?,
+            started: fields.get(22 - 3)?.parse().ok()?,
+        })
     }
+}
+
+/// Like [`Child::try_wait`], but does not reap the program. Its ID therefore stays reserved.
+///
+/// # Errors
+/// As `waitid(2)`.
+#[expect(unsafe_code, reason = "the waitid of nix fails if a real-time signal has killed the program")]
+pub fn peek_exit(child: &Child) -> io::Result<Option<ExitStatus>> {
+    // SAFETY: all zeros are a valid `siginfo_t`, which outlives the call. `waitid` sets the fields for SIGCHLD or none.
+    let (pid, code, status) = unsafe {
+        let mut info: libc::siginfo_t = std::mem::zeroed();
+        let flags = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT;
+        Errno::result(libc::waitid(libc::P_PID, child.id(), &raw mut info, flags))?;
+        (info.si_pid(), info.si_code, info.si_status())
+    };
+    Ok((pid != 0).then(|| ExitStatus::from_raw(if code == libc::CLD_EXITED { status << 8 } else { status })))
 }
 
 /// A process, its parent, and so on.
@@ -182,9 +237,10 @@ sk               Eth Pid        Groups   Rmem     Wmem     Dump  Locks    Drops 
 
     #[test]
     fn a_process_may_be_called_anything() {
-        let rest = "77 77 0 -1 4194560 0 0 0 0 0 0 0 0 20 0 3 0 71542";
+        let rest = "77 76 0 -1 4194560 0 0 0 0 0 0 0 0 20 0 3 0 71542";
         for name in ["sshd-session", "a) S 1 (b"] {
-            let stat = Stat { name: name.into(), state: 'T', parent: 12, threads: 3 };
+            let stat =
+                Stat { name: name.into(), state: 'T', parent: 12, group: 77, session: 76, threads: 3, started: 71542 };
             assert_eq!(Stat::parse(&format!("77 ({name}) T 12 {rest}")), Some(stat));
         }
         assert_eq!(Stat::parse("77"), None);

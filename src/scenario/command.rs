@@ -38,7 +38,7 @@ impl StepCommand {
         // Reopen the file to get a separate offset, so that reading does not move the command's write position.
         let (output, script) = (reopen(&writer)?, context.script(command, node)?);
         let ns = if script.via.is_none() { Some(context.with_node_names(node)?) } else { None };
-        let job = Job::start(&script, Some(guard), |shell| {
+        let job = Job::start_step(script, guard, |shell| {
             if !is_shown {
                 shell.stdout(writer.try_clone()?).stderr(writer);
             }
@@ -144,10 +144,12 @@ impl Background {
         !self.0.is_empty() && self.0.iter_mut().all(|(_, command, _)| command.has_ended())
     }
 
-    /// Stops the commands, and adds a line to `failures` for each that has failed.
-    pub(super) fn end(&mut self, record: &Record, failures: &mut Vec<String>) -> Result<()> {
+    /// Stops the commands and all other processes of the steps. Adds a line to `failures` for each command that failed.
+    pub(super) fn end(&mut self, runner: &Runner, failures: &mut Vec<String>) -> Result<()> {
+        // Only an exit before the signal counts.
+        self.0.iter_mut().try_for_each(|(_, command, _)| command.job.has_ended().map(drop))?;
+        let (ended, record) = (runner.end_step_processes(), runner.record);
         for (step, mut command, run) in std::mem::take(&mut self.0) {
-            command.job.has_ended()?;
             command.job.end()?;
             record.set_step(Some(&step));
             command.record(&step, record);
@@ -159,6 +161,6 @@ impl Background {
                 failures.push(background_failure(&step, &run.command, &reason));
             }
         }
-        Ok(())
+        ended
     }
 }

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
-use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,6 +15,10 @@ use serde::{Deserialize, Serialize};
 use super::file::Verb;
 use crate::cluster::Via;
 use crate::linux::container::Control;
+use crate::linux::privilege::in_own_session;
+
+/// The environment variable that only step commands get. Its value is unique to the run.
+pub(super) const MARKER: &str = "PLAYDEAD_RUN";
 
 /// A shell command with everything that another process needs to run it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,13 +43,33 @@ pub(super) enum CleanupAction {
     Remove(PathBuf),
     /// Kills a process group.
     End(u32),
+    /// Ends processes that step commands have started.
+    EndSteps(StepProcesses),
+}
+
+/// Selects processes of step commands.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum StepProcesses {
+    /// The session of a local command. The runner does not reap its leader while this is pending, so the kernel cannot
+    /// reuse the ID.
+    Session(u32),
+    /// The local processes with this `NAME=VALUE` in their environment.
+    Marked(String),
+    /// The marked processes of a remote node, which this script ends.
+    Remote(Script),
+}
+
+impl StepProcesses {
+    pub(super) fn end_session(leader: u32) -> CleanupAction {
+        CleanupAction::EndSteps(Self::Session(leader))
+    }
 }
 
 impl CleanupAction {
     pub(super) fn node(&self) -> Option<&str> {
         match self {
             Self::Lab(node, _) | Self::Container { node, .. } | Self::Run(node, _) => node.rsplit('/').next(),
-            Self::Remove(_) | Self::End(_) => None,
+            Self::Remove(_) | Self::End(_) | Self::EndSteps(_) => None,
         }
     }
 
@@ -79,7 +102,13 @@ impl Message {
 
 /// The runner's side of the pipe, which closes when the last clone is dropped.
 #[derive(Clone)]
-pub(super) struct Guard(Arc<Mutex<Helper>>);
+pub(super) struct Guard {
+    helper: Arc<Mutex<Helper>>,
+    /// The value of [`MARKER`] in this run.
+    pub(super) marker: String,
+    /// The exited shells of step commands that have left processes in their sessions.
+    pub(super) unreaped: Arc<Mutex<Vec<u32>>>,
+}
 
 struct Helper {
     child: Child,
@@ -88,16 +117,20 @@ struct Helper {
 }
 
 impl Guard {
-    /// The helper gets its own process group, so that Ctrl-C does not reach it.
+    /// The helper gets its own session and no marker, so that neither Ctrl-C nor the end of an enclosing run reaches it.
     pub(super) fn start() -> Result<Self> {
         let mut helper = Command::new(std::env::current_exe().context("cannot find the playdead executable")?);
-        helper.arg("guard").process_group(0).stdin(Stdio::piped()).stdout(Stdio::null());
+        in_own_session(&mut helper).arg("guard").env_remove(MARKER).stdin(Stdio::piped()).stdout(Stdio::null());
         let mut child = helper.spawn().context("cannot start the cleanup process")?;
-        Ok(Self(Arc::new(Mutex::new(Helper { pipe: child.stdin.take(), child, pending: Vec::new() }))))
+        Ok(Self {
+            helper: Arc::new(Mutex::new(Helper { pipe: child.stdin.take(), child, pending: Vec::new() })),
+            marker: format!("{}-{:016x}", std::process::id(), fastrand::u64(..)),
+            unreaped: Arc::default(),
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, Helper> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.helper.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Call this before doing what the action undoes, so that a crash in between leaves nothing behind.

@@ -25,6 +25,7 @@ mod restore;
 mod round;
 mod run;
 mod runner;
+mod step_processes;
 mod steps;
 mod storm;
 mod telemetry;

@@ -10,6 +10,7 @@ use nix::unistd::Pid;
 use super::cancel::CancelToken;
 use super::file::Verb;
 use super::guard::{CleanupAction, Guard, Message};
+use super::step_processes;
 use crate::lab;
 use crate::linux::container;
 use crate::linux::thread::at_once;
@@ -30,6 +31,7 @@ impl CleanupAction {
                 let _ = killpg(Pid::from_raw(group.cast_signed()), Signal::SIGKILL);
                 Ok(None)
             }
+            Self::EndSteps(_) => step_processes::end(std::slice::from_ref(self), cancel).into_result().map(|()| None),
         }
     }
 }
@@ -81,10 +83,14 @@ pub(crate) fn guard() -> Vec<Error> {
             message.apply(&mut pending);
         }
     }
-    // Running commands are killed first, so that they cannot repeat what is being undone.
-    let (kills, others): (Vec<_>, Vec<_>) =
-        pending.into_iter().rev().partition(|action| matches!(action, CleanupAction::End(_)));
+    // Running commands are ended first, so that they cannot repeat what is being undone.
+    pending.reverse();
+    let kills = pending.extract_if(.., |action| matches!(action, CleanupAction::End(_))).collect();
+    let steps: Vec<_> = pending.extract_if(.., |action| matches!(action, CleanupAction::EndSteps(_))).collect();
     let never = CancelToken::new();
-    let results = [kills, others].into_iter().flat_map(|actions| execute_all(actions, None, &never));
-    results.filter_map(|(_, result)| result.err()).collect()
+    let execute = |actions| execute_all(actions, None, &never).into_iter().filter_map(|(_, result)| result.err());
+    let mut errors: Vec<_> = execute(kills).collect();
+    errors.extend(step_processes::end(&steps, &never).into_result().err());
+    errors.extend(execute(pending));
+    errors
 }

@@ -70,7 +70,7 @@ impl<'a> Steps<'a> {
     }
 
     pub(super) fn end_background(&mut self) -> Result<()> {
-        self.background.end(self.runner.record, &mut self.failures)
+        self.background.end(&self.runner, &mut self.failures)
     }
 
     fn has_no_members(&self) -> bool {

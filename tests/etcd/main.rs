@@ -14,6 +14,7 @@ mod restart;
 mod scenario;
 mod shipped;
 mod slow;
+mod step_processes;
 mod storm;
 mod through_sudo;
 mod tls;

@@ -46,6 +46,7 @@ mod silence;
 mod slow;
 mod slow_entry_points;
 mod staged;
+mod step_processes;
 mod storm;
 mod through_sudo;
 mod translated;

@@ -49,7 +49,9 @@ nodes 2 'commands.start = "./restart 2"'
 echo 'require-hits = true' >>nodes.toml
 ends 3 scenario 'partition = "n1 n2"' "run.command = '$traffic; true'" 'start = "n2"'; says "ended early"
 expired='playdead status --json | jq -en "all(input.faults[]; .active == false)"'
-ends 3 scenario 'partition = "n1 n2 --for 5s"' "run.command = './restart 2; until $expired; do sleep 0.1; done'"
+# The new server must outlive the scenario.
+restart='env -u PLAYDEAD_RUN setsid -w ./restart 2'
+ends 3 scenario 'partition = "n1 n2 --for 5s"' "run.command = '$restart; until $expired; do sleep 0.1; done'"
 says "ended early"
 ends 0 scenario 'partition = "n1 n2"' "run.command = '$traffic; true'" 'heal = "all"' 'start = "n2"'
 "#);

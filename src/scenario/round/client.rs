@@ -146,7 +146,7 @@ impl<'a> Client<'a> {
         // A pager would wait for a key.
         script.env.insert("PAGER".into(), "cat".into());
         self.log().output = RunOutput::default();
-        let job = Job::start(&script, Some(guard), |shell| {
+        let job = Job::start_step(script, guard, |shell| {
             context.privilege.apply(shell.stdout(terminal).stderr(pipe));
             Ok(match &self.namespace {
                 Some(ns) => ns.run_with_etc(|| shell.spawn())?,

@@ -26,6 +26,7 @@ pub mod observation;
 pub(crate) mod shares;
 pub mod signature;
 pub mod time;
+mod twin;
 pub mod verb;
 pub mod verdict;
 

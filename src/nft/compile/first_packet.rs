@@ -34,7 +34,7 @@ impl Compiler<'_> {
         if !self.defers_first_packet() {
             return Vec::new();
         }
-        let drop = rule([Stmt::Is(Key::Priority, Order::Eq, TAG.to_vec()), Stmt::Do(Verdict::Drop)]);
+        let drop = rule([is_tagged(), Stmt::Do(Verdict::Drop)]);
         let devices = [&self.facts.devices[..], &self.facts.ports].concat();
         // The other egress chains would count the packet again.
         chains("egress_tagged", |first, devices| Hook::Egress(first - 1, devices), &devices, &[drop])
@@ -68,6 +68,10 @@ impl Compiler<'_> {
 
 pub(super) fn is_first_packet() -> Stmt {
     Stmt::Is(Key::Confirmed, Order::Eq, vec![0; 4])
+}
+
+pub(super) fn is_tagged() -> Stmt {
+    Stmt::Is(Key::Priority, Order::Eq, TAG.to_vec())
 }
 
 pub(super) fn is_untagged() -> Stmt {

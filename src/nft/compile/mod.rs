@@ -28,6 +28,7 @@ mod routing;
 mod slow;
 mod statements;
 mod tcp_seq;
+mod twin;
 mod verdict_chains;
 mod without_writes;
 
@@ -114,6 +115,7 @@ pub(crate) fn compile_with_digest(fault: &Fault, digest: u32, facts: &NetnsFacts
         compiler.between_processes().into_iter().collect()
     };
     fallback::adapt(&mut tables, requested, facts);
+    twin::adapt(&mut tables, fault);
     let comment = Meta::new(fault, digest, tables.len()).to_string();
     for table in &mut tables {
         table.comment.clone_from(&comment);

@@ -8,7 +8,7 @@ use super::{Compiler, Ip, Key, Order, Rule, Set, Stmt, rule, sets};
 use crate::fault::{NetnsFacts, Proto, SocketOwner};
 
 /// Marks packets from sockets that a peer's process opened ("open").
-const OPENED_MARK: u32 = 0x6f70_656e;
+pub(super) const OPENED_MARK: u32 = 0x6f70_656e;
 /// The sets that hold the endpoints of [`SocketOwner::SharedUsers`], as address, protocol and port.
 pub const ENDPOINT_SETS: [&str; 2] = ["endpoints4", "endpoints6"];
 

@@ -1,0 +1,136 @@
+//! The rules of a twin, which must count its packets without hiding them from the identical faults.
+//!
+//! Netfilter runs the newer of two hooks of equal priority first, and a drop is final. So a twin has each chain twice:
+//! a copy that only counts runs before the fault without a suffix, and one that only acts runs after it.
+
+use super::first_packet::is_tagged;
+use super::owner::OPENED_MARK;
+use super::statements::{accept, goto, mark};
+use super::{Chain, Failure, Fault, Hook, LossScope, Rule, Set, Stmt, Table, Update, Verdict, rule};
+
+/// Does nothing unless the fault is a twin.
+pub(super) fn adapt(tables: &mut [Table], fault: &Fault) {
+    if fault.name.is_twin(fault.kind) && hides_packets(fault.kind) {
+        tables.iter_mut().for_each(split);
+    }
+}
+
+/// Whether the fault takes every packet that an identical one would count.
+fn hides_packets(kind: Failure) -> bool {
+    match kind {
+        // A copy of a random rule would count other packets than those that are dropped.
+        Failure::Lossy(loss) => loss.scope != LossScope::Packet || loss.per_myriad == 10_000,
+        // A packet passes through every delay line.
+        Failure::Slow(_) => false,
+        Failure::DeadHost
+        | Failure::DeadProcess(_)
+        | Failure::HungProcess(_)
+        | Failure::Hush
+        | Failure::Rebooted
+        | Failure::Unreachable(_) => true,
+    }
+}
+
+fn split(table: &mut Table) {
+    let may_count = |stmt: &Stmt| matches!(stmt, Stmt::Count(_) | Stmt::Do(Verdict::Goto(_)));
+    let needs_copy = |chain: &&Chain| chain.hook.is_none() || statements(chain).any(may_count);
+    let counting: Vec<_> = table.chains.iter().filter(needs_copy).map(counting_chain).collect();
+
+    let is_rate_limit = |set: &&Set| {
+        let limits =
+            |stmt: &Stmt| matches!(stmt, Stmt::Update(update) if update.over.is_some() && update.set == set.name);
+        table.chains.iter().flat_map(statements).any(limits)
+    };
+    let limits = table.sets.iter().filter(is_rate_limit).map(|set| Set { name: copy_name(set.name), ..set.clone() });
+    table.sets.extend(limits.collect::<Vec<_>>());
+
+    for chain in &mut table.chains {
+        chain.hook.iter_mut().for_each(|hook| *priority(hook) += 1);
+        chain.rules.iter_mut().for_each(|rule| rule.0.retain(|stmt| !matches!(stmt, Stmt::Count(_))));
+    }
+    table.chains.extend(counting);
+}
+
+fn counting_chain(chain: &Chain) -> Chain {
+    let mut hook = chain.hook.clone();
+    hook.iter_mut().for_each(|hook| *priority(hook) -= 1);
+    // A tagged packet was counted in the forward hook, and the chain that drops it may run after this one.
+    let tagged = matches!(hook, Some(Hook::Egress(..))).then(|| rule([is_tagged(), accept()]));
+    let rules = chain.rules.iter().map(|original| rule(original.0.iter().filter_map(counting_statement)));
+    let rules = tagged.into_iter().chain(rules.filter(has_effect)).collect();
+    Chain { name: format!("count_{}", chain.name), hook, rules }
+}
+
+fn counting_statement(stmt: &Stmt) -> Option<Stmt> {
+    match stmt {
+        Stmt::Do(Verdict::Goto(chain)) => Some(goto(copy_name(chain))),
+        Stmt::Do(Verdict::Accept | Verdict::Drop) | Stmt::Reject(_) | Stmt::RedirectToLo | Stmt::Forward(_) => {
+            Some(accept())
+        }
+        // With a shared limit, each packet would use up two tokens.
+        Stmt::Update(update) if update.over.is_some() => {
+            Some(Stmt::Update(Update { set: copy_name(update.set), ..update.clone() }))
+        }
+        // A later rule of the same chain matches this mark.
+        Stmt::Write(..) if *stmt == mark(OPENED_MARK) => Some(stmt.clone()),
+        Stmt::Write(..)
+        | Stmt::Copy(..)
+        | Stmt::Flip(..)
+        | Stmt::Recall(_)
+        | Stmt::ForThisHost
+        | Stmt::CopyTo(_)
+        | Stmt::CopyOnward(_)
+        | Stmt::NoTrack => None,
+        // The twin's own sets must also learn from the packets that another fault drops.
+        Stmt::Update(_)
+        | Stmt::Delete(..)
+        | Stmt::Learn(..)
+        | Stmt::Forget(_)
+        | Stmt::Count(_)
+        | Stmt::Is(..)
+        | Stmt::Opened(_)
+        | Stmt::Marked(_)
+        | Stmt::In(..)
+        | Stmt::NotIn(..) => Some(stmt.clone()),
+    }
+}
+
+fn has_effect(rule: &Rule) -> bool {
+    let is_match =
+        |stmt: &Stmt| matches!(stmt, Stmt::Is(..) | Stmt::Opened(_) | Stmt::Marked(_) | Stmt::In(..) | Stmt::NotIn(..));
+    !rule.0.iter().all(is_match)
+}
+
+/// The name of the counting copy of a chain or set that statements refer to.
+fn copy_name(name: &str) -> &'static str {
+    const COPIES: [&str; 9] = [
+        "count_to_peer",
+        "count_from_peer",
+        "count_to_peer_by_lo",
+        "count_from_peer_by_lo",
+        "count_refuse",
+        "count_paced4",
+        "count_paced6",
+        "count_queued4",
+        "count_queued6",
+    ];
+    let copy = COPIES.into_iter().find(|copy| copy.strip_prefix("count_") == Some(name));
+    copy.expect("every goto target and rate limit is listed")
+}
+
+fn statements(chain: &Chain) -> impl Iterator<Item = &Stmt> {
+    chain.rules.iter().flat_map(|rule| &rule.0)
+}
+
+fn priority(hook: &mut Hook) -> &mut i32 {
+    match hook {
+        Hook::Prerouting(priority)
+        | Hook::Input(priority)
+        | Hook::Forward(priority)
+        | Hook::Output(priority)
+        | Hook::Postrouting(priority)
+        | Hook::Reroute(priority)
+        | Hook::Ingress(priority, _)
+        | Hook::Egress(priority, _) => priority,
+    }
+}

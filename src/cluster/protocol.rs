@@ -78,6 +78,9 @@ pub(crate) struct Part {
     pub(crate) partition: Option<PartitionExtent>,
     #[serde(default)]
     pub(crate) allow_host_network: bool,
+    /// See [`FaultRequest::separate`]. For a share, it means that the name is derived and must still be free.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) separate: bool,
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "serde needs the type of the field")]

@@ -57,6 +57,10 @@ pub struct FaultRequest {
     /// older peers of protocol 5 reject unknown fields here.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replace_by_name: bool,
+    /// Whether a derived name gets a suffix if any active fault has it, instead of restarting that fault. Not
+    /// serialized if false, for the same reason.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub separate: bool,
     /// Whether the fault may cut the caller's SSH connection.
     #[serde(default)]
     pub allow_lockout: bool,
@@ -158,6 +162,7 @@ impl FaultRequest {
             lifetime: Lifetime::Open,
             replace: false,
             replace_by_name: false,
+            separate: false,
             allow_lockout: false,
             allow_host_network: false,
         }

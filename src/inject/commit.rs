@@ -9,6 +9,7 @@ use anyhow::{Error, Result};
 use super::active::ActiveFault;
 use super::connections::Closed;
 use super::injected::{LocalFault, LocalPart, describe_rollback};
+use super::naming::{self, NameTaken};
 use super::plan::{FaultPlan, FaultPlans};
 use super::preflight::Approved;
 use super::survey::complete;
@@ -60,6 +61,7 @@ pub(super) fn commit_rules(approved: Approved, adjust: impl Fn(&mut FaultPlan)) 
         let done = retry_on_race(RACE_TIMEOUT, || committer.commit(committer.prepare()?));
         match done {
             Ok(done) => return committed(planned, done).commit_companions()?.start_keepalives(),
+            Err(error) if naming::take_next(&mut planned, &error)? => {}
             Err(error) => {
                 if !recompile_for_kernel(&mut planned, &error)? && !recompile_for_removed_devices(&mut planned)? {
                     return Err(error);
@@ -107,18 +109,24 @@ pub(crate) fn commit_when(
     let (replace, mut planned) = (approved.replaces(), approved.into_plans());
     let prepared = loop {
         match retry_on_race(RACE_TIMEOUT, || Committer::unstaged(&planned, replace, obsolete).prepare()) {
+            Err(error) if naming::take_next(&mut planned, &error)? => {}
             Err(error) if recompile_for_kernel(&mut planned, &error)? => {}
             prepared => break prepared?,
         }
     };
-    let committer = Committer::unstaged(&planned, replace, obsolete);
     if let Err(error) = ready(&planned) {
-        return Err(committer.undo(&prepared, error));
+        return Err(Committer::unstaged(&planned, replace, obsolete).undo(&prepared, error));
     }
+    naming::settle(&mut planned);
     let mut prepared = Some(prepared);
-    let done = retry_on_race(SCHEDULED_RETRY_TIMEOUT, || {
-        committer.commit(prepared.take().map_or_else(|| committer.prepare(), Ok)?)
-    })?;
+    let done = loop {
+        let committer = Committer::unstaged(&planned, replace, obsolete);
+        let attempt = || committer.commit(prepared.take().map_or_else(|| committer.prepare(), Ok)?);
+        match retry_on_race(SCHEDULED_RETRY_TIMEOUT, attempt) {
+            Err(error) if naming::take_next(&mut planned, &error)? => {}
+            done => break done?,
+        }
+    };
     committed(planned, done).commit_companions()?.start_keepalives()?.end_connections()
 }
 
@@ -128,8 +136,19 @@ pub(crate) fn commit_when(
 /// Returns the first rejection.
 pub(crate) fn validate(approved: &Approved) -> Result<()> {
     let obsolete = BTreeSet::new();
-    let committer = Committer::unstaged(approved.with_sockets(), approved.replaces(), &obsolete);
-    retry_on_race(RACE_TIMEOUT, || committer.prepare()).map(drop)
+    let check = |planned: &FaultPlans| {
+        retry_on_race(RACE_TIMEOUT, || Committer::unstaged(planned, approved.replaces(), &obsolete).prepare()).map(drop)
+    };
+    let mut copies = match check(approved.with_sockets()) {
+        Err(error) if is_of::<NameTaken>(&error) => naming::trial_copies(approved.with_sockets())?,
+        checked => return checked,
+    };
+    loop {
+        match check(&copies) {
+            Err(error) if naming::take_next(&mut copies, &error)? => {}
+            checked => return checked,
+        }
+    }
 }
 
 fn with_target_context(planned: &FaultPlan, error: Error) -> Error {

@@ -18,6 +18,7 @@ mod itself;
 mod keepalive;
 mod kernel;
 mod machine;
+mod naming;
 mod owned;
 mod owner;
 mod partition;
@@ -52,6 +53,7 @@ pub(crate) use flap::{
 pub(crate) use heal::{concerns, find_active, heal, is_about, outlines};
 pub(crate) use injected::{LocalFault, LocalPart, overlap_note};
 pub(crate) use kernel::detect as detect_kernel;
+pub(crate) use naming::NameTaken;
 pub(crate) use owned::OwnedFault;
 pub(crate) use owner::owners;
 pub(crate) use partition::{block_inbound, node_facts, partition_faults, plan_partition, plan_share};

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
 
+use super::naming::Naming;
 use super::plan::{FaultPlan, now};
 use super::preflight::{Approved, preflight};
 use super::sockets::Sockets;
@@ -76,7 +77,8 @@ pub(crate) fn plan_partition(
     let mut plans = Vec::new();
     for (node, fault) in partition_faults(request, partition, nodes, targets)? {
         let target = targets[node].with_context(|| format!("node {} is not on this host", nodes[node].name))?;
-        plans.push(compile_share(target.try_clone()?, fault, sockets)?);
+        let (plan, nft) = compile_share(target.try_clone()?, fault, sockets)?;
+        plans.push((FaultPlan { naming: Naming::of(request.name.as_ref(), request.overrides.replace), ..plan }, nft));
     }
     companion::attach(&mut plans, sockets)?;
     preflight(plans, request.overrides)

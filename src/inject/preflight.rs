@@ -46,6 +46,10 @@ impl Approved {
         }
     }
 
+    pub(super) fn plans_mut(&mut self) -> impl Iterator<Item = &mut FaultPlan> {
+        self.plans.iter_mut().map(|(plan, _)| plan)
+    }
+
     pub(super) fn replaces(&self) -> bool {
         self.replace
     }

@@ -8,10 +8,10 @@ use anyhow::{Context, Result, bail};
 use ipnet::IpNet;
 
 use super::active::ActiveFault;
-use super::facts;
 use super::plan::FaultPlan;
 use super::survey::{complete, expired};
 use super::tables::Tables;
+use super::{facts, naming};
 use crate::fault::{Fault, Lifetime, Name, Target, in_place, meet};
 use crate::linux::nft::{Nft, is_race};
 use crate::linux::process::table_owner;
@@ -63,6 +63,7 @@ pub(crate) fn make(
     let mut existing = complete(nft, existing)?;
     existing.retain(|other| is_met(other, fault) || is_obsolete(other));
     for other in &existing {
+        naming::check_free(plan, nft, other, || check_replaceable(plan, nft, other, replace).is_ok())?;
         check_replaceable(plan, nft, other, replace)?;
     }
     let mut expired = expired(nft)?;

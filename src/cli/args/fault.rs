@@ -155,6 +155,7 @@ impl FaultArgs {
             lifetime: self.commit.lifetime(),
             replace: self.commit.replace,
             replace_by_name: false,
+            separate: false,
             allow_lockout: self.commit.may_lock_out(),
             allow_host_network: self.commit.allow_host_network,
         }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail};
 use jiff::{SignedDuration, Timestamp};
 
+use super::naming::{self, Naming};
 use super::slow::{self, RunningLine};
 use super::target::NetnsTarget;
 use super::{except, facts, machine};
@@ -33,6 +34,9 @@ pub(crate) struct FaultPlan {
     pub(super) line: Option<RunningLine>,
     /// See [`FaultRequest::replace_by_name`].
     pub(super) replace_by_name: bool,
+    pub(super) naming: Naming,
+    /// See [`FaultRequest::separate`].
+    pub(super) separate: bool,
 }
 
 impl FaultPlan {
@@ -48,6 +52,8 @@ impl FaultPlan {
             companions: Vec::new(),
             line: None,
             replace_by_name: false,
+            naming: Naming::Fixed,
+            separate: false,
         }
     }
 
@@ -100,7 +106,12 @@ pub(super) fn plan(
     let mut fault = Fault { except, ..unnamed_fault(request, peers) };
     let needs_distance = matches!(fault.kind, Kind::DeadHost | Kind::DeadProcess(_) | Kind::Rebooted);
     let facts = facts::read(ns, nft)?;
-    let ways = facts::ways(ns, &fault.peers, facts.forwards, needs_distance && nft.is_some())?;
+    let mut ways = facts::ways(ns, &fault.peers, facts.forwards, false)?;
+    if let Some(nft) = nft.filter(|_| needs_distance && ways.routed)
+        && !naming::is_silenced_by_twin(nft, &fault)?
+    {
+        ways = facts::ways(ns, &fault.peers, facts.forwards, true)?;
+    }
     let mut facts = NetnsFacts { here: ways.here.clone(), hops: ways.hops.clone(), ..facts };
     check_loopback(&target, fault.kind, &facts)?;
     let theirs = process::include(ns, nft, request, &mut fault, &mut facts, &mut notes)?;
@@ -124,6 +135,8 @@ pub(super) fn plan(
         theirs,
         notes,
         replace_by_name: request.replace_by_name,
+        naming: Naming::of(request.name.as_ref(), request.replace || request.replace_by_name),
+        separate: request.separate,
         ..FaultPlan::new(target, fault, facts, rules)
     })
 }

@@ -6,6 +6,7 @@
 mod call;
 mod fault;
 mod host;
+mod naming;
 mod part;
 mod plan;
 

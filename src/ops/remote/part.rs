@@ -33,18 +33,21 @@ pub(crate) fn plan_part(target: NetnsTarget, part: &Part, sockets: &mut Sockets)
         let overrides = Overrides { replace: true, ..Overrides::default() };
         return plan_share(target, block_inbound(Vec::new(), Lifetime::Open), overrides, sockets);
     };
-    let request = FaultRequest { allow_host_network: part.allow_host_network, ..request.clone() };
+    let request =
+        FaultRequest { allow_host_network: part.allow_host_network, separate: part.separate, ..request.clone() };
     if !matches!(request.lifetime, Lifetime::Lease(_)) {
         bail!(Usage("a scheduled commit needs a lease".into()));
     }
     let partition = part.partition.filter(|extent| *extent != PartitionExtent::Unknown || resembles_share(&request));
     let (Some(_), Some(name)) = (partition, request.name.clone()) else {
         let resolve = |target: &NetnsTarget, peer: &PeerSpec| resolve_peer(target, peer, request.kind.needs_port());
-        return plan_fault(vec![target], &request, PlanOptions::default(), sockets, resolve);
+        return plan_fault(vec![target], &request, PlanOptions::default(), sockets, resolve)
+            .map(Approved::for_controller);
     };
     let peers = request.peers.iter().map(|peer| look_up(&target.ns, peer)).collect::<Result<Vec<_>>>()?.concat();
     let share = Fault { name, partition, proto: request.proto, ..block_inbound(peers, request.lifetime) };
-    plan_share(target, share, request.overrides(), sockets)
+    let approved = plan_share(target, share, request.overrides(), sockets)?;
+    Ok(if part.separate { approved.with_agreed_name() } else { approved })
 }
 
 /// An older controller does not mark its shares.

@@ -7,6 +7,7 @@ use anyhow::{Result, bail};
 
 use super::fault::{HELD_LEASE, RemoteFault, RemotePart};
 use super::host::{Host, on_all};
+use super::naming::{free_name, retry_while_taken};
 use super::part::share_as_request;
 use crate::cluster::Node;
 use crate::cluster::protocol::{Part, PrepareReply, Request};
@@ -21,25 +22,41 @@ const PREPARE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) struct RemotePlan {
     parts: Vec<RemotePart>,
     lease: Duration,
+    /// Prepares the parts again, if another fault takes their name before the commit.
+    prepare: Box<dyn Fn() -> Result<Vec<RemotePart>> + Send + Sync>,
 }
 
 impl RemotePlan {
+    fn new(lease: Duration, prepare: impl Fn() -> Result<Vec<RemotePart>> + Send + Sync + 'static) -> Result<Self> {
+        Ok(Self { parts: retry_while_taken(&prepare)?, lease, prepare: Box::new(prepare) })
+    }
+
     /// The nodes that get rules, with their plans.
     pub(crate) fn plans(&self) -> impl Iterator<Item = (&str, &PrepareReply)> {
         self.parts.iter().filter(|part| part.has_rules()).map(|part| (part.node.as_str(), &part.plan))
     }
 
-    pub(crate) fn commit(self, is_interrupted: impl FnMut() -> bool) -> Result<RemoteFault> {
-        RemoteFault::commit(self.parts, self.lease, is_interrupted)
+    pub(crate) fn commit(self, mut is_interrupted: impl FnMut() -> bool) -> Result<RemoteFault> {
+        let mut parts = Some(self.parts);
+        retry_while_taken(|| {
+            RemoteFault::commit(parts.take().map_or_else(&self.prepare, Ok)?, self.lease, &mut is_interrupted)
+        })
     }
 }
 
 pub(crate) fn prepare_fault(nodes: &[Node], request: &FaultRequest) -> Result<RemotePlan> {
-    let lease = lease_for(request.lifetime)?;
+    let (lease, nodes, request) = (lease_for(request.lifetime)?, nodes.to_vec(), request.clone());
+    RemotePlan::new(lease, move || fault_parts(&nodes, &request, lease))
+}
+
+fn fault_parts(nodes: &[Node], request: &FaultRequest, lease: Duration) -> Result<Vec<RemotePart>> {
     let (mut hosts, mut namespaces) = (Host::connect_all(nodes)?, HashSet::new());
     hosts.retain(|host| namespaces.insert(host.hello.namespace.clone()));
     let allow_host_network = request.allow_host_network;
-    let part = Part { fault: Some(request.clone()), gone: Vec::new(), partition: None, allow_host_network };
+    // A held fault is a lease on its host, which an identical fault would restart.
+    let separate = request.separate || request.lifetime == Lifetime::Held;
+    let fault = Some(FaultRequest { separate: false, ..request.clone() });
+    let part = Part { fault, gone: Vec::new(), partition: None, allow_host_network, separate };
     prepare_all(hosts.into_iter().map(|host| (host, part.clone())).collect(), request.lifetime, lease)
 }
 
@@ -48,7 +65,18 @@ pub(crate) fn prepare_partition(
     request: &PartitionRequest,
     partition: &Partition,
 ) -> Result<RemotePlan> {
-    let (lease, overrides, cuts) = (lease_for(request.lifetime)?, request.overrides, partition.cuts());
+    let (lease, nodes, request, partition) =
+        (lease_for(request.lifetime)?, nodes.to_vec(), request.clone(), partition.clone());
+    RemotePlan::new(lease, move || partition_parts(&nodes, &request, &partition, lease))
+}
+
+fn partition_parts(
+    nodes: &[Node],
+    request: &PartitionRequest,
+    partition: &Partition,
+    lease: Duration,
+) -> Result<Vec<RemotePart>> {
+    let (overrides, cuts) = (request.overrides, partition.cuts());
     // A sender with declared addresses needs no login, so it may be down.
     let needs_login = |node: &&Node| {
         let is_involved =
@@ -58,8 +86,13 @@ pub(crate) fn prepare_partition(
     let mut hosts = Host::connect_all(&nodes.iter().filter(needs_login).cloned().collect::<Vec<_>>())?;
     let found = |node: &Node| hosts.iter().find(|host| host.session.node == *node).map(|host| host.hello.facts());
     let facts: Vec<_> = nodes.iter().map(|node| node.facts(found(node).unwrap_or_default())).collect();
+    let mut faults = partition_faults(request, partition, &facts, &vec![None; nodes.len()])?;
+    let separate = request.lifetime == Lifetime::Held && request.name.is_none() && !overrides.replace;
+    for (_, share) in faults.iter_mut().filter(|_| separate) {
+        share.name = free_name(&share.name, &hosts)?;
+    }
     let mut shares = Vec::new();
-    for (node, share) in partition_faults(request, partition, &facts, &vec![None; nodes.len()])? {
+    for (node, share) in faults {
         shares.extend(hosts.extract_if(.., |host| host.session.node == nodes[node]).map(|host| (host, share.clone())));
     }
 
@@ -79,7 +112,7 @@ pub(crate) fn prepare_partition(
         let gone: Vec<_> = replaced.iter().cloned().chain(fault.is_none().then_some(share.name)).collect();
         if fault.is_some() || host.hello.partitions.iter().any(|(name, _)| gone.contains(name)) {
             let allow_host_network = overrides.allow_host_network;
-            parts.push((host, Part { fault, gone, partition: share.partition, allow_host_network }));
+            parts.push((host, Part { fault, gone, partition: share.partition, allow_host_network, separate }));
         }
     }
     prepare_all(parts, request.lifetime, lease)
@@ -95,11 +128,11 @@ fn lease_for(lifetime: Lifetime) -> Result<Duration> {
     }
 }
 
-fn prepare_all(parts: Vec<(Host, Part)>, lifetime: Lifetime, lease: Duration) -> Result<RemotePlan> {
+fn prepare_all(parts: Vec<(Host, Part)>, lifetime: Lifetime, lease: Duration) -> Result<Vec<RemotePart>> {
     let tasks = parts
         .into_iter()
         .map(|(host, part)| (host.session.node.name.clone(), move || prepare(host, part, lifetime, lease)));
-    Ok(RemotePlan { parts: on_all(tasks)?, lease })
+    on_all(tasks)
 }
 
 fn prepare(mut host: Host, mut part: Part, lifetime: Lifetime, lease: Duration) -> Result<RemotePart> {

@@ -1,0 +1,135 @@
+//! Gives a fault the next free name if its derived name is taken. This happens during the commit, so it covers races.
+
+use std::cell::LazyCell;
+use std::fmt;
+use std::sync::Arc;
+
+use anyhow::{Error, Result};
+
+use super::active::ActiveFault;
+use super::plan::{FaultPlan, FaultPlans};
+use super::preflight::Approved;
+use super::survey::complete;
+use super::tables::search;
+use crate::fault::{Fault, Name};
+use crate::linux::nft::Nft;
+use crate::nft::compile;
+
+/// Who chooses the name of a fault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Naming {
+    /// The user has named the fault, or wants to replace the fault that has its name.
+    Fixed,
+    /// The commit may add a suffix.
+    Derived,
+    /// The same, but only until the name is reported to a controller.
+    DerivedUntilReady,
+    /// A controller knows the derived name, and starts again if it is taken.
+    Agreed,
+}
+
+impl Naming {
+    pub(super) fn of(name: Option<&Name>, replaces: bool) -> Self {
+        if name.is_some() || replaces { Self::Fixed } else { Self::Derived }
+    }
+}
+
+/// Another fault has the derived name.
+#[derive(Debug)]
+pub(crate) struct NameTaken(Name);
+
+impl NameTaken {
+    /// Identifies this error in the reply of a remote host, so it must not change.
+    pub(crate) const TEXT: &str = "another fault has taken the name";
+}
+
+impl fmt::Display for NameTaken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}; try again or use --name", Self::TEXT, self.0)
+    }
+}
+
+impl std::error::Error for NameTaken {}
+
+impl Approved {
+    /// For a part of a fault that a controller commits.
+    pub(crate) fn for_controller(mut self) -> Self {
+        for plan in self.plans_mut().filter(|plan| plan.naming == Naming::Derived) {
+            plan.naming = Naming::DerivedUntilReady;
+        }
+        self
+    }
+
+    /// For a share whose name the controller has derived, and found to be free on all hosts.
+    pub(crate) fn with_agreed_name(mut self) -> Self {
+        self.plans_mut().for_each(|plan| (plan.naming, plan.separate) = (Naming::Agreed, true));
+        self
+    }
+}
+
+/// Fails with [`NameTaken`] if the plan needs another name because of `other`.
+pub(super) fn check_free(
+    plan: &FaultPlan,
+    nft: &Nft,
+    other: &ActiveFault,
+    can_restart: impl FnOnce() -> bool,
+) -> Result<()> {
+    if plan.naming == Naming::Fixed || other.name != plan.fault.name {
+        return Ok(());
+    }
+    let is_taken = match other.owner {
+        Some(owner) => plan.separate || owner != nft.port()?,
+        None => plan.separate && other.is_active(),
+    };
+    if is_taken || (other.name.is_twin(plan.fault.kind) && !can_restart()) {
+        return Err(NameTaken(other.name.clone()).into());
+    }
+    Ok(())
+}
+
+/// After [`NameTaken`], gives the next name to all plans that have the taken one. Returns whether there were any.
+pub(super) fn take_next(plans: &mut FaultPlans, error: &Error) -> Result<bool> {
+    let Some(NameTaken(taken)) = error.downcast_ref() else { return Ok(false) };
+    let Some(next) = taken.next_twin() else { return Ok(false) };
+    let mut has_changed = false;
+    for (plan, _) in plans.iter_mut().filter(|(plan, _)| plan.fault.name == *taken && plan.naming != Naming::Agreed) {
+        let (_, inode) = plan.place.ns.id()?;
+        plan.companions.iter_mut().for_each(|(companion, _)| recompile_as(companion, next.companion(inode)));
+        recompile_as(plan, next.clone());
+        has_changed = true;
+    }
+    Ok(has_changed)
+}
+
+/// Keeps the names that a controller has been told.
+pub(super) fn settle(plans: &mut FaultPlans) {
+    for (plan, _) in plans.iter_mut().filter(|(plan, _)| plan.naming == Naming::DerivedUntilReady) {
+        plan.naming = Naming::Agreed;
+    }
+}
+
+/// Copies of the plans that can be renamed and validated, but not committed.
+pub(super) fn trial_copies(plans: &FaultPlans) -> Result<FaultPlans> {
+    let copy = |(plan, nft): &(FaultPlan, Arc<Nft>)| {
+        let copy = FaultPlan::new(plan.place.try_clone()?, plan.fault.clone(), plan.facts.clone(), plan.rules.clone());
+        Ok((FaultPlan { naming: plan.naming, separate: plan.separate, ..copy }, Arc::clone(nft)))
+    };
+    plans.iter().map(copy).collect()
+}
+
+/// Whether an identical `dead-host` fault is active. It would count a ping to the peers as a hit of its own test.
+pub(super) fn is_silenced_by_twin(nft: &Nft, fault: &Fault) -> Result<bool> {
+    if !fault.stops_machines() {
+        return Ok(false);
+    }
+    let digest = LazyCell::new(|| fault.digest());
+    let identical = search(nft, |other| other.meta.as_ref().is_some_and(|meta| meta.digest == *digest))?;
+    Ok(complete(nft, identical)?.iter().any(ActiveFault::is_active))
+}
+
+fn recompile_as(plan: &mut FaultPlan, name: Name) {
+    plan.fault.name = name;
+    if plan.has_rules() {
+        plan.rules = compile(&plan.fault, &plan.facts);
+    }
+}

@@ -1,38 +1,16 @@
 //! Gives a fault the next free name if its derived name is taken. This happens during the commit, so it covers races.
 
-use std::cell::LazyCell;
 use std::fmt;
 use std::sync::Arc;
 
 use anyhow::{Error, Result};
 
 use super::active::ActiveFault;
-use super::plan::{FaultPlan, FaultPlans};
+use super::plan::{FaultPlan, FaultPlans, Naming};
 use super::preflight::Approved;
-use super::survey::complete;
-use super::tables::search;
-use crate::fault::{Fault, Name};
+use crate::fault::Name;
 use crate::linux::nft::Nft;
 use crate::nft::compile;
-
-/// Who chooses the name of a fault.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Naming {
-    /// The user has named the fault, or wants to replace the fault that has its name.
-    Fixed,
-    /// The commit may add a suffix.
-    Derived,
-    /// The same, but only until the name is reported to a controller.
-    DerivedUntilReady,
-    /// A controller knows the derived name, and starts again if it is taken.
-    Agreed,
-}
-
-impl Naming {
-    pub(super) fn of(name: Option<&Name>, replaces: bool) -> Self {
-        if name.is_some() || replaces { Self::Fixed } else { Self::Derived }
-    }
-}
 
 /// Another fault has the derived name.
 #[derive(Debug)]
@@ -115,16 +93,6 @@ pub(super) fn trial_copies(plans: &FaultPlans) -> Result<FaultPlans> {
         Ok((FaultPlan { naming: plan.naming, separate: plan.separate, ..copy }, Arc::clone(nft)))
     };
     plans.iter().map(copy).collect()
-}
-
-/// Whether an identical `dead-host` fault is active. It would count a ping to the peers as a hit of its own test.
-pub(super) fn is_silenced_by_twin(nft: &Nft, fault: &Fault) -> Result<bool> {
-    if !fault.stops_machines() {
-        return Ok(false);
-    }
-    let digest = LazyCell::new(|| fault.digest());
-    let identical = search(nft, |other| other.meta.as_ref().is_some_and(|meta| meta.digest == *digest))?;
-    Ok(complete(nft, identical)?.iter().any(ActiveFault::is_active))
 }
 
 fn recompile_as(plan: &mut FaultPlan, name: Name) {

@@ -6,8 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
 
-use super::naming::Naming;
-use super::plan::{FaultPlan, now};
+use super::plan::{FaultPlan, Naming, now};
 use super::preflight::{Approved, preflight};
 use super::sockets::Sockets;
 use super::survey::readable;

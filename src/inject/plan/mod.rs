@@ -3,6 +3,7 @@
 mod notes;
 mod peers;
 mod process;
+mod twin;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail};
 use jiff::{SignedDuration, Timestamp};
 
-use super::naming::{self, Naming};
+pub(super) use self::twin::Naming;
 use super::slow::{self, RunningLine};
 use super::target::NetnsTarget;
 use super::{except, facts, machine};
@@ -108,7 +109,7 @@ pub(super) fn plan(
     let facts = facts::read(ns, nft)?;
     let mut ways = facts::ways(ns, &fault.peers, facts.forwards, false)?;
     if let Some(nft) = nft.filter(|_| needs_distance && ways.routed)
-        && !naming::is_silenced_by_twin(nft, &fault)?
+        && !twin::is_silenced(nft, &fault)?
     {
         ways = facts::ways(ns, &fault.peers, facts.forwards, true)?;
     }

@@ -45,15 +45,14 @@ fn split(table: &mut Table) {
     table.sets.extend(limits.collect::<Vec<_>>());
 
     for chain in &mut table.chains {
-        chain.hook.iter_mut().for_each(|hook| *priority(hook) += 1);
+        chain.hook = chain.hook.take().map(|hook| shifted(hook, 1));
         chain.rules.iter_mut().for_each(|rule| rule.0.retain(|stmt| !matches!(stmt, Stmt::Count(_))));
     }
     table.chains.extend(counting);
 }
 
 fn counting_chain(chain: &Chain) -> Chain {
-    let mut hook = chain.hook.clone();
-    hook.iter_mut().for_each(|hook| *priority(hook) -= 1);
+    let hook = chain.hook.clone().map(|hook| shifted(hook, -1));
     // A tagged packet was counted in the forward hook, and the chain that drops it may run after this one.
     let tagged = matches!(hook, Some(Hook::Egress(..))).then(|| rule([is_tagged(), accept()]));
     let rules = chain.rules.iter().map(|original| rule(original.0.iter().filter_map(counting_statement)));
@@ -122,8 +121,8 @@ fn statements(chain: &Chain) -> impl Iterator<Item = &Stmt> {
     chain.rules.iter().flat_map(|rule| &rule.0)
 }
 
-fn priority(hook: &mut Hook) -> &mut i32 {
-    match hook {
+fn shifted(mut hook: Hook, offset: i32) -> Hook {
+    match &mut hook {
         Hook::Prerouting(priority)
         | Hook::Input(priority)
         | Hook::Forward(priority)
@@ -131,6 +130,7 @@ fn priority(hook: &mut Hook) -> &mut i32 {
         | Hook::Postrouting(priority)
         | Hook::Reroute(priority)
         | Hook::Ingress(priority, _)
-        | Hook::Egress(priority, _) => priority,
+        | Hook::Egress(priority, _) => *priority += offset,
     }
+    hook
 }

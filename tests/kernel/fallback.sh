@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Helpers for fallback.rs. n1 is the client and n2 the server.
 
-# serve: starts a TCP and UDP echo server on port 7000 of n2.
+# serve [N]: starts a TCP and UDP echo server on port 7000 of nN, by default n2.
 serve() {
-  spawn 2 echo python3 -Ic '
+  spawn "${1:-2}" echo python3 -Ic '
 import selectors, socket
 listener = socket.create_server(("", 7000), family=socket.AF_INET6, dualstack_ipv6=True)
 udp = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)
@@ -21,7 +21,7 @@ while True:
         except ConnectionError:
             selector.unregister(one)
             one.close()'
-  eventually ip netns exec n2 grep -qi ':1b58 ' /proc/net/udp6
+  eventually ip netns exec "n${1:-2}" grep -qi ':1b58 ' /proc/net/udp6
 }
 
 # observe COMMAND: connects from n1 over IPv4 and IPv6, runs the shell command, and prints what the open connection, a

@@ -50,6 +50,7 @@ mod step_processes;
 mod storm;
 mod through_sudo;
 mod translated;
+mod twins;
 mod undone;
 mod upstream_nat;
 mod verdicts;

@@ -209,7 +209,9 @@ fn a_flapping_fault_is_counted_and_healed_in_either_phase() {
             json!({ "do": "inject", "kind": "unreachable", "peers": "10.99.0.2", "name": name, "replace": replace });
         session.refuses(&again, 1, name.as_str().unwrap());
     }
-    session.refuses(&inject(json!({ "up": "1h", "down": "1h" })), 1, name.as_str().unwrap());
+    let twin = session.done(&inject(json!({ "up": "1h", "down": "1h" })))["name"].clone();
+    assert_eq!(twin, format!("{}-2", name.as_str().unwrap()));
+    session.done(&json!({ "do": "count", "name": twin, "heal": true }));
     assert!(session.done(&json!({ "do": "count", "name": name, "heal": true }))[0].as_u64() > Some(0));
     assert_eq!(segment.listed(At::Client), "");
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 
 pub use self::flap::Flap;
-pub use self::injected::{Counters, InjectedFault, Traffic};
+pub use self::injected::{Counters, FaultOutcome, InjectedFault, Traffic};
 pub use self::kind::{Kind, OpenConnections};
 pub use self::netns::Netns;
 pub use self::partition::Partition;

@@ -5,6 +5,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 
 use anyhow::{Error, Result};
+use serde::{Deserialize, Serialize};
 
 /// Invalid usage: exit code 2.
 #[derive(Debug)]
@@ -104,6 +105,11 @@ fn is_sudo_advice(clause: &str) -> bool {
     clause.starts_with("use sudo")
 }
 
+/// Whether the message tells the user to run playdead under sudo.
+pub(crate) fn advises_sudo(message: &str) -> bool {
+    message.split("; ").any(is_sudo_advice)
+}
+
 /// Keeps only the last of several identical "use sudo" clauses.
 fn deduplicate_sudo_advice(message: &str) -> String {
     let mut kept = Vec::new();
@@ -124,6 +130,62 @@ pub(crate) fn without_sudo_advice(error: &Error) -> String {
 /// Returns the last non-blank line, which is where a program usually reports why it failed. Empty if there is none.
 pub fn last_line(output: &str) -> &str {
     output.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or_default()
+}
+
+/// Another fault has this derived name.
+#[derive(Debug)]
+pub(crate) struct NameTaken(pub(crate) String);
+
+impl fmt::Display for NameTaken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "another fault has taken the name {}; try again or use --name", self.0)
+    }
+}
+
+impl std::error::Error for NameTaken {}
+
+/// An error that can be stored, or sent to another process.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct ErrorReport {
+    pub(crate) error: String,
+    /// The exit code.
+    code: u8,
+    /// Set for [`NameTaken`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    taken_name: Option<String>,
+}
+
+impl From<&Error> for ErrorReport {
+    fn from(error: &Error) -> Self {
+        let taken_name = error.downcast_ref().map(|NameTaken(name)| name.clone());
+        Self { error: format!("{error:#}"), code: exit_code(error), taken_name }
+    }
+}
+
+impl From<ErrorReport> for Error {
+    fn from(ErrorReport { error, code, taken_name }: ErrorReport) -> Self {
+        match (code, taken_name) {
+            (_, Some(name)) => NameTaken(name).into(),
+            (2, None) => Usage(error).into(),
+            (4, None) => Missing(error).into(),
+            (_, None) => Self::msg(error),
+        }
+    }
+}
+
+/// For `#[serde(with)]` on a list of errors.
+pub(crate) mod as_reports {
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    use super::{Error, ErrorReport};
+
+    pub(crate) fn serialize<S: Serializer>(errors: &[Error], serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(errors.iter().map(ErrorReport::from))
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Error>, D::Error> {
+        Ok(Vec::<ErrorReport>::deserialize(deserializer)?.into_iter().map(Error::from).collect())
+    }
 }
 
 #[cfg(test)]

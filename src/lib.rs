@@ -60,12 +60,16 @@ mod quorum;
 #[cfg(feature = "cli")]
 mod record;
 #[cfg(feature = "cli")]
+mod render;
+#[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod scenario;
+#[cfg(feature = "quorum")]
+mod session;
 
 pub use api::{
-    Counters, Error, ErrorKind, Fault, Flap, InjectedFault, Itself, Kind, Netns, OpenConnections, Partition, Result,
-    SlowLink, Traffic,
+    Counters, Error, ErrorKind, Fault, FaultOutcome, Flap, InjectedFault, Itself, Kind, Netns, OpenConnections,
+    Partition, Result, SlowLink, Traffic,
 };
 pub use fault::observation::{Observation, Outcome, Probe};
 pub use fault::{Code, Connections, Direction, Loss, LossScope, Proto};

@@ -3,15 +3,16 @@
 use std::fmt;
 use std::time::Duration;
 
+use anyhow::anyhow;
+
 use super::Result;
 use crate::fault::FlapSchedule;
-use crate::inject::{Approved, BothHits, Dropped, Hits, OwnedFault};
+use crate::inject::{Approved, BothHits, Cause, Dropped, Handle, Hits, Outcome, Packets};
 
 /// An active fault or partition. Healed when dropped: keep it in a variable (`let _ = …` drops it at once).
 #[must_use = "the fault is healed when this is dropped"]
 pub struct InjectedFault {
-    fault: OwnedFault,
-    is_healed: bool,
+    fault: Handle,
     notes: Vec<String>,
 }
 
@@ -35,8 +36,11 @@ pub struct Traffic {
 
 impl InjectedFault {
     pub(super) fn commit(approved: Approved, flap: Option<FlapSchedule>) -> Result<Self> {
-        let fault = OwnedFault::commit(approved, flap)?;
-        Ok(Self { notes: fault.local().notes(), fault, is_healed: false })
+        let mut fault = Handle::commit(approved, flap)?;
+        match fault.start_flapping(|_| {}) {
+            Ok(()) => Ok(Self { notes: fault.local().notes(), fault }),
+            Err(error) => Err(fault.roll_back(error).into()),
+        }
     }
 
     /// Returns the name shown in `playdead status`.
@@ -63,10 +67,13 @@ impl InjectedFault {
         self.fault.local().dropped().map_or(0, Dropped::total)
     }
 
-    /// Describes each container or pod that has restarted since the injection, and so no longer has the fault. One that
-    /// has only stopped is not listed, because no traffic escapes the fault through it.
+    /// Describes each way in which the fault has ended so far, such as a restarted container or rules that another
+    /// process has removed. A container that has only stopped is not listed, because no traffic escapes through it.
     pub fn early_ends(&self) -> Vec<String> {
-        self.fault.early_ends()
+        match self.fault.outcome() {
+            Ok(outcome) => outcome.early_ends.iter().map(ToString::to_string).collect(),
+            Err(error) => vec![format!("{error:#}")],
+        }
     }
 
     /// Resets the lease so that it expires `lease` from now.
@@ -78,15 +85,68 @@ impl InjectedFault {
         Ok(self.fault.renew(lease)?)
     }
 
-    /// Heals the fault. Unlike dropping it, this reports errors.
+    /// Heals the fault. Unlike dropping it, this reports errors. Use [`finish`](Self::finish) to learn whether the fault
+    /// lasted and matched any traffic.
     ///
     /// # Errors
-    /// Fails if the kernel rejects the removal, or if flapping has failed. Also fails, after healing, if the fault has
-    /// [ended early](Self::early_ends). Drop the fault instead if the test restarts a container on purpose.
+    /// Fails if the kernel rejects the removal, or if flapping has failed. Also fails, after healing, if a container or
+    /// pod has restarted, or if this process stalled for so long that traffic bypassed the fault. Drop the fault instead
+    /// if the test restarts a container on purpose.
     pub fn heal(mut self) -> Result<()> {
-        self.is_healed = true;
-        self.fault.heal()?;
-        Ok(self.fault.require_no_early_end()?)
+        let healed = self.fault.heal();
+        healed.check()?;
+        let lapses = healed.outcome.early_ends.into_iter().filter(|end| end.cause == Cause::Lapsed);
+        Ok(self.fault.fail_for(&lapses.chain(self.fault.restarted_containers()).collect::<Vec<_>>())?)
+    }
+
+    /// Heals the fault, and returns the evidence that `--require-hits` judges.
+    ///
+    /// ```no_run
+    /// # fn main() -> playdead::Result<()> {
+    /// let fault = playdead::Fault::dead_host("10.0.0.12").inject(&playdead::Netns::current()?)?;
+    /// // Run the client here.
+    /// fault.finish()?.require_hits()?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Fails if the kernel rejects the removal, or if flapping has failed.
+    pub fn finish(mut self) -> Result<FaultOutcome> {
+        let healed = self.fault.heal();
+        healed.check()?;
+        Ok(FaultOutcome { name: self.name(), outcome: healed.outcome })
+    }
+}
+
+/// Whether a healed fault lasted and matched traffic. See [`InjectedFault::finish`].
+#[derive(Debug, Clone)]
+#[must_use = "call require_hits to fail a test that the fault did not affect"]
+pub struct FaultOutcome {
+    name: String,
+    outcome: Outcome,
+}
+
+impl FaultOutcome {
+    /// Returns the number of packets that matched the fault in both directions, or `None` if its counters were gone.
+    pub fn hits(&self) -> Option<u64> {
+        self.outcome.packets.map(Packets::total)
+    }
+
+    /// Describes each way in which the fault ended before it was healed. A lease that ran out as planned is not listed.
+    pub fn early_ends(&self) -> Vec<String> {
+        self.outcome.early_ends.iter().map(ToString::to_string).collect()
+    }
+
+    /// Checks that the fault tested something.
+    ///
+    /// # Errors
+    /// Fails if the fault ended early or matched no packets.
+    pub fn require_hits(&self) -> Result<()> {
+        if self.outcome.verdict().fails(true) {
+            return Err(anyhow!(self.outcome.explain(&self.name).join("; ")).into());
+        }
+        Ok(())
     }
 }
 
@@ -106,8 +166,6 @@ impl fmt::Debug for InjectedFault {
 impl Drop for InjectedFault {
     fn drop(&mut self) {
         // If healing fails, the fault still ends when its netlink socket closes or its lease expires.
-        if !self.is_healed {
-            drop(self.fault.heal());
-        }
+        self.fault.remove_rules();
     }
 }

@@ -1,7 +1,6 @@
 //! `playdead drill`: builds the drill, runs it as a scenario and reports its progress.
 
 mod report;
-mod session;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -11,41 +10,54 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use indicatif::{ProgressBar, ProgressStyle};
 
-use self::session::SudoSession;
 use super::args::DrillArgs;
 use super::run::{PARSER, cancel_on_signals, print_plan, shell_command};
 use super::selection::Selection;
-use super::{hold, out, sudo};
-use crate::error::{Missing, Usage};
+use super::{hold, out, privileges};
+use crate::error::Usage;
 use crate::inject::Selector;
 use crate::linux::privilege::sudo_user;
-use crate::ops::{self, Place};
+use crate::ops::{self, Credentials, Place, Subjects, Targets};
 use crate::record::{self, Event, Outcome, Owner, Record, Stamped};
+use crate::render;
 use crate::scenario::{self, Drill, DrillKind, Limits, Patterns, ScenarioContext};
+use crate::session::sudo;
 
 const DEFAULT_DELAY: Duration = Duration::from_millis(500);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) fn run(selection: Selection, args: &DrillArgs, json: bool) -> Result<ExitCode> {
-    let mut drill = drill(&selection, args)?;
+pub(super) fn run(selection: &Selection, args: &DrillArgs, json: bool) -> Result<ExitCode> {
+    let mut drill = drill(selection, args)?;
     drill.check().map_err(Usage)?;
     let privilege = hold::privilege(args.user.as_deref(), args.privileged)?;
-    let needs_sudo = !args.dry_run && sudo::is_needed()?;
-    if needs_sudo && (args.privileged || args.user.is_some() || !drill.places.is_empty() || drill.request.is_live()) {
-        bail!(Missing("a drill with a target, an etcd:// peer, --user or --privileged needs root; use sudo".into()));
+    let cluster = &selection.cluster;
+    let is_remote = drill.places.iter().any(|place| place.is_remote(cluster));
+    if !args.dry_run && !is_remote && (args.privileged || args.user.is_some() || args.inside) {
+        sudo::require_privileges("a drill with --inside, --user or --privileged")?;
     }
-    // All rounds affect the same node, even if its role changes.
-    let peers = drill.request.peers_and_exceptions_mut();
-    ops::resolve_roles(&selection.cluster, peers, &mut drill.places, 0)?;
-    // A remote commit is scheduled ahead, which would distort the times.
-    selection.locate(&drill.places)?.require_local("drill")?;
+    let has_roles = !ops::roles(cluster, &drill.request, &drill.places).is_empty();
+    let credentials = Credentials { of_nodes: has_roles, of_etcd_urls: drill.request.is_live() };
+    let executor = if args.dry_run {
+        let nodes = privileges::nodes_behind(cluster, drill.request.peers_and_exceptions());
+        privileges::for_entering(cluster, &[drill.places.clone(), nodes].concat(), credentials)?
+    } else {
+        privileges::for_rules(cluster, is_remote, credentials)?
+    };
+    if has_roles {
+        // All rounds affect the same node, even if its role changes.
+        let peers = drill.request.peers_and_exceptions().cloned().collect();
+        let Subjects { peers, places } = executor.resolve_roles(Subjects { peers, places: drill.places })?;
+        drill.request.peers_and_exceptions_mut().zip(peers).for_each(|(role, node)| *role = node);
+        drill.places = places;
+    }
+    if is_remote {
+        // A remote commit is scheduled ahead, which would distort the times.
+        Targets::open(cluster, &drill.places)?.require_local("drill")?;
+    }
     if drill.places.is_empty() {
         drill.places.push(Place::Namespace(Selector::Here));
     }
-    let mut context = ScenarioContext::for_drill(drill, selection.cluster, privilege, PARSER)?;
-    if needs_sudo {
-        context.holder = Some(Box::new(SudoSession::start()?));
-    }
+    let context = ScenarioContext::for_drill(drill, executor, privilege, PARSER)?;
     let checked = scenario::check(Path::new("drill"), &context, args.dry_run)?;
     if args.dry_run {
         return print_plan(&context, &checked, json);
@@ -60,7 +72,7 @@ pub(super) fn run(selection: Selection, args: &DrillArgs, json: bool) -> Result<
         out: args.out.as_deref(),
         has_notice_limit: args.notice_within.is_some(),
     };
-    out::print(&if json { out::json(&report.document()) } else { report.text() })?;
+    out::print(&if json { render::json(&report.document()) } else { report.text() })?;
     ended.error.map_or(written, Err)?;
     Ok(if ended.outcome == Outcome::Passed { ExitCode::SUCCESS } else { ExitCode::from(3) })
 }

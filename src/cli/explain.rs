@@ -11,10 +11,10 @@ use super::out;
 use crate::cli::args::Cli;
 use crate::fault::observation::Probe;
 use crate::fault::signature::{Expect, allowed};
-use crate::fault::{
-    BridgeReject, DelayLine, Device, Direction, Fault, Kind, Lifetime, Link, LinkKind, NetnsFacts, PeerSpec, Target,
-};
+use crate::fault::{BridgeReject, DelayLine, Device, Fault, Kind, Link, LinkKind, NetnsFacts};
 use crate::nft::compile;
+use crate::ops::example_fault;
+use crate::render;
 
 pub(super) fn run(kind: &str, json: bool) -> Result<ExitCode> {
     let kind = Kind::plain(kind).context("unknown fault kind")?;
@@ -28,11 +28,11 @@ pub(super) fn run(kind: &str, json: bool) -> Result<ExitCode> {
 
 /// The fields are listed in `docs/json.md`. A kind without a signature has no probes.
 fn document(kind: Kind) -> Value {
-    let (fault, verb) = (example(kind), kind.verb());
+    let (fault, verb) = (example_fault(kind), kind.verb());
     let probes =
         verb.parse().map_or_else(|_| Vec::new(), |expect| Probe::ALL.map(|probe| outcomes(expect, probe)).into());
     json!({
-        "format": out::FORMAT,
+        "format": render::FORMAT,
         "kind": verb,
         "text": text(kind).replace("\n\n", " "),
         "probes": probes,
@@ -54,7 +54,7 @@ fn page(kind: Kind) -> String {
         Err(_) if matches!(kind, Kind::Slow(_)) => page.push_str("  the same as without the fault, but later\n"),
         Err(_) => page.push_str("  no fixed results, because loss is random; compare loss rates instead\n"),
     }
-    let fault = example(kind);
+    let fault = example_fault(kind);
     let _ = writeln!(page, "\nExample rules for {} in a namespace with one device, eth0:\n", shown_peers(&fault));
     let _ = write!(page, "{}", compile(&fault, &facts()));
     page
@@ -97,19 +97,6 @@ fn caveats(kind: Kind) -> &'static [&'static str] {
         }
         _ => &[],
     }
-}
-
-/// A fault of this kind about addresses that nobody has.
-pub(super) fn example(kind: Kind) -> Fault {
-    let texts = if kind.needs_port() { ["192.0.2.1:2379", "[2001:db8::1]:2379"] } else { ["192.0.2.1", "2001:db8::1"] };
-    let peers = texts.iter().filter_map(|text| text.parse::<PeerSpec>().ok()).filter_map(|spec| match spec.host {
-        crate::fault::Host::Net(net) => Some(Target { net, ports: spec.ports, label: None }),
-        _ => None,
-    });
-    let share = crate::inject::block_inbound(peers.collect(), Lifetime::Open);
-    let mut fault = Fault { kind, direction: Direction::Both, since: "2026-01-01T00:00:00Z".into(), ..share };
-    fault.name = crate::fault::Name::made_up(kind, "example", fault.digest());
-    fault
 }
 
 fn facts() -> NetnsFacts {

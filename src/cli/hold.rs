@@ -1,6 +1,4 @@
-//! Signal handling and child processes for faults that last as long as this process or a command.
-
-mod signals;
+//! Runs the commands that a fault subcommand starts, and forwards signals to them.
 
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -13,12 +11,11 @@ use nix::unistd::{Pid, User};
 use signal_hook::consts::SIGCHLD;
 use signal_hook::low_level::siginfo::{Cause, Origin};
 
-use self::signals::is_terminating;
-pub(super) use self::signals::{Signals, terminating_signals};
 use super::out;
 use crate::cli::args::CommandArgs;
 use crate::error::{NOT_EXECUTABLE, NOT_FOUND, Usage, shell_code};
 use crate::linux::privilege::{Privilege, in_own_session, is_on_terminal_of_root, sudo_user};
+use crate::linux::signals::{Signals, is_wake};
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -81,10 +78,10 @@ pub(super) enum Running {
 }
 
 impl Running {
-    /// Waits for the exit code and forwards signals. Terminating signals call `on_terminate` first, because the fault
-    /// must be healed immediately even if the command ignores them.
-    pub(super) fn wait(&mut self, signals: &mut Signals, on_terminate: impl FnMut()) -> Result<u8> {
-        self.wait_until(signals, None, on_terminate)?.context("internal error: the signal queue was closed")
+    /// Waits for the exit code and forwards signals. `on_signal` gets each signal first, because the fault
+    /// must be healed immediately even if the command ignores it.
+    pub(super) fn wait(&mut self, signals: &mut Signals, on_signal: impl FnMut(&Origin)) -> Result<u8> {
+        self.wait_until(signals, None, on_signal)?.context("internal error: a wait without a deadline timed out")
     }
 
     /// Like [`wait`](Self::wait), but returns `None` if the command still runs at the deadline.
@@ -92,7 +89,7 @@ impl Running {
         &mut self,
         signals: &mut Signals,
         deadline: Option<Instant>,
-        mut on_terminate: impl FnMut(),
+        mut on_signal: impl FnMut(&Origin),
     ) -> Result<Option<u8>> {
         loop {
             let (child, own_session) = match self {
@@ -100,9 +97,7 @@ impl Running {
                 Self::Exited(code) => return Ok(Some(*code)),
             };
             for origin in signals.drain() {
-                if is_terminating(&origin) {
-                    on_terminate();
-                }
+                on_signal(&origin);
                 forward_signal(child, &origin, own_session);
             }
             if let Some(status) = child.try_wait()? {
@@ -119,7 +114,7 @@ impl Running {
             if let Self::Child { child, .. } = self {
                 let _ = kill(Pid::from_raw(child.id().cast_signed()), signal);
             }
-            self.wait_until(signals, Some(Instant::now() + STOP_TIMEOUT), || {})?;
+            self.wait_until(signals, Some(Instant::now() + STOP_TIMEOUT), |_| {})?;
         }
         Ok(())
     }
@@ -150,7 +145,7 @@ fn find_user(name: &str) -> Result<User> {
 /// Terminal signals go to the whole foreground process group, so a child in the same session has already received them.
 fn forward_signal(child: &Child, origin: &Origin, own_session: bool) {
     let is_from_terminal = matches!(origin.cause, Cause::Kernel);
-    if origin.signal == SIGCHLD || (is_from_terminal && !own_session) {
+    if origin.signal == SIGCHLD || is_wake(origin) || (is_from_terminal && !own_session) {
         return;
     }
     if let Ok(signal) = Signal::try_from(origin.signal) {

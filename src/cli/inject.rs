@@ -1,30 +1,29 @@
 //! The fault subcommands and `partition`: commit, report, and keep the fault for its lifetime.
 
 mod around;
-mod delegated;
-mod injection;
+mod held;
 
 use std::ffi::OsStr;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Instant;
 
-use anyhow::{Result, bail};
-use signal_hook::iterator::Handle;
+use anyhow::{Context, Result, bail, ensure};
 
-use self::around::Active;
-use self::delegated::HoldSession;
-pub(super) use self::delegated::{HoldRequest, ReleaseRequest, RootSession, receive};
-pub(super) use self::injection::Ending;
-use self::injection::{Announcement, Injection, Subject};
+use self::held::HeldFault;
 use super::args::{CommitArgs, FaultCommand, PartitionArgs, TlsArgs};
-use super::hold::{Command, Signals};
+use super::hold::Command;
 use super::selection::Selection;
-use super::shown::{self, HeldUntil};
-use super::{flap, moment, out, sudo};
+use super::{moment, out, privileges};
 use crate::cluster::{Cluster, Role};
-use crate::error::{Missing, Usage};
+use crate::error::Usage;
 use crate::fault::{FaultRequest, Kind, Lifetime, Loss, LossScope, time};
-use crate::ops::{self, Prepared};
+use crate::inject::{Cause, FlapEvent, Outcome, Sockets};
+use crate::linux::signals::{Signals, WAKE, is_terminating, signal_own_process};
+use crate::ops::{self, Credentials, Executor, FaultHandle, Injection, PrepareOptions, Prepared, Subject};
+use crate::render::fault::HeldUntil;
+use crate::render::{self, flap};
+use crate::session::sudo;
 
 pub(super) fn fault(
     selection: &Selection,
@@ -47,19 +46,10 @@ pub(super) fn fault(
         || roles.contains(&Role::Follower)
         || (!roles.is_empty() && commit.seed.is_some());
     let seed = commit.new_seed(is_random)?;
-    let needs_local = then.is_some() || (request.is_live() && args.tls != TlsArgs::default());
-    if needs_local && places.iter().any(|place| place.is_remote(cluster)) {
-        let targets = selection.locate(&ops::resolve_subjects(cluster, &request, &places, commit.seed())?.1)?;
-        if then.is_some() {
-            targets.require_local("--then")?;
-        }
-        if request.is_live() && args.tls != TlsArgs::default() {
-            targets.require_local("etcd:// with certificates")?;
-        }
-    }
-    let subject =
-        Subject::Fault { allow_host_network: request.allow_host_network, request, places, seed: commit.seed() };
-    Invocation { cluster, args: commit, seed, then, json }.run(subject)
+    let has_certificates = request.is_live() && args.tls != TlsArgs::default();
+    let local_only = then.map(|_| "--then").or(has_certificates.then_some("etcd:// with certificates"));
+    let subject = Subject::Fault { request, places, seed: commit.seed() };
+    Invocation { seed, then, local_only, ..Invocation::new(cluster, subject, commit, json)? }.run()
 }
 
 pub(super) fn partition(selection: Selection, args: &PartitionArgs, json: bool) -> Result<ExitCode> {
@@ -68,161 +58,182 @@ pub(super) fn partition(selection: Selection, args: &PartitionArgs, json: bool) 
     }
     // A script may pass the same --seed whether it isolates a-follower, the leader or a named node.
     let seed = args.commit.new_seed(args.is_random() || (args.isolate.is_some() && args.commit.seed.is_some()))?;
-    let cluster = &selection.into_cluster(args.lab.as_deref())?;
-    Invocation { cluster, args: &args.commit, seed, then: None, json }.run(Subject::Partition(args.request()))
+    let cluster = selection.into_cluster(args.lab.as_deref())?;
+    Invocation { seed, ..Invocation::new(&cluster, Subject::Partition(args.request()), &args.commit, json)? }.run()
 }
 
 struct Invocation<'a> {
-    cluster: &'a Cluster,
+    executor: Executor,
+    injection: Injection,
     args: &'a CommitArgs,
+    command: Option<Command>,
     /// Set if playdead has chosen the seed.
     seed: Option<u32>,
     then: Option<&'a OsStr>,
+    /// A feature in use that rules out remote nodes.
+    local_only: Option<&'static str>,
     json: bool,
 }
 
-impl Invocation<'_> {
-    fn run(&self, subject: Subject) -> Result<ExitCode> {
-        let CommitArgs { at, dry_run, after, .. } = *self.args;
-        let (flap, held_for) = (self.args.schedule(), self.args.held_for());
-        let injection = Injection { subject, flap, held_for, at, json: self.json };
-        let command = Command::new(&self.args.run)?;
-        if dry_run {
-            return self.dry_run(&self.prepare(&injection)?.for_this_kernel()?);
+impl<'a> Invocation<'a> {
+    fn new(cluster: &Arc<Cluster>, subject: Subject, args: &'a CommitArgs, json: bool) -> Result<Self> {
+        let (injection, command) = (Injection { subject, flap: args.schedule() }, Command::new(&args.run)?);
+        let executor = choose_executor(cluster, &injection, args)?;
+        Ok(Self { executor, injection, args, command, seed: None, then: None, local_only: None, json })
+    }
+
+    fn run(&self) -> Result<ExitCode> {
+        if self.args.dry_run {
+            return self.dry_run(self.prepare()?);
         }
-        if let Some(command) = &command
-            && !injection.is_remote(self.cluster)
-            && sudo::is_needed()?
-        {
-            return self.run_through_sudo(injection, command);
+        if self.args.after.is_some() {
+            // The plan is discarded, because connections and processes may change until the injection.
+            self.plan()?.validate()?;
         }
-        if after.is_some() {
-            injection.check(self.cluster)?;
-        }
-        match command {
-            Some(command) => self.run_command(&command, || self.inject(&injection, HeldUntil::CommandExits)),
-            None => self.run_alone(&injection),
+        match &self.command {
+            Some(command) => self.run_command(command),
+            None => self.run_alone(),
         }
     }
 
-    fn run_alone(&self, injection: &Injection) -> Result<ExitCode> {
+    fn run_alone(&self) -> Result<ExitCode> {
         if let Some(after) = self.args.after {
             out::note(&format!("injecting the fault in {}", time::text(after)));
             std::thread::sleep(after);
         }
-        let Active { heal, mut signals, planned_end } = self.inject(injection, HeldUntil::ProcessExits)?;
-        if self.args.hold || injection.flap.is_some() {
-            signals.wait(planned_end);
-            let ending = heal()?;
-            self.report_ending(&ending)?;
-            if ending.dropped.is_some() && !self.json {
-                self.print(&format!("{}\n", ending.counts()))?;
-            }
-            if ending.dropped.is_some() && ending.was_lost {
-                return Ok(3.into());
-            }
+        let (mut fault, mut signals) = self.inject(HeldUntil::ProcessExits)?;
+        if !self.args.hold && self.injection.flap.is_none() {
+            return Ok(ExitCode::SUCCESS);
         }
-        Ok(ExitCode::SUCCESS)
+        fault.wait(&mut signals);
+        let outcome = self.report_end(&mut fault)?;
+        if outcome.dropped.is_some() && !self.json {
+            self.print(&format!("{}\n", fault.counts(&outcome)))?;
+        }
+        // Without a command there is no test to fail, and healing is the usual end. Only playdead's own failure counts.
+        Ok(if outcome.has(Cause::Lapsed) { 3.into() } else { ExitCode::SUCCESS })
     }
 
-    fn prepare(&self, injection: &Injection) -> Result<Prepared> {
-        let prepared = injection.prepare(self.cluster, self.args.dry_run)?;
-        self.print_seed();
+    fn plan(&self) -> Result<Prepared> {
+        let (dry_run, local_only) = (self.args.dry_run, self.local_only);
+        let options = PrepareOptions { dry_run, local_only, ..PrepareOptions::default() };
+        self.executor.prepare(&self.injection, options, &mut Sockets::default())
+    }
+
+    fn prepare(&self) -> Result<Prepared> {
+        let prepared = self.plan()?;
+        if let Some(seed) = self.seed {
+            out::note(&format!("use --seed {seed} to repeat the same random choices"));
+        }
         moment::check(self.args.at)?;
         Ok(prepared)
     }
 
-    fn inject<'a>(&'a self, injection: &'a Injection, end: HeldUntil) -> Result<Active<'a>> {
-        let (mut fault, mut signals) = injection.commit(self.cluster, self.prepare(injection)?)?;
-        // The end of a flap ends the wait for a signal, but not the wait for a command.
-        let waiting = (end == HeldUntil::ProcessExits).then(|| signals.closer());
-        fault.start_flapping(move || waiting.iter().for_each(Handle::close))?;
-        if let Err(error) = self.announce_and_run_then(&fault.announcement(end), &mut signals) {
-            return Err(fault.roll_back(error));
+    /// Returns the signals since just before the commit, so that none ends the process between a commit and its rollback.
+    fn inject(&self, end: HeldUntil) -> Result<(HeldFault, Signals)> {
+        let (prepared, mut signals) = (self.prepare()?, None);
+        let mut handle = if let Some(start) = self.args.at {
+            prepared.commit_at(start, || Signals::catch().map(|caught| signals = Some(caught)))?
+        } else {
+            let signals = signals.insert(Signals::catch()?);
+            prepared.commit(|| signals.was_terminated())?
+        };
+        let mut signals = signals.context("internal error: committed without signal handlers")?;
+        // The user cannot heal a fault that was never reported.
+        if let Err(error) = self.start(&mut handle, end, &mut signals) {
+            return Err(handle.roll_back(error));
         }
-        Ok(Active { heal: Box::new(|| Ok(fault.heal())), signals, planned_end: self.planned_end() })
+        // The time of `--for` does not include `--then`.
+        let planned_end = self.args.held_for().map(|duration| Instant::now() + duration);
+        Ok((HeldFault::new(handle, planned_end), signals))
     }
 
-    fn run_through_sudo(&self, injection: Injection, command: &Command) -> Result<ExitCode> {
-        if self.args.run.privileged || self.args.run.user.is_some() {
-            bail!(Missing("--privileged and --user need playdead itself to run as root; use sudo".into()));
-        }
-        moment::check(self.args.at)?;
-        let session = HoldSession::start(injection, self.cluster, self.args.after.is_some())?;
-        self.run_command(command, || {
-            let (fault, announcement, mut signals) = session.inject()?;
-            self.print_seed();
-            if let Err(error) = self.announce_and_run_then(&announcement, &mut signals) {
-                return Err(fault.roll_back(error));
-            }
-            Ok(Active { heal: Box::new(|| fault.heal()), signals, planned_end: self.planned_end() })
-        })
-    }
-
-    /// When to heal a fault that has just taken effect, including its `--then` command.
-    fn planned_end(&self) -> Option<Instant> {
-        self.args.held_for().map(|duration| Instant::now() + duration)
-    }
-
-    fn print_seed(&self) {
-        if let Some(seed) = self.seed {
-            out::note(&format!("use --seed {seed} to repeat the same random choices"));
-        }
-    }
-
-    fn print(&self, output: &str) -> Result<()> {
-        out::print_beside(!self.args.run.command.is_empty(), output)
-    }
-
-    /// Callers roll back on an error, because the user cannot heal a fault that was never reported.
-    fn announce_and_run_then(&self, announcement: &Announcement, signals: &mut Signals) -> Result<()> {
-        self.print(&announcement.output)?;
-        out::notes(&announcement.notes);
+    /// Starts flapping, announces the fault and runs `--then`.
+    fn start(&self, handle: &mut FaultHandle, end: HeldUntil, signals: &mut Signals) -> Result<()> {
+        handle.start_flapping(FlapEvent::wake_at_end)?;
+        let (injected, held_for) = (handle.injected(), self.args.held_for());
+        self.print(&match &self.injection.flap {
+            Some(_) if self.json => String::new(),
+            Some(schedule) => flap::announcement(&injected, schedule, end),
+            None if self.json => render::json(&render::fault::injected_document(&injected, held_for)),
+            None => render::fault::injected_text(&injected, end, held_for),
+        })?;
+        out::notes(&handle.notes());
         self.then.map_or(Ok(()), |then| run_then(then, signals))
     }
 
-    /// Fails if the fault could not be healed.
-    fn report_ending(&self, ending: &Ending) -> Result<()> {
-        out::notes(&ending.notes);
-        self.print(&ending.output)?;
-        for reason in &ending.early_ends {
-            out::error(&format!("warning: {} ended early: {reason}", ending.name));
-        }
-        ending.healing.clone().into_result()
+    fn print(&self, output: &str) -> Result<()> {
+        out::print_beside(self.command.is_some(), output)
     }
 
-    fn dry_run(&self, prepared: &Prepared) -> Result<ExitCode> {
+    /// Heals the fault if that is still to do, and prints its report. Fails if it could not be healed.
+    fn report_end(&self, fault: &mut HeldFault) -> Result<Outcome> {
+        let healed = fault.handle.heal();
+        out::notes(&healed.notes);
+        self.print(&fault.final_report(&healed, self.injection.flap, self.json))?;
+        if !healed.outcome.early_ends.is_empty() {
+            out::warnings(&healed.outcome.problems(&fault.name));
+        }
+        healed.check().map(|()| healed.outcome)
+    }
+
+    fn dry_run(&self, mut prepared: Prepared) -> Result<ExitCode> {
         if self.args.at.is_some() {
+            ensure!(!prepared.is_remote(), ops::no_start_time());
             prepared.validate()?;
         }
-        out::notes(&prepared.notes());
-        let kind = prepared.parts().first().map(|part| part.fault.kind);
+        let planned = prepared.describe()?;
+        out::notes(&planned.notes);
+        let kind = planned.parts.first().map(|part| part.fault.kind);
         if kind.is_some_and(Kind::needs_holder) {
             out::note("these rules need a running playdead to forward the packets, so do not load them with `nft -f`");
         } else if self.args.lifetime() == Lifetime::Held {
             out::note("tables with `flags owner` are removed when nft exits; omit --hold and COMMAND to use `nft -f`");
         }
         if self.json {
-            let mut document = shown::plan_document(prepared);
-            if let Some(schedule) = &prepared.flap {
+            let mut document = render::fault::plan_document(&planned);
+            if let Some(schedule) = &planned.flap {
                 document["edges"] = flap::edges(schedule);
             }
             out::print_json(&document)?;
         } else {
-            let options = kind.and_then(shown::link_options).map(|options| format!("{options}\n"));
-            let heading = prepared.partition.iter().map(ToString::to_string).chain(options);
+            let options = kind.and_then(render::fault::link_options).map(|options| format!("{options}\n"));
+            let heading = planned.partition.iter().map(ToString::to_string).chain(options);
             let mut text =
-                shown::comment(&heading.chain(prepared.flap.iter().map(flap::edges_text)).collect::<String>());
-            text.extend(prepared.parts().iter().map(|part| shown::rules(&part.fault.name, part.place, part.rules)));
+                render::fault::comment(&heading.chain(planned.flap.iter().map(flap::edges_text)).collect::<String>());
+            text.extend(
+                planned.parts.iter().map(|part| render::fault::rules(&part.fault.name, &part.place, &part.rules)),
+            );
             out::print(&text)?;
         }
         Ok(ExitCode::SUCCESS)
     }
 }
 
+fn choose_executor(cluster: &Arc<Cluster>, injection: &Injection, args: &CommitArgs) -> Result<Executor> {
+    let (is_live, nodes) = match &injection.subject {
+        Subject::Fault { request, .. } => {
+            (request.is_live(), privileges::nodes_behind(cluster, request.peers_and_exceptions()))
+        }
+        Subject::Partition(_) => (false, privileges::local_nodes(cluster, |_| true)),
+    };
+    let is_remote = injection.is_remote(cluster);
+    let credentials = Credentials { of_nodes: injection.needs_health_check(cluster), of_etcd_urls: is_live };
+    if args.dry_run && args.at.is_none() && !is_remote {
+        return privileges::for_entering(cluster, &[injection.places(), &nodes].concat(), credentials);
+    }
+    if (args.run.privileged || args.run.user.is_some()) && !is_remote {
+        sudo::require_privileges("--privileged or --user")?;
+    }
+    privileges::for_rules(cluster, is_remote, credentials)
+}
+
 fn run_then(then: &OsStr, signals: &mut Signals) -> Result<()> {
     let mut is_interrupted = false;
-    match Command::shell(then).start().wait(signals, || is_interrupted = true)? {
+    let code = Command::shell(then).start().wait(signals, |origin| is_interrupted |= is_terminating(origin))?;
+    // The wait may have consumed a wake signal.
+    signal_own_process(WAKE);
+    match code {
         _ if is_interrupted => bail!("interrupted by a signal"),
         0 => Ok(()),
         code => bail!("the --then command failed with exit code {code}"),

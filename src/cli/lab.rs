@@ -52,7 +52,7 @@ fn run_up(args: &UpArgs, name: &str, json: bool) -> Result<ExitCode> {
         etcd_flags: args.etcd_flag.clone(),
     };
     let cancelled = Arc::new(AtomicBool::new(false));
-    for signal in super::hold::terminating_signals() {
+    for signal in crate::linux::signals::terminating_signals() {
         signal_hook::flag::register(signal, Arc::clone(&cancelled)).context("cannot install signal handlers")?;
     }
     let made = lab::up(&options, &cancelled)?;

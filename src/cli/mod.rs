@@ -4,7 +4,6 @@ mod args;
 mod doctor;
 mod drill;
 mod explain;
-mod flap;
 mod generate;
 mod heal;
 mod hold;
@@ -15,16 +14,13 @@ mod logging;
 mod moment;
 mod out;
 mod parse;
+mod privileges;
 mod probe;
 mod quorum;
 mod renew;
 mod run;
 mod selection;
-mod session;
-mod shown;
 mod status;
-mod sudo;
-mod table;
 
 use std::process::ExitCode;
 
@@ -33,17 +29,9 @@ use anyhow::Result;
 use self::args::{Cli, Verb};
 use self::parse::{has_empty_command, parse, wrong_usage};
 use self::selection::Selection;
-use crate::error::{Missing, Usage, exit_code, is_of};
-use crate::linux::privilege;
+use crate::error::{Usage, exit_code};
 use crate::ops::NodeFailures;
-
-/// Appended to an error when `no_new_privs` prevents sudo from working.
-const NO_NEW_PRIVS_HINT: &str = " (no_new_privs prevents this process from gaining privileges; if it was started by \
-                                 playdead, pass --privileged to the outer playdead)";
-
-/// Appended to an error when a parent process has dropped the privileges that sudo granted.
-const DROPPED_SUDO_HINT: &str = " (`sudo playdead` runs commands as your user; if it started this process, pass \
-                                 --privileged to the outer playdead)";
+use crate::session;
 
 /// Parses the command line, runs the subcommand and returns its exit code.
 pub fn run() -> ExitCode {
@@ -59,13 +47,11 @@ pub fn run() -> ExitCode {
     result.unwrap_or_else(|error| {
         let failures = error.chain().find_map(|cause| cause.downcast_ref::<NodeFailures>());
         failures.into_iter().flat_map(|failures| &failures.lines).for_each(|failure| out::error(failure));
-        let hint = match is_of::<Missing>(&error) {
-            true if privilege::has_no_new_privs() => NO_NEW_PRIVS_HINT,
-            true if privilege::has_dropped_sudo() => DROPPED_SUDO_HINT,
-            _ => "",
-        };
-        out::error(&format!("{error:#}{hint}"));
-        failures.map_or_else(|| exit_code(&error), |failures| failures.exit_code).into()
+        let code = failures.map_or_else(|| exit_code(&error), |failures| failures.exit_code);
+        let (message, details) = (format!("{error:#}"), failures.map_or(&[][..], |failures| &failures.lines));
+        let advice = if code == 4 { privileges::advice(&message, details) } else { String::new() };
+        out::error(&(message + &advice));
+        code.into()
     })
 }
 
@@ -97,9 +83,9 @@ fn dispatch(Cli { json, verbose, mut verb }: Cli) -> Result<ExitCode> {
         Verb::Generate { what, .. } => generate::run(what),
         Verb::Run(args) => run::run(&selection, args, json),
         Verb::Storm(args) => run::storm(&selection, args, json),
-        Verb::Drill(args) => drill::run(selection, args, json),
+        Verb::Drill(args) => drill::run(&selection, args, json),
         Verb::Guard => Ok(run::guard()),
-        Verb::Session(_) => session::run(&selection),
+        Verb::Session(_) => session::server::run(&selection.cluster, &selection.places, logging::enable),
         verb => {
             let no_kind = || Usage("flap needs a fault kind, e.g. flap dead-host db1 --up 10s --down 2s".into());
             inject::fault(&selection, &verb.fault().ok_or_else(no_kind)?, json)

@@ -1,15 +1,14 @@
-//! `--at TIME`: a moment of the wall clock, so that any engine can have many machines change at once.
-
-use std::time::Duration;
+//! `--at TIME`: a time of the wall clock, at which several hosts can change together.
 
 use anyhow::Result;
 use jiff::Timestamp;
 
 use super::out;
 use crate::error::Usage;
-use crate::linux::timer::{is_synchronized, wait_for_wall_clock};
+use crate::linux::timer::is_synchronized;
+use crate::ops::wait_until;
 
-/// Checks it before anything is planned.
+/// Rejects a time in the past, and warns about an unsynchronized clock.
 pub(super) fn check(at: Option<Timestamp>) -> Result<()> {
     let Some(at) = at else { return Ok(()) };
     let now = Timestamp::now();
@@ -22,12 +21,7 @@ pub(super) fn check(at: Option<Timestamp>) -> Result<()> {
     Ok(())
 }
 
-/// Checks it, and waits for it, if there is one.
 pub(super) fn check_and_wait(at: Option<Timestamp>) -> Result<()> {
     check(at)?;
-    at.map_or(Ok(()), wait)
-}
-
-pub(super) fn wait(at: Timestamp) -> Result<()> {
-    wait_for_wall_clock(Duration::try_from(at.duration_since(Timestamp::UNIX_EPOCH)).unwrap_or_default())
+    at.map_or(Ok(()), wait_until)
 }

@@ -9,15 +9,10 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Context, Error, Result};
-use serde::Serialize;
-use serde_json::Value;
 
 use crate::error::all_of;
-use crate::ops::SessionReport;
 use crate::record::{self, plain};
-
-/// The version of the JSON documents. It increases when a field is removed or changes its meaning.
-pub(super) const FORMAT: u32 = 1;
+use crate::render::{self, Rendered};
 
 /// Prints to stdout. Ignores a broken pipe (`| head`), but fails on other errors such as a full disk.
 pub(super) fn print(text: &str) -> Result<()> {
@@ -38,18 +33,18 @@ pub(super) fn print_while_read(text: &str) -> Result<bool> {
     written(out.write_all(plain(text).as_bytes()).and_then(|()| out.flush()))
 }
 
-/// Prints the outcome of `query` and reports its errors. With `repeat`, does so every second until stdout is closed.
+/// Prints the result of `query` and reports its errors. With `repeat`, does so every second until stdout is closed.
 pub(super) fn watch(
     repeat: bool,
     json: bool,
-    mut query: impl FnMut() -> Result<(Option<Outcome>, Vec<Error>)>,
+    mut query: impl FnMut() -> Result<(Option<Rendered>, Vec<Error>)>,
 ) -> Result<ExitCode> {
     loop {
-        let (outcome, failed) = query()?;
-        let is_open = match outcome {
-            Some(outcome) if json => print_while_read(&self::json(&outcome.document))?,
-            Some(outcome) if repeat => redraw(&outcome.text)?,
-            Some(outcome) => print_while_read(&outcome.text)?,
+        let (rendered, failed) = query()?;
+        let is_open = match rendered {
+            Some(rendered) if json => print_while_read(&render::json(&rendered.document))?,
+            Some(rendered) if repeat => redraw(&rendered.text)?,
+            Some(rendered) => print_while_read(&rendered.text)?,
             None => true,
         };
         if !is_open || !repeat {
@@ -90,6 +85,12 @@ pub(super) fn notes(texts: &[String]) {
     }
 }
 
+pub(super) fn warnings(texts: &[String]) {
+    for text in texts {
+        error(&format!("warning: {text}"));
+    }
+}
+
 /// Prints one line to stderr. If that fails, only the exit code reports the error.
 pub(super) fn error(text: &str) {
     let _ = writeln!(io::stderr().lock(), "playdead: {}", record::line(text));
@@ -97,23 +98,10 @@ pub(super) fn error(text: &str) {
 
 /// Prints one JSON document.
 pub(super) fn print_json(document: &serde_json::Value) -> Result<()> {
-    print(&json(document))
+    print(&render::json(document))
 }
 
-/// Formats a JSON document as one line of output.
-pub(super) fn json(document: &serde_json::Value) -> String {
-    record::json(&document.to_string()) + "\n"
-}
-
-/// The rendered result of a subcommand.
-pub(super) type Outcome = SessionReport<Value>;
-
-impl Outcome {
-    /// Creates a successful outcome without notes.
-    pub(super) fn new(text: String, document: Value) -> Self {
-        Self { text, document, notes: Vec::new(), code: 0 }
-    }
-
+impl Rendered {
     pub(super) fn print(&self, json: bool) -> Result<ExitCode> {
         if json {
             print_json(&self.document)?;
@@ -125,18 +113,16 @@ impl Outcome {
     }
 }
 
-/// A report with the `format` field added.
-pub(super) fn document(report: &impl Serialize) -> Value {
-    let mut document = serde_json::json!(report);
-    document["format"] = FORMAT.into();
-    document
-}
-
 /// Prints the result of an operation that may have failed in some namespaces, and then fails with those errors. An
 /// empty result is not printed beside errors, since it would look like success.
-pub(super) fn print_partial(outcome: &Outcome, has_content: bool, errors: Vec<Error>, json: bool) -> Result<ExitCode> {
+pub(super) fn print_partial(
+    rendered: &Rendered,
+    has_content: bool,
+    errors: Vec<Error>,
+    json: bool,
+) -> Result<ExitCode> {
     if has_content || errors.is_empty() {
-        outcome.print(json)?;
+        rendered.print(json)?;
     }
-    all_of(errors).map(|()| outcome.code.into())
+    all_of(errors).map(|()| rendered.code.into())
 }

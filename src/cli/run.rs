@@ -13,15 +13,18 @@ use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
 pub(super) use self::steps::PARSER;
+use super::out;
 use super::selection::{Selection, find_nodes_file};
-use super::{hold, out, shown};
 use crate::cli::args::{PlayArgs, RunArgs, StormArgs};
 use crate::error::Usage;
 use crate::fault::Overrides;
 use crate::linux::privilege::{Privilege, sudo_user};
+use crate::linux::signals::{Signals, is_terminating};
 use crate::linux::thread::start;
 use crate::mask::mask;
+use crate::ops::PlannedPart;
 use crate::record::{Event, FORMAT, Outcome, Owner, Record, Stamped, plain};
+use crate::render;
 use crate::scenario::{self, CancelToken, Ended, ScenarioContext, Storm, Writes, describe, time};
 
 /// Signals this soon after the first are treated as duplicates, because timeout(1) signals both the process and its
@@ -65,6 +68,7 @@ fn run_plan(
         seed: args.seed,
         privilege,
         parser: PARSER,
+        dry_run: args.dry_run,
         overrides: Overrides {
             replace: false,
             allow_lockout: args.allow_lockout,
@@ -123,10 +127,10 @@ pub(super) fn guard() -> ExitCode {
 
 /// Makes terminating signals cancel the returned token instead of killing the process.
 pub(super) fn cancel_on_signals() -> Result<CancelToken> {
-    let (signals, cancel, mut first) = (hold::Signals::catch()?, CancelToken::new(), None);
+    let (signals, cancel, mut first) = (Signals::catch()?, CancelToken::new(), None);
     let token = cancel.clone();
-    let on_signal = move || {
-        if first.is_none_or(|first: Instant| first.elapsed() > SIGNAL_DEBOUNCE) {
+    let on_signal = move |origin: &_| {
+        if is_terminating(origin) && first.is_none_or(|first: Instant| first.elapsed() > SIGNAL_DEBOUNCE) {
             first.get_or_insert_with(Instant::now);
             token.cancel();
         }
@@ -175,8 +179,8 @@ fn report(context: &ScenarioContext, out: Option<&Path>, ended: &Ended, events: 
             }
             _ => None,
         };
-        return out::json(&json!({
-            "format": out::FORMAT,
+        return render::json(&json!({
+            "format": render::FORMAT,
             "scenario": name,
             "seed": seed,
             "outcome": ended.outcome,
@@ -193,7 +197,7 @@ fn report(context: &ScenarioContext, out: Option<&Path>, ended: &Ended, events: 
 }
 
 pub(super) fn print_plan(context: &ScenarioContext, checked: &[Option<Writes>], json: bool) -> Result<ExitCode> {
-    out::print(&if json { out::json(&plan_document(context, checked)) } else { plan_text(context, checked) })?;
+    out::print(&if json { render::json(&plan_document(context, checked)) } else { plan_text(context, checked) })?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -201,7 +205,7 @@ pub(super) fn print_plan(context: &ScenarioContext, checked: &[Option<Writes>], 
 fn plan_text(context: &ScenarioContext, checked: &[Option<Writes>]) -> String {
     let (name, seed, nodes) = (&context.name, context.plan.seed, context.cluster.names());
     let title = format!("{name}, seed {seed}; nodes: {}", nodes.join(", "));
-    let mut page = shown::comment(if context.is_drill { name } else { &title });
+    let mut page = render::fault::comment(if context.is_drill { name } else { &title });
     for (planned, writes) in context.plan.steps.iter().zip(checked) {
         let (id, text) = (&planned.id, mask(&describe(&planned.step)));
         let since = if planned.step.at.is_some() { "at" } else { "from" };
@@ -209,8 +213,8 @@ fn plan_text(context: &ScenarioContext, checked: &[Option<Writes>]) -> String {
         match writes {
             None => page.push_str("# the rules of this step are determined at run time\n"),
             Some(Writes { partition, parts }) => {
-                page.extend(partition.iter().map(|partition| shown::comment(&partition.to_string())));
-                page.extend(parts.iter().map(|part| shown::rules(&part.name, &part.place, &part.rules)));
+                page.extend(partition.iter().map(|partition| render::fault::comment(&partition.to_string())));
+                page.extend(parts.iter().map(|part| render::fault::rules(&part.fault.name, &part.place, &part.rules)));
             }
         }
     }
@@ -219,7 +223,7 @@ fn plan_text(context: &ScenarioContext, checked: &[Option<Writes>]) -> String {
 
 fn plan_document(context: &ScenarioContext, checked: &[Option<Writes>]) -> Value {
     let ms = |time: Duration| u64::try_from(time.as_millis()).ok();
-    let part = |part: &scenario::Part| json!({ "place": part.place, "name": part.name, "rules": part.rules });
+    let part = |part: &PlannedPart| json!({ "place": part.place, "name": part.fault.name, "rules": part.rules });
     let steps = context.plan.steps.iter().zip(checked).map(|(planned, writes)| {
         json!({
             "step": planned.id,
@@ -231,7 +235,7 @@ fn plan_document(context: &ScenarioContext, checked: &[Option<Writes>]) -> Value
         })
     });
     let (name, seed, nodes) = (&context.name, context.plan.seed, context.cluster.names());
-    let mut document = json!({ "format": out::FORMAT, "scenario": name, "seed": seed, "nodes": nodes });
+    let mut document = json!({ "format": render::FORMAT, "scenario": name, "seed": seed, "nodes": nodes });
     document["plan"] = steps.collect();
     document
 }

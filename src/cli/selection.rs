@@ -3,21 +3,21 @@
 mod kube;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Error, Result, bail};
 
 use super::args::{PlaceArgs, Verb};
 use super::out;
-use crate::cluster::{self, Cluster, NodesFile, OtherNames, ResolvedNode, Role};
-use crate::error::{NotRunning, Usage, is_of};
+use crate::cluster::{self, Cluster, NodesFile, OtherNames, Role};
+use crate::error::Usage;
 use crate::fault::{Host, PeerSpec};
-use crate::linux::machine::allow_more_files;
-use crate::ops::{Place, Scope, Targets};
+use crate::ops::{Place, Search};
 
 pub(super) struct Selection {
     pub(super) file: Option<NodesFile>,
     /// The nodes of the file.
-    pub(super) cluster: Cluster,
+    pub(super) cluster: Arc<Cluster>,
     pub(super) places: Vec<Place>,
 }
 
@@ -46,26 +46,17 @@ impl Selection {
             None if needs_lab_nodes(verb, &args) => cluster::lab_nodes(None).unwrap_or_default(),
             None => Vec::new(),
         };
-        let cluster = Cluster::new(nodes, other_names);
+        let cluster = Arc::new(Cluster::new(nodes, other_names));
         Ok(Self { file, cluster, places: args.places() })
     }
 
     /// The nodes of the file, or else of a lab.
-    pub(super) fn into_cluster(self, lab: Option<&str>) -> Result<Cluster> {
+    pub(super) fn into_cluster(self, lab: Option<&str>) -> Result<Arc<Cluster>> {
         if self.file.is_some() {
             Ok(self.cluster)
         } else {
-            Ok(Cluster::new(cluster::lab_nodes(lab)?, OtherNames::Rejected))
+            Ok(Arc::new(Cluster::new(cluster::lab_nodes(lab)?, OtherNames::Rejected)))
         }
-    }
-
-    /// The named places, or else the current namespace.
-    pub(super) fn targets(&self) -> Result<Targets> {
-        self.locate(&self.places)
-    }
-
-    pub(super) fn locate(&self, places: &[Place]) -> Result<Targets> {
-        Targets::locate(&self.cluster, places, |place| place.open(&self.cluster))
     }
 
     /// The file of `--nodes`, if no place is named. A file that was only found never decides where a command acts.
@@ -98,32 +89,12 @@ impl Selection {
     }
 
     /// Where to look for existing faults: the named places, else the running nodes of `--nodes`, else `default`.
-    pub(super) fn scope(&self, default: Scope) -> Result<Scope> {
-        allow_more_files();
-        let Some(file) = self.implied_by_file() else {
-            return if self.places.is_empty() { Ok(default) } else { self.targets().map(Scope::Named) };
-        };
-        let mut places = Vec::new();
-        let optional = self.cluster.resolve(|node| node.is_optional() && node.via().is_none())?;
-        for node in &file.nodes {
-            let name = &node.name;
-            match self.cluster.require_present(node) {
-                Ok(()) if optional.iter().any(|one| one.node.name == *name && one.is_optional_on_host()) => {
-                    out::note(&format!("skipped: node {name} uses the host network; select it with --node {name}"));
-                }
-                Err(error) if node.via().is_none() || is_of::<NotRunning>(&error) => {
-                    out::note(&format!("skipped: {error:#}"));
-                }
-                _ => places.push(Place::Node(node.name.clone())),
-            }
+    pub(super) fn search(&self, default: Search) -> Search {
+        match self.implied_by_file() {
+            Some(file) => Search::AllNodes { source: file.path.display().to_string() },
+            None if self.places.is_empty() => default,
+            None => Search::Named(self.places.clone()),
         }
-        if places.is_empty() && optional.iter().any(ResolvedNode::is_optional_on_host) {
-            return Ok(Scope::AllNodes(Targets::Local(Vec::new())));
-        }
-        if places.is_empty() {
-            bail!("none of the nodes in {} is running", file.path.display());
-        }
-        self.locate(&places).map(Scope::AllNodes)
     }
 }
 

@@ -15,6 +15,8 @@ use super::resolve::{Cluster, OtherNames};
 pub(crate) struct ExportedCluster {
     nodes: Vec<ExportedNode>,
     other_names: OtherNames,
+    #[serde(default)]
+    has_kube_pods: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -38,7 +40,7 @@ impl ExportedCluster {
             group: node.group.clone(),
             file: node.file.clone(),
         });
-        Self { nodes: local.collect(), other_names: cluster.other_names.clone() }
+        Self { nodes: local.collect(), other_names: cluster.other_names.clone(), has_kube_pods: cluster.has_kube_pods }
     }
 
     /// Adds the certificates and credentials that health checks need.
@@ -55,6 +57,8 @@ impl ExportedCluster {
             let check = if node.check_command().is_some() { Some(Check::Tcp) } else { node.check };
             Node { group, location, check, voter, file, ..node }
         });
-        Cluster::new(nodes.collect(), self.other_names)
+        let mut cluster = Cluster::new(nodes.collect(), self.other_names);
+        cluster.has_kube_pods = self.has_kube_pods;
+        cluster
     }
 }

@@ -5,7 +5,6 @@
 
 mod agent;
 mod bystander;
-mod capability;
 mod check;
 mod export;
 mod group;
@@ -19,20 +18,17 @@ mod source;
 mod via;
 mod view;
 
-pub(crate) mod protocol;
-
 pub(crate) use agent::{check_from_agent, wait_for_lab};
-pub(crate) use capability::{Capabilities, Capability};
 pub(crate) use check::{Access, Check, Live, Question, Quorum, TlsFiles};
 pub(crate) use export::ExportedCluster;
 pub(crate) use health::{
-    HEALTH_TIMEOUT, Observer, Role, Snapshot, answer_query, check_health, poll_health, stateful_set_deadlock,
-    validate_members,
+    HEALTH_TIMEOUT, HealthQuery, Observer, Role, Snapshot, answer_query, check_health, poll_health,
+    stateful_set_deadlock, validate_members,
 };
 pub(crate) use kube::KubeOptions;
 pub(crate) use node::{Commands, Location, Node};
 pub(crate) use peers::{resolve_peer, socket_addresses, suggest_container, suggest_nodes};
-pub(crate) use remote::{LOGIN_TIMEOUT, REPLY_TIMEOUT, RemoteSession};
+pub(crate) use remote::LOGIN_TIMEOUT;
 pub(crate) use resolve::{Cluster, OtherNames, ResolvedNode, State};
 pub(crate) use source::{
     CheckChoice, EtcdCluster, KubeSource, Lines, MemberSource, NamedSelector, Nodes, NodesFile, add_node,

@@ -173,6 +173,11 @@ impl Node {
         if let Some(Location::Via(via)) = &self.location { Some(via) } else { None }
     }
 
+    /// Whether it has a namespace on this host.
+    pub(crate) fn is_local(&self) -> bool {
+        self.location.is_some() && self.via().is_none()
+    }
+
     /// Whether a lookup shows if the node is running, and notices a new address. A failed login through `via` does not.
     pub(crate) fn is_tracked(&self) -> bool {
         self.via().is_none() || self.pod.is_some()

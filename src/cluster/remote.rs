@@ -1,84 +1,42 @@
-//! The client side of a `playdead session`, on another host or in another namespace of this one.
+//! Starts a `playdead session` for a node, on another host or in another namespace of this one.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::process::{Command, ExitStatus};
+use std::time::Duration;
 
 use anyhow::{Context, Error, Result, anyhow, bail};
-use serde::Serialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::IgnoredAny;
 
-use super::capability::{self, Capabilities, Capability};
 use super::kube::Route;
 use super::node::{Location, Node};
-use super::protocol::{Hello, PROTOCOL, Reply, Request};
 use super::via::Via;
-use crate::error::{Missing, Usage, is_of, last_line};
+use crate::error::{Missing, last_line};
 use crate::inject::Selector;
-use crate::linux::child::{kill_group, poll_until, spawn_for_life, wait};
 use crate::linux::privilege::in_own_session;
-use crate::linux::thread::start;
+use crate::session::protocol::{Hello, PROTOCOL, Request};
+use crate::session::{Client, sudo};
 
 /// Time limit for the login and the first reply.
 pub(crate) const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time limit for a reply that needs no work.
-pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long an ending session may take to exit, and to close its stderr.
-const EXIT_TIMEOUT: Duration = Duration::from_millis(200);
-const MAX_STDERR_BYTES: usize = 1 << 16;
-const MAX_REPLY_BYTES: u64 = 1 << 26;
-/// Limit for output that is not a reply, such as a login banner.
-const MAX_NOISE_BYTES: usize = 1 << 20;
 
-/// An open session. Dropping it ends the session, but not its faults with a lease.
-pub(crate) struct RemoteSession {
-    pub(crate) node: Node,
-    child: Child,
-    stdin: Option<ChildStdin>,
-    replies: Receiver<Vec<u8>>,
-    /// The number of requests whose replies have not been read.
-    unanswered: usize,
-    stderr: Arc<Mutex<Vec<u8>>>,
-    /// Queried when a request first needs one.
-    capabilities: Option<Capabilities>,
-}
-
-impl RemoteSession {
-    /// Starts the session without waiting for it.
-    pub(crate) fn start(node: &Node) -> Result<Self> {
-        let mut command = command(node)?;
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let program = command.get_program().to_string_lossy().into_owned();
-        log::debug!("{}: starting a session with {program}", node.name);
-        let mut child = spawn_for_life(command).with_context(|| format!("cannot run {program}"))?;
-        let stdout = child.stdout.take().context("cannot open the session's stdout")?;
-        let (send, replies) = channel();
-        start(move || read_replies(BufReader::new(stdout), &send))?;
-        let stderr = collect(child.stderr.take().context("cannot open the session's stderr")?)?;
-        Ok(Self {
-            node: node.clone(),
-            stdin: child.stdin.take(),
-            child,
-            replies,
-            unanswered: 0,
-            stderr,
-            capabilities: None,
-        })
+impl Node {
+    /// Starts a session without waiting for it.
+    pub(crate) fn start_session(&self) -> Result<Client> {
+        let (command, node) = (command(self)?, self.clone());
+        log::debug!("{}: starting a session with {}", self.name, command.get_program().display());
+        Client::start(command, move |status, stderr| explain_exit(&node, status, stderr))
     }
 
     /// Starts a session for the requests in docs/session.md, which do not depend on the protocol number.
-    pub(crate) fn open_public(node: &Node, timeout: Duration) -> Result<Self> {
-        let mut session = Self::start(node)?;
-        session.call::<IgnoredAny>(&Request::Hello { name: node.name.clone() }, timeout)?;
+    pub(crate) fn open_public_session(&self, timeout: Duration) -> Result<Client> {
+        let mut session = self.start_session()?;
+        session.call::<IgnoredAny>(&Request::Hello { name: self.name.clone() }, timeout)?;
         Ok(session)
     }
 
-    /// Starts the session and checks its protocol number.
-    pub(crate) fn open(node: &Node, timeout: Duration) -> Result<(Self, Hello)> {
-        let mut session = Self::start(node)?;
-        let hello: Hello = session.call(&Request::Hello { name: node.name.clone() }, timeout)?;
+    /// Starts a session and checks its protocol number.
+    pub(crate) fn open_session(&self, timeout: Duration) -> Result<(Client, Hello)> {
+        let mut session = self.start_session()?;
+        let hello: Hello = session.call(&Request::Hello { name: self.name.clone() }, timeout)?;
         if hello.protocol != PROTOCOL {
             let (own, Hello { version, protocol, .. }) = (env!("CARGO_PKG_VERSION"), hello);
             bail!(Missing(format!(
@@ -87,112 +45,6 @@ impl RemoteSession {
             )));
         }
         Ok((session, hello))
-    }
-
-    /// Like [`call`](Self::call), but fails first if the host lacks a capability that the request needs.
-    pub(crate) fn request<T: DeserializeOwned>(&mut self, request: &Request, timeout: Duration) -> Result<T> {
-        if let Some(capability) = capability::needed_for(request) {
-            self.require(capability, timeout)?;
-        }
-        self.call(request, timeout)
-    }
-
-    /// Fails with [`Missing`] if the host lacks the capability.
-    pub(crate) fn require(&mut self, capability: Capability, timeout: Duration) -> Result<()> {
-        if !self.capabilities(timeout)?.has(capability) {
-            let (feature, own) = (capability.feature(), env!("CARGO_PKG_VERSION"));
-            bail!(Missing(format!("remote playdead is too old for {feature}; install {own} or later on that host")));
-        }
-        Ok(())
-    }
-
-    fn capabilities(&mut self, timeout: Duration) -> Result<&Capabilities> {
-        let capabilities = match self.capabilities.take().map_or_else(|| self.call(&Request::Capabilities, timeout), Ok)
-        {
-            Err(error) if is_of::<Usage>(&error) => Capabilities::default(),
-            reply => reply?,
-        };
-        Ok(self.capabilities.insert(capabilities))
-    }
-
-    /// Only for requests that every release with protocol 5 understands.
-    pub(crate) fn call<T: DeserializeOwned>(&mut self, request: &impl Serialize, timeout: Duration) -> Result<T> {
-        self.send(request)?;
-        self.receive(timeout)?.with_context(|| format!("no response within {} s", timeout.as_secs()))
-    }
-
-    pub(crate) fn send(&mut self, request: &impl Serialize) -> Result<()> {
-        let line = serde_json::to_string(request)? + "\n";
-        let sent = self.stdin.as_mut().map(|stdin| stdin.write_all(line.as_bytes()).and_then(|()| stdin.flush()));
-        self.unanswered += 1;
-        if matches!(sent, Some(Ok(()))) { Ok(()) } else { Err(self.exit_error()) }
-    }
-
-    /// Returns the reply to the last request, or `None` on timeout. Skips late replies to earlier requests.
-    pub(crate) fn receive<T: DeserializeOwned>(&mut self, timeout: Duration) -> Result<Option<T>> {
-        let (deadline, mut line) = (Instant::now() + timeout, Vec::new());
-        while self.unanswered > 0 {
-            line = match self.replies.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
-                Ok(line) => line,
-                Err(RecvTimeoutError::Timeout) => return Ok(None),
-                Err(RecvTimeoutError::Disconnected) => return Err(self.exit_error()),
-            };
-            self.unanswered -= 1;
-        }
-        let reply: Reply<T> = serde_json::from_slice(&line).context("invalid reply from the session")?;
-        reply.into_result().map(Some)
-    }
-
-    /// Whether the last request timed out or the session has ended.
-    pub(crate) fn is_unresponsive(&mut self) -> bool {
-        self.unanswered > 0 || !matches!(self.child.try_wait(), Ok(None))
-    }
-
-    fn exit_error(&mut self) -> Error {
-        let Ok(Some(status)) = wait(&mut self.child, Instant::now() + REPLY_TIMEOUT) else {
-            return anyhow!("the remote command did not respond as a playdead session; check `via`");
-        };
-        poll_until(Instant::now() + EXIT_TIMEOUT, || Arc::strong_count(&self.stderr) == 1);
-        let stderr = self.stderr.lock().unwrap_or_else(PoisonError::into_inner);
-        explain_exit(&self.node, status, &String::from_utf8_lossy(&stderr))
-    }
-}
-
-impl Drop for RemoteSession {
-    /// The session exits at EOF, but an `ssh` whose connection is cut does not.
-    fn drop(&mut self) {
-        self.stdin = None;
-        let _ = wait(&mut self.child, Instant::now() + EXIT_TIMEOUT);
-        kill_group(&mut self.child);
-    }
-}
-
-/// Drains the pipe on a thread, and keeps the start of its contents.
-fn collect(mut pipe: impl Read + Send + 'static) -> Result<Arc<Mutex<Vec<u8>>>> {
-    let collected = Arc::new(Mutex::new(Vec::new()));
-    let shared = Arc::clone(&collected);
-    start(move || {
-        let mut buffer = [0; 4096];
-        while let Ok(length @ 1..) = pipe.read(&mut buffer) {
-            let mut bytes = shared.lock().unwrap_or_else(PoisonError::into_inner);
-            let free = MAX_STDERR_BYTES - bytes.len();
-            bytes.extend_from_slice(&buffer[..length.min(free)]);
-        }
-    })?;
-    Ok(collected)
-}
-
-fn read_replies(mut stdout: impl BufRead, send: &Sender<Vec<u8>>) {
-    let mut noise = 0;
-    while noise < MAX_NOISE_BYTES {
-        let mut line = Vec::new();
-        let read = (&mut stdout).take(MAX_REPLY_BYTES).read_until(b'\n', &mut line);
-        let is_reply = serde_json::from_slice::<Reply<IgnoredAny>>(&line).is_ok();
-        match read {
-            Ok(1..) if is_reply && send.send(line).is_ok() => {}
-            Ok(length @ 1..) if !is_reply => noise += length,
-            _ => return,
-        }
     }
 }
 
@@ -219,6 +71,7 @@ fn command(node: &Node) -> Result<Command> {
         Location::Local(Selector::Container(name)) => Some(format!("--container={name}")),
         Location::Local(Selector::Pod(name)) => Some(format!("--pod={name}")),
     };
+    sudo::require_privileges("using local and remote nodes together")?;
     let mut command = Command::new(std::env::current_exe().context("cannot find the playdead executable")?);
     // Ctrl-C must not end the session that is needed to heal.
     in_own_session(command.arg("session").args(option));

@@ -11,8 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::check::Access;
 use super::node::{Location, Node, by_name};
-use super::protocol::{Hello, Request};
-use super::remote::{LOGIN_TIMEOUT, REPLY_TIMEOUT, RemoteSession};
+use super::remote::LOGIN_TIMEOUT;
 use crate::error::{Missing, NotRunning, Usage, is_of};
 use crate::fault::shares::{NodeFacts, shared_addresses};
 use crate::fault::{Host, PeerSpec};
@@ -20,6 +19,8 @@ use crate::inject::{NetnsTarget, Selector, everywhere, node_facts};
 use crate::lab;
 use crate::linux::is_out_of_resources;
 use crate::linux::thread::at_most;
+use crate::session::protocol::{Hello, Request};
+use crate::session::{Capability, Client, REPLY_TIMEOUT};
 
 /// Maximum number of concurrent lookups on this host. Each remote node gets an additional thread.
 const LOCAL_LOOKUP_THREADS: usize = 32;
@@ -33,6 +34,7 @@ pub(crate) struct Cluster {
     /// Positions in `nodes` and `caches`, by name.
     positions: HashMap<String, usize>,
     pub(super) other_names: OtherNames,
+    pub(super) has_kube_pods: bool,
 }
 
 /// What a node name means that is not in the cluster.
@@ -53,7 +55,7 @@ struct Cache {
     /// Outlives `hello`, so that an unreachable host can still be checked from other nodes.
     last_remote_facts: NodeFacts,
     last_addresses: Vec<IpAddr>,
-    idle_sessions: Vec<RemoteSession>,
+    idle_sessions: Vec<Client>,
     /// Counts how often the sessions were dropped. A session that was busy meanwhile is outdated too.
     generation: u64,
     /// When Kubernetes last reported that the pod is not running.
@@ -100,7 +102,12 @@ impl ResolvedNode {
 impl Cluster {
     pub(crate) fn new(nodes: Vec<Node>, other_names: OtherNames) -> Self {
         let positions = nodes.iter().enumerate().rev().map(|(index, node)| (node.name.clone(), index)).collect();
-        Self { caches: nodes.iter().map(|_| Mutex::default()).collect(), positions, nodes, other_names }
+        let has_kube_pods = nodes.iter().any(|node| node.pod.is_some());
+        Self { caches: nodes.iter().map(|_| Mutex::default()).collect(), positions, nodes, other_names, has_kube_pods }
+    }
+
+    pub(crate) fn empty() -> Self {
+        Self::new(Vec::new(), OtherNames::Rejected)
     }
 
     pub(crate) fn nodes(&self) -> &[Node] {
@@ -154,8 +161,12 @@ impl Cluster {
         self.nodes.iter().any(|node| node.via().is_some())
     }
 
+    pub(crate) fn has_remote_members(&self) -> bool {
+        self.members().any(|node| node.via().is_some())
+    }
+
     pub(crate) fn has_kube_pods(&self) -> bool {
-        self.nodes.iter().any(|node| node.pod.is_some())
+        self.has_kube_pods
     }
 
     /// Fails if the node is known not to be running. Does not log in.
@@ -286,7 +297,7 @@ impl Cluster {
     /// A session outlives its pod, so it is asked every time. The namespace of a deleted pod has no addresses.
     fn hello_from_pod(&self, node: &Node) -> Result<Hello> {
         if self.cache(&node.name)?.is_current() {
-            match self.call::<Hello>(node, &Request::Hello { name: node.name.clone() }, REPLY_TIMEOUT) {
+            match self.call::<Hello>(node, &Request::Hello { name: node.name.clone() }, None, REPLY_TIMEOUT) {
                 Ok(hello) if !hello.addresses.is_empty() => return Ok(hello),
                 _ => self.cache(&node.name)?.drop_sessions(),
             }
@@ -303,7 +314,7 @@ impl Cluster {
         // A host that is down must not delay every health check by the full login timeout.
         let timeout = if std::mem::replace(&mut cache.was_resolved, true) { REPLY_TIMEOUT } else { LOGIN_TIMEOUT };
         drop(cache);
-        let (session, hello) = RemoteSession::open(node, timeout)?;
+        let (session, hello) = node.open_session(timeout)?;
         let mut cache = self.cache(&node.name)?;
         (cache.hello, cache.last_remote_facts) = (Some(hello.clone()), hello.facts());
         cache.idle_sessions.push(session);
@@ -311,14 +322,21 @@ impl Cluster {
     }
 
     /// Sends a request to a `via` node, and keeps the session for the next one.
-    pub(super) fn call<T: DeserializeOwned>(&self, node: &Node, request: &Request, timeout: Duration) -> Result<T> {
+    pub(super) fn call<T: DeserializeOwned>(
+        &self,
+        node: &Node,
+        request: &impl Serialize,
+        needed: Option<Capability>,
+        timeout: Duration,
+    ) -> Result<T> {
         let (idle, generation) = {
             let mut cache = self.cache(&node.name)?;
             cache.drop_dead_sessions();
             (cache.idle_sessions.pop(), cache.generation)
         };
-        let mut session = idle.map_or_else(|| RemoteSession::start(node), Ok)?;
-        let reply = session.request(request, timeout);
+        let mut session = idle.map_or_else(|| node.start_session(), Ok)?;
+        let supported = needed.map_or(Ok(()), |capability| session.require(capability, timeout));
+        let reply = supported.and_then(|()| session.call(request, timeout));
         let mut cache = self.cache(&node.name)?;
         if cache.generation == generation {
             cache.idle_sessions.push(session);
@@ -348,7 +366,7 @@ impl Cache {
     }
 
     fn drop_dead_sessions(&mut self) {
-        if self.idle_sessions.iter_mut().any(RemoteSession::is_unresponsive) {
+        if self.idle_sessions.iter_mut().any(Client::is_unresponsive) {
             self.drop_sessions();
         }
     }

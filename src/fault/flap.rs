@@ -25,7 +25,7 @@ pub struct FlapSchedule {
 }
 
 /// A transition between active and inactive.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Edge {
     /// The time since the start.
     pub at: Duration,

@@ -8,7 +8,7 @@ use super::kind::Proto;
 
 /// Groups of connected nodes. Two nodes are disconnected unless they share a group. A node that is in no group is
 /// connected to all nodes.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Partition {
     nodes: Vec<String>,
     groups: Vec<Vec<usize>>,

@@ -274,13 +274,16 @@ pub struct PartitionRequest {
     pub lifetime: Lifetime,
     /// The safety checks to skip.
     pub overrides: Overrides,
+    /// See [`FaultRequest::separate`].
+    #[serde(default)]
+    pub separate: bool,
 }
 
 impl PartitionRequest {
     /// A two-way partition into these groups that lasts as long as this process.
     pub(crate) fn of_groups(groups: Vec<Vec<String>>) -> Self {
         let (sides, overrides) = (Sides::Groups(groups), Overrides::default());
-        Self { sides, seed: 0, one_way: false, name: None, lifetime: Lifetime::Held, overrides }
+        Self { sides, seed: 0, one_way: false, name: None, lifetime: Lifetime::Held, overrides, separate: false }
     }
 }
 

@@ -91,7 +91,8 @@ impl ActiveFault {
         self.meta.as_ref().with_context(|| {
             let origin = self.version.as_ref().map(|version| format!(" from playdead {version}")).unwrap_or_default();
             let (name, own) = (&self.name, env!("CARGO_PKG_VERSION"));
-            format!("playdead {own} does not recognize this fault{origin}; `playdead heal {name}` removes it")
+            let caveat = heal_caveat(self.owner.is_some());
+            format!("playdead {own} does not recognize this fault{origin}; `playdead heal {name}` removes it{caveat}")
         })
     }
 
@@ -154,4 +155,9 @@ impl ActiveFault {
             partition: meta.partition,
         })
     }
+}
+
+/// What to append to advice that names `playdead heal`.
+pub(crate) fn heal_caveat(is_held: bool) -> &'static str {
+    if is_held { " (this also ends the command or session that holds the fault)" } else { "" }
 }

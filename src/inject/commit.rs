@@ -9,14 +9,14 @@ use anyhow::{Error, Result};
 use super::active::ActiveFault;
 use super::connections::Closed;
 use super::injected::{LocalFault, LocalPart, describe_rollback};
-use super::naming::{self, NameTaken};
 use super::plan::{FaultPlan, FaultPlans};
 use super::preflight::Approved;
 use super::survey::complete;
 use super::tables::outline;
+use super::takeover::{Takeover, is_possible};
 use super::transaction::{self, RACE_TIMEOUT, is_active, is_met, own, retry_on_race, undo};
-use super::{facts, fallback};
-use crate::error::{Missing, is_of};
+use super::{facts, fallback, naming};
+use crate::error::{Missing, NameTaken, is_of};
 use crate::fault::{Device, Kind, Name, NetnsFacts, in_place};
 use crate::linux::nft::{Nft, Refused, Unanswered, is_race};
 use crate::linux::thread::{at_most, threads_for};
@@ -46,7 +46,7 @@ pub(crate) fn commit(approved: Approved) -> Result<LocalFault> {
 /// Returns the first error, after rolling back.
 pub(super) fn commit_rules(approved: Approved, adjust: impl Fn(&mut FaultPlan)) -> Result<LocalFault> {
     let (replace, mut planned) = (approved.replaces(), approved.into_plans());
-    let is_single = planned.len() == 1;
+    let (is_single, mut takeover) = (planned.len() == 1, Takeover::default());
     loop {
         for (plan, _) in &mut planned {
             adjust(plan);
@@ -60,8 +60,8 @@ pub(super) fn commit_rules(approved: Approved, adjust: impl Fn(&mut FaultPlan)) 
         };
         let done = retry_on_race(RACE_TIMEOUT, || committer.commit(committer.prepare()?));
         match done {
-            Ok(done) => return committed(planned, done).commit_companions()?.start_keepalives(),
-            Err(error) if naming::take_next(&mut planned, &error)? => {}
+            Ok(done) => return committed(planned, done, &takeover).commit_companions()?.start_keepalives(),
+            Err(error) if naming::take_next(&mut planned, &error)? || takeover.run(&mut planned, &error)? => {}
             Err(error) => {
                 if !recompile_for_kernel(&mut planned, &error)? && !recompile_for_removed_devices(&mut planned)? {
                     return Err(error);
@@ -111,23 +111,27 @@ pub(crate) fn commit_when(
         match retry_on_race(RACE_TIMEOUT, || Committer::unstaged(&planned, replace, obsolete).prepare()) {
             Err(error) if naming::take_next(&mut planned, &error)? => {}
             Err(error) if recompile_for_kernel(&mut planned, &error)? => {}
-            prepared => break prepared?,
+            // The other holder must keep its fault until the commit.
+            Err(error) if is_possible(&planned, &error)? => break None,
+            prepared => break Some(prepared?),
         }
     };
     if let Err(error) = ready(&planned) {
-        return Err(Committer::unstaged(&planned, replace, obsolete).undo(&prepared, error));
+        return Err(
+            Committer::unstaged(&planned, replace, obsolete).undo(prepared.as_deref().unwrap_or_default(), error)
+        );
     }
     naming::settle(&mut planned);
-    let mut prepared = Some(prepared);
+    let (mut prepared, mut takeover) = (prepared, Takeover::default());
     let done = loop {
         let committer = Committer::unstaged(&planned, replace, obsolete);
         let attempt = || committer.commit(prepared.take().map_or_else(|| committer.prepare(), Ok)?);
         match retry_on_race(SCHEDULED_RETRY_TIMEOUT, attempt) {
-            Err(error) if naming::take_next(&mut planned, &error)? => {}
+            Err(error) if naming::take_next(&mut planned, &error)? || takeover.run(&mut planned, &error)? => {}
             done => break done?,
         }
     };
-    committed(planned, done).commit_companions()?.start_keepalives()?.end_connections()
+    committed(planned, done, &takeover).commit_companions()?.start_keepalives()?.end_connections()
 }
 
 /// Has the kernel validate every namespace's transaction without committing it.
@@ -141,6 +145,7 @@ pub(crate) fn validate(approved: &Approved) -> Result<()> {
     };
     let mut copies = match check(approved.with_sockets()) {
         Err(error) if is_of::<NameTaken>(&error) => naming::trial_copies(approved.with_sockets())?,
+        Err(error) if is_possible(approved.with_sockets(), &error)? => return Ok(()),
         checked => return checked,
     };
     loop {
@@ -190,10 +195,11 @@ impl Prepared {
     }
 }
 
-fn committed(plans: FaultPlans, transactions: Vec<Option<Prepared>>) -> LocalFault {
+fn committed(plans: FaultPlans, transactions: Vec<Option<Prepared>>, takeover: &Takeover) -> LocalFault {
     let (mut parts, mut times) = (Vec::new(), Vec::new());
-    for ((plan, nft), transaction) in plans.into_iter().zip(transactions) {
-        let Some(Prepared { replaced, took, committed: Some(committed), .. }) = transaction else { continue };
+    for (index, ((plan, nft), transaction)) in plans.into_iter().zip(transactions).enumerate() {
+        let Some(Prepared { mut replaced, took, committed: Some(committed), .. }) = transaction else { continue };
+        takeover.correct(index, &mut replaced);
         let took = took + committed.took;
         log::debug!("committed {} {} ({took:.1?})", plan.fault.name, in_place(&plan.place.label));
         parts.push(LocalPart {

@@ -11,6 +11,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use serde::{Deserialize, Serialize};
 
 pub(crate) use self::runner::{FlapEvent, FlapRunner};
 use super::commit;
@@ -177,7 +178,7 @@ fn hold_inactive(FaultPlan { rules, facts, companions, .. }: &mut FaultPlan) {
 }
 
 /// A committed transition. Its times count from the start of the flap.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Transition {
     pub(crate) edge: Edge,
     /// When the timer fired.
@@ -193,7 +194,7 @@ impl Transition {
 }
 
 /// The result of a flap.
-#[derive(Default)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct FlapReport {
     /// `CLOCK_MONOTONIC` at time zero.
     pub(crate) start: Duration,

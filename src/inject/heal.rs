@@ -1,29 +1,22 @@
 //! Heals faults regardless of which process injected them. A fault counts as healed only once the kernel confirms it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsStr;
-use std::path::{Path, PathBuf};
-use std::process;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Error, Result, anyhow, bail};
-use nix::errno::Errno;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use anyhow::{Error, Result, bail};
 
-use super::active::ActiveFault;
+use super::active::{ActiveFault, heal_caveat};
 use super::companion;
+use super::holder::terminate_holder;
 use super::injected::overlap_note;
 use super::removal::{Removed, Site, remove};
 use super::survey::{READ_TIMEOUT, Survey, Surveyed, complete, faults_of};
 use super::tables::outline;
 use super::target::{NetnsTarget, Selector};
-
 use crate::error::all_of;
 use crate::fault::{Name, Target, in_place, meet};
 use crate::linux::nft::Nft;
-use crate::linux::process::{program, table_owner};
 
 /// Interval between checks for whether a held fault has been released.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -70,7 +63,7 @@ pub(crate) fn heal(
     };
     let left: Vec<_> =
         remaining.iter().filter(|one| overlaps(one, &is_selected) && !selection.is_shared(&one.name)).collect();
-    let notes = left.iter().map(|fault| overlap_note(fault)).chain(selection.notes()).collect();
+    let notes = left.iter().map(|fault| overlap_note(fault)).chain(selection.notes(&all)).collect();
     // Healing by fault name only has to remove that fault. Healing by peer has to make the peer reachable again.
     let by_peer = |fault: &ActiveFault| is_selected(fault) && !names.contains(&fault.name.to_string());
     let peer_stays = !selection.shared.is_empty() || left.iter().any(|one| overlaps(one, &by_peer));
@@ -137,11 +130,11 @@ impl HealSelection {
     }
 
     /// Explains why the faults in `shared` were not healed.
-    fn notes(&self) -> impl Iterator<Item = String> {
-        self.shared.iter().map(|(text, faults)| {
-            let faults: Vec<_> = faults.iter().map(ToString::to_string).collect();
-            let faults = faults.join(" ");
-            format!("{text} is not the only peer of {faults}; run `playdead heal {faults}` to heal all the peers")
+    fn notes(&self, all: &[ActiveFault]) -> impl Iterator<Item = String> {
+        self.shared.iter().map(|(text, names)| {
+            let caveat = heal_caveat(all.iter().any(|fault| names.contains(&fault.name) && fault.owner.is_some()));
+            let names = names.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
+            format!("{text} is not the only peer of {names}; run `playdead heal {names}` to heal all the peers{caveat}")
         })
     }
 }
@@ -241,7 +234,7 @@ fn release_held(
         for fault in &left {
             let holder = (fault.name.clone(), fault.owner.unwrap_or_default());
             if !signalled.contains(&holder) {
-                match signal_holder(&one.place, fault, holder.1) {
+                match terminate_holder(&one.place, fault, holder.1) {
                     Ok(is_found) => signalled.extend(is_found.then_some(holder)),
                     Err(error) => drop(unreachable.insert(holder.0, error)),
                 }
@@ -271,43 +264,4 @@ fn remove_abandoned(one: &Surveyed, released: &[ActiveFault]) -> Result<()> {
         |fault: &ActiveFault| released.iter().any(|old| old.name == fault.name && old.since() == fault.since());
     let removed = remove(&[Site { ns: &one.place.ns, nft: &one.nft, is_meant: Box::new(is_released) }]);
     all_of(removed.into_iter().filter_map(|removed| removed.failed).collect())
-}
-
-/// Sends SIGTERM to the holder, because only a table's owner can delete it. Returns false if the holder is not found:
-/// it may be exiting, or in a PID namespace that is not visible.
-fn signal_holder(place: &NetnsTarget, fault: &ActiveFault, owner: u32) -> Result<bool> {
-    let Some(pid) = table_owner(&place.ns, owner)? else { return Ok(false) };
-    if pid == process::id() {
-        return Ok(true);
-    }
-    let program = program(pid).unwrap_or_default();
-    if !is_playdead(&program) {
-        let (name, program) = (&fault.name, program.display());
-        bail!(
-            "{name} is held by process {pid} ({program}), but heal signals only programs named playdead; stop \
-             that process"
-        );
-    }
-    let pid = i32::try_from(pid).map_err(|_| anyhow!("invalid process ID {pid}"))?;
-    // A stopped process (Ctrl-Z) does not handle SIGTERM until it is continued.
-    for signal in [Signal::SIGTERM, Signal::SIGCONT] {
-        match kill(Pid::from_raw(pid), signal) {
-            Ok(()) | Err(Errno::ESRCH) => {}
-            Err(errno) => {
-                return Err(errno).with_context(|| format!("cannot signal process {pid}, which holds the fault"));
-            }
-        }
-    }
-    Ok(true)
-}
-
-/// Programs that embed the library have their own signal handling and must not be signalled. The kernel appends
-/// `(deleted)` to the path of a running executable that was replaced.
-fn is_playdead(program: &Path) -> bool {
-    let name = program.file_name().and_then(OsStr::to_str).unwrap_or_default();
-    name.trim_end_matches(" (deleted)") == env!("CARGO_PKG_NAME") || own_executable().is_some_and(|own| own == program)
-}
-
-fn own_executable() -> Option<PathBuf> {
-    program(process::id())
 }

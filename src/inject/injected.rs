@@ -12,8 +12,9 @@ use super::companion;
 use super::connections::{self, Closed};
 use super::counters::{BothHits, Packets};
 use super::keepalive::Keepalive;
-use super::partition::cgroup_of;
+use super::outcome::{Cause, EarlyEnd, Outcome};
 use super::plan::FaultPlan;
+use super::read_back;
 use super::removal::{Removed, Site, remove};
 use super::renew::{renew, renew_owned};
 use super::slow::{Dropped, RunningLine, late_devices};
@@ -21,7 +22,7 @@ use super::survey::{Survey, complete, counted};
 use super::tables::search;
 use super::target::NetnsTarget;
 use super::transaction::{is_met, own, undo};
-use crate::fault::{Fault, Name, Target, in_place, list_peers};
+use crate::fault::{Fault, Lifetime, Name, Target, in_place, list_peers};
 use crate::linux::nft::Nft;
 
 /// Time limit for reading the other faults of a namespace, which only affects notes.
@@ -57,6 +58,10 @@ impl LocalFault {
 
     pub(crate) fn name(&self) -> Option<&Name> {
         self.parts.first().map(|part| &part.plan.fault.name)
+    }
+
+    pub(crate) fn is_listed_as(&self, listed: &ActiveFault) -> bool {
+        self.parts.iter().any(|part| listed.is(&part.plan.fault))
     }
 
     /// Warnings for the user, without duplicates.
@@ -96,7 +101,7 @@ impl LocalFault {
 
     /// What a slow fault has dropped so far. `None` for other kinds.
     pub(crate) fn dropped(&self) -> Option<Dropped> {
-        self.lines().map(RunningLine::dropped).reduce(Add::add)
+        self.parts.iter().filter_map(LocalPart::dropped).reduce(Add::add)
     }
 
     /// Describes the packets that a slow fault has dropped, and the devices that it has missed.
@@ -127,18 +132,47 @@ impl LocalFault {
         Ok(())
     }
 
-    /// Heals all namespaces at the same time. Returns the final count of each active part, or `None` for a part that
-    /// was already gone.
-    pub(crate) fn heal(&self) -> Vec<Result<Option<Packets>>> {
+    /// When the first lease ends, or slightly earlier. `None` without a lease.
+    pub(super) fn lease_end(&self) -> Option<Instant> {
+        let Lifetime::Lease(lease) = self.active_parts().next()?.plan.fault.lifetime else { return None };
+        let slowest = self.parts.iter().map(|part| part.took).max()?;
+        self.last_commit?.checked_sub(self.spread + slowest)?.checked_add(lease)
+    }
+
+    /// The shortest remaining lease of the parts that the kernel still has.
+    pub(super) fn lease_left(&self) -> Result<Option<Duration>> {
+        let left = self.active_parts().map(|part| read_back::lease_left(&part.plan, &part.nft));
+        Ok(left.collect::<Result<Vec<_>>>()?.into_iter().flatten().min())
+    }
+
+    /// Reads the rules back. `packets` are the counts so far.
+    pub(super) fn outcome(&self, packets: Option<Packets>) -> Result<Outcome> {
+        let mut outcome = Outcome { packets, dropped: self.dropped(), ..Outcome::default() };
+        for part in self.active_parts().flat_map(LocalPart::with_companions) {
+            outcome.early_ends.extend(read_back::find_defect(&part.plan, &part.nft)?.into_iter().chain(part.lapse()));
+        }
+        Ok(outcome)
+    }
+
+    /// Reads the rules back, and heals all namespaces at the same time. Also returns why the fault may still be active.
+    pub(super) fn heal(&self) -> (Outcome, Vec<Error>) {
         self.lines().for_each(RunningLine::release);
-        let companions = self.active_parts().flat_map(|part| part.with_companions().skip(1));
-        let mut companions = remove_parts(&companions.collect::<Vec<_>>()).into_iter();
-        let add_companions = |(part, own): (&LocalPart, Result<Option<Packets>>)| {
-            let counts: Vec<_> = companions.by_ref().take(part.with_companions().count() - 1).chain([own]).collect();
-            let counts: Option<Vec<_>> = counts.into_iter().collect::<Result<Vec<_>>>()?.into_iter().collect();
-            Ok(counts.and_then(|counts| counts.into_iter().reduce(Add::add)))
-        };
-        self.active_parts().zip(remove_parts(&self.active_parts().collect::<Vec<_>>())).map(add_companions).collect()
+        let (mut outcome, mut errors) = (Outcome { dropped: self.dropped(), ..Outcome::default() }, Vec::new());
+        let companions: Vec<_> = self.active_parts().flat_map(|part| part.with_companions().skip(1)).collect();
+        for parts in [companions, self.active_parts().collect()] {
+            let defects: Vec<_> = parts.iter().map(|part| read_back::find_defect(&part.plan, &part.nft)).collect();
+            for ((part, defect), Removed { mut faults, failed }) in parts.iter().zip(defects).zip(remove_parts(&parts))
+            {
+                let packets = faults.pop().map(|gone| part.final_count(&gone));
+                let is_gone = packets.is_none() && failed.is_none();
+                let defect = defect.unwrap_or_else(|error| Some(Cause::Other.with(format!("{error:#}"))));
+                let defect = defect.or_else(|| is_gone.then(|| read_back::removed(&part.plan)));
+                let early_ends = defect.into_iter().chain(part.lapse()).collect();
+                outcome.add(Outcome { packets, early_ends, dropped: None });
+                errors.extend(failed.map(|error| error.context(in_place(&part.plan.place.label))));
+            }
+        }
+        (outcome, errors)
     }
 
     /// Commits the companions of all parts. Rolls the fault back if that fails.
@@ -188,19 +222,15 @@ impl LocalFault {
     }
 }
 
-/// Removes the parts at the same time. Returns the final count of each, or `None` if it was already gone.
-fn remove_parts(parts: &[&LocalPart]) -> Vec<Result<Option<Packets>>> {
+/// Removes the parts at the same time.
+fn remove_parts(parts: &[&LocalPart]) -> Vec<Removed> {
     let mut sites = Vec::new();
     for LocalPart { plan, nft, .. } in parts {
         // Another fault may have taken over the name.
         let is_own = |found: &ActiveFault| found.is(&plan.fault);
         sites.push(Site { ns: &plan.place.ns, nft, is_meant: Box::new(is_own) });
     }
-    let count = |(part, Removed { mut faults, failed }): (&&LocalPart, Removed)| match failed {
-        Some(error) => Err(error.context(in_place(&part.plan.place.label))),
-        None => part.check_lease().map(|()| faults.pop().map(|gone| part.final_count(&gone))),
-    };
-    parts.iter().zip(remove(&sites)).map(count).collect()
+    remove(&sites)
 }
 
 impl LocalPart {
@@ -252,6 +282,14 @@ impl LocalPart {
         checked.with_context(|| format!("{} was interrupted", self.plan.fault.name))
     }
 
+    pub(super) fn dropped(&self) -> Option<Dropped> {
+        self.plan.line.as_ref().map(RunningLine::dropped)
+    }
+
+    fn lapse(&self) -> Option<EarlyEnd> {
+        self.check_lease().err().map(|error| Cause::Lapsed.with(error.root_cause().to_string()))
+    }
+
     pub(super) fn hits_by(&self, nft: &Nft) -> Result<Option<BothHits>> {
         let found = own(&self.plan, nft)?;
         let mut sum = counted(nft, found.into_iter().collect())?.first().map(ActiveFault::hits);
@@ -271,14 +309,6 @@ impl LocalPart {
             (old.name.clone(), companions.map(ActiveFault::hits).fold(old.hits(), Add::add).packets())
         };
         self.replaced.iter().map(count).collect()
-    }
-
-    /// The partitioned processes that have restarted into a cgroup which the rules do not match.
-    pub(crate) fn restarted_processes(&self) -> impl Iterator<Item = &str> {
-        let restarted = self.plan.fault.members.iter().filter(|member| {
-            cgroup_of(&self.plan.place.ns, &member.name, &member.serves).is_ok_and(|cgroup| cgroup != member.group)
-        });
-        restarted.map(|member| member.name.as_str())
     }
 
     fn notes(&self) -> Vec<String> {
@@ -310,7 +340,8 @@ pub(crate) fn overlap_note(other: &ActiveFault) -> String {
 fn replacement_note(old: &ActiveFault, new: &Fault) -> Option<String> {
     let name = &old.name;
     if old.is_share() {
-        return (!new.is_share()).then(|| {
+        // A held partition ends with its holder, which may also have been told to release it.
+        return (!new.is_share() && old.owner.is_none()).then(|| {
             format!(
                 "partition {name} was replaced only in the targeted namespaces; run `playdead heal {name}` to \
                  remove the rest"

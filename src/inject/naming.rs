@@ -1,6 +1,5 @@
 //! Gives a fault the next free name if its derived name is taken. This happens during the commit, so it covers races.
 
-use std::fmt;
 use std::sync::Arc;
 
 use anyhow::{Error, Result};
@@ -8,26 +7,10 @@ use anyhow::{Error, Result};
 use super::active::ActiveFault;
 use super::plan::{FaultPlan, FaultPlans, Naming};
 use super::preflight::Approved;
+use crate::error::NameTaken;
 use crate::fault::Name;
 use crate::linux::nft::Nft;
 use crate::nft::compile;
-
-/// Another fault has the derived name.
-#[derive(Debug)]
-pub(crate) struct NameTaken(Name);
-
-impl NameTaken {
-    /// Identifies this error in the reply of a remote host, so it must not change.
-    pub(crate) const TEXT: &str = "another fault has taken the name";
-}
-
-impl fmt::Display for NameTaken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}; try again or use --name", Self::TEXT, self.0)
-    }
-}
-
-impl std::error::Error for NameTaken {}
 
 impl Approved {
     /// For a part of a fault that a controller commits.
@@ -60,17 +43,17 @@ pub(super) fn check_free(
         None => plan.separate && other.is_active(),
     };
     if is_taken || (other.name.is_twin(plan.fault.kind) && !can_restart()) {
-        return Err(NameTaken(other.name.clone()).into());
+        return Err(NameTaken(other.name.to_string()).into());
     }
     Ok(())
 }
 
 /// After [`NameTaken`], gives the next name to all plans that have the taken one. Returns whether there were any.
 pub(super) fn take_next(plans: &mut FaultPlans, error: &Error) -> Result<bool> {
-    let Some(NameTaken(taken)) = error.downcast_ref() else { return Ok(false) };
+    let Some(Ok(taken)) = error.downcast_ref().map(|NameTaken(name)| name.parse::<Name>()) else { return Ok(false) };
     let Some(next) = taken.next_twin() else { return Ok(false) };
     let mut has_changed = false;
-    for (plan, _) in plans.iter_mut().filter(|(plan, _)| plan.fault.name == *taken && plan.naming != Naming::Agreed) {
+    for (plan, _) in plans.iter_mut().filter(|(plan, _)| plan.fault.name == taken && plan.naming != Naming::Agreed) {
         let (_, inode) = plan.place.ns.id()?;
         plan.companions.iter_mut().for_each(|(companion, _)| recompile_as(companion, next.companion(inode)));
         recompile_as(plan, next.clone());

@@ -77,7 +77,8 @@ pub(crate) fn plan_partition(
     for (node, fault) in partition_faults(request, partition, nodes, targets)? {
         let target = targets[node].with_context(|| format!("node {} is not on this host", nodes[node].name))?;
         let (plan, nft) = compile_share(target.try_clone()?, fault, sockets)?;
-        plans.push((FaultPlan { naming: Naming::of(request.name.as_ref(), request.overrides.replace), ..plan }, nft));
+        let naming = Naming::of(request.name.as_ref(), request.overrides.replace);
+        plans.push((FaultPlan { naming, separate: request.separate, ..plan }, nft));
     }
     companion::attach(&mut plans, sockets)?;
     preflight(plans, request.overrides)

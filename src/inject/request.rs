@@ -9,7 +9,7 @@ use super::survey::readable;
 use super::target::NetnsTarget;
 use super::{companion, itself};
 use crate::error::Usage;
-use crate::fault::{FaultRequest, FlapSchedule, PeerSpec, Target};
+use crate::fault::{FaultRequest, FlapSchedule, Host, PeerSpec, Target};
 
 /// How a plan will be used.
 #[derive(Debug, Clone, Copy, Default)]
@@ -32,15 +32,18 @@ pub(crate) fn plan_fault(
     for target in targets {
         let request = &itself::substitute(&target, request)?;
         let nft = sockets.open(&target)?;
-        let mut peers = Vec::with_capacity(request.peers.len());
+        let (mut peers, mut host_names) = (Vec::with_capacity(request.peers.len()), Vec::new());
         for peer in request.peers.iter() {
-            peers.extend(resolve_peer(&target, peer)?);
+            let resolved = resolve_peer(&target, peer)?;
+            host_names.extend(matches!(peer.host, Host::Name(_)).then(|| resolved.clone()));
+            peers.extend(resolved);
         }
         peers.sort_unstable();
         peers.dedup();
         let except =
             request.except.iter().map(|spec| resolve_peer(&target, spec)).collect::<Result<Vec<_>>>()?.concat();
         let mut plan = plan(target, request, peers, except, if options.dry_run { readable(&nft) } else { Some(&nft) })?;
+        plan.host_names = host_names;
         // The same fault may also be active without flapping.
         if options.flap.is_some() && request.name.is_none() {
             plan.rename(format!("flap-{}", plan.fault.name).parse().map_err(Usage)?);

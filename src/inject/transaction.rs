@@ -1,8 +1,8 @@
 //! Builds the transactions that inject a fault into one namespace and roll it back.
 
 use std::collections::BTreeSet;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fmt, thread};
 
 use anyhow::{Context, Result, bail};
 use ipnet::IpNet;
@@ -21,6 +21,18 @@ use crate::nft::encode::Builder;
 pub(crate) const RACE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay between retries is random, so that two racing processes do not collide again.
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(20);
+
+/// A fault that is to be replaced belongs to another socket.
+#[derive(Debug)]
+pub(super) struct HeldByOther(String);
+
+impl fmt::Display for HeldByOther {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for HeldByOther {}
 
 /// Retries `attempt` until `timeout` while it fails because of concurrent ruleset changes.
 pub(super) fn retry_on_race<T>(timeout: Duration, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
@@ -106,7 +118,11 @@ fn check_replaceable(plan: &FaultPlan, nft: &Nft, other: &ActiveFault, replace: 
     {
         let holder =
             table_owner(&plan.place.ns, portid)?.map_or("another process".into(), |pid| format!("process {pid}"));
-        bail!("{name} {place} is held by {holder}; run `playdead heal {name}` first");
+        let message = format!("{name} {place} is held by {holder}");
+        if replace {
+            bail!(HeldByOther(message));
+        }
+        bail!("{message}; use another --name, or --replace to take its place while its command keeps running");
     }
     // A rollback could not restore an unrecognized fault.
     let meta = other.require_meta().with_context(|| format!("cannot replace {name} {place}"))?;
@@ -114,7 +130,7 @@ fn check_replaceable(plan: &FaultPlan, nft: &Nft, other: &ActiveFault, replace: 
         return Ok(());
     }
     if meta.digest != plan.fault.digest() {
-        bail!("a different fault named {name} is active {place}; heal it, or use --replace or another --name");
+        bail!("a different fault named {name} is active {place}; use --replace or another --name");
     }
     // Without owner tables, a held fault also has a lease.
     let ends = match (meta.lease.filter(|_| other.owner.is_none()), plan.fault.lifetime) {

@@ -21,6 +21,7 @@ pub(crate) mod pty;
 pub mod resolve;
 pub mod route;
 pub mod session;
+pub(crate) mod signals;
 pub mod sockets;
 pub mod sysctl;
 pub mod tap;

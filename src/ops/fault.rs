@@ -1,7 +1,10 @@
 //! Prepares a fault.
 
+use std::sync::Arc;
+
 use anyhow::Result;
 
+use super::handle::FaultContext;
 use super::prepared::{Plans, Prepared};
 use super::remote;
 use super::targets::Targets;
@@ -12,7 +15,7 @@ use crate::inject::{NetnsTarget, PlanOptions, Sockets, plan_fault};
 
 /// Resolves the peers, compiles the fault for each target and runs the safety checks. Changes nothing.
 pub(crate) fn prepare_fault(
-    cluster: &Cluster,
+    cluster: &Arc<Cluster>,
     targets: Targets,
     request: &FaultRequest,
     options: PlanOptions,
@@ -36,7 +39,7 @@ pub(crate) fn prepare_fault(
             Plans::Local(plan_fault(targets, &request, options, sockets, resolve)?)
         }
     };
-    Ok(Prepared { plans, flap: options.flap, partition: None, left_out: Vec::new(), notes: Vec::new() })
+    Ok(Prepared { plans, flap: options.flap, context: FaultContext::new(Arc::clone(cluster)) })
 }
 
 /// Replaces the names of nodes and groups by their addresses.

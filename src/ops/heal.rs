@@ -9,10 +9,11 @@ use serde::{Deserialize, Serialize};
 use super::dropped::DropReport;
 use super::remote::{Operation, call_all};
 use super::request::HealRequest;
-use super::targets::{Scope, nearby};
-use crate::cluster::{LOGIN_TIMEOUT, Node};
+use super::status::status;
+use super::targets::{Place, Scope, Targets, nearby};
+use crate::cluster::{Cluster, LOGIN_TIMEOUT, Node};
 use crate::fault::{Name, in_place};
-use crate::inject::{self, ActiveFault, Selector, concerns, everywhere, find_active, owners};
+use crate::inject::{self, ActiveFault, Selector, concerns, everywhere, find_active, heal_caveat, owners};
 use crate::linux::nft::Nft;
 
 /// Maximum number of faults outside the scope that get their own note.
@@ -25,13 +26,12 @@ pub(crate) struct HealReport {
     /// Active faults outside the scope.
     elsewhere: Vec<FaultLocation>,
     unknown: Vec<UnknownName>,
-    #[serde(skip)]
+    #[serde(default)]
     pub(crate) notes: Vec<String>,
     /// Whether something that the user named may still be broken.
-    #[serde(skip)]
     pub(crate) is_incomplete: bool,
     /// Healing continues after an error.
-    #[serde(skip)]
+    #[serde(default, with = "crate::error::as_reports")]
     pub(crate) errors: Vec<Error>,
     /// Set if a single namespace was healed. Dropping it waits until the kernel has freed the deleted rules.
     #[serde(skip)]
@@ -42,7 +42,7 @@ pub(crate) struct HealReport {
 pub(crate) struct FaultLocation {
     pub(crate) place: String,
     /// The container or pod behind a namespace that was found by searching the host.
-    #[serde(flatten, skip_deserializing)]
+    #[serde(flatten)]
     pub(crate) owner: Option<Selector>,
     pub(crate) name: Name,
     /// Only the process that held a slow fault knows this.
@@ -67,6 +67,21 @@ struct UnknownName {
     name: String,
     /// If other faults are active, the name may be mistyped.
     others_active: bool,
+}
+
+/// The name of a service stands for its replicas as peers, unless a fault has that name.
+pub(super) fn expand_services(cluster: &Cluster, names: Vec<String>) -> Result<Vec<String>> {
+    let expand = |name: String| {
+        if cluster.replicas(&name).next().is_none() {
+            return Ok(vec![name]);
+        }
+        let nodes = cluster.nodes().iter().filter(|node| cluster.require_present(node).is_ok());
+        let places: Vec<_> = nodes.map(|node| Place::Node(node.name.clone())).collect();
+        let faults = status(cluster, Scope::AllNodes(Targets::open(cluster, &places)?))?.faults;
+        let is_fault = faults.iter().any(|status| status.fault.name == name);
+        if is_fault { Ok(vec![name]) } else { cluster.expand_to_running(&name) }
+    };
+    Ok(names.into_iter().map(expand).collect::<Result<Vec<_>>>()?.concat())
 }
 
 pub(crate) fn heal(scope: Scope, request: &HealRequest) -> Result<HealReport> {
@@ -138,11 +153,12 @@ fn elsewhere_notes(elsewhere: &[(Selector, ActiveFault)]) -> Vec<String> {
             _ => "--everywhere".into(),
         };
         let places = origins.iter().map(|origin| in_place(&origin.to_string())).collect::<Vec<_>>().join(", ");
-        notes.push(format!("{name} is still active {places}; run `playdead heal {name} {option}`"));
+        let caveat = heal_caveat(elsewhere.iter().any(|(_, fault)| fault.name == **name && fault.owner.is_some()));
+        notes.push(format!("{name} is still active {places}; run `playdead heal {name} {option}`{caveat}"));
     }
     if by_name.len() > MAX_LISTED {
         let more = by_name.len() - MAX_LISTED;
-        notes.push(format!("{more} more in other namespaces; `playdead heal --everywhere` heals all users' faults"));
+        notes.push(format!("{more} more in other namespaces; `playdead heal --everywhere` heals all users' faults, and ends the commands that hold them"));
     }
     notes
 }

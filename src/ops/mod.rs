@@ -1,12 +1,18 @@
-//! The operations: inject, partition, heal, renew, status, probe and verify.
+//! The operations: inject, partition, heal, renew, status, probe, verify, health checks and doctor.
 //!
-//! Each takes a typed request, works on this host or through remote sessions, and returns a typed report. The command
-//! line, sessions and scenarios all call these functions. Nothing here prints.
+//! Each takes a typed request and returns a typed report. It works in this process, through remote sessions or through
+//! the root session. The command line, sessions and scenarios all call these functions. Nothing here prints.
 
+mod backend;
+mod doctor;
 mod dropped;
+mod executor;
 mod fault;
 mod handle;
 mod heal;
+mod health;
+mod injected;
+mod injection;
 mod partition;
 mod prepared;
 mod probe;
@@ -16,22 +22,27 @@ mod request;
 mod stale;
 mod status;
 mod subject;
+mod sudo;
 mod targets;
 mod verify;
 
+pub(crate) use doctor::{Finding, Severity, examine, example_fault};
 pub(crate) use dropped::DropReport;
+pub(crate) use executor::{Credentials, Executor};
 pub(crate) use fault::prepare_fault;
-pub(crate) use handle::{CommittedPart, FaultHandle, HealedFault};
+pub(crate) use handle::{FaultContext, FaultHandle};
 pub(crate) use heal::{FaultLocation, HealReport, heal};
-pub(crate) use partition::prepare_partition;
-pub(crate) use prepared::{PlannedPart, Prepared};
-pub(crate) use probe::{probe, probe_once};
-pub(crate) use remote::{NodeFailures, RemoteFault, SessionReport, plan_part};
+pub(crate) use health::{HealthWatch, QuorumReport};
+pub(crate) use injected::{CommitResult, Injected, InjectedPart};
+pub(crate) use prepared::{Planned, PlannedPart, Prepared, no_start_time, wait_until};
+pub(crate) use probe::{prepare_single_probe, probe, probe_once};
+pub(crate) use remote::{NodeFailures, SessionReport, plan_part};
 pub(crate) use renew::{RenewReport, renew};
-pub(crate) use request::{HealRequest, ProbeRequest, RenewRequest};
+pub(crate) use request::{
+    HealRequest, HealthRequest, Injection, PrepareOptions, ProbeCall, ProbeRequest, RenewRequest, Subject, Subjects,
+};
 pub(crate) use status::{FaultStatus, StatusReport, status};
-pub(crate) use subject::{resolve_roles, resolve_subjects, roles};
-pub(crate) use targets::{Place, Scope, Targets};
+pub(crate) use subject::roles;
+pub(crate) use sudo::{Call, FaultCall};
+pub(crate) use targets::{Place, Scope, Search, Targets};
 pub(crate) use verify::{FaultVerdict, VerifyReport, readable_reason, verify};
-
-pub(crate) use crate::inject::FlapEvent;

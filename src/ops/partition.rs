@@ -1,24 +1,31 @@
 //! Prepares a partition: chooses the sides, and collects the facts for the planner.
 
+use std::sync::Arc;
+
 use anyhow::{Result, bail};
 
+use super::handle::FaultContext;
 use super::prepared::{Plans, Prepared};
 use super::remote;
+use super::request::PrepareOptions;
 use super::subject::holder;
 use super::targets::not_remote;
 use crate::cluster::{Cluster, HEALTH_TIMEOUT, Node, Question, ResolvedNode, Role, State, check_health};
 use crate::error::Usage;
-use crate::fault::{FlapSchedule, Partition, PartitionRequest, Sides};
-use crate::inject::{Sockets, plan_partition};
+use crate::fault::{FlapSchedule, Partition, PartitionExtent, PartitionRequest, Sides};
+use crate::inject::{NetnsTarget, Sockets, plan_partition, read};
+use crate::linux::nft::Nft;
 
 /// Compiles the partition for each namespace and runs the safety checks. Changes nothing.
-pub(crate) fn prepare_partition(
-    cluster: &Cluster,
+pub(super) fn prepare_partition(
+    cluster: &Arc<Cluster>,
     request: &PartitionRequest,
     flap: Option<FlapSchedule>,
+    options: PrepareOptions,
     sockets: &mut Sockets,
 ) -> Result<Prepared> {
-    if cluster.has_remote_nodes() && flap.is_some() {
+    let mut is_remote = involves_remote_node(cluster, &request.sides);
+    if is_remote && flap.is_some() {
         bail!(not_remote("flapping", cluster.nodes()));
     }
     let (mut local, mut absent, mut notes) = (Vec::new(), Vec::new(), Vec::new());
@@ -44,20 +51,44 @@ pub(crate) fn prepare_partition(
             candidates.retain(|name| *name != node.node.name);
         }
     }
-    let mut names = cluster.names();
-    names.retain(|name| !absent.contains(name));
+    // Replacing one share of a partition removes the others, also from hosts that the new one does not involve.
+    let may_replace_remotely = request.overrides.replace && flap.is_none() && cluster.has_remote_nodes();
+    is_remote |= may_replace_remotely && local.iter().filter_map(ResolvedNode::target).any(has_share_across_hosts);
+    let present =
+        cluster.nodes().iter().filter(|node| !absent.contains(&node.name) && (is_remote || node.via().is_none()));
+    let names: Vec<_> = present.clone().map(|node| node.name.clone()).collect();
     let partition = choose_sides(cluster, request, &names, listed, candidates)?;
     log::debug!("partition into {}", partition.shown_groups());
 
-    let plans = if cluster.has_remote_nodes() {
-        let present: Vec<_> = cluster.nodes().iter().filter(|node| names.contains(&node.name)).cloned().collect();
-        Plans::Remote(remote::prepare_partition(&present, request, &partition)?)
+    let plans = if is_remote {
+        let request =
+            PartitionRequest { lifetime: options.lifetime_on_remote_nodes(request.lifetime), ..request.clone() };
+        Plans::Remote(remote::prepare_partition(&present.cloned().collect::<Vec<_>>(), &request, &partition)?)
     } else {
+        local.retain(|node| names.contains(&node.node.name));
         let facts: Vec<_> = local.iter().map(|node| node.facts.clone()).collect();
         let targets: Vec<_> = local.iter().map(ResolvedNode::target).collect();
+        // A flap runs on its own thread, and two threads cannot share a netlink socket.
+        let sockets = if flap.is_some() { &mut Sockets::default() } else { sockets };
         Plans::Local(plan_partition(request, &partition, &facts, &targets, sockets)?)
     };
-    Ok(Prepared { plans, flap, partition: Some(partition), left_out, notes })
+    let context = FaultContext { cluster: Arc::clone(cluster), partition: Some(partition), left_out, notes };
+    Ok(Prepared { plans, flap, context })
+}
+
+/// Whether a node with a `via` can be on one of the sides.
+pub(super) fn involves_remote_node(cluster: &Cluster, sides: &Sides) -> bool {
+    let isolated = match sides {
+        Sides::Isolate(name) if cluster.role(name).is_some() => cluster.member_names().into_iter().take(1).collect(),
+        Sides::Isolate(name) => cluster.expand_groups(std::slice::from_ref(name)),
+        Sides::Groups(_) | Sides::Split(_) => Vec::new(),
+    };
+    candidates(cluster, sides, &isolated).iter().chain(&isolated).any(|name| cluster.is_remote_node(name))
+}
+
+fn has_share_across_hosts(target: &NetnsTarget) -> bool {
+    let faults = Nft::open(&target.ns).and_then(|nft| read(&nft)).unwrap_or_default();
+    faults.iter().any(|fault| matches!(fault.partition(), Some(PartitionExtent::Hosts(_) | PartitionExtent::Unknown)))
 }
 
 /// The groups or the isolated nodes, with roles and services replaced by their running nodes.

@@ -4,13 +4,15 @@ use std::net::SocketAddr;
 use std::thread::sleep;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use super::remote::{Operation, call};
-use super::request::ProbeRequest;
-use super::targets::{Targets, only};
-use crate::cluster::socket_addresses;
-use crate::inject::NetnsTarget;
+use super::request::{ProbeCall, ProbeRequest};
+use super::subject::resolve_roles;
+use super::targets::{Place, Targets, only};
+use crate::cluster::{Cluster, socket_addresses, suggest_nodes};
+use crate::inject::{NetnsTarget, Selector};
+use crate::lab;
 use crate::linux::netns::NetNs;
 use crate::probe::{self, Ran, Report, Watch};
 
@@ -29,6 +31,52 @@ pub(crate) fn probe(targets: Targets, request: &ProbeRequest) -> Result<Report> 
             probe_addresses(&target.ns, &socket_addresses(&target, &request.peers)?, request)
         }
     }
+}
+
+/// Like [`probe`], for peers and origins that are not yet resolved.
+pub(super) fn probe_from(cluster: &Cluster, places: &[Place], mut call: ProbeCall) -> Result<Report> {
+    let targets = origins(cluster, places, &mut call)?;
+    probe(targets, &call.request).map_err(|error| suggest_nodes(error, cluster.nodes()))
+}
+
+/// Replaces the nodes and roles among the peers by their addresses, and opens the namespaces of `from`.
+pub(super) fn resolve_probe(
+    cluster: &Cluster,
+    ProbeCall { request, from, .. }: &mut ProbeCall,
+) -> Result<Vec<NetnsTarget>> {
+    resolve_roles(cluster, &mut request.peers, &mut [], 0)?;
+    request.peers = cluster.substitute_nodes(&request.peers, &[])?;
+    from.iter().map(|name| open_origin(name)).collect()
+}
+
+fn origins(cluster: &Cluster, places: &[Place], call: &mut ProbeCall) -> Result<Targets> {
+    let (from, targets) = (resolve_probe(cluster, call)?, Targets::open(cluster, places)?);
+    if from.is_empty() {
+        return Ok(targets);
+    }
+    targets.require_local("probe --from").map(|()| Targets::Local(from))
+}
+
+/// `--from` takes the name or path of a namespace, or a lab node.
+fn open_origin(name: &str) -> Result<NetnsTarget> {
+    match Selector::NetNs(name.to_owned()).open() {
+        Err(_) if !name.starts_with('/') => {
+            let node = lab::find(None, name)?
+                .with_context(|| format!("--from: unknown network namespace or lab node {name:?}"))?;
+            NetnsTarget::named(&node.netns)
+        }
+        target => target,
+    }
+}
+
+/// The namespace and the resolved request for [`probe_once`].
+pub(crate) fn prepare_single_probe(
+    cluster: &Cluster,
+    places: &[Place],
+    mut call: ProbeCall,
+) -> Result<(NetnsTarget, ProbeRequest)> {
+    let target = origins(cluster, places, &mut call)?.into_single("probe -- COMMAND")?;
+    Ok((target, call.request))
 }
 
 /// Opens the connections, calls `cause_failure`, and probes exactly once.

@@ -17,14 +17,16 @@ pub(crate) struct RenewReport {
     pub(crate) left_ms: u64,
     /// Where the fault was renewed.
     pub(crate) places: Vec<String>,
-    #[serde(skip)]
+    #[serde(default)]
+    pub(crate) notes: Vec<String>,
+    #[serde(default, with = "crate::error::as_reports")]
     pub(crate) errors: Vec<Error>,
 }
 
 impl RenewReport {
     pub(crate) fn new(request: &RenewRequest) -> Self {
         let left_ms = u64::try_from(request.lease.as_millis()).unwrap_or(u64::MAX);
-        Self { name: request.name.clone(), left_ms, places: Vec::new(), errors: Vec::new() }
+        Self { name: request.name.clone(), left_ms, places: Vec::new(), notes: Vec::new(), errors: Vec::new() }
     }
 }
 

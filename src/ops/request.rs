@@ -1,13 +1,17 @@
-//! The requests about existing faults and peers. Their JSON form is that of docs/session.md.
+//! The requests of the operations. Those for `heal`, `renew` and `probe` have the JSON form of docs/session.md.
 
 use std::time::Duration;
 
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
+use super::targets::Place;
 use crate::fault::observation::Probe;
 use crate::fault::signature::Expect;
-use crate::fault::{Name, PeerSpec, deserialize_list, deserialize_peers, parse_list, parse_names_or_peers, time};
+use crate::fault::{
+    FaultRequest, FlapSchedule, Lifetime, Name, PartitionRequest, PeerSpec, deserialize_list, deserialize_peers,
+    parse_list, parse_names_or_peers, time,
+};
 use crate::probe::{Keepalive, Options, Request};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -109,6 +113,101 @@ impl ProbeRequest {
             request: self.request.clone().unwrap_or(Request::HealthOverHttp),
             user_timeout: self.user_timeout,
             keepalive: self.keepalive,
+        }
+    }
+}
+
+/// A probe whose peers may still be nodes and roles.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub(crate) struct ProbeCall {
+    pub(crate) request: ProbeRequest,
+    /// The namespaces or lab nodes to probe from, instead of the target.
+    pub(crate) from: Vec<String>,
+    /// Whether to verify every active fault with the request's peers.
+    pub(crate) of_all_faults: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub(crate) struct HealthRequest {
+    /// The nodes and the other places from which all members are checked too.
+    pub(crate) from: Vec<String>,
+    pub(crate) places: Vec<Place>,
+    pub(crate) needs_quorum: bool,
+    pub(crate) timeout: Duration,
+}
+
+/// Peers and places, which may be roles.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Subjects {
+    #[serde(deserialize_with = "deserialize_peers")]
+    pub(crate) peers: Vec<PeerSpec>,
+    pub(crate) places: Vec<Place>,
+}
+
+/// A fault or a partition, before its nodes and roles are resolved.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Injection {
+    pub(crate) subject: Subject,
+    pub(crate) flap: Option<FlapSchedule>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub(crate) enum Subject {
+    Fault {
+        request: FaultRequest,
+        places: Vec<Place>,
+        /// Chooses `a-follower`.
+        #[serde(default)]
+        seed: u64,
+    },
+    Partition(PartitionRequest),
+}
+
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub(crate) struct PrepareOptions {
+    /// The plan is only shown, so it must also work without privileges.
+    pub(crate) dry_run: bool,
+    /// A step of a scenario calls namespaces by the names of their nodes.
+    pub(crate) is_step: bool,
+    /// A feature that rules out remote nodes.
+    #[serde(skip)]
+    pub(crate) local_only: Option<&'static str>,
+    /// Replaces a held lifetime on remote nodes. Unlike a held fault, one with a lease may cut the connection to its host.
+    #[serde(skip)]
+    pub(crate) remote_lease: Option<Duration>,
+}
+
+impl PrepareOptions {
+    pub(super) fn lifetime_on_remote_nodes(self, lifetime: Lifetime) -> Lifetime {
+        self.remote_lease.filter(|_| lifetime == Lifetime::Held).map_or(lifetime, Lifetime::Lease)
+    }
+}
+
+impl Injection {
+    pub(crate) fn places(&self) -> &[Place] {
+        match &self.subject {
+            Subject::Fault { places, .. } => places,
+            Subject::Partition(_) => &[],
+        }
+    }
+
+    pub(super) fn lifetime(&self) -> Lifetime {
+        match &self.subject {
+            Subject::Fault { request, .. } => request.lifetime,
+            Subject::Partition(request) => request.lifetime,
+        }
+    }
+
+    pub(super) fn set_lifetime(&mut self, lifetime: Lifetime) {
+        match &mut self.subject {
+            Subject::Fault { request, .. } => request.lifetime = lifetime,
+            Subject::Partition(request) => request.lifetime = lifetime,
         }
     }
 }

@@ -24,7 +24,7 @@ pub(crate) struct FaultStatus {
     #[serde(flatten)]
     pub(crate) fault: FaultDocument,
     /// The container or pod behind a namespace that was found by searching the host.
-    #[serde(flatten, skip_deserializing)]
+    #[serde(flatten)]
     pub(crate) owner: Option<Selector>,
     pub(crate) active: bool,
     pub(crate) damage: Option<String>,
@@ -78,10 +78,10 @@ impl FaultStatus {
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct StatusReport {
     pub(crate) faults: Vec<FaultStatus>,
-    #[serde(skip)]
+    #[serde(default)]
     pub(crate) notes: Vec<String>,
     /// A namespace that cannot be read does not hide the others.
-    #[serde(skip)]
+    #[serde(default, with = "crate::error::as_reports")]
     pub(crate) errors: Vec<Error>,
 }
 

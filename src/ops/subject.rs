@@ -56,6 +56,24 @@ pub(crate) fn resolve_roles<'a>(
     Ok(())
 }
 
+/// Does what a root session must not: logs in to remote nodes, to find their addresses and roles.
+pub(super) fn resolve_remote_peers(cluster: &Cluster, peers: &mut Vec<PeerSpec>, seed: u64) -> Result<()> {
+    if !cluster.has_remote_nodes() {
+        return Ok(());
+    }
+    if cluster.has_remote_members() {
+        resolve_roles(cluster, &mut *peers, &mut [], seed)?;
+    }
+    *peers = cluster.expand_peers(peers)?;
+    let mut remote = peers.clone();
+    remote.retain(|peer| matches!(&peer.host, Host::Name(name) if cluster.is_remote_node(name)));
+    let resolved = cluster.substitute_nodes(&remote, &[])?;
+    for (peer, resolved) in peers.iter_mut().filter(|peer| remote.contains(peer)).zip(resolved) {
+        *peer = resolved;
+    }
+    Ok(())
+}
+
 /// The roles among the peers and places of a fault.
 pub(crate) fn roles(cluster: &Cluster, request: &FaultRequest, places: &[Place]) -> Vec<Role> {
     let peers = request.peers_and_exceptions().filter_map(PeerSpec::name);

@@ -1,12 +1,13 @@
 //! Where an operation acts.
 
-use anyhow::{Result, bail};
+use anyhow::{Error, Result, bail};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Cluster, Node};
-use crate::error::Usage;
+use crate::cluster::{Cluster, Node, ResolvedNode};
+use crate::error::{Missing, NotRunning, Usage, all_of, is_of};
 use crate::inject::{NetnsTarget, Selector, Survey, deduplicate, everywhere};
 use crate::lab;
+use crate::linux::machine::allow_more_files;
 
 /// A namespace as the user named it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,12 +42,20 @@ pub(crate) enum Targets {
 }
 
 impl Targets {
-    /// `open` opens a local place and chooses its label. No places means the current namespace.
-    pub(crate) fn locate(
-        cluster: &Cluster,
-        places: &[Place],
-        open: impl Fn(&Place) -> Result<NetnsTarget>,
-    ) -> Result<Self> {
+    /// No places means the current namespace.
+    pub(crate) fn open(cluster: &Cluster, places: &[Place]) -> Result<Self> {
+        Self::locate(cluster, places, |place| place.open(cluster))
+    }
+
+    /// Like [`open`](Self::open), but labels the namespace of a node with the node's name.
+    pub(crate) fn of_step(cluster: &Cluster, places: &[Place]) -> Result<Self> {
+        Self::locate(cluster, places, |place| {
+            let target = place.open(cluster)?;
+            Ok(NetnsTarget { label: place.node().map_or(target.label, str::to_owned), ..target })
+        })
+    }
+
+    fn locate(cluster: &Cluster, places: &[Place], open: impl Fn(&Place) -> Result<NetnsTarget>) -> Result<Self> {
         let expand = |place: &Place| match place {
             Place::Node(name) => Ok(cluster.expand_to_running(name)?.into_iter().map(Place::Node).collect()),
             Place::Namespace(_) => Ok(vec![place.clone()]),
@@ -100,6 +109,82 @@ pub(super) fn not_remote(feature: &str, nodes: &[Node]) -> Usage {
 pub(super) fn only<T>(targets: Vec<T>, feature: &str) -> Result<T> {
     let [only] = targets.try_into().map_err(|_| Usage(format!("{feature} needs exactly one target")))?;
     Ok(only)
+}
+
+/// A [`Scope`] before its namespaces are opened.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub(crate) enum Search {
+    Named(Vec<Place>),
+    /// `source` names the nodes file in messages.
+    AllNodes {
+        source: String,
+    },
+    Nearby,
+    Everywhere,
+}
+
+/// The nodes that a search leaves out.
+#[derive(Default)]
+pub(super) struct Skipped {
+    notes: Vec<String>,
+    /// About nodes that may be running, but that this process may not open.
+    errors: Vec<Error>,
+}
+
+impl Skipped {
+    pub(super) fn add_to(self, notes: &mut Vec<String>, errors: &mut Vec<Error>) {
+        notes.splice(0..0, self.notes);
+        errors.extend(self.errors);
+    }
+}
+
+impl Search {
+    pub(super) fn places(&self) -> &[Place] {
+        if let Self::Named(places) = self { places } else { &[] }
+    }
+
+    pub(crate) fn is_remote(&self, cluster: &Cluster) -> bool {
+        let has_all_nodes = matches!(self, Self::AllNodes { .. });
+        (has_all_nodes && cluster.has_remote_nodes()) || self.places().iter().any(|place| place.is_remote(cluster))
+    }
+
+    pub(super) fn open(&self, cluster: &Cluster) -> Result<(Scope, Skipped)> {
+        allow_more_files();
+        let scope = match self {
+            Self::Named(places) => Scope::Named(Targets::open(cluster, places)?),
+            Self::AllNodes { source } => return running_nodes(cluster, source),
+            Self::Nearby => Scope::Nearby,
+            Self::Everywhere => Scope::Everywhere,
+        };
+        Ok((scope, Skipped::default()))
+    }
+}
+
+fn running_nodes(cluster: &Cluster, source: &str) -> Result<(Scope, Skipped)> {
+    let (mut places, mut skipped) = (Vec::new(), Skipped::default());
+    let optional = cluster.resolve(|node| node.is_optional() && node.via().is_none())?;
+    for node in cluster.nodes() {
+        let name = &node.name;
+        match cluster.require_present(node) {
+            Ok(()) if optional.iter().any(|one| one.node.name == *name && one.is_optional_on_host()) => {
+                skipped.notes.push(format!("skipped: node {name} uses the host network; select it with --node {name}"));
+            }
+            Err(error) if node.via().is_none() && is_of::<Missing>(&error) => skipped.errors.push(error),
+            Err(error) if node.via().is_none() || is_of::<NotRunning>(&error) => {
+                skipped.notes.push(format!("skipped: {error:#}"));
+            }
+            _ => places.push(Place::Node(name.clone())),
+        }
+    }
+    if !places.is_empty() {
+        return Ok((Scope::AllNodes(Targets::open(cluster, &places)?), skipped));
+    }
+    all_of(std::mem::take(&mut skipped.errors))?;
+    if !optional.iter().any(ResolvedNode::is_optional_on_host) {
+        bail!("none of the nodes in {source} is running ({})", skipped.notes.join("; "));
+    }
+    Ok((Scope::AllNodes(Targets::Local(Vec::new())), skipped))
 }
 
 /// Where to look for existing faults.

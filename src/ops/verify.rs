@@ -4,17 +4,17 @@ mod slow;
 
 use std::net::{IpAddr, SocketAddr};
 
-use anyhow::{Error, Result, bail};
+use anyhow::{Error, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 use self::slow::AddedDelay;
-use super::probe::{REMOTE_TIMEOUT, probe_addresses};
+use super::probe::{REMOTE_TIMEOUT, probe_addresses, resolve_probe};
 use super::remote::{Operation, call_all};
-use super::request::ProbeRequest;
-use super::status::{FaultStatus, describe, remote_status};
-use super::targets::{Scope, not_remote};
+use super::request::{ProbeCall, ProbeRequest};
+use super::status::{FaultStatus, StatusReport, describe, remote_status, status};
+use super::targets::{Scope, Search, not_remote};
 use crate::cluster::{Cluster, Node, resolve_peer, suggest_nodes};
-use crate::error::Usage;
+use crate::error::{Usage, all_of};
 use crate::fault::observation::Probe;
 use crate::fault::signature::Expect;
 use crate::fault::{
@@ -46,11 +46,13 @@ pub(crate) fn readable_reason(reason: &str) -> &str {
     }
 }
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub(crate) struct VerifyReport {
     pub(crate) faults: Vec<FaultVerdict>,
+    #[serde(default)]
+    pub(crate) notes: Vec<String>,
     /// Remote nodes that could not be verified.
-    #[serde(skip)]
+    #[serde(default, with = "crate::error::as_reports")]
     pub(crate) errors: Vec<Error>,
 }
 
@@ -88,6 +90,23 @@ impl FaultVerdict {
     }
 }
 
+/// Like [`verify`], for peers and origins that are not yet resolved.
+pub(super) fn verify_from(cluster: &Cluster, search: &Search, mut probe: ProbeCall) -> Result<VerifyReport> {
+    let from = resolve_probe(cluster, &mut probe)?;
+    if probe.of_all_faults {
+        // Without the names of faults, a remote host would only probe the peers.
+        let StatusReport { faults, errors, .. } = status(cluster, search.open(cluster)?.0)?;
+        all_of(errors)?;
+        ensure!(!faults.is_empty(), "no active faults to verify; see `playdead status`");
+        let names = faults.iter().map(|status| status.fault.name.parse().map_err(Error::msg));
+        probe.request.fault = names.collect::<Result<_>>()?;
+    }
+    let (scope, skipped) = search.open(cluster)?;
+    let mut report = verify(cluster, scope, &from, &probe.request)?;
+    skipped.add_to(&mut report.notes, &mut report.errors);
+    Ok(report)
+}
+
 /// Probes from each namespace in `from`, or else from where the fault is. Fails if there is no such fault.
 pub(crate) fn verify(
     cluster: &Cluster,
@@ -100,7 +119,7 @@ pub(crate) fn verify(
         Some(nodes) => verify_remote(nodes, matches!(scope, Scope::AllNodes(_)), request),
         None => {
             let faults = verify_local(cluster, &scope.survey()?.check()?, from, request)?;
-            Ok(VerifyReport { faults, errors: Vec::new() })
+            Ok(VerifyReport { faults, notes: Vec::new(), errors: Vec::new() })
         }
     }
 }
@@ -118,7 +137,7 @@ fn verify_remote(nodes: &[Node], is_whole_cluster: bool, request: &ProbeRequest)
     }
     judge_partitions(&mut faults, &before.faults, &remote_status(&nodes, false).faults);
     errors.extend(before.errors);
-    Ok(VerifyReport { faults, errors })
+    Ok(VerifyReport { faults, notes: Vec::new(), errors })
 }
 
 fn verify_local(

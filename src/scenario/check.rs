@@ -11,20 +11,19 @@ use super::context::ScenarioContext;
 use super::drill::Round;
 use super::file::{Action, Inject, Names, Pick, Test, Verb};
 use super::plan::PlannedStep;
-use super::prepare::Part;
 use super::request::{FaultStep, Injection, Then};
 use super::text::describe_action;
 use crate::cluster::{Question, Role, socket_addresses, suggest_nodes};
 use crate::error::{Missing, Usage, is_of};
 use crate::fault::{Host, Partition};
 use crate::inject::Sockets;
-use crate::ops::NodeFailures;
+use crate::ops::{NodeFailures, Planned, PlannedPart};
 
 /// The rules that a step would commit.
 #[derive(Default)]
 pub(crate) struct Writes {
     pub(crate) partition: Option<Partition>,
-    pub(crate) parts: Vec<Part>,
+    pub(crate) parts: Vec<PlannedPart>,
 }
 
 /// Maximum size of the rules that a dry run prints.
@@ -73,13 +72,12 @@ pub(crate) fn check(file: &Path, context: &ScenarioContext, dry_run: bool) -> Re
 /// fault subcommands.
 fn check_round(context: &ScenarioContext, round: &Round, dry_run: bool) -> Result<Option<Writes>> {
     let mut parts = Vec::new();
-    let dry_run = dry_run || context.holder.is_some();
     for fault in round.faults() {
-        let prepared = context.prepare(&Injection::Fault(fault), dry_run, &mut Sockets::default())?;
+        let mut prepared = context.prepare(&Injection::Fault(fault), None, dry_run, &mut Sockets::default())?;
         if !dry_run {
             prepared.validate()?;
         }
-        parts.extend(prepared.parts().iter().map(Part::from));
+        parts.extend(prepared.describe()?.parts);
     }
     Ok(Some(Writes { partition: None, parts }))
 }
@@ -120,7 +118,7 @@ impl Checker<'_> {
     }
 
     fn inject(&mut self, inject: &Inject, lasts: Option<Duration>) -> Result<Option<Writes>> {
-        let injection = self.context.injection(inject, lasts)?;
+        let injection = self.context.injection(inject)?;
         self.faults.extend(injection.name().map(ToString::to_string));
         if let Some(Then::Kill(node)) = injection.then() {
             self.act_on_nodes(&Names(vec![node.clone()]), Verb::Kill)?;
@@ -131,10 +129,10 @@ impl Checker<'_> {
                 Injection::Partition(_) => Role::require_support(&self.context.cluster).map(|()| None),
             };
         }
-        let prepared = self.context.prepare(&injection, true, &mut Sockets::default())?;
-        let parts: Vec<_> = prepared.parts().iter().map(Part::from).collect();
-        self.faults.extend(parts.iter().map(|part| part.name.clone()));
-        Ok(Some(Writes { partition: prepared.partition, parts }))
+        let Planned { partition, parts, .. } =
+            self.context.prepare(&injection, lasts, true, &mut Sockets::default())?.describe()?;
+        self.faults.extend(parts.iter().map(|part| part.fault.name.to_string()));
+        Ok(Some(Writes { partition, parts }))
     }
 
     /// Validates a fault whose peers or targets are known only at run time.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 
 use super::cancel::CancelToken;
-use super::drill::{Drill, FaultHolder};
+use super::drill::Drill;
 use super::file::{Names, Scenario, Verb, parse};
 use super::guard::{CleanupAction, Guard, Script};
 
@@ -29,6 +29,8 @@ use crate::linux::file::read_text;
 use crate::linux::machine::{Capability, Rights};
 use crate::linux::netns::NetNs;
 use crate::linux::privilege::Privilege;
+use crate::ops::Executor;
+use crate::session::sudo;
 
 /// Options for [`ScenarioContext::load`].
 pub(crate) struct Options<'a> {
@@ -45,6 +47,7 @@ pub(crate) struct Options<'a> {
     /// The privileges that step commands run with.
     pub(crate) privilege: Privilege,
     pub(crate) parser: StepParser,
+    pub(crate) dry_run: bool,
     /// Applied in addition to each step's own overrides.
     pub(crate) overrides: Overrides,
 }
@@ -68,8 +71,7 @@ pub(crate) struct ScenarioContext {
     pub(super) privilege: Privilege,
     /// A drill uses nodes only to resolve names. It does not watch, heal or repair them.
     pub(crate) is_drill: bool,
-    /// Holds the faults of a drill if this process lacks the privileges.
-    pub(crate) holder: Option<Box<dyn FaultHolder>>,
+    pub(super) executor: Executor,
 }
 
 impl ScenarioContext {
@@ -79,7 +81,7 @@ impl ScenarioContext {
     /// # Errors
     /// An invalid scenario gives a [`Usage`] error with the file, line and field.
     pub(crate) fn load(options: Options) -> Result<Self> {
-        let Options { file, storm, nodes, find, lab, seed, privilege, parser, overrides } = options;
+        let Options { file, storm, nodes, find, lab, seed, privilege, parser, dry_run, overrides } = options;
         let usage_error = |error: anyhow::Error| Usage(format!("{error:#}"));
         let file_error = |error| Usage(format!("{}:{error}", file.display()));
         let (text, scenario, directory) = if let Some(storm) = storm {
@@ -96,6 +98,10 @@ impl ScenarioContext {
             None if scenario.nodes.is_none() && lab.is_none() => find()?,
             nodes => nodes.cloned(),
         };
+        let declared = scenario.nodes.as_ref().map(|own| &own.0).or(other.as_ref().map(|other| &other.nodes));
+        if !dry_run && declared.is_none_or(|nodes| nodes.iter().any(Node::is_local)) {
+            sudo::require_privileges("a scenario or storm on the nodes of this host")?;
+        }
         let (found, source_lab) = match (&scenario.nodes, other) {
             (Some(own), _) => (cluster::in_file(file, &directory, own.0.clone()), None),
             (None, Some(other)) => (other.nodes, None),
@@ -124,13 +130,13 @@ impl ScenarioContext {
             notes: Vec::new(),
             parser,
             overrides,
+            executor: Executor::direct(Arc::clone(&cluster)),
             cluster,
             lab: source_lab,
             work,
             directory,
             privilege,
             is_drill,
-            holder: None,
         };
         if let Some(storm) = storm {
             let can_kill =
@@ -143,7 +149,12 @@ impl ScenarioContext {
         Ok(context)
     }
 
-    pub(crate) fn for_drill(drill: Drill, cluster: Cluster, privilege: Privilege, parser: StepParser) -> Result<Self> {
+    pub(crate) fn for_drill(
+        drill: Drill,
+        executor: Executor,
+        privilege: Privilege,
+        parser: StepParser,
+    ) -> Result<Self> {
         Ok(Self {
             name: "drill".into(),
             scenario: Scenario { about: drill.about(), ..Scenario::default() },
@@ -151,13 +162,13 @@ impl ScenarioContext {
             notes: Vec::new(),
             parser,
             overrides: Overrides::default(),
-            cluster: Arc::new(cluster),
+            cluster: Arc::clone(&executor.cluster),
             lab: None,
             work: work_directory(),
             directory: std::env::current_dir().context("cannot read the working directory")?,
             privilege,
             is_drill: true,
-            holder: None,
+            executor,
         })
     }
 

@@ -5,13 +5,10 @@ mod patterns;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Result;
-
 pub(super) use self::patterns::{Class, Stream};
 pub(crate) use self::patterns::{Pattern, Patterns};
 use super::request::FaultStep;
-use crate::fault::{Connections, FaultRequest, Kind, Lifetime, Name, OpenConnections, Shape};
-use crate::inject::Packets;
+use crate::fault::{Connections, FaultRequest, Kind, Lifetime, OpenConnections, Shape};
 use crate::ops::Place;
 
 /// The failures that a drill can inject.
@@ -69,16 +66,6 @@ pub(crate) struct Limits {
     pub(crate) recover: Option<Duration>,
     /// Whether a long-running client may exit under a fault.
     pub(crate) allows_restart: bool,
-}
-
-/// A privileged process that holds faults in the current namespace. They end when either process does.
-pub(crate) trait FaultHolder: Sync {
-    /// Returns the name of the fault and the notes about it.
-    fn inject(&self, request: &FaultRequest) -> Result<(Name, Vec<String>)>;
-    /// `None` if another process has removed the fault.
-    fn packets(&self, name: &Name) -> Result<Option<Packets>>;
-    /// Returns the final [`packets`](Self::packets).
-    fn heal(&self, name: &Name) -> Result<Option<Packets>>;
 }
 
 #[derive(Debug, PartialEq)]

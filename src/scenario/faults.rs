@@ -1,88 +1,87 @@
 //! The faults of a run. This process holds them, so they end with it.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Error, Result, bail};
 
 use super::cancel::CancelToken;
+use super::context::ScenarioContext;
 use super::prepare::add_commit_results;
-use crate::cluster::Cluster;
 use crate::error::all_of;
-use crate::inject::{Packets, Transition};
-use crate::ops::{FaultHandle, FlapEvent, HealedFault, Prepared};
+use crate::inject::{FlapEvent, Outcome, Packets, Transition};
+use crate::linux::signals::Signals;
+use crate::linux::thread::lock;
+use crate::ops::{FaultHandle, Prepared};
 use crate::record::{Event, Record};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Shared between the steps and the thread that heals on a signal. The lock also guards the netlink sockets.
 pub(super) struct Faults<'a> {
-    cluster: &'a Cluster,
+    context: &'a ScenarioContext,
     record: &'a Record,
     cancel: &'a CancelToken,
-    /// False if the steps judge the [`outcome`](Self::outcome) themselves.
-    reports_hits: bool,
-    state: Mutex<State>,
+    wake_signals: Mutex<Signals>,
+    state: Mutex<FaultList>,
 }
 
 #[derive(Default)]
-struct State {
+struct FaultList {
     active: Vec<Active>,
     healed: Vec<Healed>,
-    /// Reasons why a fault may have tested nothing. They fail the run under `require-hits`.
-    hit_failures: Vec<String>,
-    /// Remote faults that could not be renewed. They always fail the run.
-    lost: Vec<String>,
 }
 
 struct Healed {
     name: String,
     step: String,
-    packets: Option<Packets>,
-    early_ends: Vec<String>,
+    outcome: Outcome,
 }
 
 pub(super) struct Active {
     pub(super) name: String,
     pub(super) step: String,
+    is_remote: bool,
     handle: FaultHandle,
 }
 
 impl<'a> Faults<'a> {
-    pub(super) fn new(cluster: &'a Cluster, record: &'a Record, cancel: &'a CancelToken, reports_hits: bool) -> Self {
-        Self { cluster, record, cancel, reports_hits, state: Mutex::default() }
+    pub(super) fn new(context: &'a ScenarioContext, record: &'a Record, cancel: &'a CancelToken) -> Result<Self> {
+        Ok(Self { context, record, cancel, wake_signals: Mutex::new(Signals::catch_wake()?), state: Mutex::default() })
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Commits a fault. Its `events` are recorded after the end of the faults that it replaces.
-    pub(super) fn commit(&self, step: &str, prepared: Prepared, mut events: Vec<Event>) -> Result<()> {
-        let name = prepared.parts().first().map(|part| part.fault.name.to_string()).unwrap_or_default();
-        let partition = prepared.partition.clone();
+    /// Commits and records a fault. Returns a time just before the commit.
+    pub(super) fn commit(&self, step: &str, title: &str, mut prepared: Prepared) -> Result<Instant> {
+        let (planned, is_remote) = (prepared.describe()?, prepared.is_remote());
+        let mut events = self.context.fault_events(&planned, step, title, self.record)?;
+        let before = Instant::now();
         // A remote commit can wait for a host that is cut off, and must not delay the healing on a signal.
-        let state = (!prepared.is_remote()).then(|| self.lock());
+        let mut state = (!is_remote).then(|| lock(&self.state));
         if self.cancel.is_cancelled() {
             bail!("interrupted");
         }
+        // The commit deletes the tables of expired faults.
+        state.iter_mut().flat_map(|state| &mut state.active).for_each(|older| older.handle.check_planned_end());
         let mut handle = prepared.commit(|| self.cancel.is_cancelled())?;
-        let mut state = state.unwrap_or_else(|| self.lock());
+        let mut state = state.unwrap_or_else(|| lock(&self.state));
 
-        state.active.iter_mut().for_each(|older| older.handle.drop_replaced_parts(&handle));
-        let replaced = self.heal_locked(&mut state, |older| older.handle.faults().is_empty());
-        add_commit_results(&mut events, &handle);
+        let injected = handle.injected();
+        let name = injected.faults().first().map(|fault| fault.name.to_string()).unwrap_or_default();
+        state.active.iter_mut().for_each(|older| older.handle.yield_to(&injected));
+        let replaced = self.heal_locked(&mut state, |older| older.handle.has_ended());
+        add_commit_results(&mut events, &injected);
         for event in events {
             self.record.add(event);
         }
+        let accuracy = planned
+            .partition
+            .map(|partition| format!("partition {}, {}", partition.shown_groups(), injected.accuracy()));
         let started = handle.start_flapping(self.flap_recorder(step, &name));
-        let accuracy =
-            partition.map(|partition| format!("partition {}, {}", partition.shown_groups(), handle.accuracy()));
         let notes = handle.notes();
-        state.active.push(Active { name, step: step.to_owned(), handle });
+        state.active.push(Active { name, step: step.to_owned(), is_remote, handle });
         drop(state);
         notes.into_iter().chain(accuracy).for_each(|text| self.record.add(Event::Note { text }));
-        replaced.and(started)
+        replaced.and(started).map(|()| before)
     }
 
     fn flap_recorder(&self, step: &str, name: &str) -> impl Fn(FlapEvent) + Send + 'static {
@@ -101,83 +100,90 @@ impl<'a> Faults<'a> {
     }
 
     pub(super) fn is_active(&self, name: &str) -> bool {
-        self.lock().active.iter().any(|fault| fault.name == name)
+        lock(&self.state).active.iter().any(|fault| fault.name == name)
     }
 
     /// The packets that the latest fault of this name has matched.
     pub(super) fn packets(&self, name: &str) -> Result<Packets> {
-        let state = self.lock();
+        let state = lock(&self.state);
         let packets = match state.active.iter().find(|fault| fault.name == name) {
-            Some(fault) => fault.handle.packets()?,
+            Some(fault) => fault.handle.outcome()?.packets,
             None => {
                 state
                     .healed
                     .iter()
                     .rfind(|healed| healed.name == name)
                     .with_context(|| format!("no fault named {name} has been injected"))?
+                    .outcome
                     .packets
             }
         };
         packets.with_context(|| format!("cannot read the packet counters of {name}: the fault was removed"))
     }
 
-    /// The packets that the first fault of a step has matched, and the ways in which any of its faults ended early.
-    pub(super) fn outcome(&self, step: &str) -> (Option<Packets>, Vec<String>) {
-        let state = self.lock();
-        let healed = || state.healed.iter().filter(|healed| healed.step == step);
-        (healed().next().and_then(|first| first.packets), healed().flat_map(|one| one.early_ends.clone()).collect())
+    /// The outcome of a step whose faults are healed. Only the packets of its first fault count, because a client need
+    /// not use its old connections after a reboot.
+    pub(super) fn outcome(&self, step: &str) -> Outcome {
+        let state = lock(&self.state);
+        let mut outcomes = state.healed.iter().filter(|healed| healed.step == step).map(|one| one.outcome.clone());
+        let mut first = outcomes.next().unwrap_or_default();
+        first.early_ends.extend(outcomes.flat_map(|later| later.early_ends));
+        first
     }
 
     /// Called after each step, because a node may have stopped again by the time the fault is healed.
     pub(super) fn check_restarts(&self) {
-        self.lock().active.iter_mut().for_each(|fault| fault.handle.check_restarts(self.cluster));
+        lock(&self.state).active.iter_mut().for_each(|fault| fault.handle.check_restarts());
     }
 
     /// Heals the selected faults, and continues after an error.
     pub(super) fn heal(&self, is_selected: impl Fn(&Active) -> bool) -> Result<()> {
-        self.heal_locked(&mut self.lock(), is_selected)
+        self.heal_locked(&mut lock(&self.state), is_selected)
     }
 
-    fn heal_locked(&self, state: &mut State, is_selected: impl Fn(&Active) -> bool) -> Result<()> {
+    fn heal_locked(&self, state: &mut FaultList, is_selected: impl Fn(&Active) -> bool) -> Result<()> {
         let mut selected: Vec<_> = state.active.extract_if(.., |fault| is_selected(fault)).collect();
-        // Remote hosts and the reader of the record may be slow, so they come last.
-        selected.sort_by_key(|fault| fault.handle.remote().is_some());
-        let (labels, handles): (Vec<_>, _) =
-            selected.into_iter().map(|fault| ((fault.name, fault.step), fault.handle)).unzip();
+        // Remote hosts, lookups and the reader of the record may be slow, so they come last.
+        selected.sort_by_key(|fault| fault.is_remote);
+        for fault in &mut selected {
+            fault.handle.remove_rules();
+        }
         let mut errors = Vec::new();
-        for ((name, step), healed) in labels.into_iter().zip(FaultHandle::heal_all(handles, self.cluster)) {
-            let reasons = if self.reports_hits { hit_failures(&name, &healed) } else { Vec::new() };
-            self.record.add(Event::Healed { name: name.clone(), packets: healed.packets.map(Into::into) });
-            let failures = if healed.was_lost { &mut state.lost } else { &mut state.hit_failures };
-            failures.extend(reasons.iter().map(|reason| format!("step {step}: {reason}")));
-            healed.notes.into_iter().chain(reasons).for_each(|text| self.record.add(Event::Note { text }));
-            state.healed.push(Healed { name, step, packets: healed.packets, early_ends: healed.early_ends });
-            errors.extend(healed.errors);
+        for Active { name, step, mut handle, .. } in selected {
+            let healed = handle.heal();
+            // A drill reports the outcome in its rounds.
+            let problems = if self.context.is_drill { Vec::new() } else { healed.outcome.problems(&name) };
+            self.record.add(Event::Healed { name: name.clone(), packets: healed.outcome.packets.map(Into::into) });
+            healed.notes.into_iter().chain(problems).for_each(|text| self.record.add(Event::Note { text }));
+            state.healed.push(Healed { name, step, outcome: healed.outcome });
+            errors.extend(healed.errors.into_iter().map(Error::from));
         }
         all_of(errors)
     }
 
     /// Heals everything as soon as the run is cancelled or `finished`, whatever the current step is waiting for.
-    /// Until then, it watches for leases that end in the middle of a step.
+    /// Until then, it watches for leases that end in the middle of a step, and for replacements by other processes.
     pub(super) fn heal_on_cancel(&self, finished: &CancelToken) -> Result<()> {
         while !self.cancel.is_cancelled() && finished.sleep(POLL_INTERVAL) {
-            self.lock().active.iter_mut().for_each(|fault| fault.handle.check_planned_end(self.cluster));
+            let is_woken = !lock(&self.wake_signals).drain().is_empty();
+            for Active { handle, .. } in &mut lock(&self.state).active {
+                if is_woken {
+                    handle.poll();
+                }
+                handle.check_planned_end();
+            }
         }
         self.heal(|_| true)
     }
 
+    /// One line for each problem that fails the run.
     pub(super) fn failures(&self, require_hits: bool) -> Vec<String> {
-        let state = self.lock();
-        state.lost.iter().chain(state.hit_failures.iter().filter(|_| require_hits)).cloned().collect()
+        let state = lock(&self.state);
+        let failed =
+            state.healed.iter().filter(|one| !self.context.is_drill && one.outcome.verdict().fails(require_hits));
+        let lines = |Healed { name, step, outcome }: &Healed| -> Vec<_> {
+            outcome.problems(name).into_iter().map(|problem| format!("step {step}: {problem}")).collect()
+        };
+        failed.flat_map(lines).collect()
     }
-}
-
-fn hit_failures(name: &str, healed: &HealedFault) -> Vec<String> {
-    let mut reasons: Vec<_> = healed.early_ends.iter().map(|reason| format!("{name} ended early: {reason}")).collect();
-    match healed.packets {
-        Some(packets) if packets.total() == 0 => reasons.push(format!("{name} matched no packets")),
-        None if reasons.is_empty() => reasons.push(format!("cannot read the packet counters of {name}")),
-        _ => {}
-    }
-    reasons
 }

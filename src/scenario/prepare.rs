@@ -11,77 +11,74 @@ use super::file::Inject;
 use super::request::{FaultStep, Injection, Then};
 use crate::cluster::Node;
 use crate::error::Usage;
-use crate::fault::{Lifetime, Target};
-use crate::inject::{FaultDocument, NetnsTarget, PlanOptions, Sockets};
-use crate::ops::{self, FaultHandle, Place, PlannedPart, Prepared, ProbeRequest, Targets};
+use crate::fault::{Lifetime, PartitionRequest, Target};
+use crate::inject::{FaultDocument, NetnsTarget, Sockets};
+use crate::ops::{
+    self, Injected, Place, Planned, PlannedPart, PrepareOptions, Prepared, ProbeRequest, Subject, Targets,
+};
 use crate::record::{Event, Record};
 
 /// How much longer than planned a remote fault lasts if its host cannot be reached.
 const LEASE_MARGIN: Duration = Duration::from_secs(1);
 
-/// The rules of a step for one namespace.
-pub(crate) struct Part {
-    pub(crate) place: String,
-    pub(crate) name: String,
-    pub(crate) rules: String,
-}
-
-impl From<&PlannedPart<'_>> for Part {
-    fn from(part: &PlannedPart) -> Self {
-        Self { place: part.place.to_owned(), name: part.fault.name.to_string(), rules: part.rules.to_string() }
-    }
-}
-
 /// Completes the events from [`ScenarioContext::fault_events`]. The results are null for a remote node that did not reply.
-pub(super) fn add_commit_results(events: &mut [Event], handle: &FaultHandle) {
-    let parts: HashMap<_, _> = handle.parts().into_iter().map(|part| (part.place, part)).collect();
+pub(super) fn add_commit_results(events: &mut [Event], injected: &Injected) {
+    let parts: HashMap<_, _> = injected.parts.iter().map(|part| (part.place.as_str(), part)).collect();
     for event in events {
-        let Event::Fault { faults, .. } = event else { continue };
+        let Event::Fault { name, faults, .. } = event else { continue };
         for document in faults {
-            let part = document["place"].as_str().and_then(|place| parts.get(place));
-            document["took_ms"] = json!(part.map(|part| part.took.as_secs_f64() * 1e3));
-            document["connections_ended"] = json!(part.map(|part| part.closed.ended));
+            let Some(part) = document["place"].as_str().and_then(|place| parts.get(place)) else { continue };
+            // The commit may have added a suffix.
+            *name = part.fault.name.to_string();
+            document["name"] = json!(name);
+            let commit = part.commit.as_ref();
+            document["took_ms"] = json!(commit.map(|commit| commit.took.as_secs_f64() * 1e3));
+            document["connections_ended"] = json!(commit.map(|commit| commit.closed.ended));
             document["replaced"] =
-                json!(part.map(|part| part.replaced.iter().map(|(name, _)| name).collect::<Vec<_>>()));
+                json!(commit.map(|commit| commit.replaced.iter().map(|(name, _)| name).collect::<Vec<_>>()));
         }
     }
 }
 
 impl ScenarioContext {
     /// The request of a step, with the options of the run applied.
-    pub(super) fn injection(&self, inject: &Inject, lasts: Option<Duration>) -> Result<Injection> {
+    pub(super) fn injection(&self, inject: &Inject) -> Result<Injection> {
         let mut injection = match inject {
             Inject::Arguments(text) => (self.parser.injection)(text, self.plan.seed)?,
             Inject::Request(injection) => (**injection).clone(),
         };
-        let (lifetime, allow_lockout, allow_host_network) = match &mut injection {
+        let (allow_lockout, allow_host_network) = match &mut injection {
             Injection::Fault(FaultStep { request, .. }) => {
-                (&mut request.lifetime, &mut request.allow_lockout, &mut request.allow_host_network)
+                (&mut request.allow_lockout, &mut request.allow_host_network)
             }
-            Injection::Partition(request) => {
-                (&mut request.lifetime, &mut request.overrides.allow_lockout, &mut request.overrides.allow_host_network)
+            Injection::Partition(PartitionRequest { overrides, .. }) => {
+                (&mut overrides.allow_lockout, &mut overrides.allow_host_network)
             }
         };
         *allow_lockout |= self.overrides.allow_lockout;
         *allow_host_network |= self.overrides.allow_host_network;
-        // Unlike a held fault, one with a lease may cut the connection to its host.
-        if let (Lifetime::Held, Some(lasts), true) = (&lifetime, lasts, self.cluster.has_remote_nodes()) {
-            *lifetime = Lifetime::Lease(lasts + LEASE_MARGIN);
-        }
         Ok(injection)
     }
 
-    pub(super) fn prepare(&self, injection: &Injection, dry_run: bool, sockets: &mut Sockets) -> Result<Prepared> {
-        match injection {
-            Injection::Partition(request) => ops::prepare_partition(&self.cluster, request, None, sockets),
-            Injection::Fault(step) => {
-                let options = PlanOptions { dry_run, flap: step.flap };
-                let (request, places) = ops::resolve_subjects(&self.cluster, &step.request, &step.places, step.seed)?;
-                ops::prepare_fault(&self.cluster, self.fault_targets(step, &places)?, &request, options, sockets)
+    /// `lasts` is the duration of the step.
+    pub(super) fn prepare(
+        &self,
+        injection: &Injection,
+        lasts: Option<Duration>,
+        dry_run: bool,
+        sockets: &mut Sockets,
+    ) -> Result<Prepared> {
+        let (subject, flap) = match injection.clone() {
+            Injection::Partition(request) => (Subject::Partition(request), None),
+            Injection::Fault(FaultStep { request, places, seed, flap, .. }) => {
+                require_target(&places)?;
+                (Subject::Fault { request, places, seed }, flap)
             }
-        }?
-        // The record shows the rules before they are committed.
-        .for_this_kernel()
+        };
+        let local_only = matches!(injection.then(), Some(Then::Run(_))).then_some("--then");
+        let remote_lease = lasts.map(|lasts| lasts + LEASE_MARGIN);
+        let options = PrepareOptions { dry_run, is_step: true, local_only, remote_lease };
+        self.executor.prepare(&ops::Injection { subject, flap }, options, sockets)
     }
 
     pub(super) fn fault_targets(&self, step: &FaultStep, places: &[Place]) -> Result<Targets> {
@@ -99,36 +96,32 @@ impl ScenarioContext {
     }
 
     fn targets(&self, places: &[Place]) -> Result<Targets> {
-        if places.is_empty() {
-            bail!(Usage("the step needs a target; add --node, --netns, --pid, --container or --pod".into()));
-        }
-        Targets::locate(&self.cluster, places, |place| match place {
-            Place::Node(name) => self.target(name),
-            Place::Namespace(selector) => selector.open(),
-        })
+        require_target(places)?;
+        Targets::of_step(&self.cluster, places)
     }
 
     /// Writes the rules into the record, and returns the events to add after the commit. The timeline shows a fault on
     /// its peers, and a partition on the nodes that drop packets.
     pub(super) fn fault_events(
         &self,
-        prepared: &Prepared,
+        planned: &Planned,
         step: &str,
         title: &str,
         record: &Record,
     ) -> Result<Vec<Event>> {
         let (local_nodes, mut events) = (self.resolve_local_nodes()?, Vec::new());
-        for PlannedPart { place, namespace, fault, rules, .. } in prepared.parts() {
+        for PlannedPart { place, namespace, fault, rules, .. } in &planned.parts {
             let file = format!("rules/{step}.{}.{}.nft", fault.name, place.replace(['/', ' '], "-"));
-            let file = record.file(file, rules.to_string().as_bytes());
+            let file = record.file(file, rules.as_bytes());
             let mut document = json!(FaultDocument::new(place, fault));
             // A flap ends with this process, and its lease covers only one cycle.
-            let lifetime = if prepared.flap.is_some() { Lifetime::Held } else { fault.lifetime };
+            let lifetime = if planned.flap.is_some() { Lifetime::Held } else { fault.lifetime };
             document["lease_ms"] = lifetime.lease_ms().into();
             document["held"] = (lifetime == Lifetime::Held).into();
             let peers = self.nodes_among(&fault.peers).unwrap_or_else(|| vec![place.to_owned()]);
-            let (text, nodes) = if prepared.partition.is_some() {
-                let receiver = local_nodes.iter().find(|node| namespace.is_some() && node.facts.namespace == namespace);
+            let (text, nodes) = if planned.partition.is_some() {
+                let receiver =
+                    local_nodes.iter().find(|node| namespace.is_some() && node.facts.namespace == *namespace);
                 (
                     format!("drops packets from {}", peers.join(", ")),
                     vec![receiver.map_or(place, |node| &node.node.name).to_owned()],
@@ -165,4 +158,11 @@ impl ScenarioContext {
         let names: Vec<_> = self.cluster.nodes().iter().filter(is_peer).map(|node| node.name.clone()).collect();
         (!names.is_empty()).then_some(names)
     }
+}
+
+fn require_target(places: &[Place]) -> Result<()> {
+    if places.is_empty() {
+        bail!(Usage("the step needs a target; add --node, --netns, --pid, --container or --pod".into()));
+    }
+    Ok(())
 }

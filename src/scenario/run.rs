@@ -51,8 +51,7 @@ pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel
     let telemetry = &context.scenario.telemetry;
     let is_watched = telemetry.on && !context.is_drill && context.cluster.members().next().is_some();
     let watch = is_watched.then(|| Watch::begin(context, telemetry, record, cancel)).transpose()?;
-    let (logs, finished, faults) =
-        (Logs::mark(context), CancelToken::new(), &Faults::new(&context.cluster, record, cancel, !context.is_drill));
+    let (logs, finished, faults) = (Logs::mark(context), CancelToken::new(), &Faults::new(context, record, cancel)?);
 
     record.zero();
     let mut steps =

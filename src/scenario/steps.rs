@@ -177,11 +177,10 @@ impl<'a> Steps<'a> {
     }
 
     fn inject(&mut self, step: &Step, inject: &Inject, title: &str) -> Result<()> {
-        let Runner { context, record, cancel, faults, guard, .. } = self.runner;
-        let injection = context.injection(inject, step.lasts)?;
-        let prepared = context.prepare(&injection, false, &mut self.sockets)?;
-        let events = context.fault_events(&prepared, &self.runner.step, title, record)?;
-        faults.commit(&self.runner.step, prepared, events)?;
+        let Runner { context, cancel, faults, guard, .. } = self.runner;
+        let injection = context.injection(inject)?;
+        let prepared = context.prepare(&injection, step.lasts, false, &mut self.sockets)?;
+        faults.commit(&self.runner.step, title, prepared)?;
         let mut killed = Vec::new();
         match injection.then() {
             Some(Then::Run(command)) => context.script(command, None)?.run(Some(guard), cancel)?,

@@ -76,8 +76,8 @@ for run in "${both[@]}"; do
   ends 1 $run $fault --name other --after 1h -- touch ran; says other
 done
 playdead heal
-ends 4 as_tester playdead $fault --after 1h
 sudoers
+ends 4 as_tester playdead $fault --after 1h
 ends 4 as_tester playdead $fault --after 1h -- touch ran
 [ ! -e ran ]
 ends 0 playdead $fault --after 1h --dry-run

@@ -133,7 +133,7 @@ fn a_user_with_sudo_rights_keeps_their_environment() {
         kill -KILL $!
         eventually is_clean $!
 
-        ends 4 as_tester playdead drill 10.0.0.1:7000 --netns n3 -- touch ran
+        ends 4 as_tester playdead drill 10.0.0.1:7000 --netns n3 --inside -- touch ran
         says 'use sudo'
         sudoers
         ends 4 as_tester playdead drill 10.0.0.1:7000 -- touch ran

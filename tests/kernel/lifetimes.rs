@@ -203,7 +203,7 @@ fn a_fault_that_another_process_holds_is_let_go_when_heal_asks() {
     let alone = Alone::new();
     let mut holder = alone.hold(&["dead-host", PEER, "--hold", "--name", "held"]);
     assert!(alone.succeed(&["status"]).contains(&format!("when process {} exits", holder.id())));
-    let again = alone.playdead(&["dead-host", PEER, "--name", "held", "--replace"]);
+    let again = alone.playdead(&["dead-host", PEER, "--name", "held"]);
     assert_eq!(again.status.code(), Some(1), "{again:?}");
     alone.succeed(&["heal", "held"]);
     assert!(!alone.bites());
@@ -305,7 +305,7 @@ fn a_fault_that_ended_before_its_command_is_told_of() {
     eventually("the command ignores SIGTERM", || is_running("cat"));
     alone.succeed(&["heal", "early"]);
     let ended = running.wait_with_output().unwrap();
-    let expected = "early was healed by a signal or `playdead heal` before the command exited";
+    let expected = "early ended early: it was healed by a signal or `playdead heal`";
     assert!(ended.status.code() == Some(3) && said(&ended).contains(expected), "{ended:?}");
 }
 

@@ -149,18 +149,19 @@ fn session_runs_nothing_as_root_for_its_caller() {
 
         # The etcd member makes --split check the health of all members.
         hold() {
-            jq -cn --argjson location "$1" '{do: "hold", engines: {}, verbose: false,
-                injection: {json: false, subject: {partition: {sides: {split: "halves"}, seed: 1, "one-way": false,
-                    lifetime: null, overrides: {replace: false, "allow-lockout": false, "allow-host-network": false}}}},
-                cluster: {"other-names": "rejected", nodes: [
+            jq -cn --argjson location "$1" '
+                {open: {"etcd-access": {}, verbose: false, cluster: {"other-names": "rejected", nodes: [
                     {location: {local: {netns: "n1"}}, node: {name: "a", addresses: [], client_port: 80, check: "etcd"}},
                     {location: $location,
-                     node: {name: "b", addresses: [], client_port: 80, check: {command: "touch /run/work/ran"}}}]}}' |
-                as_tester playdead session
+                     node: {name: "b", addresses: [], client_port: 80, check: {command: "touch /run/work/ran"}}}]}}},
+                {prepare: {injection: {subject: {partition: {sides: {split: "halves"}, seed: 1, "one-way": false,
+                    lifetime: null, overrides: {replace: false, "allow-lockout": false, "allow-host-network": false}}}}}},
+                {commit: {}}
+                | {do: "delegate", call: .}' | as_tester playdead session
         }
         spawn 2 web python3 -m http.server 80
         eventually bash -c ': </dev/tcp/10.0.0.2/80'
-        hold '{"local": {"netns": "n2"}}' | jq -es 'length == 2 and all(.ok)'
+        hold '{"local": {"netns": "n2"}}' | jq -es 'length == 3 and all(has("ok"))'
         hold '{"via": {"words": ["touch", "/run/work/ran"], "directory": "/run/work"}}' | jq -en 'input.code == 2'
         hold '{"local": {"netns": "/root/secret"}}' | jq -en 'input.code == 4'
         [ ! -e ran ]
@@ -171,10 +172,10 @@ fn session_runs_nothing_as_root_for_its_caller() {
 #[test]
 fn session_does_not_follow_a_path_given_as_a_lab_name() {
     run_with_sudo(
-        r#"jq -cn '{do: "hold", engines: {}, verbose: false, cluster: {"other-names": {"in-lab": "/run/secret"}, nodes: []},
-            injection: {json: false, subject: {fault: {request: {kind: "dead-host", peers: ["10.0.0.1"]},
-                "allow-host-network": false, places: [{node: "etcd1"}]}}}}' >request
-        SUDO_UID=$(id -u tester) strace -fo trace -e trace=%file playdead session <request | jq -en 'input.code == 1'
+        r#"jq -cn '{open: {"etcd-access": {}, verbose: false, cluster: {"other-names": {"in-lab": "/run/secret"}, nodes: []}}},
+            {prepare: {injection: {subject: {fault: {request: {kind: "dead-host", peers: ["10.0.0.1"]}, places: [{node: "etcd1"}]}}}}}
+            | {do: "delegate", call: .}' >request
+        SUDO_UID=$(id -u tester) strace -fo trace -e trace=%file playdead session <request | jq -es '.[1].code == 1'
         grep -q /etc/netns trace
         ends 1 grep /run/secret trace"#,
     );

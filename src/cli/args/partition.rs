@@ -65,6 +65,7 @@ impl PartitionArgs {
             (None, None) => Sides::Groups(self.groups.iter().map(group).collect()),
         };
         PartitionRequest {
+            separate: false,
             sides,
             seed: self.commit.seed(),
             one_way: self.one_way,

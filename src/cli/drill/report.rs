@@ -4,9 +4,10 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::cli::{out, table};
 use crate::mask::mask;
 use crate::record::{Event, FORMAT, Outcome, RoundReport, RoundResult, Stamped, truncate, wrapped};
+use crate::render;
+use crate::render::table;
 use crate::scenario::Ended;
 
 const COLUMNS: usize = 100;
@@ -33,7 +34,7 @@ impl Report<'_> {
 
     pub(super) fn document(&self) -> Value {
         json!({
-            "format": out::FORMAT,
+            "format": render::FORMAT,
             "outcome": self.ended.outcome,
             "failed": self.ended.failed.iter().map(|line| mask(line)).collect::<Vec<_>>(),
             "took_ms": self.took_ms(),

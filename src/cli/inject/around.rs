@@ -3,42 +3,32 @@
 use std::process::ExitCode;
 use std::time::Instant;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
-use super::{Ending, Invocation};
-use crate::cli::hold::{Command, Running, Signals};
+use super::Invocation;
+use super::held::HeldFault;
+use crate::cli::hold::{Command, Running};
 use crate::cli::out;
 use crate::error::{NOT_EXECUTABLE, NOT_FOUND};
-use crate::inject::Packets;
-
-/// A fault that is committed and announced.
-pub(super) struct Active<'a> {
-    pub(super) heal: Box<dyn FnOnce() -> Result<Ending> + 'a>,
-    /// The signals since the commit.
-    pub(super) signals: Signals,
-    /// When this process must heal the fault.
-    pub(super) planned_end: Option<Instant>,
-}
+use crate::inject::{Cause, EarlyEnd, Outcome, Verdict};
+use crate::linux::signals::{Signals, is_terminating, is_wake};
+use crate::render::fault::HeldUntil;
 
 impl Invocation<'_> {
-    pub(super) fn run_command<'a>(
-        &self,
-        command: &Command,
-        inject: impl FnOnce() -> Result<Active<'a>>,
-    ) -> Result<ExitCode> {
+    pub(super) fn run_command(&self, command: &Command) -> Result<ExitCode> {
         let Some(after) = self.args.after else {
-            let fault = inject()?;
-            return self.finish_command(command.start(), fault);
+            let (fault, signals) = self.inject(HeldUntil::CommandExits)?;
+            return self.finish_command(command.start(), fault, signals);
         };
         let mut signals = Signals::catch()?;
         let (mut running, mut is_interrupted) = (command.start(), false);
-        let exit = running.wait_until(&mut signals, Some(Instant::now() + after), || is_interrupted = true)?;
-        if exit.is_some() || is_interrupted {
-            return Ok(self.report_no_injection(running.wait(&mut signals, || {})?, is_interrupted));
+        let on_signal = |origin: &_| is_interrupted |= is_terminating(origin);
+        if running.wait_until(&mut signals, Some(Instant::now() + after), on_signal)?.is_some() || is_interrupted {
+            return Ok(self.report_no_injection(running.wait(&mut signals, |_| {})?, is_interrupted));
         }
-        match inject() {
+        match self.inject(HeldUntil::CommandExits) {
             // Only this queue has the signals that arrived during planning.
-            Ok(fault) => self.finish_command(running, Active { signals, ..fault }),
+            Ok((fault, _)) => self.finish_command(running, fault, signals),
             Err(error) => {
                 out::note("the fault could not be injected; sending SIGTERM to the command");
                 running.stop(&mut signals)?;
@@ -47,33 +37,41 @@ impl Invocation<'_> {
         }
     }
 
-    /// Heals at the planned end, when the command exits, or at the first terminating signal.
-    fn finish_command(&self, mut running: Running, fault: Active) -> Result<ExitCode> {
-        let Active { heal, mut signals, planned_end } = fault;
-        let (mut heal, mut interrupted) = (Some(heal), None);
-        let exit = running.wait_until(&mut signals, planned_end, || {
-            if let Some(heal) = heal.take() {
-                interrupted = Some(heal().map(|ending| Ending { is_interrupted: true, ..ending }));
+    /// Heals at the planned end, when the command exits, at the first terminating signal, or for a replacement.
+    fn finish_command(&self, mut running: Running, mut fault: HeldFault, mut signals: Signals) -> Result<ExitCode> {
+        let mut is_reported = false;
+        let exit = running.wait_until(&mut signals, fault.planned_end, |origin| {
+            if is_reported {
+                return;
+            }
+            if is_terminating(origin) {
+                is_reported = true;
+                fault.handle.end_early(EarlyEnd::interrupted());
                 // An interactive command may survive Ctrl-C and keep running.
                 out::note("interrupted; waiting for the command to exit");
+            } else if is_wake(origin) && fault.poll() && fault.handle.heal().outcome.has(Cause::Replaced) {
+                is_reported = true;
+                out::note(&format!("another process replaced {}; the command keeps running", fault.name));
             }
         })?;
-        let healed = heal.map(|heal| heal());
-        if let (None, Some(Ok(ending))) = (exit, &healed)
-            && ending.healing.clone().into_result().is_ok()
-        {
-            out::note(&format!("healed {}; waiting for the command to exit", ending.name));
+        if fault.handle.heal().errors.is_empty() && exit.is_none() && !is_reported {
+            out::note(&format!("healed {}; waiting for the command to exit", fault.name));
         }
-        let code = running.wait(&mut signals, || {})?;
-        let ending = healed.or(interrupted).context("internal error: the fault was not healed")??;
-        self.report_ending(&ending)?;
+        let code = running.wait(&mut signals, |_| {})?;
+        let outcome = self.report_end(&mut fault)?;
+        if outcome.packets.is_some_and(|packets| packets.total() > 0) {
+            out::error(&fault.counts(&outcome));
+        }
         // A command that could not be started explains the missing hits.
-        if matches!(code, NOT_EXECUTABLE | NOT_FOUND) && ending.packets == Packets::default() {
-            return Ok(code.into());
+        if outcome.verdict() == Verdict::Untested && !matches!(code, NOT_EXECUTABLE | NOT_FOUND) {
+            out::warnings(&outcome.explain(&fault.name));
         }
-        let has_tested = report_hits(&ending);
-        let must_test = self.args.run.require_hits || ending.was_lost;
-        Ok(if code == 0 && must_test && !has_tested { 3 } else { code }.into())
+        Ok(self.exit_code(code, &outcome))
+    }
+
+    /// The command's own failure takes precedence.
+    fn exit_code(&self, code: u8, outcome: &Outcome) -> ExitCode {
+        if code == 0 && outcome.verdict().fails(self.args.run.require_hits) { 3 } else { code }.into()
     }
 
     fn report_no_injection(&self, code: u8, is_interrupted: bool) -> ExitCode {
@@ -85,25 +83,6 @@ impl Invocation<'_> {
                  --after",
             );
         }
-        if code == 0 && self.args.run.require_hits { 3 } else { code }.into()
+        self.exit_code(code, &Outcome::default())
     }
-}
-
-/// Prints the counters. Returns whether the fault matched traffic and lasted as long as planned.
-fn report_hits(ending: &Ending) -> bool {
-    let name = &ending.name;
-    if ending.is_interrupted {
-        out::error(&format!("{name} was healed by a signal or `playdead heal` before the command exited"));
-    }
-    let has_lasted = !ending.is_interrupted && ending.early_ends.is_empty();
-    let Packets { to, from } = ending.packets;
-    if to + from > 0 {
-        out::error(&ending.counts());
-    } else if has_lasted {
-        out::error(&format!(
-            "warning: {name} matched no packets, so nothing was tested; check the peer's address and port, and that \
-             the traffic passes through the target namespace"
-        ));
-    }
-    to + from > 0 && has_lasted
 }

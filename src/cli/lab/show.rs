@@ -6,11 +6,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::cli::out::FORMAT;
-use crate::cli::out::Outcome;
-use crate::cli::table;
 use crate::cluster::{Live, Snapshot, View};
 use crate::lab::{self, EtcdStatus, Node, NodeStatus, Removed};
+use crate::render::{FORMAT, Rendered, table};
 
 /// A lab as it is now.
 pub(super) struct Status {
@@ -38,7 +36,7 @@ impl Status {
     }
 }
 
-pub(super) fn made(lab: &str, nodes: &[Node], quorum_after: Duration) -> Outcome {
+pub(super) fn made(lab: &str, nodes: &[Node], quorum_after: Duration) -> Rendered {
     let (logs, seconds) = (lab::log_directory(lab), quorum_after.as_secs_f64());
     let mut table = table::new(["NODE", "NAMESPACE", "ADDRESSES"]);
     for node in nodes {
@@ -47,10 +45,10 @@ pub(super) fn made(lab: &str, nodes: &[Node], quorum_after: Duration) -> Outcome
     let text = format!("{}quorum after {seconds:.1} s; logs in {}\n", table::text(&table), logs.display());
     let nodes: Vec<_> = nodes.iter().map(node_json).collect();
     let document = json!({ "format": FORMAT, "lab": lab, "nodes": nodes, "quorum_after_s": seconds, "logs": logs });
-    Outcome::new(text, document)
+    Rendered::new(text, document)
 }
 
-pub(super) fn removed(lab: &str, removed: &Removed) -> Outcome {
+pub(super) fn removed(lab: &str, removed: &Removed) -> Rendered {
     let mut text = match removed.nodes.as_slice() {
         [] => format!("lab {lab:?} does not exist"),
         nodes => format!("removed lab {lab:?}: {}", nodes.join(", ")),
@@ -59,20 +57,20 @@ pub(super) fn removed(lab: &str, removed: &Removed) -> Outcome {
         let _ = write!(text, "; logs kept in {}", logs.display());
     }
     let document = json!({ "format": FORMAT, "lab": lab, "removed": removed.nodes, "logs": removed.logs });
-    Outcome::new(text + "\n", document)
+    Rendered::new(text + "\n", document)
 }
 
-pub(super) fn done(done: &str, nodes: &[(&Node, Option<u32>)]) -> Outcome {
+pub(super) fn done(done: &str, nodes: &[(&Node, Option<u32>)]) -> Rendered {
     let mut text = String::new();
     for (node, pid) in nodes {
         let process = pid.map(|pid| format!(" (etcd, process {pid})")).unwrap_or_default();
         let _ = writeln!(text, "{done} {}/{}{process}", node.lab, node.name);
     }
     let nodes = nodes.iter().map(|(node, pid)| json!({ "lab": node.lab, "name": node.name, "pid": pid }));
-    Outcome::new(text, json!({ "format": FORMAT, "done": done, "nodes": nodes.collect::<Vec<_>>() }))
+    Rendered::new(text, json!({ "format": FORMAT, "done": done, "nodes": nodes.collect::<Vec<_>>() }))
 }
 
-pub(super) fn status(all: &[Status]) -> Outcome {
+pub(super) fn status(all: &[Status]) -> Rendered {
     let texts: Vec<_> = all.iter().map(one_status_text).collect();
     let text = if texts.is_empty() {
         "no lab is running; create one with `sudo playdead lab up`\n".to_owned()
@@ -83,7 +81,7 @@ pub(super) fn status(all: &[Status]) -> Outcome {
         let nodes: Vec<_> = status.nodes.iter().map(|node| node_status_json(status, node)).collect();
         json!({ "lab": status.lab, "quorum": status.has_quorum(), "nodes": nodes })
     });
-    Outcome::new(text, json!({ "format": FORMAT, "labs": labs.collect::<Vec<_>>() }))
+    Rendered::new(text, json!({ "format": FORMAT, "labs": labs.collect::<Vec<_>>() }))
 }
 
 fn one_status_text(status: &Status) -> String {

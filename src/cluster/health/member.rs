@@ -5,17 +5,46 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
+use serde::{Deserialize, Serialize};
 
 use super::command;
-use crate::cluster::check::{Answer, Check, Endpoint, Live, QueryError, Question, Quorum, first_to_accept};
+use crate::cluster::check::{
+    Access, Answer, Check, Endpoint, HttpPaths, Live, QueryError, Question, Quorum, first_to_accept,
+};
 use crate::cluster::node::{Location, Node};
-use crate::cluster::protocol::HealthQuery;
 use crate::cluster::view::{PeerReachability, View};
 use crate::error::Usage;
 use crate::fault::shares::{NodeFacts, is_routable};
 use crate::inject::node_facts;
 use crate::linux::netns::NetNs;
 use crate::linux::thread::{at_once, start_in};
+use crate::session::Capability;
+
+/// The `health` request of the remote protocol.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(tag = "do", rename = "health")]
+pub(crate) struct HealthQuery {
+    /// The name of the member to check.
+    pub(super) itself: String,
+    pub(super) members: Vec<Node>,
+    #[serde(rename = "patience")]
+    pub(super) timeout: Duration,
+}
+
+impl HealthQuery {
+    /// The capability that a host needs for this query, if any.
+    pub(super) fn needed_capability(&self) -> Option<Capability> {
+        self.members.iter().any(has_extended_check).then_some(Capability::ExtendedChecks)
+    }
+}
+
+fn has_extended_check(node: &Node) -> bool {
+    let is_basic = matches!(
+        node.check,
+        None | Some(Check::Etcd | Check::Zookeeper | Check::Tcp | Check::Http(HttpPaths::Quorum(_)))
+    );
+    !is_basic || node.access != Access { tls: node.access.tls.clone(), ..Access::default() }
+}
 
 /// The remote side of a health check: the view of the member that lives in `ns`.
 pub(crate) fn answer_query(ns: &NetNs, query: &HealthQuery) -> Result<View> {

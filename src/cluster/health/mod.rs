@@ -12,7 +12,7 @@ mod role;
 mod snapshot;
 
 pub(crate) use deadlock::stateful_set_deadlock;
-pub(crate) use member::answer_query;
+pub(crate) use member::{HealthQuery, answer_query};
 pub(crate) use monitor::{HEALTH_TIMEOUT, Observer, check_health, poll_health, validate_members};
 pub(crate) use role::Role;
 pub(crate) use snapshot::Snapshot;

@@ -5,19 +5,19 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
+use super::member::HealthQuery;
 use super::snapshot::Snapshot;
 use super::{command, member};
 use crate::cluster::check::{Access, Answer, Check, Live, Question, Quorum};
 use crate::cluster::node::Node;
-use crate::cluster::protocol::{HealthQuery, Request};
-use crate::cluster::remote::REPLY_TIMEOUT;
 use crate::cluster::resolve::{Cluster, ResolvedNode, State};
 use crate::cluster::view::{PeerReachability, View};
-use crate::error::{NotRunning, Usage};
+use crate::error::{Missing, NotRunning, Usage, is_of};
 use crate::fault::in_place;
 use crate::inject::NetnsTarget;
 use crate::linux::netns::NetNs;
 use crate::linux::thread::at_once;
+use crate::session::REPLY_TIMEOUT;
 
 /// The default time limit of each request. A member with a quorum answers in milliseconds.
 pub(crate) const HEALTH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -74,6 +74,12 @@ pub(crate) fn check_health(cluster: &Cluster, observers: &[Observer], timeout: D
         cluster.resolve(|node| node.is_member() || node.via().is_none() || !node.addresses.is_empty())?;
     for one in &mut resolved {
         one.node.access = cluster.access(&one.node.name)?;
+        if one.node.is_member()
+            && one.node.is_local()
+            && matches!(&one.state, State::Unknown(error) if is_of::<Missing>(error))
+        {
+            one.require_running()?;
+        }
         if matches!(one.state, State::NotRunning(_)) {
             // Another container may have taken over its address.
             one.node.addresses.clear();
@@ -204,9 +210,10 @@ impl Round<'_> {
         for member in members.iter_mut().filter(|member| member.name != node.name || node.check_command().is_some()) {
             (member.check, member.access) = (Some(Check::Tcp), Access::default());
         }
-        let query = Request::Health(HealthQuery { itself: node.name.clone(), members, timeout: self.timeout });
+        let query = HealthQuery { itself: node.name.clone(), members, timeout: self.timeout };
         // Two requests of a check may time out in turn.
-        let mut view: View = self.cluster.call(node, &query, 2 * self.timeout + REPLY_TIMEOUT)?;
+        let mut view: View =
+            self.cluster.call(node, &query, query.needed_capability(), 2 * self.timeout + REPLY_TIMEOUT)?;
         if let Some(text) = node.check_command() {
             view.answer.quorum = command::quorum(node, text, self.timeout + REPLY_TIMEOUT);
         }

@@ -9,7 +9,8 @@ use anyhow::{Context, Error, Result, anyhow, bail};
 use super::{FlapReport, Flapping, Transition};
 use crate::error::LeaseLapsed;
 use crate::fault::FlapSchedule;
-use crate::inject::{BothHits, LocalFault, Packets};
+use crate::inject::{BothHits, Cause, LocalFault, Outcome, Packets};
+use crate::linux::signals::{WAKE, signal_own_process};
 use crate::linux::thread::start;
 use crate::linux::timer::{Stop, Timer};
 
@@ -21,20 +22,32 @@ pub(crate) enum FlapEvent {
     },
 }
 
+impl FlapEvent {
+    /// A listener for a holder that waits for signals.
+    pub(crate) fn wake_at_end(self) {
+        if let Self::Finished { .. } = self {
+            signal_own_process(WAKE);
+        }
+    }
+}
+
 /// The final counters by namespace, or why flapping failed.
-type Outcome = Result<Vec<(String, BothHits)>, String>;
+type FinalHits = Result<Vec<(String, BothHits)>, String>;
+
+/// The report, unless flapping failed, with the outcome and the errors.
+type Ending = (Option<FlapReport>, (Outcome, Vec<Error>));
 
 pub(crate) struct FlapRunner {
     flapping: Arc<Flapping>,
     schedule: FlapSchedule,
-    thread: Option<(Stop, JoinHandle<Result<FlapReport>>)>,
+    thread: Option<(Stop, JoinHandle<Ending>)>,
     /// Set just before the tables are deleted.
-    outcome: Arc<OnceLock<Outcome>>,
+    last_reading: Arc<OnceLock<(FinalHits, Outcome)>>,
 }
 
 impl FlapRunner {
     pub(crate) fn new(flapping: Flapping, schedule: FlapSchedule) -> Self {
-        Self { flapping: Arc::new(flapping), schedule, thread: None, outcome: Arc::default() }
+        Self { flapping: Arc::new(flapping), schedule, thread: None, last_reading: Arc::default() }
     }
 
     pub(crate) fn fault(&self) -> &LocalFault {
@@ -43,7 +56,7 @@ impl FlapRunner {
 
     /// Returns after the first activation, so that the next command or step never sees a healthy peer first.
     pub(crate) fn start(&mut self, listener: impl Fn(FlapEvent) + Send + 'static) -> Result<()> {
-        let (flapping, outcome) = (Arc::clone(&self.flapping), Arc::clone(&self.outcome));
+        let (flapping, last_reading) = (Arc::clone(&self.flapping), Arc::clone(&self.last_reading));
         let (schedule, (timer, stop)) = (self.schedule, Timer::new()?);
         let (on_transition, transitions) = mpsc::channel();
         let thread = start(move || {
@@ -51,15 +64,19 @@ impl FlapRunner {
                 let _ = on_transition.send(());
                 listener(FlapEvent::Transition(transition));
             });
-            outcome.get_or_init(|| {
-                report.as_ref().map(|report| report.hits.clone()).map_err(|error| format!("{error:#}"))
-            });
-            // If this fails, the inactive tables end with their sockets. Only a bypassed slow link affects the result.
-            let mut errors = flapping.fault.heal().into_iter().filter_map(Result::err);
-            let bypassed = errors.find(|error| error.is::<LeaseLapsed>() && flapping.fault.needs_holder());
-            let report = bypassed.map_or(report, Err);
-            listener(FlapEvent::Finished { is_complete: report.as_ref().is_ok_and(|report| report.is_complete) });
-            report
+            let hits = report.as_ref().map(|report| report.hits.clone()).map_err(|error| format!("{error:#}"));
+            let packets = report.as_ref().ok().and_then(FlapReport::packets);
+            last_reading.get_or_init(|| (hits, flapping.fault.outcome(packets).unwrap_or_default()));
+            // If healing fails, the inactive tables end with their sockets.
+            let (mut outcome, _) = flapping.fault.heal();
+            outcome.packets = outcome.packets.or(packets);
+            let is_complete = report.as_ref().is_ok_and(|report| report.is_complete) && !outcome.has(Cause::Lapsed);
+            listener(FlapEvent::Finished { is_complete });
+            match report {
+                Ok(report) => (Some(report), (outcome, Vec::new())),
+                Err(error) if error.is::<LeaseLapsed>() => (None, (outcome, Vec::new())),
+                Err(error) => (None, (outcome, vec![error])),
+            }
         })?;
         self.thread = Some((stop, thread));
         // If the thread ends without a transition, `stop` reports why.
@@ -68,12 +85,12 @@ impl FlapRunner {
     }
 
     pub(crate) fn has_finished(&self) -> bool {
-        self.outcome.get().is_some()
+        self.last_reading.get().is_some()
     }
 
     /// Fails if flapping has ended with an error.
     pub(crate) fn check(&self) -> Result<()> {
-        if let Some(Err(reason)) = self.outcome.get() {
+        if let Some((Err(reason), _)) = self.last_reading.get() {
             bail!("flapping failed: {reason}");
         }
         Ok(())
@@ -81,14 +98,17 @@ impl FlapRunner {
 
     /// The counters of the namespaces that have the fault, or that had it when flapping ended.
     fn counters(&self) -> Result<Vec<BothHits>> {
-        // The outcome is read last, because the tables may be deleted meanwhile.
+        // The last reading takes precedence, because the tables may be deleted meanwhile.
         let current = self.flapping.hits();
-        let all = self.outcome.get().map_or(current, |outcome| Ok(outcome.clone().unwrap_or_default()))?;
+        let all = self.last_reading.get().map_or(current, |(hits, _)| Ok(hits.clone().unwrap_or_default()))?;
         Ok(all.into_iter().map(|(_, hits)| hits).collect())
     }
 
-    pub(crate) fn packets(&self) -> Result<Option<Packets>> {
-        Ok(Packets::sum(self.counters()?.into_iter().map(|hits| Some(hits.packets()))))
+    /// The outcome so far, or at the end of flapping.
+    pub(crate) fn outcome(&self) -> Result<Outcome> {
+        let packets = Packets::sum(self.counters()?.into_iter().map(|hits| Some(hits.packets())));
+        let current = self.fault().outcome(packets);
+        self.last_reading.get().map_or(current, |(_, outcome)| Ok(outcome.clone()))
     }
 
     /// The sum over all namespaces. Fails if the fault is gone from any of them.
@@ -108,9 +128,9 @@ impl FlapRunner {
         self.fault().roll_back(cause)
     }
 
-    pub(crate) fn stop(&mut self) -> Result<FlapReport> {
-        let Some((stop, thread)) = self.thread.take() else { return Ok(FlapReport::default()) };
+    pub(crate) fn stop(&mut self) -> Result<Ending> {
+        let Some((stop, thread)) = self.thread.take() else { return Ok(Ending::default()) };
         drop(stop);
-        thread.join().map_err(|_| anyhow!("the flap thread panicked"))?
+        thread.join().map_err(|_| anyhow!("the flap thread panicked"))
     }
 }

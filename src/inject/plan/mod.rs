@@ -27,6 +27,8 @@ pub(crate) struct FaultPlan {
     pub(crate) rules: Ruleset,
     /// The sockets of the peers' processes, by inode.
     pub(crate) theirs: HashSet<u32>,
+    /// The addresses that each host name among the peers had.
+    pub(super) host_names: Vec<Vec<Target>>,
     /// Notes for the user.
     pub(crate) notes: Vec<String>,
     /// The same fault in the namespaces that NAT this one's traffic.
@@ -49,6 +51,7 @@ impl FaultPlan {
             facts,
             rules,
             theirs: HashSet::new(),
+            host_names: Vec::new(),
             notes: Vec::new(),
             companions: Vec::new(),
             line: None,

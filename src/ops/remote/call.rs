@@ -6,16 +6,18 @@ use anyhow::{Context, Error, Result};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Capability, LOGIN_TIMEOUT, Node, REPLY_TIMEOUT, RemoteSession};
+use crate::cluster::{LOGIN_TIMEOUT, Node};
 use crate::error::{Missing, is_of};
 use crate::fault::Name;
 use crate::linux::thread::at_once;
 use crate::ops::request::{HealRequest, ProbeRequest, RenewRequest};
+use crate::session::{Capability, REPLY_TIMEOUT};
 
 #[derive(Serialize)]
 #[serde(tag = "do", rename_all = "kebab-case")]
 pub(crate) enum Operation<'a> {
     Counters { name: &'a Name },
+    Outcome { key: &'a Name, heal: bool },
     Heal(&'a HealRequest),
     Renew(&'a RenewRequest),
     Status {},
@@ -45,7 +47,7 @@ pub(crate) fn call<D: DeserializeOwned>(
 }
 
 fn exchange<D: DeserializeOwned>(node: &Node, operation: &Operation, timeout: Duration) -> Result<SessionReport<D>> {
-    let mut session = RemoteSession::open_public(node, LOGIN_TIMEOUT)?;
+    let mut session = node.open_public_session(LOGIN_TIMEOUT)?;
     let mut report: SessionReport<D> = session.call(operation, timeout)?;
     // An old host reports success while a fault that it overlooks stays active.
     if matches!(operation, Operation::Heal(_) | Operation::Status {})

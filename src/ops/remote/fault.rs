@@ -1,56 +1,36 @@
-//! Commits a fault on several hosts at the same time, renews it, and heals it.
+//! Commits a fault on several hosts at the same time, and heals it.
 
-use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex};
+use std::borrow::Cow;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Error, Result, anyhow, bail};
+use anyhow::{Error, Result, anyhow, bail};
 use jiff::Timestamp;
-use serde::Deserialize;
-use serde::de::IgnoredAny;
 
-use super::call::Operation;
-use super::host::{Clock, Host};
-use crate::cluster::protocol::{Committed, PrepareReply, Request, nanos};
-use crate::cluster::{REPLY_TIMEOUT, RemoteSession};
-use crate::error::{NotRunning, is_of};
-use crate::fault::{Kind, Lifetime, Name};
-use crate::inject::{Dropped, Packets};
-use crate::linux::thread::{at_once, lock, start};
+use super::held_part::RemotePart;
+use crate::error::{ErrorReport, NameTaken, is_of};
+use crate::inject::{Dropped, HealedFault, Outcome};
+use crate::linux::thread::at_once;
 use crate::linux::timer;
-use crate::ops::dropped::DropReport;
-use crate::ops::request::{HealRequest, RenewRequest};
+use crate::ops::backend::Backend;
+use crate::ops::injected::{CommitResult, HostCommit, Injected, InjectedPart};
+use crate::session::REPLY_TIMEOUT;
+use crate::session::protocol::nanos;
 
-/// The lease of a fault that lasts as long as this process. It bounds how long the fault outlives a killed controller.
-pub(super) const HELD_LEASE: Duration = Duration::from_secs(10);
-const RENEW_INTERVAL: Duration = Duration::from_secs(2);
 /// The commit time is this far ahead, plus three of the slowest round trips.
 const COMMIT_DELAY: Duration = Duration::from_millis(300);
 /// How long after the commit time a host may take to reply, if the fault may have cut it off.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct RemoteFault {
-    pub(crate) parts: Vec<RemotePart>,
+    parts: Vec<RemotePart>,
     /// When the first lease expires, by the clock of this host.
-    pub(crate) lease_ends: Timestamp,
-}
-
-/// The fault on one node.
-pub(crate) struct RemotePart {
-    pub(crate) node: String,
-    pub(crate) namespace: String,
-    pub(crate) plan: PrepareReply,
-    /// `None` if the node did not reply, usually because the fault has cut it off.
-    pub(crate) committed: Option<Committed>,
-    /// How long after the scheduled time the node committed.
-    pub(crate) committed_ms: Option<f64>,
-    /// What a slow fault had dropped when it was healed.
-    dropped: Option<Dropped>,
-    clock: Clock,
-    session: Arc<Mutex<RemoteSession>>,
-    /// Dropping this stops the renewals.
-    renewer: Option<Sender<()>>,
+    lease_ends: Timestamp,
+    /// `None` if the fault lasts until this process heals it.
+    planned_end: Option<Instant>,
+    /// The counts of the parts that a newer fault has replaced.
+    replaced: Outcome,
+    removal: Option<HealedFault>,
 }
 
 impl RemoteFault {
@@ -64,25 +44,24 @@ impl RemoteFault {
             bail!("interrupted; nothing was changed");
         }
         let slowest = parts.iter().map(|part| part.clock.round_trip).max().unwrap_or_default();
-        let delay = COMMIT_DELAY + 3 * slowest;
+        let (delay, is_held) = (COMMIT_DELAY + 3 * slowest, parts.iter().any(RemotePart::is_held));
         let commit_ns = i128::from(nanos(timer::now()? + delay));
         let lease_ends = Timestamp::from_second((Timestamp::now() + delay + lease).as_second() + 1)?;
-        let schedule = |part: &RemotePart| {
-            lock(&part.session).send(&Request::Commit { at_ns: u64::try_from(commit_ns + part.clock.ahead_ns)? })
-        };
-        let scheduled: Vec<_> = parts.iter().map(schedule).collect();
+        let planned_end = (!is_held).then(|| Instant::now() + delay + lease);
+        let scheduled: Vec<_> = parts.iter().map(|part| part.schedule_commit(commit_ns)).collect();
 
-        let timeout = if parts.iter().any(RemotePart::is_held) { REPLY_TIMEOUT } else { COMMIT_TIMEOUT };
-        let deadline = Instant::now() + delay + timeout + 3 * slowest;
+        let deadline = Instant::now() + delay + if is_held { REPLY_TIMEOUT } else { COMMIT_TIMEOUT } + 3 * slowest;
         log::debug!("scheduled the commit on {} nodes in {} ms", parts.len(), delay.as_millis());
-        let (mut fault, mut failure) = (Self { parts: Vec::new(), lease_ends }, None);
+        let mut fault =
+            Self { parts: Vec::new(), lease_ends, planned_end, replaced: Outcome::default(), removal: None };
+        let mut failure = None;
         for (mut part, scheduled) in parts.into_iter().zip(scheduled) {
             match scheduled.and_then(|()| part.await_commit(commit_ns, deadline)) {
                 Ok(()) => fault.parts.push(part),
                 Err(error) => {
-                    failure = failure.or(Some(error.context(part.node.clone())));
+                    failure = failure.or(Some(error.context(part.node.name.clone())));
                     // Unlike a session that replied with an error, a lost one may have committed or may still commit.
-                    if lock(&part.session).is_unresponsive() {
+                    if part.is_unresponsive() {
                         sleep(deadline.saturating_duration_since(Instant::now()));
                         fault.parts.push(part);
                     }
@@ -91,192 +70,127 @@ impl RemoteFault {
         }
         let failure = failure.or_else(|| is_interrupted().then(|| anyhow!("interrupted")));
         match failure.or_else(|| fault.parts.iter_mut().try_for_each(RemotePart::start_renewing).err()) {
-            Some(cause) => Err(fault.roll_back(&cause)),
+            Some(cause) => Err(Box::new(fault).roll_back(cause)),
             None => Ok(fault),
         }
     }
 
-    /// Heals the nodes that are reachable. Returns `cause` with the result added.
-    pub(crate) fn roll_back(mut self, cause: &Error) -> Error {
-        let (mut healed, mut remaining) = (Vec::new(), Vec::new());
-        for (node, result) in self.heal() {
+    fn has_run_out(&self) -> bool {
+        self.planned_end.is_some_and(|end| end <= Instant::now())
+    }
+
+    fn heal_parts(&mut self) -> Vec<Result<Outcome>> {
+        self.parts.retain(RemotePart::has_rules);
+        let (lease_ends, has_run_out) = (self.lease_ends, self.has_run_out());
+        at_once(self.parts.iter_mut().map(|part| move || part.heal(lease_ends, has_run_out)).collect())
+    }
+}
+
+impl Backend for RemoteFault {
+    fn injected(&self) -> Injected<'_> {
+        let parts = self.parts.iter().map(|part| InjectedPart {
+            place: part.node.name.clone(),
+            namespace: Some(part.namespace.clone()),
+            fault: Cow::Borrowed(&part.plan.fault),
+            has_rules: part.has_rules(),
+            commit: part.committed.as_ref().map(|committed| CommitResult {
+                took: committed.took,
+                closed: committed.closed.clone(),
+                replaced: committed.replaced.clone(),
+            }),
+        });
+        let hosts = self.parts.iter().map(|part| HostCommit {
+            node: part.node.name.clone(),
+            committed_ms: part.committed_ms,
+            uncertain_ms: part.clock.round_trip.as_secs_f64() * 1e3 / 2.0,
+            lease_ends: self.lease_ends,
+        });
+        let times = || self.parts.iter().filter_map(|part| part.committed_ms);
+        let spread_ms = times().reduce(f64::max).zip(times().reduce(f64::min)).map(|(last, first)| last - first);
+        Injected { parts: parts.collect(), partition: None, spread_ms, hosts: hosts.collect() }
+    }
+
+    fn notes(&self) -> Vec<String> {
+        let of_node = |RemotePart { node, committed, .. }: &RemotePart| match (&node.name, committed) {
+            (node, Some(committed)) => committed.notes.iter().map(|note| format!("{node}: {note}")).collect(),
+            (node, None) => {
+                vec![format!("no reply from {node} after the commit; its fault expires at {}", self.lease_ends)]
+            }
+        };
+        self.parts.iter().flat_map(of_node).collect()
+    }
+
+    fn outcome(&self) -> Result<Outcome> {
+        let mut outcome = self.replaced.clone();
+        for part in self.parts.iter().filter(|part| part.has_rules()) {
+            outcome.add(part.outcome(false)?);
+        }
+        Ok(outcome)
+    }
+
+    fn has_ended(&self) -> bool {
+        !self.parts.iter().any(RemotePart::has_rules)
+    }
+
+    fn yield_to(&mut self, newer: &Injected) {
+        self.parts.retain(|part| {
+            let packets = newer.final_count_of(&part.plan.fault.name, || Some(part.namespace.clone()));
+            self.replaced.add(Outcome { packets, ..Outcome::default() });
+            packets.is_none()
+        });
+    }
+
+    /// Each host takes its own evidence at the end of its lease.
+    fn check_planned_end(&mut self) -> bool {
+        self.removal.is_none() && self.has_run_out()
+    }
+
+    fn remove_rules(&mut self) {
+        if self.removal.is_some() {
+            return;
+        }
+        self.planned_end.take_if(|end| *end > Instant::now());
+        let mut healed = HealedFault { outcome: self.replaced.clone(), ..HealedFault::default() };
+        for result in self.heal_parts() {
             match result {
-                Ok(_) => healed.push(node),
+                Ok(outcome) => healed.outcome.add(outcome),
+                Err(error) => healed.errors.push(ErrorReport::from(&error)),
+            }
+        }
+        healed.notes.extend(healed.outcome.dropped.and_then(Dropped::note));
+        self.removal = Some(healed);
+    }
+
+    fn heal(&mut self) -> HealedFault {
+        self.remove_rules();
+        let mut healed = self.removal.clone().unwrap_or_default();
+        if !self.has_run_out() {
+            let restarts = at_once(self.parts.iter().map(|part| || Ok(part.find_restart())).collect());
+            healed.outcome.early_ends.extend(restarts.into_iter().flatten().flatten());
+        }
+        healed
+    }
+
+    /// Heals the nodes that are reachable.
+    fn roll_back(mut self: Box<Self>, cause: Error) -> Error {
+        let (mut healed, mut remaining) = (Vec::new(), Vec::new());
+        for (result, part) in self.heal_parts().into_iter().zip(&self.parts) {
+            match result {
+                Ok(_) => healed.push(part.node.name.as_str()),
                 Err(error) => {
                     log::debug!("{error:#}");
-                    remaining.push(node);
+                    remaining.push(part.node.name.as_str());
                 }
             }
         }
-        let list = |prefix: &str, nodes: &[String]| {
+        // The caller tries again with another name.
+        if remaining.is_empty() && is_of::<NameTaken>(&cause) {
+            return cause;
+        }
+        let list = |prefix: &str, nodes: &[&str]| {
             if nodes.is_empty() { String::new() } else { format!("; {prefix} {}", nodes.join(", ")) }
         };
         let expires = format!("the fault expires at {} on", self.lease_ends);
         anyhow!("{cause:#}{}{}", list("rolled back on", &healed), list(&expires, &remaining))
     }
-
-    pub(crate) fn spread_ms(&self) -> Option<f64> {
-        let times = || self.parts.iter().filter_map(|part| part.committed_ms);
-        Some(times().reduce(f64::max)? - times().reduce(f64::min)?)
-    }
-
-    pub(crate) fn accuracy(&self) -> String {
-        let Some(spread) = self.spread_ms() else { return "no node has replied".into() };
-        let replied = self.parts.iter().filter(|part| part.committed.is_some());
-        let (count, uncertain) = (replied.clone().count(), replied.map(RemotePart::uncertain_ms).fold(0.0, f64::max));
-        let nodes = if count == self.parts.len() { String::new() } else { format!(" on the {count} that replied") };
-        format!("applied{nodes} within {spread:.2} ms, clock uncertainty {uncertain:.2} ms")
-    }
-
-    pub(crate) fn notes(&self) -> Vec<String> {
-        let of_node = |RemotePart { node, committed, .. }: &RemotePart| match committed {
-            Some(committed) => committed.notes.iter().map(|note| format!("{node}: {note}")).collect(),
-            None => vec![format!("no reply from {node} after the commit; its fault expires at {}", self.lease_ends)],
-        };
-        self.parts.iter().flat_map(of_node).collect()
-    }
-
-    pub(crate) fn packets(&self) -> Result<Option<Packets>> {
-        let counts = self.parts.iter().filter(|part| part.has_rules()).map(RemotePart::count);
-        Ok(Packets::sum(counts.collect::<Result<Vec<_>>>()?))
-    }
-
-    /// Known after [`heal`](Self::heal), if the fault is slow and every node has replied.
-    pub(crate) fn dropped(&self) -> Option<Dropped> {
-        self.parts.iter().map(|part| part.dropped).reduce(|sum, part| Some(sum? + part?))?
-    }
-
-    /// The nodes whose `via` now leads to another namespace. An open session keeps the old one alive, so this logs in again.
-    pub(crate) fn restarted_nodes(&self) -> Vec<&str> {
-        let has_restarted = |part: &RemotePart| {
-            let mut session = lock(&part.session);
-            if session.is_unresponsive() {
-                return Ok(false);
-            }
-            let login = RemoteSession::open(&session.node, REPLY_TIMEOUT);
-            Ok(login.map_or_else(|error| is_of::<NotRunning>(&error), |(_, hello)| hello.namespace != part.namespace))
-        };
-        let results = at_once(self.parts.iter().map(|part| || has_restarted(part)).collect());
-        self.parts
-            .iter()
-            .zip(results)
-            .filter(|(_, result)| matches!(result, Ok(true)))
-            .map(|(part, _)| part.node.as_str())
-            .collect()
-    }
-
-    /// Returns the final count of each node. It is `None` unless the node confirms that the fault has lasted.
-    pub(crate) fn heal(&mut self) -> Vec<(String, Result<Option<Packets>>)> {
-        self.parts.retain(RemotePart::has_rules);
-        let counts = at_once(self.parts.iter_mut().map(|part| || part.heal(self.lease_ends)).collect());
-        self.parts.iter().map(|part| part.node.clone()).zip(counts).collect()
-    }
-}
-
-impl RemotePart {
-    pub(super) fn new(Host { session, hello, clock }: Host, plan: PrepareReply) -> Self {
-        let (node, session) = (session.node.name.clone(), Arc::new(Mutex::new(session)));
-        Self {
-            node,
-            namespace: hello.namespace,
-            plan,
-            committed: None,
-            committed_ms: None,
-            dropped: None,
-            clock,
-            session,
-            renewer: None,
-        }
-    }
-
-    pub(crate) fn has_rules(&self) -> bool {
-        !self.plan.rules.is_empty()
-    }
-
-    /// The uncertainty of `committed_ms`.
-    pub(crate) fn uncertain_ms(&self) -> f64 {
-        self.clock.round_trip.as_secs_f64() * 1e3 / 2.0
-    }
-
-    fn is_held(&self) -> bool {
-        self.plan.fault.lifetime == Lifetime::Held
-    }
-
-    /// A held fault needs a reply, or a test could start against a host that commits only later.
-    fn await_commit(&mut self, scheduled_ns: i128, deadline: Instant) -> Result<()> {
-        self.committed = lock(&self.session).receive(deadline.saturating_duration_since(Instant::now()))?;
-        if self.committed.is_none() && self.is_held() {
-            bail!("the host did not confirm the commit within {} s", REPLY_TIMEOUT.as_secs());
-        }
-        #[expect(clippy::cast_precision_loss, reason = "the difference is small")]
-        let late_ms =
-            |committed: &Committed| (i128::from(committed.at_ns) - self.clock.ahead_ns - scheduled_ns) as f64 / 1e6;
-        self.committed_ms = self.committed.as_ref().map(late_ms);
-        Ok(())
-    }
-
-    fn start_renewing(&mut self) -> Result<()> {
-        if !self.is_held() || !self.has_rules() {
-            return Ok(());
-        }
-        let (session, name) = (Arc::downgrade(&self.session), self.plan.fault.name.clone());
-        let (renewer, stopped) = channel();
-        start(move || {
-            while stopped.recv_timeout(RENEW_INTERVAL) == Err(RecvTimeoutError::Timeout)
-                && let Some(session) = session.upgrade()
-            {
-                // The next attempt may still be in time.
-                if let Err(error) = renew(&mut lock(&session), &name) {
-                    log::debug!("cannot renew {name}: {error:#}");
-                }
-            }
-        })?;
-        self.renewer = Some(renewer);
-        Ok(())
-    }
-
-    fn count(&self) -> Result<Option<Packets>> {
-        lock(&self.session).call(&Request::Count { name: self.plan.fault.name.clone(), heal: false }, REPLY_TIMEOUT)
-    }
-
-    fn count_dropped(&self) -> Result<Dropped> {
-        #[derive(Deserialize)]
-        struct Counters {
-            dropped: DropReport,
-        }
-        let request = Operation::Counters { name: &self.plan.fault.name };
-        Ok(lock(&self.session).call::<Counters>(&request, REPLY_TIMEOUT)?.dropped.causes)
-    }
-
-    fn heal_and_count(&self) -> Result<Option<Packets>> {
-        lock(&self.session).call(&Request::Count { name: self.plan.fault.name.clone(), heal: true }, REPLY_TIMEOUT)
-    }
-
-    fn heal(&mut self, lease_ends: Timestamp) -> Result<Option<Packets>> {
-        let (name, was_renewed) = (&self.plan.fault.name, self.renewer.take().is_some());
-        // An expired lease cannot be renewed, so one last renewal proves that there was no gap.
-        let has_lasted = !was_renewed || renew(&mut lock(&self.session), name).is_ok();
-        if has_lasted && matches!(self.plan.fault.kind, Kind::Slow(_)) {
-            self.dropped = self.count_dropped().ok();
-        }
-        if let Ok(packets) = self.heal_and_count() {
-            return Ok(packets.filter(|_| has_lasted));
-        }
-        // The node may be reachable again although the session is lost.
-        let request = HealRequest { names: vec![name.to_string()], ..HealRequest::default() };
-        let healed = RemoteSession::start(&lock(&self.session).node)
-            .and_then(|mut session| session.call::<IgnoredAny>(&Operation::Heal(&request), 2 * REPLY_TIMEOUT));
-        let end = if was_renewed { format!("within {} s", HELD_LEASE.as_secs()) } else { format!("at {lease_ends}") };
-        healed
-            .map(|_| None)
-            .map_err(|error| anyhow!("cannot heal {name} on {} ({error:#}); the fault expires {end}", self.node))
-    }
-}
-
-fn renew(session: &mut RemoteSession, name: &Name) -> Result<()> {
-    // `renew` alone would also extend another fault that has taken over the name.
-    let own: Option<Packets> = session.call(&Request::Count { name: name.clone(), heal: false }, REPLY_TIMEOUT)?;
-    own.context("the fault was removed")?;
-    let request = RenewRequest { name: name.clone(), lease: HELD_LEASE };
-    session.call::<IgnoredAny>(&Operation::Renew(&request), REPLY_TIMEOUT).map(drop)
 }

@@ -5,16 +5,18 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::cluster::protocol::{Hello, Request, nanos};
-use crate::cluster::{LOGIN_TIMEOUT, Node, REPLY_TIMEOUT, RemoteSession};
-use crate::error::{Missing, Usage, is_of};
+use crate::cluster::{LOGIN_TIMEOUT, Node};
+use crate::error::{Missing, NameTaken, Usage, is_of};
 use crate::linux::thread::at_once;
 use crate::linux::timer;
+use crate::session::protocol::{Hello, Request, nanos};
+use crate::session::{Client, REPLY_TIMEOUT};
 
 const CLOCK_SAMPLES: usize = 5;
 
 pub(super) struct Host {
-    pub(super) session: RemoteSession,
+    pub(super) node: Node,
+    pub(super) session: Client,
     pub(super) hello: Hello,
     pub(super) clock: Clock,
 }
@@ -32,7 +34,7 @@ impl Host {
     }
 
     fn connect(node: &Node) -> Result<Self> {
-        let (mut session, hello) = RemoteSession::open(node, LOGIN_TIMEOUT)?;
+        let (mut session, hello) = node.open_session(LOGIN_TIMEOUT)?;
         let mut clock = Clock { ahead_ns: 0, round_trip: Duration::MAX };
         for _ in 0..CLOCK_SAMPLES {
             let sent = timer::now()?;
@@ -48,7 +50,7 @@ impl Host {
             hello.version,
             clock.round_trip.as_secs_f64() * 1e3
         );
-        Ok(Self { session, hello, clock })
+        Ok(Self { node: node.clone(), session, hello, clock })
     }
 }
 
@@ -83,6 +85,9 @@ pub(super) fn on_all<T: Send>(
     }
     if failed.is_empty() {
         return Ok(values);
+    }
+    if failed.iter().all(|(_, error)| is_of::<NameTaken>(error)) {
+        return Err(failed.remove(0).1);
     }
     let list = failed.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
     let summary = format!("{} of {} nodes failed ({list}); nothing was changed", failed.len(), names.len());

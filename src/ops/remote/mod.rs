@@ -5,6 +5,7 @@
 
 mod call;
 mod fault;
+mod held_part;
 mod host;
 mod naming;
 mod part;
@@ -12,7 +13,6 @@ mod plan;
 
 pub(crate) use call::SessionReport;
 pub(super) use call::{Operation, call, call_all};
-pub(crate) use fault::RemoteFault;
 pub(crate) use host::NodeFailures;
 pub(crate) use part::plan_part;
 pub(super) use plan::{RemotePlan, prepare_fault, prepare_partition};

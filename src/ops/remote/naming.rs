@@ -3,11 +3,11 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Error, Result};
+use anyhow::{Context, Result};
 
-use super::host::{Host, NodeFailures};
+use super::host::Host;
+use crate::error::{NameTaken, is_of};
 use crate::fault::Name;
-use crate::inject::NameTaken;
 
 /// How long to keep starting again while other controllers take the chosen names.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -26,16 +26,11 @@ pub(super) fn retry_while_taken<T>(mut attempt: impl FnMut() -> Result<T>) -> Re
     let deadline = Instant::now() + RETRY_TIMEOUT;
     loop {
         match attempt() {
-            Err(error) if is_taken(&error) && Instant::now() < deadline => log::debug!("starting again: {error:#}"),
+            Err(error) if is_of::<NameTaken>(&error) && Instant::now() < deadline => {
+                log::debug!("starting again: {error:#}");
+            }
             other => return other,
         }
         sleep(MAX_RETRY_DELAY.mul_f64(fastrand::f64()));
-    }
-}
-
-fn is_taken(error: &Error) -> bool {
-    match error.downcast_ref::<NodeFailures>() {
-        Some(failures) => failures.lines.iter().all(|line| line.contains(NameTaken::TEXT)),
-        None => format!("{error:#}").contains(NameTaken::TEXT),
     }
 }

@@ -2,13 +2,13 @@
 
 use anyhow::{Result, bail};
 
-use crate::cluster::protocol::Part;
 use crate::cluster::resolve_peer;
 use crate::error::Usage;
 use crate::fault::{
     Connections, Direction, Fault, FaultRequest, Host, Kind, Lifetime, Overrides, PartitionExtent, PeerSpec, Target,
 };
 use crate::inject::{Approved, NetnsTarget, PlanOptions, Sockets, block_inbound, look_up, plan_fault, plan_share};
+use crate::session::protocol::Part;
 
 /// Expresses a share as an ordinary request, which hosts with an older release also understand.
 pub(super) fn share_as_request(share: &Fault, overrides: Overrides) -> FaultRequest {

@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 
-use super::fault::{HELD_LEASE, RemoteFault, RemotePart};
+use super::fault::RemoteFault;
+use super::held_part::{HELD_LEASE, RemotePart};
 use super::host::{Host, on_all};
 use super::naming::{free_name, retry_while_taken};
 use super::part::share_as_request;
 use crate::cluster::Node;
-use crate::cluster::protocol::{Part, PrepareReply, Request};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, Lifetime, Partition, PartitionRequest};
 use crate::inject::{check_remote_lockout, partition_faults};
+use crate::session::protocol::{Part, PrepareReply, Request};
 
 /// Includes the time for name lookups.
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -33,7 +34,7 @@ impl RemotePlan {
 
     /// The nodes that get rules, with their plans.
     pub(crate) fn plans(&self) -> impl Iterator<Item = (&str, &PrepareReply)> {
-        self.parts.iter().filter(|part| part.has_rules()).map(|part| (part.node.as_str(), &part.plan))
+        self.parts.iter().filter(|part| part.has_rules()).map(|part| (part.node.name.as_str(), &part.plan))
     }
 
     pub(crate) fn commit(self, mut is_interrupted: impl FnMut() -> bool) -> Result<RemoteFault> {
@@ -84,7 +85,7 @@ fn partition_parts(
         node.location.is_some() && (overrides.replace || cuts.iter().any(is_involved))
     };
     let mut hosts = Host::connect_all(&nodes.iter().filter(needs_login).cloned().collect::<Vec<_>>())?;
-    let found = |node: &Node| hosts.iter().find(|host| host.session.node == *node).map(|host| host.hello.facts());
+    let found = |node: &Node| hosts.iter().find(|host| host.node == *node).map(|host| host.hello.facts());
     let facts: Vec<_> = nodes.iter().map(|node| node.facts(found(node).unwrap_or_default())).collect();
     let mut faults = partition_faults(request, partition, &facts, &vec![None; nodes.len()])?;
     let separate = request.lifetime == Lifetime::Held && request.name.is_none() && !overrides.replace;
@@ -93,7 +94,7 @@ fn partition_parts(
     }
     let mut shares = Vec::new();
     for (node, share) in faults {
-        shares.extend(hosts.extract_if(.., |host| host.session.node == nodes[node]).map(|host| (host, share.clone())));
+        shares.extend(hosts.extract_if(.., |host| host.node == nodes[node]).map(|host| (host, share.clone())));
     }
 
     // If one share of an older partition is replaced, its other shares go too.
@@ -129,9 +130,8 @@ fn lease_for(lifetime: Lifetime) -> Result<Duration> {
 }
 
 fn prepare_all(parts: Vec<(Host, Part)>, lifetime: Lifetime, lease: Duration) -> Result<Vec<RemotePart>> {
-    let tasks = parts
-        .into_iter()
-        .map(|(host, part)| (host.session.node.name.clone(), move || prepare(host, part, lifetime, lease)));
+    let tasks =
+        parts.into_iter().map(|(host, part)| (host.node.name.clone(), move || prepare(host, part, lifetime, lease)));
     on_all(tasks)
 }
 
@@ -140,9 +140,9 @@ fn prepare(mut host: Host, mut part: Part, lifetime: Lifetime, lease: Duration) 
     if let Some(request) = &mut part.fault {
         request.lifetime = Lifetime::Lease(lease);
         // The host's own guard protects the connection of `via`. Only a held fault needs that, for its renewals.
-        request.allow_lockout |= host.session.node.via().is_some() && lifetime != Lifetime::Held;
+        request.allow_lockout |= host.node.via().is_some() && lifetime != Lifetime::Held;
     }
-    let mut plan: PrepareReply = host.session.request(&Request::Prepare(part), PREPARE_TIMEOUT)?;
+    let mut plan: PrepareReply = host.session.request(&Request::Prepare(Box::new(part)), PREPARE_TIMEOUT)?;
     plan.fault.lifetime = lifetime;
     if guards_caller {
         check_remote_lockout(&host.hello.facts(), &plan.fault)?;

@@ -3,23 +3,21 @@
 //! `client` and `output` turn the client's behavior into a `trace`, and `verdict` judges that trace without any I/O.
 
 mod client;
-mod injector;
 mod output;
 mod trace;
 mod verdict;
 #[cfg(test)]
 mod verdict_tests;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail, ensure};
 
 use self::client::{Client, Log};
-use self::injector::Injector;
 use self::trace::Trace;
 use self::verdict::{FaultHistory, Pace};
 use super::drill::{Drill, DrillKind, Judge, Round};
-use super::request::FaultStep;
+use super::request::{FaultStep, Injection};
 use super::runner::{Failure, Runner};
 use crate::fault::time::text;
 use crate::inject::Sockets;
@@ -40,6 +38,7 @@ struct Execution<'a> {
     runner: &'a Runner<'a>,
     drill: &'a Drill,
     client: Client<'a>,
+    sockets: &'a mut Sockets,
 }
 
 impl Round {
@@ -58,10 +57,10 @@ impl Round {
             return Ok(());
         }
         let client = Client::new(runner, drill, baseline.map_or(drill.judge, |baseline| Some(baseline.judge)))?;
-        let (mut execution, mut injector) = (Execution { runner, drill, client }, injector::new(runner, sockets));
+        let mut execution = Execution { runner, drill, client, sockets };
         execution.phase("starting the client");
         let result = match self.kind.zip(*baseline) {
-            Some((kind, baseline)) => execution.with_fault(kind, &self.faults(), baseline.pace, &mut *injector),
+            Some((kind, baseline)) => execution.with_fault(kind, &self.faults(), baseline.pace),
             None => execution.without_fault().map(|(found, report)| {
                 *baseline = Some(found);
                 report
@@ -69,7 +68,7 @@ impl Round {
         };
         // What the client prints when it is terminated does not count.
         let trace = execution.client.log().trace.clone();
-        let ended = injector.heal().and(execution.client.end());
+        let ended = execution.heal().and(execution.client.end());
         execution.record(&trace);
         let report = result.and_then(|report| ended.map(|()| report))?;
         let reasons = report.reasons.join("; ");
@@ -116,20 +115,14 @@ impl Execution<'_> {
         Ok((Baseline { judge, pace: Pace { period, settle } }, verdict::baseline(&log.trace, period)))
     }
 
-    fn with_fault(
-        &mut self,
-        kind: DrillKind,
-        faults: &[FaultStep],
-        pace: Pace,
-        injector: &mut dyn Injector,
-    ) -> Result<RoundReport> {
+    fn with_fault(&mut self, kind: DrillKind, faults: &[FaultStep], pace: Pace) -> Result<RoundReport> {
         let Drill { down, timeout, limits, .. } = *self.drill;
         let start = self.client.log().start;
         let warm = self.wait_until_working(pace, Duration::ZERO, timeout, |_| false)?;
         let Some(warm) = warm else { return Err(self.not_working(&format!("stopped working before {}", kind.name()))) };
         // Such words mean nothing if the client also prints them while it works.
         let has_usual_words = self.client.log().missed_error.is_some();
-        let injected = injector.inject(&faults[0], kind.name())? - start;
+        let injected = self.inject(&faults[0], kind.name())? - start;
         let active = self.client.now();
         if let Some((_, error)) = self.client.log().trace.first_error(warm).filter(|(at, _)| *at < injected) {
             bail!("the client reported an error just before {}: {error}", kind.name());
@@ -140,10 +133,10 @@ impl Execution<'_> {
         let last_success = self.client.log().last_success();
         let mut healed = None;
         if let Some(boot) = faults.get(1) {
-            healed = Some(injector.inject(boot, boot.request.kind.verb())? - start);
+            healed = Some(self.inject(boot, boot.request.kind.verb())? - start);
         } else if kind.is_healed() {
             healed = Some(self.client.now());
-            injector.heal()?;
+            self.heal()?;
         }
         self.phase(if healed.is_some() { "healed; waiting for recovery" } else { "waiting for recovery" });
         let since = healed.unwrap_or(active);
@@ -153,10 +146,21 @@ impl Execution<'_> {
             (log.trace.clone(), start.elapsed(), log.missed_error.clone().filter(|_| !has_usual_words))
         };
         // Healing comes first, because the packets of an exiting client are not hits.
-        injector.heal()?;
-        let fault = FaultHistory { kind, injected, active, healed, end, hits: injector.hits(), missed_error };
+        self.heal()?;
+        let outcome = self.runner.faults.outcome(&self.runner.step);
+        let fault = FaultHistory { kind, injected, active, healed, end, outcome, missed_error };
         let report = verdict::judge(&trace, &fault, pace, limits);
         Ok(RoundReport { failover_line: last_success.filter(|_| report.failed_over), ..report })
+    }
+
+    /// Replaces the previous fault, if any. Returns a time before the commit, so that no delay is underestimated.
+    fn inject(&mut self, fault: &FaultStep, title: &str) -> Result<Instant> {
+        let Runner { context, faults, step, .. } = self.runner;
+        faults.commit(step, title, context.prepare(&Injection::Fault(fault.clone()), None, false, self.sockets)?)
+    }
+
+    fn heal(&self) -> Result<()> {
+        self.runner.faults.heal(|_| true)
     }
 
     /// Returns the time of the client's last success, or `None` if it has not begun to work `timeout` after `since`.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::trace::{Observed, Streak, Trace};
 use crate::fault::time::text;
-use crate::inject::Packets;
+use crate::inject::{Outcome, Verdict};
 use crate::record::{RoundReport, RoundResult};
 use crate::scenario::drill::{DrillKind, Limits};
 
@@ -43,15 +43,9 @@ pub(super) struct FaultHistory {
     pub(super) healed: Option<Duration>,
     /// The end of the round.
     pub(super) end: Duration,
-    pub(super) hits: FaultOutcome,
+    pub(super) outcome: Outcome,
     /// A line under the fault that looks like an error, but was not counted as one.
     pub(super) missed_error: Option<String>,
-}
-
-#[derive(Debug, Clone, Default)]
-pub(super) struct FaultOutcome {
-    pub(super) packets: Packets,
-    pub(super) early_ends: Vec<String>,
 }
 
 /// The report of the round without a fault.
@@ -97,7 +91,7 @@ pub(super) fn judge(trace: &Trace, fault: &FaultHistory, pace: Pace, limits: Lim
         exited: exited.and_then(|sample| sample.error()).map(str::to_owned),
         successes,
         errors,
-        packets: Some(fault.hits.packets.into()),
+        packets: Some(fault.outcome.packets.unwrap_or_default().into()),
     }
 }
 
@@ -207,10 +201,12 @@ fn exceeded(what: &str, time: Duration, option: &str, limit: Duration) -> String
 
 /// The reasons why the round proves nothing.
 fn untested(fault: &FaultHistory, measured: &Measured) -> Vec<String> {
-    let FaultOutcome { packets, early_ends } = &fault.hits;
+    let (Outcome { packets, early_ends, .. }, verdict) = (&fault.outcome, fault.outcome.verdict());
     // dead-process counts each connection that it closes, even an idle one of another process.
-    let has_only_closed = fault.kind == DrillKind::DeadProcess && packets.to == 0 && measured.works_without_error();
-    if early_ends.is_empty() && (packets.total() == 0 || has_only_closed) {
+    let has_only_closed = fault.kind == DrillKind::DeadProcess
+        && packets.is_some_and(|packets| packets.to == 0)
+        && measured.works_without_error();
+    if verdict == Verdict::Untested || (verdict == Verdict::Tested && has_only_closed) {
         return vec!["the fault matched no traffic of the client".into()];
     }
     let missed = fault.missed_error.iter().map(|line| format!("a line on stdout looks like an error: {line}"));
@@ -218,7 +214,7 @@ fn untested(fault: &FaultHistory, measured: &Measured) -> Vec<String> {
 }
 
 fn untested_hint(fault: &FaultHistory) -> Option<&'static str> {
-    fault.hits.early_ends.is_empty().then_some(match fault.kind {
+    fault.outcome.early_ends.is_empty().then_some(match fault.kind {
         _ if fault.missed_error.is_some() => "match errors with --error, or this line with --ok if it is a success",
         DrillKind::Forgotten => "if the client connects for each operation, leave forgotten out of --kinds",
         _ => "check the peer's address and port, and that the client's traffic passes the target (see --inside)",

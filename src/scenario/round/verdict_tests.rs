@@ -4,7 +4,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::trace::{Observed, Trace};
-use super::verdict::{FaultHistory, FaultOutcome, Pace, judge};
+use super::verdict::{FaultHistory, Pace, judge};
+use crate::inject::{Cause, Outcome};
 use crate::record::RoundReport;
 use crate::record::RoundResult::{Failed, Passed, Untested};
 use crate::scenario::drill::DrillKind::{self, DeadHost, DeadProcess, Forgotten, HungProcess, PowerCycle, Slow};
@@ -26,10 +27,17 @@ struct Case {
 impl Case {
     /// A client that succeeds every 100 ms until the fault, with limits of 5 s.
     fn new(kind: DrillKind) -> Self {
-        let hits = FaultOutcome { packets: [3, 1].into(), early_ends: Vec::new() };
+        let outcome = Outcome { packets: Some([3, 1].into()), ..Outcome::default() };
         let healed = kind.is_healed().then_some(ms(12_000));
-        let fault =
-            FaultHistory { kind, injected: ms(2000), active: ms(2010), healed, end: ms(END), hits, missed_error: None };
+        let fault = FaultHistory {
+            kind,
+            injected: ms(2000),
+            active: ms(2010),
+            healed,
+            end: ms(END),
+            outcome,
+            missed_error: None,
+        };
         let limits = Limits { notice: Some(ms(5000)), recover: Some(ms(5000)), allows_restart: false };
         Self { events: Vec::new(), fault, period: 100, limits }.ok(0..2000)
     }
@@ -168,15 +176,18 @@ fn an_exit_fails_the_round_unless_restarts_are_allowed() {
 
 #[test]
 fn a_fault_without_traffic_or_with_an_early_end_tests_nothing() {
-    let result =
-        |case: Case, packets: [u64; 2]| case.with(|case| case.fault.hits.packets = packets.into()).judge().result;
+    let result = |case: Case, packets: [u64; 2]| {
+        case.with(|case| case.fault.outcome.packets = Some(packets.into())).judge().result
+    };
     assert_eq!(result(Case::new(DeadHost).ok(2000..END), [0, 0]), Untested);
     // The only hit is the close of a connection that the client does not use.
     assert_eq!(result(Case::new(DeadProcess).ok(2000..END), [0, 1]), Untested);
     assert_eq!(result(Case::new(DeadProcess).ok(2000..END), [1, 1]), Passed);
     assert_eq!(result(Case::new(DeadProcess).error(2100).ok(2200..END), [0, 1]), Passed);
-    let early =
-        Case::new(DeadHost).ok(2000..END).with(|case| case.fault.hits.early_ends.push("removed".into())).judge();
+    let early = Case::new(DeadHost)
+        .ok(2000..END)
+        .with(|case| case.fault.outcome.early_ends.extend([Cause::Removed.with("removed")]))
+        .judge();
     assert_eq!(
         (early.result, early.failed_over, early.reasons),
         (Untested, false, vec!["the fault ended early: removed".into()])

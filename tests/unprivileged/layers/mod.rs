@@ -7,7 +7,7 @@ mod paths;
 use paths::{Found, Source, blank, sources};
 
 /// Each layer, and those of the others that it may use; `error` is for all. `cli` is where all of them meet.
-const LAYERS: [(&str, &[&str]); 15] = [
+const LAYERS: [(&str, &[&str]); 18] = [
     ("error", &[]),
     ("mask", &[]),
     ("fault", &[]),
@@ -17,14 +17,33 @@ const LAYERS: [(&str, &[&str]); 15] = [
     ("probe", &["fault", "linux"]),
     ("api", &["fault", "inject", "linux", "nft", "probe"]),
     ("lab", &["linux"]),
-    ("cluster", &["fault", "inject", "lab", "linux", "nft"]),
+    ("session", &["fault", "inject", "linux"]),
+    ("cluster", &["fault", "inject", "lab", "linux", "nft", "session"]),
     ("quorum", &["api", "cluster", "inject"]),
-    ("ops", &["cluster", "fault", "inject", "lab", "linux", "probe"]),
+    ("ops", &["cluster", "fault", "inject", "lab", "linux", "nft", "probe", "session"]),
     ("record", &["linux", "mask"]),
-    ("scenario", &["cluster", "fault", "inject", "lab", "linux", "mask", "ops", "record"]),
+    ("render", &["cluster", "fault", "inject", "ops", "probe", "record"]),
+    ("session_server", &["api", "cluster", "fault", "inject", "linux", "ops", "record", "render", "session"]),
+    ("scenario", &["cluster", "fault", "inject", "lab", "linux", "mask", "ops", "record", "session"]),
     (
         "cli",
-        &["api", "cluster", "fault", "inject", "lab", "linux", "mask", "nft", "ops", "probe", "record", "scenario"],
+        &[
+            "api",
+            "cluster",
+            "fault",
+            "inject",
+            "lab",
+            "linux",
+            "mask",
+            "nft",
+            "ops",
+            "probe",
+            "record",
+            "render",
+            "scenario",
+            "session",
+            "session_server",
+        ],
     ),
 ];
 

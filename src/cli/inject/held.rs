@@ -1,0 +1,83 @@
+//! A fault that is committed and announced, until this process heals it.
+
+use std::time::Instant;
+
+use serde_json::json;
+use signal_hook::low_level::siginfo::Origin;
+
+use crate::cli::out;
+use crate::fault::FlapSchedule;
+use crate::inject::{HealedFault, Outcome, Packets};
+use crate::linux::signals::{Signals, is_terminating, is_wake};
+use crate::ops::{DropReport, FaultHandle};
+use crate::render::{self, FORMAT, flap};
+
+pub(super) struct HeldFault {
+    pub(super) handle: FaultHandle,
+    pub(super) name: String,
+    /// When this process must heal the fault.
+    pub(super) planned_end: Option<Instant>,
+    /// Describes the fault in the report of a flap.
+    subject: String,
+    has_queue: bool,
+}
+
+impl HeldFault {
+    pub(super) fn new(handle: FaultHandle, planned_end: Option<Instant>) -> Self {
+        let injected = handle.injected();
+        let has_queue = injected.faults().iter().any(|fault| fault.kind.needs_holder());
+        let (name, subject) = (injected.name(), flap::subject(&injected));
+        Self { handle, name, planned_end, subject, has_queue }
+    }
+
+    /// Waits for a terminating signal, the planned end, the end of flapping or a replacement.
+    pub(super) fn wait(&mut self, signals: &mut Signals) {
+        loop {
+            let pending = signals.drain();
+            if let Some(origin) = pending.iter().find(|origin| is_terminating(origin)) {
+                return note_sender(origin);
+            }
+            if (pending.iter().any(is_wake) && self.poll()) || !signals.sleep(self.planned_end) {
+                return;
+            }
+        }
+    }
+
+    /// Handles a wake signal. Returns whether the fault has ended.
+    pub(super) fn poll(&mut self) -> bool {
+        self.handle.poll();
+        self.handle.has_ended()
+    }
+
+    pub(super) fn counts(&self, outcome: &Outcome) -> String {
+        let dropped = outcome.dropped.map(|dropped| format!(", and dropped {}", dropped.total())).unwrap_or_default();
+        format!("{} matched {}{dropped}", self.name, outcome.packets.unwrap_or_default())
+    }
+
+    /// The report of a flap, or the final JSON document of a slow fault. Empty for other faults.
+    pub(super) fn final_report(&self, healed: &HealedFault, schedule: Option<FlapSchedule>, json: bool) -> String {
+        let flapping = healed.flap.as_ref().zip(schedule);
+        if !json {
+            return flapping.map(|(report, _)| flap::text(&self.subject, report)).unwrap_or_default();
+        }
+        let mut document = flapping.map(|(report, schedule)| flap::document(&self.name, report, &schedule));
+        if self.has_queue {
+            let document = document.get_or_insert_with(|| json!({ "format": FORMAT, "name": self.name }));
+            let Outcome { packets, dropped, .. } = healed.outcome;
+            document["matched"] = json!(packets.map(|Packets { to, from }| json!({ "to": to, "from": from })));
+            document["dropped"] = json!(dropped.map(DropReport::from));
+        }
+        document.as_ref().map(render::json).unwrap_or_default()
+    }
+}
+
+/// Tells the user why the fault ends. The root session's signals arrive from this process.
+fn note_sender(origin: &Origin) {
+    match origin.process.map(|process| process.pid) {
+        Some(pid) if pid.cast_unsigned() == std::process::id() => {
+            out::note("healing after a signal (e.g. `playdead heal`)");
+        }
+        Some(pid) => out::note(&format!("healing after a signal from process {pid} (e.g. `playdead heal`)")),
+        None => {}
+    }
+}

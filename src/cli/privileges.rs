@@ -1,0 +1,84 @@
+//! Decides whether a subcommand runs in this process or through `sudo playdead session`.
+
+use std::sync::Arc;
+
+use anyhow::Result;
+
+use crate::cluster::{Cluster, Node};
+use crate::error::{NotRunning, advises_sudo, is_of};
+use crate::fault::PeerSpec;
+use crate::linux::netns::NetNs;
+use crate::linux::privilege::{has_dropped_sudo, has_no_new_privs};
+use crate::ops::{Credentials, Executor, Place, Search};
+use crate::session::sudo::{self, RootSession};
+
+/// Appended to an error when `no_new_privs` prevents sudo from working.
+const NO_NEW_PRIVS_HINT: &str = " (no_new_privs prevents this process from gaining privileges; if it was started by \
+                                 playdead, pass --privileged to the outer playdead)";
+
+/// Appended to an error when a parent process has dropped the privileges that sudo granted.
+const DROPPED_SUDO_HINT: &str = " (`sudo playdead` runs commands as your user; if it started this process, pass \
+                                 --privileged to the outer playdead)";
+
+/// For an operation on nftables rules. Those of remote nodes need no privileges here.
+pub(super) fn for_rules(cluster: &Arc<Cluster>, is_remote: bool, credentials: Credentials) -> Result<Executor> {
+    if is_remote {
+        return Ok(Executor::direct(Arc::clone(cluster)));
+    }
+    if !sudo::is_needed()? {
+        sudo::require_privileges("using nftables")?;
+        return Ok(Executor::direct(Arc::clone(cluster)));
+    }
+    Executor::through(RootSession::start(true)?, Arc::clone(cluster), credentials)
+}
+
+pub(super) fn for_search(cluster: &Arc<Cluster>, search: &Search) -> Result<Executor> {
+    for_rules(cluster, search.is_remote(cluster), Credentials::default())
+}
+
+/// For an operation that needs privileges only to enter the namespaces of these places.
+pub(super) fn for_entering(cluster: &Arc<Cluster>, places: &[Place], credentials: Credentials) -> Result<Executor> {
+    let is_other_namespace = |place: &Place| match place.open(cluster) {
+        Ok(target) => target.ns.id().ok() != NetNs::current().and_then(|own| own.id()).ok(),
+        Err(error) => !is_of::<NotRunning>(&error),
+    };
+    let is_remote = places.iter().any(|place| place.is_remote(cluster));
+    if !is_remote && sudo::is_needed()? && places.iter().any(is_other_namespace) {
+        return Executor::through(RootSession::start(true)?, Arc::clone(cluster), credentials);
+    }
+    Ok(Executor::direct(Arc::clone(cluster)))
+}
+
+/// `doctor` also works without privileges, and then reports that they are missing.
+pub(super) fn for_doctor(cluster: &Arc<Cluster>, places: &[Place]) -> Result<Executor> {
+    let may_use_sudo = !places.iter().any(|place| place.is_remote(cluster)) && sudo::is_needed()?;
+    match may_use_sudo.then(|| RootSession::start(false)) {
+        Some(Ok(root)) => Executor::through(root, Arc::clone(cluster), Credentials::default()),
+        _ => Ok(Executor::direct(Arc::clone(cluster))),
+    }
+}
+
+/// The nodes of this host that pass the filter.
+pub(super) fn local_nodes(cluster: &Cluster, is_wanted: impl Fn(&Node) -> bool) -> Vec<Place> {
+    let local = cluster.nodes().iter().filter(|node| node.is_local() && is_wanted(node));
+    local.map(|node| Place::Node(node.name.clone())).collect()
+}
+
+/// The nodes of this host that must be entered to find the addresses of these peers.
+pub(super) fn nodes_behind<'a>(cluster: &Cluster, peers: impl Iterator<Item = &'a PeerSpec>) -> Vec<Place> {
+    let names: Vec<_> = peers.filter_map(PeerSpec::name).collect();
+    let has_role = names.iter().any(|name| cluster.role(name).is_some());
+    let is_named = |node: &Node| names.iter().any(|name| cluster.named(name).any(|named| named.name == node.name));
+    local_nodes(cluster, |node| (has_role && node.is_member()) || is_named(node))
+}
+
+/// What to append to an error of exit code 4, so that the user can get the missing privileges.
+pub(super) fn advice(message: &str, details: &[String]) -> String {
+    let needs_prefix = advises_sudo(message) || details.iter().any(|line| advises_sudo(line));
+    match () {
+        () if has_no_new_privs() => NO_NEW_PRIVS_HINT.into(),
+        () if has_dropped_sudo() => DROPPED_SUDO_HINT.into(),
+        () if needs_prefix && sudo::is_needed().unwrap_or(false) => format!("; run: {}", sudo::own_command()),
+        () => String::new(),
+    }
+}

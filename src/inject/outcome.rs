@@ -1,0 +1,171 @@
+//! What is known about a fault's effect, and the verdict that every entry point derives from it. Pure.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::counters::Packets;
+use super::slow::Dropped;
+
+const NO_HITS_ADVICE: &str = ", so nothing was tested; check the peer's address and port, and that the traffic passes \
+                              through the target namespace";
+
+/// The evidence about one fault.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Outcome {
+    /// `None` if no counter could be read.
+    pub(crate) packets: Option<Packets>,
+    pub(crate) early_ends: BTreeSet<EarlyEnd>,
+    /// What the queue of a slow fault has dropped.
+    #[serde(default, rename = "drop_causes", skip_serializing_if = "Option::is_none")]
+    pub(crate) dropped: Option<Dropped>,
+}
+
+/// One way in which a fault, or a part of it, stopped applying before its planned end.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct EarlyEnd {
+    pub(crate) cause: Cause,
+    /// The details for the user.
+    pub(crate) text: String,
+}
+
+/// The names are part of the session protocol.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Cause {
+    /// A signal, such as that of `playdead heal`, made the holder heal the fault.
+    Interrupted,
+    /// Its tables are gone.
+    Removed,
+    /// Another process has injected a fault in its place.
+    Replaced,
+    /// Some of its tables, rules or addresses are gone.
+    Damaged,
+    /// Its lease ended sooner than the holder had planned.
+    Expired,
+    /// A target has a new namespace, or a partitioned process a new cgroup.
+    Restarted,
+    /// A peer has an address that the rules do not match.
+    Moved,
+    /// playdead could no longer renew the fault on a remote node, because it was gone.
+    Unrenewable,
+    /// playdead did not keep the fault active, because it stalled or lost its connection.
+    Lapsed,
+    /// A cause that only a later release knows.
+    #[serde(other)]
+    Other,
+}
+
+/// Whether a fault tested anything. The names are part of the session protocol.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Verdict {
+    /// The fault lasted and matched traffic.
+    Tested,
+    /// The fault lasted, but there is no evidence that it matched traffic.
+    Untested,
+    /// Something outside playdead ended the fault, which a test may have intended.
+    EndedEarly,
+    /// playdead failed to keep the fault active.
+    Lost,
+}
+
+impl Outcome {
+    pub(crate) fn verdict(&self) -> Verdict {
+        if self.has(Cause::Lapsed) || self.has(Cause::Unrenewable) {
+            Verdict::Lost
+        } else if !self.early_ends.is_empty() {
+            Verdict::EndedEarly
+        } else if self.packets.is_some_and(|packets| packets.total() > 0) {
+            Verdict::Tested
+        } else {
+            Verdict::Untested
+        }
+    }
+
+    /// One line for each reason why the verdict is not [`Verdict::Tested`].
+    pub(crate) fn problems(&self, name: &str) -> Vec<String> {
+        match (self.verdict(), self.packets) {
+            (Verdict::Tested, _) => Vec::new(),
+            (Verdict::Untested, Some(_)) => vec![format!("{name} matched no packets")],
+            (Verdict::Untested, None) => vec![format!("cannot read the packet counters of {name}")],
+            (Verdict::EndedEarly | Verdict::Lost, _) => {
+                self.early_ends.iter().map(|end| format!("{name} ended early: {end}")).collect()
+            }
+        }
+    }
+
+    /// The [`problems`](Self::problems), with advice for a test that has missed the fault.
+    pub(crate) fn explain(&self, name: &str) -> Vec<String> {
+        let has_no_hits = self.verdict() == Verdict::Untested && self.packets.is_some();
+        let advice = if has_no_hits { NO_HITS_ADVICE } else { "" };
+        self.problems(name).into_iter().map(|problem| problem + advice).collect()
+    }
+
+    pub(crate) fn has(&self, cause: Cause) -> bool {
+        self.early_ends.iter().any(|end| end.cause == cause)
+    }
+
+    /// Adds the outcome of another part of the same fault.
+    pub(crate) fn add(&mut self, part: Self) {
+        self.packets = Packets::sum([self.packets, part.packets]);
+        self.early_ends.extend(part.early_ends);
+        self.dropped = self.dropped.into_iter().chain(part.dropped).reduce(|sum, part| sum + part);
+    }
+}
+
+impl Verdict {
+    /// Whether a test that ran under the fault must fail.
+    pub(crate) fn fails(self, require_hits: bool) -> bool {
+        self == Self::Lost || (require_hits && self != Self::Tested)
+    }
+}
+
+impl Cause {
+    pub(crate) fn with(self, text: impl Into<String>) -> EarlyEnd {
+        EarlyEnd { cause: self, text: text.into() }
+    }
+}
+
+impl EarlyEnd {
+    pub(crate) fn interrupted() -> Self {
+        Cause::Interrupted.with("it was healed by a signal or `playdead heal`")
+    }
+}
+
+impl fmt::Display for EarlyEnd {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn outcome(packets: Option<[u64; 2]>, causes: &[Cause]) -> Outcome {
+        let early_ends = causes.iter().map(|cause| cause.with("")).collect();
+        Outcome { packets: packets.map(Into::into), early_ends, dropped: None }
+    }
+
+    #[test]
+    fn only_a_fault_that_lasted_and_matched_traffic_is_tested() {
+        for (outcome, verdict, fails) in [
+            (outcome(Some([0, 1]), &[]), Verdict::Tested, [false, false]),
+            (outcome(Some([0, 0]), &[]), Verdict::Untested, [false, true]),
+            (outcome(None, &[]), Verdict::Untested, [false, true]),
+            (outcome(Some([9, 9]), &[Cause::Moved]), Verdict::EndedEarly, [false, true]),
+            (outcome(Some([9, 9]), &[Cause::Removed, Cause::Lapsed]), Verdict::Lost, [true, true]),
+        ] {
+            assert_eq!((outcome.verdict(), [false, true].map(|strict| verdict.fails(strict))), (verdict, fails));
+            assert_eq!(outcome.problems("x").is_empty(), verdict == Verdict::Tested);
+        }
+    }
+
+    #[test]
+    fn an_unknown_cause_from_a_later_release_is_an_early_end() {
+        let text = r#"{"packets":[1,1],"early_ends":[{"cause":"new","text":"x"}]}"#;
+        assert_eq!(serde_json::from_str::<Outcome>(text).unwrap().verdict(), Verdict::EndedEarly);
+    }
+}

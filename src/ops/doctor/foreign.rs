@@ -1,0 +1,111 @@
+//! Rules and programs of others that see a packet before a fault's rules do, or lead it round them.
+
+use anyhow::Result;
+
+use super::{Finding, Severity};
+use crate::inject::{NetnsTarget, read};
+use crate::linux::machine::legacy_tables;
+use crate::linux::nft::Nft;
+use crate::linux::route::{self, Interface};
+use crate::nft::FIRST;
+use crate::nft::encode::{ChainInfo, HookInfo, parse_chain, parse_flowtable, request_chains, request_flowtables};
+
+/// Hooks at which faults judge first: `NFPROTO_*`, its name, the number that the hook has in that family, its name.
+const HOOKS: [(u8, &str, u32, &str); 12] = [
+    (1, "inet", 0, "prerouting"),
+    (1, "inet", 3, "output"),
+    (1, "inet", 5, "ingress"),
+    (2, "ip", 0, "prerouting"),
+    (2, "ip", 3, "output"),
+    (10, "ip6", 0, "prerouting"),
+    (10, "ip6", 3, "output"),
+    (3, "arp", 0, "input"),
+    (3, "arp", 1, "output"),
+    (5, "netdev", 0, "ingress"),
+    (5, "netdev", 1, "egress"),
+    (7, "bridge", 0, "prerouting"),
+];
+
+/// Needs the right to read rules.
+pub(super) fn look(nft: &Nft) -> Result<Vec<Finding>> {
+    let ours: Vec<_> = read(nft)?.iter().map(|fault| fault.name.table()).collect();
+    let chains = nft.dump(&request_chains())?;
+    let chains = chains.iter().filter_map(|message| parse_chain(message));
+    let foreign = chains.filter(|chain| !ours.contains(&chain.table));
+    let mut findings: Vec<_> = foreign.filter_map(|chain| rival(&chain)).collect();
+    if findings.is_empty() {
+        findings.push(Finding::ok("other tables", "no chain runs at or before playdead's priority"));
+    }
+    findings.extend(flowtables(nft)?);
+    Ok(findings)
+}
+
+fn rival(chain: &ChainInfo) -> Option<Finding> {
+    let ChainInfo { table, name, hook, .. } = chain;
+    let HookInfo { number, priority, .. } = hook.as_ref()?;
+    let (_, family, _, hook) = HOOKS.iter().find(|known| (known.0, known.2) == (chain.family, *number))?;
+    let what = format!("table {family} {table}");
+    let found = format!("chain {name}, {hook}, priority {priority}");
+    match priority.cmp(&FIRST) {
+        std::cmp::Ordering::Greater => None,
+        // The kernel puts a chain before those of the same priority that are there already.
+        std::cmp::Ordering::Equal => Some(
+            Finding::ok(what, found)
+                .costs("runs after new faults, but before faults injected before this table was created"),
+        ),
+        std::cmp::Ordering::Less => Some(
+            Finding::new(what, Severity::Limited, found)
+                .costs(
+                    "runs before playdead's rules, so packets that it drops, redirects or rewrites can bypass a fault",
+                )
+                .mend(format!("nft list chain {family} {table} {name}")),
+        ),
+    }
+}
+
+fn flowtables(nft: &Nft) -> Result<Vec<Finding>> {
+    let found = nft.dump(&request_flowtables())?;
+    let found = found.iter().filter_map(|message| parse_flowtable(message));
+    let mut findings: Vec<_> = found
+        .map(|flowtable| {
+            let (by, costs) = if flowtable.hardware {
+                ("hardware", "offloaded connections bypass all rules")
+            } else {
+                ("software", "offloaded connections bypass prerouting and forward rules, but not egress rules")
+            };
+            let found = format!("{by} offload on {}", flowtable.devices.join(", "));
+            Finding::new(format!("flowtable {} {}", flowtable.table, flowtable.name), Severity::Limited, found)
+                .costs(costs)
+                .mend("nft list flowtables")
+        })
+        .collect();
+    if findings.is_empty() {
+        findings.push(Finding::ok("flow offload", "none"));
+    }
+    Ok(findings)
+}
+
+/// The old iptables: not part of nftables, so only their names are known.
+pub(super) fn legacy(place: &NetnsTarget) -> Result<Option<Finding>> {
+    let what = "legacy iptables";
+    let Some(tables) = legacy_tables(&place.ns)? else { return Ok(None) };
+    if tables.is_empty() {
+        return Ok(Some(Finding::ok(what, "no tables")));
+    }
+    let found = tables.join(", ");
+    Ok(Some(Finding::ok(what, found).costs("these tables also filter packets, but nft does not list them")))
+}
+
+pub(super) fn programs(place: &NetnsTarget) -> Result<Vec<Finding>> {
+    let mut devices = route::interfaces(&place.ns)?;
+    devices.retain(|device| device.has_xdp);
+    if devices.is_empty() {
+        return Ok(vec![Finding::ok("XDP", "no programs")]);
+    }
+    let of = |device: Interface| {
+        Finding::new(format!("XDP on {}", device.name), Severity::Limited, "program attached")
+            .costs("frames that the program drops, answers or redirects bypass all rules")
+            .mend(format!("ip link set dev {} xdp off", device.name))
+    };
+    Ok(devices.into_iter().map(of).collect())
+}

@@ -1,0 +1,152 @@
+//! Runs each operation in this process, or in `sudo playdead session` if this process lacks the privileges.
+
+use std::sync::Arc;
+
+use anyhow::{Result, bail};
+
+use super::doctor::{self, Finding};
+use super::handle::FaultContext;
+use super::heal::{HealReport, expand_services, heal};
+use super::health::HealthWatch;
+use super::prepared::{Plans, Prepared};
+use super::probe::probe_from;
+use super::renew::{RenewReport, renew};
+use super::request::{HealRequest, HealthRequest, ProbeCall, RenewRequest, Subjects};
+use super::request::{Injection, PrepareOptions, Subject};
+use super::status::{StatusReport, status};
+use super::subject::{resolve_remote_peers, resolve_roles};
+use super::sudo::{Call, PrepareCall, Sudo};
+use super::targets::{Place, Search, Targets};
+use super::verify::{VerifyReport, verify_from};
+use crate::cluster::{Access, Cluster, EtcdCluster, ExportedCluster};
+use crate::error::Missing;
+use crate::inject::Sockets;
+use crate::probe::Report;
+use crate::session::sudo::RootSession;
+
+#[derive(Clone)]
+pub(crate) struct Executor {
+    pub(crate) cluster: Arc<Cluster>,
+    sudo: Option<Sudo>,
+}
+
+/// The certificates and credentials that the root session will need. It cannot read the caller's files itself.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Credentials {
+    pub(crate) of_nodes: bool,
+    pub(crate) of_etcd_urls: bool,
+}
+
+impl Executor {
+    pub(crate) fn direct(cluster: Arc<Cluster>) -> Self {
+        Self { cluster, sudo: None }
+    }
+
+    pub(crate) fn through(root: Arc<RootSession>, cluster: Arc<Cluster>, credentials: Credentials) -> Result<Self> {
+        root.require_same_version()?;
+        let (mut exported, sudo) = (ExportedCluster::new(&cluster), Sudo(root));
+        if credentials.of_nodes {
+            exported.load_access()?;
+        }
+        let etcd_access = Box::new(if credentials.of_etcd_urls { EtcdCluster::access()? } else { Access::default() });
+        let verbose = log::log_enabled!(log::Level::Debug);
+        sudo.call::<()>(&Call::Open { cluster: exported, etcd_access, verbose })?;
+        Ok(Self { cluster, sudo: Some(sudo) })
+    }
+
+    /// Resolves the peers, compiles the rules for each target and runs the safety checks. Changes nothing.
+    pub(crate) fn prepare(
+        &self,
+        injection: &Injection,
+        options: PrepareOptions,
+        sockets: &mut Sockets,
+    ) -> Result<Prepared> {
+        let Some(sudo) = &self.sudo else { return injection.prepare(&self.cluster, options, sockets) };
+        let mut sent = injection.clone();
+        if let Subject::Fault { request, seed, .. } = &mut sent.subject {
+            if request.peers.iter().any(|peer| peer.name().is_some()) {
+                resolve_remote_peers(&self.cluster, Arc::make_mut(&mut request.peers), *seed)?;
+            }
+            resolve_remote_peers(&self.cluster, &mut request.except, *seed)?;
+        }
+        sudo.call::<()>(&Call::Prepare(Box::new(PrepareCall::new(sent, options))))?;
+        // The root session watches the nodes.
+        let context = FaultContext::new(Arc::new(Cluster::empty()));
+        Ok(Prepared { plans: Plans::Sudo(sudo.clone(), injection.lifetime()), flap: injection.flap, context })
+    }
+
+    /// Replaces each role by one node that has it now.
+    pub(crate) fn resolve_roles(&self, mut subjects: Subjects) -> Result<Subjects> {
+        match &self.sudo {
+            Some(sudo) if !self.cluster.has_remote_members() => sudo.call(&Call::ResolveRoles(subjects)),
+            _ => resolve_roles(&self.cluster, &mut subjects.peers, &mut subjects.places, 0).map(|()| subjects),
+        }
+    }
+
+    pub(crate) fn status(&self, search: Search) -> Result<StatusReport> {
+        if let Some(sudo) = &self.sudo {
+            return sudo.call(&Call::Status(search));
+        }
+        let (scope, skipped) = search.open(&self.cluster)?;
+        let mut report = status(&self.cluster, scope)?;
+        skipped.add_to(&mut report.notes, &mut report.errors);
+        Ok(report)
+    }
+
+    pub(crate) fn heal(&self, search: Search, mut request: HealRequest) -> Result<HealReport> {
+        if let Some(sudo) = &self.sudo {
+            return sudo.call(&Call::Heal(search, request));
+        }
+        request.names = expand_services(&self.cluster, request.names)?;
+        let (scope, skipped) = search.open(&self.cluster)?;
+        let mut report = heal(scope, &request)?;
+        skipped.add_to(&mut report.notes, &mut report.errors);
+        Ok(report)
+    }
+
+    pub(crate) fn renew(&self, search: Search, request: RenewRequest) -> Result<RenewReport> {
+        if let Some(sudo) = &self.sudo {
+            return sudo.call(&Call::Renew(search, request));
+        }
+        let (scope, skipped) = search.open(&self.cluster)?;
+        let mut report = renew(scope, &request)?;
+        skipped.add_to(&mut report.notes, &mut report.errors);
+        Ok(report)
+    }
+
+    /// Probes peers from the only place.
+    pub(crate) fn probe(&self, places: Vec<Place>, mut probe: ProbeCall) -> Result<Report> {
+        let Some(sudo) = &self.sudo else { return probe_from(&self.cluster, &places, probe) };
+        resolve_remote_peers(&self.cluster, &mut probe.request.peers, 0)?;
+        sudo.call(&Call::Probe(places, probe))
+    }
+
+    /// Verifies active faults.
+    pub(crate) fn verify(&self, search: Search, mut probe: ProbeCall) -> Result<VerifyReport> {
+        let Some(sudo) = &self.sudo else { return verify_from(&self.cluster, &search, probe) };
+        resolve_remote_peers(&self.cluster, &mut probe.request.peers, 0)?;
+        sudo.call(&Call::Verify(search, probe))
+    }
+
+    pub(crate) fn doctor(&self, places: Vec<Place>) -> Result<Vec<Finding>> {
+        match &self.sudo {
+            Some(sudo) => sudo.call(&Call::Doctor(places)),
+            None => doctor::examine_all(Targets::open(&self.cluster, &places)?),
+        }
+    }
+
+    /// Validates the members, and returns notes about names that may be mistyped.
+    pub(crate) fn watch_health(&self, request: HealthRequest) -> Result<(HealthWatch, Vec<String>)> {
+        let Some(sudo) = &self.sudo else { return HealthWatch::direct(Arc::clone(&self.cluster), &request) };
+        // The root session gets neither remote members nor check commands, which would change the verdict.
+        for member in self.cluster.members() {
+            let feature = match (member.via(), member.check_command()) {
+                (Some(_), _) => "checking local and remote nodes together",
+                (None, Some(_)) => "running a check command in the node's namespace",
+                (None, None) => continue,
+            };
+            bail!(Missing(format!("node {}: {feature} needs root; use sudo", member.name)));
+        }
+        Ok((HealthWatch::through(sudo.clone()), sudo.call(&Call::WatchHealth(request))?))
+    }
+}

@@ -1,0 +1,60 @@
+//! Resolves the nodes and roles of a fault or a partition, and prepares it.
+
+use std::sync::Arc;
+
+use anyhow::Result;
+
+use super::fault::prepare_fault;
+use super::partition::{involves_remote_node, prepare_partition};
+use super::prepared::Prepared;
+use super::request::{Injection, PrepareOptions, Subject};
+use super::subject::{resolve_subjects, roles};
+use super::targets::Targets;
+use crate::cluster::{Cluster, Role, suggest_container};
+use crate::fault::Sides;
+use crate::inject::{PlanOptions, Sockets};
+
+impl Injection {
+    /// Whether rules may be written on another host.
+    pub(crate) fn is_remote(&self, cluster: &Cluster) -> bool {
+        match &self.subject {
+            Subject::Fault { places, .. } => places.iter().any(|place| place.is_remote(cluster)),
+            Subject::Partition(request) => involves_remote_node(cluster, &request.sides),
+        }
+    }
+
+    /// Whether the members are queried for their roles.
+    pub(crate) fn needs_health_check(&self, cluster: &Cluster) -> bool {
+        match &self.subject {
+            Subject::Fault { request, places, .. } => !roles(cluster, request, places).is_empty(),
+            Subject::Partition(request) => match &request.sides {
+                Sides::Groups(_) => false,
+                Sides::Isolate(name) => Role::parse(name).is_some(),
+                Sides::Split(_) => true,
+            },
+        }
+    }
+
+    pub(super) fn prepare(
+        &self,
+        cluster: &Arc<Cluster>,
+        options: PrepareOptions,
+        sockets: &mut Sockets,
+    ) -> Result<Prepared> {
+        let (request, places, seed) = match &self.subject {
+            Subject::Fault { request, places, seed } => (request, places, *seed),
+            Subject::Partition(request) => return prepare_partition(cluster, request, self.flap, options, sockets),
+        };
+        let (mut request, places) = resolve_subjects(cluster, request, places, seed)?;
+        let targets =
+            if options.is_step { Targets::of_step(cluster, &places) } else { Targets::open(cluster, &places) }?;
+        if let Targets::Remote(_) = targets {
+            options.local_only.map(|feature| targets.require_local(feature)).transpose()?;
+            request.lifetime = options.lifetime_on_remote_nodes(request.lifetime);
+        }
+        let plan_options = PlanOptions { dry_run: options.dry_run, flap: self.flap };
+        let prepared = prepare_fault(cluster, targets, &request, plan_options, sockets);
+        // The suggestion is a command line.
+        prepared.map_err(|error| if options.is_step { error } else { suggest_container(error, &request) })
+    }
+}

@@ -1,0 +1,159 @@
+//! The fault on one remote node: its commit, its renewals and its outcome.
+
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail};
+use jiff::Timestamp;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+use super::call::Operation;
+use super::host::{Clock, Host};
+use crate::cluster::Node;
+use crate::error::{NotRunning, is_of};
+use crate::fault::{Lifetime, Name};
+use crate::inject::{Cause, EarlyEnd, Outcome, Packets};
+use crate::linux::thread::{lock, start};
+use crate::ops::dropped::DropReport;
+use crate::ops::request::{HealRequest, RenewRequest};
+use crate::session::protocol::{Committed, PrepareReply, Request};
+use crate::session::{Capability, Client, REPLY_TIMEOUT};
+
+/// The lease of a fault that lasts as long as this process. It bounds how long the fault outlives a killed controller.
+pub(super) const HELD_LEASE: Duration = Duration::from_secs(10);
+const RENEW_INTERVAL: Duration = Duration::from_secs(2);
+
+pub(super) struct RemotePart {
+    pub(super) node: Node,
+    pub(super) namespace: String,
+    pub(super) plan: PrepareReply,
+    /// `None` if the node did not reply, usually because the fault has cut it off.
+    pub(super) committed: Option<Committed>,
+    /// How long after the scheduled time the node committed.
+    pub(super) committed_ms: Option<f64>,
+    pub(super) clock: Clock,
+    session: Arc<Mutex<Client>>,
+    /// Dropping this stops the renewals.
+    renewer: Option<Sender<()>>,
+}
+
+impl RemotePart {
+    pub(super) fn new(Host { node, session, hello, clock }: Host, plan: PrepareReply) -> Self {
+        let (namespace, session) = (hello.namespace, Arc::new(Mutex::new(session)));
+        Self { node, namespace, plan, committed: None, committed_ms: None, clock, session, renewer: None }
+    }
+
+    pub(super) fn has_rules(&self) -> bool {
+        !self.plan.rules.is_empty()
+    }
+
+    pub(super) fn is_held(&self) -> bool {
+        self.plan.fault.lifetime == Lifetime::Held
+    }
+
+    pub(super) fn is_unresponsive(&self) -> bool {
+        lock(&self.session).is_unresponsive()
+    }
+
+    /// `commit_ns` is a time of this host's monotonic clock.
+    pub(super) fn schedule_commit(&self, commit_ns: i128) -> Result<()> {
+        lock(&self.session).send(&Request::Commit { at_ns: u64::try_from(commit_ns + self.clock.ahead_ns)? })
+    }
+
+    /// A held fault needs a reply, or a test could start against a host that commits only later.
+    pub(super) fn await_commit(&mut self, scheduled_ns: i128, deadline: Instant) -> Result<()> {
+        self.committed = lock(&self.session).receive(deadline.saturating_duration_since(Instant::now()))?;
+        if self.committed.is_none() && self.is_held() {
+            bail!("the host did not confirm the commit within {} s", REPLY_TIMEOUT.as_secs());
+        }
+        #[expect(clippy::cast_precision_loss, reason = "the difference is small")]
+        let late_ms =
+            |committed: &Committed| (i128::from(committed.at_ns) - self.clock.ahead_ns - scheduled_ns) as f64 / 1e6;
+        self.committed_ms = self.committed.as_ref().map(late_ms);
+        Ok(())
+    }
+
+    pub(super) fn start_renewing(&mut self) -> Result<()> {
+        if !self.is_held() || !self.has_rules() {
+            return Ok(());
+        }
+        let (session, name) = (Arc::downgrade(&self.session), self.plan.fault.name.clone());
+        let (renewer, stopped) = channel();
+        start(move || {
+            while stopped.recv_timeout(RENEW_INTERVAL) == Err(RecvTimeoutError::Timeout)
+                && let Some(session) = session.upgrade()
+            {
+                // The next attempt may still be in time.
+                if let Err(error) = renew(&mut lock(&session), &name) {
+                    log::debug!("cannot renew {name}: {error:#}");
+                }
+            }
+        })?;
+        self.renewer = Some(renewer);
+        Ok(())
+    }
+
+    /// The host's evidence. With `heal`, the host heals the fault first.
+    pub(super) fn outcome(&self, heal: bool) -> Result<Outcome> {
+        #[derive(Deserialize)]
+        struct Counters {
+            dropped: DropReport,
+        }
+        let (name, mut session) = (&self.plan.fault.name, lock(&self.session));
+        if session.capabilities(REPLY_TIMEOUT)?.has(Capability::Outcomes) {
+            return session.call(&Operation::Outcome { key: name, heal }, REPLY_TIMEOUT);
+        }
+        // An older host reports only counts, which are null after an early end.
+        let has_queue = self.plan.fault.kind.needs_holder();
+        let counters = has_queue.then(|| session.call::<Counters>(&Operation::Counters { name }, REPLY_TIMEOUT).ok());
+        let packets: Option<Packets> = session.call(&Request::Count { name: name.clone(), heal }, REPLY_TIMEOUT)?;
+        let removed =
+            packets.is_none().then(|| Cause::Removed.with(format!("the rules on {} were removed", self.node.name)));
+        let dropped = counters.flatten().map(|counters| counters.dropped.causes);
+        Ok(Outcome { packets, early_ends: removed.into_iter().collect(), dropped })
+    }
+
+    /// Fails if the fault may still be active. `lease_ends` is for that message.
+    pub(super) fn heal(&mut self, lease_ends: Timestamp, has_run_out: bool) -> Result<Outcome> {
+        let (name, node, was_renewed) = (&self.plan.fault.name, &self.node.name, self.renewer.take().is_some());
+        // An expired lease cannot be renewed, so one last renewal proves that there was no gap.
+        let has_gap = was_renewed && renew(&mut lock(&self.session), name).is_err();
+        if let Ok(mut outcome) = self.outcome(true) {
+            if has_gap && outcome.early_ends.is_empty() {
+                outcome.early_ends.insert(Cause::Lapsed.with(format!("its lease on {node} was not renewed in time")));
+            } else if has_gap && !outcome.has(Cause::Lapsed) {
+                outcome.early_ends.insert(Cause::Unrenewable.with(format!("it could not be renewed on {node}")));
+            }
+            return Ok(outcome);
+        }
+        // The node may be reachable again although the session is lost.
+        let request = HealRequest { names: vec![name.to_string()], ..HealRequest::default() };
+        let healed = (self.node.start_session())
+            .and_then(|mut session| session.call::<IgnoredAny>(&Operation::Heal(&request), 2 * REPLY_TIMEOUT));
+        let end = if was_renewed { format!("within {} s", HELD_LEASE.as_secs()) } else { format!("at {lease_ends}") };
+        healed.map_err(|error| anyhow!("cannot heal {name} on {node} ({error:#}); the fault expires {end}"))?;
+        // A fault with its own lease may have been meant to cut the connection.
+        let cause = if was_renewed { Cause::Lapsed } else { Cause::Other };
+        let lost = (!has_run_out).then(|| cause.with(format!("the connection to {node} was lost")));
+        Ok(Outcome { early_ends: lost.into_iter().collect(), ..Outcome::default() })
+    }
+
+    /// Whether `via` now leads to another namespace. An open session keeps the old one alive, so this logs in again.
+    pub(super) fn find_restart(&self) -> Option<EarlyEnd> {
+        let login = (!self.is_unresponsive()).then(|| self.node.open_session(REPLY_TIMEOUT))?;
+        let has_restarted =
+            login.map_or_else(|error| is_of::<NotRunning>(&error), |(_, hello)| hello.namespace != self.namespace);
+        has_restarted
+            .then(|| Cause::Restarted.with(format!("{} restarted with a new network namespace", self.node.name)))
+    }
+}
+
+fn renew(session: &mut Client, name: &Name) -> Result<()> {
+    // `renew` alone would also extend another fault that has taken over the name.
+    let own: Option<Packets> = session.call(&Request::Count { name: name.clone(), heal: false }, REPLY_TIMEOUT)?;
+    own.context("the fault has ended early")?;
+    let request = RenewRequest { name: name.clone(), lease: HELD_LEASE };
+    session.call::<IgnoredAny>(&Operation::Renew(&request), REPLY_TIMEOUT).map(drop)
+}

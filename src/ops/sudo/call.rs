@@ -1,0 +1,112 @@
+//! What an unprivileged playdead can ask of its root session.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::{Access, ExportedCluster};
+use crate::fault::Lifetime;
+use crate::inject::Selector;
+use crate::ops::request::{HealRequest, HealthRequest, ProbeCall, RenewRequest, Subjects};
+use crate::ops::request::{Injection, PrepareOptions, Subject};
+use crate::ops::targets::{Place, Search};
+
+/// Each call runs the method of the same name of an `Executor`, a `Prepared` or a `HealthWatch`.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", rename_all_fields = "kebab-case", deny_unknown_fields)]
+pub(crate) enum Call {
+    /// Sets the nodes for the following calls.
+    Open {
+        cluster: ExportedCluster,
+        etcd_access: Box<Access>,
+        verbose: bool,
+    },
+    Prepare(Box<PrepareCall>),
+    Describe,
+    Validate,
+    /// Returns the fault's id, its description and its notes.
+    Commit {
+        at: Option<Timestamp>,
+    },
+    Fault {
+        id: usize,
+        call: FaultCall,
+    },
+    ResolveRoles(Subjects),
+    Status(Search),
+    Heal(Search, HealRequest),
+    Renew(Search, RenewRequest),
+    Probe(Vec<Place>, ProbeCall),
+    Verify(Search, ProbeCall),
+    Doctor(Vec<Place>),
+    WatchHealth(HealthRequest),
+    CheckHealth,
+}
+
+/// Each call runs the method of the same name of a `FaultHandle`.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub(crate) enum FaultCall {
+    StartFlapping,
+    Outcome,
+    CheckRestarts,
+    HasEnded,
+    Heal,
+    RollBack { cause: String },
+}
+
+/// An injection, with what the frozen JSON form of its request cannot express.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub(crate) struct PrepareCall {
+    injection: Injection,
+    #[serde(default)]
+    options: PrepareOptions,
+    #[serde(default)]
+    allow_host_network: bool,
+    #[serde(default)]
+    lasts_until_healed: bool,
+}
+
+impl PrepareCall {
+    pub(in crate::ops) fn new(injection: Injection, options: PrepareOptions) -> Self {
+        let allow_host_network =
+            matches!(&injection.subject, Subject::Fault { request, .. } if request.allow_host_network);
+        Self { lasts_until_healed: injection.lifetime() == Lifetime::Open, injection, options, allow_host_network }
+    }
+
+    pub(crate) fn into_parts(self) -> (Injection, PrepareOptions) {
+        let Self { mut injection, options, allow_host_network, lasts_until_healed } = self;
+        if let Subject::Fault { request, .. } = &mut injection.subject {
+            request.allow_host_network = allow_host_network;
+        }
+        if lasts_until_healed {
+            injection.set_lifetime(Lifetime::Open);
+        }
+        (injection, options)
+    }
+}
+
+impl Call {
+    /// Every namespace that the call names, apart from the nodes of [`Open`](Self::Open).
+    pub(crate) fn places(&self) -> Vec<Place> {
+        let with_origins = |places: &[Place], probe: &ProbeCall| {
+            let from = probe.from.iter().map(|name| Place::Namespace(Selector::NetNs(name.clone())));
+            places.iter().cloned().chain(from).collect()
+        };
+        match self {
+            Self::Prepare(call) => call.injection.places().to_vec(),
+            Self::Status(search) | Self::Heal(search, _) | Self::Renew(search, _) => search.places().to_vec(),
+            Self::Probe(places, probe) => with_origins(places, probe),
+            Self::Verify(search, probe) => with_origins(search.places(), probe),
+            Self::ResolveRoles(Subjects { places, .. })
+            | Self::Doctor(places)
+            | Self::WatchHealth(HealthRequest { places, .. }) => places.clone(),
+            Self::Open { .. }
+            | Self::Describe
+            | Self::Validate
+            | Self::Commit { .. }
+            | Self::Fault { .. }
+            | Self::CheckHealth => Vec::new(),
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Renders planned and injected faults as text and as JSON. The fields are documented in docs/json.md.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::FORMAT;
+use crate::fault::{Fault, Kind, Lifetime, Partition, in_place, list_peers, time};
+use crate::inject::FaultDocument;
+use crate::ops::{CommitResult, Injected, InjectedPart, Planned, PlannedPart};
+
+/// The event that ends a held fault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HeldUntil {
+    CommandExits,
+    ProcessExits,
+}
+
+pub(crate) fn lifetime(lifetime: Lifetime, end: HeldUntil) -> String {
+    match lifetime {
+        Lifetime::Open => "until healed".into(),
+        Lifetime::Lease(lease) => format!("for {}", time::text(lease)),
+        Lifetime::Held if end == HeldUntil::CommandExits => "until the command exits".into(),
+        Lifetime::Held => format!("until process {} exits", std::process::id()),
+    }
+}
+
+pub(crate) fn fault_line(place: &str, fault: &Fault, lifetime: &str) -> String {
+    let (kind, peers) = (fault.kind.verb(), list_peers(&fault.peers));
+    let options = link_options(fault.kind).map(|options| format!(" ({options})")).unwrap_or_default();
+    format!("{kind} {peers}{options}: active {} {lifetime} (name: {})", in_place(place), fault.name)
+}
+
+/// The options of a slow fault, such as `delay 100ms, rate 1mbit`.
+pub(crate) fn link_options(kind: Kind) -> Option<String> {
+    let Kind::Slow(shape) = kind else { return None };
+    Some(shape.options().iter().map(|(name, value)| format!("{name} {value}")).collect::<Vec<_>>().join(", "))
+}
+
+pub(crate) fn injected_text(injected: &Injected, end: HeldUntil, held_for: Option<Duration>) -> String {
+    let (faults, is_remote) = (injected.faults(), !injected.hosts.is_empty());
+    let limit = held_for.map(|duration| format!("for {} or ", time::text(duration))).unwrap_or_default();
+    let lifetime = limit + &faults.first().map(|fault| lifetime(fault.lifetime, end)).unwrap_or_default();
+    let extent = match (is_remote, faults.len()) {
+        (true, 1) => "on 1 node".to_owned(),
+        (true, count) => format!("on {count} nodes"),
+        (false, 1) => "in 1 namespace".to_owned(),
+        (false, count) => format!("in {count} namespaces"),
+    };
+    let accuracy = injected.accuracy();
+    if let Some(partition) = &injected.partition {
+        return format!(
+            "{partition}partition {}: active {extent} {lifetime} (name: {}) [{accuracy}]\n",
+            partition.shown_groups(),
+            injected.name()
+        );
+    }
+    let line = |(part, CommitResult { closed, took, .. }): (&InjectedPart, &CommitResult)| {
+        format!("{}{closed} [{:.1} ms]\n", fault_line(&part.place, &part.fault, &lifetime), took.as_secs_f64() * 1e3)
+    };
+    let summary = (is_remote && faults.len() > 1).then(|| format!("active {extent} [{accuracy}]\n"));
+    injected.commits().map(line).chain(summary).collect()
+}
+
+pub(crate) fn injected_document(injected: &Injected, held_for: Option<Duration>) -> Value {
+    let mut document = header(injected.partition.as_ref());
+    if let Some(duration) = held_for {
+        document["held_for_ms"] = json!(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
+    }
+    document["name"] = json!(injected.faults().first().map(|fault| &fault.name));
+    document["faults"] = injected.commits().filter(|(part, _)| part.has_rules).map(part_document).collect();
+    document["spread_ms"] = injected.spread_ms.into();
+    if !injected.hosts.is_empty() {
+        document["hosts"] = json!(injected.hosts);
+    }
+    document
+}
+
+fn part_document((part, commit): (&InjectedPart, &CommitResult)) -> Value {
+    let mut document = json!(FaultDocument::new(&part.place, &part.fault));
+    document["lease_ms"] = part.fault.lifetime.lease_ms().into();
+    document["held"] = (part.fault.lifetime == Lifetime::Held).into();
+    document["took_ms"] = (commit.took.as_secs_f64() * 1e3).into();
+    document["connections_ended"] = commit.closed.ended.into();
+    document["replaced"] = commit.replaced.iter().map(|(name, _)| name.to_string()).collect();
+    document
+}
+
+/// The document of `--dry-run`.
+pub(crate) fn plan_document(planned: &Planned) -> Value {
+    let with_rules = |part: &PlannedPart| {
+        let mut document = json!(FaultDocument::new(&part.place, &part.fault));
+        document["rules"] = part.rules.as_str().into();
+        document
+    };
+    let mut document = header(planned.partition.as_ref());
+    document["dry_run"] = planned.parts.iter().map(with_rules).collect();
+    document
+}
+
+fn header(partition: Option<&Partition>) -> Value {
+    let Some(partition) = partition else { return json!({ "format": FORMAT }) };
+    let cuts: Vec<_> = partition.cuts().into_iter().map(|(from, to)| json!({ "from": from, "to": to })).collect();
+    json!({ "format": FORMAT, "nodes": partition.nodes(), "groups": partition.groups(), "cuts": cuts })
+}
+
+/// The rules of a fault for `nft -f`, under a heading.
+pub(crate) fn rules(name: impl Display, place: &str, rules: impl Display) -> String {
+    format!("{}{rules}", comment(&format!("{name} {}", in_place(place))))
+}
+
+/// Turns text into nft comments.
+pub(crate) fn comment(text: &str) -> String {
+    text.lines().flat_map(|line| ["# ", line, "\n"]).collect()
+}

@@ -1,0 +1,16 @@
+//! Renders the report of `heal`.
+
+use super::{Rendered, document};
+use crate::fault::in_place;
+use crate::ops::{FaultLocation, HealReport};
+
+pub(crate) fn render(report: &HealReport, is_of_all_faults: bool) -> Rendered {
+    let line = |healed: &FaultLocation| format!("healed {} {}\n", healed.name, in_place(&healed.shown_place()));
+    let has_nothing = report.healed.is_empty() && is_of_all_faults;
+    Rendered {
+        text: if has_nothing { "nothing to heal\n".into() } else { report.healed.iter().map(line).collect() },
+        document: document(report),
+        notes: report.notes.clone(),
+        code: if report.is_incomplete { 3 } else { 0 },
+    }
+}

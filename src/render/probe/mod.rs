@@ -1,0 +1,60 @@
+//! Renders probes, and the verdicts on active faults.
+
+mod text;
+
+use serde_json::json;
+
+use super::{FORMAT, Rendered};
+use crate::fault::in_place;
+use crate::ops::{self, FaultVerdict, ProbeRequest, VerifyReport};
+use crate::probe::Report;
+
+pub(crate) fn render(request: &ProbeRequest, report: &Report) -> Rendered {
+    let text = if request.brief { text::brief(&report.observations) } else { text::render(report) };
+    // If the command failed, there was no failure to judge.
+    let code = match (&report.command, &report.verdict) {
+        (Some(ran), _) if ran.exit_code != 0 => ran.exit_code,
+        (_, Some(verdict)) if !verdict.met => 3,
+        _ => 0,
+    };
+    Rendered { code, ..Rendered::new(text, json!(report)) }
+}
+
+pub(crate) fn render_verdicts(VerifyReport { faults, notes, .. }: &VerifyReport) -> Rendered {
+    let code = match () {
+        () if faults.iter().any(|verdict| verdict.as_expected() == Some(false)) => 3,
+        () if faults.iter().any(|verdict| !verdict.not_judged.is_empty()) => 1,
+        () => 0,
+    };
+    let document = |verdict: &FaultVerdict| {
+        let mut document = json!(verdict);
+        document["as_expected"] = verdict.as_expected().into();
+        for (index, look) in verdict.looks.iter().enumerate() {
+            document["looks"][index]["text"] = text::render(&look.report).into();
+        }
+        document
+    };
+    let document = json!({ "format": FORMAT, "faults": faults.iter().map(document).collect::<Vec<_>>() });
+    Rendered {
+        code,
+        notes: notes.clone(),
+        ..Rendered::new(faults.iter().map(verdict_text).collect::<Vec<_>>().join("\n"), document)
+    }
+}
+
+fn verdict_text(verdict: &FaultVerdict) -> String {
+    let FaultVerdict { status, looks, differs, not_judged, notes, .. } = verdict;
+    let title = format!("{} ({}) {}", status.fault.name, status.fault.kind, in_place(&status.fault.place));
+    let mut lines: Vec<_> = looks
+        .iter()
+        .map(|look| format!("{title}, probed by a client {}:\n{}", in_place(&look.from), text::render(&look.report)))
+        .collect();
+    lines.push(match verdict.hits_of_look {
+        Some(hits) => format!("matched during the probe: {}\n", hits.packets()),
+        None => format!("{title} was not probed; matched so far: {}\n", status.hits.packets()),
+    });
+    for (label, texts) in [("NOT as expected", differs), ("inconclusive", not_judged), ("note", notes)] {
+        lines.extend(texts.iter().map(|text| format!("{label}: {}\n", ops::readable_reason(text))));
+    }
+    lines.concat()
+}

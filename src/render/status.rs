@@ -1,0 +1,116 @@
+//! Renders the report of `status`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write;
+use std::time::Duration;
+
+use super::{Rendered, document, table};
+use crate::fault::{in_place, list_peer_names, list_peers, time, verb};
+use crate::inject::{Hits, Peer, heal_caveat};
+use crate::ops::{FaultStatus, StatusReport};
+
+pub(crate) fn render(report: &StatusReport) -> Rendered {
+    Rendered::new(text(&report.faults), document(report))
+}
+
+fn text(faults: &[FaultStatus]) -> String {
+    if faults.is_empty() {
+        return "nothing is active\n".into();
+    }
+    let header = ["TARGET", "NAME", "KIND", "PEERS", "SINCE", "ENDS", "HITS TO PEER", "HITS FROM PEER"];
+    let mut table = table::new(header);
+    let (shares, others): (Vec<_>, Vec<_>) = faults.iter().partition(|fault| blocks_inbound(fault));
+    table.add_rows(others.into_iter().map(|fault| row(&[fault])));
+    // All shares of a partition have the same name.
+    let mut partitions = BTreeMap::<_, Vec<_>>::new();
+    for share in shares {
+        partitions.entry(&share.fault.name).or_default().push(share);
+    }
+    table.add_rows(partitions.values().map(|shares| row(shares)));
+    let stale_line = |status: &FaultStatus| {
+        let (name, reason, caveat) = (&status.fault.name, status.stale.as_ref()?, heal_caveat(status.held));
+        Some(format!("{name} is stale: {reason}; heal it{caveat} and inject it again\n"))
+    };
+    let stale: BTreeSet<_> = faults.iter().filter_map(stale_line).collect();
+    table::text(&table) + &stale.into_iter().chain(faults.iter().map(notes)).collect::<String>()
+}
+
+/// Inbound blocks with the same name form a partition, even if a tool such as Ansible injected them one by one.
+fn blocks_inbound(FaultStatus { fault, .. }: &FaultStatus) -> bool {
+    fault.kind == verb::DEAD_HOST && fault.direction == "from" && ["all", "ip"].contains(&fault.proto.as_str())
+}
+
+/// Renders a fault's warnings, which appear below the table.
+fn notes(status: &FaultStatus) -> String {
+    let damage = status.damage.as_ref().map(|damage| format!("INCOMPLETE: {damage}; inject the fault again"));
+    let (name, place) = (&status.fault.name, in_place(&status.shown_place()));
+    let unrecognized = status.unrecognized.as_ref().map(|comment| {
+        let origin = status.version.as_ref().map(|version| format!(" from playdead {version}")).unwrap_or_default();
+        format!("unrecognized fault {comment:?}{origin}; `playdead heal {name}` removes it{}", heal_caveat(status.held))
+    });
+    let line = |note| format!("{name} {place}: {note}\n");
+    damage.into_iter().chain(unrecognized).chain(status.late_note()).map(line).collect()
+}
+
+/// Renders one row for a single fault, or for all shares of a partition.
+fn row(all: &[&FaultStatus]) -> [String; 8] {
+    let (first, fault) = (all[0], &all[0].fault);
+    let mut kind = fault.kind.clone();
+    if first.partition.is_some() || all.len() > 1 {
+        kind = "partition".into();
+    } else if first.unrecognized.is_some() {
+        kind.push_str(" (UNRECOGNIZED)");
+    } else {
+        kind.extend(fault.detail.iter().map(|detail| format!(" {}", detail.replace(':', " "))));
+        if fault.direction != "both" {
+            let _ = write!(kind, ", only {} the peer", fault.direction);
+        }
+        if fault.proto != "all" {
+            let _ = write!(kind, ", only {}", fault.proto);
+        }
+        if fault.connections != "all" {
+            let _ = write!(kind, ", only {} connections", fault.connections);
+        }
+    }
+    if all.iter().any(|one| one.stale.is_some()) {
+        kind.push_str(" (STALE)");
+    }
+    let peers: BTreeSet<_> = all.iter().flat_map(|one| &one.fault.peers).map(Peer::target).collect();
+    let list = if first.partition.is_some() { list_peer_names } else { list_peers };
+    let mut peers = list(&Vec::from_iter(peers));
+    if !fault.with.is_empty() {
+        let with: Vec<_> = fault.with.iter().map(ToString::to_string).collect();
+        let _ = write!(peers, " with {}", with.join(", "));
+    }
+    if !fault.except.is_empty() {
+        let except: Vec<_> = fault.except.iter().map(Peer::target).collect();
+        let _ = write!(peers, " except {}", list_peers(&except));
+    }
+    let sum = |hits: fn(&FaultStatus) -> Hits| {
+        let sum = |field: fn(Hits) -> u64| all.iter().map(|one| field(hits(one))).sum::<u64>();
+        format!("{} packets, {} bytes", sum(|hits| hits.packets), sum(|hits| hits.bytes))
+    };
+    [
+        all.iter().map(|one| one.shown_place()).collect::<Vec<_>>().join(", "),
+        fault.name.clone(),
+        kind,
+        peers,
+        fault.since.clone(),
+        ends(first),
+        sum(|one| one.hits.to),
+        sum(|one| one.hits.from),
+    ]
+}
+
+fn ends(fault: &FaultStatus) -> String {
+    // A fault that flaps keeps its tables while its peer is healthy.
+    let inactive_suffix = if fault.active { "" } else { " (currently inactive)" };
+    match (fault.held, fault.holder_pid, fault.left_ms) {
+        (true, Some(pid), _) => format!("when process {pid} exits{inactive_suffix}"),
+        (true, None, _) => format!("when its process exits (PID unknown){inactive_suffix}"),
+        (false, _, Some(0)) => "expired".into(),
+        (false, _, Some(left)) => format!("in {}", time::text(Duration::from_millis(left))),
+        (false, _, None) if fault.unrecognized.is_some() => "unknown".into(),
+        (false, _, None) => "when healed".into(),
+    }
+}

@@ -1,0 +1,226 @@
+//! The client side of a `playdead session`, whether it runs on another host, in another namespace or under sudo.
+
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::process::{Child, ChildStderr, ChildStdin, Command, ExitStatus, Stdio};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Error, Result, anyhow, bail};
+use serde::Serialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+
+use super::capability::{self, Capabilities, Capability};
+use super::engines::EngineCall;
+use super::protocol::{Notice, Reply, Request};
+use crate::error::{Missing, Usage, is_of};
+use crate::linux::child::{kill_group, poll_until, spawn_for_life, wait};
+use crate::linux::thread::{lock, start};
+
+/// Time limit for a reply that needs no work.
+pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long an ending session may take to exit, and to close its stderr.
+const EXIT_TIMEOUT: Duration = Duration::from_millis(200);
+const MAX_STDERR_BYTES: usize = 1 << 16;
+const MAX_REPLY_BYTES: u64 = 1 << 26;
+/// Limit for output that is not a reply, such as a login banner.
+const MAX_NOISE_BYTES: usize = 1 << 20;
+
+/// Turns the exit status and stderr of a session into an error.
+type ExplainExit = Box<dyn Fn(ExitStatus, &str) -> Error + Send>;
+type Input = Arc<Mutex<Option<ChildStdin>>>;
+
+/// An open session. Dropping it ends the session, but not its faults with a lease.
+pub(crate) struct Client {
+    child: Child,
+    /// Whether this is the root session of this host, which cannot be killed.
+    is_root: bool,
+    explain_exit: ExplainExit,
+    stdin: Input,
+    replies: Receiver<Vec<u8>>,
+    /// The number of requests whose replies have not been read.
+    unanswered: usize,
+    stderr: Arc<Mutex<Vec<u8>>>,
+    /// Queried when a request first needs one.
+    capabilities: Option<Capabilities>,
+}
+
+impl Client {
+    /// Starts a session that can only reply, and so cannot make this process run anything.
+    pub(crate) fn start(
+        mut command: Command,
+        explain_exit: impl Fn(ExitStatus, &str) -> Error + Send + 'static,
+    ) -> Result<Self> {
+        let program = piped(&mut command).get_program().to_string_lossy().into_owned();
+        let child = spawn_for_life(command).with_context(|| format!("cannot run {program}"))?;
+        Self::new(child, None, Box::new(explain_exit))
+    }
+
+    /// Starts the root session of this host. This process runs the container engines for it and prints its stderr.
+    pub(super) fn start_root(mut sudo: Command, on_notice: impl Fn(Notice) + Send + 'static) -> Result<Self> {
+        // If any stream were the terminal, sudo could change its modes while COMMAND uses it.
+        let child = piped(&mut sudo).spawn().context("cannot run sudo")?;
+        let explain_exit =
+            |_, _: &str| anyhow!("`sudo playdead session` exited unexpectedly; its held faults have ended");
+        Self::new(child, Some(Box::new(on_notice)), Box::new(explain_exit))
+    }
+
+    fn new(mut child: Child, on_notice: Option<Box<dyn Fn(Notice) + Send>>, explain_exit: ExplainExit) -> Result<Self> {
+        let (stdout, stderr) = child.stdout.take().zip(child.stderr.take()).context("the session has no pipes")?;
+        let (is_root, stdin) = (on_notice.is_some(), Arc::new(Mutex::new(child.stdin.take())));
+        let ((send, replies), answers) = (channel(), Arc::clone(&stdin));
+        start(move || {
+            read_replies(BufReader::new(stdout), send, |line| {
+                on_notice.as_ref().is_some_and(|on_notice| serve_root(line, &answers, on_notice))
+            });
+            on_notice.inspect(|on_notice| on_notice(Notice::Closed));
+        })?;
+        let stderr = drain_stderr(stderr, is_root)?;
+        Ok(Self { child, is_root, explain_exit, stdin, replies, unanswered: 0, stderr, capabilities: None })
+    }
+
+    /// Like [`call`](Self::call), but fails first if the host lacks a capability that the request needs.
+    pub(crate) fn request<T: DeserializeOwned>(&mut self, request: &Request, timeout: Duration) -> Result<T> {
+        if let Some(capability) = capability::needed_for(request) {
+            self.require(capability, timeout)?;
+        }
+        self.call(request, timeout)
+    }
+
+    /// Fails with [`Missing`] if the host lacks the capability.
+    pub(crate) fn require(&mut self, capability: Capability, timeout: Duration) -> Result<()> {
+        if !self.capabilities(timeout)?.has(capability) {
+            let (feature, own) = (capability.feature(), env!("CARGO_PKG_VERSION"));
+            bail!(Missing(format!("remote playdead is too old for {feature}; install {own} or later on that host")));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn capabilities(&mut self, timeout: Duration) -> Result<&Capabilities> {
+        let capabilities = match self.capabilities.take().map_or_else(|| self.call(&Request::Capabilities, timeout), Ok)
+        {
+            Err(error) if is_of::<Usage>(&error) => Capabilities::default(),
+            reply => reply?,
+        };
+        Ok(self.capabilities.insert(capabilities))
+    }
+
+    /// Does not check whether the host knows the request.
+    pub(crate) fn call<T: DeserializeOwned>(&mut self, request: &impl Serialize, timeout: Duration) -> Result<T> {
+        self.send(request)?;
+        self.receive(timeout)?.with_context(|| format!("no response within {} s", timeout.as_secs()))
+    }
+
+    pub(crate) fn send(&mut self, request: &impl Serialize) -> Result<()> {
+        self.unanswered += 1;
+        write_line(&self.stdin, request).map_err(|_| self.exit_error())
+    }
+
+    /// Returns the reply to the last request, or `None` on timeout. Skips late replies to earlier requests.
+    pub(crate) fn receive<T: DeserializeOwned>(&mut self, timeout: Duration) -> Result<Option<T>> {
+        let (start, mut line) = (Instant::now(), Vec::new());
+        while self.unanswered > 0 {
+            line = match self.replies.recv_timeout(timeout.saturating_sub(start.elapsed())) {
+                Ok(line) => line,
+                Err(RecvTimeoutError::Timeout) => return Ok(None),
+                Err(RecvTimeoutError::Disconnected) => return Err(self.exit_error()),
+            };
+            self.unanswered -= 1;
+        }
+        let reply: Reply<T> = serde_json::from_slice(&line).context("invalid reply from the session")?;
+        reply.into_result().map(Some)
+    }
+
+    /// Whether the last request timed out or the session has ended.
+    pub(crate) fn is_unresponsive(&mut self) -> bool {
+        self.unanswered > 0 || !matches!(self.child.try_wait(), Ok(None))
+    }
+
+    /// Ends the session's input and waits for its exit. Also returns the replies that it has sent meanwhile.
+    pub(super) fn close<T: DeserializeOwned>(&mut self) -> Result<(ExitStatus, Vec<Reply<T>>)> {
+        *lock(&self.stdin) = None;
+        let status = self.child.wait().context("cannot wait for the session")?;
+        self.await_stderr();
+        Ok((status, self.replies.iter().filter_map(|line| serde_json::from_slice(&line).ok()).collect()))
+    }
+
+    fn await_stderr(&self) {
+        poll_until(Instant::now() + EXIT_TIMEOUT, || Arc::strong_count(&self.stderr) == 1);
+    }
+
+    fn exit_error(&mut self) -> Error {
+        let Ok(Some(status)) = wait(&mut self.child, Instant::now() + REPLY_TIMEOUT) else {
+            let advice = if self.is_root { "" } else { "; check `via`" };
+            return anyhow!("the command did not respond as a playdead session{advice}");
+        };
+        self.await_stderr();
+        (self.explain_exit)(status, &String::from_utf8_lossy(&lock(&self.stderr)))
+    }
+}
+
+impl Drop for Client {
+    /// The session exits at EOF, but an `ssh` whose connection is cut does not.
+    fn drop(&mut self) {
+        if self.is_root {
+            let _ = self.close::<IgnoredAny>();
+            return;
+        }
+        *lock(&self.stdin) = None;
+        let _ = wait(&mut self.child, Instant::now() + EXIT_TIMEOUT);
+        kill_group(&mut self.child);
+    }
+}
+
+fn piped(command: &mut Command) -> &mut Command {
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped())
+}
+
+fn write_line(stdin: &Input, message: &impl Serialize) -> Result<()> {
+    let line = serde_json::to_string(message)? + "\n";
+    Ok(lock(stdin).as_mut().context("the session is closed")?.write_all(line.as_bytes())?)
+}
+
+/// Handles a line of the root session that is not a reply. Returns false if it is only noise.
+fn serve_root(line: &[u8], stdin: &Input, on_notice: &dyn Fn(Notice)) -> bool {
+    if let Ok(call) = serde_json::from_slice::<EngineCall>(line) {
+        // If the session has exited, the missing reply reports that.
+        let _ = write_line(stdin, &call.run());
+        return true;
+    }
+    serde_json::from_slice(line).map(on_notice).is_ok()
+}
+
+/// Reads the pipe on a thread. Keeps the start of its contents, or with `prints` copies them to stderr.
+fn drain_stderr(mut pipe: ChildStderr, prints: bool) -> Result<Arc<Mutex<Vec<u8>>>> {
+    let collected = Arc::new(Mutex::new(Vec::new()));
+    let shared = Arc::clone(&collected);
+    start(move || {
+        let mut buffer = [0; 4096];
+        while let Ok(length @ 1..) = pipe.read(&mut buffer) {
+            if prints {
+                let _ = io::stderr().write_all(&buffer[..length]);
+                continue;
+            }
+            let mut bytes = lock(&shared);
+            let free = MAX_STDERR_BYTES - bytes.len();
+            bytes.extend_from_slice(&buffer[..length.min(free)]);
+        }
+    })?;
+    Ok(collected)
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "dropping the sender reports the end of the session")]
+fn read_replies(mut stdout: impl BufRead, send: Sender<Vec<u8>>, handle_other: impl Fn(&[u8]) -> bool) {
+    let mut noise = 0;
+    while noise < MAX_NOISE_BYTES {
+        let mut line = Vec::new();
+        let Ok(length @ 1..) = (&mut stdout).take(MAX_REPLY_BYTES).read_until(b'\n', &mut line) else { return };
+        if serde_json::from_slice::<Reply<IgnoredAny>>(&line).is_ok() {
+            if send.send(line).is_err() {
+                return;
+            }
+        } else if !handle_other(&line) {
+            noise += length;
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! A root session asks its unprivileged client to run `docker` and `podman`, and treats their output as untrusted.
+
+use std::io;
+use std::os::unix::process::ExitStatusExt;
+use std::process::{Command, ExitStatus, Output, Stdio};
+
+use serde::{Deserialize, Serialize};
+
+use crate::linux::container::EngineEnvironment;
+
+/// The client sends an [`EngineAnswer`] back.
+#[derive(Serialize, Deserialize)]
+pub(super) struct EngineCall {
+    engine: String,
+    arguments: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum EngineAnswer {
+    Exited { wait_status: i32, stdout: String, stderr: String },
+    NotStarted { errno: i32 },
+}
+
+impl EngineCall {
+    pub(super) fn run(&self) -> EngineAnswer {
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        // The root session looks for English error messages.
+        match Command::new(&self.engine).args(&self.arguments).env("LC_ALL", "C").stdin(Stdio::null()).output() {
+            Ok(Output { status, stdout, stderr }) => {
+                EngineAnswer::Exited { wait_status: status.into_raw(), stdout: text(&stdout), stderr: text(&stderr) }
+            }
+            Err(error) => EngineAnswer::NotStarted { errno: error.raw_os_error().unwrap_or(libc::EINVAL) },
+        }
+    }
+}
+
+impl From<&Command> for EngineCall {
+    fn from(command: &Command) -> Self {
+        let arguments = command.get_args().map(|argument| argument.to_string_lossy().into_owned()).collect();
+        Self { engine: command.get_program().to_string_lossy().into_owned(), arguments }
+    }
+}
+
+impl EngineAnswer {
+    pub(super) fn into_output(self) -> io::Result<Output> {
+        match self {
+            Self::Exited { wait_status, stdout, stderr } => {
+                Ok(Output { status: ExitStatus::from_raw(wait_status), stdout: stdout.into(), stderr: stderr.into() })
+            }
+            Self::NotStarted { errno } => Err(io::Error::from_raw_os_error(errno)),
+        }
+    }
+}
+
+/// Announces a client that runs the engines.
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "do", rename = "relay")]
+pub(super) struct RelayRequest {
+    /// For error messages.
+    pub(super) engines: EngineEnvironment,
+}

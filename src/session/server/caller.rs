@@ -1,0 +1,67 @@
+//! What a session may do if it has more privileges than the user who sends its requests.
+
+use std::io;
+
+use anyhow::{Context, Result, bail};
+use nix::unistd::geteuid;
+
+use crate::cluster::{Cluster, Location};
+use crate::error::Missing;
+use crate::inject::Selector;
+use crate::linux::container::{self, EngineEnvironment};
+use crate::linux::engine_proxy;
+use crate::linux::privilege::{is_started_for_other_user, sudo_user};
+use crate::ops::Place;
+
+const TRUST_VARIABLE: &str = "PLAYDEAD_TRUST_CLIENT";
+const WITHOUT_SUDO: &str = "start `playdead session` without sudo";
+
+/// Whether requests may name files to read and programs to run. A wrapper such as an SSH forced command can hide the
+/// caller, so root needs an explicit sign that the client is root too.
+pub(super) fn is_trusted() -> bool {
+    !is_started_for_other_user()
+        && (!geteuid().is_root() || std::env::var_os(TRUST_VARIABLE).is_some_and(|value| value == "1"))
+}
+
+/// The error for a request that [`is_trusted`] rules out.
+pub(super) fn distrust() -> Missing {
+    let advice = if is_started_for_other_user() {
+        WITHOUT_SUDO.into()
+    } else {
+        format!("if its client is root, set {TRUST_VARIABLE}=1")
+    };
+    Missing(format!("a root session reads no files and runs no kubectl; {advice}"))
+}
+
+/// From now on, `docker` and `podman` never run with this process's privileges, because the caller may control PATH.
+pub(super) fn restrict_engines(environment: EngineEnvironment) {
+    match sudo_user() {
+        Ok(Some(caller)) => container::query_only_as(caller, environment),
+        _ => engine_proxy::set(|_| Err(io::Error::other(format!("the calling user is unknown; {WITHOUT_SUDO}")))),
+    }
+}
+
+/// Opening a path as root would reveal whether it exists.
+pub(super) fn reject_paths(places: &[Place]) -> Result<()> {
+    places
+        .iter()
+        .try_for_each(|place| if let Place::Namespace(selector) = place { reject_path(selector) } else { Ok(()) })
+}
+
+pub(super) fn reject_node_paths(cluster: &Cluster) -> Result<()> {
+    for node in cluster.nodes() {
+        if let Some(Location::Local(selector)) = &node.location {
+            reject_path(selector).with_context(|| format!("node {}", node.name))?;
+        }
+    }
+    Ok(())
+}
+
+fn reject_path(selector: &Selector) -> Result<()> {
+    match selector {
+        Selector::NetNs(path) if path.starts_with('/') => {
+            bail!(Missing(format!("opening the namespace path {path} needs root; use sudo, or give a name or a pid")))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,212 @@
+//! The stdin and stdout of a session.
+
+use std::io::{self, BufRead, ErrorKind, Read, Write};
+use std::os::fd::AsFd;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value, json};
+
+use crate::error::Usage;
+use crate::linux::engine_proxy;
+use crate::linux::signals::{Signals, is_terminating};
+use crate::linux::thread::{lock, start};
+use crate::session::engines::{EngineAnswer, EngineCall};
+use crate::session::protocol::Reply;
+use crate::{record, render};
+
+/// Maximum length of a request, without its newline.
+const MAX_LINE_MIB: u64 = 16;
+
+/// A line of input, or the error for one that is too long.
+type Line = Result<Vec<u8>, Usage>;
+
+/// What a session waits for. The reader thread sends requests as lines.
+pub(super) enum Input<Request = Result<Map<String, Value>, Usage>> {
+    Request(Request),
+    /// A wake signal has arrived.
+    Woken,
+    /// A terminating signal has arrived, and is caught.
+    Interrupted,
+    TimedOut,
+    Closed,
+}
+
+pub(super) struct Channel {
+    inputs: Receiver<Input<Line>>,
+    sender: SyncSender<Input<Line>>,
+    answers: Arc<Answers>,
+    is_closed: bool,
+    /// The `id` of the last request, which its reply repeats.
+    id: Option<Value>,
+    exits_with_reader: bool,
+    catches_terminating_signals: bool,
+}
+
+/// The client's answers to engine calls. They can cross with its next request.
+struct Answers {
+    is_awaited: AtomicBool,
+    lines: Mutex<Receiver<Line>>,
+}
+
+impl Channel {
+    /// Reads on a thread, so that receiving can time out.
+    pub(super) fn open() -> Result<Self> {
+        let ((sender, inputs), (answer, lines)) = (sync_channel(16), channel());
+        let answers = Arc::new(Answers { is_awaited: AtomicBool::new(false), lines: Mutex::new(lines) });
+        let (from_stdin, awaited) = (sender.clone(), Arc::clone(&answers));
+        start(move || read_stdin(&from_stdin, answer, &awaited.is_awaited))?;
+        let (is_closed, exits_with_reader, catches_terminating_signals) = (false, false, false);
+        Ok(Self { inputs, sender, answers, is_closed, id: None, exits_with_reader, catches_terminating_signals })
+    }
+
+    /// Returns a function that ends the input, as EOF does.
+    pub(super) fn closer(&self) -> impl Fn() + use<> {
+        let sender = self.sender.clone();
+        move || drop(sender.send(Input::Closed))
+    }
+
+    pub(super) fn catch_wake_signals(&self) -> Result<()> {
+        let (signals, sender) = (Signals::catch_wake()?, self.sender.clone());
+        start(move || signals.each(|_| drop(sender.send(Input::Woken)))).map(drop)
+    }
+
+    /// From now on, a terminating signal is an input instead of the end of the process.
+    pub(super) fn catch_terminating_signals(&mut self) -> Result<()> {
+        if !std::mem::replace(&mut self.catches_terminating_signals, true) {
+            let (signals, sender) = (Signals::catch()?, self.sender.clone());
+            start(move || {
+                signals.each(|origin| drop(is_terminating(origin).then(|| sender.send(Input::Interrupted))));
+            })?;
+        }
+        Ok(())
+    }
+
+    /// From now on, the client runs the container engines.
+    pub(super) fn leave_engines_to_client(&self) {
+        let answers = Arc::clone(&self.answers);
+        engine_proxy::set(move |command| {
+            let lines = lock(&answers.lines);
+            answers.is_awaited.store(true, Ordering::SeqCst);
+            print(&EngineCall::from(command)).map_err(io::Error::other)?;
+            let answer = lines.recv().map_err(|_| io::Error::other("the caller has exited"))?;
+            serde_json::from_slice::<EngineAnswer>(&answer.map_err(io::Error::other)?)?.into_output()
+        });
+    }
+
+    pub(super) fn next(&mut self, deadline: Option<Instant>) -> Input {
+        if self.is_closed {
+            return Input::Closed;
+        }
+        let timeout = deadline.map_or(Duration::MAX, |deadline| deadline.saturating_duration_since(Instant::now()));
+        match self.inputs.recv_timeout(timeout) {
+            Ok(Input::Request(line)) => {
+                let mut request = line.and_then(|line| parse_request(&line));
+                self.id = request.as_mut().ok().and_then(|request| request.remove("id"));
+                Input::Request(request)
+            }
+            Ok(Input::Woken) => Input::Woken,
+            Ok(Input::Interrupted) => Input::Interrupted,
+            Ok(Input::TimedOut) | Err(RecvTimeoutError::Timeout) => Input::TimedOut,
+            Ok(Input::Closed) | Err(RecvTimeoutError::Disconnected) => {
+                self.is_closed = true;
+                Input::Closed
+            }
+        }
+    }
+
+    /// Waits only for a request. Returns `None` at EOF or at the deadline.
+    pub(super) fn receive(&mut self, deadline: Option<Instant>) -> Option<Result<Map<String, Value>, Usage>> {
+        loop {
+            match self.next(deadline) {
+                Input::Request(request) => return Some(request),
+                Input::Woken => {}
+                Input::Interrupted | Input::TimedOut | Input::Closed => return None,
+            }
+        }
+    }
+
+    /// Returns whether the client still reads.
+    pub(super) fn reply(&self, result: Result<Value>) -> Result<bool> {
+        let mut reply = Reply::new(result);
+        if let Reply::Failed(report) = &mut reply {
+            report.error = record::line(&report.error);
+        }
+        let mut reply = json!(reply);
+        if let Some(id) = &self.id {
+            reply["id"] = id.clone();
+        }
+        print(&reply)
+    }
+
+    /// From now on, the process exits as soon as the client closes stdout. The kernel then removes the held faults.
+    pub(super) fn exit_with_reader(&mut self) -> Result<()> {
+        if !std::mem::replace(&mut self.exits_with_reader, true) {
+            start(|| {
+                let stdout = std::io::stdout();
+                // `poll` always reports errors and hangups.
+                let mut reader = [PollFd::new(stdout.as_fd(), PollFlags::empty())];
+                while !matches!(poll(&mut reader, PollTimeout::NONE), Ok(1..)) {}
+                std::process::exit(0);
+            })?;
+        }
+        Ok(())
+    }
+}
+
+/// Writes one line. Returns whether the client still reads.
+pub(super) fn print(message: &impl Serialize) -> Result<bool> {
+    let (line, mut stdout) = (render::json(&json!(message)), io::stdout().lock());
+    match stdout.write_all(line.as_bytes()).and_then(|()| stdout.flush()) {
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
+        written => written.map(|()| true).context("cannot write the result"),
+    }
+}
+
+fn read_stdin(inputs: &SyncSender<Input<Line>>, answers: Sender<Line>, awaits_answer: &AtomicBool) {
+    let mut stdin = io::stdin().lock();
+    while let Some(line) = read_line(&mut stdin) {
+        let is_answer = || line.as_ref().map_or(true, |line| serde_json::from_slice::<EngineAnswer>(line).is_ok());
+        if awaits_answer.load(Ordering::SeqCst) && is_answer() {
+            awaits_answer.store(false, Ordering::SeqCst);
+            let _ = answers.send(line);
+        } else if !line.as_ref().is_ok_and(|line| line.trim_ascii().is_empty()) {
+            let _ = inputs.send(Input::Request(line));
+        }
+    }
+    drop(answers);
+    let _ = inputs.send(Input::Closed);
+}
+
+/// Returns `None` at EOF. A line that is too long is discarded up to its newline.
+fn read_line(input: &mut impl BufRead) -> Option<Line> {
+    let (mut line, limit) = (Vec::new(), (MAX_LINE_MIB << 20) + 1);
+    let length = input.take(limit).read_until(b'\n', &mut line).ok()?;
+    if length as u64 == limit && !line.ends_with(b"\n") {
+        input.skip_until(b'\n').ok()?;
+        return Some(Err(Usage(format!("invalid request: the line is longer than the limit of {MAX_LINE_MIB} MiB"))));
+    }
+    (length > 0).then_some(Ok(line))
+}
+
+/// Does not deserialize into a map directly, because serde's type error would quote a string with its credentials.
+fn parse_request(line: &[u8]) -> Result<Map<String, Value>, Usage> {
+    match serde_json::from_slice(line).map_err(|error| invalid(&error))? {
+        Value::Object(request) => Ok(request),
+        _ => Err(Usage("invalid request: expected a JSON object".into())),
+    }
+}
+
+pub(super) fn parse<T: DeserializeOwned>(request: impl Into<Value>) -> Result<T, Usage> {
+    serde_json::from_value(request.into()).map_err(|error| invalid(&error))
+}
+
+pub(super) fn invalid(error: &serde_json::Error) -> Usage {
+    Usage(format!("invalid request: {error}"))
+}

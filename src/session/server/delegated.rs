@@ -1,0 +1,114 @@
+//! Runs the operations of an unprivileged playdead. Its requests come from a user who must not gain root.
+//!
+//! Every [`Call`] is plain data. [`ExportedCluster::import`](crate::cluster::ExportedCluster::import) drops the commands
+//! and files of nodes, and [`reject_paths`] refuses namespace paths, so root runs and opens nothing that the caller chose.
+
+use std::sync::Arc;
+
+use anyhow::{Context, Error, Result};
+use serde_json::{Value, json};
+
+use super::caller::{reject_node_paths, reject_paths};
+use super::channel::Channel;
+use crate::cluster::EtcdCluster;
+use crate::inject::{EarlyEnd, FlapEvent, Sockets};
+use crate::ops::{Call, Executor, FaultCall, FaultHandle, HealthWatch, Prepared};
+
+/// What the caller's earlier calls have set up.
+#[derive(Default)]
+pub(super) struct Delegated {
+    executor: Option<Executor>,
+    prepared: Option<Prepared>,
+    health: Option<HealthWatch>,
+    /// The caller refers to them by position. A fault that it has healed leaves a gap.
+    faults: Vec<Option<FaultHandle>>,
+    sockets: Sockets,
+}
+
+impl Delegated {
+    pub(super) fn run(&mut self, call: Call, channel: &mut Channel, enable_logging: fn()) -> Result<Value> {
+        reject_paths(&call.places())?;
+        if let Call::Open { cluster, etcd_access, verbose } = call {
+            let cluster = cluster.import();
+            reject_node_paths(&cluster)?;
+            EtcdCluster::use_access(*etcd_access);
+            verbose.then(enable_logging);
+            self.executor = Some(Executor::direct(Arc::new(cluster)));
+            return Ok(Value::Null);
+        }
+        let executor = self.executor.as_ref().context("the first call must be open")?;
+        let prepared = self.prepared.as_mut().context("no fault has been prepared");
+        Ok(match call {
+            Call::Open { .. } => Value::Null,
+            Call::Prepare(request) => {
+                self.prepared = None;
+                self.sockets.close_unused();
+                let (injection, options) = request.into_parts();
+                self.prepared = Some(executor.prepare(&injection, options, &mut self.sockets)?);
+                Value::Null
+            }
+            Call::Describe => json!(prepared?.describe()?),
+            Call::Validate => json!(prepared?.validate()?),
+            Call::Commit { at } => {
+                let prepared = self.prepared.take().context("no fault has been prepared")?;
+                let mut catch_signals = || channel.catch_terminating_signals();
+                let fault = match at {
+                    Some(start) => prepared.commit_at(start, catch_signals)?,
+                    None => catch_signals().and_then(|()| prepared.commit(|| false))?,
+                };
+                let injected = fault.injected();
+                self.faults.iter_mut().flatten().for_each(|older| older.yield_to(&injected));
+                let reply = json!((self.faults.len(), &injected, fault.notes()));
+                self.faults.push(Some(fault));
+                reply
+            }
+            Call::Fault { id, call } => call_fault(self.faults.get_mut(id).unwrap_or(&mut None), call)?,
+            Call::ResolveRoles(subjects) => json!(executor.resolve_roles(subjects)?),
+            Call::Status(search) => json!(executor.status(search)?),
+            Call::Heal(search, request) => json!(executor.heal(search, request)?),
+            Call::Renew(search, request) => json!(executor.renew(search, request)?),
+            Call::Probe(places, probe) => json!(executor.probe(places, probe)?),
+            Call::Verify(search, probe) => json!(executor.verify(search, probe)?),
+            Call::Doctor(places) => json!(executor.doctor(places)?),
+            Call::WatchHealth(request) => {
+                let (watch, notes) = executor.watch_health(request)?;
+                self.health = Some(watch);
+                json!(notes)
+            }
+            Call::CheckHealth => json!(self.health.as_ref().context("no health check has been set up")?.check()?),
+        })
+    }
+
+    pub(super) fn has_faults(&self) -> bool {
+        self.faults.iter().any(Option::is_some)
+    }
+
+    /// Does not wait for the caller, which may be stopped.
+    pub(super) fn poll(&mut self) {
+        self.faults.iter_mut().flatten().for_each(FaultHandle::poll);
+    }
+
+    pub(super) fn interrupt(&mut self) {
+        self.faults.iter_mut().flatten().for_each(|fault| fault.end_early(EarlyEnd::interrupted()));
+    }
+}
+
+impl Drop for Delegated {
+    fn drop(&mut self) {
+        self.faults.iter_mut().flatten().filter(|fault| fault.is_held()).for_each(FaultHandle::remove_rules);
+    }
+}
+
+fn call_fault(slot: &mut Option<FaultHandle>, call: FaultCall) -> Result<Value> {
+    let fault = slot.as_mut().context("this session has no such fault")?;
+    Ok(match call {
+        FaultCall::StartFlapping => json!(fault.start_flapping(FlapEvent::wake_at_end)?),
+        FaultCall::Outcome => json!(fault.outcome()?),
+        FaultCall::CheckRestarts => json!(fault.check_restarts()),
+        FaultCall::HasEnded => json!(fault.has_ended()),
+        FaultCall::Heal => json!(slot.take().map(|mut fault| fault.heal())),
+        FaultCall::RollBack { cause } => {
+            return slot.take().map_or(Ok(Value::Null), |fault| Err(fault.roll_back(Error::msg(cause))));
+        }
+    })
+}

@@ -1,0 +1,186 @@
+//! `playdead session`: reads requests as JSON lines, and replies to each with one line.
+
+mod caller;
+mod channel;
+mod delegated;
+mod faults;
+mod operations;
+mod outcome;
+mod quorum;
+mod relay;
+mod requests;
+mod scheduled;
+mod target;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::process::ExitCode;
+
+use anyhow::{Result, anyhow, bail};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use self::channel::{Channel, Input, invalid, parse};
+use self::delegated::Delegated;
+use self::faults::Faults;
+use self::operations::Operation;
+use self::target::{Target, take_selector};
+use super::engines::RelayRequest;
+use super::protocol::{Notice, Request, nanos};
+use super::{Capabilities, sudo};
+use crate::cluster::{Cluster, HealthQuery, answer_query};
+use crate::error::{Missing, Usage, is_of, without_sudo_advice};
+use crate::inject::{NetnsTarget, Selector};
+use crate::linux::container::EngineEnvironment;
+use crate::linux::privilege::is_started_for_other_user;
+use crate::linux::timer;
+use crate::ops::{self, Place, Targets};
+
+/// Serves requests until stdin closes. Those without a target act on `places`.
+pub(crate) fn run(cluster: &Cluster, places: &[Place], enable_logging: fn()) -> Result<ExitCode> {
+    let sudo_denial = match (places.is_empty() && sudo::is_needed()?).then(sudo::session) {
+        Some(Ok(sudo)) => return relay::run(sudo),
+        // Without sudo the session continues, because some requests need no privileges.
+        Some(Err(denial)) => Some(denial),
+        None => None,
+    };
+    let mut session = Session {
+        home: Targets::open(cluster, places)?.into_single("a session")?,
+        is_restricted: is_started_for_other_user(),
+        faults: Faults::default(),
+        delegated: Delegated::default(),
+        channel: Channel::open()?,
+        enable_logging,
+    };
+    session.channel.catch_wake_signals()?;
+    while let Some(request) = session.next_request()? {
+        // A panic must not end the faults of earlier requests.
+        let result = catch_unwind(AssertUnwindSafe(|| session.handle(request?)));
+        let result = result
+            .unwrap_or_else(|_| Err(anyhow!("internal error: the request caused a panic; please report this bug")));
+        let result = result.map_err(|error| match &sudo_denial {
+            Some(denial) if is_of::<Missing>(&error) => {
+                Missing(format!("{}; {denial}; {}", without_sudo_advice(&error), sudo::sudoers_advice())).into()
+            }
+            _ => error,
+        });
+        if !session.channel.reply(result)? {
+            break;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+struct Session {
+    /// Where a request without a target acts.
+    home: NetnsTarget,
+    /// Whether the requests come from a user who must not gain this process's privileges.
+    is_restricted: bool,
+    faults: Faults,
+    delegated: Delegated,
+    channel: Channel,
+    enable_logging: fn(),
+}
+
+impl Session {
+    /// Attends to the faults until a request arrives. Returns `None` at EOF.
+    fn next_request(&mut self) -> Result<Option<Result<Map<String, Value>, Usage>>> {
+        loop {
+            let input = self.channel.next(self.faults.next_lease_end());
+            self.faults.check_planned_ends();
+            let notice = match input {
+                Input::Request(request) => return Ok(Some(request)),
+                Input::TimedOut => continue,
+                Input::Woken => {
+                    self.faults.poll();
+                    self.delegated.poll();
+                    Notice::Woken
+                }
+                Input::Interrupted if self.delegated.has_faults() => {
+                    self.delegated.interrupt();
+                    Notice::Interrupted
+                }
+                Input::Interrupted | Input::Closed => return Ok(None),
+            };
+            if self.delegated.has_faults() {
+                channel::print(&notice)?;
+            }
+        }
+    }
+
+    fn handle(&mut self, mut request: Map<String, Value>) -> Result<Value> {
+        let selector = take_selector(&mut request)?;
+        let kind = Request::deserialize(&request).map_err(|error| invalid(&error))?;
+        if kind.ends_with_caller() {
+            self.channel.exit_with_reader()?;
+        }
+        // `relay` brings the caller's engine settings, and `capabilities` may precede it. For a container on the
+        // command line, sudo has already allowed root's engine.
+        let sets_engines = matches!(kind, Request::Capabilities | Request::Relay {});
+        if self.is_restricted && !sets_engines && !matches!(self.home.origin, Selector::Container(_)) {
+            caller::restrict_engines(EngineEnvironment::current());
+        }
+        Ok(match kind {
+            Request::Public => {
+                let key = Operation::take_key(&mut request)?;
+                let operation: Operation = parse(request)?;
+                let target =
+                    if operation.names_fault() { self.target_of_fault(selector) } else { self.target(selector) }?;
+                let reply = operation.run(&mut self.faults, target, key);
+                self.faults.sockets.close_unused();
+                reply?
+            }
+            Request::Quorum {} => json!(quorum::run(request, selector, None)?),
+            Request::Delegate {} => {
+                let call = parse(request.remove("call").unwrap_or_default())?;
+                self.delegated.run(call, &mut self.channel, self.enable_logging)?
+            }
+            Request::Relay {} => {
+                let RelayRequest { engines } = parse(request)?;
+                self.channel.leave_engines_to_client();
+                caller::restrict_engines(engines);
+                Value::Null
+            }
+            Request::Capabilities => json!(Capabilities::own()),
+            Request::Doctor => json!(ops::examine(&self.target(selector)?.opened?)?),
+            Request::Hello { name } => {
+                let target = self.target(selector)?.opened?;
+                self.home.label = name;
+                json!(scheduled::hello(&target.ns)?)
+            }
+            Request::Clock => json!(nanos(timer::now()?)),
+            Request::Prepare(part) => {
+                let target = self.target(selector)?.opened?;
+                json!(scheduled::prepare_and_commit(&part, target, &mut self.channel, &mut self.faults)?)
+            }
+            Request::Commit { .. } => bail!(Usage("commit needs a preceding prepare request".into())),
+            Request::Count { name, heal } => {
+                let target = self.target_of_fault(selector)?;
+                json!(self.faults.count(&name, target, heal)?)
+            }
+            Request::Health {} => {
+                let query: HealthQuery = parse(request)?;
+                json!(answer_query(&self.target(selector)?.opened?.ns, &query)?)
+            }
+        })
+    }
+
+    fn target(&mut self, selector: Option<Selector>) -> Result<Target> {
+        selector.map_or_else(|| self.home().map(Target::from), Target::open)
+    }
+
+    /// Does not query the container engine, which may be slow or down, while the faults are where they were injected.
+    fn target_of_fault(&mut self, selector: Option<Selector>) -> Result<Target> {
+        match selector.as_ref().and_then(|selector| self.faults.unchanged_container(selector)) {
+            Some(known) => Ok(Target { named: selector, opened: known.try_clone() }),
+            None => self.target(selector),
+        }
+    }
+
+    /// Follows a restarted container. The faults in its old namespace then no longer count as this session's.
+    fn home(&mut self) -> Result<NetnsTarget> {
+        if self.home.is_replaced().unwrap_or(false) {
+            self.home.ns = self.home.origin.open()?.ns;
+        }
+        self.home.try_clone()
+    }
+}

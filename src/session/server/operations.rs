@@ -1,0 +1,91 @@
+//! The requests in docs/session.md.
+
+use anyhow::{Result, ensure};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use super::channel::parse;
+use super::faults::Faults;
+use super::outcome::OutcomeRequest;
+use super::requests::{Inject, Partition};
+use super::target::Target;
+use crate::cluster::Cluster;
+use crate::error::{Usage, all_of};
+use crate::fault::Name;
+use crate::ops::{self, HealRequest, ProbeRequest, RenewRequest, Scope, Targets};
+use crate::render::{heal, probe, renew, status};
+
+#[derive(Deserialize)]
+#[serde(tag = "do", rename_all = "kebab-case", deny_unknown_fields)]
+pub(super) enum Operation {
+    Inject(Inject),
+    Partition(Partition),
+    Counters { name: Name },
+    Outcome(OutcomeRequest),
+    Heal(HealRequest),
+    Renew(RenewRequest),
+    Status {},
+    Probe(ProbeRequest),
+}
+
+impl Operation {
+    /// Removes the `key` of a request that injects a fault.
+    pub(super) fn take_key(request: &mut Map<String, Value>) -> Result<Option<String>, Usage> {
+        let injects = request.get("do").is_some_and(|operation| operation == "inject" || operation == "partition");
+        injects.then(|| request.remove("key")).flatten().map(parse).transpose()
+    }
+
+    pub(super) fn names_fault(&self) -> bool {
+        match self {
+            Self::Counters { .. } | Self::Outcome(_) | Self::Renew(_) => true,
+            Self::Heal(request) => !request.names.is_empty(),
+            Self::Inject(_) | Self::Partition(_) | Self::Status {} | Self::Probe(_) => false,
+        }
+    }
+
+    pub(super) fn run(self, faults: &mut Faults, target: Target, key: Option<String>) -> Result<Value> {
+        let no_nodes = &Cluster::empty();
+        let (outcome, errors) = match self {
+            Self::Inject(request) => {
+                let target = target.opened?;
+                let namespace = target.ns.id()?;
+                let prepared = request.prepare(target, &mut faults.sockets)?;
+                return faults.commit(Some(namespace), prepared, key);
+            }
+            Self::Partition(request) => {
+                target.opened?;
+                let prepared = request.prepare(&mut faults.sockets)?;
+                return faults.commit(None, prepared, key);
+            }
+            Self::Counters { name } => return faults.counters(&name, target),
+            Self::Outcome(request) => return faults.outcome(&request, target),
+            Self::Heal(request) => {
+                let (report, early_ends) = faults.heal(&request, target)?;
+                let mut outcome = heal::render(&report, request.names.is_empty());
+                if !early_ends.is_empty() {
+                    outcome.notes.extend(early_ends.iter().map(|(name, why)| format!("{name} ended early: {why}")));
+                    outcome.document["early_ends"] = early_ends.into_iter().map(|(_, why)| why).collect();
+                }
+                (outcome, report.errors)
+            }
+            Self::Renew(request) => {
+                let report = faults.renew(&request, target)?;
+                (renew::render(&report), report.errors)
+            }
+            Self::Status {} => {
+                let report = ops::status(no_nodes, Scope::single(target.opened?))?;
+                (status::render(&report), report.errors)
+            }
+            Self::Probe(request) if request.verifies_faults() => {
+                let reason = if request.fault.is_empty() { "needs peers" } else { "cannot be combined with fault" };
+                ensure!(request.expect.is_none(), Usage(format!("expect {reason}")));
+                let report = ops::verify(no_nodes, Scope::single(target.opened?), &[], &request)?;
+                (probe::render_verdicts(&report), report.errors)
+            }
+            Self::Probe(request) => {
+                (probe::render(&request, &ops::probe(Targets::Local(vec![target.opened?]), &request)?), Vec::new())
+            }
+        };
+        all_of(errors).map(|()| json!(outcome))
+    }
+}

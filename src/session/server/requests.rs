@@ -1,0 +1,103 @@
+//! The `inject` and `partition` requests.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+use super::target::parse_node;
+use crate::cluster::{Cluster, OtherNames, add_node};
+use crate::error::Usage;
+use crate::fault::{FaultRequest, FlapSchedule, Lifetime, Name, Overrides, PartitionRequest, time};
+use crate::inject::{NetnsTarget, PlanOptions, Sockets, apply_flap};
+use crate::ops::{self, Executor, Injection, PrepareOptions, Prepared, Subject, Targets};
+
+#[derive(Deserialize)]
+#[serde(try_from = "Map<String, Value>")]
+pub(super) struct Inject {
+    request: FaultRequest,
+    flap: Option<Flap>,
+}
+
+/// `#[serde(flatten)]` would accept unknown fields.
+impl TryFrom<Map<String, Value>> for Inject {
+    type Error = serde_json::Error;
+
+    fn try_from(mut fields: Map<String, Value>) -> Result<Self, Self::Error> {
+        let flap = serde_json::from_value(fields.remove("flap").unwrap_or_default())?;
+        fields.entry("peers").or_insert_with(|| Value::Array(Vec::new()));
+        Ok(Self { request: serde_json::from_value(fields.into())?, flap })
+    }
+}
+
+impl Inject {
+    pub(super) fn prepare(self, target: NetnsTarget, sockets: &mut Sockets) -> Result<Prepared> {
+        let Self { mut request, flap } = self;
+        let flap = flap.map(|flap| flap.schedule(&mut request.lifetime)).transpose()?;
+        let (no_nodes, options) = (Arc::new(Cluster::empty()), PlanOptions { dry_run: false, flap });
+        ops::prepare_fault(&no_nodes, Targets::Local(vec![target]), &request, options, sockets)
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an option")]
+pub(super) struct Partition {
+    groups: Vec<Vec<Value>>,
+    name: Option<Name>,
+    #[serde(rename = "for")]
+    lifetime: Option<Lifetime>,
+    flap: Option<Flap>,
+    #[serde(default)]
+    one_way: bool,
+    #[serde(default)]
+    replace: bool,
+    #[serde(default)]
+    separate: bool,
+    #[serde(default)]
+    allow_lockout: bool,
+    #[serde(default)]
+    allow_host_network: bool,
+}
+
+impl Partition {
+    pub(super) fn prepare(self, sockets: &mut Sockets) -> Result<Prepared> {
+        let Self { groups, name, lifetime, flap, one_way, replace, separate, allow_lockout, allow_host_network } = self;
+        let mut nodes = Vec::new();
+        let mut add = |node| Ok(add_node(&mut nodes, parse_node(node)?, None));
+        let groups =
+            groups.into_iter().map(|group| group.into_iter().map(&mut add).collect()).collect::<Result<_>>()?;
+        let overrides = Overrides { replace, allow_lockout, allow_host_network };
+        let mut lifetime = lifetime.unwrap_or(Lifetime::Held);
+        let flap = flap.map(|flap| flap.schedule(&mut lifetime)).transpose()?;
+        let request =
+            PartitionRequest { one_way, name, lifetime, overrides, separate, ..PartitionRequest::of_groups(groups) };
+        let executor = Executor::direct(Arc::new(Cluster::new(nodes, OtherNames::Rejected)));
+        executor.prepare(&Injection { subject: Subject::Partition(request), flap }, PrepareOptions::default(), sockets)
+    }
+}
+
+/// The options of `playdead flap`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object such as {\"up\":\"1s\",\"down\":\"500ms\"}")]
+struct Flap {
+    #[serde(with = "time::in_json::nonzero")]
+    up: Duration,
+    #[serde(with = "time::in_json::nonzero")]
+    down: Duration,
+    jitter: Option<u8>,
+    #[serde(alias = "cycles")]
+    count: Option<u64>,
+    seed: Option<u64>,
+}
+
+impl Flap {
+    fn schedule(self, lifetime: &mut Lifetime) -> Result<FlapSchedule> {
+        let Self { up, down, jitter, count, seed } = self;
+        ensure!(seed.is_none() || jitter.is_some(), Usage("the seed of a flap has no effect without jitter".into()));
+        let (jitter, seed) = (jitter.unwrap_or(0), seed.unwrap_or_else(|| fastrand::u32(..).into()));
+        apply_flap(FlapSchedule { up, down, jitter, seed, cycles: count, total: None }, lifetime)
+    }
+}

@@ -1,0 +1,85 @@
+//! A session's side of a fault on several hosts.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Error, Result, bail};
+use serde_json::json;
+
+use super::channel::Channel;
+use super::faults::Faults;
+use crate::cluster::Cluster;
+use crate::error::{Missing, is_of};
+use crate::inject::{self, ActiveFault, Handle, NetnsTarget};
+use crate::linux::netns::NetNs;
+use crate::linux::nft::Nft;
+use crate::linux::timer::{self, Timer};
+use crate::ops::{self, FaultContext, FaultHandle};
+use crate::session::protocol::{Committed, Hello, PROTOCOL, Part, PrepareReply, Request, nanos};
+
+/// How long a prepared part waits for its commit time.
+const SCHEDULE_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) fn hello(ns: &NetNs) -> Result<Hello> {
+    let explain = |error: Error| {
+        let text = "writing nftables rules needs root or CAP_NET_ADMIN";
+        if is_of::<Missing>(&error) { Missing(text.into()).into() } else { error }
+    };
+    let faults = Nft::open(ns).and_then(|nft| inject::read(&nft)).map_err(explain)?;
+    let shares = faults.into_iter().filter(ActiveFault::is_share);
+    let facts = inject::node_facts("", ns)?;
+    Ok(Hello {
+        protocol: PROTOCOL,
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        addresses: facts.detected(),
+        devices: Some(facts.devices),
+        namespace: ns.global_id()?,
+        partitions: shares
+            .map(|share| (share.name, share.peers.iter().map(|peer| peer.net.addr()).collect()))
+            .collect(),
+    })
+}
+
+/// Replies to `prepare` once the kernel has validated the part, and returns the reply to `commit`.
+pub(super) fn prepare_and_commit(
+    part: &Part,
+    target: NetnsTarget,
+    channel: &mut Channel,
+    faults: &mut Faults,
+) -> Result<Committed> {
+    let namespace = target.ns.id()?;
+    let approved = ops::plan_part(target, part, &mut faults.sockets)?;
+    let fault = inject::commit_when(approved, &part.gone.iter().cloned().collect(), |plans| {
+        let (plan, _) = plans.first().context("internal error: the prepare request produced no plan")?;
+        let prepared =
+            PrepareReply { rules: plan.rules.to_string(), fault: plan.fault.clone(), notes: plan.notes.clone() };
+        channel.reply(Ok(json!(prepared)))?;
+        wait_for_commit_time(channel)
+    })?;
+    let at_ns = nanos(timer::now()?.saturating_sub(fault.last_commit.map_or(Duration::ZERO, |time| time.elapsed())));
+    let mut committed = Committed { at_ns, notes: fault.notes(), ..Committed::default() };
+    if let Some(part) = fault.parts.first() {
+        (committed.took, committed.closed, committed.replaced) =
+            (part.took, part.closed.clone(), part.replaced_counts());
+    }
+    // The controller asks for the outcome by this key, which still works if the target has left the namespace.
+    let key = fault.name().map(ToString::to_string);
+    let context = FaultContext::new(Arc::new(Cluster::empty()));
+    faults.keep(Some(namespace), FaultHandle::new(Box::new(Handle::steady(fault)), context), key)?;
+    Ok(committed)
+}
+
+fn wait_for_commit_time(channel: &mut Channel) -> Result<()> {
+    // Dropping `_stop` would stop the timer.
+    let (timer, _stop) = Timer::new()?;
+    loop {
+        let request = channel
+            .receive(Some(Instant::now() + SCHEDULE_TIMEOUT))
+            .context("the controller sent no commit time")??;
+        match serde_json::from_value(request.into()) {
+            Ok(Request::Clock) => channel.reply(Ok(json!(nanos(timer::now()?))))?,
+            Ok(Request::Commit { at_ns }) => return timer.wait_until(Duration::from_nanos(at_ns)).map(drop),
+            _ => bail!("expected a commit time, got another request"),
+        };
+    }
+}

@@ -1,0 +1,75 @@
+//! The fields that select where a request acts.
+
+use anyhow::{Result, anyhow, bail};
+use serde_json::{Map, Value};
+
+use crate::cluster::NamedSelector;
+use crate::error::Usage;
+use crate::inject::{NetnsTarget, Selector};
+use crate::linux::netns::NetNs;
+
+const FIELDS: [&str; 4] = ["netns", "container", "pod", "pid"];
+
+/// The target of a request. Its faults can be counted and healed even if it cannot be opened any more.
+pub(super) struct Target {
+    /// The target field of the request, if it has one.
+    pub(super) named: Option<Selector>,
+    pub(super) opened: Result<NetnsTarget>,
+}
+
+impl Target {
+    pub(super) fn open(selector: Selector) -> Result<Self> {
+        let opened = selector.open();
+        match selector {
+            Selector::Here => opened.map(Self::from),
+            Selector::NetNs(_) => Ok(Self { named: Some(selector), opened: Ok(opened?) }),
+            Selector::Container(_) | Selector::Pod(_) | Selector::Pid(_) => Ok(Self { named: Some(selector), opened }),
+        }
+    }
+
+    pub(super) fn namespace(&self) -> Option<(u64, u64)> {
+        self.opened.as_ref().ok()?.ns.id().ok()
+    }
+}
+
+impl From<NetnsTarget> for Target {
+    fn from(target: NetnsTarget) -> Self {
+        Self { named: None, opened: Ok(target) }
+    }
+}
+
+/// Removes the target field from a request. Never returns a path.
+pub(super) fn take_selector(request: &mut Map<String, Value>) -> Result<Option<Selector>> {
+    let mut fields = FIELDS.into_iter().filter_map(|field| Some((field, request.remove(field)?)));
+    let Some((field, value)) = fields.next() else { return Ok(None) };
+    if fields.next().is_some() {
+        bail!(Usage("set only one of netns, container, pod and pid".into()));
+    }
+    let wrong = |expected: &str| anyhow!(Usage(format!("{field} must be {expected}, got {value}")));
+    let name = value.as_str().filter(|name| !name.is_empty()).map(str::to_owned);
+    Ok(Some(match field {
+        "netns" => {
+            let name = value.as_str().ok_or_else(|| wrong("the name of a network namespace"))?;
+            NetNs::path_of_name(name)?;
+            Selector::NetNs(name.to_owned())
+        }
+        "container" => Selector::Container(name.ok_or_else(|| wrong("the name or ID of a container"))?),
+        "pod" => Selector::Pod(name.ok_or_else(|| wrong("NAMESPACE/NAME"))?),
+        _ => {
+            let pid = value.as_u64().and_then(|pid| u32::try_from(pid).ok()).filter(|pid| *pid > 0);
+            Selector::Pid(pid.ok_or_else(|| wrong("a process ID"))?)
+        }
+    }))
+}
+
+/// Parses a node of a partition or a member of a cluster: a namespace name, or an object with one target field.
+pub(super) fn parse_node(node: Value) -> Result<NamedSelector> {
+    let mut fields = match node {
+        Value::Object(fields) => fields,
+        name => Map::from_iter([("netns".to_owned(), name)]),
+    };
+    match take_selector(&mut fields)? {
+        Some(selector) if fields.is_empty() => Ok(selector.into()),
+        _ => bail!(Usage("a node must have exactly one field: netns, container, pod or pid".into())),
+    }
+}

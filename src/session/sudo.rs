@@ -1,0 +1,183 @@
+//! Starts `playdead session` through sudo, and explains how to allow that.
+
+use std::ffi::OsString;
+use std::io::IsTerminal;
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+use nix::sys::signal::Signal;
+use nix::unistd::{User, geteuid};
+use serde::Serialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::Value;
+
+use super::client::Client;
+use super::engines::RelayRequest;
+use super::protocol::{Notice, Reply};
+use crate::error::{Missing, last_line};
+use crate::linux::container::EngineEnvironment;
+use crate::linux::machine::{Capability, Rights};
+use crate::linux::privilege::has_no_new_privs;
+use crate::linux::signals::{WAKE, signal_own_process};
+use crate::linux::thread::lock;
+
+/// The user chooses how long an operation takes.
+const NO_TIMEOUT: Duration = Duration::MAX;
+const PASSWORD_PROMPT: &str = "playdead needs root to write nftables rules. [sudo] password for %p: ";
+
+/// The `sudo playdead session` of an unprivileged process. It ends when this is dropped, or when the process dies.
+pub(crate) struct RootSession {
+    client: Mutex<Client>,
+    /// The number of faults that the session holds for this process.
+    held: Arc<AtomicUsize>,
+}
+
+impl RootSession {
+    /// With `may_prompt`, sudo can ask for a password on a terminal. Fails with [`Missing`] if sudo refuses.
+    pub(crate) fn start(may_prompt: bool) -> Result<Arc<Self>> {
+        let command = session().or_else(|denial| if may_prompt { prompt(denial) } else { Err(denial) });
+        let explain = |denial| {
+            let (command, advice) = (own_command(), sudoers_advice());
+            Missing(format!("this needs root or CAP_NET_ADMIN, and {denial}; run `{command}`, or {advice}"))
+        };
+        Self::spawn(command.map_err(explain)?, || {})
+    }
+
+    /// Signals to the root session act as if they were sent to this process, while it holds a fault there.
+    pub(super) fn spawn(sudo: Command, on_close: impl Fn() + Send + 'static) -> Result<Arc<Self>> {
+        let held = Arc::new(AtomicUsize::new(0));
+        let count = Arc::clone(&held);
+        let client = Client::start_root(sudo, move |notice| {
+            if count.load(Ordering::SeqCst) > 0 {
+                signal_own_process(if let Notice::Woken = notice { WAKE } else { Signal::SIGTERM });
+            }
+            matches!(notice, Notice::Closed).then(&on_close);
+        })?;
+        let root = Self { client: Mutex::new(client), held };
+        // An older playdead rejects this request, and then also those that depend on it.
+        let _ = root.call::<IgnoredAny>(&RelayRequest { engines: EngineEnvironment::current() });
+        Ok(Arc::new(root))
+    }
+
+    /// Delegated calls may differ between versions.
+    pub(crate) fn require_same_version(&self) -> Result<()> {
+        let (own, mut client) = (env!("CARGO_PKG_VERSION"), lock(&self.client));
+        let version = match &*client.capabilities(NO_TIMEOUT)?.version {
+            version if version == own => return Ok(()),
+            // Only 0.1.0 has no capabilities.
+            "" => "0.1.0",
+            version => version,
+        };
+        bail!(Missing(format!("sudo runs a different version of playdead ({version}); install {own} in its place")))
+    }
+
+    pub(crate) fn call<T: DeserializeOwned>(&self, request: &impl Serialize) -> Result<T> {
+        lock(&self.client).call(request, NO_TIMEOUT)
+    }
+
+    pub(crate) fn begin_holding(&self) {
+        self.held.fetch_add(1, Ordering::SeqCst);
+    }
+
+    pub(crate) fn end_holding(&self) {
+        self.held.fetch_sub(1, Ordering::SeqCst);
+    }
+
+    pub(super) fn has_exited(&self) -> bool {
+        lock(&self.client).is_unresponsive()
+    }
+
+    pub(super) fn close(&self) -> Result<(ExitStatus, Vec<Reply<Value>>)> {
+        lock(&self.client).close()
+    }
+}
+
+/// Whether this process cannot write rules, and sudo could change that.
+pub(crate) fn is_needed() -> Result<bool> {
+    Ok(!geteuid().is_root() && !has_no_new_privs() && !Rights::read()?.has(Capability::NetAdmin))
+}
+
+/// For a `feature` that a root session cannot provide.
+pub(crate) fn require_privileges(feature: &str) -> Result<()> {
+    let has_privileges = Rights::read()?.has(Capability::NetAdmin);
+    ensure!(has_privileges, Missing(format!("{feature} needs root or CAP_NET_ADMIN; use sudo")));
+    Ok(())
+}
+
+/// The command line of this process, with a sudo prefix.
+pub(crate) fn own_command() -> String {
+    let mut arguments: Vec<_> = std::env::args_os().collect();
+    // sudo does not search the user's own directories, such as ~/.cargo/bin.
+    let is_in_home = std::env::home_dir().is_some_and(|home| own_path().starts_with(home));
+    if let Some(program) = arguments.first_mut().filter(|_| is_in_home) {
+        *program = own_path().into();
+    }
+    let quote = |argument: &OsString| shlex::try_quote(&argument.to_string_lossy()).unwrap_or_default().into_owned();
+    format!("sudo {}", arguments.iter().map(quote).collect::<Vec<_>>().join(" "))
+}
+
+/// Returns a command that starts a root session without a prompt, or why sudo refuses. It runs this binary if sudo
+/// allows that, and otherwise the playdead on sudo's PATH.
+pub(super) fn session() -> Result<Command, String> {
+    try_session(&own_path()).or_else(|denial| try_session(Path::new("playdead")).map_err(|_| denial))
+}
+
+/// Lets sudo ask for a password and cache it, if there is a terminal.
+fn prompt(denial: String) -> Result<Command, String> {
+    if !std::io::stderr().is_terminal() {
+        return Err(denial);
+    }
+    let mut prompt = Command::new("sudo");
+    prompt.args(["-p", PASSWORD_PROMPT]).arg(own_path()).arg("session").stdin(Stdio::null()).stdout(Stdio::null());
+    match prompt.status() {
+        Ok(status) if status.success() => session(),
+        Ok(_) => Err("sudo refused".into()),
+        Err(_) => Err(denial),
+    }
+}
+
+/// Runs an empty session, because `sudo -l` also succeeds for a command that needs a password.
+fn try_session(program: &Path) -> Result<Command, String> {
+    let command = || {
+        let mut sudo = Command::new("sudo");
+        // Keeps sudo from reading the terminal and from receiving Ctrl-C. A new session would lose the cached password.
+        sudo.arg("-n").arg(program).arg("session").process_group(0);
+        sudo
+    };
+    let output = command().output().map_err(|error| format!("playdead cannot run sudo: {error}"))?;
+    if output.status.success() {
+        return Ok(command());
+    }
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    Err(format!("sudo -n failed ({})", last_line(&stderr).trim_start_matches("sudo: ")))
+}
+
+fn own_path() -> PathBuf {
+    std::env::current_exe().unwrap_or_else(|_| "/usr/local/bin/playdead".into())
+}
+
+pub(super) fn sudoers_advice() -> String {
+    let (program, user) = (own_path(), User::from_uid(geteuid()).ok().flatten());
+    let user = user.map_or_else(|| format!("#{}", geteuid()), |user| escape(&user.name, "\\,:= !()"));
+    let others_can_write = |file: std::fs::Metadata| file.uid() != 0 || file.mode() & 0o022 != 0;
+    let is_replaceable = program.ancestors().any(|path| path.metadata().is_ok_and(others_can_write));
+    let warning = if is_replaceable {
+        " (it grants root to any user who can replace this binary, so prefer a copy in /usr/local/bin)"
+    } else {
+        ""
+    };
+    let program = escape(&program.to_string_lossy(), "\\,:= #");
+    format!("add this line to /etc/sudoers.d/playdead{warning}: {user} ALL=(root) NOPASSWD: {program} session")
+}
+
+fn escape(word: &str, special: &str) -> String {
+    word.chars()
+        .flat_map(|character| special.contains(character).then_some('\\').into_iter().chain([character]))
+        .collect()
+}

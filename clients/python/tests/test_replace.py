@@ -40,7 +40,8 @@ def test_a_replaced_fault_keeps_its_hits(playdead, link, old_options, new_option
 
 def test_the_teardown_checks_the_hits_of_a_replaced_fault(playdead, link):
     link.connect()
-    playdead.dead_host(PEER, netns=link.client, name="unused")
+    # Without the port, the delayed ACK of the closed connection could match.
+    playdead.dead_host(f"{PEER}:9", netns=link.client, name="unused")
     playdead.slow(PEER, delay="1ms", netns=link.client, replace=True)
     send(link, 1)
     playdead.dead_process(f"{PEER}:9", netns=link.client, replace=True)

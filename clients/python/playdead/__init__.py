@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import os
 import tempfile
 import threading
-import time
 import warnings
 from collections.abc import Iterable, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from ipaddress import ip_network
 from typing import TYPE_CHECKING, Any, Literal, Union
 
 from ._errors import Error, MissingProgramError
 from ._process import start
-from ._requests import Flapping, encode, may_remove, needed_capabilities, nest_flapping
+from ._requests import Flapping, encode, needed_capabilities, nest_flapping
 from ._targets import ContainerObject, Member, Target, group_members, member_target, split_container, target_of
 from ._values import Duration, Peers, duration_text, flatten, flatten_peers, has_port, peer_text
 
@@ -53,7 +53,7 @@ class Options(Target, Flapping, total=False):
     allow_host_network: bool
     """Allow a container or pod that uses the host network as the target."""
     require_hits: bool
-    """Raise AssertionError at the end of the `with` if no packet matched the fault. Default: that of the session."""
+    """Raise AssertionError if the fault ended early, or has no hits when its `with` ends. Default: the session's."""
 
 
 class Fault:
@@ -64,28 +64,25 @@ class Fault:
         self.notes: list[str] = answer["notes"]
         """Differences from the real failure, and other warnings."""
         self._session = session
-        self._request = request
-        self._injected_at = time.monotonic()
-        self._places = [target_of(request)]
+        self._key: str = request["key"]
+        self._target = target_of(request)
         self._require_hits = require_hits
-        self._final_hits: int | None = None
-        self._has_queue = False
-        self._final_dropped = 0
-        self._saved_hits = 0
-        self._early_ends: list[str] = []
+        self._final_outcome: dict[str, Any] | None = None
         session._faults.append(self)
 
     @property
     def hits(self) -> int:
         """Number of packets that matched the fault, to the peers and from them."""
-        return self._count(heal=False) if self._final_hits is None else self._final_hits
+        outcome = self._check(self._outcome())
+        if outcome["packets"] is None:
+            raise Error(_problems(outcome))
+        return sum(outcome["packets"])
 
     @property
     def dropped(self) -> int:
         """Number of packets that a slow fault has dropped, e.g. because its queue was full. 0 for other kinds."""
-        if not self._has_queue or self._final_hits is not None:
-            return self._final_dropped
-        packets: int = self._session.request("counters", name=self.name, **self._places[0])["dropped"]["packets"]
+        outcome = self._outcome()
+        packets: int = self._check(outcome)["dropped"]["packets"] if "dropped" in outcome else 0
         return packets
 
     def heal(self) -> None:
@@ -93,57 +90,32 @@ class Fault:
         self._session._check_owner()
         if self in self._session._faults:
             self._session._faults.remove(self)
-            if self._final_hits is None:
-                try:
-                    self._final_dropped = self.dropped
-                finally:
-                    self._final_hits = self._count(heal=True)
-            if self._early_ends:
-                message = f"{self.name} ended early: {'; '.join(self._early_ends)}"
-                if self._require_hits:
-                    raise AssertionError(f"{message} (pass require_hits=False to allow that)")
-                warnings.warn(message, stacklevel=2)
+            outcome = self._final_outcome = self._outcome(heal=True)
+            self._check(outcome)
+            if outcome["verdict"] not in ("tested", "untested"):
+                _fail_if_required(outcome)
+                warnings.warn(_problems(outcome), stacklevel=2)
 
     def renew(self, for_: Duration) -> None:
         """Lets a fault that was made with `for_` last for this time from now on."""
-        if self._final_hits is not None:
+        # The request selects by name, which a successor may have by now.
+        if not self._check(self._outcome())["active"]:
             raise Error(f"cannot renew {self.name}: it has ended")
-        for place in self._places:
-            self._session.request("renew", name=self.name, for_=for_, **place)
+        self._session.request("renew", name=self.name, for_=for_, **self._target)
 
-    def _count(self, heal: bool) -> int:
-        if "targets" in needed_capabilities("count", self._request):
-            self._read_early_ends()
-        packets = self._session.request("count", name=self.name, heal=heal, **self._places[0])
-        if packets is None and not self._early_ends:
+    def _outcome(self, heal: bool = False) -> dict[str, Any]:
+        """The session's verdict so far, or the final one. See `outcome` in docs/session.md."""
+        return self._final_outcome or self._session.request(
+            "outcome", key=self._key, heal=heal, require_hits=bool(self._require_hits)
+        )
+
+    def _check(self, outcome: dict[str, Any]) -> dict[str, Any]:
+        """Raises Error for the endings that `require_hits=False` does not allow."""
+        if outcome["verdict"] == "lost":
+            raise Error(_problems(outcome))
+        if outcome["packets"] is None and any(end["cause"] in ("removed", "replaced") for end in outcome["early_ends"]):
             raise Error(f"{self.name} was removed by another process")
-        # A partition loses the counters of a share that is replaced.
-        return max(self._saved_hits, sum(packets or ()))
-
-    def _read_early_ends(self) -> None:
-        """A container or pod that restarts leaves the fault behind in its old namespace."""
-        with suppress(Error):
-            counters = self._session.request("counters", name=self.name, **self._places[0])
-            self._early_ends = counters.get("early_ends", [])
-            self._saved_hits = counters["to_peer"]["packets"] + counters["from_peer"]["packets"]
-
-    def _save_counters_before(self, request: dict[str, Any]) -> bool:
-        """Returns whether the request may remove this fault. If it is already gone, `heal` reports that."""
-        if may_remove(request, self._request, time.monotonic() - self._injected_at):
-            with suppress(Error):
-                self._saved_hits, self._final_dropped = self.hits, self.dropped
-                return True
-        return False
-
-    def _end_if_removed(self) -> None:
-        if self._session.request("count", name=self.name, heal=False, **self._places[0]) is None:
-            self._final_hits = self._saved_hits
-            self._session.request("count", name=self.name, heal=True, **self._places[0])
-
-    def _has_name_of(self, other: Fault) -> bool:
-        """Names are local to a target. Those of partitions are separate."""
-        scopes = ["groups" in fault._request or target_of(fault._request) for fault in (self, other)]
-        return self.name == other.name and scopes[0] == scopes[1]
+        return outcome
 
     def __enter__(self) -> Self:
         return self
@@ -152,11 +124,11 @@ class Fault:
         if self._session._is_inherited():
             return
         self.heal()
-        if exc_type is None and self._require_hits and not self.hits:
-            raise AssertionError(
-                f"{self.name} matched no packet, so nothing was tested: check the address and the port, and whether "
-                "the traffic passes through this network namespace (or pass require_hits=False)"
-            )
+        if exc_type is None and self._require_hits:
+            outcome = self._outcome()
+            # `heal` has already reported an early end.
+            if not any(outcome["packets"] or ()):
+                _fail_if_required(outcome)
 
 
 class Session:
@@ -176,6 +148,7 @@ class Session:
         self._faults: list[Fault] = []
         self._lock = threading.Lock()
         self._last_id = 0
+        self._keys = itertools.count(1)
         self._stderr = tempfile.TemporaryFile("w+")
         self._command = command
         self._owner = os.getpid()
@@ -236,9 +209,7 @@ class Session:
             "mtu": mtu,
         }
         settings = [f"{name}={value}" for name, value in link.items() if value is not None]
-        fault = self._inject("slow:" + ",".join(settings), peers, options)
-        fault._has_queue = True
-        return fault
+        return self._inject("slow:" + ",".join(settings), peers, options)
 
     def rebooted(self, *peers: _Subject, **options: Unpack[Options]) -> Fault:
         """The machine restarted: it resets connections that it no longer knows."""
@@ -264,13 +235,7 @@ class Session:
         members = [group_members(group) for group in groups]
         fields: dict[str, Any] = dict(flapping, groups=members, one_way=one_way, name=name, replace=replace, for_=for_)
         fields.update(allow_lockout=allow_lockout, allow_host_network=allow_host_network)
-        fault = self._commit("partition", fields, self.require_hits if require_hits is None else require_hits)
-        namespaces = {member for group in members for member in group if isinstance(member, str)}
-        # A member that hears all others has no rules.
-        fault._places = [
-            {"netns": netns} for netns in namespaces if any(other["name"] == fault.name for other in self.status(netns))
-        ] or [{}]
-        return fault
+        return self._commit("partition", fields, self.require_hits if require_hits is None else require_hits)
 
     def wait_for_quorum(
         self,
@@ -407,17 +372,9 @@ class Session:
             raise Error(f"the playdead binary is too old for {feature} in a session; upgrade it")
 
     def _commit(self, do: str, fields: dict[str, Any], require_hits: bool) -> Fault:
-        """Injects a fault. The faults of this session that it removes keep their last counters."""
-        earlier = [fault for fault in self._faults if fault._final_hits is None]
-        at_risk = [fault for fault in earlier if fault._save_counters_before(fields)]
-        new = Fault(self, self.request(do, **nest_flapping(fields)), fields, require_hits)
-        for fault in earlier:
-            if fault._has_name_of(new):
-                fault._final_hits = fault._saved_hits
-            elif fault in at_risk:
-                with suppress(Error):
-                    fault._end_if_removed()
-        return new
+        """Injects a fault. The session keeps its outcome under the key, even after it is replaced."""
+        request = {**nest_flapping(fields), "key": f"python-{next(self._keys)}"}
+        return Fault(self, self.request(do, **request), request, require_hits)
 
     def _inject(self, kind: str, peers: tuple[_Subject, ...], options: Options) -> Fault:
         fields: dict[str, Any] = dict(options)
@@ -448,6 +405,15 @@ class Session:
         finally:
             self._process.communicate()
             self._stderr.close()
+
+
+def _problems(outcome: dict[str, Any]) -> str:
+    return "; ".join(outcome["problems"])
+
+
+def _fail_if_required(outcome: dict[str, Any]) -> None:
+    if outcome["fails"]:
+        raise AssertionError(f"{_problems(outcome)} (pass require_hits=False to allow that)")
 
 
 def _to_prefix(address: object) -> str:

@@ -1,4 +1,4 @@
-"""Builds session requests and tells what they need and affect. Fields have their Python names, such as `for_`."""
+"""Builds session requests and tells what they need. Fields have their Python names, such as `for_`."""
 
 from __future__ import annotations
 
@@ -7,12 +7,9 @@ from typing import Any, TypedDict
 
 from ._errors import Error
 from ._targets import target_of
-from ._values import Duration, duration_text, minimum_seconds
+from ._values import Duration, duration_text
 
 __tracebackhide__ = True
-
-# Time to allow between reading the counters of a fault and the commit of the next one.
-_INJECTION_SECONDS = 2
 
 
 class Flapping(TypedDict, total=False):
@@ -61,11 +58,6 @@ def needed_capabilities(do: str, fields: Mapping[str, Any]) -> dict[str, str]:
         needed["flap"] = "flapping"
     if do == "quorum":
         needed["quorum"] = "waiting for a quorum"
+    if "key" in fields or do == "outcome":
+        needed["outcomes"] = "fault outcomes"
     return needed
-
-
-def may_remove(new: Mapping[str, Any], old: Mapping[str, Any], age: float) -> bool:
-    """Whether injecting `new` may remove `old`. Each injection removes expired faults and an identical one."""
-    is_repeat = all(new.get(name) == old.get(name) for name in ("kind", "peers", "groups"))
-    may_expire = old.get("for_") is not None and age + _INJECTION_SECONDS > minimum_seconds(old["for_"])
-    return bool(new.get("replace") or new.get("replace_by_name") or is_repeat or may_expire)

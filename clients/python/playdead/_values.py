@@ -68,9 +68,3 @@ def duration_text(duration: object) -> str:
         raise Error(f'invalid duration {duration!r}: expected seconds, a timedelta or a string such as "500ms"')
     microseconds = duration // timedelta(microseconds=1)
     return f"{microseconds}us" if microseconds % 1000 else f"{microseconds // 1000}ms"
-
-
-def minimum_seconds(duration: Duration) -> float:
-    """Returns a lower bound, from the first number and unit. Only playdead parses the full syntax."""
-    match = re.match(r"(\d+)(ms|s|m|h|d)(?![a-z])", duration_text(duration))
-    return int(match[1]) * {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}[match[2]] if match else 0

@@ -96,5 +96,7 @@ def test_an_old_binary_is_reported(reply):
             session.partition([{"pod": "default/a"}, "b"])
         with pytest.raises(Error, match="too old for flapping"):
             session.dead_host(PEER, up=1, down=1)
+        with pytest.raises(Error, match="too old for fault outcomes"):
+            session.dead_host(PEER)
         with pytest.raises(Error, match="too old for waiting for a quorum"):
             session.wait_for_quorum("a")

@@ -3,7 +3,6 @@
 TESTS = """
 import pathlib, socket, time
 import pytest
-from playdead import Error
 
 def meet(step, worker_id):
     pathlib.Path(f"{step}-{worker_id}").touch()
@@ -19,8 +18,16 @@ def test_workers(playdead, worker_id):
         assert len(playdead.status()) == 2
         with pytest.raises(ConnectionRefusedError):
             socket.create_connection((other, 80), timeout=30)
-        with pytest.raises(Error, match="is held by|is already active"):
-            playdead.dead_process((other, 80))
+        meet("refused", worker_id)
+        with playdead.dead_process((other, 80)) as identical:
+            meet("repeated", worker_id)
+            names = {active["name"] for active in playdead.status()}
+            assert len(names) == 4 and identical.name.endswith("-2") and identical.name[:-2] in names
+            with pytest.raises(ConnectionRefusedError):
+                socket.create_connection((other, 80), timeout=30)
+            meet("counted", worker_id)
+        meet("healed", worker_id)
+        assert len(playdead.status()) == 2
         meet("checked", worker_id)
 """
 

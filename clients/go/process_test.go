@@ -74,7 +74,8 @@ func TestMissingOrOldBinary(t *testing.T) {
 		_, pidErr := session.Inject("dead-host", []string{discard}, playdead.Pid(os.Getpid()))
 		_, groupsErr := session.PartitionTargets([][]playdead.Target{{playdead.Pod("a/b")}, {playdead.Pod("a/c")}})
 		_, flapErr := session.Inject("dead-host", []string{discard}, playdead.Flap(time.Second, time.Second))
-		for _, err := range []error{pidErr, groupsErr, flapErr, session.WaitForQuorum(time.Second, playdead.Nodes("."))} {
+		_, plainErr := session.Inject("dead-host", []string{discard})
+		for _, err := range []error{pidErr, groupsErr, flapErr, plainErr, session.WaitForQuorum(time.Second, playdead.Nodes("."))} {
 			if err == nil || !strings.Contains(err.Error(), "binary is too old") {
 				t.Error(err)
 			}

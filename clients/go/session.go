@@ -25,29 +25,28 @@ type Session struct {
 	stderr  bytes.Buffer
 	// capabilities is nil until a request needs one.
 	capabilities map[string]bool
-	// faultsLock guards active and the state of the faults. Take it before lock.
+	// faultsLock guards lastKey and the state of the faults. Take it before lock.
 	faultsLock sync.Mutex
-	active     map[*Fault]bool
+	lastKey    int
 }
 
 // Fault is an active fault or partition.
 type Fault struct {
 	Name string
 	// Notes are differences from the real failure, and other warnings.
-	Notes        []string
-	session      *Session
-	request      map[string]any
+	Notes   []string
+	session *Session
+	// key identifies this injection in the session, even after a successor has taken its name.
+	key          string
 	target       []Option
 	requiresHits bool
-	injectedAt   time.Time
-	savedHits    int
-	earlyEnds    []string
-	isHealed     bool
+	// final is nil until the fault is healed.
+	final *outcome
 }
 
 // Start starts a session.
 func Start() (*Session, error) {
-	s := &Session{process: exec.Command("playdead", "session"), active: map[*Fault]bool{}}
+	s := &Session{process: exec.Command("playdead", "session")}
 	s.process.Env = environment()
 	s.process.Stderr = &s.stderr
 	input, err := s.process.StdinPipe()
@@ -111,9 +110,13 @@ func (s *Session) inject(fields map[string]any, options []Option) (*Fault, error
 	for _, option := range options {
 		option(fields)
 	}
-	fault := &Fault{session: s, request: fields, target: targetOf(fields), requiresHits: fields[requireHitsField] == true}
+	s.faultsLock.Lock()
+	defer s.faultsLock.Unlock()
+	s.lastKey++
+	key := fmt.Sprint("go-", s.lastKey)
+	fault := &Fault{session: s, key: key, target: targetOf(fields), requiresHits: fields[requireHitsField] == true}
 	delete(fields, requireHitsField)
-	return fault, s.commit(fault)
+	return fault, s.Request(fields, fault, Field("key", key))
 }
 
 // Probe tests connectivity to a peer ("10.0.0.12:2379"). It returns an error with the probe results if they do not
@@ -143,32 +146,40 @@ func (s *Session) Status(options ...Option) (string, error) {
 func (f *Fault) Hits() (int, error) {
 	f.session.faultsLock.Lock()
 	defer f.session.faultsLock.Unlock()
-	if !f.session.active[f] {
-		return f.savedHits, nil
-	}
-	counters, err := f.counters()
-	return counters.hits(), err
+	result, err := f.read()
+	return result.hits(), err
 }
 
 // Dropped returns the number of packets that a slow fault has dropped, e.g. because its queue was full. It is 0 for
 // other kinds.
 func (f *Fault) Dropped() (int, error) {
-	counters, err := f.counters()
-	return counters.Dropped.Packets, err
+	f.session.faultsLock.Lock()
+	defer f.session.faultsLock.Unlock()
+	result, err := f.read()
+	return result.Dropped.Packets, err
 }
 
 // Renew sets a fault injected with For to expire after limit, measured from now.
 func (f *Fault) Renew(limit time.Duration) error {
+	f.session.faultsLock.Lock()
+	defer f.session.faultsLock.Unlock()
+	// The request selects by name, which a successor may have by now.
+	if result, err := f.read(); err != nil {
+		return err
+	} else if !result.Active {
+		return fmt.Errorf("cannot renew %s: it has ended", f.Name)
+	}
 	return f.session.Request(map[string]any{"do": "renew", "name": f.Name, "for": limit.String()}, nil, f.target...)
 }
 
-// Heal removes the fault. It does nothing if the fault is already gone. See also RequireHits.
+// Heal removes the fault. It does nothing if the fault is already gone. It returns an error if playdead failed to keep
+// the fault active. See also RequireHits.
 func (f *Fault) Heal() error {
-	problem, err := f.end()
-	if err == nil && f.requiresHits {
-		return problem
+	_, failure, err := f.end()
+	if err != nil {
+		return err
 	}
-	return err
+	return failure
 }
 
 // Request sends a raw request (see docs/session.md) and decodes the response's "ok" field into result.

@@ -64,8 +64,16 @@ func Rebooted(t testing.TB, peer string, options ...Option) *TestFault {
 // Inject injects a fault of any kind for the duration of the test. See Session.Inject.
 func Inject(t testing.TB, kind string, peers []string, options ...Option) *TestFault {
 	t.Helper()
-	fault, err := Shared(t).Inject(kind, peers, options...)
+	fault, err := Shared(t).Inject(kind, peers, append(append([]Option{}, options...), separateUnlessLeased)...)
 	return healAtEnd(t, fault, err)
+}
+
+// separateUnlessLeased keeps a test from restarting, and later healing, another test's identical fault in the shared
+// session. It must be the last option.
+func separateUnlessLeased(fields map[string]any) {
+	if fields["for"] == nil {
+		fields["separate"] = true
+	}
 }
 
 // Partition blocks traffic between groups of network namespaces.
@@ -129,16 +137,16 @@ func (f *TestFault) Renew(limit time.Duration) {
 	check(f.t, f.Fault.Renew(limit))
 }
 
-// Heal removes the fault without waiting for test cleanup. If it matched no packets, Heal logs a warning, or with
-// RequireHits fails the test.
+// Heal removes the fault without waiting for test cleanup. If it matched no packets or ended early, Heal logs a
+// warning, or with RequireHits fails the test. The test always fails if playdead failed to keep the fault active.
 func (f *TestFault) Heal() {
 	f.t.Helper()
-	problem, err := f.end()
+	warning, failure, err := f.end()
 	check(f.t, err)
-	if problem != nil && f.requiresHits {
-		f.t.Error(problem)
-	} else if problem != nil {
-		f.t.Log("warning:", problem)
+	if failure != nil {
+		f.t.Error(failure)
+	} else if warning != nil {
+		f.t.Log("warning:", warning)
 	}
 }
 

@@ -97,6 +97,14 @@ func TestIdenticalFaultsOfTwoTestsAreSeparate(t *testing.T) {
 	}
 }
 
+func TestIdenticalPartitionsOfTwoTestsAreSeparate(t *testing.T) {
+	client, server := hosts(t)
+	groups := [][]string{{client}, {server}}
+	first := playdead.Partition(t, groups)
+	t.Run("second", func(t *testing.T) { playdead.Partition(t, groups) })
+	hit(t, client, first)
+}
+
 func TestIdenticalFaultRestartsWithALeaseOrOutsideTests(t *testing.T) {
 	old := playdead.DeadHost(t, discard, playdead.For(time.Hour))
 	if successor := playdead.DeadHost(t, discard, playdead.For(time.Hour)); successor.Name != old.Name {

@@ -64,29 +64,30 @@ func Rebooted(t testing.TB, peer string, options ...Option) *TestFault {
 // Inject injects a fault of any kind for the duration of the test. See Session.Inject.
 func Inject(t testing.TB, kind string, peers []string, options ...Option) *TestFault {
 	t.Helper()
-	fault, err := Shared(t).Inject(kind, peers, append(append([]Option{}, options...), separateUnlessLeased)...)
+	fault, err := Shared(t).Inject(kind, peers, separately(options)...)
 	return healAtEnd(t, fault, err)
 }
 
-// separateUnlessLeased keeps a test from restarting, and later healing, another test's identical fault in the shared
-// session. It must be the last option.
-func separateUnlessLeased(fields map[string]any) {
-	if fields["for"] == nil {
-		fields["separate"] = true
-	}
+// separately keeps a test from restarting, and later healing, another test's identical fault in the shared session.
+func separately(options []Option) []Option {
+	return append(append([]Option{}, options...), func(fields map[string]any) {
+		if fields["for"] == nil {
+			fields["separate"] = true
+		}
+	})
 }
 
 // Partition blocks traffic between groups of network namespaces.
 func Partition(t testing.TB, groups [][]string, options ...Option) *TestFault {
 	t.Helper()
-	fault, err := Shared(t).Partition(groups, options...)
+	fault, err := Shared(t).Partition(groups, separately(options)...)
 	return healAtEnd(t, fault, err)
 }
 
 // PartitionTargets blocks traffic between groups of containers, pods or other targets.
 func PartitionTargets(t testing.TB, groups [][]Target, options ...Option) *TestFault {
 	t.Helper()
-	fault, err := Shared(t).PartitionTargets(groups, options...)
+	fault, err := Shared(t).PartitionTargets(groups, separately(options)...)
 	return healAtEnd(t, fault, err)
 }
 

@@ -5,7 +5,9 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use ipnet::IpNet;
-use playdead::fault::{Connections, Device, Direction, Fault, Kind, Lifetime, NetnsFacts, PeerSpec, Proto, Target};
+use playdead::fault::{
+    Connections, Device, Direction, Fault, Kind, Lifetime, NetnsFacts, PeerSpec, Proto, ResolvedPeer,
+};
 use playdead::nft::compile;
 use playdead::nft::encode::Builder;
 
@@ -16,7 +18,7 @@ fn addresses(count: u32) -> impl Iterator<Item = Ipv4Addr> {
 }
 
 fn fault(count: u32) -> Fault {
-    let target = |address: Ipv4Addr| Target { net: IpNet::from(IpAddr::from(address)), ports: None, label: None };
+    let target = |address: Ipv4Addr| ResolvedPeer { net: IpNet::from(IpAddr::from(address)), ports: None, label: None };
     Fault {
         name: "bench".parse().expect("a name"),
         kind: Kind::DeadHost,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
-use playdead::fault::{Connections, Device, Direction, Fault, Kind, Lifetime, NetnsFacts, Proto, Target};
+use playdead::fault::{Connections, Device, Direction, Fault, Kind, Lifetime, NetnsFacts, Proto, ResolvedPeer};
 use playdead::linux::netns::NetNs;
 use playdead::linux::nft::Nft;
 use playdead::linux::route;
@@ -29,7 +29,7 @@ fn vantage(ns: &NetNs) -> Result<NetnsFacts> {
 }
 
 fn fault(lifetime: Lifetime) -> Result<Fault> {
-    let peers = vec![Target { net: "10.99.0.2/32".parse()?, ports: None, label: None }];
+    let peers = vec![ResolvedPeer { net: "10.99.0.2/32".parse()?, ports: None, label: None }];
     let (name, since) = ("bench".parse().map_err(anyhow::Error::msg)?, "2026-11-30T00:00:00Z".into());
     let (direction, proto) = (Direction::Both, Proto::All);
     Ok(Fault {

@@ -5,7 +5,7 @@ use std::fmt::{Debug, Display};
 use std::str::FromStr;
 
 use playdead::fault::time::{duration, pause};
-use playdead::fault::{Host, Kind, Meta, Name, PeerSpec, Ports, Target};
+use playdead::fault::{Host, Kind, Meta, Name, PeerSpec, Ports, ResolvedPeer};
 use playdead::linux::{route, sockets};
 use playdead::nft::encode::{messages, parse_chain, parse_counter, parse_elements, parse_flowtable, parse_table};
 use playdead::nft::read_back;
@@ -42,7 +42,7 @@ fn check_spec(text: &str, spec: &PeerSpec) {
     assert_eq!((&again.host, again.ports, again.canonical()), (&spec.host, spec.ports, canonical), "{text:?}");
     if let Host::Net(net) = spec.host {
         assert_eq!(net, net.trunc(), "{text:?}");
-        let target = Target { net, ports: spec.ports, label: None };
+        let target = ResolvedPeer { net, ports: spec.ports, label: None };
         assert!(target.covers(&target) && target.meets(&target), "{text:?}");
     }
 }

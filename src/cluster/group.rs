@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use super::node::Node;
-use super::resolve::{Cluster, State};
+use super::resolve::{Cluster, Presence};
 use crate::fault::PeerSpec;
 
 impl Cluster {
@@ -49,7 +49,7 @@ impl Cluster {
             return Ok(all);
         }
         let resolved = self.resolve(|node| all.contains(&node.name))?;
-        let running = resolved.into_iter().filter(|one| !matches!(one.state, State::NotRunning(_)));
+        let running = resolved.into_iter().filter(|one| !matches!(one.state, Presence::NotRunning(_)));
         let running: Vec<_> = running.map(|one| one.node.name).collect();
         Ok(if running.is_empty() { all } else { running })
     }

@@ -29,7 +29,7 @@ pub(crate) use kube::KubeOptions;
 pub(crate) use node::{Commands, Location, Node};
 pub(crate) use peers::{resolve_peer, socket_addresses, suggest_container, suggest_nodes};
 pub(crate) use remote::LOGIN_TIMEOUT;
-pub(crate) use resolve::{Cluster, OtherNames, ResolvedNode, State};
+pub(crate) use resolve::{Cluster, OtherNames, Presence, ResolvedNode};
 pub(crate) use source::{
     CheckChoice, EtcdCluster, KubeSource, Lines, MemberSource, NamedSelector, Nodes, NodesFile, add_node,
     choose_checks, directory_of, in_file, is_compose, lab_nodes, parse_toml,

@@ -8,7 +8,7 @@ use anyhow::{Error, Result, bail};
 use super::node::Node;
 use super::source::{EtcdCluster, lab_nodes, look_up_host};
 use crate::error::Usage;
-use crate::fault::{FaultRequest, Host, Members, PeerSpec, Ports, Target, in_place, is_single};
+use crate::fault::{FaultRequest, Host, Members, PeerSpec, Ports, ResolvedPeer, in_place, is_single};
 use crate::inject::{NetnsTarget, Selector, node_facts};
 use crate::linux::pod;
 use crate::linux::{container, process};
@@ -73,7 +73,7 @@ pub(crate) fn suggest_container(mut error: Error, request: &FaultRequest) -> Err
 }
 
 /// `as_process` makes an `etcd://` peer mean the ports of the members instead of their hosts.
-pub(crate) fn resolve_peer(target: &NetnsTarget, peer: &PeerSpec, as_process: bool) -> Result<Vec<Target>> {
+pub(crate) fn resolve_peer(target: &NetnsTarget, peer: &PeerSpec, as_process: bool) -> Result<Vec<ResolvedPeer>> {
     let found = match &peer.host {
         Host::Etcd { endpoint, which } => etcd_members(target, endpoint, *which, as_process),
         _ => look_up_host(&target.ns, peer).or_else(|error| look_up_pod(target, peer).unwrap_or(Err(error))),
@@ -82,7 +82,7 @@ pub(crate) fn resolve_peer(target: &NetnsTarget, peer: &PeerSpec, as_process: bo
 }
 
 /// A pod's name is not in the DNS. From another pod, it means the pod of this host in the same Kubernetes namespace.
-fn look_up_pod(target: &NetnsTarget, peer: &PeerSpec) -> Option<Result<Vec<Target>>> {
+fn look_up_pod(target: &NetnsTarget, peer: &PeerSpec) -> Option<Result<Vec<ResolvedPeer>>> {
     let (Selector::Pod(client), Host::Name(name)) = (&target.origin, &peer.host) else { return None };
     let addresses = node_facts(name, &pod::sibling(client, name).ok()?).ok()?.detected();
     let host = (!addresses.is_empty()).then(|| Host::Node { name: name.clone(), addresses })?;
@@ -137,7 +137,7 @@ pub(crate) fn socket_addresses(target: &NetnsTarget, peers: &[PeerSpec]) -> Resu
     Ok(found)
 }
 
-fn etcd_members(target: &NetnsTarget, contact: &str, which: Members, as_process: bool) -> Result<Vec<Target>> {
+fn etcd_members(target: &NetnsTarget, contact: &str, which: Members, as_process: bool) -> Result<Vec<ResolvedPeer>> {
     let cluster = EtcdCluster::discover(&target.ns, contact)?;
     let (selected, others) = cluster.nodes(&cluster.select(which)?);
     for node in &selected {
@@ -159,14 +159,14 @@ fn etcd_members(target: &NetnsTarget, contact: &str, which: Members, as_process:
                     other.name
                 )));
             }
-            hosts.push(Target { net: (*address).into(), ports: None, label: Some(node.name.clone()) });
+            hosts.push(ResolvedPeer { net: (*address).into(), ports: None, label: Some(node.name.clone()) });
         }
     }
     Ok(hosts)
 }
 
-fn port_targets(node: &Node) -> impl Iterator<Item = Target> {
-    node.client_addresses().into_iter().chain(node.peer_addresses()).map(|address| Target {
+fn port_targets(node: &Node) -> impl Iterator<Item = ResolvedPeer> {
+    node.client_addresses().into_iter().chain(node.peer_addresses()).map(|address| ResolvedPeer {
         net: address.ip().into(),
         ports: Some(Ports { first: address.port(), last: address.port() }),
         label: Some(node.name.clone()),

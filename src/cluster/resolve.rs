@@ -69,10 +69,10 @@ pub(crate) struct ResolvedNode {
     /// With its current addresses, if it has any.
     pub(crate) node: Node,
     pub(crate) facts: NodeFacts,
-    pub(crate) state: State,
+    pub(crate) state: Presence,
 }
 
-pub(crate) enum State {
+pub(crate) enum Presence {
     Local(NetnsTarget),
     /// The node has a `via`, or only addresses.
     Elsewhere,
@@ -83,18 +83,18 @@ pub(crate) enum State {
 
 impl ResolvedNode {
     pub(crate) fn target(&self) -> Option<&NetnsTarget> {
-        if let State::Local(target) = &self.state { Some(target) } else { None }
+        if let Presence::Local(target) = &self.state { Some(target) } else { None }
     }
 
     /// Fails unless the node was found.
     pub(crate) fn require_running(&self) -> Result<()> {
         let name = &self.node.name;
         match &self.state {
-            State::Local(_) | State::Elsewhere => Ok(()),
-            State::NotRunning(reason) => Err(Error::new(reason.clone()).context(format!("node {name}"))),
-            State::Unknown(error) if is_of::<Missing>(error) => bail!(Missing(format!("node {name}: {error:#}"))),
-            State::Unknown(error) if is_of::<Usage>(error) => bail!(Usage(format!("node {name}: {error:#}"))),
-            State::Unknown(error) => bail!("node {name}: {error:#}"),
+            Presence::Local(_) | Presence::Elsewhere => Ok(()),
+            Presence::NotRunning(reason) => Err(Error::new(reason.clone()).context(format!("node {name}"))),
+            Presence::Unknown(error) if is_of::<Missing>(error) => bail!(Missing(format!("node {name}: {error:#}"))),
+            Presence::Unknown(error) if is_of::<Usage>(error) => bail!(Usage(format!("node {name}: {error:#}"))),
+            Presence::Unknown(error) => bail!("node {name}: {error:#}"),
         }
     }
 }
@@ -184,7 +184,7 @@ impl Cluster {
         let resolved = self.resolve(wanted)?;
         for one in &resolved {
             self.access(&one.node.name)?;
-            if matches!(&one.state, State::Unknown(error) if one.node.via().is_none() || is_of::<Missing>(error)) {
+            if matches!(&one.state, Presence::Unknown(error) if one.node.via().is_none() || is_of::<Missing>(error)) {
                 one.require_running()?;
             }
         }
@@ -227,22 +227,22 @@ impl Cluster {
     fn resolve_one(&self, node: &Node) -> Result<ResolvedNode> {
         let found = match &node.location {
             Some(Location::Via(_)) if node.pod.is_some() => {
-                self.hello_from_pod(node).map(|hello| (State::Elsewhere, hello.facts()))
+                self.hello_from_pod(node).map(|hello| (Presence::Elsewhere, hello.facts()))
             }
             Some(Location::Via(_)) if node.addresses.is_empty() => {
-                self.hello(node).map(|hello| (State::Elsewhere, hello.facts()))
+                self.hello(node).map(|hello| (Presence::Elsewhere, hello.facts()))
             }
-            Some(Location::Via(_)) | None => Ok((State::Elsewhere, NodeFacts::default())),
+            Some(Location::Via(_)) | None => Ok((Presence::Elsewhere, NodeFacts::default())),
             Some(location) => self.open(node, location).and_then(|target| {
                 let facts = node_facts(&node.name, &target.ns)?;
-                Ok((State::Local(target), facts))
+                Ok((Presence::Local(target), facts))
             }),
         };
         let (state, facts) = match found.map_err(Error::downcast) {
             Ok(found) => found,
-            Err(Ok(not_running)) => (State::NotRunning(not_running), NodeFacts::default()),
+            Err(Ok(not_running)) => (Presence::NotRunning(not_running), NodeFacts::default()),
             Err(Err(error)) if is_out_of_resources(&error) => return Err(error),
-            Err(Err(error)) => (State::Unknown(error), self.cache(&node.name)?.last_remote_facts.clone()),
+            Err(Err(error)) => (Presence::Unknown(error), self.cache(&node.name)?.last_remote_facts.clone()),
         };
         Ok(ResolvedNode { node: node.clone(), facts: node.facts(facts), state })
     }

@@ -3,22 +3,22 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::peer::{Ports, Target, meet};
+use super::peer::{Ports, ResolvedPeer, meet};
 use super::request::same_family;
 
 const ALL_PORTS: Ports = Ports { first: 0, last: u16::MAX };
 
 /// The smallest prefix and port range that cover all peers, for each address family.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Bounds(Vec<Target>);
+pub struct Bounds(Vec<ResolvedPeer>);
 
 impl Bounds {
     /// Returns the bounds of these peers.
-    pub fn of(peers: &[Target]) -> Self {
-        let mut bounds: Vec<Target> = Vec::new();
+    pub fn of(peers: &[ResolvedPeer]) -> Self {
+        let mut bounds: Vec<ResolvedPeer> = Vec::new();
         for peer in peers {
             let Some(bound) = bounds.iter_mut().find(|bound| same_family(bound.net, peer.net)) else {
-                bounds.push(Target { label: None, ..peer.clone() });
+                bounds.push(ResolvedPeer { label: None, ..peer.clone() });
                 continue;
             };
             while !bound.net.contains(&peer.net)
@@ -33,7 +33,7 @@ impl Bounds {
     }
 
     /// False only if none of `peers` overlaps a peer within the bounds.
-    pub fn may_overlap(&self, peers: &[Target]) -> bool {
+    pub fn may_overlap(&self, peers: &[ResolvedPeer]) -> bool {
         meet(&self.0, peers)
     }
 }
@@ -41,7 +41,7 @@ impl Bounds {
 /// Formats `PREFIX,FIRST,LAST` for each family, separated by a space.
 impl fmt::Display for Bounds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let word = |bound: &Target| {
+        let word = |bound: &ResolvedPeer| {
             let Ports { first, last } = bound.ports.unwrap_or(ALL_PORTS);
             format!("{},{first},{last}", bound.net)
         };
@@ -57,7 +57,7 @@ impl FromStr for Bounds {
             let (net, ports) = word.split_once(',')?;
             let (first, last) = ports.split_once(',')?;
             let ports = Ports { first: first.parse().ok()?, last: last.parse().ok()? };
-            Some(Target { net: net.parse().ok()?, ports: Some(ports), label: None })
+            Some(ResolvedPeer { net: net.parse().ok()?, ports: Some(ports), label: None })
         };
         text.split(' ').map(bound).collect::<Option<_>>().map(Self).ok_or(())
     }
@@ -73,13 +73,13 @@ mod tests {
     use super::*;
 
     /// Few distinct values, so that overlaps are common.
-    fn peers() -> impl Strategy<Value = Vec<Target>> {
+    fn peers() -> impl Strategy<Value = Vec<ResolvedPeer>> {
         let peer = (any::<bool>(), 0..16u8, 0..3u8, prop::option::of((1..8u16, 0..3u16)));
         let peer = peer.prop_map(|(is_v6, host, host_bits, ports)| {
             let v6 = IpAddr::from(Ipv6Addr::from(u128::MAX - u128::from(host)));
             let net = IpNet::from(if is_v6 { v6 } else { Ipv4Addr::new(10, 0, 0, host).into() });
             let net = IpNet::new(net.addr(), net.max_prefix_len() - host_bits).unwrap().trunc();
-            Target { net, ports: ports.map(|(first, more)| Ports { first, last: first + more }), label: None }
+            ResolvedPeer { net, ports: ports.map(|(first, more)| Ports { first, last: first + more }), label: None }
         });
         prop::collection::vec(peer, 1..4)
     }

@@ -41,8 +41,8 @@ pub use meta::{Field, Meta, marked_kind};
 pub use netns_facts::{BridgeReject, Gateway, NetnsFacts, Routing};
 pub use partition::{Partition, Split};
 pub use peer::{
-    Host, IMPLIED, Members, PeerSpec, Ports, Target, checked, is_single, list_peer_names, list_peers, meet, named,
-    parse_peers,
+    Host, IMPLIED, Members, PeerSpec, Ports, ResolvedPeer, checked, is_single, list_peer_names, list_peers, meet,
+    named, parse_peers,
 };
 pub(crate) use peer::{deserialize_peers, has_host, parse_endpoint};
 pub use place::in_place;

@@ -140,7 +140,7 @@ impl PeerSpec {
     /// Returns a text that is the same for all spellings of the peer.
     pub fn canonical(&self) -> String {
         match &self.host {
-            Host::Net(net) => Target { net: *net, ports: self.ports, label: None }.to_string(),
+            Host::Net(net) => ResolvedPeer { net: *net, ports: self.ports, label: None }.to_string(),
             _ => self.plain_text().into(),
         }
     }
@@ -192,7 +192,7 @@ pub fn is_single(net: &IpNet) -> bool {
 
 /// A resolved peer: one address or prefix.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Target {
+pub struct ResolvedPeer {
     /// Its address or addresses.
     pub net: IpNet,
     /// Its ports; `None` for the whole machine.
@@ -204,7 +204,7 @@ pub struct Target {
 /// The label of an address or port that the user did not name, but that belongs to a peer's process or host.
 pub const IMPLIED: &str = "and with it";
 
-impl Target {
+impl ResolvedPeer {
     /// An address that belongs to a peer.
     pub fn implied(address: IpAddr) -> Self {
         Self { net: address.into(), ports: None, label: Some(IMPLIED.to_owned()) }
@@ -250,31 +250,31 @@ impl Target {
 }
 
 /// Whether a peer without ports contains the address.
-pub(crate) fn has_host(peers: &[Target], address: IpAddr) -> bool {
+pub(crate) fn has_host(peers: &[ResolvedPeer], address: IpAddr) -> bool {
     peers.iter().any(|peer| peer.ports.is_none() && peer.net.contains(&address))
 }
 
 /// Returns the peers that the user named, with split prefixes joined again.
-pub fn named(peers: &[Target]) -> Vec<Target> {
+pub fn named(peers: &[ResolvedPeer]) -> Vec<ResolvedPeer> {
     named_iter(peers).collect()
 }
 
-pub(super) fn named_iter(peers: &[Target]) -> impl Iterator<Item = Target> {
+pub(super) fn named_iter(peers: &[ResolvedPeer]) -> impl Iterator<Item = ResolvedPeer> {
     wholes(peers.iter().filter(|peer| peer.is_named()))
 }
 
 /// Joins the parts of each prefix, which are adjacent.
-fn wholes<'a>(peers: impl Iterator<Item = &'a Target>) -> impl Iterator<Item = Target> {
+fn wholes<'a>(peers: impl Iterator<Item = &'a ResolvedPeer>) -> impl Iterator<Item = ResolvedPeer> {
     let mut previous = None;
-    peers.map(Target::whole).filter(move |whole| previous.replace(whole.clone()).as_ref() != Some(whole))
+    peers.map(ResolvedPeer::whole).filter(move |whole| previous.replace(whole.clone()).as_ref() != Some(whole))
 }
 
 /// Whether any of `ours` overlaps any of `theirs`. Sorting avoids comparing every pair.
-pub fn meet(ours: &[Target], theirs: &[Target]) -> bool {
+pub fn meet(ours: &[ResolvedPeer], theirs: &[ResolvedPeer]) -> bool {
     let mut all: Vec<_> = ours.iter().map(|our| (our, 0)).chain(theirs.iter().map(|their| (their, 1))).collect();
     all.sort_unstable_by_key(|(target, _)| target.net);
     // Two prefixes are either disjoint or nested, and a prefix sorts before those that it contains.
-    let mut around: Vec<(&Target, usize)> = Vec::new();
+    let mut around: Vec<(&ResolvedPeer, usize)> = Vec::new();
     all.into_iter().any(|(target, side)| {
         while around.last().is_some_and(|(last, _)| !last.net.contains(&target.net)) {
             around.pop();
@@ -286,9 +286,9 @@ pub fn meet(ours: &[Target], theirs: &[Target]) -> bool {
 }
 
 /// `etcd1 (10.77.0.11:2379, [fd77::11]:2379), 10.0.0.9`
-pub fn list_peers(peers: &[Target]) -> String {
+pub fn list_peers(peers: &[ResolvedPeer]) -> String {
     let peers: Vec<_> = wholes(peers.iter()).collect();
-    let mut by_label: HashMap<&str, Vec<&Target>> = HashMap::new();
+    let mut by_label: HashMap<&str, Vec<&ResolvedPeer>> = HashMap::new();
     let mut entries = Vec::new();
     for peer in &peers {
         let label = peer.label.as_deref();
@@ -299,7 +299,7 @@ pub fn list_peers(peers: &[Target]) -> String {
             by_label.entry(label).or_default().push(peer);
         }
     }
-    let text = |peer: &Target| {
+    let text = |peer: &ResolvedPeer| {
         let Some(label) = peer.label.as_deref() else { return peer.to_string() };
         let addresses: Vec<_> = by_label[label].iter().map(ToString::to_string).collect();
         format!("{} ({})", display_label(label), addresses.join(", "))
@@ -308,7 +308,7 @@ pub fn list_peers(peers: &[Target]) -> String {
 }
 
 /// Lists each peer's name, or its address if it has no name: `10.0.0.9, etcd1`. Omits related addresses.
-pub fn list_peer_names(peers: &[Target]) -> String {
+pub fn list_peer_names(peers: &[ResolvedPeer]) -> String {
     let names = named_iter(peers).map(|peer| peer.label.as_deref().map_or_else(|| peer.to_string(), display_label));
     abbreviate(names.collect::<BTreeSet<_>>().into_iter())
 }
@@ -325,7 +325,7 @@ fn abbreviate(items: impl ExactSizeIterator<Item = String>) -> String {
     text.join(", ")
 }
 
-impl fmt::Display for Target {
+impl fmt::Display for ResolvedPeer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let host: &dyn fmt::Display = if is_single(&self.net) { &self.net.addr() } else { &self.net };
         match self.ports {
@@ -345,7 +345,7 @@ mod tests {
 
     use super::*;
 
-    fn target() -> impl Strategy<Value = Target> {
+    fn target() -> impl Strategy<Value = ResolvedPeer> {
         // Few distinct addresses, so that prefixes often overlap.
         let ports = prop::option::of((1u16..4, 0u16..2).prop_map(|(first, more)| Ports { first, last: first + more }));
         (any::<bool>(), any::<u8>(), 24u8..=32, ports).prop_map(|(is_v6, host, bits, ports)| {
@@ -354,7 +354,7 @@ mod tests {
             } else {
                 ipnet::Ipv4Net::new([10, 0, 0, host].into(), bits).unwrap().trunc().into()
             };
-            Target { net, ports, label: None }
+            ResolvedPeer { net, ports, label: None }
         })
     }
 
@@ -398,8 +398,8 @@ mod tests {
 
     #[test]
     fn stored_labels_are_reworded_for_display() {
-        let implied = Target::implied([10, 0, 0, 1].into());
-        let member = Target { label: Some("a unheard by b".into()), ..implied.clone() };
+        let implied = ResolvedPeer::implied([10, 0, 0, 1].into());
+        let member = ResolvedPeer { label: Some("a unheard by b".into()), ..implied.clone() };
         assert_eq!(list_peers(&[implied]), "related (10.0.0.1)");
         assert_eq!(list_peers(&[member]), "a blocked by b (10.0.0.1)");
     }

@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 
 use super::partition::Partition;
-use super::peer::Target;
+use super::peer::ResolvedPeer;
 
 /// What the planner knows about a node.
 #[derive(Debug, Clone, Default)]
@@ -36,7 +36,7 @@ pub(crate) struct Share {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Blocked {
     /// Packets from these addresses. An empty share writes no rules, but can replace an older partition.
-    Addresses(Vec<Target>),
+    Addresses(Vec<ResolvedPeer>),
     /// Packets between processes of the namespace.
     Processes(Vec<Process>),
 }
@@ -111,7 +111,7 @@ impl NodeFacts {
     }
 
     /// The addresses that block this node without blocking any of the `connected` nodes.
-    fn targets(&self, connected: &[&Self]) -> Result<Vec<Target>, String> {
+    fn targets(&self, connected: &[&Self]) -> Result<Vec<ResolvedPeer>, String> {
         let (name, addresses) = (&self.name, self.addresses_not_of(connected));
         if addresses.is_empty() {
             return Err(format!("node {name} has no unique address to block"));
@@ -123,8 +123,8 @@ impl NodeFacts {
         let devices = self.devices.iter().filter(|device| addresses.iter().any(|address| device.contains(address)));
         let link_local = devices.flatten().filter(|address| is_link_local(address));
         let link_local = link_local.filter(|address| !connected.iter().any(|other| other.has_address(address)));
-        let named = |address: &IpAddr| Target { net: (*address).into(), ports: None, label: Some(name.clone()) };
-        Ok(addresses.iter().map(named).chain(link_local.copied().map(Target::implied)).collect())
+        let named = |address: &IpAddr| ResolvedPeer { net: (*address).into(), ports: None, label: Some(name.clone()) };
+        Ok(addresses.iter().map(named).chain(link_local.copied().map(ResolvedPeer::implied)).collect())
     }
 }
 
@@ -190,7 +190,7 @@ impl Planner<'_> {
         (0..self.nodes.len()).filter(|index| blocked.contains(&self.nodes[*index].name.as_str())).collect()
     }
 
-    fn targets(&self, senders: &[usize]) -> Result<Vec<Target>, String> {
+    fn targets(&self, senders: &[usize]) -> Result<Vec<ResolvedPeer>, String> {
         let senders: Vec<_> = senders.iter().map(|index| &self.nodes[*index]).collect();
         let is_connected = |node: &&NodeFacts| senders.iter().all(|sender| sender.namespace != node.namespace);
         let connected: Vec<_> = self.nodes.iter().filter(is_connected).collect();

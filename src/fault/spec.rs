@@ -10,7 +10,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::kind::{Connections, Direction, Kind, Loss, LossScope, Proto};
-use super::peer::{Target, named, named_iter};
+use super::peer::{ResolvedPeer, named, named_iter};
 use super::socket_owner::ControlGroup;
 use super::time;
 
@@ -157,15 +157,15 @@ pub struct Fault {
     /// The simulated failure.
     pub kind: Kind,
     /// The peers that appear to fail.
-    pub peers: Vec<Target>,
+    pub peers: Vec<ResolvedPeer>,
     /// The ports that the peers' processes connect to. A connection from one of these addresses to that port on another
     /// host counts as theirs.
-    pub connects_to: Vec<Target>,
+    pub connects_to: Vec<ResolvedPeer>,
     /// Limits the fault to traffic between the peers and these networks. Empty means no limit.
     pub with: Vec<IpNet>,
     /// Traffic from or to these addresses and ports is not affected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub except: Vec<Target>,
+    pub except: Vec<ResolvedPeer>,
     /// The affected direction.
     pub direction: Direction,
     /// The affected protocols.

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use ipnet::IpNet;
 
 use super::counters::{BothHits, Hits};
-use crate::fault::{Bounds, Fault, Kind, Lifetime, Meta, Name, PartitionExtent, Target, marked_kind};
+use crate::fault::{Bounds, Fault, Kind, Lifetime, Meta, Name, PartitionExtent, ResolvedPeer, list_peers, marked_kind};
 use crate::nft::Family;
 
 #[derive(Debug, Clone)]
@@ -30,13 +30,13 @@ pub(crate) struct ActiveFault {
     pub(crate) with_rules: usize,
     /// The netlink port of the socket that holds it.
     pub(crate) owner: Option<u32>,
-    pub(crate) peers: Vec<Target>,
-    pub(crate) connects_to: Vec<Target>,
+    pub(crate) peers: Vec<ResolvedPeer>,
+    pub(crate) connects_to: Vec<ResolvedPeer>,
     /// The endpoints that are blocked for a local process's shared user.
     pub(super) endpoints: BTreeSet<SocketAddr>,
     pub(super) has_companion: bool,
     pub(crate) with: Vec<IpNet>,
-    pub(crate) except: Vec<Target>,
+    pub(crate) except: Vec<ResolvedPeer>,
     pub(crate) to: Hits,
     pub(crate) from: Hits,
     /// What is left of a lease; zero once it has expired.
@@ -82,7 +82,7 @@ impl ActiveFault {
     }
 
     /// False only if it certainly affects none of these peers.
-    pub(super) fn may_overlap(&self, peers: &[Target]) -> bool {
+    pub(super) fn may_overlap(&self, peers: &[ResolvedPeer]) -> bool {
         self.bounds.as_ref().is_none_or(|bounds| bounds.may_overlap(peers))
     }
 
@@ -160,4 +160,12 @@ impl ActiveFault {
 /// What to append to advice that names `playdead heal`.
 pub(crate) fn heal_caveat(is_held: bool) -> &'static str {
     if is_held { " (this also ends the command or session that holds the fault)" } else { "" }
+}
+
+/// Warns that `other` affects the same peer.
+pub(crate) fn overlap_note(other: &ActiveFault) -> String {
+    // The peers of a partition differ between namespaces.
+    let details =
+        if other.is_share() { String::new() } else { format!(" ({} {})", other.kind_name(), list_peers(&other.peers)) };
+    format!("{}{details} is also active; the peer stays affected until both faults are healed", other.name)
 }

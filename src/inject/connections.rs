@@ -357,5 +357,5 @@ fn passing_through(ns: &NetNs) -> Result<Vec<Passing>> {
 
 /// A client in CLOSE-WAIT has already received the peer's FIN.
 fn is_open(connection: &Connection) -> bool {
-    connection.state != sockets::State::CloseWait
+    connection.state != sockets::TcpState::CloseWait
 }

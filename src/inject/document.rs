@@ -4,7 +4,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use super::active::ActiveFault;
-use crate::fault::{Fault, Ports, Target};
+use crate::fault::{Fault, Ports, ResolvedPeer};
 
 /// Stands for the properties of an unrecognized fault.
 const UNKNOWN: &str = "unknown";
@@ -36,14 +36,14 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    fn new(peer: &Target) -> Self {
+    fn new(peer: &ResolvedPeer) -> Self {
         let ports = peer.ports.map(|ports| [ports.first, ports.last]);
         Self { text: peer.to_string(), address: peer.net, ports, name: peer.label.clone() }
     }
 
-    pub(crate) fn target(&self) -> Target {
+    pub(crate) fn target(&self) -> ResolvedPeer {
         let ports = self.ports.map(|[first, last]| Ports { first, last });
-        Target { net: self.address, ports, label: self.name.clone() }
+        ResolvedPeer { net: self.address, ports, label: self.name.clone() }
     }
 }
 

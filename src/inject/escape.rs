@@ -11,7 +11,7 @@ use super::partition::cgroup_of;
 use super::plan::FaultPlan;
 use super::target::{NetnsTarget, Selector};
 use crate::error::NotRunning;
-use crate::fault::Target;
+use crate::fault::ResolvedPeer;
 use crate::linux::netns::NetNs;
 use crate::linux::resolve;
 use crate::linux::thread::start;
@@ -56,11 +56,11 @@ pub(super) fn restarted_processes(plan: &FaultPlan) -> impl Iterator<Item = Earl
 /// match the rules, so call this only after the counters are final.
 pub(super) fn moved_hosts(plan: &FaultPlan) -> Vec<EarlyEnd> {
     let deadline = Instant::now() + LOOKUP_TIMEOUT;
-    let moved = |old: &Vec<Target>| {
+    let moved = |old: &Vec<ResolvedPeer>| {
         let first = old.first()?;
         let name = first.label.as_ref()?;
         let is_matched = |address: &IpAddr| {
-            let now = Target { net: address.to_canonical().into(), ports: first.ports, label: None };
+            let now = ResolvedPeer { net: address.to_canonical().into(), ports: first.ports, label: None };
             old.iter().chain(&plan.fault.peers).any(|peer| peer.covers(&now))
         };
         let new = look_up_until(&plan.place.ns, name, deadline).ok()?.into_iter().find(|one| !is_matched(one))?;

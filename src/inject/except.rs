@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use anyhow::Result;
 use ipnet::{IpNet, Ipv6Net};
 
-use crate::fault::{Fault, Kind, NetnsFacts, Ports, Proto, Target, has_host, list_peers, same_family};
+use crate::fault::{Fault, Kind, NetnsFacts, Ports, Proto, ResolvedPeer, has_host, list_peers, same_family};
 use crate::linux::netns::NetNs;
 use crate::linux::route::{self, RouteSocket};
 
@@ -37,7 +37,7 @@ pub(super) fn spared_neighbours(ns: &NetNs, fault: &Fault, facts: &NetnsFacts) -
 
 /// Warns about exceptions that spare less or more than it seems, and about what they make less exact. `selected` are
 /// the peers before the excepted ones were removed.
-pub(super) fn notes(ns: &NetNs, fault: &Fault, facts: &NetnsFacts, selected: &[Target]) -> Result<Vec<String>> {
+pub(super) fn notes(ns: &NetNs, fault: &Fault, facts: &NetnsFacts, selected: &[ResolvedPeer]) -> Result<Vec<String>> {
     if fault.except.is_empty() {
         return Ok(Vec::new());
     }
@@ -57,13 +57,13 @@ fn unmatched_note(
     ns: &NetNs,
     fault: &Fault,
     facts: &NetnsFacts,
-    selected: &[Target],
+    selected: &[ResolvedPeer],
     own: &[IpAddr],
 ) -> Result<Option<String>> {
     let routes = RouteSocket::open(ns)?;
     // On a plain client, the other end of a peer's traffic is always a local address.
     let is_client = facts.here.is_empty() && !facts.translates && !is_in_transit(fault, facts);
-    let can_match = |exception: &Target| {
+    let can_match = |exception: &ResolvedPeer| {
         let is_other_end = fault.peers.iter().any(|peer| same_family(peer.net, exception.net))
             && (fault.with.is_empty() || fault.with.iter().any(|with| overlap(*with, exception.net)))
             && (!is_client || own.iter().any(|address| exception.net.contains(address)));
@@ -82,7 +82,7 @@ fn unmatched_note(
 /// A local address is one end of all of this host's traffic, so excepting it can leave nothing to affect.
 fn local_note(fault: &Fault, own: &[IpAddr]) -> Option<String> {
     let talks_to_peer = |address: &IpAddr| {
-        let is_reached = |peer: &Target| peer.net.addr().is_loopback() == address.is_loopback();
+        let is_reached = |peer: &ResolvedPeer| peer.net.addr().is_loopback() == address.is_loopback();
         fault.peers.iter().any(|peer| same_family(peer.net, (*address).into()) && is_reached(peer))
     };
     let is_excepted =
@@ -93,8 +93,8 @@ fn local_note(fault: &Fault, own: &[IpAddr]) -> Option<String> {
 
 /// An exception also matches the source port of a local client.
 fn source_port_note(fault: &Fault, own: &[IpAddr]) -> Option<String> {
-    let is_local = |one: &Target| own.iter().any(|address| one.net.contains(address));
-    let has_source_ports = |one: &Target| one.ports.is_some_and(|ports| ports.meets(Ports::EPHEMERAL));
+    let is_local = |one: &ResolvedPeer| own.iter().any(|address| one.net.contains(address));
+    let has_source_ports = |one: &ResolvedPeer| one.ports.is_some_and(|ports| ports.meets(Ports::EPHEMERAL));
     let exception = fault.except.iter().find(|one| is_local(one) && has_source_ports(one))?;
     Some(format!(
         "--except {exception} includes ephemeral ports of this host, so it can spare outgoing connections too"
@@ -102,7 +102,7 @@ fn source_port_note(fault: &Fault, own: &[IpAddr]) -> Option<String> {
 }
 
 fn neighbour_note(fault: &Fault, facts: &NetnsFacts) -> Option<String> {
-    let is_resolvable = |peer: &Target| facts.spared_neighbours.iter().any(|spared| overlap(*spared, peer.net));
+    let is_resolvable = |peer: &ResolvedPeer| facts.spared_neighbours.iter().any(|spared| overlap(*spared, peer.net));
     let mut hosts = fault.peers.iter().filter(|peer| peer.is_named() && peer.ports.is_none());
     (fault.kind == Kind::DeadHost && hosts.any(is_resolvable)).then(|| {
         "--except needs the peer to answer ARP and NDP, so its neighbours time out instead of getting EHOSTUNREACH"
@@ -111,9 +111,9 @@ fn neighbour_note(fault: &Fault, facts: &NetnsFacts) -> Option<String> {
 }
 
 /// The rules at the edges of a router see a masqueraded client only under the router's address.
-fn masquerade_note(fault: &Fault, facts: &NetnsFacts, selected: &[Target]) -> Option<String> {
-    let is_peer = |exception: &Target| selected.iter().any(|peer| !peer.is_every_host() && peer.meets(exception));
-    let may_be_client = |exception: &Target| exception.ports.is_none() && !is_peer(exception);
+fn masquerade_note(fault: &Fault, facts: &NetnsFacts, selected: &[ResolvedPeer]) -> Option<String> {
+    let is_peer = |exception: &ResolvedPeer| selected.iter().any(|peer| !peer.is_every_host() && peer.meets(exception));
+    let may_be_client = |exception: &ResolvedPeer| exception.ports.is_none() && !is_peer(exception);
     let applies = facts.translates && fault.except.iter().any(may_be_client) && is_in_transit(fault, facts);
     applies.then(|| {
         "--except cannot spare a client if it is masqueraded here; then list the other clients in --with".into()
@@ -122,15 +122,15 @@ fn masquerade_note(fault: &Fault, facts: &NetnsFacts, selected: &[Target]) -> Op
 
 /// Whether affected traffic of other hosts passes through the namespace, as on a router or bridge.
 fn is_in_transit(fault: &Fault, facts: &NetnsFacts) -> bool {
-    let is_remote = |peer: &Target| peer.is_named() && !facts.here.contains(&peer.whole().net);
+    let is_remote = |peer: &ResolvedPeer| peer.is_named() && !facts.here.contains(&peer.whole().net);
     facts.joins_devices() && (facts.routing.is_dead_router || fault.peers.iter().any(is_remote))
 }
 
-fn is_among_peers(fault: &Fault, exception: &Target) -> bool {
+fn is_among_peers(fault: &Fault, exception: &ResolvedPeer) -> bool {
     fault.peers.iter().any(|peer| peer.whole().net.contains(&exception.net))
 }
 
-fn gateway_to(routes: &RouteSocket, exception: &Target) -> Option<IpAddr> {
+fn gateway_to(routes: &RouteSocket, exception: &ResolvedPeer) -> Option<IpAddr> {
     routes.gateway_to(exception.net.hosts().next()?)
 }
 

@@ -11,7 +11,7 @@ use nix::errno::Errno;
 use super::active::ActiveFault;
 use super::tables::Tables;
 use super::{except, machine, processes};
-use crate::fault::{BridgeReject, DelayLine, Device, NetnsFacts, Target, is_single};
+use crate::fault::{BridgeReject, DelayLine, Device, NetnsFacts, ResolvedPeer, is_single};
 use crate::linux::nat::NatRules;
 use crate::linux::netns::NetNs;
 use crate::linux::nft::Nft;
@@ -140,7 +140,7 @@ pub(crate) struct Ways {
 }
 
 /// Looks up the routes. With `ping`, measures the hop count of single addresses behind a router.
-pub(crate) fn ways(ns: &NetNs, peers: &[Target], forwards: bool, ping: bool) -> Result<Ways> {
+pub(crate) fn ways(ns: &NetNs, peers: &[ResolvedPeer], forwards: bool, ping: bool) -> Result<Ways> {
     // A split prefix is represented by its widest part.
     let parts = peers.iter().filter(|peer| !peer.is_every_host());
     let mut nets: Vec<_> = parts.map(|peer| (peer.whole().net, peer.net)).collect();
@@ -212,7 +212,7 @@ fn forwards(ns: &NetNs) -> Result<bool> {
 
 /// How many more connections the local peers can queue without accepting one: the minimum over their listening
 /// addresses. Sockets that share an address (`SO_REUSEPORT`) add up. `None` if no peer listens here.
-pub(crate) fn accept_queue(ns: &NetNs, peers: &[Target]) -> Result<Option<u32>> {
+pub(crate) fn accept_queue(ns: &NetNs, peers: &[ResolvedPeer]) -> Result<Option<u32>> {
     let is_peer = |at| peers.iter().any(|peer| processes::serves(at, peer));
     let mut here: HashMap<_, u32> = HashMap::new();
     for (at, left) in sockets::accept_queues(ns)?.into_iter().filter(|(at, _)| is_peer(*at)) {

@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 use super::kernel;
 use super::plan::FaultPlan;
 use crate::error::Missing;
-use crate::fault::{Feature, Holder, KernelSupport, Kind, Lifetime, Target, in_place};
+use crate::fault::{Feature, Holder, KernelSupport, Kind, Lifetime, ResolvedPeer, in_place};
 use crate::linux::nft::Nft;
 use crate::nft::{HOLD_LEASE, compile};
 
@@ -88,7 +88,7 @@ fn note(plan: &FaultPlan) -> Option<String> {
 fn matters(feature: Feature, FaultPlan { fault, facts, .. }: &FaultPlan) -> bool {
     let is_whole_host = fault.kind == Kind::DeadHost && fault.peers.iter().any(|peer| peer.ports.is_none());
     let is_local_process = fault.kind.needs_port() && !facts.here.is_empty();
-    let is_routed = |peer: &Target| facts.hops.iter().any(|(net, hops)| *hops > 0 && *net == peer.whole().net);
+    let is_routed = |peer: &ResolvedPeer| facts.hops.iter().any(|(net, hops)| *hops > 0 && *net == peer.whole().net);
     match feature {
         Feature::Egress => is_whole_host && fault.direction.to() && !fault.peers.iter().all(is_routed),
         Feature::Owner => fault.lifetime == Lifetime::Held,

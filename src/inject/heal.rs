@@ -6,16 +6,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Error, Result, bail};
 
-use super::active::{ActiveFault, heal_caveat};
+use super::active::{ActiveFault, heal_caveat, overlap_note};
 use super::companion;
 use super::holder::terminate_holder;
-use super::injected::overlap_note;
 use super::removal::{Removed, Site, remove};
 use super::survey::{READ_TIMEOUT, Survey, Surveyed, complete, faults_of};
 use super::tables::outline;
 use super::target::{NetnsTarget, Selector};
 use crate::error::all_of;
-use crate::fault::{Name, Target, in_place, meet};
+use crate::fault::{Name, ResolvedPeer, in_place, meet};
 use crate::linux::nft::Nft;
 
 /// Interval between checks for whether a held fault has been released.
@@ -142,7 +141,7 @@ impl HealSelection {
 /// Whether `text` selects the fault: it is the fault's name, or it is a peer and `all` lists every named peer of the
 /// fault. A partition is selected only by name, because it involves several nodes even if a share has one peer.
 pub(crate) fn is_about(fault: &ActiveFault, text: &str, all: &[String]) -> bool {
-    let is_among = |peer: &Target| all.iter().any(|text| peer_matches(peer, text));
+    let is_among = |peer: &ResolvedPeer| all.iter().any(|text| peer_matches(peer, text));
     let covers_all_peers = || fault.peers.iter().filter(|peer| peer.is_named()).all(is_among);
     fault.name.to_string() == text || (!fault.is_share() && concerns(fault, text) && covers_all_peers())
 }
@@ -153,8 +152,8 @@ pub(crate) fn concerns(fault: &ActiveFault, text: &str) -> bool {
 }
 
 /// Whether `text` is the peer's name or address, with or without the port.
-fn peer_matches(peer: &Target, text: &str) -> bool {
-    let machine = Target { ports: None, label: None, ..peer.clone() };
+fn peer_matches(peer: &ResolvedPeer, text: &str) -> bool {
+    let machine = ResolvedPeer { ports: None, label: None, ..peer.clone() };
     let label = peer.label.iter().flat_map(|label| {
         let port = peer.ports.map(|ports| format!("{label}:{ports}"));
         [Some(label.clone()), port].into_iter().flatten()

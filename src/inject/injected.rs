@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Error, Result, bail};
 use ipnet::IpNet;
 
-use super::active::ActiveFault;
+use super::active::{ActiveFault, overlap_note};
 use super::companion;
 use super::connections::{self, Closed};
 use super::counters::{BothHits, Packets};
@@ -22,7 +22,7 @@ use super::survey::{Survey, complete, counted};
 use super::tables::search;
 use super::target::NetnsTarget;
 use super::transaction::{is_met, own, undo};
-use crate::fault::{Fault, Lifetime, Name, Target, in_place, list_peers};
+use crate::fault::{Fault, Lifetime, Name, ResolvedPeer, in_place, list_peers};
 use crate::linux::nft::Nft;
 
 /// Time limit for reading the other faults of a namespace, which only affects notes.
@@ -328,14 +328,6 @@ impl LocalPart {
     }
 }
 
-/// Warns that `other` affects the same peer.
-pub(crate) fn overlap_note(other: &ActiveFault) -> String {
-    // The peers of a partition differ between namespaces.
-    let details =
-        if other.is_share() { String::new() } else { format!(" ({} {})", other.kind_name(), list_peers(&other.peers)) };
-    format!("{}{details} is also active; the peer stays affected until both faults are healed", other.name)
-}
-
 /// Describes the side effects of replacing `old` by `new`, if there are any.
 fn replacement_note(old: &ActiveFault, new: &Fault) -> Option<String> {
     let name = &old.name;
@@ -351,11 +343,11 @@ fn replacement_note(old: &ActiveFault, new: &Fault) -> Option<String> {
     if !old.is_active() {
         return None;
     }
-    let ended = |peers: &[Target], scope: &str| {
+    let ended = |peers: &[ResolvedPeer], scope: &str| {
         format!("replaced {name}: {} {} is no longer active{scope}", old.kind_name(), list_peers(peers))
     };
     // Replacing a dead host by a dead process on that host is intended.
-    let is_covered = |peer: &Target| {
+    let is_covered = |peer: &ResolvedPeer| {
         new.peers.iter().any(|new| new.covers(peer) || (peer.ports.is_none() && new.net.contains(&peer.net)))
     };
     let healed: Vec<_> = old.peers.iter().filter(|peer| !is_covered(peer)).cloned().collect();

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use anyhow::Result;
 
 use super::routing;
-use crate::fault::{Fault, NetnsFacts, Target, has_host};
+use crate::fault::{Fault, NetnsFacts, ResolvedPeer, has_host};
 use crate::linux::netns::NetNs;
 use crate::linux::route;
 
@@ -22,7 +22,7 @@ pub(super) fn include(ns: &NetNs, fault: &mut Fault, facts: &mut NetnsFacts, may
     let link_local: Vec<_> = others.extract_if(.., |ip| route::is_link_local(ip)).collect();
     // Neighbour discovery for the machine's other IPv6 addresses needs its link-local ones.
     if !others.iter().any(IpAddr::is_ipv6) {
-        fault.peers.extend(link_local.into_iter().map(Target::implied));
+        fault.peers.extend(link_local.into_iter().map(ResolvedPeer::implied));
     }
     read_facts(ns, fault, facts, may_ping)?;
     // The rules for a gateway match its MAC address, which covers its other addresses of the same family.
@@ -51,12 +51,12 @@ fn addresses(ns: &NetNs, facts: &NetnsFacts) -> Result<Vec<(u32, IpAddr)>> {
 }
 
 /// The devices that have a peer's address. A loopback address does not stand for the machine.
-fn devices_with(peers: &[Target], addresses: &[(u32, IpAddr)]) -> Vec<u32> {
+fn devices_with(peers: &[ResolvedPeer], addresses: &[(u32, IpAddr)]) -> Vec<u32> {
     addresses.iter().filter(|(_, ip)| !ip.is_loopback() && has_host(peers, *ip)).map(|(index, _)| *index).collect()
 }
 
 /// The other addresses of this host, if it is a peer. Link-local addresses count only on the peers' devices.
-fn other_local_addresses(peers: &[Target], addresses: &[(u32, IpAddr)]) -> Vec<IpAddr> {
+fn other_local_addresses(peers: &[ResolvedPeer], addresses: &[(u32, IpAddr)]) -> Vec<IpAddr> {
     let devices = devices_with(peers, addresses);
     let belongs =
         |index: &u32, ip| if route::is_link_local(ip) { devices.contains(index) } else { !devices.is_empty() };
@@ -64,14 +64,14 @@ fn other_local_addresses(peers: &[Target], addresses: &[(u32, IpAddr)]) -> Vec<I
 }
 
 /// The addresses of neighbours that have the same link-layer address as a peer.
-fn neighbour_addresses(peers: &[Target], neighbours: &[(u32, IpAddr, Vec<u8>)]) -> Vec<IpAddr> {
+fn neighbour_addresses(peers: &[ResolvedPeer], neighbours: &[(u32, IpAddr, Vec<u8>)]) -> Vec<IpAddr> {
     let of_peers = neighbours.iter().filter(|(_, ip, mac)| has_host(peers, *ip) && !mac.is_empty());
     let of_peers: Vec<_> = of_peers.map(|(index, _, mac)| (index, mac)).collect();
     let same = neighbours.iter().filter(|(index, ip, mac)| is_other(peers, ip) && of_peers.contains(&(index, mac)));
     same.map(|(_, ip, _)| *ip).collect()
 }
 
-fn is_other(peers: &[Target], ip: &IpAddr) -> bool {
+fn is_other(peers: &[ResolvedPeer], ip: &IpAddr) -> bool {
     !ip.is_loopback() && !ip.is_multicast() && !ip.is_unspecified() && !has_host(peers, *ip)
 }
 
@@ -93,8 +93,8 @@ mod tests {
         text.parse().unwrap()
     }
 
-    fn peer(text: &str) -> [Target; 1] {
-        [Target { net: ip(text).into(), ports: None, label: None }]
+    fn peer(text: &str) -> [ResolvedPeer; 1] {
+        [ResolvedPeer { net: ip(text).into(), ports: None, label: None }]
     }
 
     #[test]

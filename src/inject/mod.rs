@@ -43,7 +43,7 @@ mod target;
 mod transaction;
 mod transit;
 
-pub(crate) use active::{ActiveFault, heal_caveat};
+pub(crate) use active::{ActiveFault, heal_caveat, overlap_note};
 pub(crate) use commit::{commit_when, validate};
 pub(crate) use companion::is_missing as is_companion_missing;
 pub(crate) use connections::Closed;
@@ -54,7 +54,7 @@ pub(crate) use fallback::cost as fallback_cost;
 pub(crate) use flap::{FlapEvent, FlapReport, Transition, apply as apply_flap, lease as flap_lease};
 pub(crate) use handle::{Handle, HealedFault};
 pub(crate) use heal::{concerns, find_active, heal, is_about, outlines};
-pub(crate) use injected::{LocalFault, overlap_note};
+pub(crate) use injected::LocalFault;
 pub(crate) use kernel::detect as detect_kernel;
 pub(crate) use outcome::{Cause, EarlyEnd, Outcome, Verdict};
 pub(crate) use owner::owners;

@@ -16,7 +16,7 @@ use crate::error::{Missing, Usage};
 use crate::fault::shares::{Blocked, NodeFacts, Process, plan_shares};
 use crate::fault::{
     Connections, ControlGroup, Direction, Fault, Feature, Kind, Lifetime, Member, Name, Overrides, Partition,
-    PartitionExtent, PartitionRequest, Proto, Target, in_place,
+    PartitionExtent, PartitionRequest, Proto, ResolvedPeer, in_place,
 };
 use crate::linux::netns::NetNs;
 use crate::linux::nft::Nft;
@@ -113,7 +113,7 @@ fn compile_share(target: NetnsTarget, fault: Fault, sockets: &mut Sockets) -> Re
 }
 
 /// A fault that drops all packets from `peers`. Its name is a placeholder.
-pub(crate) fn block_inbound(mut peers: Vec<Target>, lifetime: Lifetime) -> Fault {
+pub(crate) fn block_inbound(mut peers: Vec<ResolvedPeer>, lifetime: Lifetime) -> Fault {
     peers.sort();
     Fault {
         name: Name::of_partition("", 0),
@@ -172,7 +172,7 @@ pub(super) fn cgroup_of(ns: &NetNs, name: &str, listens_at: &[SocketAddr]) -> Re
 }
 
 /// The listening addresses of the blocked processes, labelled for `status`.
-fn blocked_ports(members: &[Member]) -> Vec<Target> {
+fn blocked_ports(members: &[Member]) -> Vec<ResolvedPeer> {
     let mut peers = Vec::new();
     for (index, Member { name, serves, .. }) in (0..).zip(members) {
         let receivers = members.iter().filter(|other| other.unheard.contains(&index));

@@ -14,7 +14,7 @@ use super::routing;
 use super::target::{NetnsTarget, Selector};
 use crate::error::Usage;
 use crate::fault::shares::NodeFacts;
-use crate::fault::{Fault, Gateway, Overrides, Target, in_place, is_single};
+use crate::fault::{Fault, Gateway, Overrides, ResolvedPeer, in_place, is_single};
 use crate::linux::netns::NetNs;
 use crate::linux::route::{self, RouteSocket};
 use crate::linux::session;
@@ -190,7 +190,7 @@ fn lockout(fault: &Fault, victim: &str, exception: impl Display) -> Error {
     Usage(format!("this fault would cut off {victim}; narrow the fault{example}, or use --allow-lockout")).into()
 }
 
-fn is_in_prefix(peer: &Target, address: IpAddr) -> bool {
+fn is_in_prefix(peer: &ResolvedPeer, address: IpAddr) -> bool {
     let peer = peer.whole();
     peer.ports.is_none() && !is_single(&peer.net) && peer.net.contains(&address)
 }

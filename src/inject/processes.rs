@@ -9,11 +9,11 @@ use ipnet::IpNet;
 
 use super::kernel;
 use crate::error::Usage;
-use crate::fault::{ControlGroup, Fault, Feature, Host, IMPLIED, PeerSpec, Ports, SocketOwner, Target};
+use crate::fault::{ControlGroup, Fault, Feature, Host, IMPLIED, PeerSpec, Ports, ResolvedPeer, SocketOwner};
 use crate::linux::cgroup::{self, Group};
 use crate::linux::netns::NetNs;
 use crate::linux::process::{self, Stat};
-use crate::linux::sockets::{self, Connection, Protocol, Served, State};
+use crate::linux::sockets::{self, Connection, Protocol, Served, TcpState};
 use crate::linux::users::Users;
 use crate::linux::{route, sysctl};
 
@@ -40,7 +40,7 @@ pub(crate) struct Processes {
     /// The inodes of their sockets.
     pub(crate) sockets: HashSet<u32>,
     /// Every address and port on which they listen.
-    pub(crate) serve: Vec<Target>,
+    pub(crate) serve: Vec<ResolvedPeer>,
     /// Their cgroup, if it contains no other program.
     pub(crate) group: Option<ControlGroup>,
     /// The users that they run as.
@@ -75,7 +75,7 @@ pub(super) fn restored_owner(
 }
 
 /// Finds the processes behind those peers that are among the addresses `here` of `ns`.
-pub(crate) fn find(ns: &NetNs, peers: &[Target], here: &[IpNet]) -> Result<Processes> {
+pub(crate) fn find(ns: &NetNs, peers: &[ResolvedPeer], here: &[IpNet]) -> Result<Processes> {
     let peers: Vec<_> = peers.iter().filter(|peer| here.contains(&peer.net)).collect();
     if peers.is_empty() {
         return Ok(Processes::default());
@@ -133,7 +133,7 @@ fn holders(inodes: &HashSet<u32>) -> (Listener, Vec<u32>) {
 }
 
 /// The unit of a peer that was given as `unit:NAME`.
-fn unit_of(peer: &Target) -> Option<String> {
+fn unit_of(peer: &ResolvedPeer) -> Option<String> {
     match peer.label.as_ref()?.parse::<PeerSpec>().ok()?.host {
         Host::Unit(unit) => Some(unit),
         _ => None,
@@ -144,7 +144,7 @@ fn unit_of(peer: &Target) -> Option<String> {
 ///
 /// # Errors
 /// They do not listen there.
-pub(crate) fn served_by(ns: &NetNs, ids: &[u32], name: &str) -> Result<Vec<Target>> {
+pub(crate) fn served_by(ns: &NetNs, ids: &[u32], name: &str) -> Result<Vec<ResolvedPeer>> {
     let theirs: HashSet<_> = ids.iter().flat_map(|pid| process::sockets(*pid)).collect();
     let targets = addresses_of(ns, &sockets::served(ns)?, &theirs, name)?;
     if targets.is_empty() {
@@ -173,7 +173,7 @@ pub(crate) fn ports_served_at(ns: &NetNs, addresses: &[IpAddr]) -> Result<BTreeS
 }
 
 /// The addresses and ports of these sockets. An unconnected UDP socket on an ephemeral port counts as a client.
-fn addresses_of(ns: &NetNs, all: &[Served], sockets: &HashSet<u32>, label: &str) -> Result<Vec<Target>> {
+fn addresses_of(ns: &NetNs, all: &[Served], sockets: &HashSet<u32>, label: &str) -> Result<Vec<ResolvedPeer>> {
     let mut own: Vec<_> = route::addresses(ns)?.into_iter().map(|(_, net)| net.addr()).collect();
     // Debian's /etc/hosts maps the host name to this address.
     own.extend(own.contains(&Ipv4Addr::LOCALHOST.into()).then_some(IpAddr::from([127, 0, 1, 1])));
@@ -200,8 +200,8 @@ fn ephemeral_ports(ns: &NetNs) -> Result<Ports> {
     Ok(range.unwrap_or(Ports::EPHEMERAL))
 }
 
-pub(super) fn target(ip: IpAddr, port: u16, label: &str) -> Target {
-    Target { net: ip.into(), ports: Some(Ports { first: port, last: port }), label: Some(label.to_owned()) }
+pub(super) fn target(ip: IpAddr, port: u16, label: &str) -> ResolvedPeer {
+    ResolvedPeer { net: ip.into(), ports: Some(Ports { first: port, last: port }), label: Some(label.to_owned()) }
 }
 
 /// A note on connections from the peers' hosts to services of `ns` that the fault does not affect.
@@ -213,7 +213,7 @@ pub(crate) fn not_affected(ns: &NetNs, open: &[Connection], fault: &Fault) -> Re
     let mut ports = BTreeSet::new();
     for Connection { local, remote, state, .. } in open {
         let is_served =
-            *state == State::Established && served.contains(&local.port()) && !served.contains(&remote.port());
+            *state == TcpState::Established && served.contains(&local.port()) && !served.contains(&remote.port());
         if is_served && is_peer(remote.ip()) && local.ip() != remote.ip() && !fault.is_between(*remote, *local) {
             ports.insert(local.port());
         }
@@ -229,7 +229,7 @@ pub(crate) fn not_affected(ns: &NetNs, open: &[Connection], fault: &Fault) -> Re
 }
 
 /// Whether a socket bound to `at` receives the peer's traffic.
-pub(crate) fn serves(at: SocketAddr, peer: &Target) -> bool {
+pub(crate) fn serves(at: SocketAddr, peer: &ResolvedPeer) -> bool {
     let is_wildcard = at.ip().is_unspecified() && at.is_ipv4() == peer.net.addr().is_ipv4();
     let of_every_address = is_wildcard && peer.ports.is_some_and(|ports| ports.contains(at.port()));
     peer.names(at.ip(), at.port()) || of_every_address

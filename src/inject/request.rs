@@ -9,7 +9,7 @@ use super::survey::readable;
 use super::target::NetnsTarget;
 use super::{companion, itself};
 use crate::error::Usage;
-use crate::fault::{FaultRequest, FlapSchedule, Host, PeerSpec, Target};
+use crate::fault::{FaultRequest, FlapSchedule, Host, PeerSpec, ResolvedPeer};
 
 /// How a plan will be used.
 #[derive(Debug, Clone, Copy, Default)]
@@ -25,7 +25,7 @@ pub(crate) fn plan_fault(
     request: &FaultRequest,
     options: PlanOptions,
     sockets: &mut Sockets,
-    resolve_peer: impl Fn(&NetnsTarget, &PeerSpec) -> Result<Vec<Target>>,
+    resolve_peer: impl Fn(&NetnsTarget, &PeerSpec) -> Result<Vec<ResolvedPeer>>,
 ) -> Result<Approved> {
     request.check().map_err(Usage)?;
     let (mut plans, is_about_target) = (FaultPlans::new(), request.is_about_target());

@@ -13,7 +13,7 @@ use super::facts;
 use super::tables::{outline, search};
 use super::target::{NetnsTarget, Selector};
 use crate::error::{Missing, all_of, is_of};
-use crate::fault::{Field, Kind, Meta, Target, in_place};
+use crate::fault::{Field, Kind, Meta, ResolvedPeer, in_place};
 use crate::linux::nft::Nft;
 use crate::nft::encode::{
     ElementInfo, HEALING, family, parse_chain, parse_counter, parse_elements, parse_set, request_chains,
@@ -162,7 +162,7 @@ pub(super) fn elements(nft: &Nft, family: Family, table: &str, set: &str) -> Res
 
 /// Single values, ranges of concatenations, and plain intervals, which the kernel shows as their first value and the
 /// first value behind them, in whatever order.
-fn ranges(elements: &[ElementInfo]) -> Vec<Target> {
+fn ranges(elements: &[ElementInfo]) -> Vec<ResolvedPeer> {
     let mut ends: Vec<_> = elements.iter().filter(|element| element.ends_interval).map(|end| &end.key).collect();
     ends.sort();
     let last_of = |element: &ElementInfo| {

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::processes;
 use crate::error::Usage;
 use crate::fault::shares::is_routable;
-use crate::fault::{Host, PeerSpec, Target, checked};
+use crate::fault::{Host, PeerSpec, ResolvedPeer, checked};
 use crate::linux::netns::NetNs;
 use crate::linux::{cgroup, container, is_out_of_resources, pod, process, resolve, route};
 
@@ -98,9 +98,9 @@ impl NetnsTarget {
 }
 
 /// Resolves a peer inside the namespace. Rejects the same addresses as the parser, such as `0.0.0.0` from a hosts file.
-pub(crate) fn look_up(ns: &NetNs, peer: &PeerSpec) -> Result<Vec<Target>> {
+pub(crate) fn look_up(ns: &NetNs, peer: &PeerSpec) -> Result<Vec<ResolvedPeer>> {
     let (name, addresses) = match &peer.host {
-        Host::Net(net) => return Ok(vec![Target { net: *net, ports: peer.ports, label: None }]),
+        Host::Net(net) => return Ok(vec![ResolvedPeer { net: *net, ports: peer.ports, label: None }]),
         Host::Name(name) => (name, &resolve::addresses(ns, name)?),
         Host::Node { name, addresses } => (name, addresses),
         Host::Itself => (&"itself".to_owned(), &routable_addresses(ns)?),
@@ -116,7 +116,7 @@ pub(crate) fn look_up(ns: &NetNs, peer: &PeerSpec) -> Result<Vec<Target>> {
     };
     let target = |address: &IpAddr| {
         let net = checked(name, IpNet::from(address.to_canonical())).map_err(Error::msg)?;
-        Ok(Target { net, ports: peer.ports, label: Some(name.clone()) })
+        Ok(ResolvedPeer { net, ports: peer.ports, label: Some(name.clone()) })
     };
     addresses.iter().map(target).collect()
 }

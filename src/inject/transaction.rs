@@ -12,7 +12,7 @@ use super::plan::FaultPlan;
 use super::survey::{complete, expired};
 use super::tables::Tables;
 use super::{facts, naming};
-use crate::fault::{Fault, Lifetime, Name, Target, in_place, meet};
+use crate::fault::{Fault, Lifetime, Name, ResolvedPeer, in_place, meet};
 use crate::linux::nft::{Nft, is_race};
 use crate::linux::process::table_owner;
 use crate::nft::encode::Builder;
@@ -103,9 +103,9 @@ pub(crate) fn is_met(other: &ActiveFault, fault: &Fault) -> bool {
 }
 
 /// Whether one fault's exceptions cover all peers of another fault, or all of its `--with` addresses.
-fn excepts_all(except: &[Target], peers: &[Target], with: &[IpNet]) -> bool {
-    let is_excepted = |target: &Target| except.iter().any(|exception| exception.covers(target));
-    let is_host_excepted = |net: &IpNet| is_excepted(&Target { net: *net, ports: None, label: None });
+fn excepts_all(except: &[ResolvedPeer], peers: &[ResolvedPeer], with: &[IpNet]) -> bool {
+    let is_excepted = |target: &ResolvedPeer| except.iter().any(|exception| exception.covers(target));
+    let is_host_excepted = |net: &IpNet| is_excepted(&ResolvedPeer { net: *net, ports: None, label: None });
     peers.iter().all(is_excepted) || (!with.is_empty() && with.iter().all(is_host_excepted))
 }
 

@@ -48,7 +48,7 @@ const ANY_COOKIE: [u8; 8] = [0xff; 8];
 
 /// The state of an open TCP connection, as seen from the end that owns the socket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum State {
+pub enum TcpState {
     /// Both directions are open.
     Established,
     /// Half open: the last segment of the handshake has not come yet.
@@ -61,7 +61,7 @@ pub enum State {
     CloseWait,
 }
 
-impl State {
+impl TcpState {
     fn from_number(number: u8) -> Option<Self> {
         match number {
             TCP_ESTABLISHED => Some(Self::Established),
@@ -82,7 +82,7 @@ pub struct Connection {
     /// The address of the other end.
     pub remote: SocketAddr,
     /// The state of this end.
-    pub state: State,
+    pub state: TcpState,
     /// Bytes that arrived and that the process has not read yet.
     pub unread: u32,
     /// Bytes that the process has written, and that the other end has not acknowledged.
@@ -102,9 +102,9 @@ pub struct Connection {
 impl Connection {
     fn from_socket(socket: &ListedSocket) -> Option<Self> {
         let header = &socket.header;
-        let state = State::from_number(header.state)?;
+        let state = TcpState::from_number(header.state)?;
         // The FIN takes a sequence number, and the kernel counts it as one byte until EOF is read.
-        let fin = u32::from(state == State::CloseWait);
+        let fin = u32::from(state == TcpState::CloseWait);
         // A half-open connection has none.
         let info = socket.attributes.get(TCP_INFO).unwrap_or_default();
         let shifts = info.get(WINDOW_SHIFTS).copied().unwrap_or_default();

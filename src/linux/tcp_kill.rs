@@ -26,7 +26,7 @@ use self::forge::Packet;
 use self::killer::ConnectionKiller;
 use self::wire::Wire;
 use super::netns::NetNs;
-use super::sockets::{Connection, State};
+use super::sockets::{Connection, TcpState};
 use super::thread::at_once;
 use super::veth::Hops;
 
@@ -55,10 +55,10 @@ pub enum How {
 pub fn as_killed(connection: &Connection) -> Option<How> {
     let lost = connection.unread > 0 || !connection.accepted;
     match connection.state {
-        State::Established | State::CloseWait if lost => Some(How::Reset),
-        State::Established | State::CloseWait => Some(How::Fin),
-        State::FinWait1 | State::FinWait2 if connection.accepted && connection.unread > 0 => Some(How::Reset),
-        State::FinWait1 | State::FinWait2 | State::SynReceived => None,
+        TcpState::Established | TcpState::CloseWait if lost => Some(How::Reset),
+        TcpState::Established | TcpState::CloseWait => Some(How::Fin),
+        TcpState::FinWait1 | TcpState::FinWait2 if connection.accepted && connection.unread > 0 => Some(How::Reset),
+        TcpState::FinWait1 | TcpState::FinWait2 | TcpState::SynReceived => None,
     }
 }
 

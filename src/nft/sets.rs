@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use super::element::Element;
 use super::key::{Base, Ip, Key};
 use super::value::{GATE_SET, Set};
-use crate::fault::{Fault, Lifetime, Ports, Target};
+use crate::fault::{Fault, Lifetime, Ports, ResolvedPeer};
 
 /// Peers without ports.
 pub(super) const HOSTS: [&str; 2] = ["hosts4", "hosts6"];
@@ -83,8 +83,8 @@ pub(super) fn exceptions(fault: &Fault, neighbours: &[IpNet]) -> Vec<Set> {
     Ip::BOTH.into_iter().flat_map(of_family).chain([sought]).flatten().collect()
 }
 
-fn without_ports(nets: &[IpNet]) -> Vec<Target> {
-    nets.iter().map(|net| Target { net: *net, ports: None, label: None }).collect()
+fn without_ports(nets: &[IpNet]) -> Vec<ResolvedPeer> {
+    nets.iter().map(|net| ResolvedPeer { net: *net, ports: None, label: None }).collect()
 }
 
 /// The peers with ports of one family, with one element per protocol.
@@ -109,9 +109,10 @@ const MAX_SINGLE_PORTS: u16 = 8;
 
 /// Builds a set of the targets of one family that fit the key: those with ports if the key has a protocol and port, and
 /// otherwise those without. Returns `None` if there are none.
-fn target_set(name: &'static str, ip: Ip, key: Vec<Key>, targets: &[Target], protos: &[u8]) -> Option<Set> {
-    let is_meant =
-        |target: &&Target| target.net.addr().is_ipv4() == (ip == Ip::V4) && target.ports.is_some() == (key.len() > 1);
+fn target_set(name: &'static str, ip: Ip, key: Vec<Key>, targets: &[ResolvedPeer], protos: &[u8]) -> Option<Set> {
+    let is_meant = |target: &&ResolvedPeer| {
+        target.net.addr().is_ipv4() == (ip == Ip::V4) && target.ports.is_some() == (key.len() > 1)
+    };
     // Implied peers are not merged with named ones, so that `status` can tell them apart.
     let (named, implied): (Vec<_>, Vec<_>) = targets.iter().filter(is_meant).partition(|target| target.is_named());
     let mut elements = Vec::with_capacity(named.len() + implied.len());
@@ -143,7 +144,7 @@ fn target_set(name: &'static str, ip: Ip, key: Vec<Key>, targets: &[Target], pro
 
 /// The kernel refuses overlapping elements in an interval set, so each address and port is kept once. The port ranges
 /// of one prefix are merged, and ports that a wider prefix covers are removed from the narrower one.
-pub fn disjoint<'a>(targets: impl Iterator<Item = &'a Target>) -> Vec<Target> {
+pub fn disjoint<'a>(targets: impl Iterator<Item = &'a ResolvedPeer>) -> Vec<ResolvedPeer> {
     let mut sorted: Vec<_> = targets.collect();
     sorted.sort();
     let mut wider: Vec<(IpNet, Vec<Ports>)> = Vec::new();
@@ -156,7 +157,7 @@ pub fn disjoint<'a>(targets: impl Iterator<Item = &'a Target>) -> Vec<Target> {
         let named = merged(same.iter().map(|target| target.ports.unwrap_or(EVERY_PORT)));
         let fresh = wider.iter().flat_map(|(_, taken)| taken).copied().fold(named.clone(), without);
         let label = &same[0].label;
-        kept.extend(fresh.iter().map(|ports| Target {
+        kept.extend(fresh.iter().map(|ports| ResolvedPeer {
             net: same[0].net,
             ports: same[0].ports.map(|_| *ports),
             label: label.clone(),
@@ -219,7 +220,7 @@ pub const READ_BACK: &[&str] = [HOSTS, PORTS, OUTGOING, WITH, EXCEPT_HOSTS, EXCE
 
 /// Decodes an element of a [`READ_BACK`] set. `first` and `last` are its inclusive bounds in the kernel's layout, with
 /// each field padded to four bytes.
-pub fn read_back(first: &[u8], last: &[u8], label: Option<String>) -> Option<Target> {
+pub fn read_back(first: &[u8], last: &[u8], label: Option<String>) -> Option<ResolvedPeer> {
     let address_len = match first.len() {
         4 | 12 => 4,
         16 | 24 => 16,
@@ -234,7 +235,7 @@ pub fn read_back(first: &[u8], last: &[u8], label: Option<String>) -> Option<Tar
     // The port follows the address and the protocol.
     let port = |key: &[u8]| Some(u16::from_be_bytes(*key.get(address_len + 4..)?.first_chunk()?));
     let ports = port(first).zip(port(last)).map(|(first, last)| Ports { first, last });
-    Some(Target { net, ports, label })
+    Some(ResolvedPeer { net, ports, label })
 }
 
 /// The length of the prefix that has these as its first and last address.
@@ -255,11 +256,11 @@ mod tests {
 
     use super::*;
 
-    fn target() -> impl Strategy<Value = Target> {
+    fn target() -> impl Strategy<Value = ResolvedPeer> {
         // Few distinct addresses and ports, so that prefixes and ranges often overlap.
         (0u8..8, 28u8..=32, 1u16..12, 0u16..4).prop_map(|(host, bits, first, more)| {
             let net = ipnet::Ipv4Net::new([10, 0, 0, host].into(), bits).unwrap().trunc();
-            Target { net: net.into(), ports: Some(Ports { first, last: first + more }), label: None }
+            ResolvedPeer { net: net.into(), ports: Some(Ports { first, last: first + more }), label: None }
         })
     }
 

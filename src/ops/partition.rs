@@ -10,7 +10,7 @@ use super::remote;
 use super::request::PrepareOptions;
 use super::subject::holder;
 use super::targets::not_remote;
-use crate::cluster::{Cluster, HEALTH_TIMEOUT, Node, Question, ResolvedNode, Role, State, check_health};
+use crate::cluster::{Cluster, HEALTH_TIMEOUT, Node, Presence, Question, ResolvedNode, Role, check_health};
 use crate::error::Usage;
 use crate::fault::{FlapSchedule, Partition, PartitionExtent, PartitionRequest, Sides};
 use crate::inject::{NetnsTarget, Sockets, plan_partition, read};
@@ -124,7 +124,7 @@ fn candidates(cluster: &Cluster, sides: &Sides, listed: &[String]) -> Vec<String
 /// A stopped container may be left out, unless it was named or the size of a side depends on it.
 fn is_required(node: &ResolvedNode, sides: &Sides, listed: &[String], candidates: &[String]) -> bool {
     let is_candidate = candidates.contains(&node.node.name);
-    let is_stopped = matches!(&node.state, State::NotRunning(reason) if reason.exists);
+    let is_stopped = matches!(&node.state, Presence::NotRunning(reason) if reason.exists);
     let decides_size = matches!(sides, Sides::Split(_)) && node.node.is_member();
     listed.contains(&node.node.name) || (is_candidate && (decides_size || !is_stopped))
 }

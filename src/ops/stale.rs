@@ -4,14 +4,14 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use crate::cluster::{Cluster, Node, ResolvedNode};
-use crate::fault::{PartitionExtent, Target};
+use crate::fault::{PartitionExtent, ResolvedPeer};
 use crate::inject::{ActiveFault, Surveyed, everywhere, faults_of, outlines};
 
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Describes each peer that is a tracked node and has changed its address.
-pub(super) fn moved_peers(cluster: &Cluster, peers: &[Target]) -> Vec<String> {
-    let is_of = |peer: &Target, node: &Node| peer.label.as_ref() == Some(&node.name);
+pub(super) fn moved_peers(cluster: &Cluster, peers: &[ResolvedPeer]) -> Vec<String> {
+    let is_of = |peer: &ResolvedPeer, node: &Node| peer.label.as_ref() == Some(&node.name);
     let can_move =
         |node: &Node| node.addresses.is_empty() && node.is_tracked() && peers.iter().any(|peer| is_of(peer, node));
     if !cluster.nodes().iter().any(can_move) {

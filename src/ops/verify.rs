@@ -18,7 +18,7 @@ use crate::error::{Usage, all_of};
 use crate::fault::observation::Probe;
 use crate::fault::signature::Expect;
 use crate::fault::{
-    Connections, Direction, Fault, Kind, PeerSpec, Ports, Proto, Target, in_place, is_single, named, verb,
+    Connections, Direction, Fault, Kind, PeerSpec, Ports, Proto, ResolvedPeer, in_place, is_single, named, verb,
 };
 use crate::inject::{
     ActiveFault, BothHits, NetnsTarget, Surveyed, faults_of, is_met, not_affected, overlap_note, read,
@@ -309,7 +309,7 @@ fn targets(
     let is_named = !peers.is_empty();
     // Skip a peer's additional addresses, which may not be reachable from this namespace.
     let peers = if is_named { selected_peers(surveyed, fault, peers)? } else { named(&fault.peers) };
-    let single = |peer: &&Target| is_single(&peer.net);
+    let single = |peer: &&ResolvedPeer| is_single(&peer.net);
     for prefix in peers.iter().filter(|peer| !single(peer)) {
         let name = &fault.name;
         report
@@ -326,7 +326,7 @@ fn targets(
 }
 
 /// The peer's address with the first of its ports that `--except` does not spare.
-fn affected_address(fault: &ActiveFault, peer: &Target) -> Option<SocketAddr> {
+fn affected_address(fault: &ActiveFault, peer: &ResolvedPeer) -> Option<SocketAddr> {
     let (address, Ports { first, last }) =
         (peer.net.addr(), peer.ports.unwrap_or(Ports { first: DISCARD_PORT, last: u16::MAX }));
     let port = (first..=last).find(|port| !fault.except.iter().any(|exception| exception.names(address, *port)))?;
@@ -340,14 +340,14 @@ fn affects_source(fault: &ActiveFault, source: IpAddr) -> bool {
 }
 
 /// Resolves `specs` and checks that each is a peer of the fault. A spec without a port inherits that peer's ports.
-fn selected_peers(surveyed: &Surveyed, fault: &ActiveFault, specs: &[PeerSpec]) -> Result<Vec<Target>> {
+fn selected_peers(surveyed: &Surveyed, fault: &ActiveFault, specs: &[PeerSpec]) -> Result<Vec<ResolvedPeer>> {
     let mut named = Vec::new();
     let resolved = specs.iter().map(|peer| resolve_peer(&surveyed.place, peer, false));
     for mut target in resolved.collect::<Result<Vec<_>>>()?.concat() {
         if fault.except.iter().any(|exception| exception.covers(&target)) {
             bail!(Usage(format!("{target} is excluded from fault {} by --except", fault.name)));
         }
-        let covers_target = |peer: &&Target| {
+        let covers_target = |peer: &&ResolvedPeer| {
             peer.meets(&target) && target.ports.is_none_or(|own| peer.names(target.net.addr(), own.first))
         };
         let Some(peer) = fault.peers.iter().find(covers_target) else {

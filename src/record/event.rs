@@ -27,25 +27,99 @@ pub(crate) struct Stamped {
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub(crate) enum Event {
-    Start { format: String, scenario: String, about: String, seed: u64, nodes: Vec<String>, plan: Vec<[String; 2]> },
-    Begin { text: String, late_ms: Option<f64> },
-    End { took_ms: f64, failed: Option<String> },
-    Fault { name: String, text: String, nodes: Vec<String>, rules: Vec<String>, faults: Vec<Value> },
-    Edge { name: String, down: bool, planned_ms: f64, done_ms: f64 },
-    Over { name: String },
-    Healed { name: String, packets: Option<[u64; 2]> },
-    Node { node: String, did: String, pid: Option<u32> },
-    Command { command: String, node: Option<String>, exit: Option<u8>, took_ms: f64, said: String, output: String },
-    Probe { from: String, text: String, report: Value },
-    Member { node: String, from: Option<String>, state: State, asked_ms: f64, able: Option<bool>, why: Option<String> },
-    Leader { leader: Option<String>, term: Option<u64>, asked_ms: f64 },
-    Picked { name: String, value: String },
-    Expect { what: String, met: bool, seen: String, took_ms: f64 },
-    Note { text: String },
-    Phase { text: String },
-    Client { successes: Vec<[f64; 2]>, errors: Vec<[f64; 2]>, output: String },
+    Start {
+        format: String,
+        scenario: String,
+        about: String,
+        seed: u64,
+        nodes: Vec<String>,
+        plan: Vec<[String; 2]>,
+    },
+    Begin {
+        text: String,
+        late_ms: Option<f64>,
+    },
+    End {
+        took_ms: f64,
+        failed: Option<String>,
+    },
+    Fault {
+        name: String,
+        text: String,
+        nodes: Vec<String>,
+        rules: Vec<String>,
+        faults: Vec<Value>,
+    },
+    Edge {
+        name: String,
+        down: bool,
+        planned_ms: f64,
+        done_ms: f64,
+    },
+    Over {
+        name: String,
+    },
+    Healed {
+        name: String,
+        packets: Option<[u64; 2]>,
+    },
+    Node {
+        node: String,
+        did: String,
+        pid: Option<u32>,
+    },
+    Command {
+        command: String,
+        node: Option<String>,
+        exit: Option<u8>,
+        took_ms: f64,
+        said: String,
+        output: String,
+    },
+    Probe {
+        from: String,
+        text: String,
+        report: Value,
+    },
+    Member {
+        node: String,
+        from: Option<String>,
+        state: MemberState,
+        asked_ms: f64,
+        able: Option<bool>,
+        why: Option<String>,
+    },
+    Leader {
+        leader: Option<String>,
+        term: Option<u64>,
+        asked_ms: f64,
+    },
+    Picked {
+        name: String,
+        value: String,
+    },
+    Expect {
+        what: String,
+        met: bool,
+        seen: String,
+        took_ms: f64,
+    },
+    Note {
+        text: String,
+    },
+    Phase {
+        text: String,
+    },
+    Client {
+        successes: Vec<[f64; 2]>,
+        errors: Vec<[f64; 2]>,
+        output: String,
+    },
     Round(RoundReport),
-    Finish { outcome: Outcome, failed: Vec<String> },
+    Finish {
+        outcome: Outcome,
+        failed: Vec<String>,
+    },
 }
 
 impl Event {
@@ -91,7 +165,7 @@ fn strings(value: &mut Value) -> Vec<&mut String> {
 /// The health of a member, from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum State {
+pub(crate) enum MemberState {
     /// The check could not be made.
     Unknown,
     Silent,

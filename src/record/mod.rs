@@ -15,7 +15,7 @@ mod summary;
 mod timeline;
 mod writer;
 
-pub(crate) use event::{Event, FORMAT, Outcome, Stamped, State};
+pub(crate) use event::{Event, FORMAT, MemberState, Outcome, Stamped};
 pub(crate) use folder::Owner;
 pub(crate) use plain::{json, line, plain};
 pub(crate) use round::{RoundReport, RoundResult};

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::event::{Event, Outcome, Stamped, State};
+use super::event::{Event, MemberState, Outcome, Stamped};
 
 /// All times are milliseconds since the start.
 #[derive(Default)]
@@ -71,7 +71,7 @@ pub(super) struct MemberView<'a> {
     pub(super) node: &'a str,
     pub(super) from: Option<&'a str>,
     /// Each state with its start time.
-    changes: Vec<(f64, State)>,
+    changes: Vec<(f64, MemberState)>,
 }
 
 pub(super) struct Leader<'a> {
@@ -232,7 +232,7 @@ impl<'a> Story<'a> {
     }
 
     /// The start and end of each of a member's states.
-    pub(super) fn spans(&self, view: &MemberView) -> Vec<(f64, f64, State)> {
+    pub(super) fn spans(&self, view: &MemberView) -> Vec<(f64, f64, MemberState)> {
         let ends = view.changes.iter().skip(1).map(|(ms, _)| *ms).chain([self.end]);
         view.changes.iter().zip(ends).map(|((from, state), to)| (*from, to, *state)).collect()
     }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::event::State;
+use super::event::MemberState;
 use super::markdown::{cell, inline, paragraph};
 use super::story::{Step, Story};
 
@@ -89,7 +89,7 @@ fn members(story: &Story) -> Vec<[String; 6]> {
     let row = |view: &super::story::MemberView| {
         let spans = story.spans(view);
         let [quorum, live, silent, unknown] =
-            [State::Quorum, State::Live, State::Silent, State::Unknown].map(|wanted| {
+            [MemberState::Quorum, MemberState::Live, MemberState::Silent, MemberState::Unknown].map(|wanted| {
                 let spans = spans.iter().filter(|(_, _, state)| *state == wanted);
                 // An empty sum of floats is -0.
                 format!("{:.1} s", spans.fold(0.0, |sum, (from, to, _)| sum + to - from) / 1e3)

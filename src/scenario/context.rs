@@ -18,7 +18,7 @@ use super::request::StepParser;
 use super::storm::Storm;
 use super::victims::Victims;
 use crate::cluster::{
-    self, Cluster, Commands, Lines, Location, Node, NodesFile, Observer, OtherNames, ResolvedNode, Snapshot, State,
+    self, Cluster, Commands, Lines, Location, Node, NodesFile, Observer, OtherNames, Presence, ResolvedNode, Snapshot,
 };
 use crate::error::Usage;
 use crate::fault::Overrides;
@@ -345,7 +345,7 @@ fn work_directory() -> PathBuf {
 fn open_cluster(nodes: Vec<Node>, lab: Option<String>) -> Result<Cluster> {
     let cluster = Cluster::new(nodes, lab.map_or(OtherNames::Rejected, |lab| OtherNames::InLab(Some(lab))));
     for node in cluster.validate(|_| true)? {
-        if !matches!(&node.state, State::NotRunning(reason) if reason.exists) {
+        if !matches!(&node.state, Presence::NotRunning(reason) if reason.exists) {
             node.require_running()?;
         }
     }

@@ -11,7 +11,7 @@ use super::file::Inject;
 use super::request::{FaultStep, Injection, Then};
 use crate::cluster::Node;
 use crate::error::Usage;
-use crate::fault::{Lifetime, PartitionRequest, Target};
+use crate::fault::{Lifetime, PartitionRequest, ResolvedPeer};
 use crate::inject::{FaultDocument, NetnsTarget, Sockets};
 use crate::ops::{
     self, Injected, Place, Planned, PlannedPart, PrepareOptions, Prepared, ProbeRequest, Subject, Targets,
@@ -148,7 +148,7 @@ impl ScenarioContext {
         Ok(events)
     }
 
-    fn nodes_among(&self, peers: &[Target]) -> Option<Vec<String>> {
+    fn nodes_among(&self, peers: &[ResolvedPeer]) -> Option<Vec<String>> {
         let is_peer = |node: &&Node| {
             let addresses = self.cluster.last_known_addresses(&node.name);
             peers.iter().any(|peer| {

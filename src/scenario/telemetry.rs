@@ -9,7 +9,7 @@ use super::cancel::CancelToken;
 use super::context::ScenarioContext;
 use super::file::Telemetry;
 use crate::cluster::{Snapshot, View};
-use crate::record::{Event, Record, State};
+use crate::record::{Event, MemberState, Record};
 
 pub(super) struct Watch<'a> {
     context: &'a ScenarioContext,
@@ -18,7 +18,7 @@ pub(super) struct Watch<'a> {
     cancel: &'a CancelToken,
     last_poll: Instant,
     /// The last recorded state, keyed by member and observer.
-    members: HashMap<(String, Option<String>), (State, Option<bool>)>,
+    members: HashMap<(String, Option<String>), (MemberState, Option<bool>)>,
     leader: Option<(Option<String>, Option<u64>)>,
 }
 
@@ -76,11 +76,11 @@ impl<'a> Watch<'a> {
     }
 }
 
-fn state(view: &View) -> State {
+fn state(view: &View) -> MemberState {
     match (view.quorum(), view.live()) {
-        (Some(true), _) => State::Quorum,
-        (_, Some(true)) => State::Live,
-        (None, None) => State::Unknown,
-        (Some(false), _) | (_, Some(false)) => State::Silent,
+        (Some(true), _) => MemberState::Quorum,
+        (_, Some(true)) => MemberState::Live,
+        (None, None) => MemberState::Unknown,
+        (Some(false), _) | (_, Some(false)) => MemberState::Silent,
     }
 }

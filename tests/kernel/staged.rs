@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
-use playdead::fault::{Connections, Device, Direction, Fault, Kind, Lifetime, NetnsFacts, Proto, Target};
+use playdead::fault::{Connections, Device, Direction, Fault, Kind, Lifetime, NetnsFacts, Proto, ResolvedPeer};
 use playdead::linux::nft::{Nft, Refused};
 use playdead::linux::route;
 use playdead::nft::encode::{Builder, Finalized};
@@ -25,7 +25,7 @@ fn rules(segment: &Segment, lifetime: Lifetime) -> Ruleset {
     let device = |one: &route::Interface| Device { index: one.index, name: one.name.clone() };
     let devices = interfaces.iter().filter(|one| one.ethernet && !one.loopback).map(device).collect();
     let vantage = NetnsFacts { devices, ..NetnsFacts::default() };
-    let peer = |net: &str| Target { net: net.parse().unwrap(), ports: None, label: None };
+    let peer = |net: &str| ResolvedPeer { net: net.parse().unwrap(), ports: None, label: None };
     let fault = Fault {
         name: "staged".parse().unwrap(),
         kind: Kind::DeadHost,

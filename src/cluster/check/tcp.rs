@@ -9,7 +9,7 @@ use std::net::{Shutdown, SocketAddr};
 use super::answer::{Answer, Live, Quorum};
 use super::driver::{Driver, Question};
 use super::endpoint::{Endpoint, QueryError};
-use crate::linux::sockets::{self, State};
+use crate::linux::sockets::{self, TcpState};
 
 pub(super) struct Tcp;
 
@@ -36,7 +36,7 @@ fn inspect_server_socket(endpoint: &Endpoint, client: SocketAddr) -> Live {
     let reason = "the port is open, but the process does not respond".to_owned();
     let socket = endpoint.server_ns.and_then(|ns| sockets::ends(ns, &[(endpoint.address, client)]).ok());
     match socket.as_deref() {
-        Some([socket]) if socket.accepted && socket.state == State::CloseWait && socket.unsent == 0 => Live::Yes,
+        Some([socket]) if socket.accepted && socket.state == TcpState::CloseWait && socket.unsent == 0 => Live::Yes,
         Some(_) => Live::No(reason),
         None => Live::Unknown(reason),
     }

@@ -10,7 +10,7 @@ use super::snapshot::Snapshot;
 use super::{command, member};
 use crate::cluster::check::{Access, Answer, Check, Live, Question, Quorum};
 use crate::cluster::node::Node;
-use crate::cluster::resolve::{Cluster, ResolvedNode, State};
+use crate::cluster::resolve::{Cluster, Presence, ResolvedNode};
 use crate::cluster::view::{PeerReachability, View};
 use crate::error::{Missing, NotRunning, Usage, is_of};
 use crate::fault::in_place;
@@ -54,10 +54,12 @@ pub(crate) fn validate_members(cluster: &Cluster, needs_quorum: bool) -> Result<
     }
     let note = |ResolvedNode { node, state, .. }| match state {
         // In a test that expects no quorum, a mistyped name would pass.
-        State::NotRunning(NotRunning { text, exists: false }) if node.file.is_none() && node.container().is_some() => {
+        Presence::NotRunning(NotRunning { text, exists: false })
+            if node.file.is_none() && node.container().is_some() =>
+        {
             Some(Err(Usage(text).into()))
         }
-        State::NotRunning(NotRunning { text, exists: false }) => Some(Ok(format!("node {}: {text}", node.name))),
+        Presence::NotRunning(NotRunning { text, exists: false }) => Some(Ok(format!("node {}: {text}", node.name))),
         _ => None,
     };
     cluster.validate(Node::is_member)?.into_iter().filter_map(note).collect()
@@ -76,11 +78,11 @@ pub(crate) fn check_health(cluster: &Cluster, observers: &[Observer], timeout: D
         one.node.access = cluster.access(&one.node.name)?;
         if one.node.is_member()
             && one.node.is_local()
-            && matches!(&one.state, State::Unknown(error) if is_of::<Missing>(error))
+            && matches!(&one.state, Presence::Unknown(error) if is_of::<Missing>(error))
         {
             one.require_running()?;
         }
-        if matches!(one.state, State::NotRunning(_)) {
+        if matches!(one.state, Presence::NotRunning(_)) {
             // Another container may have taken over its address.
             one.node.addresses.clear();
         }
@@ -102,7 +104,7 @@ pub(crate) fn check_health(cluster: &Cluster, observers: &[Observer], timeout: D
     let views = at_once(tasks.collect()).into_iter().collect::<Result<Vec<_>>>()?;
     let mut snapshot = Snapshot::new(views, &nodes, start.elapsed(), |name, voter| cluster.remember_voter(name, voter));
 
-    let is_unlocated = |one: &ResolvedNode| matches!(one.state, State::Unknown(_)) && one.node.addresses.is_empty();
+    let is_unlocated = |one: &ResolvedNode| matches!(one.state, Presence::Unknown(_)) && one.node.addresses.is_empty();
     for view in &mut snapshot.views {
         // A member whose address is unknown may be the one that is missing for a quorum.
         view.able.take_if(|able| !able.is_enough() && resolved.iter().any(is_unlocated));
@@ -158,17 +160,17 @@ impl Round<'_> {
     fn own_view(&self, member: &ResolvedNode) -> Result<View> {
         let unknown = |reason: String| view(member, None, Answer::unknown(reason));
         Ok(match &member.state {
-            State::Local(target) => {
+            Presence::Local(target) => {
                 member::own_view(&member.node, &target.ns, &member.facts, &self.members, self.timeout)?
             }
-            State::Elsewhere if member.node.via().is_none() => {
+            Presence::Elsewhere if member.node.via().is_none() => {
                 view(member, None, self.confirm_from_outside(&member.node)?)
             }
-            State::Elsewhere => self.remote_view(&member.node).unwrap_or_else(|error| unknown(format!("{error:#}"))),
-            State::NotRunning(_) => {
+            Presence::Elsewhere => self.remote_view(&member.node).unwrap_or_else(|error| unknown(format!("{error:#}"))),
+            Presence::NotRunning(_) => {
                 View { able: Some(PeerReachability::default()), ..view(member, None, not_running()) }
             }
-            State::Unknown(error) => unknown(format!("{error:#}")),
+            Presence::Unknown(error) => unknown(format!("{error:#}")),
         })
     }
 
@@ -176,8 +178,8 @@ impl Round<'_> {
         let has_no_address = member.node.addresses.is_empty();
         Ok(match (&member.state, observer) {
             (_, Err(error)) => Answer::unknown(format!("{error:#}")),
-            (State::NotRunning(_), _) => not_running(),
-            (State::Unknown(error), _) if has_no_address => Answer::unknown(format!("{error:#}")),
+            (Presence::NotRunning(_), _) => not_running(),
+            (Presence::Unknown(error), _) if has_no_address => Answer::unknown(format!("{error:#}")),
             _ if has_no_address && !member.facts.detected().is_empty() => {
                 Answer::unknown("the node has no unique address; set `addresses`".into())
             }

@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use crate::cluster::check::Check;
 use crate::cluster::node::{Location, Node};
-use crate::fault::{Host, PeerSpec, Target};
+use crate::fault::{Host, PeerSpec, ResolvedPeer};
 use crate::inject::look_up;
 use crate::lab;
 use crate::linux::netns::NetNs;
@@ -30,7 +30,7 @@ pub(super) fn default_check(location: &Location) -> Option<Check> {
 }
 
 /// Resolves a peer inside the namespace. The names of lab nodes work in every namespace.
-pub(crate) fn look_up_host(ns: &NetNs, peer: &PeerSpec) -> Result<Vec<Target>> {
+pub(crate) fn look_up_host(ns: &NetNs, peer: &PeerSpec) -> Result<Vec<ResolvedPeer>> {
     let found = look_up(ns, peer);
     if let (Err(_), Host::Name(name)) = (&found, &peer.host)
         && let Some(node) = lab::find(None, name)?

@@ -9,7 +9,7 @@ use ipnet::IpNet;
 
 use super::scheme::{check_names_host, default_port};
 use super::url::{Url, is_http, split_port};
-use super::{Host, Members, PeerSpec, Ports, Target, checked};
+use super::{Host, Members, PeerSpec, Ports, ResolvedPeer, checked};
 use crate::fault::list::EMPTY_ENTRY;
 
 const HIDDEN_PEER: &str = "invalid peer (not shown, because it may contain a password); expected HOST, HOST:PORT or \
@@ -180,7 +180,7 @@ fn parse_address(text: &str) -> Result<(Host, Option<Ports>), String> {
     if let (Host::Net(net), None) = (&host, ports)
         && net.prefix_len() == 0
     {
-        let example = Target { net: *net, ports: Some(Ports { first: 53, last: 53 }), label: None };
+        let example = ResolvedPeer { net: *net, ports: Some(Ports { first: 53, last: 53 }), label: None };
         return Err(format!(
             "{text}: a /0 prefix matches every host; use a longer prefix, or a peer with a port such as {example}"
         ));

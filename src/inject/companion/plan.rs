@@ -18,7 +18,7 @@ use super::super::transit::linked;
 use super::links::{Link, LinkFinder};
 use crate::error::Usage;
 use crate::fault::shares::is_routable;
-use crate::fault::{Direction, Fault, Kind, NetnsFacts, Proto, Target, in_place, list_peer_names};
+use crate::fault::{Direction, Fault, Kind, NetnsFacts, Proto, ResolvedPeer, in_place, list_peer_names};
 use crate::linux::netns::NetNs;
 use crate::linux::nft::Nft;
 use crate::linux::route::{self, RouteSocket, Way};
@@ -195,8 +195,8 @@ fn warning(plan: &FaultPlan, far_ends: &[FarEnd]) -> Result<Option<String>> {
 }
 
 /// The peers that are outside the target. A `/0` peer selects the port that the target connects to, before any NAT.
-fn other_peers(plan: &FaultPlan) -> impl Iterator<Item = &Target> {
-    let is_outside = |peer: &&Target| {
+fn other_peers(plan: &FaultPlan) -> impl Iterator<Item = &ResolvedPeer> {
+    let is_outside = |peer: &&ResolvedPeer| {
         let whole = peer.whole().net;
         peer.is_named() && is_routable(&peer.net.addr()) && whole.prefix_len() > 0 && !plan.facts.here.contains(&whole)
     };

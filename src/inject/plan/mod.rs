@@ -15,7 +15,7 @@ pub(super) use self::twin::Naming;
 use super::slow::{self, RunningLine};
 use super::target::NetnsTarget;
 use super::{except, facts, machine};
-use crate::fault::{Connections, Fault, FaultRequest, Kind, Name, NetnsFacts, PeerSpec, Proto, Target, in_place};
+use crate::fault::{Connections, Fault, FaultRequest, Kind, Name, NetnsFacts, PeerSpec, Proto, ResolvedPeer, in_place};
 use crate::linux::nft::Nft;
 use crate::nft::{Ruleset, compile, compile_with_digest};
 
@@ -28,7 +28,7 @@ pub(crate) struct FaultPlan {
     /// The sockets of the peers' processes, by inode.
     pub(crate) theirs: HashSet<u32>,
     /// The addresses that each host name among the peers had.
-    pub(super) host_names: Vec<Vec<Target>>,
+    pub(super) host_names: Vec<Vec<ResolvedPeer>>,
     /// Notes for the user.
     pub(crate) notes: Vec<String>,
     /// The same fault in the namespaces that NAT this one's traffic.
@@ -94,8 +94,8 @@ pub(crate) type FaultPlans = Vec<(FaultPlan, Arc<Nft>)>;
 pub(super) fn plan(
     target: NetnsTarget,
     request: &FaultRequest,
-    resolved: Vec<Target>,
-    except: Vec<Target>,
+    resolved: Vec<ResolvedPeer>,
+    except: Vec<ResolvedPeer>,
     nft: Option<&Nft>,
 ) -> Result<FaultPlan> {
     let (ns, mut notes) = (&target.ns, Vec::new());
@@ -146,7 +146,7 @@ pub(super) fn plan(
 }
 
 /// The fault as requested. Its name is a placeholder, because the default name depends on the later steps.
-fn unnamed_fault(request: &FaultRequest, peers: Vec<Target>) -> Fault {
+fn unnamed_fault(request: &FaultRequest, peers: Vec<ResolvedPeer>) -> Fault {
     Fault {
         name: Name::made_up(request.kind, "", 0),
         kind: request.kind,
@@ -199,7 +199,7 @@ mod tests {
     pub(super) fn requested(kind: Kind, peers: &str) -> (FaultRequest, Fault) {
         let request = FaultRequest::new(kind, parse_peers(peers).unwrap());
         let resolve = |peer: &PeerSpec| match peer.host {
-            crate::fault::Host::Net(net) => Target { net, ports: peer.ports, label: None },
+            crate::fault::Host::Net(net) => ResolvedPeer { net, ports: peer.ports, label: None },
             _ => panic!("{} is not an address", peer.text),
         };
         let fault = unnamed_fault(&request, request.peers.iter().map(resolve).collect());
@@ -219,7 +219,7 @@ mod tests {
         let (request, mut fault) = requested(Kind::DeadHost, "10.0.0.2");
         let name = default_name(&request, fault.digest());
         assert!(name.to_string().starts_with("dead-host-10-0-0-2-"), "{name}");
-        fault.peers.push(Target::implied("fe80::2".parse().unwrap()));
+        fault.peers.push(ResolvedPeer::implied("fe80::2".parse().unwrap()));
         assert_eq!(default_name(&request, fault.digest()), name);
         fault.with.push("10.0.0.1/32".parse().unwrap());
         assert_ne!(default_name(&request, fault.digest()), name);

@@ -5,7 +5,7 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use crate::error::Usage;
 use crate::fault::shares::is_routable;
-use crate::fault::{FaultRequest, Host, PeerSpec, Ports, Target, is_single, same_family};
+use crate::fault::{FaultRequest, Host, PeerSpec, Ports, ResolvedPeer, is_single, same_family};
 use crate::linux::netns::NetNs;
 use crate::linux::route;
 use crate::nft::disjoint;
@@ -14,9 +14,9 @@ use crate::nft::disjoint;
 pub(super) fn select(
     ns: &NetNs,
     request: &FaultRequest,
-    resolved: Vec<Target>,
+    resolved: Vec<ResolvedPeer>,
     notes: &mut Vec<String>,
-) -> Result<Vec<Target>> {
+) -> Result<Vec<ResolvedPeer>> {
     let peers = without_own(ns, in_with_families(resolved, &request.with, notes)?, notes)?;
     notes.extend(every_host_notes(ns, &peers)?);
     notes.extend(request.peers.iter().filter_map(ambiguous_port_note));
@@ -24,7 +24,7 @@ pub(super) fn select(
 }
 
 /// Keeps the peers whose address family `--with` includes, and notes the others.
-fn in_with_families(peers: Vec<Target>, with: &[IpNet], notes: &mut Vec<String>) -> Result<Vec<Target>> {
+fn in_with_families(peers: Vec<ResolvedPeer>, with: &[IpNet], notes: &mut Vec<String>) -> Result<Vec<ResolvedPeer>> {
     if with.is_empty() {
         return Ok(peers);
     }
@@ -42,12 +42,12 @@ fn in_with_families(peers: Vec<Target>, with: &[IpNet], notes: &mut Vec<String>)
 }
 
 /// Removes local addresses from peer prefixes. A /0 peer keeps them, because a stub resolver or a proxy may be local.
-fn without_own(ns: &NetNs, peers: Vec<Target>, notes: &mut Vec<String>) -> Result<Vec<Target>> {
+fn without_own(ns: &NetNs, peers: Vec<ResolvedPeer>, notes: &mut Vec<String>) -> Result<Vec<ResolvedPeer>> {
     if peers.iter().all(|peer| is_single(&peer.net)) {
         return Ok(peers);
     }
     let own = own_addresses(ns)?;
-    let of = |peer: Target| {
+    let of = |peer: ResolvedPeer| {
         let parts = split(&peer, &own);
         if parts.iter().all(|part| part.net == peer.net) {
             return vec![peer];
@@ -60,7 +60,7 @@ fn without_own(ns: &NetNs, peers: Vec<Target>, notes: &mut Vec<String>) -> Resul
 
 /// Removes local addresses from the excepted prefixes that have no ports. A local address is one end of all of this
 /// host's traffic, so `--except 10.0.0.0/8` would otherwise spare everything.
-pub(super) fn exceptions(ns: &NetNs, resolved: Vec<Target>) -> Result<Vec<Target>> {
+pub(super) fn exceptions(ns: &NetNs, resolved: Vec<ResolvedPeer>) -> Result<Vec<ResolvedPeer>> {
     let (prefixes, mut except): (Vec<_>, Vec<_>) =
         resolved.into_iter().partition(|one| one.ports.is_none() && !is_single(&one.net));
     if !prefixes.is_empty() {
@@ -76,7 +76,11 @@ fn own_addresses(ns: &NetNs) -> Result<Vec<IpNet>> {
 }
 
 /// Removes the excepted hosts, so that later steps do not treat them as dead machines, gateways or processes.
-pub(super) fn without_excepted(peers: &[Target], except: &[Target], with: &[IpNet]) -> Result<Vec<Target>> {
+pub(super) fn without_excepted(
+    peers: &[ResolvedPeer],
+    except: &[ResolvedPeer],
+    with: &[IpNet],
+) -> Result<Vec<ResolvedPeer>> {
     let hosts: Vec<_> = except.iter().filter(|one| one.ports.is_none()).map(|one| one.net).collect();
     let merged = disjoint(except.iter());
     let mut peers: Vec<_> = peers.iter().flat_map(|peer| split(peer, &hosts)).collect();
@@ -91,10 +95,10 @@ pub(super) fn without_excepted(peers: &[Target], except: &[Target], with: &[IpNe
 }
 
 /// The parts of a peer that are outside `removed`, labelled with the peer's prefix. A /0 peer is never split.
-fn split(peer: &Target, removed: &[IpNet]) -> Vec<Target> {
+fn split(peer: &ResolvedPeer, removed: &[IpNet]) -> Vec<ResolvedPeer> {
     let parts = if peer.is_every_host() { vec![peer.net] } else { subtract(peer.net, removed) };
     let label = peer.label.clone().or_else(|| (parts != [peer.net]).then(|| peer.net.to_string()));
-    parts.into_iter().map(|net| Target { net, ports: peer.ports, label: label.clone() }).collect()
+    parts.into_iter().map(|net| ResolvedPeer { net, ports: peer.ports, label: label.clone() }).collect()
 }
 
 /// The prefixes that make up `net` without `removed`.
@@ -111,7 +115,7 @@ fn subtract(net: IpNet, removed: &[IpNet]) -> Vec<IpNet> {
 }
 
 /// Warns where a /0 peer matches less or more than "this port on every host" suggests.
-fn every_host_notes(ns: &NetNs, peers: &[Target]) -> Result<Vec<String>> {
+fn every_host_notes(ns: &NetNs, peers: &[ResolvedPeer]) -> Result<Vec<String>> {
     let mut notes = Vec::new();
     for peer in peers.iter().filter(|peer| peer.is_every_host()) {
         let (family, net) = if peer.net.addr().is_ipv4() {
@@ -119,7 +123,7 @@ fn every_host_notes(ns: &NetNs, peers: &[Target]) -> Result<Vec<String>> {
         } else {
             ("IPv4", Ipv4Net::default().into())
         };
-        let other = Target { net, ..peer.clone() };
+        let other = ResolvedPeer { net, ..peer.clone() };
         let is_in_use = route::addresses(ns)?.iter().any(|(_, own)| net.contains(own) && is_routable(&own.addr()));
         if is_in_use && !peers.iter().any(|peer| peer.covers(&other)) {
             notes.push(format!("{peer} does not affect {family}; add the peer {other} to include it"));

@@ -25,7 +25,7 @@ use self::traffic::{Traffic, list};
 use super::super::facts;
 use super::super::processes::{self, Listener, Processes};
 use crate::fault::{
-    Fault, FaultRequest, IMPLIED, Kind, NetnsFacts, Ports, Proto, SocketOwner, Target, list_peer_names, named,
+    Fault, FaultRequest, IMPLIED, Kind, NetnsFacts, Ports, Proto, ResolvedPeer, SocketOwner, list_peer_names, named,
 };
 use crate::linux::netns::NetNs;
 use crate::linux::nft::Nft;
@@ -80,7 +80,7 @@ struct Step<'a> {
 
 impl Step<'_> {
     fn include_listening_ports(&mut self, processes: &Processes) {
-        let is_new = |port: &&Target| !self.fault.peers.iter().any(|peer| peer.covers(port));
+        let is_new = |port: &&ResolvedPeer| !self.fault.peers.iter().any(|peer| peer.covers(port));
         let other_ports: Vec<_> = processes.serve.iter().filter(is_new).cloned().collect();
         self.fault.peers.extend(other_ports);
         if processes.listener == Listener::Missing && self.fault.kind != Kind::Hush && !self.facts.translates {
@@ -92,7 +92,7 @@ impl Step<'_> {
 
     /// Covers the outgoing connections of the processes in this namespace.
     fn include_local(&mut self, processes: &Processes) -> Result<()> {
-        let is_local = |peer: &&Target| !peer.is_named() || self.facts.here.contains(&peer.net);
+        let is_local = |peer: &&ResolvedPeer| !peer.is_named() || self.facts.here.contains(&peer.net);
         let peers: Vec<_> = self.fault.peers.iter().filter(is_local).cloned().collect();
         self.facts.processes = processes.exclusive_owner();
         let has_cgroup = matches!(self.facts.processes, Some(SocketOwner::Cgroup(_)));
@@ -119,7 +119,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    fn include_shared_user(&mut self, processes: &Processes, peers: &[Target]) -> Result<()> {
+    fn include_shared_user(&mut self, processes: &Processes, peers: &[ResolvedPeer]) -> Result<()> {
         // `hush` acts on the sockets of a process that has exited, and those have no user.
         let Some(users) = processes.users.as_ref().filter(|_| self.fault.kind != Kind::Hush) else { return Ok(()) };
         let mut traffic = Traffic::classify(sockets::held(self.ns)?, processes, self.fault);
@@ -145,7 +145,7 @@ impl Step<'_> {
     /// Covers the outgoing connections of the processes on other hosts.
     fn include_remote(&mut self) -> Result<()> {
         let is_remote =
-            |peer: &&Target| peer.is_named() && !peer.is_every_host() && !self.facts.here.contains(&peer.net);
+            |peer: &&ResolvedPeer| peer.is_named() && !peer.is_every_host() && !self.facts.here.contains(&peer.net);
         let mut unknown: Vec<_> = self.fault.peers.iter().filter(is_remote).cloned().collect();
         if unknown.is_empty() {
             return Ok(());
@@ -209,16 +209,16 @@ impl Step<'_> {
     }
 
     /// Blocks connections from these peers' addresses to the `--connects-to` ports, or else to the peers' own ports.
-    fn block_by_port(&mut self, peers: &[Target]) {
+    fn block_by_port(&mut self, peers: &[ResolvedPeer]) {
         for peer in peers {
             let ports = self.explicit.unwrap_or(peer.ports.as_slice());
-            let targets = ports.iter().map(|ports| Target { net: peer.net, ports: Some(*ports), label: None });
+            let targets = ports.iter().map(|ports| ResolvedPeer { net: peer.net, ports: Some(*ports), label: None });
             self.fault.connects_to.extend(targets);
         }
     }
 
     /// Reports that connections to the peers' own ports are blocked without evidence.
-    fn note_guess(&mut self, peers: &[Target]) {
+    fn note_guess(&mut self, peers: &[ResolvedPeer]) {
         let peers = peers.iter().filter(|peer| !peer.net.addr().is_loopback());
         let mut ports: Vec<_> = peers.filter_map(|peer| peer.ports).collect();
         ports.sort();
@@ -233,6 +233,6 @@ impl Step<'_> {
     }
 }
 
-fn implied(at: SocketAddr) -> Target {
+fn implied(at: SocketAddr) -> ResolvedPeer {
     processes::target(at.ip(), at.port(), IMPLIED)
 }

@@ -6,12 +6,12 @@ use anyhow::{Result, ensure};
 use ipnet::IpNet;
 
 use super::super::facts::{device, nft_can_name};
-use crate::fault::{DelayLine, Link, LinkKind, NetnsFacts, Target};
+use crate::fault::{DelayLine, Link, LinkKind, NetnsFacts, ResolvedPeer};
 use crate::linux::netns::NetNs;
 use crate::linux::route::{self, Interface};
 
 /// Plans a line for these peers, without its TAP device.
-pub(in crate::inject) fn read(ns: &NetNs, peers: &[Target], facts: &NetnsFacts) -> Result<DelayLine> {
+pub(in crate::inject) fn read(ns: &NetNs, peers: &[ResolvedPeer], facts: &NetnsFacts) -> Result<DelayLine> {
     // An IPv4 address on the loopback device makes its whole prefix local.
     let owned = |(device, net): (u32, IpNet)| match net {
         IpNet::V4(_) if device == facts.loopback => net.trunc(),

@@ -69,7 +69,7 @@ pub(crate) struct Details {
     path: String,
     #[serde(default, deserialize_with = "nullable")]
     args: Vec<String>,
-    pub(super) state: State,
+    pub(super) state: ContainerState,
     config: Config,
     pub(super) host_config: HostConfig,
     #[serde(default, deserialize_with = "nullable")]
@@ -78,7 +78,7 @@ pub(crate) struct Details {
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub(super) struct State {
+pub(super) struct ContainerState {
     pub(super) pid: u32,
     pub(super) paused: bool,
     exit_code: i64,

@@ -20,7 +20,7 @@ const MAX_FINS: u32 = 3;
 pub(super) struct ConnectionKiller {
     ending: Ending,
     forger: Forger,
-    state: State,
+    state: Phase,
     /// When [`on_timer`](Self::on_timer) is to be called.
     due: Instant,
     /// When the peer was last probed.
@@ -29,7 +29,7 @@ pub(super) struct ConnectionKiller {
 
 /// The usual path is `ProbingPeer`, `Closing`, `Closed`, `Done`. `ProbingClient` is the fallback for a silent peer.
 #[derive(Clone, Copy)]
-enum State {
+enum Phase {
     /// Waiting for the peer to reveal its sequence numbers.
     ProbingPeer {
         probes: u32,
@@ -62,7 +62,7 @@ struct ClientProbes {
 impl ConnectionKiller {
     /// `window` is the peer's window field, if it is known.
     pub(super) fn new(ending: Ending, window: Option<u16>, now: Instant) -> Self {
-        let (forger, state) = (Forger::new(&ending, window), State::ProbingPeer { probes: 0 });
+        let (forger, state) = (Forger::new(&ending, window), Phase::ProbingPeer { probes: 0 });
         Self { ending, forger, state, due: now, probed_at: now }
     }
 
@@ -72,30 +72,30 @@ impl ConnectionKiller {
 
     /// When to call [`on_timer`](Self::on_timer). `None` once the outcome is known.
     pub(super) fn due(&self) -> Option<Instant> {
-        (!matches!(self.state, State::Done(_))).then_some(self.due)
+        (!matches!(self.state, Phase::Done(_))).then_some(self.due)
     }
 
     pub(super) fn outcome(&self) -> Outcome {
-        if let State::Done(outcome) = self.state { outcome } else { Outcome::NoAnswer }
+        if let Phase::Done(outcome) = self.state { outcome } else { Outcome::NoAnswer }
     }
 
     /// Returns the packets to send.
     pub(super) fn on_timer(&mut self, now: Instant) -> Result<Vec<Packet>> {
         match self.state {
-            State::ProbingPeer { probes } if probes < MAX_PEER_PROBES => {
-                self.state = State::ProbingPeer { probes: probes + 1 };
+            Phase::ProbingPeer { probes } if probes < MAX_PEER_PROBES => {
+                self.state = Phase::ProbingPeer { probes: probes + 1 };
                 (self.probed_at, self.due) = (now, now + probe_timeout(probes));
                 self.forger.probe_peer(probes > 0)
             }
-            State::ProbingPeer { .. } => self.fall_back_to_client(now),
-            State::Closing { mut sent, client_expects: Some(seq) } => {
+            Phase::ProbingPeer { .. } => self.fall_back_to_client(now),
+            Phase::Closing { mut sent, client_expects: Some(seq) } => {
                 sent.seq = seq;
                 self.close(sent, now)
             }
             // A client replies at once to a FIN or RST with the wrong number (RFC 5961, 3.2), so silence is success.
-            State::Closing { sent, client_expects: None } | State::Closed { sent } => self.reset_peer(sent),
-            State::ProbingClient(progress) => self.probe_client(progress, now),
-            State::Done(_) => Ok(Vec::new()),
+            Phase::Closing { sent, client_expects: None } | Phase::Closed { sent } => self.reset_peer(sent),
+            Phase::ProbingClient(progress) => self.probe_client(progress, now),
+            Phase::Done(_) => Ok(Vec::new()),
         }
     }
 
@@ -115,9 +115,9 @@ impl ConnectionKiller {
         // Silence after a RST is success: the client's firewall may drop segments that belong to no connection.
         let is_reset = self.ending.how == How::Reset;
         match self.state {
-            State::Closed { sent } => self.reset_peer(sent),
-            State::Closing { sent, client_expects: None } if is_reset => self.reset_peer(sent),
-            State::ProbingClient(progress) if is_reset && progress.closes > 0 => {
+            Phase::Closed { sent } => self.reset_peer(sent),
+            Phase::Closing { sent, client_expects: None } if is_reset => self.reset_peer(sent),
+            Phase::ProbingClient(progress) if is_reset && progress.closes > 0 => {
                 Ok(self.finish(Outcome::EndedByChallenge))
             }
             _ => Ok(self.finish(self.outcome())),
@@ -127,9 +127,9 @@ impl ConnectionKiller {
     fn on_peer_segment(&mut self, segment: &Segment, now: Instant) -> Result<Vec<Packet>> {
         match self.state {
             // The peer has no such connection, or a firewall replies in its name.
-            State::ProbingPeer { probes: 1.. } if segment.is_reset => self.fall_back_to_client(now),
+            Phase::ProbingPeer { probes: 1.. } if segment.is_reset => self.fall_back_to_client(now),
             // A segment with data may be a retransmission, so only a bare ACK has the next sequence number.
-            State::ProbingPeer { probes: 1.. } if segment.is_plain_ack && segment.is_empty => {
+            Phase::ProbingPeer { probes: 1.. } if segment.is_plain_ack && segment.is_empty => {
                 let next = NextSegment::after(segment);
                 if self.ending.how == How::Forget { self.reset_peer(next) } else { self.close(next, now) }
             }
@@ -139,16 +139,16 @@ impl ConnectionKiller {
 
     fn on_client_segment(&mut self, segment: &Segment, now: Instant) -> Result<Vec<Packet>> {
         match self.state {
-            State::ProbingPeer { .. } if segment.is_reset => self.state = State::Done(Outcome::AlreadyGone),
-            State::Closing { sent, .. } if self.confirms_close(segment, sent.seq) => {
-                (self.state, self.due) = (State::Closed { sent }, now);
+            Phase::ProbingPeer { .. } if segment.is_reset => self.state = Phase::Done(Outcome::AlreadyGone),
+            Phase::Closing { sent, .. } if self.confirms_close(segment, sent.seq) => {
+                (self.state, self.due) = (Phase::Closed { sent }, now);
             }
             // The segment may have crossed the FIN or RST, so a confirmation can still follow.
-            State::Closing { sent, .. } if segment.ack != sent.seq => {
-                self.state = State::Closing { sent, client_expects: Some(segment.ack) };
+            Phase::Closing { sent, .. } if segment.ack != sent.seq => {
+                self.state = Phase::Closing { sent, client_expects: Some(segment.ack) };
                 self.due = self.due.min(now + PROBE_TIMEOUT);
             }
-            State::ProbingClient(progress) => return self.on_client_reply(progress, segment, now),
+            Phase::ProbingClient(progress) => return self.on_client_reply(progress, segment, now),
             _ => {}
         }
         Ok(Vec::new())
@@ -180,13 +180,13 @@ impl ConnectionKiller {
 
     fn close(&mut self, next: NextSegment, now: Instant) -> Result<Vec<Packet>> {
         let round_trip = now.saturating_duration_since(self.probed_at);
-        self.state = State::Closing { sent: next, client_expects: None };
+        self.state = Phase::Closing { sent: next, client_expects: None };
         self.due = now + REJECTION_TIMEOUT.max(3 * round_trip);
         Ok(vec![self.forger.close_client(next, self.ending.how)?])
     }
 
     fn reset_peer(&mut self, next: NextSegment) -> Result<Vec<Packet>> {
-        self.state = State::Done(Outcome::Ended);
+        self.state = Phase::Done(Outcome::Ended);
         Ok(vec![self.forger.reset_peer(next)?])
     }
 
@@ -199,14 +199,14 @@ impl ConnectionKiller {
     }
 
     fn probe_client(&mut self, progress: ClientProbes, now: Instant) -> Result<Vec<Packet>> {
-        self.state = State::ProbingClient(ClientProbes { probes: progress.probes + 1, ..progress });
+        self.state = Phase::ProbingClient(ClientProbes { probes: progress.probes + 1, ..progress });
         self.due = now + probe_timeout(progress.probes);
         self.forger.probe_client(progress.probes > 0)
     }
 
     /// Records the outcome. There is nothing more to send.
     fn finish(&mut self, outcome: Outcome) -> Vec<Packet> {
-        self.state = State::Done(outcome);
+        self.state = Phase::Done(outcome);
         Vec::new()
     }
 }

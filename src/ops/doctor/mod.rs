@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::targets::Targets;
 use crate::cluster::{LOGIN_TIMEOUT, Node};
 use crate::fault::{
-    Direction, Fault, FaultRequest, Feature, Host, KernelSupport, Kind, Lifetime, Name, NetnsFacts, PeerSpec, Target,
-    parse_peers,
+    Direction, Fault, FaultRequest, Feature, Host, KernelSupport, Kind, Lifetime, Name, NetnsFacts, PeerSpec,
+    ResolvedPeer, parse_peers,
 };
 use crate::inject::{
     NetnsTarget, PlanOptions, Sockets, block_inbound, detect_kernel, fallback_cost, is_closed, look_up, plan_fault,
@@ -185,7 +185,7 @@ fn taken(what: &str, refused: Option<Refused>) -> Finding {
 pub(crate) fn example_fault(kind: Kind) -> Fault {
     let texts = if kind.needs_port() { ["192.0.2.1:2379", "[2001:db8::1]:2379"] } else { ["192.0.2.1", "2001:db8::1"] };
     let peers = texts.iter().filter_map(|text| text.parse::<PeerSpec>().ok()).filter_map(|spec| match spec.host {
-        Host::Net(net) => Some(Target { net, ports: spec.ports, label: None }),
+        Host::Net(net) => Some(ResolvedPeer { net, ports: spec.ports, label: None }),
         _ => None,
     });
     let share = block_inbound(peers.collect(), Lifetime::Open);

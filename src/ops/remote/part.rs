@@ -5,14 +5,15 @@ use anyhow::{Result, bail};
 use crate::cluster::resolve_peer;
 use crate::error::Usage;
 use crate::fault::{
-    Connections, Direction, Fault, FaultRequest, Host, Kind, Lifetime, Overrides, PartitionExtent, PeerSpec, Target,
+    Connections, Direction, Fault, FaultRequest, Host, Kind, Lifetime, Overrides, PartitionExtent, PeerSpec,
+    ResolvedPeer,
 };
 use crate::inject::{Approved, NetnsTarget, PlanOptions, Sockets, block_inbound, look_up, plan_fault, plan_share};
 use crate::session::protocol::Part;
 
 /// Expresses a share as an ordinary request, which hosts with an older release also understand.
 pub(super) fn share_as_request(share: &Fault, overrides: Overrides) -> FaultRequest {
-    let peer = |target: &Target| {
+    let peer = |target: &ResolvedPeer| {
         let name = target.label.clone().unwrap_or_default();
         PeerSpec { text: name.clone(), host: Host::Node { name, addresses: vec![target.net.addr()] }, ports: None }
     };

@@ -13,7 +13,7 @@ use self::rows::{Item, Row, Strip, rows};
 use self::style::{BAD, COMMAND, FAILED, FAINT, FAULT, GOOD, INK, LEADER, MET, Paint, REAL, STRIP, health_style};
 use self::text::{describe_step, failures, verdict};
 pub(crate) use self::text::{truncate, wrapped};
-use super::event::{Outcome, State};
+use super::event::{MemberState, Outcome};
 use super::story::Story;
 
 /// Left edge and width of the chart, in pixels.
@@ -203,10 +203,10 @@ impl Page {
 
     fn health_legend(&mut self) {
         let states = [
-            (State::Quorum, "responds, has quorum"),
-            (State::Live, "responds, no quorum seen"),
-            (State::Silent, "no response"),
-            (State::Unknown, "could not be checked"),
+            (MemberState::Quorum, "responds, has quorum"),
+            (MemberState::Live, "responds, no quorum seen"),
+            (MemberState::Silent, "no response"),
+            (MemberState::Unknown, "could not be checked"),
         ];
         self.y += 18.0;
         self.text(12.0, self.y, "Health", FAINT, &[]);

@@ -1,6 +1,6 @@
 //! Colors and outlines of the timeline.
 
-use crate::record::event::State;
+use crate::record::event::MemberState;
 
 /// Height of a health strip, in pixels.
 pub(super) const STRIP: f64 = 9.0;
@@ -27,11 +27,11 @@ pub(super) const MET: Paint = Paint { fill: "#c9e8cf", outline: 0.6, dashes: "no
 pub(super) const FAILED: Paint = Paint { fill: "#f07878", outline: 2.0, dashes: "none" };
 
 /// Height and color of a health strip. The heights differ so that the strip is readable without color.
-pub(super) fn health_style(state: State) -> (f64, &'static str) {
+pub(super) fn health_style(state: MemberState) -> (f64, &'static str) {
     match state {
-        State::Quorum => (STRIP, "#5fae6e"),
-        State::Live => (STRIP / 2.0, "#e0a030"),
-        State::Silent => (1.5, BAD),
-        State::Unknown => (STRIP / 4.0, "#b0b0b0"),
+        MemberState::Quorum => (STRIP, "#5fae6e"),
+        MemberState::Live => (STRIP / 2.0, "#e0a030"),
+        MemberState::Silent => (1.5, BAD),
+        MemberState::Unknown => (STRIP / 4.0, "#b0b0b0"),
     }
 }

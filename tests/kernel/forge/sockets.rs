@@ -6,7 +6,7 @@ use std::os::fd::AsRawFd;
 
 use nix::sys::socket::{AddressFamily, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, getsockname, socket};
 use playdead::linux::process::table_owner;
-use playdead::linux::sockets::{Connection, Protocol, State, connections, listeners, served};
+use playdead::linux::sockets::{Connection, Protocol, TcpState, connections, listeners, served};
 use playdead::linux::tcp_kill::{How, as_killed};
 use testkit::eventually;
 
@@ -27,7 +27,7 @@ fn a_connection_is_listed_with_what_is_unread_and_whether_it_was_accepted() {
     let seen = |ns| find(&connections(ns).unwrap(), address, local);
 
     let waiting = seen(&net.peer);
-    assert_eq!((waiting.state, waiting.unread, waiting.accepted), (State::Established, 5, false));
+    assert_eq!((waiting.state, waiting.unread, waiting.accepted), (TcpState::Established, 5, false));
     assert_eq!(as_killed(&waiting), Some(How::Reset));
 
     let (mut server, _) = wildcard.accept().unwrap();
@@ -41,7 +41,7 @@ fn a_connection_is_listed_with_what_is_unread_and_whether_it_was_accepted() {
     client.shutdown(Shutdown::Write).unwrap();
     assert_eq!(server.read(&mut [0]).unwrap(), 0);
     let half = seen(&net.peer);
-    assert_eq!((half.state, half.unread, as_killed(&half)), (State::CloseWait, 0, Some(How::Fin)));
+    assert_eq!((half.state, half.unread, as_killed(&half)), (TcpState::CloseWait, 0, Some(How::Fin)));
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn after_its_own_fin_a_process_has_nothing_left_to_say() {
     let (server, _) = listener.accept().unwrap();
     server.shutdown(Shutdown::Write).unwrap();
     let seen = || find(&connections(&net.peer).unwrap(), address, client.local_addr().unwrap());
-    eventually("the FIN is acknowledged", || seen().state == State::FinWait2);
+    eventually("the FIN is acknowledged", || seen().state == TcpState::FinWait2);
     assert_eq!(as_killed(&seen()), None);
 }
 

@@ -6,27 +6,27 @@ use std::net::SocketAddr;
 
 use anyhow::Result;
 
-use crate::fault::{Kind, Target, meet, named};
+use crate::fault::{Kind, ResolvedPeer, meet, named};
 use crate::inject::active::ActiveFault;
 use crate::inject::survey::complete;
 use crate::inject::tables::search;
 use crate::linux::nft::Nft;
 
 /// The endpoints that are blocked for the user of these local peers.
-pub(super) fn endpoints(nft: Option<&Nft>, peers: &[Target]) -> Result<BTreeSet<SocketAddr>> {
+pub(super) fn endpoints(nft: Option<&Nft>, peers: &[ResolvedPeer]) -> Result<BTreeSet<SocketAddr>> {
     let Some(nft) = nft else { return Ok(BTreeSet::new()) };
     Ok(faults(nft, peers)?.into_iter().flat_map(|fault| fault.endpoints).collect())
 }
 
 /// The ports that these remote peers were seen connecting to, as in `Fault::connects_to`.
-pub(super) fn connects_to(nft: Option<&Nft>, peers: &[Target]) -> Result<Vec<Target>> {
+pub(super) fn connects_to(nft: Option<&Nft>, peers: &[ResolvedPeer]) -> Result<Vec<ResolvedPeer>> {
     let Some(nft) = nft else { return Ok(Vec::new()) };
-    let is_detected = |target: &Target| !target.is_named() && peers.iter().any(|peer| peer.net == target.net);
+    let is_detected = |target: &ResolvedPeer| !target.is_named() && peers.iter().any(|peer| peer.net == target.net);
     Ok(faults(nft, peers)?.into_iter().flat_map(|fault| fault.connects_to).filter(is_detected).collect())
 }
 
 /// The process faults on any of these peers, including expired ones.
-fn faults(nft: &Nft, peers: &[Target]) -> Result<Vec<ActiveFault>> {
+fn faults(nft: &Nft, peers: &[ResolvedPeer]) -> Result<Vec<ActiveFault>> {
     let is_candidate = |fault: &ActiveFault| fault.kind().is_some_and(Kind::needs_port) && fault.may_overlap(peers);
     let mut faults = complete(nft, search(nft, is_candidate)?)?;
     faults.retain(|fault| meet(&named(&fault.peers), peers));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use super::traffic::{Traffic, is_internal, list};
-use crate::fault::Target;
+use crate::fault::ResolvedPeer;
 use crate::linux::sockets::HeldSocket;
 
 const OWN_CGROUP: &str = "run it in its own cgroup (a service, a container or `systemd-run --scope`)";
@@ -21,7 +21,7 @@ pub(super) struct Decision {
 
 /// `traffic.others` must be limited to the process's user. A connection to one of the `client_ports` is no evidence of
 /// a cluster. `earlier` are the endpoints that an earlier fault blocks.
-pub(super) fn decide(traffic: &Traffic, client_ports: &[Target], earlier: BTreeSet<SocketAddr>) -> Decision {
+pub(super) fn decide(traffic: &Traffic, client_ports: &[ResolvedPeer], earlier: BTreeSet<SocketAddr>) -> Decision {
     let mut decision = without_guess(traffic);
     let mut endpoints = earlier;
     endpoints.extend(traffic.opened.iter().filter(|socket| !is_internal(socket)).map(remote));

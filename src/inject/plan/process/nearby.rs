@@ -9,18 +9,18 @@ use std::net::{IpAddr, SocketAddr};
 use anyhow::Result;
 
 use super::traffic::is_internal;
-use crate::fault::{NetnsFacts, Ports, Target, is_single};
+use crate::fault::{NetnsFacts, Ports, ResolvedPeer, is_single};
 use crate::inject::processes::{self, Listener, Processes};
 use crate::inject::target::everywhere;
 use crate::inject::transit::{linked, passes_traffic};
 use crate::linux::netns::NetNs;
-use crate::linux::sockets::{self, Connection, HeldSocket, State};
+use crate::linux::sockets::{self, Connection, HeldSocket, TcpState};
 use crate::linux::veth::Links;
 use crate::linux::{conntrack, route};
 
 /// The namespace of some peers.
 pub(super) struct Host {
-    pub(super) peers: Vec<Target>,
+    pub(super) peers: Vec<ResolvedPeer>,
     pub(super) processes: Processes,
     pub(super) sockets: Vec<HeldSocket>,
 }
@@ -73,7 +73,7 @@ impl<'a> Surroundings<'a> {
 
     /// Removes the peers whose listener is visible from `peers`, and returns their namespaces. To keep the common case
     /// fast, this does not look for peers whose outgoing connections cannot matter.
-    pub(super) fn take_visible(&self, peers: &mut Vec<Target>) -> Result<Vec<Host>> {
+    pub(super) fn take_visible(&self, peers: &mut Vec<ResolvedPeer>) -> Result<Vec<Host>> {
         let mut wanted = self.wanted(peers)?;
         if wanted.is_empty() {
             return Ok(Vec::new());
@@ -87,7 +87,7 @@ impl<'a> Surroundings<'a> {
             let is_linked = links.as_ref().is_some_and(|links| links.lead_to(&other.ns));
             let Some(addresses) = identify(&other.ns, is_linked, &wanted) else { continue };
             wanted.retain(|address, _| !addresses.contains(address));
-            let is_there = |peer: &Target| is_single(&peer.net) && addresses.contains(&peer.net.addr());
+            let is_there = |peer: &ResolvedPeer| is_single(&peer.net) && addresses.contains(&peer.net.addr());
             if let Some(host) = inspect(&other.ns, peers.iter().filter(|peer| is_there(peer)).cloned().collect()) {
                 peers.retain(|peer| !is_there(peer));
                 hosts.push(host);
@@ -100,9 +100,9 @@ impl<'a> Surroundings<'a> {
     }
 
     /// The addresses to look for, each with the peer's end of a connection to or through this namespace.
-    fn wanted(&self, peers: &[Target]) -> Result<BTreeMap<IpAddr, Option<Ends>>> {
+    fn wanted(&self, peers: &[ResolvedPeer]) -> Result<BTreeMap<IpAddr, Option<Ends>>> {
         let mut connected: BTreeMap<_, Vec<Ends>> = BTreeMap::new();
-        for Connection { local, remote, .. } in self.open.iter().filter(|one| one.state == State::Established) {
+        for Connection { local, remote, .. } in self.open.iter().filter(|one| one.state == TcpState::Established) {
             connected.entry(remote.ip()).or_default().push((*remote, *local));
         }
         if self.passes {
@@ -112,7 +112,7 @@ impl<'a> Surroundings<'a> {
             }
         }
         let is_named = |at: &SocketAddr| peers.iter().any(|peer| peer.names(at.ip(), at.port()));
-        let want = |peer: &Target| {
+        let want = |peer: &ResolvedPeer| {
             let ends = connected.get(&peer.net.addr()).map_or(&[][..], Vec::as_slice);
             // The process may have opened any connection that does not lead to a named port.
             let matters = self.sees_traffic_to(peer.ports) || !ends.iter().all(|(theirs, _)| is_named(theirs));
@@ -149,7 +149,7 @@ fn identify(other: &NetNs, is_linked: bool, wanted: &BTreeMap<IpAddr, Option<End
 }
 
 /// `None` if the listener is not visible, or if the namespace has disappeared.
-fn inspect(ns: &NetNs, peers: Vec<Target>) -> Option<Host> {
+fn inspect(ns: &NetNs, peers: Vec<ResolvedPeer>) -> Option<Host> {
     let addresses: Vec<_> = peers.iter().map(|peer| peer.net).collect();
     let processes = processes::find(ns, &peers, &addresses).ok()?;
     matches!(processes.listener, Listener::Found | Listener::Exempt).then_some(())?;

@@ -7,13 +7,13 @@ use anyhow::{Error, Result, bail};
 use serde::{Deserialize, Serialize};
 
 use super::commit::commit;
-use super::counters::{BothHits, Packets};
-use super::escape::{Departure, moved_hosts, restarted_processes};
+use super::commit::local_fault::{LocalFault, LocalPart};
+use super::commit::takeover::has_successor;
+use super::evidence::escape::{Departure, moved_hosts, restarted_processes};
 use super::flap::{FlapEvent, FlapReport, FlapRunner, Flapping};
-use super::injected::{LocalFault, LocalPart};
 use super::outcome::{Cause, EarlyEnd, Outcome};
-use super::preflight::Approved;
-use super::takeover::has_successor;
+use super::plan::preflight::Approved;
+use super::read::counters::{BothHits, Packets};
 use crate::error::{ErrorReport, Usage, all_of};
 use crate::fault::{FlapSchedule, Lifetime};
 use crate::linux::thread::lock;

@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::counters::Packets;
+use super::read::counters::Packets;
 use super::slow::Dropped;
 
 const NO_HITS_ADVICE: &str = ", so nothing was tested; check the peer's address and port, and that the traffic passes \

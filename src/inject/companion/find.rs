@@ -6,12 +6,12 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 
-use super::super::active::ActiveFault;
-use super::super::survey::{READ_TIMEOUT, Survey, Surveyed, is_closed};
-use super::super::tables::search;
-use super::super::target::NetnsTarget;
 use super::links::LinkFinder;
 use crate::fault::{Name, in_place};
+use crate::inject::netns::target::NetnsTarget;
+use crate::inject::read::active::ActiveFault;
+use crate::inject::read::survey::{READ_TIMEOUT, Survey, Surveyed, is_closed};
+use crate::inject::read::tables::search;
 
 /// Lists the companions of the selected faults, without their peers. Skips namespaces that this process may not read.
 pub(in crate::inject) fn find(found: &[Surveyed], is_selected: impl Fn(&ActiveFault) -> bool) -> Survey {

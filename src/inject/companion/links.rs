@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use anyhow::Result;
 
-use super::super::target::{NetnsTarget, everywhere};
+use crate::inject::netns::target::{NetnsTarget, everywhere};
 use crate::linux::netns::NetNs;
 use crate::linux::route::{RouteSocket, interfaces};
 

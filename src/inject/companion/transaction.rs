@@ -5,13 +5,13 @@
 
 use anyhow::{Context, Result};
 
-use super::super::active::ActiveFault;
-use super::super::facts;
 use super::super::plan::FaultPlan;
-use super::super::survey::{complete, expired};
-use super::super::tables::search;
 use super::super::transaction::{RACE_TIMEOUT, retry_on_race};
 use crate::fault::{Name, NetnsFacts, in_place};
+use crate::inject::read::active::ActiveFault;
+use crate::inject::read::facts;
+use crate::inject::read::survey::{complete, expired};
+use crate::inject::read::tables::search;
 use crate::linux::nft::Nft;
 use crate::nft::Ruleset;
 use crate::nft::encode::Builder;

@@ -1,7 +1,9 @@
 //! Builds the ruleset for one namespace without applying it.
 
+pub(super) mod fallback;
 mod notes;
 mod peers;
+pub(super) mod preflight;
 mod process;
 mod twin;
 
@@ -12,9 +14,10 @@ use anyhow::{Context, Result, bail};
 use jiff::{SignedDuration, Timestamp};
 
 pub(super) use self::twin::Naming;
+use super::netns::target::NetnsTarget;
+use super::netns::{except, machine};
+use super::read::facts;
 use super::slow::{self, RunningLine};
-use super::target::NetnsTarget;
-use super::{except, facts, machine};
 use crate::fault::{Connections, Fault, FaultRequest, Kind, Name, NetnsFacts, PeerSpec, Proto, ResolvedPeer, in_place};
 use crate::linux::nft::Nft;
 use crate::nft::{Ruleset, compile, compile_with_digest};

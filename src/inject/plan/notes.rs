@@ -1,9 +1,9 @@
 //! Planning step: describes how a planned fault differs from the real failure.
 
-use super::super::facts::Ways;
 use crate::fault::{
     BridgeReject, Fault, FaultRequest, Host, Kind, Loss, LossScope, Members, NetnsFacts, Shape, in_place,
 };
+use crate::inject::read::facts::Ways;
 
 /// Hiding the etcd leader from a client does not cause an election.
 pub(super) fn leader_is_kept(request: &FaultRequest, ways: &Ways) -> Option<String> {

@@ -4,10 +4,10 @@ use std::cell::LazyCell;
 
 use anyhow::Result;
 
-use super::super::active::ActiveFault;
-use super::super::survey::complete;
-use super::super::tables::search;
 use crate::fault::{Fault, Name};
+use crate::inject::read::active::ActiveFault;
+use crate::inject::read::survey::complete;
+use crate::inject::read::tables::search;
 use crate::linux::nft::Nft;
 
 /// Who chooses the name of a fault.

@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use anyhow::{Result, ensure};
 use ipnet::IpNet;
 
-use super::super::facts::{device, nft_can_name};
 use crate::fault::{DelayLine, Link, LinkKind, NetnsFacts, ResolvedPeer};
+use crate::inject::read::facts::{device, nft_can_name};
 use crate::linux::netns::NetNs;
 use crate::linux::route::{self, Interface};
 

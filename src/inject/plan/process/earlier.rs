@@ -7,9 +7,9 @@ use std::net::SocketAddr;
 use anyhow::Result;
 
 use crate::fault::{Kind, ResolvedPeer, meet, named};
-use crate::inject::active::ActiveFault;
-use crate::inject::survey::complete;
-use crate::inject::tables::search;
+use crate::inject::read::active::ActiveFault;
+use crate::inject::read::survey::complete;
+use crate::inject::read::tables::search;
 use crate::linux::nft::Nft;
 
 /// The endpoints that are blocked for the user of these local peers.

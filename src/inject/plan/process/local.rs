@@ -82,7 +82,7 @@ impl Decision {
 mod tests {
     use super::super::traffic::sockets;
     use super::*;
-    use crate::inject::processes::target;
+    use crate::inject::netns::processes::target;
 
     /// Decides for the peer 10.0.0.1:2379. Returns the blocked and reachable endpoints and the client-facing ports.
     fn decided(opened: &str, accepted: &str, others: &str) -> [String; 3] {

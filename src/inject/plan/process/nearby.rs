@@ -10,9 +10,10 @@ use anyhow::Result;
 
 use super::traffic::is_internal;
 use crate::fault::{NetnsFacts, Ports, ResolvedPeer, is_single};
-use crate::inject::processes::{self, Listener, Processes};
-use crate::inject::target::everywhere;
-use crate::inject::transit::{linked, passes_traffic};
+use crate::inject::netns::processes;
+use crate::inject::netns::processes::{Listener, Processes};
+use crate::inject::netns::target::everywhere;
+use crate::inject::netns::transit::{linked, passes_traffic};
 use crate::linux::netns::NetNs;
 use crate::linux::sockets::{self, Connection, HeldSocket, TcpState};
 use crate::linux::veth::Links;

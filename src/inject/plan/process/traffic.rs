@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::fmt::Display;
 
 use crate::fault::Fault;
-use crate::inject::processes::Processes;
+use crate::inject::netns::processes::Processes;
 use crate::linux::sockets::HeldSocket;
 
 /// Maximum number of items listed in a note.

@@ -1,0 +1,373 @@
+//! A fault that this process has committed on this host: its notes, counters, lease and removal.
+
+use std::ops::Add;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Error, Result, bail};
+use ipnet::IpNet;
+
+use super::connections;
+use super::connections::Closed;
+use super::keepalive::Keepalive;
+use crate::fault::{Fault, Lifetime, Name, ResolvedPeer, in_place, list_peers};
+use crate::inject::companion;
+use crate::inject::evidence::read_back;
+use crate::inject::heal::delete::{Removed, Site, remove};
+use crate::inject::heal::renew::{renew, renew_owned};
+use crate::inject::netns::target::NetnsTarget;
+use crate::inject::outcome::{Cause, EarlyEnd, Outcome};
+use crate::inject::plan::FaultPlan;
+use crate::inject::read::active::{ActiveFault, overlap_note};
+use crate::inject::read::counters::{BothHits, Packets};
+use crate::inject::read::survey::{Survey, complete, counted};
+use crate::inject::read::tables::search;
+use crate::inject::slow::{Dropped, RunningLine, late_devices};
+use crate::inject::transaction::{is_met, own, undo};
+use crate::linux::nft::Nft;
+
+/// Time limit for reading the other faults of a namespace, which only affects notes.
+const OVERLAP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A committed fault, in all of its namespaces. Dropping it heals nothing, except that a held fault ends with its sockets.
+pub(crate) struct LocalFault {
+    pub(crate) parts: Vec<LocalPart>,
+    /// The time between the first commit and the last.
+    pub(crate) spread: Duration,
+    pub(crate) last_commit: Option<Instant>,
+}
+
+/// The fault in one namespace. A part without rules has only replaced other faults.
+pub(crate) struct LocalPart {
+    pub(crate) plan: FaultPlan,
+    pub(in crate::inject) nft: Arc<Nft>,
+    pub(crate) replaced: Vec<ActiveFault>,
+    /// The time to build and commit the transaction.
+    pub(crate) took: Duration,
+    pub(crate) closed: Closed,
+    /// The committed companions of the plan. Their closed connections count as this part's.
+    pub(in crate::inject) companions: Vec<LocalPart>,
+    /// Set for a held fault on a kernel without owner tables.
+    pub(in crate::inject) keepalive: Option<Keepalive>,
+}
+
+impl LocalFault {
+    /// The parts that have rules.
+    pub(crate) fn active_parts(&self) -> impl Iterator<Item = &LocalPart> {
+        self.parts.iter().filter(|part| part.plan.has_rules())
+    }
+
+    pub(crate) fn name(&self) -> Option<&Name> {
+        self.parts.first().map(|part| &part.plan.fault.name)
+    }
+
+    pub(crate) fn is_listed_as(&self, listed: &ActiveFault) -> bool {
+        self.parts.iter().any(|part| listed.is(&part.plan.fault))
+    }
+
+    /// Warnings for the user, without duplicates.
+    pub(crate) fn notes(&self) -> Vec<String> {
+        let mut notes = Vec::new();
+        for note in self.active_parts().flat_map(LocalPart::notes) {
+            if !notes.contains(&note) {
+                notes.push(note);
+            }
+        }
+        notes
+    }
+
+    pub(crate) fn targets(&self) -> Result<Vec<NetnsTarget>> {
+        self.active_parts().map(|part| part.plan.place.try_clone()).collect()
+    }
+
+    /// The sum over all namespaces. Fails if the fault is gone from any of them.
+    pub(crate) fn hits(&self) -> Result<BothHits> {
+        self.active_parts().try_fold(BothHits::default(), |sum, part| {
+            part.check_lease()?;
+            let hits =
+                part.hits()?.with_context(|| format!("{} was removed by another process", part.plan.fault.name))?;
+            Ok(sum + hits)
+        })
+    }
+
+    /// The sum over the namespaces that still have the fault.
+    pub(crate) fn packets(&self) -> Result<Option<Packets>> {
+        let counts = self.active_parts().map(|part| Ok(part.hits()?.map(BothHits::packets)));
+        Ok(Packets::sum(counts.collect::<Result<Vec<_>>>()?))
+    }
+
+    fn lines(&self) -> impl Iterator<Item = &RunningLine> {
+        self.parts.iter().filter_map(|part| part.plan.line.as_ref())
+    }
+
+    /// What a slow fault has dropped so far. `None` for other kinds.
+    pub(crate) fn dropped(&self) -> Option<Dropped> {
+        self.parts.iter().filter_map(LocalPart::dropped).reduce(Add::add)
+    }
+
+    /// Describes the packets that a slow fault has dropped, and the devices that it has missed.
+    pub(crate) fn slow_link_notes(&self) -> Vec<String> {
+        let missed = |LocalPart { plan, .. }: &LocalPart| {
+            let late = plan.line.as_ref().and_then(|_| late_devices(&plan.place.ns, &plan.facts.delay_line).ok())?;
+            let (names, place) = (late.join(", "), in_place(&plan.place.label));
+            (!late.is_empty()).then(|| format!("devices that were added later {place} were not slowed: {names}"))
+        };
+        self.dropped().and_then(Dropped::note).into_iter().chain(self.parts.iter().filter_map(missed)).collect()
+    }
+
+    /// Whether the fault ends with this process, even if it has a lease.
+    pub(crate) fn needs_holder(&self) -> bool {
+        self.active_parts().any(|part| part.plan.fault.kind.needs_holder())
+    }
+
+    /// Sets the remaining lease.
+    pub(crate) fn renew(&self, lease: Duration) -> Result<()> {
+        let name = self.name().context("the fault has been healed")?;
+        if self.needs_holder() {
+            return self.active_parts().try_for_each(|part| renew_owned(&part.plan, &part.nft, lease));
+        }
+        let found = Survey::of(self.targets()?.into_iter().map(Ok), false).check()?;
+        if renew(&found, name, lease)?.len() < self.active_parts().count() {
+            bail!("{name} was removed by another process");
+        }
+        Ok(())
+    }
+
+    /// When the first lease ends, or slightly earlier. `None` without a lease.
+    pub(in crate::inject) fn lease_end(&self) -> Option<Instant> {
+        let Lifetime::Lease(lease) = self.active_parts().next()?.plan.fault.lifetime else { return None };
+        let slowest = self.parts.iter().map(|part| part.took).max()?;
+        self.last_commit?.checked_sub(self.spread + slowest)?.checked_add(lease)
+    }
+
+    /// The shortest remaining lease of the parts that the kernel still has.
+    pub(in crate::inject) fn lease_left(&self) -> Result<Option<Duration>> {
+        let left = self.active_parts().map(|part| read_back::lease_left(&part.plan, &part.nft));
+        Ok(left.collect::<Result<Vec<_>>>()?.into_iter().flatten().min())
+    }
+
+    /// Reads the rules back. `packets` are the counts so far.
+    pub(in crate::inject) fn outcome(&self, packets: Option<Packets>) -> Result<Outcome> {
+        let mut outcome = Outcome { packets, dropped: self.dropped(), ..Outcome::default() };
+        for part in self.active_parts().flat_map(LocalPart::with_companions) {
+            outcome.early_ends.extend(read_back::find_defect(&part.plan, &part.nft)?.into_iter().chain(part.lapse()));
+        }
+        Ok(outcome)
+    }
+
+    /// Reads the rules back, and heals all namespaces at the same time. Also returns why the fault may still be active.
+    pub(in crate::inject) fn heal(&self) -> (Outcome, Vec<Error>) {
+        self.lines().for_each(RunningLine::release);
+        let (mut outcome, mut errors) = (Outcome { dropped: self.dropped(), ..Outcome::default() }, Vec::new());
+        let companions: Vec<_> = self.active_parts().flat_map(|part| part.with_companions().skip(1)).collect();
+        for parts in [companions, self.active_parts().collect()] {
+            let defects: Vec<_> = parts.iter().map(|part| read_back::find_defect(&part.plan, &part.nft)).collect();
+            for ((part, defect), Removed { mut faults, failed }) in parts.iter().zip(defects).zip(remove_parts(&parts))
+            {
+                let packets = faults.pop().map(|gone| part.final_count(&gone));
+                let is_gone = packets.is_none() && failed.is_none();
+                let defect = defect.unwrap_or_else(|error| Some(Cause::Other.with(format!("{error:#}"))));
+                let defect = defect.or_else(|| is_gone.then(|| read_back::removed(&part.plan)));
+                let early_ends = defect.into_iter().chain(part.lapse()).collect();
+                outcome.add(Outcome { packets, early_ends, dropped: None });
+                errors.extend(failed.map(|error| error.context(in_place(&part.plan.place.label))));
+            }
+        }
+        (outcome, errors)
+    }
+
+    /// Commits the companions of all parts. Rolls the fault back if that fails.
+    pub(super) fn commit_companions(mut self) -> Result<Self> {
+        if let Err(error) = self.parts.iter_mut().try_for_each(LocalPart::commit_companions) {
+            return Err(self.roll_back(error));
+        }
+        if self.active_parts().any(|part| part.with_companions().count() > 1) {
+            self.spread += self.last_commit.replace(Instant::now()).map_or(Duration::ZERO, |last| last.elapsed());
+        }
+        Ok(self)
+    }
+
+    /// Starts renewing the parts that are held by a lease. Rolls the fault back if that fails.
+    pub(super) fn start_keepalives(mut self) -> Result<Self> {
+        let first_commit = self.last_commit.and_then(|last| last.checked_sub(self.spread));
+        let started = self.parts.iter_mut().try_for_each(|part| part.start_keepalive(first_commit));
+        match started {
+            Ok(()) => Ok(self),
+            Err(error) => Err(self.roll_back(error)),
+        }
+    }
+
+    /// Ends the open connections that the kind of fault ends. Rolls the fault back if that fails.
+    pub(super) fn end_connections(mut self) -> Result<Self> {
+        let ended = self.parts.iter_mut().try_for_each(|part| {
+            let closed = part.close_connections(&part.replaced);
+            part.closed = closed.with_context(|| in_place(&part.plan.place.label))?;
+            Ok(())
+        });
+        match ended {
+            Ok(()) => Ok(self),
+            Err(error) => Err(self.roll_back(error)),
+        }
+    }
+
+    /// Removes the fault and restores those that it replaced. Returns `cause` with the result added.
+    pub(crate) fn roll_back(&self, cause: Error) -> Error {
+        self.lines().for_each(RunningLine::release);
+        let companions = self.parts.iter().flat_map(|part| &part.companions);
+        let companions = companions.map(|part| companion::undo(&part.plan, &part.nft, &part.replaced));
+        let own = self.parts.iter().map(|part| undo(&part.plan, &part.nft, &part.replaced));
+        let failures = companions.chain(own).filter_map(Result::err);
+        let ended: usize = self.parts.iter().map(|part| part.closed.ended).sum();
+        let ended = if ended > 0 { format!("; connections already closed: {ended}") } else { String::new() };
+        describe_rollback(cause, &format!(" (the fault was rolled back{ended})"), failures)
+    }
+}
+
+/// Removes the parts at the same time.
+fn remove_parts(parts: &[&LocalPart]) -> Vec<Removed> {
+    let mut sites = Vec::new();
+    for LocalPart { plan, nft, .. } in parts {
+        // Another fault may have taken over the name.
+        let is_own = |found: &ActiveFault| found.is(&plan.fault);
+        sites.push(Site { ns: &plan.place.ns, nft, is_meant: Box::new(is_own) });
+    }
+    remove(&sites)
+}
+
+impl LocalPart {
+    /// This part and its companions that have rules.
+    pub(in crate::inject) fn with_companions(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.companions.iter().filter(|companion| companion.plan.has_rules()))
+    }
+
+    fn commit_companions(&mut self) -> Result<()> {
+        for (plan, nft) in std::mem::take(&mut self.plan.companions) {
+            let (start, (_, inode)) = (Instant::now(), self.plan.place.ns.id()?);
+            let obsolete: Vec<_> = self.replaced.iter().map(|old| old.name.companion(inode)).collect();
+            let replaced = companion::commit(&plan, &nft, &obsolete)?;
+            let (took, closed) = (start.elapsed(), Closed::default());
+            self.companions.push(Self { plan, nft, replaced, took, closed, companions: Vec::new(), keepalive: None });
+        }
+        Ok(())
+    }
+
+    /// Ends the direct connections first, so that the companions find only the NATed ones.
+    pub(in crate::inject) fn close_connections(&self, replaced: &[ActiveFault]) -> Result<Closed> {
+        let mut closed = Closed::default();
+        for part in self.with_companions() {
+            closed.add(&connections::close(&part.plan, replaced)?);
+        }
+        Ok(closed)
+    }
+
+    /// `None` if another process has removed the fault or a companion.
+    pub(crate) fn hits(&self) -> Result<Option<BothHits>> {
+        self.hits_by(&self.nft)
+    }
+
+    fn final_count(&self, healed: &ActiveFault) -> Packets {
+        healed.hits().packets() + self.closed.hits(self.plan.fault.kind)
+    }
+
+    fn start_keepalive(&mut self, first_commit: Option<Instant>) -> Result<()> {
+        if self.plan.rules.tables.iter().any(|table| table.holder.is_some()) {
+            let active_since = first_commit.filter(|_| self.plan.rules.has_gates());
+            self.keepalive = Some(Keepalive::start(&self.plan, active_since)?);
+        }
+        self.companions.iter_mut().try_for_each(|companion| companion.start_keepalive(first_commit))
+    }
+
+    fn check_lease(&self) -> Result<()> {
+        let checked = self.keepalive.as_ref().map_or(Ok(()), Keepalive::check);
+        let checked = checked.and(self.plan.line.as_ref().map_or(Ok(()), RunningLine::check));
+        checked.with_context(|| format!("{} was interrupted", self.plan.fault.name))
+    }
+
+    pub(in crate::inject) fn dropped(&self) -> Option<Dropped> {
+        self.plan.line.as_ref().map(RunningLine::dropped)
+    }
+
+    fn lapse(&self) -> Option<EarlyEnd> {
+        self.check_lease().err().map(|error| Cause::Lapsed.with(error.root_cause().to_string()))
+    }
+
+    pub(in crate::inject) fn hits_by(&self, nft: &Nft) -> Result<Option<BothHits>> {
+        let found = own(&self.plan, nft)?;
+        let mut sum = counted(nft, found.into_iter().collect())?.first().map(ActiveFault::hits);
+        for companion in self.with_companions().skip(1) {
+            let hits = companion.hits_by(&Nft::open(&companion.plan.place.ns)?)?;
+            sum = sum.zip(hits).map(|(sum, hits)| sum + hits);
+        }
+        Ok(sum)
+    }
+
+    /// The names and final counts of the replaced faults.
+    pub(crate) fn replaced_counts(&self) -> Vec<(Name, Packets)> {
+        let inode = self.plan.place.ns.id().unwrap_or_default().1;
+        let count = |old: &ActiveFault| {
+            let companions = self.companions.iter().flat_map(|companion| &companion.replaced);
+            let companions = companions.filter(|companion| companion.name == old.name.companion(inode));
+            (old.name.clone(), companions.map(ActiveFault::hits).fold(old.hits(), Add::add).packets())
+        };
+        self.replaced.iter().map(count).collect()
+    }
+
+    fn notes(&self) -> Vec<String> {
+        let replaced = self.replaced.iter().filter_map(|old| replacement_note(old, &self.plan.fault));
+        let planned = self.with_companions().flat_map(|part| part.plan.notes.clone());
+        let notes = self.closed.warnings().into_iter().chain(planned).chain(replaced);
+        notes.chain(self.overlap_notes().unwrap_or_default()).collect()
+    }
+
+    fn overlap_notes(&self) -> Result<Vec<String>> {
+        let fault = &self.plan.fault;
+        // A timeout would leave the socket that owns the fault unusable.
+        let nft = Nft::open_until(&self.plan.place.ns, Instant::now() + OVERLAP_TIMEOUT)?;
+        let nearby = search(&nft, |other| other.name != fault.name && other.may_overlap(&fault.peers))?;
+        let others = complete(&nft, nearby)?.into_iter().filter(|other| other.is_active() && is_met(other, fault));
+        Ok(others.map(|other| overlap_note(&other)).collect())
+    }
+}
+
+/// Describes the side effects of replacing `old` by `new`, if there are any.
+fn replacement_note(old: &ActiveFault, new: &Fault) -> Option<String> {
+    let name = &old.name;
+    if old.is_share() {
+        // A held partition ends with its holder, which may also have been told to release it.
+        return (!new.is_share() && old.owner.is_none()).then(|| {
+            format!(
+                "partition {name} was replaced only in the targeted namespaces; run `playdead heal {name}` to \
+                 remove the rest"
+            )
+        });
+    }
+    if !old.is_active() {
+        return None;
+    }
+    let ended = |peers: &[ResolvedPeer], scope: &str| {
+        format!("replaced {name}: {} {} is no longer active{scope}", old.kind_name(), list_peers(peers))
+    };
+    // Replacing a dead host by a dead process on that host is intended.
+    let is_covered = |peer: &ResolvedPeer| {
+        new.peers.iter().any(|new| new.covers(peer) || (peer.ports.is_none() && new.net.contains(&peer.net)))
+    };
+    let healed: Vec<_> = old.peers.iter().filter(|peer| !is_covered(peer)).cloned().collect();
+    if !healed.is_empty() {
+        return Some(ended(&healed, ""));
+    }
+    let is_within = |end: &IpNet| new.with.iter().any(|with| with.contains(end));
+    let is_narrower = !new.with.is_empty() && (old.with.is_empty() || !old.with.iter().all(is_within));
+    is_narrower.then(|| ended(&old.peers, " outside the new --with addresses"))
+}
+
+/// Adds to `cause` that nothing was changed, or which rollbacks failed.
+pub(super) fn describe_rollback(cause: Error, details: &str, failures: impl Iterator<Item = Error>) -> Error {
+    let failures: Vec<_> = failures.map(|error| format!("{error:#}")).collect();
+    if failures.is_empty() {
+        return cause.context(format!("nothing was changed{details}"));
+    }
+    cause.context(format!(
+        "rollback failed, so the fault may still be active (check `playdead status`): {}",
+        failures.join("; ")
+    ))
+}

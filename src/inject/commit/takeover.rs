@@ -1,0 +1,139 @@
+//! Replaces faults that another playdead process holds.
+//!
+//! Only the holder's socket can delete their tables, and the new fault may need the same name. So the new rules are
+//! first committed under a temporary name, as a *successor*. A signal then wakes the holder, which finds the successor
+//! and heals its own fault. The real commit finally replaces the successor, so the peer is never healthy in between.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Error, Result, bail, ensure};
+
+use crate::error::is_of;
+use crate::fault::{Fault, Lifetime, Name, in_place};
+use crate::inject::heal::holder::{wake, wakeable_holder};
+use crate::inject::plan::fallback;
+use crate::inject::plan::{FaultPlan, FaultPlans};
+use crate::inject::read::active::ActiveFault;
+use crate::inject::read::survey::complete;
+use crate::inject::read::tables::{Tables, outline, search};
+use crate::inject::transaction::{HeldByOther, RACE_TIMEOUT, is_met, retry_on_race};
+use crate::linux::child::poll_until;
+use crate::linux::nft::Nft;
+use crate::nft::compile;
+use crate::nft::encode::Builder;
+
+/// How long a holder may take to heal its fault.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_millis(5);
+
+/// The successors that this process has committed. Dropping this removes those that the real commit has not replaced.
+#[derive(Default)]
+pub(super) struct Takeover {
+    successors: Vec<(Arc<Nft>, Name)>,
+    /// The faults that their holders have healed, each with the index of its plan.
+    released: Vec<(usize, ActiveFault)>,
+    deadline: Option<Instant>,
+}
+
+impl Takeover {
+    /// If `error` says that the plans replace held faults, makes their holders heal them. Returns whether to try again.
+    pub(in crate::inject) fn run(&mut self, planned: &mut FaultPlans, error: &Error) -> Result<bool> {
+        if !is_of::<HeldByOther>(error) {
+            return Ok(false);
+        }
+        let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + RELEASE_TIMEOUT);
+        let held = find_held(planned)?;
+        if held.is_empty() {
+            // The holder is still healing the rest of a partition, or another takeover is in progress.
+            std::thread::sleep(RETRY_DELAY);
+            return Ok(Instant::now() < deadline);
+        }
+        fallback::detect(planned)?;
+        for (index, (plan, nft)) in planned.iter().enumerate() {
+            if held.iter().any(|(at, _)| *at == index) {
+                self.commit_successor(plan, nft).with_context(|| in_place(&plan.place.label))?;
+            }
+        }
+        for (index, fault) in &held {
+            wakeable_holder(&planned[*index].0.place, fault)?.map(wake).transpose()?;
+        }
+        for (index, fault) in &held {
+            let is_same = |found: &ActiveFault| found.since() == fault.since();
+            let tables = || Tables::named(&planned[*index].1, &fault.name);
+            ensure!(
+                poll_until(deadline, || tables().is_ok_and(|tables| !tables.outline().iter().any(is_same))),
+                "cannot replace {}: the process that holds it is stopped or busy",
+                fault.name
+            );
+        }
+        self.released.extend(held);
+        Ok(true)
+    }
+
+    fn commit_successor(&mut self, plan: &FaultPlan, nft: &Arc<Nft>) -> Result<()> {
+        let name = plan.fault.name.successor();
+        if self.successors.iter().any(|(own, own_name)| Arc::ptr_eq(own, nft) && *own_name == name) {
+            return Ok(());
+        }
+        let rules = compile(&Fault { name: name.clone(), lifetime: Lifetime::Held, ..plan.fault.clone() }, &plan.facts);
+        // Another process may be taking over the same name.
+        retry_on_race(RACE_TIMEOUT, || {
+            let mut batch = Builder::new(plan.facts.loopback);
+            batch.add(&rules);
+            nft.commit(&batch.finalize())
+        })?;
+        self.successors.push((Arc::clone(nft), name));
+        Ok(())
+    }
+
+    /// Corrects the list of what a plan has replaced, in which the kernel shows the successor instead.
+    pub(super) fn correct(&self, index: usize, replaced: &mut Vec<ActiveFault>) {
+        replaced.retain(|fault| !fault.name.is_successor());
+        replaced.extend(self.released.iter().filter(|(at, _)| *at == index).map(|(_, fault)| fault.clone()));
+    }
+}
+
+impl Drop for Takeover {
+    fn drop(&mut self) {
+        for (nft, name) in &self.successors {
+            let Ok(Some(left)) = Tables::named(nft, name).map(|tables| tables.outline().pop()) else { continue };
+            let mut batch = Builder::new(0);
+            left.families.iter().for_each(|family| batch.delete_table(*family, &name.table()));
+            // If this fails, the tables end with their socket.
+            let _ = nft.commit(&batch.finalize());
+        }
+    }
+}
+
+/// Whether `error` says that the plans replace held faults. Fails if [`Takeover::run`] could not free them.
+pub(super) fn is_possible(planned: &FaultPlans, error: &Error) -> Result<bool> {
+    Ok(is_of::<HeldByOther>(error) && find_held(planned).map(|_| true)?)
+}
+
+/// The faults that the plans replace and other sockets hold, each with the index of its plan. Fails if a holder cannot
+/// be asked to heal its fault.
+fn find_held(planned: &FaultPlans) -> Result<Vec<(usize, ActiveFault)>> {
+    let mut held = Vec::new();
+    for (index, (plan, nft)) in planned.iter().enumerate() {
+        let (port, mut others) = (nft.port()?, outline(nft)?);
+        others.retain(|other| other.owner.is_some_and(|owner| owner != port));
+        others.retain(|other| !other.name.is_companion() && !other.name.is_successor());
+        for other in complete(nft, others)?.into_iter().filter(|other| is_met(other, &plan.fault)) {
+            if !plan.has_rules() {
+                bail!("cannot replace {} {}: use another --name", other.name, in_place(&plan.place.label));
+            }
+            wakeable_holder(&plan.place, &other)?;
+            held.push((index, other));
+        }
+    }
+    Ok(held)
+}
+
+/// Whether another process has committed a successor of the plan's fault.
+pub(in crate::inject) fn has_successor(plan: &FaultPlan) -> Result<bool> {
+    // The thread of a flap uses the plan's own socket.
+    let nft = Nft::open(&plan.place.ns)?;
+    let successors = complete(&nft, search(&nft, |other| other.name.is_successor())?)?;
+    Ok(successors.iter().any(|other| other.name == plan.fault.name.successor() || is_met(other, &plan.fault)))
+}

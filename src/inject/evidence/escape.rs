@@ -1,0 +1,77 @@
+//! Detects traffic that escapes intact rules, because a target has restarted or a peer has a new address.
+
+use std::net::IpAddr;
+use std::sync::mpsc::channel;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+
+use crate::error::NotRunning;
+use crate::fault::ResolvedPeer;
+use crate::inject::netns::target::{NetnsTarget, Selector};
+use crate::inject::outcome::{Cause, EarlyEnd};
+use crate::inject::plan::FaultPlan;
+use crate::inject::prepare::partition::cgroup_of;
+use crate::linux::netns::NetNs;
+use crate::linux::resolve;
+use crate::linux::thread::start;
+
+/// Another fault may block the name server. A client cannot learn a new address then either.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What has happened to a target since it was opened.
+pub(in crate::inject) enum Departure {
+    /// No traffic escapes the fault through a container that has only stopped.
+    Stopped(String),
+    Restarted(EarlyEnd),
+}
+
+impl Departure {
+    pub(in crate::inject) fn of(target: &NetnsTarget) -> Option<Self> {
+        let origin = &target.origin;
+        let restarted = |text: String| Self::Restarted(Cause::Restarted.with(text));
+        // The current namespace depends on the calling thread.
+        if *origin == Selector::Here {
+            return None;
+        }
+        Some(match target.is_replaced() {
+            Ok(true) => restarted(format!("{origin} restarted with a new network namespace")),
+            Ok(false) => return None,
+            Err(_) if !origin.is_container() => return None,
+            Err(error) if error.is::<NotRunning>() => Self::Stopped(format!("{origin} has stopped")),
+            Err(error) => restarted(format!("{origin} has stopped and may have restarted ({error:#})")),
+        })
+    }
+}
+
+/// The partitioned processes that have restarted into a cgroup which the rules do not match.
+pub(in crate::inject) fn restarted_processes(plan: &FaultPlan) -> impl Iterator<Item = EarlyEnd> {
+    let restarted = plan.fault.members.iter().filter(|member| {
+        cgroup_of(&plan.place.ns, &member.name, &member.serves).is_ok_and(|cgroup| cgroup != member.group)
+    });
+    restarted.map(|member| Cause::Restarted.with(format!("node {} restarted in a new cgroup", member.name)))
+}
+
+/// The host names among the peers that now resolve to an address which the rules do not match. A lookup can itself
+/// match the rules, so call this only after the counters are final.
+pub(in crate::inject) fn moved_hosts(plan: &FaultPlan) -> Vec<EarlyEnd> {
+    let deadline = Instant::now() + LOOKUP_TIMEOUT;
+    let moved = |old: &Vec<ResolvedPeer>| {
+        let first = old.first()?;
+        let name = first.label.as_ref()?;
+        let is_matched = |address: &IpAddr| {
+            let now = ResolvedPeer { net: address.to_canonical().into(), ports: first.ports, label: None };
+            old.iter().chain(&plan.fault.peers).any(|peer| peer.covers(&now))
+        };
+        let new = look_up_until(&plan.place.ns, name, deadline).ok()?.into_iter().find(|one| !is_matched(one))?;
+        Some(Cause::Moved.with(format!("{name} moved from {} to {new}", first.net.addr())))
+    };
+    plan.host_names.iter().filter_map(moved).collect()
+}
+
+fn look_up_until(ns: &NetNs, name: &str, deadline: Instant) -> Result<Vec<IpAddr>> {
+    anyhow::ensure!(Instant::now() < deadline, "timed out");
+    let (ns, name, (send, found)) = (ns.try_clone()?, name.to_owned(), channel());
+    start(move || drop(send.send(resolve::addresses(&ns, &name))))?;
+    found.recv_timeout(deadline.saturating_duration_since(Instant::now()))?
+}

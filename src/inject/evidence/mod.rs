@@ -1,0 +1,4 @@
+//! Finds out whether a fault has ended early.
+
+pub(super) mod escape;
+pub(super) mod read_back;

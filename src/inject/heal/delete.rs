@@ -1,0 +1,135 @@
+//! Takes faults away, in one namespace or from the same moment on in many.
+
+use std::collections::HashMap;
+use std::time::Instant;
+
+use anyhow::{Context, Error, Result};
+
+use super::resume::send_answers;
+use crate::inject::read::active::ActiveFault;
+use crate::inject::read::survey::{READ_TIMEOUT, counted, expired};
+use crate::inject::read::tables::outline;
+use crate::inject::transaction::RACE_TIMEOUT;
+use crate::linux::netns::NetNs;
+use crate::linux::nft::{Nft, Unanswered, is_race};
+use crate::linux::thread::{at_most, threads_for};
+use crate::nft::Family;
+use crate::nft::encode::{Builder, Finalized, family, parse_chain, request_chains};
+
+/// Where faults are to go, and which.
+pub(crate) struct Site<'a> {
+    pub(crate) ns: &'a NetNs,
+    pub(crate) nft: &'a Nft,
+    pub(crate) is_meant: Box<dyn Fn(&ActiveFault) -> bool + Sync + 'a>,
+}
+
+/// What came of one site.
+#[derive(Default)]
+pub(crate) struct Removed {
+    /// Those that are gone, with their hits.
+    pub(crate) faults: Vec<ActiveFault>,
+    /// Why others are not.
+    pub(crate) failed: Option<Error>,
+}
+
+/// Lets all packets pass everywhere at one moment, and then deletes the tables, until the kernel shows none left. What
+/// somebody else has taken away before is not among them; what another process holds stays. What has expired goes as well.
+pub(crate) fn remove(sites: &[Site]) -> Vec<Removed> {
+    let until = Instant::now() + RACE_TIMEOUT;
+    let threads = threads_for(sites.len());
+    let mut removed: Vec<_> = sites.iter().map(|_| Removed::default()).collect();
+    let mut left: Vec<_> = (0..sites.len()).collect();
+    while !left.is_empty() {
+        let prepared = at_most(threads, left.iter().map(|index| || Round::prepare(&sites[*index])).collect());
+        let mut rounds = Vec::new();
+        for (index, prepared) in left.drain(..).zip(prepared) {
+            match prepared {
+                Ok(round) => rounds.extend(round.map(|round| (index, round))),
+                Err(error) => removed[index].failed = Some(error),
+            }
+        }
+        let passed = at_most(threads, rounds.iter().map(|(_, round)| || round.nft.commit(&round.pass)).collect());
+        let indices: Vec<_> = rounds.iter().map(|(index, _)| *index).collect();
+        let delete =
+            rounds.into_iter().zip(passed).map(|((_, round), passed)| move || passed.and_then(|()| round.delete()));
+        for (index, deleted) in indices.into_iter().zip(at_most(threads, delete.collect())) {
+            match deleted {
+                Ok(faults) => removed[index].faults.extend(faults),
+                // Somebody else was faster with some of it, or it is not known what came of it: the next look tells.
+                Err(error) if (is_race(&error) || error.is::<Unanswered>()) && Instant::now() < until => {}
+                Err(error) => {
+                    removed[index].failed = Some(error);
+                    continue;
+                }
+            }
+            left.push(index);
+        }
+    }
+    removed
+}
+
+/// What is there of it, and how it goes.
+struct Round<'a> {
+    ns: &'a NetNs,
+    nft: &'a Nft,
+    faults: Vec<ActiveFault>,
+    pass: Finalized,
+    delete: Finalized,
+}
+
+impl<'a> Round<'a> {
+    /// `None`: nothing is left.
+    fn prepare(site: &Site<'a>) -> Result<Option<Self>> {
+        let nft = site.nft;
+        let port = nft.port()?;
+        nft.read_until(Some(Instant::now() + READ_TIMEOUT));
+        let mut faults = outline(nft)?;
+        faults.retain(|fault| fault.owner.is_none_or(|owner| owner == port) && (site.is_meant)(fault));
+        if faults.is_empty() {
+            nft.read_until(None);
+            return Ok(None);
+        }
+        let mut hooked: HashMap<(String, Option<Family>), Vec<String>> = HashMap::new();
+        for chain in nft.dump(&request_chains())?.iter().filter_map(|message| parse_chain(message)) {
+            if chain.hook.is_some() {
+                hooked.entry((chain.table, family(chain.family))).or_default().push(chain.name);
+            }
+        }
+        let (mut pass, mut delete) = (Builder::new(0), Builder::new(0));
+        for (fault, family) in faults.iter().flat_map(|fault| fault.families.iter().map(move |family| (fault, *family)))
+        {
+            let table = (fault.name.table(), Some(family));
+            pass.let_pass(family, &table.0, hooked.get(&table).into_iter().flatten());
+            delete.delete_table(family, &table.0);
+        }
+        nft.read_until(None);
+        Ok(Some(Self { ns: site.ns, nft, faults, pass: pass.finalize(), delete: delete.finalize() }))
+    }
+
+    fn delete(self) -> Result<Vec<ActiveFault>> {
+        let faults = counted(self.nft, self.faults)?;
+        // Without it the answers come later.
+        let _ = send_answers(self.ns, self.nft, &faults);
+        let names = || faults.iter().map(|fault| fault.name.to_string()).collect::<Vec<_>>().join(", ");
+        self.nft.commit(&self.delete).with_context(|| format!("cannot heal {}", names()))?;
+        log::debug!("deleted the tables of {}", names());
+        // Removing expired faults is optional.
+        let _ = sweep(self.nft);
+        Ok(faults)
+    }
+}
+
+/// Deletes what has expired: every packet still passes its rules. Whoever changes rules in a namespace does so.
+pub(crate) fn sweep(nft: &Nft) -> Result<()> {
+    let mut batch = Builder::new(0);
+    // One may be made anew by the same name meanwhile.
+    batch.only_in(nft.generation()?);
+    let expired = expired(nft)?;
+    if expired.is_empty() {
+        return Ok(());
+    }
+    for fault in expired {
+        fault.families.iter().for_each(|family| batch.delete_table(*family, &fault.name.table()));
+    }
+    nft.commit(&batch.finalize())
+}

@@ -1,0 +1,81 @@
+//! Extends leases.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+
+use super::delete::sweep;
+use crate::error::Usage;
+use crate::fault::{Lifetime, Name, in_place};
+use crate::inject::companion;
+use crate::inject::plan::FaultPlan;
+use crate::inject::read::active::ActiveFault;
+use crate::inject::read::survey::{Surveyed, complete, faults_of};
+use crate::inject::read::tables::outline;
+use crate::inject::transaction::own;
+use crate::linux::nft::{Nft, is_race};
+use crate::nft::encode::{Builder, Finalized};
+use crate::nft::renewed;
+
+/// Resets the lease of the faults called `name` to expire `lease` from now. Returns the labels of their namespaces.
+pub(crate) fn renew(found: &[Surveyed], name: &Name, lease: Duration) -> Result<Vec<String>> {
+    Lifetime::Lease(lease).check().map_err(Usage)?;
+    let selected = || faults_of(found).filter(|(_, fault)| fault.name == *name);
+    for (surveyed, fault) in selected() {
+        fault.require_meta().with_context(|| format!("cannot renew {name} {}", in_place(&surveyed.place.label)))?;
+    }
+    // A flapping fault also uses a lease, but its holder manages that lease.
+    let is_renewable = |fault: &ActiveFault| fault.lease().is_some() && fault.owner.is_none();
+    if let Some((surveyed, fault)) = selected().find(|(_, fault)| !is_renewable(fault)) {
+        let until = if fault.owner.is_some() { "until the process holding it exits" } else { "until it is healed" };
+        bail!("{name} {} has no lease to extend; it lasts {until}", in_place(&surveyed.place.label));
+    }
+    if let Some((surveyed, _)) = selected().find(|(_, fault)| fault.has_expired())
+        // A fault that was removed while being read also appears expired.
+        && outline(&surveyed.nft)?.iter().any(|current| current.name == *name)
+    {
+        bail!("{name} {} has expired; inject it again", in_place(&surveyed.place.label));
+    }
+    let companions = companion::find(found, |fault| fault.name == *name).check()?;
+    for (surveyed, fault) in faults_of(&companions) {
+        reset_lease(surveyed, fault, lease)?;
+    }
+    let mut labels = Vec::new();
+    for (surveyed, fault) in selected() {
+        if reset_lease(surveyed, fault, lease)? {
+            labels.push(surveyed.place.label.clone());
+        }
+    }
+    let changed = selected().map(|(surveyed, _)| surveyed).chain(&companions);
+    changed.for_each(|surveyed| drop(sweep(&surveyed.nft)));
+    Ok(labels)
+}
+
+/// Resets the lease of a fault whose tables belong to the socket `nft`. No other socket can change them.
+pub(in crate::inject) fn renew_owned(plan: &FaultPlan, nft: &Nft, lease: Duration) -> Result<()> {
+    Lifetime::Lease(lease).check().map_err(Usage)?;
+    let (name, place) = (&plan.fault.name, in_place(&plan.place.label));
+    if !matches!(plan.fault.lifetime, Lifetime::Lease(_)) {
+        bail!("{name} {place} has no lease to extend; it lasts until the process holding it exits");
+    }
+    let fault = complete(nft, own(plan, nft)?.into_iter().collect())?.pop();
+    let fault = fault.with_context(|| format!("{name} {place} was removed"))?;
+    if fault.left.is_some_and(|left| left.is_zero()) {
+        bail!("{name} {place} has expired; inject it again");
+    }
+    nft.commit(&renewal(&fault, lease)).context(place)
+}
+
+fn renewal(fault: &ActiveFault, lease: Duration) -> Finalized {
+    let (mut batch, set) = (Builder::new(0), renewed(lease));
+    fault.families.iter().for_each(|family| batch.renew(*family, &fault.name.table(), &set));
+    batch.finalize()
+}
+
+/// Returns false if the fault was healed concurrently.
+fn reset_lease(surveyed: &Surveyed, fault: &ActiveFault, lease: Duration) -> Result<bool> {
+    match surveyed.nft.commit(&renewal(fault, lease)) {
+        Err(error) if is_race(&error) => Ok(false),
+        other => other.map(|()| true).with_context(|| in_place(&surveyed.place.label)),
+    }
+}

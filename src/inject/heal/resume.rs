@@ -1,0 +1,90 @@
+//! Triggers the retransmission of dropped replies when `hung-process` is healed.
+//!
+//! A process that really hung answers its pending requests as soon as it resumes. Under the fault, the process has
+//! already sent those replies, and they were dropped.
+
+use std::collections::HashMap;
+use std::net::{IpAddr, SocketAddr};
+
+use anyhow::Result;
+
+use crate::fault::Kind;
+use crate::inject::netns::target::everywhere;
+use crate::inject::read::active::ActiveFault;
+use crate::inject::read::survey::elements;
+use crate::linux::netns::NetNs;
+use crate::linux::nft::Nft;
+use crate::linux::sockets;
+use crate::linux::tcp_resend::{Unheard, resend};
+use crate::nft::SAID;
+
+/// Makes the processes of these faults retransmit their replies. The tables must still exist, but already accept all
+/// packets.
+pub(super) fn send_answers(ns: &NetNs, nft: &Nft, faults: &[ActiveFault]) -> Result<()> {
+    let hung = faults.iter().filter(|fault| matches!(fault.kind(), Some(Kind::HungProcess(_))));
+    let maps = hung.flat_map(|fault| fault.families.iter().map(move |family| (*family, fault.name.table())));
+    let entries =
+        maps.flat_map(|(family, table)| SAID.into_iter().flat_map(move |map| elements(nft, family, &table, map)));
+    let mut said: Vec<_> = entries.flatten().map(|entry| (entry.key, entry.data)).collect();
+    // The tables of one fault can have the same entries.
+    said.sort_unstable();
+    said.dedup();
+    if said.is_empty() {
+        return Ok(());
+    }
+    let here =
+        by_key(sockets::all_ends(ns)?.into_iter().flat_map(|(local, remote)| [(local, remote), (remote, local)]));
+    resend(ns, &mut said, |(key, sequence)| unheard(sequence, *here.get(&short(key))?))?;
+    if said.is_empty() {
+        return Ok(());
+    }
+    // A bridge has no address to send from, and on a router the map holds only half of an IPv6 address. So search the
+    // other namespaces for the process's socket.
+    for other in everywhere()?.filter_map(Result::ok) {
+        let theirs = by_key(sockets::all_ends(&other.ns).unwrap_or_default().into_iter());
+        // A namespace that has disappeared has nothing to retransmit.
+        let _ = resend(&other.ns, &mut said, |(key, sequence)| unheard(sequence, *theirs.get(&short(key))?));
+        if said.is_empty() {
+            return Ok(());
+        }
+    }
+    resend(ns, &mut said, |(key, sequence)| unheard(sequence, ends4(key)?))
+}
+
+/// The process's end of a connection, and the other end.
+type Ends = (SocketAddr, SocketAddr);
+
+fn unheard(sequence: &[u8], (from, to): Ends) -> Option<Unheard> {
+    Some(Unheard { from, to, sequence: u32::from_be_bytes(sequence.try_into().ok()?) })
+}
+
+fn by_key(all: impl Iterator<Item = Ends>) -> HashMap<Vec<u8>, Ends> {
+    all.map(|ends| (key(ends), ends)).collect()
+}
+
+/// The lookup key: both ports, followed by both IPv4 addresses or by the lower half of the other end's IPv6 address.
+fn key((from, to): Ends) -> Vec<u8> {
+    let ports = [from.port().to_be_bytes(), to.port().to_be_bytes()].concat();
+    let addresses = match (from.ip(), to.ip()) {
+        (IpAddr::V4(from), IpAddr::V4(to)) => [from.octets(), to.octets()].concat(),
+        (IpAddr::V6(_), IpAddr::V6(to)) => to.octets()[8..].to_vec(),
+        _ => Vec::new(),
+    };
+    [ports, addresses].concat()
+}
+
+/// Converts a key of the kernel's map to a lookup key, by removing the hash of the IPv6 addresses.
+fn short(key: &[u8]) -> Vec<u8> {
+    let (ports, rest) = key.split_at(key.len().min(4));
+    [ports, &rest[rest.len().saturating_sub(8)..]].concat()
+}
+
+fn ends4(key: &[u8]) -> Option<Ends> {
+    let (ports, addresses) = key.split_at_checked(4).filter(|(_, addresses)| addresses.len() == 8)?;
+    let end = |number: usize| {
+        let ip: [u8; 4] = addresses.chunks_exact(4).nth(number)?.try_into().ok()?;
+        let port = ports.chunks_exact(2).nth(number)?.try_into().ok()?;
+        Some((ip, u16::from_be_bytes(port)).into())
+    };
+    Some((end(0)?, end(1)?))
+}

@@ -1,0 +1,114 @@
+//! Recompiles plans for a kernel that lacks optional features, and describes what that costs.
+
+use std::sync::Arc;
+
+use anyhow::{Result, bail};
+
+use super::FaultPlan;
+use crate::error::Missing;
+use crate::fault::{Feature, Holder, KernelSupport, Kind, Lifetime, ResolvedPeer, in_place};
+use crate::inject::netns::kernel;
+use crate::linux::nft::Nft;
+use crate::nft::{HOLD_LEASE, compile};
+
+/// Adapts the plans to what is already known about the kernel.
+pub(super) fn assume(plans: &mut [(FaultPlan, Arc<Nft>)]) -> Result<()> {
+    adapt(plans, kernel::assumed()?).map(drop)
+}
+
+/// Asks the kernel and adapts the plans. Returns whether any of them changed.
+pub(in crate::inject) fn detect(plans: &mut [(FaultPlan, Arc<Nft>)]) -> Result<bool> {
+    let Some((_, nft)) = plans.first() else { return Ok(false) };
+    let support = kernel::detect(nft)?;
+    adapt(plans, support)
+}
+
+fn adapt(plans: &mut [(FaultPlan, Arc<Nft>)], support: KernelSupport) -> Result<bool> {
+    let mut has_changed = false;
+    for (plan, _) in plans.iter_mut() {
+        has_changed |= adapt(&mut plan.companions, support)?;
+    }
+    for (plan, nft) in plans.iter_mut().filter(|(plan, _)| plan.facts.support != support) {
+        let outdated_note = note(plan);
+        plan.facts.support = support;
+        plan.facts.holder = Some(nft.socket_id().map(|(port, inode)| Holder { port, inode })?);
+        if plan.has_rules() {
+            check_slow(plan)?;
+            check_loopback(plan)?;
+            plan.rules = compile(&plan.fault, &plan.facts);
+            plan.notes.retain(|note| Some(note) != outdated_note.as_ref());
+            plan.notes.extend(note(plan));
+            has_changed = true;
+        }
+    }
+    Ok(has_changed)
+}
+
+/// A slow fault has no fallback.
+fn check_slow(FaultPlan { fault, facts, .. }: &FaultPlan) -> Result<()> {
+    let lacking = [Feature::Egress, Feature::Owner].into_iter().find(|feature| !facts.support.has(*feature));
+    match (fault.kind, lacking) {
+        (Kind::Slow(_), Some(feature)) => bail!(Missing(format!("slow needs {feature} ({})", feature.requirement()))),
+        _ => Ok(()),
+    }
+}
+
+/// Whether the fault drops packets that this namespace sends to other hosts.
+fn drops_outgoing(FaultPlan { fault, facts, .. }: &FaultPlan) -> bool {
+    (fault.direction.to() && fault.kind.properties().disrupts_traffic)
+        || (fault.direction.from() && !facts.here.is_empty())
+}
+
+/// Without the egress hook, outgoing packets are discarded by routing them to the loopback device.
+fn check_loopback(plan: &FaultPlan) -> Result<()> {
+    if !plan.facts.support.has(Feature::Egress) && !plan.facts.loopback_is_up && drops_outgoing(plan) {
+        let (verb, place) = (plan.fault.kind.verb(), in_place(&plan.place.label));
+        bail!("on this kernel {verb} needs the loopback device, which is down {place}; run `ip link set lo up`");
+    }
+    Ok(())
+}
+
+/// One line about the missing features that matter for this plan.
+fn note(plan: &FaultPlan) -> Option<String> {
+    let relevant = plan.facts.support.missing().filter(|feature| matters(*feature, plan));
+    let mut limits: Vec<_> = relevant.filter_map(|feature| Some((feature.to_string(), cost(feature)?))).collect();
+    if !plan.facts.support.has(Feature::Egress) && !plan.facts.rewrites && drops_outgoing(plan) {
+        limits.push(("packet rewriting in user namespaces".into(), "local senders get EPERM".into()));
+    }
+    if !plan.facts.support.has(Feature::Egress) && plan.fault.kind == Kind::DeadHost && plan.facts.is_nat_router() {
+        let cost = "a retransmitted SYN to a NATed address can reach another backend";
+        limits.push((Feature::Egress.to_string(), cost.into()));
+    }
+    limits.sort();
+    let (mut features, costs): (Vec<_>, Vec<_>) = limits.into_iter().unzip();
+    features.dedup();
+    (!costs.is_empty()).then(|| format!("this kernel lacks {}: {}", features.join(", "), costs.join("; ")))
+}
+
+fn matters(feature: Feature, FaultPlan { fault, facts, .. }: &FaultPlan) -> bool {
+    let is_whole_host = fault.kind == Kind::DeadHost && fault.peers.iter().any(|peer| peer.ports.is_none());
+    let is_local_process = fault.kind.needs_port() && !facts.here.is_empty();
+    let is_routed = |peer: &ResolvedPeer| facts.hops.iter().any(|(net, hops)| *hops > 0 && *net == peer.whole().net);
+    match feature {
+        Feature::Egress => is_whole_host && fault.direction.to() && !fault.peers.iter().all(is_routed),
+        Feature::Owner => fault.lifetime == Lifetime::Held,
+        Feature::Cgroup => is_local_process,
+        Feature::InnerPayload => false,
+        Feature::Socket => is_local_process && matches!(fault.kind, Kind::DeadProcess(_)),
+        Feature::Bridge => !facts.ports.is_empty() && !matches!(fault.kind, Kind::Slow(_)),
+        Feature::Arp => is_whole_host,
+    }
+}
+
+/// How faults differ without the feature. `None` if they behave the same.
+pub(crate) fn cost(feature: Feature) -> Option<String> {
+    Some(match feature {
+        Feature::Egress => "connections to a dead neighbour time out instead of failing with EHOSTUNREACH".into(),
+        Feature::Owner => format!("a held fault ends up to {} s after playdead is killed", HOLD_LEASE.as_secs()),
+        Feature::Cgroup => "a process's new outgoing connections cannot be recognized by its cgroup".into(),
+        Feature::InnerPayload => return None,
+        Feature::Socket => "data that a dead process had not yet sent is lost".into(),
+        Feature::Bridge => "traffic between bridge ports may pass, so inject the fault at either end".into(),
+        Feature::Arp => "a dead host still answers ARP".into(),
+    })
+}

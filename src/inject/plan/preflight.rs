@@ -1,0 +1,201 @@
+//! The safety checks before a commit: a fault must not cut the caller's SSH connection or, through a container, the
+//! whole host.
+
+use std::fmt::Display;
+use std::fs;
+use std::net::{IpAddr, SocketAddr};
+
+use anyhow::{Error, Result, bail};
+use jiff::Timestamp;
+
+use super::fallback;
+use super::{FaultPlan, FaultPlans, stamp};
+use crate::error::Usage;
+use crate::fault::shares::NodeFacts;
+use crate::fault::{Fault, Gateway, Overrides, ResolvedPeer, in_place, is_single};
+use crate::inject::netns::routing;
+use crate::inject::netns::target::{NetnsTarget, Selector};
+use crate::linux::netns::NetNs;
+use crate::linux::route::{self, RouteSocket};
+use crate::linux::session;
+use crate::linux::sockets::Connection;
+use crate::nft::compile;
+
+/// Documentation addresses (RFC 5737, RFC 3849), used to look up the default routes.
+const BEHIND_DEFAULT_ROUTE: [&str; 2] = ["198.51.100.1", "2001:db8::1"];
+const DNS_PORT: u16 = 53;
+const REQUIRE_TARGET: &str = "PLAYDEAD_REQUIRE_TARGET";
+
+/// Plans that passed the safety checks. Only [`preflight`] creates this type, and a commit accepts no other.
+pub(crate) struct Approved {
+    plans: FaultPlans,
+    replace: bool,
+}
+
+impl Approved {
+    pub(crate) fn plans(&self) -> impl Iterator<Item = &FaultPlan> {
+        self.plans.iter().map(|(plan, _)| plan)
+    }
+
+    /// Records a scheduled commit time as the start of the fault.
+    pub(crate) fn set_start(&mut self, start: Timestamp) {
+        let since = stamp(start);
+        for (plan, _) in self.plans.iter_mut().filter(|(plan, _)| plan.has_rules()) {
+            plan.fault.since.clone_from(&since);
+            plan.rules = compile(&plan.fault, &plan.facts);
+        }
+    }
+
+    pub(in crate::inject) fn plans_mut(&mut self) -> impl Iterator<Item = &mut FaultPlan> {
+        self.plans.iter_mut().map(|(plan, _)| plan)
+    }
+
+    pub(in crate::inject) fn replaces(&self) -> bool {
+        self.replace
+    }
+
+    pub(in crate::inject) fn with_sockets(&self) -> &FaultPlans {
+        &self.plans
+    }
+
+    /// Recompiles the rules for this kernel now. Otherwise that happens when the kernel refuses them.
+    pub(crate) fn detect_kernel(&mut self) -> Result<()> {
+        fallback::detect(&mut self.plans).map(drop)
+    }
+
+    pub(in crate::inject) fn into_plans(self) -> FaultPlans {
+        self.plans
+    }
+}
+
+/// Runs every safety check that `overrides` does not turn off. A refusal is a usage error.
+pub(in crate::inject) fn preflight(mut plans: FaultPlans, overrides: Overrides) -> Result<Approved> {
+    fallback::assume(&mut plans)?;
+    plans.iter().try_for_each(|(plan, _)| check_explicit_target(&plan.place))?;
+    for plan in plans.iter().flat_map(|(plan, _)| plan.with_companions()).filter(|plan| plan.has_rules()) {
+        if !overrides.allow_host_network {
+            check_host_network(&plan.place)?;
+        }
+        if !overrides.allow_lockout {
+            check_lockout(&plan.place.ns, &plan.fault)?;
+        }
+        log::debug!("{} {} passed the safety checks", plan.fault.name, in_place(&plan.place.label));
+    }
+    Ok(Approved { plans, replace: overrides.replace })
+}
+
+/// The part of the preflight that a remote node cannot run, because it does not know the caller's SSH connection. The
+/// node may be at either end of that connection.
+pub(crate) fn check_remote_lockout(node: &NodeFacts, fault: &Fault) -> Result<()> {
+    let here = NetNs::current()?;
+    if node.namespace == Some(here.global_id()?) {
+        return check_lockout(&here, fault);
+    }
+    let mut logins = session::connections(&here)?;
+    logins.retain(|login| !login.remote.ip().is_loopback() && node.has_address(&login.remote.ip()));
+    check_logins(&logins, fault)
+}
+
+/// docs/daemonset.yaml sets the variable, because a fault in playdead's own pod affects nothing.
+fn check_explicit_target(target: &NetnsTarget) -> Result<()> {
+    if target.origin == Selector::Here && std::env::var_os(REQUIRE_TARGET).is_some_and(|value| !value.is_empty()) {
+        bail!(Usage(format!(
+            "this fault would affect only playdead's own pod; add --pod NAMESPACE/NAME ({REQUIRE_TARGET} is set)"
+        )));
+    }
+    Ok(())
+}
+
+/// Whether this is the namespace of playdead or of PID 1.
+pub(crate) fn is_host_network(ns: &NetNs) -> Result<bool> {
+    // The namespace of PID 1 may not be readable.
+    let host = [NetNs::current()?.id().ok(), NetNs::id_at(&NetNs::path_of_pid(1)).ok()];
+    Ok(host.contains(&Some(ns.id()?)))
+}
+
+fn check_host_network(target: &NetnsTarget) -> Result<()> {
+    if target.origin.is_container() && is_host_network(&target.ns)? {
+        bail!(Usage(format!(
+            "{} uses the host network, so the fault would affect the whole host; use --allow-host-network to proceed",
+            target.origin
+        )));
+    }
+    Ok(())
+}
+
+/// During an SSH login, also refuses to cut the gateway of the login, and a prefix that contains the default gateway or
+/// a name server.
+fn check_lockout(ns: &NetNs, fault: &Fault) -> Result<()> {
+    let logins = session::connections(ns)?;
+    if logins.is_empty() {
+        return Ok(());
+    }
+    check_logins(&logins, fault)?;
+    // A companion affects only the NATed connections of another namespace.
+    if fault.name.is_companion() {
+        return Ok(());
+    }
+    let routes = RouteSocket::open(ns)?;
+    for login in &logins {
+        if let Some(gateway) = cut_gateway(ns, &routes, fault, login)? {
+            return Err(login_lockout(login, fault, &format!(", which is routed through {gateway}")));
+        }
+    }
+    let gateways = BEHIND_DEFAULT_ROUTE.iter().filter_map(|address| routes.gateway_to(address.parse().ok()?));
+    // Only an exception without ports spares port 0, and only such an exception keeps a gateway routing.
+    let gateways = gateways.map(|address| ("default gateway", SocketAddr::new(address, 0)));
+    let servers = name_servers().into_iter().map(|address| ("name server", SocketAddr::new(address, DNS_PORT)));
+    let is_cut = |at: SocketAddr| !fault.excepts(at) && fault.peers.iter().any(|peer| is_in_prefix(peer, at.ip()));
+    match gateways.chain(servers).find(|(_, at)| is_cut(*at)) {
+        Some((role, at)) => Err(lockout(fault, &format!("the {role} {}", at.ip()), at.ip())),
+        None => Ok(()),
+    }
+}
+
+fn check_logins(logins: &[Connection], fault: &Fault) -> Result<()> {
+    // `hush` drops only packets that end a connection.
+    match logins
+        .iter()
+        .find(|login| fault.kind.properties().disrupts_traffic && fault.is_about(login.local, login.remote))
+    {
+        Some(login) => Err(login_lockout(login, fault, "")),
+        None => Ok(()),
+    }
+}
+
+/// The dead gateway that carries the login, if any. The rules match its MAC address, so the login's next hop can be any
+/// of its addresses.
+fn cut_gateway(ns: &NetNs, routes: &RouteSocket, fault: &Fault, login: &Connection) -> Result<Option<IpAddr>> {
+    if !fault.includes(login.local) || fault.excepts(login.remote) {
+        return Ok(None);
+    }
+    let next_hop = routes.gateway_to(login.remote.ip()).unwrap_or(login.remote.ip());
+    let mac = route::neighbours(ns)?.into_iter().find(|(_, ip, _)| *ip == next_hop).map(|(_, _, mac)| mac);
+    let has_mac = |gateway: &Gateway| gateway.mac.is_some_and(|own| mac.as_deref() == Some(&own[..]));
+    let carries = |gateway: &Gateway| {
+        gateway.address == next_hop || (gateway.address.is_ipv4() == next_hop.is_ipv4() && has_mac(gateway))
+    };
+    Ok(routing::gateways(ns, fault, false)?.into_iter().find(carries).map(|gateway| gateway.address))
+}
+
+fn login_lockout(Connection { local, remote, .. }: &Connection, fault: &Fault, detail: &str) -> Error {
+    // `--except` does not accept the zone of a link-local address.
+    let exception = SocketAddr::new(local.ip(), local.port());
+    lockout(fault, &format!("the SSH connection from {remote} to {local}{detail}"), exception)
+}
+
+/// `exception` is a value for `--except` that would spare the victim. Partitions do not have that option.
+fn lockout(fault: &Fault, victim: &str, exception: impl Display) -> Error {
+    let example = if fault.is_share() { String::new() } else { format!(" (e.g. --except {exception})") };
+    Usage(format!("this fault would cut off {victim}; narrow the fault{example}, or use --allow-lockout")).into()
+}
+
+fn is_in_prefix(peer: &ResolvedPeer, address: IpAddr) -> bool {
+    let peer = peer.whole();
+    peer.ports.is_none() && !is_single(&peer.net) && peer.net.contains(&address)
+}
+
+fn name_servers() -> Vec<IpAddr> {
+    let text = fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
+    text.lines().filter_map(|line| line.strip_prefix("nameserver")?.trim().parse().ok()).collect()
+}

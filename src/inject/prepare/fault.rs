@@ -1,0 +1,63 @@
+//! Plans a fault request for namespaces of this host.
+
+use anyhow::Result;
+
+use super::itself;
+use crate::error::Usage;
+use crate::fault::{FaultRequest, FlapSchedule, Host, PeerSpec, ResolvedPeer};
+use crate::inject::companion;
+use crate::inject::netns::sockets::Sockets;
+use crate::inject::netns::target::NetnsTarget;
+use crate::inject::plan::preflight::{Approved, preflight};
+use crate::inject::plan::{FaultPlans, plan};
+use crate::inject::read::survey::readable;
+
+/// How a plan will be used.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct PlanOptions {
+    /// The plan is only shown, so it must also work without privileges.
+    pub(crate) dry_run: bool,
+    pub(crate) flap: Option<FlapSchedule>,
+}
+
+/// Validates the request, compiles it for each namespace and runs the safety checks. Applies nothing.
+pub(crate) fn plan_fault(
+    targets: Vec<NetnsTarget>,
+    request: &FaultRequest,
+    options: PlanOptions,
+    sockets: &mut Sockets,
+    resolve_peer: impl Fn(&NetnsTarget, &PeerSpec) -> Result<Vec<ResolvedPeer>>,
+) -> Result<Approved> {
+    request.check().map_err(Usage)?;
+    let (mut plans, is_about_target) = (FaultPlans::new(), request.is_about_target());
+    for target in targets {
+        let request = &itself::substitute(&target, request)?;
+        let nft = sockets.open(&target)?;
+        let (mut peers, mut host_names) = (Vec::with_capacity(request.peers.len()), Vec::new());
+        for peer in request.peers.iter() {
+            let resolved = resolve_peer(&target, peer)?;
+            host_names.extend(matches!(peer.host, Host::Name(_)).then(|| resolved.clone()));
+            peers.extend(resolved);
+        }
+        peers.sort_unstable();
+        peers.dedup();
+        let except =
+            request.except.iter().map(|spec| resolve_peer(&target, spec)).collect::<Result<Vec<_>>>()?.concat();
+        let mut plan = plan(target, request, peers, except, if options.dry_run { readable(&nft) } else { Some(&nft) })?;
+        plan.host_names = host_names;
+        // The same fault may also be active without flapping.
+        if options.flap.is_some() && request.name.is_none() {
+            plan.rename(format!("flap-{}", plan.fault.name).parse().map_err(Usage)?);
+        }
+        // Default names depend on the peers, which here differ between the targets.
+        if let Some((first, _)) = plans.first().filter(|_| is_about_target) {
+            plan.rename(first.fault.name.clone());
+        }
+        if !options.dry_run {
+            plan.start_line()?;
+        }
+        plans.push((plan, nft));
+    }
+    companion::attach(&mut plans, sockets)?;
+    preflight(plans, request.overrides())
+}

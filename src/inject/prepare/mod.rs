@@ -1,0 +1,5 @@
+//! Turns a request for a fault or a partition into approved plans.
+
+pub(super) mod fault;
+mod itself;
+pub(super) mod partition;

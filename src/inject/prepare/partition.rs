@@ -1,0 +1,191 @@
+//! Turns the shares of a partition into faults, and compiles them for namespaces of this host.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use anyhow::{Context, Result, bail};
+
+use crate::error::{Missing, Usage};
+use crate::fault::shares::{Blocked, NodeFacts, Process, plan_shares};
+use crate::fault::{
+    Connections, ControlGroup, Direction, Fault, Feature, Kind, Lifetime, Member, Name, Overrides, Partition,
+    PartitionExtent, PartitionRequest, Proto, ResolvedPeer, in_place,
+};
+use crate::inject::companion;
+use crate::inject::netns::sockets::Sockets;
+use crate::inject::netns::target::NetnsTarget;
+use crate::inject::netns::{kernel, processes, routing};
+use crate::inject::plan::preflight::{Approved, preflight};
+use crate::inject::plan::{FaultPlan, Naming, now};
+use crate::inject::read::facts;
+use crate::inject::read::survey::readable;
+use crate::linux::netns::NetNs;
+use crate::linux::nft::Nft;
+use crate::linux::route;
+use crate::nft::{Ruleset, compile};
+
+/// Reads the identity and the addresses of a namespace.
+pub(crate) fn node_facts(name: &str, ns: &NetNs) -> Result<NodeFacts> {
+    let mut devices = BTreeMap::<u32, Vec<IpAddr>>::new();
+    for (index, net) in route::addresses(ns)? {
+        devices.entry(index).or_default().push(net.addr());
+    }
+    let (namespace, devices) = (Some(ns.global_id()?), devices.into_values().collect());
+    Ok(NodeFacts { name: name.to_owned(), namespace, devices, ..NodeFacts::default() })
+}
+
+/// Returns the fault for each namespace, with the index of a node in it. `targets` has the namespace of each node that
+/// is on this host.
+pub(crate) fn partition_faults(
+    request: &PartitionRequest,
+    partition: &Partition,
+    nodes: &[NodeFacts],
+    targets: &[Option<&NetnsTarget>],
+) -> Result<Vec<(usize, Fault)>> {
+    request.lifetime.check().map_err(Usage)?;
+    let empty = Fault { proto: partition.proto(), ..block_inbound(Vec::new(), request.lifetime) };
+    let mut faults = Vec::new();
+    for share in plan_shares(partition, nodes).map_err(Usage)? {
+        let fault = match share.blocked {
+            Blocked::Addresses(peers) => Fault { peers, ..empty.clone() },
+            Blocked::Processes(processes) => {
+                let members = find_cgroups(targets[share.node], processes)?;
+                Fault { peers: blocked_ports(&members), members, ..empty.clone() }
+            }
+        };
+        faults.push((share.node, fault));
+    }
+    let digest = faults.iter().fold(0u32, |digest, (_, fault)| digest.rotate_left(5) ^ fault.digest());
+    let name = request.name.clone().unwrap_or_else(|| Name::of_partition(&partition.shown_groups(), digest));
+    let shares = faults.iter().filter(|(_, fault)| !fault.peers.is_empty()).count();
+    let is_local = faults.iter().all(|(node, _)| targets[*node].is_some());
+    let extent = if is_local { PartitionExtent::Local(shares) } else { PartitionExtent::Hosts(shares) };
+    for (_, fault) in &mut faults {
+        (fault.name, fault.partition) = (name.clone(), Some(extent));
+    }
+    Ok(faults)
+}
+
+/// Plans a partition between namespaces of this host and runs the safety checks. Applies nothing.
+pub(crate) fn plan_partition(
+    request: &PartitionRequest,
+    partition: &Partition,
+    nodes: &[NodeFacts],
+    targets: &[Option<&NetnsTarget>],
+    sockets: &mut Sockets,
+) -> Result<Approved> {
+    let mut plans = Vec::new();
+    for (node, fault) in partition_faults(request, partition, nodes, targets)? {
+        let target = targets[node].with_context(|| format!("node {} is not on this host", nodes[node].name))?;
+        let (plan, nft) = compile_share(target.try_clone()?, fault, sockets)?;
+        let naming = Naming::of(request.name.as_ref(), request.overrides.replace);
+        plans.push((FaultPlan { naming, separate: request.separate, ..plan }, nft));
+    }
+    companion::attach(&mut plans, sockets)?;
+    preflight(plans, request.overrides)
+}
+
+/// Compiles one share that another host has planned, and runs the safety checks.
+pub(crate) fn plan_share(
+    target: NetnsTarget,
+    share: Fault,
+    overrides: Overrides,
+    sockets: &mut Sockets,
+) -> Result<Approved> {
+    let mut plans = vec![compile_share(target, share, sockets)?];
+    companion::attach(&mut plans, sockets)?;
+    preflight(plans, overrides)
+}
+
+fn compile_share(target: NetnsTarget, fault: Fault, sockets: &mut Sockets) -> Result<(FaultPlan, Arc<Nft>)> {
+    let nft = sockets.open(&target)?;
+    let mut facts = facts::read(&target.ns, readable(&nft)).with_context(|| in_place(&target.label))?;
+    facts.routing = routing::read(&target.ns, &fault, &facts, true)?;
+    let rules = if fault.peers.is_empty() { Ruleset { tables: Vec::new() } } else { compile(&fault, &facts) };
+    let blocks_hosts = fault.peers.iter().any(|peer| peer.ports.is_none());
+    let mut notes = routing::notes(&fault, &facts);
+    if blocks_hosts && (!facts.ports.is_empty() || facts.forwards) {
+        notes.push(format!(
+            "forwarding is enabled {}, so blocked nodes also lose their routes through that namespace",
+            in_place(&target.label)
+        ));
+    }
+    Ok((FaultPlan { notes, ..FaultPlan::new(target, fault, facts, rules) }, nft))
+}
+
+/// A fault that drops all packets from `peers`. Its name is a placeholder.
+pub(crate) fn block_inbound(mut peers: Vec<ResolvedPeer>, lifetime: Lifetime) -> Fault {
+    peers.sort();
+    Fault {
+        name: Name::of_partition("", 0),
+        kind: Kind::DeadHost,
+        peers,
+        connects_to: Vec::new(),
+        with: Vec::new(),
+        except: Vec::new(),
+        direction: Direction::From,
+        proto: Proto::All,
+        connections: Connections::All,
+        lifetime,
+        since: now(),
+        members: Vec::new(),
+        partition: None,
+    }
+}
+
+fn find_cgroups(target: Option<&NetnsTarget>, processes: Vec<Process>) -> Result<Vec<Member>> {
+    let Some(target) = target else {
+        let names = processes.iter().map(|process| process.name.as_str()).collect::<Vec<_>>().join(", ");
+        bail!(Usage(format!("{names} share a network namespace; run the partition on their host, without via")));
+    };
+    if !kernel::offers(&target.ns, Feature::Cgroup) {
+        let needed = Feature::Cgroup.requirement();
+        bail!(Missing(format!("a partition between processes in one network namespace needs {needed}")));
+    }
+    let mut members: Vec<Member> = Vec::new();
+    for Process { name, listens_at, blocked } in processes {
+        let group = cgroup_of(&target.ns, &name, &listens_at)?;
+        if let Some(same) = members.iter().find(|other| other.group == group) {
+            bail!(Usage(format!("{} and {name} are the same process; check their ports", same.name)));
+        }
+        members.push(Member { name, group, serves: listens_at, unheard: blocked });
+    }
+    Ok(members)
+}
+
+/// The cgroup of the process that listens at these addresses. Fails unless the process is alone in it.
+pub(in crate::inject) fn cgroup_of(ns: &NetNs, name: &str, listens_at: &[SocketAddr]) -> Result<ControlGroup> {
+    let refusal =
+        |reason: String| Usage(format!("node {name} shares a network namespace with other nodes, and {reason}"));
+    let mut cgroup = None;
+    for address in listens_at {
+        let target = processes::target(address.ip(), address.port(), name);
+        let found = processes::find(ns, std::slice::from_ref(&target), &[target.net])?;
+        if found.sockets.is_empty() {
+            bail!(refusal(format!("no process is listening on {address}; start the node or check its ports")));
+        }
+        let Some(group) = found.group.filter(|group| cgroup.as_ref().is_none_or(|known| known == group)) else {
+            bail!(refusal(format!("the process at {address} shares its cgroup; start it with `systemd-run --scope`")));
+        };
+        cgroup = Some(group);
+    }
+    Ok(cgroup.ok_or_else(|| refusal("has no client-port or peer-port to identify its process".into()))?)
+}
+
+/// The listening addresses of the blocked processes, labelled for `status`.
+fn blocked_ports(members: &[Member]) -> Vec<ResolvedPeer> {
+    let mut peers = Vec::new();
+    for (index, Member { name, serves, .. }) in (0..).zip(members) {
+        let receivers = members.iter().filter(|other| other.unheard.contains(&index));
+        let receivers: Vec<_> = receivers.map(|other| other.name.as_str()).collect();
+        if !receivers.is_empty() {
+            // An nftables comment holds 127 bytes.
+            let by = if receivers.len() > 3 { format!("{} others", receivers.len()) } else { receivers.join(",") };
+            let label = format!("{name} unheard by {by}");
+            peers.extend(serves.iter().map(|address| processes::target(address.ip(), address.port(), &label)));
+        }
+    }
+    peers.sort();
+    peers
+}

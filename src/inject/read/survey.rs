@@ -1,0 +1,303 @@
+//! Reads the peers, counters and leases of the faults in one or many namespaces.
+
+use std::collections::{HashMap, HashSet};
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use anyhow::{Error, Result};
+use jiff::Timestamp;
+use nix::time::{ClockId, clock_gettime};
+
+use super::active::ActiveFault;
+use super::facts;
+use super::tables::{outline, search};
+use crate::error::{Missing, all_of, is_of};
+use crate::fault::{Field, Kind, Meta, ResolvedPeer, in_place};
+use crate::inject::netns::target::{NetnsTarget, Selector};
+use crate::linux::nft::Nft;
+use crate::nft::encode::{
+    ElementInfo, HEALING, family, parse_chain, parse_counter, parse_elements, parse_set, request_chains,
+    request_counters, request_elements, request_sets,
+};
+use crate::nft::{
+    COVERED_SET, ENDPOINT_SETS, Family, GATE_SET, READ_BACK, RUNNING_SET, disjoint, read_back, uncovered,
+};
+
+/// Returns `None` if the ruleset cannot be read. A dry run then assumes that the kernel supports every feature.
+pub(crate) fn readable(nft: &Nft) -> Option<&Nft> {
+    outline(nft).ok().map(|_| nft)
+}
+
+/// Reads all faults of the namespace, with their peers, counters and leases.
+pub(crate) fn read(nft: &Nft) -> Result<Vec<ActiveFault>> {
+    complete(nft, outline(nft)?)
+}
+
+/// Adds peers, counters and leases to an outline. Chains, sets and counters are listed once for all faults.
+pub(crate) fn complete(nft: &Nft, mut faults: Vec<ActiveFault>) -> Result<Vec<ActiveFault>> {
+    if faults.is_empty() {
+        return Ok(faults);
+    }
+    let known: HashMap<String, usize> = faults.iter().map(|fault| fault.name.table()).zip(0..).collect();
+    read_chains(nft, &mut faults, &known)?;
+    let mut sets: Vec<HashMap<String, Family>> = faults.iter().map(|_| HashMap::new()).collect();
+    for set in nft.dump(&request_sets())?.iter().filter_map(|message| parse_set(message)) {
+        if let (Some(fault), Some(family)) = (known.get(&set.table), family(set.family)) {
+            sets[*fault].entry(set.name).or_insert(family);
+        }
+    }
+    for (fault, sets) in faults.iter_mut().zip(&sets) {
+        read_sets(nft, fault, sets)?;
+    }
+    count(nft, &mut faults, &known)?;
+    Ok(faults)
+}
+
+/// Counts each fault's tables that still have rules, and reads its fields.
+fn read_chains(nft: &Nft, faults: &mut [ActiveFault], known: &HashMap<String, usize>) -> Result<()> {
+    let (mut with_rules, mut healing) = (vec![HashSet::new(); faults.len()], HashSet::new());
+    for chain in nft.dump(&request_chains())?.iter().filter_map(|message| parse_chain(message)) {
+        let Some(fault) = known.get(&chain.table) else { continue };
+        if chain.uses > 0 {
+            with_rules[*fault].insert(chain.family);
+        }
+        if chain.name == HEALING {
+            healing.insert(*fault);
+        } else if chain.name == Field::Version.chain() {
+            faults[*fault].version = chain.comment;
+        } else if chain.name == Field::Companion.chain() {
+            faults[*fault].has_companion = true;
+        } else if chain.name == Field::Shape.chain()
+            && let Some(Meta { kind: Kind::Slow(shape), .. }) = &mut faults[*fault].meta
+        {
+            *shape = chain.comment.and_then(|text| text.parse().ok()).unwrap_or_default();
+        }
+    }
+    for (index, fault) in faults.iter_mut().enumerate() {
+        fault.with_rules = if healing.contains(&index) { 0 } else { with_rules[index].len() };
+    }
+    Ok(())
+}
+
+/// Adds the hits only.
+pub(crate) fn counted(nft: &Nft, mut faults: Vec<ActiveFault>) -> Result<Vec<ActiveFault>> {
+    let known = faults.iter().map(|fault| fault.name.table()).zip(0..).collect();
+    count(nft, &mut faults, &known)?;
+    Ok(faults)
+}
+
+/// Adds up the hits of all tables.
+fn count(nft: &Nft, faults: &mut [ActiveFault], known: &HashMap<String, usize>) -> Result<()> {
+    for counter in nft.dump(&request_counters())?.iter().filter_map(|message| parse_counter(message)) {
+        let Some(fault) = known.get(&counter.table) else { continue };
+        let hits = match counter.name.as_str() {
+            "to" => &mut faults[*fault].to,
+            "from" => &mut faults[*fault].from,
+            _ => continue,
+        };
+        hits.packets += counter.packets;
+        hits.bytes += counter.bytes;
+    }
+    Ok(())
+}
+
+fn read_sets(nft: &Nft, fault: &mut ActiveFault, sets: &HashMap<String, Family>) -> Result<()> {
+    let table = fault.name.table();
+    for &set in READ_BACK.iter().chain(&ENDPOINT_SETS) {
+        let Some(family) = sets.get(set) else { continue };
+        let targets = ranges(&elements(nft, *family, &table, set)?);
+        match set {
+            _ if set.starts_with("with") => fault.with.extend(targets.iter().map(|target| target.net)),
+            _ if set.starts_with("except") => fault.except.extend(targets),
+            _ if ENDPOINT_SETS.contains(&set) => {
+                fault
+                    .endpoints
+                    .extend(targets.iter().filter_map(|one| Some(SocketAddr::new(one.net.addr(), one.ports?.first))));
+            }
+            _ if set.starts_with("outgoing") => fault.connects_to.extend(targets),
+            _ => fault.peers.extend(targets),
+        }
+    }
+    // A peer with a port has an element a protocol, and a few ports have one each.
+    for peers in [&mut fault.peers, &mut fault.connects_to, &mut fault.except] {
+        let (named, others): (Vec<_>, Vec<_>) = peers.iter().partition(|peer| peer.is_named());
+        *peers = [disjoint(named.into_iter()), disjoint(others.into_iter())].concat();
+    }
+    read_gate(nft, fault)?;
+    if let Some(family) = sets.get(RUNNING_SET) {
+        fault.is_shut = elements(nft, *family, &table, RUNNING_SET)?.is_empty();
+    }
+    Ok(())
+}
+
+fn read_gate(nft: &Nft, fault: &mut ActiveFault) -> Result<()> {
+    if !fault.meta.as_ref().is_some_and(|meta| meta.lease.is_some() || meta.is_inbound_block()) {
+        return Ok(());
+    }
+    let mut gate = Vec::new();
+    for family in &fault.families {
+        gate.extend(elements(nft, *family, &fault.name.table(), GATE_SET)?);
+    }
+    let left = gate.iter().filter_map(|element| element.expires_ms).max();
+    fault.left = fault.lease().map(|_| Duration::from_millis(left.unwrap_or(0)));
+    fault.is_shut = fault.lease().is_none() && gate.is_empty();
+    Ok(())
+}
+
+/// Finds expired faults, whose rules every packet still traverses. To save a request per fault, this skips faults whose
+/// original lease is still running, even if `renew` has shortened it.
+pub(crate) fn expired(nft: &Nft) -> Result<Vec<ActiveFault>> {
+    let now = Timestamp::now();
+    let is_due = |fault: &ActiveFault| fault.meta.as_ref().and_then(Meta::lease_end).is_some_and(|end| end <= now);
+    let mut faults = search(nft, |fault| fault.owner.is_none() && is_due(fault))?;
+    faults.iter_mut().try_for_each(|fault| read_gate(nft, fault))?;
+    faults.retain(ActiveFault::has_expired);
+    Ok(faults)
+}
+
+pub(in crate::inject) fn elements(nft: &Nft, family: Family, table: &str, set: &str) -> Result<Vec<ElementInfo>> {
+    let messages = nft.dump(&request_elements(family, table, set))?;
+    Ok(messages.iter().flat_map(|message| parse_elements(message)).collect())
+}
+
+/// Single values, ranges of concatenations, and plain intervals, which the kernel shows as their first value and the
+/// first value behind them, in whatever order.
+fn ranges(elements: &[ElementInfo]) -> Vec<ResolvedPeer> {
+    let mut ends: Vec<_> = elements.iter().filter(|element| element.ends_interval).map(|end| &end.key).collect();
+    ends.sort();
+    let last_of = |element: &ElementInfo| {
+        if !element.key_end.is_empty() {
+            return element.key_end.clone();
+        }
+        match ends.get(ends.partition_point(|end| **end <= element.key)) {
+            Some(end) => predecessor(end),
+            None if ends.is_empty() => element.key.clone(),
+            None => vec![0xff; element.key.len()],
+        }
+    };
+    let starts = elements.iter().filter(|element| !element.ends_interval);
+    starts.filter_map(|start| read_back(&start.key, &last_of(start), start.comment.clone())).collect()
+}
+
+fn predecessor(bytes: &[u8]) -> Vec<u8> {
+    let mut previous = bytes.to_vec();
+    for byte in previous.iter_mut().rev() {
+        let (difference, borrow) = byte.overflowing_sub(1);
+        *byte = difference;
+        if !borrow {
+            break;
+        }
+    }
+    previous
+}
+
+/// A place with an open socket, and what is active there.
+pub(crate) struct Surveyed {
+    pub(crate) place: NetnsTarget,
+    pub(crate) nft: Nft,
+    pub(crate) faults: Vec<ActiveFault>,
+}
+
+/// What was found, and why a place could not be read.
+#[derive(Default)]
+pub(crate) struct Survey {
+    pub(crate) found: Vec<Surveyed>,
+    pub(crate) failed: Vec<Error>,
+}
+
+/// Time limit per namespace, so that a slow one does not keep the others from being listed or healed.
+pub(in crate::inject) const READ_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Survey {
+    /// Reads every place, one after the other; only those with faults stay open. With `lenient`, those are left out that
+    /// are closed to us.
+    pub(crate) fn of(places: impl Iterator<Item = Result<NetnsTarget>>, lenient: bool) -> Self {
+        Self::by(
+            places,
+            lenient,
+            || Instant::now() + READ_TIMEOUT,
+            |place, nft| {
+                let mut faults = read(nft)?;
+                find_late(place, nft, &mut faults)?;
+                Ok(faults)
+            },
+        )
+    }
+
+    /// The same by `read`, which has until `deadline` for each place.
+    pub(crate) fn by(
+        places: impl Iterator<Item = Result<NetnsTarget>>,
+        lenient: bool,
+        deadline: impl Fn() -> Instant,
+        read: impl Fn(&NetnsTarget, &Nft) -> Result<Vec<ActiveFault>>,
+    ) -> Self {
+        let mut survey = Self::default();
+        for place in places {
+            let place = match place {
+                Ok(place) => place,
+                Err(error) => {
+                    survey.failed.push(error);
+                    continue;
+                }
+            };
+            let read_place = || {
+                let nft = Nft::open_until(&place.ns, deadline())?;
+                let faults = read(&place, &nft)?;
+                nft.read_until(None);
+                Ok((nft, faults))
+            };
+            let (start, worked) = (Instant::now(), processor_time());
+            let mut found = read_place();
+            // The machine stood still, as one does for a snapshot: nothing was read in that time.
+            if found.is_err() && start.elapsed() > 10 * processor_time().saturating_sub(worked) + Duration::from_secs(1)
+            {
+                found = read_place();
+            }
+            match found {
+                Ok((_, faults)) if faults.is_empty() => {}
+                Ok((nft, faults)) => survey.found.push(Surveyed { place, nft, faults }),
+                // A namespace of somebody else that nobody named.
+                Err(error) if lenient && place.origin != Selector::Here && is_closed(&error) => {}
+                Err(error) => survey.failed.push(error.context(in_place(&place.label))),
+            }
+        }
+        survey
+    }
+
+    /// All that failed as one error, if anything did.
+    pub(crate) fn check(self) -> Result<Vec<Surveyed>> {
+        let Self { found, failed } = self;
+        all_of(failed).map(|()| found)
+    }
+}
+
+/// That of this thread, with what the kernel did for it.
+fn processor_time() -> Duration {
+    clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map_or(Duration::ZERO, Duration::from)
+}
+
+/// All of their faults.
+pub(crate) fn faults_of(surveyed: &[Surveyed]) -> impl Iterator<Item = (&Surveyed, &ActiveFault)> {
+    surveyed.iter().flat_map(|one| one.faults.iter().map(move |fault| (one, fault)))
+}
+
+/// Whether a namespace of somebody else may not be looked into: whatever is in it is not ours.
+pub(crate) fn is_closed(error: &Error) -> bool {
+    is_of::<Missing>(error)
+}
+
+/// Looks for devices that are newer than the faults of a place.
+fn find_late(place: &NetnsTarget, nft: &Nft, faults: &mut [ActiveFault]) -> Result<()> {
+    if faults.is_empty() {
+        return Ok(());
+    }
+    let refuses = faults.iter().filter_map(ActiveFault::kind).any(Kind::refuses);
+    let present = facts::devices(&place.ns, Some(nft), refuses)?;
+    for fault in faults.iter_mut().filter(|fault| fault.families.contains(&Family::Inet)) {
+        let Some(kind) = fault.kind() else { continue };
+        let covered = elements(nft, Family::Inet, &fault.name.table(), COVERED_SET)?;
+        let covered: Vec<_> = covered.into_iter().map(|element| element.key).collect();
+        fault.late = uncovered(kind, &present, &covered).into_iter().map(|late| late.name.clone()).collect();
+    }
+    Ok(())
+}

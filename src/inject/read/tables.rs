@@ -1,0 +1,121 @@
+//! Finds faults by their tables alone, which is much cheaper than reading their sets and counters.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+
+use super::active::ActiveFault;
+use super::counters::Hits;
+use crate::fault::{Meta, Name, PartitionExtent, marked_kind};
+use crate::linux::nft::Nft;
+use crate::nft::Family;
+use crate::nft::encode::{TableInfo, family, parse_table, request_table, request_tables, request_tables_in};
+
+/// A snapshot of a namespace's tables, including those of other programs.
+pub(crate) struct Tables(Vec<TableInfo>);
+
+impl Tables {
+    pub(crate) fn read(nft: &Nft) -> Result<Self> {
+        Self::request(nft, [request_tables()])
+    }
+
+    /// Reads only the tables that a fault of this name would have.
+    pub(crate) fn named(nft: &Nft, name: &Name) -> Result<Self> {
+        Self::request(nft, Family::ALL.map(|family| request_table(family, &name.table())))
+    }
+
+    pub(super) fn of_family(nft: &Nft, family: Family) -> Result<Self> {
+        Self::request(nft, [request_tables_in(family)])
+    }
+
+    fn request(nft: &Nft, requests: impl IntoIterator<Item = Vec<u8>>) -> Result<Self> {
+        let mut tables = Vec::new();
+        for request in requests {
+            tables.extend(nft.dump(&request)?.iter().filter_map(|message| parse_table(message)));
+        }
+        find_owners(nft, &mut tables)?;
+        Ok(Self(tables))
+    }
+
+    pub(super) fn has_foreign(&self) -> bool {
+        self.0.iter().any(|table| marked(table).is_none())
+    }
+
+    /// Whether a table has this fault's name but lacks playdead's marker.
+    pub(crate) fn is_foreign(&self, name: &Name) -> bool {
+        self.0.iter().any(|table| table.name == name.table() && marked(table).is_none())
+    }
+
+    /// The faults, sorted by name, without their peers, counters and leases.
+    pub(crate) fn outline(&self) -> Vec<ActiveFault> {
+        let mut faults: BTreeMap<Name, ActiveFault> = BTreeMap::new();
+        for table in &self.0 {
+            let (Some((name, comment)), Some(family)) = (marked(table), family(table.family)) else { continue };
+            let fault = faults.entry(name).or_insert_with_key(|name| ActiveFault {
+                name: name.clone(),
+                comment: comment.to_owned(),
+                meta: parse_meta(name, comment),
+                version: None,
+                bounds: None,
+                families: Vec::new(),
+                is_shut: false,
+                with_rules: 0,
+                owner: table.owner,
+                peers: Vec::new(),
+                connects_to: Vec::new(),
+                endpoints: [].into(),
+                has_companion: false,
+                with: Vec::new(),
+                except: Vec::new(),
+                to: Hits::default(),
+                from: Hits::default(),
+                left: None,
+                late: Vec::new(),
+            });
+            if let Some(bounds) = &table.bounds {
+                fault.bounds = bounds.parse().ok();
+            }
+            fault.families.push(family);
+            fault.with_rules += 1;
+        }
+        faults.into_values().collect()
+    }
+}
+
+/// On a kernel without owner tables, a table counts as owned while the socket that holds it is open.
+fn find_owners(nft: &Nft, tables: &mut [TableInfo]) -> Result<()> {
+    let holders: BTreeSet<_> = tables.iter().filter_map(|table| table.holder).collect();
+    for holder in holders {
+        if nft.has_sibling((holder.port, holder.inode))? {
+            let held = tables.iter_mut().filter(|table| table.holder == Some(holder));
+            held.for_each(|table| table.owner = Some(holder.port));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the fault's name and the comment if the table belongs to playdead.
+fn marked(table: &TableInfo) -> Option<(Name, &str)> {
+    Name::of_table(&table.name).zip(table.comment.as_deref().filter(|comment| marked_kind(comment).is_some()))
+}
+
+fn parse_meta(name: &Name, comment: &str) -> Option<Meta> {
+    let mut meta: Meta = comment.parse().ok()?;
+    // In tables of older releases, only the name distinguishes `dead-host --direction from` from a share.
+    meta.partition.take_if(|extent| *extent == PartitionExtent::Unknown && name.is_default_of(meta.kind));
+    Some(meta)
+}
+
+/// [`Tables::outline`] of the whole namespace.
+pub(crate) fn outline(nft: &Nft) -> Result<Vec<ActiveFault>> {
+    Ok(Tables::read(nft)?.outline())
+}
+
+/// Like a filtered [`outline`], but usually reads only one table per fault. It may therefore miss a fault whose `inet`
+/// table another program has deleted.
+pub(in crate::inject) fn search(nft: &Nft, is_wanted: impl Fn(&ActiveFault) -> bool) -> Result<Vec<ActiveFault>> {
+    if !Tables::of_family(nft, Family::Inet)?.outline().iter().any(&is_wanted) {
+        return Ok(Vec::new());
+    }
+    Ok(outline(nft)?.into_iter().filter(is_wanted).collect())
+}

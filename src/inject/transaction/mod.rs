@@ -1,0 +1,176 @@
+//! Builds the transactions that inject a fault into one namespace and roll it back.
+
+pub(super) mod naming;
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+use std::{fmt, thread};
+
+use anyhow::{Context, Result, bail};
+use ipnet::IpNet;
+
+use super::plan::FaultPlan;
+use super::read::active::ActiveFault;
+use super::read::facts;
+use super::read::survey::{complete, expired};
+use super::read::tables::Tables;
+use crate::fault::{Fault, Lifetime, Name, ResolvedPeer, in_place, meet};
+use crate::linux::nft::{Nft, is_race};
+use crate::linux::process::table_owner;
+use crate::nft::encode::Builder;
+
+/// How long to retry a transaction that races with concurrent ruleset changes.
+pub(crate) const RACE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The delay between retries is random, so that two racing processes do not collide again.
+const MAX_RETRY_DELAY: Duration = Duration::from_millis(20);
+
+/// A fault that is to be replaced belongs to another socket.
+#[derive(Debug)]
+pub(super) struct HeldByOther(String);
+
+impl fmt::Display for HeldByOther {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for HeldByOther {}
+
+/// Retries `attempt` until `timeout` while it fails because of concurrent ruleset changes.
+pub(super) fn retry_on_race<T>(timeout: Duration, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let deadline = Instant::now() + timeout;
+    loop {
+        match attempt() {
+            Err(error) if is_race(&error) && Instant::now() < deadline => {}
+            other => return other,
+        }
+        thread::sleep(MAX_RETRY_DELAY.mul_f64(fastrand::f64()));
+    }
+}
+
+/// Starts the injection transaction, to which the caller adds the rules. Also returns the faults that it replaces.
+///
+/// The transaction deletes expired faults and the fault of the same name. With `replace`, it also deletes overlapping
+/// faults and the shares of the `obsolete` partitions.
+pub(crate) fn make(
+    plan: &FaultPlan,
+    nft: &Nft,
+    replace: bool,
+    obsolete: &BTreeSet<Name>,
+) -> Result<(Builder, Vec<ActiveFault>)> {
+    let fault = &plan.fault;
+    let mut batch = Builder::new(plan.facts.loopback);
+    let generation = nft.generation()?;
+    let tables = if replace { Tables::read(nft)? } else { Tables::named(nft, &fault.name)? };
+    if tables.is_foreign(&fault.name) {
+        let table = fault.name.table();
+        bail!(
+            "table {table} already exists {} and does not belong to playdead; use another --name",
+            in_place(&plan.place.label)
+        );
+    }
+    let is_obsolete = |other: &ActiveFault| obsolete.contains(&other.name) && other.is_share();
+    let mut existing = tables.outline();
+    existing.retain(|other| other.name == fault.name || is_obsolete(other) || other.may_overlap(&fault.peers));
+    // A companion is replaced only together with its fault.
+    existing.retain(|other| !other.name.is_companion());
+    let mut existing = complete(nft, existing)?;
+    existing.retain(|other| is_met(other, fault) || is_obsolete(other));
+    for other in &existing {
+        naming::check_free(plan, nft, other, || check_replaceable(plan, nft, other, replace).is_ok())?;
+        check_replaceable(plan, nft, other, replace)?;
+    }
+    let mut expired = expired(nft)?;
+    expired.retain(|other| existing.iter().all(|replaced| replaced.name != other.name));
+    if replace || !existing.is_empty() || !expired.is_empty() {
+        // Since the ruleset was read, a fault may have been added, replaced or renewed.
+        batch.only_in(generation);
+    }
+    for other in existing.iter().chain(&expired) {
+        other.families.iter().for_each(|family| batch.delete_table(*family, &other.name.table()));
+    }
+    Ok((batch, existing))
+}
+
+/// Whether the faults conflict: they have the same name or match some of the same packets.
+pub(crate) fn is_met(other: &ActiveFault, fault: &Fault) -> bool {
+    let disjoint = |one: &IpNet| fault.with.iter().all(|with| !with.contains(one) && !one.contains(with));
+    let endpoints_overlap = other.with.is_empty() || fault.with.is_empty() || !other.with.iter().all(disjoint);
+    let protocols_overlap = other.meta.as_ref().is_none_or(|meta| meta.proto.meets(fault.proto));
+    let is_separate = || {
+        excepts_all(&fault.except, &other.peers, &other.with) || excepts_all(&other.except, &fault.peers, &fault.with)
+    };
+    other.name == fault.name
+        || (protocols_overlap && endpoints_overlap && meet(&other.peers, &fault.peers) && !is_separate())
+}
+
+/// Whether one fault's exceptions cover all peers of another fault, or all of its `--with` addresses.
+fn excepts_all(except: &[ResolvedPeer], peers: &[ResolvedPeer], with: &[IpNet]) -> bool {
+    let is_excepted = |target: &ResolvedPeer| except.iter().any(|exception| exception.covers(target));
+    let is_host_excepted = |net: &IpNet| is_excepted(&ResolvedPeer { net: *net, ports: None, label: None });
+    peers.iter().all(is_excepted) || (!with.is_empty() && with.iter().all(is_host_excepted))
+}
+
+/// Injecting an identical fault again restarts it. The type of lifetime must match, so that a temporary request cannot
+/// end a fault that was intended to stay.
+fn check_replaceable(plan: &FaultPlan, nft: &Nft, other: &ActiveFault, replace: bool) -> Result<()> {
+    let (name, place) = (&other.name, in_place(&plan.place.label));
+    if let Some(portid) = other.owner
+        && portid != nft.port()?
+    {
+        let holder =
+            table_owner(&plan.place.ns, portid)?.map_or("another process".into(), |pid| format!("process {pid}"));
+        let message = format!("{name} {place} is held by {holder}");
+        if replace {
+            bail!(HeldByOther(message));
+        }
+        bail!("{message}; use another --name, or --replace to take its place while its command keeps running");
+    }
+    // A rollback could not restore an unrecognized fault.
+    let meta = other.require_meta().with_context(|| format!("cannot replace {name} {place}"))?;
+    if replace || plan.replace_by_name || !other.is_active() {
+        return Ok(());
+    }
+    if meta.digest != plan.fault.digest() {
+        bail!("a different fault named {name} is active {place}; use --replace or another --name");
+    }
+    // Without owner tables, a held fault also has a lease.
+    let ends = match (meta.lease.filter(|_| other.owner.is_none()), plan.fault.lifetime) {
+        (Some(_), Lifetime::Lease(_)) | (None, Lifetime::Open) => return Ok(()),
+        // The owner check above has established that this socket holds the fault.
+        (None, Lifetime::Held) if other.owner.is_some() => return Ok(()),
+        (Some(_), _) => "has a time limit (--for)",
+        (None, _) => "lasts until it is healed",
+    };
+    bail!("{name} is already active {place} and {ends}; use --replace to change its lifetime, or another --name")
+}
+
+/// Finds the fault that this plan committed. Returns `None` if it was removed, or replaced by one of the same name.
+pub(crate) fn own(plan: &FaultPlan, nft: &Nft) -> Result<Option<ActiveFault>> {
+    Ok(Tables::read(nft)?.outline().into_iter().find(|existing| existing.is(&plan.fault)))
+}
+
+/// Whether the plan's fault is active. Used when the kernel's reply to the commit was lost.
+pub(crate) fn is_active(plan: &FaultPlan, nft: &Nft) -> Result<bool> {
+    Ok(complete(nft, own(plan, nft)?.into_iter().collect())?.iter().any(ActiveFault::is_active))
+}
+
+/// Removes the plan's fault and restores `replaced`. Does nothing if the fault has since been removed or replaced.
+pub(crate) fn undo(plan: &FaultPlan, nft: &Nft, replaced: &[ActiveFault]) -> Result<()> {
+    let deadline = Instant::now() + RACE_TIMEOUT;
+    loop {
+        let mut batch = Builder::new(plan.facts.loopback);
+        batch.only_in(nft.generation()?);
+        let Some(existing) = own(plan, nft)? else { return Ok(()) };
+        existing.families.iter().for_each(|family| batch.delete_table(*family, &existing.name.table()));
+        for old in replaced {
+            if let Some(rules) = facts::restored_rules(&plan.place.ns, old, &plan.facts)? {
+                batch.add(&rules);
+            }
+        }
+        match nft.commit(&batch.finalize()) {
+            Err(error) if is_race(&error) && Instant::now() < deadline => {}
+            done => return done.with_context(|| in_place(&plan.place.label)),
+        }
+    }
+}

@@ -5,9 +5,9 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 use playdead::fault::{Connections, Device, Direction, Fault, Kind, Lifetime, NetnsFacts, Proto, ResolvedPeer};
+use playdead::linux::netlink::nft::Nft;
+use playdead::linux::netlink::route;
 use playdead::linux::netns::NetNs;
-use playdead::linux::nft::Nft;
-use playdead::linux::route;
 use playdead::nft::encode::{Builder, Finalized, request_tables};
 use playdead::nft::{Ruleset, compile};
 

@@ -3,8 +3,8 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
+use playdead::linux::netlink::nft::Nft;
 use playdead::linux::netns::NetNs;
-use playdead::linux::nft::Nft;
 
 /// Namespaces with names of this process's own. Gone when dropped.
 pub(crate) struct Places(Vec<String>);

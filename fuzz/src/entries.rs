@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use playdead::fault::time::{duration, pause};
 use playdead::fault::{Host, Kind, Meta, Name, PeerSpec, Ports, ResolvedPeer};
-use playdead::linux::{route, sockets};
+use playdead::linux::netlink::{route, sockets};
 use playdead::nft::encode::{messages, parse_chain, parse_counter, parse_elements, parse_flowtable, parse_table};
 use playdead::nft::read_back;
 use playdead::scenario;

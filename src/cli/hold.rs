@@ -14,8 +14,8 @@ use signal_hook::low_level::siginfo::{Cause, Origin};
 use super::out;
 use crate::cli::args::CommandArgs;
 use crate::error::{NOT_EXECUTABLE, NOT_FOUND, Usage, shell_code};
-use crate::linux::privilege::{Privilege, in_own_session, is_on_terminal_of_root, sudo_user};
-use crate::linux::signals::{Signals, is_wake};
+use crate::linux::process::privilege::{Privilege, in_own_session, is_on_terminal_of_root, sudo_user};
+use crate::linux::process::signals::{Signals, is_wake};
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 

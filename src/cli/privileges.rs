@@ -8,7 +8,7 @@ use crate::cluster::{Cluster, Node};
 use crate::error::{NotRunning, advises_sudo, is_of};
 use crate::fault::PeerSpec;
 use crate::linux::netns::NetNs;
-use crate::linux::privilege::{has_dropped_sudo, has_no_new_privs};
+use crate::linux::process::privilege::{has_dropped_sudo, has_no_new_privs};
 use crate::ops::{Credentials, Executor, Place, Search};
 use crate::session::sudo::{self, RootSession};
 

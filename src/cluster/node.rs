@@ -12,7 +12,7 @@ use super::via::Via;
 use crate::fault::shares::NodeFacts;
 use crate::inject::{NetnsTarget, Selector};
 use crate::lab;
-use crate::linux::privilege::{Privilege, as_caller};
+use crate::linux::process::privilege::{Privilege, as_caller};
 
 /// A member of the cluster, or one of its clients. The serialized fields are what a remote host needs for a health
 /// check.

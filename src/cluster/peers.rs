@@ -10,7 +10,7 @@ use super::source::{EtcdCluster, lab_nodes, look_up_host};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, Host, Members, PeerSpec, Ports, ResolvedPeer, in_place, is_single};
 use crate::inject::{NetnsTarget, Selector, node_facts};
-use crate::linux::pod;
+use crate::linux::container::pod;
 use crate::linux::{container, process};
 
 /// A peer name that is not a node and does not resolve as a host name.

@@ -11,7 +11,7 @@ use super::node::{Location, Node};
 use super::via::Via;
 use crate::error::{Missing, last_line};
 use crate::inject::Selector;
-use crate::linux::privilege::in_own_session;
+use crate::linux::process::privilege::in_own_session;
 use crate::session::protocol::{Hello, PROTOCOL, Request};
 use crate::session::{Client, sudo};
 

@@ -223,5 +223,4 @@ fn caveat(expect: Expect, seen: &Observation) -> Option<&'static str> {
 }
 
 #[cfg(test)]
-#[path = "verdict_tests.rs"]
 mod tests;

@@ -10,8 +10,8 @@ use nix::fcntl::{Flock, FlockArg};
 
 use super::nodes::{self, Node};
 use super::plan::{Layout, Role, Segment};
+use crate::linux::netlink::route::RouteSocket;
 use crate::linux::netns::{NAMES, NetNs};
-use crate::linux::route::RouteSocket;
 use crate::linux::sysctl;
 
 /// The name of the bridge in the switch's namespace; its ports are named after the nodes behind them.

@@ -11,9 +11,9 @@ use nix::sys::signal::Signal;
 use super::nodes::Node;
 use super::plan::{Layout, Role};
 use super::process::{DYING, Process, wait_until};
-use crate::linux::output::last_line;
-use crate::linux::privilege::in_own_session;
-use crate::linux::sockets::listeners;
+use crate::linux::netlink::sockets::listeners;
+use crate::linux::process::output::last_line;
+use crate::linux::process::privilege::in_own_session;
 
 const PEER_PORT: u16 = 2380;
 /// How long a signal may take to have an effect.

@@ -11,8 +11,9 @@ use anyhow::{Context, Result, bail};
 use super::build::BRIDGE;
 use super::nodes::Node;
 use super::plan::{Role, netns_name};
+use crate::linux::netlink::route;
+use crate::linux::netlink::route::RouteSocket;
 use crate::linux::netns::NetNs;
-use crate::linux::route::{self, RouteSocket};
 
 /// Removes the node's port from the switch. Does nothing if it is already unplugged.
 ///

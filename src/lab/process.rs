@@ -7,8 +7,8 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::linux::child::poll_until;
 use crate::linux::netns::NetNs;
+use crate::linux::process::child::poll_until;
 use crate::linux::process::{self, Stat};
 
 /// How long a killed process may take to exit. It first has to finish any disk I/O that it is waiting for.

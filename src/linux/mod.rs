@@ -1,36 +1,14 @@
 //! System calls: namespaces, netlink, sockets and processes. This layer does not depend on the fault kinds.
 
-pub mod cgroup;
-pub mod child;
-mod close;
-pub mod conntrack;
 pub mod container;
-pub mod distance;
-pub(crate) mod engine_proxy;
 pub mod file;
-pub mod machine;
-pub mod nat;
-mod netlink;
+pub mod net;
+pub mod netlink;
 pub mod netns;
-pub mod nft;
-pub(crate) mod output;
-pub mod pod;
-pub mod privilege;
 pub mod process;
-pub(crate) mod pty;
-pub mod resolve;
-pub mod route;
-pub mod session;
-pub(crate) mod signals;
-pub mod sockets;
 pub mod sysctl;
-pub mod tap;
-pub mod tcp_kill;
-pub mod tcp_resend;
 pub mod thread;
 pub mod timer;
-pub mod users;
-pub mod veth;
 
 use std::io;
 use std::os::fd::AsFd;

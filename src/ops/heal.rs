@@ -14,7 +14,7 @@ use super::targets::{Place, Scope, Targets, nearby};
 use crate::cluster::{Cluster, LOGIN_TIMEOUT, Node};
 use crate::fault::{Name, in_place};
 use crate::inject::{self, ActiveFault, Selector, concerns, everywhere, find_active, heal_caveat, owners};
-use crate::linux::nft::Nft;
+use crate::linux::netlink::nft::Nft;
 
 /// Maximum number of faults outside the scope that get their own note.
 const MAX_LISTED: usize = 8;

@@ -14,7 +14,7 @@ use crate::cluster::{Cluster, HEALTH_TIMEOUT, Node, Presence, Question, Resolved
 use crate::error::Usage;
 use crate::fault::{FlapSchedule, Partition, PartitionExtent, PartitionRequest, Sides};
 use crate::inject::{NetnsTarget, Sockets, plan_partition, read};
-use crate::linux::nft::Nft;
+use crate::linux::netlink::nft::Nft;
 
 /// Compiles the partition for each namespace and runs the safety checks. Changes nothing.
 pub(super) fn prepare_partition(

@@ -51,7 +51,7 @@ mod tests {
     use std::io::Write;
 
     use super::*;
-    use crate::linux::output::unnamed_file;
+    use crate::linux::process::output::unnamed_file;
 
     #[test]
     fn only_the_latest_excerpts_are_kept_and_attempts_count_once() {

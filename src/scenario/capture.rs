@@ -12,10 +12,10 @@ use super::guard::Guard;
 use super::job::Job;
 use crate::cluster::Node;
 use crate::error::Missing;
-use crate::linux::child::poll_until;
 use crate::linux::file::open_unlinked;
-use crate::linux::machine::Rights;
-use crate::linux::output::{contains, last_line};
+use crate::linux::process::child::poll_until;
+use crate::linux::process::output::{contains, last_line};
+use crate::linux::process::rights::Rights;
 use crate::record::{Event, Record};
 
 /// How long tcpdump may take to start capturing.

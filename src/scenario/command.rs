@@ -11,7 +11,8 @@ use super::guard::Guard;
 use super::job::Job;
 use super::runner::{Failure, Runner, Verdict};
 use crate::linux::file::reopen;
-use crate::linux::output::{self, unnamed_file};
+use crate::linux::process::output;
+use crate::linux::process::output::unnamed_file;
 use crate::mask::mask;
 use crate::record::{Event, Record, background_failure, plain};
 

@@ -26,9 +26,9 @@ use crate::inject::NetnsTarget;
 use crate::lab;
 use crate::linux::container::Control;
 use crate::linux::file::read_text;
-use crate::linux::machine::{Capability, Rights};
 use crate::linux::netns::NetNs;
-use crate::linux::privilege::Privilege;
+use crate::linux::process::privilege::Privilege;
+use crate::linux::process::rights::{Capability, Rights};
 use crate::ops::Executor;
 use crate::session::sudo;
 

@@ -10,7 +10,7 @@ use super::context::ScenarioContext;
 use super::prepare::add_commit_results;
 use crate::error::all_of;
 use crate::inject::{FlapEvent, Outcome, Packets, Transition};
-use crate::linux::signals::Signals;
+use crate::linux::process::signals::Signals;
 use crate::linux::thread::lock;
 use crate::ops::{FaultHandle, Prepared};
 use crate::record::{Event, Record};

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::file::Verb;
 use crate::cluster::Via;
 use crate::linux::container::Control;
-use crate::linux::privilege::in_own_session;
+use crate::linux::process::privilege::in_own_session;
 
 /// The environment variable that only step commands get. Its value is unique to the run.
 pub(super) const MARKER: &str = "PLAYDEAD_RUN";

@@ -12,9 +12,9 @@ use super::cancel::CancelToken;
 use super::guard::{CleanupAction, Guard, MARKER, Script, StepProcesses};
 use crate::cluster::{self};
 use crate::error::shell_code;
-use crate::linux::child::poll_until;
-use crate::linux::privilege::{Privilege, in_own_session};
+use crate::linux::process::child::poll_until;
 use crate::linux::process::peek_exit;
+use crate::linux::process::privilege::{Privilege, in_own_session};
 
 /// Timeout for a node's commands, such as `kill` and `start`.
 const NODE_COMMAND_TIMEOUT: Duration = Duration::from_secs(30);

@@ -17,7 +17,7 @@ use super::guard::{CleanupAction, Guard, MARKER, Script, StepProcesses};
 use super::job::TERM_GRACE_PERIOD;
 use super::runner::Runner;
 use crate::error::all_of;
-use crate::linux::child::poll_until;
+use crate::linux::process::child::poll_until;
 use crate::linux::process::{self, Stat};
 use crate::linux::thread::{at_once, lock};
 use crate::record::Event;

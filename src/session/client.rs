@@ -14,7 +14,7 @@ use super::capability::{self, Capabilities, Capability};
 use super::engines::EngineCall;
 use super::protocol::{Notice, Reply, Request};
 use crate::error::{Missing, Usage, is_of};
-use crate::linux::child::{kill_group, poll_until, spawn_for_life, wait};
+use crate::linux::process::child::{kill_group, poll_until, spawn_for_life, wait};
 use crate::linux::thread::{lock, start};
 
 /// Time limit for a reply that needs no work.

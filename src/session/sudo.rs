@@ -22,9 +22,9 @@ use super::engines::RelayRequest;
 use super::protocol::{Notice, Reply};
 use crate::error::{Missing, last_line};
 use crate::linux::container::EngineEnvironment;
-use crate::linux::machine::{Capability, Rights};
-use crate::linux::privilege::has_no_new_privs;
-use crate::linux::signals::{WAKE, signal_own_process};
+use crate::linux::process::privilege::has_no_new_privs;
+use crate::linux::process::rights::{Capability, Rights};
+use crate::linux::process::signals::{WAKE, signal_own_process};
 use crate::linux::thread::lock;
 
 /// The user chooses how long an operation takes.

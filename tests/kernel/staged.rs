@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
 use playdead::fault::{Connections, Device, Direction, Fault, Kind, Lifetime, NetnsFacts, Proto, ResolvedPeer};
-use playdead::linux::nft::{Nft, Refused};
-use playdead::linux::route;
+use playdead::linux::netlink::nft::{Nft, Refused};
+use playdead::linux::netlink::route;
 use playdead::nft::encode::{Builder, Finalized};
 use playdead::nft::{Ruleset, compile};
 use testkit::cli::{playdead, timeless, words};

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{fs, thread};
 
-use playdead::linux::sockets::connections;
+use playdead::linux::netlink::sockets::connections;
 use playdead::{Fault, Kind, Netns};
 use testkit::cgroup::Service;
 use testkit::cli::program;

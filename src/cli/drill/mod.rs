@@ -16,7 +16,7 @@ use super::selection::Selection;
 use super::{hold, out, privileges};
 use crate::error::Usage;
 use crate::inject::Selector;
-use crate::linux::privilege::sudo_user;
+use crate::linux::process::privilege::sudo_user;
 use crate::ops::{self, Credentials, Place, Subjects, Targets};
 use crate::record::{self, Event, Outcome, Owner, Record, Stamped};
 use crate::render;

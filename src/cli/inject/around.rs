@@ -11,7 +11,7 @@ use crate::cli::hold::{Command, Running};
 use crate::cli::out;
 use crate::error::{NOT_EXECUTABLE, NOT_FOUND};
 use crate::inject::{Cause, EarlyEnd, Outcome, Verdict};
-use crate::linux::signals::{Signals, is_terminating, is_wake};
+use crate::linux::process::signals::{Signals, is_terminating, is_wake};
 use crate::render::fault::HeldUntil;
 
 impl Invocation<'_> {

@@ -8,7 +8,7 @@ use signal_hook::low_level::siginfo::Origin;
 use crate::cli::out;
 use crate::fault::FlapSchedule;
 use crate::inject::{HealedFault, Outcome, Packets};
-use crate::linux::signals::{Signals, is_terminating, is_wake};
+use crate::linux::process::signals::{Signals, is_terminating, is_wake};
 use crate::ops::{DropReport, FaultHandle};
 use crate::render::{self, FORMAT, flap};
 

@@ -19,7 +19,7 @@ use crate::cluster::{Cluster, Role};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, Kind, Lifetime, Loss, LossScope, time};
 use crate::inject::{Cause, FlapEvent, Outcome, Sockets};
-use crate::linux::signals::{Signals, WAKE, is_terminating, signal_own_process};
+use crate::linux::process::signals::{Signals, WAKE, is_terminating, signal_own_process};
 use crate::ops::{self, Credentials, Executor, FaultHandle, Injection, PrepareOptions, Prepared, Subject};
 use crate::render::fault::HeldUntil;
 use crate::render::{self, flap};

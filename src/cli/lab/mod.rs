@@ -15,7 +15,7 @@ use crate::cli::args::{LabArgs, LabVerb, Nodes, UpArgs};
 use crate::cluster;
 use crate::error::{Missing, NOT_EXECUTABLE, NOT_FOUND};
 use crate::lab::{self, DEFAULT_NAME, Layout, Node, Options};
-use crate::linux::machine::{Capability, Rights};
+use crate::linux::process::rights::{Capability, Rights};
 use crate::linux::thread::at_once;
 
 /// A member without a quorum needs a second to say so; a status should not take longer.
@@ -52,7 +52,7 @@ fn run_up(args: &UpArgs, name: &str, json: bool) -> Result<ExitCode> {
         etcd_flags: args.etcd_flag.clone(),
     };
     let cancelled = Arc::new(AtomicBool::new(false));
-    for signal in crate::linux::signals::terminating_signals() {
+    for signal in crate::linux::process::signals::terminating_signals() {
         signal_hook::flag::register(signal, Arc::clone(&cancelled)).context("cannot install signal handlers")?;
     }
     let made = lab::up(&options, &cancelled)?;

@@ -9,7 +9,8 @@ use std::net::{Shutdown, SocketAddr};
 use super::answer::{Answer, Live, Quorum};
 use super::driver::{Driver, Question};
 use super::endpoint::{Endpoint, QueryError};
-use crate::linux::sockets::{self, TcpState};
+use crate::linux::netlink::sockets;
+use crate::linux::netlink::sockets::TcpState;
 
 pub(super) struct Tcp;
 

@@ -12,9 +12,9 @@ use crate::cluster::check::{QueryError, Quorum};
 use crate::cluster::node::Node;
 use crate::cluster::via::{Via, script};
 use crate::error::{NOT_EXECUTABLE, NOT_FOUND, shell_code};
-use crate::linux::child::{kill_group, wait};
-use crate::linux::output::{contains, unnamed_file};
-use crate::linux::privilege::in_own_session;
+use crate::linux::process::child::{kill_group, wait};
+use crate::linux::process::output::{contains, unnamed_file};
+use crate::linux::process::privilege::in_own_session;
 
 /// A remote shell prints this before the command. Without it, the failure is that of the login.
 const STARTED: &str = "playdead-check-started";

@@ -12,10 +12,10 @@ use serde_json::Value;
 
 use super::objects::List;
 use crate::error::{Missing, Usage, is_of, last_line};
-use crate::linux::child::{kill_group, spawn_for_life, wait};
 use crate::linux::file::reopen;
-use crate::linux::output::unnamed_file;
-use crate::linux::privilege::{Privilege, as_caller, in_own_session, sudo_user};
+use crate::linux::process::child::{kill_group, spawn_for_life, wait};
+use crate::linux::process::output::unnamed_file;
+use crate::linux::process::privilege::{Privilege, as_caller, in_own_session, sudo_user};
 
 /// `--request-timeout` cannot set this, because it turns off the in-cluster configuration.
 const TIMEOUT: Duration = Duration::from_secs(20);

@@ -6,7 +6,7 @@ use super::kubectl::Kubectl;
 use super::objects::Pod;
 use crate::cluster::via::Via;
 use crate::error::{Missing, NotRunning};
-use crate::linux::pod;
+use crate::linux::container::pod;
 
 /// The label of the pods in docs/daemonset.yaml, and their namespace.
 const AGENT_LABEL: &str = "app=playdead";

@@ -17,7 +17,7 @@ use crate::cluster::node::{Commands, Location, Node, check_name};
 use crate::cluster::via::Via;
 use crate::inject::Selector;
 use crate::linux::file::{open_path, path_of, read_found};
-use crate::linux::privilege::{as_caller, sudo_user};
+use crate::linux::process::privilege::{as_caller, sudo_user};
 
 /// A `[nodes]` table, sorted by name.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -16,12 +16,16 @@ use crate::inject::netns::transit::{linked, passes_traffic};
 use crate::inject::plan::FaultPlan;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::counters::Packets;
-use crate::linux::conntrack::{self, TrackedConnection};
+use crate::linux::net::tcp_kill;
+use crate::linux::net::tcp_kill::{Ending, How, Outcome};
+use crate::linux::net::veth::{Hops, Links};
+use crate::linux::netlink::conntrack;
+use crate::linux::netlink::conntrack::TrackedConnection;
+use crate::linux::netlink::route;
+use crate::linux::netlink::sockets;
+use crate::linux::netlink::sockets::Connection;
 use crate::linux::netns::NetNs;
-use crate::linux::sockets::{self, Connection};
-use crate::linux::tcp_kill::{self, Ending, How, Outcome};
-use crate::linux::veth::{Hops, Links};
-use crate::linux::{route, sysctl};
+use crate::linux::sysctl;
 use crate::nft::FORGED_MARK;
 
 /// A kernel replies to a sequence number probe at once, so this only has to cover the round trip on a slow path.

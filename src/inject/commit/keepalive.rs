@@ -11,7 +11,7 @@ use crate::fault::Name;
 use crate::inject::plan::FaultPlan;
 use crate::inject::read::tables::Tables;
 use crate::inject::transaction::retry_on_race;
-use crate::linux::nft::Nft;
+use crate::linux::netlink::nft::Nft;
 use crate::linux::thread::{lock, start};
 use crate::nft::encode::Builder;
 use crate::nft::{HOLD_LEASE, renewed};

@@ -24,7 +24,7 @@ use crate::inject::read::survey::{Survey, complete, counted};
 use crate::inject::read::tables::search;
 use crate::inject::slow::{Dropped, RunningLine, late_devices};
 use crate::inject::transaction::{is_met, own, undo};
-use crate::linux::nft::Nft;
+use crate::linux::netlink::nft::Nft;
 
 /// Time limit for reading the other faults of a namespace, which only affects notes.
 const OVERLAP_TIMEOUT: Duration = Duration::from_secs(2);

@@ -25,7 +25,7 @@ use super::transaction::naming;
 use super::transaction::{self, RACE_TIMEOUT, is_active, is_met, own, retry_on_race, undo};
 use crate::error::{Missing, NameTaken, is_of};
 use crate::fault::{Device, Kind, Name, NetnsFacts, in_place};
-use crate::linux::nft::{Nft, Refused, Unanswered, is_race};
+use crate::linux::netlink::nft::{Nft, Refused, Unanswered, is_race};
 use crate::linux::thread::{at_most, threads_for};
 use crate::nft::compile;
 use crate::nft::encode::{Builder, Finalized};

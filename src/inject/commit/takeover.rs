@@ -18,8 +18,8 @@ use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::complete;
 use crate::inject::read::tables::{Tables, outline, search};
 use crate::inject::transaction::{HeldByOther, RACE_TIMEOUT, is_met, retry_on_race};
-use crate::linux::child::poll_until;
-use crate::linux::nft::Nft;
+use crate::linux::netlink::nft::Nft;
+use crate::linux::process::child::poll_until;
 use crate::nft::compile;
 use crate::nft::encode::Builder;
 

@@ -6,8 +6,8 @@ use std::rc::Rc;
 use anyhow::Result;
 
 use crate::inject::netns::target::{NetnsTarget, everywhere};
+use crate::linux::netlink::route::{RouteSocket, interfaces};
 use crate::linux::netns::NetNs;
-use crate::linux::route::{RouteSocket, interfaces};
 
 /// The devices that lead to one other namespace.
 pub(super) struct Link {

@@ -19,10 +19,11 @@ use crate::inject::netns::target::{NetnsTarget, Selector};
 use crate::inject::netns::transit::linked;
 use crate::inject::read::facts;
 use crate::inject::read::survey::{is_closed, readable};
+use crate::linux::net::veth::Links;
+use crate::linux::netlink::nft::Nft;
+use crate::linux::netlink::route;
+use crate::linux::netlink::route::{RouteSocket, Way};
 use crate::linux::netns::NetNs;
-use crate::linux::nft::Nft;
-use crate::linux::route::{self, RouteSocket, Way};
-use crate::linux::veth::Links;
 use crate::nft::{Ruleset, compile};
 
 /// Devices of Service implementations that use IPVS or eBPF instead of netfilter NAT.

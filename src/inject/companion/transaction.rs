@@ -12,7 +12,7 @@ use crate::inject::read::active::ActiveFault;
 use crate::inject::read::facts;
 use crate::inject::read::survey::{complete, expired};
 use crate::inject::read::tables::search;
-use crate::linux::nft::Nft;
+use crate::linux::netlink::nft::Nft;
 use crate::nft::Ruleset;
 use crate::nft::encode::Builder;
 

@@ -12,8 +12,8 @@ use crate::inject::netns::target::{NetnsTarget, Selector};
 use crate::inject::outcome::{Cause, EarlyEnd};
 use crate::inject::plan::FaultPlan;
 use crate::inject::prepare::partition::cgroup_of;
+use crate::linux::net::resolve;
 use crate::linux::netns::NetNs;
-use crate::linux::resolve;
 use crate::linux::thread::start;
 
 /// Another fault may block the name server. A client cannot learn a new address then either.

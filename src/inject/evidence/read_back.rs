@@ -10,7 +10,7 @@ use crate::inject::outcome::{Cause, EarlyEnd};
 use crate::inject::plan::FaultPlan;
 use crate::inject::read::survey::elements;
 use crate::inject::read::tables::Tables;
-use crate::linux::nft::Nft;
+use crate::linux::netlink::nft::Nft;
 use crate::nft::encode::{ChainInfo, HEALING, parse_chain, request_chains};
 use crate::nft::{Chain, Family, GATE_SET, Set, Stmt, Table, Verdict};
 

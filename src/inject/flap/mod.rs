@@ -22,7 +22,7 @@ use super::plan::preflight::Approved;
 use super::read::counters::{BothHits, Packets};
 use crate::error::Usage;
 use crate::fault::{Edge, Feature, FlapSchedule, Kind, LatencyStats, Lifetime, in_place};
-use crate::linux::nft::Nft;
+use crate::linux::netlink::nft::Nft;
 use crate::linux::thread::start_in;
 use crate::linux::timer::{self, Timer};
 use crate::nft::encode::{Builder, Finalized};

@@ -10,7 +10,7 @@ use super::{FlapReport, Flapping, Transition};
 use crate::error::LeaseLapsed;
 use crate::fault::FlapSchedule;
 use crate::inject::{BothHits, Cause, LocalFault, Outcome, Packets};
-use crate::linux::signals::{WAKE, signal_own_process};
+use crate::linux::process::signals::{WAKE, signal_own_process};
 use crate::linux::thread::start;
 use crate::linux::timer::{Stop, Timer};
 

@@ -12,8 +12,8 @@ use nix::unistd::Pid;
 use crate::fault::in_place;
 use crate::inject::netns::target::NetnsTarget;
 use crate::inject::read::active::ActiveFault;
+use crate::linux::process::signals::WAKE;
 use crate::linux::process::{netfilter_socket, program, table_owner};
-use crate::linux::signals::WAKE;
 
 /// Sends SIGTERM. Returns false if the holder is not found: it may be exiting, or in a PID namespace that is not visible.
 pub(super) fn terminate_holder(place: &NetnsTarget, fault: &ActiveFault, owner: u32) -> Result<bool> {

@@ -20,7 +20,7 @@ use super::read::survey::{READ_TIMEOUT, Survey, Surveyed, complete, faults_of};
 use super::read::tables::outline;
 use crate::error::all_of;
 use crate::fault::{Name, ResolvedPeer, in_place, meet};
-use crate::linux::nft::Nft;
+use crate::linux::netlink::nft::Nft;
 
 /// Interval between checks for whether a held fault has been released.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

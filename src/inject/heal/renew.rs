@@ -13,7 +13,7 @@ use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::{Surveyed, complete, faults_of};
 use crate::inject::read::tables::outline;
 use crate::inject::transaction::own;
-use crate::linux::nft::{Nft, is_race};
+use crate::linux::netlink::nft::{Nft, is_race};
 use crate::nft::encode::{Builder, Finalized};
 use crate::nft::renewed;
 

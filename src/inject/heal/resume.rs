@@ -12,10 +12,10 @@ use crate::fault::Kind;
 use crate::inject::netns::target::everywhere;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::elements;
+use crate::linux::net::tcp_resend::{Unheard, resend};
+use crate::linux::netlink::nft::Nft;
+use crate::linux::netlink::sockets;
 use crate::linux::netns::NetNs;
-use crate::linux::nft::Nft;
-use crate::linux::sockets;
-use crate::linux::tcp_resend::{Unheard, resend};
 use crate::nft::SAID;
 
 /// Makes the processes of these faults retransmit their replies. The tables must still exist, but already accept all

@@ -3,8 +3,9 @@
 use std::collections::{HashMap, HashSet};
 
 use super::target::{Selector, everywhere};
+use crate::linux::container::pod;
 use crate::linux::netns::NetNs;
-use crate::linux::{container, pod, process};
+use crate::linux::{container, process};
 
 /// The container or pod of each of these labels from [`everywhere`] that has one.
 pub(crate) fn owners<'a>(labels: impl IntoIterator<Item = &'a str>) -> HashMap<String, Selector> {

@@ -7,8 +7,9 @@ use anyhow::Result;
 use ipnet::{IpNet, Ipv6Net};
 
 use crate::fault::{Fault, Kind, NetnsFacts, Ports, Proto, ResolvedPeer, has_host, list_peers, same_family};
+use crate::linux::netlink::route;
+use crate::linux::netlink::route::RouteSocket;
 use crate::linux::netns::NetNs;
-use crate::linux::route::{self, RouteSocket};
 
 const LINK_LOCAL: IpNet = IpNet::V6(Ipv6Net::new_assert(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 0), 10));
 

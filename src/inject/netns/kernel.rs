@@ -9,8 +9,8 @@ use anyhow::Result;
 
 use crate::error::Usage;
 use crate::fault::{Feature, KernelSupport};
+use crate::linux::netlink::nft::{Nft, Refused};
 use crate::linux::netns::NetNs;
-use crate::linux::nft::{Nft, Refused};
 use crate::nft::encode::Builder;
 use crate::nft::feature_trial;
 

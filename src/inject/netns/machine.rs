@@ -6,8 +6,8 @@ use anyhow::Result;
 
 use super::routing;
 use crate::fault::{Fault, NetnsFacts, ResolvedPeer, has_host};
+use crate::linux::netlink::route;
 use crate::linux::netns::NetNs;
-use crate::linux::route;
 
 /// Maximum number of extra addresses listed in a note.
 const MAX_LISTED: usize = 4;

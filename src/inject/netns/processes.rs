@@ -10,12 +10,15 @@ use ipnet::IpNet;
 use super::kernel;
 use crate::error::Usage;
 use crate::fault::{ControlGroup, Fault, Feature, Host, IMPLIED, PeerSpec, Ports, ResolvedPeer, SocketOwner};
-use crate::linux::cgroup::{self, Group};
+use crate::linux::netlink::route;
+use crate::linux::netlink::sockets;
+use crate::linux::netlink::sockets::{Connection, Protocol, Served, TcpState};
 use crate::linux::netns::NetNs;
+use crate::linux::process::cgroup;
+use crate::linux::process::cgroup::Group;
+use crate::linux::process::users::Users;
 use crate::linux::process::{self, Stat};
-use crate::linux::sockets::{self, Connection, Protocol, Served, TcpState};
-use crate::linux::users::Users;
-use crate::linux::{route, sysctl};
+use crate::linux::sysctl;
 
 /// What listens on the peers' ports.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]

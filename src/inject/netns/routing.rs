@@ -6,8 +6,9 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::fault::{Fault, Gateway, NetnsFacts, Routing, has_host};
+use crate::linux::net::distance;
+use crate::linux::netlink::route;
 use crate::linux::netns::NetNs;
-use crate::linux::{distance, route};
 
 /// How long to wait for a gateway that is not in the neighbour cache.
 const RESOLVE_TIMEOUT: Duration = Duration::from_millis(150);

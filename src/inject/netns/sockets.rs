@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::Result;
 
 use super::target::NetnsTarget;
-use crate::linux::nft::Nft;
+use crate::linux::netlink::nft::Nft;
 
 /// One socket per namespace. Only the socket that created a held fault can replace it, so a session or a scenario uses
 /// one of these for all of its faults.

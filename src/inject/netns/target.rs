@@ -13,8 +13,12 @@ use super::processes;
 use crate::error::Usage;
 use crate::fault::shares::is_routable;
 use crate::fault::{Host, PeerSpec, ResolvedPeer, checked};
+use crate::linux::container::pod;
+use crate::linux::net::resolve;
+use crate::linux::netlink::route;
 use crate::linux::netns::NetNs;
-use crate::linux::{cgroup, container, is_out_of_resources, pod, process, resolve, route};
+use crate::linux::process::cgroup;
+use crate::linux::{container, is_out_of_resources, process};
 
 /// Selects a network namespace of this host. After a restart, the same selector can lead to another namespace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

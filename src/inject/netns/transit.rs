@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use super::target::{NetnsTarget, everywhere};
 use crate::fault::NetnsFacts;
-use crate::linux::veth::Links;
+use crate::linux::net::veth::Links;
 
 /// Whether the peers' traffic can pass through the namespace. That takes two devices, and peers on other hosts.
 pub(in crate::inject) fn passes_traffic(facts: &NetnsFacts) -> bool {

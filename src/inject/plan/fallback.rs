@@ -8,7 +8,7 @@ use super::FaultPlan;
 use crate::error::Missing;
 use crate::fault::{Feature, Holder, KernelSupport, Kind, Lifetime, ResolvedPeer, in_place};
 use crate::inject::netns::kernel;
-use crate::linux::nft::Nft;
+use crate::linux::netlink::nft::Nft;
 use crate::nft::{HOLD_LEASE, compile};
 
 /// Adapts the plans to what is already known about the kernel.

@@ -19,7 +19,7 @@ use super::netns::{except, machine};
 use super::read::facts;
 use super::slow::{self, RunningLine};
 use crate::fault::{Connections, Fault, FaultRequest, Kind, Name, NetnsFacts, PeerSpec, Proto, ResolvedPeer, in_place};
-use crate::linux::nft::Nft;
+use crate::linux::netlink::nft::Nft;
 use crate::nft::{Ruleset, compile, compile_with_digest};
 
 /// The ruleset for one namespace, and what it was compiled from.

@@ -6,8 +6,8 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use crate::error::Usage;
 use crate::fault::shares::is_routable;
 use crate::fault::{FaultRequest, Host, PeerSpec, Ports, ResolvedPeer, is_single, same_family};
+use crate::linux::netlink::route;
 use crate::linux::netns::NetNs;
-use crate::linux::route;
 use crate::nft::disjoint;
 
 /// Narrows the resolved peers to those that the request can affect in `ns`.

@@ -15,10 +15,11 @@ use crate::fault::shares::NodeFacts;
 use crate::fault::{Fault, Gateway, Overrides, ResolvedPeer, in_place, is_single};
 use crate::inject::netns::routing;
 use crate::inject::netns::target::{NetnsTarget, Selector};
+use crate::linux::net::ssh_logins;
+use crate::linux::netlink::route;
+use crate::linux::netlink::route::RouteSocket;
+use crate::linux::netlink::sockets::Connection;
 use crate::linux::netns::NetNs;
-use crate::linux::route::{self, RouteSocket};
-use crate::linux::session;
-use crate::linux::sockets::Connection;
 use crate::nft::compile;
 
 /// Documentation addresses (RFC 5737, RFC 3849), used to look up the default routes.
@@ -91,7 +92,7 @@ pub(crate) fn check_remote_lockout(node: &NodeFacts, fault: &Fault) -> Result<()
     if node.namespace == Some(here.global_id()?) {
         return check_lockout(&here, fault);
     }
-    let mut logins = session::connections(&here)?;
+    let mut logins = ssh_logins::connections(&here)?;
     logins.retain(|login| !login.remote.ip().is_loopback() && node.has_address(&login.remote.ip()));
     check_logins(&logins, fault)
 }
@@ -126,7 +127,7 @@ fn check_host_network(target: &NetnsTarget) -> Result<()> {
 /// During an SSH login, also refuses to cut the gateway of the login, and a prefix that contains the default gateway or
 /// a name server.
 fn check_lockout(ns: &NetNs, fault: &Fault) -> Result<()> {
-    let logins = session::connections(ns)?;
+    let logins = ssh_logins::connections(ns)?;
     if logins.is_empty() {
         return Ok(());
     }

@@ -8,7 +8,7 @@ use crate::fault::{Fault, Name};
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::complete;
 use crate::inject::read::tables::search;
-use crate::linux::nft::Nft;
+use crate::linux::netlink::nft::Nft;
 
 /// Who chooses the name of a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

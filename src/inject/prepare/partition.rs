@@ -20,9 +20,9 @@ use crate::inject::plan::preflight::{Approved, preflight};
 use crate::inject::plan::{FaultPlan, Naming, now};
 use crate::inject::read::facts;
 use crate::inject::read::survey::readable;
+use crate::linux::netlink::nft::Nft;
+use crate::linux::netlink::route;
 use crate::linux::netns::NetNs;
-use crate::linux::nft::Nft;
-use crate::linux::route;
 use crate::nft::{Ruleset, compile};
 
 /// Reads the identity and the addresses of a namespace.

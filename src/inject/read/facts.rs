@@ -12,11 +12,14 @@ use super::active::ActiveFault;
 use super::tables::Tables;
 use crate::fault::{BridgeReject, DelayLine, Device, NetnsFacts, ResolvedPeer, is_single};
 use crate::inject::netns::{except, machine, processes};
-use crate::linux::nat::NatRules;
+use crate::linux::net::distance;
+use crate::linux::netlink::nat::NatRules;
+use crate::linux::netlink::nft::Nft;
+use crate::linux::netlink::route;
+use crate::linux::netlink::route::{Interface, RouteSocket, Way};
+use crate::linux::netlink::sockets;
 use crate::linux::netns::NetNs;
-use crate::linux::nft::Nft;
-use crate::linux::route::{self, Interface, RouteSocket, Way};
-use crate::linux::{distance, sockets, sysctl};
+use crate::linux::sysctl;
 use crate::nft::encode::Builder;
 use crate::nft::{Family, Ruleset, compile, reject_trial, write_trial};
 

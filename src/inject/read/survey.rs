@@ -14,7 +14,7 @@ use super::tables::{outline, search};
 use crate::error::{Missing, all_of, is_of};
 use crate::fault::{Field, Kind, Meta, ResolvedPeer, in_place};
 use crate::inject::netns::target::{NetnsTarget, Selector};
-use crate::linux::nft::Nft;
+use crate::linux::netlink::nft::Nft;
 use crate::nft::encode::{
     ElementInfo, HEALING, family, parse_chain, parse_counter, parse_elements, parse_set, request_chains,
     request_counters, request_elements, request_sets,

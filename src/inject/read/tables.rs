@@ -7,7 +7,7 @@ use anyhow::Result;
 use super::active::ActiveFault;
 use super::counters::Hits;
 use crate::fault::{Meta, Name, PartitionExtent, marked_kind};
-use crate::linux::nft::Nft;
+use crate::linux::netlink::nft::Nft;
 use crate::nft::Family;
 use crate::nft::encode::{TableInfo, family, parse_table, request_table, request_tables, request_tables_in};
 

@@ -12,7 +12,7 @@ use super::dropped::Dropped;
 use super::frame::{ETHERNET_HEADER, Frame, IPV4, IPV6};
 use super::queue::Queue;
 use crate::fault::{DelayLine, Shape};
-use crate::linux::tap::{MAX_FRAME, OFFLOAD_HEADER, Tap};
+use crate::linux::net::tap::{MAX_FRAME, OFFLOAD_HEADER, Tap};
 use crate::linux::thread::{lock, try_realtime_priority};
 use crate::linux::timer::{self, Timer};
 

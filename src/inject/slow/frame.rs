@@ -1,7 +1,7 @@
 //! A diverted packet, with the offload header and link-layer header that it is sent with.
 
 use crate::fault::{Diversion, LinkKind};
-use crate::linux::tap::OFFLOAD_HEADER;
+use crate::linux::net::tap::OFFLOAD_HEADER;
 
 pub(super) const ETHERNET_HEADER: usize = 14;
 pub(super) const IPV4: u16 = 0x0800;

@@ -7,8 +7,9 @@ use ipnet::IpNet;
 
 use crate::fault::{DelayLine, Link, LinkKind, NetnsFacts, ResolvedPeer};
 use crate::inject::read::facts::{device, nft_can_name};
+use crate::linux::netlink::route;
+use crate::linux::netlink::route::Interface;
 use crate::linux::netns::NetNs;
-use crate::linux::route::{self, Interface};
 
 /// Plans a line for these peers, without its TAP device.
 pub(in crate::inject) fn read(ns: &NetNs, peers: &[ResolvedPeer], facts: &NetnsFacts) -> Result<DelayLine> {

@@ -18,9 +18,9 @@ use self::forward::{Forwarder, Status};
 pub(super) use self::links::{late_devices, read as read_links};
 use crate::error::LeaseLapsed;
 use crate::fault::{DelayLine, Shape};
+use crate::linux::net::tap::Tap;
+use crate::linux::netlink::route::RouteSocket;
 use crate::linux::netns::NetNs;
-use crate::linux::route::RouteSocket;
-use crate::linux::tap::Tap;
 use crate::linux::thread::{lock, start};
 use crate::linux::timer::{self, Stop, Timer};
 

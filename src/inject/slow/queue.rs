@@ -116,7 +116,7 @@ fn memory(frame: &Frame) -> usize {
 mod tests {
     use super::*;
     use crate::fault::{Diversion, LinkKind};
-    use crate::linux::tap::OFFLOAD_HEADER;
+    use crate::linux::net::tap::OFFLOAD_HEADER;
 
     const MS: Duration = Duration::from_millis(1);
 

@@ -15,7 +15,7 @@ use super::read::facts;
 use super::read::survey::{complete, expired};
 use super::read::tables::Tables;
 use crate::fault::{Fault, Lifetime, Name, ResolvedPeer, in_place, meet};
-use crate::linux::nft::{Nft, is_race};
+use crate::linux::netlink::nft::{Nft, is_race};
 use crate::linux::process::table_owner;
 use crate::nft::encode::Builder;
 

@@ -9,7 +9,7 @@ use crate::fault::Name;
 use crate::inject::plan::preflight::Approved;
 use crate::inject::plan::{FaultPlan, FaultPlans, Naming};
 use crate::inject::read::active::ActiveFault;
-use crate::linux::nft::Nft;
+use crate::linux::netlink::nft::Nft;
 use crate::nft::compile;
 
 impl Approved {

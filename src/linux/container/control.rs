@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::inspect::Details;
 use super::{engine, find, reason};
 use crate::error::NotRunning;
-use crate::linux::child::{kill_group, wait};
+use crate::linux::process::child::{kill_group, wait};
 
 /// Must exceed a container's `stop_grace_period`.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);

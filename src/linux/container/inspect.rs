@@ -10,9 +10,9 @@ use nix::unistd::User;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
+use super::engine_proxy;
 use super::{ONLY_USER, engine, is_here, is_not_found, reason};
-use crate::linux::engine_proxy;
-use crate::linux::privilege::{is_started_for_other_user, sudo_user};
+use crate::linux::process::privilege::{is_started_for_other_user, sudo_user};
 
 const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/snap/bin";
 

@@ -2,7 +2,9 @@
 
 mod compose;
 mod control;
+pub(crate) mod engine_proxy;
 mod inspect;
+pub mod pod;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,10 +20,9 @@ pub(crate) use self::compose::of_project;
 pub(crate) use self::control::{Control, control};
 use self::inspect::Engine;
 pub(crate) use self::inspect::{Details, running};
-use super::engine_proxy;
 use super::netns::NetNs;
 
-use super::privilege::{Privilege, sudo_user};
+use super::process::privilege::{Privilege, sudo_user};
 use crate::error::{Missing, NotRunning, last_line};
 
 /// Variables that point an engine's command at an engine on another host.

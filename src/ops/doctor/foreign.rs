@@ -4,9 +4,10 @@ use anyhow::Result;
 
 use super::{Finding, Severity};
 use crate::inject::{NetnsTarget, read};
-use crate::linux::machine::legacy_tables;
-use crate::linux::nft::Nft;
-use crate::linux::route::{self, Interface};
+use crate::linux::netlink::nft::Nft;
+use crate::linux::netlink::route;
+use crate::linux::netlink::route::Interface;
+use crate::linux::process::rights::legacy_tables;
 use crate::nft::FIRST;
 use crate::nft::encode::{ChainInfo, HookInfo, parse_chain, parse_flowtable, request_chains, request_flowtables};
 

@@ -15,7 +15,7 @@ use crate::inject::{
     NetnsTarget, PlanOptions, Sockets, block_inbound, detect_kernel, fallback_cost, is_closed, look_up, plan_fault,
     read_facts, validate,
 };
-use crate::linux::nft::{Nft, Refused};
+use crate::linux::netlink::nft::{Nft, Refused};
 use crate::nft::compile;
 use crate::nft::encode::Builder;
 use crate::session::protocol::Request;

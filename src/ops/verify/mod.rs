@@ -23,7 +23,7 @@ use crate::fault::{
 use crate::inject::{
     ActiveFault, BothHits, NetnsTarget, Surveyed, faults_of, is_met, not_affected, overlap_note, read,
 };
-use crate::linux::sockets::connections;
+use crate::linux::netlink::sockets::connections;
 use crate::probe::{Report, source_address};
 
 /// The port to probe when the peer has none and any port will do.

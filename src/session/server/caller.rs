@@ -8,9 +8,9 @@ use nix::unistd::geteuid;
 use crate::cluster::{Cluster, Location};
 use crate::error::Missing;
 use crate::inject::Selector;
+use crate::linux::container::engine_proxy;
 use crate::linux::container::{self, EngineEnvironment};
-use crate::linux::engine_proxy;
-use crate::linux::privilege::{is_started_for_other_user, sudo_user};
+use crate::linux::process::privilege::{is_started_for_other_user, sudo_user};
 use crate::ops::Place;
 
 const TRUST_VARIABLE: &str = "PLAYDEAD_TRUST_CLIENT";

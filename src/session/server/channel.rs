@@ -14,8 +14,8 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
 use crate::error::Usage;
-use crate::linux::engine_proxy;
-use crate::linux::signals::{Signals, is_terminating};
+use crate::linux::container::engine_proxy;
+use crate::linux::process::signals::{Signals, is_terminating};
 use crate::linux::thread::{lock, start};
 use crate::session::engines::{EngineAnswer, EngineCall};
 use crate::session::protocol::Reply;

@@ -14,7 +14,7 @@ use crate::fault::{Name, in_place};
 use crate::inject::{
     self, ActiveFault, FlapEvent, Handle, HealedFault, NetnsTarget, Packets, Selector, Sockets, find_active, is_about,
 };
-use crate::linux::nft::Nft;
+use crate::linux::netlink::nft::Nft;
 use crate::ops::{
     self, DropReport, FaultHandle, FaultLocation, HealReport, HealRequest, Prepared, RenewReport, RenewRequest, Scope,
     Targets,

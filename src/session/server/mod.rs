@@ -31,7 +31,7 @@ use crate::cluster::{Cluster, HealthQuery, answer_query};
 use crate::error::{Missing, Usage, is_of, without_sudo_advice};
 use crate::inject::{NetnsTarget, Selector};
 use crate::linux::container::EngineEnvironment;
-use crate::linux::privilege::is_started_for_other_user;
+use crate::linux::process::privilege::is_started_for_other_user;
 use crate::linux::timer;
 use crate::ops::{self, Place, Targets};
 

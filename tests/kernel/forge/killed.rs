@@ -6,8 +6,8 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 
 use etherparse::{NetSlice, SlicedPacket, TcpOptionElement, TcpSlice, TransportSlice};
-use playdead::linux::sockets::{connections, listeners};
-use playdead::linux::tcp_kill::{Ending, as_killed};
+use playdead::linux::net::tcp_kill::{Ending, as_killed};
+use playdead::linux::netlink::sockets::{connections, listeners};
 use socket2::{Domain, Protocol, Socket, Type};
 use testkit::{DEADLINE, eventually, tcp};
 

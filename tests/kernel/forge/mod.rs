@@ -9,11 +9,12 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use playdead::linux::net::tcp_kill;
+use playdead::linux::net::tcp_kill::{Ending, How, Outcome};
+use playdead::linux::net::veth::Hops;
+use playdead::linux::netlink::sockets::connections;
 use playdead::linux::netns::NetNs;
-use playdead::linux::sockets::connections;
 use playdead::linux::sysctl;
-use playdead::linux::tcp_kill::{self, Ending, How, Outcome};
-use playdead::linux::veth::Hops;
 use socket2::SockRef;
 use testkit::{DEADLINE, tcp};
 

@@ -5,9 +5,9 @@ use std::net::{Shutdown, SocketAddr, UdpSocket};
 use std::os::fd::AsRawFd;
 
 use nix::sys::socket::{AddressFamily, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, getsockname, socket};
+use playdead::linux::net::tcp_kill::{How, as_killed};
+use playdead::linux::netlink::sockets::{Connection, Protocol, TcpState, connections, listeners, served};
 use playdead::linux::process::table_owner;
-use playdead::linux::sockets::{Connection, Protocol, TcpState, connections, listeners, served};
-use playdead::linux::tcp_kill::{How, as_killed};
 use testkit::eventually;
 
 use super::net::{Net, PORT};

@@ -1,6 +1,6 @@
 //! What others have written into the kernel: tables, comments, names of devices.
 
-use playdead::linux::route;
+use playdead::linux::netlink::route;
 use testkit::cli::stdout_of;
 use testkit::net::{At, Segment, ip};
 

@@ -3,8 +3,8 @@
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
+use playdead::linux::netlink::sockets::connections;
 use playdead::linux::netns::NetNs;
-use playdead::linux::sockets::connections;
 
 use crate::net::run_in;
 use crate::net::view::BRIEF;

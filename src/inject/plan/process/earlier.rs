@@ -10,7 +10,7 @@ use crate::fault::{Kind, ResolvedPeer, meet, named};
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::complete;
 use crate::inject::read::tables::search;
-use crate::linux::nft::Nft;
+use crate::linux::netlink::nft::Nft;
 
 /// The endpoints that are blocked for the user of these local peers.
 pub(super) fn endpoints(nft: Option<&Nft>, peers: &[ResolvedPeer]) -> Result<BTreeSet<SocketAddr>> {

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use super::traffic::{Traffic, is_internal, list};
 use crate::fault::ResolvedPeer;
-use crate::linux::sockets::HeldSocket;
+use crate::linux::netlink::sockets::HeldSocket;
 
 const OWN_CGROUP: &str = "run it in its own cgroup (a service, a container or `systemd-run --scope`)";
 

@@ -28,9 +28,10 @@ use crate::fault::{
 use crate::inject::netns::processes;
 use crate::inject::netns::processes::{Listener, Processes};
 use crate::inject::read::facts;
+use crate::linux::netlink::nft::Nft;
+use crate::linux::netlink::sockets;
+use crate::linux::netlink::sockets::Connection;
 use crate::linux::netns::NetNs;
-use crate::linux::nft::Nft;
-use crate::linux::sockets::{self, Connection};
 
 const STILL_CONNECTS: &str = "the process can still open new connections; add --connects-to PORT to block them";
 const STILL_EXECUTES: &str =

@@ -14,10 +14,11 @@ use crate::inject::netns::processes;
 use crate::inject::netns::processes::{Listener, Processes};
 use crate::inject::netns::target::everywhere;
 use crate::inject::netns::transit::{linked, passes_traffic};
+use crate::linux::net::veth::Links;
+use crate::linux::netlink::sockets;
+use crate::linux::netlink::sockets::{Connection, HeldSocket, TcpState};
+use crate::linux::netlink::{conntrack, route};
 use crate::linux::netns::NetNs;
-use crate::linux::sockets::{self, Connection, HeldSocket, TcpState};
-use crate::linux::veth::Links;
-use crate::linux::{conntrack, route};
 
 /// The namespace of some peers.
 pub(super) struct Host {

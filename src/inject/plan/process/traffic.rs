@@ -5,7 +5,7 @@ use std::fmt::Display;
 
 use crate::fault::Fault;
 use crate::inject::netns::processes::Processes;
-use crate::linux::sockets::HeldSocket;
+use crate::linux::netlink::sockets::HeldSocket;
 
 /// Maximum number of items listed in a note.
 const MAX_LISTED: usize = 6;

@@ -1,0 +1,9 @@
+//! Sockets and devices that carry packets, and lookups of names and logins.
+
+pub mod distance;
+pub mod resolve;
+pub mod ssh_logins;
+pub mod tap;
+pub mod tcp_kill;
+pub mod tcp_resend;
+pub mod veth;

@@ -1,0 +1,75 @@
+//! Finds the caller's SSH connections.
+
+use std::collections::HashSet;
+use std::net::SocketAddr;
+
+use anyhow::Result;
+
+use crate::linux::netlink::sockets;
+use crate::linux::netlink::sockets::Connection;
+use crate::linux::netns::NetNs;
+use crate::linux::process;
+use crate::linux::process::Stat;
+
+/// SSH servers, by the names of their processes.
+const SERVERS: [&str; 3] = ["sshd", "sshd-session", "dropbear"];
+
+/// Returns the TCP connections in `ns` through which this process is controlled remotely: those of the SSH servers
+/// among its ancestors, and those in any ancestor's `SSH_CONNECTION`. The variable is needed because a terminal
+/// multiplexer does not descend from the server, and is read from the ancestors because sudo removes it. In a
+/// reattached multiplexer it names a closed connection, and then every connection of an SSH server in `ns` counts.
+///
+/// Fails if the namespace cannot be entered or the kernel does not list its sockets.
+pub fn connections(ns: &NetNs) -> Result<Vec<Connection>> {
+    let ancestors: Vec<_> = process::ancestors_with_stat(std::process::id()).collect();
+    let announced: HashSet<_> = ancestors.iter().filter_map(|(pid, _)| ssh_connection(*pid)).collect();
+    let mut inodes = server_sockets(ancestors.into_iter());
+    if inodes.is_empty() && announced.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut connections = sockets::connections(ns)?;
+    let is_announced = |one: &Connection| announced.contains(&(one.local, one.remote));
+    if inodes.is_empty()
+        && !connections.iter().any(is_announced)
+        && !sockets::connections(&NetNs::current()?)?.iter().any(is_announced)
+    {
+        inodes = server_sockets(process::all().map(|pid| (pid, Stat::of(pid))));
+    }
+    connections.retain(|one| inodes.contains(&one.inode) || is_announced(one));
+    Ok(connections)
+}
+
+/// The inodes of the sockets of those processes that are SSH servers.
+fn server_sockets(processes: impl Iterator<Item = (u32, Option<Stat>)>) -> HashSet<u32> {
+    let is_server = |stat: &Stat| SERVERS.contains(&stat.name.as_str());
+    let servers = processes.filter(|(_, stat)| stat.as_ref().is_some_and(is_server));
+    servers.flat_map(|(pid, _)| process::sockets(pid)).collect()
+}
+
+/// Returns the local and remote address from the process's `SSH_CONNECTION`.
+fn ssh_connection(pid: u32) -> Option<(SocketAddr, SocketAddr)> {
+    let environment = process::read(pid, "environ")?;
+    let variable = environment.split(|byte| *byte == 0).find_map(|line| line.strip_prefix(b"SSH_CONNECTION="))?;
+    parse_ends(std::str::from_utf8(variable).ok()?)
+}
+
+/// `CLIENT PORT SERVER PORT` (`sshd(8)`).
+fn parse_ends(text: &str) -> Option<(SocketAddr, SocketAddr)> {
+    let mut words = text.split(' ');
+    let mut end = || Some(SocketAddr::new(words.next()?.parse().ok()?, words.next()?.parse().ok()?));
+    let client = end()?;
+    Some((end()?, client))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::parse_ends;
+
+    #[test]
+    fn the_variable_has_the_client_first() {
+        let both = |here: &str, there: &str| Some((here.parse().unwrap(), there.parse().unwrap()));
+        assert_eq!(parse_ends("10.0.0.9 50000 10.0.0.1 22"), both("10.0.0.1:22", "10.0.0.9:50000"));
+        assert_eq!(parse_ends("fd00::9 50000 fd00::1 22"), both("[fd00::1]:22", "[fd00::9]:50000"));
+        assert_eq!(parse_ends("10.0.0.9 50000 10.0.0.1"), None);
+    }
+}

@@ -1,0 +1,143 @@
+//! Raw sockets for the forged segments, and a packet socket that captures the replies.
+
+use std::io::{self, ErrorKind, Read};
+use std::net::SocketAddr;
+use std::os::fd::{AsFd, AsRawFd};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::socket::{MsgFlags, sendto};
+use socket2::{Domain, Protocol, Socket, Type};
+
+use super::Ending;
+use super::filter;
+use super::filter::SNAP_LENGTH;
+use super::forge::Packet;
+use super::segment;
+use super::segment::Segment;
+use crate::linux::net::veth::Hops;
+use crate::linux::netlink::close::close_in_background;
+use crate::linux::set_receive_buffer;
+
+/// The size of the capture buffer. A small packet takes about 1 KiB, and can be captured up to four times.
+const CAPTURE_BYTES: usize = 32 << 20;
+/// `ETH_P_ALL`, which also captures outgoing packets.
+const ALL_PROTOCOLS: u16 = 3;
+
+pub(super) struct Wire<'a> {
+    capture: Socket,
+    v4: Option<Socket>,
+    v6: Option<Socket>,
+    frames: Option<Socket>,
+    hops: &'a Hops,
+}
+
+impl<'a> Wire<'a> {
+    /// Opens the sockets in the calling thread's namespace. The capture is open before anything is sent.
+    pub(super) fn open(endings: &[Ending], hops: &'a Hops, mark: u32) -> Result<Self> {
+        let any = |v4: bool| endings.iter().any(|ending| ending.client.ip().to_canonical().is_ipv4() == v4);
+        let raw = |domain| {
+            raw(domain, mark).context("cannot open a raw socket (needs CAP_NET_RAW and CAP_NET_ADMIN; use sudo)")
+        };
+        Ok(Self {
+            capture: capture(endings, mark)
+                .context("cannot capture packets (needs CAP_NET_RAW and CAP_NET_ADMIN; use sudo)")?,
+            v4: any(true).then(|| raw(Domain::IPV4)).transpose()?,
+            v6: any(false).then(|| raw(Domain::IPV6)).transpose()?,
+            frames: (!hops.is_empty()).then(|| raw(Domain::PACKET)).transpose()?,
+            hops,
+        })
+    }
+
+    /// Closes the capture socket without waiting for an RCU grace period.
+    pub(super) fn close_in_background(self) {
+        close_in_background(self.capture.into());
+    }
+
+    /// Sends one packet. A packet that the kernel refuses counts as lost.
+    ///
+    /// A packet of a NATed connection is always routed, because a frame sent to a bridge would bypass the NAT.
+    pub(super) fn send(&self, Packet { bytes, to }: &Packet, ending: &Ending) -> Result<()> {
+        let sent = match (&self.frames, self.hops.get(&to.ip()).filter(|_| ending.translated.is_none())) {
+            (Some(socket), Some(hop)) => {
+                let frame = [&hop.header[..], bytes].concat();
+                sendto(socket.as_raw_fd(), &frame, &hop.bridge, MsgFlags::empty()).map_err(io::Error::from)
+            }
+            _ => self.send_by_route(bytes, *to),
+        };
+        match sent {
+            Err(error) if !is_lost(&error) => {
+                Err(error).with_context(|| format!("cannot send a forged segment to {to}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn send_by_route(&self, packet: &[u8], mut to: SocketAddr) -> io::Result<usize> {
+        let Some(socket) = (if to.is_ipv4() { &self.v4 } else { &self.v6 }) else { return Ok(0) };
+        // A raw IPv6 socket takes the port for a protocol number.
+        to.set_port(0);
+        socket.send_to(packet, &to.into())
+    }
+
+    /// Waits until something was captured, at most for `time`.
+    pub(super) fn wait(&self, time: Duration) -> Result<()> {
+        // Rounded up: a wait that ends too early would spin.
+        let timeout = PollTimeout::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(PollTimeout::MAX);
+        match poll(&mut [PollFd::new(self.capture.as_fd(), PollFlags::POLLIN)], timeout) {
+            Ok(_) | Err(Errno::EINTR) => Ok(()),
+            Err(errno) => Err(errno).context("cannot wait for captured packets"),
+        }
+    }
+
+    /// The next captured segment. Does not block.
+    pub(super) fn receive(&self) -> Result<Option<Segment>> {
+        let mut bytes = [0; SNAP_LENGTH as usize];
+        loop {
+            match (&self.capture).read(&mut bytes) {
+                Ok(length) => {
+                    if let Some(segment) = segment::parse(&bytes[..length]) {
+                        return Ok(Some(segment));
+                    }
+                }
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(None),
+                Err(error) => return Err(error).context("cannot read captured packets"),
+            }
+        }
+    }
+}
+
+fn raw(domain: Domain, mark: u32) -> io::Result<Socket> {
+    // With these protocols, the caller writes the headers and the socket receives nothing.
+    let protocol = (domain != Domain::PACKET).then(|| Protocol::from(libc::IPPROTO_RAW));
+    let socket = Socket::new(domain, Type::RAW, protocol)?;
+    socket.set_mark(mark)?;
+    socket.set_nonblocking(true)?;
+    Ok(socket)
+}
+
+/// Captures on all interfaces, in both directions and without link headers.
+fn capture(endings: &[Ending], mark: u32) -> io::Result<Socket> {
+    let all = Protocol::from(i32::from(ALL_PROTOCOLS.to_be()));
+    let socket = Socket::new(Domain::PACKET, Type::DGRAM, Some(all))?;
+    socket.set_nonblocking(true)?;
+    let mut ports: Vec<_> = endings
+        .iter()
+        .flat_map(|ending| [Some(ending.peer.port()), ending.translated.map(|(peer, _)| peer.port())])
+        .flatten()
+        .collect();
+    ports.sort_unstable();
+    ports.dedup();
+    socket.attach_filter(&filter::program(&ports, mark))?;
+    set_receive_buffer(&socket, CAPTURE_BYTES)?;
+    Ok(socket)
+}
+
+/// Whether the error means a full queue, an unresolved neighbour, a missing route or a firewall.
+fn is_lost(error: &io::Error) -> bool {
+    use Errno::{EACCES, EAGAIN, EHOSTUNREACH, ENETDOWN, ENETUNREACH, ENOBUFS, EPERM};
+    let errno = Errno::from_raw(error.raw_os_error().unwrap_or_default());
+    [EACCES, EAGAIN, EHOSTUNREACH, ENETDOWN, ENETUNREACH, ENOBUFS, EPERM].contains(&errno)
+}

@@ -1,0 +1,244 @@
+//! The socket to `nf_tables` of one namespace: sends transactions, reads dumps.
+
+use std::fmt;
+use std::os::fd::{AsFd, AsRawFd};
+use std::time::Instant;
+
+use anyhow::{Context, Result, anyhow, bail};
+use nix::errno::Errno;
+use nix::sys::socket::{NetlinkAddr, SockProtocol, getsockname};
+use nix::sys::stat::fstat;
+
+use super::close::close_in_background;
+use super::{DATAGRAM, Message, NetlinkSocket, status};
+use crate::error::Missing;
+use crate::linux::netns::NetNs;
+use crate::linux::process::netfilter_socket;
+use crate::nft::encode::netlink::u32_at;
+use crate::nft::encode::{Finalized, Sent, parse_generation, request_generation};
+
+/// An open connection to `nf_tables`. When it is closed, the kernel deletes the tables that it created with the owner
+/// flag.
+#[derive(Debug)]
+pub struct Nft {
+    socket: NetlinkSocket,
+}
+
+/// The kernel's reply to a transaction was lost, e.g. to a full socket buffer (`ENOBUFS`). The transaction may have
+/// been committed or refused.
+#[derive(Debug)]
+pub struct Unanswered(Errno);
+
+impl fmt::Display for Unanswered {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "lost the kernel's reply to an nftables transaction ({:?}); check `playdead status`", self.0)
+    }
+}
+
+impl std::error::Error for Unanswered {}
+
+/// The kernel refused a transaction, and applied none of it.
+#[derive(Debug)]
+pub struct Refused {
+    /// The kernel's reason.
+    pub errno: Errno,
+    /// What it refused, as nft text.
+    pub what: String,
+}
+
+impl fmt::Display for Refused {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the kernel refused {}: {} ({:?}){}", self.what, self.errno.desc(), self.errno, self.hint())
+    }
+}
+
+impl std::error::Error for Refused {}
+
+impl Refused {
+    /// Returns the refusal that the kernel sends for a missing table.
+    pub fn missing_table(table: &str) -> Self {
+        Self { errno: Errno::ENOENT, what: format!("table {table}") }
+    }
+
+    /// Whether a concurrent process caused the refusal: a new table already exists, an object to delete or fill is
+    /// missing, or another process now owns the table. EPERM for a table means the last, because a process without
+    /// privileges cannot even begin a batch.
+    pub fn is_race(&self) -> bool {
+        let about = |kinds: &[&str]| kinds.iter().any(|kind| self.what.starts_with(kind));
+        match self.errno {
+            Errno::EEXIST | Errno::EPERM => about(&["table ", "delete table ", "flush table "]),
+            Errno::ENOENT => about(&["table ", "delete table ", "flush table ", "flush set ", "elements of set "]),
+            // The ruleset has changed since the transaction was prepared.
+            Errno::ERESTART => true,
+            _ => false,
+        }
+    }
+
+    /// Whether privileges or kernel support are missing.
+    fn is_missing(&self) -> bool {
+        matches!(
+            self.errno,
+            Errno::EPERM | Errno::EACCES | Errno::EOPNOTSUPP | Errno::EAFNOSUPPORT | Errno::EPROTONOSUPPORT
+        ) || (self.errno == Errno::ENOENT && !self.what.starts_with("delete"))
+    }
+
+    /// Whether the kernel does not know a family, hook, expression or flag.
+    pub fn is_unsupported(&self) -> bool {
+        matches!(self.errno, Errno::EOPNOTSUPP | Errno::EAFNOSUPPORT | Errno::ENOENT | Errno::EINVAL)
+    }
+
+    /// Converts the refusal to an error, which is [`Missing`] if privileges or kernel support are missing.
+    pub fn into_error(self) -> anyhow::Error {
+        if self.is_missing() && !self.is_race() { Missing(self.to_string()).into() } else { self.into() }
+    }
+
+    fn hint(&self) -> String {
+        let wants = |part: &str| self.what.contains(part);
+        let module = match self.errno {
+            Errno::EPERM => {
+                return "; changing nftables rules needs CAP_NET_ADMIN; use sudo, or `unshare -rn` and \
+                        `ip link set lo up` for a private network"
+                    .into();
+            }
+            Errno::ENOENT | Errno::EOPNOTSUPP | Errno::EAFNOSUPPORT => match () {
+                () if wants("reject") => "the nft_reject module for this table's family",
+                () if wants("dup to") => "the modules nft_dup_ipv4 and nft_dup_ipv6 (CONFIG_NFT_DUP_IPV4 and _IPV6)",
+                () if wants("fib ") => "the module nft_fib_inet (CONFIG_NFT_FIB_INET)",
+                () if wants("numgen") => "the module nft_numgen (CONFIG_NFT_NUMGEN)",
+                () if wants("jhash") => "the module nft_hash (CONFIG_NFT_HASH)",
+                () if wants("counter") => "named counters (CONFIG_NFT_OBJREF, built in from Linux 5.0 on)",
+                () => "an nf_tables feature (CONFIG_NF_TABLES and its families)",
+            },
+            _ => return String::new(),
+        };
+        format!("; the kernel may lack {module}")
+    }
+}
+
+/// Whether a concurrent process caused the error. See [`Refused::is_race`].
+pub fn is_race(error: &anyhow::Error) -> bool {
+    error.chain().any(|cause| cause.downcast_ref::<Refused>().is_some_and(Refused::is_race))
+}
+
+impl Nft {
+    /// Opens a socket, which stays in that namespace.
+    pub fn open(ns: &NetNs) -> Result<Self> {
+        let socket = NetlinkSocket::open(ns, SockProtocol::NetlinkNetFilter)?;
+        Ok(Self { socket })
+    }
+
+    /// Like [`open`](Self::open), with a deadline for dumps.
+    pub fn open_until(ns: &NetNs, deadline: Instant) -> Result<Self> {
+        let nft = Self::open(ns)?;
+        nft.read_until(Some(deadline));
+        Ok(nft)
+    }
+
+    /// Closes the socket without waiting until the kernel has freed deleted rules. The socket must not own any tables.
+    ///
+    /// Use this only just before exiting: the kernel deletes the tables of whichever socket has the same port ID by
+    /// then. Use it for only one namespace: background closes run one after another, and each blocks commits in its
+    /// namespace, so a late one could delay one share of the next partition.
+    pub fn close_in_background(self) {
+        close_in_background(self.socket.fd);
+    }
+
+    /// Sets or removes the deadline for dumps. After a timeout, the socket is unusable.
+    pub fn read_until(&self, deadline: Option<Instant>) {
+        *self.socket.take_turn() = deadline;
+    }
+
+    /// The socket's netlink port, which the kernel reports as the owner of its tables.
+    pub fn port(&self) -> Result<u32> {
+        let name: NetlinkAddr =
+            getsockname(self.socket.fd.as_raw_fd()).context("cannot read the netlink socket's address")?;
+        Ok(name.pid())
+    }
+
+    /// Its port and inode.
+    pub fn socket_id(&self) -> Result<(u32, u32)> {
+        Ok((self.port()?, u32::try_from(fstat(&self.socket.fd)?.st_ino)?))
+    }
+
+    /// Whether a socket with this [`socket_id`](Self::socket_id) is open in the same namespace.
+    pub fn has_sibling(&self, (port, inode): (u32, u32)) -> Result<bool> {
+        Ok(netfilter_socket(&NetNs::of_socket(self.socket.fd.as_fd())?, port)? == Some(inode))
+    }
+
+    /// Commits a transaction atomically.
+    pub fn commit(&self, batch: &Finalized) -> Result<()> {
+        match self.transact(batch)?.into_iter().next() {
+            None => Ok(()),
+            Some(refused) => Err(refused.into_error()),
+        }
+    }
+
+    /// Sends a transaction from [`finalize_dry`](crate::nft::encode::Builder::finalize_dry), which the kernel validates
+    /// without applying it. Returns the first real refusal.
+    pub fn check(&self, batch: &Finalized) -> Result<Option<Refused>> {
+        Ok(self.check_all(batch)?.into_iter().next())
+    }
+
+    /// Like [`check`](Self::check), but returns every refusal.
+    pub fn check_all(&self, batch: &Finalized) -> Result<Vec<Refused>> {
+        let mut refusals = self.transact(batch)?;
+        refusals.retain(|refused| refused.what != batch.sent.meaning(batch.sent.last));
+        Ok(refusals)
+    }
+
+    fn transact(&self, batch: &Finalized) -> Result<Vec<Refused>> {
+        self.grow_buffers(batch.bytes.len());
+        let _turn = self.socket.take_turn();
+        self.socket.send(&batch.bytes).map_err(|errno| match errno {
+            Errno::EMSGSIZE => anyhow!(
+                "nftables transaction of {} KiB exceeds net.core.wmem_max; raise that sysctl or use fewer peers",
+                batch.bytes.len() / 1024
+            ),
+            errno => anyhow::Error::new(errno).context("cannot send to nf_tables"),
+        })?;
+        self.read_refusals(&batch.sent).inspect_err(|_| self.socket.discard_answers())
+    }
+
+    /// The kernel needs the whole batch in one send. Exceeding the system's buffer limits needs `CAP_NET_ADMIN` in the
+    /// initial user namespace.
+    fn grow_buffers(&self, length: usize) {
+        let (fd, size) = (&self.socket.fd, length * 2 + DATAGRAM);
+        let _ = crate::linux::set_send_buffer(fd, size);
+        let _ = crate::linux::set_receive_buffer(fd, size);
+    }
+
+    /// Reads until the last message is acknowledged. An error about the whole batch has the sequence number of its
+    /// begin message. If there are several errors, the first is the cause.
+    fn read_refusals(&self, sent: &Sent) -> Result<Vec<Refused>> {
+        let mut refusals = Vec::new();
+        let record = |message: &[u8]| {
+            let (status, sequence) = (status(message)?, u32_at(message, 8)?);
+            if let Err(errno) = status {
+                refusals.push(Refused { errno, what: sent.meaning(sequence).into() });
+            }
+            (sequence == sent.last || (status.is_err() && sequence == 0)).then_some(())
+        };
+        self.socket.receive_until(None, record).map_err(Unanswered)?;
+        Ok(refusals)
+    }
+
+    /// Returns the current generation of the ruleset.
+    pub fn generation(&self) -> Result<u32> {
+        let answer = self.dump(&request_generation())?;
+        answer.iter().find_map(|message| parse_generation(message)).context("nf_tables returned no ruleset generation")
+    }
+
+    /// Returns the messages of the kernel's reply. Empty if the table or set has just been deleted.
+    pub fn dump(&self, request: &[u8]) -> Result<Vec<Message>> {
+        match self.socket.request(request) {
+            Ok(answer) => Ok(answer),
+            Err(Errno::ENOENT) => Ok(Vec::new()),
+            Err(Errno::EINTR) => bail!("cannot read the nftables ruleset: other processes keep changing it"),
+            Err(Errno::ETIMEDOUT) => {
+                bail!("timed out reading the nftables ruleset: it is too large or keeps changing")
+            }
+            Err(Errno::EPERM) => Err(Missing("reading nftables rules needs CAP_NET_ADMIN; use sudo".into()).into()),
+            Err(errno) => Err(errno).context("cannot read the nftables ruleset"),
+        }
+    }
+}

@@ -1,0 +1,332 @@
+//! Lists the sockets of a namespace with `sock_diag(7)`. Functions that take a namespace fail if it cannot be entered,
+//! or if the kernel does not list its sockets.
+
+use std::collections::{BTreeSet, HashSet};
+use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, SocketAddrV6};
+
+use anyhow::{Context, Result};
+use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, InetResponseHeader, SocketId, StateFlags};
+use netlink_packet_sock_diag::{
+    AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP, SockDiagMessage, TCP_CLOSE_WAIT, TCP_ESTABLISHED, TCP_FIN_WAIT1,
+    TCP_FIN_WAIT2, TCP_SYN_RECV,
+};
+use nix::sys::socket::SockProtocol;
+use rtnetlink::packet_core::{NLM_F_DUMP, Parseable};
+use socket2::Socket;
+
+use super::{NetlinkSocket, encode};
+use crate::linux::netns::NetNs;
+use crate::linux::process;
+use crate::nft::encode::Attributes;
+use crate::nft::encode::netlink::{HEADER, messages, u32_at};
+
+/// Offsets in `struct tcp_info` of both window scales, the peer's window (Linux 5.4) and the local window (Linux 6.2).
+const WINDOW_SHIFTS: usize = 6;
+const RECEIVED_WINDOW: usize = 228;
+const SENT_WINDOW: usize = 232;
+
+/// The size of `struct inet_diag_msg`.
+const SOCKET_HEADER: usize = 72;
+/// `INET_DIAG_INFO` and `INET_DIAG_SKV6ONLY`.
+const TCP_INFO: u16 = 2;
+const V6_ONLY: u16 = 11;
+/// `INET_DIAG_MD5SIG` and `INET_DIAG_ULP_INFO`: the TCP-MD5 keys, and the socket's upper layer protocol.
+const MD5_KEYS: u16 = 18;
+const ULP_INFO: u16 = 19;
+/// `INET_ULP_INFO_MPTCP` within `ULP_INFO`, and `MPTCP_SUBFLOW_ATTR_FLAGS` within that.
+const MPTCP: u16 = 3;
+const MPTCP_FLAGS: u16 = 8;
+/// `MPTCP_SUBFLOW_FLAG_MCAP_REM`, `JOIN_REM` and `JOIN_LOC`. Without any of them, the other end does not use MPTCP and
+/// the connection is plain TCP.
+const REMOTE_USES_MPTCP: u32 = 0b1101;
+
+/// For more connections than this, listing all sockets is faster than looking up each.
+const MAX_LOOKUPS: usize = 100;
+
+/// `INET_DIAG_NOCOOKIE`.
+const ANY_COOKIE: [u8; 8] = [0xff; 8];
+
+/// The state of an open TCP connection, as seen from the end that owns the socket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum TcpState {
+    /// Both directions are open.
+    Established,
+    /// Half open: the last segment of the handshake has not come yet.
+    SynReceived,
+    /// This end has sent its FIN, which is not acknowledged yet.
+    FinWait1,
+    /// This end has sent its FIN, and the other acknowledged it.
+    FinWait2,
+    /// The other end has sent its FIN; this end still sends.
+    CloseWait,
+}
+
+impl TcpState {
+    fn from_number(number: u8) -> Option<Self> {
+        match number {
+            TCP_ESTABLISHED => Some(Self::Established),
+            TCP_SYN_RECV => Some(Self::SynReceived),
+            TCP_FIN_WAIT1 => Some(Self::FinWait1),
+            TCP_FIN_WAIT2 => Some(Self::FinWait2),
+            TCP_CLOSE_WAIT => Some(Self::CloseWait),
+            _ => None,
+        }
+    }
+}
+
+/// One end of a TCP connection.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Connection {
+    /// The address of this end; IPv4 mapped into IPv6 is given as IPv4.
+    pub local: SocketAddr,
+    /// The address of the other end.
+    pub remote: SocketAddr,
+    /// The state of this end.
+    pub state: TcpState,
+    /// Bytes that arrived and that the process has not read yet.
+    pub unread: u32,
+    /// Bytes that the process has written, and that the other end has not acknowledged.
+    pub unsent: u32,
+    /// Whether a process has it: false while it waits for `accept`, and after the process closed it.
+    pub accepted: bool,
+    /// The inode of the socket, as in `/proc/PID/fd`; 0 if no process has it.
+    pub inode: u32,
+    /// Whether it uses MPTCP or TCP-MD5. Only its two ends have the keys that are needed to close it.
+    pub keyed: bool,
+    /// The unscaled window field of the segments that this end sends. 0 before Linux 6.2.
+    pub sent_window: u16,
+    /// The unscaled window field of the last segment from the other end. 0 before Linux 5.4.
+    pub heard_window: u16,
+}
+
+impl Connection {
+    fn from_socket(socket: &ListedSocket) -> Option<Self> {
+        let header = &socket.header;
+        let state = TcpState::from_number(header.state)?;
+        // The FIN takes a sequence number, and the kernel counts it as one byte until EOF is read.
+        let fin = u32::from(state == TcpState::CloseWait);
+        // A half-open connection has none.
+        let info = socket.attributes.get(TCP_INFO).unwrap_or_default();
+        let shifts = info.get(WINDOW_SHIFTS).copied().unwrap_or_default();
+        Some(Self {
+            local: local_address(socket),
+            remote: remote_address(socket),
+            state,
+            unread: header.recv_queue.saturating_sub(fin),
+            unsent: header.send_queue,
+            accepted: header.inode != 0,
+            inode: header.inode,
+            keyed: has_keys(socket.attributes),
+            sent_window: window(info, SENT_WINDOW, shifts >> 4),
+            heard_window: window(info, RECEIVED_WINDOW, shifts & 0xf),
+        })
+    }
+}
+
+fn has_keys(attributes: Attributes) -> bool {
+    let mptcp_flags = attributes.inside(ULP_INFO).inside(MPTCP).get(MPTCP_FLAGS).and_then(|flags| u32_at(flags, 0));
+    attributes.get(MD5_KEYS).is_some() || mptcp_flags.is_some_and(|flags| flags & REMOTE_USES_MPTCP != 0)
+}
+
+fn window(info: &[u8], at: usize, shift: u8) -> u16 {
+    let window = u32_at(info, at).unwrap_or(0) >> shift;
+    u16::try_from(window).unwrap_or(u16::MAX)
+}
+
+/// Shuts down sockets as if their processes were killed: the kernel sends the pending data and then FIN, all with
+/// `mark`. Skips sockets that cannot be duplicated, and those with their own mark, on which routing may depend. Returns
+/// the inodes of the others.
+pub fn finish(inodes: &BTreeSet<u32>, mark: u32) -> BTreeSet<u32> {
+    let finish = |(inode, socket): (u32, Socket)| {
+        let is_unmarked = socket.mark().is_ok_and(|own| own == 0);
+        let end = || socket.set_mark(mark).and_then(|()| socket.shutdown(Shutdown::Both));
+        (is_unmarked && end().is_ok()).then_some(inode)
+    };
+    process::copies(inodes).into_iter().filter_map(finish).collect()
+}
+
+/// The TCP connections in `ns`, one for each end that is there, that are open in at least one direction.
+pub fn connections(ns: &NetNs) -> Result<Vec<Connection>> {
+    let half_closed = StateFlags::FIN_WAIT1 | StateFlags::FIN_WAIT2 | StateFlags::CLOSE_WAIT;
+    list(ns, IPPROTO_TCP, &(StateFlags::ESTABLISHED | StateFlags::SYN_RECV | half_closed), Connection::from_socket)
+}
+
+/// A TCP socket that a process holds and that is connected or connecting.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct HeldSocket {
+    /// The address of this end.
+    pub local: SocketAddr,
+    /// The address of the other end.
+    pub remote: SocketAddr,
+    /// The inode, as in `/proc/PID/fd`.
+    pub inode: u32,
+    /// The user who owns it.
+    pub uid: u32,
+}
+
+/// Lists the [`HeldSocket`]s of `ns`.
+pub fn held(ns: &NetNs) -> Result<Vec<HeldSocket>> {
+    let states = StateFlags::SYN_SENT | StateFlags::ESTABLISHED | StateFlags::CLOSE_WAIT;
+    let held = |socket: &ListedSocket| HeldSocket {
+        local: local_address(socket),
+        remote: remote_address(socket),
+        inode: socket.header.inode,
+        uid: socket.header.uid,
+    };
+    list(ns, IPPROTO_TCP, &states, |socket| (socket.header.inode != 0).then(|| held(socket)))
+}
+
+/// Returns the local and remote address of each TCP connection in `ns`, including those that are still closing after
+/// both sides have sent FIN.
+pub fn all_ends(ns: &NetNs) -> Result<Vec<(SocketAddr, SocketAddr)>> {
+    let states = StateFlags::all() & !(StateFlags::LISTEN | StateFlags::CLOSE | StateFlags::TIME_WAIT);
+    list(ns, IPPROTO_TCP, &states, |socket| Some((local_address(socket), remote_address(socket))))
+}
+
+/// Looks up connections by their local and remote address, and returns those whose local end is in `ns`.
+pub fn ends(ns: &NetNs, wanted: &[(SocketAddr, SocketAddr)]) -> Result<Vec<Connection>> {
+    if wanted.len() > MAX_LOOKUPS {
+        let wanted: HashSet<_> = wanted.iter().collect();
+        return Ok(connections(ns)?.into_iter().filter(|one| wanted.contains(&(one.local, one.remote))).collect());
+    }
+    let netlink = NetlinkSocket::open(ns, SockProtocol::NetlinkSockDiag)?;
+    let ask = |(local, remote): &(SocketAddr, SocketAddr)| {
+        let socket_id = SocketId {
+            source_port: local.port(),
+            destination_port: remote.port(),
+            source_address: local.ip(),
+            destination_address: remote.ip(),
+            interface_id: [local, remote].into_iter().map(scope).max().unwrap_or(0),
+            cookie: ANY_COOKIE,
+        };
+        let answer = netlink.request(&encode(SockDiagMessage::InetRequest(request(IPPROTO_TCP, socket_id)), 0)).ok()?;
+        // If there is no such connection, the kernel returns the listening socket instead.
+        Connection::from_socket(&read(answer.first()?)?)
+    };
+    Ok(wanted.iter().filter_map(ask).collect())
+}
+
+fn scope(address: &SocketAddr) -> u32 {
+    if let SocketAddr::V6(address) = address { address.scope_id() } else { 0 }
+}
+
+/// The connections in a datagram of the kernel's list of sockets.
+#[doc(hidden)] // For the fuzzer, which has no kernel to ask.
+pub fn read_datagram(datagram: &[u8]) -> Vec<Connection> {
+    messages(datagram).filter_map(|message| Connection::from_socket(&read(message)?)).collect()
+}
+
+/// The addresses at which TCP listens in `ns`. A listener on `[::]` that takes IPv4 as well is given as both wildcards.
+pub fn listeners(ns: &NetNs) -> Result<Vec<SocketAddr>> {
+    let mut addresses = list(ns, IPPROTO_TCP, &StateFlags::LISTEN, |socket| Some(bound_addresses(socket)))?.concat();
+    addresses.sort();
+    addresses.dedup();
+    Ok(addresses)
+}
+
+/// An address at which a socket can be reached; wildcards as in [`listeners`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Served {
+    /// The address.
+    pub at: SocketAddr,
+    /// The type of the socket.
+    pub protocol: Protocol,
+    /// The inode, which links the socket to a process's descriptor.
+    pub inode: u32,
+}
+
+/// TCP or UDP.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Protocol {
+    /// A listening socket.
+    Tcp,
+    /// An unconnected socket, of a server or of a client that has not sent yet.
+    Udp,
+}
+
+/// Where the listening TCP sockets and the unconnected UDP sockets in `ns` can be reached.
+///
+/// Fails if the namespace cannot be entered or the kernel does not list its sockets.
+pub fn served(ns: &NetNs) -> Result<Vec<Served>> {
+    let mut served = Vec::new();
+    // The kernel counts an unconnected UDP socket as closed.
+    for (number, state, protocol) in
+        [(IPPROTO_TCP, StateFlags::LISTEN, Protocol::Tcp), (IPPROTO_UDP, StateFlags::CLOSE, Protocol::Udp)]
+    {
+        for (addresses, inode) in list(ns, number, &state, |one| Some((bound_addresses(one), one.header.inode)))? {
+            served.extend(addresses.into_iter().map(|at| Served { at, protocol, inode }));
+        }
+    }
+    Ok(served)
+}
+
+/// Returns the listening TCP addresses in `ns`, as in [`listeners`], and how many more connections each can queue
+/// before its process accepts one. The queue holds one more than the backlog (`sk_acceptq_is_full`).
+pub fn accept_queues(ns: &NetNs) -> Result<Vec<(SocketAddr, u32)>> {
+    let queues = |socket: &ListedSocket| {
+        // For a listening socket, these fields are the backlog and the number of connections that wait for `accept`.
+        let left = socket.header.send_queue.saturating_add(1).saturating_sub(socket.header.recv_queue);
+        Some(bound_addresses(socket).into_iter().map(move |address| (address, left)))
+    };
+    Ok(list(ns, IPPROTO_TCP, &StateFlags::LISTEN, queues)?.into_iter().flatten().collect())
+}
+
+fn bound_addresses(socket: &ListedSocket) -> Vec<SocketAddr> {
+    let local = local_address(socket);
+    let takes_ipv4 = local.is_ipv6() && local.ip().is_unspecified() && socket.attributes.get(V6_ONLY) != Some(&[1]);
+    let ipv4 = SocketAddr::from((Ipv4Addr::UNSPECIFIED, local.port()));
+    if takes_ipv4 { vec![local, ipv4] } else { vec![local] }
+}
+
+fn local_address(socket: &ListedSocket) -> SocketAddr {
+    let id = &socket.header.socket_id;
+    address(id.source_address, id.source_port, id.interface_id)
+}
+
+fn remote_address(socket: &ListedSocket) -> SocketAddr {
+    let id = &socket.header.socket_id;
+    address(id.destination_address, id.destination_port, id.interface_id)
+}
+
+/// IPv4 in IPv6 becomes IPv4. Only a link-local address needs the interface that the socket is bound to.
+fn address(ip: IpAddr, port: u16, interface: u32) -> SocketAddr {
+    match ip.to_canonical() {
+        IpAddr::V6(ip) if ip.is_unicast_link_local() => SocketAddrV6::new(ip, port, 0, interface).into(),
+        ip => (ip, port).into(),
+    }
+}
+
+/// Converts the sockets of `protocol` in `ns` that are in one of the states.
+fn list<T>(
+    ns: &NetNs,
+    protocol: u8,
+    states: &StateFlags,
+    convert: impl Fn(&ListedSocket) -> Option<T>,
+) -> Result<Vec<T>> {
+    let netlink = NetlinkSocket::open(ns, SockProtocol::NetlinkSockDiag)?;
+    let mut sockets = Vec::new();
+    for socket_id in [SocketId::new_v4(), SocketId::new_v6()] {
+        let request = InetRequest { states: states.clone(), ..request(protocol, socket_id) };
+        let request = encode(SockDiagMessage::InetRequest(request), NLM_F_DUMP);
+        let answer = netlink.request_parsed(&request, |message| convert(&read(message)?));
+        // ENOENT means that support is neither built in nor available as a module.
+        sockets.extend(answer.context("cannot list sockets (needs the kernel modules tcp_diag and udp_diag)")?);
+    }
+    Ok(sockets)
+}
+
+fn request(protocol: u8, socket_id: SocketId) -> InetRequest {
+    let family = if socket_id.source_address.is_ipv4() { AF_INET } else { AF_INET6 };
+    InetRequest { family, protocol, extensions: ExtensionFlags::INFO, states: StateFlags::all(), socket_id }
+}
+
+/// One entry of the kernel's list. `InetResponse` would copy every attribute.
+struct ListedSocket<'a> {
+    header: InetResponseHeader,
+    attributes: Attributes<'a>,
+}
+
+fn read(message: &[u8]) -> Option<ListedSocket<'_>> {
+    let (header, attributes) = message.get(HEADER..)?.split_at_checked(SOCKET_HEADER)?;
+    Some(ListedSocket { header: InetResponseHeader::parse(header).ok()?, attributes: Attributes(attributes) })
+}

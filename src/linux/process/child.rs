@@ -1,0 +1,73 @@
+//! Waits for child processes, and makes them exit with this process.
+
+use std::io;
+use std::process::{Child, Command, ExitStatus};
+use std::sync::mpsc::channel;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use nix::errno::Errno;
+use nix::sys::prctl::set_pdeathsig;
+use nix::sys::signal::{Signal, killpg};
+use nix::sys::wait::{Id, WaitPidFlag, waitid};
+use nix::unistd::{Pid, getpid, getppid};
+
+use super::privilege::{before_exec, reset_to_default};
+use crate::linux::thread::start;
+
+const PAUSE: Duration = Duration::from_millis(5);
+
+/// Checks the condition every 5 ms. Returns false if it is still not met at `deadline`.
+pub fn poll_until(deadline: Instant, mut condition: impl FnMut() -> bool) -> bool {
+    while !condition() {
+        if Instant::now() >= deadline {
+            return false;
+        }
+        std::thread::sleep(PAUSE);
+    }
+    true
+}
+
+/// Waits for the child to exit. Returns `None` if it is still running at `deadline`.
+///
+/// # Errors
+/// As `waitpid(2)`.
+pub fn wait(child: &mut Child, deadline: Instant) -> io::Result<Option<ExitStatus>> {
+    poll_until(deadline, || !matches!(child.try_wait(), Ok(None)));
+    child.try_wait()
+}
+
+/// Kills the child's process group, and waits for the child to exit.
+pub fn kill_group(child: &mut Child) {
+    let _ = killpg(Pid::from_raw(child.id().cast_signed()), Signal::SIGKILL);
+    let _ = child.wait();
+}
+
+/// Starts a program that receives `SIGTERM` when this process exits for any reason.
+///
+/// # Errors
+/// Fails if the program or a thread cannot be started.
+pub fn spawn_for_life(mut command: Command) -> Result<Child> {
+    let (started, child) = channel();
+    start(move || {
+        let child = end_with_parent(&mut command).spawn();
+        let pid = child.as_ref().ok().map(|child| Pid::from_raw(child.id().cast_signed()));
+        let _ = started.send(child);
+        // The signal is sent when the spawning thread exits, so this thread must outlive the program.
+        let has_ended = |pid| waitid(Id::Pid(pid), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT) != Err(Errno::EINTR);
+        while pid.is_some_and(|pid| !has_ended(pid)) {}
+    })?;
+    Ok(child.recv().context("process spawner thread panicked")??)
+}
+
+/// `PR_SET_PDEATHSIG`.
+fn end_with_parent(command: &mut Command) -> &mut Command {
+    let parent = getpid();
+    before_exec(command, move || {
+        // Until exec, the child has this process's SIGTERM handler, which would not terminate it.
+        reset_to_default(Signal::SIGTERM)?;
+        set_pdeathsig(Signal::SIGTERM)?;
+        // The parent may have exited before the signal was requested.
+        if getppid() == parent { Ok(()) } else { Err(Errno::ESRCH.into()) }
+    })
+}

@@ -1,0 +1,257 @@
+//! Reads processes from `/proc`. A process that has exited or may not be inspected gives empty results.
+
+pub mod cgroup;
+pub mod child;
+pub(crate) mod output;
+pub mod privilege;
+pub(crate) mod pty;
+pub mod rights;
+pub(crate) mod signals;
+pub mod users;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::iter::successors;
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::ExitStatusExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, ExitStatus};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use nix::errno::Errno;
+use socket2::Socket;
+
+use self::child::poll_until;
+use super::netns::NetNs;
+
+/// In bytes. Large enough for a typical environment.
+const READ_BUFFER_BYTES: usize = 0x8000;
+/// Maximum time to wait for another process to finish `execve`.
+const EXEC_TIMEOUT: Duration = Duration::from_millis(500);
+/// `NETLINK_NETFILTER`, as the column `Eth` of `/proc/net/netlink` has it.
+const NETFILTER: &str = "12";
+
+/// The ids of all processes, the lowest first.
+pub fn all() -> impl Iterator<Item = u32> {
+    let entries = Path::new("/proc").read_dir().into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+}
+
+/// Whether the process has another root directory than this one, as a container does. False if that cannot be read.
+pub fn has_own_root(pid: u32) -> bool {
+    let id = |path: &str| std::fs::metadata(path).ok().map(|root| (root.dev(), root.ino()));
+    id(&format!("/proc/{pid}/root/")).is_some_and(|root| Some(root) != id("/"))
+}
+
+/// Reads a file in `/proc/PID`. These files report no size, and growing the buffer in small steps would take about ten
+/// system calls for each.
+pub fn read(pid: u32, file: &str) -> Option<Vec<u8>> {
+    let mut bytes = Vec::with_capacity(READ_BUFFER_BYTES);
+    // `take` avoids the `statx` and `lseek` calls of `File::read_to_end`.
+    File::open(format!("/proc/{pid}/{file}")).ok()?.take(u64::MAX).read_to_end(&mut bytes).ok()?;
+    Some(bytes)
+}
+
+/// The file that a process runs.
+pub fn program(pid: u32) -> Option<PathBuf> {
+    fs::read_link(format!("/proc/{pid}/exe")).ok()
+}
+
+/// Whether the process was started with this `NAME=VALUE` in its environment, and has not overwritten it.
+pub fn has_variable(pid: u32, variable: &str) -> bool {
+    let mut environment = read(pid, "environ");
+    if environment.as_ref().is_some_and(Vec::is_empty) {
+        // During `execve`, both the environment and the command line are empty. Kernel threads have no program.
+        let is_in_exec = || read(pid, "cmdline").is_some_and(|line| line.is_empty()) && program(pid).is_some();
+        poll_until(Instant::now() + EXEC_TIMEOUT, || !is_in_exec());
+        environment = read(pid, "environ");
+    }
+    environment.is_some_and(|all| all.split(|byte| *byte == 0).any(|entry| entry == variable.as_bytes()))
+}
+
+/// Fields of `/proc/PID/stat` (`proc_pid_stat(5)`).
+#[derive(Debug, PartialEq, Eq)]
+pub struct Stat {
+    /// Its name.
+    pub name: String,
+    /// A letter, `T` for a process that is stopped.
+    pub state: char,
+    /// The id of its parent.
+    pub parent: u32,
+    /// The ID of its process group.
+    pub group: u32,
+    /// The ID of its session.
+    pub session: u32,
+    /// The number of its threads.
+    pub threads: u32,
+    /// Its start time in clock ticks since boot, which distinguishes it from a later process with the same ID.
+    pub started: u64,
+}
+
+impl Stat {
+    /// Reads the status of a process.
+    pub fn of(pid: u32) -> Option<Self> {
+        Self::parse(&String::from_utf8_lossy(&read(pid, "stat")?))
+    }
+
+    /// Whether all of its threads have exited.
+    pub fn has_exited(&self) -> bool {
+        matches!(self.state, 'Z' | 'X') && self.threads <= 1
+    }
+
+    /// `PID (NAME) STATE PARENT ...`, with the threads in field 20; a name may have parentheses and blanks, too.
+    fn parse(stat: &str) -> Option<Self> {
+        let (name, fields) = stat.split_once('(')?.1.rsplit_once(") ")?;
+        let fields: Vec<_> = fields.split(' ').collect();
+        let number = |field: usize| fields.get(field - 3)?.parse().ok();
+        Some(Self {
+            name: name.to_owned(),
+            state: fields[0].chars().next()?,
+            parent: number(4)?,
+            // Both are -1 while the process is being reaped.
+            group: number(5).unwrap_or(0),
+            session: number(6).unwrap_or(0),
+            threads: number(20)?,
+            started: fields.get(22 - 3)?.parse().ok()?,
+        })
+    }
+}
+
+/// Like [`Child::try_wait`], but does not reap the program. Its ID therefore stays reserved.
+///
+/// # Errors
+/// As `waitid(2)`.
+#[expect(unsafe_code, reason = "the waitid of nix fails if a real-time signal has killed the program")]
+pub fn peek_exit(child: &Child) -> io::Result<Option<ExitStatus>> {
+    // SAFETY: all zeros are a valid `siginfo_t`, which outlives the call. `waitid` sets the fields for SIGCHLD or none.
+    let (pid, code, status) = unsafe {
+        let mut info: libc::siginfo_t = std::mem::zeroed();
+        let flags = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT;
+        Errno::result(libc::waitid(libc::P_PID, child.id(), &raw mut info, flags))?;
+        (info.si_pid(), info.si_code, info.si_status())
+    };
+    Ok((pid != 0).then(|| ExitStatus::from_raw(if code == libc::CLD_EXITED { status << 8 } else { status })))
+}
+
+/// A process, its parent, and so on.
+pub fn ancestors(pid: u32) -> impl Iterator<Item = u32> {
+    ancestors_with_stat(pid).map(|(pid, _)| pid)
+}
+
+/// The [`ancestors`], each with its status if that is readable.
+pub fn ancestors_with_stat(pid: u32) -> impl Iterator<Item = (u32, Option<Stat>)> {
+    let with_stat = |pid| (pid, Stat::of(pid));
+    successors(Some(with_stat(pid)), move |(_, stat)| {
+        Some(stat.as_ref()?.parent).filter(|parent| *parent != 0).map(with_stat)
+    })
+}
+
+/// Whether all of `members` belong to the program that consists of `pids`. Its descendants do, and so does an ancestor
+/// without sockets, such as the shell that started it.
+pub fn are_one_program(pids: &[u32], members: &[u32], has_sockets: impl Fn(u32) -> bool) -> bool {
+    let is_descendant = |pid| ancestors(pid).any(|ancestor| pids.contains(&ancestor));
+    let is_ancestor = |pid| pids.iter().flat_map(|pid| ancestors(*pid)).any(|ancestor| ancestor == pid);
+    members.iter().all(|&pid| is_descendant(pid) || (is_ancestor(pid) && !has_sockets(pid)))
+}
+
+/// The inodes of the sockets that a process has open.
+pub fn sockets(pid: u32) -> Vec<u32> {
+    descriptors(pid).map(|(inode, _)| inode).collect()
+}
+
+/// The sockets that a process has open: inode and descriptor.
+fn descriptors(pid: u32) -> impl Iterator<Item = (u32, i32)> {
+    let entries = Path::new(&format!("/proc/{pid}/fd")).read_dir().into_iter().flatten().flatten();
+    let inode = |link: PathBuf| link.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok();
+    entries.filter_map(move |entry| {
+        Some((inode(fs::read_link(entry.path()).ok()?)?, entry.file_name().to_str()?.parse().ok()?))
+    })
+}
+
+/// Duplicates the descriptors of these sockets from the processes that playdead may trace. Needs Linux 5.6.
+pub fn copies(inodes: &BTreeSet<u32>) -> Vec<(u32, Socket)> {
+    let mut copies = BTreeMap::new();
+    if inodes.is_empty() {
+        return Vec::new();
+    }
+    for pid in all() {
+        for (inode, descriptor) in descriptors(pid).filter(|(inode, _)| inodes.contains(inode)) {
+            if !copies.contains_key(&inode) {
+                copies.extend(copy(pid, descriptor).map(|socket| (inode, socket)));
+            }
+        }
+    }
+    copies.into_iter().collect()
+}
+
+#[expect(unsafe_code, reason = "the calls have no safe wrapper")]
+fn copy(pid: u32, descriptor: i32) -> Option<Socket> {
+    let own = |descriptor: libc::c_long| {
+        let descriptor = i32::try_from(descriptor).ok().filter(|descriptor| *descriptor >= 0)?;
+        // SAFETY: the kernel has just created the descriptor, and nothing else owns it.
+        Some(unsafe { OwnedFd::from_raw_fd(descriptor) })
+    };
+    // SAFETY: the call takes only integers, and returns a new descriptor.
+    let process = own(unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) })?;
+    // SAFETY: as above.
+    own(unsafe { libc::syscall(libc::SYS_pidfd_getfd, process.as_raw_fd(), descriptor, 0) }).map(Socket::from)
+}
+
+/// The process that owns the tables in `ns` that were made with `flags owner` by the netlink socket with the port id
+/// `portid`.
+///
+/// A port ID often equals the PID, but not always. So this looks up the socket's inode in the kernel's list, and finds
+/// the process that has the inode open. If several share it after a fork, the lowest PID is returned. Returns `None` if
+/// there is no such socket, or if no process that playdead may inspect has it.
+pub fn table_owner(ns: &NetNs, portid: u32) -> Result<Option<u32>> {
+    let Some(inode) = netfilter_socket(ns, portid)? else { return Ok(None) };
+    Ok(all().find(|pid| sockets(*pid).contains(&inode)))
+}
+
+/// The inode of the netfilter netlink socket with this port ID, if one is open.
+pub fn netfilter_socket(ns: &NetNs, portid: u32) -> Result<Option<u32>> {
+    let list = ns.run(|| fs::read_to_string("/proc/thread-self/net/netlink"))?;
+    Ok(netfilter_inode(&list.context("cannot read the namespace's list of netlink sockets")?, portid))
+}
+
+/// Columns: sk Eth Pid Groups Rmem Wmem Dump Locks Drops Inode. The kernel's own sockets have the port id 0.
+fn netfilter_inode(list: &str, portid: u32) -> Option<u32> {
+    let portid = portid.to_string();
+    let mut rows = list.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+    let row = rows.find(|row| row.len() >= 10 && row[1] == NETFILTER && row[2] == portid)?;
+    row[9].parse().ok().filter(|inode| *inode != 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Stat, netfilter_inode};
+
+    const LIST: &str = "\
+sk               Eth Pid        Groups   Rmem     Wmem     Dump  Locks    Drops    Inode
+00000000a8a1b2c3 0   4021       00000000 0        0        0     2        0        900
+00000000a8a1b2c4 12  0          00000000 0        0        0     2        0        7
+00000000a8a1b2c5 12  4021       00000000 0        0        0     2        0        901
+00000000a8a1b2c6 12  4294962345 00000000 0        0        0     2        0        902
+";
+
+    #[test]
+    fn the_protocol_and_the_port_id_find_the_inode() {
+        assert_eq!(netfilter_inode(LIST, 4021), Some(901));
+        assert_eq!(netfilter_inode(LIST, 4_294_962_345), Some(902));
+        assert_eq!(netfilter_inode(LIST, 402), None);
+    }
+
+    #[test]
+    fn a_process_may_be_called_anything() {
+        let rest = "77 76 0 -1 4194560 0 0 0 0 0 0 0 0 20 0 3 0 71542";
+        for name in ["sshd-session", "a) S 1 (b"] {
+            let stat =
+                Stat { name: name.into(), state: 'T', parent: 12, group: 77, session: 76, threads: 3, started: 71542 };
+            assert_eq!(Stat::parse(&format!("77 ({name}) T 12 {rest}")), Some(stat));
+        }
+        assert_eq!(Stat::parse("77"), None);
+    }
+}

@@ -1,0 +1,201 @@
+//! Controls the privileges of the programs that playdead starts.
+
+use std::ffi::CString;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result, anyhow};
+use nix::errno::Errno;
+use nix::sys::prctl::{get_no_new_privs, set_no_new_privs};
+use nix::sys::signal::{SigHandler, Signal, signal};
+use nix::unistd::{
+    Gid, Uid, User, geteuid, getgrouplist, getppid, getsid, getuid, setfsgid, setfsuid, setgid, setgroups, setsid,
+    setuid,
+};
+
+use super::rights::Rights;
+use crate::linux::thread::start_in;
+
+/// `_LINUX_CAPABILITY_VERSION_3`: sets of 64 bits, in two halves.
+const VERSION: u32 = 0x2008_0522;
+
+/// The privileges that a started program inherits from this process.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Privilege {
+    /// All privileges.
+    Kept,
+    /// No capabilities. With a user, the program also gets that user's ID, groups, `HOME`, `USER` and `LOGNAME`, and
+    /// can do whatever that user can, including sudo. A program that stays root cannot regain capabilities
+    /// (`no_new_privs`), but still owns root's files.
+    Dropped(Option<User>),
+}
+
+impl Privilege {
+    /// Drops privileges, and switches to the user who called sudo if there is one.
+    ///
+    /// # Errors
+    /// Fails if `SUDO_UID` is not a known user.
+    pub fn of_caller() -> Result<Self> {
+        sudo_user().map(Self::Dropped)
+    }
+
+    /// Drops privileges if the program was chosen by the user who called sudo, and keeps them if root chose it.
+    ///
+    /// # Errors
+    /// As [`of_caller`](Self::of_caller).
+    pub fn of_caller_if(is_callers: bool) -> Result<Self> {
+        if is_callers { Self::of_caller() } else { Ok(Self::Kept) }
+    }
+
+    /// The user that a program changes to.
+    pub fn user(&self) -> Option<&User> {
+        if let Self::Dropped(user) = self { user.as_ref() } else { None }
+    }
+
+    /// Applies these privileges to the command. Starting it fails if this process may not switch to the user.
+    pub fn apply<'a>(&self, command: &'a mut Command) -> &'a mut Command {
+        let Self::Dropped(user) = self else { return command };
+        if let Some(user) = user {
+            command.env("HOME", &user.dir).env("USER", &user.name).env("LOGNAME", &user.name);
+        }
+        let user = user.as_ref().map(|user| (user.uid, user.gid, groups(user)));
+        before_exec(command, move || {
+            if let Some((uid, gid, groups)) = &user {
+                // Replace root's groups before changing the user, because setting groups needs privileges.
+                setgroups(groups)?;
+                setgid(*gid)?;
+                setuid(*uid)?;
+            }
+            drop_capabilities()
+        })
+    }
+}
+
+fn groups(user: &User) -> Vec<Gid> {
+    let name = CString::new(user.name.as_str()).unwrap_or_default();
+    getgrouplist(&name, user.gid).unwrap_or_else(|_| vec![user.gid])
+}
+
+/// Resets the handler of a signal, between fork and exec.
+#[expect(unsafe_code, reason = "nix calls setting a signal unsafe for its handlers, of which the default has none")]
+pub(super) fn reset_to_default(number: Signal) -> nix::Result<()> {
+    // SAFETY: no handler is set, and signal(2) may be called between fork and exec.
+    unsafe { signal(number, SigHandler::SigDfl) }.map(drop)
+}
+
+/// Runs a function in the new process before it executes the program. It may make system calls only.
+#[expect(unsafe_code, reason = "std has no stable way to set supplementary groups, capabilities, or a signal")]
+pub(super) fn before_exec(
+    command: &mut Command,
+    act: impl Fn() -> io::Result<()> + Send + Sync + 'static,
+) -> &mut Command {
+    // SAFETY: the closure runs between fork and exec and makes system calls only, all async-signal-safe.
+    unsafe { command.pre_exec(act) }
+}
+
+/// Starts the program in its own session. Without a controlling terminal, it can neither inject input into this
+/// process's terminal (`TIOCSTI`) nor receive input from it.
+pub fn in_own_session(command: &mut Command) -> &mut Command {
+    before_exec(command, || {
+        setsid()?;
+        Ok(())
+    })
+}
+
+/// Whether a root process reads the input of this process's terminal. A terminal that sudo created for this command
+/// does not count, because it closes with the command.
+pub fn is_on_terminal_of_root() -> bool {
+    let Ok(leader) = getsid(None) else { return false };
+    let process = Path::new("/proc").join(leader.to_string());
+    let is_roots = process.metadata().is_ok_and(|process| process.uid() == 0);
+    let is_sudo = std::fs::read_to_string(process.join("comm")).is_ok_and(|name| name.trim() == "sudo");
+    is_roots && !(is_sudo && getppid() == leader) && File::open("/dev/tty").is_ok()
+}
+
+/// Runs `open` with the file permissions of the user who called sudo, if there is one. The IDs for file access are per
+/// thread, so this uses a temporary thread.
+///
+/// # Errors
+/// Fails as [`sudo_user`] does, or if the thread cannot switch to the user.
+pub fn as_caller<T: Send>(open: impl FnOnce() -> T + Send) -> Result<T> {
+    let Some(user) = sudo_user()? else { return Ok(open()) };
+    std::thread::scope(|scope| {
+        let opening = start_in(scope, || {
+            set_groups_of_thread(&groups(&user)).context("cannot switch to the sudo user's groups")?;
+            setfsgid(user.gid);
+            // Changing the file system user ID also drops root's capabilities for files.
+            setfsuid(user.uid);
+            Ok(open())
+        })?;
+        opening.join().map_err(|_| anyhow!("file access thread panicked"))?
+    })
+}
+
+/// `setgroups(2)` of the C library changes them for all threads.
+#[expect(unsafe_code, reason = "neither std nor nix nor libc has this system call for one thread")]
+fn set_groups_of_thread(groups: &[Gid]) -> nix::Result<()> {
+    let groups: Vec<_> = groups.iter().map(|group| group.as_raw()).collect();
+    // SAFETY: the array outlives the call, and its length is right.
+    Errno::result(unsafe { libc::syscall(libc::SYS_setgroups, groups.len(), groups.as_ptr()) }).map(drop)
+}
+
+/// A program that root executes regains its whole bounding set, unless `no_new_privs` is set.
+fn drop_capabilities() -> io::Result<()> {
+    set_capabilities(&[0; 6])?;
+    if geteuid().is_root() {
+        set_no_new_privs()?;
+    }
+    Ok(())
+}
+
+/// `sets` has the effective, permitted and inheritable sets, in two halves. The ambient set cannot exceed them.
+#[expect(unsafe_code, reason = "neither std nor nix nor libc has capset(2)")]
+fn set_capabilities(sets: &[u32; 6]) -> io::Result<()> {
+    // PID 0 means the calling thread.
+    let header = [VERSION, 0];
+    // SAFETY: both arrays are laid out as the kernel reads them and outlive the call.
+    Errno::result(unsafe { libc::syscall(libc::SYS_capset, header.as_ptr(), sets.as_ptr()) })?;
+    Ok(())
+}
+
+/// Whether `no_new_privs` is set, so that this process and its descendants cannot gain privileges through exec.
+pub fn has_no_new_privs() -> bool {
+    get_no_new_privs().unwrap_or(false)
+}
+
+/// Whether this process was started under sudo but runs as the non-root user who called sudo.
+pub fn has_dropped_sudo() -> bool {
+    !geteuid().is_root() && std::env::var("SUDO_UID").is_ok_and(|uid| uid.parse() == Ok(geteuid().as_raw()))
+}
+
+/// Whether sudo, doas or pkexec has started this process for another user. Unlike [`sudo_user`], this also holds in a
+/// user namespace, such as that of an LXC container.
+pub fn is_started_for_other_user() -> bool {
+    let differs = |variable: &str, own: fn() -> String| std::env::var_os(variable).is_some_and(|value| value != *own());
+    let uid = || getuid().to_string();
+    let name = || User::from_uid(getuid()).ok().flatten().map(|user| user.name).unwrap_or_default();
+    differs("SUDO_UID", uid) || differs("PKEXEC_UID", uid) || differs("DOAS_USER", name)
+}
+
+/// Returns the user who called sudo, if this process is root through sudo. Returns `None` outside the initial user
+/// namespace, where that user may not exist.
+///
+/// # Errors
+/// Fails if `SUDO_UID` is not a known user, rather than guessing one.
+pub fn sudo_user() -> Result<Option<User>> {
+    let Some(named) = std::env::var_os("SUDO_UID") else { return Ok(None) };
+    let first = Rights::read().is_ok_and(|rights| rights.first_user_namespace);
+    if !first || !geteuid().is_root() {
+        return Ok(None);
+    }
+    let uid = named.to_str().and_then(|named| named.parse().ok()).map(Uid::from_raw);
+    if uid.is_some_and(Uid::is_root) {
+        return Ok(None);
+    }
+    let user = uid.and_then(|uid| User::from_uid(uid).ok().flatten());
+    user.map(Some).with_context(|| format!("SUDO_UID={}: no such user; unset the variable", named.display()))
+}

@@ -1,0 +1,119 @@
+//! Reads the capabilities and limits of this process, and the host's legacy iptables tables.
+
+use std::fs;
+use std::io::ErrorKind;
+
+use anyhow::{Context, Result};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::unistd::geteuid;
+
+use crate::linux::netns::NetNs;
+
+/// A capability, numbered as in `linux/capability.h`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Capability {
+    /// Change rules, links and addresses.
+    NetAdmin = 12,
+    /// Send and capture raw packets.
+    NetRaw = 13,
+    /// Inspect the processes of other users.
+    SysPtrace = 19,
+    /// Enter namespaces, and mount.
+    SysAdmin = 21,
+}
+
+/// The privileges of a process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Rights {
+    effective: u64,
+    /// The effective user id.
+    pub user: u32,
+    /// Whether it is in the initial user namespace. In any other, capabilities apply only to the namespaces that this
+    /// user namespace owns.
+    pub first_user_namespace: bool,
+}
+
+impl Rights {
+    /// Reads the privileges of this process.
+    ///
+    /// # Errors
+    /// When `/proc` is not there.
+    pub fn read() -> Result<Self> {
+        let status = fs::read_to_string("/proc/thread-self/status").context("cannot read /proc/thread-self/status")?;
+        let map = fs::read_to_string("/proc/thread-self/uid_map").unwrap_or_default();
+        Ok(Self {
+            effective: mask(&status, "CapEff:"),
+            user: geteuid().as_raw(),
+            first_user_namespace: maps_everybody(&map),
+        })
+    }
+
+    /// Whether the process has the capability in its own user namespace.
+    pub fn has(self, capability: Capability) -> bool {
+        self.effective & (1 << capability as u32) != 0
+    }
+}
+
+/// Raises `RLIMIT_NOFILE` to the hard limit, because a host may have more namespaces than the usual limit of 1024.
+pub fn allow_more_files() {
+    // If this fails, each namespace that cannot be opened is reported later.
+    let _ = getrlimit(Resource::RLIMIT_NOFILE).and_then(|(_, most)| setrlimit(Resource::RLIMIT_NOFILE, most, most));
+}
+
+/// Whether this process was started with the signal ignored, as `nohup` does for `SIGHUP`. False without `/proc`, and
+/// once a handler is installed.
+pub fn ignores(signal: i32) -> bool {
+    let status = fs::read_to_string("/proc/thread-self/status").unwrap_or_default();
+    mask(&status, "SigIgn:") & (1 << (signal - 1)) != 0
+}
+
+/// Parses a bit mask from `/proc/PID/status` (`proc_pid_status(5)`).
+fn mask(status: &str, name: &str) -> u64 {
+    let line = status.lines().find_map(|line| line.strip_prefix(name));
+    line.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok()).unwrap_or(0)
+}
+
+/// The initial user namespace maps all IDs to themselves. Only root can give another one such a map.
+fn maps_everybody(map: &str) -> bool {
+    map.split_whitespace().eq(["0", "0", "4294967295"])
+}
+
+/// Lists the namespace's legacy xtables tables, such as `ip:nat`, which `nft list` does not show. Returns `None`
+/// without permission, which only the namespace's root has.
+///
+/// # Errors
+/// When the namespace cannot be entered, or `/proc` is not there.
+pub fn legacy_tables(ns: &NetNs) -> Result<Option<Vec<String>>> {
+    ns.run(|| {
+        let mut tables = Vec::new();
+        for protocol in ["ip", "ip6", "arp"] {
+            match fs::read_to_string(format!("/proc/thread-self/net/{protocol}_tables_names")) {
+                Ok(names) => tables.extend(names.lines().map(|name| format!("{protocol}:{name}"))),
+                // The kernel module is not loaded.
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                Err(error) if error.kind() == ErrorKind::PermissionDenied => return Ok(None),
+                Err(error) => return Err(error).context("cannot list the iptables-legacy tables"),
+            }
+        }
+        Ok(Some(tables))
+    })?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{maps_everybody, mask};
+
+    #[test]
+    fn the_effective_set_is_read_and_not_the_permitted_one() {
+        let status = "CapInh:\t0000000000000000\nCapPrm:\t000001ffffffffff\nCapEff:\t0000000000003000\n";
+        assert_eq!(mask(status, "CapEff:"), 1 << 12 | 1 << 13);
+        assert_eq!(mask("", "CapEff:"), 0);
+    }
+
+    #[test]
+    fn a_map_of_one_user_is_not_the_first_namespace() {
+        assert!(maps_everybody("         0          0 4294967295\n"));
+        assert!(!maps_everybody("         0       1000          1\n"));
+        assert!(!maps_everybody(""));
+    }
+}

@@ -1,0 +1,91 @@
+//! Catches signals, so that the process can clean up before it exits.
+
+use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use nix::poll::{PollFd, PollFlags, ppoll};
+use nix::sys::signal::{SigSet, Signal, kill};
+use nix::unistd::Pid;
+use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
+use signal_hook::iterator::backend::SignalDelivery;
+use signal_hook::iterator::exfiltrator::WithOrigin;
+use signal_hook::low_level::siginfo::Origin;
+
+use super::rights;
+
+const TERMINATING_SIGNALS: [i32; 4] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT];
+
+/// Tells a process to check its faults. It is ignored by default, so it cannot harm a process that does not expect it.
+pub(crate) const WAKE: Signal = Signal::SIGURG;
+
+/// The terminating signals to catch. An ignored SIGHUP stays ignored, so that `nohup` works.
+pub(crate) fn terminating_signals() -> impl Iterator<Item = i32> {
+    TERMINATING_SIGNALS.into_iter().filter(|signal| *signal != SIGHUP || !rights::ignores(SIGHUP))
+}
+
+pub(crate) fn is_terminating(origin: &Origin) -> bool {
+    TERMINATING_SIGNALS.contains(&origin.signal)
+}
+
+pub(crate) fn is_wake(origin: &Origin) -> bool {
+    origin.signal == WAKE as i32
+}
+
+pub(crate) fn signal_own_process(signal: Signal) {
+    let _ = kill(Pid::this(), signal);
+}
+
+/// A queue of signals. If there are several queues, each receives every signal.
+pub(crate) struct Signals(SignalDelivery<UnixStream, WithOrigin>);
+
+impl Signals {
+    /// Installs handlers that queue signals instead of terminating the process.
+    pub(crate) fn catch() -> Result<Self> {
+        Self::catch_only(&terminating_signals().chain([SIGCHLD, SIGUSR1, SIGUSR2, WAKE as i32]).collect::<Vec<_>>())
+    }
+
+    /// Queues only [`WAKE`].
+    pub(crate) fn catch_wake() -> Result<Self> {
+        Self::catch_only(&[WAKE as i32])
+    }
+
+    fn catch_only(caught: &[i32]) -> Result<Self> {
+        let signals = UnixStream::pair()
+            .and_then(|(read, write)| SignalDelivery::with_pipe(read, write, WithOrigin::default(), caught))
+            .context("cannot catch signals")?;
+        // The signal mask inherited from the parent may block them.
+        let unblocked: SigSet = caught.iter().filter_map(|signal| Signal::try_from(*signal).ok()).collect();
+        unblocked.thread_unblock().context("cannot unblock signals")?;
+        Ok(Self(signals))
+    }
+
+    /// Removes and returns the queued signals.
+    pub(crate) fn drain(&mut self) -> Vec<Origin> {
+        self.0.pending().collect()
+    }
+
+    /// Drains the queue and returns whether it held a terminating signal.
+    pub(crate) fn was_terminated(&mut self) -> bool {
+        self.drain().iter().any(is_terminating)
+    }
+
+    /// Blocks forever, calling `on_signal` for each signal.
+    pub(crate) fn each(mut self, mut on_signal: impl FnMut(&Origin)) {
+        while self.sleep(None) {
+            self.drain().iter().for_each(&mut on_signal);
+        }
+    }
+
+    /// Sleeps until a signal may be queued. Returns false if the deadline has passed.
+    pub(crate) fn sleep(&self, deadline: Option<Instant>) -> bool {
+        let timeout = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+        if timeout == Some(Duration::ZERO) {
+            return false;
+        }
+        // The expected error is EINTR, and callers check the queue in a loop.
+        let _ = ppoll(&mut [PollFd::new(self.0.get_read().as_fd(), PollFlags::POLLIN)], timeout.map(Into::into), None);
+        true
+    }
+}

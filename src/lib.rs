@@ -67,11 +67,11 @@ pub mod scenario;
 #[cfg(feature = "quorum")]
 mod session;
 
+pub use crate::fault::symptoms::observation::{Observation, Outcome, Probe};
 pub use api::{
     Counters, Error, ErrorKind, Fault, FaultOutcome, Flap, InjectedFault, Itself, Kind, Netns, OpenConnections,
     Partition, Result, SlowLink, Traffic,
 };
-pub use fault::observation::{Observation, Outcome, Probe};
 pub use fault::{Code, Connections, Direction, Loss, LossScope, Proto};
 pub use ipnet::IpNet;
 #[cfg(feature = "quorum")]

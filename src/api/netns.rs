@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::Result;
-use crate::fault::observation::Observation;
+use crate::fault::symptoms::observation::Observation;
 use crate::inject::{NetnsTarget, Selector};
 use crate::linux::netns::NetNs;
 use crate::probe;

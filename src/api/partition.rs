@@ -7,7 +7,7 @@ use super::flap::Flap;
 use super::injected::InjectedFault;
 use super::netns::Netns;
 use crate::error::Usage;
-use crate::fault::shares::NodeFacts;
+use crate::fault::partition::shares::NodeFacts;
 use crate::fault::{Lifetime, Overrides, PartitionRequest};
 use crate::inject::{self, Approved, Sockets};
 

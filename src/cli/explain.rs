@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::out;
 use crate::cli::args::Cli;
-use crate::fault::observation::Probe;
-use crate::fault::signature::{Expect, allowed};
+use crate::fault::symptoms::observation::Probe;
+use crate::fault::symptoms::signature::{Expect, allowed};
 use crate::fault::{BridgeReject, DelayLine, Device, Fault, Kind, Link, LinkKind, NetnsFacts};
 use crate::nft::compile;
 use crate::ops::example_fault;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::check::{Access, Check, Question, TlsFiles};
 use super::kube::KubePod;
 use super::via::Via;
-use crate::fault::shares::NodeFacts;
+use crate::fault::partition::shares::NodeFacts;
 use crate::inject::{NetnsTarget, Selector};
 use crate::lab;
 use crate::linux::process::privilege::{Privilege, as_caller};

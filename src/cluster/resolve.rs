@@ -13,7 +13,7 @@ use super::check::Access;
 use super::node::{Location, Node, by_name};
 use super::remote::LOGIN_TIMEOUT;
 use crate::error::{Missing, NotRunning, Usage, is_of};
-use crate::fault::shares::{NodeFacts, shared_addresses};
+use crate::fault::partition::shares::{NodeFacts, shared_addresses};
 use crate::fault::{Host, PeerSpec};
 use crate::inject::{NetnsTarget, Selector, everywhere, node_facts};
 use crate::lab;

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::kind::shape::Shape;
 use super::kind::{Connections, Direction, Kind, Proto};
-use super::shape::Shape;
 use super::spec::{Fault, Lifetime, PartitionExtent, is_inbound_block, protocol};
 
 /// The comment of every playdead table starts with this word and a format number.

@@ -7,10 +7,10 @@ use serde::de::{DeserializeOwned, IntoDeserializer};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::kind::{Connections, Direction, Kind, Proto};
-use super::list::{deserialize_list, parse_list};
 use super::partition::Split;
 use super::peer::{Host, PeerSpec, Ports, deserialize_peers, parse_peers, parse_peers_or};
 use super::spec::{Lifetime, Name};
+use super::text::list::{deserialize_list, parse_list};
 
 /// A request to inject a fault into one or more network namespaces.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

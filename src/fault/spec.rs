@@ -10,8 +10,8 @@ use ipnet::IpNet;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::kind::{Connections, Direction, Kind, Loss, LossScope, Proto};
+use super::netns::socket_owner::ControlGroup;
 use super::peer::{ResolvedPeer, named, named_iter};
-use super::socket_owner::ControlGroup;
 use super::time;
 
 /// The prefix of table names, which the fault's name follows.
@@ -79,7 +79,7 @@ impl fmt::Display for Name {
     }
 }
 
-super::as_text::as_text!(Name);
+super::text::as_text::as_text!(Name);
 
 /// How long a fault lasts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

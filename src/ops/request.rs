@@ -6,8 +6,8 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::targets::Place;
-use crate::fault::observation::Probe;
-use crate::fault::signature::Expect;
+use crate::fault::symptoms::observation::Probe;
+use crate::fault::symptoms::signature::Expect;
 use crate::fault::{
     FaultRequest, FlapSchedule, Lifetime, Name, PartitionRequest, PeerSpec, deserialize_list, deserialize_peers,
     parse_list, parse_names_or_peers, time,

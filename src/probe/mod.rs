@@ -25,7 +25,7 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use socket2::{Protocol, Type};
 
-pub use crate::fault::observation::{Observation, Outcome, Probe, QueuedError, Step, Tcp, What};
+pub use crate::fault::symptoms::observation::{Observation, Outcome, Probe, QueuedError, Step, Tcp, What};
 use crate::linux::netns::NetNs;
 pub(crate) use report::{Ran, Report};
 pub use watch::Watch;

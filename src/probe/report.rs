@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::fault::observation::{Observation, Probe};
-use crate::fault::signature::Expect;
-use crate::fault::verdict::{Check, Verdict, judge};
+use crate::fault::symptoms::observation::{Observation, Probe};
+use crate::fault::symptoms::signature::Expect;
+use crate::fault::symptoms::verdict::{Check, Verdict, judge};
 
 /// After this long without ICMP errors, a host can receive a full burst of six again (`XRLIM_BURST_FACTOR`,
 /// `icmp_ratelimit`).

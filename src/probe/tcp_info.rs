@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use nix::sys::socket::getsockopt;
 
 use super::Tcp;
-use crate::fault::observation::TCP_STATES;
+use crate::fault::symptoms::observation::TCP_STATES;
 
 /// The fields of `struct tcp_info` that Linux 4.6 has. The kernel fills in only as much as is requested. Older kernels
 /// would fill libc's longer struct only in part, which nix treats as an error.

@@ -10,7 +10,7 @@ use super::runner::{Failure, Runner, Verdict};
 use super::text::first_line;
 use crate::cluster::ResolvedNode;
 use crate::error::NotRunning;
-use crate::fault::observation::Observation;
+use crate::fault::symptoms::observation::Observation;
 use crate::ops;
 use crate::record::Event;
 

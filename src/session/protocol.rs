@@ -10,7 +10,7 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use crate::error::ErrorReport;
-use crate::fault::shares::NodeFacts;
+use crate::fault::partition::shares::NodeFacts;
 use crate::fault::{Fault, FaultRequest, Name, PartitionExtent};
 use crate::inject::{Closed, Packets};
 

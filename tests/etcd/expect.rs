@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use playdead::fault::observation::{Observation, Probe};
-use playdead::fault::signature::Expect;
+use playdead::fault::symptoms::observation::{Observation, Probe};
+use playdead::fault::symptoms::signature::Expect;
+use playdead::fault::symptoms::verdict::judge;
 use playdead::fault::verb;
-use playdead::fault::verdict::judge;
 use playdead::lab::node;
 use playdead::probe::{Options, Watch};
 use testkit::cli::{playdead, program};

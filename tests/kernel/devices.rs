@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::net::{SocketAddr, UdpSocket};
 
-use playdead::fault::signature::Expect;
+use playdead::fault::symptoms::signature::Expect;
 use playdead::{Fault, Outcome, Probe};
 use testkit::net::view::{ANSWER_TIMEOUT, BRIEF, ICMP_TIMEOUT, assert_alike, assert_met, assert_only, by};
 use testkit::net::{At, PORT, Segment, host_fault, ip, port_fault, targets};

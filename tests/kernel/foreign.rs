@@ -1,7 +1,7 @@
 //! What is not playdead's stays byte for byte as it was, and cannot stand in its way.
 
 use playdead::Fault;
-use playdead::fault::signature::Expect;
+use playdead::fault::symptoms::signature::Expect;
 use testkit::cli::playdead;
 use testkit::net::view::{ANSWER_TIMEOUT, BRIEF, assert_only};
 use testkit::net::{At, PORT, Segment, host_fault, port_fault};

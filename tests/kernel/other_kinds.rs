@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpListener, Tc
 use std::thread;
 use std::time::Duration;
 
-use playdead::fault::signature::Expect;
+use playdead::fault::symptoms::signature::Expect;
 use playdead::{Code, Fault, Kind, Loss, LossScope, Outcome, Probe};
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 use testkit::cli::{playdead, stdout_of};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use playdead::fault::signature::{Code, Expect};
-use playdead::fault::verdict::judge;
+use playdead::fault::symptoms::signature::{Code, Expect};
+use playdead::fault::symptoms::verdict::judge;
 use playdead::probe::{Observation, Options, Outcome, Probe, Request, Watch, look};
 use testkit::net::Segment;
 use testkit::net::view::{ANSWER_TIMEOUT, BRIEF, ICMP_TIMEOUT, assert_met, assert_only, by, everything};

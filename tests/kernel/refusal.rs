@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::thread;
 
-use playdead::fault::signature::Expect;
+use playdead::fault::symptoms::signature::Expect;
 use playdead::probe::{Observation, Outcome, Probe, What};
 use playdead::{Fault, Kind, OpenConnections};
 use testkit::net::capture::Capture;

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use playdead::Code;
-use playdead::fault::signature::Expect;
+use playdead::fault::symptoms::signature::Expect;
 use playdead::probe::{Options, Outcome, Probe, look};
 use testkit::counters::matched_by_fault;
 use testkit::net::places::at_all;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use playdead::fault::signature::Expect;
+use playdead::fault::symptoms::signature::Expect;
 use playdead::linux::netns::NetNs;
 use testkit::cli::{playdead, timeless, words};
 use testkit::concurrently;

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::thread;
 
 use playdead::Fault;
-use playdead::fault::signature::Expect;
+use playdead::fault::symptoms::signature::Expect;
 use testkit::counters::{matched_by_fault, without_retransmits};
 use testkit::net::places::DEAD_HOST_PLACES;
 use testkit::net::view::assert_met;

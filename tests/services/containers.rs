@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use playdead::fault::signature::Expect;
+use playdead::fault::symptoms::signature::Expect;
 use playdead::linux::netns::NetNs;
 use playdead::probe::{Observation, Options, Outcome, Probe, Watch};
 use serde_json::Value;

@@ -3,7 +3,7 @@
 
 use std::thread;
 
-use playdead::fault::signature::Expect;
+use playdead::fault::symptoms::signature::Expect;
 use playdead::{Fault, Probe};
 use testkit::net::places::at_all;
 use testkit::net::view::{BRIEF, assert_alike, assert_met, assert_only, by};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use playdead::fault::signature::Expect;
-use playdead::fault::verdict::judge;
+use playdead::fault::symptoms::signature::Expect;
+use playdead::fault::symptoms::verdict::judge;
 use playdead::probe::{Observation, Options, Outcome, Probe, Watch, What, look};
 use testkit::concurrently;
 use testkit::net::view::{BRIEF, assert_met, assert_only, by};

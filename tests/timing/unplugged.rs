@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use playdead::fault::signature::Expect;
+use playdead::fault::symptoms::signature::Expect;
 use playdead::probe::{Observation, Outcome, Probe};
 use playdead::{Fault, InjectedFault};
 use testkit::concurrently;

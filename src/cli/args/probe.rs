@@ -8,8 +8,8 @@ use clap::Parser;
 
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
 use super::list::{List, ListParser, entries};
-use crate::fault::observation::Probe;
-use crate::fault::signature::Expect;
+use crate::fault::symptoms::observation::Probe;
+use crate::fault::symptoms::signature::Expect;
 use crate::fault::time::{duration, pause};
 use crate::fault::{Name, PeerSpec, parse_list, parse_peers};
 use crate::ops::ProbeRequest;

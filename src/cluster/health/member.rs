@@ -14,7 +14,7 @@ use crate::cluster::check::{
 use crate::cluster::node::{Location, Node};
 use crate::cluster::view::{PeerReachability, View};
 use crate::error::Usage;
-use crate::fault::shares::{NodeFacts, is_routable};
+use crate::fault::partition::shares::{NodeFacts, is_routable};
 use crate::inject::node_facts;
 use crate::linux::netns::NetNs;
 use crate::linux::thread::{at_once, start_in};

@@ -65,7 +65,7 @@ impl FromStr for Ports {
     }
 }
 
-super::as_text::as_text!(Ports);
+super::text::as_text::as_text!(Ports);
 
 /// The part of a peer before its port.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use ipnet::IpNet;
 use super::scheme::{check_names_host, default_port};
 use super::url::{Url, is_http, split_port};
 use super::{Host, Members, PeerSpec, Ports, ResolvedPeer, checked};
-use crate::fault::list::EMPTY_ENTRY;
+use crate::fault::text::list::EMPTY_ENTRY;
 
 const HIDDEN_PEER: &str = "invalid peer (not shown, because it may contain a password); expected HOST, HOST:PORT or \
                            SCHEME://USER:PASSWORD@HOST:PORT with a percent-encoded password";

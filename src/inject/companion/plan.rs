@@ -12,7 +12,7 @@ use ipnet::IpNet;
 use super::super::plan::{FaultPlan, FaultPlans};
 use super::links::{Link, LinkFinder};
 use crate::error::Usage;
-use crate::fault::shares::is_routable;
+use crate::fault::partition::shares::is_routable;
 use crate::fault::{Direction, Fault, Kind, NetnsFacts, Proto, ResolvedPeer, in_place, list_peer_names};
 use crate::inject::netns::sockets::Sockets;
 use crate::inject::netns::target::{NetnsTarget, Selector};

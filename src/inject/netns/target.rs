@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::processes;
 use crate::error::Usage;
-use crate::fault::shares::is_routable;
+use crate::fault::partition::shares::is_routable;
 use crate::fault::{Host, PeerSpec, ResolvedPeer, checked};
 use crate::linux::container::pod;
 use crate::linux::net::resolve;

@@ -4,7 +4,7 @@ use anyhow::{Result, bail};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use crate::error::Usage;
-use crate::fault::shares::is_routable;
+use crate::fault::partition::shares::is_routable;
 use crate::fault::{FaultRequest, Host, PeerSpec, Ports, ResolvedPeer, is_single, same_family};
 use crate::linux::netlink::route;
 use crate::linux::netns::NetNs;

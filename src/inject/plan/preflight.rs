@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use super::fallback;
 use super::{FaultPlan, FaultPlans, stamp};
 use crate::error::Usage;
-use crate::fault::shares::NodeFacts;
+use crate::fault::partition::shares::NodeFacts;
 use crate::fault::{Fault, Gateway, Overrides, ResolvedPeer, in_place, is_single};
 use crate::inject::netns::routing;
 use crate::inject::netns::target::{NetnsTarget, Selector};

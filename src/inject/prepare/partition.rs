@@ -7,7 +7,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail};
 
 use crate::error::{Missing, Usage};
-use crate::fault::shares::{Blocked, NodeFacts, Process, plan_shares};
+use crate::fault::partition::shares::{Blocked, NodeFacts, Process, plan_shares};
 use crate::fault::{
     Connections, ControlGroup, Direction, Fault, Feature, Kind, Lifetime, Member, Name, Overrides, Partition,
     PartitionExtent, PartitionRequest, Proto, ResolvedPeer, in_place,

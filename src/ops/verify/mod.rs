@@ -15,8 +15,8 @@ use super::status::{FaultStatus, StatusReport, describe, remote_status, status};
 use super::targets::{Scope, Search, not_remote};
 use crate::cluster::{Cluster, Node, resolve_peer, suggest_nodes};
 use crate::error::{Usage, all_of};
-use crate::fault::observation::Probe;
-use crate::fault::signature::Expect;
+use crate::fault::symptoms::observation::Probe;
+use crate::fault::symptoms::signature::Expect;
 use crate::fault::{
     Connections, Direction, Fault, Kind, PeerSpec, Ports, Proto, ResolvedPeer, in_place, is_single, named, verb,
 };

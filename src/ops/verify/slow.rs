@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::FaultVerdict;
-use crate::fault::observation::{Observation, Outcome, Probe};
+use crate::fault::symptoms::observation::{Observation, Outcome, Probe};
 use crate::fault::{Direction, Fault, Percent, Proto, Shape};
 use crate::ops::ProbeRequest;
 use crate::probe::Request;

@@ -5,8 +5,8 @@ use std::fmt::Write;
 
 use comfy_table::CellAlignment;
 
-use crate::fault::observation::{Observation, Outcome, Probe, QueuedError, What};
-use crate::fault::verdict::Verdict;
+use crate::fault::symptoms::observation::{Observation, Outcome, Probe, QueuedError, What};
+use crate::fault::symptoms::verdict::Verdict;
 use crate::probe::Report;
 use crate::render::table;
 

@@ -4,8 +4,8 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
-use playdead::fault::signature::Expect;
-use playdead::fault::verdict::{Check, Verdict, judge};
+use playdead::fault::symptoms::signature::Expect;
+use playdead::fault::symptoms::verdict::{Check, Verdict, judge};
 use playdead::probe::{Observation, Options, Outcome, Probe, Tcp, Watch, look};
 use playdead::{Fault, InjectedFault};
 

@@ -1,5 +1,7 @@
 //! Network partitions: which nodes cannot reach each other, in each direction.
 
+pub(crate) mod shares;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};

@@ -3,8 +3,8 @@
 //! A *twin* is a fault whose derived name was taken, so that it got a suffix: `-2`, `-3` and so on. Only the name marks
 //! a twin, so every host and every recompilation treats it alike.
 
-use super::kind::Kind;
-use super::spec::Name;
+use crate::fault::kind::Kind;
+use crate::fault::spec::Name;
 
 /// A derived name ends in a digest of four digits, which must not look like a suffix.
 const NUMBERS: std::ops::RangeInclusive<u32> = 2..=999;

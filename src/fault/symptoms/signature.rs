@@ -3,9 +3,9 @@
 //! [`judge`](super::verdict::judge) compares observations with the table in [`allowed`]. The table is based on
 //! measurements of real failures (`docs/fidelity.md`).
 
-pub use super::code::Code;
 pub use super::expect::Expect;
 use super::observation::{Outcome, Probe};
+pub use crate::fault::kind::code::Code;
 
 /// Returns the outcomes that the probe may have if the peer is in the expected state.
 pub fn allowed(expect: Expect, probe: Probe, v6: bool) -> Vec<Outcome> {

@@ -3,9 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::code::Code;
-use super::every_variant::every_variant;
-use super::verb;
+use crate::fault::kind::code::Code;
+use crate::fault::kind::every_variant::every_variant;
+use crate::fault::verb;
 
 /// What is expected of a peer: health, or one kind of failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl Expect {
 
     /// Returns the alternatives to this expectation. Specific ICMP codes are alternatives only to another specific
     /// code, because a code cannot be distinguished from "any code".
-    pub(super) fn others(self) -> Vec<Self> {
+    pub(in crate::fault) fn others(self) -> Vec<Self> {
         let kinds = KINDS.into_iter().filter(|kind| *kind != self);
         let Self::Unreachable(Some(own)) = self else { return kinds.collect() };
         let codes = Code::ALL.into_iter().filter(|code| *code != own).map(|code| Self::Unreachable(Some(code)));
@@ -82,4 +82,4 @@ impl fmt::Display for Expect {
     }
 }
 
-super::as_text::as_text!(Expect);
+crate::fault::text::as_text::as_text!(Expect);

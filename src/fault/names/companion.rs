@@ -3,7 +3,7 @@
 //! A *companion* repeats a fault in a neighbouring namespace, such as a Kubernetes node, for the connections that this
 //! namespace NATs. A *successor* stands in for a fault while it replaces one that another process holds.
 
-use super::spec::{Name, fnv1a};
+use crate::fault::spec::{Name, fnv1a};
 
 const COMPANION: &str = ".nat-";
 const SUCCESSOR: &str = ".new-";

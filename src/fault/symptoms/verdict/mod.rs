@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::code::Code;
 use super::expect::Expect;
 use super::observation::{Observation, Outcome, Probe, QueuedError};
 use super::signature::{allowed, no_neighbour};
+use crate::fault::kind::code::Code;
 
 /// The result of checking one observation.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

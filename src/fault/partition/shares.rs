@@ -6,8 +6,8 @@
 use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 
-use super::partition::Partition;
-use super::peer::ResolvedPeer;
+use super::Partition;
+use crate::fault::peer::ResolvedPeer;
 
 /// What the planner knows about a node.
 #[derive(Debug, Clone, Default)]

@@ -1,6 +1,6 @@
 use super::*;
-use crate::fault::expect::KINDS;
-use crate::fault::observation::{Step, What};
+use crate::fault::symptoms::expect::KINDS;
+use crate::fault::symptoms::observation::{Step, What};
 
 fn seen(target: &str, probe: Probe, outcome: Outcome) -> Observation {
     Observation {

@@ -1,15 +1,19 @@
 //! The kinds of failure, one variant each, named for what happened in the world.
 //! `docs/faults.md` lists the symptoms of each kind.
 
+pub(super) mod code;
+pub(super) mod every_variant;
+pub(super) mod shape;
+
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::code::Code;
-use super::every_variant::every_variant;
-use super::shape::Shape;
+use self::code::Code;
+use self::every_variant::every_variant;
+use self::shape::Shape;
 use super::verb;
 
 /// The failure that a fault simulates. Unlike the public `playdead::Kind`, it may gain variants.

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
 
-use super::time;
+use crate::fault::time;
 
 const MAX_DELAY: Duration = Duration::from_secs(600);
 /// Bits per second.

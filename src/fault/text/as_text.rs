@@ -17,4 +17,4 @@ macro_rules! as_text {
         }
     )+};
 }
-pub(super) use as_text;
+pub(in crate::fault) use as_text;

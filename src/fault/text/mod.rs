@@ -1,0 +1,5 @@
+//! Helpers that parse and format values.
+
+pub(super) mod as_text;
+pub(super) mod list;
+pub(super) mod place;

@@ -1,0 +1,67 @@
+//! Cancels a scenario when a signal arrives.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+
+use crate::linux::thread::start;
+
+/// Interval between checks for cancellation.
+const POLL: Duration = Duration::from_millis(5);
+
+/// Whether a scenario has been cancelled. A second cancellation also stops waiting for the cleanup.
+#[derive(Clone)]
+pub(crate) struct CancelToken {
+    asked: Arc<AtomicU8>,
+    /// The number of requests that cancels this token.
+    needed: u8,
+}
+
+impl CancelToken {
+    pub(crate) fn new() -> Self {
+        Self { asked: Arc::default(), needed: 1 }
+    }
+
+    /// Returns a token that is cancelled by the second request.
+    pub(in crate::scenario) fn second(&self) -> Self {
+        Self { asked: Arc::clone(&self.asked), needed: 2 }
+    }
+
+    /// Requests cancellation.
+    pub(crate) fn cancel(&self) {
+        if !self.second().is_cancelled() {
+            self.asked.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn is_cancelled(&self) -> bool {
+        self.asked.load(Ordering::Relaxed) >= self.needed
+    }
+
+    /// Sleeps. Returns false if the token was cancelled meanwhile.
+    pub(in crate::scenario) fn sleep(&self, time: Duration) -> bool {
+        let until = Instant::now() + time;
+        while !self.is_cancelled() && Instant::now() < until {
+            thread::sleep(POLL.min(until.saturating_duration_since(Instant::now())));
+        }
+        !self.is_cancelled()
+    }
+
+    /// Runs uninterruptible work on its own thread. On cancellation, this returns an error and abandons the thread.
+    pub(in crate::scenario) fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+        let (send, done) = channel();
+        start(move || send.send(work()))?;
+        loop {
+            match done.recv_timeout(POLL) {
+                Ok(done) => return Ok(done),
+                Err(RecvTimeoutError::Disconnected) => bail!("a thread panicked"),
+                Err(RecvTimeoutError::Timeout) if self.is_cancelled() => bail!("interrupted"),
+                Err(RecvTimeoutError::Timeout) => {}
+            }
+        }
+    }
+}

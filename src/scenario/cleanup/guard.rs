@@ -1,0 +1,166 @@
+//! The list of pending clean-up actions, mirrored in a helper process.
+//!
+//! Faults end with the runner's sockets, but a paused process stays paused. So the runner sends every change of the list
+//! to a helper over a pipe. When the pipe closes, the helper executes what is left.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::path::PathBuf;
+use std::process::{Child, ChildStdin, Command, Stdio};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use anyhow::{Context, Result};
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::Via;
+use crate::linux::container::Control;
+use crate::linux::process::privilege::in_own_session;
+use crate::scenario::file::Verb;
+
+/// The environment variable that only step commands get. Its value is unique to the run.
+pub(in crate::scenario) const MARKER: &str = "PLAYDEAD_RUN";
+
+/// A shell command with everything that another process needs to run it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::scenario) struct Script {
+    pub(in crate::scenario) command: String,
+    pub(in crate::scenario) env: BTreeMap<String, String>,
+    pub(in crate::scenario) directory: PathBuf,
+    pub(in crate::scenario) via: Option<Via>,
+    /// Whether the shell, or the program of `via`, runs as the user who called sudo.
+    pub(in crate::scenario) as_caller: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::scenario) enum CleanupAction {
+    /// Acts on `LAB/NODE`.
+    Lab(String, Verb),
+    /// Lets the engine act on this node's container.
+    Container { node: String, container: String, control: Control },
+    /// Runs a command of this node.
+    Run(String, Script),
+    /// Deletes a directory.
+    Remove(PathBuf),
+    /// Kills a process group.
+    End(u32),
+    /// Ends processes that step commands have started.
+    EndSteps(StepProcesses),
+}
+
+/// Selects processes of step commands.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::scenario) enum StepProcesses {
+    /// The session of a local command. The runner does not reap its leader while this is pending, so the kernel cannot
+    /// reuse the ID.
+    Session(u32),
+    /// The local processes with this `NAME=VALUE` in their environment.
+    Marked(String),
+    /// The marked processes of a remote node, which this script ends.
+    Remote(Script),
+}
+
+impl StepProcesses {
+    pub(in crate::scenario) fn end_session(leader: u32) -> CleanupAction {
+        CleanupAction::EndSteps(Self::Session(leader))
+    }
+}
+
+impl CleanupAction {
+    pub(in crate::scenario) fn node(&self) -> Option<&str> {
+        match self {
+            Self::Lab(node, _) | Self::Container { node, .. } | Self::Run(node, _) => node.rsplit('/').next(),
+            Self::Remove(_) | Self::End(_) | Self::EndSteps(_) => None,
+        }
+    }
+
+    /// Ignores the environment, because a node's address can change.
+    fn is_same(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Run(node, script), Self::Run(other_node, other)) => {
+                node == other_node && script.command == other.command
+            }
+            _ => self == other,
+        }
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::scenario) enum Message {
+    Add(CleanupAction),
+    Done(CleanupAction),
+}
+
+impl Message {
+    pub(in crate::scenario) fn apply(self, pending: &mut Vec<CleanupAction>) {
+        match self {
+            Self::Add(action) if pending.iter().any(|other| other.is_same(&action)) => {}
+            Self::Add(action) => pending.push(action),
+            Self::Done(action) => pending.retain(|other| !other.is_same(&action)),
+        }
+    }
+}
+
+/// The runner's side of the pipe, which closes when the last clone is dropped.
+#[derive(Clone)]
+pub(in crate::scenario) struct Guard {
+    helper: Arc<Mutex<Helper>>,
+    /// The value of [`MARKER`] in this run.
+    pub(in crate::scenario) marker: String,
+    /// The exited shells of step commands that have left processes in their sessions.
+    pub(in crate::scenario) unreaped: Arc<Mutex<Vec<u32>>>,
+}
+
+struct Helper {
+    child: Child,
+    pipe: Option<ChildStdin>,
+    pending: Vec<CleanupAction>,
+}
+
+impl Guard {
+    /// The helper gets its own session and no marker, so that neither Ctrl-C nor the end of an enclosing run reaches it.
+    pub(in crate::scenario) fn start() -> Result<Self> {
+        let mut helper = Command::new(std::env::current_exe().context("cannot find the playdead executable")?);
+        in_own_session(&mut helper).arg("guard").env_remove(MARKER).stdin(Stdio::piped()).stdout(Stdio::null());
+        let mut child = helper.spawn().context("cannot start the cleanup process")?;
+        Ok(Self {
+            helper: Arc::new(Mutex::new(Helper { pipe: child.stdin.take(), child, pending: Vec::new() })),
+            marker: format!("{}-{:016x}", std::process::id(), fastrand::u64(..)),
+            unreaped: Arc::default(),
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Helper> {
+        self.helper.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Call this before doing what the action undoes, so that a crash in between leaves nothing behind.
+    pub(in crate::scenario) fn add(&self, action: CleanupAction) -> Result<()> {
+        self.send(Message::Add(action))
+    }
+
+    pub(in crate::scenario) fn done(&self, action: &CleanupAction) -> Result<()> {
+        self.send(Message::Done(action.clone()))
+    }
+
+    pub(in crate::scenario) fn is_pending(&self, action: &CleanupAction) -> bool {
+        self.lock().pending.iter().any(|other| other.is_same(action))
+    }
+
+    pub(in crate::scenario) fn pending(&self) -> Vec<CleanupAction> {
+        self.lock().pending.clone()
+    }
+
+    fn send(&self, message: Message) -> Result<()> {
+        let (mut helper, line) = (self.lock(), serde_json::to_string(&message)? + "\n");
+        message.apply(&mut helper.pending);
+        let pipe = helper.pipe.as_mut().context("the cleanup process has exited")?;
+        pipe.write_all(line.as_bytes()).context("the cleanup process has exited")
+    }
+}
+
+impl Drop for Helper {
+    fn drop(&mut self) {
+        self.pipe = None;
+        let _ = self.child.wait();
+    }
+}

@@ -1,0 +1,164 @@
+//! Runs user-supplied shell commands and ensures that they end with the scenario, even after a crash.
+
+use std::io::Write;
+use std::process::{Child, ChildStdin, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
+
+use super::cancel::CancelToken;
+use super::guard::{CleanupAction, Guard, MARKER, Script, StepProcesses};
+use crate::cluster::{self};
+use crate::error::shell_code;
+use crate::linux::process::child::poll_until;
+use crate::linux::process::peek_exit;
+use crate::linux::process::privilege::{Privilege, in_own_session};
+
+/// Timeout for a node's commands, such as `kill` and `start`.
+const NODE_COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time between SIGTERM and SIGKILL.
+pub(in crate::scenario) const TERM_GRACE_PERIOD: Duration = Duration::from_secs(2);
+
+impl Script {
+    /// Runs the script. Fails unless it exits with 0 within [`NODE_COMMAND_TIMEOUT`].
+    pub(in crate::scenario) fn run(&self, guard: Option<&Guard>, cancel: &CancelToken) -> Result<()> {
+        self.run_named(&format!("`{}`", self.command), guard, cancel)
+    }
+
+    /// Like [`run`](Self::run), with `name` instead of the command in the error message.
+    pub(in crate::scenario) fn run_named(&self, name: &str, guard: Option<&Guard>, cancel: &CancelToken) -> Result<()> {
+        // Stdout is reserved for playdead's result.
+        let mut job = Job::start(self, guard, |shell| Ok(shell.stdout(std::io::stderr()).spawn()?))?;
+        let reason = match job.wait(NODE_COMMAND_TIMEOUT, cancel)? {
+            Some(0) => return Ok(()),
+            Some(code) => format!("failed with exit code {code}"),
+            None if cancel.is_cancelled() => "was killed because the run was interrupted".into(),
+            None => format!("timed out after {} s and was killed", NODE_COMMAND_TIMEOUT.as_secs()),
+        };
+        bail!("{name} {reason}")
+    }
+}
+
+/// A command in its own process group. Dropping a running job kills the group.
+///
+/// The shell is not reaped before the job is dropped, so the kernel cannot give its ID to an unrelated process group.
+pub(in crate::scenario) struct Job {
+    child: Child,
+    /// Kept open because a remote shell kills the command at EOF.
+    _stdin: ChildStdin,
+    guard: Option<Guard>,
+    /// What the guard does about this job after a crash.
+    cleanup: CleanupAction,
+    pub(in crate::scenario) started: Instant,
+    /// The shell-style exit code, set only if the command exited by itself.
+    pub(in crate::scenario) exit: Option<u8>,
+    exit_noticed: Option<Instant>,
+}
+
+impl Job {
+    /// Starts a command that may leave processes running after the run, such as the `start` command of a node.
+    pub(in crate::scenario) fn start(
+        script: &Script,
+        guard: Option<&Guard>,
+        spawn: impl FnOnce(&mut Command) -> Result<Child>,
+    ) -> Result<Self> {
+        Self::start_with(script, guard, CleanupAction::End, spawn)
+    }
+
+    /// Starts the command of a step. The processes that it leaves running end with the run.
+    pub(in crate::scenario) fn start_step(
+        mut script: Script,
+        guard: &Guard,
+        spawn: impl FnOnce(&mut Command) -> Result<Child>,
+    ) -> Result<Self> {
+        guard.mark(&mut script)?;
+        // The local session of a remote command holds only the `via` program, which may share its connection.
+        let cleanup = if script.via.is_some() { CleanupAction::End } else { StepProcesses::end_session };
+        Self::start_with(&script, Some(guard), cleanup, spawn)
+    }
+
+    /// Starts a shell, registers it with the guard, and only then sends it the command. If this process dies before
+    /// that, the shell reads EOF and exits. The shell has no controlling terminal, because it may run as another user.
+    fn start_with(
+        script: &Script,
+        guard: Option<&Guard>,
+        cleanup: fn(u32) -> CleanupAction,
+        spawn: impl FnOnce(&mut Command) -> Result<Child>,
+    ) -> Result<Self> {
+        let (mut shell, text) = if let Some(via) = &script.via {
+            (via.shell(), cluster::script(&script.command, &script.env))
+        } else {
+            let mut shell = Command::new("sh");
+            in_own_session(shell.current_dir(&script.directory).env_remove(MARKER).envs(&script.env));
+            let command = shlex::try_quote(&script.command).context("the command contains a NUL byte")?;
+            (shell, format!("exec sh -c {command} </dev/null\n"))
+        };
+        Privilege::of_caller_if(script.as_caller)?.apply(shell.stdin(Stdio::piped()));
+        let mut child = spawn(&mut shell).context("cannot run sh")?;
+        let mut stdin = child.stdin.take().context("cannot open the command's stdin")?;
+        let (guard, cleanup, started) = (guard.cloned(), cleanup(child.id()), Instant::now());
+        if let Some(guard) = &guard {
+            guard.add(cleanup.clone())?;
+        }
+        // If the shell was killed meanwhile, waiting for it reports that.
+        let _ = stdin.write_all(text.as_bytes());
+        Ok(Self { child, _stdin: stdin, guard, cleanup, started, exit: None, exit_noticed: None })
+    }
+
+    /// Checks without blocking whether the command has exited.
+    pub(in crate::scenario) fn has_ended(&mut self) -> Result<bool> {
+        if self.exit.is_none() {
+            self.exit = peek_exit(&self.child)?.map(shell_code);
+            self.exit_noticed = self.exit.map(|_| Instant::now());
+        }
+        Ok(self.exit.is_some())
+    }
+
+    /// Time from the start until the exit was noticed, or until now.
+    pub(in crate::scenario) fn run_time(&self) -> Duration {
+        self.exit_noticed.unwrap_or_else(Instant::now) - self.started
+    }
+
+    /// Waits for the exit code. Kills the job and returns `None` on cancellation, or once it has run for `timeout`.
+    pub(in crate::scenario) fn wait(&mut self, timeout: Duration, cancel: &CancelToken) -> Result<Option<u8>> {
+        poll_until(self.started + timeout, || cancel.is_cancelled() || !matches!(self.has_ended(), Ok(false)));
+        if !self.has_ended()? {
+            self.signal_and_wait(Signal::SIGKILL)?;
+        }
+        Ok(self.exit)
+    }
+
+    /// Sends SIGTERM to the process group, then SIGKILL after at most [`TERM_GRACE_PERIOD`].
+    pub(in crate::scenario) fn end(&mut self) -> Result<()> {
+        self.signal_and_wait(Signal::SIGTERM)?;
+        // The command's children may still be running.
+        self.signal_and_wait(Signal::SIGKILL)
+    }
+
+    /// Signals the process group, and waits at most [`TERM_GRACE_PERIOD`] for the shell to exit.
+    fn signal_and_wait(&self, signal: Signal) -> Result<()> {
+        let _ = killpg(Pid::from_raw(self.child.id().cast_signed()), signal);
+        poll_until(Instant::now() + TERM_GRACE_PERIOD, || !self.is_running());
+        Ok(peek_exit(&self.child).map(drop)?)
+    }
+
+    fn is_running(&self) -> bool {
+        matches!(peek_exit(&self.child), Ok(None))
+    }
+}
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        if self.is_running() {
+            let _ = self.signal_and_wait(Signal::SIGKILL);
+        }
+        if let (Some(guard), CleanupAction::EndSteps(_)) = (&self.guard, &self.cleanup) {
+            guard.reap_when_session_is_empty(self.child.id());
+        } else {
+            let _ = self.guard.as_ref().map(|guard| guard.done(&self.cleanup));
+            let _ = self.child.wait();
+        }
+    }
+}

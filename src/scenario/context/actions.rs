@@ -1,0 +1,132 @@
+//! The commands and real failures that a scenario can apply to its nodes.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, bail};
+
+use super::ScenarioContext;
+use crate::cluster::{Commands, Location, Node};
+use crate::error::Usage;
+use crate::lab;
+use crate::linux::container::Control;
+use crate::scenario::cleanup::guard::{CleanupAction, Script};
+use crate::scenario::file::Verb;
+
+impl ScenarioContext {
+    /// Builds the script and environment for a step command that runs on `node`, or locally if that is `None`.
+    pub(in crate::scenario) fn script(&self, command: &str, node: Option<&str>) -> Result<Script> {
+        if command.contains('\0') {
+            bail!(Usage("the command contains a NUL byte".into()));
+        }
+        let node = node.and_then(|name| self.node(name));
+        let via = node.and_then(Node::via).cloned();
+        if let Some(node) = node.filter(|node| via.is_none() && node.addresses.is_empty()) {
+            self.cluster.resolve(|other| other == node)?;
+        }
+        let node_env = node.into_iter().flat_map(|node| {
+            let netns = node.location.as_ref().and_then(Location::netns_name);
+            let address = self.cluster.last_known_addresses(&node.name).first().map(ToString::to_string);
+            let name = Some(node.name.clone());
+            [("PLAYDEAD_NODE", name), ("PLAYDEAD_ADDRESS", address), ("PLAYDEAD_NETNS", netns)]
+        });
+        // The work directory does not exist on remote nodes.
+        let work = via.is_none().then(|| self.work.display().to_string());
+        let own = [("PLAYDEAD_WORK", work)].into_iter().chain(node_env);
+        let own = own.filter_map(|(name, value)| Some((name.to_owned(), value?)));
+        let env = self.scenario.env.clone().into_iter().chain(own).collect();
+        let as_caller = via.is_some() && node.is_some_and(|node| node.as_caller);
+        Ok(Script { command: command.to_owned(), env, directory: self.directory.clone(), via, as_caller })
+    }
+
+    /// Returns the action that applies `verb` to a node, in a form that the guard can also run after a crash.
+    pub(in crate::scenario) fn action(&self, name: &str, verb: Verb) -> Result<CleanupAction> {
+        let own = self.node(name);
+        if let Some((node, command)) = own.and_then(|node| Some((node, command_for(&node.commands, verb)?))) {
+            let (directory, as_caller) = (node.directory.clone(), node.as_caller);
+            let mut script = Script { directory, as_caller, ..self.script(command, Some(name))? };
+            // The commands of a pod call kubectl on this host.
+            script.via.take_if(|_| node.pod.is_some());
+            return Ok(CleanupAction::Run(name.to_owned(), script));
+        }
+        if let Some((container, control)) = own.and_then(Node::container).zip(control_for(verb)) {
+            return Ok(CleanupAction::Container { node: name.to_owned(), container: container.to_owned(), control });
+        }
+        if let Some(node) = own.and_then(lab_name).or(self.lab.as_ref().map(|lab| format!("{lab}/{name}"))) {
+            let has_etcd = lab::node(None, &node)?.role.is_etcd();
+            if !has_etcd && !matches!(verb, Verb::Plug | Verb::Unplug) {
+                bail!("cannot {} node {name}: it does not run etcd and supports only unplug and plug", verb.name());
+            }
+            return Ok(CleanupAction::Lab(node, verb));
+        }
+        if own.is_some_and(|node| node.pod.is_some()) {
+            bail!(
+                "cannot {} pod {name}; --kube supports only kill, stop, start and restart, for pods of a StatefulSet",
+                verb.name()
+            );
+        }
+        if own.is_some_and(|node| node.group.is_some()) {
+            bail!("cannot {} service {name}; use a dead-host fault, or a nodes file with commands", verb.name());
+        }
+        let file =
+            self.cluster.node(name)?.file.as_ref().map(|file| format!(" in {}", file.display())).unwrap_or_default();
+        let verb = verb.name();
+        bail!("node {name} has no {verb} command; set nodes.{name}.commands.{verb}{file}")
+    }
+
+    /// Lists the actions needed to restore lab nodes that are paused, unplugged or dead.
+    pub(in crate::scenario) fn repairs(&self) -> Result<Vec<(String, Verb)>> {
+        if self.is_drill {
+            return Ok(Vec::new());
+        }
+        let names: BTreeMap<_, _> =
+            self.cluster.nodes().iter().filter_map(|node| Some((lab_name(node)?, &node.name))).collect();
+        let mut labs: Vec<_> = names.keys().filter_map(|name| Some(name.split_once('/')?.0)).collect();
+        labs.dedup();
+        let mut repairs = Vec::new();
+        for lab in labs {
+            for status in lab::status(lab)? {
+                let Some(name) = names.get(&format!("{lab}/{}", status.node.name)) else { continue };
+                let etcd = status.etcd.as_ref();
+                let needed = [
+                    (status.plugged == Some(false), Verb::Plug),
+                    (etcd.is_some_and(|etcd| etcd.paused), Verb::Resume),
+                    (etcd.is_some_and(|etcd| etcd.pid.is_none()), Verb::Start),
+                ];
+                let needed = needed.into_iter().filter(|(is_needed, _)| *is_needed);
+                repairs.extend(needed.map(|(_, verb)| ((*name).clone(), verb)));
+            }
+        }
+        Ok(repairs)
+    }
+}
+
+fn command_for(commands: &Commands, verb: Verb) -> Option<&str> {
+    let command = match verb {
+        Verb::Kill => &commands.kill,
+        Verb::Stop => &commands.stop,
+        Verb::Start => &commands.start,
+        Verb::Pause => &commands.pause,
+        Verb::Resume => &commands.resume,
+        Verb::Unplug => &commands.unplug,
+        Verb::Plug => &commands.plug,
+    };
+    command.as_deref()
+}
+
+fn control_for(verb: Verb) -> Option<Control> {
+    match verb {
+        Verb::Kill => Some(Control::Kill),
+        Verb::Stop => Some(Control::Stop),
+        Verb::Start => Some(Control::Start),
+        Verb::Pause => Some(Control::Pause),
+        Verb::Resume => Some(Control::Resume),
+        Verb::Unplug | Verb::Plug => None,
+    }
+}
+
+/// Returns `LAB/NODE` if the node belongs to a lab.
+fn lab_name(node: &Node) -> Option<String> {
+    let Some(Location::Lab(name)) = &node.location else { return None };
+    let node = lab::node(None, name).ok()?;
+    Some(format!("{}/{}", node.lab, node.name))
+}

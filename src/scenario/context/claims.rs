@@ -1,0 +1,197 @@
+//! Judges claims about the cluster. An unknown answer satisfies neither a claim nor its opposite.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+
+use crate::cluster::{Check, Cluster, Live, Node, Question, Role, Snapshot, View};
+use crate::error::Usage;
+use crate::scenario::file::{Claim, ClusterTest, Names};
+
+/// Rejects claims that the nodes' checks can never answer.
+pub(super) fn validate(test: &ClusterTest, cluster: &Cluster) -> Result<()> {
+    cluster.require_members()?;
+    let steady = test.steady.map(|_| (Claim::Quorum, Names::all()));
+    for (claim, names) in test.claims.iter().chain(&steady) {
+        if matches!(claim, Claim::Leader | Claim::NotLeader) {
+            Role::require_support(cluster)?;
+        }
+        for name in subjects(*claim, names, cluster, |member| member.voter != Some(false)) {
+            validate_claim(*claim, &name, test.from.is_some(), cluster).map_err(Usage)?;
+        }
+    }
+    if let Some(from) = &test.from {
+        cluster.target(from)?;
+    }
+    Ok(())
+}
+
+fn validate_claim(claim: Claim, name: &str, has_observer: bool, cluster: &Cluster) -> Result<(), String> {
+    // With Redis Sentinel, the leader can be a node without a check.
+    let can_lead = |node: &Node| node.is_member() || node.client_port.is_some();
+    if matches!(claim, Claim::Leader | Claim::NotLeader) && cluster.node(name).is_ok_and(can_lead) {
+        return Ok(());
+    }
+    let Some(node) = cluster.members().find(|member| member.name == name) else {
+        return Err(format!("{name:?} is not a cluster member; members: {}", cluster.member_names().join(", ")));
+    };
+    let can_confirm = matches!(claim, Claim::Quorum | Claim::Live) && cluster.has_located_member();
+    match claim {
+        _ if node.location.is_none() && !has_observer && !can_confirm => {
+            Err(format!("node {name} has only addresses; set from = \"NODE\" to check it from another node"))
+        }
+        Claim::Quorum | Claim::NoQuorum => node.require(Question::Quorum),
+        Claim::Live | Claim::NotLive if node.client_port.is_none() => {
+            Err(format!("cannot check `live`: node {name} has no client-port"))
+        }
+        Claim::Able | Claim::NotAble if has_observer => {
+            Err("`able` is always checked from the member's own namespace; remove `from`".into())
+        }
+        Claim::Able | Claim::NotAble => match cluster.members().find(|member| member.peer_port.is_none()) {
+            Some(member) => Err(format!("cannot check `able`: node {} has no peer-port", member.name)),
+            None => Ok(()),
+        },
+        Claim::Live | Claim::NotLive | Claim::Leader | Claim::NotLeader => Ok(()),
+    }
+}
+
+/// Rejects a cluster whose recovery can never be observed.
+pub(super) fn validate_recovery(cluster: &Cluster) -> Result<()> {
+    if let Some(member) = cluster.members().next().filter(|_| !cluster.has_located_member()) {
+        bail!(Usage(format!("cannot check recovery: node {} has only addresses", member.name)));
+    }
+    Ok(())
+}
+
+/// The nodes that a claim is about. For claims about the quorum, `all` means the voters.
+fn subjects(claim: Claim, names: &Names, cluster: &Cluster, is_voter: impl Fn(&Node) -> bool) -> Vec<String> {
+    if !names.is_all() {
+        return cluster.expand_groups(&names.0);
+    }
+    let needs_vote = matches!(claim, Claim::Quorum | Claim::NoQuorum | Claim::Able | Claim::NotAble);
+    cluster.members().filter(|member| !needs_vote || is_voter(member)).map(|member| member.name.clone()).collect()
+}
+
+/// Describes each part of the test that is false or unknown.
+pub(in crate::scenario) fn unmet(
+    test: &ClusterTest,
+    cluster: &Cluster,
+    snapshot: &Snapshot,
+    steady: &mut Steady,
+) -> Vec<String> {
+    let (from, mut unmet) = (test.from.as_deref(), Vec::new());
+    for (claim, names) in &test.claims {
+        let names = subjects(*claim, names, cluster, |member| snapshot.is_voter(&member.name));
+        match claim {
+            _ if names.is_empty() => unmet.push("the cluster has no voting members".into()),
+            Claim::Leader | Claim::NotLeader => {
+                unmet.extend(judge_leader(*claim == Claim::Leader, &names, cluster, snapshot));
+            }
+            _ => unmet.extend(names.iter().filter_map(|name| match snapshot.view(name, from) {
+                Some(view) => judge(*claim, view),
+                None => Some(format!("no health check result for node {name}")),
+            })),
+        }
+    }
+    if let Some(duration) = test.steady {
+        let voters = snapshot.views.iter().filter(|view| view.is_voter());
+        let mut problems: Vec<_> = voters.filter_map(|view| judge(Claim::Quorum, view)).collect();
+        if problems.is_empty() && !snapshot.is_healthy() {
+            problems.push("the cluster has no voting members".into());
+        }
+        problems.extend(missing_leader(cluster, snapshot));
+        unmet.extend(steady.observe(snapshot, problems, duration));
+    }
+    unmet
+}
+
+/// A member has recovered if it has a quorum. If it has no vote or its check cannot tell, it must be live.
+pub(in crate::scenario) fn unrecovered(cluster: &Cluster, snapshot: &Snapshot) -> Vec<String> {
+    let judge_member = |view: &View| {
+        let node = cluster.node(&view.node).ok()?;
+        let needs_quorum = node.can_answer(Question::Quorum) && (view.is_voter() || node.client_port.is_none());
+        judge(if needs_quorum { Claim::Quorum } else { Claim::Live }, view)
+    };
+    snapshot.views.iter().filter_map(judge_member).chain(missing_leader(cluster, snapshot)).collect()
+}
+
+/// In etcd and ZooKeeper a quorum implies a single leader, even if it is none of the nodes. Other checks must name it.
+fn missing_leader(cluster: &Cluster, snapshot: &Snapshot) -> Option<String> {
+    let must_name = |member: &Node| {
+        member.can_answer(Question::Leader) && !matches!(member.check, Some(Check::Etcd | Check::Zookeeper))
+    };
+    (snapshot.leader().is_none() && cluster.members().any(must_name)).then(|| snapshot.why_no_leader())
+}
+
+/// Returns why the claim does not hold for this member, if it does not.
+fn judge(claim: Claim, view: &View) -> Option<String> {
+    let (answer, yes, no) = match claim {
+        Claim::Quorum | Claim::NoQuorum => (view.quorum(), "has a quorum", "has no quorum"),
+        Claim::Live | Claim::NotLive => (view.live(), "is live", "is not live"),
+        Claim::Able | Claim::NotAble => (view.able(), "reaches enough voters", "does not reach enough voters"),
+        Claim::Leader | Claim::NotLeader => (None, "is the leader", "is not the leader"),
+    };
+    let reason = match (claim, &view.answer.live) {
+        (Claim::Live | Claim::NotLive, Live::No(reason) | Live::Unknown(reason)) => Some(reason.as_str()),
+        _ => view.reason(),
+    };
+    let (name, reason) = (&view.node, reason.map(|reason| format!(" ({reason})")).unwrap_or_default());
+    match answer {
+        Some(answer) if answer == matches!(claim, Claim::Quorum | Claim::Live | Claim::Able) => None,
+        Some(true) => Some(format!("{name} {yes}")),
+        Some(false) => Some(format!("{name} {no}{reason}")),
+        None => Some(format!("cannot tell whether {name} {yes}{reason}")),
+    }
+}
+
+fn judge_leader(must_be_among: bool, names: &[String], cluster: &Cluster, snapshot: &Snapshot) -> Option<String> {
+    let Some(leader) = snapshot.leader() else { return Some(snapshot.why_no_leader()) };
+    // A leader that matches no node may be a member at another address, or one that could not report its id.
+    let has_id = |name: &String| snapshot.views.iter().any(|view| view.node == *name && view.answer.id.is_some());
+    let is_address = leader.parse::<SocketAddr>().is_ok();
+    if cluster.node(leader).is_err() && (is_address || !names.iter().all(has_id)) {
+        return Some(format!("leader {leader} is not a known node"));
+    }
+    (names.iter().any(|name| name == leader) != must_be_among).then(|| format!("the leader is {leader}"))
+}
+
+/// Tracks how long the cluster has been healthy with the same leader and term.
+#[derive(Default)]
+pub(in crate::scenario) struct Steady {
+    first_check: Option<Instant>,
+    since: Option<Instant>,
+    leadership: (Option<String>, Option<u64>),
+}
+
+impl Steady {
+    /// Returns the `problems`, or else a complaint until there have been none for `duration`.
+    pub(in crate::scenario) fn observe(
+        &mut self,
+        snapshot: &Snapshot,
+        problems: Vec<String>,
+        duration: Duration,
+    ) -> Vec<String> {
+        self.first_check.get_or_insert_with(Instant::now);
+        let leadership = (snapshot.leader().map(str::to_owned), snapshot.term());
+        if !problems.is_empty() {
+            self.since = None;
+            return problems;
+        }
+        match self.since.filter(|_| self.leadership == leadership).map(|since| since.elapsed()) {
+            Some(lasted) if lasted >= duration => Vec::new(),
+            Some(lasted) => vec![format!("steady for only {:.2} s", lasted.as_secs_f64())],
+            None => {
+                (self.since, self.leadership) = (Some(Instant::now()), leadership);
+                vec!["not steady yet".into()]
+            }
+        }
+    }
+
+    /// Describes a snapshot that meets the test.
+    pub(in crate::scenario) fn summary(&self, snapshot: &Snapshot) -> String {
+        let settled = self.first_check.zip(self.since).map(|(first, since)| (since - first).as_secs_f64());
+        snapshot.summary()
+            + &settled.map(|seconds| format!(", steady {seconds:.2} s after this step began")).unwrap_or_default()
+    }
+}

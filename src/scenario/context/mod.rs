@@ -1,0 +1,283 @@
+//! Loads a scenario, and resolves its nodes and the actions available on them.
+
+mod actions;
+pub(super) mod check;
+pub(super) mod claims;
+pub(super) mod prepare;
+
+use std::os::unix::fs::{DirBuilderExt, chown};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+
+use super::cleanup::cancel::CancelToken;
+use super::cleanup::guard::{CleanupAction, Guard};
+use super::drill::Drill;
+use super::file::{Names, Scenario, Verb, parse};
+
+use super::file::plan::{Plan, plan};
+use super::request::StepParser;
+use super::storm::Storm;
+use super::storm::victims::Victims;
+use crate::cluster::{
+    self, Cluster, Lines, Location, Node, NodesFile, Observer, OtherNames, Presence, ResolvedNode, Snapshot,
+};
+use crate::error::Usage;
+use crate::fault::Overrides;
+use crate::inject::NetnsTarget;
+use crate::lab;
+use crate::linux::file::read_text;
+use crate::linux::netns::NetNs;
+use crate::linux::process::privilege::Privilege;
+use crate::linux::process::rights::{Capability, Rights};
+use crate::ops::Executor;
+use crate::session::sudo;
+
+/// Options for [`ScenarioContext::load`].
+pub(crate) struct Options<'a> {
+    pub(crate) file: &'a Path,
+    /// Generates the plan instead of reading `file`, which then only provides the name.
+    pub(crate) storm: Option<&'a Storm>,
+    /// The nodes to use if the scenario defines none.
+    pub(crate) nodes: Option<&'a NodesFile>,
+    /// Searches for a nodes file. Called only if neither nodes nor a lab are specified.
+    pub(crate) find: &'a dyn Fn() -> Result<Option<NodesFile>>,
+    pub(crate) lab: Option<&'a str>,
+    /// Defaults to the scenario's seed, or else a random one.
+    pub(crate) seed: Option<u64>,
+    /// The privileges that step commands run with.
+    pub(crate) privilege: Privilege,
+    pub(crate) parser: StepParser,
+    pub(crate) dry_run: bool,
+    /// Applied in addition to each step's own overrides.
+    pub(crate) overrides: Overrides,
+}
+
+/// A scenario that was read and planned, with its nodes.
+pub(crate) struct ScenarioContext {
+    pub(crate) name: String,
+    pub(crate) scenario: Scenario,
+    pub(crate) plan: Plan,
+    /// What a storm leaves out or cannot verify.
+    pub(crate) notes: Vec<String>,
+    pub(super) parser: StepParser,
+    pub(super) overrides: Overrides,
+    pub(crate) cluster: Arc<Cluster>,
+    /// The lab that provides the nodes, if no file defines them.
+    lab: Option<String>,
+    /// `$PLAYDEAD_WORK`: a temporary directory that the commands share during the run.
+    work: PathBuf,
+    /// The working directory of step commands, which is the directory of the scenario file.
+    directory: PathBuf,
+    pub(super) privilege: Privilege,
+    /// A drill uses nodes only to resolve names. It does not watch, heal or repair them.
+    pub(crate) is_drill: bool,
+    pub(super) executor: Executor,
+}
+
+impl ScenarioContext {
+    /// Reads the scenario, makes its random choices and resolves its nodes. The nodes come from the first available of:
+    /// the scenario, the nodes file, the named lab, the default lab.
+    ///
+    /// # Errors
+    /// An invalid scenario gives a [`Usage`] error with the file, line and field.
+    pub(crate) fn load(options: Options) -> Result<Self> {
+        let Options { file, storm, nodes, find, lab, seed, privilege, parser, dry_run, overrides } = options;
+        let usage_error = |error: anyhow::Error| Usage(format!("{error:#}"));
+        let file_error = |error| Usage(format!("{}:{error}", file.display()));
+        let (text, scenario, directory) = if let Some(storm) = storm {
+            (String::new(), storm.scenario(), std::env::current_dir()?)
+        } else {
+            let text = read_text(file).map_err(usage_error)?;
+            let scenario = parse(&text).map_err(file_error)?;
+            (text, scenario, cluster::directory_of(file))
+        };
+        let seed = seed.or(scenario.seed).unwrap_or_else(|| fastrand::u32(..).into());
+        let plan = plan(&scenario, &text, seed).map_err(file_error)?;
+        let lab = lab.or(scenario.lab.as_deref());
+        let other = match nodes {
+            None if scenario.nodes.is_none() && lab.is_none() => find()?,
+            nodes => nodes.cloned(),
+        };
+        let declared = scenario.nodes.as_ref().map(|own| &own.0).or(other.as_ref().map(|other| &other.nodes));
+        if !dry_run && declared.is_none_or(|nodes| nodes.iter().any(Node::is_local)) {
+            sudo::require_privileges("a scenario or storm on the nodes of this host")?;
+        }
+        let (found, source_lab) = match (&scenario.nodes, other) {
+            (Some(own), _) => (cluster::in_file(file, &directory, own.0.clone()), None),
+            (None, Some(other)) => (other.nodes, None),
+            (None, None) => {
+                let lab = lab::choose(lab).with_context(|| file.display().to_string())?;
+                (cluster::lab_nodes(Some(&lab))?, Some(lab))
+            }
+        };
+        let found = found.into_iter().map(|node| qualify_lab_node(node, lab)).collect::<Result<Vec<_>>>();
+        let cluster = found
+            .and_then(|found| open_cluster(found, source_lab.clone()))
+            .with_context(|| file.display().to_string())?;
+        let from = &scenario.telemetry.from;
+        let line = || Lines::new(&text).number(from.span().start);
+        from.get_ref()
+            .0
+            .iter()
+            .try_for_each(|name| cluster.target(name).map(drop))
+            .map_err(|error| file_error(format!("{}: telemetry.from: {error:#}", line())))?;
+        let name = file.file_stem().unwrap_or(file.as_os_str()).to_string_lossy().into_owned();
+        let (cluster, work, is_drill) = (Arc::new(cluster), work_directory(), false);
+        let mut context = Self {
+            name,
+            scenario,
+            plan,
+            notes: Vec::new(),
+            parser,
+            overrides,
+            executor: Executor::direct(Arc::clone(&cluster)),
+            cluster,
+            lab: source_lab,
+            work,
+            directory,
+            privilege,
+            is_drill,
+        };
+        if let Some(storm) = storm {
+            let can_kill =
+                |node: &Node| [Verb::Kill, Verb::Start].iter().all(|verb| context.action(&node.name, *verb).is_ok());
+            let Victims { nodes, default_kinds, notes } =
+                Victims::choose(&context.cluster, storm, overrides, can_kill)?;
+            context.plan = storm.plan(&Vec::from_iter(&nodes), &default_kinds, seed).map_err(Usage)?;
+            context.notes = notes;
+        }
+        Ok(context)
+    }
+
+    pub(crate) fn for_drill(
+        drill: Drill,
+        executor: Executor,
+        privilege: Privilege,
+        parser: StepParser,
+    ) -> Result<Self> {
+        Ok(Self {
+            name: "drill".into(),
+            scenario: Scenario { about: drill.about(), ..Scenario::default() },
+            plan: Plan::of_drill(drill),
+            notes: Vec::new(),
+            parser,
+            overrides: Overrides::default(),
+            cluster: Arc::clone(&executor.cluster),
+            lab: None,
+            work: work_directory(),
+            directory: std::env::current_dir().context("cannot read the working directory")?,
+            privilege,
+            is_drill: true,
+            executor,
+        })
+    }
+
+    /// Creates the work directory, accessible only to the user who runs the step commands.
+    pub(super) fn make_work(&self, guard: &Guard) -> Result<()> {
+        let remove = CleanupAction::Remove(self.work.clone());
+        guard.add(remove.clone())?;
+        if let Err(error) = std::fs::DirBuilder::new().mode(0o700).create(&self.work) {
+            // An existing directory does not belong to this run, so the guard must not remove it.
+            guard.done(&remove)?;
+            return Err(error).with_context(|| format!("cannot create {}", self.work.display()));
+        }
+        let user = self.privilege.user().map(|user| (user.uid.as_raw(), user.gid.as_raw()));
+        Ok(user.map_or(Ok(()), |(uid, gid)| chown(&self.work, Some(uid), Some(gid)))?)
+    }
+
+    fn node(&self, name: &str) -> Option<&Node> {
+        self.cluster.node(name).ok()
+    }
+
+    /// Also refreshes the last known addresses. Remote nodes are refreshed by the health checks.
+    pub(super) fn resolve_local_nodes(&self) -> Result<Vec<ResolvedNode>> {
+        self.cluster.resolve(|node| node.via().is_none())
+    }
+
+    /// The namespaces of the running nodes of this host, except the host's own if a service merely uses it.
+    pub(super) fn running_targets(&self) -> Result<Vec<NetnsTarget>> {
+        self.resolve_local_nodes()?
+            .iter()
+            .filter(|node| node.target().is_some() && !node.is_optional_on_host())
+            .map(|node| self.target(&node.node.name))
+            .collect()
+    }
+
+    /// Checks the members from their own namespaces and from these nodes. Fails if the run is cancelled meanwhile.
+    pub(super) fn check_health(&self, from: &[String], timeout: Duration, cancel: &CancelToken) -> Result<Snapshot> {
+        let (cluster, observers) =
+            (Arc::clone(&self.cluster), from.iter().cloned().map(Observer::Node).collect::<Vec<_>>());
+        let check = move || cluster::check_health(&cluster, &observers, timeout);
+        // A check command must not outlive this process, so it cannot be abandoned.
+        if self.cluster.members().any(|member| member.check_command().is_some()) {
+            check()
+        } else {
+            cancel.run(check)?
+        }
+    }
+
+    /// The current namespace of a node, labelled with the node's name.
+    pub(super) fn target(&self, name: &str) -> Result<NetnsTarget> {
+        Ok(NetnsTarget { label: name.to_owned(), ..self.cluster.target(name)? })
+    }
+
+    /// Returns the namespace of `node` (by default the current one), with a hosts file that resolves node names.
+    pub(super) fn with_node_names(&self, node: Option<&str>) -> Result<NetNs> {
+        let ns = node.map_or_else(NetNs::current, |node| Ok(self.target(node)?.ns))?;
+        // Overriding /etc/hosts needs a mount namespace, which requires CAP_SYS_ADMIN.
+        if !Rights::read()?.has(Capability::SysAdmin) {
+            return Ok(ns);
+        }
+        self.resolve_local_nodes()?;
+        let lines = self.cluster.nodes().iter().flat_map(|node| {
+            let group = node.group.as_deref().filter(|group| *group != node.name).unwrap_or_default();
+            let addresses = self.cluster.last_known_addresses(&node.name);
+            addresses.into_iter().map(move |address| format!("{address} {} {group}\n", node.name))
+        });
+        Ok(ns.with_hosts(&lines.collect::<String>()))
+    }
+
+    /// Replaces `all` by the names of the members, and a group by its nodes.
+    pub(super) fn expand_all(&self, names: &Names) -> Vec<String> {
+        if names.is_all() { self.cluster.member_names() } else { self.cluster.expand_groups(&names.0) }
+    }
+
+    /// Whether `name` is a node. A lab's switch and router count as nodes here.
+    pub(super) fn is_node(&self, name: &str) -> bool {
+        let is_in_lab = |lab: &str| lab::find(Some(lab), name).ok().flatten().is_some();
+        self.node(name).is_some() || self.lab.as_deref().is_some_and(is_in_lab)
+    }
+}
+
+/// The random suffix keeps other users from creating the directory first.
+fn work_directory() -> PathBuf {
+    std::env::temp_dir().join(format!("playdead-run-{}-{:08x}", std::process::id(), fastrand::u32(..)))
+}
+
+/// Every node must exist at the start, although a container may be stopped. Otherwise a mistyped name would satisfy
+/// `not-live` and `no-quorum`.
+fn open_cluster(nodes: Vec<Node>, lab: Option<String>) -> Result<Cluster> {
+    let cluster = Cluster::new(nodes, lab.map_or(OtherNames::Rejected, |lab| OtherNames::InLab(Some(lab))));
+    for node in cluster.validate(|_| true)? {
+        if !matches!(&node.state, Presence::NotRunning(reason) if reason.exists) {
+            node.require_running()?;
+        }
+    }
+    Ok(cluster)
+}
+
+/// Expands a lab node's location to `LAB/NODE`, and resolves its log path against the lab's log directory.
+fn qualify_lab_node(mut node: Node, lab: Option<&str>) -> Result<Node> {
+    if let Some(Location::Lab(name)) = &mut node.location {
+        if !name.contains('/') {
+            *name = format!("{}/{name}", lab::choose(lab)?);
+        }
+        let directory = lab::log_directory(name.split('/').next().unwrap_or_default());
+        // `join` leaves an absolute path unchanged.
+        node.log = node.log.map(|log| directory.join(log));
+    }
+    Ok(node)
+}

@@ -1,0 +1,145 @@
+//! Describes steps for the plan, the progress output and the record.
+
+use std::time::Duration;
+
+use super::{Action, Claim, ClusterTest, Condition, Inject, Names, Order, ReadyCheck, Restart, Step, Test};
+use crate::fault::Sides;
+use crate::scenario::drill::Round;
+use crate::scenario::request::Injection;
+
+/// Describes a step in one line. A named command step shows only its name, because scripts make poor labels.
+pub(crate) fn describe(step: &Step) -> String {
+    let lasts = step.lasts.map(|lasts| format!(" for {}", time(lasts))).unwrap_or_default();
+    let what = describe_action(&step.action) + &lasts;
+    match (&step.name, &step.action) {
+        (None, _) => what,
+        (Some(name), Action::Run(_) | Action::Pick(_) | Action::Expect(_)) => name.clone(),
+        (Some(name), _) => format!("{name} ({what})"),
+    }
+}
+
+pub(in crate::scenario) fn describe_action(action: &Action) -> String {
+    match action {
+        Action::Inject(what) => inject(what),
+        Action::Probe(arguments) => arguments.clone(),
+        Action::Heal(names) => format!("heal {}", list(names)),
+        Action::Do(verb, nodes) => format!("{} {}", verb.name(), list(nodes)),
+        Action::Restart(spec) => restart(spec),
+        Action::Run(run) => {
+            let rest = if run.background { " in the background" } else { "" };
+            format!("run{}{rest}: {}", on(run.node.as_ref()), first_line(&run.command))
+        }
+        Action::Sleep(sleep) => format!("sleep {:?}", sleep.least),
+        Action::Wait(what) => format!("wait for {}", condition(what)),
+        Action::Expect(what) => format!("expect {}", condition(what)),
+        Action::Pick(pick) => {
+            let printed = |command: &String| format!("output of `{}`", first_line(command));
+            let of = pick.command.as_ref().map_or_else(|| list(&pick.of), printed);
+            format!("pick {{{{{}}}}}: {of}", pick.name)
+        }
+        Action::Drill(spec) => round(spec),
+        // Planning has already expanded blocks into steps.
+        Action::Repeat(_) | Action::OneOf(_) => "nested steps".into(),
+    }
+}
+
+pub(in crate::scenario) fn inject(inject: &Inject) -> String {
+    let injection = match inject {
+        Inject::Arguments(text) => return text.clone(),
+        Inject::Request(injection) => &**injection,
+    };
+    let (subcommand, arguments) = match injection {
+        Injection::Fault(step) => {
+            (step.request.kind.verb(), step.request.peers.iter().map(|peer| peer.text.clone()).collect())
+        }
+        Injection::Partition(request) => match &request.sides {
+            Sides::Groups(groups) => ("partition", groups.iter().map(|group| group.join(",")).collect()),
+            Sides::Isolate(node) => ("partition --isolate", vec![node.clone()]),
+            Sides::Split(spec) => ("partition --split", vec![format!("{spec:?}").to_lowercase()]),
+        },
+    };
+    format!("{subcommand} {}", arguments.join(" "))
+}
+
+pub(in crate::scenario) fn first_line(script: &str) -> String {
+    let script = script.trim();
+    script.split_once('\n').map_or_else(|| script.to_owned(), |(first, _)| format!("{first} ..."))
+}
+
+fn round(Round { drill, kind }: &Round) -> String {
+    let Some(kind) = kind else { return "no fault".into() };
+    let lasts = if kind.is_healed() { format!(" for {}", time(drill.down)) } else { String::new() };
+    format!("{} {}{lasts}", kind.name(), drill.peers())
+}
+
+fn restart(spec: &Restart) -> String {
+    let order = match spec.order {
+        Order::OneByOne => "one by one, waiting until each",
+        Order::AllAtOnce => "in parallel, waiting until each",
+    };
+    let deadlock_note = if spec.deadlock { "; expect a deadlock" } else { "" };
+    format!("restart {} {order} {}{deadlock_note}", list(&spec.nodes), ready(&spec.ready))
+}
+
+/// Describes a readiness check as a verb phrase, such as `has a quorum`.
+pub(in crate::scenario) fn ready(ready: &ReadyCheck) -> String {
+    match ready {
+        ReadyCheck::Quorum => "has a quorum".into(),
+        ReadyCheck::Able => "can reach a majority".into(),
+        ReadyCheck::Live => "is live".into(),
+        ReadyCheck::Command(command) => format!("passes `{command}`"),
+    }
+}
+
+/// Describes the condition of a `wait` or `expect` step.
+pub(in crate::scenario) fn condition(condition: &Condition) -> String {
+    let what = match &condition.test {
+        Test::Cluster(test) => cluster(test),
+        Test::Running(nodes) => format!("{} to be running", nodes.join(", ")),
+        Test::Recovered(duration) => format!("a steady cluster for {}", time(*duration)),
+        Test::Probe(arguments) => arguments.clone(),
+        Test::Command(run) => {
+            let (command, exit) = (first_line(&run.command), run.exit.unwrap_or(0));
+            let expected_output =
+                run.output.as_ref().map(|output| format!(" and print {output:?}")).unwrap_or_default();
+            format!("`{command}`{} to exit with {exit}{expected_output}", on(run.node.as_ref()))
+        }
+        Test::Hits { fault, at_least, at_most } => {
+            let most = at_most.map(|most| format!(" and at most {most}")).unwrap_or_default();
+            format!("at least {at_least}{most} packets to match {fault}")
+        }
+    };
+    condition.within.map_or(what.clone(), |within| format!("{what} within {}", time(within)))
+}
+
+fn cluster(test: &ClusterTest) -> String {
+    let claim = |(claim, names): &(Claim, Names)| {
+        let what = match claim {
+            Claim::Quorum => "quorum through",
+            Claim::NoQuorum => "no quorum through",
+            Claim::Able => "able:",
+            Claim::NotAble => "not able:",
+            Claim::Live => "live:",
+            Claim::NotLive => "not live:",
+            Claim::Leader => "a leader among",
+            Claim::NotLeader => "a leader other than",
+        };
+        format!("{what} {}", list(names))
+    };
+    let steady = test.steady.map(|steady| format!("a steady cluster for {}", time(steady)));
+    let from = test.from.as_ref().map(|from| format!("checked from {from}"));
+    test.claims.iter().map(claim).chain(steady).chain(from).collect::<Vec<_>>().join(", ")
+}
+
+fn on(node: Option<&String>) -> String {
+    node.map(|node| format!(" on {node}")).unwrap_or_default()
+}
+
+fn list(names: &Names) -> String {
+    names.0.join(", ")
+}
+
+/// Formats a duration like `2.00 s`.
+pub(crate) fn time(time: Duration) -> String {
+    format!("{:.2} s", time.as_secs_f64())
+}

@@ -1,0 +1,307 @@
+//! Expands a scenario file and a seed into a list of steps. All random choices are made here.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use fastrand::Rng;
+use toml::Spanned;
+
+use super::variables::{fill, is_name, size, undefined};
+use super::{Action, Pick, Scenario, Sleep, Step};
+use crate::cluster::{Lines, Role};
+use crate::scenario::drill::Drill;
+
+/// Maximum number of steps after expanding `repeat` and `one-of`.
+const MAX_STEPS: usize = 100_000;
+/// Maximum size of the texts of those steps. The record of a run holds several copies of them.
+pub(in crate::scenario) const MAX_PLAN_BYTES: usize = 64 << 20;
+
+/// The steps that a run will execute.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Plan {
+    pub(crate) seed: u64,
+    /// The steps in their order.
+    pub steps: Vec<PlannedStep>,
+    /// Warnings in the form `LINE: FIELD: message`.
+    pub(crate) notes: Vec<String>,
+}
+
+/// One step of a plan, with blocks expanded and random choices made.
+#[derive(Debug, Clone, PartialEq)]
+pub struct PlannedStep {
+    /// Its number: `3`, or `3.2.1` for the first step of the second round of step 3.
+    pub(crate) id: String,
+    /// Its line in the file.
+    pub(crate) line: usize,
+    /// `steps[2]`
+    pub(crate) path: String,
+    /// The earliest start time. Waits and commands can delay the step further.
+    pub earliest: Duration,
+    /// The step. Any remaining `{{NAME}}` is resolved during the run.
+    pub(crate) step: Step,
+}
+
+impl Plan {
+    /// One step per round. Nothing is random.
+    pub(in crate::scenario) fn of_drill(drill: Drill) -> Self {
+        let (mut steps, mut earliest) = (Vec::new(), Duration::ZERO);
+        for (index, round) in drill.rounds().into_iter().enumerate() {
+            let (duration, action) = (round.shortest_duration(), Action::Drill(round));
+            let step = Step { at: None, name: None, lasts: None, while_running: false, key: "round", action };
+            steps.push(PlannedStep { id: (index + 1).to_string(), line: 0, path: "drill".into(), earliest, step });
+            earliest += duration;
+        }
+        Self { seed: 0, steps, notes: Vec::new() }
+    }
+}
+
+impl PlannedStep {
+    /// Returns the step with the values from the run substituted. Fails if a name was never picked.
+    pub(crate) fn filled(&self, live: &BTreeMap<String, String>) -> Result<Step, String> {
+        let mut step = self.step.clone();
+        fill(&mut step, live)?;
+        Ok(step)
+    }
+}
+
+/// Builds the plan. The same text and seed give the same plan.
+///
+/// # Errors
+/// `LINE: FIELD: what is wrong`.
+pub fn plan(scenario: &Scenario, text: &str, seed: u64) -> Result<Plan, String> {
+    let mut planner = Planner { lines: Lines::new(text), rng: Rng::with_seed(seed), ..Planner::default() };
+    planner.block(&scenario.steps, "", "steps", true)?;
+    // Earlier releases passed `{{ NAME }}` on to tools such as Ansible, so it is an error only if it resembles a
+    // variable.
+    let (variables, mut notes) = (variables(&scenario.steps), Vec::new());
+    for (name, location) in planner.undefined {
+        if variables.iter().any(|variable| is_same_or_misspelt(&name, variable)) {
+            return Err(format!("{location}: {}", undefined(&name)));
+        }
+        notes.push(format!("{location}: {{{{ {name} }}}} is left unchanged because no pick step defines it"));
+    }
+    Ok(Plan { seed, steps: planner.steps, notes })
+}
+
+/// The seed for the choices that a step makes at run time, such as `a-follower`.
+pub(crate) fn step_seed(run_seed: u64) -> u64 {
+    run_seed & u64::from(u32::MAX)
+}
+
+/// The names that the pick steps define, including those in branches that the seed does not choose.
+fn variables(steps: &[Spanned<Step>]) -> Vec<&str> {
+    let mut names = Vec::new();
+    for step in steps {
+        match &step.get_ref().action {
+            Action::Pick(pick) => names.push(pick.name.as_str()),
+            Action::Repeat(repeat) => names.extend(variables(&repeat.steps)),
+            Action::OneOf(branches) => names.extend(branches.iter().flat_map(|branch| variables(&branch.steps))),
+            _ => {}
+        }
+    }
+    names
+}
+
+/// Very short names are always similar, so they must match exactly.
+fn is_same_or_misspelt(name: &str, variable: &str) -> bool {
+    strsim::osa_distance(&name.to_lowercase(), &variable.to_lowercase()) <= usize::from(variable.len() > 2)
+}
+
+#[derive(Default)]
+struct Planner {
+    lines: Lines,
+    rng: Rng,
+    /// The value of each `{{NAME}}`. A name that is resolved only during the run maps to its own placeholder.
+    values: BTreeMap<String, String>,
+    /// The names that [`fill`] left in the text, each with its first `LINE: FIELD`.
+    undefined: BTreeMap<String, String>,
+    earliest: Duration,
+    steps: Vec<PlannedStep>,
+    bytes: usize,
+}
+
+impl Planner {
+    fn block(&mut self, steps: &[Spanned<Step>], id: &str, path: &str, outermost: bool) -> Result<(), String> {
+        for (index, spanned) in steps.iter().enumerate() {
+            let line = self.lines.number(spanned.span().start);
+            let (id, path) = (format!("{id}{}", index + 1), format!("{path}[{index}]"));
+            self.step(spanned.get_ref(), &id, line, &path, outermost).map_err(|error| {
+                // The error of a nested step already starts with its location.
+                if error.starts_with(|c: char| c.is_ascii_digit()) { error } else { format!("{line}: {path}{error}") }
+            })?;
+        }
+        Ok(())
+    }
+
+    /// The caller prefixes an error with the step's path.
+    fn step(&mut self, step: &Step, id: &str, line: usize, path: &str, outermost: bool) -> Result<(), String> {
+        if let Some(at) = step.at {
+            if !outermost {
+                return Err(".at: not allowed inside repeat or one-of; use sleep".into());
+            }
+            if at < self.earliest {
+                let earliest = self.earliest;
+                return Err(format!(".at: too early; the previous steps take at least {earliest:?}"));
+            }
+            self.earliest = at;
+        }
+        match &step.action {
+            Action::Repeat(repeat) => {
+                for round in 1..=repeat.times.get() {
+                    self.block(&repeat.steps, &format!("{id}.{round}."), &format!("{path}.repeat.steps"), false)?;
+                }
+                Ok(())
+            }
+            Action::OneOf(branches) => {
+                let Some(drawn) = self.draw(branches.len()) else {
+                    return Err(".one-of: the list must not be empty".into());
+                };
+                let inner = format!("{path}.one-of[{drawn}].steps");
+                self.block(&branches[drawn].steps, &format!("{id}.{}.", drawn + 1), &inner, false)
+            }
+            _ => self.plain(step, id, line, path),
+        }
+    }
+
+    fn plain(&mut self, step: &Step, id: &str, line: usize, path: &str) -> Result<(), String> {
+        if self.steps.len() >= MAX_STEPS {
+            return Err(format!(": the scenario expands to more than {MAX_STEPS} steps"));
+        }
+        let mut step = step.clone();
+        for name in fill(&mut step, &self.values).map_err(|error| format!(": {error}"))? {
+            self.undefined.entry(name).or_insert_with(|| format!("{line}: {path}"));
+        }
+        let mut took = Duration::ZERO;
+        match &mut step.action {
+            Action::Pick(pick) => self.pick(pick)?,
+            Action::Run(run) if run.any_exit && run.exit.is_some() => {
+                return Err(".run: exit and any-exit cannot be combined".into());
+            }
+            Action::Sleep(sleep) => {
+                let time = self.between(*sleep);
+                *sleep = Sleep { least: time, most: time };
+                took = time;
+            }
+            _ => {}
+        }
+        self.bytes += size(&mut step) + id.len() + path.len();
+        if self.bytes > MAX_PLAN_BYTES {
+            let limit = MAX_PLAN_BYTES >> 20;
+            return Err(format!(": the scenario expands to more than {limit} MiB; move long commands into a script"));
+        }
+        let (id, path) = (id.to_owned(), path.to_owned());
+        self.steps.push(PlannedStep { id, line, path, earliest: self.earliest, step });
+        self.earliest += took;
+        Ok(())
+    }
+
+    /// Chooses a value, and reduces the pick's list to that value.
+    fn pick(&mut self, pick: &mut Pick) -> Result<(), String> {
+        if !is_name(&pick.name) {
+            return Err(format!(".pick.as: invalid name {:?}; use letters, digits, '-' and '_'", pick.name));
+        }
+        if pick.command.is_some() != pick.of.0.is_empty() {
+            return Err(".pick: set exactly one of `of` and `command`".into());
+        }
+        let live = format!("{{{{{}}}}}", pick.name);
+        let value = match self.draw(pick.of.0.len()) {
+            None => live,
+            Some(drawn) => {
+                pick.of.0 = vec![pick.of.0.swap_remove(drawn)];
+                if Role::parse(&pick.of.0[0]).is_some() { live } else { pick.of.0[0].clone() }
+            }
+        };
+        self.values.insert(pick.name.clone(), value);
+        Ok(())
+    }
+
+    fn draw(&mut self, of: usize) -> Option<usize> {
+        (of > 0).then(|| self.rng.usize(..of))
+    }
+
+    /// In whole milliseconds.
+    fn between(&mut self, sleep: Sleep) -> Duration {
+        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        if sleep.least == sleep.most {
+            return sleep.least;
+        }
+        Duration::from_millis(self.rng.u64(ms(sleep.least)..=ms(sleep.most)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scenario::file::{Verb, parse};
+
+    const DICE: &str = r#"
+        [[steps]]
+        at = "1s"
+        pick = { as = "victim", of = ["etcd1", "etcd2", "etcd3"] }
+        [[steps]]
+        repeat.times = 8
+        [[steps.repeat.steps]]
+        sleep = "1s..3s"
+        [[steps.repeat.steps]]
+        one-of = [{ steps = [{ kill = "{{victim}}" }] }, { steps = [{ pause = "{{victim}}" }] }]
+        [[steps]]
+        pick = { as = "old", of = "leader" }
+        [[steps]]
+        start = "{{old}}"
+    "#;
+
+    fn planned(text: &str, seed: u64) -> Result<Plan, String> {
+        plan(&parse(text).unwrap(), text, seed)
+    }
+
+    #[test]
+    fn the_same_seed_gives_the_same_plan_and_another_another() {
+        assert_eq!(planned(DICE, 7), planned(DICE, 7));
+        assert_ne!(planned(DICE, 7).unwrap().steps, planned(DICE, 8).unwrap().steps);
+    }
+
+    #[test]
+    fn blocks_are_rolled_out_and_times_add_up() {
+        let plan = planned(DICE, 7).unwrap();
+        let ids: Vec<_> = plan.steps.iter().map(|step| step.id.as_str()).collect();
+        assert_eq!((ids[0], ids[1], ids[3], ids.len()), ("1", "2.1.1", "2.2.1", 19));
+        assert!(plan.steps[2].id.starts_with("2.1.2."));
+        assert!(plan.steps.is_sorted_by_key(|step| step.earliest));
+        let last = plan.steps.last().unwrap();
+        assert!(last.earliest >= Duration::from_secs(9) && last.earliest <= Duration::from_secs(25));
+        assert_eq!((plan.steps[1].line, plan.steps[1].path.as_str()), (7, "steps[1].repeat.steps[0]"));
+    }
+
+    #[test]
+    fn what_the_live_cluster_must_tell_stays_open_until_it_has() {
+        let plan = planned(DICE, 7).unwrap();
+        let last = plan.steps.last().unwrap();
+        assert!(last.filled(&BTreeMap::new()).is_err());
+        let told = last.filled(&BTreeMap::from([("old".to_owned(), "etcd3".to_owned())])).unwrap();
+        assert!(matches!(&told.action, Action::Do(Verb::Start, names) if names.0 == ["etcd3"]));
+    }
+
+    #[test]
+    fn what_cannot_be_planned_is_told_with_line_and_field() {
+        for (text, expected) in [
+            ("[[steps]]\nat = \"5s\"\nsleep = \"1s\"\n[[steps]]\nat = \"5s\"\nsleep = \"1s\"", "4: steps[1].at: "),
+            ("[[steps]]\nkill = \"{{x}}\"", "1: steps[0]: {{x}} is undefined"),
+            (
+                "[[steps]]\nrun = { command = \"true\", exit = 0, any-exit = true }",
+                "1: steps[0].run: exit and any-exit",
+            ),
+            (
+                "[[steps]]\nkill = \"{{ y }}\"\n[[steps]]\none-of = [{ steps = [{ pick = { as = \"y\", of = \"a\" } }] }]",
+                "1: steps[0]: {{y}} is undefined",
+            ),
+            ("[[steps]]\npick = { as = \"x\" }", "1: steps[0].pick: "),
+            (
+                "[[steps]]\nrepeat.times = 1\n[[steps.repeat.steps]]\nat = \"1s\"\nsleep = \"1s\"",
+                "3: steps[0].repeat.steps[0].at: ",
+            ),
+        ] {
+            let error = planned(text, 1).unwrap_err();
+            assert!(error.starts_with(expected), "{text:?}: {error}");
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! A whole run: set-up, the steps, clean-up and the outcome.
+
+pub(super) mod capture;
+pub(super) mod restore;
+mod step_processes;
+mod telemetry;
+
+use std::collections::BTreeMap;
+use std::thread;
+
+use anyhow::{Error, Result, anyhow};
+
+use self::capture::Logs;
+use self::restore::execute_pending;
+use self::telemetry::Watch;
+use super::cleanup::cancel::CancelToken;
+use super::cleanup::guard::{CleanupAction, Guard};
+use super::context::ScenarioContext;
+use super::file::describe;
+use super::state::faults::Faults;
+use super::state::{Failure, Runner};
+use super::steps::Steps;
+use crate::error::all_of;
+use crate::inject::deduplicate;
+use crate::linux::thread::start_in;
+use crate::ops::{self, FaultLocation, HealRequest, Scope, Targets};
+use crate::record::{Event, FORMAT, Outcome, Record};
+
+/// How a run ended.
+pub(crate) struct Ended {
+    pub(crate) outcome: Outcome,
+    /// One line per failure, those of steps first.
+    pub(crate) failed: Vec<String>,
+    /// Set if something could not be done, as opposed to an unmet expectation.
+    pub(crate) error: Option<Error>,
+}
+
+/// Runs the plan, then heals and restores everything. Returns an error only if the run cannot start.
+pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel: &CancelToken) -> Result<Ended> {
+    record.add(Event::Start {
+        format: FORMAT.into(),
+        scenario: context.name.clone(),
+        about: context.scenario.about.trim().to_owned(),
+        seed: context.plan.seed,
+        nodes: if context.is_drill { Vec::new() } else { context.cluster.names() },
+        plan: context.plan.steps.iter().map(|step| [step.id.clone(), describe::describe(&step.step)]).collect(),
+    });
+    // Writes a first junit.xml, which reports an error until the run has finished.
+    record.set_step(None);
+    let guard = &Guard::start()?;
+    context.make_work(guard)?;
+    if !context.is_drill {
+        clean_up_before(context, record)?;
+    }
+    let mut captures = if pcap { capture::start(context, record, guard)? } else { Vec::new() };
+    let telemetry = &context.scenario.telemetry;
+    let is_watched = telemetry.on && !context.is_drill && context.cluster.members().next().is_some();
+    let watch = is_watched.then(|| Watch::begin(context, telemetry, record, cancel)).transpose()?;
+    let (logs, finished, faults) = (Logs::mark(context), CancelToken::new(), &Faults::new(context, record, cancel)?);
+
+    record.zero();
+    let mut steps =
+        Steps::new(Runner { context, record, cancel, faults, guard, step: String::new(), picked: BTreeMap::new() });
+    let (result, mut cleanup_errors) = thread::scope(|scope| {
+        let healing = start_in(scope, || faults.heal_on_cancel(&finished));
+        let watching = watch.map(|watch| start_in(scope, || watch.run(&finished)));
+        let result = steps.run_all();
+        let cleanup = [faults.heal(|_| true), steps.end_background(), restore(context, record, guard, cancel)];
+        finished.cancel();
+        let threads = [healing].into_iter().chain(watching);
+        let threads = threads.map(|thread| thread?.join().unwrap_or_else(|_| Err(anyhow!("a thread panicked"))));
+        (result, cleanup.into_iter().chain(threads).filter_map(Result::err).collect::<Vec<_>>())
+    });
+    cleanup_errors.extend(captures.iter_mut().filter_map(|capture| capture.end().err()));
+    logs.copy(record);
+
+    steps.failures.extend(faults.failures(context.scenario.require_hits));
+    let ended = judge(result, steps.failures, cleanup_errors, cancel.is_cancelled());
+    record.add(Event::Finish { outcome: ended.outcome, failed: ended.failed.clone() });
+    Ok(ended)
+}
+
+/// Heals all faults on the nodes and repairs a lab, since an earlier run may have left them broken.
+fn clean_up_before(context: &ScenarioContext, record: &Record) -> Result<()> {
+    let note = |text: &str| record.add(Event::Note { text: format!("before the run: {text}") });
+    let cluster = &context.cluster;
+    let remote = cluster.nodes().iter().filter(|node| node.via().is_some() && cluster.require_present(node).is_ok());
+    let remote = remote.cloned().collect();
+    for targets in [Targets::Local(deduplicate(context.running_targets()?)?), Targets::Remote(remote)] {
+        let report = ops::heal(Scope::AllNodes(targets), &HealRequest::default())?;
+        for FaultLocation { place, name, .. } in report.healed {
+            note(&format!("healed {name} on {place}"));
+        }
+        all_of(report.errors)?;
+    }
+    for (node, verb) in context.repairs()? {
+        context.action(&node, verb)?.execute(None, &CancelToken::new())?;
+        note(&format!("restored {node} ({})", verb.name()));
+    }
+    Ok(())
+}
+
+/// Undoes the real failures of the run.
+fn restore(context: &ScenarioContext, record: &Record, guard: &Guard, cancel: &CancelToken) -> Result<()> {
+    record.set_step(None);
+    let mut failures = Vec::new();
+    for (action, result) in execute_pending(guard, &cancel.second())? {
+        match (result, &action, action.node()) {
+            (Ok(pid), CleanupAction::Lab(_, verb), Some(node)) => {
+                record.add(Event::Node { node: node.to_owned(), did: verb.name().to_owned(), pid });
+            }
+            // A lab node may have needed nothing. Its state is checked below.
+            (Ok(_), ..) | (Err(_), CleanupAction::Lab(..), _) => {}
+            (Err(error), _, Some(node)) => failures.push(format!("node {node}: {error:#}")),
+            (Err(error), _, None) => failures.push(format!("{error:#}")),
+        }
+    }
+    let remaining: Vec<_> =
+        context.repairs()?.into_iter().map(|(node, verb)| format!("{} {node}", verb.name())).collect();
+    failures.extend((!remaining.is_empty()).then(|| format!("remaining lab actions: {}", remaining.join(", "))));
+    if failures.is_empty() { Ok(()) } else { Err(anyhow!("cleanup failed: {}", failures.join("; "))) }
+}
+
+fn judge(
+    result: Result<(), Failure>,
+    mut failed: Vec<String>,
+    cleanup_errors: Vec<Error>,
+    is_interrupted: bool,
+) -> Ended {
+    failed.extend(cleanup_errors.iter().map(|error| format!("{error:#}")));
+    let cause = match result {
+        _ if is_interrupted && cleanup_errors.is_empty() => Some(anyhow!("interrupted by a signal; all faults healed")),
+        _ if is_interrupted => Some(anyhow!("interrupted by a signal")),
+        Err(Failure::Error(error)) => Some(error),
+        Ok(()) | Err(Failure::Unmet(_) | Failure::Deadlock(_)) => None,
+    };
+    let error = all_of(cause.into_iter().chain(cleanup_errors).collect()).err();
+    let outcome = match &error {
+        Some(_) if is_interrupted => Outcome::Interrupted,
+        Some(_) => Outcome::Broken,
+        None if failed.is_empty() => Outcome::Passed,
+        None => Outcome::Unmet,
+    };
+    Ended { outcome, failed, error }
+}

@@ -1,0 +1,96 @@
+//! Executes clean-up actions, in the runner or in its helper process.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader};
+
+use anyhow::{Context, Error, Result};
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
+
+use super::step_processes;
+use crate::lab;
+use crate::linux::container;
+use crate::linux::thread::at_once;
+use crate::scenario::cleanup::cancel::CancelToken;
+use crate::scenario::cleanup::guard::{CleanupAction, Guard, Message};
+use crate::scenario::file::Verb;
+
+impl CleanupAction {
+    /// Returns the pid of the affected process, if it is known.
+    pub(in crate::scenario) fn execute(&self, guard: Option<&Guard>, cancel: &CancelToken) -> Result<Option<u32>> {
+        match self {
+            Self::Lab(node, verb) => on_lab(&lab::node(None, node)?, *verb),
+            Self::Container { container, control, .. } => container::control(container, *control).map(|()| None),
+            Self::Run(_, script) => script.run(guard, cancel).map(|()| None),
+            Self::Remove(directory) => match std::fs::remove_dir_all(directory) {
+                // The runner ended before creating the directory.
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+                removed => removed.map(|()| None).with_context(|| format!("cannot remove {}", directory.display())),
+            },
+            Self::End(group) => {
+                let _ = killpg(Pid::from_raw(group.cast_signed()), Signal::SIGKILL);
+                Ok(None)
+            }
+            Self::EndSteps(_) => step_processes::end(std::slice::from_ref(self), cancel).into_result().map(|()| None),
+        }
+    }
+}
+
+fn on_lab(node: &lab::Node, verb: Verb) -> Result<Option<u32>> {
+    match verb {
+        Verb::Kill => lab::kill(node).map(Some),
+        Verb::Stop => lab::stop(node).map(Some),
+        Verb::Start => lab::start(node).map(Some),
+        Verb::Pause => lab::pause(node).map(Some),
+        Verb::Resume => lab::resume(node).map(Some),
+        Verb::Unplug => lab::unplug(node).map(|()| None),
+        Verb::Plug => lab::plug(node).map(|()| None),
+    }
+}
+
+type Results = Vec<(CleanupAction, Result<Option<u32>>)>;
+
+/// Executes the pending actions, newest first. Commands keep running until their jobs are dropped.
+pub(super) fn execute_pending(guard: &Guard, cancel: &CancelToken) -> Result<Results> {
+    let actions = guard.pending().into_iter().rev().filter(|action| !matches!(action, CleanupAction::End(_)));
+    let results = execute_all(actions.collect(), Some(guard), cancel);
+    results.iter().try_for_each(|(action, _)| guard.done(action))?;
+    Ok(results)
+}
+
+/// Handles the nodes concurrently, each in the given order, and then the actions without a node.
+fn execute_all(actions: Vec<CleanupAction>, guard: Option<&Guard>, cancel: &CancelToken) -> Results {
+    let mut of_nodes = BTreeMap::<_, Vec<_>>::new();
+    for action in actions {
+        of_nodes.entry(action.node().map(str::to_owned)).or_default().push(action);
+    }
+    let rest = of_nodes.remove(&None).unwrap_or_default();
+    let execute = |action: CleanupAction| {
+        let done = action.execute(guard, cancel);
+        (action, done)
+    };
+    let of_node = |actions: Vec<_>| move || Ok(actions.into_iter().map(execute).collect::<Vec<_>>());
+    let done = at_once(of_nodes.into_values().map(of_node).collect());
+    done.into_iter().flatten().flatten().chain(rest.into_iter().map(execute)).collect()
+}
+
+/// The helper process: waits until the runner is gone, and returns the errors of the remaining actions.
+pub(crate) fn guard() -> Vec<Error> {
+    let mut pending = Vec::new();
+    for line in BufReader::new(std::io::stdin()).split(b'\n').map_while(Result::ok) {
+        // A runner that was killed in the middle of a line has not yet acted on it.
+        if let Ok(message) = serde_json::from_slice::<Message>(&line) {
+            message.apply(&mut pending);
+        }
+    }
+    // Running commands are ended first, so that they cannot repeat what is being undone.
+    pending.reverse();
+    let kills = pending.extract_if(.., |action| matches!(action, CleanupAction::End(_))).collect();
+    let steps: Vec<_> = pending.extract_if(.., |action| matches!(action, CleanupAction::EndSteps(_))).collect();
+    let never = CancelToken::new();
+    let execute = |actions| execute_all(actions, None, &never).into_iter().filter_map(|(_, result)| result.err());
+    let mut errors: Vec<_> = execute(kills).collect();
+    errors.extend(step_processes::end(&steps, &never).into_result().err());
+    errors.extend(execute(pending));
+    errors
+}

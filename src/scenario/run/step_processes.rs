@@ -1,0 +1,179 @@
+//! Ends the processes that step commands leave running, such as a server that was started with `&`.
+//!
+//! A process belongs to a step if it is in the session of the step's shell, or has the run's [`MARKER`] in its
+//! environment. The session finds a process that has cleared or overwritten its environment, and the marker finds one
+//! that has called `setsid`. Remote nodes are searched only for the marker.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Error, Result, bail};
+use nix::sys::signal::{Signal, kill, killpg};
+use nix::sys::wait::{WaitPidFlag, waitpid};
+use nix::unistd::{Pid, getsid};
+
+use crate::error::all_of;
+use crate::linux::process::child::poll_until;
+use crate::linux::process::{self, Stat};
+use crate::linux::thread::{at_once, lock};
+use crate::record::Event;
+use crate::scenario::cleanup::cancel::CancelToken;
+use crate::scenario::cleanup::guard::{CleanupAction, Guard, MARKER, Script, StepProcesses};
+use crate::scenario::cleanup::job::TERM_GRACE_PERIOD;
+use crate::scenario::state::Runner;
+
+/// Maximum time to wait for an exit after SIGKILL. Freeing much memory or waiting for a disk can take seconds.
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Ends the processes that have `$variable` in their environment, with a grace period of `$seconds`.
+const REMOTE_SCRIPT: &str = r#"command -v grep >/dev/null || { echo "grep is not installed" >&2; exit 127; }
+signal() {
+  files=$(grep -lsF "$variable" /proc/[0-9]*/environ)
+  [ -n "$files" ] || exit 0
+  for file in $files; do
+    pid=${file#/proc/}
+    for name; do kill -s "$name" "${pid%/*}" 2>/dev/null; done
+  done
+}
+signal TERM CONT
+while sleep 1; [ $((seconds -= 1)) -gt 0 ]; do signal; done
+signal KILL
+exit 0"#;
+
+impl Guard {
+    /// Adds the marker to a step's script, and registers the clean-up on the host where it will run.
+    pub(in crate::scenario) fn mark(&self, script: &mut Script) -> Result<()> {
+        let variable = format!("{MARKER}={}", self.marker);
+        let processes = if script.via.is_some() {
+            // These are not exported, because the script would then find itself.
+            let command = format!("variable={variable} seconds={}\n{REMOTE_SCRIPT}", TERM_GRACE_PERIOD.as_secs());
+            StepProcesses::Remote(Script { command, env: BTreeMap::new(), ..script.clone() })
+        } else {
+            StepProcesses::Marked(variable)
+        };
+        script.env.insert(MARKER.into(), self.marker.clone());
+        self.add(CleanupAction::EndSteps(processes))
+    }
+
+    /// Takes over the exited shell of a step, and reaps all such shells that have no process left in their session.
+    pub(in crate::scenario) fn reap_when_session_is_empty(&self, leader: u32) {
+        let mut unreaped = lock(&self.unreaped);
+        unreaped.push(leader);
+        // This runs after every command, and `getsid` is much cheaper than reading a file per process.
+        let session_of = |pid| Some(getsid(Some(as_pid(pid))).ok()?.as_raw().cast_unsigned());
+        let is_running = |pid| Stat::of(pid).is_some_and(|stat| !stat.has_exited());
+        let in_use: BTreeSet<_> = process::all()
+            .filter_map(|pid| session_of(pid).filter(|session| unreaped.contains(session) && is_running(pid)))
+            .collect();
+        for leader in unreaped.extract_if(.., |leader| !in_use.contains(leader)) {
+            let _ = self.done(&StepProcesses::end_session(leader));
+            let _ = waitpid(as_pid(leader), Some(WaitPidFlag::WNOHANG));
+        }
+    }
+}
+
+impl Runner<'_> {
+    pub(in crate::scenario) fn end_step_processes(&self) -> Result<()> {
+        let mut actions = self.guard.pending();
+        actions.retain(|action| matches!(action, CleanupAction::EndSteps(_)));
+        let Errors { local, remote } = end(&actions, &self.cancel.second());
+        // The scenario may have switched a remote node off, so an unreachable node does not fail the run.
+        for error in remote {
+            self.record.add(Event::Note { text: format!("{error:#}") });
+        }
+        actions.iter().try_for_each(|action| self.guard.done(action))?;
+        local.map_or(Ok(()), Err)
+    }
+}
+
+pub(in crate::scenario) struct Errors {
+    local: Option<Error>,
+    remote: Vec<Error>,
+}
+
+impl Errors {
+    pub(super) fn into_result(self) -> Result<()> {
+        all_of(self.local.into_iter().chain(self.remote).collect())
+    }
+}
+
+/// Executes the [`CleanupAction::EndSteps`] among `actions`. All local processes share one grace period.
+pub(in crate::scenario) fn end(actions: &[CleanupAction], cancel: &CancelToken) -> Errors {
+    let (mut local, mut remote) = (Local::default(), Vec::new());
+    for action in actions {
+        match action {
+            CleanupAction::EndSteps(StepProcesses::Session(leader)) => local.sessions.extend([*leader]),
+            CleanupAction::EndSteps(StepProcesses::Marked(variable)) => local.variable = Some(variable),
+            CleanupAction::EndSteps(StepProcesses::Remote(script)) => remote.push(|| end_remote(script, cancel)),
+            _ => {}
+        }
+    }
+    Errors { local: local.end().err(), remote: at_once(remote).into_iter().filter_map(Result::err).collect() }
+}
+
+fn end_remote(script: &Script, cancel: &CancelToken) -> Result<()> {
+    let via = script.via.as_ref().map(ToString::to_string).unwrap_or_default();
+    script
+        .run_named("the cleanup script", None, cancel)
+        .with_context(|| format!("processes of steps may remain on `{via}`"))
+}
+
+/// The processes of steps on this host.
+#[derive(Default)]
+struct Local<'a> {
+    sessions: BTreeSet<u32>,
+    variable: Option<&'a str>,
+    /// The result of the last scan. An exiting process loses its environment before it closes its sockets.
+    running: BTreeMap<u32, Stat>,
+}
+
+impl Local<'_> {
+    fn end(mut self) -> Result<()> {
+        if self.sessions.is_empty() && self.variable.is_none() {
+            return Ok(());
+        }
+        self.scan();
+        // A stopped process handles SIGTERM only after SIGCONT.
+        self.signal(Signal::SIGTERM);
+        self.signal(Signal::SIGCONT);
+        poll_until(Instant::now() + TERM_GRACE_PERIOD, || self.running.is_empty() || self.scan());
+        poll_until(Instant::now() + KILL_TIMEOUT, || {
+            self.signal(Signal::SIGKILL);
+            self.running.is_empty() || self.scan()
+        });
+        if let Some((pid, Stat { name, .. })) = self.running.first_key_value() {
+            bail!("cannot end process {pid} ({name}), which a step has started; kill it as root");
+        }
+        Ok(())
+    }
+
+    /// Finds the running processes, and returns true if there are none.
+    fn scan(&mut self) -> bool {
+        let belongs = |pid: u32, stat: &Stat| {
+            self.sessions.contains(&stat.session)
+                || self.running.get(&pid).is_some_and(|known| known.started == stat.started)
+                || self.variable.is_some_and(|variable| process::has_variable(pid, variable))
+        };
+        let all = process::all().filter_map(|pid| Some((pid, Stat::of(pid)?)));
+        self.running = all.filter(|(pid, stat)| !stat.has_exited() && belongs(*pid, stat)).collect();
+        // Once the runner has died, only the members of a session keep its ID reserved.
+        self.sessions.retain(|session| self.running.values().any(|stat| stat.session == *session));
+        self.running.is_empty()
+    }
+
+    /// Signals each process once. A signal to a shell's group also reaches the children forked since the scan.
+    fn signal(&self, signal: Signal) {
+        for session in &self.sessions {
+            let _ = killpg(as_pid(*session), signal);
+        }
+        for (pid, stat) in self.running.iter().filter(|(_, stat)| !self.sessions.contains(&stat.group)) {
+            if Stat::of(*pid).is_some_and(|now| now.started == stat.started) {
+                let _ = kill(as_pid(*pid), signal);
+            }
+        }
+    }
+}
+
+fn as_pid(id: u32) -> Pid {
+    Pid::from_raw(id.cast_signed())
+}

@@ -1,0 +1,86 @@
+//! Polls the cluster's health during a scenario and records changes.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+
+use crate::cluster::{Snapshot, View};
+use crate::record::{Event, MemberState, Record};
+use crate::scenario::cleanup::cancel::CancelToken;
+use crate::scenario::context::ScenarioContext;
+use crate::scenario::file::Telemetry;
+
+pub(super) struct Watch<'a> {
+    context: &'a ScenarioContext,
+    config: &'a Telemetry,
+    record: &'a Record,
+    cancel: &'a CancelToken,
+    last_poll: Instant,
+    /// The last recorded state, keyed by member and observer.
+    members: HashMap<(String, Option<String>), (MemberState, Option<bool>)>,
+    leader: Option<(Option<String>, Option<u64>)>,
+}
+
+impl<'a> Watch<'a> {
+    /// Runs the first health check and records the initial state.
+    pub(super) fn begin(
+        context: &'a ScenarioContext,
+        config: &'a Telemetry,
+        record: &'a Record,
+        cancel: &'a CancelToken,
+    ) -> Result<Self> {
+        let (last_poll, members) = (Instant::now(), HashMap::new());
+        let mut watch = Self { context, config, record, cancel, last_poll, members, leader: None };
+        watch.poll()?;
+        Ok(watch)
+    }
+
+    /// Polls until `stop` is cancelled. A health check in progress runs to completion unless a signal cancels the run.
+    pub(in crate::scenario) fn run(mut self, stop: &CancelToken) -> Result<()> {
+        let every = self.config.every.0.max(Duration::from_millis(10));
+        while stop.sleep(every.saturating_sub(self.last_poll.elapsed())) {
+            self.poll()?;
+        }
+        Ok(())
+    }
+
+    fn poll(&mut self) -> Result<()> {
+        self.last_poll = Instant::now();
+        match self.context.check_health(&self.config.from.get_ref().0, self.config.timeout.0, self.cancel) {
+            Ok(snapshot) => self.record_changes(&snapshot),
+            Err(_) if self.cancel.is_cancelled() => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    fn record_changes(&mut self, snapshot: &Snapshot) {
+        let asked_ms = self.record.ms(self.last_poll);
+        for view in &snapshot.views {
+            let now = (state(view), view.able());
+            let (node, from) = (view.node.clone(), view.from.clone());
+            if self.members.insert((node.clone(), from.clone()), now) != Some(now) {
+                let (state, able) = now;
+                self.record.add_to(
+                    None,
+                    Event::Member { node, from, state, asked_ms, able, why: view.reason().map(str::to_owned) },
+                );
+            }
+        }
+        let leadership = (snapshot.leader().map(str::to_owned), snapshot.term());
+        if self.leader.as_ref() != Some(&leadership) {
+            self.leader = Some(leadership.clone());
+            self.record.add_to(None, Event::Leader { leader: leadership.0, term: leadership.1, asked_ms });
+        }
+    }
+}
+
+fn state(view: &View) -> MemberState {
+    match (view.quorum(), view.live()) {
+        (Some(true), _) => MemberState::Quorum,
+        (_, Some(true)) => MemberState::Live,
+        (None, None) => MemberState::Unknown,
+        (Some(false), _) | (_, Some(false)) => MemberState::Silent,
+    }
+}

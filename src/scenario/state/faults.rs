@@ -1,0 +1,193 @@
+//! The faults of a run. This process holds them, so they end with it.
+
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Error, Result, bail};
+
+use crate::error::all_of;
+use crate::inject::{FlapEvent, Outcome, Packets, Transition};
+use crate::linux::process::signals::Signals;
+use crate::linux::thread::lock;
+use crate::ops::{FaultHandle, Prepared};
+use crate::record::{Event, Record};
+use crate::scenario::cleanup::cancel::CancelToken;
+use crate::scenario::context::ScenarioContext;
+use crate::scenario::context::prepare::add_commit_results;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Shared between the steps and the thread that heals on a signal. The lock also guards the netlink sockets.
+pub(in crate::scenario) struct Faults<'a> {
+    context: &'a ScenarioContext,
+    record: &'a Record,
+    cancel: &'a CancelToken,
+    wake_signals: Mutex<Signals>,
+    state: Mutex<FaultList>,
+}
+
+#[derive(Default)]
+struct FaultList {
+    active: Vec<Active>,
+    healed: Vec<Healed>,
+}
+
+struct Healed {
+    name: String,
+    step: String,
+    outcome: Outcome,
+}
+
+pub(in crate::scenario) struct Active {
+    pub(in crate::scenario) name: String,
+    pub(in crate::scenario) step: String,
+    is_remote: bool,
+    handle: FaultHandle,
+}
+
+impl<'a> Faults<'a> {
+    pub(in crate::scenario) fn new(
+        context: &'a ScenarioContext,
+        record: &'a Record,
+        cancel: &'a CancelToken,
+    ) -> Result<Self> {
+        Ok(Self { context, record, cancel, wake_signals: Mutex::new(Signals::catch_wake()?), state: Mutex::default() })
+    }
+
+    /// Commits and records a fault. Returns a time just before the commit.
+    pub(in crate::scenario) fn commit(&self, step: &str, title: &str, mut prepared: Prepared) -> Result<Instant> {
+        let (planned, is_remote) = (prepared.describe()?, prepared.is_remote());
+        let mut events = self.context.fault_events(&planned, step, title, self.record)?;
+        let before = Instant::now();
+        // A remote commit can wait for a host that is cut off, and must not delay the healing on a signal.
+        let mut state = (!is_remote).then(|| lock(&self.state));
+        if self.cancel.is_cancelled() {
+            bail!("interrupted");
+        }
+        // The commit deletes the tables of expired faults.
+        state.iter_mut().flat_map(|state| &mut state.active).for_each(|older| older.handle.check_planned_end());
+        let mut handle = prepared.commit(|| self.cancel.is_cancelled())?;
+        let mut state = state.unwrap_or_else(|| lock(&self.state));
+
+        let injected = handle.injected();
+        let name = injected.faults().first().map(|fault| fault.name.to_string()).unwrap_or_default();
+        state.active.iter_mut().for_each(|older| older.handle.yield_to(&injected));
+        let replaced = self.heal_locked(&mut state, |older| older.handle.has_ended());
+        add_commit_results(&mut events, &injected);
+        for event in events {
+            self.record.add(event);
+        }
+        let accuracy = planned
+            .partition
+            .map(|partition| format!("partition {}, {}", partition.shown_groups(), injected.accuracy()));
+        let started = handle.start_flapping(self.flap_recorder(step, &name));
+        let notes = handle.notes();
+        state.active.push(Active { name, step: step.to_owned(), is_remote, handle });
+        drop(state);
+        notes.into_iter().chain(accuracy).for_each(|text| self.record.add(Event::Note { text }));
+        replaced.and(started).map(|()| before)
+    }
+
+    fn flap_recorder(&self, step: &str, name: &str) -> impl Fn(FlapEvent) + Send + 'static {
+        let (record, step, name) = (self.record.clone(), step.to_owned(), name.to_owned());
+        move |event| {
+            let (name, ms) = (name.clone(), |time: Duration| time.as_secs_f64() * 1e3);
+            let event = match event {
+                FlapEvent::Transition(Transition { edge, done, .. }) => {
+                    Event::Edge { name, down: edge.down, planned_ms: ms(edge.at), done_ms: ms(done) }
+                }
+                FlapEvent::Finished { is_complete: true } => Event::Over { name },
+                FlapEvent::Finished { is_complete: false } => return,
+            };
+            record.add_to(Some(&step), event);
+        }
+    }
+
+    pub(in crate::scenario) fn is_active(&self, name: &str) -> bool {
+        lock(&self.state).active.iter().any(|fault| fault.name == name)
+    }
+
+    /// The packets that the latest fault of this name has matched.
+    pub(in crate::scenario) fn packets(&self, name: &str) -> Result<Packets> {
+        let state = lock(&self.state);
+        let packets = match state.active.iter().find(|fault| fault.name == name) {
+            Some(fault) => fault.handle.outcome()?.packets,
+            None => {
+                state
+                    .healed
+                    .iter()
+                    .rfind(|healed| healed.name == name)
+                    .with_context(|| format!("no fault named {name} has been injected"))?
+                    .outcome
+                    .packets
+            }
+        };
+        packets.with_context(|| format!("cannot read the packet counters of {name}: the fault was removed"))
+    }
+
+    /// The outcome of a step whose faults are healed. Only the packets of its first fault count, because a client need
+    /// not use its old connections after a reboot.
+    pub(in crate::scenario) fn outcome(&self, step: &str) -> Outcome {
+        let state = lock(&self.state);
+        let mut outcomes = state.healed.iter().filter(|healed| healed.step == step).map(|one| one.outcome.clone());
+        let mut first = outcomes.next().unwrap_or_default();
+        first.early_ends.extend(outcomes.flat_map(|later| later.early_ends));
+        first
+    }
+
+    /// Called after each step, because a node may have stopped again by the time the fault is healed.
+    pub(in crate::scenario) fn check_restarts(&self) {
+        lock(&self.state).active.iter_mut().for_each(|fault| fault.handle.check_restarts());
+    }
+
+    /// Heals the selected faults, and continues after an error.
+    pub(in crate::scenario) fn heal(&self, is_selected: impl Fn(&Active) -> bool) -> Result<()> {
+        self.heal_locked(&mut lock(&self.state), is_selected)
+    }
+
+    fn heal_locked(&self, state: &mut FaultList, is_selected: impl Fn(&Active) -> bool) -> Result<()> {
+        let mut selected: Vec<_> = state.active.extract_if(.., |fault| is_selected(fault)).collect();
+        // Remote hosts, lookups and the reader of the record may be slow, so they come last.
+        selected.sort_by_key(|fault| fault.is_remote);
+        for fault in &mut selected {
+            fault.handle.remove_rules();
+        }
+        let mut errors = Vec::new();
+        for Active { name, step, mut handle, .. } in selected {
+            let healed = handle.heal();
+            // A drill reports the outcome in its rounds.
+            let problems = if self.context.is_drill { Vec::new() } else { healed.outcome.problems(&name) };
+            self.record.add(Event::Healed { name: name.clone(), packets: healed.outcome.packets.map(Into::into) });
+            healed.notes.into_iter().chain(problems).for_each(|text| self.record.add(Event::Note { text }));
+            state.healed.push(Healed { name, step, outcome: healed.outcome });
+            errors.extend(healed.errors.into_iter().map(Error::from));
+        }
+        all_of(errors)
+    }
+
+    /// Heals everything as soon as the run is cancelled or `finished`, whatever the current step is waiting for.
+    /// Until then, it watches for leases that end in the middle of a step, and for replacements by other processes.
+    pub(in crate::scenario) fn heal_on_cancel(&self, finished: &CancelToken) -> Result<()> {
+        while !self.cancel.is_cancelled() && finished.sleep(POLL_INTERVAL) {
+            let is_woken = !lock(&self.wake_signals).drain().is_empty();
+            for Active { handle, .. } in &mut lock(&self.state).active {
+                if is_woken {
+                    handle.poll();
+                }
+                handle.check_planned_end();
+            }
+        }
+        self.heal(|_| true)
+    }
+
+    /// One line for each problem that fails the run.
+    pub(in crate::scenario) fn failures(&self, require_hits: bool) -> Vec<String> {
+        let state = lock(&self.state);
+        let failed =
+            state.healed.iter().filter(|one| !self.context.is_drill && one.outcome.verdict().fails(require_hits));
+        let lines = |Healed { name, step, outcome }: &Healed| -> Vec<_> {
+            outcome.problems(name).into_iter().map(|problem| format!("step {step}: {problem}")).collect()
+        };
+        failed.flat_map(lines).collect()
+    }
+}

@@ -1,0 +1,99 @@
+//! The state of a run, and what all kinds of steps need from it.
+
+pub(super) mod faults;
+
+use std::collections::BTreeMap;
+
+use anyhow::{Error, Result, ensure};
+
+use self::faults::Faults;
+use super::cleanup::cancel::CancelToken;
+use super::cleanup::guard::Guard;
+use super::context::ScenarioContext;
+use super::file::plan::step_seed;
+use super::file::{Names, Verb};
+use crate::cluster::{HEALTH_TIMEOUT, Role, Snapshot, stateful_set_deadlock};
+use crate::linux::thread::at_once;
+use crate::record::{Event, Record};
+
+/// A description of what was observed: `Ok` if it meets the condition.
+pub(super) type Verdict = Result<String, String>;
+
+/// Why a step failed.
+pub(super) enum Failure {
+    Unmet(String),
+    /// The step waits for something that can never happen.
+    Deadlock(String),
+    Error(Error),
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self::Error(error)
+    }
+}
+
+pub(super) struct Runner<'a> {
+    pub(super) context: &'a ScenarioContext,
+    pub(super) record: &'a Record,
+    pub(super) cancel: &'a CancelToken,
+    pub(super) faults: &'a Faults<'a>,
+    pub(super) guard: &'a Guard,
+    /// The number of the current step.
+    pub(super) step: String,
+    /// The values of `{{NAME}}` that were picked during the run.
+    pub(super) picked: BTreeMap<String, String>,
+}
+
+impl Runner<'_> {
+    /// Acts on all nodes concurrently, so that a quorum is lost or regained at once. Continues after an error.
+    pub(super) fn act_on_nodes(&self, nodes: &[String], verb: Verb) -> Result<()> {
+        let actions = nodes.iter().map(|node| self.context.action(node, verb)).collect::<Result<Vec<_>>>()?;
+        // An action that fails may still have had its effect.
+        if let Some(undo) = verb.undone_by() {
+            nodes.iter().try_for_each(|node| self.guard.add(self.context.action(node, undo)?))?;
+        }
+        let results = at_once(actions.iter().map(|action| || action.execute(Some(self.guard), self.cancel)).collect());
+        let mut outcome = Ok(());
+        for ((node, action), result) in nodes.iter().zip(&actions).zip(results) {
+            match result {
+                Ok(pid) => {
+                    self.guard.done(action)?;
+                    self.record.add(Event::Node { node: node.clone(), did: verb.name().to_owned(), pid });
+                }
+                Err(error) => outcome = Err(error.context(format!("cannot {} {node}", verb.name()))),
+            }
+        }
+        outcome
+    }
+
+    /// Whether the node comes from `--kube`.
+    pub(super) fn is_pod(&self, node: &str) -> bool {
+        self.context.cluster.node(node).is_ok_and(|node| node.pod.is_some())
+    }
+
+    /// Describes the deadlock of a StatefulSet, if that is why the cluster has no quorum.
+    pub(super) fn stateful_set_deadlock(&self) -> Option<String> {
+        let cluster = &self.context.cluster;
+        stateful_set_deadlock(cluster, &cluster.has_kube_pods().then(|| self.check_health(&[]))?.ok()?)
+    }
+
+    /// Expands `all`, `leader` and `a-follower`.
+    pub(super) fn nodes(&self, names: &Names) -> Result<Vec<String>> {
+        self.context.expand_all(names).iter().map(|name| self.node(name)).collect()
+    }
+
+    pub(super) fn node(&self, name: &str) -> Result<String> {
+        let Some(role) = Role::parse(name) else { return Ok(name.to_owned()) };
+        let check = || {
+            ensure!(!self.cancel.is_cancelled(), "interrupted");
+            self.check_health(&[])
+        };
+        role.choose(&self.context.cluster, step_seed(self.context.plan.seed), check)
+    }
+
+    /// A short telemetry timeout makes the timeline precise, but must not decide a verdict.
+    pub(super) fn check_health(&self, from: &[String]) -> Result<Snapshot> {
+        self.context.check_health(from, self.context.scenario.telemetry.timeout.0.max(HEALTH_TIMEOUT), self.cancel)
+    }
+}

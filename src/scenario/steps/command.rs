@@ -1,0 +1,167 @@
+//! Steps that run commands.
+
+use std::fs::File;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+
+use crate::linux::file::reopen;
+use crate::linux::process::output;
+use crate::linux::process::output::unnamed_file;
+use crate::mask::mask;
+use crate::record::{Event, Record, background_failure, plain};
+use crate::scenario::cleanup::guard::Guard;
+use crate::scenario::cleanup::job::Job;
+use crate::scenario::context::ScenarioContext;
+use crate::scenario::file::Run;
+use crate::scenario::state::{Failure, Runner, Verdict};
+
+/// Maximum length of a line of output in messages and events.
+const MAX_SHOWN_CHARS: usize = 200;
+
+/// A step's command and its captured output.
+pub(super) struct StepCommand {
+    command: String,
+    node: Option<String>,
+    job: Job,
+    output: File,
+}
+
+impl StepCommand {
+    fn start(
+        context: &ScenarioContext,
+        guard: &Guard,
+        command: &str,
+        node: Option<&str>,
+        is_shown: bool,
+    ) -> Result<Self> {
+        let writer = unnamed_file().context("cannot create a temporary file for the command's output")?;
+        // Reopen the file to get a separate offset, so that reading does not move the command's write position.
+        let (output, script) = (reopen(&writer)?, context.script(command, node)?);
+        let ns = if script.via.is_none() { Some(context.with_node_names(node)?) } else { None };
+        let job = Job::start_step(script, guard, |shell| {
+            if !is_shown {
+                shell.stdout(writer.try_clone()?).stderr(writer);
+            }
+            Ok(match &ns {
+                Some(ns) => {
+                    context.privilege.apply(shell);
+                    ns.run_with_etc(|| shell.spawn())?
+                }
+                None => shell.spawn(),
+            }?)
+        })?;
+        Ok(Self { command: command.to_owned(), node: node.map(str::to_owned), job, output })
+    }
+
+    pub(in crate::scenario) fn has_ended(&mut self) -> bool {
+        matches!(self.job.has_ended(), Ok(true))
+    }
+
+    pub(in crate::scenario) fn last_line(&self) -> Result<String> {
+        output::last_line(&self.output).context("cannot read the command's output")
+    }
+
+    /// The last non-empty line of output, masked, sanitized and truncated for display.
+    pub(super) fn shown_line(&self) -> String {
+        let line = self.last_line().unwrap_or_else(|error| format!("({error:#})"));
+        plain(&mask(line.trim())).chars().take(MAX_SHOWN_CHARS).collect()
+    }
+
+    /// Saves the output in the record and returns the file name.
+    pub(super) fn keep_output(&self, step: &str, record: &Record) -> String {
+        record.output(step, &self.output)
+    }
+
+    pub(in crate::scenario) fn record(&self, step: &str, record: &Record) {
+        record.add(Event::Command {
+            command: self.command.clone(),
+            node: self.node.clone(),
+            exit: self.job.exit,
+            took_ms: self.job.run_time().as_secs_f64() * 1e3,
+            said: self.shown_line(),
+            output: self.keep_output(step, record),
+        });
+    }
+
+    /// Checks the exit code and output against the expectations in `run`.
+    pub(in crate::scenario) fn judge(&self, run: &Run) -> Verdict {
+        let seen = self.judge_exit((!run.any_exit).then(|| run.exit.unwrap_or(0)))?;
+        let Some(wanted) = &run.output else { return Ok(seen) };
+        match output::contains(&self.output, wanted) {
+            Ok(true) => Ok(seen),
+            Ok(false) => Err(self.with_output(format!("output does not contain {wanted:?}"))),
+            Err(error) => Err(format!("cannot read the command's output: {error}")),
+        }
+    }
+
+    /// Checks that the command has exited, with the `expected` code if there is one.
+    pub(super) fn judge_exit(&self, expected: Option<u8>) -> Verdict {
+        let verdict = match (self.job.exit, expected) {
+            (None, _) => Err(format!("still running after {:.1} s", self.job.started.elapsed().as_secs_f64())),
+            (Some(code), Some(expected)) if code != expected => Err(format!("exit code {code}, expected {expected}")),
+            (Some(code), _) => Ok(format!("exit code {code}")),
+        };
+        verdict.map(|text| self.with_output(text)).map_err(|text| self.with_output(text))
+    }
+
+    fn with_output(&self, text: String) -> String {
+        let line = self.shown_line();
+        if line.is_empty() { text } else { format!("{text}; output: {line}") }
+    }
+}
+
+impl Runner<'_> {
+    /// Runs a command until it exits, and kills it after `timeout`.
+    pub(super) fn run_command(&self, command: &str, node: Option<&str>, timeout: Duration) -> Result<StepCommand> {
+        let mut command = StepCommand::start(self.context, self.guard, command, node, false)?;
+        command.job.wait(timeout, self.cancel)?;
+        Ok(command)
+    }
+
+    pub(in crate::scenario) fn run(&self, run: &Run) -> Result<(), Failure> {
+        let node = run.node.as_deref();
+
+        let command = self.run_command(&run.command, node, run.within.0)?;
+        command.record(&self.step, self.record);
+        command.judge(run).map(drop).map_err(Failure::Unmet)
+    }
+}
+
+/// The commands that run in the background, each with the number of its step.
+#[derive(Default)]
+pub(super) struct Background(Vec<(String, StepCommand, Run)>);
+
+impl Background {
+    pub(in crate::scenario) fn start(&mut self, runner: &Runner, run: &Run) -> Result<()> {
+        let command =
+            StepCommand::start(runner.context, runner.guard, &run.command, run.node.as_deref(), run.is_shown)?;
+        self.0.push((runner.step.clone(), command, run.clone()));
+        Ok(())
+    }
+
+    /// Whether there are commands, and all have exited.
+    pub(in crate::scenario) fn has_ended(&mut self) -> bool {
+        !self.0.is_empty() && self.0.iter_mut().all(|(_, command, _)| command.has_ended())
+    }
+
+    /// Stops the commands and all other processes of the steps. Adds a line to `failures` for each command that failed.
+    pub(in crate::scenario) fn end(&mut self, runner: &Runner, failures: &mut Vec<String>) -> Result<()> {
+        // Only an exit before the signal counts.
+        self.0.iter_mut().try_for_each(|(_, command, _)| command.job.has_ended().map(drop))?;
+        let (ended, record) = (runner.end_step_processes(), runner.record);
+        for (step, mut command, run) in std::mem::take(&mut self.0) {
+            command.job.end()?;
+            record.set_step(Some(&step));
+            command.record(&step, record);
+            if command.job.exit.is_none() && !run.is_shown {
+                // playdead stopped the command, so only its output counts.
+                command.job.exit = run.exit.or(Some(0));
+            }
+            if let Err(reason) = command.judge(&run) {
+                failures.push(background_failure(&step, &run.command, &reason));
+            }
+        }
+        ended
+    }
+}

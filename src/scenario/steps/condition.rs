@@ -1,0 +1,118 @@
+//! Evaluates the conditions of `wait`, `expect` and `probe` steps.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+
+use crate::cluster::ResolvedNode;
+use crate::error::NotRunning;
+use crate::fault::symptoms::observation::Observation;
+use crate::ops;
+use crate::record::Event;
+use crate::scenario::context::claims;
+use crate::scenario::context::claims::Steady;
+use crate::scenario::file::describe::first_line;
+use crate::scenario::file::{Condition, Test};
+use crate::scenario::state::{Failure, Runner, Verdict};
+
+/// A service in a crash loop runs for less than this.
+const MIN_UPTIME: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Time limit for the command of a condition without `within`.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl Runner<'_> {
+    /// Evaluates the condition until it is met or the time is over, and records the last result.
+    pub(super) fn wait_for(&self, condition: &Condition, title: String, within: Duration) -> Result<(), Failure> {
+        let (start, mut steady) = (Instant::now(), Steady::default());
+        let verdict = loop {
+            let left = if within.is_zero() { COMMAND_TIMEOUT } else { within.saturating_sub(start.elapsed()) };
+            let verdict = self.evaluate(&condition.test, &mut steady, left)?;
+            if verdict.is_ok() || start.elapsed() >= within || !self.cancel.sleep(POLL_INTERVAL) {
+                break verdict;
+            }
+        };
+        let verdict = verdict.map_err(|reason| match self.stateful_set_deadlock() {
+            Some(deadlock) => format!("{deadlock}; {reason}"),
+            None => reason,
+        });
+        self.record_expectation(title, &verdict, start);
+        verdict.map(drop).map_err(Failure::Unmet)
+    }
+
+    pub(super) fn record_expectation(&self, what: String, verdict: &Verdict, since: Instant) {
+        let (Ok(text) | Err(text)) = verdict;
+        let took_ms = since.elapsed().as_secs_f64() * 1e3;
+        self.record.add(Event::Expect { what, met: verdict.is_ok(), seen: text.clone(), took_ms });
+    }
+
+    pub(super) fn evaluate(&self, test: &Test, steady: &mut Steady, timeout: Duration) -> Result<Verdict> {
+        let cluster = &self.context.cluster;
+        match test {
+            Test::Cluster(test) => {
+                let snapshot = self.check_health(test.from.as_slice())?;
+                let unmet = claims::unmet(test, cluster, &snapshot, steady);
+                Ok(if unmet.is_empty() { Ok(steady.summary(&snapshot)) } else { Err(unmet.join("; ")) })
+            }
+            Test::Recovered(duration) => {
+                let snapshot = self.check_health(&[])?;
+                let unmet = steady.observe(&snapshot, claims::unrecovered(cluster, &snapshot), *duration);
+                Ok(if unmet.is_empty() { Ok(steady.summary(&snapshot)) } else { Err(unmet.join("; ")) })
+            }
+            Test::Running(names) => {
+                let earlier = cluster.resolve(|node| names.contains(&node.name))?;
+                self.cancel.sleep(MIN_UPTIME);
+                let problem = |(earlier, now): (&ResolvedNode, ResolvedNode)| match now.require_running() {
+                    Err(error) => Some(format!("{error:#}")),
+                    Ok(()) if earlier.facts.namespace == now.facts.namespace => None,
+                    Ok(()) => Some(format!("node {} has just restarted", now.node.name)),
+                };
+                let nodes = earlier.iter().zip(cluster.resolve(|node| names.contains(&node.name))?);
+                let down: Vec<_> = nodes.filter_map(problem).collect();
+                Ok(if down.is_empty() { Ok("running; health was not checked".into()) } else { Err(down.join("; ")) })
+            }
+            Test::Probe(arguments) => self.probe(arguments),
+            Test::Command(run) => {
+                let command = match self.run_command(&run.command, run.node.as_deref(), timeout) {
+                    // The node may still be starting.
+                    Err(error) if error.is::<NotRunning>() => return Ok(Err(format!("{error:#}"))),
+                    command => command?,
+                };
+                command.keep_output(&self.step, self.record);
+                // The description of a named step omits the command.
+                Ok(command.judge(run).map_err(|reason| format!("`{}`: {reason}", first_line(&run.command))))
+            }
+            Test::Hits { fault, at_least, at_most } => {
+                let packets = self.faults.packets(fault)?;
+                let counts = packets.to_string();
+                let is_met = (*at_least..=at_most.unwrap_or(u64::MAX)).contains(&packets.total());
+                Ok(if is_met { Ok(counts) } else { Err(counts) })
+            }
+        }
+    }
+
+    /// Without `--expect`, any result passes.
+    pub(in crate::scenario) fn probe(&self, text: &str) -> Result<Verdict> {
+        let (request, target) = self.context.prepare_probe(text)?;
+        let peers = request.peers.iter().map(|peer| peer.text.as_str()).collect::<Vec<_>>().join(", ");
+        let (from, start) = (target.label.clone(), Instant::now());
+        let report = self.cancel.run(move || ops::probe_once(&target, &request, || None))??;
+        let text = format!("{peers}: {}", summarize(&report.observations));
+        let is_met = report.verdict.as_ref().is_none_or(|verdict| verdict.met);
+        let mut report = serde_json::to_value(report)?;
+        report["took_ms"] = (start.elapsed().as_secs_f64() * 1e3).into();
+        self.record.add(Event::Probe { from, text: text.clone(), report });
+        Ok(if is_met { Ok(text) } else { Err(text) })
+    }
+}
+
+/// For example `connect silence, ping answered`, without repeating a result for each address.
+fn summarize(observations: &[Observation]) -> String {
+    let mut results = Vec::new();
+    for result in observations.iter().map(|observation| format!("{} {}", observation.probe, observation.summary())) {
+        if !results.contains(&result) {
+            results.push(result);
+        }
+    }
+    results.join(", ")
+}

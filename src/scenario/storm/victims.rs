@@ -1,0 +1,98 @@
+//! Chooses the nodes that a storm affects, and its default kinds of faults.
+
+use anyhow::{Result, bail};
+
+use super::{Storm, StormKind};
+use crate::cluster::{Cluster, Node, ResolvedNode};
+use crate::error::Usage;
+use crate::fault::Overrides;
+use crate::inject::ports_served_at;
+
+pub(in crate::scenario) struct Victims {
+    pub(in crate::scenario) nodes: Vec<Node>,
+    /// The kinds to use without `--kinds`.
+    pub(in crate::scenario) default_kinds: Vec<StormKind>,
+    /// What the storm leaves out or cannot verify.
+    pub(in crate::scenario) notes: Vec<String>,
+}
+
+impl Victims {
+    /// The members, or else the running services of a project that has none.
+    pub(in crate::scenario) fn choose(
+        cluster: &Cluster,
+        storm: &Storm,
+        overrides: Overrides,
+        can_kill: impl Fn(&Node) -> bool,
+    ) -> Result<Self> {
+        let (mut chosen, mut notes, mut has_network) = (cluster.members().cloned().collect(), Vec::new(), true);
+        if cluster.nodes().iter().all(Node::is_optional) {
+            (chosen, has_network) = services(cluster, storm, overrides, &mut notes)?;
+            notes.push(
+                "no service has a health check, so the storm verifies only that they are running afterwards; add one \
+                 with --check, e.g. --check db=tcp:5432"
+                    .into(),
+            );
+        } else {
+            cluster.require_members()?;
+            let others: Vec<_> =
+                cluster.nodes().iter().filter(|node| node.is_optional()).map(|node| &*node.name).collect();
+            notes.extend((!others.is_empty()).then(|| {
+                format!("left out of the storm: {} (no health check); add one with --check", others.join(", "))
+            }));
+        }
+        let in_project = |node: &Node| node.group.is_some() && node.container().is_some();
+        // The containers of a nodes file are killed only on request, so that a seed keeps the plan of earlier releases.
+        let has_commands = |node: &Node| node.commands.kill.is_some() && node.commands.start.is_some();
+        let kills_by_default =
+            |node: &Node| can_kill(node) && (node.container().is_none() || in_project(node) || has_commands(node));
+        let kinds = [
+            (StormKind::DeadHost, has_network),
+            (StormKind::Partition, has_network && chosen.len() > 1),
+            (StormKind::Kill, chosen.iter().all(kills_by_default)),
+            (StormKind::Pause, chosen.iter().all(in_project)),
+        ];
+        let default_kinds = kinds.into_iter().filter_map(|(kind, is_possible)| is_possible.then_some(kind)).collect();
+        Ok(Self { nodes: chosen, default_kinds, notes })
+    }
+}
+
+/// The services that the storm can affect, and whether they have their own networks.
+fn services(
+    cluster: &Cluster,
+    storm: &Storm,
+    overrides: Overrides,
+    notes: &mut Vec<String>,
+) -> Result<(Vec<Node>, bool)> {
+    let all = cluster.resolve(|_| true)?;
+    let is_client = |one: &ResolvedNode| storm.node.as_ref() == Some(&one.node.name);
+    let is_cuttable = |one: &ResolvedNode| one.require_running().is_ok() && one.lacks_own_network(&all).is_none();
+    let needs_network = if storm.kinds.is_empty() {
+        overrides.allow_host_network || all.iter().any(|one| is_cuttable(one) && !is_client(one))
+    } else {
+        storm.kinds.iter().any(|kind| !matches!(kind, StormKind::Kill | StormKind::Pause))
+    };
+    let needs_port = storm
+        .kinds
+        .iter()
+        .any(|kind| matches!(kind, StormKind::DeadProcess | StormKind::HungProcess | StormKind::Hush));
+    let mut chosen = Vec::new();
+    for one in all.iter().filter(|one| !is_client(one)) {
+        let is_allowed = overrides.allow_host_network && one.is_optional_on_host();
+        let port = match one.target().filter(|_| needs_port) {
+            Some(target) => ports_served_at(&target.ns, &one.facts.detected())?.first().copied(),
+            None => None,
+        };
+        let reason = (one.require_running().err().map(|error| format!("{error:#}")))
+            .or_else(|| one.lacks_own_network(&all).filter(|_| needs_network && !is_allowed))
+            .or_else(|| (needs_port && port.is_none()).then(|| format!("node {} has no known port", one.node.name)));
+        match reason {
+            Some(reason) => notes.push(format!("left out of the storm: {reason}")),
+            None => chosen.push(Node { client_port: port, ..one.node.clone() }),
+        }
+    }
+    if chosen.is_empty() {
+        let reasons: String = notes.iter().flat_map(|note| ["; ", note]).collect();
+        bail!(Usage(format!("the storm has no service to affect{reasons}")));
+    }
+    Ok((chosen, needs_network))
+}

@@ -22,11 +22,13 @@
 //! - `inject`: plans, commits, lists, renews, heals and flaps faults and partitions
 //! - `probe`: tests connectivity to a peer
 //! - `lab`: simulated hosts in namespaces, running real etcd
+//! - `session`: the privilege boundary, with its protocol, client and use of sudo
 //! - `cluster`: named nodes with their locations, addresses, health and leader
 //! - `quorum`: the public API for health checks
-//! - `ops`: operations on local and remote hosts
+//! - `ops`: operations in this process, on remote hosts or through sudo
+//! - `render`, `session::server`: reports as text and JSON; the requests of a session
 //! - `record`, `scenario`: records of runs; parsing, validating and running scenarios
-//! - `cli`: argument parsing, and text and JSON output
+//! - `cli`: argument parsing and printing
 #![cfg_attr(not(feature = "cli"), allow(dead_code, unused_imports, reason = "some of it is only for the command line"))]
 
 mod api;

@@ -1,33 +1,21 @@
 //! The command line: each subcommand parses its arguments, calls an operation and renders the report.
 
 mod args;
-mod doctor;
-mod drill;
-mod explain;
-mod generate;
-mod heal;
-mod hold;
-mod inject;
-mod lab;
-mod legacy;
+mod child;
+mod commands;
 mod logging;
 mod moment;
 mod out;
-mod parse;
 mod privileges;
-mod probe;
-mod quorum;
-mod renew;
-mod run;
 mod selection;
-mod status;
 
 use std::process::ExitCode;
 
 use anyhow::Result;
 
+use self::args::parse::{has_empty_command, parse, wrong_usage};
 use self::args::{Cli, Verb};
-use self::parse::{has_empty_command, parse, wrong_usage};
+use self::commands::{doctor, drill, explain, generate, heal, inject, lab, probe, quorum, renew, run, status};
 use self::selection::Selection;
 use crate::error::{Usage, exit_code};
 use crate::ops::NodeFailures;

@@ -3,17 +3,13 @@
 //! Each takes a typed request and returns a typed report. It works in this process, through remote sessions or through
 //! the root session. The command line, sessions and scenarios all call these functions. Nothing here prints.
 
-mod backend;
 mod doctor;
 mod dropped;
 mod executor;
-mod fault;
 mod handle;
 mod heal;
 mod health;
-mod injected;
-mod injection;
-mod partition;
+mod prepare;
 mod prepared;
 mod probe;
 mod remote;
@@ -29,11 +25,11 @@ mod verify;
 pub(crate) use doctor::{Finding, Severity, examine, example_fault};
 pub(crate) use dropped::DropReport;
 pub(crate) use executor::{Credentials, Executor};
-pub(crate) use fault::prepare_fault;
+pub(crate) use handle::commit_report::{CommitResult, Injected, InjectedPart};
 pub(crate) use handle::{FaultContext, FaultHandle};
 pub(crate) use heal::{FaultLocation, HealReport, heal};
 pub(crate) use health::{HealthWatch, QuorumReport};
-pub(crate) use injected::{CommitResult, Injected, InjectedPart};
+pub(crate) use prepare::fault::prepare_fault;
 pub(crate) use prepared::{Planned, PlannedPart, Prepared, no_start_time, wait_until};
 pub(crate) use probe::{prepare_single_probe, probe, probe_once};
 pub(crate) use remote::{NodeFailures, SessionReport, plan_part};

@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::backend::Backend;
+use super::handle::backend::Backend;
 use super::handle::{FaultContext, FaultHandle};
 use super::remote::RemotePlan;
 use super::sudo::{Call, Sudo, SudoFault};

@@ -1,8 +1,7 @@
 //! Scenarios: steps that happen to a distributed system, and what must then be true.
 //!
-//! `file` parses a scenario, and `plan` makes its random choices; `storm` and `drill` generate plans directly. `check`
-//! validates a plan before anything starts, and `run` executes it. `runner` holds the state of a run; `steps`,
-//! `command`, `condition`, `pick`, `restart` and `round` implement the steps on it.
+//! `file` parses a scenario and makes its random choices; `storm` and `drill` generate plans directly. `context` resolves
+//! the nodes and validates the plan. `run` executes it with `steps`, which share the `state` of the run.
 
 mod cleanup;
 mod context;

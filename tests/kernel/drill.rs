@@ -1,4 +1,4 @@
-//! The verdicts of `playdead drill` for scripted clients. `src/scenario/round/verdict_tests.rs` covers exact times.
+//! The verdicts of `playdead drill` for scripted clients. `src/scenario/steps/round/verdict_tests.rs` covers exact times.
 
 /// Prepends the servers and helpers of `drill.sh`.
 pub(crate) fn with_servers(script: &str) -> String {

@@ -178,7 +178,7 @@ impl Compiler<'_> {
         chain(REFUSE, None, self.by_age(Way::To, self.sparing_neighbours(rules)))
     }
 
-    /// Accepts the probes that query the peer for a connection's sequence numbers (`linux::tcp_kill`).
+    /// Accepts the probes that query the peer for a connection's sequence numbers (`linux::net::tcp_kill`).
     fn accept_probes(&self) -> Option<Rule> {
         self.speaks_for_others().then(|| rule([is_mark(FORGED_MARK), accept()]))
     }

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Error, Result, anyhow, bail};
 use jiff::Timestamp;
 
-use super::held_part::RemotePart;
+use super::node_fault::RemotePart;
 use crate::error::{ErrorReport, NameTaken, is_of};
 use crate::inject::{Dropped, HealedFault, Outcome};
 use crate::linux::thread::at_once;
 use crate::linux::timer;
-use crate::ops::backend::Backend;
-use crate::ops::injected::{CommitResult, HostCommit, Injected, InjectedPart};
+use crate::ops::handle::backend::Backend;
+use crate::ops::handle::commit_report::{CommitResult, HostCommit, Injected, InjectedPart};
 use crate::session::REPLY_TIMEOUT;
 use crate::session::protocol::nanos;
 

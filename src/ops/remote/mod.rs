@@ -5,14 +5,14 @@
 
 mod call;
 mod fault;
-mod held_part;
 mod host;
+mod host_plan;
 mod naming;
-mod part;
+mod node_fault;
 mod plan;
 
 pub(crate) use call::SessionReport;
 pub(super) use call::{Operation, call, call_all};
 pub(crate) use host::NodeFailures;
-pub(crate) use part::plan_part;
+pub(crate) use host_plan::plan_part;
 pub(super) use plan::{RemotePlan, prepare_fault, prepare_partition};

@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 
 use super::fault::RemoteFault;
-use super::held_part::{HELD_LEASE, RemotePart};
 use super::host::{Host, on_all};
+use super::host_plan::share_as_request;
 use super::naming::{free_name, retry_while_taken};
-use super::part::share_as_request;
+use super::node_fault::{HELD_LEASE, RemotePart};
 use crate::cluster::Node;
 use crate::error::Usage;
 use crate::fault::{FaultRequest, Lifetime, Partition, PartitionRequest};

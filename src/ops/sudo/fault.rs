@@ -8,8 +8,8 @@ use super::{Call, FaultCall, Sudo};
 use crate::error::ErrorReport;
 use crate::fault::Lifetime;
 use crate::inject::{FlapEvent, HealedFault, Outcome};
-use crate::ops::backend::Backend;
-use crate::ops::injected::Injected;
+use crate::ops::handle::backend::Backend;
+use crate::ops::handle::commit_report::Injected;
 
 pub(in crate::ops) struct SudoFault {
     sudo: Sudo,

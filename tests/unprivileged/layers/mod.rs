@@ -113,10 +113,10 @@ fn is_encoder(source: &Source) -> bool {
 }
 
 /// What a scenario's author wrote, and the plan that is made of it.
-const PLANNING: [&str; 4] = ["file", "plan", "text", "texts"];
+const PLANNING: [&str; 4] = ["mod", "plan", "describe", "variables"];
 
 fn is_pure(source: &Source) -> bool {
-    let is_planning = PLANNING.iter().any(|file| source.name == format!("src/scenario/{file}.rs"));
+    let is_planning = PLANNING.iter().any(|file| source.name == format!("src/scenario/file/{file}.rs"));
     (matches!(source.layer(), Some("fault" | "nft")) && !is_encoder(source)) || is_planning
 }
 
@@ -146,8 +146,8 @@ fn namespaces_are_entered_in_one_file() {
 
 #[test]
 fn unsafe_code_stands_in_exactly_these_files() {
-    let linux =
-        ["nat", "netns", "privilege", "process", "tap", "thread", "timer"].map(|name| format!("src/linux/{name}.rs"));
+    let linux = ["net/tap", "netlink/nat", "netns", "process/mod", "process/privilege", "thread", "timer"]
+        .map(|name| format!("src/linux/{name}.rs"));
     let expected = [&linux[..], &["src/nft/encode/object.rs".to_owned()]].concat();
     let has_unsafe = |source: &Source| source.paths().iter().any(|path| path.words == ["unsafe"]);
     let found: Vec<_> = sources().into_iter().filter(has_unsafe).map(|source| source.name).collect();
@@ -179,8 +179,13 @@ fn no_other_program_writes_rules_or_links_for_us() {
 #[test]
 fn a_shell_is_started_only_for_what_was_written_for_one() {
     // detect.rs starts nothing. It recognizes a shell in the command of a container.
-    let expected =
-        ["cli/hold.rs", "cluster/health/command.rs", "cluster/source/detect.rs", "cluster/via.rs", "scenario/job.rs"];
+    let expected = [
+        "cli/child.rs",
+        "cluster/health/command.rs",
+        "cluster/source/detect.rs",
+        "cluster/via.rs",
+        "scenario/cleanup/job.rs",
+    ];
     let expected = expected.map(|file| format!("src/{file}"));
     let starts = |source: &Source| {
         let text = blank(&source.text, false);

@@ -4,12 +4,12 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 
-use super::selection::Selection;
-use super::{out, privileges};
+use crate::cli::selection::Selection;
+use crate::cli::{out, privileges};
 use crate::ops::Search;
 use crate::render;
 
-pub(super) fn run(selection: &Selection, watch: bool, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn run(selection: &Selection, watch: bool, json: bool) -> Result<ExitCode> {
     let search = selection.search(Search::Everywhere);
     let executor = privileges::for_search(&selection.cluster, &search)?;
     out::watch(watch, json, || {

@@ -21,7 +21,7 @@ use crate::linux::thread::at_once;
 /// A member without a quorum needs a second to say so; a status should not take longer.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(900);
 
-pub(super) fn run(args: &LabArgs, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn run(args: &LabArgs, json: bool) -> Result<ExitCode> {
     // Without it nothing of a lab can be seen, and all of it would look dead.
     if !Rights::read()?.has(Capability::SysAdmin) {
         return Err(Missing("lab needs CAP_SYS_ADMIN to enter network namespaces; use sudo".into()).into());
@@ -91,7 +91,7 @@ fn exec(node: &Node, command: &[String]) -> Result<ExitCode> {
         ErrorKind::NotFound => (NOT_FOUND, "command not found".to_owned()),
         _ => (NOT_EXECUTABLE, failed.to_string()),
     };
-    super::out::error(&format!("cannot run {program} on {}: {why}", node.name));
+    crate::cli::out::error(&format!("cannot run {program} on {}: {why}", node.name));
     Ok(ExitCode::from(code))
 }
 

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use clap::CommandFactory;
 
-use super::args::Cli;
+use super::Cli;
 use crate::fault::Name;
 
 /// The long names and aliases of the options that take a value. Only legacy command lines pay for building this.

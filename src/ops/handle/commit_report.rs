@@ -24,7 +24,7 @@ pub(crate) struct Injected<'a> {
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct InjectedPart<'a> {
     pub(crate) place: String,
-    pub(super) namespace: Option<String>,
+    pub(in crate::ops) namespace: Option<String>,
     pub(crate) fault: Cow<'a, Fault>,
     /// False if the part has only replaced other faults.
     pub(crate) has_rules: bool,
@@ -43,10 +43,10 @@ pub(crate) struct CommitResult {
 /// The fields are documented in docs/json.md.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct HostCommit {
-    pub(super) node: String,
-    pub(super) committed_ms: Option<f64>,
-    pub(super) uncertain_ms: f64,
-    pub(super) lease_ends: Timestamp,
+    pub(in crate::ops) node: String,
+    pub(in crate::ops) committed_ms: Option<f64>,
+    pub(in crate::ops) uncertain_ms: f64,
+    pub(in crate::ops) lease_ends: Timestamp,
 }
 
 impl Injected<'_> {
@@ -67,7 +67,11 @@ impl Injected<'_> {
     }
 
     /// The packets of the fault that this commit has replaced in a namespace, if it has.
-    pub(super) fn final_count_of(&self, name: &Name, namespace: impl Fn() -> Option<String>) -> Option<Packets> {
+    pub(in crate::ops) fn final_count_of(
+        &self,
+        name: &Name,
+        namespace: impl Fn() -> Option<String>,
+    ) -> Option<Packets> {
         self.commits().find_map(|(part, commit)| {
             let (_, packets) = commit.replaced.iter().find(|(replaced, _)| replaced == name)?;
             (part.namespace == namespace()).then_some(*packets)

@@ -4,13 +4,13 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 
-use super::args::RenewArgs;
-use super::selection::Selection;
-use super::{moment, out, privileges};
+use crate::cli::args::RenewArgs;
+use crate::cli::selection::Selection;
+use crate::cli::{moment, out, privileges};
 use crate::ops::{RenewRequest, Search};
 use crate::render;
 
-pub(super) fn run(selection: &Selection, args: &RenewArgs, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn run(selection: &Selection, args: &RenewArgs, json: bool) -> Result<ExitCode> {
     let search = selection.search(Search::Nearby);
     let executor = privileges::for_search(&selection.cluster, &search)?;
     moment::check_and_wait(args.at)?;

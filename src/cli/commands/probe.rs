@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use indicatif::{ProgressBar, ProgressFinish};
 
-use super::args::ProbeArgs;
-use super::selection::Selection;
-use super::{hold, out, privileges};
+use crate::cli::args::ProbeArgs;
+use crate::cli::selection::Selection;
+use crate::cli::{child, out, privileges};
 use crate::cluster::suggest_nodes;
 use crate::error::shell_code;
 use crate::fault::Host;
@@ -20,7 +20,7 @@ use crate::ops::{self, Credentials, Place, ProbeCall, Search};
 use crate::probe::Ran;
 use crate::render::probe::{render, render_verdicts};
 
-pub(super) fn run(selection: &Selection, args: &ProbeArgs, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn run(selection: &Selection, args: &ProbeArgs, json: bool) -> Result<ExitCode> {
     let (Selection { cluster, places, .. }, request) = (selection, args.request());
     let of_all_faults = !args.peer.is_empty() && request.fault.is_empty();
     let call = ProbeCall { request: request.clone(), from: args.from.clone(), of_all_faults };
@@ -63,7 +63,7 @@ fn run_command(argv: &[OsString]) -> Ran {
     let started = Instant::now();
     let exit_code = match Command::new(&argv[0]).args(&argv[1..]).stdout(io::stderr()).status() {
         Ok(status) => shell_code(status),
-        Err(error) => hold::not_started(&argv[0], &error),
+        Err(error) => child::not_started(&argv[0], &error),
     };
     let argv = argv.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
     Ran { argv, ended_ms: (started.elapsed().as_secs_f64() * 1e6).round() / 1e3, exit_code }

@@ -4,8 +4,8 @@ use std::ffi::OsString;
 
 use anyhow::{Result, bail};
 
+use crate::cli::args::parse::{one_line, parse};
 use crate::cli::args::{CommitArgs, FaultCommand, TlsArgs, Verb};
-use crate::cli::parse::{one_line, parse};
 use crate::error::Usage;
 use crate::fault::{Lifetime, PartitionRequest};
 use crate::scenario::{FaultStep, Injection, ProbeStep, StepParser, Then, step_seed};

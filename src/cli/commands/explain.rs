@@ -7,8 +7,8 @@ use anyhow::{Context, Result};
 use clap::CommandFactory;
 use serde_json::{Value, json};
 
-use super::out;
 use crate::cli::args::Cli;
+use crate::cli::out;
 use crate::fault::symptoms::observation::Probe;
 use crate::fault::symptoms::signature::{Expect, allowed};
 use crate::fault::{BridgeReject, DelayLine, Device, Fault, Kind, Link, LinkKind, NetnsFacts};
@@ -16,7 +16,7 @@ use crate::nft::compile;
 use crate::ops::example_fault;
 use crate::render;
 
-pub(super) fn run(kind: &str, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn run(kind: &str, json: bool) -> Result<ExitCode> {
     let kind = Kind::plain(kind).context("unknown fault kind")?;
     if json {
         out::print_json(&document(kind))?;

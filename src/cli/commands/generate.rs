@@ -6,9 +6,9 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use clap::CommandFactory;
 
-use super::out;
+use crate::cli::out;
 
-pub(super) fn run(what: &Generate) -> Result<ExitCode> {
+pub(in crate::cli) fn run(what: &Generate) -> Result<ExitCode> {
     let mut command = Cli::command();
     match what {
         Generate::Man { dir: None } => {

@@ -4,16 +4,16 @@ use std::process::ExitCode;
 
 use anyhow::{Result, bail};
 
-use super::args::{QuorumArgs, TlsArgs, entries};
-use super::selection::Selection;
-use super::{out, privileges};
+use crate::cli::args::{QuorumArgs, TlsArgs, entries};
+use crate::cli::selection::Selection;
+use crate::cli::{out, privileges};
 use crate::cluster::{Cluster, EtcdCluster, Node, Observer, OtherNames, Snapshot, check_health, stateful_set_deadlock};
 use crate::error::Usage;
 use crate::fault::{Host, Members, PeerSpec};
 use crate::ops::{Credentials, HealthRequest, Place, QuorumReport, Targets};
 use crate::render::quorum::render;
 
-pub(super) fn run(selection: Selection, args: &QuorumArgs, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn run(selection: Selection, args: &QuorumArgs, json: bool) -> Result<ExitCode> {
     if let [url, others @ ..] = &entries(&args.endpoints)[..] {
         return of_etcd_url(&selection, url, others, args, json);
     }

@@ -7,10 +7,11 @@ use std::process::ExitCode;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, FromArgMatches};
 
-use super::args::{Cli, reject_trailing_comma};
-use super::{legacy, out};
+use super::legacy;
+use super::{Cli, reject_trailing_comma};
+use crate::cli::out;
 
-pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
+pub(in crate::cli) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
     let mut arguments = move_subcommand_first(arguments.into_iter().collect());
     legacy::rewrite_verify(&mut arguments);
     let mut matches = Cli::command().try_get_matches_from(arguments)?;
@@ -49,13 +50,13 @@ fn move_subcommand_first(mut args: Vec<OsString>) -> Vec<OsString> {
 
 /// Detects `--` with no command after it. Clap ignores that, so `-- $CMD` with an empty variable would inject a
 /// permanent fault.
-pub(super) fn has_empty_command(args: impl ExactSizeIterator<Item = OsString>) -> bool {
+pub(in crate::cli) fn has_empty_command(args: impl ExactSizeIterator<Item = OsString>) -> bool {
     let last = args.len().checked_sub(1);
     args.enumerate().find(|(_, arg)| arg == "--").is_some_and(|(index, _)| Some(index) == last)
 }
 
 /// Prints help and version output unchanged, and errors as one line like all other playdead errors.
-pub(super) fn wrong_usage(error: &clap::Error) -> ExitCode {
+pub(in crate::cli) fn wrong_usage(error: &clap::Error) -> ExitCode {
     if matches!(
         error.kind(),
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
@@ -116,7 +117,7 @@ fn suggestion(error: &clap::Error, options: &[clap::Arg]) -> String {
 }
 
 /// Joins clap's error message into one line, without the usage text and tips.
-pub(super) fn one_line(error: &clap::Error) -> String {
+pub(in crate::cli) fn one_line(error: &clap::Error) -> String {
     let text = error.to_string();
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     let message: Vec<_> =

@@ -12,10 +12,10 @@ use anyhow::Result;
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
-pub(super) use self::steps::PARSER;
-use super::out;
-use super::selection::{Selection, find_nodes_file};
+pub(in crate::cli) use self::steps::PARSER;
 use crate::cli::args::{PlayArgs, RunArgs, StormArgs};
+use crate::cli::out;
+use crate::cli::selection::{Selection, find_nodes_file};
 use crate::error::Usage;
 use crate::fault::Overrides;
 use crate::linux::process::privilege::{Privilege, sudo_user};
@@ -31,12 +31,12 @@ use crate::scenario::{self, CancelToken, Ended, ScenarioContext, Storm, Writes, 
 /// group.
 const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);
 
-pub(super) fn run(selection: &Selection, args: &RunArgs, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn run(selection: &Selection, args: &RunArgs, json: bool) -> Result<ExitCode> {
     run_plan(selection, &args.file, None, &args.play, json)
 }
 
 /// Runs a scenario generated from a seed.
-pub(super) fn storm(selection: &Selection, args: &StormArgs, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn storm(selection: &Selection, args: &StormArgs, json: bool) -> Result<ExitCode> {
     let command = Some(shell_command(&args.command)?).filter(|command| !command.is_empty());
     let StormArgs { every, lasts, quiet_end, require_hits, .. } = *args;
     let (node, kinds) = (args.node.clone(), args.kinds.clone());
@@ -118,7 +118,7 @@ fn run_plan(
 }
 
 /// Runs the cleanup process of a scenario, and reports on stderr what it could not restore.
-pub(super) fn guard() -> ExitCode {
+pub(in crate::cli) fn guard() -> ExitCode {
     for error in scenario::guard() {
         out::error(&format!("scenario cleanup failed: {error:#}"));
     }

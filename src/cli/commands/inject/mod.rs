@@ -11,10 +11,10 @@ use std::time::Instant;
 use anyhow::{Context, Result, bail, ensure};
 
 use self::held::HeldFault;
-use super::args::{CommitArgs, FaultCommand, PartitionArgs, TlsArgs};
-use super::hold::Command;
-use super::selection::Selection;
-use super::{moment, out, privileges};
+use crate::cli::args::{CommitArgs, FaultCommand, PartitionArgs, TlsArgs};
+use crate::cli::child::Command;
+use crate::cli::selection::Selection;
+use crate::cli::{moment, out, privileges};
 use crate::cluster::{Cluster, Role};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, Kind, Lifetime, Loss, LossScope, time};
@@ -25,7 +25,7 @@ use crate::render::fault::HeldUntil;
 use crate::render::{self, flap};
 use crate::session::sudo;
 
-pub(super) fn fault(
+pub(in crate::cli) fn fault(
     selection: &Selection,
     &FaultCommand { kind, args, then }: &FaultCommand,
     json: bool,
@@ -52,7 +52,7 @@ pub(super) fn fault(
     Invocation { seed, then, local_only, ..Invocation::new(cluster, subject, commit, json)? }.run()
 }
 
-pub(super) fn partition(selection: Selection, args: &PartitionArgs, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn partition(selection: Selection, args: &PartitionArgs, json: bool) -> Result<ExitCode> {
     if args.tls != TlsArgs::default() && !args.kube.is_given() {
         bail!(Usage("--cacert, --cert and --key apply only to --kube; for nodes, set them in the nodes file".into()));
     }

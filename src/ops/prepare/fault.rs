@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use anyhow::Result;
 
-use super::handle::FaultContext;
-use super::prepared::{Plans, Prepared};
-use super::remote;
-use super::targets::Targets;
 use crate::cluster::{Cluster, Node, resolve_peer, suggest_nodes};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, PeerSpec};
 use crate::inject::{NetnsTarget, PlanOptions, Sockets, plan_fault};
+use crate::ops::handle::FaultContext;
+use crate::ops::prepared::{Plans, Prepared};
+use crate::ops::remote;
+use crate::ops::targets::Targets;
 
 /// Resolves the peers, compiles the fault for each target and runs the safety checks. Changes nothing.
 pub(crate) fn prepare_fault(

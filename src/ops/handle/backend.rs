@@ -1,10 +1,10 @@
-//! What a [`FaultHandle`](super::FaultHandle) needs from the holder of a fault, and how this process provides it.
+//! What a [`FaultHandle`](crate::ops::FaultHandle) needs from the holder of a fault, and how this process provides it.
 
 use std::borrow::Cow;
 
 use anyhow::{Error, Result};
 
-use super::injected::{CommitResult, Injected, InjectedPart};
+use super::commit_report::{CommitResult, Injected, InjectedPart};
 use crate::inject::{FlapEvent, Handle, HealedFault, Outcome};
 
 /// This process, sessions on remote nodes, or the root session. [`Handle`] documents the methods.

@@ -4,20 +4,20 @@ use std::sync::Arc;
 
 use anyhow::{Result, bail};
 
-use super::handle::FaultContext;
-use super::prepared::{Plans, Prepared};
-use super::remote;
-use super::request::PrepareOptions;
-use super::subject::holder;
-use super::targets::not_remote;
 use crate::cluster::{Cluster, HEALTH_TIMEOUT, Node, Presence, Question, ResolvedNode, Role, check_health};
 use crate::error::Usage;
 use crate::fault::{FlapSchedule, Partition, PartitionExtent, PartitionRequest, Sides};
 use crate::inject::{NetnsTarget, Sockets, plan_partition, read};
 use crate::linux::netlink::nft::Nft;
+use crate::ops::handle::FaultContext;
+use crate::ops::prepared::{Plans, Prepared};
+use crate::ops::remote;
+use crate::ops::request::PrepareOptions;
+use crate::ops::subject::holder;
+use crate::ops::targets::not_remote;
 
 /// Compiles the partition for each namespace and runs the safety checks. Changes nothing.
-pub(super) fn prepare_partition(
+pub(in crate::ops) fn prepare_partition(
     cluster: &Arc<Cluster>,
     request: &PartitionRequest,
     flap: Option<FlapSchedule>,

@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use super::Invocation;
 use super::held::HeldFault;
-use crate::cli::hold::{Command, Running};
+use crate::cli::child::{Command, Running};
 use crate::cli::out;
 use crate::error::{NOT_EXECUTABLE, NOT_FOUND};
 use crate::inject::{Cause, EarlyEnd, Outcome, Verdict};

@@ -4,13 +4,13 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 
-use super::args::{HealArgs, entries};
-use super::selection::Selection;
-use super::{moment, out, privileges};
+use crate::cli::args::{HealArgs, entries};
+use crate::cli::selection::Selection;
+use crate::cli::{moment, out, privileges};
 use crate::ops::{HealRequest, Search};
 use crate::render;
 
-pub(super) fn run(selection: &Selection, args: &HealArgs, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn run(selection: &Selection, args: &HealArgs, json: bool) -> Result<ExitCode> {
     // With remote nodes, `--everywhere` must not heal this host instead.
     let is_everywhere = args.everywhere && !selection.places.iter().any(|place| place.is_remote(&selection.cluster));
     let search = if is_everywhere { Search::Everywhere } else { selection.search(Search::Nearby) };

@@ -10,10 +10,10 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::args::DrillArgs;
 use super::run::{PARSER, cancel_on_signals, print_plan, shell_command};
-use super::selection::Selection;
-use super::{hold, out, privileges};
+use crate::cli::args::DrillArgs;
+use crate::cli::selection::Selection;
+use crate::cli::{child, out, privileges};
 use crate::error::Usage;
 use crate::inject::Selector;
 use crate::linux::process::privilege::sudo_user;
@@ -26,10 +26,10 @@ use crate::session::sudo;
 const DEFAULT_DELAY: Duration = Duration::from_millis(500);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) fn run(selection: &Selection, args: &DrillArgs, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -> Result<ExitCode> {
     let mut drill = drill(selection, args)?;
     drill.check().map_err(Usage)?;
-    let privilege = hold::privilege(args.user.as_deref(), args.privileged)?;
+    let privilege = child::privilege(args.user.as_deref(), args.privileged)?;
     let cluster = &selection.cluster;
     let is_remote = drill.places.iter().any(|place| place.is_remote(cluster));
     if !args.dry_run && !is_remote && (args.privileged || args.user.is_some() || args.inside) {
@@ -78,7 +78,7 @@ pub(super) fn run(selection: &Selection, args: &DrillArgs, json: bool) -> Result
 }
 
 fn drill(selection: &Selection, args: &DrillArgs) -> Result<Drill> {
-    hold::check_program(&args.command)?;
+    child::check_program(&args.command)?;
     if args.delay.is_some() && !args.kinds.contains(&DrillKind::Slow) {
         bail!(Usage("--delay applies only to slow; add slow to --kinds".into()));
     }

@@ -1,11 +1,14 @@
 //! Resolves the nodes and roles of a fault or a partition, and prepares it.
 
+pub(super) mod fault;
+pub(super) mod partition;
+
 use std::sync::Arc;
 
 use anyhow::Result;
 
-use super::fault::prepare_fault;
-use super::partition::{involves_remote_node, prepare_partition};
+use self::fault::prepare_fault;
+use self::partition::{involves_remote_node, prepare_partition};
 use super::prepared::Prepared;
 use super::request::{Injection, PrepareOptions, Subject};
 use super::subject::{resolve_subjects, roles};

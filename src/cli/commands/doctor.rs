@@ -4,11 +4,11 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 
-use super::privileges;
-use super::selection::Selection;
+use crate::cli::privileges;
+use crate::cli::selection::Selection;
 use crate::render;
 
-pub(super) fn run(Selection { cluster, places, .. }: &Selection, json: bool) -> Result<ExitCode> {
+pub(in crate::cli) fn run(Selection { cluster, places, .. }: &Selection, json: bool) -> Result<ExitCode> {
     let findings = privileges::for_doctor(cluster, places)?.doctor(places.clone())?;
     render::doctor::render(&findings).print(json)
 }

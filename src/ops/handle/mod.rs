@@ -1,12 +1,15 @@
 //! One handle for an active fault, whether this process, remote sessions or the root session hold it.
 
+pub(super) mod backend;
+pub(super) mod commit_report;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::{Error, Result};
 
-use super::backend::Backend;
-use super::injected::Injected;
+use self::backend::Backend;
+use self::commit_report::Injected;
 use super::stale::moved_peers;
 use crate::cluster::Cluster;
 use crate::fault::Partition;

@@ -33,6 +33,7 @@ has_suffixes() {
 
 is_intact() {
   ends 0 playdead status
+  # shellcheck disable=SC2154 # `ends` sets it.
   case $said in *INCOMPLETE*) echo "$said"; exit 1 ;; esac
 }
 

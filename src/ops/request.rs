@@ -173,7 +173,7 @@ pub(crate) enum Subject {
 pub(crate) struct PrepareOptions {
     /// The plan is only shown, so it must also work without privileges.
     pub(crate) dry_run: bool,
-    /// A step of a scenario calls namespaces by the names of their nodes.
+    /// Labels namespaces with node names, and omits command-line hints from errors.
     pub(crate) is_step: bool,
     /// A feature that rules out remote nodes.
     #[serde(skip)]

@@ -117,7 +117,7 @@ pub(super) fn describe(cluster: &Cluster, surveyed: &[Surveyed]) -> Vec<FaultSta
     faults_of(surveyed).map(describe).collect()
 }
 
-/// Only with `is_whole_cluster` can a missing share be told from one on a node that was not queried.
+/// Reports missing shares only if all nodes were queried.
 pub(super) fn remote_status(nodes: &[Node], is_whole_cluster: bool) -> StatusReport {
     let (replies, errors) = call_all::<StatusReport>(nodes, &Operation::Status {}, LOGIN_TIMEOUT);
     let caveats = replies.iter().flat_map(|reply| reply.notes.clone()).collect();

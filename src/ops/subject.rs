@@ -7,7 +7,7 @@ use crate::cluster::{Cluster, HEALTH_TIMEOUT, Node, Role, check_health};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, Host, PeerSpec, Ports};
 
-/// Returns the request and its places with node names instead of roles, and instead of peers that mean the target.
+/// Replaces roles, and peers that mean the target itself, by node names.
 pub(crate) fn resolve_subjects(
     cluster: &Cluster,
     request: &FaultRequest,
@@ -56,7 +56,7 @@ pub(crate) fn resolve_roles<'a>(
     Ok(())
 }
 
-/// Does what a root session must not: logs in to remote nodes, to find their addresses and roles.
+/// Resolves the addresses and roles of remote nodes in the caller, because the root session must not log in to them.
 pub(super) fn resolve_remote_peers(cluster: &Cluster, peers: &mut Vec<PeerSpec>, seed: u64) -> Result<()> {
     if !cluster.has_remote_nodes() {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Scenarios: steps that happen to a distributed system, and what must then be true.
+//! Scenarios: sequences of faults, commands and expectations for a cluster.
 //!
 //! `file` parses a scenario and makes its random choices; `storm` and `drill` generate plans directly. `context` resolves
 //! the nodes and validates the plan. `run` executes it with `steps`, which share the `state` of the run.

@@ -59,7 +59,7 @@ impl Selection {
         }
     }
 
-    /// The file of `--nodes`, if no place is named. A file that was only found never decides where a command acts.
+    /// The `--nodes` file, if no target is given. An auto-discovered file never selects targets.
     fn implied_by_file(&self) -> Option<&NodesFile> {
         self.file.as_ref().filter(|file| !file.is_found && self.places.is_empty())
     }

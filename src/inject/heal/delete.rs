@@ -1,4 +1,4 @@
-//! Takes faults away, in one namespace or from the same moment on in many.
+//! Deletes faults from one or more namespaces at the same time.
 
 use std::collections::HashMap;
 use std::time::Instant;
@@ -16,14 +16,14 @@ use crate::linux::thread::{at_most, threads_for};
 use crate::nft::Family;
 use crate::nft::encode::{Builder, Finalized, family, parse_chain, request_chains};
 
-/// Where faults are to go, and which.
+/// A namespace and the faults to delete from it.
 pub(crate) struct Site<'a> {
     pub(crate) ns: &'a NetNs,
     pub(crate) nft: &'a Nft,
     pub(crate) is_meant: Box<dyn Fn(&ActiveFault) -> bool + Sync + 'a>,
 }
 
-/// What came of one site.
+/// The result for one namespace.
 #[derive(Default)]
 pub(crate) struct Removed {
     /// Those that are gone, with their hits.
@@ -32,8 +32,8 @@ pub(crate) struct Removed {
     pub(crate) failed: Option<Error>,
 }
 
-/// Lets all packets pass everywhere at one moment, and then deletes the tables, until the kernel shows none left. What
-/// somebody else has taken away before is not among them; what another process holds stays. What has expired goes as well.
+/// Deactivates the faults in all namespaces at the same time, then deletes their tables and any expired ones. Skips
+/// tables that another process holds, and does not report faults that were already gone.
 pub(crate) fn remove(sites: &[Site]) -> Vec<Removed> {
     let until = Instant::now() + RACE_TIMEOUT;
     let threads = threads_for(sites.len());
@@ -55,7 +55,7 @@ pub(crate) fn remove(sites: &[Site]) -> Vec<Removed> {
         for (index, deleted) in indices.into_iter().zip(at_most(threads, delete.collect())) {
             match deleted {
                 Ok(faults) => removed[index].faults.extend(faults),
-                // Somebody else was faster with some of it, or it is not known what came of it: the next look tells.
+                // Another process changed the tables, or the reply was lost; read them again.
                 Err(error) if (is_race(&error) || error.is::<Unanswered>()) && Instant::now() < until => {}
                 Err(error) => {
                     removed[index].failed = Some(error);
@@ -119,7 +119,7 @@ impl<'a> Round<'a> {
     }
 }
 
-/// Deletes what has expired: every packet still passes its rules. Whoever changes rules in a namespace does so.
+/// Deletes expired faults, whose rules packets still traverse. Every change to a namespace's rules does this.
 pub(crate) fn sweep(nft: &Nft) -> Result<()> {
     let mut batch = Builder::new(0);
     // One may be made anew by the same name meanwhile.

@@ -1,4 +1,4 @@
-//! Rules and programs of others that see a packet before a fault's rules do, or lead it round them.
+//! Finds other rules and programs that see packets before playdead's rules, or bypass them.
 
 use anyhow::Result;
 
@@ -11,7 +11,7 @@ use crate::linux::process::rights::legacy_tables;
 use crate::nft::FIRST;
 use crate::nft::encode::{ChainInfo, HookInfo, parse_chain, parse_flowtable, request_chains, request_flowtables};
 
-/// Hooks at which faults judge first: `NFPROTO_*`, its name, the number that the hook has in that family, its name.
+/// Hooks where faults must run first: family, family name, hook number and hook name.
 const HOOKS: [(u8, &str, u32, &str); 12] = [
     (1, "inet", 0, "prerouting"),
     (1, "inet", 3, "output"),
@@ -27,7 +27,7 @@ const HOOKS: [(u8, &str, u32, &str); 12] = [
     (7, "bridge", 0, "prerouting"),
 ];
 
-/// Needs the right to read rules.
+/// Needs `CAP_NET_ADMIN`.
 pub(super) fn look(nft: &Nft) -> Result<Vec<Finding>> {
     let ours: Vec<_> = read(nft)?.iter().map(|fault| fault.name.table()).collect();
     let chains = nft.dump(&request_chains())?;
@@ -86,7 +86,7 @@ fn flowtables(nft: &Nft) -> Result<Vec<Finding>> {
     Ok(findings)
 }
 
-/// The old iptables: not part of nftables, so only their names are known.
+/// Legacy iptables tables are outside nftables, so only their names are available.
 pub(super) fn legacy(place: &NetnsTarget) -> Result<Option<Finding>> {
     let what = "legacy iptables";
     let Some(tables) = legacy_tables(&place.ns)? else { return Ok(None) };

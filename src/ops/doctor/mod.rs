@@ -86,7 +86,7 @@ pub(crate) fn examine(target: &NetnsTarget) -> Result<Vec<Finding>> {
     Ok(labelled(look(target)?, &target.label))
 }
 
-/// Sends no `hello`, which fails on a host that lacks the privileges in question.
+/// Skips `hello`, which fails without the privileges that doctor checks.
 fn examine_remote(node: &Node) -> Result<Vec<Finding>> {
     Ok(labelled(node.start_session()?.request(&Request::Doctor, LOGIN_TIMEOUT)?, &node.name))
 }
@@ -144,7 +144,7 @@ fn kernel_level(support: KernelSupport) -> Vec<Finding> {
     [level.costs("playdead uses fallback rules")].into_iter().chain(support.missing().map(describe)).collect()
 }
 
-/// What the kernel says to the rules of a fault, by a transaction that it checks and does not do.
+/// Validates a fault's rules with a dry-run transaction.
 fn refusal(nft: &Nft, fault: &Fault, facts: &NetnsFacts) -> Result<Option<Refused>> {
     let mut trial = Builder::new(facts.loopback);
     trial.add(&compile(fault, facts));

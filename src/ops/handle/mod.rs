@@ -129,7 +129,7 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
         }
     }
 
-    /// The quick half of [`heal`](Self::heal), for a caller that ends several faults at once.
+    /// Removes the rules without the slow restart and DNS checks of [`heal`](Self::heal).
     pub(crate) fn remove_rules(&mut self) {
         self.backend.remove_rules();
     }

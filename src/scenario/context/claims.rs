@@ -165,7 +165,7 @@ pub(in crate::scenario) struct Steady {
 }
 
 impl Steady {
-    /// Returns the `problems`, or else a complaint until there have been none for `duration`.
+    /// Returns `problems`, or a note that the state is not yet stable until `duration` has passed without any.
     pub(in crate::scenario) fn observe(
         &mut self,
         snapshot: &Snapshot,

@@ -174,7 +174,7 @@ pub(crate) enum Order {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum ReadyCheck {
-    /// The cluster answers through it.
+    /// The node can serve a cluster request.
     Quorum,
     /// It reaches enough others for a quorum.
     Able,
@@ -294,7 +294,7 @@ pub(crate) enum Test {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ClusterTest {
     pub(crate) claims: Vec<(Claim, Names)>,
-    /// The cluster answers through every member, and neither leader nor term have changed for so long.
+    /// Every member serves requests, and the leader and term have been stable for this duration.
     pub(crate) steady: Option<Duration>,
     /// The node to check from. By default, each member is checked from its own namespace.
     pub(crate) from: Option<String>,

@@ -31,7 +31,7 @@ pub(super) struct Steps<'a> {
     baseline: Option<Baseline>,
     /// Why a storm first skipped a step.
     skip_reason: Option<&'static str>,
-    /// One line per failure, those of steps first.
+    /// One line per failed step.
     pub(super) failures: Vec<String>,
 }
 

@@ -11,7 +11,7 @@ use crate::render::table;
 use crate::scenario::Ended;
 
 const COLUMNS: usize = 100;
-/// What the other columns leave for the error message.
+/// Width left for the error message column.
 const MESSAGE_CHARS: usize = 36;
 const INDENT: &str = "  ";
 

@@ -129,7 +129,7 @@ impl<'a> Invocation<'a> {
         Ok(prepared)
     }
 
-    /// Returns the signals since just before the commit, so that none ends the process between a commit and its rollback.
+    /// Catches signals before the commit, so that none can prevent a rollback, and returns their queue.
     fn inject(&self, end: HeldUntil) -> Result<(HeldFault, Signals)> {
         let (prepared, mut signals) = (self.prepare()?, None);
         let mut handle = if let Some(start) = self.args.at {

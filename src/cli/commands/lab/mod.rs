@@ -18,11 +18,11 @@ use crate::lab::{self, DEFAULT_NAME, Layout, Node, Options};
 use crate::linux::process::rights::{Capability, Rights};
 use crate::linux::thread::at_once;
 
-/// A member without a quorum needs a second to say so; a status should not take longer.
+/// A member without a quorum takes a second to report it; `lab status` does not wait that long.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(900);
 
 pub(in crate::cli) fn run(args: &LabArgs, json: bool) -> Result<ExitCode> {
-    // Without it nothing of a lab can be seen, and all of it would look dead.
+    // Without `CAP_SYS_ADMIN`, every node would appear dead.
     if !Rights::read()?.has(Capability::SysAdmin) {
         return Err(Missing("lab needs CAP_SYS_ADMIN to enter network namespaces; use sudo".into()).into());
     }
@@ -63,7 +63,7 @@ fn run_up(args: &UpArgs, name: &str, json: bool) -> Result<ExitCode> {
     show::made(name, &made.nodes, quorum_after).print(json)
 }
 
-/// Only the lab that is named goes, or the default one: the second of two `down`s shall not find another.
+/// Removes only the named or default lab, so that a second `down` cannot remove another.
 fn run_down(name: &str, purge: bool, json: bool) -> Result<ExitCode> {
     let removed = lab::down(name, purge)?;
     show::removed(name, &removed).print(json)
@@ -82,8 +82,8 @@ fn run_status(lab: Option<&str>, json: bool) -> Result<ExitCode> {
     show::status(&all).print(json)
 }
 
-/// Becomes the command. A thread that calls `execve` takes the whole process along, into its own namespaces; so
-/// signals, the terminal and the exit code need no passing on.
+/// Replaces this process with the command. `execve` keeps the calling thread's namespaces, so signals and the exit code
+/// need no forwarding.
 fn exec(node: &Node, command: &[String]) -> Result<ExitCode> {
     let [program, arguments @ ..] = command else { bail!("lab exec needs a command after --") };
     let failed = node.namespace()?.run_with_etc(|| Command::new(program).args(arguments).exec())?;
@@ -95,7 +95,7 @@ fn exec(node: &Node, command: &[String]) -> Result<ExitCode> {
     Ok(ExitCode::from(code))
 }
 
-/// All at the same time, so that a quorum goes or comes back as a whole; every one is tried.
+/// Acts on all nodes concurrently, so that a quorum is lost or regained at once. Continues after an error.
 fn on_each(
     nodes: &Nodes,
     lab: Option<&str>,

@@ -1,4 +1,4 @@
-//! What `playdead lab` prints: text for people, and JSON whose fields are only ever added to.
+//! Renders the output of `playdead lab` as text or JSON. JSON fields are never removed.
 
 use std::fmt::Write as _;
 use std::net::IpAddr;
@@ -14,7 +14,7 @@ use crate::render::{FORMAT, Rendered, table};
 pub(super) struct Status {
     pub(super) lab: String,
     pub(super) nodes: Vec<NodeStatus>,
-    /// What the agent sees, if there is one.
+    /// The agent's view of the members, if the lab has an agent.
     pub(super) seen: Option<Snapshot>,
 }
 
@@ -23,7 +23,7 @@ impl Status {
         self.seen.as_ref().is_some_and(|seen| !seen.with_quorum().is_empty())
     }
 
-    /// What the agent sees of a member: one word, and more where it does not answer.
+    /// A member's state as seen by the agent, with details if it does not respond.
     fn health(&self, member: &str) -> (&'static str, Option<&str>) {
         let view = self.seen.as_ref().and_then(|seen| seen.view(member, Some("agent")));
         match view.map(|view| (&view.answer.live, view.quorum())) {

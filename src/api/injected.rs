@@ -69,6 +69,7 @@ impl InjectedFault {
 
     /// Describes each way in which the fault has ended so far, such as a restarted container or rules that another
     /// process has removed. A container that has only stopped is not listed, because no traffic escapes through it.
+    /// Only [`finish`](Self::finish) detects a host name that has moved to another address.
     pub fn early_ends(&self) -> Vec<String> {
         match self.fault.outcome() {
             Ok(outcome) => outcome.early_ends.iter().map(ToString::to_string).collect(),
@@ -109,6 +110,8 @@ impl InjectedFault {
     /// # Ok(())
     /// # }
     /// ```
+    ///
+    /// A fault whose lease has run out counts as removed if another injection has since deleted its tables.
     ///
     /// # Errors
     /// Fails if the kernel rejects the removal, or if flapping has failed.

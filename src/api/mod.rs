@@ -240,7 +240,8 @@ impl Fault {
         self
     }
 
-    /// Sets the name in `playdead status`. By default it is derived from the kind and the peers.
+    /// Sets the name in `playdead status`. By default it is derived from the kind and the peers, with a suffix such as
+    /// `-2` if another holder has that name.
     #[must_use]
     pub fn name(self, name: impl Into<String>) -> Self {
         Self { name: Some(name.into()), ..self }
@@ -254,7 +255,8 @@ impl Fault {
         self
     }
 
-    /// Replaces faults that have the same name or match some of the same packets.
+    /// Replaces faults that have the same name or match some of the same packets, unless they are held through this
+    /// library.
     #[must_use]
     pub fn replace(mut self) -> Self {
         self.request.replace = true;

@@ -70,7 +70,7 @@ impl<'a> Partition<'a> {
         Self { name: Some(name.into()), ..self }
     }
 
-    /// Replaces faults that have the same name or overlap, unless they are held without a lease.
+    /// Replaces faults that have the same name or overlap, unless they are held through this library.
     #[must_use]
     pub fn replace(mut self) -> Self {
         self.overrides.replace = true;

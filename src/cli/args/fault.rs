@@ -197,12 +197,14 @@ pub(crate) struct CommitArgs {
     pub(crate) after: Option<Duration>,
     /// Name the fault, for use with heal and renew.
     ///
-    /// The default name is derived from the fault kind and its peers or groups.
+    /// The default name is derived from the fault kind and its peers or groups. It gets a suffix such as -2 if another
+    /// process holds a fault with that name.
     #[arg(long, value_name = "NAME")]
     pub(crate) name: Option<Name>,
     /// Replace faults that overlap or have the same name.
     ///
-    /// Two faults overlap if a packet can match both.
+    /// Two faults overlap if a packet can match both. If another playdead process holds the old fault, it heals that
+    /// fault, and its COMMAND keeps running.
     #[arg(long)]
     pub(crate) replace: bool,
     /// Print the nftables rules without applying them.
@@ -341,11 +343,7 @@ pub(crate) struct CommandArgs {
     ///
     /// Start playdead without sudo to run COMMAND with your user, PATH and environment. playdead then manages the rules
     /// through `sudo playdead session`, which may prompt for a password on a terminal. If sudo refuses, playdead prints
-    /// the sudoers line to add and exits with code 4.
-    ///
-    /// You still need the sudo prefix for --privileged, --user, a --then command that needs root, a namespace path
-    /// (even on an unused node in the nodes file), a container that you cannot inspect, or a mix of local and remote
-    /// targets.
+    /// the sudoers line to add and exits with code 4. If an option needs a sudo prefix, it prints the command to run.
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
     /// Run COMMAND as this user, without capabilities.
@@ -361,7 +359,8 @@ pub(crate) struct CommandArgs {
     /// Exit with 3 if no packet matched the fault during COMMAND.
     ///
     /// This catches tests that pass without contacting the peer. playdead also exits with 3 if the fault ended early,
-    /// e.g. because a node restarted. If COMMAND fails, its exit code takes precedence.
+    /// e.g. because a node restarted or another process replaced the fault. If playdead itself failed to keep the fault
+    /// active, it exits with 3 even without this option. If COMMAND fails, its exit code takes precedence.
     #[arg(long, requires = "command")]
     pub(crate) require_hits: bool,
 }
@@ -399,7 +398,8 @@ pub(crate) struct DeadProcessArgs {
 pub(crate) struct HushArgs {
     /// Shell command that stops the process.
     ///
-    /// It runs with `sh -c` and playdead's privileges as soon as the fault is active. If it fails, the fault is healed.
+    /// It runs with `sh -c` as soon as the fault is active: as you, or as root with a sudo prefix. If it fails, the
+    /// fault is healed.
     #[arg(long, value_name = "COMMAND", conflicts_with = "up")]
     pub(crate) then: Option<OsString>,
     #[command(flatten)]

@@ -54,8 +54,8 @@ pub(crate) use storm::StormArgs;
 /// playdead injects faults as nftables rules in a network namespace: the current one by default, or that of a
 /// container, pod or node. It requires Linux 5.10 or later and is most exact on 5.16 or later.
 ///
-/// A fault or partition with `-- COMMAND` calls sudo itself and runs COMMAND as you, and so does drill. Use sudo for
-/// other subcommands that read or change rules on this host.
+/// playdead calls sudo itself for the rules, and runs COMMAND as you. Whatever needs a sudo prefix, such as lab or a
+/// scenario on local nodes, exits with 4 and prints the command to run.
 ///
 /// Use `playdead SUBCOMMAND -h` for a summary and `playdead SUBCOMMAND --help` for all options.
 #[derive(Debug, Parser)]
@@ -63,9 +63,9 @@ pub(crate) use storm::StormArgs;
 #[command(subcommand_value_name = "SUBCOMMAND", subcommand_help_heading = "Subcommands")]
 #[command(after_help = "Examples:
   playdead dead-host 10.0.0.12 -- ./test
-  sudo playdead dead-process db1:5432 --for 30s
+  playdead dead-process db1:5432 --for 30s
 
-A fault with `-- COMMAND` calls sudo itself. Use sudo for other subcommands that access rules.
+playdead calls sudo itself, or prints the command to run if it needs a sudo prefix.
 
 Exit codes (with `-- COMMAND`, the command's exit code is passed on):
   0  success
@@ -97,7 +97,7 @@ pub(crate) enum Verb {
     #[command(alias = "deadhost")]
     #[command(after_help = "Examples:
   playdead dead-host 10.0.0.12 --require-hits -- ./test
-  sudo playdead dead-host db1 --container client --for 30s")]
+  playdead dead-host db1 --container client --for 30s")]
     DeadHost(DeadHostArgs),
     /// Simulate a killed process: refuse and close its connections.
     ///
@@ -106,7 +106,7 @@ pub(crate) enum Verb {
     /// and on other ports. If the process is in the target namespace, its other listening ports fail too.
     #[command(after_help = "Examples:
   playdead dead-process 10.0.0.12:2379 -- ./test
-  sudo playdead dead-process db1:5432 --open-connections reset --for 30s")]
+  playdead dead-process db1:5432 --open-connections reset --for 30s")]
     DeadProcess(DeadProcessArgs),
     /// Hide a process's exit, so clients time out as if its host died.
     ///
@@ -116,7 +116,7 @@ pub(crate) enum Verb {
     /// Inject the fault before you stop the process, or pass the stop command to --then.
     #[command(after_help = "Examples:
   sudo playdead hush 10.0.0.12:2379 --then 'systemctl stop etcd'
-  sudo playdead hush db1:5432 --hold")]
+  playdead hush db1:5432 --hold")]
     Hush(HushArgs),
     /// Simulate a hung process: accept connections but never reply.
     ///
@@ -127,7 +127,7 @@ Requests take effect: a write that times out may have been applied. Only SIGSTOP
 
 Examples:
   playdead hung-process 10.0.0.12:2379 -- ./test
-  sudo playdead hung-process db1:5432 --backlog 10 --for 1m")]
+  playdead hung-process db1:5432 --backlog 10 --for 1m")]
     HungProcess(HungProcessArgs),
     /// Simulate a routing failure: reply with ICMP errors.
     ///
@@ -135,7 +135,7 @@ Examples:
     /// dropped.
     #[command(after_help = "Examples:
   playdead unreachable 10.0.0.12 -- ./test
-  sudo playdead unreachable 10.0.0.0/24 --code net --for 30s")]
+  playdead unreachable 10.0.0.0/24 --code net --for 30s")]
     Unreachable(UnreachableArgs),
     /// Simulate a bad link: drop a percentage of packets.
     ///
@@ -143,7 +143,7 @@ Examples:
     /// drop whole connections instead.
     #[command(after_help = "Examples:
   playdead lossy 10.0.0.12 --percent 20 -- ./test
-  sudo playdead lossy db1 --percent 5 --per-connection --for 10m")]
+  playdead lossy db1 --percent 5 --per-connection --for 10m")]
     Lossy(LossyArgs),
     /// Simulate a slow link: delay, throttle or damage packets.
     ///
@@ -157,7 +157,7 @@ Examples:
     /// Requires Linux 5.19 and /dev/net/tun.
     #[command(after_help = "Examples:
   playdead slow 10.0.0.12 --delay 100ms --delay-jitter 20ms -- ./test
-  sudo playdead slow db1:5432 --rate 1mbit --for 30s")]
+  playdead slow db1:5432 --rate 1mbit --for 30s")]
     Slow(SlowArgs),
     /// Simulate a rebooted host: reset established connections.
     ///
@@ -165,7 +165,7 @@ Examples:
     /// reboot, idle clients are not notified and new connections succeed.
     #[command(after_help = "Examples:
   playdead rebooted 10.0.0.12 -- ./test
-  sudo playdead rebooted db1 --for 30s")]
+  playdead rebooted db1 --for 30s")]
     Rebooted(RebootedArgs),
     /// Split a cluster into groups that cannot reach each other.
     ///
@@ -175,7 +175,7 @@ Examples:
     /// Cutting a node off from its gateway also stops the traffic routed through that gateway.
     #[command(after_help = "Examples:
   playdead partition etcd1 etcd2,etcd3 -- ./test
-  sudo playdead partition --isolate leader --for 30s --nodes cluster.toml")]
+  playdead partition --isolate leader --for 30s --nodes cluster.toml")]
     Partition(PartitionArgs),
     /// Turn a fault on and off repeatedly.
     ///
@@ -189,11 +189,12 @@ Examples:
     /// DELAY spent waiting for the timer to fire. Drift is the median DELAY of the last tenth of the transitions minus
     /// that of the first tenth.
     ///
-    /// Exits with 0 after a signal, or with the exit code of COMMAND if there is one.
+    /// Exits with 0 after a signal, or with the exit code of COMMAND if there is one. Exits with 3 if playdead stalled
+    /// and failed to keep the fault active.
     #[command(override_usage = "playdead flap <KIND> [PEER]... --up <DURATION> --down <DURATION> [OPTIONS]")]
     #[command(after_help = "Examples:
-  sudo playdead flap dead-host 10.0.0.12 --up 10s --down 2s --cycles 5
-  sudo playdead flap partition a b,c --up 10s --down 2s --for 1m
+  playdead flap dead-host 10.0.0.12 --up 10s --down 2s --cycles 5
+  playdead flap partition a b,c --up 10s --down 2s --for 1m
   playdead flap dead-process --help")]
     Flap,
     /// Remove faults.
@@ -201,20 +202,20 @@ Examples:
     /// By default, heal covers the current network namespace and the nodes of the lab. Faults in other namespaces are
     /// reported and stay active; select a target or use --everywhere to remove them.
     ///
-    /// To heal a fault injected with --hold or `-- COMMAND`, playdead sends SIGTERM to the process that holds it. This
-    /// also terminates COMMAND and removes the other faults of that process.
+    /// To heal a held fault, such as one with --hold or `-- COMMAND`, playdead sends SIGTERM to the process that holds
+    /// it. This also ends its COMMAND, session or scenario and removes its other faults.
     ///
     /// Exits with 3 if a given peer is still affected by a fault, or if a name matches no fault while others are
     /// active.
     #[command(alias = "undo")]
     #[command(after_help = "Examples:
-  sudo playdead heal
-  sudo playdead heal 10.0.0.12 --container client")]
+  playdead heal
+  playdead heal 10.0.0.12 --container client")]
     Heal(HealArgs),
     /// Set a new expiry time for a fault injected with --for.
     #[command(after_help = "Examples:
-  sudo playdead renew split --for 5m
-  sudo playdead renew split --for 5m --nodes cluster.toml")]
+  playdead renew split --for 5m
+  playdead renew split --for 5m --nodes cluster.toml")]
     Renew(RenewArgs),
     /// List active faults and their packet counters.
     ///
@@ -224,8 +225,8 @@ Examples:
     /// restart. Heal a stale fault and inject it again.
     #[command(aliases = ["list", "ls"])]
     #[command(after_help = "Examples:
-  sudo playdead status
-  sudo playdead status --watch --container client")]
+  playdead status
+  playdead status --watch --container client")]
     Status(StatusArgs),
     /// Test connectivity to a peer, or verify the active faults.
     ///
@@ -238,7 +239,7 @@ Examples:
     /// The kernel rate-limits ICMP errors, so a probe that misses an expected error is retried after 6 seconds.
     #[command(alias = "verify")]
     #[command(after_help = "Examples:
-  sudo playdead probe 10.0.0.12:2379 --expect dead-host
+  playdead probe 10.0.0.12:2379 --expect dead-host
   sudo playdead probe db1:5432 -- systemctl stop postgresql")]
     Probe(ProbeArgs),
     /// Check whether each cluster member is live and has a quorum.
@@ -257,8 +258,8 @@ Examples:
     /// command; see docs/nodes-file.md. Credentials are read from `ETCDCTL_USER` and `ETCDCTL_PASSWORD` for etcd, and
     /// from `REDISCLI_AUTH` for redis-sentinel.
     #[command(after_help = "Examples:
-  sudo playdead quorum --wait 30s --nodes cluster.toml
-  sudo playdead quorum etcd://10.0.0.12:2379")]
+  playdead quorum --wait 30s --nodes cluster.toml
+  playdead quorum etcd://10.0.0.12:2379")]
     Quorum(QuorumArgs),
     /// Test how a client copes with each kind of failure.
     ///
@@ -275,16 +276,16 @@ Examples:
     /// The report shows the time from the injection to the first error, the longest gap between successes, and the
     /// time from the heal to the recovery.
     ///
-    /// Without a target or an etcd:// peer, drill calls sudo itself and runs COMMAND with your user, PATH and
-    /// environment.
+    /// drill calls sudo itself and runs COMMAND with your user, PATH and environment.
     ///
     /// Exits with 3 if a limit is exceeded, the client exits or does not recover, or a fault matches no traffic or
     /// ends early. Exits with 1 if the client does not work without a fault.
     Drill(DrillArgs),
     /// Run a scenario file.
     ///
-    /// The whole scenario is validated before the first step. When the run ends, even by SIGKILL, its faults are healed
-    /// and paused, unplugged or killed nodes are restored. Faults on remote nodes do not need --for.
+    /// The whole scenario is validated before the first step. When the run ends, even by SIGKILL, its faults are
+    /// healed, processes left by its steps are stopped, and paused, unplugged or killed nodes are restored. Faults on
+    /// remote nodes do not need --for.
     ///
     /// Exits with 3 if an expectation is not met.
     #[command(
@@ -315,8 +316,8 @@ Examples:
     /// Faults without a lease are healed when the session ends, even by SIGKILL. Requests cannot make root run
     /// programs or open paths that the caller chooses, unless root itself sets `PLAYDEAD_TRUST_CLIENT=1`.
     #[command(after_help = "Examples:
-  echo '{\"do\":\"status\"}' | sudo playdead session
-  sudo playdead session --netns client")]
+  echo '{\"do\":\"status\"}' | playdead session
+  playdead session --netns client")]
     Session(PlaceArgs),
     /// Manage a local etcd test cluster in network namespaces.
     ///
@@ -335,10 +336,10 @@ Examples:
     /// The `kernel` finding shows the level of support. If an optional feature is missing, as on Linux 5.10 to 5.15,
     /// playdead uses fallback rules. doctor then reports each missing feature as `limited` and still exits with 0.
     ///
-    /// Exits with 4 if privileges or a required kernel feature are missing.
+    /// Exits with 4 if privileges or a required kernel feature are missing. doctor never prompts for a sudo password.
     #[command(after_help = "Examples:
-  sudo playdead doctor
-  sudo playdead doctor --container client")]
+  playdead doctor
+  playdead doctor --container client")]
     Doctor(PlaceArgs),
     /// Describe a fault kind, its rules and its effect on clients.
     #[command(after_help = "Examples:

@@ -80,7 +80,8 @@ impl InjectedFault {
     /// Resets the lease so that it expires `lease` from now.
     ///
     /// # Errors
-    /// Fails if the fault has no lease, flaps, has expired, has ended early or was removed. A lease under 1 ms is an
+    /// Fails if the fault has no lease, flaps, has expired or was removed, or if its container has restarted.
+    /// A lease under 1 ms is an
     /// [`ErrorKind::Usage`](super::ErrorKind::Usage) error.
     pub fn renew(&self, lease: Duration) -> Result<()> {
         Ok(self.fault.renew(lease)?)
@@ -94,7 +95,7 @@ impl InjectedFault {
     /// pod has restarted, or if this process stalled for so long that traffic bypassed the fault. Drop the fault instead
     /// if the test restarts a container on purpose.
     pub fn heal(mut self) -> Result<()> {
-        let healed = self.fault.heal();
+        let healed = self.fault.remove_rules().clone();
         healed.check()?;
         let lapses = healed.outcome.early_ends.into_iter().filter(|end| end.cause == Cause::Lapsed);
         Ok(self.fault.fail_for(&lapses.chain(self.fault.restarted_containers()).collect::<Vec<_>>())?)

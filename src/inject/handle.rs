@@ -16,7 +16,7 @@ use super::plan::preflight::Approved;
 use super::read::counters::{BothHits, Packets};
 use crate::error::{ErrorReport, Usage, all_of};
 use crate::fault::{FlapSchedule, Lifetime};
-use crate::linux::thread::lock;
+use crate::linux::thread::{at_once, lock};
 
 /// The kernel counts a lease in jiffies, so it may end slightly before or after the time that this process expects.
 const LEASE_TOLERANCE: Duration = Duration::from_millis(50);
@@ -26,12 +26,43 @@ pub(crate) struct Handle {
     fault: Mode,
     /// Whether a stopped container or pod counts as an early end, because it may run on another host by now.
     pub(crate) targets_can_move: bool,
-    lease_end: Mutex<Option<Instant>>,
-    /// The restarts seen so far, and the counts of the parts that the holder has replaced.
+    lease: Mutex<Option<Lease>>,
+    /// What is known about the parts that the holder has replaced.
     recorded: Outcome,
     /// The outcome at the planned end of the lease or flap. What happens later does not count.
     at_planned_end: Option<Outcome>,
     removal: Option<HealedFault>,
+}
+
+#[derive(Clone, Copy)]
+struct Lease {
+    end: Instant,
+    /// Whether the kernel was asked shortly before the end. Afterwards, a lease that was cut short looks like any other.
+    is_confirmed: bool,
+    was_cut_short: bool,
+}
+
+impl Lease {
+    fn until(end: Instant) -> Self {
+        Self { end, is_confirmed: false, was_cut_short: false }
+    }
+
+    fn next_check(self) -> Instant {
+        self.end.checked_sub(3 * LEASE_TOLERANCE).filter(|_| !self.is_confirmed).unwrap_or(self.end)
+    }
+
+    /// Compares the plan with the time that is `left` in the kernel.
+    fn update(&mut self, left: Option<Duration>) {
+        let now = Instant::now();
+        self.is_confirmed |= self.next_check() <= now;
+        match left {
+            Some(Duration::ZERO) => self.was_cut_short |= now + LEASE_TOLERANCE < self.end,
+            // Another process has renewed the fault.
+            Some(left) if now + left > self.end + LEASE_TOLERANCE => *self = Self::until(now + left),
+            Some(left) if self.end <= now => self.end = now + left,
+            Some(_) | None => {}
+        }
+    }
 }
 
 enum Mode {
@@ -70,8 +101,8 @@ impl Handle {
     }
 
     fn new(fault: Mode, lease_end: Option<Instant>) -> Self {
-        let (lease_end, recorded) = (Mutex::new(lease_end), Outcome::default());
-        Self { fault, targets_can_move: false, lease_end, recorded, at_planned_end: None, removal: None }
+        let (lease, recorded) = (Mutex::new(lease_end.map(Lease::until)), Outcome::default());
+        Self { fault, targets_can_move: false, lease, recorded, at_planned_end: None, removal: None }
     }
 
     /// What was planned and committed.
@@ -109,12 +140,13 @@ impl Handle {
 
     /// The outcome so far. It does not cover host names, which [`heal`](Self::heal) looks up again.
     pub(crate) fn outcome(&self) -> Result<Outcome> {
-        let mut outcome = match (&self.at_planned_end, &self.fault) {
-            (Some(outcome), _) => return Ok(outcome.clone()),
-            (None, Mode::Steady(fault)) => fault.outcome(fault.packets()?)?,
-            (None, Mode::Flapping(runner)) => runner.outcome()?,
-        };
-        outcome.early_ends.extend(self.early_expiry().into_iter().chain(self.restarts().0));
+        let mut outcome =
+            match (self.at_planned_end.as_ref().or(self.removal.as_ref().map(|healed| &healed.outcome)), &self.fault) {
+                (Some(outcome), _) => return Ok(outcome.clone()),
+                (None, Mode::Steady(fault)) => fault.outcome(fault.packets()?)?,
+                (None, Mode::Flapping(runner)) => runner.outcome()?,
+            };
+        outcome.early_ends.extend(self.check_lease().into_iter().chain(self.restarts().0));
         outcome.add(self.recorded.clone());
         Ok(outcome)
     }
@@ -134,7 +166,7 @@ impl Handle {
         };
         let start = Instant::now();
         fault.renew(lease)?;
-        *lock(&self.lease_end) = Some(start + lease);
+        *lock(&self.lease) = Some(Lease::until(start + lease));
         Ok(())
     }
 
@@ -150,22 +182,16 @@ impl Handle {
         // A flap has its own sockets, so its holder cannot replace it.
         let Mode::Steady(fault) = &mut self.fault else { return };
         fault.parts.retain(|part| {
-            let packets = final_count(part);
-            self.recorded.add(Outcome { packets, dropped: packets.and(part.dropped()), ..Outcome::default() });
-            packets.is_none()
+            let Some(packets) = final_count(part) else { return true };
+            let early_ends = moved_hosts(&part.plan).into_iter().collect();
+            self.recorded.add(Outcome { packets: Some(packets), early_ends, dropped: part.dropped() });
+            false
         });
     }
 
     /// Whether another process is waiting to replace the fault.
     pub(crate) fn has_successor(&self) -> bool {
         self.local().active_parts().any(|part| has_successor(&part.plan).unwrap_or(false))
-    }
-
-    /// Remembers the restarts so far, because a target may have stopped again by the time the fault is healed.
-    pub(crate) fn record_restarts(&mut self) {
-        if !self.has_run_out() {
-            self.recorded.early_ends.extend(self.restarts().0);
-        }
     }
 
     /// Returns the restarts, and notes about containers that have only stopped.
@@ -183,66 +209,64 @@ impl Handle {
         (restarts, notes)
     }
 
+    /// The lookups run concurrently, because each may have to time out.
     fn moved_hosts(&self) -> impl Iterator<Item = EarlyEnd> {
-        self.local().active_parts().flat_map(|part| moved_hosts(&part.plan))
+        let plans = self.local().active_parts().map(|part| &part.plan).filter(|plan| !plan.host_names.is_empty());
+        at_once(plans.map(|plan| || Ok(moved_hosts(plan))).collect()).into_iter().flatten().flatten()
     }
 
-    /// When [`check_planned_end`](Self::check_planned_end) is due for a lease.
-    pub(crate) fn lease_end(&self) -> Option<Instant> {
-        lock(&self.lease_end).filter(|_| self.at_planned_end.is_none() && self.removal.is_none())
+    /// When [`check_planned_end`](Self::check_planned_end) is next due for a lease.
+    pub(crate) fn next_check(&self) -> Option<Instant> {
+        lock(&self.lease).filter(|_| self.at_planned_end.is_none() && self.removal.is_none()).map(Lease::next_check)
     }
 
     /// Whether the lease or flap has reached its planned end.
     pub(crate) fn has_run_out(&self) -> bool {
-        let has_expired = lock(&self.lease_end).is_some_and(|end| end <= Instant::now());
+        let has_expired = lock(&self.lease).is_some_and(|lease| lease.end <= Instant::now());
         has_expired || matches!(&self.fault, Mode::Flapping(runner) if runner.has_finished())
     }
 
-    fn early_expiry(&self) -> Option<EarlyEnd> {
-        let (end, fault) = (self.lease_end()?, self.local());
-        let has_expired = fault.lease_left().ok()??.is_zero();
-        (has_expired && Instant::now() + LEASE_TOLERANCE < end).then(|| Cause::Expired.with("its lease was cut short"))
+    /// Reads the lease from the kernel, and reports if it has ended too soon.
+    fn check_lease(&self) -> Option<EarlyEnd> {
+        let mut lease = lock(&self.lease);
+        let lease = lease.as_mut()?;
+        lease.update(self.local().lease_left().ok().flatten());
+        lease.was_cut_short.then(|| Cause::Expired.with("its lease was cut short"))
     }
 
     /// Takes the final evidence if the lease or flap has just ended, because any process may delete expired tables.
     /// Returns whether it has ended. Cheap enough to poll.
     pub(crate) fn check_planned_end(&mut self) -> bool {
-        if self.at_planned_end.is_some() || self.removal.is_some() || !self.has_run_out() {
-            return self.at_planned_end.is_some();
+        if self.next_check().is_some_and(|due| due <= Instant::now()) {
+            self.check_lease();
         }
-        // Another process may have renewed the fault.
-        if self.lease_end().is_some()
-            && let Some(left) = self.local().lease_left().ok().flatten().filter(|left| *left > LEASE_TOLERANCE)
-        {
-            *lock(&self.lease_end) = Some(Instant::now() + left);
-            return false;
+        if self.at_planned_end.is_none() && self.removal.is_none() && self.has_run_out() {
+            let mut outcome = self.outcome().unwrap_or_else(|error| Outcome::unverified(&error));
+            outcome.early_ends.extend(self.moved_hosts());
+            self.at_planned_end = Some(outcome);
         }
-        let mut outcome = self.outcome().unwrap_or_default();
-        outcome.early_ends.extend(self.moved_hosts());
-        self.at_planned_end = Some(outcome);
-        true
+        self.at_planned_end.is_some()
     }
 
     /// Reads the rules back and removes them. [`heal`](Self::heal) adds the evidence that takes longer to get.
-    pub(crate) fn remove_rules(&mut self) {
-        if self.removal.is_some() {
-            return;
-        }
-        let expiry = self.early_expiry();
-        let mut healed = match &mut self.fault {
-            Mode::Steady(fault) => fault.heal().into(),
-            Mode::Flapping(runner) => match runner.stop() {
-                Ok((flap, ending)) => HealedFault { flap, ..ending.into() },
-                Err(error) => HealedFault { errors: vec![ErrorReport::from(&error)], ..HealedFault::default() },
-            },
-        };
-        healed.outcome.early_ends.extend(expiry);
-        self.removal = Some(healed);
+    pub(crate) fn remove_rules(&mut self) -> &HealedFault {
+        let healed = self.removal.take().unwrap_or_else(|| {
+            let expiry = self.check_lease();
+            let mut healed = match &mut self.fault {
+                Mode::Steady(fault) => fault.heal().into(),
+                Mode::Flapping(runner) => match runner.stop() {
+                    Ok((flap, ending)) => HealedFault { flap, ..ending.into() },
+                    Err(error) => (Outcome::default(), vec![error]).into(),
+                },
+            };
+            healed.outcome.early_ends.extend(expiry);
+            healed
+        });
+        self.removal.insert(healed)
     }
 
     pub(crate) fn heal(&mut self) -> HealedFault {
-        self.remove_rules();
-        let mut healed = self.removal.clone().unwrap_or_default();
+        let mut healed = self.remove_rules().clone();
         healed.outcome.add(self.recorded.clone());
         if let Some(earlier) = self.at_planned_end.clone() {
             // The kernel may have counted a few more packets, and the tables may have been deleted since.

@@ -52,6 +52,8 @@ pub(crate) enum Cause {
     Unrenewable,
     /// playdead did not keep the fault active, because it stalled or lost its connection.
     Lapsed,
+    /// There is no evidence that the fault lasted, because its rules could not be read back.
+    Unverified,
     /// A cause that only a later release knows.
     #[serde(other)]
     Other,
@@ -107,6 +109,11 @@ impl Outcome {
         self.early_ends.iter().any(|end| end.cause == cause)
     }
 
+    /// For a fault whose counters and rules could not be read.
+    pub(crate) fn unverified(error: &anyhow::Error) -> Self {
+        Self { early_ends: [EarlyEnd::unverified(error)].into(), ..Self::default() }
+    }
+
     /// Adds the outcome of another part of the same fault.
     pub(crate) fn add(&mut self, part: Self) {
         self.packets = Packets::sum([self.packets, part.packets]);
@@ -129,6 +136,10 @@ impl Cause {
 }
 
 impl EarlyEnd {
+    pub(crate) fn unverified(error: &anyhow::Error) -> Self {
+        Cause::Unverified.with(format!("cannot read its rules back: {error:#}"))
+    }
+
     pub(crate) fn interrupted() -> Self {
         Cause::Interrupted.with("it was healed by a signal or `playdead heal`")
     }

@@ -72,7 +72,12 @@ impl Executor {
         sudo.call::<()>(&Call::Prepare(Box::new(PrepareCall::new(sent, options))))?;
         // The root session watches the nodes.
         let context = FaultContext::new(Arc::new(Cluster::empty()));
-        Ok(Prepared { plans: Plans::Sudo(sudo.clone(), injection.lifetime()), flap: injection.flap, context })
+        Ok(Prepared {
+            plans: Plans::Sudo(sudo.clone(), injection.lifetime()),
+            flap: injection.flap,
+            replaces: false,
+            context,
+        })
     }
 
     /// Replaces each role by one node that has it now.

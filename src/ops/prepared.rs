@@ -18,6 +18,8 @@ use crate::linux::timer::wait_for_wall_clock;
 pub(crate) struct Prepared {
     pub(super) plans: Plans,
     pub(crate) flap: Option<FlapSchedule>,
+    /// Whether the commit replaces overlapping faults, besides the one of the same name.
+    pub(super) replaces: bool,
     pub(super) context: FaultContext,
 }
 
@@ -91,6 +93,17 @@ impl Prepared {
             Plans::Remote(_) => Ok(()),
             Plans::Sudo(sudo, _) => sudo.call(&Call::Validate),
         }
+    }
+
+    /// Takes the evidence about an older fault of the same holder, if the commit may delete its tables.
+    pub(crate) fn inspect<B: Backend + ?Sized>(&self, name: &str, older: &mut FaultHandle<B>) {
+        let is_same = |fault: &Fault| fault.name.to_string() == name;
+        let may_replace = match &self.plans {
+            Plans::Local(approved) => self.replaces || approved.plans().any(|plan| is_same(&plan.fault)),
+            Plans::Remote(remote) => self.replaces || remote.plans().any(|(_, plan)| is_same(&plan.fault)),
+            Plans::Sudo(..) => false,
+        };
+        if may_replace { older.record_early_ends() } else { older.check_planned_end() }
     }
 
     /// Activates the fault everywhere, or nowhere. A remote commit takes a while, and is rolled back if `is_interrupted`.

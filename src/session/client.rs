@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::process::{Child, ChildStderr, ChildStdin, Command, ExitStatus, Stdio};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -22,6 +22,7 @@ pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long an ending session may take to exit, and to close its stderr.
 const EXIT_TIMEOUT: Duration = Duration::from_millis(200);
 const MAX_STDERR_BYTES: usize = 1 << 16;
+const MAX_UNREAD_REPLIES: usize = 8;
 const MAX_REPLY_BYTES: u64 = 1 << 26;
 /// Limit for output that is not a reply, such as a login banner.
 const MAX_NOISE_BYTES: usize = 1 << 20;
@@ -68,7 +69,7 @@ impl Client {
     fn new(mut child: Child, on_notice: Option<Box<dyn Fn(Notice) + Send>>, explain_exit: ExplainExit) -> Result<Self> {
         let (stdout, stderr) = child.stdout.take().zip(child.stderr.take()).context("the session has no pipes")?;
         let (is_root, stdin) = (on_notice.is_some(), Arc::new(Mutex::new(child.stdin.take())));
-        let ((send, replies), answers) = (channel(), Arc::clone(&stdin));
+        let ((send, replies), answers) = (sync_channel(MAX_UNREAD_REPLIES), Arc::clone(&stdin));
         start(move || {
             read_replies(BufReader::new(stdout), send, |line| {
                 on_notice.as_ref().is_some_and(|on_notice| serve_root(line, &answers, on_notice))
@@ -139,9 +140,10 @@ impl Client {
     /// Ends the session's input and waits for its exit. Also returns the replies that it has sent meanwhile.
     pub(super) fn close<T: DeserializeOwned>(&mut self) -> Result<(ExitStatus, Vec<Reply<T>>)> {
         *lock(&self.stdin) = None;
+        let replies = self.replies.iter().filter_map(|line| serde_json::from_slice(&line).ok()).collect();
         let status = self.child.wait().context("cannot wait for the session")?;
         self.await_stderr();
-        Ok((status, self.replies.iter().filter_map(|line| serde_json::from_slice(&line).ok()).collect()))
+        Ok((status, replies))
     }
 
     fn await_stderr(&self) {
@@ -210,7 +212,7 @@ fn drain_stderr(mut pipe: ChildStderr, prints: bool) -> Result<Arc<Mutex<Vec<u8>
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "dropping the sender reports the end of the session")]
-fn read_replies(mut stdout: impl BufRead, send: Sender<Vec<u8>>, handle_other: impl Fn(&[u8]) -> bool) {
+fn read_replies(mut stdout: impl BufRead, send: SyncSender<Vec<u8>>, handle_other: impl Fn(&[u8]) -> bool) {
     let mut noise = 0;
     while noise < MAX_NOISE_BYTES {
         let mut line = Vec::new();

@@ -8,6 +8,7 @@ mod doctor;
 mod drill;
 mod drill_lifecycle;
 mod entry_points;
+mod evidence;
 mod fallback;
 mod foreign;
 mod forge;

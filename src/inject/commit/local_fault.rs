@@ -10,6 +10,7 @@ use ipnet::IpNet;
 use super::connections;
 use super::connections::Closed;
 use super::keepalive::Keepalive;
+use super::takeover::describe_released;
 use crate::fault::{Fault, Lifetime, Name, ResolvedPeer, in_place, list_peers};
 use crate::inject::companion;
 use crate::inject::evidence::read_back;
@@ -166,7 +167,7 @@ impl LocalFault {
             {
                 let packets = faults.pop().map(|gone| part.final_count(&gone));
                 let is_gone = packets.is_none() && failed.is_none();
-                let defect = defect.unwrap_or_else(|error| Some(Cause::Other.with(format!("{error:#}"))));
+                let defect = defect.unwrap_or_else(|error| Some(EarlyEnd::unverified(&error)));
                 let defect = defect.or_else(|| is_gone.then(|| read_back::removed(&part.plan)));
                 let early_ends = defect.into_iter().chain(part.lapse()).collect();
                 outcome.add(Outcome { packets, early_ends, dropped: None });
@@ -215,11 +216,22 @@ impl LocalFault {
         self.lines().for_each(RunningLine::release);
         let companions = self.parts.iter().flat_map(|part| &part.companions);
         let companions = companions.map(|part| companion::undo(&part.plan, &part.nft, &part.replaced));
-        let own = self.parts.iter().map(|part| undo(&part.plan, &part.nft, &part.replaced));
+        let own = self.parts.iter().map(|part| {
+            let port = part.nft.port()?;
+            let restorable = part.replaced.iter().filter(|old| old.owner.is_none_or(|owner| owner == port));
+            undo(&part.plan, &part.nft, &restorable.cloned().collect::<Vec<_>>())
+        });
         let failures = companions.chain(own).filter_map(Result::err);
         let ended: usize = self.parts.iter().map(|part| part.closed.ended).sum();
         let ended = if ended > 0 { format!("; connections already closed: {ended}") } else { String::new() };
-        describe_rollback(cause, &format!(" (the fault was rolled back{ended})"), failures)
+        let released = self.parts.iter().flat_map(|part| {
+            part.replaced.iter().filter(|old| old.owner.is_some_and(|owner| part.nft.port().ok() != Some(owner)))
+        });
+        describe_rollback(
+            cause,
+            &format!(" (the fault was rolled back{ended}){}", describe_released(released)),
+            failures,
+        )
     }
 }
 

@@ -13,7 +13,7 @@ use anyhow::{Error, Result};
 
 use self::connections::Closed;
 use self::local_fault::{LocalFault, LocalPart, describe_rollback};
-use self::takeover::{Takeover, is_possible};
+use self::takeover::{Takeover, needs_takeover};
 use super::plan::fallback;
 use super::plan::preflight::Approved;
 use super::plan::{FaultPlan, FaultPlans};
@@ -71,7 +71,7 @@ pub(super) fn commit_rules(approved: Approved, adjust: impl Fn(&mut FaultPlan)) 
             Err(error) if naming::take_next(&mut planned, &error)? || takeover.run(&mut planned, &error)? => {}
             Err(error) => {
                 if !recompile_for_kernel(&mut planned, &error)? && !recompile_for_removed_devices(&mut planned)? {
-                    return Err(error);
+                    return Err(takeover.explain(error));
                 }
             }
         }
@@ -119,7 +119,7 @@ pub(crate) fn commit_when(
             Err(error) if naming::take_next(&mut planned, &error)? => {}
             Err(error) if recompile_for_kernel(&mut planned, &error)? => {}
             // The other holder must keep its fault until the commit.
-            Err(error) if is_possible(&planned, &error)? => break None,
+            Err(error) if needs_takeover(&planned, &error)? => break None,
             prepared => break Some(prepared?),
         }
     };
@@ -135,7 +135,7 @@ pub(crate) fn commit_when(
         let attempt = || committer.commit(prepared.take().map_or_else(|| committer.prepare(), Ok)?);
         match retry_on_race(SCHEDULED_RETRY_TIMEOUT, attempt) {
             Err(error) if naming::take_next(&mut planned, &error)? || takeover.run(&mut planned, &error)? => {}
-            done => break done?,
+            done => break done.map_err(|error| takeover.explain(error))?,
         }
     };
     committed(planned, done, &takeover).commit_companions()?.start_keepalives()?.end_connections()
@@ -152,7 +152,7 @@ pub(crate) fn validate(approved: &Approved) -> Result<()> {
     };
     let mut copies = match check(approved.with_sockets()) {
         Err(error) if is_of::<NameTaken>(&error) => naming::trial_copies(approved.with_sockets())?,
-        Err(error) if is_possible(approved.with_sockets(), &error)? => return Ok(()),
+        Err(error) if needs_takeover(approved.with_sockets(), &error)? => return Ok(()),
         checked => return checked,
     };
     loop {
@@ -206,7 +206,7 @@ fn committed(plans: FaultPlans, transactions: Vec<Option<Prepared>>, takeover: &
     let (mut parts, mut times) = (Vec::new(), Vec::new());
     for (index, ((plan, nft), transaction)) in plans.into_iter().zip(transactions).enumerate() {
         let Some(Prepared { mut replaced, took, committed: Some(committed), .. }) = transaction else { continue };
-        takeover.correct(index, &mut replaced);
+        takeover.list_released(index, &mut replaced);
         let took = took + committed.took;
         log::debug!("committed {} {} ({took:.1?})", plan.fault.name, in_place(&plan.place.label));
         parts.push(LocalPart {

@@ -4,6 +4,7 @@
 //! first committed under a temporary name, as a *successor*. A signal then wakes the holder, which finds the successor
 //! and heals its own fault. The real commit finally replaces the successor, so the peer is never healthy in between.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -87,8 +88,16 @@ impl Takeover {
         Ok(())
     }
 
+    /// Adds to the error of a failed commit which faults have already ended for it.
+    pub(super) fn explain(&self, error: Error) -> Error {
+        if self.released.is_empty() {
+            return error;
+        }
+        error.context(format!("the commit failed{}", describe_released(self.released.iter().map(|(_, fault)| fault))))
+    }
+
     /// Corrects the list of what a plan has replaced, in which the kernel shows the successor instead.
-    pub(super) fn correct(&self, index: usize, replaced: &mut Vec<ActiveFault>) {
+    pub(super) fn list_released(&self, index: usize, replaced: &mut Vec<ActiveFault>) {
         replaced.retain(|fault| !fault.name.is_successor());
         replaced.extend(self.released.iter().filter(|(at, _)| *at == index).map(|(_, fault)| fault.clone()));
     }
@@ -106,8 +115,14 @@ impl Drop for Takeover {
     }
 }
 
+/// The end of a sentence about a rollback, which cannot restore what other holders have healed.
+pub(super) fn describe_released<'a>(released: impl Iterator<Item = &'a ActiveFault>) -> String {
+    let names: BTreeSet<_> = released.map(|fault| fault.name.to_string()).collect();
+    if names.is_empty() { String::new() } else { format!(", but {} stays healed", Vec::from_iter(names).join(", ")) }
+}
+
 /// Whether `error` says that the plans replace held faults. Fails if [`Takeover::run`] could not free them.
-pub(super) fn is_possible(planned: &FaultPlans, error: &Error) -> Result<bool> {
+pub(super) fn needs_takeover(planned: &FaultPlans, error: &Error) -> Result<bool> {
     Ok(is_of::<HeldByOther>(error) && find_held(planned).map(|_| true)?)
 }
 

@@ -52,8 +52,11 @@ enum FarEnd {
 pub(in crate::inject) fn attach(plans: &mut FaultPlans, sockets: &mut Sockets) -> Result<()> {
     let (mut finder, mut known) = (LinkFinder::default(), HashMap::new());
     for (plan, nft) in plans {
-        if plan.fault.name.is_companion() {
-            bail!(Usage(format!("names like {} are reserved for NAT rules; use another --name", plan.fault.name)));
+        if plan.fault.name.is_companion() || plan.fault.name.is_successor() {
+            bail!(Usage(format!(
+                "names like {} are reserved for playdead's own rules; use another --name",
+                plan.fault.name
+            )));
         }
         let links = finder.links_of(&plan.place.ns)?;
         // An unprivileged dry run cannot read NAT rules.

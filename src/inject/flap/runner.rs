@@ -66,7 +66,9 @@ impl FlapRunner {
             });
             let hits = report.as_ref().map(|report| report.hits.clone()).map_err(|error| format!("{error:#}"));
             let packets = report.as_ref().ok().and_then(FlapReport::packets);
-            last_reading.get_or_init(|| (hits, flapping.fault.outcome(packets).unwrap_or_default()));
+            last_reading.get_or_init(|| {
+                (hits, flapping.fault.outcome(packets).unwrap_or_else(|error| Outcome::unverified(&error)))
+            });
             // If healing fails, the inactive tables end with their sockets.
             let (mut outcome, _) = flapping.fault.heal();
             outcome.packets = outcome.packets.or(packets);

@@ -25,8 +25,6 @@ pub(crate) trait Backend: Send {
     /// Gives up the namespaces in which a newer fault of the same holder has replaced this one.
     fn yield_to(&mut self, _newer: &Injected) {}
 
-    fn record_restarts(&mut self) {}
-
     /// Whether a lease or flap has reached its planned end. Cheap enough to poll.
     fn check_planned_end(&mut self) -> bool {
         false
@@ -90,10 +88,6 @@ impl Backend for Handle {
         self.drop_replaced_parts(|part| {
             newer.final_count_of(&part.plan.fault.name, || part.plan.place.ns.global_id().ok())
         });
-    }
-
-    fn record_restarts(&mut self) {
-        self.record_restarts();
     }
 
     fn check_planned_end(&mut self) -> bool {

@@ -22,6 +22,7 @@ pub(crate) struct FaultHandle<B: Backend + ?Sized = dyn Backend> {
     early_ends: BTreeSet<EarlyEnd>,
     /// Set once the lease or flap has ended. Later changes of the nodes do not count.
     is_over: bool,
+    has_rules: bool,
     healed: Option<HealedFault>,
 }
 
@@ -42,7 +43,7 @@ impl FaultContext {
 
 impl<B: Backend + ?Sized> FaultHandle<B> {
     pub(crate) fn new(backend: Box<B>, context: FaultContext) -> Self {
-        Self { backend, context, early_ends: BTreeSet::new(), is_over: false, healed: None }
+        Self { backend, context, early_ends: BTreeSet::new(), is_over: false, has_rules: true, healed: None }
     }
 
     pub(crate) fn backend(&self) -> &B {
@@ -83,29 +84,38 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
 
     /// Whether nothing is left to hold, because flapping is over or the fault was healed or replaced.
     pub(crate) fn has_ended(&self) -> bool {
-        self.healed.is_some() || self.backend.has_ended()
+        !self.has_rules || self.backend.has_ended()
     }
 
     /// Call this on a wake signal. Heals the fault if another process is waiting to replace it.
     pub(crate) fn poll(&mut self) {
         self.check_planned_end();
-        if self.healed.is_none() && self.backend.has_successor() {
+        if self.has_rules && !self.is_over && self.backend.has_successor() {
             self.end_early(Cause::Replaced.with("another process replaced it"));
         }
     }
 
-    /// Records the restarts so far, because a node may have stopped again by the time the fault is healed.
-    pub(crate) fn check_restarts(&mut self) {
+    /// Records the early ends so far, whose evidence may be gone by the time the fault is healed.
+    pub(crate) fn record_early_ends(&mut self) {
         self.check_planned_end();
-        if !self.is_over && self.healed.is_none() {
-            self.backend.record_restarts();
+        if !self.is_over && self.has_rules {
+            let outcome = self.backend.outcome().unwrap_or_else(|error| Outcome::unverified(&error));
+            self.early_ends.extend(outcome.early_ends);
+            self.record_node_changes();
+        }
+    }
+
+    /// For a fault on remote nodes, which the fault itself may have cut off: records only what this host can see.
+    pub(crate) fn record_local_changes(&mut self) {
+        self.check_planned_end();
+        if !self.is_over && self.has_rules {
             self.record_node_changes();
         }
     }
 
     /// Takes the final evidence if the lease or flap has just ended. Cheap enough to poll.
     pub(crate) fn check_planned_end(&mut self) {
-        if self.healed.is_none() && self.backend.check_planned_end() && !std::mem::replace(&mut self.is_over, true) {
+        if self.has_rules && self.backend.check_planned_end() && !std::mem::replace(&mut self.is_over, true) {
             self.record_node_changes();
         }
     }
@@ -121,16 +131,17 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
         self.early_ends.extend(left_out.iter().filter(is_present).map(started));
     }
 
-    /// Heals the fault before its planned end, unless it is healed already.
+    /// Removes the rules before the planned end, unless they are gone already.
     pub(crate) fn end_early(&mut self, reason: EarlyEnd) {
-        if self.healed.is_none() {
+        if self.has_rules {
             self.early_ends.insert(reason);
-            self.heal();
+            self.remove_rules();
         }
     }
 
     /// Removes the rules without the slow restart and DNS checks of [`heal`](Self::heal).
     pub(crate) fn remove_rules(&mut self) {
+        self.has_rules = false;
         self.backend.remove_rules();
     }
 
@@ -139,6 +150,7 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
         if let Some(healed) = &self.healed {
             return healed.clone();
         }
+        self.remove_rules();
         let mut healed = self.backend.heal();
         if !self.is_over {
             self.record_node_changes();

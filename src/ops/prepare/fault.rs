@@ -39,7 +39,12 @@ pub(crate) fn prepare_fault(
             Plans::Local(plan_fault(targets, &request, options, sockets, resolve)?)
         }
     };
-    Ok(Prepared { plans, flap: options.flap, context: FaultContext::new(Arc::clone(cluster)) })
+    Ok(Prepared {
+        plans,
+        flap: options.flap,
+        replaces: request.replace,
+        context: FaultContext::new(Arc::clone(cluster)),
+    })
 }
 
 /// Replaces the names of nodes and groups by their addresses.

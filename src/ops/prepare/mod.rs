@@ -14,6 +14,7 @@ use super::request::{Injection, PrepareOptions, Subject};
 use super::subject::{resolve_subjects, roles};
 use super::targets::Targets;
 use crate::cluster::{Cluster, Role, suggest_container};
+use crate::error::Usage;
 use crate::fault::Sides;
 use crate::inject::{PlanOptions, Sockets};
 
@@ -44,6 +45,7 @@ impl Injection {
         options: PrepareOptions,
         sockets: &mut Sockets,
     ) -> Result<Prepared> {
+        self.flap.map(|schedule| schedule.check()).transpose().map_err(Usage)?;
         let (request, places, seed) = match &self.subject {
             Subject::Fault { request, places, seed } => (request, places, *seed),
             Subject::Partition(request) => return prepare_partition(cluster, request, self.flap, options, sockets),

@@ -73,7 +73,7 @@ pub(in crate::ops) fn prepare_partition(
         Plans::Local(plan_partition(request, &partition, &facts, &targets, sockets)?)
     };
     let context = FaultContext { cluster: Arc::clone(cluster), partition: Some(partition), left_out, notes };
-    Ok(Prepared { plans, flap, context })
+    Ok(Prepared { plans, flap, replaces: request.overrides.replace, context })
 }
 
 /// Whether a node with a `via` can be on one of the sides.

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 
 use super::node_fault::RemotePart;
 use crate::error::{ErrorReport, NameTaken, is_of};
-use crate::inject::{Dropped, HealedFault, Outcome};
+use crate::inject::{Dropped, EarlyEnd, HealedFault, Outcome};
 use crate::linux::thread::at_once;
 use crate::linux::timer;
 use crate::ops::handle::backend::Backend;
@@ -28,8 +28,10 @@ pub(crate) struct RemoteFault {
     lease_ends: Timestamp,
     /// `None` if the fault lasts until this process heals it.
     planned_end: Option<Instant>,
-    /// The counts of the parts that a newer fault has replaced.
-    replaced: Outcome,
+    /// Whether the planned end has been noticed. Later restarts do not count.
+    is_over: bool,
+    /// The counts of the parts that a newer fault has replaced, and the restarts until the planned end.
+    recorded: Outcome,
     removal: Option<HealedFault>,
 }
 
@@ -52,8 +54,14 @@ impl RemoteFault {
 
         let deadline = Instant::now() + delay + if is_held { REPLY_TIMEOUT } else { COMMIT_TIMEOUT } + 3 * slowest;
         log::debug!("scheduled the commit on {} nodes in {} ms", parts.len(), delay.as_millis());
-        let mut fault =
-            Self { parts: Vec::new(), lease_ends, planned_end, replaced: Outcome::default(), removal: None };
+        let mut fault = Self {
+            parts: Vec::new(),
+            lease_ends,
+            planned_end,
+            is_over: false,
+            recorded: Outcome::default(),
+            removal: None,
+        };
         let mut failure = None;
         for (mut part, scheduled) in parts.into_iter().zip(scheduled) {
             match scheduled.and_then(|()| part.await_commit(commit_ns, deadline)) {
@@ -75,14 +83,18 @@ impl RemoteFault {
         }
     }
 
-    fn has_run_out(&self) -> bool {
-        self.planned_end.is_some_and(|end| end <= Instant::now())
+    fn find_restarts(&self) -> Vec<EarlyEnd> {
+        at_once(self.parts.iter().map(|part| || Ok(part.find_restart())).collect())
+            .into_iter()
+            .flatten()
+            .flatten()
+            .collect()
     }
 
     fn heal_parts(&mut self) -> Vec<Result<Outcome>> {
         self.parts.retain(RemotePart::has_rules);
-        let (lease_ends, has_run_out) = (self.lease_ends, self.has_run_out());
-        at_once(self.parts.iter_mut().map(|part| move || part.heal(lease_ends, has_run_out)).collect())
+        let lease_ends = self.lease_ends;
+        at_once(self.parts.iter_mut().map(|part| move || part.heal(lease_ends)).collect())
     }
 }
 
@@ -121,7 +133,7 @@ impl Backend for RemoteFault {
     }
 
     fn outcome(&self) -> Result<Outcome> {
-        let mut outcome = self.replaced.clone();
+        let mut outcome = self.recorded.clone();
         for part in self.parts.iter().filter(|part| part.has_rules()) {
             outcome.add(part.outcome(false)?);
         }
@@ -135,22 +147,25 @@ impl Backend for RemoteFault {
     fn yield_to(&mut self, newer: &Injected) {
         self.parts.retain(|part| {
             let packets = newer.final_count_of(&part.plan.fault.name, || Some(part.namespace.clone()));
-            self.replaced.add(Outcome { packets, ..Outcome::default() });
+            self.recorded.add(Outcome { packets, ..Outcome::default() });
             packets.is_none()
         });
     }
 
     /// Each host takes its own evidence at the end of its lease.
     fn check_planned_end(&mut self) -> bool {
-        self.removal.is_none() && self.has_run_out()
+        if !self.is_over && self.removal.is_none() && self.planned_end.is_some_and(|end| end <= Instant::now()) {
+            self.is_over = true;
+            self.recorded.early_ends.extend(self.find_restarts());
+        }
+        self.is_over
     }
 
     fn remove_rules(&mut self) {
         if self.removal.is_some() {
             return;
         }
-        self.planned_end.take_if(|end| *end > Instant::now());
-        let mut healed = HealedFault { outcome: self.replaced.clone(), ..HealedFault::default() };
+        let mut healed = HealedFault { outcome: self.recorded.clone(), ..HealedFault::default() };
         for result in self.heal_parts() {
             match result {
                 Ok(outcome) => healed.outcome.add(outcome),
@@ -164,9 +179,8 @@ impl Backend for RemoteFault {
     fn heal(&mut self) -> HealedFault {
         self.remove_rules();
         let mut healed = self.removal.clone().unwrap_or_default();
-        if !self.has_run_out() {
-            let restarts = at_once(self.parts.iter().map(|part| || Ok(part.find_restart())).collect());
-            healed.outcome.early_ends.extend(restarts.into_iter().flatten().flatten());
+        if !self.is_over {
+            healed.outcome.early_ends.extend(self.find_restarts());
         }
         healed
     }

@@ -116,7 +116,7 @@ impl RemotePart {
     }
 
     /// Fails if the fault may still be active. `lease_ends` is for that message.
-    pub(super) fn heal(&mut self, lease_ends: Timestamp, has_run_out: bool) -> Result<Outcome> {
+    pub(super) fn heal(&mut self, lease_ends: Timestamp) -> Result<Outcome> {
         let (name, node, was_renewed) = (&self.plan.fault.name, &self.node.name, self.renewer.take().is_some());
         // An expired lease cannot be renewed, so one last renewal proves that there was no gap.
         let has_gap = was_renewed && renew(&mut lock(&self.session), name).is_err();
@@ -135,9 +135,11 @@ impl RemotePart {
         let end = if was_renewed { format!("within {} s", HELD_LEASE.as_secs()) } else { format!("at {lease_ends}") };
         healed.map_err(|error| anyhow!("cannot heal {name} on {node} ({error:#}); the fault expires {end}"))?;
         // A fault with its own lease may have been meant to cut the connection.
-        let cause = if was_renewed { Cause::Lapsed } else { Cause::Other };
-        let lost = (!has_run_out).then(|| cause.with(format!("the connection to {node} was lost")));
-        Ok(Outcome { early_ends: lost.into_iter().collect(), ..Outcome::default() })
+        let cause = if was_renewed { Cause::Lapsed } else { Cause::Unverified };
+        Ok(Outcome {
+            early_ends: [cause.with(format!("the connection to {node} was lost"))].into(),
+            ..Outcome::default()
+        })
     }
 
     /// Whether `via` now leads to another namespace. An open session keeps the old one alive, so this logs in again.

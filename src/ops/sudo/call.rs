@@ -48,7 +48,6 @@ pub(crate) enum Call {
 pub(crate) enum FaultCall {
     StartFlapping,
     Outcome,
-    CheckRestarts,
     HasEnded,
     Heal,
     RollBack { cause: String },

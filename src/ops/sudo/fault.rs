@@ -43,7 +43,7 @@ impl Drop for SudoFault {
     }
 }
 
-/// The root session watches for planned ends, successors and replacements itself.
+/// The root session handles successors and replacements itself.
 impl Backend for SudoFault {
     fn injected(&self) -> Injected<'_> {
         self.injected.clone()
@@ -60,11 +60,6 @@ impl Backend for SudoFault {
 
     fn outcome(&self) -> Result<Outcome> {
         self.call(FaultCall::Outcome)
-    }
-
-    fn record_restarts(&mut self) {
-        // `heal` reports a lost session.
-        let _ = self.call::<()>(FaultCall::CheckRestarts);
     }
 
     fn has_ended(&self) -> bool {

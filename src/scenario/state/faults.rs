@@ -59,13 +59,17 @@ impl<'a> Faults<'a> {
         let (planned, is_remote) = (prepared.describe()?, prepared.is_remote());
         let mut events = self.context.fault_events(&planned, step, title, self.record)?;
         let before = Instant::now();
-        // A remote commit can wait for a host that is cut off, and must not delay the healing on a signal.
-        let mut state = (!is_remote).then(|| lock(&self.state));
+        let mut state = Some(lock(&self.state));
         if self.cancel.is_cancelled() {
             bail!("interrupted");
         }
-        // The commit deletes the tables of expired faults.
-        state.iter_mut().flat_map(|state| &mut state.active).for_each(|older| older.handle.check_planned_end());
+        // A local commit cannot replace a remote fault.
+        for older in state.iter_mut().flat_map(|state| &mut state.active).filter(|older| is_remote || !older.is_remote)
+        {
+            prepared.inspect(&older.name, &mut older.handle);
+        }
+        // A remote commit can wait for a host that is cut off, and must not delay the healing on a signal.
+        state.take_if(|_| is_remote);
         let mut handle = prepared.commit(|| self.cancel.is_cancelled())?;
         let mut state = state.unwrap_or_else(|| lock(&self.state));
 
@@ -137,7 +141,9 @@ impl<'a> Faults<'a> {
 
     /// Called after each step, because a node may have stopped again by the time the fault is healed.
     pub(in crate::scenario) fn check_restarts(&self) {
-        lock(&self.state).active.iter_mut().for_each(|fault| fault.handle.check_restarts());
+        for Active { handle, is_remote, .. } in &mut lock(&self.state).active {
+            if *is_remote { handle.record_local_changes() } else { handle.record_early_ends() }
+        }
     }
 
     /// Heals the selected faults, and continues after an error.

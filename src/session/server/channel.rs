@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, ErrorKind, Read, Write};
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, TrySendError, channel, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -15,6 +15,7 @@ use serde_json::{Map, Value, json};
 
 use crate::error::Usage;
 use crate::linux::container::engine_proxy;
+use crate::linux::process::child::poll_until;
 use crate::linux::process::signals::{Signals, is_terminating};
 use crate::linux::thread::{lock, start};
 use crate::session::engines::{EngineAnswer, EngineCall};
@@ -23,6 +24,9 @@ use crate::{record, render};
 
 /// Maximum length of a request, without its newline.
 const MAX_LINE_MIB: u64 = 16;
+/// Less than the default time that `playdead heal` waits for a holder.
+const INTERRUPT_TIMEOUT: Duration = Duration::from_secs(5);
+const FULL_QUEUE_DELAY: Duration = Duration::from_micros(500);
 
 /// A line of input, or the error for one that is too long.
 type Line = Result<Vec<u8>, Usage>;
@@ -41,7 +45,7 @@ pub(super) enum Input<Request = Result<Map<String, Value>, Usage>> {
 pub(super) struct Channel {
     inputs: Receiver<Input<Line>>,
     sender: SyncSender<Input<Line>>,
-    answers: Arc<Answers>,
+    shared: Arc<Shared>,
     is_closed: bool,
     /// The `id` of the last request, which its reply repeats.
     id: Option<Value>,
@@ -49,21 +53,39 @@ pub(super) struct Channel {
     catches_terminating_signals: bool,
 }
 
-/// The client's answers to engine calls. They can cross with its next request.
-struct Answers {
-    is_awaited: AtomicBool,
-    lines: Mutex<Receiver<Line>>,
+/// What the session shares with the threads that read stdin and signals.
+struct Shared {
+    /// The client's answers to engine calls. They can cross with its next request.
+    answers: Mutex<Receiver<Line>>,
+    awaits_answer: AtomicBool,
+    is_at_eof: AtomicBool,
+    exits_at_eof: AtomicBool,
+    has_pending_interrupt: AtomicBool,
+}
+
+impl Shared {
+    fn exit_if_abandoned(&self) {
+        if self.is_at_eof.load(Ordering::SeqCst) && self.exits_at_eof.load(Ordering::SeqCst) {
+            std::process::exit(0);
+        }
+    }
 }
 
 impl Channel {
     /// Reads on a thread, so that receiving can time out.
     pub(super) fn open() -> Result<Self> {
         let ((sender, inputs), (answer, lines)) = (sync_channel(16), channel());
-        let answers = Arc::new(Answers { is_awaited: AtomicBool::new(false), lines: Mutex::new(lines) });
-        let (from_stdin, awaited) = (sender.clone(), Arc::clone(&answers));
-        start(move || read_stdin(&from_stdin, answer, &awaited.is_awaited))?;
+        let shared = Arc::new(Shared {
+            answers: Mutex::new(lines),
+            awaits_answer: false.into(),
+            is_at_eof: false.into(),
+            exits_at_eof: false.into(),
+            has_pending_interrupt: false.into(),
+        });
+        let (from_stdin, of_reader) = (sender.clone(), Arc::clone(&shared));
+        start(move || read_stdin(&from_stdin, answer, &of_reader))?;
         let (is_closed, exits_with_reader, catches_terminating_signals) = (false, false, false);
-        Ok(Self { inputs, sender, answers, is_closed, id: None, exits_with_reader, catches_terminating_signals })
+        Ok(Self { inputs, sender, shared, is_closed, id: None, exits_with_reader, catches_terminating_signals })
     }
 
     /// Returns a function that ends the input, as EOF does.
@@ -77,23 +99,37 @@ impl Channel {
         start(move || signals.each(|_| drop(sender.send(Input::Woken)))).map(drop)
     }
 
-    /// From now on, a terminating signal is an input instead of the end of the process.
+    /// From now on, a terminating signal is an input. It ends the process only if a request keeps the session busy.
     pub(super) fn catch_terminating_signals(&mut self) -> Result<()> {
-        if !std::mem::replace(&mut self.catches_terminating_signals, true) {
-            let (signals, sender) = (Signals::catch()?, self.sender.clone());
-            start(move || {
-                signals.each(|origin| drop(is_terminating(origin).then(|| sender.send(Input::Interrupted))));
-            })?;
+        if std::mem::replace(&mut self.catches_terminating_signals, true) {
+            return Ok(());
         }
-        Ok(())
+        let (signals, sender, shared) = (Signals::catch()?, self.sender.clone(), Arc::clone(&self.shared));
+        let interrupt = move |origin: &_| {
+            if is_terminating(origin) {
+                shared.has_pending_interrupt.store(true, Ordering::SeqCst);
+                let _ = sender.try_send(Input::Interrupted);
+                let is_handled = || !shared.has_pending_interrupt.load(Ordering::SeqCst);
+                if !poll_until(Instant::now() + INTERRUPT_TIMEOUT, is_handled) {
+                    std::process::exit(1);
+                }
+            }
+        };
+        start(move || signals.each(interrupt)).map(drop)
+    }
+
+    /// While this is set, the process exits at EOF. sudo's I/O logging hides from stdout that the client is gone.
+    pub(super) fn exit_at_eof(&self, exits: bool) {
+        self.shared.exits_at_eof.store(exits, Ordering::SeqCst);
+        self.shared.exit_if_abandoned();
     }
 
     /// From now on, the client runs the container engines.
     pub(super) fn leave_engines_to_client(&self) {
-        let answers = Arc::clone(&self.answers);
+        let shared = Arc::clone(&self.shared);
         engine_proxy::set(move |command| {
-            let lines = lock(&answers.lines);
-            answers.is_awaited.store(true, Ordering::SeqCst);
+            let lines = lock(&shared.answers);
+            shared.awaits_answer.store(true, Ordering::SeqCst);
             print(&EngineCall::from(command)).map_err(io::Error::other)?;
             let answer = lines.recv().map_err(|_| io::Error::other("the caller has exited"))?;
             serde_json::from_slice::<EngineAnswer>(&answer.map_err(io::Error::other)?)?.into_output()
@@ -112,7 +148,10 @@ impl Channel {
                 Input::Request(request)
             }
             Ok(Input::Woken) => Input::Woken,
-            Ok(Input::Interrupted) => Input::Interrupted,
+            Ok(Input::Interrupted) => {
+                self.shared.has_pending_interrupt.store(false, Ordering::SeqCst);
+                Input::Interrupted
+            }
             Ok(Input::TimedOut) | Err(RecvTimeoutError::Timeout) => Input::TimedOut,
             Ok(Input::Closed) | Err(RecvTimeoutError::Disconnected) => {
                 self.is_closed = true;
@@ -169,18 +208,30 @@ pub(super) fn print(message: &impl Serialize) -> Result<bool> {
     }
 }
 
-fn read_stdin(inputs: &SyncSender<Input<Line>>, answers: Sender<Line>, awaits_answer: &AtomicBool) {
-    let mut stdin = io::stdin().lock();
+fn read_stdin(inputs: &SyncSender<Input<Line>>, answers: Sender<Line>, shared: &Shared) {
+    let answer = |line: Line| {
+        shared.awaits_answer.store(false, Ordering::SeqCst);
+        let _ = answers.send(line);
+    };
+    let (mut stdin, awaits_answer) = (io::stdin().lock(), || shared.awaits_answer.load(Ordering::SeqCst));
     while let Some(line) = read_line(&mut stdin) {
-        let is_answer = || line.as_ref().map_or(true, |line| serde_json::from_slice::<EngineAnswer>(line).is_ok());
-        if awaits_answer.load(Ordering::SeqCst) && is_answer() {
-            awaits_answer.store(false, Ordering::SeqCst);
-            let _ = answers.send(line);
+        if awaits_answer() && line.as_ref().map_or(true, |line| serde_json::from_slice::<EngineAnswer>(line).is_ok()) {
+            answer(line);
         } else if !line.as_ref().is_ok_and(|line| line.trim_ascii().is_empty()) {
-            let _ = inputs.send(Input::Request(line));
+            let mut request = Input::Request(line);
+            while let Err(TrySendError::Full(unsent)) = inputs.try_send(request) {
+                // The session would wait for ever for an answer behind this request.
+                if awaits_answer() {
+                    answer(Err(Usage("expected the answer to an engine call, got more requests".into())));
+                }
+                request = unsent;
+                std::thread::sleep(FULL_QUEUE_DELAY);
+            }
         }
     }
     drop(answers);
+    shared.is_at_eof.store(true, Ordering::SeqCst);
+    shared.exit_if_abandoned();
     let _ = inputs.send(Input::Closed);
 }
 

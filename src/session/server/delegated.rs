@@ -19,6 +19,7 @@ use crate::ops::{Call, Executor, FaultCall, FaultHandle, HealthWatch, Prepared};
 pub(super) struct Delegated {
     executor: Option<Executor>,
     prepared: Option<Prepared>,
+    is_dry_run: bool,
     health: Option<HealthWatch>,
     /// The caller refers to them by position. A fault that it has healed leaves a gap.
     faults: Vec<Option<FaultHandle>>,
@@ -28,33 +29,40 @@ pub(super) struct Delegated {
 impl Delegated {
     pub(super) fn run(&mut self, call: Call, channel: &mut Channel, enable_logging: fn()) -> Result<Value> {
         reject_paths(&call.places())?;
-        if let Call::Open { cluster, etcd_access, verbose } = call {
-            let cluster = cluster.import();
-            reject_node_paths(&cluster)?;
-            EtcdCluster::use_access(*etcd_access);
-            verbose.then(enable_logging);
-            self.executor = Some(Executor::direct(Arc::new(cluster)));
-            return Ok(Value::Null);
-        }
-        let executor = self.executor.as_ref().context("the first call must be open")?;
+        let executor = self.executor.as_ref().context("the first call must be open");
         let prepared = self.prepared.as_mut().context("no fault has been prepared");
         Ok(match call {
-            Call::Open { .. } => Value::Null,
+            Call::Open { cluster, etcd_access, verbose } => {
+                let cluster = cluster.import();
+                reject_node_paths(&cluster)?;
+                EtcdCluster::use_access(*etcd_access);
+                verbose.then(enable_logging);
+                self.executor = Some(Executor::direct(Arc::new(cluster)));
+                Value::Null
+            }
             Call::Prepare(request) => {
                 self.prepared = None;
                 self.sockets.close_unused();
                 let (injection, options) = request.into_parts();
-                self.prepared = Some(executor.prepare(&injection, options, &mut self.sockets)?);
+                self.is_dry_run = options.dry_run;
+                self.prepared = Some(executor?.prepare(&injection, options, &mut self.sockets)?);
                 Value::Null
             }
             Call::Describe => json!(prepared?.describe()?),
             Call::Validate => json!(prepared?.validate()?),
             Call::Commit { at } => {
-                let prepared = self.prepared.take().context("no fault has been prepared")?;
-                let mut catch_signals = || channel.catch_terminating_signals();
+                let prepared = self.prepared.take().filter(|_| !self.is_dry_run);
+                let prepared = prepared.context("no fault has been prepared for a commit")?;
+                self.faults.iter_mut().flatten().for_each(|older| prepared.inspect(&older.injected().name(), older));
+                // A cancelled `--at` must not inject a fault later.
+                channel.exit_at_eof(at.is_some());
+                let mut before_commit = || {
+                    channel.exit_at_eof(false);
+                    channel.catch_terminating_signals()
+                };
                 let fault = match at {
-                    Some(start) => prepared.commit_at(start, catch_signals)?,
-                    None => catch_signals().and_then(|()| prepared.commit(|| false))?,
+                    Some(start) => prepared.commit_at(start, before_commit)?,
+                    None => before_commit().and_then(|()| prepared.commit(|| false))?,
                 };
                 let injected = fault.injected();
                 self.faults.iter_mut().flatten().for_each(|older| older.yield_to(&injected));
@@ -63,15 +71,15 @@ impl Delegated {
                 reply
             }
             Call::Fault { id, call } => call_fault(self.faults.get_mut(id).unwrap_or(&mut None), call)?,
-            Call::ResolveRoles(subjects) => json!(executor.resolve_roles(subjects)?),
-            Call::Status(search) => json!(executor.status(search)?),
-            Call::Heal(search, request) => json!(executor.heal(search, request)?),
-            Call::Renew(search, request) => json!(executor.renew(search, request)?),
-            Call::Probe(places, probe) => json!(executor.probe(places, probe)?),
-            Call::Verify(search, probe) => json!(executor.verify(search, probe)?),
-            Call::Doctor(places) => json!(executor.doctor(places)?),
+            Call::ResolveRoles(subjects) => json!(executor?.resolve_roles(subjects)?),
+            Call::Status(search) => json!(executor?.status(search)?),
+            Call::Heal(search, request) => json!(executor?.heal(search, request)?),
+            Call::Renew(search, request) => json!(executor?.renew(search, request)?),
+            Call::Probe(places, probe) => json!(executor?.probe(places, probe)?),
+            Call::Verify(search, probe) => json!(executor?.verify(search, probe)?),
+            Call::Doctor(places) => json!(executor?.doctor(places)?),
             Call::WatchHealth(request) => {
-                let (watch, notes) = executor.watch_health(request)?;
+                let (watch, notes) = executor?.watch_health(request)?;
                 self.health = Some(watch);
                 json!(notes)
             }
@@ -104,7 +112,6 @@ fn call_fault(slot: &mut Option<FaultHandle>, call: FaultCall) -> Result<Value> 
     Ok(match call {
         FaultCall::StartFlapping => json!(fault.start_flapping(FlapEvent::wake_at_end)?),
         FaultCall::Outcome => json!(fault.outcome()?),
-        FaultCall::CheckRestarts => json!(fault.check_restarts()),
         FaultCall::HasEnded => json!(fault.has_ended()),
         FaultCall::Heal => json!(slot.take().map(|mut fault| fault.heal())),
         FaultCall::RollBack { cause } => {

@@ -20,7 +20,7 @@ use crate::ops::{
     Targets,
 };
 
-type OwnedFault = FaultHandle<Handle>;
+type SessionFault = FaultHandle<Handle>;
 
 /// A name is unique only within a namespace. A partition has no single namespace.
 type Slot = (Option<(u64, u64)>, Name);
@@ -30,7 +30,7 @@ type EarlyEnds = Vec<(Name, String)>;
 
 #[derive(Default)]
 pub(super) struct Faults {
-    owned: BTreeMap<Slot, OwnedFault>,
+    owned: BTreeMap<Slot, SessionFault>,
     /// The faults that were injected with a `key`, until the client has asked for their final outcome.
     keyed: HashMap<String, Keyed>,
     pub(super) sockets: Sockets,
@@ -54,8 +54,7 @@ impl Faults {
                 "key {key:?} is in use; end its fault with an outcome request, or choose another key"
             )));
         }
-        // The commit deletes the tables of expired faults.
-        self.check_planned_ends();
+        self.owned.iter_mut().for_each(|((_, name), older)| prepared.inspect(&name.to_string(), older));
         let (flap, mut fault) = (prepared.flap, prepared.commit_locally()?);
         if let Err(error) = fault.start_flapping(FlapEvent::wake_at_end) {
             return Err(fault.roll_back(error));
@@ -68,7 +67,12 @@ impl Faults {
     }
 
     /// Takes ownership of a new fault. A new partition ends the remaining shares of those that it has replaced.
-    pub(super) fn keep(&mut self, namespace: Option<(u64, u64)>, fault: OwnedFault, key: Option<String>) -> Result<()> {
+    pub(super) fn keep(
+        &mut self,
+        namespace: Option<(u64, u64)>,
+        fault: SessionFault,
+        key: Option<String>,
+    ) -> Result<()> {
         let local = fault.backend().local();
         let Some(name) = local.name().cloned() else { return Ok(()) };
         let replaced: Vec<_> = local.parts.iter().flat_map(|part| &part.replaced).map(|old| &old.name).collect();
@@ -96,17 +100,17 @@ impl Faults {
     }
 
     /// When [`check_planned_ends`](Self::check_planned_ends) is due.
-    pub(super) fn next_lease_end(&self) -> Option<Instant> {
-        self.owned.values().filter_map(|fault| fault.backend().lease_end()).min()
+    pub(super) fn next_check(&self) -> Option<Instant> {
+        self.owned.values().filter_map(|fault| fault.backend().next_check()).min()
     }
 
     pub(super) fn check_planned_ends(&mut self) {
-        self.owned.values_mut().for_each(OwnedFault::check_planned_end);
+        self.owned.values_mut().for_each(SessionFault::check_planned_end);
     }
 
     /// Heals the faults that another process is waiting to replace.
     pub(super) fn poll(&mut self) {
-        self.owned.values_mut().for_each(OwnedFault::poll);
+        self.owned.values_mut().for_each(SessionFault::poll);
     }
 
     /// The namespace of a container or pod that has a fault and has not restarted since.
@@ -265,7 +269,7 @@ impl Faults {
 impl Drop for Faults {
     /// A fault with a lease stays, because it may be the reason why the session ended.
     fn drop(&mut self) {
-        self.owned.values_mut().filter(|fault| fault.is_held()).for_each(OwnedFault::remove_rules);
+        self.owned.values_mut().filter(|fault| fault.is_held()).for_each(SessionFault::remove_rules);
     }
 }
 
@@ -295,16 +299,16 @@ fn is_named(text: &str, name: &Name, listed: Option<&ActiveFault>, all: &[String
     listed.map_or_else(|| name.to_string() == text, |listed| is_about(listed, text, all))
 }
 
-fn places(fault: &OwnedFault) -> impl Iterator<Item = &NetnsTarget> {
+fn places(fault: &SessionFault) -> impl Iterator<Item = &NetnsTarget> {
     fault.backend().local().parts.iter().map(|part| &part.plan.place)
 }
 
 /// A flap that has finished is not replaced: its counts are complete.
-fn is_replaced(fault: &OwnedFault) -> bool {
+fn is_replaced(fault: &SessionFault) -> bool {
     fault.has_ended() && !fault.backend().is_flapping()
 }
 
-fn is_left_behind(fault: &OwnedFault, target: &Target) -> bool {
+fn is_left_behind(fault: &SessionFault, target: &Target) -> bool {
     places(fault).any(|place| Some(&place.origin) == target.named.as_ref())
 }
 

@@ -85,7 +85,7 @@ impl Session {
     /// Attends to the faults until a request arrives. Returns `None` at EOF.
     fn next_request(&mut self) -> Result<Option<Result<Map<String, Value>, Usage>>> {
         loop {
-            let input = self.channel.next(self.faults.next_lease_end());
+            let input = self.channel.next(self.faults.next_check());
             self.faults.check_planned_ends();
             let notice = match input {
                 Input::Request(request) => return Ok(Some(request)),

@@ -174,7 +174,14 @@ impl<'a> Invocation<'a> {
         if !healed.outcome.early_ends.is_empty() {
             out::warnings(&healed.outcome.problems(&fault.name));
         }
-        healed.check().map(|()| healed.outcome)
+        match healed.check() {
+            // Such a fault ends with this process anyway.
+            Err(error) if fault.handle.is_held() && self.injection.flap.is_none() => {
+                out::warnings(&[format!("{error:#}")])
+            }
+            checked => checked?,
+        }
+        Ok(healed.outcome)
     }
 
     fn dry_run(&self, mut prepared: Prepared) -> Result<ExitCode> {

@@ -177,7 +177,7 @@ impl<'a> Invocation<'a> {
         match healed.check() {
             // Such a fault ends with this process anyway.
             Err(error) if fault.handle.is_held() && self.injection.flap.is_none() => {
-                out::warnings(&[format!("{error:#}")])
+                out::warnings(&[format!("{error:#}")]);
             }
             checked => checked?,
         }

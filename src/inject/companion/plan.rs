@@ -119,7 +119,7 @@ fn add_companion(plan: &mut FaultPlan, devices: &[u32], upstream: &Upstream) -> 
     };
     let (ns, mut facts, mut rules) = (&upstream.target.ns, NetnsFacts::default(), Ruleset { tables: Vec::new() });
     let is_needed = !fault.peers.is_empty() && !own.is_empty() && is_nated(plan, &own, upstream)?;
-    // That is how a pod with `hostPID` sees its node.
+    // A pod with `hostPID` sees its node as the namespace of PID 1.
     let is_node = upstream.target.origin == Selector::Pid(1) && is_pod(&plan.place);
     let place = if is_node { "on the pod's node".to_owned() } else { in_place(&upstream.target.label) };
     if is_needed && matches!(fault.kind, Kind::Slow(_)) {

@@ -26,9 +26,9 @@ pub(crate) struct Site<'a> {
 /// The result for one namespace.
 #[derive(Default)]
 pub(crate) struct Removed {
-    /// Those that are gone, with their hits.
+    /// The deleted faults, with their hits.
     pub(crate) faults: Vec<ActiveFault>,
-    /// Why others are not.
+    /// The error that prevented deleting the remaining faults.
     pub(crate) failed: Option<Error>,
 }
 
@@ -68,7 +68,8 @@ pub(crate) fn remove(sites: &[Site]) -> Vec<Removed> {
     removed
 }
 
-/// What is there of it, and how it goes.
+/// One attempt to delete faults from a namespace: the faults found, and the transactions that deactivate and delete
+/// them.
 struct Round<'a> {
     ns: &'a NetNs,
     nft: &'a Nft,
@@ -78,7 +79,7 @@ struct Round<'a> {
 }
 
 impl<'a> Round<'a> {
-    /// `None`: nothing is left.
+    /// Returns `None` if no fault is left to delete.
     fn prepare(site: &Site<'a>) -> Result<Option<Self>> {
         let nft = site.nft;
         let port = nft.port()?;
@@ -108,7 +109,7 @@ impl<'a> Round<'a> {
 
     fn delete(self) -> Result<Vec<ActiveFault>> {
         let faults = counted(self.nft, self.faults)?;
-        // Without it the answers come later.
+        // If this fails, the dropped replies are only retransmitted later.
         let _ = send_answers(self.ns, self.nft, &faults);
         let names = || faults.iter().map(|fault| fault.name.to_string()).collect::<Vec<_>>().join(", ");
         self.nft.commit(&self.delete).with_context(|| format!("cannot heal {}", names()))?;
@@ -122,7 +123,7 @@ impl<'a> Round<'a> {
 /// Deletes expired faults, whose rules packets still traverse. Every change to a namespace's rules does this.
 pub(crate) fn sweep(nft: &Nft) -> Result<()> {
     let mut batch = Builder::new(0);
-    // One may be made anew by the same name meanwhile.
+    // Fail if the ruleset changes meanwhile, because a new fault may have taken an expired fault's name.
     batch.only_in(nft.generation()?);
     let expired = expired(nft)?;
     if expired.is_empty() {

@@ -71,7 +71,7 @@ impl ActiveFault {
         self.partition().is_some()
     }
 
-    /// When it was injected. This tells it from other faults that have had the same name.
+    /// When the fault was injected. This distinguishes it from other faults that have had the same name.
     pub(crate) fn since(&self) -> Option<&str> {
         self.meta.as_ref().map(|meta| meta.since.as_str())
     }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::active::ActiveFault;
 use crate::fault::{Fault, Ports, ResolvedPeer};
 
-/// Stands for the properties of an unrecognized fault.
+/// The placeholder for the properties of an unrecognized fault.
 const UNKNOWN: &str = "unknown";
 
 /// The fields that describe a fault in every JSON document.
@@ -60,7 +60,7 @@ impl FaultDocument {
             direction: fault.direction.name().to_owned(),
             proto: fault.proto.name().to_owned(),
             connections: fault.connections.name().to_owned(),
-            // To the second.
+            // Truncate the timestamp to whole seconds.
             since: fault.since.split_once('.').map_or(fault.since.clone(), |(second, _)| format!("{second}Z")),
         }
     }

@@ -79,7 +79,7 @@ fn read_chains(nft: &Nft, faults: &mut [ActiveFault], known: &HashMap<String, us
     Ok(())
 }
 
-/// Adds the hits only.
+/// Adds only the hit counters to `faults`, without reading their peers or leases.
 pub(crate) fn counted(nft: &Nft, mut faults: Vec<ActiveFault>) -> Result<Vec<ActiveFault>> {
     let known = faults.iter().map(|fault| fault.name.table()).zip(0..).collect();
     count(nft, &mut faults, &known)?;
@@ -118,7 +118,7 @@ fn read_sets(nft: &Nft, fault: &mut ActiveFault, sets: &HashMap<String, Family>)
             _ => fault.peers.extend(targets),
         }
     }
-    // A peer with a port has an element a protocol, and a few ports have one each.
+    // A peer with a port has one element per protocol, and a short port range has one per port, so merge them.
     for peers in [&mut fault.peers, &mut fault.connects_to, &mut fault.except] {
         let (named, others): (Vec<_>, Vec<_>) = peers.iter().partition(|peer| peer.is_named());
         *peers = [disjoint(named.into_iter()), disjoint(others.into_iter())].concat();
@@ -160,8 +160,8 @@ pub(in crate::inject) fn elements(nft: &Nft, family: Family, table: &str, set: &
     Ok(messages.iter().flat_map(|message| parse_elements(message)).collect())
 }
 
-/// Single values, ranges of concatenations, and plain intervals, which the kernel shows as their first value and the
-/// first value behind them, in whatever order.
+/// Converts set elements to peers. Handles single values, ranges of concatenations, and plain intervals. The kernel
+/// lists a plain interval as two elements, in any order: its first value and the first value after its end.
 fn ranges(elements: &[ElementInfo]) -> Vec<ResolvedPeer> {
     let mut ends: Vec<_> = elements.iter().filter(|element| element.ends_interval).map(|end| &end.key).collect();
     ends.sort();
@@ -191,14 +191,14 @@ fn predecessor(bytes: &[u8]) -> Vec<u8> {
     previous
 }
 
-/// A place with an open socket, and what is active there.
+/// A namespace with an open netlink socket and its active faults.
 pub(crate) struct Surveyed {
     pub(crate) place: NetnsTarget,
     pub(crate) nft: Nft,
     pub(crate) faults: Vec<ActiveFault>,
 }
 
-/// What was found, and why a place could not be read.
+/// The namespaces that have faults, and the errors for those that could not be read.
 #[derive(Default)]
 pub(crate) struct Survey {
     pub(crate) found: Vec<Surveyed>,
@@ -209,8 +209,8 @@ pub(crate) struct Survey {
 pub(in crate::inject) const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Survey {
-    /// Reads every place, one after the other; only those with faults stay open. With `lenient`, those are left out that
-    /// are closed to us.
+    /// Reads the namespaces one at a time, and keeps open only those with faults. With `lenient`, skips namespaces that
+    /// this process has no permission to read.
     pub(crate) fn of(places: impl Iterator<Item = Result<NetnsTarget>>, lenient: bool) -> Self {
         Self::by(
             places,
@@ -224,7 +224,7 @@ impl Survey {
         )
     }
 
-    /// The same by `read`, which has until `deadline` for each place.
+    /// Like [`of`](Self::of), but reads each namespace with `read`, which must finish by `deadline`.
     pub(crate) fn by(
         places: impl Iterator<Item = Result<NetnsTarget>>,
         lenient: bool,
@@ -248,7 +248,7 @@ impl Survey {
             };
             let (start, worked) = (Instant::now(), processor_time());
             let mut found = read_place();
-            // The machine stood still, as one does for a snapshot: nothing was read in that time.
+            // Retry if the read used almost no CPU time, because the machine was paused, e.g. for a snapshot.
             if found.is_err() && start.elapsed() > 10 * processor_time().saturating_sub(worked) + Duration::from_secs(1)
             {
                 found = read_place();
@@ -256,7 +256,7 @@ impl Survey {
             match found {
                 Ok((_, faults)) if faults.is_empty() => {}
                 Ok((nft, faults)) => survey.found.push(Surveyed { place, nft, faults }),
-                // A namespace of somebody else that nobody named.
+                // Skip another user's namespace that was not selected explicitly.
                 Err(error) if lenient && place.origin != Selector::Here && is_closed(&error) => {}
                 Err(error) => survey.failed.push(error.context(in_place(&place.label))),
             }
@@ -264,29 +264,29 @@ impl Survey {
         survey
     }
 
-    /// All that failed as one error, if anything did.
+    /// Returns the namespaces with faults, or all errors combined into one if any read failed.
     pub(crate) fn check(self) -> Result<Vec<Surveyed>> {
         let Self { found, failed } = self;
         all_of(failed).map(|()| found)
     }
 }
 
-/// That of this thread, with what the kernel did for it.
+/// The CPU time of this thread, including system time.
 fn processor_time() -> Duration {
     clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map_or(Duration::ZERO, Duration::from)
 }
 
-/// All of their faults.
+/// Iterates over the faults of all surveyed namespaces.
 pub(crate) fn faults_of(surveyed: &[Surveyed]) -> impl Iterator<Item = (&Surveyed, &ActiveFault)> {
     surveyed.iter().flat_map(|one| one.faults.iter().map(move |fault| (one, fault)))
 }
 
-/// Whether a namespace of somebody else may not be looked into: whatever is in it is not ours.
+/// Whether the error means that this process may not read a namespace. Any faults in it belong to another user.
 pub(crate) fn is_closed(error: &Error) -> bool {
     is_of::<Missing>(error)
 }
 
-/// Looks for devices that are newer than the faults of a place.
+/// Records in each fault the devices that were added or renamed after its injection.
 fn find_late(place: &NetnsTarget, nft: &Nft, faults: &mut [ActiveFault]) -> Result<()> {
     if faults.is_empty() {
         return Ok(());

@@ -1,8 +1,9 @@
-//! From a fault to the rules that make it look real, wherever they are written.
+//! Compiles a fault into the nftables rules that imitate the real failure, for any namespace on the path.
 //!
-//! Every packet is judged at the last hook of a namespace where neither its sender nor its receiver notices that:
+//! Every packet is filtered at the last hook of a namespace where neither its sender nor its receiver can detect the
+//! filtering:
 //!
-//! | on its way | is judged at |
+//! | packet path | filtered at |
 //! | --- | --- |
 //! | to a process here | `inet` prerouting, before conntrack and every other table |
 //! | out of this host | `netdev` egress, the only hook where a stolen packet counts as sent |
@@ -11,7 +12,7 @@
 //! | through this bridge | `bridge` prerouting |
 //!
 //! The same rules therefore serve on the client, on the peer, and on a router or bridge in between.
-//! The reasons stand in `docs/fidelity.md`.
+//! `docs/fidelity.md` explains these choices.
 
 mod companion;
 mod distance;
@@ -51,50 +52,50 @@ use crate::fault::{
     OpenConnections, Proto,
 };
 
-/// The mark of the segments that playdead sends in the name of a dead process ("play").
+/// The mark of the segments that playdead forges on behalf of a dead process ("play").
 pub const FORGED_MARK: u32 = 0x706c_6179;
-/// The mark of packets that were rerouted to lo to end there ("dead").
+/// The mark of packets that were rerouted to lo to be dropped there ("dead").
 const DOOMED_MARK: u32 = 0x6465_6164;
-/// The mark of packets that are to be refused ("refu").
+/// The mark of packets that are to be rejected ("refu").
 const REFUSED_MARK: u32 = 0x7265_6675;
-/// The mark of their copies ("copy").
+/// The mark of the copies of packets that are to be rejected ("copy").
 const COPY_MARK: u32 = 0x636f_7079;
 
-/// The set whose presence of a protocol means that bare acknowledgments are still taken in silently.
+/// While this set contains a packet's protocol, bare ACKs are dropped silently instead of rejected.
 const ABSORB: &str = "absorb";
-/// A killed process's connections wait so long in FIN-WAIT-2 (`tcp_fin_timeout`) before their segments draw RST.
+/// How long a killed process's connections stay in FIN-WAIT-2 (`tcp_fin_timeout`) before their segments get an RST.
 const FIN_WAIT: Duration = Duration::from_secs(60);
-/// Connections made since the fault began.
+/// The sets of connections opened since the fault began.
 const FRESH: [&str; 2] = ["fresh4", "fresh6"];
 const FRESH_LIFE: Duration = Duration::from_secs(3600);
-/// How many connections to each address and port a hung process's kernel has taken since.
+/// The sets that count, per address and port, the connections queued for a hung process since the fault began.
 const QUEUED: [&str; 2] = ["queued4", "queued6"];
-/// As long as the longest time that a rate is counted in.
+/// The element timeout of `QUEUED`: one day, the longest rate unit in use.
 const QUEUED_LIFE: Duration = Duration::from_secs(86_400);
-/// How many ICMP errors each client was sent.
+/// The sets that rate-limit the ICMP errors sent to each client.
 const PACED: [&str; 2] = ["paced4", "paced6"];
-/// Longer than that.
+/// The element timeout of `PACED`, which is longer than the period of the rate limit.
 const PACED_LIFE: Duration = Duration::from_secs(60);
-/// How many elements rules may add to a set.
+/// Maximum number of elements that rules may add to a set.
 const FILLED_SIZE: u32 = 65_535;
-/// The set, in the `inet` table, of the devices that a fault has rules at: their egress hook judges; packets that leave by
-/// another device are judged in the output hook.
+/// The set, in the `inet` table, of the devices on which a fault has rules. Packets that leave through these devices
+/// are filtered in the egress hook, and those that leave through any other device in the output hook.
 pub const COVERED_SET: &str = "covered";
 
-/// The priority of all that judges first.
+/// The priority of the chains that must see a packet first.
 ///
 /// Before conntrack (-200) and every usual table, so that an accept elsewhere cannot come first.
 pub const FIRST: i32 = -300;
-/// So many devices can one chain be hooked to: the kernel refuses the 256th (`NFT_NETDEVICE_MAX`).
+/// Maximum number of devices per chain. The kernel rejects the 256th (`NFT_NETDEVICE_MAX`).
 const MAX_DEVICES: usize = 255;
 
-/// After every filter: a closed port is refused only if the firewall would have let the packet in.
+/// The priority after every filter, so that a closed port rejects a packet only if the firewall would have accepted it.
 const LAST: i32 = 300;
 
 const TO: &str = "to";
 const FROM: &str = "from";
 
-/// The rules of `fault` for a namespace of which `facts` tells.
+/// Builds the ruleset of `fault` for the namespace that `facts` describes.
 pub fn compile(fault: &Fault, facts: &NetnsFacts) -> Ruleset {
     compile_with_digest(fault, fault.digest(), facts)
 }
@@ -131,11 +132,13 @@ pub(crate) fn compile_with_digest(fault: &Fault, digest: u32, facts: &NetnsFacts
     Ruleset { tables }
 }
 
-/// The devices of `present` that a fault has no rules at: they came, or were given another name, after it was made. `covered`
-/// are the keys in its [`COVERED_SET`], every field padded to four bytes; a fault without that set misses none.
+/// Returns the devices of `present` on which a fault has no rules, because they were added or renamed after the
+/// injection. `covered` holds the keys of the fault's [`COVERED_SET`], with every field padded to four bytes. A fault
+/// without that set has no uncovered devices.
 ///
-/// By such a device silence and refusals are as they should be, but for what `docs/fidelity.md` says of it; what comes in
-/// by such a port of a bridge, to be refused there, passes. Making the fault again mends both.
+/// Packets on an uncovered device are still dropped or rejected, with the differences listed in `docs/fidelity.md`.
+/// Packets that enter through an uncovered bridge port, and should be rejected at that port, pass. Injecting the fault
+/// again fixes both problems.
 pub fn uncovered<'a>(kind: Failure, present: &'a NetnsFacts, covered: &[Vec<u8>]) -> Vec<&'a Device> {
     let known: HashSet<&[u8]> = covered.iter().map(Vec::as_slice).collect();
     let missed = |device: &&Device| !known.is_empty() && !known.contains(hooks::covered_by(device).concat().as_slice());
@@ -149,7 +152,7 @@ pub fn uncovered<'a>(kind: Failure, present: &'a NetnsFacts, covered: &[Vec<u8>]
 struct Compiler<'a> {
     fault: &'a Fault,
     facts: &'a NetnsFacts,
-    /// The peers and other ends, made once: rules only ask which of these sets there are.
+    /// The sets of peers and other endpoints. They are built once, because the rules only check which of them exist.
     sets: Vec<Set>,
 }
 
@@ -160,19 +163,19 @@ enum Way {
     From,
 }
 
-/// How a packet disappears in a table without its sender noticing.
+/// How a table discards a packet without its sender noticing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum DropMethod {
-    /// Somebody else's packet is simply dropped.
+    /// Drops the packet. Used for packets that this host did not send.
     Drop,
-    /// A frame of this host is handed to lo, where it is discarded as meant for another machine.
+    /// Redirects a frame of this host to lo, which discards it as addressed to another host.
     RedirectToLo,
-    /// A packet of this host is routed to lo by another address and dropped there.
+    /// Reroutes a packet of this host to lo by changing its address, and drops it there.
     Reroute,
 }
 
 impl Compiler<'_> {
-    /// A table of this fault: its sets first, then what `chains` has made; empty chains are left out.
+    /// Builds a table of this fault from `sets` and the non-empty `chains`. Returns `None` if no base chain has rules.
     fn table(&self, family: Family, sets: Vec<Set>, mut chains: Vec<Chain>) -> Option<Table> {
         if !self.facts.rewrites {
             chains.iter_mut().for_each(without_writes::remove_from);
@@ -188,7 +191,7 @@ impl Compiler<'_> {
             chains.iter_mut().flat_map(|chain| &mut chain.rules).flat_map(|rule| &mut rule.0).for_each(in_ip_stack);
         }
         if let Some(gate) = sets::gate_of(self.fault) {
-            // While it is shut nothing in a chain applies.
+            // While the gate set is empty, the chain accepts every packet and skips its other rules.
             let shut = rule([Stmt::NotIn(vec![Key::Protocol], gate.name), Stmt::Do(Verdict::Accept)]);
             chains
                 .iter_mut()
@@ -201,7 +204,7 @@ impl Compiler<'_> {
         Table {
             family,
             name: self.fault.name.table(),
-            // Until it is known how many tables there are.
+            // Filled in once the number of tables is known.
             comment: String::new(),
             fields: Vec::new(),
             bounds: None,
@@ -213,18 +216,18 @@ impl Compiler<'_> {
         }
     }
 
-    /// The set of that name, if anyone is in it.
+    /// Returns the set with this name. Empty sets of peers are not built, so they give `None`.
     fn set(&self, name: &str) -> Option<&Set> {
         self.sets.iter().find(|set| set.name == name)
     }
 
-    /// The conditions under which a packet goes `way`, one list for each set of peers.
+    /// The conditions that match packets in the direction `way`, one list for each set of peers.
     fn matches(&self, way: Way) -> Vec<Vec<Stmt>> {
         Ip::BOTH.into_iter().flat_map(|ip| self.matches_of(way, ip)).collect()
     }
 
-    /// The same at a hook that sees what this host sends to itself. There both ends have the same address, which does not
-    /// tell who has connected to whom.
+    /// Like `matches`, for a hook that also sees loopback traffic. There both ends have the same address, so the
+    /// address does not show which end opened the connection.
     fn matches_here(&self, way: Way) -> Vec<Vec<Stmt>> {
         let of = |ip| {
             let from_elsewhere = Stmt::Is(Key::IifName, Order::Ne, hooks::sixteen_bytes("lo"));
@@ -238,7 +241,7 @@ impl Compiler<'_> {
         self.matches_incoming(way, ip).into_iter().chain(self.matches_outgoing(way, ip)).collect()
     }
 
-    /// Of packets to and from what the peers serve.
+    /// The conditions that match packets to or from the addresses and ports that the peers serve.
     fn matches_incoming(&self, way: Way, ip: Ip) -> Vec<Vec<Stmt>> {
         let (peer, port, other) = match way {
             Way::To => (ip.daddr(), Key::Dport, ip.saddr()),
@@ -247,7 +250,8 @@ impl Compiler<'_> {
         self.matches_by(ip, &[], [peer, port, other], &[None])
     }
 
-    /// Of connections that the peers' processes open: these have the port of the other end.
+    /// The conditions that match connections opened by the peers' processes, which are identified by the other end's
+    /// port.
     fn matches_outgoing(&self, way: Way, ip: Ip) -> Option<Vec<Stmt>> {
         let (peer, port, other) = match way {
             Way::To => (ip.daddr(), Key::Sport, ip.saddr()),
@@ -258,8 +262,8 @@ impl Compiler<'_> {
         Some([theirs].into_iter().chain(self.scope(ip, other)?).collect())
     }
 
-    /// By these keys of the peer, its port and the other end, behind other conditions; those of ports once for each of
-    /// `protos`.
+    /// Builds the conditions from the keys for the peer's address, its port and the other end's address. Each list
+    /// starts with `before`. The list that matches ports is repeated for each of `protos`.
     fn matches_by(
         &self,
         ip: Ip,
@@ -277,7 +281,7 @@ impl Compiler<'_> {
         hosts.chain(ports).map(|own| all(own).collect()).collect()
     }
 
-    /// The condition that the other end is one of `--with`; `None` if no packet of this family is meant.
+    /// The condition that the other end is in `--with`. `None` if `--with` has no address of this IP version.
     fn scope(&self, ip: Ip, other: Key) -> Option<Vec<Stmt>> {
         if self.fault.with.is_empty() {
             return Some(Vec::new());
@@ -295,13 +299,13 @@ impl Compiler<'_> {
         (!proto.is_every()).then(|| Stmt::Is(Key::L4proto, Order::Eq, proto.numbers().to_vec()))
     }
 
-    /// Whether it ends the connections that are open when it begins.
+    /// Whether the fault closes the connections that are open when it begins.
     fn ends_open(&self) -> bool {
         matches!(self.fault.kind, Failure::DeadProcess(OpenConnections::Fin | OpenConnections::Reset))
             && self.fault.connections != Connections::New
     }
 
-    /// Whether segments are sent in the names of the peers and their clients, to end connections.
+    /// Whether playdead forges segments on behalf of the peers and their clients, to close connections.
     fn speaks_for_others(&self) -> bool {
         self.ends_open() || self.fault.kind == Failure::Rebooted
     }
@@ -310,7 +314,7 @@ impl Compiler<'_> {
         matches!(self.fault.kind, Failure::Lossy(_))
     }
 
-    /// Whether the peers are whole machines for which no neighbour discovery is answered either.
+    /// Whether the peers are whole hosts whose neighbour discovery is blocked too.
     fn silences_neighbours(&self) -> bool {
         // Neighbour discovery belongs to no connection.
         let per_packet = !matches!(self.fault.kind, Failure::Lossy(loss) if loss.scope != LossScope::Packet);
@@ -318,8 +322,8 @@ impl Compiler<'_> {
     }
 }
 
-/// In the IP stack the version of a packet is known as its netfilter family; `nft list` prints addresses only behind
-/// that.
+/// Replaces a match on the IP version by a match on the netfilter family, which identifies the version in the IP stack.
+/// `nft list` prints addresses only after such a match.
 fn in_ip_stack(stmt: &mut Stmt) {
     for (ip, nfproto) in [(Ip::V4, 2), (Ip::V6, 10)] {
         if *stmt == statements::is_ip(ip) {
@@ -328,7 +332,7 @@ fn in_ip_stack(stmt: &mut Stmt) {
     }
 }
 
-/// The sets that say whom a fault is about, and those that its rules fill.
+/// Builds the sets that select a fault's traffic, and the dynamic sets that its rules fill.
 fn peer_sets(fault: &Fault) -> Vec<Set> {
     let each = |ip| {
         let [hosts, ports, outgoing] = [sets::hosts(fault, ip), sets::ports(fault, ip), sets::outgoing(fault, ip)];
@@ -349,7 +353,7 @@ fn peer_sets(fault: &Fault) -> Vec<Set> {
     sets
 }
 
-/// A set that rules fill. Each element lives so long.
+/// A dynamic set that rules fill. Each element expires after `life`.
 fn filled(name: &'static str, key: Vec<Key>, life: Duration) -> Set {
     let dynamic = Some(Dynamic { size: Some(FILLED_SIZE), timeout: life });
     Set { name, key, data: None, interval: false, timeout: true, dynamic, elements: Arc::default() }
@@ -361,7 +365,8 @@ fn paced(fault: &Fault, ip: Ip) -> Set {
     Set { dynamic, ..filled(ip.name(PACED), paced_key(fault, ip), PACED_LIFE) }
 }
 
-/// Who sends an error to whom: each peer, or the one router in front of all.
+/// The key of the ICMP rate limit. Each peer has its own limit per client, except with `unreachable`, where one router
+/// sends the errors for all peers and the key is the client alone.
 fn paced_key(fault: &Fault, ip: Ip) -> Vec<Key> {
     if matches!(fault.kind, Failure::Unreachable(_)) { vec![ip.saddr()] } else { vec![ip.saddr(), ip.daddr()] }
 }
@@ -395,7 +400,7 @@ fn chain(name: &str, hook: Option<Hook>, rules: Vec<Rule>) -> Chain {
     Chain { name: name.to_owned(), hook, rules }
 }
 
-/// The same chain as often as it takes to hook it to all devices.
+/// Builds as many copies of a chain as are needed to attach it to all `devices`.
 fn chains(name: &str, hook: fn(i32, Vec<String>) -> Hook, devices: &[Device], rules: &[Rule]) -> Vec<Chain> {
     let numbered = |number: usize| if number == 1 { name.to_owned() } else { format!("{name}{number}") };
     let of = |(number, devices): (usize, &[Device])| {
@@ -405,7 +410,7 @@ fn chains(name: &str, hook: fn(i32, Vec<String>) -> Hook, devices: &[Device], ru
     (1..).zip(devices.chunks(MAX_DEVICES)).map(of).collect()
 }
 
-/// `conditions`, then each of `ends` of its own.
+/// Builds one rule for each list in `conditions`, with `end` as its last statement.
 fn when(conditions: &[Vec<Stmt>], end: &Stmt) -> Vec<Rule> {
     conditions.iter().map(|stmts| rule(stmts.iter().chain([end]).cloned())).collect()
 }

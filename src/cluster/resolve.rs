@@ -37,7 +37,7 @@ pub(crate) struct Cluster {
     pub(super) has_kube_pods: bool,
 }
 
-/// What a node name means that is not in the cluster.
+/// How to resolve a node name that is not in the cluster.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum OtherNames {
@@ -64,9 +64,9 @@ struct Cache {
     voter: Option<bool>,
 }
 
-/// A node as it is now.
+/// The current state of a node.
 pub(crate) struct ResolvedNode {
-    /// With its current addresses, if it has any.
+    /// The node's definition, with its current addresses if it has any.
     pub(crate) node: Node,
     pub(crate) facts: NodeFacts,
     pub(crate) state: Presence,
@@ -294,7 +294,8 @@ impl Cluster {
         result
     }
 
-    /// A session outlives its pod, so it is asked every time. The namespace of a deleted pod has no addresses.
+    /// Queries the pod every time instead of using the cache, because a session outlives its pod. The namespace of a
+    /// deleted pod has no addresses.
     fn hello_from_pod(&self, node: &Node) -> Result<Hello> {
         if self.cache(&node.name)?.is_current() {
             match self.call::<Hello>(node, &Request::Hello { name: node.name.clone() }, None, REPLY_TIMEOUT) {

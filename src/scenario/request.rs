@@ -6,7 +6,7 @@ use crate::cluster::Cluster;
 use crate::fault::{FaultRequest, FlapSchedule, Name, PartitionRequest, Sides};
 use crate::ops::{self, Place, ProbeRequest};
 
-/// Parses the command-line syntax of scenario files. The command line provides it.
+/// Parses the command-line syntax of scenario files. The `cli` module provides the functions.
 #[derive(Clone, Copy)]
 pub(crate) struct StepParser {
     /// The seed is for random choices that the text leaves open.
@@ -27,7 +27,7 @@ pub(crate) struct FaultStep {
     pub(crate) flap: Option<FlapSchedule>,
     pub(crate) then: Option<Then>,
     pub(crate) places: Vec<Place>,
-    /// Chooses `a-follower`.
+    /// The seed for choosing `a-follower`.
     pub(crate) seed: u64,
 }
 

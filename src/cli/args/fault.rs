@@ -445,7 +445,7 @@ pub(crate) struct LossyArgs {
 }
 
 impl LossyArgs {
-    /// The kind; the seed chooses the connections.
+    /// Builds the fault kind. With `--per-connection`, the seed selects the affected connections.
     pub(crate) fn kind(&self) -> Kind {
         #[expect(clippy::cast_possible_truncation, reason = "the kernel's hash takes 32 bits")]
         let seed = self.fault.commit.seed() as u32;
@@ -454,7 +454,7 @@ impl LossyArgs {
     }
 }
 
-/// Hundredths of a percent.
+/// Parses a percentage into hundredths of a percent.
 fn per_myriad(text: &str) -> Result<u32, String> {
     let share = text.parse().ok().filter(|share| *share != Percent::ZERO);
     share.map(Percent::per_myriad).ok_or_else(|| "expected a percentage from 0.01 to 100, in steps of 0.01".into())

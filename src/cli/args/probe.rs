@@ -123,7 +123,8 @@ impl ProbeArgs {
     }
 }
 
-/// The kernel's own limits (`MAX_TCP_KEEPIDLE`, `MAX_TCP_KEEPINTVL`, `MAX_TCP_KEEPCNT`).
+/// Parses `IDLE,INTERVAL,COUNT` within the kernel's limits (`MAX_TCP_KEEPIDLE`, `MAX_TCP_KEEPINTVL`,
+/// `MAX_TCP_KEEPCNT`).
 fn keepalive(text: &str) -> Result<Keepalive, String> {
     let expected = || "expected IDLE and INTERVAL from 1 to 32767 whole seconds and COUNT from 1 to 127, e.g. 1,1,3";
     let seconds = |text: &str| -> Result<u16, String> {

@@ -1,4 +1,4 @@
-//! `playdead generate`: man pages and completions, from the definitions of the help.
+//! `playdead generate`: builds man pages and shell completions from the clap definitions.
 
 use crate::cli::args::{Cli, Generate};
 use std::process::ExitCode;

@@ -49,7 +49,7 @@ fn rival(chain: &ChainInfo) -> Option<Finding> {
     let found = format!("chain {name}, {hook}, priority {priority}");
     match priority.cmp(&FIRST) {
         std::cmp::Ordering::Greater => None,
-        // The kernel puts a chain before those of the same priority that are there already.
+        // The kernel inserts a new chain before existing chains of the same priority.
         std::cmp::Ordering::Equal => Some(
             Finding::ok(what, found)
                 .costs("runs after new faults, but before faults injected before this table was created"),

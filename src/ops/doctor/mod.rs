@@ -24,9 +24,9 @@ use crate::session::protocol::Request;
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Severity {
     Ok,
-    /// Something works less well, or only in some cases.
+    /// A feature is degraded, or works only in some cases.
     Limited,
-    /// A kind or a lifetime of a fault does not work at all.
+    /// A fault kind or lifetime does not work at all.
     Missing,
 }
 
@@ -103,7 +103,7 @@ fn look(place: &NetnsTarget) -> Result<Vec<Finding>> {
         }
         Err(error) => return Err(error),
     };
-    // An empty transaction.
+    // Check first that the kernel accepts an empty transaction.
     if let Some(refused) = nft.check(&Builder::new(0).finalize_dry())? {
         return Ok(vec![taken("rules", Some(refused))]);
     }

@@ -80,7 +80,7 @@ pub(crate) struct Look {
 }
 
 impl FaultVerdict {
-    /// `None` if nothing differs, but not everything could be judged.
+    /// Whether the fault behaves as expected. `None` if there is no mismatch, but not everything could be verified.
     pub(crate) fn as_expected(&self) -> Option<bool> {
         // The probes of a slow fault have no verdict. Their mismatches are in `differs`.
         let is_slow = self.status.fault.kind == verb::SLOW;

@@ -72,7 +72,7 @@ pub(crate) struct Limits {
 pub(crate) struct Drill {
     /// The client, quoted for the shell.
     pub(crate) command: String,
-    /// Whether the client runs in the only place, rather than in playdead's own namespace.
+    /// Whether the client runs in the drill's only target, rather than in playdead's own namespace.
     pub(crate) is_inside: bool,
     /// `None` detects the type of the client in the first round.
     pub(crate) judge: Option<Judge>,

@@ -28,7 +28,7 @@ impl FromStr for Pattern {
         if text.is_empty() {
             return Err("the pattern is empty; check for an empty shell variable".into());
         }
-        // The remaining lines only mark the error's position.
+        // Keep only the last line of the regex error. The other lines only mark its position.
         let reason = |error: regex::Error| last_line(&error.to_string()).trim_start_matches("error: ").to_owned();
         Regex::new(text).map(Self).map_err(reason)
     }

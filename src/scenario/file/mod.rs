@@ -80,7 +80,7 @@ pub(crate) struct Step {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Action {
     Inject(Inject),
-    /// Faults of these names, or `all`.
+    /// Heals the faults with these names, or `all`.
     Heal(Names),
     /// An action on the processes or links of nodes.
     Do(Verb, Names),
@@ -176,9 +176,9 @@ pub(crate) enum Order {
 pub(crate) enum ReadyCheck {
     /// The node can serve a cluster request.
     Quorum,
-    /// It reaches enough others for a quorum.
+    /// The node reaches enough other members for a quorum.
     Able,
-    /// Its process responds.
+    /// The node's process responds.
     Live,
     /// This command succeeds when run on the node with `sh -c`.
     Command(String),
@@ -225,7 +225,7 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    /// It must succeed.
+    /// A command with the default settings, which must exit with 0.
     pub(super) fn new(command: String) -> Self {
         let (within, background, is_shown) = (Time::seconds::<60>(), false, false);
         Self { command, node: None, exit: None, any_exit: false, output: None, background, is_shown, within }
@@ -279,7 +279,7 @@ pub(crate) enum Test {
     Cluster(ClusterTest),
     /// Every member has been as healthy as its check can show, for this long and under one leader.
     Recovered(Duration),
-    /// These nodes are running. It ends a storm on nodes without health checks.
+    /// These nodes are running. This is the final check of a storm on nodes without health checks.
     Running(Vec<String>),
     Probe(String),
     Command(Run),

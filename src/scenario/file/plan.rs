@@ -33,7 +33,7 @@ pub struct PlannedStep {
     pub(crate) id: String,
     /// Its line in the file.
     pub(crate) line: usize,
-    /// `steps[2]`
+    /// The step's path in the file, such as `steps[2]`.
     pub(crate) path: String,
     /// The earliest start time. Waits and commands can delay the step further.
     pub earliest: Duration,
@@ -42,7 +42,7 @@ pub struct PlannedStep {
 }
 
 impl Plan {
-    /// One step per round. Nothing is random.
+    /// Builds the plan of a drill, with one step per round and no random choices.
     pub(in crate::scenario) fn of_drill(drill: Drill) -> Self {
         let (mut steps, mut earliest) = (Vec::new(), Duration::ZERO);
         for (index, round) in drill.rounds().into_iter().enumerate() {
@@ -219,7 +219,7 @@ impl Planner {
         (of > 0).then(|| self.rng.usize(..of))
     }
 
-    /// In whole milliseconds.
+    /// Chooses a random duration from the range, in whole milliseconds.
     fn between(&mut self, sleep: Sleep) -> Duration {
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         if sleep.least == sleep.most {

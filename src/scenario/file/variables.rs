@@ -77,7 +77,7 @@ fn placeholder(text: &str) -> Option<(&str, usize)> {
     is_name(name).then_some((name, text.len() - rest.len()))
 }
 
-/// Letters, digits, dashes and underscores.
+/// Whether `name` is a valid variable name, which consists of letters, digits, dashes and underscores.
 pub(super) fn is_name(name: &str) -> bool {
     !name.is_empty() && name.chars().all(is_name_char)
 }

@@ -109,7 +109,7 @@ fn restore(context: &ScenarioContext, record: &Record, guard: &Guard, cancel: &C
             (Ok(pid), CleanupAction::Lab(_, verb), Some(node)) => {
                 record.add(Event::Node { node: node.to_owned(), did: verb.name().to_owned(), pid });
             }
-            // A lab node may have needed nothing. Its state is checked below.
+            // A lab action can fail because the node did not need restoring. The node's state is checked below.
             (Ok(_), ..) | (Err(_), CleanupAction::Lab(..), _) => {}
             (Err(error), _, Some(node)) => failures.push(format!("node {node}: {error:#}")),
             (Err(error), _, None) => failures.push(format!("{error:#}")),

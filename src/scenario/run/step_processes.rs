@@ -45,7 +45,7 @@ impl Guard {
     pub(in crate::scenario) fn mark(&self, script: &mut Script) -> Result<()> {
         let variable = format!("{MARKER}={}", self.marker);
         let processes = if script.via.is_some() {
-            // These are not exported, because the script would then find itself.
+            // These variables are not exported, because the clean-up script would then match its own process.
             let command = format!("variable={variable} seconds={}\n{REMOTE_SCRIPT}", TERM_GRACE_PERIOD.as_secs());
             StepProcesses::Remote(Script { command, env: BTreeMap::new(), ..script.clone() })
         } else {

@@ -15,7 +15,7 @@ use crate::scenario::file::describe::first_line;
 use crate::scenario::file::{Condition, Test};
 use crate::scenario::state::{Failure, Runner, Verdict};
 
-/// A service in a crash loop runs for less than this.
+/// Minimum uptime for a service to count as running. A service in a crash loop exits sooner.
 const MIN_UPTIME: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time limit for the command of a condition without `within`.
@@ -106,7 +106,7 @@ impl Runner<'_> {
     }
 }
 
-/// For example `connect silence, ping answered`, without repeating a result for each address.
+/// Summarizes probe results, e.g. `connect silence, ping answered`, without repeating a result for each address.
 fn summarize(observations: &[Observation]) -> String {
     let mut results = Vec::new();
     for result in observations.iter().map(|observation| format!("{} {}", observation.probe, observation.summary())) {

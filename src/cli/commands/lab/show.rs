@@ -10,7 +10,7 @@ use crate::cluster::{Live, Snapshot, View};
 use crate::lab::{self, EtcdStatus, Node, NodeStatus, Removed};
 use crate::render::{FORMAT, Rendered, table};
 
-/// A lab as it is now.
+/// The current state of a lab.
 pub(super) struct Status {
     pub(super) lab: String,
     pub(super) nodes: Vec<NodeStatus>,

@@ -34,7 +34,7 @@ const MAX_TRANSCRIPT_BYTES: usize = 4 << 20;
 pub(super) struct Client<'a> {
     runner: &'a Runner<'a>,
     drill: &'a Drill,
-    /// `None` is playdead's own.
+    /// The client's namespace. `None` means playdead's own.
     namespace: Option<NetNs>,
     log: Arc<Mutex<Log>>,
     run: Option<Run>,

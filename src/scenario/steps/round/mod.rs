@@ -120,7 +120,7 @@ impl Execution<'_> {
         let start = self.client.log().start;
         let warm = self.wait_until_working(pace, Duration::ZERO, timeout, |_| false)?;
         let Some(warm) = warm else { return Err(self.not_working(&format!("stopped working before {}", kind.name()))) };
-        // Such words mean nothing if the client also prints them while it works.
+        // Words that look like errors mean nothing if the client also prints them while it works.
         let has_usual_words = self.client.log().missed_error.is_some();
         let injected = self.inject(&faults[0], kind.name())? - start;
         let active = self.client.now();

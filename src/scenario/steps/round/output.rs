@@ -9,9 +9,9 @@ use nix::poll::{PollFd, PollFlags, poll};
 
 use crate::scenario::drill::Stream;
 
-/// The rest of a longer line is discarded.
+/// Maximum length of a line. The rest of a longer line is discarded.
 const MAX_LINE_BYTES: usize = 1 << 14;
-/// Small, so that a flood on one stream does not delay the lines of the other.
+/// Size of one read. It is small, so that a flood on one stream does not delay the lines of the other.
 const READ_BYTES: usize = 1 << 10;
 const POLL_TIMEOUT_MS: u8 = 20;
 /// Limits the reads after the client has ended, because a process that left its group may keep writing.

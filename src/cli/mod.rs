@@ -4,10 +4,10 @@ mod args;
 mod child;
 mod commands;
 mod logging;
-mod moment;
 mod out;
 mod privileges;
 mod selection;
+mod start_time;
 
 use std::process::ExitCode;
 

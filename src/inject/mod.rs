@@ -40,4 +40,4 @@ pub(crate) use read::document::{FaultDocument, Peer};
 pub(crate) use read::facts::{DEFAULT_QUEUE, read as read_facts};
 pub(crate) use read::survey::{Survey, Surveyed, faults_of, is_closed, read};
 pub(crate) use slow::Dropped;
-pub(crate) use transaction::is_met;
+pub(crate) use transaction::conflicts;

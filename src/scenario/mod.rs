@@ -21,7 +21,7 @@ pub(crate) use file::describe::{describe, time};
 pub(crate) use file::plan::step_seed;
 pub use file::plan::{Plan, PlannedStep, plan};
 pub use file::{Scenario, parse};
-pub(crate) use request::{FaultStep, Injection, ProbeStep, StepParser, Then};
+pub(crate) use request::{FaultStep, ProbeStep, StepParser, StepRequest, Then};
 pub(crate) use run::capture::check as check_capture;
 pub(crate) use run::restore::guard;
 pub(crate) use run::{Ended, run};

@@ -10,13 +10,13 @@ use crate::ops::{self, Place, ProbeRequest};
 #[derive(Clone, Copy)]
 pub(crate) struct StepParser {
     /// The seed is for random choices that the text leaves open.
-    pub(crate) injection: fn(text: &str, seed: u64) -> Result<Injection>,
+    pub(crate) injection: fn(text: &str, seed: u64) -> Result<StepRequest>,
     pub(crate) probe: fn(text: &str) -> Result<ProbeStep>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 #[expect(clippy::large_enum_variant, reason = "a scenario has few steps")]
-pub(crate) enum Injection {
+pub(crate) enum StepRequest {
     Fault(FaultStep),
     Partition(PartitionRequest),
 }
@@ -51,7 +51,7 @@ impl FaultStep {
     }
 }
 
-impl Injection {
+impl StepRequest {
     /// Whether the rules depend on the state of the cluster at the time of the step.
     pub(super) fn depends_on_cluster(&self, cluster: &Cluster) -> bool {
         match self {

@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use crate::cli::args::{HealArgs, entries};
 use crate::cli::selection::Selection;
-use crate::cli::{moment, out, privileges};
+use crate::cli::{out, privileges, start_time};
 use crate::ops::{HealRequest, Search};
 use crate::render;
 
@@ -15,7 +15,7 @@ pub(in crate::cli) fn run(selection: &Selection, args: &HealArgs, json: bool) ->
     let is_everywhere = args.everywhere && !selection.places.iter().any(|place| place.is_remote(&selection.cluster));
     let search = if is_everywhere { Search::Everywhere } else { selection.search(Search::Nearby) };
     let executor = privileges::for_search(&selection.cluster, &search)?;
-    moment::check_and_wait(args.at)?;
+    start_time::check_and_wait(args.at)?;
     let request = HealRequest { names: entries(&args.names), wait: args.wait, ..HealRequest::default() };
     let mut report = executor.heal(search, request)?;
     if let Some(socket) = report.socket.take() {

@@ -6,14 +6,14 @@ use anyhow::Result;
 
 use crate::cli::args::RenewArgs;
 use crate::cli::selection::Selection;
-use crate::cli::{moment, out, privileges};
+use crate::cli::{out, privileges, start_time};
 use crate::ops::{RenewRequest, Search};
 use crate::render;
 
 pub(in crate::cli) fn run(selection: &Selection, args: &RenewArgs, json: bool) -> Result<ExitCode> {
     let search = selection.search(Search::Nearby);
     let executor = privileges::for_search(&selection.cluster, &search)?;
-    moment::check_and_wait(args.at)?;
+    start_time::check_and_wait(args.at)?;
     let report = executor.renew(search, RenewRequest { name: args.name.clone(), lease: args.lease })?;
     out::print_partial(&render::renew::render(&report), !report.places.is_empty(), report.errors, json)
 }

@@ -24,7 +24,7 @@ use crate::inject::read::counters::{BothHits, Packets};
 use crate::inject::read::survey::{Survey, complete, counted};
 use crate::inject::read::tables::search;
 use crate::inject::slow::{Dropped, RunningLine, late_devices};
-use crate::inject::transaction::{is_met, own, undo};
+use crate::inject::transaction::{conflicts, own, undo};
 use crate::linux::netlink::nft::Nft;
 
 /// Time limit for reading the other faults of a namespace, which only affects notes.
@@ -336,7 +336,7 @@ impl LocalPart {
         // A timeout would leave the socket that owns the fault unusable.
         let nft = Nft::open_until(&self.plan.place.ns, Instant::now() + OVERLAP_TIMEOUT)?;
         let nearby = search(&nft, |other| other.name != fault.name && other.may_overlap(&fault.peers))?;
-        let others = complete(&nft, nearby)?.into_iter().filter(|other| other.is_active() && is_met(other, fault));
+        let others = complete(&nft, nearby)?.into_iter().filter(|other| other.is_active() && conflicts(other, fault));
         Ok(others.map(|other| overlap_note(&other)).collect())
     }
 }

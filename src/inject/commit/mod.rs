@@ -22,7 +22,7 @@ use super::read::facts;
 use super::read::survey::complete;
 use super::read::tables::outline;
 use super::transaction::naming;
-use super::transaction::{self, RACE_TIMEOUT, is_active, is_met, own, retry_on_race, undo};
+use super::transaction::{self, RACE_TIMEOUT, conflicts, is_active, own, retry_on_race, undo};
 use crate::error::{Missing, NameTaken, is_of};
 use crate::fault::{Device, Kind, Name, NetnsFacts, in_place};
 use crate::linux::netlink::nft::{Nft, Refused, Unanswered, is_race};
@@ -261,7 +261,7 @@ impl<'a> Committer<'a> {
         let mut obsolete = self.replaced_remotely.clone();
         for (planned, nft) in self.planned.iter().filter(|_| self.replace && !self.is_single) {
             let shares = complete(nft, outline(nft)?.into_iter().filter(ActiveFault::is_share).collect())?;
-            obsolete.extend(shares.into_iter().filter(|one| is_met(one, &planned.fault)).map(|one| one.name));
+            obsolete.extend(shares.into_iter().filter(|one| conflicts(one, &planned.fault)).map(|one| one.name));
         }
         Ok(obsolete)
     }

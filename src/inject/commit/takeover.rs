@@ -18,7 +18,7 @@ use crate::inject::plan::{FaultPlan, FaultPlans};
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::complete;
 use crate::inject::read::tables::{Tables, outline, search};
-use crate::inject::transaction::{HeldByOther, RACE_TIMEOUT, is_met, retry_on_race};
+use crate::inject::transaction::{HeldByOther, RACE_TIMEOUT, conflicts, retry_on_race};
 use crate::linux::netlink::nft::Nft;
 use crate::linux::process::child::poll_until;
 use crate::nft::compile;
@@ -134,7 +134,7 @@ fn find_held(planned: &FaultPlans) -> Result<Vec<(usize, ActiveFault)>> {
         let (port, mut others) = (nft.port()?, outline(nft)?);
         others.retain(|other| other.owner.is_some_and(|owner| owner != port));
         others.retain(|other| !other.name.is_companion() && !other.name.is_successor());
-        for other in complete(nft, others)?.into_iter().filter(|other| is_met(other, &plan.fault)) {
+        for other in complete(nft, others)?.into_iter().filter(|other| conflicts(other, &plan.fault)) {
             if !plan.has_rules() {
                 bail!("cannot replace {} {}: use another --name", other.name, in_place(&plan.place.label));
             }
@@ -150,5 +150,5 @@ pub(in crate::inject) fn has_successor(plan: &FaultPlan) -> Result<bool> {
     // The thread of a flap uses the plan's own socket.
     let nft = Nft::open(&plan.place.ns)?;
     let successors = complete(&nft, search(&nft, |other| other.name.is_successor())?)?;
-    Ok(successors.iter().any(|other| other.name == plan.fault.name.successor() || is_met(other, &plan.fault)))
+    Ok(successors.iter().any(|other| other.name == plan.fault.name.successor() || conflicts(other, &plan.fault)))
 }

@@ -75,7 +75,7 @@ pub(crate) fn make(
     // A companion is replaced only together with its fault.
     existing.retain(|other| !other.name.is_companion());
     let mut existing = complete(nft, existing)?;
-    existing.retain(|other| is_met(other, fault) || is_obsolete(other));
+    existing.retain(|other| conflicts(other, fault) || is_obsolete(other));
     for other in &existing {
         naming::check_free(plan, nft, other, || check_replaceable(plan, nft, other, replace).is_ok())?;
         check_replaceable(plan, nft, other, replace)?;
@@ -93,7 +93,7 @@ pub(crate) fn make(
 }
 
 /// Whether the faults conflict: they have the same name or match some of the same packets.
-pub(crate) fn is_met(other: &ActiveFault, fault: &Fault) -> bool {
+pub(crate) fn conflicts(other: &ActiveFault, fault: &Fault) -> bool {
     let disjoint = |one: &IpNet| fault.with.iter().all(|with| !with.contains(one) && !one.contains(with));
     let endpoints_overlap = other.with.is_empty() || fault.with.is_empty() || !other.with.iter().all(disjoint);
     let protocols_overlap = other.meta.as_ref().is_none_or(|meta| meta.proto.meets(fault.proto));

@@ -21,7 +21,7 @@ use crate::fault::{
     Connections, Direction, Fault, Kind, PeerSpec, Ports, Proto, ResolvedPeer, in_place, is_single, named, verb,
 };
 use crate::inject::{
-    ActiveFault, BothHits, NetnsTarget, Surveyed, faults_of, is_met, not_affected, overlap_note, read,
+    ActiveFault, BothHits, NetnsTarget, Surveyed, conflicts, faults_of, not_affected, overlap_note, read,
 };
 use crate::linux::netlink::sockets::connections;
 use crate::probe::{Report, source_address};
@@ -220,7 +220,8 @@ fn verify_fault(
             return Ok(report);
         }
     };
-    let overlaps = |other: &&ActiveFault| other.name != fault.name && other.is_active() && is_met(other, &definition);
+    let overlaps =
+        |other: &&ActiveFault| other.name != fault.name && other.is_active() && conflicts(other, &definition);
     report.notes.extend(surveyed.faults.iter().filter(overlaps).map(overlap_note));
     if matches!(definition.kind, Kind::DeadProcess(_) | Kind::HungProcess(_)) {
         let ns = &surveyed.place.ns;

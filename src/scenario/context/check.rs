@@ -17,7 +17,7 @@ use crate::scenario::drill::Round;
 use crate::scenario::file::describe::describe_action;
 use crate::scenario::file::plan::PlannedStep;
 use crate::scenario::file::{Action, Inject, Names, Pick, Test, Verb};
-use crate::scenario::request::{FaultStep, Injection, Then};
+use crate::scenario::request::{FaultStep, StepRequest, Then};
 
 /// The rules that a step would commit.
 #[derive(Default)]
@@ -73,7 +73,7 @@ pub(crate) fn check(file: &Path, context: &ScenarioContext, dry_run: bool) -> Re
 fn check_round(context: &ScenarioContext, round: &Round, dry_run: bool) -> Result<Option<Writes>> {
     let mut parts = Vec::new();
     for fault in round.faults() {
-        let mut prepared = context.prepare(&Injection::Fault(fault), None, dry_run, &mut Sockets::default())?;
+        let mut prepared = context.prepare(&StepRequest::Fault(fault), None, dry_run, &mut Sockets::default())?;
         if !dry_run {
             prepared.validate()?;
         }
@@ -125,8 +125,8 @@ impl Checker<'_> {
         }
         if injection.depends_on_cluster(&self.context.cluster) {
             return match &injection {
-                Injection::Fault(step) => self.fault_at_run_time(step).map(|()| None),
-                Injection::Partition(_) => Role::require_support(&self.context.cluster).map(|()| None),
+                StepRequest::Fault(step) => self.fault_at_run_time(step).map(|()| None),
+                StepRequest::Partition(_) => Role::require_support(&self.context.cluster).map(|()| None),
             };
         }
         let Planned { partition, parts, .. } =

@@ -16,7 +16,7 @@ use crate::ops::{
 };
 use crate::record::{Event, Record};
 use crate::scenario::file::Inject;
-use crate::scenario::request::{FaultStep, Injection, Then};
+use crate::scenario::request::{FaultStep, StepRequest, Then};
 
 /// How much longer than planned a remote fault lasts if its host cannot be reached.
 const LEASE_MARGIN: Duration = Duration::from_secs(1);
@@ -42,16 +42,16 @@ pub(in crate::scenario) fn add_commit_results(events: &mut [Event], injected: &I
 
 impl ScenarioContext {
     /// The request of a step, with the options of the run applied.
-    pub(in crate::scenario) fn injection(&self, inject: &Inject) -> Result<Injection> {
+    pub(in crate::scenario) fn injection(&self, inject: &Inject) -> Result<StepRequest> {
         let mut injection = match inject {
             Inject::Arguments(text) => (self.parser.injection)(text, self.plan.seed)?,
             Inject::Request(injection) => (**injection).clone(),
         };
         let (allow_lockout, allow_host_network) = match &mut injection {
-            Injection::Fault(FaultStep { request, .. }) => {
+            StepRequest::Fault(FaultStep { request, .. }) => {
                 (&mut request.allow_lockout, &mut request.allow_host_network)
             }
-            Injection::Partition(PartitionRequest { overrides, .. }) => {
+            StepRequest::Partition(PartitionRequest { overrides, .. }) => {
                 (&mut overrides.allow_lockout, &mut overrides.allow_host_network)
             }
         };
@@ -63,14 +63,14 @@ impl ScenarioContext {
     /// `lasts` is the duration of the step.
     pub(in crate::scenario) fn prepare(
         &self,
-        injection: &Injection,
+        injection: &StepRequest,
         lasts: Option<Duration>,
         dry_run: bool,
         sockets: &mut Sockets,
     ) -> Result<Prepared> {
         let (subject, flap) = match injection.clone() {
-            Injection::Partition(request) => (Subject::Partition(request), None),
-            Injection::Fault(FaultStep { request, places, seed, flap, .. }) => {
+            StepRequest::Partition(request) => (Subject::Partition(request), None),
+            StepRequest::Fault(FaultStep { request, places, seed, flap, .. }) => {
                 require_target(&places)?;
                 (Subject::Fault { request, places, seed }, flap)
             }

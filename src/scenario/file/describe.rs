@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{Action, Claim, ClusterTest, Condition, Inject, Names, Order, ReadyCheck, Restart, Step, Test};
 use crate::fault::Sides;
 use crate::scenario::drill::Round;
-use crate::scenario::request::Injection;
+use crate::scenario::request::StepRequest;
 
 /// Describes a step in one line. A named command step shows only its name, because scripts make poor labels.
 pub(crate) fn describe(step: &Step) -> String {
@@ -49,10 +49,10 @@ pub(in crate::scenario) fn inject(inject: &Inject) -> String {
         Inject::Request(injection) => &**injection,
     };
     let (subcommand, arguments) = match injection {
-        Injection::Fault(step) => {
+        StepRequest::Fault(step) => {
             (step.request.kind.verb(), step.request.peers.iter().map(|peer| peer.text.clone()).collect())
         }
-        Injection::Partition(request) => match &request.sides {
+        StepRequest::Partition(request) => match &request.sides {
             Sides::Groups(groups) => ("partition", groups.iter().map(|group| group.join(",")).collect()),
             Sides::Isolate(node) => ("partition --isolate", vec![node.clone()]),
             Sides::Split(spec) => ("partition --split", vec![format!("{spec:?}").to_lowercase()]),

@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use toml::Spanned;
 
 use super::drill::Round;
-use super::request::Injection;
+use super::request::StepRequest;
 use crate::cluster::Nodes;
 use crate::fault::time::{self, in_json::Text};
 
@@ -105,7 +105,7 @@ pub(crate) enum Inject {
     /// Command-line syntax from a file. It is parsed after `{{NAME}}` has been substituted.
     Arguments(String),
     /// From a generator such as `storm`.
-    Request(Box<Injection>),
+    Request(Box<StepRequest>),
 }
 
 /// An action on a node.

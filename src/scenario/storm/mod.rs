@@ -9,7 +9,7 @@ use fastrand::Rng;
 use super::file::describe;
 use super::file::plan::{MAX_PLAN_BYTES, Plan, PlannedStep};
 use super::file::{Action, Condition, Inject, Names, Run, Scenario, Sleep, Step, Test, Verb};
-use super::request::{FaultStep, Injection, Then};
+use super::request::{FaultStep, StepRequest, Then};
 use crate::cluster::Node;
 use crate::fault::{
     Code, FaultRequest, Kind, Lifetime, Loss, LossScope, OpenConnections, PartitionRequest, PeerSpec, Ports, Shape,
@@ -148,7 +148,7 @@ fn random_action(kinds: &[StormKind], members: &[&Node], rng: &mut Rng) -> Resul
     // The sides are drawn for every kind, so that later choices do not depend on this one.
     let sides: [_; 2] = members.split_at(1.max(rng.usize(..members.len()))).into();
     let inject = |key, injection| (key, Action::Inject(Inject::Request(Box::new(injection))));
-    let fault = |kind: Kind| fault_on(victim, kind).map(|step| inject("fault", Injection::Fault(step)));
+    let fault = |kind: Kind| fault_on(victim, kind).map(|step| inject("fault", StepRequest::Fault(step)));
     let act = |verb: Verb| Ok((verb.name(), Action::Do(verb, Names(vec![victim.name.clone()]))));
     match kind {
         StormKind::DeadHost => fault(Kind::DeadHost),
@@ -161,7 +161,7 @@ fn random_action(kinds: &[StormKind], members: &[&Node], rng: &mut Rng) -> Resul
         StormKind::Slow => fault(Kind::Slow(Shape::with_delay(Duration::from_millis(200)))),
         StormKind::Partition => {
             let groups = sides.map(|side| side.iter().map(|member| member.name.clone()).collect());
-            Ok(inject("partition", Injection::Partition(PartitionRequest::of_groups(groups.into()))))
+            Ok(inject("partition", StepRequest::Partition(PartitionRequest::of_groups(groups.into()))))
         }
         StormKind::Kill => act(Verb::Kill),
         StormKind::Pause => act(Verb::Pause),

@@ -1,7 +1,7 @@
 //! The fault subcommands and `partition`: commit, report, and keep the fault for its lifetime.
 
-mod around;
 mod held;
+mod with_command;
 
 use std::ffi::OsStr;
 use std::process::ExitCode;
@@ -14,7 +14,7 @@ use self::held::HeldFault;
 use crate::cli::args::{CommitArgs, FaultCommand, PartitionArgs, TlsArgs};
 use crate::cli::child::Command;
 use crate::cli::selection::Selection;
-use crate::cli::{moment, out, privileges};
+use crate::cli::{out, privileges, start_time};
 use crate::cluster::{Cluster, Role};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, Kind, Lifetime, Loss, LossScope, time};
@@ -125,7 +125,7 @@ impl<'a> Invocation<'a> {
         if let Some(seed) = self.seed {
             out::note(&format!("use --seed {seed} to repeat the same random choices"));
         }
-        moment::check(self.args.at)?;
+        start_time::check(self.args.at)?;
         Ok(prepared)
     }
 

@@ -8,11 +8,11 @@ use crate::cli::args::parse::{one_line, parse};
 use crate::cli::args::{CommitArgs, FaultCommand, TlsArgs, Verb};
 use crate::error::Usage;
 use crate::fault::{Lifetime, PartitionRequest};
-use crate::scenario::{FaultStep, Injection, ProbeStep, StepParser, Then, step_seed};
+use crate::scenario::{FaultStep, ProbeStep, StepParser, StepRequest, Then, step_seed};
 
 pub(in crate::cli) const PARSER: StepParser = StepParser { injection, probe };
 
-fn injection(text: &str, seed: u64) -> Result<Injection> {
+fn injection(text: &str, seed: u64) -> Result<StepRequest> {
     let not_a_fault = || Usage("a fault step must start with a fault kind, e.g. dead-host".into());
     let verb = parse_step(text, None)?;
     if !matches!(verb, Verb::Partition(_)) && verb.fault().is_none() {
@@ -27,7 +27,7 @@ fn injection(text: &str, seed: u64) -> Result<Injection> {
         if args.lab.is_some() || args.nodes.is_some() {
             bail!(unsupported("--nodes or --lab", "a partition uses the scenario's nodes"));
         }
-        return Ok(Injection::Partition(PartitionRequest { lifetime, ..args.request() }));
+        return Ok(StepRequest::Partition(PartitionRequest { lifetime, ..args.request() }));
     }
     let FaultCommand { kind, args, then } = verb.fault().ok_or_else(not_a_fault)?;
     let (mut request, lifetime, flap) = (args.request(kind), lifetime(&args.commit)?, args.commit.schedule());
@@ -38,7 +38,7 @@ fn injection(text: &str, seed: u64) -> Result<Injection> {
     }
     request.check().map_err(Usage)?;
     let then = then.map(|command| Then::Run(command.to_string_lossy().into_owned()));
-    Ok(Injection::Fault(FaultStep { request, flap, then, places: args.place.places(), seed: args.commit.seed() }))
+    Ok(StepRequest::Fault(FaultStep { request, flap, then, places: args.place.places(), seed: args.commit.seed() }))
 }
 
 fn probe(text: &str) -> Result<ProbeStep> {

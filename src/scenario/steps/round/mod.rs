@@ -20,7 +20,7 @@ use crate::fault::time::text;
 use crate::inject::Sockets;
 use crate::record::{Event, RoundReport};
 use crate::scenario::drill::{Drill, DrillKind, Judge, Round};
-use crate::scenario::request::{FaultStep, Injection};
+use crate::scenario::request::{FaultStep, StepRequest};
 use crate::scenario::state::{Failure, Runner};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -156,7 +156,7 @@ impl Execution<'_> {
     /// Replaces the previous fault, if any. Returns a time before the commit, so that no delay is underestimated.
     fn inject(&mut self, fault: &FaultStep, title: &str) -> Result<Instant> {
         let Runner { context, faults, step, .. } = self.runner;
-        faults.commit(step, title, context.prepare(&Injection::Fault(fault.clone()), None, false, self.sockets)?)
+        faults.commit(step, title, context.prepare(&StepRequest::Fault(fault.clone()), None, false, self.sockets)?)
     }
 
     fn heal(&self) -> Result<()> {

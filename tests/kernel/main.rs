@@ -7,6 +7,7 @@ mod devices;
 mod doctor;
 mod drill;
 mod drill_lifecycle;
+mod endings;
 mod entry_points;
 mod evidence;
 mod fallback;

@@ -53,6 +53,19 @@ fn the_client_and_the_example_of_its_readme_pass_their_tests() {
     assert!(home.run(&example, "go test -v").contains("--- PASS: TestFailover"));
 }
 
+/// The Go column of `tests/kernel/endings/table.sh`.
+#[test]
+fn the_client_gets_every_verdict() {
+    let root = env!("CARGO_MANIFEST_DIR");
+    testkit::own_machine::run_with_sudo(&format!(
+        r#"SOURCES='{root}/tests/kernel/endings'
+        cp "$SOURCES/client_test.go" .
+        printf '%s\n' 'module endings' 'require playdead v0.0.0' 'replace playdead => "{root}/clients/go"' >go.mod
+        GOCACHE=/run/go GOPATH=/run/go GOFLAGS=-mod=mod GOPROXY=off GOWORK=off go test -c -o /run/bin/go-client
+        . "$SOURCES/stall.sh"; . "$SOURCES/table.sh"; column go"#
+    ));
+}
+
 #[test]
 fn the_client_targets_containers_and_pods() {
     let machine = docker_with_cluster_and_pod();

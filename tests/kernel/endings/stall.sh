@@ -1,0 +1,22 @@
+#!/usr/bin/env bash
+# Makes the lease of a slow fault lapse.
+
+process_tree() {
+  local child
+  echo "$1"
+  for child in $(pgrep -P "$1"); do process_tree "$child"; done
+}
+
+has_lapsed() { ! ip netns exec "$1" nft list sets netdev | grep -q expires; }
+
+# stall PID NAMESPACE: stops the process at or below PID that forwards the packets, until they bypass it.
+stall() {
+  local pid tree
+  tree=$(process_tree "$1")
+  for pid in $tree; do
+    if grep -qs '^iff:' "/proc/$pid/fdinfo/"*; then kill -STOP "$pid"; fi
+  done
+  eventually has_lapsed "$2"
+  # sudo stops together with its command.
+  for pid in $tree; do kill -CONT "$pid" 2>/dev/null || true; done
+}

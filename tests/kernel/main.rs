@@ -35,6 +35,7 @@ mod python;
 mod records;
 mod refusal;
 mod remote_hold;
+mod replacing;
 mod restarts;
 mod rootless;
 mod rules_text;

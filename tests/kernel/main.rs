@@ -58,6 +58,7 @@ mod undone;
 mod upstream_nat;
 mod verdicts;
 mod whole_process;
+mod without_prefix;
 mod wrong_input;
 
 #[test]

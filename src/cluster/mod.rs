@@ -14,6 +14,7 @@ mod node;
 mod peers;
 mod remote;
 mod resolve;
+mod session_pool;
 mod source;
 mod via;
 mod view;

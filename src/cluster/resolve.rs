@@ -6,12 +6,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, bail};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::check::Access;
 use super::node::{Location, Node, by_name};
-use super::remote::LOGIN_TIMEOUT;
+use super::session_pool::SessionPool;
 use crate::error::{Missing, NotRunning, Usage, is_of};
 use crate::fault::partition::shares::{NodeFacts, shared_addresses};
 use crate::fault::{Host, PeerSpec};
@@ -19,8 +18,6 @@ use crate::inject::{NetnsTarget, Selector, everywhere, node_facts};
 use crate::lab;
 use crate::linux::is_out_of_resources;
 use crate::linux::thread::at_most;
-use crate::session::protocol::{Hello, Request};
-use crate::session::{Capability, Client, REPLY_TIMEOUT};
 
 /// Maximum number of concurrent lookups on this host. Each remote node gets an additional thread.
 const LOCAL_LOOKUP_THREADS: usize = 32;
@@ -47,17 +44,10 @@ pub(crate) enum OtherNames {
 }
 
 #[derive(Default)]
-struct Cache {
-    was_resolved: bool,
+pub(super) struct Cache {
     target: Option<NetnsTarget>,
-    /// Valid while no session to the node has failed.
-    hello: Option<Hello>,
-    /// Outlives `hello`, so that an unreachable host can still be checked from other nodes.
-    last_remote_facts: NodeFacts,
     last_addresses: Vec<IpAddr>,
-    idle_sessions: Vec<Client>,
-    /// Counts how often the sessions were dropped. A session that was busy meanwhile is outdated too.
-    generation: u64,
+    pub(super) pool: SessionPool,
     /// When Kubernetes last reported that the pod is not running.
     absence: Option<(Instant, NotRunning)>,
     access: Option<Access>,
@@ -242,7 +232,7 @@ impl Cluster {
             Ok(found) => found,
             Err(Ok(not_running)) => (Presence::NotRunning(not_running), NodeFacts::default()),
             Err(Err(error)) if is_out_of_resources(&error) => return Err(error),
-            Err(Err(error)) => (Presence::Unknown(error), self.cache(&node.name)?.last_remote_facts.clone()),
+            Err(Err(error)) => (Presence::Unknown(error), self.cache(&node.name)?.pool.last_facts.clone()),
         };
         Ok(ResolvedNode { node: node.clone(), facts: node.facts(facts), state })
     }
@@ -267,7 +257,7 @@ impl Cluster {
         peers.iter().map(substitute).collect()
     }
 
-    fn cache(&self, name: &str) -> Result<MutexGuard<'_, Cache>> {
+    pub(super) fn cache(&self, name: &str) -> Result<MutexGuard<'_, Cache>> {
         let index = *self.positions.get(name).with_context(|| format!("unknown node {name:?}"))?;
         Ok(self.caches[index].lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -283,7 +273,7 @@ impl Cluster {
     }
 
     /// Runs a lookup that queries Kubernetes, or repeats its recent answer that the pod is not running.
-    fn unless_absent<T>(&self, node: &Node, look_up: impl FnOnce() -> Result<T>) -> Result<T> {
+    pub(super) fn unless_absent<T>(&self, node: &Node, look_up: impl FnOnce() -> Result<T>) -> Result<T> {
         let absence = self.cache(&node.name)?.absence.clone();
         if let Some((_, reason)) = absence.filter(|(since, _)| since.elapsed() < ABSENT_POD_INTERVAL) {
             bail!(reason);
@@ -292,57 +282,6 @@ impl Cluster {
         let reason = result.as_ref().err().and_then(Error::downcast_ref::<NotRunning>);
         self.cache(&node.name)?.absence = reason.map(|reason| (Instant::now(), reason.clone()));
         result
-    }
-
-    /// Queries the pod every time instead of using the cache, because a session outlives its pod. The namespace of a
-    /// deleted pod has no addresses.
-    fn hello_from_pod(&self, node: &Node) -> Result<Hello> {
-        if self.cache(&node.name)?.is_current() {
-            match self.call::<Hello>(node, &Request::Hello { name: node.name.clone() }, None, REPLY_TIMEOUT) {
-                Ok(hello) if !hello.addresses.is_empty() => return Ok(hello),
-                _ => self.cache(&node.name)?.drop_sessions(),
-            }
-        }
-        self.unless_absent(node, || self.hello(node))
-    }
-
-    fn hello(&self, node: &Node) -> Result<Hello> {
-        let mut cache = self.cache(&node.name)?;
-        cache.drop_dead_sessions();
-        if let Some(hello) = &cache.hello {
-            return Ok(hello.clone());
-        }
-        // A host that is down must not delay every health check by the full login timeout.
-        let timeout = if std::mem::replace(&mut cache.was_resolved, true) { REPLY_TIMEOUT } else { LOGIN_TIMEOUT };
-        drop(cache);
-        let (session, hello) = node.open_session(timeout)?;
-        let mut cache = self.cache(&node.name)?;
-        (cache.hello, cache.last_remote_facts) = (Some(hello.clone()), hello.facts());
-        cache.idle_sessions.push(session);
-        Ok(hello)
-    }
-
-    /// Sends a request to a `via` node, and keeps the session for the next one.
-    pub(super) fn call<T: DeserializeOwned>(
-        &self,
-        node: &Node,
-        request: &impl Serialize,
-        needed: Option<Capability>,
-        timeout: Duration,
-    ) -> Result<T> {
-        let (idle, generation) = {
-            let mut cache = self.cache(&node.name)?;
-            cache.drop_dead_sessions();
-            (cache.idle_sessions.pop(), cache.generation)
-        };
-        let mut session = idle.map_or_else(|| node.start_session(), Ok)?;
-        let supported = needed.map_or(Ok(()), |capability| session.require(capability, timeout));
-        let reply = supported.and_then(|()| session.call(request, timeout));
-        let mut cache = self.cache(&node.name)?;
-        if cache.generation == generation {
-            cache.idle_sessions.push(session);
-        }
-        reply
     }
 
     /// Reads a node's TLS files on first use, so that `heal` works without them.
@@ -362,19 +301,7 @@ impl Cluster {
 
 impl Cache {
     fn is_current(&mut self) -> bool {
-        self.drop_dead_sessions();
-        self.hello.is_some() || self.target.as_ref().is_some_and(|target| target.ns.is_still_at_path())
-    }
-
-    fn drop_dead_sessions(&mut self) {
-        if self.idle_sessions.iter_mut().any(Client::is_unresponsive) {
-            self.drop_sessions();
-        }
-    }
-
-    fn drop_sessions(&mut self) {
-        self.idle_sessions.clear();
-        (self.hello, self.generation) = (None, self.generation + 1);
+        self.pool.is_connected() || self.target.as_ref().is_some_and(|target| target.ns.is_still_at_path())
     }
 
     fn open(&mut self, location: &Location) -> Result<NetnsTarget> {

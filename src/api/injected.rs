@@ -1,18 +1,22 @@
 //! An active fault and its counters.
 
 use std::fmt;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::anyhow;
 
 use super::Result;
+use super::lease_watcher::LeaseWatcher;
 use crate::fault::FlapSchedule;
 use crate::inject::{Approved, BothHits, Cause, Dropped, Handle, Hits, Outcome, Packets};
+use crate::linux::thread::lock;
 
 /// An active fault or partition. Healed when dropped: keep it in a variable (`let _ = …` drops it at once).
 #[must_use = "the fault is healed when this is dropped"]
 pub struct InjectedFault {
-    fault: Handle,
+    fault: Arc<Mutex<Handle>>,
+    watcher: Option<LeaseWatcher>,
     notes: Vec<String>,
 }
 
@@ -37,15 +41,17 @@ pub struct Traffic {
 impl InjectedFault {
     pub(super) fn commit(approved: Approved, flap: Option<FlapSchedule>) -> Result<Self> {
         let mut fault = Handle::commit(approved, flap)?;
-        match fault.start_flapping(|_| {}) {
-            Ok(()) => Ok(Self { notes: fault.local().notes(), fault }),
-            Err(error) => Err(fault.roll_back(error).into()),
+        if let Err(error) = fault.start_flapping(|_| {}) {
+            return Err(fault.roll_back(error).into());
         }
+        let mut injected = Self { notes: fault.local().notes(), fault: Arc::new(Mutex::new(fault)), watcher: None };
+        injected.watcher = LeaseWatcher::start(&injected.fault)?;
+        Ok(injected)
     }
 
     /// Returns the name shown in `playdead status`.
     pub fn name(&self) -> String {
-        self.fault.local().name().map(ToString::to_string).unwrap_or_default()
+        lock(&self.fault).local().name().map(ToString::to_string).unwrap_or_default()
     }
 
     /// Returns one-line caveats, such as how the fault differs from the real failure in this environment.
@@ -58,20 +64,21 @@ impl InjectedFault {
     /// # Errors
     /// Fails if the fault was removed externally.
     pub fn counters(&self) -> Result<Counters> {
-        Ok(Counters::new(self.fault.hits()?))
+        Ok(Counters::new(lock(&self.fault).hits()?))
     }
 
     /// Returns the number of packets that a [slow](super::Fault::slow) fault has dropped, e.g. because its queue was full.
     /// Other kinds have no queue and return 0.
     pub fn dropped(&self) -> u64 {
-        self.fault.local().dropped().map_or(0, Dropped::total)
+        lock(&self.fault).local().dropped().map_or(0, Dropped::total)
     }
 
     /// Describes each way in which the fault has ended so far, such as a restarted container or rules that another
     /// process has removed. A container that has only stopped is not listed, because no traffic escapes through it.
     /// Only [`finish`](Self::finish) detects a host name that has moved to another address.
     pub fn early_ends(&self) -> Vec<String> {
-        match self.fault.outcome() {
+        let outcome = lock(&self.fault).outcome();
+        match outcome {
             Ok(outcome) => outcome.early_ends.iter().map(ToString::to_string).collect(),
             Err(error) => vec![format!("{error:#}")],
         }
@@ -84,7 +91,9 @@ impl InjectedFault {
     /// A lease under 1 ms is an
     /// [`ErrorKind::Usage`](super::ErrorKind::Usage) error.
     pub fn renew(&self, lease: Duration) -> Result<()> {
-        Ok(self.fault.renew(lease)?)
+        lock(&self.fault).renew(lease)?;
+        self.watcher.iter().for_each(LeaseWatcher::reschedule);
+        Ok(())
     }
 
     /// Heals the fault. Unlike dropping it, this reports errors. Use [`finish`](Self::finish) to learn whether the fault
@@ -94,11 +103,12 @@ impl InjectedFault {
     /// Fails if the kernel rejects the removal, or if flapping has failed. Also fails, after healing, if a container or
     /// pod has restarted, or if this process stalled for so long that traffic bypassed the fault. Drop the fault instead
     /// if the test restarts a container on purpose.
-    pub fn heal(mut self) -> Result<()> {
-        let healed = self.fault.remove_rules().clone();
+    pub fn heal(self) -> Result<()> {
+        let mut fault = lock(&self.fault);
+        let healed = fault.remove_rules().clone();
         healed.check()?;
         let lapses = healed.outcome.early_ends.into_iter().filter(|end| end.cause == Cause::Lapsed);
-        Ok(self.fault.fail_for(&lapses.chain(self.fault.restarted_containers()).collect::<Vec<_>>())?)
+        Ok(fault.fail_for(&lapses.chain(fault.restarted_containers()).collect::<Vec<_>>())?)
     }
 
     /// Heals the fault, and returns the evidence that `--require-hits` judges.
@@ -112,12 +122,10 @@ impl InjectedFault {
     /// # }
     /// ```
     ///
-    /// A fault whose lease has run out counts as removed if another injection has since deleted its tables.
-    ///
     /// # Errors
     /// Fails if the kernel rejects the removal, or if flapping has failed.
-    pub fn finish(mut self) -> Result<FaultOutcome> {
-        let healed = self.fault.heal();
+    pub fn finish(self) -> Result<FaultOutcome> {
+        let healed = lock(&self.fault).heal();
         healed.check()?;
         Ok(FaultOutcome { name: self.name(), outcome: healed.outcome })
     }
@@ -170,6 +178,6 @@ impl fmt::Debug for InjectedFault {
 impl Drop for InjectedFault {
     fn drop(&mut self) {
         // If healing fails, the fault still ends when its netlink socket closes or its lease expires.
-        self.fault.remove_rules();
+        lock(&self.fault).remove_rules();
     }
 }

@@ -3,6 +3,7 @@
 mod flap;
 mod injected;
 mod kind;
+mod lease_watcher;
 mod netns;
 mod partition;
 mod slow;

@@ -28,6 +28,7 @@ chain    dead-host 60    true   3       3    3   3        3     3          3    
 set      dead-host 60    true   3       3    3   3        3     3          3       3       3      3  ended early: .*removed some of the rules
 gate     dead-host 60    true   3       3    3   3        3     3          3       3       3      3  ended early: .*(cut short|renewed|removed some)
 cut      dead-host 60    true   b       b    b   3        b     b          3       3       3      3  ended early: .*cut short
+outlived dead-host 8     true   b       b    b   3        a     a          3       3       3      3  ended early: .*cut short
 share    partition 60    true   3       3    3   3        a     a          3       3       3      3  ended early: .*(removed the rules|healed by a signal)
 restart  dead-host 0     true   3       3    3   3        3     3          3       3       3      3  ended early: .*restarted
 restart  partition 0     true   3       3    3   3        a     a          3       3       3      3  ended early: .*restarted
@@ -65,6 +66,9 @@ end_swept() {
   playdead dead-host 10.0.0.9 --netns "$CLIENT" --name later --for 1m
   faults 'map(.name) == ["later"]'
 }
+
+# After the planned end, the kernel no longer shows that the lease was cut short.
+end_outlived() { end_cut; sleep "$LEASE"; }
 
 end_lapsed() { stall "$entry_pid" "$CLIENT"; }
 
@@ -132,8 +136,8 @@ enter_session() {
   cat replies
   [ "$(wc -l <replies)" = 2 ] || { echo "the session has ended"; return 1; }
   jq -se --arg verdict "$verdict" '.[1].ok | .verdict == $verdict and (.problems == []) == ($verdict == "tested")
-    and (.early_ends | map(.cause) | index({restart: "restarted", cut: "expired", gate: "expired", healed: "removed",
-      share: "removed", table: "damaged", chain: "damaged", set: "damaged"}[env.ENDING]
+    and (.early_ends | map(.cause) | index({restart: "restarted", cut: "expired", gate: "expired", outlived: "expired",
+      healed: "removed", share: "removed", table: "damaged", chain: "damaged", set: "damaged"}[env.ENDING]
       // env.ENDING) != null) == ($verdict | IN("ended-early", "lost"))' replies || return 9
   jq -se '.[1].ok.fails == false' replies || return 3
 }

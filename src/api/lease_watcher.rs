@@ -1,0 +1,54 @@
+//! Takes the evidence of a leased fault when its lease ends, which may be long before the caller heals it.
+
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::Instant;
+
+use anyhow::Result;
+
+use crate::inject::Handle;
+use crate::linux::thread::{lock, start};
+
+/// A thread that ends with the lease, or when this is dropped.
+pub(super) struct LeaseWatcher {
+    /// Locked only so that [`InjectedFault`](super::InjectedFault) is unwind safe.
+    running: Mutex<Option<(Sender<()>, JoinHandle<()>)>>,
+}
+
+impl LeaseWatcher {
+    /// `None` if the fault has no lease.
+    pub(super) fn start(fault: &Arc<Mutex<Handle>>) -> Result<Option<Self>> {
+        if lock(fault).next_check().is_none() {
+            return Ok(None);
+        }
+        let (fault, (renewals, renewed)) = (Arc::clone(fault), channel());
+        let thread = start(move || {
+            let next_check = || lock(&fault).next_check();
+            while let Some(due) = next_check()
+                && renewed.recv_timeout(due.saturating_duration_since(Instant::now()))
+                    != Err(RecvTimeoutError::Disconnected)
+            {
+                lock(&fault).check_planned_end();
+            }
+        })?;
+        Ok(Some(Self { running: Mutex::new(Some((renewals, thread))) }))
+    }
+
+    /// Call this after a renewal, which may have shortened the lease.
+    pub(super) fn reschedule(&self) {
+        if let Some((renewals, _)) = &*lock(&self.running) {
+            let _ = renewals.send(());
+        }
+    }
+}
+
+impl Drop for LeaseWatcher {
+    /// Waits for the thread, so that the fault's sockets are closed afterwards.
+    fn drop(&mut self) {
+        if let Some((renewals, thread)) = lock(&self.running).take() {
+            drop(renewals);
+            let _ = thread.join();
+        }
+    }
+}

@@ -141,7 +141,7 @@ impl Backend for RemoteFault {
     }
 
     fn has_ended(&self) -> bool {
-        !self.parts.iter().any(RemotePart::has_rules)
+        !self.parts.iter().any(RemotePart::has_rules) || self.parts.iter().any(RemotePart::is_replaced)
     }
 
     fn yield_to(&mut self, newer: &Injected) {

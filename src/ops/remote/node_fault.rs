@@ -1,5 +1,6 @@
 //! The fault on one remote node: its commit, its renewals and its outcome.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -15,6 +16,7 @@ use crate::cluster::Node;
 use crate::error::{NotRunning, is_of};
 use crate::fault::{Lifetime, Name};
 use crate::inject::{Cause, EarlyEnd, Outcome, Packets};
+use crate::linux::process::signals::{WAKE, signal_own_process};
 use crate::linux::thread::{lock, start};
 use crate::ops::dropped::DropReport;
 use crate::ops::request::{HealRequest, RenewRequest};
@@ -37,12 +39,15 @@ pub(super) struct RemotePart {
     session: Arc<Mutex<Client>>,
     /// Dropping this stops the renewals.
     renewer: Option<Sender<()>>,
+    /// Set by the renewals, which then send a wake signal.
+    is_replaced: Arc<AtomicBool>,
 }
 
 impl RemotePart {
     pub(super) fn new(Host { node, session, hello, clock }: Host, plan: PrepareReply) -> Self {
         let (namespace, session) = (hello.namespace, Arc::new(Mutex::new(session)));
-        Self { node, namespace, plan, committed: None, committed_ms: None, clock, session, renewer: None }
+        let is_replaced = Arc::default();
+        Self { node, namespace, plan, committed: None, committed_ms: None, clock, session, renewer: None, is_replaced }
     }
 
     pub(super) fn has_rules(&self) -> bool {
@@ -51,6 +56,11 @@ impl RemotePart {
 
     pub(super) fn is_held(&self) -> bool {
         self.plan.fault.lifetime == Lifetime::Held
+    }
+
+    /// Whether another fault has replaced this held one.
+    pub(super) fn is_replaced(&self) -> bool {
+        self.is_replaced.load(Ordering::Relaxed)
     }
 
     pub(super) fn is_unresponsive(&self) -> bool {
@@ -80,15 +90,19 @@ impl RemotePart {
             return Ok(());
         }
         let (session, name) = (Arc::downgrade(&self.session), self.plan.fault.name.clone());
-        let (renewer, stopped) = channel();
+        let ((renewer, stopped), is_replaced) = (channel(), Arc::clone(&self.is_replaced));
         start(move || {
             while stopped.recv_timeout(RENEW_INTERVAL) == Err(RecvTimeoutError::Timeout)
                 && let Some(session) = session.upgrade()
             {
-                // The next attempt may still be in time.
-                if let Err(error) = renew(&mut lock(&session), &name) {
-                    log::debug!("cannot renew {name}: {error:#}");
+                let mut session = lock(&session);
+                let Err(error) = renew(&mut session, &name) else { continue };
+                if was_replaced(&mut session, &name).unwrap_or(false) {
+                    is_replaced.store(true, Ordering::Relaxed);
+                    return signal_own_process(WAKE);
                 }
+                // The next attempt may still be in time.
+                log::debug!("cannot renew {name}: {error:#}");
             }
         })?;
         self.renewer = Some(renewer);
@@ -123,7 +137,7 @@ impl RemotePart {
         if let Ok(mut outcome) = self.outcome(true) {
             if has_gap && outcome.early_ends.is_empty() {
                 outcome.early_ends.insert(Cause::Lapsed.with(format!("its lease on {node} was not renewed in time")));
-            } else if has_gap && !outcome.has(Cause::Lapsed) {
+            } else if has_gap && !outcome.has(Cause::Lapsed) && !outcome.has(Cause::Replaced) {
                 outcome.early_ends.insert(Cause::Unrenewable.with(format!("it could not be renewed on {node}")));
             }
             return Ok(outcome);
@@ -158,4 +172,10 @@ fn renew(session: &mut Client, name: &Name) -> Result<()> {
     own.context("the fault has ended early")?;
     let request = RenewRequest { name: name.clone(), lease: HELD_LEASE };
     session.call::<IgnoredAny>(&Operation::Renew(&request), REPLY_TIMEOUT).map(drop)
+}
+
+fn was_replaced(session: &mut Client, name: &Name) -> Result<bool> {
+    session.require(Capability::Outcomes, REPLY_TIMEOUT)?;
+    let outcome: Outcome = session.call(&Operation::Outcome { key: name, heal: false }, REPLY_TIMEOUT)?;
+    Ok(outcome.has(Cause::Replaced))
 }

@@ -231,7 +231,7 @@ impl Handle {
         let mut lease = lock(&self.lease);
         let lease = lease.as_mut()?;
         lease.update(self.local().lease_left().ok().flatten());
-        lease.was_cut_short.then(|| Cause::Expired.with("its lease was cut short"))
+        lease.was_cut_short.then(EarlyEnd::cut_short)
     }
 
     /// Takes the final evidence if the lease or flap has just ended, because any process may delete expired tables.

@@ -140,6 +140,10 @@ impl EarlyEnd {
         Cause::Unverified.with(format!("cannot read its rules back: {error:#}"))
     }
 
+    pub(crate) fn cut_short() -> Self {
+        Cause::Expired.with("its lease was cut short")
+    }
+
     pub(crate) fn interrupted() -> Self {
         Cause::Interrupted.with("it was healed by a signal or `playdead heal`")
     }

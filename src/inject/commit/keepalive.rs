@@ -9,12 +9,13 @@ use anyhow::{Result, ensure};
 use crate::error::LeaseLapsed;
 use crate::fault::Name;
 use crate::inject::plan::FaultPlan;
+use crate::inject::read::survey::elements;
 use crate::inject::read::tables::Tables;
 use crate::inject::transaction::retry_on_race;
 use crate::linux::netlink::nft::Nft;
 use crate::linux::thread::{lock, start};
 use crate::nft::encode::Builder;
-use crate::nft::{HOLD_LEASE, renewed};
+use crate::nft::{Family, GATE_SET, HOLD_LEASE, renewed};
 
 const RENEW_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -24,11 +25,15 @@ pub(in crate::inject) struct Keepalive {
     _stop: mpsc::Sender<()>,
 }
 
-#[derive(Default)]
 struct Lease {
+    /// The holder's socket must close as soon as the fault is dropped, so the renewals have their own.
+    nft: Nft,
+    name: Name,
+    since: String,
     /// The last renewal. `None` while a flapping fault is inactive.
     renewed: Option<Instant>,
     has_lapsed: bool,
+    was_cut_short: bool,
 }
 
 impl Lease {
@@ -40,23 +45,60 @@ impl Lease {
     fn is_overdue(&self) -> bool {
         self.renewed.is_some_and(|renewed| renewed.elapsed() > HOLD_LEASE)
     }
+
+    /// Empty if the fault is gone, which its holder reports. Another fault may take over the name at any time.
+    fn families(&self) -> Result<Vec<Family>> {
+        let found = Tables::named(&self.nft, &self.name)?.outline();
+        let own = found.into_iter().find(|fault| fault.since() == Some(&self.since));
+        Ok(own.map(|fault| fault.families).unwrap_or_default())
+    }
+
+    /// Records if another process has emptied a gate. Call this before any change of the gates, which would hide it.
+    fn inspect(&mut self) -> Result<()> {
+        if self.renewed.is_some() {
+            for family in self.families()? {
+                let is_empty = elements(&self.nft, family, &self.name.table(), GATE_SET)?.is_empty();
+                self.was_cut_short |= is_empty && !self.is_overdue();
+            }
+        }
+        Ok(())
+    }
+
+    /// Succeeds if the fault is gone, because a rollback may still restore it.
+    fn renew(&mut self) -> Result<()> {
+        let now = Instant::now();
+        retry_on_race(RENEW_INTERVAL, || {
+            let mut batch = Builder::new(0);
+            batch.only_in(self.nft.generation()?);
+            self.inspect()?;
+            let families = self.families()?;
+            families.iter().for_each(|family| batch.renew(*family, &self.name.table(), &renewed(HOLD_LEASE)));
+            if families.is_empty() { Ok(()) } else { self.nft.commit(&batch.finalize()) }
+        })?;
+        self.update(Some(now));
+        Ok(())
+    }
 }
 
 impl Keepalive {
     /// `active_since` is the time of the commit, or `None` if the fault was committed inactive.
     pub(in crate::inject) fn start(plan: &FaultPlan, active_since: Option<Instant>) -> Result<Self> {
-        // The holder's socket must close as soon as the fault is dropped, so the thread has its own.
-        let nft = Nft::open(&plan.place.ns)?;
-        let (name, since) = (plan.fault.name.clone(), plan.fault.since.clone());
-        let lease = Arc::new(Mutex::new(Lease { renewed: active_since, has_lapsed: false }));
+        let lease = Arc::new(Mutex::new(Lease {
+            nft: Nft::open(&plan.place.ns)?,
+            name: plan.fault.name.clone(),
+            since: plan.fault.since.clone(),
+            renewed: active_since,
+            has_lapsed: false,
+            was_cut_short: false,
+        }));
         let (stop, stopped) = mpsc::channel();
         let keepalive = Self { lease: Arc::clone(&lease), _stop: stop };
         start(move || {
             while stopped.recv_timeout(RENEW_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                let (mut lease, now) = (lock(&lease), Instant::now());
-                // Failures are retried at the next interval, and reported if the lease lapses.
-                if lease.renewed.is_some() && renew(&nft, &name, &since).is_ok() {
-                    lease.update(Some(now));
+                let mut lease = lock(&lease);
+                if lease.renewed.is_some() {
+                    // Failures are retried at the next interval, and reported if the lease lapses.
+                    let _ = lease.renew();
                 }
             }
         })?;
@@ -66,9 +108,16 @@ impl Keepalive {
     /// Runs `commit`, which activates or deactivates the fault, while no renewal is in progress.
     pub(in crate::inject) fn switch(&self, active: bool, commit: impl FnOnce() -> Result<()>) -> Result<()> {
         let (mut lease, now) = (lock(&self.lease), Instant::now());
+        lease.inspect()?;
         commit()?;
         lease.update(active.then_some(now));
         Ok(())
+    }
+
+    /// Whether another process has ever ended the lease while the fault should have been active.
+    pub(in crate::inject) fn was_cut_short(&self) -> Result<bool> {
+        let mut lease = lock(&self.lease);
+        lease.inspect().map(|()| lease.was_cut_short)
     }
 
     /// Fails if the lease has ever expired, because traffic has then passed that the test assumes was blocked.
@@ -82,17 +131,4 @@ impl Keepalive {
         );
         Ok(())
     }
-}
-
-/// Does nothing if the fault is gone, which its holder reports. A rollback may still restore it.
-fn renew(nft: &Nft, name: &Name, since: &str) -> Result<()> {
-    retry_on_race(RENEW_INTERVAL, || {
-        let mut batch = Builder::new(0);
-        // Another fault may take over the name at any time.
-        batch.only_in(nft.generation()?);
-        let found = Tables::named(nft, name)?.outline().into_iter().find(|fault| fault.since() == Some(since));
-        let Some(fault) = found else { return Ok(()) };
-        fault.families.iter().for_each(|family| batch.renew(*family, &name.table(), &renewed(HOLD_LEASE)));
-        nft.commit(&batch.finalize())
-    })
 }

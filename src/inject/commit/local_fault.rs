@@ -151,7 +151,7 @@ impl LocalFault {
     pub(in crate::inject) fn outcome(&self, packets: Option<Packets>) -> Result<Outcome> {
         let mut outcome = Outcome { packets, dropped: self.dropped(), ..Outcome::default() };
         for part in self.active_parts().flat_map(LocalPart::with_companions) {
-            outcome.early_ends.extend(read_back::find_defect(&part.plan, &part.nft)?.into_iter().chain(part.lapse()));
+            outcome.early_ends.extend(part.find_defect()?.into_iter().chain(part.lapse()));
         }
         Ok(outcome)
     }
@@ -162,7 +162,7 @@ impl LocalFault {
         let (mut outcome, mut errors) = (Outcome { dropped: self.dropped(), ..Outcome::default() }, Vec::new());
         let companions: Vec<_> = self.active_parts().flat_map(|part| part.with_companions().skip(1)).collect();
         for parts in [companions, self.active_parts().collect()] {
-            let defects: Vec<_> = parts.iter().map(|part| read_back::find_defect(&part.plan, &part.nft)).collect();
+            let defects: Vec<_> = parts.iter().map(|part| part.find_defect()).collect();
             for ((part, defect), Removed { mut faults, failed }) in parts.iter().zip(defects).zip(remove_parts(&parts))
             {
                 let packets = faults.pop().map(|gone| part.final_count(&gone));
@@ -297,6 +297,12 @@ impl LocalPart {
 
     pub(in crate::inject) fn dropped(&self) -> Option<Dropped> {
         self.plan.line.as_ref().map(RunningLine::dropped)
+    }
+
+    fn find_defect(&self) -> Result<Option<EarlyEnd>> {
+        let defect = read_back::find_defect(&self.plan, &self.nft)?;
+        let was_cut_short = defect.is_none() && self.keepalive.as_ref().map_or(Ok(false), Keepalive::was_cut_short)?;
+        Ok(defect.or_else(|| was_cut_short.then(EarlyEnd::cut_short)))
     }
 
     fn lapse(&self) -> Option<EarlyEnd> {

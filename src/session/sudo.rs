@@ -44,7 +44,10 @@ impl RootSession {
         let command = session().or_else(|denial| if may_prompt { prompt(denial) } else { Err(denial) });
         let explain = |denial| {
             let (command, advice) = (own_command(), sudoers_advice());
-            Missing(format!("this needs root or CAP_NET_ADMIN, and {denial}; run `{command}`, or {advice}"))
+            Missing(format!(
+                "this needs root or CAP_NET_ADMIN (or `podman unshare` for a rootless container), and {denial}; run \
+                 `{command}`, or {advice}"
+            ))
         };
         Self::spawn(command.map_err(explain)?, || {})
     }

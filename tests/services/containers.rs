@@ -334,8 +334,10 @@ fn a_rootless_container_is_its_users_and_what_is_missing_is_told() {
     assert!(started.status.success(), "{started:?}");
 
     let fault = |container: &str| format!("{playdead} --container {container} dead-host 192.0.2.1 --name x");
-    assert_refused("rootless", &as_user(&fault("mine")), 4, &["CAP_SYS_ADMIN", "use sudo (or `podman unshare`"]);
-    assert_refused("root's", &as_user(&fault("roots")), 4, &["\"roots\"", "use sudo", "permission denied"]);
+    for container in ["mine", "roots"] {
+        let with_prefix = format!("run `sudo {}`", fault(container));
+        assert_refused(container, &as_user(&fault(container)), 4, &["`podman unshare`", &with_prefix]);
+    }
     let done = as_user(&format!("podman unshare {}", fault("mine")));
     assert!(done.status.success(), "{done:?}");
 

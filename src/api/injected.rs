@@ -9,7 +9,7 @@ use anyhow::anyhow;
 use super::Result;
 use super::lease_watcher::LeaseWatcher;
 use crate::fault::FlapSchedule;
-use crate::inject::{Approved, BothHits, Cause, Dropped, Handle, Hits, Outcome, Packets};
+use crate::inject::{Approved, BothHits, Cause, Dropped, Handle, Hits, Member, Outcome, Packets};
 use crate::linux::thread::lock;
 
 /// An active fault or partition. Healed when dropped: keep it in a variable (`let _ = …` drops it at once).
@@ -39,8 +39,9 @@ pub struct Traffic {
 }
 
 impl InjectedFault {
-    pub(super) fn commit(approved: Approved, flap: Option<FlapSchedule>) -> Result<Self> {
+    pub(super) fn commit(approved: Approved, flap: Option<FlapSchedule>, members: Vec<Member>) -> Result<Self> {
         let mut fault = Handle::commit(approved, flap)?;
+        fault.members = members;
         if let Err(error) = fault.start_flapping(|_| {}) {
             return Err(fault.roll_back(error).into());
         }
@@ -75,7 +76,7 @@ impl InjectedFault {
 
     /// Describes each way in which the fault has ended so far, such as a restarted container or rules that another
     /// process has removed. A container that has only stopped is not listed, because no traffic escapes through it.
-    /// Only [`finish`](Self::finish) detects a host name that has moved to another address.
+    /// Only [`finish`](Self::finish) detects a host name or a partition's member that has moved to another address.
     pub fn early_ends(&self) -> Vec<String> {
         let outcome = lock(&self.fault).outcome();
         match outcome {

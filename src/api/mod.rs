@@ -302,7 +302,7 @@ impl Fault {
         let options = PlanOptions { dry_run: false, flap };
         let resolve = |target: &NetnsTarget, peer: &PeerSpec| inject::look_up(&target.ns, peer);
         let approved = inject::plan_fault(targets, &request, options, &mut Sockets::default(), resolve)?;
-        InjectedFault::commit(approved, flap)
+        InjectedFault::commit(approved, flap, Vec::new())
     }
 
     fn request(&self) -> anyhow::Result<FaultRequest> {

@@ -9,7 +9,7 @@ use super::netns::Netns;
 use crate::error::Usage;
 use crate::fault::partition::shares::NodeFacts;
 use crate::fault::{Lifetime, Overrides, PartitionRequest};
-use crate::inject::{self, Approved, Sockets};
+use crate::inject::{self, Approved, Member, Sockets};
 
 /// A builder for a network partition between two or more groups of namespaces. Each namespace drops packets from the
 /// other groups. Namespaces in no group keep full connectivity.
@@ -112,10 +112,11 @@ impl<'a> Partition<'a> {
     pub fn inject(&self) -> Result<InjectedFault> {
         let mut lifetime = self.lease.map_or(Lifetime::Held, Lifetime::Lease);
         let flap = self.flap.map(|flap| flap.schedule(&mut lifetime)).transpose()?;
-        InjectedFault::commit(self.plan(lifetime)?, flap)
+        let (approved, members) = self.plan(lifetime)?;
+        InjectedFault::commit(approved, flap, members)
     }
 
-    fn plan(&self, lifetime: Lifetime) -> anyhow::Result<Approved> {
+    fn plan(&self, lifetime: Lifetime) -> anyhow::Result<(Approved, Vec<Member>)> {
         let (mut nodes, mut targets, mut groups) = (Vec::<NodeFacts>::new(), Vec::new(), Vec::new());
         for group in &self.groups {
             let mut names = Vec::new();
@@ -145,7 +146,8 @@ impl<'a> Partition<'a> {
             overrides: self.overrides,
             ..PartitionRequest::of_groups(groups)
         };
-        let targets: Vec<_> = targets.iter().map(Some).collect();
-        inject::plan_partition(&request, &partition, &nodes, &targets, &mut Sockets::default())
+        let located: Vec<_> = targets.iter().map(Some).collect();
+        let approved = inject::plan_partition(&request, &partition, &nodes, &located, &mut Sockets::default())?;
+        Ok((approved, targets.into_iter().zip(nodes).map(|(target, facts)| Member { target, facts }).collect()))
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::commit::commit;
 use super::commit::local_fault::{LocalFault, LocalPart};
 use super::commit::takeover::has_successor;
-use super::evidence::escape::{Departure, moved_hosts, restarted_processes};
+use super::evidence::escape::{Departure, Member, moved_hosts, restarted_processes};
 use super::flap::{FlapEvent, FlapReport, FlapRunner, Flapping};
 use super::outcome::{Cause, EarlyEnd, Outcome};
 use super::plan::preflight::Approved;
@@ -26,6 +26,8 @@ pub(crate) struct Handle {
     fault: Mode,
     /// Whether a stopped container or pod counts as an early end, because it may run on another host by now.
     pub(crate) targets_can_move: bool,
+    /// The namespaces whose addresses are checked at the end.
+    pub(crate) members: Vec<Member>,
     lease: Mutex<Option<Lease>>,
     /// What is known about the parts that the holder has replaced.
     recorded: Outcome,
@@ -102,7 +104,15 @@ impl Handle {
 
     fn new(fault: Mode, lease_end: Option<Instant>) -> Self {
         let (lease, recorded) = (Mutex::new(lease_end.map(Lease::until)), Outcome::default());
-        Self { fault, targets_can_move: false, lease, recorded, at_planned_end: None, removal: None }
+        Self {
+            fault,
+            targets_can_move: false,
+            members: Vec::new(),
+            lease,
+            recorded,
+            at_planned_end: None,
+            removal: None,
+        }
     }
 
     /// What was planned and committed.
@@ -138,7 +148,7 @@ impl Handle {
         }
     }
 
-    /// The outcome so far. It does not cover host names, which [`heal`](Self::heal) looks up again.
+    /// The outcome so far. It does not cover the addresses of peers, which [`heal`](Self::heal) looks up again.
     pub(crate) fn outcome(&self) -> Result<Outcome> {
         let mut outcome =
             match (self.at_planned_end.as_ref().or(self.removal.as_ref().map(|healed| &healed.outcome)), &self.fault) {
@@ -210,9 +220,10 @@ impl Handle {
     }
 
     /// The lookups run concurrently, because each may have to time out.
-    fn moved_hosts(&self) -> impl Iterator<Item = EarlyEnd> {
+    fn moved_peers(&self) -> impl Iterator<Item = EarlyEnd> {
         let plans = self.local().active_parts().map(|part| &part.plan).filter(|plan| !plan.host_names.is_empty());
-        at_once(plans.map(|plan| || Ok(moved_hosts(plan))).collect()).into_iter().flatten().flatten()
+        let hosts = at_once(plans.map(|plan| || Ok(moved_hosts(plan))).collect()).into_iter().flatten().flatten();
+        hosts.chain(self.members.iter().filter_map(Member::find_move))
     }
 
     /// When [`check_planned_end`](Self::check_planned_end) is next due for a lease.
@@ -242,7 +253,7 @@ impl Handle {
         }
         if self.at_planned_end.is_none() && self.removal.is_none() && self.has_run_out() {
             let mut outcome = self.outcome().unwrap_or_else(|error| Outcome::unverified(&error));
-            outcome.early_ends.extend(self.moved_hosts());
+            outcome.early_ends.extend(self.moved_peers());
             self.at_planned_end = Some(outcome);
         }
         self.at_planned_end.is_some()
@@ -275,7 +286,7 @@ impl Handle {
             healed.outcome.early_ends = earlier.early_ends;
         } else {
             let (restarts, notes) = self.restarts();
-            healed.outcome.early_ends.extend(restarts.into_iter().chain(self.moved_hosts()));
+            healed.outcome.early_ends.extend(restarts.into_iter().chain(self.moved_peers()));
             healed.notes.extend(notes);
         }
         healed.notes.extend(self.local().slow_link_notes());

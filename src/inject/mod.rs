@@ -20,6 +20,7 @@ pub(crate) use commit::connections::Closed;
 pub(crate) use commit::local_fault::LocalFault;
 pub(crate) use commit::{commit_when, validate};
 pub(crate) use companion::is_missing as is_companion_missing;
+pub(crate) use evidence::escape::Member;
 pub(crate) use flap::{FlapEvent, FlapReport, Transition, apply as apply_flap, lease as flap_lease};
 pub(crate) use handle::{Handle, HealedFault};
 pub(crate) use heal::renew::renew;

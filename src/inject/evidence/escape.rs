@@ -8,10 +8,11 @@ use anyhow::Result;
 
 use crate::error::NotRunning;
 use crate::fault::ResolvedPeer;
+use crate::fault::partition::shares::NodeFacts;
 use crate::inject::netns::target::{NetnsTarget, Selector};
 use crate::inject::outcome::{Cause, EarlyEnd};
 use crate::inject::plan::FaultPlan;
-use crate::inject::prepare::partition::cgroup_of;
+use crate::inject::prepare::partition::{cgroup_of, node_facts};
 use crate::linux::net::resolve;
 use crate::linux::netns::NetNs;
 use crate::linux::thread::start;
@@ -41,6 +42,20 @@ impl Departure {
             Err(error) if error.is::<NotRunning>() => Self::Stopped(format!("{origin} has stopped")),
             Err(error) => restarted(format!("{origin} has stopped and may have restarted ({error:#})")),
         })
+    }
+}
+
+/// A namespace of a partition that has no cluster to look its nodes up again.
+pub(crate) struct Member {
+    pub(crate) target: NetnsTarget,
+    /// From the time when the partition was planned.
+    pub(crate) facts: NodeFacts,
+}
+
+impl Member {
+    pub(in crate::inject) fn find_move(&self) -> Option<EarlyEnd> {
+        let now = node_facts(&self.facts.name, &self.target.ns).ok()?;
+        self.facts.find_move(&now).map(|text| Cause::Moved.with(text))
     }
 }
 

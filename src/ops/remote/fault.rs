@@ -83,18 +83,19 @@ impl RemoteFault {
         }
     }
 
-    fn find_restarts(&self) -> Vec<EarlyEnd> {
-        at_once(self.parts.iter().map(|part| || Ok(part.find_restart())).collect())
-            .into_iter()
-            .flatten()
-            .flatten()
-            .collect()
+    fn find_escapes(&self) -> Vec<EarlyEnd> {
+        let peers = || self.parts.iter().flat_map(|part| &part.plan.fault.peers);
+        let lookups = self.parts.iter().map(|part| {
+            let is_peer = peers().any(|peer| peer.label.as_ref() == Some(&part.node.name));
+            move || Ok(part.find_escape(is_peer))
+        });
+        at_once(lookups.collect()).into_iter().flatten().flatten().collect()
     }
 
+    /// One result for each part that has rules.
     fn heal_parts(&mut self) -> Vec<Result<Outcome>> {
-        self.parts.retain(RemotePart::has_rules);
-        let lease_ends = self.lease_ends;
-        at_once(self.parts.iter_mut().map(|part| move || part.heal(lease_ends)).collect())
+        let (lease_ends, parts) = (self.lease_ends, self.parts.iter_mut().filter(|part| part.has_rules()));
+        at_once(parts.map(|part| move || part.heal(lease_ends)).collect())
     }
 }
 
@@ -156,7 +157,7 @@ impl Backend for RemoteFault {
     fn check_planned_end(&mut self) -> bool {
         if !self.is_over && self.removal.is_none() && self.planned_end.is_some_and(|end| end <= Instant::now()) {
             self.is_over = true;
-            self.recorded.early_ends.extend(self.find_restarts());
+            self.recorded.early_ends.extend(self.find_escapes());
         }
         self.is_over
     }
@@ -180,7 +181,7 @@ impl Backend for RemoteFault {
         self.remove_rules();
         let mut healed = self.removal.clone().unwrap_or_default();
         if !self.is_over {
-            healed.outcome.early_ends.extend(self.find_restarts());
+            healed.outcome.early_ends.extend(self.find_escapes());
         }
         healed
     }
@@ -188,7 +189,7 @@ impl Backend for RemoteFault {
     /// Heals the nodes that are reachable.
     fn roll_back(mut self: Box<Self>, cause: Error) -> Error {
         let (mut healed, mut remaining) = (Vec::new(), Vec::new());
-        for (result, part) in self.heal_parts().into_iter().zip(&self.parts) {
+        for (result, part) in self.heal_parts().into_iter().zip(self.parts.iter().filter(|part| part.has_rules())) {
             match result {
                 Ok(_) => healed.push(part.node.name.as_str()),
                 Err(error) => {

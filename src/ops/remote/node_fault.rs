@@ -14,6 +14,7 @@ use super::call::Operation;
 use super::host::{Clock, Host};
 use crate::cluster::Node;
 use crate::error::{NotRunning, is_of};
+use crate::fault::partition::shares::NodeFacts;
 use crate::fault::{Lifetime, Name};
 use crate::inject::{Cause, EarlyEnd, Outcome, Packets};
 use crate::linux::process::signals::{WAKE, signal_own_process};
@@ -30,6 +31,8 @@ const RENEW_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) struct RemotePart {
     pub(super) node: Node,
     pub(super) namespace: String,
+    /// From the time when the fault was planned.
+    facts: NodeFacts,
     pub(super) plan: PrepareReply,
     /// `None` if the node did not reply, usually because the fault has cut it off.
     pub(super) committed: Option<Committed>,
@@ -45,9 +48,21 @@ pub(super) struct RemotePart {
 
 impl RemotePart {
     pub(super) fn new(Host { node, session, hello, clock }: Host, plan: PrepareReply) -> Self {
+        let facts = NodeFacts { name: node.name.clone(), ..hello.facts() };
         let (namespace, session) = (hello.namespace, Arc::new(Mutex::new(session)));
         let is_replaced = Arc::default();
-        Self { node, namespace, plan, committed: None, committed_ms: None, clock, session, renewer: None, is_replaced }
+        Self {
+            node,
+            namespace,
+            facts,
+            plan,
+            committed: None,
+            committed_ms: None,
+            clock,
+            session,
+            renewer: None,
+            is_replaced,
+        }
     }
 
     pub(super) fn has_rules(&self) -> bool {
@@ -156,13 +171,20 @@ impl RemotePart {
         })
     }
 
-    /// Whether `via` now leads to another namespace. An open session keeps the old one alive, so this logs in again.
-    pub(super) fn find_restart(&self) -> Option<EarlyEnd> {
-        let login = (!self.is_unresponsive()).then(|| self.node.open_session(REPLY_TIMEOUT))?;
-        let has_restarted =
-            login.map_or_else(|error| is_of::<NotRunning>(&error), |(_, hello)| hello.namespace != self.namespace);
-        has_restarted
-            .then(|| Cause::Restarted.with(format!("{} restarted with a new network namespace", self.node.name)))
+    /// Whether `via` now leads to a namespace without the rules or, if the node `is_peer` of the fault, to another
+    /// address. An open session keeps the old namespace alive, so this logs in again.
+    pub(super) fn find_escape(&self, is_peer: bool) -> Option<EarlyEnd> {
+        let can_move = is_peer && self.node.addresses.is_empty();
+        if self.is_unresponsive() || !(self.has_rules() || can_move) {
+            return None;
+        }
+        let login = self.node.open_session(REPLY_TIMEOUT).map(|(_, hello)| hello);
+        let has_restarted = login.as_ref().map_or_else(is_of::<NotRunning>, |hello| hello.namespace != self.namespace);
+        if has_restarted && self.has_rules() {
+            return Some(Cause::Restarted.with(format!("{} restarted with a new network namespace", self.node.name)));
+        }
+        let moved = self.facts.find_move(&login.ok().filter(|_| can_move)?.facts())?;
+        Some(Cause::Moved.with(format!("node {moved}")))
     }
 }
 

@@ -37,6 +37,7 @@ lapsed   slow      0     false  3       3    3   3        a     a          3    
 replaced dead-host 0     true   3       3    3   3        3     3          3       c       3      3  ended early: .*replaced
 replaced dead-host 60    true   3       3    3   3        3     3          3       3       3      3  ended early: .*replaced|was removed by
 moved    dead-host 0     true   3       3    3   3        3     3          3       3       3      3  ended early: .*db moved from 10.0.0.2 to 10.0.0.3
+address  partition 0     true   3       3    3   3        a     a          3       3       3      3  ended early: .*moved from 10.0.0.2 to 10.0.0.3
 END
 }
 
@@ -58,6 +59,7 @@ end_cut() { playdead renew "$(faults '.[0].name')" --netns "$CLIENT" --for 1ms; 
 end_share() { playdead heal --netns "$SERVER"; }
 end_restart() { ip -n "$CLIENT" link del eth0; ip netns del "$CLIENT"; add_client; }
 end_replaced() { playdead unreachable 10.0.0.2 --netns "$CLIENT" --name "$(faults '.[0].name')" --replace --for 1m; }
+end_address() { printf 'addr %s dev eth0\n' 'del 10.0.0.2/24' 'add 10.0.0.3/24' | ip -n "$SERVER" -batch -; }
 end_moved() { echo '10.0.0.3 db' >"/etc/netns/$CLIENT/hosts"; }
 
 # A later injection deletes the tables of expired faults.
@@ -137,7 +139,7 @@ enter_session() {
   [ "$(wc -l <replies)" = 2 ] || { echo "the session has ended"; return 1; }
   jq -se --arg verdict "$verdict" '.[1].ok | .verdict == $verdict and (.problems == []) == ($verdict == "tested")
     and (.early_ends | map(.cause) | index({restart: "restarted", cut: "expired", gate: "expired", outlived: "expired",
-      healed: "removed", share: "removed", table: "damaged", chain: "damaged", set: "damaged"}[env.ENDING]
+      address: "moved", healed: "removed", share: "removed", table: "damaged", chain: "damaged", set: "damaged"}[env.ENDING]
       // env.ENDING) != null) == ($verdict | IN("ended-early", "lost"))' replies || return 9
   jq -se '.[1].ok.fails == false' replies || return 3
 }

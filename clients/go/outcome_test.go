@@ -97,6 +97,15 @@ func TestIdenticalFaultsOfTwoTestsAreSeparate(t *testing.T) {
 	}
 }
 
+func TestIdenticalLeasedFaultsOfTwoTestsAreSeparate(t *testing.T) {
+	first := playdead.DeadHost(t, discard, playdead.For(time.Hour))
+	t.Run("second", func(t *testing.T) { playdead.DeadHost(t, discard, playdead.For(time.Hour)) })
+	send(t, 2)
+	if hits := first.Hits(); hits != 2 {
+		t.Error(hits)
+	}
+}
+
 func TestIdenticalPartitionsOfTwoTestsAreSeparate(t *testing.T) {
 	client, server := hosts(t)
 	groups := [][]string{{client}, {server}}

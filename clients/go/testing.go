@@ -64,14 +64,21 @@ func Rebooted(t testing.TB, peer string, options ...Option) *TestFault {
 // Inject injects a fault of any kind for the duration of the test. See Session.Inject.
 func Inject(t testing.TB, kind string, peers []string, options ...Option) *TestFault {
 	t.Helper()
-	fault, err := Shared(t).Inject(kind, peers, separately(options)...)
+	fault, err := Shared(t).Inject(kind, peers, separately(t, options)...)
 	return healAtEnd(t, fault, err)
 }
 
+// injectingTests holds the names of the running tests that have injected a fault.
+var injectingTests sync.Map
+
 // separately keeps a test from restarting, and later healing, another test's identical fault in the shared session.
-func separately(options []Option) []Option {
+// A test can still restart a lease by repeating its own fault.
+func separately(t testing.TB, options []Option) []Option {
+	_, hasFaults := injectingTests.LoadOrStore(t.Name(), true)
+	t.Cleanup(func() { injectingTests.Delete(t.Name()) })
 	return append(append([]Option{}, options...), func(fields map[string]any) {
-		if fields["for"] == nil {
+		mayRestart := hasFaults && fields["for"] != nil
+		if !mayRestart && fields["replace"] == nil {
 			fields["separate"] = true
 		}
 	})
@@ -80,14 +87,14 @@ func separately(options []Option) []Option {
 // Partition blocks traffic between groups of network namespaces.
 func Partition(t testing.TB, groups [][]string, options ...Option) *TestFault {
 	t.Helper()
-	fault, err := Shared(t).Partition(groups, separately(options)...)
+	fault, err := Shared(t).Partition(groups, separately(t, options)...)
 	return healAtEnd(t, fault, err)
 }
 
 // PartitionTargets blocks traffic between groups of containers, pods or other targets.
 func PartitionTargets(t testing.TB, groups [][]Target, options ...Option) *TestFault {
 	t.Helper()
-	fault, err := Shared(t).PartitionTargets(groups, separately(options)...)
+	fault, err := Shared(t).PartitionTargets(groups, separately(t, options)...)
 	return healAtEnd(t, fault, err)
 }
 

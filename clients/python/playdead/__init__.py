@@ -67,6 +67,7 @@ class Fault:
         self._key: str = request["key"]
         self._target = target_of(request)
         self._require_hits = require_hits
+        self._is_in_with = False
         self._final_outcome: dict[str, Any] | None = None
         session._faults.append(self)
 
@@ -118,6 +119,7 @@ class Fault:
         return outcome
 
     def __enter__(self) -> Self:
+        self._is_in_with = True
         return self
 
     def __exit__(self, exc_type: type[BaseException] | None, *_: object) -> None:
@@ -374,6 +376,10 @@ class Session:
     def _commit(self, do: str, fields: dict[str, Any], require_hits: bool) -> Fault:
         """Injects a fault. The session keeps its outcome under the key, even after it is replaced."""
         request = {**nest_flapping(fields), "key": f"python-{next(self._keys)}"}
+        # Repeating a fault with a lease restarts it. Otherwise, healing one fault must not end an identical one.
+        may_restart = fields.get("for_") is not None and not any(fault._is_in_with for fault in self._faults)
+        if not may_restart and not fields.get("replace"):
+            request["separate"] = True
         return Fault(self, self.request(do, **request), request, require_hits)
 
     def _inject(self, kind: str, peers: tuple[_Subject, ...], options: Options) -> Fault:

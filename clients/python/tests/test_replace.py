@@ -86,3 +86,20 @@ def test_removal_by_another_process_is_still_reported(playdead, link):
     playdead.dead_host("10.99.0.3", netns=link.client, replace=True).heal()
     with pytest.raises(Error, match="removed by another process"):
         removed.heal()
+
+
+@pytest.mark.parametrize("outer_lease", [None, "10m"])
+@pytest.mark.parametrize("inner_lease", [None, "10m"])
+@pytest.mark.parametrize("is_partition", [False, True])
+def test_an_identical_nested_fault_does_not_end_the_outer_one(playdead, link, outer_lease, inner_lease, is_partition):
+    def inject(lease):
+        if is_partition:
+            return playdead.partition([[link.client], [link.peer]], for_=lease)
+        return playdead.dead_host(f"{PEER}:9", netns=link.client, for_=lease)
+
+    link.connect()
+    with inject(outer_lease) as outer:
+        with inject(inner_lease):
+            send(link, 1)
+        assert [active["name"] for active in playdead.status(link.client)] == [outer.name]
+    assert playdead.status(link.client) == []

@@ -169,3 +169,16 @@ has 0 987
 "#;
     run_with_sudo(&[SETUP, script].concat());
 }
+
+#[test]
+fn a_background_command_must_exit_within_its_time_limit() {
+    run(r#"
+background() { scenario "run = { command = '$1', background = true, within = '$2' }" "${@:3}"; }
+is_gone='wait.command = "[ -s shell ] && ! grep -q State:.[^Z] /proc/$(cat shell)/status"'
+ends 3 background 'echo $$ >shell; sleep 987' 500ms "$is_gone"; says "still running after"
+has 0 987
+ends 0 background 'sleep 987' 1h
+rm shell
+ends 0 background 'echo $$ >shell' 2s "$is_gone" 'sleep = "2s"'
+"#);
+}

@@ -10,6 +10,7 @@ use nix::unistd::Pid;
 
 use super::cancel::CancelToken;
 use super::guard::{CleanupAction, Guard, MARKER, Script, StepProcesses};
+use super::watchdog::Watchdog;
 use crate::cluster::{self};
 use crate::error::shell_code;
 use crate::linux::process::child::poll_until;
@@ -55,6 +56,7 @@ pub(in crate::scenario) struct Job {
     /// The shell-style exit code, set only if the command exited by itself.
     pub(in crate::scenario) exit: Option<u8>,
     exit_noticed: Option<Instant>,
+    watchdog: Option<Watchdog>,
 }
 
 impl Job {
@@ -104,16 +106,30 @@ impl Job {
         }
         // If the shell was killed meanwhile, waiting for it reports that.
         let _ = stdin.write_all(text.as_bytes());
-        Ok(Self { child, _stdin: stdin, guard, cleanup, started, exit: None, exit_noticed: None })
+        Ok(Self { child, _stdin: stdin, guard, cleanup, started, exit: None, exit_noticed: None, watchdog: None })
     }
 
-    /// Checks without blocking whether the command has exited.
+    /// Kills the job once it has run for `timeout`, even if nothing waits for it.
+    pub(in crate::scenario) fn kill_after(&mut self, timeout: Duration) -> Result<()> {
+        self.watchdog = Some(Watchdog::start(&self.child, self.started + timeout)?);
+        Ok(())
+    }
+
+    /// Checks without blocking whether the command has exited or has been killed by [`kill_after`](Self::kill_after).
     pub(in crate::scenario) fn has_ended(&mut self) -> Result<bool> {
-        if self.exit.is_none() {
-            self.exit = peek_exit(&self.child)?.map(shell_code);
-            self.exit_noticed = self.exit.map(|_| Instant::now());
+        if self.exit_noticed.is_none()
+            && let Some(status) = peek_exit(&self.child)?
+        {
+            let killed_at = self.watchdog.take().and_then(Watchdog::stop);
+            self.exit = killed_at.is_none().then(|| shell_code(status));
+            self.exit_noticed = killed_at.or_else(|| Some(Instant::now()));
         }
-        Ok(self.exit.is_some())
+        Ok(self.exit_noticed.is_some())
+    }
+
+    /// Whether [`has_ended`](Self::has_ended) has found the job killed by [`kill_after`](Self::kill_after).
+    pub(in crate::scenario) fn has_timed_out(&self) -> bool {
+        self.exit_noticed.is_some() && self.exit.is_none()
     }
 
     /// Time from the start until the exit was noticed, or until now.
@@ -151,6 +167,7 @@ impl Job {
 
 impl Drop for Job {
     fn drop(&mut self) {
+        self.watchdog.take().map(Watchdog::stop);
         if self.is_running() {
             let _ = self.signal_and_wait(Signal::SIGKILL);
         }

@@ -3,3 +3,4 @@
 pub(super) mod cancel;
 pub(super) mod guard;
 pub(super) mod job;
+mod watchdog;

@@ -219,15 +219,14 @@ pub(crate) struct Run {
     /// The command inherits playdead's output, which is not recorded.
     #[serde(skip)]
     pub(crate) is_shown: bool,
-    /// After this time, the command is killed and counts as failed.
-    #[serde(default = "Time::seconds::<60>")]
-    pub(crate) within: Time,
+    /// After this time, the command is killed and counts as failed. Only a background command has no default.
+    pub(crate) within: Option<Time>,
 }
 
 impl Run {
     /// A command with the default settings, which must exit with 0.
     pub(super) fn new(command: String) -> Self {
-        let (within, background, is_shown) = (Time::seconds::<60>(), false, false);
+        let (within, background, is_shown) = (None, false, false);
         Self { command, node: None, exit: None, any_exit: false, output: None, background, is_shown, within }
     }
 }

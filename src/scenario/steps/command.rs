@@ -16,6 +16,8 @@ use crate::scenario::context::ScenarioContext;
 use crate::scenario::file::Run;
 use crate::scenario::state::{Failure, Runner, Verdict};
 
+/// For a command in the foreground.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum length of a line of output in messages and events.
 const MAX_SHOWN_CHARS: usize = 200;
 
@@ -98,7 +100,7 @@ impl StepCommand {
     /// Checks that the command has exited, with the `expected` code if there is one.
     pub(super) fn judge_exit(&self, expected: Option<u8>) -> Verdict {
         let verdict = match (self.job.exit, expected) {
-            (None, _) => Err(format!("still running after {:.1} s", self.job.started.elapsed().as_secs_f64())),
+            (None, _) => Err(format!("still running after {:.1} s", self.job.run_time().as_secs_f64())),
             (Some(code), Some(expected)) if code != expected => Err(format!("exit code {code}, expected {expected}")),
             (Some(code), _) => Ok(format!("exit code {code}")),
         };
@@ -122,7 +124,8 @@ impl Runner<'_> {
     pub(in crate::scenario) fn run(&self, run: &Run) -> Result<(), Failure> {
         let node = run.node.as_deref();
 
-        let command = self.run_command(&run.command, node, run.within.0)?;
+        let command =
+            self.run_command(&run.command, node, run.within.as_ref().map_or(DEFAULT_TIMEOUT, |time| time.0))?;
         command.record(&self.step, self.record);
         command.judge(run).map(drop).map_err(Failure::Unmet)
     }
@@ -134,8 +137,9 @@ pub(super) struct Background(Vec<(String, StepCommand, Run)>);
 
 impl Background {
     pub(in crate::scenario) fn start(&mut self, runner: &Runner, run: &Run) -> Result<()> {
-        let command =
+        let mut command =
             StepCommand::start(runner.context, runner.guard, &run.command, run.node.as_deref(), run.is_shown)?;
+        run.within.as_ref().map(|time| command.job.kill_after(time.0)).transpose()?;
         self.0.push((runner.step.clone(), command, run.clone()));
         Ok(())
     }
@@ -154,7 +158,7 @@ impl Background {
             command.job.end()?;
             record.set_step(Some(&step));
             command.record(&step, record);
-            if command.job.exit.is_none() && !run.is_shown {
+            if command.job.exit.is_none() && !run.is_shown && !command.job.has_timed_out() {
                 // playdead stopped the command, so only its output counts.
                 command.job.exit = run.exit.or(Some(0));
             }

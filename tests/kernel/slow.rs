@@ -126,7 +126,7 @@ fn two_faults_add_up_and_a_foreign_mark_does_not_loop_packets() {
 fn packets_are_duplicated_reordered_and_corrupted_but_tcp_stays_intact() {
     run(r#"
         bridged; serve peer
-        replies() { traffic client datagrams 10.0.0.2 200 >/run/replies & }
+        replies() { : >/run/replies; traffic client datagrams 10.0.0.2 200 >/run/replies & }
         has() { [ "$(grep -vc sent /run/replies)" = "$1" ]; }
         slow client 10.0.0.2 --duplicate 100% --direction to
         replies; eventually has 400; release

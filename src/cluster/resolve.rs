@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, bail};
@@ -18,6 +18,8 @@ use crate::inject::{NetnsTarget, Selector, everywhere, node_facts};
 use crate::lab;
 use crate::linux::is_out_of_resources;
 use crate::linux::thread::at_most;
+use crate::session::REPLY_TIMEOUT;
+use crate::session::protocol::{Hello, Request};
 
 /// Maximum number of concurrent lookups on this host. Each remote node gets an additional thread.
 const LOCAL_LOOKUP_THREADS: usize = 32;
@@ -44,10 +46,10 @@ pub(crate) enum OtherNames {
 }
 
 #[derive(Default)]
-pub(super) struct Cache {
+struct Cache {
     target: Option<NetnsTarget>,
     last_addresses: Vec<IpAddr>,
-    pub(super) pool: SessionPool,
+    pool: Arc<SessionPool>,
     /// When Kubernetes last reported that the pod is not running.
     absence: Option<(Instant, NotRunning)>,
     access: Option<Access>,
@@ -193,7 +195,7 @@ impl Cluster {
     /// Looks up the wanted nodes concurrently.
     pub(crate) fn resolve(&self, wanted: impl Fn(&Node) -> bool) -> Result<Vec<ResolvedNode>> {
         // Other nodes reveal shared addresses, so they are included if that is cheap.
-        let is_cached = |node: &Node| self.cache(&node.name).is_ok_and(|mut cache| cache.is_current());
+        let is_cached = |node: &Node| self.cache(&node.name).is_ok_and(|cache| cache.is_current());
         let nodes = self.nodes.iter().filter(|node| wanted(node) || is_cached(node));
         let threads = LOCAL_LOOKUP_THREADS + self.nodes.iter().filter(|node| node.via().is_some()).count();
         let resolved = at_most(threads, nodes.map(|node| || self.resolve_one(node)).collect());
@@ -220,7 +222,7 @@ impl Cluster {
                 self.hello_from_pod(node).map(|hello| (Presence::Elsewhere, hello.facts()))
             }
             Some(Location::Via(_)) if node.addresses.is_empty() => {
-                self.hello(node).map(|hello| (Presence::Elsewhere, hello.facts()))
+                self.pool(node)?.hello(node).map(|hello| (Presence::Elsewhere, hello.facts()))
             }
             Some(Location::Via(_)) | None => Ok((Presence::Elsewhere, NodeFacts::default())),
             Some(location) => self.open(node, location).and_then(|target| {
@@ -232,7 +234,7 @@ impl Cluster {
             Ok(found) => found,
             Err(Ok(not_running)) => (Presence::NotRunning(not_running), NodeFacts::default()),
             Err(Err(error)) if is_out_of_resources(&error) => return Err(error),
-            Err(Err(error)) => (Presence::Unknown(error), self.cache(&node.name)?.pool.last_facts.clone()),
+            Err(Err(error)) => (Presence::Unknown(error), self.pool(node)?.last_facts()),
         };
         Ok(ResolvedNode { node: node.clone(), facts: node.facts(facts), state })
     }
@@ -257,7 +259,7 @@ impl Cluster {
         peers.iter().map(substitute).collect()
     }
 
-    pub(super) fn cache(&self, name: &str) -> Result<MutexGuard<'_, Cache>> {
+    fn cache(&self, name: &str) -> Result<MutexGuard<'_, Cache>> {
         let index = *self.positions.get(name).with_context(|| format!("unknown node {name:?}"))?;
         Ok(self.caches[index].lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -273,7 +275,7 @@ impl Cluster {
     }
 
     /// Runs a lookup that queries Kubernetes, or repeats its recent answer that the pod is not running.
-    pub(super) fn unless_absent<T>(&self, node: &Node, look_up: impl FnOnce() -> Result<T>) -> Result<T> {
+    fn unless_absent<T>(&self, node: &Node, look_up: impl FnOnce() -> Result<T>) -> Result<T> {
         let absence = self.cache(&node.name)?.absence.clone();
         if let Some((_, reason)) = absence.filter(|(since, _)| since.elapsed() < ABSENT_POD_INTERVAL) {
             bail!(reason);
@@ -282,6 +284,24 @@ impl Cluster {
         let reason = result.as_ref().err().and_then(Error::downcast_ref::<NotRunning>);
         self.cache(&node.name)?.absence = reason.map(|reason| (Instant::now(), reason.clone()));
         result
+    }
+
+    /// Queries the pod every time instead of using the cache, because a session outlives its pod. The namespace of a
+    /// deleted pod has no addresses.
+    fn hello_from_pod(&self, node: &Node) -> Result<Hello> {
+        let pool = self.pool(node)?;
+        if pool.is_connected() {
+            match pool.call::<Hello>(node, &Request::Hello { name: node.name.clone() }, None, REPLY_TIMEOUT) {
+                Ok(hello) if !hello.addresses.is_empty() => return Ok(hello),
+                _ => pool.close(),
+            }
+        }
+        self.unless_absent(node, || pool.hello(node))
+    }
+
+    /// The sessions to a `via` node.
+    pub(super) fn pool(&self, node: &Node) -> Result<Arc<SessionPool>> {
+        Ok(Arc::clone(&self.cache(&node.name)?.pool))
     }
 
     /// Reads a node's TLS files on first use, so that `heal` works without them.
@@ -300,7 +320,7 @@ impl Cluster {
 }
 
 impl Cache {
-    fn is_current(&mut self) -> bool {
+    fn is_current(&self) -> bool {
         self.pool.is_connected() || self.target.as_ref().is_some_and(|target| target.ns.is_still_at_path())
     }
 

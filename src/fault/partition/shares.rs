@@ -81,10 +81,10 @@ impl NodeFacts {
         self.addresses_except(|address| shared.contains(address))
     }
 
-    /// Describes the change if the namespace has `now` exchanged one of its addresses for a new one.
-    pub(crate) fn find_move(&self, now: &Self) -> Option<String> {
-        let old = self.detected().into_iter().find(|address| !now.has_address(address))?;
-        let new = now.detected().into_iter().find(|address| !self.has_address(address))?;
+    /// Describes the change if the namespace has exchanged one of its addresses for a new one.
+    pub(crate) fn find_move(&self, current: &Self) -> Option<String> {
+        let old = self.detected().into_iter().find(|address| !current.has_address(address))?;
+        let new = current.detected().into_iter().find(|address| !self.has_address(address))?;
         Some(format!("{} moved from {old} to {new}", self.name))
     }
 

@@ -49,11 +49,11 @@ pub(super) fn for_entering(cluster: &Arc<Cluster>, places: &[Place], credentials
     Ok(Executor::direct(Arc::clone(cluster)))
 }
 
-/// `doctor` also works without privileges, and then reports that they are missing.
-pub(super) fn for_doctor(cluster: &Arc<Cluster>, places: &[Place]) -> Result<Executor> {
+/// For an operation that also works without privileges, and then reports what it could not do. Never prompts.
+pub(super) fn if_available(cluster: &Arc<Cluster>, places: &[Place], credentials: Credentials) -> Result<Executor> {
     let may_use_sudo = !places.iter().any(|place| place.is_remote(cluster)) && sudo::is_needed()?;
     match may_use_sudo.then(|| RootSession::start(false)) {
-        Some(Ok(root)) => Executor::through(root, Arc::clone(cluster), Credentials::default()),
+        Some(Ok(root)) => Executor::through(root, Arc::clone(cluster), credentials),
         _ => Ok(Executor::direct(Arc::clone(cluster))),
     }
 }

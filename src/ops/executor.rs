@@ -144,7 +144,7 @@ impl Executor {
     pub(crate) fn watch_health(&self, request: HealthRequest) -> Result<(HealthWatch, Vec<String>)> {
         let Some(sudo) = &self.sudo else { return HealthWatch::direct(Arc::clone(&self.cluster), &request) };
         // The root session gets neither remote members nor check commands, which would change the verdict.
-        for member in self.cluster.members() {
+        for member in self.cluster.members().filter(|_| request.etcd.is_none()) {
             let feature = match (member.via(), member.check_command()) {
                 (Some(_), _) => "checking local and remote nodes together",
                 (None, Some(_)) => "running a check command in the node's namespace",

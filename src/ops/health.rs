@@ -6,20 +6,59 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use super::request::HealthRequest;
+use super::request::{EtcdMembers, HealthRequest};
 use super::sudo::{Call, Sudo};
 use super::targets::Targets;
-use crate::cluster::{Cluster, Observer, Snapshot, check_health, poll_health, validate_members};
+use crate::cluster::{
+    Cluster, EtcdCluster, Observer, OtherNames, Snapshot, check_health, poll_health, validate_members,
+};
+use crate::fault::Members;
+use crate::inject::NetnsTarget;
 
 pub(crate) struct HealthWatch(Checker);
 
 enum Checker {
     Direct { cluster: Arc<Cluster>, observers: Vec<Observer>, timeout: Duration },
+    Etcd(Box<EtcdWatch>),
     Sudo(Sudo),
+}
+
+/// Reads the member list for every check, because members may start, join or leave in between.
+struct EtcdWatch {
+    etcd: EtcdCluster,
+    which: Members,
+    selected: Vec<String>,
+    target: NetnsTarget,
+    timeout: Duration,
+    is_first_check: bool,
+}
+
+impl EtcdWatch {
+    fn new(target: NetnsTarget, members: &EtcdMembers, timeout: Duration) -> Result<Self> {
+        let contacts: Vec<_> = members.contacts.iter().map(String::as_str).collect();
+        let (etcd, which) = (EtcdCluster::discover_any(&target.ns, &contacts)?, members.which);
+        Ok(Self { selected: etcd.select(which)?, etcd, which, target, timeout, is_first_check: true })
+    }
+
+    fn check(&mut self) -> Result<Snapshot> {
+        if !std::mem::take(&mut self.is_first_check) {
+            self.etcd.refresh(self.timeout);
+        }
+        // Roles are selected only once, because there is no leader during an election.
+        if matches!(self.which, Members::All | Members::Others) {
+            self.selected = self.etcd.select(self.which)?;
+        }
+        let cluster = Cluster::new(self.etcd.nodes(&self.selected).0, OtherNames::Rejected);
+        check_health(&cluster, &[Observer::Namespace(self.target.try_clone()?)], self.timeout)
+    }
 }
 
 impl HealthWatch {
     pub(super) fn direct(cluster: Arc<Cluster>, request: &HealthRequest) -> Result<(Self, Vec<String>)> {
+        if let Some(members) = &request.etcd {
+            let target = Targets::open(&cluster, &request.places)?.into_single("quorum etcd://")?;
+            return Ok((Self(Checker::Etcd(Box::new(EtcdWatch::new(target, members, request.timeout)?))), Vec::new()));
+        }
         let mut observers: Vec<_> = request.from.iter().cloned().map(Observer::Node).collect();
         if !request.places.is_empty() {
             let targets = Targets::open(&cluster, &request.places)?.into_local("quorum --node")?;
@@ -36,9 +75,10 @@ impl HealthWatch {
         Self(Checker::Sudo(sudo))
     }
 
-    pub(crate) fn check(&self) -> Result<Snapshot> {
-        match &self.0 {
+    pub(crate) fn check(&mut self) -> Result<Snapshot> {
+        match &mut self.0 {
             Checker::Direct { cluster, observers, timeout } => check_health(cluster, observers, *timeout),
+            Checker::Etcd(watch) => watch.check(),
             Checker::Sudo(sudo) => sudo.call(&Call::CheckHealth),
         }
     }

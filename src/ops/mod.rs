@@ -35,7 +35,8 @@ pub(crate) use probe::{prepare_single_probe, probe, probe_once};
 pub(crate) use remote::{NodeFailures, SessionReport, plan_part};
 pub(crate) use renew::{RenewReport, renew};
 pub(crate) use request::{
-    HealRequest, HealthRequest, Injection, PrepareOptions, ProbeCall, ProbeRequest, RenewRequest, Subject, Subjects,
+    EtcdMembers, HealRequest, HealthRequest, Injection, PrepareOptions, ProbeCall, ProbeRequest, RenewRequest, Subject,
+    Subjects,
 };
 pub(crate) use status::{FaultStatus, StatusReport, status};
 pub(crate) use subject::roles;

@@ -9,8 +9,8 @@ use super::targets::Place;
 use crate::fault::symptoms::observation::Probe;
 use crate::fault::symptoms::signature::Expect;
 use crate::fault::{
-    FaultRequest, FlapSchedule, Lifetime, Name, PartitionRequest, PeerSpec, deserialize_list, deserialize_peers,
-    parse_list, parse_names_or_peers, time,
+    FaultRequest, FlapSchedule, Lifetime, Members, Name, PartitionRequest, PeerSpec, deserialize_list,
+    deserialize_peers, parse_list, parse_names_or_peers, time,
 };
 use crate::probe::{Keepalive, Options, Request};
 
@@ -136,6 +136,16 @@ pub(crate) struct HealthRequest {
     pub(crate) places: Vec<Place>,
     pub(crate) needs_quorum: bool,
     pub(crate) timeout: Duration,
+    /// Checks the members that etcd lists instead of the nodes, from the only place.
+    pub(crate) etcd: Option<EtcdMembers>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct EtcdMembers {
+    /// The `HOST:PORT` of the members to ask for the list.
+    pub(crate) contacts: Vec<String>,
+    pub(crate) which: Members,
 }
 
 /// Peers and places, which may be roles.

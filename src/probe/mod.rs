@@ -27,6 +27,7 @@ use socket2::{Protocol, Type};
 
 pub use crate::fault::symptoms::observation::{Observation, Outcome, Probe, QueuedError, Step, Tcp, What};
 use crate::linux::netns::NetNs;
+pub(crate) use ping::may_ping;
 pub(crate) use report::{Ran, Report};
 pub use watch::Watch;
 

@@ -31,6 +31,11 @@ pub(super) fn probe(target: SocketAddr, how: &Options) -> Result<Ended> {
     Ok(trace.end(outcome))
 }
 
+/// Whether this process is allowed to ping from its own namespace.
+pub(crate) fn may_ping() -> bool {
+    Pinger::open(SocketAddr::from(([127, 0, 0, 1], 0))).is_ok()
+}
+
 struct Pinger {
     socket: Socket,
     raw: bool,

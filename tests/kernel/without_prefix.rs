@@ -63,6 +63,7 @@ leased; pd probe --netns n1 --timeout 200ms
 pd probe 10.0.0.2:81 --netns n1 --only connect --expect dead-process
 pd probe 10.0.0.2:81 --from n1 --only connect --expect dead-process
 pd quorum --nodes nodes.toml
+pd probe 10.0.0.2:81 --expect dead-process
 pd doctor --netns n1
 pd $drill --netns n2 -- client
 END
@@ -149,4 +150,13 @@ done
 [ $failed = 0 ]
 [ ! -e ran ]
 has_no_rules"#);
+}
+
+#[test]
+fn an_expectation_includes_the_ping_that_only_root_may_send() {
+    run(r#"
+echo '1 0' >/proc/sys/net/ipv4/ping_group_range
+playdead dead-host 10.0.0.2 --for 1h
+ends 3 as_tester playdead probe 10.0.0.2:80 --expect hush --timeout 200ms; says 'ping: expected'
+"#);
 }

@@ -6,9 +6,10 @@ use anyhow::Result;
 
 use crate::cli::privileges;
 use crate::cli::selection::Selection;
+use crate::ops::Credentials;
 use crate::render;
 
 pub(in crate::cli) fn run(Selection { cluster, places, .. }: &Selection, json: bool) -> Result<ExitCode> {
-    let findings = privileges::for_doctor(cluster, places)?.doctor(places.clone())?;
+    let findings = privileges::if_available(cluster, places, Credentials::default())?.doctor(places.clone())?;
     render::doctor::render(&findings).print(json)
 }

@@ -17,7 +17,7 @@ use crate::error::shell_code;
 use crate::fault::Host;
 use crate::inject::Selector;
 use crate::ops::{self, Credentials, Place, ProbeCall, Search};
-use crate::probe::Ran;
+use crate::probe::{Ran, may_ping};
 use crate::render::probe::{render, render_verdicts};
 
 pub(in crate::cli) fn run(selection: &Selection, args: &ProbeArgs, json: bool) -> Result<ExitCode> {
@@ -38,7 +38,12 @@ pub(in crate::cli) fn run(selection: &Selection, args: &ProbeArgs, json: bool) -
         let from = args.from.iter().map(|name| Place::Namespace(Selector::NetNs(name.clone())));
         let entered =
             [places.clone(), from.collect(), privileges::nodes_behind(cluster, request.peers.iter())].concat();
-        let executor = privileges::for_entering(cluster, &entered, credentials)?;
+        // Only a ping tells some failures apart, such as a dead host and a hushed process.
+        let executor = if entered.is_empty() && request.expect.is_some() && !may_ping() {
+            privileges::if_available(cluster, places, credentials)?
+        } else {
+            privileges::for_entering(cluster, &entered, credentials)?
+        };
         with_spinner(|| executor.probe(places.clone(), call))
     } else {
         let (target, request) = ops::prepare_single_probe(cluster, places, call)?;

@@ -7,10 +7,10 @@ use anyhow::{Result, bail};
 use crate::cli::args::{QuorumArgs, TlsArgs, entries};
 use crate::cli::selection::Selection;
 use crate::cli::{out, privileges};
-use crate::cluster::{Cluster, EtcdCluster, Node, Observer, OtherNames, Snapshot, check_health, stateful_set_deadlock};
+use crate::cluster::{Node, Snapshot, stateful_set_deadlock};
 use crate::error::Usage;
 use crate::fault::{Host, Members, PeerSpec};
-use crate::ops::{Credentials, HealthRequest, Place, QuorumReport, Targets};
+use crate::ops::{Credentials, EtcdMembers, HealthRequest, Place, QuorumReport};
 use crate::render::quorum::render;
 
 pub(in crate::cli) fn run(selection: Selection, args: &QuorumArgs, json: bool) -> Result<ExitCode> {
@@ -27,13 +27,12 @@ pub(in crate::cli) fn run(selection: Selection, args: &QuorumArgs, json: bool) -
     let observers = from.iter().cloned().map(Place::Node).collect();
     let entered = [places.clone(), observers, privileges::local_nodes(&cluster, Node::is_member)].concat();
     let executor = privileges::for_entering(&cluster, &entered, Credentials { of_nodes: true, of_etcd_urls: false })?;
-    let request = HealthRequest { from, places, needs_quorum: args.wait.is_some(), timeout: args.timeout };
-    let (watch, notes) = executor.watch_health(request)?;
+    let request = HealthRequest { from, places, needs_quorum: args.wait.is_some(), timeout: args.timeout, etcd: None };
+    let (mut watch, notes) = executor.watch_health(request)?;
     out::notes(&notes);
     show(args, json, || watch.check(), |snapshot| stateful_set_deadlock(&cluster, snapshot))
 }
 
-/// Reads the member list for every check, because members may start, join or leave during `--wait` and `--watch`.
 fn of_etcd_url(
     selection: &Selection,
     url: &PeerSpec,
@@ -44,26 +43,16 @@ fn of_etcd_url(
     let Host::Etcd { endpoint, which } = &url.host else {
         bail!(Usage(format!("{} is not an etcd URL; use etcd://HOST:PORT with a member's client port", url.text)));
     };
-    let mut contacts = vec![endpoint.as_str()];
+    let mut contacts = vec![endpoint.clone()];
     for other in others {
-        contacts.push(further_endpoint(other, *which)?);
+        contacts.push(further_endpoint(other, *which)?.to_owned());
     }
-    let target = Targets::open(&selection.cluster, &selection.places)?.into_single("quorum etcd://")?;
-    let mut etcd = EtcdCluster::discover_any(&target.ns, &contacts)?;
-    let (mut ids, observers) = (etcd.select(*which)?, [Observer::Namespace(target.try_clone()?)]);
-    let mut is_first_check = true;
-    let check = || {
-        if !is_first_check {
-            etcd.refresh(args.timeout);
-        }
-        is_first_check = false;
-        // Roles are selected only once, because there is no leader during an election.
-        if matches!(which, Members::All | Members::Others) {
-            ids = etcd.select(*which)?;
-        }
-        check_health(&Cluster::new(etcd.nodes(&ids).0, OtherNames::Rejected), &observers, args.timeout)
-    };
-    show(args, json, check, |_| None)
+    let (Selection { cluster, places, .. }, etcd) = (selection, Some(EtcdMembers { contacts, which: *which }));
+    let executor = privileges::for_entering(cluster, places, Credentials { of_nodes: false, of_etcd_urls: true })?;
+    let request =
+        HealthRequest { from: Vec::new(), places: places.clone(), needs_quorum: true, timeout: args.timeout, etcd };
+    let (mut watch, _) = executor.watch_health(request)?;
+    show(args, json, || watch.check(), |_| None)
 }
 
 /// Returns the `HOST:PORT` of an endpoint after the first, whose URL selects the members `selected`.

@@ -23,8 +23,8 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 static CALLERS_ACCESS: OnceLock<Access> = OnceLock::new();
 
 /// A member list, and the namespace from which it was read.
-pub(crate) struct EtcdCluster<'a> {
-    ns: &'a NetNs,
+pub(crate) struct EtcdCluster {
+    ns: NetNs,
     own_addresses: Vec<IpAddr>,
     access: Access,
     /// The `HOST:PORT` in the URL, and the status of the member there.
@@ -63,7 +63,7 @@ impl Url {
     }
 }
 
-impl<'a> EtcdCluster<'a> {
+impl EtcdCluster {
     /// The certificates and credentials for all `etcd://` URLs of this process.
     pub(crate) fn access() -> Result<Access> {
         if let Some(access) = CALLERS_ACCESS.get() {
@@ -79,17 +79,17 @@ impl<'a> EtcdCluster<'a> {
     }
 
     /// Reads the member list from the member at `contact`.
-    pub(crate) fn discover(ns: &'a NetNs, contact: &str) -> Result<Self> {
+    pub(crate) fn discover(ns: &NetNs, contact: &str) -> Result<Self> {
         let url = Url::parse(contact)?;
         let access = Access { server_names: vec![url.host.clone()], ..Self::access()? };
         let (members, contact_status) = list_members(ns, &url, &access, LIST_TIMEOUT)
             .with_context(|| format!("cannot list the etcd members at {contact}"))?;
         let own_addresses = node_facts("", ns)?.detected();
-        Ok(Self { ns, own_addresses, access, contact: url, contact_status, members })
+        Ok(Self { ns: ns.try_clone()?, own_addresses, access, contact: url, contact_status, members })
     }
 
     /// Reads the member list from the first of `contacts` that responds. All that respond must be in the same cluster.
-    pub(crate) fn discover_any(ns: &'a NetNs, contacts: &[&str]) -> Result<Self> {
+    pub(crate) fn discover_any(ns: &NetNs, contacts: &[&str]) -> Result<Self> {
         let results = at_once(contacts.iter().map(|contact| || Self::discover(ns, contact)).collect());
         let (mut found, mut errors) = (Vec::new(), Vec::new());
         for (contact, result) in contacts.iter().zip(results) {
@@ -113,7 +113,7 @@ impl<'a> EtcdCluster<'a> {
 
     /// Reads the member list again. Keeps the last list if the contact is down, since the other members may be up.
     pub(crate) fn refresh(&mut self, timeout: Duration) {
-        match list_members(self.ns, &self.contact, &self.access, timeout) {
+        match list_members(&self.ns, &self.contact, &self.access, timeout) {
             Ok((members, status)) if self.is_same_cluster(&members, &status) => {
                 (self.members, self.contact_status) = (members, status);
             }
@@ -209,13 +209,13 @@ impl<'a> EtcdCluster<'a> {
         let (client_urls, peer_urls) = (parse(&member.client_urls)?, parse(&member.peer_urls)?);
         // Members that advertise only local URLs are all on the contact's host.
         let public = peer_urls.iter().chain(&client_urls).find(|url| !url.is_host_local()).unwrap_or(&self.contact);
-        let host: Vec<_> = public.resolve(self.ns)?.iter().map(SocketAddr::ip).collect();
+        let host: Vec<_> = public.resolve(&self.ns)?.iter().map(SocketAddr::ip).collect();
         let is_here = host.iter().any(|ip| ip.is_loopback() || self.own_addresses.contains(ip));
 
         let resolve = |urls: &[Url], leads_to_member: &dyn Fn(&[SocketAddr]) -> bool| -> Result<Vec<SocketAddr>> {
             let mut addresses = Vec::new();
             for url in urls {
-                let advertised = url.resolve(self.ns)?;
+                let advertised = url.resolve(&self.ns)?;
                 if !url.is_host_local() || leads_to_member(&advertised) {
                     addresses.extend(advertised);
                 }

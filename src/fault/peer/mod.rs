@@ -97,7 +97,7 @@ pub enum Host {
 }
 
 /// A selection of a cluster's members.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Members {
     /// All members.
     All,

@@ -83,7 +83,7 @@ impl Delegated {
                 self.health = Some(watch);
                 json!(notes)
             }
-            Call::CheckHealth => json!(self.health.as_ref().context("no health check has been set up")?.check()?),
+            Call::CheckHealth => json!(self.health.as_mut().context("no health check has been set up")?.check()?),
         })
     }
 

@@ -79,7 +79,8 @@ pub(super) fn run(
         }
         None => Executor::direct(Arc::clone(&cluster)),
     };
-    let (watch, member_notes) = executor.watch_health(HealthRequest {
+    let (mut watch, member_notes) = executor.watch_health(HealthRequest {
+        etcd: None,
         from: Vec::new(),
         places: Vec::from_iter(observer.map(Place::Namespace)),
         needs_quorum: wait.is_some(),

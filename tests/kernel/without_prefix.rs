@@ -154,9 +154,9 @@ has_no_rules"#);
 
 #[test]
 fn an_expectation_includes_the_ping_that_only_root_may_send() {
-    run(r#"
+    run(r"
 echo '1 0' >/proc/sys/net/ipv4/ping_group_range
 playdead dead-host 10.0.0.2 --for 1h
 ends 3 as_tester playdead probe 10.0.0.2:80 --expect hush --timeout 200ms; says 'ping: expected'
-"#);
+");
 }

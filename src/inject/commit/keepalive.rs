@@ -72,7 +72,9 @@ impl Lease {
             batch.only_in(self.nft.generation()?);
             self.inspect()?;
             let families = self.families()?;
-            families.iter().for_each(|family| batch.renew(*family, &self.name.table(), &renewed(HOLD_LEASE)));
+            for family in &families {
+                batch.renew(*family, &self.name.table(), &renewed(HOLD_LEASE));
+            }
             if families.is_empty() { Ok(()) } else { self.nft.commit(&batch.finalize()) }
         })?;
         self.update(Some(now));

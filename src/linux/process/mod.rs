@@ -213,8 +213,20 @@ pub fn table_owner(ns: &NetNs, portid: u32) -> Result<Option<u32>> {
 
 /// The inode of the netfilter netlink socket with this port ID, if one is open.
 pub fn netfilter_socket(ns: &NetNs, portid: u32) -> Result<Option<u32>> {
-    let list = ns.run(|| fs::read_to_string("/proc/thread-self/net/netlink"))?;
-    Ok(netfilter_inode(&list.context("cannot read the namespace's list of netlink sockets")?, portid))
+    /// The list can skip a socket while others open or close, especially between two reads.
+    const ATTEMPTS: usize = 8;
+    let find = || -> io::Result<Option<u32>> {
+        for _ in 0..ATTEMPTS {
+            // Without spare capacity, the first reads are tiny.
+            let mut list = String::with_capacity(64 * 1024);
+            File::open("/proc/thread-self/net/netlink")?.read_to_string(&mut list)?;
+            if let Some(inode) = netfilter_inode(&list, portid) {
+                return Ok(Some(inode));
+            }
+        }
+        Ok(None)
+    };
+    ns.run(find)?.context("cannot read the namespace's list of netlink sockets")
 }
 
 /// Columns: sk Eth Pid Groups Rmem Wmem Dump Locks Drops Inode. The kernel's own sockets have the port id 0.
@@ -227,7 +239,29 @@ fn netfilter_inode(list: &str, portid: u32) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Stat, netfilter_inode};
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use super::{NetNs, Stat, netfilter_inode, netfilter_socket};
+    use crate::linux::netlink::nft::Nft;
+
+    #[test]
+    fn a_socket_is_found_while_others_open_and_close() {
+        let open = || Nft::open(&NetNs::current().unwrap()).unwrap();
+        let (ns, kept) = (NetNs::current().unwrap(), [(); 16].map(|()| open()));
+        let is_done = AtomicBool::new(false);
+        let missed = std::thread::scope(|scope| {
+            scope.spawn(|| {
+                while !is_done.load(Ordering::Relaxed) {
+                    drop([(); 16].map(|()| open()));
+                }
+            });
+            let ids = kept.iter().map(|nft| nft.socket_id().unwrap()).cycle().take(3000);
+            let missed = ids.filter(|(port, inode)| netfilter_socket(&ns, *port).ok() != Some(Some(*inode))).count();
+            is_done.store(true, Ordering::Relaxed);
+            missed
+        });
+        assert_eq!(missed, 0);
+    }
 
     const LIST: &str = "\
 sk               Eth Pid        Groups   Rmem     Wmem     Dump  Locks    Drops    Inode

@@ -46,22 +46,22 @@ impl Lease {
         self.renewed.is_some_and(|renewed| renewed.elapsed() > HOLD_LEASE)
     }
 
-    /// Empty if the fault is gone, which its holder reports. Another fault may take over the name at any time.
-    fn families(&self) -> Result<Vec<Family>> {
-        let found = Tables::named(&self.nft, &self.name)?.outline();
-        let own = found.into_iter().find(|fault| fault.since() == Some(&self.since));
-        Ok(own.map(|fault| fault.families).unwrap_or_default())
-    }
-
     /// Records if another process has emptied a gate. Call this before any change of the gates, which would hide it.
-    fn inspect(&mut self) -> Result<()> {
-        if self.renewed.is_some() {
-            for family in self.families()? {
-                let is_empty = elements(&self.nft, family, &self.name.table(), GATE_SET)?.is_empty();
-                self.was_cut_short |= is_empty && !self.is_overdue();
-            }
+    ///
+    /// Returns the families of the tables to renew: none if the fault is inactive or gone, which its holder reports.
+    fn inspect(&mut self) -> Result<Vec<Family>> {
+        if self.renewed.is_none() {
+            return Ok(Vec::new());
         }
-        Ok(())
+        let found = Tables::named(&self.nft, &self.name)?.outline();
+        // Another fault may take over the name at any time.
+        let own = found.into_iter().find(|fault| fault.since() == Some(&self.since));
+        let families = own.map(|fault| fault.families).unwrap_or_default();
+        for family in &families {
+            let is_empty = elements(&self.nft, *family, &self.name.table(), GATE_SET)?.is_empty();
+            self.was_cut_short |= is_empty && !self.is_overdue();
+        }
+        Ok(families)
     }
 
     /// Succeeds if the fault is gone, because a rollback may still restore it.
@@ -70,8 +70,7 @@ impl Lease {
         retry_on_race(RENEW_INTERVAL, || {
             let mut batch = Builder::new(0);
             batch.only_in(self.nft.generation()?);
-            self.inspect()?;
-            let families = self.families()?;
+            let families = self.inspect()?;
             for family in &families {
                 batch.renew(*family, &self.name.table(), &renewed(HOLD_LEASE));
             }
@@ -119,7 +118,7 @@ impl Keepalive {
     /// Whether another process has ever ended the lease while the fault should have been active.
     pub(in crate::inject) fn was_cut_short(&self) -> Result<bool> {
         let mut lease = lock(&self.lease);
-        lease.inspect().map(|()| lease.was_cut_short)
+        lease.inspect().map(|_| lease.was_cut_short)
     }
 
     /// Fails if the lease has ever expired, because traffic has then passed that the test assumes was blocked.

@@ -94,7 +94,8 @@ done"#,
 #[test]
 fn identical_partitions_overlap() {
     let script = r"serve
-traffic() { shows dead-host 10.0.0.2:7000; shows dead-host '[fd00::2]:7000'; }
+# An unresolved neighbour is asked only once a second, so a short probe would send nothing.
+traffic() { ip -n n1 neigh flush all; shows dead-host 10.0.0.2:7000; shows dead-host '[fd00::2]:7000'; }
 overlap traffic partition n1 n2 --nodes nodes.toml";
     run(&["nodes 2\n", script].concat());
     run(&["nodes 2\n", FALLBACK, script].concat());

@@ -31,6 +31,7 @@ fn fault(count: u32) -> Fault {
         connections: Connections::All,
         lifetime: Lifetime::Open,
         since: "2026-11-30T00:00:00Z".into(),
+        scope: None,
         members: Vec::new(),
         partition: None,
     }

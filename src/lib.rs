@@ -72,7 +72,7 @@ mod session;
 pub use crate::fault::symptoms::observation::{Observation, Outcome, Probe};
 pub use api::{
     Counters, Error, ErrorKind, Fault, FaultOutcome, Flap, InjectedFault, Itself, Kind, Netns, OpenConnections,
-    Partition, Result, SlowLink, Traffic,
+    Partition, Result, Scope, SlowLink, Traffic,
 };
 pub use fault::{Code, Connections, Direction, Loss, LossScope, Proto};
 pub use ipnet::IpNet;

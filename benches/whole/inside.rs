@@ -44,6 +44,7 @@ fn fault(lifetime: Lifetime) -> Result<Fault> {
         connections: Connections::All,
         lifetime,
         since,
+        scope: None,
         members: Vec::new(),
         partition: None,
     })

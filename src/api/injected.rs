@@ -1,6 +1,7 @@
 //! An active fault and its counters.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use anyhow::anyhow;
 
 use super::Result;
 use super::lease_watcher::LeaseWatcher;
-use crate::fault::FlapSchedule;
+use crate::fault::{FlapSchedule, Proto};
 use crate::inject::{Approved, BothHits, Cause, Dropped, Handle, Hits, Member, Outcome, Packets};
 use crate::linux::thread::lock;
 
@@ -149,6 +150,12 @@ impl FaultOutcome {
     /// Describes each way in which the fault ended before it was healed. A lease that ran out as planned is not listed.
     pub fn early_ends(&self) -> Vec<String> {
         self.outcome.early_ends.iter().map(ToString::to_string).collect()
+    }
+
+    /// Returns the addresses and ports to which the program of a [scoped](super::Fault::scope) fault sent TCP or UDP
+    /// packets, or `None` without a scope.
+    pub fn contacted(&self) -> Option<Vec<(SocketAddr, Proto)>> {
+        Some(self.outcome.contacted.as_ref()?.iter().map(|contact| (contact.endpoint, contact.proto)).collect())
     }
 
     /// Checks that the fault tested something.

@@ -6,6 +6,7 @@ mod kind;
 mod lease_watcher;
 mod netns;
 mod partition;
+mod scope;
 mod slow;
 
 use std::fmt::{self, Display};
@@ -18,6 +19,7 @@ pub use self::injected::{Counters, FaultOutcome, InjectedFault, Traffic};
 pub use self::kind::{Kind, OpenConnections};
 pub use self::netns::Netns;
 pub use self::partition::Partition;
+pub use self::scope::Scope;
 pub use self::slow::SlowLink;
 use crate::error::{Missing, Usage, is_of};
 use crate::fault::{
@@ -102,7 +104,7 @@ fn parse_peer(peer: &impl Display) -> Result<Vec<PeerSpec>, String> {
 }
 
 /// A builder for a simulated peer failure. The fault affects every client whose traffic to the peer starts in or passes
-/// through the namespace where it is injected.
+/// through the namespace where it is injected, unless it has a [`scope`](Self::scope).
 ///
 /// ```standalone_crate
 /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kit/doctests.rs"));
@@ -130,7 +132,7 @@ pub struct Fault {
     except: Vec<Result<Vec<PeerSpec>, String>>,
     name: Option<String>,
     flap: Option<Flap>,
-    /// An invalid option of the kind.
+    /// An invalid option.
     error: Option<String>,
 }
 
@@ -209,6 +211,18 @@ impl Fault {
     #[must_use]
     pub fn except(mut self, address: impl Display) -> Self {
         self.except.push(parse_peers(&address.to_string()));
+        self
+    }
+
+    /// Limits the fault to one program. A process moves to a new cgroup beneath its own until the fault is healed.
+    ///
+    /// [`inject`](Self::inject) fails with [`ErrorKind::Missing`] without Linux 5.13 or a writable cgroup v2 hierarchy.
+    #[must_use]
+    pub fn scope(mut self, Scope(scope): Scope) -> Self {
+        match scope {
+            Ok(scope) => self.request.scope = Some(scope),
+            Err(error) => self.error = Some(error),
+        }
         self
     }
 

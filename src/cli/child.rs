@@ -12,10 +12,15 @@ use signal_hook::consts::SIGCHLD;
 use signal_hook::low_level::siginfo::{Cause, Origin};
 
 use super::out;
+use super::privileges::is_other_namespace;
 use crate::cli::args::CommandArgs;
+use crate::cluster::Cluster;
 use crate::error::{NOT_EXECUTABLE, NOT_FOUND, Usage, shell_code};
+use crate::fault::ProgramScope;
+use crate::linux::process::child::spawn_prepared;
 use crate::linux::process::privilege::{Privilege, in_own_session, is_on_terminal_of_root, sudo_user};
 use crate::linux::process::signals::{Signals, is_wake};
+use crate::ops::Place;
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -55,19 +60,28 @@ impl Command {
 
     /// Starts the command. If that fails, reports the error and returns a command that has already exited.
     pub(super) fn start(&self) -> Running {
-        match self.spawn() {
+        self.running(self.build().spawn())
+    }
+
+    /// Like [`start`](Self::start), but calls `prepare` with the PID before the program runs. Fails if that does.
+    pub(super) fn start_prepared(&self, prepare: impl FnOnce(u32) -> Result<()> + Send) -> Result<Running> {
+        Ok(self.running(spawn_prepared(&mut self.build(), prepare)?))
+    }
+
+    fn running(&self, spawned: io::Result<Child>) -> Running {
+        match spawned {
             Ok(child) => Running::Child { child, own_session: self.own_session },
             Err(error) => Running::Exited(not_started(&self.program, &error)),
         }
     }
 
-    fn spawn(&self) -> io::Result<Child> {
+    fn build(&self) -> process::Command {
         let mut command = process::Command::new(&self.program);
         self.privilege.apply(command.args(&self.arguments));
         if self.own_session {
             in_own_session(&mut command);
         }
-        command.spawn()
+        command
     }
 }
 
@@ -118,6 +132,21 @@ impl Running {
         }
         Ok(())
     }
+}
+
+/// Rules see only the sockets of their own namespace, so a command that stays in playdead's would never be affected.
+pub(super) fn check_scope_target(
+    cluster: &Cluster,
+    scope: Option<&ProgramScope>,
+    places: &[Place],
+) -> Result<(), Usage> {
+    let is_elsewhere = |place: &Place| !place.is_remote(cluster) && is_other_namespace(cluster, place);
+    if matches!(scope, Some(ProgramScope::Command(_))) && places.iter().any(is_elsewhere) {
+        return Err(Usage(
+            "--scope command applies in the network namespace where COMMAND runs; omit the target".into(),
+        ));
+    }
+    Ok(())
 }
 
 pub(super) fn check_program(command: &[OsString]) -> Result<(), Usage> {

@@ -38,15 +38,19 @@ pub(super) fn for_search(cluster: &Arc<Cluster>, search: &Search) -> Result<Exec
 
 /// For an operation that needs privileges only to enter the namespaces of these places.
 pub(super) fn for_entering(cluster: &Arc<Cluster>, places: &[Place], credentials: Credentials) -> Result<Executor> {
-    let is_other_namespace = |place: &Place| match place.open(cluster) {
-        Ok(target) => target.ns.id().ok() != NetNs::current().and_then(|own| own.id()).ok(),
-        Err(error) => !is_of::<NotRunning>(&error),
-    };
     let is_remote = places.iter().any(|place| place.is_remote(cluster));
-    if !is_remote && sudo::is_needed()? && places.iter().any(is_other_namespace) {
+    if !is_remote && sudo::is_needed()? && places.iter().any(|place| is_other_namespace(cluster, place)) {
         return Executor::through(RootSession::start(true)?, Arc::clone(cluster), credentials);
     }
     Ok(Executor::direct(Arc::clone(cluster)))
+}
+
+/// Also true for a namespace that this process may not open.
+pub(super) fn is_other_namespace(cluster: &Cluster, place: &Place) -> bool {
+    match place.open(cluster) {
+        Ok(target) => target.ns.id().ok() != NetNs::current().and_then(|own| own.id()).ok(),
+        Err(error) => !is_of::<NotRunning>(&error),
+    }
 }
 
 /// For an operation that also works without privileges, and then reports what it could not do. Never prompts.

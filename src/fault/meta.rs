@@ -34,6 +34,8 @@ pub enum Field {
     Companion,
     /// The options of a slow fault, which do not fit into the table comment.
     Shape,
+    /// The program that the fault is limited to.
+    Scope,
 }
 
 impl Field {
@@ -43,6 +45,7 @@ impl Field {
             Self::Version => "meta_version",
             Self::Companion => "meta_companion",
             Self::Shape => "meta_shape",
+            Self::Scope => "meta_scope",
         }
     }
 }

@@ -9,6 +9,7 @@ mod netns;
 pub(crate) mod partition;
 mod peer;
 mod request;
+mod scope;
 mod spec;
 pub mod symptoms;
 mod text;
@@ -36,6 +37,7 @@ pub(crate) use peer::{deserialize_peers, has_host, parse_endpoint};
 pub use request::{
     FaultRequest, Overrides, PartitionRequest, Sides, parse_names_or_peers, parse_prefixes, same_family,
 };
+pub use scope::{Contact, ProgramScope, ProgramSockets, ResolvedScope};
 pub use spec::{Fault, Lifetime, Member, Name, PartitionExtent};
 pub(crate) use text::list::{deserialize_list, parse_list};
 pub use text::place::in_place;

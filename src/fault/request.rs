@@ -9,6 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::kind::{Connections, Direction, Kind, Proto};
 use super::partition::Split;
 use super::peer::{Host, PeerSpec, Ports, deserialize_peers, parse_peers, parse_peers_or};
+use super::scope::ProgramScope;
 use super::spec::{Lifetime, Name};
 use super::text::list::{deserialize_list, parse_list};
 
@@ -44,6 +45,9 @@ pub struct FaultRequest {
     /// The affected TCP connections.
     #[serde(default, deserialize_with = "any_case")]
     pub connections: Connections,
+    /// Limits the fault to one program. Not serialized if absent, for the same reason as `except`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scope: Option<ProgramScope>,
     /// Defaults to a name derived from the kind and the peers.
     #[serde(default)]
     pub name: Option<Name>,
@@ -158,6 +162,7 @@ impl FaultRequest {
             direction: Direction::Both,
             proto: Proto::All,
             connections: Connections::All,
+            scope: None,
             name: None,
             lifetime: Lifetime::Open,
             replace: false,

@@ -12,6 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::kind::{Connections, Direction, Kind, Loss, LossScope, Proto};
 use super::netns::socket_owner::ControlGroup;
 use super::peer::{ResolvedPeer, named, named_iter};
+use super::scope::ResolvedScope;
 use super::time;
 
 /// The prefix of table names, which the fault's name follows.
@@ -172,6 +173,9 @@ pub struct Fault {
     pub proto: Proto,
     /// The affected connections. Only TCP has connections, so `proto` is TCP unless this is `All`.
     pub connections: Connections,
+    /// The only program that is affected. `None` means the whole namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scope: Option<ResolvedScope>,
     /// When the fault ends.
     pub lifetime: Lifetime,
     /// The injection time, in RFC 3339 format and UTC.
@@ -255,7 +259,8 @@ impl Fault {
         let unheard = if unheard.is_empty() { String::new() } else { format!(" {unheard:?}") };
         let except: BTreeSet<_> = named(&self.except).iter().map(ToString::to_string).collect();
         let except = if except.is_empty() { String::new() } else { format!(" except {except:?}") };
-        let text = format!("{kind} {direction} {proto} {peers:?} {with:?}{connects_to}{unheard}{except}");
+        let scope = self.scope.as_ref().map(|scope| format!(" scope {scope}")).unwrap_or_default();
+        let text = format!("{kind} {direction} {proto} {peers:?} {with:?}{connects_to}{unheard}{except}{scope}");
         fnv1a(&text)
     }
 }

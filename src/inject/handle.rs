@@ -194,7 +194,7 @@ impl Handle {
         fault.parts.retain(|part| {
             let Some(packets) = final_count(part) else { return true };
             let early_ends = moved_hosts(&part.plan).into_iter().collect();
-            self.recorded.add(Outcome { packets: Some(packets), early_ends, dropped: part.dropped() });
+            self.recorded.add(Outcome { packets: Some(packets), early_ends, dropped: part.dropped(), contacted: None });
             false
         });
     }
@@ -283,7 +283,7 @@ impl Handle {
             // The kernel may have counted a few more packets, and the tables may have been deleted since.
             let counts = [earlier.packets, healed.outcome.packets].into_iter().flatten();
             healed.outcome.packets = counts.max_by_key(|packets| packets.total());
-            healed.outcome.early_ends = earlier.early_ends;
+            (healed.outcome.early_ends, healed.outcome.contacted) = (earlier.early_ends, earlier.contacted);
         } else {
             let (restarts, notes) = self.restarts();
             healed.outcome.early_ends.extend(restarts.into_iter().chain(self.moved_peers()));

@@ -7,9 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use super::read::counters::Packets;
 use super::slow::Dropped;
+use crate::fault::{Contact, Ports};
 
-const NO_HITS_ADVICE: &str = ", so nothing was tested; check the peer's address and port, and that the traffic passes \
-                              through the target namespace";
+const NO_HITS_ADVICE: &str = "check the peer's address and port, and that the traffic passes through the target \
+                              namespace; a fault with --scope lists what the program contacted instead";
+/// Maximum number of contacts in a message.
+const MAX_LISTED: usize = 8;
 
 /// The evidence about one fault.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -20,6 +23,9 @@ pub(crate) struct Outcome {
     /// What the queue of a slow fault has dropped.
     #[serde(default, rename = "drop_causes", skip_serializing_if = "Option::is_none")]
     pub(crate) dropped: Option<Dropped>,
+    /// Where the program of a scoped fault has sent packets. `None` without a scope.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) contacted: Option<BTreeSet<Contact>>,
 }
 
 /// One way in which a fault, or a part of it, stopped applying before its planned end.
@@ -44,7 +50,7 @@ pub(crate) enum Cause {
     Damaged,
     /// Its lease ended sooner than the holder had planned.
     Expired,
-    /// A target has a new namespace, or a partitioned process a new cgroup.
+    /// A target has a new namespace, or a partitioned or scoped process a new cgroup.
     Restarted,
     /// A peer has an address that the rules do not match.
     Moved,
@@ -101,8 +107,10 @@ impl Outcome {
     /// The [`problems`](Self::problems), with advice for a test that has missed the fault.
     pub(crate) fn explain(&self, name: &str) -> Vec<String> {
         let has_no_hits = self.verdict() == Verdict::Untested && self.packets.is_some();
-        let advice = if has_no_hits { NO_HITS_ADVICE } else { "" };
-        self.problems(name).into_iter().map(|problem| problem + advice).collect()
+        let advice = || self.contacted.as_ref().map_or(NO_HITS_ADVICE.into(), describe_contacts);
+        let explain =
+            |problem| if has_no_hits { format!("{problem}, so nothing was tested; {}", advice()) } else { problem };
+        self.problems(name).into_iter().map(explain).collect()
     }
 
     pub(crate) fn has(&self, cause: Cause) -> bool {
@@ -119,7 +127,26 @@ impl Outcome {
         self.packets = Packets::sum([self.packets, part.packets]);
         self.early_ends.extend(part.early_ends);
         self.dropped = self.dropped.into_iter().chain(part.dropped).reduce(|sum, part| sum + part);
+        if let Some(contacts) = part.contacted {
+            self.contacted.get_or_insert_default().extend(contacts);
+        }
     }
+}
+
+/// Lists where a scope's program has sent packets.
+pub(crate) fn describe_contacts(contacts: &BTreeSet<Contact>) -> String {
+    if contacts.is_empty() {
+        return "the program sent no TCP or UDP packets in the target namespace; a Unix socket or another process may \
+                carry its traffic"
+            .into();
+    }
+    // Ephemeral ports are more likely those of the program's own clients.
+    let mut sorted: Vec<_> = contacts.iter().collect();
+    sorted.sort_by_key(|contact| Ports::EPHEMERAL.contains(contact.endpoint.port()));
+    let listed: Vec<_> = sorted.iter().take(MAX_LISTED).map(ToString::to_string).collect();
+    let more =
+        if sorted.len() > MAX_LISTED { format!(" and {} more", sorted.len() - MAX_LISTED) } else { String::new() };
+    format!("the program contacted {}{more}", listed.join(", "))
 }
 
 impl Verdict {
@@ -161,7 +188,7 @@ mod tests {
 
     fn outcome(packets: Option<[u64; 2]>, causes: &[Cause]) -> Outcome {
         let early_ends = causes.iter().map(|cause| cause.with("")).collect();
-        Outcome { packets: packets.map(Into::into), early_ends, dropped: None }
+        Outcome { packets: packets.map(Into::into), early_ends, ..Outcome::default() }
     }
 
     #[test]

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// The longest key: an IPv6 address, a protocol and a port.
-const MAX_KEY_BYTES: usize = 24;
+/// The longest key: two IPv6 addresses and two ports.
+const MAX_KEY_BYTES: usize = 40;
 
 /// One value of a set, or a range of values that includes both ends.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -27,6 +27,8 @@ impl Kind {
     pub(super) const PORT: Self = Self::new("inet_service", 13, 2);
     /// The mark of a packet, in host order.
     pub(super) const MARK: Self = Self { hex: true, ..Self::new("mark", 19, 4) };
+    /// The priority of a packet, in host order.
+    pub(super) const CLASSID: Self = Self { hex: true, ..Self::new("classid", 23, 4) };
     /// The index of an interface, in host order.
     pub(super) const IF_INDEX: Self = Self::new("iface_index", 20, 4);
     /// A user ID, in host order.
@@ -61,7 +63,7 @@ impl Kind {
     pub(super) fn write(self, f: &mut fmt::Formatter<'_>, value: &[u8]) -> fmt::Result {
         let number = match self {
             // The kernel's metadata is in native byte order, unlike packet fields.
-            Self::MARK | Self::UID | Self::IF_INDEX | Self::ADDRESS_TYPE => {
+            Self::MARK | Self::CLASSID | Self::UID | Self::IF_INDEX | Self::ADDRESS_TYPE => {
                 value.first_chunk().map_or(0, |word| u32::from_ne_bytes(*word)).into()
             }
             _ => value.iter().fold(0u128, |sum, byte| sum << 8 | u128::from(*byte)),
@@ -250,7 +252,7 @@ impl Key {
             Self::Nfproto => ("meta nfproto", Kind::NFPROTO, Meta(15)),
             Self::L4proto => ("meta l4proto", Kind::PROTO, Meta(16)),
             Self::Mark | Self::MarkBits(_) => ("meta mark", Kind::MARK, Meta(3)),
-            Self::Priority => ("meta priority", Kind::MARK, Meta(2)),
+            Self::Priority => ("meta priority", Kind::CLASSID, Meta(2)),
             Self::SocketUid => ("meta skuid", Kind::UID, Meta(10)),
             Self::Iif => ("iif", Kind::IF_INDEX, Meta(4)),
             Self::IifName => ("iifname", Kind::IF_NAME, Meta(6)),

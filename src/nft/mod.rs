@@ -13,7 +13,10 @@ mod trial;
 mod value;
 
 pub(crate) use compile::compile_with_digest;
-pub use compile::{COVERED_SET, ENDPOINT_SETS, FIRST, FORGED_MARK, HOLD_LEASE, RUNNING_SET, SAID, compile, uncovered};
+pub use compile::{
+    CONTACT_SETS, COVERED_SET, ENDPOINT_SETS, FIRST, FORGED_MARK, HOLD_LEASE, OpenSocket, RUNNING_SET, SAID,
+    UNTRACKED_COUNTER, compile, is_scope_set, open_socket_sets, read_contact, uncovered,
+};
 pub use element::{Element, ElementKey};
 pub use key::Key;
 pub use sets::{READ_BACK, disjoint, read_back, renewed};

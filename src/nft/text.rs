@@ -220,6 +220,7 @@ impl Display for Stmt {
             Self::Do(Verdict::Accept) => f.write_str("accept"),
             Self::Do(Verdict::Drop) => f.write_str("drop"),
             Self::Do(Verdict::Goto(chain)) => write!(f, "goto {chain}"),
+            Self::Do(Verdict::Jump(chain)) => write!(f, "jump {chain}"),
         }
     }
 }

@@ -249,11 +249,13 @@ pub enum Reject {
 pub struct IcmpCode(pub u8, pub &'static str);
 
 /// What happens to the packet.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     /// Continues with the next table.
     Accept,
     Drop,
     /// Continues in that chain without returning.
-    Goto(&'static str),
+    Goto(String),
+    /// Runs that chain, and returns unless it accepts or drops the packet.
+    Jump(String),
 }

@@ -1,6 +1,6 @@
 //! Runs each operation in this process, or in `sudo playdead session` if this process lacks the privileges.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use anyhow::{Result, bail};
 
@@ -20,7 +20,9 @@ use super::targets::{Place, Search, Targets};
 use super::verify::{VerifyReport, verify_from};
 use crate::cluster::{Access, Cluster, EtcdCluster, ExportedCluster};
 use crate::error::Missing;
-use crate::inject::Sockets;
+use crate::fault::ProgramScope;
+use crate::inject::{Program, Sockets};
+use crate::linux::thread::lock;
 use crate::probe::Report;
 use crate::session::sudo::RootSession;
 
@@ -28,6 +30,8 @@ use crate::session::sudo::RootSession;
 pub(crate) struct Executor {
     pub(crate) cluster: Arc<Cluster>,
     sudo: Option<Sudo>,
+    /// The commands of `--scope command`, which stay in their cgroup between faults.
+    commands: Arc<Mutex<Option<Program>>>,
 }
 
 /// The certificates and credentials that the root session will need. It cannot read the caller's files itself.
@@ -39,7 +43,7 @@ pub(crate) struct Credentials {
 
 impl Executor {
     pub(crate) fn direct(cluster: Arc<Cluster>) -> Self {
-        Self { cluster, sudo: None }
+        Self { cluster, sudo: None, commands: Arc::default() }
     }
 
     pub(crate) fn through(root: Arc<RootSession>, cluster: Arc<Cluster>, credentials: Credentials) -> Result<Self> {
@@ -51,7 +55,7 @@ impl Executor {
         let etcd_access = Box::new(if credentials.of_etcd_urls { EtcdCluster::access()? } else { Access::default() });
         let verbose = log::log_enabled!(log::Level::Debug);
         sudo.call::<()>(&Call::Open { cluster: exported, etcd_access, verbose })?;
-        Ok(Self { cluster, sudo: Some(sudo) })
+        Ok(Self { sudo: Some(sudo), ..Self::direct(cluster) })
     }
 
     /// Resolves the peers, compiles the rules for each target and runs the safety checks. Changes nothing.
@@ -78,6 +82,19 @@ impl Executor {
             replaces: false,
             context,
         })
+    }
+
+    /// Moves a new process into the scope of a command, before it executes its program. Does nothing for other scopes.
+    pub(crate) fn add_to_scope(&self, scope: &ProgramScope, pid: u32) -> Result<()> {
+        if !matches!(scope, ProgramScope::Command(_)) {
+            return Ok(());
+        }
+        if let Some(sudo) = &self.sudo {
+            return sudo.call(&Call::AddToScope { scope: scope.clone(), pid });
+        }
+        let mut commands = lock(&self.commands);
+        let program = commands.take().map_or_else(|| Program::enclose(scope), Ok)?;
+        commands.insert(program).add(pid)
     }
 
     /// Replaces each role by one node that has it now.

@@ -104,6 +104,7 @@ fn heal_local(scope: Scope, request: &HealRequest) -> Result<HealReport> {
     let (names, deadline) = (&request.names, Instant::now() + request.wait);
     let (lenient, is_default_scope) = (scope.is_lenient(), matches!(scope, Scope::Nearby));
     let local = inject::heal(scope.namespaces()?, names, lenient, deadline);
+    inject::sweep_scopes();
     let socket = <[Nft; 1]>::try_from(local.sockets).ok().map(|[only]| only);
 
     // A healed partition may have more shares outside the scope.

@@ -9,7 +9,7 @@ use super::targets::Place;
 use crate::fault::symptoms::observation::Probe;
 use crate::fault::symptoms::signature::Expect;
 use crate::fault::{
-    FaultRequest, FlapSchedule, Lifetime, Members, Name, PartitionRequest, PeerSpec, deserialize_list,
+    FaultRequest, FlapSchedule, Lifetime, Members, Name, PartitionRequest, PeerSpec, ProgramScope, deserialize_list,
     deserialize_peers, parse_list, parse_names_or_peers, time,
 };
 use crate::probe::{Keepalive, Options, Request};
@@ -204,6 +204,13 @@ impl Injection {
         match &self.subject {
             Subject::Fault { places, .. } => places,
             Subject::Partition(_) => &[],
+        }
+    }
+
+    pub(crate) fn scope(&self) -> Option<&ProgramScope> {
+        match &self.subject {
+            Subject::Fault { request, .. } => request.scope.as_ref(),
+            Subject::Partition(_) => None,
         }
     }
 

@@ -1,6 +1,7 @@
 //! Lists the faults that the kernels have.
 
 use std::cell::LazyCell;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Error, Result};
@@ -10,9 +11,10 @@ use super::remote::{Operation, call_all};
 use super::stale::{missing_local_shares, missing_shares, moved_peers, search_host};
 use super::targets::Scope;
 use crate::cluster::{Cluster, LOGIN_TIMEOUT, Node};
-use crate::fault::{Name, PartitionExtent};
+use crate::fault::{Contact, Name, PartitionExtent};
 use crate::inject::{
-    ActiveFault, BothHits, FaultDocument, Selector, Surveyed, faults_of, is_companion_missing, owners,
+    ActiveFault, BothHits, FaultDocument, Selector, Surveyed, contacts, faults_of, find_scope_escape,
+    is_companion_missing, owners,
 };
 use crate::linux::process::table_owner;
 
@@ -40,6 +42,9 @@ pub(crate) struct FaultStatus {
     pub(crate) held: bool,
     pub(crate) holder_pid: Option<u32>,
     pub(crate) hits: BothHits,
+    /// Only for a scoped fault.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) contacted: Option<BTreeSet<Contact>>,
 }
 
 impl FaultStatus {
@@ -60,6 +65,7 @@ impl FaultStatus {
             held: fault.owner.is_some(),
             holder_pid: None,
             hits: fault.hits(),
+            contacted: None,
         }
     }
 
@@ -106,10 +112,12 @@ pub(super) fn describe(cluster: &Cluster, surveyed: &[Surveyed]) -> Vec<FaultSta
         let place = &namespace.place;
         let mut status = FaultStatus::new(&place.label, fault);
         status.holder_pid = fault.owner.and_then(|owner| table_owner(&place.ns, owner).ok().flatten());
+        status.contacted = fault.scope.as_ref().and_then(|_| contacts(&namespace.nft, &fault.name).ok());
         if !fault.has_expired() {
             let missing = missing_local_shares(fault, surveyed, || whole_host.as_deref());
             status.stale = missing
                 .or_else(|| is_companion_missing(namespace, fault).then(|| COMPANION_MISSING.into()))
+                .or_else(|| find_scope_escape(fault.scope.as_ref()?))
                 .or_else(|| moved_peers(cluster, &fault.peers).pop());
         }
         status

@@ -1,6 +1,10 @@
 //! The result of one round of a drill. Its fields are documented in `docs/json.md`.
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
+
+use crate::fault::Contact;
 
 /// Times are in milliseconds. Those about a fault are `None` in the round without one.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
@@ -28,6 +32,9 @@ pub(crate) struct RoundReport {
     pub(crate) errors: u64,
     /// Matched packets to and from the peer.
     pub(crate) packets: Option<[u64; 2]>,
+    /// Only with `--scope`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) contacted: Option<BTreeSet<Contact>>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]

@@ -29,7 +29,8 @@ pub(crate) fn lifetime(lifetime: Lifetime, end: HeldUntil) -> String {
 pub(crate) fn fault_line(place: &str, fault: &Fault, lifetime: &str) -> String {
     let (kind, peers) = (fault.kind.verb(), list_peers(&fault.peers));
     let options = link_options(fault.kind).map(|options| format!(" ({options})")).unwrap_or_default();
-    format!("{kind} {peers}{options}: active {} {lifetime} (name: {})", in_place(place), fault.name)
+    let scope = fault.scope.as_ref().map(|scope| format!(" for {}", scope.program.subject())).unwrap_or_default();
+    format!("{kind} {peers}{options}{scope}: active {} {lifetime} (name: {})", in_place(place), fault.name)
 }
 
 /// The options of a slow fault, such as `delay 100ms, rate 1mbit`.

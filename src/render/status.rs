@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::{Rendered, document, table};
 use crate::fault::{in_place, list_peer_names, list_peers, time, verb};
-use crate::inject::{Hits, Peer, heal_caveat};
+use crate::inject::{Hits, Peer, describe_contacts, heal_caveat};
 use crate::ops::{FaultStatus, StatusReport};
 
 pub(crate) fn render(report: &StatusReport) -> Rendered {
@@ -49,7 +49,9 @@ fn notes(status: &FaultStatus) -> String {
         format!("unrecognized fault {comment:?}{origin}; `playdead heal {name}` removes it{}", heal_caveat(status.held))
     });
     let line = |note| format!("{name} {place}: {note}\n");
-    damage.into_iter().chain(unrecognized).chain(status.late_note()).map(line).collect()
+    let contacts = status.contacted.as_ref().filter(|_| status.hits.packets().total() == 0);
+    let no_hits = contacts.map(|contacts| format!("no hits so far; {}", describe_contacts(contacts)));
+    damage.into_iter().chain(unrecognized).chain(no_hits).chain(status.late_note()).map(line).collect()
 }
 
 /// Renders one row for a single fault, or for all shares of a partition.
@@ -71,6 +73,7 @@ fn row(all: &[&FaultStatus]) -> [String; 8] {
         if fault.connections != "all" {
             let _ = write!(kind, ", only {} connections", fault.connections);
         }
+        kind.extend(fault.scope.iter().map(|scope| format!(", scope {scope}")));
     }
     if all.iter().any(|one| one.stale.is_some()) {
         kind.push_str(" (STALE)");

@@ -15,6 +15,8 @@ pub(crate) enum Capability {
     /// The `outcome` request, and `key` and `separate` in requests.
     Outcomes,
     Quorum,
+    /// `scope` in an `inject` request.
+    Scope,
     /// `--except`, and peers with a /0 prefix.
     Selectors,
     Slow,
@@ -25,13 +27,14 @@ pub(crate) enum Capability {
 }
 
 impl Capability {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         Self::Doctor,
         Self::ExtendedChecks,
         Self::Flap,
         Self::KeepConnections,
         Self::Outcomes,
         Self::Quorum,
+        Self::Scope,
         Self::Selectors,
         Self::Slow,
         Self::Targets,
@@ -46,6 +49,7 @@ impl Capability {
             Self::KeepConnections => "keep-connections",
             Self::Outcomes => "outcomes",
             Self::Quorum => "quorum",
+            Self::Scope => "scope",
             Self::Selectors => "selectors",
             Self::Slow => "slow",
             Self::Targets => "targets",
@@ -62,6 +66,7 @@ impl Capability {
             Self::KeepConnections => "--open-connections keep",
             Self::Outcomes => "the outcome of a fault",
             Self::Quorum => "`quorum` in a session",
+            Self::Scope => "--scope",
             Self::Selectors => "--except and /0 peers",
             Self::Slow => "slow faults",
             Self::Targets => "containers, pods and pids in a session",

@@ -31,6 +31,7 @@ mod parallel;
 mod peers_file;
 mod probe;
 mod probe_faults;
+mod program_scope;
 mod python;
 mod records;
 mod refusal;

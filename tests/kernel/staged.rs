@@ -38,6 +38,7 @@ fn rules(segment: &Segment, lifetime: Lifetime) -> Ruleset {
         connections: Connections::All,
         lifetime,
         since: "2026-11-30T00:00:00Z".into(),
+        scope: None,
         members: Vec::new(),
         partition: None,
     };

@@ -9,8 +9,9 @@ use ipnet::IpNet;
 
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
 use super::list::{List, ListParser, entries};
+use super::scope::{SCOPE_HELP, parse_scope};
 use crate::fault::time::duration;
-use crate::fault::{FaultRequest, Kind, PeerSpec, Ports, parse_list, parse_peers, parse_prefixes};
+use crate::fault::{FaultRequest, Kind, PeerSpec, Ports, ProgramScope, parse_list, parse_peers, parse_prefixes};
 use crate::scenario::{DrillKind, Judge, Pattern};
 
 const CLIENT: &str = "Client";
@@ -112,6 +113,8 @@ pub(crate) struct DrillArgs {
     /// Run COMMAND with playdead's privileges.
     #[arg(long, conflicts_with = "user", help_heading = CLIENT, hide_short_help = true)]
     pub(crate) privileged: bool,
+    #[arg(long, value_name = "PROGRAM", value_parser = parse_scope, help = SCOPE_HELP, help_heading = FILTERS)]
+    scope: Option<ProgramScope>,
     /// Only traffic between the peers and these addresses.
     #[arg(long, value_name = "ADDR", num_args = 1.., value_parser = ListParser(parse_prefixes))]
     #[arg(help_heading = FILTERS, hide_short_help = true)]
@@ -143,6 +146,7 @@ impl DrillArgs {
             name: format!("drill-{:08x}", fastrand::u32(..)).parse().ok(),
             with: entries(&self.with),
             except: entries(&self.except),
+            scope: self.scope.clone(),
             connects_to: self.connects_to.as_deref().map(entries),
             allow_lockout: self.allow_lockout || self.dry_run,
             allow_host_network: self.allow_host_network,

@@ -12,11 +12,12 @@ use jiff::Timestamp;
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
 use super::list::{List, ListParser, entries};
 use super::peers_file;
+use super::scope::{SCOPE_HELP, parse_scope};
 use crate::error::Usage;
 use crate::fault::time::{duration, pause};
 use crate::fault::{
     Code, Connections, Direction, FaultRequest, FlapSchedule, Kind, Lifetime, Loss, LossScope, Name, OpenConnections,
-    PeerSpec, Percent, Ports, Proto, parse_list, parse_peers, parse_prefixes,
+    PeerSpec, Percent, Ports, ProgramScope, Proto, parse_list, parse_peers, parse_prefixes,
 };
 use crate::inject;
 
@@ -85,6 +86,8 @@ pub(crate) struct FaultArgs {
     #[arg(long, value_name = "ADDR[:PORT]", num_args = 1.., value_parser = ListParser(parse_peers))]
     #[arg(help_heading = FILTERS)]
     except: Vec<List<PeerSpec>>,
+    #[arg(long, value_name = "PROGRAM", value_parser = parse_scope, help = SCOPE_HELP, help_heading = FILTERS)]
+    scope: Option<ProgramScope>,
     /// Only packets `to` or `from` the peers, or `both`.
     #[arg(long, value_enum, ignore_case = true, default_value = "both")]
     #[arg(help_heading = FILTERS, hide_possible_values = true)]
@@ -151,6 +154,7 @@ impl FaultArgs {
             direction: self.direction,
             proto: self.proto,
             connections: self.connections,
+            scope: self.scope.clone(),
             name: self.commit.name.clone(),
             lifetime: self.commit.lifetime(),
             replace: self.commit.replace,

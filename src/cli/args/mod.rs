@@ -17,6 +17,7 @@ mod peers_file;
 mod probe;
 mod quorum;
 mod run;
+mod scope;
 mod slow;
 mod storm;
 

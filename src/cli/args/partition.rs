@@ -49,10 +49,16 @@ pub(crate) struct PartitionArgs {
     #[arg(long, value_name = "NAME", conflicts_with_all = ["nodes-file", "kube"], value_parser = lab_name)]
     #[arg(hide_short_help = true)]
     pub(crate) lab: Option<String>,
+    #[arg(long, hide = true, value_name = "PROGRAM", value_parser = reject_scope)]
+    scope: Option<String>,
     #[command(flatten)]
     pub(crate) commit: CommitArgs,
     #[command(flatten)]
     pub(crate) tls: TlsArgs,
+}
+
+fn reject_scope(_: &str) -> Result<String, &'static str> {
+    Err("a partition separates whole nodes; to cut off one program, use dead-host with --scope")
 }
 
 impl PartitionArgs {

@@ -7,7 +7,9 @@ use ipnet::IpNet;
 use super::delay_line::DelayLine;
 use super::device::Device;
 use super::socket_owner::SocketOwner;
-use super::support::{Holder, KernelSupport};
+use super::support::{Feature, Holder, KernelSupport};
+use crate::fault::scope::ProgramSockets;
+use crate::fault::spec::Fault;
 
 /// The properties of a namespace that rules are compiled for. They describe interfaces and kernel support, and do not
 /// select the affected peers.
@@ -51,6 +53,8 @@ pub struct NetnsFacts {
     pub here: Vec<IpNet>,
     /// Identifies the sockets of the peers' local processes.
     pub processes: Option<SocketOwner>,
+    /// Identifies the sockets of the program that the fault is limited to.
+    pub program: ProgramSockets,
     /// The addresses whose ARP and NDP must pass for `--except` to work.
     pub spared_neighbours: Vec<IpNet>,
     /// Whether a neighbouring namespace holds a companion of the fault.
@@ -84,6 +88,7 @@ impl Default for NetnsFacts {
             devices_of_peers: Vec::new(),
             here: Vec::new(),
             processes: None,
+            program: ProgramSockets::default(),
             spared_neighbours: Vec::new(),
             has_companion: false,
             support: KernelSupport::FULL,
@@ -98,6 +103,11 @@ impl NetnsFacts {
     /// handle those frames first.
     pub(crate) fn has_sockets(&self) -> bool {
         !self.here.is_empty() && self.ports.is_empty()
+    }
+
+    /// Whether the fault may drop packets at the egress hook, which cannot tell which program has sent them.
+    pub(crate) fn has_egress_for(&self, fault: &Fault) -> bool {
+        self.support.has(Feature::Egress) && fault.scope.is_none()
     }
 
     /// Whether the namespace routes or bridges between devices. Containers inherit IP forwarding from their host, but

@@ -110,7 +110,7 @@ impl fmt::Display for Closed {
 
 /// Closes the open connections as the fault's kind requires. Most kinds close none.
 pub(crate) fn close(
-    FaultPlan { place, fault, facts, theirs, .. }: &FaultPlan,
+    FaultPlan { place, fault, facts, theirs, program, .. }: &FaultPlan,
     replaced: &[ActiveFault],
 ) -> Result<Closed> {
     let (ns, has_sockets) = (&place.ns, facts.has_sockets());
@@ -134,7 +134,7 @@ pub(crate) fn close(
         return Ok(closed);
     }
     let mut known = HashSet::new();
-    let passes = passes_traffic(facts);
+    let passes = passes_traffic(facts) && program.is_none();
     let links = if passes { Links::find(ns, facts.forwards)? } else { None };
     let (peers, knows_all) = links.as_ref().map(|links| with_peers(links, fault)).transpose()?.unwrap_or_default();
     // The peers' own namespaces list all of their connections. Querying the clients' namespaces takes milliseconds
@@ -164,6 +164,9 @@ pub(crate) fn close(
         }
         let mut endings = open_now(ns, fault, (told, hung), theirs, &connections)?;
         endings.retain(|ending| !(facts.spares_proxy() && is_redirected(ending)));
+        if let Some(program) = program {
+            retain_own(&mut endings, &connections, &program.socket_inodes());
+        }
         endings.retain(|ending| known.insert((ending.peer, ending.client)));
         // Once a connection is closed, conntrack no longer maps the peer's socket to its client.
         known.extend(endings.iter().filter_map(|one| Some((one.peer, one.translated?.1))));
@@ -198,6 +201,13 @@ pub(crate) fn close(
         }
     }
     Ok(closed)
+}
+
+/// Keeps the connections whose client has one of these sockets.
+fn retain_own(endings: &mut Vec<Ending>, connections: &[Connection], inodes: &HashSet<u32>) {
+    let own = connections.iter().filter(|one| inodes.contains(&one.inode));
+    let own: HashSet<_> = own.map(|one| (one.local, one.remote)).collect();
+    endings.retain(|one| own.contains(&(one.client, one.translated.map_or(one.peer, |(dialled, _)| dialled))));
 }
 
 /// Whether `REDIRECT` has sent the connection to a local proxy, which would survive the peer.

@@ -23,6 +23,7 @@ use crate::inject::read::active::{ActiveFault, overlap_note};
 use crate::inject::read::counters::{BothHits, Packets};
 use crate::inject::read::survey::{Survey, complete, counted};
 use crate::inject::read::tables::search;
+use crate::inject::scope;
 use crate::inject::slow::{Dropped, RunningLine, late_devices};
 use crate::inject::transaction::{conflicts, own, undo};
 use crate::linux::netlink::nft::Nft;
@@ -152,6 +153,7 @@ impl LocalFault {
         let mut outcome = Outcome { packets, dropped: self.dropped(), ..Outcome::default() };
         for part in self.active_parts().flat_map(LocalPart::with_companions) {
             outcome.early_ends.extend(part.find_defect()?.into_iter().chain(part.lapse()));
+            outcome.add(scope::read_evidence(&part.plan));
         }
         Ok(outcome)
     }
@@ -160,6 +162,7 @@ impl LocalFault {
     pub(in crate::inject) fn heal(&self) -> (Outcome, Vec<Error>) {
         self.lines().for_each(RunningLine::release);
         let (mut outcome, mut errors) = (Outcome { dropped: self.dropped(), ..Outcome::default() }, Vec::new());
+        self.active_parts().for_each(|part| outcome.add(scope::read_evidence(&part.plan)));
         let companions: Vec<_> = self.active_parts().flat_map(|part| part.with_companions().skip(1)).collect();
         for parts in [companions, self.active_parts().collect()] {
             let defects: Vec<_> = parts.iter().map(|part| part.find_defect()).collect();
@@ -170,15 +173,22 @@ impl LocalFault {
                 let defect = defect.unwrap_or_else(|error| Some(EarlyEnd::unverified(&error)));
                 let defect = defect.or_else(|| is_gone.then(|| read_back::removed(&part.plan)));
                 let early_ends = defect.into_iter().chain(part.lapse()).collect();
-                outcome.add(Outcome { packets, early_ends, dropped: None });
+                outcome.add(Outcome { packets, early_ends, ..Outcome::default() });
                 errors.extend(failed.map(|error| error.context(in_place(&part.plan.place.label))));
             }
         }
         (outcome, errors)
     }
 
+    /// Does what must follow the commit of the rules. Rolls the fault back if that fails.
+    pub(super) fn complete(self) -> Result<Self> {
+        let recorded = self.active_parts().try_for_each(LocalPart::record_open_sockets);
+        recorded.map_err(|error| self.roll_back(error))?;
+        self.commit_companions()?.start_keepalives()
+    }
+
     /// Commits the companions of all parts. Rolls the fault back if that fails.
-    pub(super) fn commit_companions(mut self) -> Result<Self> {
+    fn commit_companions(mut self) -> Result<Self> {
         if let Err(error) = self.parts.iter_mut().try_for_each(LocalPart::commit_companions) {
             return Err(self.roll_back(error));
         }
@@ -189,7 +199,7 @@ impl LocalFault {
     }
 
     /// Starts renewing the parts that are held by a lease. Rolls the fault back if that fails.
-    pub(super) fn start_keepalives(mut self) -> Result<Self> {
+    fn start_keepalives(mut self) -> Result<Self> {
         let first_commit = self.last_commit.and_then(|last| last.checked_sub(self.spread));
         let started = self.parts.iter_mut().try_for_each(|part| part.start_keepalive(first_commit));
         match started {
@@ -250,6 +260,11 @@ impl LocalPart {
     /// This part and its companions that have rules.
     pub(in crate::inject) fn with_companions(&self) -> impl Iterator<Item = &Self> {
         std::iter::once(self).chain(self.companions.iter().filter(|companion| companion.plan.has_rules()))
+    }
+
+    fn record_open_sockets(&self) -> Result<()> {
+        let FaultPlan { place, fault, rules, program: Some(program), .. } = &self.plan else { return Ok(()) };
+        scope::record_open_sockets(&place.ns, &self.nft, program, fault, rules).with_context(|| in_place(&place.label))
     }
 
     fn commit_companions(&mut self) -> Result<()> {

@@ -67,7 +67,7 @@ pub(super) fn commit_rules(approved: Approved, adjust: impl Fn(&mut FaultPlan)) 
         };
         let done = retry_on_race(RACE_TIMEOUT, || committer.commit(committer.prepare()?));
         match done {
-            Ok(done) => return committed(planned, done, &takeover).commit_companions()?.start_keepalives(),
+            Ok(done) => return committed(planned, done, &takeover).complete(),
             Err(error) if naming::take_next(&mut planned, &error)? || takeover.run(&mut planned, &error)? => {}
             Err(error) => {
                 if !recompile_for_kernel(&mut planned, &error)? && !recompile_for_removed_devices(&mut planned)? {
@@ -138,7 +138,7 @@ pub(crate) fn commit_when(
             done => break done.map_err(|error| takeover.explain(error))?,
         }
     };
-    committed(planned, done, &takeover).commit_companions()?.start_keepalives()?.end_connections()
+    committed(planned, done, &takeover).complete()?.end_connections()
 }
 
 /// Has the kernel validate every namespace's transaction without committing it.

@@ -122,9 +122,10 @@ fn add_companion(plan: &mut FaultPlan, devices: &[u32], upstream: &Upstream) -> 
     // A pod with `hostPID` sees its node as the namespace of PID 1.
     let is_node = upstream.target.origin == Selector::Pid(1) && is_pod(&plan.place);
     let place = if is_node { "on the pod's node".to_owned() } else { in_place(&upstream.target.label) };
-    if is_needed && matches!(fault.kind, Kind::Slow(_)) {
+    if is_needed && (matches!(fault.kind, Kind::Slow(_)) || fault.scope.is_some()) {
+        let effect = if fault.scope.is_some() { "affected by a scoped fault" } else { "slowed" };
         plan.notes.push(format!(
-            "traffic that is NATed to the peer {place} is not slowed; add the address that the client connects to"
+            "traffic that is NATed to the peer {place} is not {effect}; add the address that the client connects to"
         ));
     } else if is_needed {
         facts = facts::read(ns, Some(&upstream.nft))?;

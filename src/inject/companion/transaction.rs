@@ -31,7 +31,7 @@ pub(in crate::inject) fn undo(plan: &FaultPlan, nft: &Nft, replaced: &[ActiveFau
         // A plan without rules has no facts.
         let (ns, facts) = (&plan.place.ns, facts::read(&plan.place.ns, Some(nft))?);
         let facts = NetnsFacts { support: plan.facts.support, holder: plan.facts.holder, ..facts };
-        restored.extend(facts::restored_rules(ns, old, &facts)?);
+        restored.extend(facts::restored(ns, old, &facts)?.map(|old| old.rules));
     }
     swap(plan, nft, |existing| existing.is(&plan.fault), &Vec::from_iter(&restored)).map(drop)
 }

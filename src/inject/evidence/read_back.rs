@@ -67,7 +67,8 @@ fn has_all_rules(table: &Table, found: &[ChainInfo]) -> bool {
     let find = |chain: &Chain| found.iter().find(|one| one.name == chain.name);
     let statements = || table.chains.iter().filter(|chain| find(chain).is_some()).flat_map(|chain| &chain.rules);
     let is_whole = |chain: &Chain| {
-        let jumps_here = |stmt: &&Stmt| matches!(stmt, Stmt::Do(Verdict::Goto(name)) if *name == chain.name);
+        let jumps_here =
+            |stmt: &&Stmt| matches!(stmt, Stmt::Do(Verdict::Goto(name) | Verdict::Jump(name)) if *name == chain.name);
         let expected = chain.rules.len() + statements().flat_map(|rule| &rule.0).filter(jumps_here).count();
         // Some kernels delete a netdev chain together with its last device.
         let may_be_gone = table.family == Family::Netdev && chain.hook.is_some();

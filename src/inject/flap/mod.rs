@@ -26,7 +26,7 @@ use crate::linux::netlink::nft::Nft;
 use crate::linux::thread::start_in;
 use crate::linux::timer::{self, Timer};
 use crate::nft::encode::{Builder, Finalized};
-use crate::nft::{GATE_SET, HOLD_LEASE, renewed};
+use crate::nft::{GATE_SET, HOLD_LEASE, is_scope_set, renewed};
 
 const LEASE_MARGIN: Duration = Duration::from_secs(1);
 /// Delays the first transition, so that it does not start late.
@@ -60,7 +60,7 @@ struct Batches {
 }
 
 impl Batches {
-    /// Activation resets every set with a timeout, since each of them counts from the start of the failure.
+    /// Activation resets the sets with a timeout, since they count from the start of the failure.
     fn new(LocalPart { plan, keepalive, .. }: &LocalPart) -> Self {
         let gate = match (plan.fault.lifetime, keepalive) {
             (Lifetime::Lease(lease), None) => renewed(lease),
@@ -68,7 +68,7 @@ impl Batches {
         };
         let [mut activate, mut deactivate] = [(); 2].map(|()| Builder::new(plan.facts.loopback));
         for table in &plan.rules.tables {
-            for set in table.sets.iter().filter(|set| set.timeout) {
+            for set in table.sets.iter().filter(|set| set.timeout && !is_scope_set(set)) {
                 activate.renew(table.family, &table.name, if set.name == GATE_SET { &gate } else { set });
             }
             deactivate.empty(table.family, &table.name, GATE_SET);

@@ -9,7 +9,7 @@ use ipnet::IpNet;
 
 use super::kernel;
 use crate::error::Usage;
-use crate::fault::{ControlGroup, Fault, Feature, Host, IMPLIED, PeerSpec, Ports, ResolvedPeer, SocketOwner};
+use crate::fault::{ControlGroup, Fault, Feature, Host, IMPLIED, PeerSpec, Ports, Proto, ResolvedPeer, SocketOwner};
 use crate::linux::netlink::route;
 use crate::linux::netlink::sockets;
 use crate::linux::netlink::sockets::{Connection, Protocol, Served, TcpState};
@@ -177,22 +177,41 @@ pub(crate) fn ports_served_at(ns: &NetNs, addresses: &[IpAddr]) -> Result<BTreeS
 
 /// The addresses and ports of these sockets. An unconnected UDP socket on an ephemeral port counts as a client.
 fn addresses_of(ns: &NetNs, all: &[Served], sockets: &HashSet<u32>, label: &str) -> Result<Vec<ResolvedPeer>> {
-    let mut own: Vec<_> = route::addresses(ns)?.into_iter().map(|(_, net)| net.addr()).collect();
-    // Debian's /etc/hosts maps the host name to this address.
-    own.extend(own.contains(&Ipv4Addr::LOCALHOST.into()).then_some(IpAddr::from([127, 0, 1, 1])));
-    let ephemeral = ephemeral_ports(ns)?;
+    let (own, ephemeral) = (own_addresses(ns)?, ephemeral_ports(ns)?);
     let is_served = |served: &Served| served.protocol == Protocol::Tcp || !ephemeral.contains(served.at.port());
     let is_theirs = |served: &&Served| sockets.contains(&served.inode) && is_served(served);
     let mut targets = Vec::new();
     for Served { at, .. } in all.iter().filter(is_theirs) {
-        let one = [at.ip()];
-        let served = if at.ip().is_unspecified() { &own[..] } else { &one };
-        let served = served.iter().filter(|ip| ip.is_ipv4() == at.is_ipv4() && !route::is_link_local(ip));
-        targets.extend(served.map(|ip| target(*ip, at.port(), label)));
+        let served = reachable_at(*at, &own).into_iter().filter(|ip| !route::is_link_local(ip));
+        targets.extend(served.map(|ip| target(ip, at.port(), label)));
     }
     targets.sort();
     targets.dedup();
     Ok(targets)
+}
+
+/// Every address and port at which these sockets accept connections or datagrams from any sender.
+pub(in crate::inject) fn listening_at(ns: &NetNs, sockets: &HashSet<u32>) -> Result<Vec<(Proto, SocketAddr)>> {
+    let (own, mut all) = (own_addresses(ns)?, sockets::served(ns)?);
+    all.retain(|served| sockets.contains(&served.inode));
+    let ends = |Served { at, protocol, .. }| {
+        let proto = if protocol == Protocol::Tcp { Proto::Tcp } else { Proto::Udp };
+        reachable_at(at, &own).into_iter().map(move |ip| (proto, SocketAddr::new(ip, at.port())))
+    };
+    Ok(all.into_iter().flat_map(ends).collect())
+}
+
+fn own_addresses(ns: &NetNs) -> Result<Vec<IpAddr>> {
+    let mut own: Vec<_> = route::addresses(ns)?.into_iter().map(|(_, net)| net.addr()).collect();
+    // Debian's /etc/hosts maps the host name to this address.
+    own.extend(own.contains(&Ipv4Addr::LOCALHOST.into()).then_some(IpAddr::from([127, 0, 1, 1])));
+    Ok(own)
+}
+
+/// Replaces a wildcard by the `own` addresses of its family.
+fn reachable_at(bound: SocketAddr, own: &[IpAddr]) -> Vec<IpAddr> {
+    let of_family = own.iter().copied().filter(|ip| ip.is_ipv4() == bound.is_ipv4());
+    if bound.ip().is_unspecified() { of_family.collect() } else { vec![bound.ip()] }
 }
 
 fn ephemeral_ports(ns: &NetNs) -> Result<Ports> {

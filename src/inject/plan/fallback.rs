@@ -33,7 +33,7 @@ fn adapt(plans: &mut [(FaultPlan, Arc<Nft>)], support: KernelSupport) -> Result<
         plan.facts.support = support;
         plan.facts.holder = Some(nft.socket_id().map(|(port, inode)| Holder { port, inode })?);
         if plan.has_rules() {
-            check_slow(plan)?;
+            check_required(plan)?;
             check_loopback(plan)?;
             plan.rules = compile(&plan.fault, &plan.facts);
             plan.notes.retain(|note| Some(note) != outdated_note.as_ref());
@@ -44,13 +44,17 @@ fn adapt(plans: &mut [(FaultPlan, Arc<Nft>)], support: KernelSupport) -> Result<
     Ok(has_changed)
 }
 
-/// A slow fault has no fallback.
-fn check_slow(FaultPlan { fault, facts, .. }: &FaultPlan) -> Result<()> {
-    let lacking = [Feature::Egress, Feature::Owner].into_iter().find(|feature| !facts.support.has(*feature));
-    match (fault.kind, lacking) {
-        (Kind::Slow(_), Some(feature)) => bail!(Missing(format!("slow needs {feature} ({})", feature.requirement()))),
-        _ => Ok(()),
+/// A slow fault and a scope have no fallback.
+fn check_required(FaultPlan { fault, facts, .. }: &FaultPlan) -> Result<()> {
+    for feature in facts.support.missing() {
+        let user = match feature {
+            Feature::Egress | Feature::Owner if matches!(fault.kind, Kind::Slow(_)) => "slow",
+            Feature::Cgroup if fault.scope.is_some() => "--scope",
+            _ => continue,
+        };
+        bail!(Missing(format!("{user} needs {feature} ({})", feature.requirement())));
     }
+    Ok(())
 }
 
 /// Whether the fault drops packets that this namespace sends to other hosts.
@@ -86,7 +90,8 @@ fn note(plan: &FaultPlan) -> Option<String> {
 }
 
 fn matters(feature: Feature, FaultPlan { fault, facts, .. }: &FaultPlan) -> bool {
-    let is_whole_host = fault.kind == Kind::DeadHost && fault.peers.iter().any(|peer| peer.ports.is_none());
+    let has_host = fault.peers.iter().any(|peer| peer.ports.is_none());
+    let is_whole_host = fault.kind == Kind::DeadHost && has_host && fault.scope.is_none();
     let is_local_process = fault.kind.needs_port() && !facts.here.is_empty();
     let is_routed = |peer: &ResolvedPeer| facts.hops.iter().any(|(net, hops)| *hops > 0 && *net == peer.whole().net);
     match feature {
@@ -95,7 +100,7 @@ fn matters(feature: Feature, FaultPlan { fault, facts, .. }: &FaultPlan) -> bool
         Feature::Cgroup => is_local_process,
         Feature::InnerPayload => false,
         Feature::Socket => is_local_process && matches!(fault.kind, Kind::DeadProcess(_)),
-        Feature::Bridge => !facts.ports.is_empty() && !matches!(fault.kind, Kind::Slow(_)),
+        Feature::Bridge => !facts.ports.is_empty() && !matches!(fault.kind, Kind::Slow(_)) && fault.scope.is_none(),
         Feature::Arp => is_whole_host,
     }
 }

@@ -17,6 +17,7 @@ pub(super) use self::twin::Naming;
 use super::netns::target::NetnsTarget;
 use super::netns::{except, machine};
 use super::read::facts;
+use super::scope::Program;
 use super::slow::{self, RunningLine};
 use crate::fault::{Connections, Fault, FaultRequest, Kind, Name, NetnsFacts, PeerSpec, Proto, ResolvedPeer, in_place};
 use crate::linux::netlink::nft::Nft;
@@ -36,6 +37,8 @@ pub(crate) struct FaultPlan {
     pub(crate) notes: Vec<String>,
     /// The same fault in the namespaces that NAT this one's traffic.
     pub(super) companions: FaultPlans,
+    /// The program of a scoped fault. The plans for all targets share it.
+    pub(super) program: Option<Arc<Program>>,
     /// The queue of a slow fault. `None` in a dry run.
     pub(super) line: Option<RunningLine>,
     /// See [`FaultRequest::replace_by_name`].
@@ -57,6 +60,7 @@ impl FaultPlan {
             host_names: Vec::new(),
             notes: Vec::new(),
             companions: Vec::new(),
+            program: None,
             line: None,
             replace_by_name: false,
             naming: Naming::Fixed,
@@ -99,6 +103,7 @@ pub(super) fn plan(
     request: &FaultRequest,
     resolved: Vec<ResolvedPeer>,
     except: Vec<ResolvedPeer>,
+    program: Option<Arc<Program>>,
     nft: Option<&Nft>,
 ) -> Result<FaultPlan> {
     let (ns, mut notes) = (&target.ns, Vec::new());
@@ -110,7 +115,8 @@ pub(super) fn plan(
     } else {
         peers::without_excepted(&selected, &except, &request.with)?
     };
-    let mut fault = Fault { except, ..unnamed_fault(request, peers) };
+    let scope = program.as_ref().map(|program| program.scope.clone());
+    let mut fault = Fault { except, scope, ..unnamed_fault(request, peers) };
     let needs_distance = matches!(fault.kind, Kind::DeadHost | Kind::DeadProcess(_) | Kind::Rebooted);
     let facts = facts::read(ns, nft)?;
     let mut ways = facts::ways(ns, &fault.peers, facts.forwards, false)?;
@@ -120,7 +126,11 @@ pub(super) fn plan(
         ways = facts::ways(ns, &fault.peers, facts.forwards, true)?;
     }
     let mut facts = NetnsFacts { here: ways.here.clone(), hops: ways.hops.clone(), ..facts };
-    check_loopback(&target, fault.kind, &facts)?;
+    if let Some(program) = &program {
+        notes.extend(program.notes.iter().cloned().chain(program.check_namespace(&target)?));
+        facts.program = program.sockets_in_rules();
+    }
+    check_loopback(&target, &fault, &facts)?;
     let theirs = process::include(ns, nft, request, &mut fault, &mut facts, &mut notes)?;
     notes.extend(machine::include(ns, &mut fault, &mut facts, nft.is_some())?);
     facts.spared_neighbours = except::spared_neighbours(ns, &fault, &facts)?;
@@ -141,6 +151,7 @@ pub(super) fn plan(
     Ok(FaultPlan {
         theirs,
         notes,
+        program,
         replace_by_name: request.replace_by_name,
         naming: Naming::of(request.name.as_ref(), request.replace || request.replace_by_name),
         separate: request.separate,
@@ -161,6 +172,7 @@ fn unnamed_fault(request: &FaultRequest, peers: Vec<ResolvedPeer>) -> Fault {
         // Only TCP has connections.
         proto: if request.connections == Connections::All { request.proto } else { Proto::Tcp },
         connections: request.connections,
+        scope: None,
         lifetime: request.lifetime,
         since: now(),
         members: Vec::new(),
@@ -173,9 +185,10 @@ fn default_name(request: &FaultRequest, digest: u32) -> Name {
     Name::made_up(request.kind, &first, digest)
 }
 
-/// Packets forged in the peer's name reach local sockets through the loopback device.
-fn check_loopback(target: &NetnsTarget, kind: Kind, facts: &NetnsFacts) -> Result<()> {
-    if !facts.loopback_is_up && (kind.refuses() || matches!(kind, Kind::HungProcess(_))) {
+/// Packets forged in the peer's name reach local sockets through the loopback device. A scoped fault discards packets
+/// there.
+fn check_loopback(target: &NetnsTarget, Fault { kind, scope, .. }: &Fault, facts: &NetnsFacts) -> Result<()> {
+    if !facts.loopback_is_up && (kind.refuses() || matches!(kind, Kind::HungProcess(_)) || scope.is_some()) {
         let (place, verb) = (in_place(&target.label), kind.verb());
         bail!("{verb} needs the loopback device, which is down {place}; run `ip link set lo up`");
     }

@@ -19,7 +19,7 @@ pub(super) fn leader_is_kept(request: &FaultRequest, ways: &Ways) -> Option<Stri
 pub(super) fn limits(label: &str, fault: &Fault, facts: &NetnsFacts, ways: &Ways) -> Vec<String> {
     let mut notes = Vec::new();
     let refuses = fault.kind.refuses() && fault.direction.to();
-    if refuses && !facts.ports.is_empty() && facts.bridge_reject == BridgeReject::Missing {
+    if refuses && fault.scope.is_none() && !facts.ports.is_empty() && facts.bridge_reject == BridgeReject::Missing {
         notes.push(format!(
             "bridged traffic {} is not rejected and still passes: the kernel lacks CONFIG_NFT_BRIDGE_REJECT",
             in_place(label)
@@ -34,7 +34,14 @@ pub(super) fn limits(label: &str, fault: &Fault, facts: &NetnsFacts, ways: &Ways
     }
     notes.extend((!facts.rewrites).then(|| without_writes(fault)).flatten());
     let is_slow = matches!(fault.kind, Kind::Slow(_));
-    if (fault.direction.to() || is_slow) && !facts.unnamed.is_empty() {
+    if fault.scope.is_some() && !facts.rewrites && !is_slow {
+        notes.push(
+            "the kernel forbids packet rewriting in this user namespace, so the program gets EPERM for datagrams to \
+             other hosts"
+                .into(),
+        );
+    }
+    if ((fault.direction.to() && fault.scope.is_none()) || is_slow) && !facts.unnamed.is_empty() {
         let names: Vec<_> = facts.unnamed.iter().map(|device| device.name.as_str()).collect();
         let effect = if is_slow {
             "their traffic is not slowed"
@@ -58,7 +65,7 @@ pub(super) fn limits(label: &str, fault: &Fault, facts: &NetnsFacts, ways: &Ways
         Kind::Unreachable(_) if fault.peers.iter().all(|peer| peer.net.addr().is_loopback()) => {
             notes.push("unreachable has no effect on loopback addresses, whose traffic never crosses a router".into());
         }
-        Kind::DeadHost if fault.direction.to() && ways.routed => {
+        Kind::DeadHost if fault.direction.to() && ways.routed && fault.scope.is_none() => {
             notes.push(
                 "the peer is behind a router, so clients time out instead of receiving ICMP host unreachable".into(),
             );

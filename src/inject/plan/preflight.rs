@@ -15,6 +15,7 @@ use crate::fault::partition::shares::NodeFacts;
 use crate::fault::{Fault, Gateway, Overrides, ResolvedPeer, in_place, is_single};
 use crate::inject::netns::routing;
 use crate::inject::netns::target::{NetnsTarget, Selector};
+use crate::inject::scope::Program;
 use crate::linux::net::ssh_logins;
 use crate::linux::netlink::route;
 use crate::linux::netlink::route::RouteSocket;
@@ -77,8 +78,10 @@ pub(in crate::inject) fn preflight(mut plans: FaultPlans, overrides: Overrides) 
         if !overrides.allow_host_network {
             check_host_network(&plan.place)?;
         }
-        if !overrides.allow_lockout {
-            check_lockout(&plan.place.ns, &plan.fault)?;
+        match &plan.program {
+            _ if overrides.allow_lockout => {}
+            Some(program) => check_own_logins(&plan.place.ns, &plan.fault, program)?,
+            None => check_lockout(&plan.place.ns, &plan.fault)?,
         }
         log::debug!("{} {} passed the safety checks", plan.fault.name, in_place(&plan.place.label));
     }
@@ -151,6 +154,16 @@ fn check_lockout(ns: &NetNs, fault: &Fault) -> Result<()> {
         Some((role, at)) => Err(lockout(fault, &format!("the {role} {}", at.ip()), at.ip())),
         None => Ok(()),
     }
+}
+
+/// A scoped fault can cut only the SSH connections of its own program.
+fn check_own_logins(ns: &NetNs, fault: &Fault, program: &Program) -> Result<()> {
+    let logins = ssh_logins::connections(ns)?;
+    if logins.is_empty() {
+        return Ok(());
+    }
+    let inodes = program.socket_inodes();
+    if logins.iter().any(|login| inodes.contains(&login.inode)) { check_lockout(ns, fault) } else { Ok(()) }
 }
 
 fn check_logins(logins: &[Connection], fault: &Fault) -> Result<()> {

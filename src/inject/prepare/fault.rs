@@ -1,5 +1,7 @@
 //! Plans a fault request for namespaces of this host.
 
+use std::sync::Arc;
+
 use anyhow::Result;
 
 use super::itself;
@@ -11,6 +13,7 @@ use crate::inject::netns::target::NetnsTarget;
 use crate::inject::plan::preflight::{Approved, preflight};
 use crate::inject::plan::{FaultPlans, plan};
 use crate::inject::read::survey::readable;
+use crate::inject::scope::Program;
 
 /// How a plan will be used.
 #[derive(Debug, Clone, Copy, Default)]
@@ -20,7 +23,7 @@ pub(crate) struct PlanOptions {
     pub(crate) flap: Option<FlapSchedule>,
 }
 
-/// Validates the request, compiles it for each namespace and runs the safety checks. Applies nothing.
+/// Validates the request, compiles it for each namespace and runs the safety checks. Commits no rules.
 pub(crate) fn plan_fault(
     targets: Vec<NetnsTarget>,
     request: &FaultRequest,
@@ -30,6 +33,8 @@ pub(crate) fn plan_fault(
 ) -> Result<Approved> {
     request.check().map_err(Usage)?;
     let (mut plans, is_about_target) = (FaultPlans::new(), request.is_about_target());
+    let open = if options.dry_run { Program::find } else { Program::enclose };
+    let program = request.scope.as_ref().map(open).transpose()?.map(Arc::new);
     for target in targets {
         let request = &itself::substitute(&target, request)?;
         let nft = sockets.open(&target)?;
@@ -43,7 +48,8 @@ pub(crate) fn plan_fault(
         peers.dedup();
         let except =
             request.except.iter().map(|spec| resolve_peer(&target, spec)).collect::<Result<Vec<_>>>()?.concat();
-        let mut plan = plan(target, request, peers, except, if options.dry_run { readable(&nft) } else { Some(&nft) })?;
+        let kernel = if options.dry_run { readable(&nft) } else { Some(&*nft) };
+        let mut plan = plan(target, request, peers, except, program.clone(), kernel)?;
         plan.host_names = host_names;
         // The same fault may also be active without flapping.
         if options.flap.is_some() && request.name.is_none() {

@@ -127,6 +127,7 @@ pub(crate) fn block_inbound(mut peers: Vec<ResolvedPeer>, lifetime: Lifetime) ->
         direction: Direction::From,
         proto: Proto::All,
         connections: Connections::All,
+        scope: None,
         lifetime,
         since: now(),
         members: Vec::new(),

@@ -8,7 +8,9 @@ use anyhow::{Context, Result};
 use ipnet::IpNet;
 
 use super::counters::{BothHits, Hits};
-use crate::fault::{Bounds, Fault, Kind, Lifetime, Meta, Name, PartitionExtent, ResolvedPeer, list_peers, marked_kind};
+use crate::fault::{
+    Bounds, Fault, Kind, Lifetime, Meta, Name, PartitionExtent, ResolvedPeer, ResolvedScope, list_peers, marked_kind,
+};
 use crate::nft::Family;
 
 #[derive(Debug, Clone)]
@@ -37,6 +39,7 @@ pub(crate) struct ActiveFault {
     pub(in crate::inject) has_companion: bool,
     pub(crate) with: Vec<IpNet>,
     pub(crate) except: Vec<ResolvedPeer>,
+    pub(crate) scope: Option<ResolvedScope>,
     pub(crate) to: Hits,
     pub(crate) from: Hits,
     /// What is left of a lease; zero once it has expired.
@@ -149,6 +152,7 @@ impl ActiveFault {
             direction: meta.direction,
             proto: meta.proto,
             connections: meta.connections,
+            scope: self.scope.clone(),
             lifetime,
             since: meta.since.clone(),
             members: Vec::new(),
@@ -167,5 +171,6 @@ pub(crate) fn overlap_note(other: &ActiveFault) -> String {
     // The peers of a partition differ between namespaces.
     let details =
         if other.is_share() { String::new() } else { format!(" ({} {})", other.kind_name(), list_peers(&other.peers)) };
-    format!("{}{details} is also active; the peer stays affected until both faults are healed", other.name)
+    let scope = other.scope.as_ref().map(|scope| format!(" for {}", scope.program.subject())).unwrap_or_default();
+    format!("{}{details} is also active{scope}; the peer stays affected until both faults are healed", other.name)
 }

@@ -23,6 +23,8 @@ pub(crate) struct FaultDocument {
     pub(crate) direction: String,
     pub(crate) proto: String,
     pub(crate) connections: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) scope: Option<String>,
     pub(crate) since: String,
 }
 
@@ -60,6 +62,7 @@ impl FaultDocument {
             direction: fault.direction.name().to_owned(),
             proto: fault.proto.name().to_owned(),
             connections: fault.connections.name().to_owned(),
+            scope: fault.scope.as_ref().map(|scope| scope.program.option()),
             // Truncate the timestamp to whole seconds.
             since: fault.since.split_once('.').map_or(fault.since.clone(), |(second, _)| format!("{second}Z")),
         }
@@ -80,6 +83,7 @@ impl FaultDocument {
             direction: UNKNOWN.into(),
             proto: UNKNOWN.into(),
             connections: UNKNOWN.into(),
+            scope: None,
             since: UNKNOWN.into(),
         }
     }

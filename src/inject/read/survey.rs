@@ -65,6 +65,11 @@ fn read_chains(nft: &Nft, faults: &mut [ActiveFault], known: &HashMap<String, us
             healing.insert(*fault);
         } else if chain.name == Field::Version.chain() {
             faults[*fault].version = chain.comment;
+        } else if chain.name == Field::Scope.chain() {
+            let fault = &mut faults[*fault];
+            fault.scope = chain.comment.and_then(|text| text.parse().ok());
+            // A later release's scope must not pass for the whole namespace.
+            fault.meta.take_if(|_| fault.scope.is_none());
         } else if chain.name == Field::Companion.chain() {
             faults[*fault].has_companion = true;
         } else if chain.name == Field::Shape.chain()

@@ -67,6 +67,7 @@ impl Tables {
                 has_companion: false,
                 with: Vec::new(),
                 except: Vec::new(),
+                scope: None,
                 to: Hits::default(),
                 from: Hits::default(),
                 left: None,

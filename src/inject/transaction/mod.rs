@@ -11,9 +11,10 @@ use ipnet::IpNet;
 
 use super::plan::FaultPlan;
 use super::read::active::ActiveFault;
-use super::read::facts;
+use super::read::facts::{self, Restored};
 use super::read::survey::{complete, expired};
 use super::read::tables::Tables;
+use super::scope::record_open_sockets;
 use crate::fault::{Fault, Lifetime, Name, ResolvedPeer, in_place, meet};
 use crate::linux::netlink::nft::{Nft, is_race};
 use crate::linux::process::table_owner;
@@ -100,8 +101,13 @@ pub(crate) fn conflicts(other: &ActiveFault, fault: &Fault) -> bool {
     let is_separate = || {
         excepts_all(&fault.except, &other.peers, &other.with) || excepts_all(&other.except, &fault.peers, &fault.with)
     };
+    let programs_overlap = other.scope.as_ref().zip(fault.scope.as_ref()).is_none_or(|(one, other)| one == other);
     other.name == fault.name
-        || (protocols_overlap && endpoints_overlap && meet(&other.peers, &fault.peers) && !is_separate())
+        || (programs_overlap
+            && protocols_overlap
+            && endpoints_overlap
+            && meet(&other.peers, &fault.peers)
+            && !is_separate())
 }
 
 /// Whether one fault's exceptions cover all peers of another fault, or all of its `--with` addresses.
@@ -163,14 +169,16 @@ pub(crate) fn undo(plan: &FaultPlan, nft: &Nft, replaced: &[ActiveFault]) -> Res
         batch.only_in(nft.generation()?);
         let Some(existing) = own(plan, nft)? else { return Ok(()) };
         existing.families.iter().for_each(|family| batch.delete_table(*family, &existing.name.table()));
-        for old in replaced {
-            if let Some(rules) = facts::restored_rules(&plan.place.ns, old, &plan.facts)? {
-                batch.add(&rules);
-            }
-        }
+        let ns = &plan.place.ns;
+        let restored = replaced.iter().filter_map(|old| facts::restored(ns, old, &plan.facts).transpose());
+        let restored = restored.collect::<Result<Vec<_>>>()?;
+        restored.iter().for_each(|old| batch.add(&old.rules));
         match nft.commit(&batch.finalize()) {
-            Err(error) if is_race(&error) && Instant::now() < deadline => {}
-            done => return done.with_context(|| in_place(&plan.place.label)),
+            Err(error) if is_race(&error) && Instant::now() < deadline => continue,
+            done => done.with_context(|| in_place(&plan.place.label))?,
         }
+        return restored.iter().try_for_each(|Restored { fault, rules, program }| {
+            program.as_ref().map_or(Ok(()), |program| record_open_sockets(ns, nft, program, fault, rules))
+        });
     }
 }

@@ -151,7 +151,7 @@ pub fn connections(ns: &NetNs) -> Result<Vec<Connection>> {
     list(ns, IPPROTO_TCP, &(StateFlags::ESTABLISHED | StateFlags::SYN_RECV | half_closed), Connection::from_socket)
 }
 
-/// A TCP socket that a process holds and that is connected or connecting.
+/// A socket that a process holds and that is connected or connecting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HeldSocket {
     /// The address of this end.
@@ -164,8 +164,17 @@ pub struct HeldSocket {
     pub uid: u32,
 }
 
-/// Lists the [`HeldSocket`]s of `ns`.
+/// Lists the TCP [`HeldSocket`]s of `ns`.
 pub fn held(ns: &NetNs) -> Result<Vec<HeldSocket>> {
+    held_of(ns, IPPROTO_TCP)
+}
+
+/// Lists the UDP [`HeldSocket`]s of `ns`.
+pub fn connected_udp(ns: &NetNs) -> Result<Vec<HeldSocket>> {
+    held_of(ns, IPPROTO_UDP)
+}
+
+fn held_of(ns: &NetNs, protocol: u8) -> Result<Vec<HeldSocket>> {
     let states = StateFlags::SYN_SENT | StateFlags::ESTABLISHED | StateFlags::CLOSE_WAIT;
     let held = |socket: &ListedSocket| HeldSocket {
         local: local_address(socket),
@@ -173,7 +182,7 @@ pub fn held(ns: &NetNs) -> Result<Vec<HeldSocket>> {
         inode: socket.header.inode,
         uid: socket.header.uid,
     };
-    list(ns, IPPROTO_TCP, &states, |socket| (socket.header.inode != 0).then(|| held(socket)))
+    list(ns, protocol, &states, |socket| (socket.header.inode != 0).then(|| held(socket)))
 }
 
 /// Returns the local and remote address of each TCP connection in `ns`, including those that are still closing after

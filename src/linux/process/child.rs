@@ -1,6 +1,9 @@
 //! Waits for child processes, and makes them exit with this process.
 
-use std::io;
+use std::io::{self, Read, Write};
+use std::net::Shutdown;
+use std::os::fd::AsRawFd;
+use std::os::unix::net::UnixStream;
 use std::process::{Child, Command, ExitStatus};
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
@@ -10,10 +13,10 @@ use nix::errno::Errno;
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{Signal, killpg};
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
-use nix::unistd::{Pid, getpid, getppid};
+use nix::unistd::{Pid, close, getpid, getppid};
 
 use super::privilege::{before_exec, reset_to_default};
-use crate::linux::thread::start;
+use crate::linux::thread::{start, start_in};
 
 const PAUSE: Duration = Duration::from_millis(5);
 
@@ -58,6 +61,38 @@ pub fn spawn_for_life(mut command: Command) -> Result<Child> {
         while pid.is_some_and(|pid| !has_ended(pid)) {}
     })?;
     Ok(child.recv().context("process spawner thread panicked")??)
+}
+
+/// Starts a program, but calls `prepare` with its PID before it executes. If that fails, the program never runs.
+///
+/// # Errors
+/// The outer error is that of `prepare`, and the inner one that of starting the program.
+pub fn spawn_prepared(
+    command: &mut Command,
+    prepare: impl FnOnce(u32) -> Result<()> + Send,
+) -> Result<io::Result<Child>> {
+    let (mut parent_end, child_end) = UnixStream::pair()?;
+    let (parent_descriptor, signal_end) = (parent_end.as_raw_fd(), child_end.try_clone()?);
+    before_exec(command, move || {
+        // Otherwise the new process would not see EOF if this one dies.
+        close(parent_descriptor)?;
+        (&child_end).write_all(&getpid().as_raw().to_ne_bytes())?;
+        (&child_end).read_exact(&mut [0]).map_err(|_| Errno::ECANCELED.into())
+    });
+    std::thread::scope(|scope| {
+        // `spawn` returns only after the program has been executed.
+        let preparing = start_in(scope, move || {
+            let mut pid = [0; 4];
+            if parent_end.read_exact(&mut pid).is_ok() {
+                prepare(u32::from_ne_bytes(pid))?;
+                parent_end.write_all(&[0])?;
+            }
+            Ok(())
+        })?;
+        let child = command.spawn();
+        let _ = signal_end.shutdown(Shutdown::Both);
+        preparing.join().ok().context("a thread panicked")?.map(|()| child)
+    })
 }
 
 /// `PR_SET_PDEATHSIG`.

@@ -7,6 +7,7 @@ pub mod privilege;
 pub(crate) mod pty;
 pub mod rights;
 pub(crate) mod signals;
+pub(crate) mod socket_tags;
 pub mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -180,7 +181,7 @@ pub fn copies(inodes: &BTreeSet<u32>) -> Vec<(u32, Socket)> {
     for pid in all() {
         for (inode, descriptor) in descriptors(pid).filter(|(inode, _)| inodes.contains(inode)) {
             if !copies.contains_key(&inode) {
-                copies.extend(copy(pid, descriptor).map(|socket| (inode, socket)));
+                copies.extend(copy(pid, descriptor).ok().map(|socket| (inode, socket)));
             }
         }
     }
@@ -188,11 +189,11 @@ pub fn copies(inodes: &BTreeSet<u32>) -> Vec<(u32, Socket)> {
 }
 
 #[expect(unsafe_code, reason = "the calls have no safe wrapper")]
-fn copy(pid: u32, descriptor: i32) -> Option<Socket> {
+fn copy(pid: u32, descriptor: i32) -> io::Result<Socket> {
     let own = |descriptor: libc::c_long| {
-        let descriptor = i32::try_from(descriptor).ok().filter(|descriptor| *descriptor >= 0)?;
+        let descriptor = i32::try_from(Errno::result(descriptor)?).map_err(io::Error::other)?;
         // SAFETY: the kernel has just created the descriptor, and nothing else owns it.
-        Some(unsafe { OwnedFd::from_raw_fd(descriptor) })
+        io::Result::Ok(unsafe { OwnedFd::from_raw_fd(descriptor) })
     };
     // SAFETY: the call takes only integers, and returns a new descriptor.
     let process = own(unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) })?;

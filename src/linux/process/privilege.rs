@@ -181,6 +181,13 @@ pub fn is_started_for_other_user() -> bool {
     differs("SUDO_UID", uid) || differs("PKEXEC_UID", uid) || differs("DOAS_USER", name)
 }
 
+/// The user for whom sudo, doas or pkexec has started this process, if that is known.
+pub fn calling_user() -> Option<Uid> {
+    let by_id = |variable| Some(Uid::from_raw(std::env::var(variable).ok()?.parse().ok()?));
+    let by_name = || Some(User::from_name(&std::env::var("DOAS_USER").ok()?).ok()??.uid);
+    by_id("SUDO_UID").or_else(|| by_id("PKEXEC_UID")).or_else(by_name)
+}
+
 /// Returns the user who called sudo, if this process is root through sudo. Returns `None` outside the initial user
 /// namespace, where that user may not exist.
 ///

@@ -12,7 +12,6 @@ use super::statements::accept;
 use super::{
     COVERED_SET, Chain, Compiler, Failure, Hook, Key, LAST, Order, Rule, Stmt, Verdict, Way, chain, chains, rule,
 };
-use crate::fault::Feature;
 
 /// ASCII "dead".
 const TAG: [u8; 4] = 0x6465_6164_u32.to_ne_bytes();
@@ -62,7 +61,7 @@ impl Compiler<'_> {
 
     fn defers_first_packet(&self) -> bool {
         let facts = self.facts;
-        self.fault.kind == Failure::DeadHost && facts.is_nat_router() && facts.support.has(Feature::Egress)
+        self.fault.kind == Failure::DeadHost && facts.is_nat_router() && facts.has_egress_for(self.fault)
     }
 }
 

@@ -9,7 +9,7 @@ use super::{
     Family, Hook, Ip, Key, LAST, Order, PACED, PACED_LIFE, Per, Rate, Rule, Set, Stmt, TO, Table, Update, Verdict, Way,
     chain, rule, sets, when, with_extra,
 };
-use crate::fault::{BridgeReject, Connections, Device, Feature, NetnsFacts, Proto};
+use crate::fault::{BridgeReject, Connections, Device, NetnsFacts, Proto};
 
 /// `XRLIM_BURST_FACTOR`: the maximum burst of ICMP errors to one host.
 pub(super) const ICMP_BURST: u32 = 6;
@@ -18,7 +18,7 @@ const INTERNETWORK_CONTROL: u8 = 0x30;
 /// The kernel's `RTN_UNICAST`: not for this host.
 const UNICAST: u32 = 1;
 /// The kernel's `RTN_LOCAL`: an address of this host.
-const LOCAL: u32 = 2;
+pub(super) const LOCAL: u32 = 2;
 
 impl Compiler<'_> {
     pub(super) fn inet(&self) -> Option<Table> {
@@ -197,8 +197,7 @@ impl Compiler<'_> {
             rules.extend(when(&self.matches(Way::From), &goto(rerouting(Way::From))));
         }
         if to {
-            // Only after NAT is it known whether a packet goes to the proxy.
-            if !self.facts.spares_proxy() {
+            if !self.filters_after_dnat() {
                 rules.extend(when(&self.matches(Way::To), &goto(rerouting(Way::To))));
             }
             rules.extend(self.gateway_routes(rerouting(Way::To)));
@@ -260,7 +259,7 @@ impl Compiler<'_> {
     fn uses_egress(&self) -> bool {
         // A NAT router must apply loss before SNAT, and the egress hook cannot tell which packets were forwarded.
         let is_lossy_nat_router = self.is_lossy() && self.facts.translates && self.facts.forwards;
-        self.facts.support.has(Feature::Egress) && !is_lossy_nat_router
+        self.facts.has_egress_for(self.fault) && !is_lossy_nat_router
     }
 
     pub(super) fn netdev(&self) -> Option<Table> {
@@ -405,11 +404,11 @@ pub(super) fn rerouting(way: Way) -> &'static str {
     }
 }
 
-fn fib(order: Order, kind: u32) -> Stmt {
+pub(super) fn fib(order: Order, kind: u32) -> Stmt {
     Stmt::Is(Key::FibDaddrType, order, kind.to_ne_bytes().to_vec())
 }
 
-fn on_lo() -> Stmt {
+pub(super) fn on_lo() -> Stmt {
     Stmt::Is(Key::IifName, Order::Eq, sixteen_bytes("lo"))
 }
 

@@ -26,6 +26,7 @@ mod owner;
 mod processes;
 mod reject_by_copy;
 mod routing;
+mod scope;
 mod slow;
 mod statements;
 mod tcp_seq;
@@ -39,6 +40,7 @@ use std::time::Duration;
 
 pub use fallback::HOLD_LEASE;
 pub use owner::ENDPOINT_SETS;
+pub use scope::{CONTACT_SETS, OpenSocket, UNTRACKED_COUNTER, is_scope_set, open_socket_sets, read_contact};
 pub use slow::RUNNING_SET;
 pub use tcp_seq::SAID;
 
@@ -56,8 +58,6 @@ use crate::fault::{
 pub const FORGED_MARK: u32 = 0x706c_6179;
 /// The mark of packets that were rerouted to lo to be dropped there ("dead").
 const DOOMED_MARK: u32 = 0x6465_6164;
-/// The mark of packets that are to be rejected ("refu").
-const REFUSED_MARK: u32 = 0x7265_6675;
 /// The mark of the copies of packets that are to be rejected ("copy").
 const COPY_MARK: u32 = 0x636f_7079;
 
@@ -110,8 +110,8 @@ pub(crate) fn compile_with_digest(fault: &Fault, digest: u32, facts: &NetnsFacts
         compiler.slow()
     } else if fault.members.is_empty() {
         let [copies4, copies6] = Ip::BOTH.map(|ip| compiler.copies(ip));
-        let tables = [compiler.inet(), copies4, copies6, compiler.netdev(), compiler.bridge(), compiler.arp()];
-        tables.into_iter().flatten().collect()
+        let below_ip = fault.scope.is_none().then(|| [compiler.netdev(), compiler.bridge(), compiler.arp()]);
+        [compiler.inet(), copies4, copies6].into_iter().chain(below_ip.into_iter().flatten()).flatten().collect()
     } else {
         compiler.between_processes().into_iter().collect()
     };
@@ -126,6 +126,12 @@ pub(crate) fn compile_with_digest(fault: &Fault, digest: u32, facts: &NetnsFacts
         table.fields.extend(facts.has_companion.then(|| (Field::Companion, "yes".into())));
         if let Failure::Slow(shape) = fault.kind {
             table.fields.push((Field::Shape, shape.to_string()));
+        }
+        if let Some(scope) = &fault.scope {
+            table.fields.push((Field::Scope, scope.to_string()));
+            if !matches!(fault.kind, Failure::Slow(_)) {
+                compiler.limit_to_program(table);
+            }
         }
         table.bounds = Some(Bounds::of(&fault.peers).to_string());
     }
@@ -179,6 +185,9 @@ impl Compiler<'_> {
     fn table(&self, family: Family, sets: Vec<Set>, mut chains: Vec<Chain>) -> Option<Table> {
         if !self.facts.rewrites {
             chains.iter_mut().for_each(without_writes::remove_from);
+        }
+        if self.facts.translates {
+            chains.iter_mut().for_each(nat::untrack_doomed);
         }
         chains.retain(|chain| !chain.rules.is_empty());
         chains.iter().any(|chain| chain.hook.is_some()).then(|| self.gated_table(family, sets, chains))
@@ -318,7 +327,11 @@ impl Compiler<'_> {
     fn silences_neighbours(&self) -> bool {
         // Neighbour discovery belongs to no connection.
         let per_packet = !matches!(self.fault.kind, Failure::Lossy(loss) if loss.scope != LossScope::Packet);
-        self.fault.kind.affects_neighbours() && per_packet && self.fault.proto == Proto::All
+        // Other programs need the neighbour too.
+        self.fault.kind.affects_neighbours()
+            && per_packet
+            && self.fault.proto == Proto::All
+            && self.fault.scope.is_none()
     }
 }
 
@@ -385,7 +398,7 @@ fn counts(chains: &[Chain]) -> bool {
 
 fn mentions(chain: &Chain, set: &str) -> bool {
     chain.rules.iter().flat_map(|rule| &rule.0).any(|stmt| match stmt {
-        Stmt::In(_, name) | Stmt::NotIn(_, name) => *name == set,
+        Stmt::In(_, name) | Stmt::NotIn(_, name) | Stmt::Delete(_, name) => *name == set,
         Stmt::Update(update) => update.set == set,
         Stmt::Learn(entry, _) | Stmt::Forget(entry) | Stmt::Recall(entry) => entry.map == set,
         _ => false,

@@ -6,19 +6,30 @@
 //! These rules use conntrack, so they are added only where NAT has already turned it on.
 
 use super::super::key::{FIN, RST};
-use super::hooks::{by_bridge, rerouting, sixteen_bytes};
-use super::statements::{accept, goto, is_ip, is_mark, is_tcp, is_udp};
+use super::hooks::{LOCAL, by_bridge, fib, rerouting, sixteen_bytes};
+use super::statements::{accept, goto, is_ip, is_mark, is_tcp, is_udp, mark};
 use super::verdict_chains::{FROM_PEER, REFUSE, TO_PEER};
-use super::{Chain, Compiler, FORGED_MARK, Failure, Ip, Key, Order, Rule, Stmt, Way, rule, when, with_extra};
+use super::{
+    Chain, Compiler, DOOMED_MARK, FORGED_MARK, Failure, Fault, Ip, Key, Order, Rule, Stmt, Way, rule, when, with_extra,
+};
+use crate::fault::{NetnsFacts, Proto};
 
 /// The values of `ct direction`.
 pub(super) const ORIGINAL: u8 = 0;
 pub(super) const REPLY: u8 = 1;
 
 impl Compiler<'_> {
-    /// Whether SNAT can hide a `--with` or `--except` address from the rules that run before DNAT and after SNAT.
+    /// Whether SNAT can hide a `--with` or `--except` address, or a scope's flow, from the rules that run before DNAT
+    /// and after SNAT.
     pub(super) fn matches_before_snat(&self) -> bool {
-        self.facts.translates && !(self.fault.with.is_empty() && self.fault.except.is_empty())
+        let Fault { with, except, scope, .. } = self.fault;
+        self.facts.translates && !(with.is_empty() && except.is_empty() && scope.is_none())
+    }
+
+    /// Whether this host's packets to the peers are filtered only at the end of the output hook. Before that, it is
+    /// not known whether a packet goes to a proxy, or will match again after DNAT and be lost twice as often.
+    pub(super) fn filters_after_dnat(&self) -> bool {
+        self.facts.spares_proxy() || (self.facts.translates && self.is_lossy() && self.fault.scope.is_some())
     }
 
     /// Handles connections that were addressed to a peer and then DNATed.
@@ -37,18 +48,29 @@ impl Compiler<'_> {
         let mut rules = when(&self.matches_translated(Way::To), &goto(chain));
         if !rules.is_empty() && matches!(self.fault.kind, Failure::DeadProcess(_)) {
             // A reject in this hook makes `sendto` fail with EPERM. The input hook rejects local datagrams instead.
-            let is_local = self.oif_is_lo(Order::Eq);
-            rules.insert(0, rule([is_udp(), is_local, accept()]));
+            rules.insert(0, rule([is_udp(), fib(Order::Eq, LOCAL), accept()]));
         }
         // The egress hook would apply the loss a second time.
         if self.matches_before_snat() && !self.is_lossy() {
             rules.extend(when(&with_extra(self.matches(Way::To), Some(&is_dnat())), &goto(chain)));
         }
-        if self.facts.spares_proxy() {
+        if self.filters_after_dnat() {
             rules.push(self.is_covered());
             rules.extend(when(&self.matches(Way::To), &goto(chain)));
         }
         rules
+    }
+
+    /// Matches datagrams to a local address of a dead process, such as a published port. They are rejected before
+    /// DNAT, which may take them to another host, and after which their sender would get EPERM.
+    pub(super) fn local_datagrams_before_dnat(&self) -> Vec<Vec<Stmt>> {
+        let NetnsFacts { translates, rewrites, here, .. } = self.facts;
+        let applies = *translates && *rewrites && !here.is_empty() && self.fault.proto != Proto::Tcp;
+        if !applies || !matches!(self.fault.kind, Failure::DeadProcess(_)) {
+            return Vec::new();
+        }
+        let matches = Ip::BOTH.into_iter().flat_map(|ip| self.matches_incoming(Way::To, ip));
+        matches.map(|conditions| [vec![is_udp(), self.oif_is_lo(Order::Eq)], conditions].concat()).collect()
     }
 
     /// Handles replies to this host while they still have the address of the peer that DNAT selected.
@@ -144,6 +166,16 @@ impl Compiler<'_> {
             self.matches_by(ip, &[is_dnat(), has_direction(direction)], keys, &protocols)
         };
         Ip::BOTH.into_iter().flat_map(of).collect()
+    }
+}
+
+/// Keeps DNAT from acting on the loopback address that a packet gets when it is rerouted to be dropped. Podman, for
+/// example, would send it to the container that publishes its port.
+pub(super) fn untrack_doomed(chain: &mut Chain) {
+    for Rule(statements) in &mut chain.rules {
+        if let Some(doomed) = statements.iter().position(|stmt| *stmt == mark(DOOMED_MARK)) {
+            statements.insert(doomed, Stmt::NoTrack);
+        }
     }
 }
 

@@ -6,13 +6,16 @@
 
 use super::hooks::rerouting;
 use super::statements::{accept, goto, is_mark, is_not_tcp, is_tcp, mark};
-use super::verdict_chains::{ANSWER_MARK, doomed};
+use super::verdict_chains::{ANSWER_MARK, REFUSE, doomed};
 use super::{
-    Base, COPY_MARK, Chain, Compiler, DOOMED_MARK, FIRST, Failure, Family, Hook, Ip, Key, Order, REFUSED_MARK, Rule,
-    Stmt, Table, Way, chain, rule, when,
+    Base, COPY_MARK, Chain, Compiler, DOOMED_MARK, FIRST, Failure, Family, Hook, Ip, Key, Order, Rule, Stmt, Table,
+    Way, chain, rule, when, with_extra,
 };
-use crate::fault::Feature;
 
+/// The mark of packets that are to be rejected as by a closed port ("refu").
+const REFUSED_MARK: u32 = 0x7265_6675;
+/// The mark of packets that are to be rejected by ICMP even if they are TCP ("unre").
+const UNREACHABLE_MARK: u32 = 0x756e_7265;
 /// The minimum MTU of IPv6. Longer packets may be fragmented.
 const MIN_MTU: u16 = 1280;
 /// The length field of an IPv6 packet excludes the header.
@@ -25,7 +28,7 @@ impl Compiler<'_> {
             return None;
         }
         let aside = |conditions: Option<Stmt>, copy: Stmt| {
-            let refused = [is_mark(REFUSED_MARK)].into_iter().chain(conditions);
+            let refused = [is_mark(self.refusal_mark())].into_iter().chain(conditions);
             rule(refused.chain([mark(COPY_MARK), copy]).chain(doomed(ip)))
         };
         // Copy to lo, where the code that closes open connections captures the client's segments.
@@ -46,13 +49,16 @@ impl Compiler<'_> {
         let mut rules = Vec::new();
         if self.refuses() {
             rules.extend(self.resets().then(|| rule([is_tcp(), accept()])));
+            // The kernel does not limit the errors that it sends to itself.
+            let local = with_extra(self.local_datagrams_before_dnat(), Some(&is_mark(COPY_MARK)));
+            rules.extend(when(&local, &goto(REFUSE)));
             rules.extend(self.after_the_way(&[is_mark(COPY_MARK)]));
             rules.extend(self.refused_unlimited(&[is_mark(COPY_MARK)]));
         }
         chain("answer", Some(Hook::Output(FIRST + 1)), rules)
     }
 
-    /// Accepts copies, and selects long datagrams for rejection before they are fragmented.
+    /// Accepts copies, and selects datagrams for rejection before they are fragmented or NATed.
     pub(super) fn whole(&self) -> Vec<Rule> {
         if !self.refuses() {
             return Vec::new();
@@ -66,13 +72,20 @@ impl Compiler<'_> {
         // If rules cannot reroute the datagrams, their senders would get EPERM instead.
         let refused_whole = self.fault.kind != Failure::Rebooted && self.facts.rewrites;
         let datagrams = refused_whole.then(|| Ip::BOTH.into_iter().flat_map(of));
-        [rule([is_mark(COPY_MARK), accept()])].into_iter().chain(datagrams.into_iter().flatten()).collect()
+        let local = when(&self.local_datagrams_before_dnat(), &goto(rerouting(Way::To)));
+        [rule([is_mark(COPY_MARK), accept()])].into_iter().chain(datagrams.into_iter().flatten()).chain(local).collect()
     }
 
     /// playdead reads the answers to its sequence number probes on lo. Without the egress hook, a local peer's answer
     /// gets there with its destination overwritten, so an unchanged copy is sent as well.
     pub(super) fn copies_answers(&self) -> bool {
-        self.refuses() && self.speaks_for_others() && !self.facts.support.has(Feature::Egress)
+        self.refuses() && self.speaks_for_others() && !self.facts.has_egress_for(self.fault)
+    }
+
+    /// Selects a packet for [`copies`](Self::copies). Any fault's table may make the copy, so faults that send it to
+    /// different places need different marks.
+    pub(super) fn refusal_mark(&self) -> u32 {
+        if self.resets() { REFUSED_MARK } else { UNREACHABLE_MARK }
     }
 
     fn refuses(&self) -> bool {

@@ -9,8 +9,12 @@ pub(super) fn accept() -> Stmt {
     Stmt::Do(Verdict::Accept)
 }
 
-pub(super) fn goto(chain: &'static str) -> Stmt {
-    Stmt::Do(Verdict::Goto(chain))
+pub(super) fn goto(chain: &str) -> Stmt {
+    Stmt::Do(Verdict::Goto(chain.into()))
+}
+
+pub(super) fn jump(chain: &str) -> Stmt {
+    Stmt::Do(Verdict::Jump(chain.into()))
 }
 
 pub(super) fn mark(mark: u32) -> Stmt {

@@ -5,7 +5,7 @@
 
 use super::first_packet::is_tagged;
 use super::owner::OPENED_MARK;
-use super::statements::{accept, goto, mark};
+use super::statements::{accept, goto, jump, mark};
 use super::{Chain, Failure, Fault, Hook, LossScope, Rule, Set, Stmt, Table, Update, Verdict, rule};
 
 /// Does nothing unless the fault is a twin.
@@ -57,12 +57,13 @@ fn counting_chain(chain: &Chain) -> Chain {
     let tagged = matches!(hook, Some(Hook::Egress(..))).then(|| rule([is_tagged(), accept()]));
     let rules = chain.rules.iter().map(|original| rule(original.0.iter().filter_map(counting_statement)));
     let rules = tagged.into_iter().chain(rules.filter(has_effect)).collect();
-    Chain { name: format!("count_{}", chain.name), hook, rules }
+    Chain { name: counting_name(&chain.name), hook, rules }
 }
 
 fn counting_statement(stmt: &Stmt) -> Option<Stmt> {
     match stmt {
-        Stmt::Do(Verdict::Goto(chain)) => Some(goto(copy_name(chain))),
+        Stmt::Do(Verdict::Goto(chain)) => Some(goto(&counting_name(chain))),
+        Stmt::Do(Verdict::Jump(chain)) => Some(jump(&counting_name(chain))),
         Stmt::Do(Verdict::Accept | Verdict::Drop) | Stmt::Reject(_) | Stmt::RedirectToLo | Stmt::Forward(_) => {
             Some(accept())
         }
@@ -100,21 +101,16 @@ fn has_effect(rule: &Rule) -> bool {
     !rule.0.iter().all(is_match)
 }
 
-/// The name of the counting copy of a chain or set that statements refer to.
+/// The name of the counting copy of a chain.
+pub(super) fn counting_name(chain: &str) -> String {
+    format!("count_{chain}")
+}
+
+/// The name of the counting copy of a rate limit's set.
 fn copy_name(name: &str) -> &'static str {
-    const COPIES: [&str; 9] = [
-        "count_to_peer",
-        "count_from_peer",
-        "count_to_peer_by_lo",
-        "count_from_peer_by_lo",
-        "count_refuse",
-        "count_paced4",
-        "count_paced6",
-        "count_queued4",
-        "count_queued6",
-    ];
+    const COPIES: [&str; 4] = ["count_paced4", "count_paced6", "count_queued4", "count_queued6"];
     let copy = COPIES.into_iter().find(|copy| copy.strip_prefix("count_") == Some(name));
-    copy.expect("every goto target and rate limit is listed")
+    copy.expect("every rate limit is listed")
 }
 
 fn statements(chain: &Chain) -> impl Iterator<Item = &Stmt> {

@@ -7,8 +7,8 @@ use super::statements::{
 };
 use super::{
     ABSORB, Base, Chain, Compiler, Connections, DOOMED_MARK, DropMethod, FORGED_MARK, FRESH, FRESH_LIFE, FROM, Failure,
-    Ip, Key, LossScope, Order, Per, QUEUED, QUEUED_LIFE, REFUSED_MARK, Rate, Rule, Stmt, TO, Update, Verdict, Way,
-    chain, rule, tcp_seq,
+    Ip, Key, LossScope, Order, Per, QUEUED, QUEUED_LIFE, Rate, Rule, Stmt, TO, Update, Verdict, Way, chain, rule,
+    tcp_seq,
 };
 use crate::fault::{Code, Loss, Proto};
 
@@ -76,11 +76,11 @@ impl Compiler<'_> {
             Failure::Lossy(loss) => lost(loss, Way::To, drop),
             Failure::HungProcess(backlog) => self.beyond_the_queue(backlog, drop),
             Failure::DeadProcess(_) => {
-                let refused = refused(drop, vec![]);
+                let refused = self.refused(drop, vec![]);
                 let asked = self.accept_probes().filter(|_| !refused.is_empty());
                 asked.into_iter().chain(refused).collect()
             }
-            Failure::Unreachable(_) => refused(drop, vec![]),
+            Failure::Unreachable(_) => self.refused(drop, vec![]),
             Failure::Rebooted if drop != DropMethod::Drop => {
                 let new = known(Way::To, Some(&accept()));
                 // Accept the RST with which this host refuses a connection from the rebooted peer.
@@ -89,10 +89,19 @@ impl Compiler<'_> {
                     .into_iter()
                     .chain([refusal])
                     .chain(new)
-                    .chain(refused(drop, vec![is_tcp()]))
+                    .chain(self.refused(drop, vec![is_tcp()]))
                     .collect()
             }
             Failure::Hush | Failure::Rebooted | Failure::Slow(_) => Vec::new(),
+        }
+    }
+
+    /// Passes packets on to the hook that rejects and counts them.
+    fn refused(&self, drop: DropMethod, conditions: Vec<Stmt>) -> Vec<Rule> {
+        match drop {
+            DropMethod::Drop => Vec::new(),
+            DropMethod::RedirectToLo => vec![rule(conditions.into_iter().chain([Stmt::RedirectToLo]))],
+            DropMethod::Reroute => vec![rule(conditions.into_iter().chain([mark(self.refusal_mark()), accept()]))],
         }
     }
 
@@ -245,15 +254,6 @@ fn fragments_without_checksum() -> [Rule; 2] {
     let byte = |value: u8| Stmt::Is(Key::Raw(Base::Network, 48, 8), Order::Eq, vec![value]);
     let no_checksum = Stmt::Write(Key::UdpChecksum, vec![0, 0]);
     [(Ip::V4, 0x20), (Ip::V6, 44)].map(|(ip, value)| rule([is_ip(ip), is_udp(), byte(value), no_checksum.clone()]))
-}
-
-/// Passes packets on to the hook that rejects and counts them.
-fn refused(drop: DropMethod, conditions: Vec<Stmt>) -> Vec<Rule> {
-    match drop {
-        DropMethod::Drop => Vec::new(),
-        DropMethod::RedirectToLo => vec![rule(conditions.into_iter().chain([Stmt::RedirectToLo]))],
-        DropMethod::Reroute => vec![rule(conditions.into_iter().chain([mark(REFUSED_MARK), accept()]))],
-    }
 }
 
 fn icmp(code: Code) -> IcmpCode {

@@ -158,7 +158,8 @@ impl Builder {
         }
     }
 
-    fn add_elements(&mut self, family: Family, table: &str, set: &Set) {
+    /// Adds the set's elements to those that it has in the kernel.
+    pub fn add_elements(&mut self, family: Family, table: &str, set: &Set) {
         let object = elements_object(table, set.name);
         for elements in set.elements.chunks(ELEMENTS_AT_ONCE) {
             let mut message = object.message(libc::NFT_MSG_NEWSETELEM, family, NLM_F_CREATE, self.next());

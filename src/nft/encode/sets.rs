@@ -85,7 +85,7 @@ pub(super) fn set_object(table: &str, set: &Set, id: u32) -> object::Set {
 /// `typeof` (`EXPR_PAYLOAD` is 7, `EXPR_CONCAT` 13).
 fn set_userdata(set: &Set) -> Vec<u8> {
     let number = |kind, value: u32| tlv(kind, &value.to_ne_bytes());
-    let host_order = matches!(set.key[0], Key::Oif);
+    let host_order = matches!(set.key[0], Key::Oif | Key::Priority);
     let order = if set.key.len() > 1 { 0 } else { 2 - u32::from(host_order) };
     let mut userdata = number(0, order);
     if !set.is_typeof() {

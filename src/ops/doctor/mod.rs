@@ -12,8 +12,8 @@ use crate::fault::{
     ResolvedPeer, parse_peers,
 };
 use crate::inject::{
-    NetnsTarget, PlanOptions, Sockets, block_inbound, detect_kernel, fallback_cost, is_closed, look_up, plan_fault,
-    read_facts, validate,
+    NetnsTarget, PlanOptions, Program, Sockets, block_inbound, detect_kernel, fallback_cost, is_closed, look_up,
+    plan_fault, read_facts, validate,
 };
 use crate::linux::netlink::nft::{Nft, Refused};
 use crate::nft::compile;
@@ -119,6 +119,7 @@ fn look(place: &NetnsTarget) -> Result<Vec<Finding>> {
     }
     let held = Fault { lifetime: Lifetime::Held, ..example_fault(Kind::DeadHost) };
     findings.push(taken("--hold", refusal(&nft, &held, &facts)?));
+    findings.push(try_scope(support));
     if !facts.loopback_is_up {
         let down = Finding::new("loopback device", Severity::Limited, "down");
         let working = if support.has(Feature::Egress) { "dead-host, hush and lossy" } else { "hush and partition" };
@@ -171,6 +172,19 @@ fn try_slow(place: &NetnsTarget, kind: Kind) -> Finding {
         Err(error) => {
             Finding::new(kind.verb(), Severity::Limited, error.root_cause().to_string()).costs("slow is unavailable")
         }
+    }
+}
+
+/// Like `slow`, `--scope` is optional.
+fn try_scope(support: KernelSupport) -> Finding {
+    let problem = if support.has(Feature::Cgroup) {
+        Program::check_support().err().map(|error| error.to_string())
+    } else {
+        Some(format!("needs {}", Feature::Cgroup))
+    };
+    match problem {
+        None => Finding::ok("--scope", "cgroups can be created and matched"),
+        Some(problem) => Finding::new("--scope", Severity::Limited, problem).costs("--scope is unavailable"),
     }
 }
 

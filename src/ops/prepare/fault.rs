@@ -25,6 +25,9 @@ pub(crate) fn prepare_fault(
     if options.flap.is_some() {
         targets.require_local("flapping")?;
     }
+    if request.scope.is_some() {
+        targets.require_local("--scope")?;
+    }
     let remote_nodes = if let Targets::Remote(nodes) = &targets { &nodes[..] } else { &[] };
     let request = substitute_nodes(cluster, request, remote_nodes)?;
     let plans = match targets {

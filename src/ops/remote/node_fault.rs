@@ -141,7 +141,7 @@ impl RemotePart {
         let removed =
             packets.is_none().then(|| Cause::Removed.with(format!("the rules on {} were removed", self.node.name)));
         let dropped = counters.flatten().map(|counters| counters.dropped.causes);
-        Ok(Outcome { packets, early_ends: removed.into_iter().collect(), dropped })
+        Ok(Outcome { packets, early_ends: removed.into_iter().collect(), dropped, contacted: None })
     }
 
     /// Fails if the fault may still be active. `lease_ends` is for that message.

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Access, ExportedCluster};
-use crate::fault::Lifetime;
+use crate::fault::{Lifetime, ProgramScope};
 use crate::inject::Selector;
 use crate::ops::request::{HealRequest, HealthRequest, ProbeCall, RenewRequest, Subjects};
 use crate::ops::request::{Injection, PrepareOptions, Subject};
@@ -30,6 +30,10 @@ pub(crate) enum Call {
     Fault {
         id: usize,
         call: FaultCall,
+    },
+    AddToScope {
+        scope: ProgramScope,
+        pid: u32,
     },
     ResolveRoles(Subjects),
     Status(Search),
@@ -105,6 +109,7 @@ impl Call {
             | Self::Validate
             | Self::Commit { .. }
             | Self::Fault { .. }
+            | Self::AddToScope { .. }
             | Self::CheckHealth => Vec::new(),
         }
     }

@@ -210,6 +210,10 @@ fn verify_fault(
         report.not_judged.push(reason.into());
         return Ok(report);
     }
+    if let Some(scope) = &fault.scope {
+        report.not_judged.push(format!("a probe cannot verify a fault that affects only {}", scope.program.subject()));
+        return Ok(report);
+    }
     let (probe_request, delay) = match plan_probes(&definition, request) {
         Ok(planned) => planned,
         Err(reason) => {

@@ -10,7 +10,8 @@ use crate::error::Missing;
 use crate::inject::Selector;
 use crate::linux::container::engine_proxy;
 use crate::linux::container::{self, EngineEnvironment};
-use crate::linux::process::privilege::{is_started_for_other_user, sudo_user};
+use crate::linux::process::cgroup;
+use crate::linux::process::privilege::{calling_user, is_started_for_other_user, sudo_user};
 use crate::ops::Place;
 
 const TRUST_VARIABLE: &str = "PLAYDEAD_TRUST_CLIENT";
@@ -39,6 +40,11 @@ pub(super) fn restrict_engines(environment: EngineEnvironment) {
         Ok(Some(caller)) => container::query_only_as(caller, environment),
         _ => engine_proxy::set(|_| Err(io::Error::other(format!("the calling user is unknown; {WITHOUT_SUDO}")))),
     }
+}
+
+/// From now on, a scope moves only the caller's own processes between cgroups.
+pub(super) fn restrict_scopes() {
+    cgroup::scope::restrict_to(calling_user());
 }
 
 /// Opening a path as root would reveal whether it exists.

@@ -71,6 +71,7 @@ impl Delegated {
                 reply
             }
             Call::Fault { id, call } => call_fault(self.faults.get_mut(id).unwrap_or(&mut None), call)?,
+            Call::AddToScope { scope, pid } => json!(executor?.add_to_scope(&scope, pid)?),
             Call::ResolveRoles(subjects) => json!(executor?.resolve_roles(subjects)?),
             Call::Status(search) => json!(executor?.status(search)?),
             Call::Heal(search, request) => json!(executor?.heal(search, request)?),

@@ -10,8 +10,9 @@ use serde_json::{Map, Value};
 use super::target::parse_node;
 use crate::cluster::{Cluster, OtherNames, add_node};
 use crate::error::Usage;
-use crate::fault::{FaultRequest, FlapSchedule, Lifetime, Name, Overrides, PartitionRequest, time};
+use crate::fault::{FaultRequest, FlapSchedule, Lifetime, Name, Overrides, PartitionRequest, ProgramScope, time};
 use crate::inject::{NetnsTarget, PlanOptions, Sockets, apply_flap};
+use crate::linux::process;
 use crate::ops::{self, Executor, Injection, PrepareOptions, Prepared, Subject, Targets};
 
 #[derive(Deserialize)]
@@ -28,7 +29,25 @@ impl TryFrom<Map<String, Value>> for Inject {
     fn try_from(mut fields: Map<String, Value>) -> Result<Self, Self::Error> {
         let flap = serde_json::from_value(fields.remove("flap").unwrap_or_default())?;
         fields.entry("peers").or_insert_with(|| Value::Array(Vec::new()));
-        Ok(Self { request: serde_json::from_value(fields.into())?, flap })
+        let scope = serde_json::from_value::<Option<String>>(fields.remove("scope").unwrap_or_default())?;
+        let scope = scope.as_deref().map(parse_scope).transpose().map_err(serde::de::Error::custom)?;
+        Ok(Self { request: FaultRequest { scope, ..serde_json::from_value(fields.into())? }, flap })
+    }
+}
+
+/// `process:PID` is the client itself. If it has not started the session, its PID may mean another process here.
+fn parse_scope(text: &str) -> Result<ProgramScope, String> {
+    match text.split_once(':') {
+        Some(("pid" | "unit", _)) => ProgramScope::parse_running(text),
+        Some(("process", pid)) => {
+            let client = process::ancestors(std::process::id()).skip(1).find(|ancestor| ancestor.to_string() == pid);
+            client.map(ProgramScope::Pid).ok_or_else(|| {
+                format!(
+                    "process {pid:?} did not start this session; the scope of a client needs a session on its own host"
+                )
+            })
+        }
+        _ => Err(format!("invalid scope {text:?}; use process:PID, pid:PID or unit:NAME")),
     }
 }
 

@@ -35,6 +35,9 @@ pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -
     if !args.dry_run && !is_remote && (args.privileged || args.user.is_some() || args.inside) {
         sudo::require_privileges("a drill with --inside, --user or --privileged")?;
     }
+    if !args.inside && !args.privileged {
+        child::check_scope_target(cluster, drill.request.scope.as_ref(), &drill.places)?;
+    }
     let has_roles = !ops::roles(cluster, &drill.request, &drill.places).is_empty();
     let credentials = Credentials { of_nodes: has_roles, of_etcd_urls: drill.request.is_live() };
     let executor = if args.dry_run {

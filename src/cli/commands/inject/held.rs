@@ -54,18 +54,23 @@ impl HeldFault {
         format!("{} matched {}{dropped}", self.name, outcome.packets.unwrap_or_default())
     }
 
-    /// The report of a flap, or the final JSON document of a slow fault. Empty for other faults.
+    /// The report of a flap, or the final JSON document of a slow or scoped fault. Empty for other faults.
     pub(super) fn final_report(&self, healed: &HealedFault, schedule: Option<FlapSchedule>, json: bool) -> String {
         let flapping = healed.flap.as_ref().zip(schedule);
         if !json {
             return flapping.map(|(report, _)| flap::text(&self.subject, report)).unwrap_or_default();
         }
         let mut document = flapping.map(|(report, schedule)| flap::document(&self.name, report, &schedule));
-        if self.has_queue {
+        let Outcome { packets, dropped, contacted, .. } = &healed.outcome;
+        if self.has_queue || contacted.is_some() {
             let document = document.get_or_insert_with(|| json!({ "format": FORMAT, "name": self.name }));
-            let Outcome { packets, dropped, .. } = healed.outcome;
             document["matched"] = json!(packets.map(|Packets { to, from }| json!({ "to": to, "from": from })));
-            document["dropped"] = json!(dropped.map(DropReport::from));
+            if self.has_queue {
+                document["dropped"] = json!(dropped.map(DropReport::from));
+            }
+            if let Some(contacted) = contacted {
+                document["contacted"] = json!(contacted);
+            }
         }
         document.as_ref().map(render::json).unwrap_or_default()
     }

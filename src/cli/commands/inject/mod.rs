@@ -12,12 +12,12 @@ use anyhow::{Context, Result, bail, ensure};
 
 use self::held::HeldFault;
 use crate::cli::args::{CommitArgs, FaultCommand, PartitionArgs, TlsArgs};
-use crate::cli::child::Command;
+use crate::cli::child::{self, Command};
 use crate::cli::selection::Selection;
 use crate::cli::{out, privileges, start_time};
 use crate::cluster::{Cluster, Role};
 use crate::error::Usage;
-use crate::fault::{FaultRequest, Kind, Lifetime, Loss, LossScope, time};
+use crate::fault::{FaultRequest, Kind, Lifetime, Loss, LossScope, ProgramScope, time};
 use crate::inject::{Cause, FlapEvent, Outcome, Sockets};
 use crate::linux::process::signals::{Signals, WAKE, is_terminating, signal_own_process};
 use crate::ops::{self, Credentials, Executor, FaultHandle, Injection, PrepareOptions, Prepared, Subject};
@@ -40,6 +40,13 @@ pub(in crate::cli) fn fault(
     let places = selection.fault_places(&request.peers)?;
     if places.is_empty() && request.is_about_target() {
         bail!(Usage(FaultRequest::NO_PEER.into()));
+    }
+    if matches!(request.scope, Some(ProgramScope::Command(_))) && commit.run.command.is_empty() {
+        bail!(Usage("--scope command needs a COMMAND; add one after `--`".into()));
+    }
+    // A privileged command can enter the target.
+    if !commit.run.privileged {
+        child::check_scope_target(cluster, request.scope.as_ref(), &places)?;
     }
     let roles = ops::roles(cluster, &request, &places);
     let is_random = matches!(kind, Kind::Lossy(Loss { scope: LossScope::Connection { .. }, .. }))
@@ -192,7 +199,11 @@ impl<'a> Invocation<'a> {
         let planned = prepared.describe()?;
         out::notes(&planned.notes);
         let kind = planned.parts.first().map(|part| part.fault.kind);
-        if kind.is_some_and(Kind::needs_holder) {
+        if matches!(self.injection.scope(), Some(ProgramScope::Command(_) | ProgramScope::Pid(_))) {
+            out::note(
+                "these rules need a cgroup that playdead creates at injection, so do not load them with `nft -f`",
+            );
+        } else if kind.is_some_and(Kind::needs_holder) {
             out::note("these rules need a running playdead to forward the packets, so do not load them with `nft -f`");
         } else if self.args.lifetime() == Lifetime::Held {
             out::note("tables with `flags owner` are removed when nft exits; omit --hold and COMMAND to use `nft -f`");

@@ -18,10 +18,14 @@ impl Invocation<'_> {
     pub(super) fn run_command(&self, command: &Command) -> Result<ExitCode> {
         let Some(after) = self.args.after else {
             let (fault, signals) = self.inject(HeldUntil::CommandExits)?;
-            return self.finish_command(command.start(), fault, signals);
+            self.note_foreign_hits(&fault);
+            return match self.start_command(command) {
+                Ok(running) => self.finish_command(running, fault, signals),
+                Err(error) => Err(fault.handle.roll_back(error)),
+            };
         };
         let mut signals = Signals::catch()?;
-        let (mut running, mut is_interrupted) = (command.start(), false);
+        let (mut running, mut is_interrupted) = (self.start_command(command)?, false);
         let on_signal = |origin: &_| is_interrupted |= is_terminating(origin);
         if running.wait_until(&mut signals, Some(Instant::now() + after), on_signal)?.is_some() || is_interrupted {
             return Ok(self.report_no_injection(running.wait(&mut signals, |_| {})?, is_interrupted));
@@ -34,6 +38,19 @@ impl Invocation<'_> {
                 running.stop(&mut signals)?;
                 Err(error)
             }
+        }
+    }
+
+    fn start_command(&self, command: &Command) -> Result<Running> {
+        let (executor, Some(scope)) = (&self.executor, self.injection.scope()) else { return Ok(command.start()) };
+        command.start_prepared(|pid| executor.add_to_scope(scope, pid))
+    }
+
+    /// The command has not started yet, so the connections that the fault has closed are not its own.
+    fn note_foreign_hits(&self, fault: &HeldFault) {
+        let has_closed = fault.handle.injected().commits().any(|(_, commit)| commit.closed.ended > 0);
+        if has_closed && self.args.run.require_hits && self.injection.scope().is_none() {
+            out::note("the closed connections of other programs count as hits; use --scope command to spare them");
         }
     }
 

@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 use crate::cli::args::parse::{one_line, parse};
 use crate::cli::args::{CommitArgs, FaultCommand, TlsArgs, Verb};
 use crate::error::Usage;
-use crate::fault::{Lifetime, PartitionRequest};
+use crate::fault::{Lifetime, PartitionRequest, ProgramScope};
 use crate::scenario::{FaultStep, ProbeStep, StepParser, StepRequest, Then, step_seed};
 
 pub(in crate::cli) const PARSER: StepParser = StepParser { injection, probe };
@@ -35,6 +35,9 @@ fn injection(text: &str, seed: u64) -> Result<StepRequest> {
         Some(_) if !args.commit.flap.flap => bail!(unsupported("--up", "use `flap = \"KIND PEER...\"`")),
         Some(_) => {}
         None => request.lifetime = lifetime,
+    }
+    if let Some(ProgramScope::Command(_)) = request.scope {
+        bail!(unsupported("--scope command", "use pid:PID or unit:NAME"));
     }
     request.check().map_err(Usage)?;
     let then = then.map(|command| Then::Run(command.to_string_lossy().into_owned()));

@@ -6,6 +6,7 @@
 
 mod dnat;
 
+use super::scope::guard_base_chains;
 use super::statements::{accept, goto, has_vlan_tag, is_ip, is_mark, is_neighbour_discovery, mark};
 use super::{
     Chain, Compiler, FROM, Family, Hook, Ip, Key, Order, Rule, Set, Stmt, TO, Table, Update, Verdict, Way, chain,
@@ -55,9 +56,21 @@ impl Compiler<'_> {
         inet.chains.push(clear_marks);
 
         let mut netdev = self.gated_table(Family::Netdev, self.slow_sets(), self.diverting_chains());
-        let has_waited = rule([has_mark_bits(DelayLine::TAG_MASK, DelayLine::TAG), goto(RETURNED)]);
+        if self.fault.scope.is_some() {
+            guard_base_chains(&mut netdev.chains);
+        }
+        let has_waited = |verdict| rule([has_mark_bits(DelayLine::TAG_MASK, DelayLine::TAG), verdict]);
         for chain in netdev.chains.iter_mut().filter(|chain| chain.hook.is_some()) {
-            chain.rules.insert(0, has_waited.clone());
+            chain.rules.insert(0, has_waited(goto(RETURNED)));
+        }
+        if let Some(scope) = &self.fault.scope {
+            self.tag_for_egress(scope, &mut inet);
+            // Before all delay lines, because a packet loses its tag in one.
+            let egress = |_, devices| Hook::Egress(PRIORITY - 1, devices);
+            let devices: Vec<_> = self.line().links.iter().map(|link| link.device.clone()).collect();
+            self.track_at_egress(scope, &mut netdev, |rules| {
+                chains("scope_egress", egress, &devices, &[vec![has_waited(accept())], rules].concat())
+            });
         }
         netdev.chains.insert(0, self.returned());
         netdev.chains.push(self.heartbeats());

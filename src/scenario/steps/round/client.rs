@@ -148,10 +148,13 @@ impl<'a> Client<'a> {
         self.log().output = RunOutput::default();
         let job = Job::start_step(script, guard, |shell| {
             context.privilege.apply(shell.stdout(terminal).stderr(pipe));
-            Ok(match &self.namespace {
+            let child = match &self.namespace {
                 Some(ns) => ns.run_with_etc(|| shell.spawn())?,
                 None => shell.spawn(),
-            }?)
+            }?;
+            // The shell is still waiting for its command.
+            self.drill.request.scope.iter().try_for_each(|scope| context.executor.add_to_scope(scope, child.id()))?;
+            Ok(child)
         })?;
         let (log, stop_reading) = (Arc::clone(&self.log), Arc::new(AtomicBool::new(false)));
         let (stderr, stop) = (OwnedFd::from(stderr).into(), Arc::clone(&stop_reading));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::trace::{Observed, Streak, Trace};
 use crate::fault::time::text;
-use crate::inject::{Outcome, Verdict};
+use crate::inject::{Outcome, Verdict, describe_contacts};
 use crate::record::{RoundReport, RoundResult};
 use crate::scenario::drill::{DrillKind, Limits};
 
@@ -92,6 +92,7 @@ pub(super) fn judge(trace: &Trace, fault: &FaultHistory, pace: Pace, limits: Lim
         successes,
         errors,
         packets: Some(fault.outcome.packets.unwrap_or_default().into()),
+        contacted: fault.outcome.contacted.clone(),
     }
 }
 
@@ -207,7 +208,8 @@ fn untested(fault: &FaultHistory, measured: &Measured) -> Vec<String> {
         && packets.is_some_and(|packets| packets.to == 0)
         && measured.works_without_error();
     if verdict == Verdict::Untested || (verdict == Verdict::Tested && has_only_closed) {
-        return vec!["the fault matched no traffic of the client".into()];
+        let contacts = fault.outcome.contacted.iter().map(describe_contacts);
+        return ["the fault matched no traffic of the client".into()].into_iter().chain(contacts).collect();
     }
     let missed = fault.missed_error.iter().map(|line| format!("a line on stdout looks like an error: {line}"));
     early_ends.iter().map(|reason| format!("the fault ended early: {reason}")).chain(missed).collect()
@@ -217,6 +219,10 @@ fn untested_hint(fault: &FaultHistory) -> Option<&'static str> {
     fault.outcome.early_ends.is_empty().then_some(match fault.kind {
         _ if fault.missed_error.is_some() => "match errors with --error, or this line with --ok if it is a success",
         DrillKind::Forgotten => "if the client connects for each operation, leave forgotten out of --kinds",
-        _ => "check the peer's address and port, and that the client's traffic passes the target (see --inside)",
+        _ if fault.outcome.contacted.is_some() => "check the peer's address and port",
+        _ => {
+            "check the peer's address and port, and that the client's traffic passes the target (see --inside); \
+             --scope command lists what the client contacted"
+        }
     })
 }

@@ -1,17 +1,16 @@
-//! Finds the cgroup (version 2) of a service, by which rules distinguish its sockets from all others.
+//! Finds the cgroup (version 2) of a program, by which rules distinguish its sockets from all others.
+
+pub mod scope;
+mod tree;
 
 use std::ffi::OsStr;
-use std::fs;
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Result, bail};
 
-use crate::error::Usage;
+pub use self::tree::{Cgroup, is_namespaced, path_of};
+use crate::error::{Missing, Usage};
 use crate::linux::process;
-
-/// Where nft looks up the cgroups in its rules.
-const NFT_ROOT: &str = "/sys/fs/cgroup";
 
 /// The cgroup of some processes.
 pub struct Group {
@@ -31,35 +30,30 @@ pub struct Group {
 /// there is none, if playdead is in it too, or without cgroup v2. `has_sockets` is as for
 /// [`process::are_one_program`].
 pub fn of_processes(pids: &[u32], has_sockets: impl Fn(u32) -> bool) -> Option<Group> {
-    let paths: Vec<_> = pids.iter().filter_map(|pid| path_of(*pid)).collect();
-    let path = paths.iter().cloned().reduce(|one, other| {
-        let common = one.components().zip(other.components()).take_while(|(one, other)| one == other);
-        common.map(|(part, _)| part).collect()
-    })?;
+    let root = Cgroup::root()?;
+    // The cgroup of a scope ends with its fault, and the sockets may be older.
+    let own = |pid: &u32| root.descendant(&path_of(*pid)?)?.ancestors().find(|cgroup| !scope::is_scope(cgroup));
+    let cgroups: Vec<_> = pids.iter().filter_map(own).collect();
+    let contains_all =
+        |common: &Cgroup| cgroups.iter().all(|cgroup| cgroup.directory().starts_with(common.directory()));
+    let cgroup = cgroups.first()?.ancestors().find(contains_all)?;
     // Other programs may later join a cgroup that is only the parent of units or containers.
-    let is_unit = path.extension().is_some_and(|kind| kind == "service" || kind == "scope");
-    (is_unit || paths.contains(&path)).then_some(())?;
-    let path = path.strip_prefix("/").ok()?;
-    let (group, level) = (mount_point()?.join(path), path.components().count());
-    let members = members_of(&group)?;
+    let is_unit = [".service", ".scope"].iter().any(|kind| cgroup.name().ends_with(kind));
+    (is_unit || cgroups.contains(&cgroup)).then_some(())?;
+    let members = cgroup.members();
     (!members.contains(&std::process::id())).then_some(())?;
     let is_own = process::are_one_program(pids, &members, has_sockets);
-    let shown = group.strip_prefix(NFT_ROOT).unwrap_or(&group).display().to_string();
-    Some(Group {
-        id: fs::metadata(&group).ok()?.ino(),
-        level: u32::try_from(level).ok()?,
-        path: shown,
-        members,
-        is_own,
-    })
+    Some(Group { id: cgroup.id()?, level: cgroup.level(), path: cgroup.nft_path(), members, is_own })
 }
 
-/// The processes in a cgroup and its descendants. A process outside this PID namespace is listed as 0.
-fn members_of(group: &Path) -> Option<Vec<u32>> {
-    let members = fs::read_to_string(group.join("cgroup.procs")).ok()?;
-    let below = group.read_dir().ok()?.flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
-    let below = below.filter_map(|entry| members_of(&entry.path())).flatten();
-    Some(members.lines().filter_map(|pid| pid.parse().ok()).chain(below).collect())
+/// The cgroup of a systemd system unit.
+///
+/// # Errors
+/// The unit is not running, or its cgroup is not below `root`.
+pub fn of_unit(root: &Cgroup, unit: &str) -> Result<Cgroup> {
+    let own = processes_of(unit)?.into_iter().find_map(|pid| root.descendant(&path_of(pid)?));
+    let cgroup = own.and_then(|own| own.ancestors().filter(|cgroup| cgroup.name() == unit).last());
+    Ok(cgroup.ok_or_else(|| Missing(format!("the cgroup of unit {unit} is not mounted here")))?)
 }
 
 /// The processes of a systemd system unit.
@@ -86,18 +80,6 @@ fn is_in_system_unit(cgroup: &Path, init: &Path, unit: &str) -> bool {
     let cgroup = root.and_then(|root| cgroup.strip_prefix(root).ok()).unwrap_or(cgroup);
     let mut names = cgroup.iter().filter_map(OsStr::to_str).filter(|name| !["/", ".."].contains(name));
     names.find(|name| *name == unit || name.strip_suffix(".slice").is_none()) == Some(unit)
-}
-
-/// The process's cgroup, as seen from playdead's cgroup namespace.
-fn path_of(pid: u32) -> Option<PathBuf> {
-    let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
-    groups.lines().find_map(|line| line.strip_prefix("0::")).map(PathBuf::from)
-}
-
-fn mount_point() -> Option<PathBuf> {
-    let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
-    let line = mounts.lines().find(|line| line.contains(" - cgroup2 "))?;
-    line.split(' ').nth(4).map(PathBuf::from)
 }
 
 #[cfg(test)]

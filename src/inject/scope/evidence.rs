@@ -1,0 +1,63 @@
+//! What the kernel knows about a scope's program: where it has sent packets, and whether it has escaped.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+
+use super::program::process_id;
+use crate::fault::{Contact, Name, ProgramScope, ResolvedScope};
+use crate::inject::outcome::{Cause, Outcome};
+use crate::inject::plan::FaultPlan;
+use crate::inject::read::survey::elements;
+use crate::linux::netlink::nft::Nft;
+use crate::linux::process::cgroup::{self, Cgroup};
+use crate::nft::encode::{parse_counter, request_counters};
+use crate::nft::{CONTACT_SETS, Family, UNTRACKED_COUNTER, read_contact};
+
+/// The scope's part of the plan's outcome. Call this before the tables are deleted.
+pub(in crate::inject) fn read(plan: &FaultPlan) -> Outcome {
+    let Some(scope) = &plan.fault.scope else { return Outcome::default() };
+    let read_tables = || -> Result<Outcome> {
+        // The thread of a flap may be using the fault's own socket.
+        let (nft, name) = (Nft::open(&plan.place.ns)?, &plan.fault.name);
+        let untracked = untracked(&nft, name)?;
+        let overflow = format!("{untracked} packets escaped because the program has too many connections to track");
+        let early_ends = (untracked > 0).then(|| Cause::Lapsed.with(overflow)).into_iter().collect();
+        Ok(Outcome { early_ends, contacted: Some(contacts(&nft, name)?), ..Outcome::default() })
+    };
+    let mut outcome = read_tables().unwrap_or_else(|error| Outcome::unverified(&error));
+    outcome.early_ends.extend(find_escape(scope).map(|text| Cause::Restarted.with(text)));
+    outcome
+}
+
+/// The addresses and ports to which the program of the scoped fault `name` has sent packets.
+pub(crate) fn contacts(nft: &Nft, name: &Name) -> Result<BTreeSet<Contact>> {
+    let mut contacts = BTreeSet::new();
+    for set in CONTACT_SETS {
+        let listed = elements(nft, Family::Inet, &name.table(), set)?;
+        contacts.extend(listed.iter().filter_map(|element| read_contact(&element.key)));
+    }
+    Ok(contacts)
+}
+
+fn untracked(nft: &Nft, name: &Name) -> Result<u64> {
+    let (messages, table) = (nft.dump(&request_counters())?, name.table());
+    let counters = messages.iter().filter_map(|message| parse_counter(message));
+    Ok(counters.filter(|one| one.table == table && one.name == UNTRACKED_COUNTER).map(|one| one.packets).sum())
+}
+
+/// Describes how the program has left the cgroup that the rules match, if it has.
+pub(crate) fn find_escape(scope: &ResolvedScope) -> Option<String> {
+    match &scope.program {
+        ProgramScope::Command(_) => None,
+        ProgramScope::Pid(_) => {
+            let (pid, name) = scope.owner()?;
+            let is_outside = cgroup::path_of(pid)?.iter().all(|part| *part != *name);
+            (is_outside && process_id(pid) == Some(scope.id)).then(|| format!("process {pid} moved to another cgroup"))
+        }
+        ProgramScope::Unit(unit) => {
+            let current = cgroup::of_unit(&Cgroup::root()?, unit).ok().and_then(|cgroup| cgroup.id());
+            (current != Some(scope.id)).then(|| format!("unit {unit} has stopped or restarted"))
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Tells the rules about the sockets that a scope's program already has, on which the peer may be the next to send.
+
+use std::net::SocketAddr;
+
+use anyhow::Result;
+
+use super::Program;
+use crate::fault::{Fault, Proto};
+use crate::inject::netns::processes::listening_at;
+use crate::linux::netlink::nft::Nft;
+use crate::linux::netlink::{conntrack, sockets};
+use crate::linux::netns::NetNs;
+use crate::nft::encode::Builder;
+use crate::nft::{OpenSocket, Ruleset, open_socket_sets};
+
+/// Call this after committing `rules`, which record all later flows themselves.
+pub(in crate::inject) fn record(
+    ns: &NetNs,
+    nft: &Nft,
+    program: &Program,
+    fault: &Fault,
+    rules: &Ruleset,
+) -> Result<()> {
+    let sets = open_socket_sets(&list(ns, program, fault)?);
+    let (mut batch, mut is_empty) = (Builder::new(0), true);
+    for table in &rules.tables {
+        for set in sets.iter().filter(|set| table.sets.iter().any(|declared| declared.name == set.name)) {
+            batch.add_elements(table.family, &table.name, set);
+            is_empty = false;
+        }
+    }
+    if is_empty { Ok(()) } else { nft.commit(&batch.finalize()) }
+}
+
+fn list(ns: &NetNs, program: &Program, fault: &Fault) -> Result<Vec<OpenSocket>> {
+    let inodes = program.socket_inodes();
+    if inodes.is_empty() {
+        return Ok(Vec::new());
+    }
+    let connected = |proto, local, remote| OpenSocket { proto, local, remote: Some(remote) };
+    let mut open: Vec<_> = listening_at(ns, &inodes)?
+        .into_iter()
+        .map(|(proto, local)| OpenSocket { proto, local, remote: None })
+        .collect();
+    let tcp = sockets::connections(ns)?.into_iter().filter(|one| inodes.contains(&one.inode));
+    let tcp: Vec<_> = tcp.map(|one| (one.local, one.remote)).collect();
+    let udp = sockets::connected_udp(ns)?.into_iter().filter(|one| inodes.contains(&one.inode));
+    open.extend(udp.map(|one| connected(Proto::Udp, one.local, one.remote)));
+    open.extend(tcp.iter().map(|(local, remote)| connected(Proto::Tcp, *local, *remote)));
+    // A peer that the program has started, such as a test's server, keeps serving other programs.
+    let is_peers_end = |local: SocketAddr, remote| fault.is_between(local, remote) && !fault.is_between(remote, local);
+    open.retain(|socket| !socket.remote.is_some_and(|remote| is_peers_end(socket.local, remote)));
+    // Behind NAT, each hook sees other addresses.
+    for nated in conntrack::established(ns)?.into_iter().filter(|one| tcp.contains(&(one.from, one.to))) {
+        open.extend([nated.from, nated.client].map(|local| connected(Proto::Tcp, local, nated.server)));
+    }
+    Ok(open)
+}

@@ -1,0 +1,109 @@
+//! A cgroup (version 2) and its place in the hierarchy.
+
+use std::ffi::OsStr;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// Where nft looks up the cgroups in its rules.
+const NFT_ROOT: &str = "/sys/fs/cgroup";
+/// The inode of the initial cgroup namespace (`PROC_CGROUP_INIT_INO`).
+const INITIAL_NAMESPACE: u64 = 0xEFFF_FFFB;
+
+/// A cgroup, which may not exist.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Cgroup {
+    /// As in `/proc/PID/cgroup`, which is relative to this process's cgroup namespace.
+    path: PathBuf,
+    directory: PathBuf,
+}
+
+impl Cgroup {
+    /// The topmost cgroup that is mounted. `None` without cgroup v2.
+    pub fn root() -> Option<Self> {
+        let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
+        // A mount that was made in another cgroup namespace has a root like `/..`.
+        let fields = mounts.lines().filter(|line| line.contains(" - cgroup2 ")).map(|line| line.split(' ').skip(3));
+        let mut roots = fields
+            .filter_map(|mut fields| Some(Self { path: fields.next()?.into(), directory: fields.next()?.into() }));
+        roots.find(|root| !root.path.starts_with("/.."))
+    }
+
+    /// The cgroup with this path, if it lies at or below this one.
+    pub fn descendant(&self, path: &Path) -> Option<Self> {
+        let below = path.strip_prefix(&self.path).ok().filter(|below| !below.starts_with(".."))?;
+        Some(below.iter().fold(self.clone(), |parent, name| parent.child(name)))
+    }
+
+    #[must_use]
+    pub fn child(&self, name: impl AsRef<Path>) -> Self {
+        Self { path: self.path.join(&name), directory: self.directory.join(name) }
+    }
+
+    pub fn parent(&self) -> Option<Self> {
+        Some(Self { path: self.path.parent()?.into(), directory: self.directory.parent()?.into() })
+    }
+
+    /// This cgroup, its parent, and so on.
+    pub fn ancestors(&self) -> impl Iterator<Item = Self> + use<> {
+        std::iter::successors(Some(self.clone()), Self::parent)
+    }
+
+    /// All cgroups below this one, each before its parent.
+    pub fn descendants(&self) -> Vec<Self> {
+        // A directory without subdirectories has two links. Most cgroups are leaves, with dozens of files to list.
+        if fs::metadata(&self.directory).is_ok_and(|directory| directory.nlink() == 2) {
+            return Vec::new();
+        }
+        let entries = self.directory.read_dir().into_iter().flatten().flatten();
+        let children = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+        let with_descendants = |child: Self| child.descendants().into_iter().chain([child]);
+        children.flat_map(|entry| with_descendants(self.child(entry.file_name()))).collect()
+    }
+
+    /// Empty for the root.
+    pub fn name(&self) -> &str {
+        self.path.file_name().and_then(OsStr::to_str).unwrap_or_default()
+    }
+
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// The inode of its directory. `None` if it does not exist.
+    pub fn id(&self) -> Option<u64> {
+        fs::metadata(&self.directory).ok().map(|directory| directory.ino())
+    }
+
+    /// Its depth below the root of this process's cgroup namespace.
+    pub fn level(&self) -> u32 {
+        u32::try_from(self.path.components().skip(1).count()).unwrap_or(u32::MAX)
+    }
+
+    /// Its directory below `/sys/fs/cgroup`, as nft names it.
+    pub fn nft_path(&self) -> String {
+        self.directory.strip_prefix(NFT_ROOT).unwrap_or(&self.directory).display().to_string()
+    }
+
+    /// The processes directly in it. One that is outside this PID namespace is listed as 0.
+    pub fn processes(&self) -> Vec<u32> {
+        let list = fs::read_to_string(self.directory.join("cgroup.procs")).unwrap_or_default();
+        list.lines().filter_map(|pid| pid.parse().ok()).collect()
+    }
+
+    /// The [`processes`](Self::processes) in it or below it.
+    pub fn members(&self) -> Vec<u32> {
+        self.descendants().iter().chain([self]).flat_map(Self::processes).collect()
+    }
+}
+
+/// The path of the process's cgroup.
+pub fn path_of(pid: u32) -> Option<PathBuf> {
+    let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
+    groups.lines().find_map(|line| line.strip_prefix("0::")).map(PathBuf::from)
+}
+
+/// Whether this process has a cgroup namespace that may hide the top of the hierarchy, as in a container.
+pub fn is_namespaced() -> bool {
+    fs::metadata("/proc/self/ns/cgroup").is_ok_and(|namespace| namespace.ino() != INITIAL_NAMESPACE)
+}

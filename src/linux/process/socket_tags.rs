@@ -1,0 +1,64 @@
+//! Tags the sockets that a process already has, because moving it to a cgroup does not move them.
+//!
+//! The tag is a priority (`SO_PRIORITY`) that is unique to the socket, and which each of its packets carries. Unlike a
+//! mark, it does not influence routing or NAT. The low bits keep the socket's own priority, which selects a queue.
+
+use std::io;
+
+use nix::sys::socket::sockopt::Priority;
+use nix::sys::socket::{getsockopt, setsockopt};
+use socket2::{Domain, Socket};
+
+use super::{copy, descriptors};
+
+const TAG_MASK: u32 = 0xf000_0000;
+const TAG: u32 = 0x5000_0000;
+/// `TC_PRIO_MAX`.
+const OWN_PRIORITY: u32 = 0xf;
+
+/// Tags the IP sockets of a process, unless they have a tag. Returns their tags, with `None` for a socket whose own
+/// priority leaves no room for one.
+///
+/// # Errors
+/// Fails if this process may not trace the other one.
+pub(crate) fn add(pid: u32) -> io::Result<Vec<Option<u32>>> {
+    let tag = |(inode, socket): (u32, Socket)| match priority(&socket)? {
+        tag if tag & TAG_MASK == TAG => Ok(Some(tag)),
+        own if own > OWN_PRIORITY => Ok(None),
+        own => {
+            let tag = TAG | (inode << 4 & !TAG_MASK) | own;
+            set_priority(&socket, tag).map(|()| Some(tag))
+        }
+    };
+    ip_sockets(pid)?.into_iter().map(tag).collect()
+}
+
+/// Restores the priorities of a process's sockets, as far as possible.
+pub(crate) fn remove(pid: u32) {
+    for (_, socket) in ip_sockets(pid).unwrap_or_default() {
+        if let Some(tag) = priority(&socket).ok().filter(|tag| tag & TAG_MASK == TAG) {
+            let _ = set_priority(&socket, tag & OWN_PRIORITY);
+        }
+    }
+}
+
+fn ip_sockets(pid: u32) -> io::Result<Vec<(u32, Socket)>> {
+    let mut sockets = Vec::new();
+    for (inode, descriptor) in descriptors(pid) {
+        match copy(pid, descriptor) {
+            Ok(socket) if matches!(socket.domain(), Ok(Domain::IPV4 | Domain::IPV6)) => sockets.push((inode, socket)),
+            // The socket may have been closed, or the process may have exited.
+            Err(error) if !matches!(error.raw_os_error(), Some(libc::EBADF | libc::ESRCH)) => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(sockets)
+}
+
+fn priority(socket: &Socket) -> io::Result<u32> {
+    Ok(getsockopt(socket, Priority)?.cast_unsigned())
+}
+
+fn set_priority(socket: &Socket, priority: u32) -> io::Result<()> {
+    Ok(setsockopt(socket, Priority, &priority.cast_signed())?)
+}

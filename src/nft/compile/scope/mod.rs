@@ -1,0 +1,185 @@
+//! Limits a fault's rules to one program.
+//!
+//! Only the output hook knows which socket has sent a packet. It records the program's flows with the peers in sets,
+//! and each base chain passes only the packets of those flows on to its rules. Tables cannot share a set, so a scoped
+//! fault does without the netdev, bridge and ARP tables and uses the rules for kernels without an egress hook. `slow`
+//! needs its netdev table, which recognizes the program's packets by a tag.
+
+mod flows;
+
+use std::mem::take;
+
+pub use self::flows::{CONTACT_SETS, OpenSocket, UNTRACKED_COUNTER, is_scope_set, open_socket_sets, read_contact};
+use self::flows::{Sender, opens_connection};
+use super::super::element::Element;
+use super::hooks::on_lo;
+use super::statements::{accept, goto, is_mark, is_not_tcp, is_udp, jump};
+use super::twin::counting_name;
+use super::{
+    Chain, Compiler, DOOMED_MARK, FIRST, Family, Hook, Ip, Key, LAST, Order, Rule, Set, Stmt, Table, Way, chain,
+    in_ip_stack, mentions, rule, sets, when,
+};
+use crate::fault::ResolvedScope;
+
+/// The set of [`ProgramSockets::tags`](crate::fault::ProgramSockets::tags).
+const TAGS: &str = "scope_tags";
+/// With the low bits of the scope's ID, the priority that carries a packet's owner to the netdev table.
+const EGRESS_TAG: u32 = 0x4000_0000;
+
+const TRACK_OUTPUT: &str = "scope_output";
+const TRACK_OUTPUT_NATED: &str = "scope_output_translated";
+const TRACK_INPUT: &str = "scope_input";
+const SENT: &str = "scope_sent";
+const SENT_NATED: &str = "scope_sent_translated";
+const RECEIVED: &str = "scope_received";
+const RECORD_SENT: &str = "scope_record_sent";
+const RECORD_RECEIVED: &str = "scope_record_received";
+const FORGET: &str = "scope_forget";
+
+impl Compiler<'_> {
+    /// Limits the `inet` table of any kind but `slow`. The other tables act only on packets that it has marked.
+    pub(super) fn limit_to_program(&self, table: &mut Table) {
+        // A forwarded packet belongs to no local program.
+        table.chains.retain(|chain| !matches!(chain.hook, Some(Hook::Forward(_))));
+        guard_base_chains(&mut table.chains);
+        let mut to_peers = when(&self.matches(Way::To), &goto(RECORD_SENT));
+        to_peers.extend(self.gateway_routes(RECORD_SENT));
+        to_peers.extend(self.local_process_flows(&self.oif_is_lo(Order::Eq), Way::From, RECORD_SENT));
+        let mut from_peers = when(&self.matches(Way::From), &goto(RECORD_RECEIVED));
+        from_peers.extend(self.local_process_flows(&on_lo(), Way::To, RECORD_RECEIVED));
+        let receivers = self.opened_in_cgroups().chain(flows::is_served());
+        let mut tracking = vec![
+            chain(RECORD_SENT, None, flows::record(Sender::Program)),
+            chain(RECORD_RECEIVED, None, flows::record(Sender::Other)),
+            chain(FORGET, None, flows::forget()),
+            chain(SENT, None, [flows::record_contact(), to_peers.clone()].concat()),
+            chain(RECEIVED, None, from_peers),
+            chain(TRACK_OUTPUT, None, [self.select_own(SENT), forget_reused()].concat()),
+            chain(TRACK_INPUT, None, receivers.map(|is_own| rule([is_own, goto(RECEIVED)])).collect()),
+        ];
+        let first_packets = [opens_connection(), is_udp()].map(|is_first| rule([is_first, jump(TRACK_INPUT)]));
+        run_first(&mut table.chains, Hook::Prerouting(FIRST), "prerouting", first_packets.into());
+        run_first(&mut table.chains, Hook::Reroute(FIRST), "output", vec![rule([jump(TRACK_OUTPUT)])]);
+        if self.facts.translates {
+            // DNAT gives a flow a second pair of addresses, which the later hooks and the replies have.
+            to_peers.extend(when(&self.matches_translated(Way::To), &goto(RECORD_SENT)));
+            let rules = [self.select_own(SENT_NATED), forget_reused()].concat();
+            tracking.push(chain(SENT_NATED, None, to_peers));
+            tracking.push(chain(TRACK_OUTPUT_NATED, Some(Hook::Output(LAST - 2)), rules));
+        }
+        table.chains.splice(0..0, tracking);
+        self.declare_scope_sets(table);
+    }
+
+    /// The connections that a local peer's process opens have none of the peer's ports. So these rules record all of
+    /// the program's loopback flows, except for those that it serves as the peer: their packets go in direction `served`.
+    fn local_process_flows(&self, is_loopback: &Stmt, served: Way, record: &str) -> Vec<Rule> {
+        let of = |ip: Ip| {
+            let own_end = if served == Way::From { [ip.saddr(), Key::Sport] } else { [ip.daddr(), Key::Dport] };
+            let [address, port] = own_end;
+            let is_client = Stmt::NotIn(vec![address, Key::L4proto, port], self.set(ip.name(sets::PORTS))?.name);
+            Some(rule([is_loopback.clone(), is_client, goto(record)]))
+        };
+        Ip::BOTH.into_iter().filter(|_| self.facts.processes.is_some()).filter_map(of).collect()
+    }
+
+    /// Tags the program's packets to the peers in the `inet` table of a slow fault.
+    pub(super) fn tag_for_egress(&self, scope: &ResolvedScope, inet: &mut Table) {
+        let is_foreign = Stmt::Is(Key::Priority, Order::Ne, egress_tag(scope));
+        for chain in inet.chains.iter_mut().filter(|chain| matches!(chain.hook, Some(Hook::Postrouting(_)))) {
+            chain.rules.insert(0, rule([is_foreign.clone(), accept()]));
+        }
+        let to_peers = [self.matches(Way::To), self.matches_translated(Way::To)].concat();
+        let tagging = when(&to_peers, &Stmt::Write(Key::Priority, egress_tag(scope)));
+        // After the other faults, which may need the socket's own tag.
+        let output = chain(TRACK_OUTPUT, Some(Hook::Output(LAST + 2)), self.select_own(SENT));
+        inet.chains.splice(0..0, [chain(SENT, None, [flows::record_contact(), tagging].concat()), output]);
+        self.declare_scope_sets(inet);
+    }
+
+    /// Records the flows of tagged packets in the netdev table of a slow fault. `egress` builds the base chains.
+    pub(super) fn track_at_egress(
+        &self,
+        scope: &ResolvedScope,
+        netdev: &mut Table,
+        egress: impl FnOnce(Vec<Rule>) -> Vec<Chain>,
+    ) {
+        let own = rule([Stmt::Is(Key::Priority, Order::Eq, egress_tag(scope)), goto(RECORD_SENT)]);
+        let tracking = [chain(RECORD_SENT, None, flows::record(Sender::Program)), chain(FORGET, None, flows::forget())];
+        netdev.chains.splice(0..0, tracking);
+        netdev.chains.extend(egress([vec![own], forget_reused()].concat()));
+        self.declare_scope_sets(netdev);
+    }
+
+    fn opened_in_cgroups(&self) -> impl Iterator<Item = Stmt> {
+        self.facts.program.cgroups.iter().cloned().map(Stmt::Opened)
+    }
+
+    /// Sends the program's outgoing packets to `chain`.
+    fn select_own(&self, chain: &str) -> Vec<Rule> {
+        let is_tagged = (!self.facts.program.tags.is_empty()).then(|| Stmt::In(vec![Key::Priority], TAGS));
+        self.opened_in_cgroups().chain(is_tagged).map(|is_own| rule([is_own, goto(chain)])).collect()
+    }
+
+    /// Adds the sets and the counter that the rules of this module use.
+    fn declare_scope_sets(&self, table: &mut Table) {
+        let elements =
+            self.facts.program.tags.iter().map(|tag| Element::one(&[&tag.to_ne_bytes()])).collect::<Vec<_>>();
+        let (key, elements) = (vec![Key::Priority], elements.into());
+        let tags = Set { name: TAGS, key, data: None, interval: false, timeout: false, dynamic: None, elements };
+        for set in self.sets.iter().cloned().chain(flows::sets()).chain([tags]) {
+            let is_declared = table.sets.iter().any(|declared| declared.name == set.name);
+            if !is_declared && table.chains.iter().any(|chain| mentions(chain, set.name)) {
+                table.sets.push(set);
+            }
+        }
+        if table.chains.iter().any(|chain| chain.name == RECORD_SENT) {
+            table.counters.push(UNTRACKED_COUNTER);
+        }
+        if table.family == Family::Inet {
+            table
+                .chains
+                .iter_mut()
+                .flat_map(|chain| &mut chain.rules)
+                .flat_map(|rule| &mut rule.0)
+                .for_each(in_ip_stack);
+        }
+    }
+}
+
+/// The low four bits of a priority select the queue of a device, and stay 0.
+fn egress_tag(scope: &ResolvedScope) -> Vec<u8> {
+    let id = u32::try_from(scope.id & 0xff_ffff).unwrap_or_default();
+    (EGRESS_TAG | id << 4).to_ne_bytes().to_vec()
+}
+
+/// For the outgoing packets of other programs. Only a SYN shows that a TCP port has a new owner.
+fn forget_reused() -> Vec<Rule> {
+    [opens_connection(), is_not_tcp()].map(|condition| rule([condition, goto(FORGET)])).into()
+}
+
+/// Moves the rules of each base chain into a regular chain, which only the program's flows enter.
+pub(super) fn guard_base_chains(chains: &mut Vec<Chain>) {
+    let mut guarded = Vec::new();
+    for base in chains.iter_mut().filter(|chain| chain.hook.is_some()) {
+        let body = chain(&format!("scoped_{}", base.name), None, take(&mut base.rules));
+        if matches!(base.hook, Some(Hook::Prerouting(_))) {
+            // A packet that was rerouted to lo to be dropped no longer has the addresses of its flow.
+            base.rules.push(rule([is_mark(DOOMED_MARK), goto(&body.name)]));
+        }
+        base.rules.extend(flows::select(&body.name));
+        guarded.push(body);
+    }
+    chains.extend(guarded);
+    chains.sort_by_key(|chain| chain.hook.is_some());
+}
+
+/// Runs `rules` before all others at this hook. They go into an existing base chain if possible, because each one costs
+/// every packet time. A twin's counting chain precedes the chain `name`.
+fn run_first(chains: &mut Vec<Chain>, hook: Hook, name: &str, rules: Vec<Rule>) {
+    let position = |name: &str| chains.iter().position(|chain| chain.name == name);
+    match position(&counting_name(name)).or_else(|| position(name)) {
+        Some(first) => drop(chains[first].rules.splice(0..0, rules)),
+        None => chains.push(chain(name, Some(hook), rules)),
+    }
+}

@@ -12,6 +12,9 @@ func neededCapabilities(fields map[string]any) map[string]string {
 	if fields["flap"] != nil {
 		needed["flap"] = "flapping"
 	}
+	if fields["scope"] != nil {
+		needed["scope"] = "scoped faults"
+	}
 	if fields["do"] == "quorum" {
 		needed["quorum"] = "waiting for a quorum"
 	}

@@ -22,6 +22,7 @@ type outcome struct {
 	Problems  []string
 	Packets   *[2]int
 	Dropped   struct{ Packets int }
+	Contacted []Contact
 	EarlyEnds []struct{ Cause string } `json:"early_ends"`
 }
 

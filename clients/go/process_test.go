@@ -83,3 +83,21 @@ func TestMissingOrOldBinary(t *testing.T) {
 		session.Close()
 	}
 }
+
+func TestBinaryWithoutScopes(t *testing.T) {
+	directory := t.TempDir()
+	t.Setenv("PATH", directory)
+	program := "#!/bin/sh\nwhile read -r request; do echo '" + `{"ok":{"capabilities":["outcomes"]}}` + "'; done\n"
+	if err := os.WriteFile(filepath.Join(directory, "playdead"), []byte(program), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	session, err := playdead.Start()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer session.Close()
+	_, err = session.Inject("dead-host", []string{discard}, playdead.ScopeProcess())
+	if err == nil || !strings.Contains(err.Error(), "too old for scoped faults") {
+		t.Error(err)
+	}
+}

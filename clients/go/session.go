@@ -110,6 +110,9 @@ func (s *Session) inject(fields map[string]any, options []Option) (*Fault, error
 	for _, option := range options {
 		option(fields)
 	}
+	if fields["do"] == "partition" && fields["scope"] != nil {
+		return nil, errors.New("a partition separates whole nodes and takes no scope; use DeadHost for one program")
+	}
 	s.faultsLock.Lock()
 	defer s.faultsLock.Unlock()
 	s.lastKey++
@@ -157,6 +160,15 @@ func (f *Fault) Dropped() (int, error) {
 	defer f.session.faultsLock.Unlock()
 	result, err := f.read()
 	return result.Dropped.Packets, err
+}
+
+// Contacted returns where the program of a scoped fault has sent packets, whether or not they matched. It is nil
+// without a scope.
+func (f *Fault) Contacted() ([]Contact, error) {
+	f.session.faultsLock.Lock()
+	defer f.session.faultsLock.Unlock()
+	result, err := f.read()
+	return result.Contacted, err
 }
 
 // Renew sets a fault injected with For to expire after limit, measured from now.

@@ -139,6 +139,14 @@ func (f *TestFault) Dropped() int {
 	return dropped
 }
 
+// Contacted returns where the program of a scoped fault has sent packets. It is nil without a scope.
+func (f *TestFault) Contacted() []Contact {
+	f.t.Helper()
+	contacts, err := f.Fault.Contacted()
+	check(f.t, err)
+	return contacts
+}
+
 // Renew sets a fault injected with For to expire after limit, measured from now.
 func (f *TestFault) Renew(limit time.Duration) {
 	f.t.Helper()

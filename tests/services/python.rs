@@ -1,4 +1,4 @@
-//! The tests of clients/python that need Docker, Testcontainers or pytest-xdist.
+//! The tests of clients/python that need Docker, Testcontainers, pytest-xdist or Redis.
 
 use std::process::Command;
 
@@ -24,4 +24,28 @@ fn the_python_package_works_with_containers_and_xdist() {
     pytest.env("PYTEST_PLUGINS", "playdead.pytest_plugin").env("PYTHONDONTWRITEBYTECODE", "1");
     // Ryuk's image would come from a registry.
     run_tests(pytest.env("TESTCONTAINERS_RYUK_DISABLED", "true"));
+}
+
+/// Issue 38. The user may run only `playdead session` with sudo.
+#[test]
+fn scoped_fault_tests_and_healthy_tests_share_one_redis_under_xdist() {
+    let root = env!("CARGO_MANIFEST_DIR");
+    testkit::own_machine::run_with_sudo(&format!(
+        r#"ip link set lo up
+        cp -r '{root}/clients/python/tests/shared_redis' '{root}/target/tools/python-libraries' .
+        cp -r '{root}/clients/python/playdead' python-libraries
+        chmod -R a+rX .
+        export PYTHONPATH=$PWD/python-libraries PYTEST_PLUGINS=playdead.pytest_plugin REDIS_PORT=6390 TMPDIR=$PWD
+        redis-server --port $REDIS_PORT --bind 127.0.0.1 --save '' >redis.log &
+        eventually redis-cli -p $REDIS_PORT ping
+        pytest='as_tester /usr/bin/python3 -m pytest -n4 shared_redis'
+
+        ends 0 $pytest
+        says ' 40 passed'
+        has_no_rules
+
+        ends 1 $pytest -o playdead_scope=namespace
+        says 'FAILED shared_redis/test_shared_redis.py::test_healthy'
+        has_no_rules"#
+    ));
 }

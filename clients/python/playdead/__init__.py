@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Literal, Union
 from ._errors import Error, MissingProgramError
 from ._process import start
 from ._requests import Flapping, encode, needed_capabilities, nest_flapping
+from ._scope import Contact, Scope, check_scope, runs_in_own_namespace, scope_field, selects_target
 from ._targets import ContainerObject, Member, Target, group_members, member_target, split_container, target_of
 from ._values import Duration, Peers, duration_text, flatten, flatten_peers, has_port, peer_text
 
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
 
 __all__ = ["Duration", "Error", "Fault", "Options", "Session"]
-__all__ += ["Flapping", "Member", "MissingProgramError", "Peers", "Target"]
+__all__ += ["Contact", "Flapping", "Member", "MissingProgramError", "Peers", "Scope", "Target"]
 __tracebackhide__ = True  # pytest then shows the test's own line
 
 _Subject = Union[Peers, ContainerObject, tuple[ContainerObject, int]]
@@ -45,6 +46,11 @@ class Options(Target, Flapping, total=False):
     """Affect only the TCP connections that are open now, or only new ones."""
     connects_to: int | str | Sequence[int | str]
     """Ports of other services to which a dead or hung process has connections."""
+    scope: Scope | None
+    """Affect only one program and its descendants: "process" (this one), "pid:N" or "unit:NAME".
+
+    "namespace" affects every program. Default: the session's scope, unless the fault or the session has a target.
+    """
     name: str
     replace: bool
     """Remove the active faults that overlap this one, in the same transaction."""
@@ -85,6 +91,12 @@ class Fault:
         outcome = self._outcome()
         packets: int = self._check(outcome)["dropped"]["packets"] if "dropped" in outcome else 0
         return packets
+
+    @property
+    def contacted(self) -> list[Contact] | None:
+        """Where the program of a scoped fault has sent packets, whether or not they matched. None without a scope."""
+        contacts = self._check(self._outcome()).get("contacted")
+        return None if contacts is None else [Contact(contact["endpoint"], contact["proto"]) for contact in contacts]
 
     def heal(self) -> None:
         """Removes the fault, unless that was done before."""
@@ -142,11 +154,20 @@ class Session:
     Without peers, a fault with a `container`, `pod` or `pid` affects that target itself, for all its clients. So does a
     container object as the peer: `dead_host(db)`, or `dead_process((db, 5432))` with a port inside the container.
 
+    `scope` is the default for faults, except for partitions and if the fault or `command` selects a target.
+
     A forked child cannot use the session of its parent.
     """
 
-    def __init__(self, command: Sequence[str] = ("playdead", "session"), require_hits: bool = False):
+    def __init__(
+        self, command: Sequence[str] = ("playdead", "session"), require_hits: bool = False, scope: Scope | None = None
+    ):
+        if scope is not None:
+            check_scope(scope)
         self.require_hits = require_hits
+        self.scope = scope
+        # pytest's `playdead_scope`, which applies unless the session has its own.
+        self._suite_scope: Scope | None = None
         self._faults: list[Fault] = []
         self._lock = threading.Lock()
         self._last_id = 0
@@ -234,6 +255,8 @@ class Session:
 
         A member is the name of a network namespace, a container object, or a target such as `{"container": "etcd1"}`.
         """
+        if dict(flapping).get("scope") is not None:
+            raise Error("a partition separates whole nodes and takes no scope; use dead_host for one program")
         members = [group_members(group) for group in groups]
         fields: dict[str, Any] = dict(flapping, groups=members, one_way=one_way, name=name, replace=replace, for_=for_)
         fields.update(allow_lockout=allow_lockout, allow_host_network=allow_host_network)
@@ -398,7 +421,23 @@ class Session:
             fields["connects_to"] = [str(port) for port in _to_list(fields["connects_to"])]
         items, target = split_container(flatten_peers(peers), target_of(fields))
         fields.update(target, kind=kind, peers=[peer_text(peer) for peer in items])
+        if fields.get("scope") is None and not target:
+            fields["scope"] = self._default_scope()
+        fields["scope"] = scope_field(fields.get("scope"))
         return self._commit("inject", fields, require_hits)
+
+    def _default_scope(self) -> Scope | None:
+        if selects_target(self._command):
+            return None
+        if self.scope is not None or self._suite_scope in (None, "namespace"):
+            return self.scope
+        # A wrong guess would inject a fault that affects either nothing or every program.
+        if not runs_in_own_namespace(self._command):
+            raise Error(
+                f"playdead_scope does not apply to a session started through {os.fsdecode(self._command[0])}; pass "
+                f'scope="namespace" to Session, or scope="{self._suite_scope}" if it runs in the namespace of the tests'
+            )
+        return self._suite_scope
 
     def __enter__(self) -> Self:
         return self

@@ -56,6 +56,8 @@ def needed_capabilities(do: str, fields: Mapping[str, Any]) -> dict[str, str]:
         needed["targets"] = "container, pod and pid targets"
     if "flap" in fields:
         needed["flap"] = "flapping"
+    if "scope" in fields:
+        needed["scope"] = "scoped faults"
     if do == "quorum":
         needed["quorum"] = "waiting for a quorum"
     if "key" in fields or do == "outcome":

@@ -1,6 +1,8 @@
 """pytest-xdist workers have their own sessions, but share the network namespace."""
 
-TESTS = """
+import pytest
+
+MEET = """
 import pathlib, socket, time
 import pytest
 
@@ -10,7 +12,9 @@ def meet(step, worker_id):
     while len(list(pathlib.Path().glob(f"{step}-*"))) < 2:
         assert time.monotonic() < deadline
         time.sleep(0.01)
+"""
 
+TESTS = """
 def test_workers(playdead, worker_id):
     own, other = ("127.0.1.1", "127.0.1.2")[:: 1 if worker_id == "gw0" else -1]
     with socket.create_server((own, 80)), playdead.dead_process((own, 80)):
@@ -31,8 +35,50 @@ def test_workers(playdead, worker_id):
         meet("checked", worker_id)
 """
 
+# gw0 ends its first test, and so heals, while gw1 keeps an identical fault.
+SCOPED_TESTS = """
+SERVER = "127.0.1.1", 80
+
+def connects():
+    with socket.socket() as client:
+        return client.connect_ex(SERVER) == 0
+
+@pytest.fixture(scope="module")
+def server():
+    with socket.create_server(SERVER, reuse_port=True):
+        yield
+
+def test_first(server, playdead, worker_id):
+    meet("listening", worker_id)
+    fault = playdead.dead_process(SERVER, **{options})
+    meet("injected", worker_id)
+    assert len(playdead.status()) == 2
+    assert not connects()
+    hits = fault.hits
+    meet("refused", worker_id)
+    if worker_id == "gw1":
+        meet("healed", worker_id)
+        assert [active["name"] for active in playdead.status()] == [fault.name]
+        assert fault.hits == hits
+        assert not connects()
+        meet("checked", worker_id)
+
+def test_second(server, worker_id):
+    if worker_id == "gw0":
+        assert connects()
+        meet("healed", worker_id)
+        meet("checked", worker_id)
+"""
+
 
 def test_workers_see_the_faults_of_each_other(pytester, playdead):
-    pytester.makepyfile(TESTS)
+    pytester.makepyfile(MEET + TESTS)
     pytester.runpytest_subprocess("-n2", "--dist=each").assert_outcomes(passed=2)
+    assert playdead.status() == []
+
+
+@pytest.mark.parametrize("options", [{}, {"for_": 600}, {"replace": True}])
+def test_a_worker_neither_replaces_nor_heals_the_scoped_fault_of_another(pytester, playdead, options):
+    pytester.makepyfile(MEET + SCOPED_TESTS.format(options=options))
+    pytester.runpytest_subprocess("-n2", "--dist=each", "-o", "playdead_scope=process").assert_outcomes(passed=4)
     assert playdead.status() == []

@@ -7,6 +7,7 @@ mod connections;
 mod contest;
 mod edges;
 mod growth;
+mod held;
 mod inside;
 mod many;
 mod one;
@@ -15,6 +16,7 @@ mod places;
 mod process;
 mod reaction;
 mod report;
+mod scope;
 mod slow;
 mod start;
 mod summary;
@@ -46,7 +48,7 @@ impl Extent {
 
 type Part = fn(Extent) -> Result<Vec<Row>>;
 
-const PARTS: [(&str, Part); 11] = [
+const PARTS: [(&str, Part); 12] = [
     ("connections", connections::rows),
     ("one fault", one::rows),
     ("inside", inside::rows),
@@ -56,6 +58,7 @@ const PARTS: [(&str, Part); 11] = [
     ("reaction", reaction::rows),
     ("traffic", traffic::rows),
     ("slow", slow::rows),
+    ("scope", scope::rows),
     ("growth", growth::rows),
     ("start", start::rows),
 ];

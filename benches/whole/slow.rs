@@ -1,8 +1,7 @@
 //! The accuracy and throughput of `slow`, and its cost for traffic to other peers.
 
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufReader, Read};
 use std::net::{TcpListener, TcpStream, UdpSocket};
-use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -10,8 +9,8 @@ use anyhow::{Context, Result, ensure};
 
 use crate::Extent;
 use crate::contest::{Contest, Turn};
+use crate::held::HeldFault;
 use crate::places::{Places, ip};
-use crate::process::{PLAYDEAD, words};
 use crate::report::Row;
 use crate::traffic::{self, Pair};
 
@@ -20,26 +19,8 @@ const SERVER: &str = "10.99.0.2";
 const OTHER_PEER: &str = "10.99.0.3";
 const READ_TIMEOUT: Option<Duration> = Some(Duration::from_secs(10));
 
-/// A `slow` fault in the client's namespace. Its command exits when its input is closed, which heals the fault.
-struct Slow(Child);
-
-impl Slow {
-    fn inject(places: &Places, peer: &str, options: &str) -> Result<Self> {
-        let mut command = Command::new(PLAYDEAD);
-        command.args(words(&format!("slow {peer} {options} --netns {}", places.name(0))));
-        command.args(["--", "sh", "-c", "echo active; exec cat"]);
-        let mut fault = Self(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
-        let output = BufReader::new(fault.0.stdout.as_mut().context("no pipe from playdead")?);
-        ensure!(output.lines().map_while(io::Result::ok).any(|line| line == "active"), "slow {options} failed");
-        Ok(fault)
-    }
-}
-
-impl Drop for Slow {
-    fn drop(&mut self) {
-        // `wait` closes the child's input.
-        let _ = self.0.wait();
-    }
+fn slow(places: &Places, peer: &str, options: &str) -> Result<HeldFault> {
+    HeldFault::inject(places, &format!("slow {peer} {options}"))
 }
 
 /// Milliseconds that one datagram takes.
@@ -59,7 +40,7 @@ fn delay_rows(extent: Extent, delay_ms: u8) -> Result<[Row; 2]> {
         socket.connect(other.local_addr()?)?;
         socket.set_read_timeout(READ_TIMEOUT)?;
     }
-    let _fault = Slow::inject(&places, SERVER, &format!("--delay {delay_ms}ms"))?;
+    let _fault = slow(&places, SERVER, &format!("--delay {delay_ms}ms"))?;
     let error = |sender, receiver| anyhow::Ok((one_way(sender, receiver)? - f64::from(delay_ms)).abs());
     let turn: Turn = Box::new(|| Ok(vec![error(&client, &server)?, error(&server, &client)?]));
     let contest = Contest::hold(extent.rounds(100), &mut [turn])?;
@@ -100,7 +81,7 @@ fn throughput(places: &Places, bytes: u32) -> Result<f64> {
 /// timed. The queue of tbf holds all of it, so retransmissions do not lower the baseline.
 fn rate_row(extent: Extent, mbit: u32) -> Result<Row> {
     let (ours, tbf) = (Places::pair("slow-rate")?, Places::pair("slow-tbf")?);
-    let _fault = Slow::inject(&ours, SERVER, &format!("--rate {mbit}mbit"))?;
+    let _fault = slow(&ours, SERVER, &format!("--rate {mbit}mbit"))?;
     ip(&format!("netns exec {} tc qdisc add dev eth0 root tbf rate {mbit}mbit burst 16kb limit 64mb", tbf.name(0)))?;
     let bytes = mbit.max(4) * 250_000;
     let mut turns = [&ours, &tbf].map(|places| -> Turn { Box::new(move || Ok(vec![throughput(places, bytes)?])) });
@@ -111,7 +92,7 @@ fn rate_row(extent: Extent, mbit: u32) -> Result<Row> {
 
 fn throughput_row(extent: Extent) -> Result<Row> {
     let places = Places::pair("slow-bulk")?;
-    let _fault = Slow::inject(&places, SERVER, "--delay 1ms")?;
+    let _fault = slow(&places, SERVER, "--delay 1ms")?;
     let turn: Turn = Box::new(|| Ok(vec![throughput(&places, 1 << 28)?]));
     let contest = Contest::hold(extent.rounds(15), &mut [turn])?;
     Ok(Row::alone("slow --delay 1ms, TCP throughput", contest.spread(0, 0), "Mbit/s").goal(1000.0))
@@ -120,7 +101,7 @@ fn throughput_row(extent: Extent) -> Result<Row> {
 /// The slow peer is behind the same device as the server, so the server's packets pass the fault's rules.
 fn other_peer_rows(extent: Extent) -> Result<[Row; 2]> {
     let mut pairs = [Pair::new("slow-beside")?, Pair::new("slow-none")?];
-    let _fault = Slow::inject(&pairs[0].places, OTHER_PEER, "--delay 100ms")?;
+    let _fault = slow(&pairs[0].places, OTHER_PEER, "--delay 100ms")?;
     let contest = traffic::compare(extent, &mut pairs)?;
     let (what, figure) = ("slow, a round trip to another peer", traffic::ROUND_TRIP_IN_ONE_THREAD);
     Ok([

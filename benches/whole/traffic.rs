@@ -25,6 +25,9 @@ const TRIPS: u32 = 2000;
 const MIB: u32 = 64;
 /// Sent at a time: what TCP gives to a device in one piece, and no more than a socket takes before anybody reads.
 const PART: usize = 1 << 16;
+pub(crate) const LINKED_SERVER: &str = "10.99.0.2:9000";
+/// In the client's own namespace.
+pub(crate) const LOOPBACK_SERVER: &str = "127.0.0.1:9000";
 /// The index of this figure in the result of [`compare`].
 pub(crate) const ROUND_TRIP_IN_ONE_THREAD: usize = 1;
 
@@ -39,10 +42,14 @@ pub(crate) struct Pair {
 
 impl Pair {
     pub(crate) fn new(of: &str) -> Result<Self> {
+        Self::with_server(of, LINKED_SERVER)
+    }
+
+    pub(crate) fn with_server(of: &str, server: &str) -> Result<Self> {
         let places = Places::pair(of)?;
-        let listener = places.open(1)?.run(|| TcpListener::bind("10.99.0.2:9000"))??;
+        let listener = places.open(usize::from(server != LOOPBACK_SERVER))?.run(|| TcpListener::bind(server))??;
         let connect = || -> Result<[TcpStream; 2]> {
-            let client = places.open(0)?.run(|| TcpStream::connect("10.99.0.2:9000"))??;
+            let client = places.open(0)?.run(|| TcpStream::connect(server))??;
             let both = [client, listener.accept()?.0];
             for end in &both {
                 end.set_nodelay(true)?;

@@ -218,6 +218,7 @@ impl Display for Stmt {
             Self::Reject(Reject::Icmp(code)) => write!(f, "reject with icmp {}", code.1),
             Self::Reject(Reject::Icmp6(code)) => write!(f, "reject with icmpv6 {}", code.1),
             Self::Do(Verdict::Accept) => f.write_str("accept"),
+            Self::Do(Verdict::Return) => f.write_str("return"),
             Self::Do(Verdict::Drop) => f.write_str("drop"),
             Self::Do(Verdict::Goto(chain)) => write!(f, "goto {chain}"),
             Self::Do(Verdict::Jump(chain)) => write!(f, "jump {chain}"),

@@ -258,4 +258,6 @@ pub enum Verdict {
     Goto(String),
     /// Runs that chain, and returns unless it accepts or drops the packet.
     Jump(String),
+    /// Continues after the last jump.
+    Return,
 }

@@ -1,6 +1,5 @@
 //! Removes the cgroups of scopes that no fault needs any more.
 
-use std::cell::LazyCell;
 use std::collections::HashSet;
 use std::time::Instant;
 
@@ -14,15 +13,20 @@ use crate::linux::process::cgroup::scope::{LockedCgroup, is_scope};
 /// processes and a fault without a holder refers to it. A failure leaves it to the next sweep.
 pub(crate) fn sweep() {
     let cgroups = Cgroup::root().map(|root| root.descendants()).unwrap_or_default();
-    let unused: Vec<_> = cgroups.iter().filter(|cgroup| is_scope(cgroup)).filter_map(LockedCgroup::if_unused).collect();
-    // Read after locking, because a process that injects such a fault keeps its lock until the commit.
-    let needed = LazyCell::new(needed_without_holder);
-    for locked in unused {
+    let mut needed = HashSet::new();
+    for locked in cgroups.iter().filter(|cgroup| is_scope(cgroup)).filter_map(LockedCgroup::if_unused) {
         let name = locked.cgroup.name().to_owned();
-        let is_needed = || needed.as_ref().is_none_or(|needed| needed.contains(&name));
-        if (locked.cgroup.members().is_empty() || !is_needed())
-            && let Err(error) = locked.dissolve()
-        {
+        if !locked.cgroup.members().is_empty() {
+            // Only a reading after the lock proves that no fault needs it, because a fault is committed under a lock.
+            if !needed.contains(&name) {
+                let Some(current) = needed_without_holder() else { continue };
+                needed = current;
+            }
+            if needed.contains(&name) {
+                continue;
+            }
+        }
+        if let Err(error) = locked.dissolve() {
             log::debug!("cannot remove the cgroup {name}: {error:#}");
         }
     }

@@ -55,7 +55,9 @@ impl Compiler<'_> {
             rules.extend(when(&with_extra(self.matches(Way::To), Some(&is_dnat())), &goto(chain)));
         }
         if self.filters_after_dnat() {
-            rules.push(self.is_covered());
+            // The output device is still the one from before DNAT.
+            let is_local = || rule([fib(Order::Eq, LOCAL), accept()]);
+            rules.push(if self.facts.spares_proxy() { self.is_covered() } else { is_local() });
             rules.extend(when(&self.matches(Way::To), &goto(chain)));
         }
         rules

@@ -16,6 +16,7 @@ use super::{
 const REFUSED_MARK: u32 = 0x7265_6675;
 /// The mark of packets that are to be rejected by ICMP even if they are TCP ("unre").
 const UNREACHABLE_MARK: u32 = 0x756e_7265;
+const ANSWER: &str = "answer";
 /// The minimum MTU of IPv6. Longer packets may be fragmented.
 const MIN_MTU: u16 = 1280;
 /// The length field of an IPv6 packet excludes the header.
@@ -55,10 +56,11 @@ impl Compiler<'_> {
             rules.extend(self.after_the_way(&[is_mark(COPY_MARK)]));
             rules.extend(self.refused_unlimited(&[is_mark(COPY_MARK)]));
         }
-        chain("answer", Some(Hook::Output(FIRST + 1)), rules)
+        // A base chain would cost every other program time, so a scoped fault's output chain continues here.
+        chain(ANSWER, self.fault.scope.is_none().then_some(Hook::Output(FIRST + 1)), rules)
     }
 
-    /// Accepts copies, and selects datagrams for rejection before they are fragmented or NATed.
+    /// Passes copies on to [`answer`](Self::answer), and selects datagrams for rejection before they are fragmented or NATed.
     pub(super) fn whole(&self) -> Vec<Rule> {
         if !self.refuses() {
             return Vec::new();
@@ -72,8 +74,9 @@ impl Compiler<'_> {
         // If rules cannot reroute the datagrams, their senders would get EPERM instead.
         let refused_whole = self.fault.kind != Failure::Rebooted && self.facts.rewrites;
         let datagrams = refused_whole.then(|| Ip::BOTH.into_iter().flat_map(of));
+        let copies = rule([is_mark(COPY_MARK), if self.fault.scope.is_some() { goto(ANSWER) } else { accept() }]);
         let local = when(&self.local_datagrams_before_dnat(), &goto(rerouting(Way::To)));
-        [rule([is_mark(COPY_MARK), accept()])].into_iter().chain(datagrams.into_iter().flatten()).chain(local).collect()
+        [copies].into_iter().chain(datagrams.into_iter().flatten()).chain(local).collect()
     }
 
     /// playdead reads the answers to its sequence number probes on lo. Without the egress hook, a local peer's answer

@@ -83,6 +83,7 @@ fn counting_statement(stmt: &Stmt) -> Option<Stmt> {
         | Stmt::NoTrack => None,
         // The twin's own sets must also learn from the packets that another fault drops.
         Stmt::Update(_)
+        | Stmt::Do(Verdict::Return)
         | Stmt::Delete(..)
         | Stmt::Learn(..)
         | Stmt::Forget(_)

@@ -145,6 +145,7 @@ impl Lowering {
             }
             Stmt::Do(Verdict::Accept) => verdict(libc::NF_ACCEPT).add_to(&mut self.rule),
             Stmt::Do(Verdict::Drop) => verdict(libc::NF_DROP).add_to(&mut self.rule),
+            Stmt::Do(Verdict::Return) => verdict(libc::NFT_RETURN).add_to(&mut self.rule),
             Stmt::Do(Verdict::Jump(chain)) => {
                 verdict(libc::NFT_JUMP).str(sys::NFTNL_EXPR_IMM_CHAIN, chain).add_to(&mut self.rule);
             }

@@ -52,7 +52,7 @@ reports program "$HEALTHY"
 ends 0 playdead status
 says "scope $scope" 'no hits so far; the program contacted 10.0.0.2:7000 (tcp), 10.0.0.2:7000 (udp)'
 playdead status --json | jq -e --arg scope $scope '.faults[0] | .scope == $scope and .active and (.contacted | length) == 2'
-ends 3 playdead probe
+ends 1 playdead probe
 says 'cannot verify'
 "#);
 }

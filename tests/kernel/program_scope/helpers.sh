@@ -2,6 +2,8 @@
 # Helpers for the tests of --scope. Needs those of fallback.sh. Clients run in the script's own namespace.
 
 declare -A pids
+# The unprivileged user may be unable to search the caller's PATH.
+PATH=/run/bin:/usr/sbin:/usr/bin
 export HEALTHY='echo connected echo connected echo echo'
 
 # The script gets its own cgroup, so that it sees only its own scopes.
@@ -14,7 +16,7 @@ echo $$ >"$home/cgroup.procs"
 ip addr add fd00::fe/64 dev br0 nodad
 ln -s /proc/1/ns/net /run/netns/n0
 
-has_no_scopes() { [ -z "$(find "$home" -name 'playdead-scope-*')" ]; }
+has_no_scopes() { ! find "$home" -name 'playdead-scope-*' | grep . || fails "these cgroups are left after line ${BASH_LINENO[0]}"; }
 cgroup_of() { sed -n 's/^0:://p' "/proc/$1/cgroup"; }
 
 # fails MESSAGE
@@ -74,6 +76,7 @@ publish() {
   ip addr add fd09::9/128 dev lo nodad
   ip -n n2 route add default via 10.0.0.254
   ip -n n2 route add default via fd00::fe
+  eventually ping -c1 -W1 -I fd09::9 fd00::2
   nft -f - <<END
 table inet engine {
   chain output { type nat hook output priority -100

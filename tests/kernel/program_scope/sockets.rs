@@ -7,11 +7,18 @@ use super::run;
 const PRELUDE: &str = r#"
 cat >prelude.py <<'END'
 import os, socket, subprocess, sys
-helper = subprocess.Popen(["setsid", "-f", sys.executable, "-uic", "from socket import *; setdefaulttimeout(5)"],
-    stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, bufsize=1)
+LOOP = """
+import sys
+from socket import *
+setdefaulttimeout(5)
+for line in sys.stdin:
+    try: exec(line)
+    except Exception as error: print(repr(error))"""
+helper = subprocess.Popen(["setsid", "-f", sys.executable, "-uc", LOOP],
+    stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
 helper.wait()
 def other(code):
-    print(f"try: {code}\nexcept Exception as error: print(repr(error))\n", file=helper.stdin)
+    print(code, file=helper.stdin)
     return helper.stdout.readline().strip()
 def fault(arguments):
     subprocess.run(["playdead", *arguments.split(), "--scope", f"pid:{os.getpid()}"], check=True)

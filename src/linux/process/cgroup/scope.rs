@@ -7,6 +7,7 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::sync::OnceLock;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use nix::errno::Errno;
@@ -15,12 +16,15 @@ use nix::unistd::Uid;
 
 use super::Cgroup;
 use crate::error::Missing;
+use crate::linux::process::child::poll_until;
 use crate::linux::process::{self, socket_tags};
 
 /// Starts the name of every cgroup of this module.
 pub const PREFIX: &str = "playdead-scope-";
 /// Other users can read the files, but cannot open the directory to lock it.
 const MODE: u32 = 0o711;
+/// Any user can lock a cgroup's files, so the wait for them is limited.
+const TURN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Limits the rounds of moving processes that keep forking.
 const MAX_ROUNDS: usize = 100;
 
@@ -49,6 +53,8 @@ pub fn is_scope(cgroup: &Cgroup) -> bool {
 pub struct LockedCgroup {
     pub cgroup: Cgroup,
     _lock: Flock<File>,
+    /// See [`if_unused`](Self::if_unused). It is released last.
+    _turn: Option<Flock<File>>,
 }
 
 impl LockedCgroup {
@@ -72,9 +78,16 @@ impl LockedCgroup {
         }
     }
 
-    /// Locks the cgroup exclusively, if no playdead process uses it.
+    /// Locks the cgroup exclusively, if no playdead process uses it. Callers take turns by locking one of its files
+    /// first, so that they do not mistake each other for users.
     pub fn if_unused(cgroup: &Cgroup) -> Option<Self> {
-        Self::lock(cgroup, FlockArg::LockExclusiveNonblock).ok()
+        let mut turn = None;
+        poll_until(Instant::now() + TURN_TIMEOUT, || {
+            let Ok(file) = File::open(cgroup.directory().join("cgroup.type")) else { return true };
+            turn = Flock::lock(file, FlockArg::LockExclusiveNonblock).ok();
+            turn.is_some()
+        });
+        Some(Self { _turn: turn, ..Self::lock(cgroup, FlockArg::LockExclusiveNonblock).ok()? })
     }
 
     fn lock(cgroup: &Cgroup, how: FlockArg) -> io::Result<Self> {
@@ -82,7 +95,7 @@ impl LockedCgroup {
         if Some(lock.metadata()?.ino()) != cgroup.id() {
             return Err(ErrorKind::NotFound.into());
         }
-        Ok(Self { cgroup: cgroup.clone(), _lock: lock })
+        Ok(Self { cgroup: cgroup.clone(), _lock: lock, _turn: None })
     }
 
     /// Moves a process into the cgroup, unless it has exited.

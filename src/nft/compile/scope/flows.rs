@@ -6,10 +6,12 @@ use std::time::Duration;
 use super::super::super::element::Element;
 use super::super::super::key::{ACK, SYN};
 use super::super::statements::{accept, goto, is_ip, is_tcp, is_udp};
-use super::super::{Base, Dynamic, Ip, Key, Order, Rule, Set, Stmt, Update, filled, rule};
+use super::super::{Base, Dynamic, Ip, Key, Order, Rule, Set, Stmt, Update, Verdict, filled, rule};
 use crate::fault::{Contact, Proto};
 
-/// TCP connections. Each has an element for either direction, so that other programs' segments cost one lookup.
+/// The ports of the [`STREAMS`], of both IP versions. It only saves other programs time, so stale elements are harmless.
+const PORT_PAIRS: &str = "scope_tcp_ports";
+/// TCP connections, each with an element for either direction.
 const STREAMS: [&str; 2] = ["scope_tcp4", "scope_tcp6"];
 /// UDP and ping flows, in the program's sending direction only. A packet of another program in that direction shows
 /// that it has taken over the port.
@@ -114,6 +116,10 @@ fn update(set: &'static str, key: Vec<Key>) -> Stmt {
     Stmt::Update(Update { set, key, timeout: IDLE_TIMEOUT, over: None })
 }
 
+fn port_pair(sender: Sender) -> Vec<Key> {
+    if sender == Sender::Program { vec![Key::Sport, Key::Dport] } else { vec![Key::Dport, Key::Sport] }
+}
+
 fn destination(ip: Ip) -> Vec<Key> {
     vec![ip.daddr(), Key::L4proto, Key::Dport]
 }
@@ -134,26 +140,31 @@ pub(super) fn sets() -> Vec<Set> {
             set(ip.name(CONTACT_SETS), destination(ip), MAX_CONTACTS),
         ]
     };
-    Ip::BOTH.into_iter().flat_map(of).collect()
+    Ip::BOTH.into_iter().flat_map(of).chain([set(PORT_PAIRS, port_pair(Sender::Program), MAX_ELEMENTS)]).collect()
 }
 
 /// Whether the set describes a scope's program. Such a set must keep its elements while the fault flaps.
 pub fn is_scope_set(set: &Set) -> bool {
-    [STREAMS, DATAGRAMS, SERVED, CONTACT_SETS].as_flattened().contains(&set.name)
+    sets().iter().any(|own| own.name == set.name)
 }
 
-/// Sends the packets of recorded flows to `chain`. TCP comes first, because these rules delay all other programs.
+/// Accepts most segments of other programs with as few instructions as possible. Put it first in a base chain.
+pub(super) fn skip_other_segments(except_syn: bool) -> Rule {
+    let is_of_tcp = if except_syn { Stmt::Is(Key::TcpFlags(SYN), Order::Eq, vec![0]) } else { is_tcp() };
+    rule([is_of_tcp, Stmt::NotIn(port_pair(Sender::Program), PORT_PAIRS), accept()])
+}
+
+/// Sends the packets of recorded flows to `chain`.
 pub(super) fn select(chain: &str) -> Vec<Rule> {
-    let mut rules: Vec<_> = Ip::BOTH.map(|ip| Layout::tcp(ip).lookup(Sender::Program, chain)).into();
-    rules.push(rule([is_tcp(), accept()]));
+    let mut rules = Vec::new();
     for ip in Ip::BOTH {
         rules.extend([Sender::Program, Sender::Other].map(|sender| Layout::udp(ip).lookup(sender, chain)));
     }
     rules.push(rule([is_udp(), accept()]));
     for ip in Ip::BOTH {
         rules.extend([Sender::Program, Sender::Other].map(|sender| Layout::ping(ip, sender).lookup(sender, chain)));
-        let errors = [Layout::quoted(ip, 6, STREAMS), Layout::quoted(ip, 17, DATAGRAMS)];
-        rules.extend(errors.map(|error| error.lookup(Sender::Program, chain)));
+        let one_way = [Layout::tcp(ip), Layout::quoted(ip, 6, STREAMS), Layout::quoted(ip, 17, DATAGRAMS)];
+        rules.extend(one_way.map(|layout| layout.lookup(Sender::Program, chain)));
     }
     rules
 }
@@ -161,23 +172,30 @@ pub(super) fn select(chain: &str) -> Vec<Rule> {
 /// Records the flow of a packet that `sender` has sent.
 pub(super) fn record(sender: Sender) -> Vec<Rule> {
     let mut rules = Vec::new();
+    let mut add = |conditions: &[Stmt], set, key: Vec<Key>| {
+        let with = |rest: &[Stmt]| Rule([conditions, rest].concat());
+        rules.push(with(&[update(set, key.clone())]));
+        rules.push(with(&[Stmt::NotIn(key, set), Stmt::Count(UNTRACKED_COUNTER)]));
+    };
+    for direction in [Sender::Program, Sender::Other] {
+        add(&[is_tcp()], PORT_PAIRS, port_pair(direction));
+    }
     for ip in Ip::BOTH {
         let streams = [Sender::Program, Sender::Other].map(|direction| (Layout::tcp(ip), direction));
         let pings = (sender == Sender::Program).then(|| (Layout::ping(ip, sender), sender));
         for (layout, direction) in streams.into_iter().chain([(Layout::udp(ip), sender)]).chain(pings) {
-            let key = layout.key_from(direction);
-            rules.push(layout.rule([update(layout.set, key.clone())]));
-            rules.push(layout.rule([Stmt::NotIn(key, layout.set), Stmt::Count(UNTRACKED_COUNTER)]));
+            add(&layout.conditions, layout.set, layout.key_from(direction));
         }
     }
     rules
 }
 
-/// Removes the flow of a packet that another program has sent, because that program has reused the port.
+/// Removes the flow of a packet that another program has sent, because that program has reused the port. Only a SYN
+/// shows that for TCP.
 pub(super) fn forget() -> Vec<Rule> {
     // The kernel's copies of the program's packets have no socket, and so no owner.
     let has_socket = || Stmt::Is(Key::SocketUid, Order::Ne, u32::MAX.to_ne_bytes().to_vec());
-    let mut rules = Vec::new();
+    let mut rules = vec![rule([Stmt::Is(Key::TcpFlags(SYN | ACK), Order::Ne, vec![SYN]), Stmt::Do(Verdict::Return)])];
     for ip in Ip::BOTH {
         let flows = [Sender::Program, Sender::Other].map(|direction| (Layout::tcp(ip), direction)).into_iter();
         let datagrams = [Layout::udp(ip), Layout::ping(ip, Sender::Program)].map(|layout| (layout, Sender::Program));
@@ -235,7 +253,10 @@ pub fn open_socket_sets(sockets: &[OpenSocket]) -> Vec<Set> {
             None => elements.push((ip.name(SERVED), Element::one(&[&address, proto.numbers(), &port(local)]))),
             Some(remote) if proto == Proto::Udp => elements.push((ip.name(DATAGRAMS), flow(local, remote))),
             Some(remote) => {
-                elements.extend([flow(local, remote), flow(remote, local)].map(|one| (ip.name(STREAMS), one)))
+                for (from, to) in [(local, remote), (remote, local)] {
+                    elements.push((ip.name(STREAMS), flow(from, to)));
+                    elements.push((PORT_PAIRS, Element::one(&[&port(from), &port(to)])));
+                }
             }
         }
     }

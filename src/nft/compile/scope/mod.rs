@@ -10,14 +10,14 @@ mod flows;
 use std::mem::take;
 
 pub use self::flows::{CONTACT_SETS, OpenSocket, UNTRACKED_COUNTER, is_scope_set, open_socket_sets, read_contact};
-use self::flows::{Sender, opens_connection};
+use self::flows::{Sender, opens_connection, skip_other_segments};
 use super::super::element::Element;
 use super::hooks::on_lo;
-use super::statements::{accept, goto, is_mark, is_not_tcp, is_udp, jump};
+use super::statements::{accept, goto, is_mark, is_udp, jump};
 use super::twin::counting_name;
 use super::{
-    Chain, Compiler, DOOMED_MARK, FIRST, Family, Hook, Ip, Key, LAST, Order, Rule, Set, Stmt, Table, Way, chain,
-    in_ip_stack, mentions, rule, sets, when,
+    Chain, Compiler, DOOMED_MARK, FIRST, Family, Hook, Ip, Key, LAST, Order, Rule, Set, Stmt, Table, Verdict, Way,
+    chain, in_ip_stack, mentions, rule, sets, when,
 };
 use crate::fault::ResolvedScope;
 
@@ -26,11 +26,9 @@ const TAGS: &str = "scope_tags";
 /// With the low bits of the scope's ID, the priority that carries a packet's owner to the netdev table.
 const EGRESS_TAG: u32 = 0x4000_0000;
 
-const TRACK_OUTPUT: &str = "scope_output";
-const TRACK_OUTPUT_NATED: &str = "scope_output_translated";
-const TRACK_INPUT: &str = "scope_input";
 const SENT: &str = "scope_sent";
 const SENT_NATED: &str = "scope_sent_translated";
+const ARRIVED: &str = "scope_arrived";
 const RECEIVED: &str = "scope_received";
 const RECORD_SENT: &str = "scope_record_sent";
 const RECORD_RECEIVED: &str = "scope_record_received";
@@ -39,36 +37,53 @@ const FORGET: &str = "scope_forget";
 impl Compiler<'_> {
     /// Limits the `inet` table of any kind but `slow`. The other tables act only on packets that it has marked.
     pub(super) fn limit_to_program(&self, table: &mut Table) {
+        let chains = &mut table.chains;
         // A forwarded packet belongs to no local program.
-        table.chains.retain(|chain| !matches!(chain.hook, Some(Hook::Forward(_))));
-        guard_base_chains(&mut table.chains);
+        chains.retain(|chain| !matches!(chain.hook, Some(Hook::Forward(_))));
+        guard_base_chains(chains);
+        chains.splice(0..0, [self.outgoing_chains(), self.incoming_chains()].concat());
+
+        let prerouting = &mut first_chain(chains, "prerouting", Hook::Prerouting(FIRST)).rules;
+        let first_packets = [opens_connection(), is_udp()].map(|is_first| rule([is_first, jump(ARRIVED)]));
+        prerouting.splice(..1, [skip_other_segments(true)].into_iter().chain(first_packets));
+        let mut track_output = |name, priority, sent| {
+            let output = &mut first_chain(chains, name, Hook::Output(priority)).rules;
+            output.insert(1, rule([jump(FORGET)]));
+            output.splice(0..0, self.for_own_packets(&jump(sent)));
+        };
+        track_output("output", FIRST, SENT);
+        if self.facts.translates {
+            // DNAT gives a flow a second pair of addresses, which the later hooks and the replies have.
+            track_output("output_translated", LAST, SENT_NATED);
+        }
+        self.declare_scope_sets(table);
+    }
+
+    /// Records the flows of the program's packets to the peers, and forgets those that other programs have taken over.
+    fn outgoing_chains(&self) -> Vec<Chain> {
         let mut to_peers = when(&self.matches(Way::To), &goto(RECORD_SENT));
         to_peers.extend(self.gateway_routes(RECORD_SENT));
         to_peers.extend(self.local_process_flows(&self.oif_is_lo(Order::Eq), Way::From, RECORD_SENT));
+        let nated = [to_peers.clone(), when(&self.matches_translated(Way::To), &goto(RECORD_SENT))].concat();
+        let mut chains = vec![
+            chain(RECORD_SENT, None, flows::record(Sender::Program)),
+            chain(FORGET, None, [self.for_own_packets(&Stmt::Do(Verdict::Return)), flows::forget()].concat()),
+            chain(SENT, None, [flows::record_contact(), to_peers].concat()),
+        ];
+        chains.extend(self.facts.translates.then(|| chain(SENT_NATED, None, nated)));
+        chains
+    }
+
+    /// Records the flows that the peers begin.
+    fn incoming_chains(&self) -> Vec<Chain> {
         let mut from_peers = when(&self.matches(Way::From), &goto(RECORD_RECEIVED));
         from_peers.extend(self.local_process_flows(&on_lo(), Way::To, RECORD_RECEIVED));
         let receivers = self.opened_in_cgroups().chain(flows::is_served());
-        let mut tracking = vec![
-            chain(RECORD_SENT, None, flows::record(Sender::Program)),
+        vec![
             chain(RECORD_RECEIVED, None, flows::record(Sender::Other)),
-            chain(FORGET, None, flows::forget()),
-            chain(SENT, None, [flows::record_contact(), to_peers.clone()].concat()),
             chain(RECEIVED, None, from_peers),
-            chain(TRACK_OUTPUT, None, [self.select_own(SENT), forget_reused()].concat()),
-            chain(TRACK_INPUT, None, receivers.map(|is_own| rule([is_own, goto(RECEIVED)])).collect()),
-        ];
-        let first_packets = [opens_connection(), is_udp()].map(|is_first| rule([is_first, jump(TRACK_INPUT)]));
-        run_first(&mut table.chains, Hook::Prerouting(FIRST), "prerouting", first_packets.into());
-        run_first(&mut table.chains, Hook::Reroute(FIRST), "output", vec![rule([jump(TRACK_OUTPUT)])]);
-        if self.facts.translates {
-            // DNAT gives a flow a second pair of addresses, which the later hooks and the replies have.
-            to_peers.extend(when(&self.matches_translated(Way::To), &goto(RECORD_SENT)));
-            let rules = [self.select_own(SENT_NATED), forget_reused()].concat();
-            tracking.push(chain(SENT_NATED, None, to_peers));
-            tracking.push(chain(TRACK_OUTPUT_NATED, Some(Hook::Output(LAST - 2)), rules));
-        }
-        table.chains.splice(0..0, tracking);
-        self.declare_scope_sets(table);
+            chain(ARRIVED, None, receivers.map(|is_own| rule([is_own, goto(RECEIVED)])).collect()),
+        ]
     }
 
     /// The connections that a local peer's process opens have none of the peer's ports. So these rules record all of
@@ -92,7 +107,7 @@ impl Compiler<'_> {
         let to_peers = [self.matches(Way::To), self.matches_translated(Way::To)].concat();
         let tagging = when(&to_peers, &Stmt::Write(Key::Priority, egress_tag(scope)));
         // After the other faults, which may need the socket's own tag.
-        let output = chain(TRACK_OUTPUT, Some(Hook::Output(LAST + 2)), self.select_own(SENT));
+        let output = chain("output", Some(Hook::Output(LAST + 2)), self.for_own_packets(&goto(SENT)));
         inet.chains.splice(0..0, [chain(SENT, None, [flows::record_contact(), tagging].concat()), output]);
         self.declare_scope_sets(inet);
     }
@@ -107,7 +122,7 @@ impl Compiler<'_> {
         let own = rule([Stmt::Is(Key::Priority, Order::Eq, egress_tag(scope)), goto(RECORD_SENT)]);
         let tracking = [chain(RECORD_SENT, None, flows::record(Sender::Program)), chain(FORGET, None, flows::forget())];
         netdev.chains.splice(0..0, tracking);
-        netdev.chains.extend(egress([vec![own], forget_reused()].concat()));
+        netdev.chains.extend(egress(vec![own, skip_other_segments(false), rule([jump(FORGET)])]));
         self.declare_scope_sets(netdev);
     }
 
@@ -115,10 +130,10 @@ impl Compiler<'_> {
         self.facts.program.cgroups.iter().cloned().map(Stmt::Opened)
     }
 
-    /// Sends the program's outgoing packets to `chain`.
-    fn select_own(&self, chain: &str) -> Vec<Rule> {
+    /// Applies `verdict` to the program's outgoing packets.
+    fn for_own_packets(&self, verdict: &Stmt) -> Vec<Rule> {
         let is_tagged = (!self.facts.program.tags.is_empty()).then(|| Stmt::In(vec![Key::Priority], TAGS));
-        self.opened_in_cgroups().chain(is_tagged).map(|is_own| rule([is_own, goto(chain)])).collect()
+        self.opened_in_cgroups().chain(is_tagged).map(|is_own| rule([is_own, verdict.clone()])).collect()
     }
 
     /// Adds the sets and the counter that the rules of this module use.
@@ -153,16 +168,12 @@ fn egress_tag(scope: &ResolvedScope) -> Vec<u8> {
     (EGRESS_TAG | id << 4).to_ne_bytes().to_vec()
 }
 
-/// For the outgoing packets of other programs. Only a SYN shows that a TCP port has a new owner.
-fn forget_reused() -> Vec<Rule> {
-    [opens_connection(), is_not_tcp()].map(|condition| rule([condition, goto(FORGET)])).into()
-}
-
 /// Moves the rules of each base chain into a regular chain, which only the program's flows enter.
 pub(super) fn guard_base_chains(chains: &mut Vec<Chain>) {
     let mut guarded = Vec::new();
     for base in chains.iter_mut().filter(|chain| chain.hook.is_some()) {
         let body = chain(&format!("scoped_{}", base.name), None, take(&mut base.rules));
+        base.rules.push(skip_other_segments(false));
         if matches!(base.hook, Some(Hook::Prerouting(_))) {
             // A packet that was rerouted to lo to be dropped no longer has the addresses of its flow.
             base.rules.push(rule([is_mark(DOOMED_MARK), goto(&body.name)]));
@@ -174,12 +185,13 @@ pub(super) fn guard_base_chains(chains: &mut Vec<Chain>) {
     chains.sort_by_key(|chain| chain.hook.is_some());
 }
 
-/// Runs `rules` before all others at this hook. They go into an existing base chain if possible, because each one costs
-/// every packet time. A twin's counting chain precedes the chain `name`.
-fn run_first(chains: &mut Vec<Chain>, hook: Hook, name: &str, rules: Vec<Rule>) {
+/// The base chain `name`, or a twin's counting chain, which runs before it. Adds it if the fault has no rules there. It
+/// starts with [`skip_other_segments`].
+fn first_chain<'a>(chains: &'a mut Vec<Chain>, name: &str, hook: Hook) -> &'a mut Chain {
     let position = |name: &str| chains.iter().position(|chain| chain.name == name);
-    match position(&counting_name(name)).or_else(|| position(name)) {
-        Some(first) => drop(chains[first].rules.splice(0..0, rules)),
-        None => chains.push(chain(name, Some(hook), rules)),
+    let first = position(&counting_name(name)).or_else(|| position(name)).unwrap_or(chains.len());
+    if first == chains.len() {
+        chains.push(chain(name, Some(hook), vec![skip_other_segments(false)]));
     }
+    &mut chains[first]
 }

@@ -9,7 +9,7 @@ use ipnet::IpNet;
 
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
 use super::list::{List, ListParser, entries};
-use super::scope::{SCOPE_HELP, parse_scope};
+use super::scope::{SCOPE_HELP, SCOPE_LONG_HELP, parse_scope};
 use crate::fault::time::duration;
 use crate::fault::{FaultRequest, Kind, PeerSpec, Ports, ProgramScope, parse_list, parse_peers, parse_prefixes};
 use crate::scenario::{DrillKind, Judge, Pattern};
@@ -113,7 +113,8 @@ pub(crate) struct DrillArgs {
     /// Run COMMAND with playdead's privileges.
     #[arg(long, conflicts_with = "user", help_heading = CLIENT, hide_short_help = true)]
     pub(crate) privileged: bool,
-    #[arg(long, value_name = "PROGRAM", value_parser = parse_scope, help = SCOPE_HELP, help_heading = FILTERS)]
+    #[arg(long, value_name = "PROGRAM", value_parser = parse_scope, help = SCOPE_HELP, long_help = SCOPE_LONG_HELP)]
+    #[arg(help_heading = FILTERS)]
     scope: Option<ProgramScope>,
     /// Only traffic between the peers and these addresses.
     #[arg(long, value_name = "ADDR", num_args = 1.., value_parser = ListParser(parse_prefixes))]

@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
 use super::list::{List, ListParser, entries};
 use super::peers_file;
-use super::scope::{SCOPE_HELP, parse_scope};
+use super::scope::{SCOPE_HELP, SCOPE_LONG_HELP, parse_scope};
 use crate::error::Usage;
 use crate::fault::time::{duration, pause};
 use crate::fault::{
@@ -86,7 +86,8 @@ pub(crate) struct FaultArgs {
     #[arg(long, value_name = "ADDR[:PORT]", num_args = 1.., value_parser = ListParser(parse_peers))]
     #[arg(help_heading = FILTERS)]
     except: Vec<List<PeerSpec>>,
-    #[arg(long, value_name = "PROGRAM", value_parser = parse_scope, help = SCOPE_HELP, help_heading = FILTERS)]
+    #[arg(long, value_name = "PROGRAM", value_parser = parse_scope, help = SCOPE_HELP, long_help = SCOPE_LONG_HELP)]
+    #[arg(help_heading = FILTERS)]
     scope: Option<ProgramScope>,
     /// Only packets `to` or `from` the peers, or `both`.
     #[arg(long, value_enum, ignore_case = true, default_value = "both")]
@@ -362,9 +363,12 @@ pub(crate) struct CommandArgs {
     pub(crate) privileged: bool,
     /// Exit with 3 if no packet matched the fault during COMMAND.
     ///
-    /// This catches tests that pass without contacting the peer. playdead also exits with 3 if the fault ended early,
-    /// e.g. because a node restarted or another process replaced the fault. If playdead itself failed to keep the fault
-    /// active, it exits with 3 even without this option. If COMMAND fails, its exit code takes precedence.
+    /// This catches tests that pass without contacting the peer. Other programs' packets count too, unless you add
+    /// --scope.
+    ///
+    /// playdead also exits with 3 if the fault ended early, e.g. because a node restarted or another process replaced
+    /// the fault. If playdead itself failed to keep the fault active, it exits with 3 even without this option. If
+    /// COMMAND fails, its exit code takes precedence.
     #[arg(long, requires = "command")]
     pub(crate) require_hits: bool,
 }

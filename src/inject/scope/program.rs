@@ -94,7 +94,7 @@ impl Program {
     fn lock(&mut self, cgroup: Cgroup) -> Result<&LockedCgroup> {
         let position = self.locks.iter().position(|locked| locked.cgroup == cgroup).unwrap_or(self.locks.len());
         if position == self.locks.len() {
-            self.locks.push(LockedCgroup::create(cgroup.clone())?);
+            self.locks.push(LockedCgroup::create(&cgroup)?);
             self.cgroups.insert(cgroup);
         }
         Ok(&self.locks[position])

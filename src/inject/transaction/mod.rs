@@ -172,7 +172,9 @@ pub(crate) fn undo(plan: &FaultPlan, nft: &Nft, replaced: &[ActiveFault]) -> Res
         let ns = &plan.place.ns;
         let restored = replaced.iter().filter_map(|old| facts::restored(ns, old, &plan.facts).transpose());
         let restored = restored.collect::<Result<Vec<_>>>()?;
-        restored.iter().for_each(|old| batch.add(&old.rules));
+        for old in &restored {
+            batch.add(&old.rules);
+        }
         match nft.commit(&batch.finalize()) {
             Err(error) if is_race(&error) && Instant::now() < deadline => continue,
             done => done.with_context(|| in_place(&plan.place.label))?,

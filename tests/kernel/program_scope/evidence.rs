@@ -123,3 +123,14 @@ says 'rolled back'
 reports program 'silence silence silence silence silence silence' bystander "$HEALTHY"
 "#);
 }
+
+#[test]
+fn a_fault_is_lost_if_the_program_has_more_flows_than_the_rules_can_track() {
+    run(r#"
+ends 3 playdead dead-host 127.9.0.0/24 --scope command -- python3 -Ic '
+import socket
+sender = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+for flow in range(2**20 + 5): sender.sendto(b"", (f"127.9.0.{1 + flow // 60000}", 1 + flow % 60000))'
+says 'ended early: 5 packets escaped'
+"#);
+}

@@ -51,6 +51,7 @@ hold() {
   (eventually test -e fault.active) || fails "$(cat fault.log)"
 }
 
+# shellcheck disable=SC2120 # The tests pass a code.
 release() {
   local code=0
   echo >fault.end

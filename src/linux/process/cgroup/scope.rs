@@ -62,16 +62,16 @@ impl LockedCgroup {
     ///
     /// # Errors
     /// [`Missing`] if the cgroup file system is not writable.
-    pub fn create(cgroup: Cgroup) -> Result<Self> {
-        let directory = cgroup.directory().to_owned();
+    pub fn create(cgroup: &Cgroup) -> Result<Self> {
+        let directory = cgroup.directory();
         let explain = |error| Missing(format!("cannot create the cgroup {}: {error}", directory.display()));
         loop {
-            match DirBuilder::new().mode(MODE).create(&directory) {
+            match DirBuilder::new().mode(MODE).create(directory) {
                 Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(explain(error).into()),
                 _ => {}
             }
             // Another process may remove the cgroup until it is locked.
-            match Self::lock(&cgroup, FlockArg::LockShared) {
+            match Self::lock(cgroup, FlockArg::LockShared) {
                 Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Interrupted) => {}
                 locked => return Ok(locked.map_err(explain)?),
             }

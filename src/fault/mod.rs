@@ -26,7 +26,7 @@ pub use meta::{Field, Meta, marked_kind};
 pub use netns::delay_line::{DelayLine, Diversion, Link, LinkKind};
 pub use netns::device::Device;
 pub use netns::facts::{BridgeReject, Gateway, NetnsFacts, Routing};
-pub use netns::socket_owner::{ControlGroup, SocketOwner};
+pub use netns::socket_owner::{ControlGroup, ProgramSockets, SocketOwner};
 pub use netns::support::{Feature, Holder, KernelSupport};
 pub use partition::{Partition, Split};
 pub use peer::{
@@ -37,7 +37,7 @@ pub(crate) use peer::{deserialize_peers, has_host, parse_endpoint};
 pub use request::{
     FaultRequest, Overrides, PartitionRequest, Sides, parse_names_or_peers, parse_prefixes, same_family,
 };
-pub use scope::{Contact, ProgramScope, ProgramSockets, ResolvedScope};
+pub use scope::{Contact, ProgramScope, ResolvedScope};
 pub use spec::{Fault, Lifetime, Member, Name, PartitionExtent};
 pub(crate) use text::list::{deserialize_list, parse_list};
 pub use text::place::in_place;

@@ -7,7 +7,6 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::kind::Proto;
-use super::netns::socket_owner::ControlGroup;
 use super::peer::{Host, PeerSpec};
 
 /// A scope is stored in a comment of at most 126 bytes, together with its ID.
@@ -98,15 +97,6 @@ impl FromStr for ResolvedScope {
 }
 
 super::text::as_text::as_text!(ProgramScope, ResolvedScope);
-
-/// How rules recognize the sockets of a scope's program. The default matches no socket.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ProgramSockets {
-    /// A socket belongs to the cgroup in which it was opened.
-    pub cgroups: Vec<ControlGroup>,
-    /// The priorities that identify the sockets which are older than the cgroups.
-    pub tags: Vec<u32>,
-}
 
 /// An address and port to which a scope's program has sent packets. The fields are documented in docs/json.md.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -1,10 +1,7 @@
 //! The result of one round of a drill. Its fields are documented in `docs/json.md`.
 
-use std::collections::BTreeSet;
-
 use serde::Serialize;
-
-use crate::fault::Contact;
+use serde_json::Value;
 
 /// Times are in milliseconds. Those about a fault are `None` in the round without one.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
@@ -34,7 +31,7 @@ pub(crate) struct RoundReport {
     pub(crate) packets: Option<[u64; 2]>,
     /// Only with `--scope`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) contacted: Option<BTreeSet<Contact>>,
+    pub(crate) contacted: Option<Value>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]

@@ -31,7 +31,7 @@ fn the_python_package_works_with_containers_and_xdist() {
 fn scoped_fault_tests_and_healthy_tests_share_one_redis_under_xdist() {
     let root = env!("CARGO_MANIFEST_DIR");
     testkit::own_machine::run_with_sudo(&format!(
-        r#"ip link set lo up
+        r"ip link set lo up
         cp -r '{root}/clients/python/tests/shared_redis' '{root}/target/tools/python-libraries' .
         cp -r '{root}/clients/python/playdead' python-libraries
         chmod -R a+rX .
@@ -46,6 +46,6 @@ fn scoped_fault_tests_and_healthy_tests_share_one_redis_under_xdist() {
 
         ends 1 $pytest -o playdead_scope=namespace
         says 'FAILED shared_redis/test_shared_redis.py::test_healthy'
-        has_no_rules"#
+        has_no_rules"
     ));
 }

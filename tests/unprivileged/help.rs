@@ -57,6 +57,7 @@ fn is_hidden_or_alias(path: &str, option: &str) -> bool {
         "--connects-to" => ["dead-host", "unreachable", "lossy", "slow", "rebooted"].contains(&path),
         "--connections" => ["hush", "lossy", "slow", "rebooted"].contains(&path),
         "--hold" => path == "slow",
+        "--scope" => path == "partition",
         _ => false,
     }
 }

@@ -51,7 +51,7 @@ ports.";
 // Arguments shared by all fault kinds.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct FaultArgs {
-    /// Address, host name or node that appears to fail, as HOST or HOST:PORT [default: the target].
+    /// Address, name or node that appears to fail, as HOST[:PORT] [default: the target].
     #[arg(value_name = "PEER", value_parser = ListParser(parse_peers), long_help = PEER_HELP)]
     #[arg(required_unless_present_any = ["peers_from", "container", "node", "pod", "pid"])]
     peers: Vec<List<PeerSpec>>,

@@ -6,10 +6,8 @@ use ipnet::IpNet;
 
 use super::delay_line::DelayLine;
 use super::device::Device;
-use super::socket_owner::SocketOwner;
-use super::support::{Feature, Holder, KernelSupport};
-use crate::fault::scope::ProgramSockets;
-use crate::fault::spec::Fault;
+use super::socket_owner::{ProgramSockets, SocketOwner};
+use super::support::{Holder, KernelSupport};
 
 /// The properties of a namespace that rules are compiled for. They describe interfaces and kernel support, and do not
 /// select the affected peers.
@@ -103,11 +101,6 @@ impl NetnsFacts {
     /// handle those frames first.
     pub(crate) fn has_sockets(&self) -> bool {
         !self.here.is_empty() && self.ports.is_empty()
-    }
-
-    /// Whether the fault may drop packets at the egress hook, which cannot tell which program has sent them.
-    pub(crate) fn has_egress_for(&self, fault: &Fault) -> bool {
-        self.support.has(Feature::Egress) && fault.scope.is_none()
     }
 
     /// Whether the namespace routes or bridges between devices. Containers inherit IP forwarding from their host, but

@@ -24,3 +24,12 @@ pub struct ControlGroup {
     /// Its directory below `/sys/fs/cgroup`.
     pub path: String,
 }
+
+/// How rules recognize the sockets of a scope's program. The default matches no socket.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ProgramSockets {
+    /// A socket belongs to the cgroup in which it was opened.
+    pub cgroups: Vec<ControlGroup>,
+    /// The priorities that identify the sockets which are older than the cgroups.
+    pub tags: Vec<u32>,
+}

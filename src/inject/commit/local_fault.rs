@@ -13,7 +13,7 @@ use super::keepalive::Keepalive;
 use super::takeover::describe_released;
 use crate::fault::{Fault, Lifetime, Name, ResolvedPeer, in_place, list_peers};
 use crate::inject::companion;
-use crate::inject::evidence::read_back;
+use crate::inject::evidence::{read_back, scope};
 use crate::inject::heal::delete::{Removed, Site, remove};
 use crate::inject::heal::renew::{renew, renew_owned};
 use crate::inject::netns::target::NetnsTarget;
@@ -23,7 +23,7 @@ use crate::inject::read::active::{ActiveFault, overlap_note};
 use crate::inject::read::counters::{BothHits, Packets};
 use crate::inject::read::survey::{Survey, complete, counted};
 use crate::inject::read::tables::search;
-use crate::inject::scope;
+use crate::inject::scope::record_open_sockets;
 use crate::inject::slow::{Dropped, RunningLine, late_devices};
 use crate::inject::transaction::{conflicts, own, undo};
 use crate::linux::netlink::nft::Nft;
@@ -153,7 +153,7 @@ impl LocalFault {
         let mut outcome = Outcome { packets, dropped: self.dropped(), ..Outcome::default() };
         for part in self.active_parts().flat_map(LocalPart::with_companions) {
             outcome.early_ends.extend(part.find_defect()?.into_iter().chain(part.lapse()));
-            outcome.add(scope::read_evidence(&part.plan));
+            outcome.add(scope::read(&part.plan));
         }
         Ok(outcome)
     }
@@ -162,7 +162,7 @@ impl LocalFault {
     pub(in crate::inject) fn heal(&self) -> (Outcome, Vec<Error>) {
         self.lines().for_each(RunningLine::release);
         let (mut outcome, mut errors) = (Outcome { dropped: self.dropped(), ..Outcome::default() }, Vec::new());
-        self.active_parts().for_each(|part| outcome.add(scope::read_evidence(&part.plan)));
+        self.active_parts().for_each(|part| outcome.add(scope::read(&part.plan)));
         let companions: Vec<_> = self.active_parts().flat_map(|part| part.with_companions().skip(1)).collect();
         for parts in [companions, self.active_parts().collect()] {
             let defects: Vec<_> = parts.iter().map(|part| part.find_defect()).collect();
@@ -264,7 +264,7 @@ impl LocalPart {
 
     fn record_open_sockets(&self) -> Result<()> {
         let FaultPlan { place, fault, rules, program: Some(program), .. } = &self.plan else { return Ok(()) };
-        scope::record_open_sockets(&place.ns, &self.nft, program, fault, rules).with_context(|| in_place(&place.label))
+        record_open_sockets(&place.ns, &self.nft, program, fault, rules).with_context(|| in_place(&place.label))
     }
 
     fn commit_companions(&mut self) -> Result<()> {

@@ -6,7 +6,7 @@
 use anyhow::{Context, Result};
 
 use super::super::plan::FaultPlan;
-use super::super::transaction::{RACE_TIMEOUT, retry_on_race};
+use super::super::transaction::{RACE_TIMEOUT, restore, retry_on_race};
 use crate::fault::{Name, NetnsFacts, in_place};
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::facts;
@@ -31,7 +31,7 @@ pub(in crate::inject) fn undo(plan: &FaultPlan, nft: &Nft, replaced: &[ActiveFau
         // A plan without rules has no facts.
         let (ns, facts) = (&plan.place.ns, facts::read(&plan.place.ns, Some(nft))?);
         let facts = NetnsFacts { support: plan.facts.support, holder: plan.facts.holder, ..facts };
-        restored.extend(facts::restored(ns, old, &facts)?.map(|old| old.rules));
+        restored.extend(restore::restored(ns, old, &facts)?.map(|old| old.rules));
     }
     swap(plan, nft, |existing| existing.is(&plan.fault), &Vec::from_iter(&restored)).map(drop)
 }

@@ -2,3 +2,4 @@
 
 pub(super) mod escape;
 pub(super) mod read_back;
+pub(super) mod scope;

@@ -8,11 +8,9 @@ use anyhow::{Context, Result};
 use ipnet::IpNet;
 use nix::errno::Errno;
 
-use super::active::ActiveFault;
 use super::tables::Tables;
-use crate::fault::{BridgeReject, DelayLine, Device, Fault, NetnsFacts, ResolvedPeer, is_single};
-use crate::inject::netns::{except, machine, processes};
-use crate::inject::scope::Program;
+use crate::fault::{BridgeReject, DelayLine, Device, NetnsFacts, ResolvedPeer, is_single};
+use crate::inject::netns::processes;
 use crate::linux::net::distance;
 use crate::linux::netlink::nat::NatRules;
 use crate::linux::netlink::nft::Nft;
@@ -22,7 +20,7 @@ use crate::linux::netlink::sockets;
 use crate::linux::netns::NetNs;
 use crate::linux::sysctl;
 use crate::nft::encode::Builder;
-use crate::nft::{Family, Ruleset, compile, reject_trial, write_trial};
+use crate::nft::{Family, reject_trial, write_trial};
 
 /// One more than the default of `net.core.somaxconn`, which caps every backlog.
 pub(crate) const DEFAULT_QUEUE: u32 = 4097;
@@ -183,33 +181,6 @@ pub(crate) fn ways(ns: &NetNs, peers: &[ResolvedPeer], forwards: bool, ping: boo
         }
     }
     Ok(ways)
-}
-
-/// A replaced fault that a rollback commits again.
-pub(in crate::inject) struct Restored {
-    pub(in crate::inject) fault: Fault,
-    pub(in crate::inject) rules: Ruleset,
-    pub(in crate::inject) program: Option<Program>,
-}
-
-/// Compiles a replaced fault again for a rollback. `facts` may be those of any fault in the namespace. Returns `None`
-/// if the fault was not active, if its scope's program has ended, or if it is a slow fault, whose delay line cannot be
-/// restored.
-pub(in crate::inject) fn restored(ns: &NetNs, old: &ActiveFault, facts: &NetnsFacts) -> Result<Option<Restored>> {
-    let Some(fault) = old.fault().filter(|fault| old.is_active() && !fault.kind.needs_holder()) else {
-        return Ok(None);
-    };
-    let program = fault.scope.as_ref().and_then(|scope| Program::enclose(&scope.program).ok());
-    if program.as_ref().map(|program| &program.scope) != fault.scope.as_ref() {
-        return Ok(None);
-    }
-    let here = ways(ns, &fault.peers, facts.forwards, false)?.here;
-    let processes = processes::restored_owner(ns, &fault, &here, &old.endpoints)?;
-    let mut facts = NetnsFacts { here, processes, has_companion: old.has_companion, ..facts.clone() };
-    facts.program = program.as_ref().map(Program::sockets_in_rules).unwrap_or_default();
-    machine::read_facts(ns, &fault, &mut facts, false)?;
-    facts.spared_neighbours = except::spared_neighbours(ns, &fault, &facts)?;
-    Ok(Some(Restored { rules: compile(&fault, &facts), fault, program }))
 }
 
 /// Returns a host address within the prefix.

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use anyhow::Result;
 
-use super::Program;
+use super::program::Program;
 use crate::fault::{Fault, Proto};
 use crate::inject::netns::processes::listening_at;
 use crate::linux::netlink::nft::Nft;

@@ -1,18 +1,18 @@
 //! The processes and cgroups of a scope.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashSet};
 use std::fs;
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::sweep;
+use super::descendants::with_descendants;
+use super::identity::{cgroup_name, process_id};
+use super::sweep::sweep;
 use crate::error::{Missing, Usage};
 use crate::fault::{ControlGroup, ProgramScope, ProgramSockets, ResolvedScope, in_place};
 use crate::inject::netns::target::NetnsTarget;
 use crate::linux::netns::NetNs;
-use crate::linux::process::cgroup::scope::{LockedCgroup, PREFIX, may_move};
+use crate::linux::process::cgroup::scope::{LockedCgroup, may_move};
 use crate::linux::process::cgroup::{self, Cgroup};
 use crate::linux::process::{self, Stat, socket_tags};
 
@@ -37,31 +37,33 @@ impl Program {
     /// Finds the program without changing anything. Its cgroup may not exist yet.
     pub(in crate::inject) fn find(scope: &ProgramScope) -> Result<Self> {
         let root = Cgroup::root().ok_or_else(|| Missing("--scope needs cgroup v2, which is not mounted".into()))?;
-        let (id, cgroup) = match scope {
+        let resolved = |id| ResolvedScope { program: scope.clone(), id };
+        let (scope, cgroup) = match scope {
             ProgramScope::Command(pid) | ProgramScope::Pid(pid) => {
                 let id =
                     process_id(*pid).ok_or_else(|| Usage(format!("--scope {}: no such process", scope.option())))?;
-                (id, cgroup_for(&root, *pid, &cgroup_name(*pid, scope, id))?)
+                (resolved(id), cgroup_for(&root, *pid, &resolved(id))?)
             }
             ProgramScope::Unit(unit) => {
                 let cgroup = cgroup::of_unit(&root, unit)?;
-                (cgroup.id().with_context(|| format!("unit {unit} has stopped"))?, cgroup)
+                (resolved(cgroup.id().with_context(|| format!("unit {unit} has stopped"))?), cgroup)
             }
         };
-        let (scope, cgroups) = (ResolvedScope { program: scope.clone(), id }, [cgroup].into());
+        let cgroups = [cgroup].into();
         Ok(Self { scope, root, cgroups, locks: Vec::new(), tags: BTreeSet::new(), notes: Vec::new() })
     }
 
     /// Gives the program its own cgroups. A unit already has one, and that of a command starts empty.
     pub(crate) fn enclose(scope: &ProgramScope) -> Result<Self> {
         let mut program = Self::find(scope)?;
-        let Some((pid, name)) = program.scope.owner() else { return Ok(program) };
+        let (&ProgramScope::Command(pid) | &ProgramScope::Pid(pid)) = scope else { return Ok(program) };
         ensure!(may_move(pid), Missing(format!("{} belongs to another user; use sudo", scope.subject())));
         if pid == 1 && Stat::of(pid).is_some_and(|stat| stat.name == "systemd") {
             bail!(Usage("--scope pid:1 is the whole host; omit --scope".into()));
         }
         program.notes.extend(cgroup::path_of(pid).and_then(|path| limits_note(&program.root.descendant(&path)?)));
-        let existing = program.root.descendants().into_iter().filter(|cgroup| cgroup.name() == name);
+        let name = cgroup_name(&program.scope);
+        let existing = program.root.descendants().into_iter().filter(|cgroup| Some(cgroup.name()) == name.as_deref());
         for cgroup in existing.chain(program.cgroups.clone()) {
             program.lock(cgroup)?;
         }
@@ -81,14 +83,12 @@ impl Program {
 
     /// Moves a process into a cgroup of the scope, unless it is in one. Its later descendants inherit the cgroup.
     pub(crate) fn add(&mut self, pid: u32) -> Result<()> {
-        let (_, name) = self.scope.owner().context("a unit's processes cannot be changed")?;
-        let is_inside = || cgroup::path_of(pid).is_none_or(|path| path.iter().any(|part| *part == *name));
-        ensure!(may_move(pid) || is_inside(), Missing(format!("process {pid} belongs to another user; use sudo")));
-        let locked = match cgroup_for(&self.root, pid, &name) {
-            Err(_) if Stat::of(pid).is_none() => return Ok(()),
-            cgroup => self.lock(cgroup?)?,
-        };
-        if is_inside() { Ok(()) } else { locked.add(pid) }
+        let (is_movable, cgroup) = (may_move(pid), cgroup_for(&self.root, pid, &self.scope));
+        if Stat::of(pid).is_none() {
+            return Ok(());
+        }
+        ensure!(is_movable, Missing(format!("process {pid} belongs to another user; use sudo")));
+        self.lock(cgroup?)?.add(pid)
     }
 
     fn lock(&mut self, cgroup: Cgroup) -> Result<&LockedCgroup> {
@@ -183,52 +183,12 @@ impl Drop for Program {
     }
 }
 
-impl ResolvedScope {
-    /// The process that the scope is named after, and the name of its cgroups. `None` for a unit.
-    pub(super) fn owner(&self) -> Option<(u32, String)> {
-        let (ProgramScope::Command(pid) | ProgramScope::Pid(pid)) = self.program else { return None };
-        Some((pid, cgroup_name(pid, &self.program, self.id)))
-    }
-}
-
-fn cgroup_name(pid: u32, scope: &ProgramScope, id: u64) -> String {
-    let kind = if let ProgramScope::Command(_) = scope { "command" } else { "pid" };
-    format!("{PREFIX}{kind}-{pid}-{id:x}")
-}
-
-/// Distinguishes a running process from all that have had its PID, in any PID namespace. The low bits differ between
-/// the processes of one namespace.
-pub(super) fn process_id(pid: u32) -> Option<u64> {
-    let started = Stat::of(pid).filter(|stat| !stat.has_exited())?.started;
-    let namespace = fs::metadata("/proc/self/ns/pid").ok()?.ino();
-    Some((started << 24 | u64::from(pid)) ^ namespace << 32)
-}
-
-/// The cgroup with this name that contains the process, or else the one to create for it.
-fn cgroup_for(root: &Cgroup, pid: u32, name: &str) -> Result<Cgroup> {
+/// The scope's cgroup that contains the process, or else the one to create for it.
+fn cgroup_for(root: &Cgroup, pid: u32, scope: &ResolvedScope) -> Result<Cgroup> {
+    let name = cgroup_name(scope).context("a unit's processes cannot be moved")?;
     let current = cgroup::path_of(pid).and_then(|path| root.descendant(&path));
     let current = current.ok_or_else(|| Missing(format!("the cgroup of process {pid} is not mounted here")))?;
     Ok(current.ancestors().find(|ancestor| ancestor.name() == name).unwrap_or_else(|| current.child(name)))
-}
-
-/// The process first. playdead's sessions are left out, so that their health checks neither fail nor count as hits.
-fn with_descendants(pid: u32) -> Vec<u32> {
-    let mut children = HashMap::<_, Vec<_>>::new();
-    for (child, stat) in process::all().filter_map(|pid| Some((pid, Stat::of(pid)?))) {
-        children.entry(stat.parent).or_default().extend((!stat.has_exited()).then_some(child));
-    }
-    let (mut found, mut next) = (vec![pid], 0);
-    while let Some(parent) = found.get(next) {
-        found.extend(children.remove(parent).into_iter().flatten().filter(|child| !is_session(*child)));
-        next += 1;
-    }
-    found
-}
-
-fn is_session(pid: u32) -> bool {
-    let line = String::from_utf8_lossy(&process::read(pid, "cmdline").unwrap_or_default()).into_owned();
-    let arguments: Vec<_> = line.split('\0').collect();
-    arguments.windows(2).any(|pair| Path::new(pair[0]).ends_with("playdead") && pair[1] == "session")
 }
 
 /// A cgroup beneath one with processes cannot have controllers, and so has no files that show the limits.

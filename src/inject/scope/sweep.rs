@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::time::Instant;
 
+use super::identity::cgroup_name;
 use crate::inject::netns::target::everywhere;
 use crate::inject::read::survey::{READ_TIMEOUT, Survey, complete, faults_of};
 use crate::inject::read::tables::search;
@@ -37,5 +38,5 @@ fn needed_without_holder() -> Option<HashSet<String>> {
     let read = |_: &_, nft: &_| complete(nft, search(nft, |fault| fault.owner.is_none())?);
     let found = Survey::by(everywhere().ok()?, true, || Instant::now() + READ_TIMEOUT, read).check().ok()?;
     let unexpired = faults_of(&found).filter(|(_, fault)| !fault.has_expired());
-    Some(unexpired.filter_map(|(_, fault)| Some(fault.scope.as_ref()?.owner()?.1)).collect())
+    Some(unexpired.filter_map(|(_, fault)| cgroup_name(fault.scope.as_ref()?)).collect())
 }

@@ -1,6 +1,7 @@
 //! Builds the transactions that inject a fault into one namespace and roll it back.
 
 pub(super) mod naming;
+pub(super) mod restore;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -11,10 +12,8 @@ use ipnet::IpNet;
 
 use super::plan::FaultPlan;
 use super::read::active::ActiveFault;
-use super::read::facts::{self, Restored};
 use super::read::survey::{complete, expired};
 use super::read::tables::Tables;
-use super::scope::record_open_sockets;
 use crate::fault::{Fault, Lifetime, Name, ResolvedPeer, in_place, meet};
 use crate::linux::netlink::nft::{Nft, is_race};
 use crate::linux::process::table_owner;
@@ -170,7 +169,7 @@ pub(crate) fn undo(plan: &FaultPlan, nft: &Nft, replaced: &[ActiveFault]) -> Res
         let Some(existing) = own(plan, nft)? else { return Ok(()) };
         existing.families.iter().for_each(|family| batch.delete_table(*family, &existing.name.table()));
         let ns = &plan.place.ns;
-        let restored = replaced.iter().filter_map(|old| facts::restored(ns, old, &plan.facts).transpose());
+        let restored = replaced.iter().filter_map(|old| restore::restored(ns, old, &plan.facts).transpose());
         let restored = restored.collect::<Result<Vec<_>>>()?;
         for old in &restored {
             batch.add(&old.rules);
@@ -179,8 +178,6 @@ pub(crate) fn undo(plan: &FaultPlan, nft: &Nft, replaced: &[ActiveFault]) -> Res
             Err(error) if is_race(&error) && Instant::now() < deadline => continue,
             done => done.with_context(|| in_place(&plan.place.label))?,
         }
-        return restored.iter().try_for_each(|Restored { fault, rules, program }| {
-            program.as_ref().map_or(Ok(()), |program| record_open_sockets(ns, nft, program, fault, rules))
-        });
+        return restored.iter().try_for_each(|old| old.complete(ns, nft));
     }
 }

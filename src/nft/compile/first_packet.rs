@@ -60,8 +60,7 @@ impl Compiler<'_> {
     }
 
     fn defers_first_packet(&self) -> bool {
-        let facts = self.facts;
-        self.fault.kind == Failure::DeadHost && facts.is_nat_router() && facts.has_egress_for(self.fault)
+        self.fault.kind == Failure::DeadHost && self.facts.is_nat_router() && self.has_egress_hook()
     }
 }
 

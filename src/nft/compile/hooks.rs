@@ -259,7 +259,7 @@ impl Compiler<'_> {
     fn uses_egress(&self) -> bool {
         // A NAT router must apply loss before SNAT, and the egress hook cannot tell which packets were forwarded.
         let is_lossy_nat_router = self.is_lossy() && self.facts.translates && self.facts.forwards;
-        self.facts.has_egress_for(self.fault) && !is_lossy_nat_router
+        self.has_egress_hook() && !is_lossy_nat_router
     }
 
     pub(super) fn netdev(&self) -> Option<Table> {

@@ -50,8 +50,8 @@ use super::value::{
     Chain, Dynamic, Family, GATE_SET, Hook, Order, Per, Rate, Rule, Ruleset, Set, Stmt, Table, Update, Verdict,
 };
 use crate::fault::{
-    Bounds, BridgeReject, Connections, Device, Fault, Field, Kind as Failure, Lifetime, LossScope, Meta, NetnsFacts,
-    OpenConnections, Proto,
+    Bounds, BridgeReject, Connections, Device, Fault, Feature, Field, Kind as Failure, Lifetime, LossScope, Meta,
+    NetnsFacts, OpenConnections, Proto,
 };
 
 /// The mark of the segments that playdead forges on behalf of a dead process ("play").
@@ -317,6 +317,11 @@ impl Compiler<'_> {
     /// Whether playdead forges segments on behalf of the peers and their clients, to close connections.
     fn speaks_for_others(&self) -> bool {
         self.ends_open() || self.fault.kind == Failure::Rebooted
+    }
+
+    /// Whether the fault may use the egress hook, which cannot tell which program has sent a packet.
+    fn has_egress_hook(&self) -> bool {
+        self.facts.support.has(Feature::Egress) && self.fault.scope.is_none()
     }
 
     fn is_lossy(&self) -> bool {

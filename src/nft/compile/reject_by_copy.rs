@@ -82,7 +82,7 @@ impl Compiler<'_> {
     /// playdead reads the answers to its sequence number probes on lo. Without the egress hook, a local peer's answer
     /// gets there with its destination overwritten, so an unchanged copy is sent as well.
     pub(super) fn copies_answers(&self) -> bool {
-        self.refuses() && self.speaks_for_others() && !self.facts.has_egress_for(self.fault)
+        self.refuses() && self.speaks_for_others() && !self.has_egress_hook()
     }
 
     /// Selects a packet for [`copies`](Self::copies). Any fault's table may make the copy, so faults that send it to

@@ -14,7 +14,7 @@ use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use nix::unistd::Uid;
 
-use super::Cgroup;
+use super::{Cgroup, path_of};
 use crate::error::Missing;
 use crate::linux::process::child::poll_until;
 use crate::linux::process::{self, socket_tags};
@@ -98,11 +98,14 @@ impl LockedCgroup {
         Ok(Self { cgroup: cgroup.clone(), _lock: lock, _turn: None })
     }
 
-    /// Moves a process into the cgroup, unless it has exited.
+    /// Moves a process into the cgroup, unless it has exited or is already in or beneath it.
     ///
     /// # Errors
     /// [`Missing`] if the process may not be moved.
     pub fn add(&self, pid: u32) -> Result<()> {
+        if path_of(pid).is_some_and(|path| self.cgroup.descendant(&path).is_some()) {
+            return Ok(());
+        }
         let directory = self.cgroup.directory().display();
         let explain = |error| Missing(format!("cannot move process {pid} to the cgroup {directory}: {error}"));
         Ok(move_process(pid, &self.cgroup).map_err(explain)?)

@@ -92,7 +92,7 @@ pub(super) fn judge(trace: &Trace, fault: &FaultHistory, pace: Pace, limits: Lim
         successes,
         errors,
         packets: Some(fault.outcome.packets.unwrap_or_default().into()),
-        contacted: fault.outcome.contacted.clone(),
+        contacted: fault.outcome.contacted.as_ref().map(|contacts| serde_json::json!(contacts)),
     }
 }
 

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 
-use super::program::process_id;
 use crate::fault::{Contact, Name, ProgramScope, ResolvedScope};
 use crate::inject::outcome::{Cause, Outcome};
 use crate::inject::plan::FaultPlan;
 use crate::inject::read::survey::elements;
+use crate::inject::scope::{cgroup_name, process_id};
 use crate::linux::netlink::nft::Nft;
 use crate::linux::process::cgroup::{self, Cgroup};
 use crate::nft::encode::{parse_counter, request_counters};
@@ -50,8 +50,8 @@ fn untracked(nft: &Nft, name: &Name) -> Result<u64> {
 pub(crate) fn find_escape(scope: &ResolvedScope) -> Option<String> {
     match &scope.program {
         ProgramScope::Command(_) => None,
-        ProgramScope::Pid(_) => {
-            let (pid, name) = scope.owner()?;
+        &ProgramScope::Pid(pid) => {
+            let name = cgroup_name(scope)?;
             let is_outside = cgroup::path_of(pid)?.iter().all(|part| *part != *name);
             (is_outside && process_id(pid) == Some(scope.id)).then(|| format!("process {pid} moved to another cgroup"))
         }

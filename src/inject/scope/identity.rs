@@ -1,0 +1,25 @@
+//! Names that tie a scope to one run of its program.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+
+use crate::fault::{ProgramScope, ResolvedScope};
+use crate::linux::process::Stat;
+use crate::linux::process::cgroup::scope::PREFIX;
+
+/// The name of the scope's cgroups. `None` for a unit, which has its own.
+pub(in crate::inject) fn cgroup_name(ResolvedScope { program, id }: &ResolvedScope) -> Option<String> {
+    match program {
+        ProgramScope::Command(pid) => Some(format!("{PREFIX}command-{pid}-{id:x}")),
+        ProgramScope::Pid(pid) => Some(format!("{PREFIX}pid-{pid}-{id:x}")),
+        ProgramScope::Unit(_) => None,
+    }
+}
+
+/// Distinguishes a running process from all that have had its PID, in any PID namespace. The low bits differ between
+/// the processes of one namespace.
+pub(in crate::inject) fn process_id(pid: u32) -> Option<u64> {
+    let started = Stat::of(pid).filter(|stat| !stat.has_exited())?.started;
+    let namespace = fs::metadata("/proc/self/ns/pid").ok()?.ino();
+    Some((started << 24 | u64::from(pid)) ^ namespace << 32)
+}

@@ -1,0 +1,46 @@
+//! Rebuilds a replaced fault from what the kernel knew about it.
+
+use anyhow::Result;
+
+use crate::fault::{Fault, NetnsFacts};
+use crate::inject::netns::{except, machine, processes};
+use crate::inject::read::active::ActiveFault;
+use crate::inject::read::facts;
+use crate::inject::scope::{Program, record_open_sockets};
+use crate::linux::netlink::nft::Nft;
+use crate::linux::netns::NetNs;
+use crate::nft::{Ruleset, compile};
+
+/// A replaced fault that a rollback commits again.
+pub(in crate::inject) struct Restored {
+    fault: Fault,
+    pub(in crate::inject) rules: Ruleset,
+    program: Option<Program>,
+}
+
+impl Restored {
+    /// Call this after committing the rules.
+    pub(super) fn complete(&self, ns: &NetNs, nft: &Nft) -> Result<()> {
+        self.program.as_ref().map_or(Ok(()), |program| record_open_sockets(ns, nft, program, &self.fault, &self.rules))
+    }
+}
+
+/// Compiles a replaced fault again for a rollback. `facts` may be those of any fault in the namespace. Returns `None`
+/// if the fault was not active, if its scope's program has ended, or if it is a slow fault, whose delay line cannot be
+/// restored.
+pub(in crate::inject) fn restored(ns: &NetNs, old: &ActiveFault, facts: &NetnsFacts) -> Result<Option<Restored>> {
+    let Some(fault) = old.fault().filter(|fault| old.is_active() && !fault.kind.needs_holder()) else {
+        return Ok(None);
+    };
+    let program = fault.scope.as_ref().and_then(|scope| Program::enclose(&scope.program).ok());
+    if program.as_ref().map(|program| &program.scope) != fault.scope.as_ref() {
+        return Ok(None);
+    }
+    let here = facts::ways(ns, &fault.peers, facts.forwards, false)?.here;
+    let processes = processes::restored_owner(ns, &fault, &here, &old.endpoints)?;
+    let mut facts = NetnsFacts { here, processes, has_companion: old.has_companion, ..facts.clone() };
+    facts.program = program.as_ref().map(Program::sockets_in_rules).unwrap_or_default();
+    machine::read_facts(ns, &fault, &mut facts, false)?;
+    facts.spared_neighbours = except::spared_neighbours(ns, &fault, &facts)?;
+    Ok(Some(Restored { rules: compile(&fault, &facts), fault, program }))
+}

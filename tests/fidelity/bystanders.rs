@@ -23,7 +23,7 @@ use crate::record::{Record, Seen};
 
 /// A port outside the range of [`Probe::ports`].
 const OTHER_PORT: u16 = 2400;
-const TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Bystander {
@@ -33,16 +33,21 @@ pub(crate) enum Bystander {
     Port,
     /// A program on the peer's host that connects to one of the peer's ports on another host.
     Program,
+    /// A second client of the peer, outside the scope of the fault. [`crate::scoped`] runs it.
+    Client,
 }
 
 impl Bystander {
-    pub(crate) const ALL: [Self; 3] = [Self::Server, Self::Port, Self::Program];
+    pub(crate) const ALL: [Self; 4] = [Self::Server, Self::Port, Self::Program, Self::Client];
+    /// Those of the rows without a scope.
+    pub(crate) const UNSCOPED: [Self; 3] = [Self::Server, Self::Port, Self::Program];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Server => "other-server",
             Self::Port => "other-port",
             Self::Program => "other-program",
+            Self::Client => "other-client",
         }
     }
 }
@@ -58,7 +63,7 @@ pub(crate) enum Host {
 impl Host {
     /// Asserts that the real failure had this effect. Otherwise bystanders that never work would compare as equal.
     pub(crate) fn assert_effect(self, row: &str, real: &Record) {
-        for bystander in Bystander::ALL {
+        for bystander in Bystander::UNSCOPED {
             let expected = match (bystander, self) {
                 (Bystander::Server, _) | (_, Self::Reachable) => Works::BOTH,
                 (_, Self::Unreachable) => Works { open: false, new: false },
@@ -152,7 +157,7 @@ impl Bystanders {
 }
 
 /// A port that the peer listens on.
-fn shared_port() -> u16 {
+pub(crate) fn shared_port() -> u16 {
     Probe::Connect.port()
 }
 

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::bystanders::Bystander;
 use crate::compare::Difference;
 use crate::failures::{self, Failure};
+use crate::level::Level;
 use crate::places::{Family, Location, Vantage};
 use crate::probes::Probe;
 
@@ -40,10 +41,9 @@ impl Cell {
         [failure, location.name(), vantage.name(), family.name(), check.name()].join("/")
     }
 
-    /// Every cell that there is.
-    pub(crate) fn all() -> impl Iterator<Item = Self> {
-        failures::ALL
-            .iter()
+    /// Every cell at this level.
+    pub(crate) fn all(level: Level) -> impl Iterator<Item = Self> {
+        failures::at(level)
             .flat_map(|failure| failure.locations.iter().flat_map(move |location| Self::of(failure, *location)))
     }
 

@@ -33,9 +33,11 @@ const KEY: &str = "Each cell shows identical probes / all probes. Identical mean
                    packets, and the same timing within the test's tolerance.";
 const BYSTANDERS: &str = "Bystanders must work or fail as after the real failure: another server on the same port, another \
                           port on the peer's host, and another program there that connects to the same port elsewhere.";
+const SCOPED: &str = "In a scoped row, only one client must see the failure. Another client of the same server must not notice the fault.";
 
 pub(crate) fn picture(found: &Found) -> Document {
-    let (columns, below) = (columns(), HEAD + rows().len() * CELL.1);
+    let (columns, rows) = (columns(found.level), rows(found.level));
+    let below = HEAD + rows.len() * CELL.1;
     let (width, height) = (x_of(&columns, columns.len()) + MARGIN, below + 76);
     let title = if found.level == Level::Full { TITLE } else { FALLBACK_TITLE };
     let mut document = Document::new()
@@ -48,7 +50,10 @@ pub(crate) fn picture(found: &Found) -> Document {
         .add(text((MARGIN, 77), "start", KEY))
         .add(text((MARGIN, 96), "start", BYSTANDERS))
         .add(heads(&columns));
-    for (number, failure) in rows().into_iter().enumerate() {
+    if rows.iter().any(|failure| failure.is_scoped) {
+        document = document.add(text((MARGIN, 115), "start", SCOPED));
+    }
+    for (number, failure) in rows.into_iter().enumerate() {
         document = document.add(row(found, &columns, HEAD + number * CELL.1, failure));
     }
     document.add(legend(below + 14)).add(text((MARGIN, below + 60), "start", &found.summary()))
@@ -111,11 +116,12 @@ fn heading(columns: &[Column], line: usize, caption: &str) -> Group {
 fn command(failure: &Failure) -> String {
     let rest = match failure {
         Failure { mend: Some(_), .. } => ", then playdead heal".to_owned(),
-        Failure { name: "killed-filtered", .. } => ", then kill -9".to_owned(),
+        Failure { name: "killed-filtered" | "scoped-killed-filtered", .. } => ", then kill -9".to_owned(),
         Failure { elsewhere: "", .. } => String::new(),
         Failure { elsewhere, .. } => format!(" [{}]", elsewhere.trim()),
     };
-    format!("playdead {}{rest}", failure.command.replace("PORTS", "HOST:PORT"))
+    let scope = if failure.is_scoped { " --scope pid:N" } else { "" };
+    format!("playdead {}{scope}{rest}", failure.command.replace("PORTS", "HOST:PORT"))
 }
 
 fn command_text(y: usize, content: &str) -> Text {

@@ -37,6 +37,8 @@ pub(crate) struct Failure {
     pub(crate) probes: &'static [Probe],
     /// What becomes of the peer's host. `None` leaves out the bystanders.
     pub(crate) host: Option<Host>,
+    /// Whether the fault is limited to the process that runs the probes. Its bystander is [`Bystander::Client`].
+    pub(crate) is_scoped: bool,
     /// How long is looked.
     pub(crate) timeout: Duration,
     /// How the network is, before anything is opened.
@@ -68,7 +70,8 @@ impl Failure {
     }
 
     pub(crate) fn checks(&self) -> impl Iterator<Item = Check> {
-        let bystanders = self.host.into_iter().flat_map(|_| Bystander::ALL);
+        let bystanders = self.host.into_iter().flat_map(|_| Bystander::UNSCOPED);
+        let bystanders = bystanders.chain(self.is_scoped.then_some(Bystander::Client));
         self.probes.iter().copied().map(Check::Probe).chain(bystanders.map(Check::Bystander))
     }
 
@@ -76,7 +79,7 @@ impl Failure {
         self.probes.iter().any(|probe| probe.needs_etcd())
     }
 
-    /// playdead's arguments for a peer there.
+    /// playdead's arguments for a peer there, without the scope.
     pub(crate) fn line(&self, location: Location, vantage: Vantage) -> String {
         let [v4, v6] = Family::ALL.map(|family| location.address_at(vantage, family));
         let ports = Probe::ports();
@@ -96,7 +99,8 @@ impl Failure {
     /// Lets playdead do it.
     pub(crate) fn simulate(&self, rig: &mut Rig, vantage: Vantage, level: Level) {
         let elsewhere = if vantage.at() == rig.peer_at() { "" } else { self.elsewhere };
-        level.playdead(rig, vantage, &(self.line(rig.location, vantage) + elsewhere));
+        let scope = rig.clients.as_ref().map(|clients| format!(" --scope pid:{}", clients.first.pid()));
+        level.playdead(rig, vantage, &(self.line(rig.location, vantage) + elsewhere + &scope.unwrap_or_default()));
         (self.beside)(rig);
     }
 }
@@ -148,6 +152,17 @@ fn quiet(rig: &mut Rig) {
         "table inet quiet { chain out { type filter hook output priority 0; \
          icmp type destination-unreachable drop; icmpv6 type destination-unreachable drop; }; }",
     );
+}
+
+fn quiet_if_routed(rig: &mut Rig) {
+    if rig.location.has_router() {
+        quiet(rig);
+    }
+}
+
+/// The probes would use up the rate limit for the ICMP errors that the second client must receive.
+fn unlimited_errors(rig: &mut Rig) {
+    rig.segment.unlimited_errors();
 }
 
 /// A quiet router that also replaces the client's address with its own.
@@ -251,6 +266,7 @@ const UNPLUGGED: Failure = Failure {
     has_client_switch: false,
     probes: Probe::PLAIN,
     host: Some(Host::Unreachable),
+    is_scoped: false,
     timeout: KERNEL_TIMERS,
     prepare: nothing,
     before: nothing,
@@ -404,6 +420,16 @@ const fn by_etcd(failure: Failure) -> Failure {
     Failure { probes: Probe::ETCD, host: None, timeout: ETCD_KEEPALIVE, locations: first, fast: false, ..failure }
 }
 
+/// The same failure for only one of two clients. A scoped fault must be injected in the client's namespace.
+const fn scoped(name: &'static str, what: &'static str, failure: Failure) -> Failure {
+    Failure { name, what, is_scoped: true, vantages: &[Vantage::Client], host: None, fast: false, ..failure }
+}
+
+/// The failures that playdead can simulate at this level. A scope needs the cgroup match.
+pub(crate) fn at(level: Level) -> impl Iterator<Item = &'static Failure> {
+    ALL.iter().filter(move |failure| level == Level::Full || !failure.is_scoped)
+}
+
 /// Every failure.
 pub(crate) const ALL: &[Failure] = &[
     UNPLUGGED,
@@ -458,4 +484,17 @@ pub(crate) const ALL: &[Failure] = &[
     by_etcd(REBOOTED),
     HEALED,
     by_etcd(HEALED),
+    scoped(
+        "scoped-unplugged",
+        "Scoped: unplugged, MAC address cached, no ICMP errors",
+        Failure { locations: REBOOTED.locations, prepare: quiet_if_routed, ..UNPLUGGED },
+    ),
+    scoped("scoped-killed", "Scoped: process killed", KILLED),
+    scoped(
+        "scoped-killed-filtered",
+        "Scoped: process killed behind a firewall",
+        Failure { prepare: unlimited_errors, ..FILTERED },
+    ),
+    scoped("scoped-stopped", "Scoped: process stopped", STOPPED),
+    scoped("scoped-rebooted", "Scoped: rebooted", REBOOTED),
 ];

@@ -22,6 +22,7 @@ mod probes;
 mod record;
 mod report;
 mod row;
+mod scoped;
 mod wire;
 
 use std::process::ExitCode;
@@ -41,6 +42,15 @@ const SCOPE: &str = "PLAYDEAD_FIDELITY";
 const ROWS_AT_ONCE: usize = 4;
 /// The rows that the quick run also checks with the fallback.
 const QUICK_FALLBACK_ROWS: [&str; 3] = ["unplugged-segment", "killed-segment", "killed-filtered-segment"];
+/// The scoped rows of the quick run: each kind once, and `dead-process` also on localhost.
+const QUICK_SCOPED_ROWS: [&str; 6] = [
+    "scoped-unplugged-segment",
+    "scoped-killed-routed",
+    "scoped-killed-loopback",
+    "scoped-killed-filtered-segment",
+    "scoped-stopped-loopback",
+    "scoped-rebooted-translated",
+];
 
 fn main() -> ExitCode {
     if let Ok(role) = std::env::var(peer::ROLE) {
@@ -60,7 +70,7 @@ fn main() -> ExitCode {
         trials.push(Trial::test("mutations", || check_all(mutation::ALL, Mutation::check)));
     }
     trials.push(Trial::test("named-differences-are-about-cells", || {
-        let cells: Vec<_> = cell::Cell::all().map(|cell| cell.name()).collect();
+        let cells: Vec<_> = cell::Cell::all(Level::Full).map(|cell| cell.name()).collect();
         known::check(&cells).map_err(Into::into)
     }));
     libtest_mimic::run(&arguments, trials).exit_code()
@@ -68,9 +78,12 @@ fn main() -> ExitCode {
 
 fn quick_rows(level: Level) -> Trial {
     let at = |level| move |(failure, location)| (failure, location, level);
-    let mut quick: Vec<_> = rows().filter(|(failure, _)| failure.fast).map(at(level)).collect();
+    let is_quick = |failure: &Failure, location| failure.fast || QUICK_SCOPED_ROWS.contains(&&*failure.row(location));
+    let mut quick: Vec<_> =
+        rows(level).filter(|(failure, location)| is_quick(failure, *location)).map(at(level)).collect();
     if level == Level::Full {
-        let fallback = rows().filter(|(failure, location)| QUICK_FALLBACK_ROWS.contains(&&*failure.row(*location)));
+        let fallback =
+            rows(Level::Fallback).filter(|(failure, location)| QUICK_FALLBACK_ROWS.contains(&&*failure.row(*location)));
         quick.extend(fallback.map(at(Level::Fallback)));
     }
     Trial::test("quick-rows", move || {
@@ -82,12 +95,12 @@ fn all_rows(level: Level) -> Vec<Trial> {
     let trial = |(failure, location): (&'static Failure, Location)| {
         Trial::test(failure.row(location), move || row::check(failure, location, level).map_err(Into::into))
     };
-    rows().map(trial).collect()
+    rows(level).map(trial).collect()
 }
 
 /// The longest rows come first.
-fn rows() -> impl Iterator<Item = (&'static Failure, Location)> {
-    let mut failures: Vec<_> = failures::ALL.iter().collect();
+fn rows(level: Level) -> impl Iterator<Item = (&'static Failure, Location)> {
+    let mut failures: Vec<_> = failures::at(level).collect();
     failures.sort_by_key(|failure| std::cmp::Reverse(failure.timeout));
     failures.into_iter().flat_map(|failure| failure.locations.iter().map(move |location| (failure, *location)))
 }

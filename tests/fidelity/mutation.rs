@@ -20,7 +20,7 @@ pub(crate) struct Mutation {
     /// The failure that is simulated, at its first location.
     failure: &'static str,
     vantage: Vantage,
-    /// More arguments for playdead.
+    /// More arguments for playdead. `SECOND` is the PID of a scoped row's second client. The row's scope is left out.
     arguments: &'static str,
     /// What becomes of the rules that it would write.
     change: fn(&str) -> String,
@@ -128,9 +128,35 @@ pub(crate) const ALL: &[Mutation] = &[
             (Family::V6, Check::Probe(Probe::Delivery), REQUESTS_ARRIVE),
         ],
     },
+    Mutation {
+        name: "scope-ignored",
+        failure: "scoped-killed",
+        vantage: Vantage::Client,
+        arguments: "",
+        change: str::to_owned,
+        red: &[
+            (Family::V4, Check::Bystander(Bystander::Client), SECOND_CLIENT_IS_REFUSED),
+            (Family::V6, Check::Bystander(Bystander::Client), SECOND_CLIENT_IS_REFUSED),
+        ],
+    },
+    Mutation {
+        name: "scope-misses-the-program",
+        failure: "scoped-killed",
+        vantage: Vantage::Client,
+        arguments: "--scope pid:SECOND",
+        change: str::to_owned,
+        red: &[
+            (Family::V4, Check::Probe(Probe::Idle), "outcome: silence instead of end of file"),
+            (Family::V6, Check::Probe(Probe::Idle), "outcome: silence instead of end of file"),
+            (Family::V4, Check::Probe(Probe::Connect), "outcome"),
+            (Family::V6, Check::Probe(Probe::Udp), "outcome"),
+        ],
+    },
 ];
 
 const BYSTANDER_IS_CUT: &str = "outcome: no connection works instead of both connections work";
+const SECOND_CLIENT_IS_REFUSED: &str = "outcome: open connection closed, new connection ConnectionRefused, \
+                                        open UDP socket ConnectionRefused, new UDP socket ConnectionRefused";
 const REQUESTS_ARRIVE: &str = r#"outcome: the server received ["TCP", "UDP"] instead of the server received []"#;
 
 /// What most people write first.
@@ -172,7 +198,10 @@ impl Mutation {
     }
 
     fn simulate(&self, failure: &Failure, rig: &mut Rig) {
-        let line = format!("{} {}", failure.line(rig.location, self.vantage), self.arguments);
+        let mut line = format!("{} {}", failure.line(rig.location, self.vantage), self.arguments);
+        if let Some(clients) = &rig.clients {
+            line = line.replace("SECOND", &clients.second.pid().to_string());
+        }
         let rules = rig.segment.playdead(self.vantage.at(), &format!("{line} --dry-run"));
         let broken = (self.change)(&rules);
         if broken == rules {

@@ -1,4 +1,4 @@
-//! The peer's processes: this program again as a server of every port or as a bystander, and a real etcd.
+//! Child processes: this program again as a server of every port, a bystander or a client, and a real etcd.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
@@ -15,8 +15,9 @@ use playdead::linux::netns::NetNs;
 use serde::{Deserialize, Serialize};
 use socket2::{Domain, Protocol, Socket, Type};
 
+use crate::places::Location;
 use crate::probes::Probe;
-use crate::{bystanders, delivery};
+use crate::{bystanders, delivery, scoped};
 
 /// Holds the [`Role`] of a child process, as JSON.
 pub(crate) const ROLE: &str = "PLAYDEAD_FIDELITY_PEER";
@@ -33,6 +34,10 @@ pub(crate) enum Role {
     Server,
     /// A bystander that listens on this port.
     Bystander(u16),
+    /// The client that runs the probes of a scoped row.
+    FirstClient(Location),
+    /// The client outside the scope.
+    SecondClient(Location),
 }
 
 /// A process in a namespace. Killed with SIGKILL when dropped.
@@ -76,7 +81,7 @@ impl Process {
         Self { child, pipes: None, data: Some(data) }
     }
 
-    fn pid(&self) -> Pid {
+    pub(crate) fn pid(&self) -> Pid {
         Pid::from_raw(self.child.id().cast_signed())
     }
 
@@ -109,6 +114,8 @@ pub(crate) fn run(role: &str) {
             answer_queries(delivery::was_received);
         }
         Role::Bystander(port) => answer_queries(bystanders::serve(port)),
+        Role::FirstClient(location) => answer_queries(scoped::first_client(&NetNs::current().unwrap(), location)),
+        Role::SecondClient(location) => answer_queries(scoped::second_client(location)),
     }
 }
 

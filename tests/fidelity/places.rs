@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr, TcpStream};
 
 use playdead::linux::netns::NetNs;
+use serde::{Deserialize, Serialize};
 use testkit::net::{At, Segment, ip};
 use testkit::tcp;
 
@@ -10,9 +11,10 @@ use crate::bystanders::Bystanders;
 use crate::failures::Failure;
 use crate::peer::{Process, Role};
 use crate::probes::Probe;
+use crate::scoped::Clients;
 
 /// Where the peer sits, seen from the client.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) enum Location {
     Segment,
     Routed,
@@ -75,6 +77,11 @@ impl Location {
         };
         address.parse().unwrap()
     }
+
+    /// A port of the peer in both families.
+    pub(crate) fn targets(self, port: u16) -> [SocketAddr; 2] {
+        Family::ALL.map(|family| SocketAddr::new(self.address(family), port))
+    }
 }
 
 /// Where rules are written.
@@ -109,7 +116,7 @@ impl Vantage {
 }
 
 /// The family of the peer's address.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) enum Family {
     V4,
     V6,
@@ -153,6 +160,8 @@ fn translate(segment: &Segment) {
 
 /// The namespaces of one run, and the peer's processes.
 pub(crate) struct Rig {
+    /// Only in a scoped row. Declared first, so that it is dropped while the namespaces exist.
+    pub(crate) clients: Option<Clients>,
     pub(crate) segment: Segment,
     pub(crate) location: Location,
     pub(crate) server: Option<Process>,
@@ -177,9 +186,11 @@ impl Rig {
             translate(&segment);
         }
         segment.syn_retries(1);
-        let mut rig = Self { segment, location, server: None, etcd: None, bystanders: None, kept: Vec::new() };
+        let mut rig =
+            Self { clients: None, segment, location, server: None, etcd: None, bystanders: None, kept: Vec::new() };
         rig.start(failure.needs_etcd());
         rig.bystanders = failure.host.map(|_| Bystanders::start(&rig));
+        rig.clients = failure.is_scoped.then(|| Clients::start(&rig));
         rig
     }
 
@@ -218,7 +229,7 @@ impl Rig {
 
     /// A port of the peer by both families.
     pub(crate) fn targets(&self, port: u16) -> [SocketAddr; 2] {
-        Family::ALL.map(|family| SocketAddr::new(self.location.address(family), port))
+        self.location.targets(port)
     }
 
     pub(crate) fn processes(&self) -> impl Iterator<Item = &Process> {

@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 
 use playdead::linux::netns::NetNs;
 use playdead::probe::{Keepalive, Observation, Options, Outcome, Probe as Library, Watch, What};
+use serde::{Deserialize, Serialize};
 
-use crate::places::{Family, Rig};
+use crate::places::{Family, Location, Rig};
 use crate::record::Seen;
 use crate::{delivery, etcd, pace};
 
@@ -25,7 +26,7 @@ fn keepalive() -> Keepalive {
 const PINGS_APART: Duration = Duration::from_millis(15);
 
 /// A way to look at the peer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) enum Probe {
     Connect,
     PollConnect,
@@ -119,30 +120,38 @@ impl Probe {
     /// Opens what must be open before the event.
     pub(crate) fn open<'a>(self, rig: &Rig, client: &'a NetNs, timeout: Duration) -> Open<'a> {
         let targets = rig.targets(self.port());
-        match (self, self.library()) {
-            (_, Some(probe)) => {
-                // What a stopped process leaves unread closes its window, after some 60 requests on Linux 6.1; what a
-                // hung one leaves is read (docs/fidelity.md).
-                let timeout = if probe == Library::Writing { timeout.saturating_sub(pace::longer()) } else { timeout };
-                let how = Options { timeout, probes: vec![probe], keepalive: keepalive(), ..Options::default() };
-                Open::Library(probe, Watch::open(client, &targets, &how).unwrap())
-            }
-            (Self::EtcdWatch, _) => {
+        match self {
+            Self::EtcdWatch => {
                 let watches = targets.map(|target| (Family::of(target.ip()), etcd::Watch::open(rig, target)));
                 Open::EtcdWatch(watches.into(), timeout)
             }
-            (Self::Delivery, _) => {
+            Self::Delivery => {
                 let senders =
                     targets.map(|target| (Family::of(target.ip()), delivery::Sender::open(rig, client, target)));
                 Open::Delivery(senders.into(), timeout)
             }
-            _ => {
-                let open = if self == Self::Opened { opened_by_peer } else { open_unread };
-                Open::Plain(targets.map(|target| (Family::of(target.ip()), open(client, target))).into(), timeout)
-            }
+            _ => self.open_plain(rig.location, client, timeout),
         }
     }
+
+    /// The same for one of [`Self::PLAIN`], which needs no rig.
+    pub(crate) fn open_plain(self, location: Location, client: &NetNs, timeout: Duration) -> Open<'_> {
+        assert!(Self::PLAIN.contains(&self), "{} needs a rig", self.name());
+        let targets = location.targets(self.port());
+        if let Some(probe) = self.library() {
+            // What a stopped process leaves unread closes its window, after some 60 requests on Linux 6.1; what a
+            // hung one leaves is read (docs/fidelity.md).
+            let timeout = if probe == Library::Writing { timeout.saturating_sub(pace::longer()) } else { timeout };
+            let how = Options { timeout, probes: vec![probe], keepalive: keepalive(), ..Options::default() };
+            return Open::Library(probe, Watch::open(client, &targets, &how).unwrap());
+        }
+        let open = if self == Self::Opened { opened_by_peer } else { open_unread };
+        Open::Plain(targets.map(|target| (Family::of(target.ip()), open(client, target))).into(), timeout)
+    }
 }
+
+/// What each probe saw in each family.
+pub(crate) type Results = Vec<(Probe, Vec<(Family, Seen)>)>;
 
 /// A probe that waits for the event.
 pub(crate) enum Open<'a> {
@@ -160,8 +169,8 @@ impl Open<'_> {
         }
     }
 
-    /// What each family saw; `happened` is when the event was complete.
-    pub(crate) fn finish(self, rig: &Rig, zero: Instant, happened: Instant) -> Vec<(Family, Seen)> {
+    /// What each family saw; `happened` is when the event was complete. Only the delivery probe needs the rig.
+    pub(crate) fn finish(self, rig: Option<&Rig>, zero: Instant, happened: Instant) -> Vec<(Family, Seen)> {
         match self {
             Self::Library(probe, watch) => {
                 // Pings have no ports: the one that comes first is known by that.
@@ -176,7 +185,7 @@ impl Open<'_> {
                 let until = Instant::now() + timeout;
                 in_parallel(streams, |stream| end_of(stream, happened, until))
             }
-            Self::Delivery(senders, timeout) => in_parallel(senders, |sender| sender.finish(rig, timeout)),
+            Self::Delivery(senders, timeout) => in_parallel(senders, |sender| sender.finish(rig.unwrap(), timeout)),
             Self::EtcdWatch(watches, timeout) => {
                 let until = Instant::now() + timeout;
                 in_parallel(watches, |watch| watch.end(happened, until))

@@ -5,12 +5,14 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use serde::{Deserialize, Serialize};
 use testkit::net::At;
 
 use crate::cell::Check;
 use crate::failures::Failure;
 use crate::pace;
 use crate::places::{Family, Location, Rig};
+use crate::scoped::Clients;
 use crate::wire::Taps;
 
 /// From the event to the probes: what the event sends by itself has arrived.
@@ -22,7 +24,7 @@ static STARTING: Mutex<()> = Mutex::new(());
 
 /// What one probe saw by one family. Times are milliseconds since the event was complete, or since the probe began if
 /// that was later.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Seen {
     pub(crate) outcome: String,
     /// When it was known; nothing if only the end of the watch decided it.
@@ -61,11 +63,18 @@ pub(crate) fn record(
     let (probes, timeout) = (failure.probes, failure.timeout + pace::longer());
     let client = rig.segment.netns(At::Client);
     let taps = Taps::start(rig, failure.has_client_switch);
-    let mut open: Vec<_> = probes.iter().map(|probe| (*probe, probe.open(rig, &client, timeout))).collect();
+    let mut open = Vec::new();
+    match &rig.clients {
+        Some(clients) => clients.open(probes, timeout),
+        None => open.extend(probes.iter().map(|probe| (*probe, probe.open(rig, &client, timeout)))),
+    }
     rig.wait_until_quiet();
     (failure.before)(rig);
     for (_, open) in &mut open {
         open.event();
+    }
+    if let Some(clients) = &rig.clients {
+        clients.event();
     }
     let (zero, began) = (Instant::now(), since_1970());
     event(rig);
@@ -75,17 +84,20 @@ pub(crate) fn record(
         thread::sleep(SETTLE);
         let threads: Vec<_> = open
             .into_iter()
-            .map(|(probe, open)| (probe, scope.spawn(move || open.finish(rig, zero, happened))))
+            .map(|(probe, open)| (probe, scope.spawn(move || open.finish(Some(rig), zero, happened))))
             .collect();
+        let scoped = rig.clients.as_ref().map(|clients| scope.spawn(move || clients.finish(clock)));
         drop(starting);
         if let Some((after, change)) = later {
             thread::sleep((happened + after).saturating_duration_since(Instant::now()));
             change(rig);
         }
-        threads.into_iter().map(|(probe, thread)| (probe, thread.join().unwrap())).collect()
+        let scoped = scoped.into_iter().flat_map(|thread| thread.join().unwrap());
+        threads.into_iter().map(|(probe, thread)| (probe, thread.join().unwrap())).chain(scoped).collect()
     });
     let wire = taps.read([began, clock], timeout + SETTLE, later.map(|(after, _)| after));
     let mut record = rig.bystanders.as_ref().map(|bystanders| bystanders.observe(rig)).unwrap_or_default();
+    record.extend(rig.clients.iter().flat_map(Clients::observe_second));
     for (probe, seen) in seen {
         for (family, mut seen) in seen {
             if let Some((sent, heard)) = wire.get(&(family, probe)) {
@@ -101,7 +113,7 @@ pub(crate) fn record(
 }
 
 /// The clock by which packets are stamped.
-fn since_1970() -> Duration {
+pub(crate) fn since_1970() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap()
 }
 

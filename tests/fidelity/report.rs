@@ -91,17 +91,18 @@ impl Column {
     }
 }
 
-pub(crate) fn columns() -> Vec<Column> {
+pub(crate) fn columns(level: Level) -> Vec<Column> {
     let of = |location: Location| location.vantages().iter().map(move |vantage| (location, *vantage));
     let places = Location::ALL.into_iter().flat_map(of);
     let probes =
         places.flat_map(|(location, vantage)| Family::ALL.map(|family| Column::Probes(location, vantage, family)));
-    probes.chain(Bystander::ALL.map(Column::Bystander)).collect()
+    let has_cells = |column: &Column| Cell::all(level).any(|cell| Column::of(&cell) == *column);
+    probes.chain(Bystander::ALL.map(Column::Bystander)).filter(has_cells).collect()
 }
 
 /// One row per failure.
-pub(crate) fn rows() -> Vec<&'static Failure> {
-    let mut rows: Vec<_> = failures::ALL.iter().collect();
+pub(crate) fn rows(level: Level) -> Vec<&'static Failure> {
+    let mut rows: Vec<_> = failures::at(level).collect();
     // A failure that is also probed with etcd's client has two consecutive entries.
     rows.dedup_by_key(|failure| failure.name);
     rows
@@ -132,7 +133,7 @@ impl Found {
 
     fn count(&self, wanted: impl Fn(&Cell) -> bool) -> Tally {
         let mut tally = Tally::default();
-        for cell in Cell::all().filter(wanted) {
+        for cell in Cell::all(self.level).filter(wanted) {
             tally.add(self.results.get(&cell.name()));
         }
         tally
@@ -163,11 +164,11 @@ impl Found {
     }
 
     fn table(&self) -> String {
-        let mut table = Table::new();
+        let (mut table, columns) = (Table::new(), columns(self.level));
         table.load_style(comfy_table::presets::UTF8_FULL_CONDENSED);
-        table.set_header(std::iter::once("failure".to_owned()).chain(columns().into_iter().map(Column::heading)));
-        for &Failure { name, .. } in rows() {
-            let cells = columns().into_iter().map(|column| self.tally(name, column).text());
+        table.set_header(std::iter::once("failure".to_owned()).chain(columns.iter().copied().map(Column::heading)));
+        for &Failure { name, .. } in rows(self.level) {
+            let cells = columns.iter().map(|column| self.tally(name, *column).text());
             table.add_row(std::iter::once(name.to_owned()).chain(cells));
         }
         for column in table.column_iter_mut().skip(1) {
@@ -182,7 +183,7 @@ impl Found {
     fn document(&self) -> String {
         let Tally { equal, named, wrong, missing } = self.all();
         let never_run: Vec<_> =
-            Cell::all().map(|cell| cell.name()).filter(|name| !self.results.contains_key(name)).collect();
+            Cell::all(self.level).map(|cell| cell.name()).filter(|name| !self.results.contains_key(name)).collect();
         let cells: Vec<_> = self.results.values().collect();
         let document = json!({
             "version": 1, "kept": self.is_kept(), "equal": equal, "named": named, "different": wrong,

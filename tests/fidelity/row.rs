@@ -109,5 +109,14 @@ pub(crate) fn run(failure: &Failure, location: Location, vantage: Option<Vantage
         Some(vantage) => level.playdead(rig, vantage, "heal"),
     };
     let later = failure.mended_after().map(|after| (after, &mend as &dyn Fn(&Rig)));
-    record(failure, location, event, later)
+    let mut seen = record(failure, location, event, later);
+    if failure.is_scoped && vantage.is_none() {
+        // The real failure affects both clients. The reference for the second is a run without it.
+        for (key, reference) in record(&Failure { probes: &[], ..*failure }, location, failure.beside, None) {
+            let row = failure.row(location);
+            assert_ne!(seen[&key].outcome, reference.outcome, "the second client cannot detect the failure of {row}");
+            seen.insert(key, reference);
+        }
+    }
+    seen
 }

@@ -19,6 +19,7 @@ use testkit::net::capture::Capture;
 use crate::log::Log;
 use crate::places::{Family, Location, Rig};
 use crate::probes::Probe;
+use crate::scoped::SECOND_CLIENT_PORTS;
 
 /// Before a keepalive of etcd's client can have been sent.
 const AT_ONCE: Duration = Duration::from_secs(5);
@@ -192,6 +193,9 @@ impl Reader {
             return;
         }
         let client_port = if outward { ports.0 } else { ports.1 };
+        if SECOND_CLIENT_PORTS.contains(&client_port) {
+            return;
+        }
         let flow = self.flows.entry((family, client_port, probe.port())).or_default();
         let entry = self.wire.entry((family, probe)).or_default();
         if outward && sent {

@@ -25,7 +25,7 @@ pub enum ProgramScope {
 
 impl ProgramScope {
     /// The value of `--scope`.
-    pub fn option(&self) -> String {
+    pub fn flag_value(&self) -> String {
         if let Self::Command(_) = self { "command".into() } else { self.to_string() }
     }
 

@@ -265,6 +265,13 @@ impl Fault {
     }
 }
 
+impl ResolvedScope {
+    /// A hash that is equal for all faults of one program.
+    pub fn digest(&self) -> u32 {
+        fnv1a(&self.to_string())
+    }
+}
+
 /// A hash that stays the same across releases, for names that are stored in the kernel.
 pub(super) fn fnv1a(text: &str) -> u32 {
     text.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))

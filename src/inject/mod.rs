@@ -22,7 +22,7 @@ pub(crate) use commit::local_fault::LocalFault;
 pub(crate) use commit::{commit_when, validate};
 pub(crate) use companion::is_missing as is_companion_missing;
 pub(crate) use evidence::escape::Member;
-pub(crate) use evidence::scope::{contacts, find_escape as find_scope_escape};
+pub(crate) use evidence::scope::{contacts, find_escape as find_scope_escape, find_exit as find_scope_exit};
 pub(crate) use flap::{FlapEvent, FlapReport, Transition, apply as apply_flap, lease as flap_lease};
 pub(crate) use handle::{Handle, HealedFault};
 pub(crate) use heal::renew::renew;

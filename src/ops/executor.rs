@@ -93,7 +93,7 @@ impl Executor {
             return sudo.call(&Call::AddToScope { scope: scope.clone(), pid });
         }
         let mut commands = lock(&self.commands);
-        let program = commands.take().map_or_else(|| Program::enclose(scope), Ok)?;
+        let program = commands.take().map_or_else(|| Program::prepare(scope), Ok)?;
         commands.insert(program).add(pid)
     }
 

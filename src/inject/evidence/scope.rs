@@ -8,8 +8,9 @@ use crate::fault::{Contact, Name, ProgramScope, ResolvedScope};
 use crate::inject::outcome::{Cause, Outcome};
 use crate::inject::plan::FaultPlan;
 use crate::inject::read::survey::elements;
-use crate::inject::scope::{cgroup_name, process_id};
+use crate::inject::scope::{cgroup_name, unique_process_key, with_descendants};
 use crate::linux::netlink::nft::Nft;
+use crate::linux::process::caller::may_change;
 use crate::linux::process::cgroup::{self, Cgroup};
 use crate::nft::encode::{parse_counter, request_counters};
 use crate::nft::{CONTACT_SETS, Family, UNTRACKED_COUNTER, read_contact};
@@ -52,12 +53,22 @@ pub(crate) fn find_escape(scope: &ResolvedScope) -> Option<String> {
         ProgramScope::Command(_) => None,
         &ProgramScope::Pid(pid) => {
             let name = cgroup_name(scope)?;
-            let is_outside = cgroup::path_of(pid)?.iter().all(|part| *part != *name);
-            (is_outside && process_id(pid) == Some(scope.id)).then(|| format!("process {pid} moved to another cgroup"))
+            let is_outside = |pid| cgroup::path_of(pid).is_some_and(|path| path.iter().all(|part| *part != *name));
+            // The injection has already reported those of other users.
+            let has_left = |pid: &u32| may_change(*pid) && is_outside(*pid) && unique_process_key(*pid).is_some();
+            let processes = (unique_process_key(pid) == Some(scope.id)).then(|| with_descendants(pid))?;
+            processes.into_iter().find(has_left).map(|pid| format!("process {pid} moved to another cgroup"))
         }
         ProgramScope::Unit(unit) => {
             let current = cgroup::of_unit(&Cgroup::root()?, unit).ok().and_then(|cgroup| cgroup.id());
             (current != Some(scope.id)).then(|| format!("unit {unit} has stopped or restarted"))
         }
     }
+}
+
+/// Reports a `pid:` scope that has no process left. That is no early end, because a test may expect the exit.
+pub(crate) fn find_exit(scope: &ResolvedScope) -> Option<String> {
+    let (&ProgramScope::Pid(pid), Some(name)) = (&scope.program, cgroup_name(scope)) else { return None };
+    let has_members = |cgroup: &Cgroup| cgroup.name() == name && !cgroup.members().is_empty();
+    (!Cgroup::root()?.descendants().iter().any(has_members)).then(|| format!("process {pid} has exited"))
 }

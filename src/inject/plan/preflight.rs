@@ -12,7 +12,7 @@ use super::fallback;
 use super::{FaultPlan, FaultPlans, stamp};
 use crate::error::Usage;
 use crate::fault::partition::shares::NodeFacts;
-use crate::fault::{Fault, Gateway, Overrides, ResolvedPeer, in_place, is_single};
+use crate::fault::{Fault, Gateway, Overrides, ProgramScope, ResolvedPeer, in_place, is_single};
 use crate::inject::netns::routing;
 use crate::inject::netns::target::{NetnsTarget, Selector};
 use crate::inject::scope::Program;
@@ -163,7 +163,9 @@ fn check_own_logins(ns: &NetNs, fault: &Fault, program: &Program) -> Result<()> 
         return Ok(());
     }
     let inodes = program.socket_inodes();
-    if logins.iter().any(|login| inodes.contains(&login.inode)) { check_lockout(ns, fault) } else { Ok(()) }
+    // A login leaves the unit of its SSH server, but its socket stays in that unit's cgroup.
+    let is_unit = matches!(program.scope.program, ProgramScope::Unit(_));
+    if is_unit || logins.iter().any(|login| inodes.contains(&login.inode)) { check_lockout(ns, fault) } else { Ok(()) }
 }
 
 fn check_logins(logins: &[Connection], fault: &Fault) -> Result<()> {

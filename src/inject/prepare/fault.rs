@@ -33,7 +33,7 @@ pub(crate) fn plan_fault(
 ) -> Result<Approved> {
     request.check().map_err(Usage)?;
     let (mut plans, is_about_target) = (FaultPlans::new(), request.is_about_target());
-    let open = if options.dry_run { Program::find } else { Program::enclose };
+    let open = if options.dry_run { Program::find } else { Program::prepare };
     let program = request.scope.as_ref().map(open).transpose()?.map(Arc::new);
     for target in targets {
         let request = &itself::substitute(&target, request)?;

@@ -62,7 +62,7 @@ impl FaultDocument {
             direction: fault.direction.name().to_owned(),
             proto: fault.proto.name().to_owned(),
             connections: fault.connections.name().to_owned(),
-            scope: fault.scope.as_ref().map(|scope| scope.program.option()),
+            scope: fault.scope.as_ref().map(|scope| scope.program.flag_value()),
             // Truncate the timestamp to whole seconds.
             since: fault.since.split_once('.').map_or(fault.since.clone(), |(second, _)| format!("{second}Z")),
         }

@@ -1,12 +1,11 @@
 //! The processes that a `pid:` scope starts with.
 
 use std::collections::HashMap;
-use std::path::Path;
 
 use crate::linux::process::{self, Stat};
 
 /// The process first. playdead's sessions are left out, so that their health checks neither fail nor count as hits.
-pub(super) fn with_descendants(pid: u32) -> Vec<u32> {
+pub(in crate::inject) fn with_descendants(pid: u32) -> Vec<u32> {
     let mut children = HashMap::<_, Vec<_>>::new();
     for (child, stat) in process::all().filter_map(|pid| Some((pid, Stat::of(pid)?))) {
         children.entry(stat.parent).or_default().extend((!stat.has_exited()).then_some(child));
@@ -19,8 +18,11 @@ pub(super) fn with_descendants(pid: u32) -> Vec<u32> {
     found
 }
 
+/// Whether the process is `playdead session`, or the sudo that has started it.
 fn is_session(pid: u32) -> bool {
-    let line = String::from_utf8_lossy(&process::read(pid, "cmdline").unwrap_or_default()).into_owned();
-    let arguments: Vec<_> = line.split('\0').collect();
-    arguments.windows(2).any(|pair| Path::new(pair[0]).ends_with("playdead") && pair[1] == "session")
+    let has_name = Stat::of(pid).is_some_and(|stat| ["playdead", "sudo"].contains(&stat.name.as_str()));
+    let is_playdead =
+        has_name || process::program(pid).is_some_and(|file| std::env::current_exe().is_ok_and(|own| own == file));
+    let line = process::read(pid, "cmdline").filter(|_| is_playdead).unwrap_or_default();
+    line.split(|byte| *byte == 0).take_while(|argument| *argument != b"--").any(|argument| argument == b"session")
 }

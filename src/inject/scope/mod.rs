@@ -2,13 +2,15 @@
 //!
 //! `nft::compile::scope` has the rules.
 
+mod cgroups;
 mod descendants;
 mod identity;
 mod open_sockets;
 mod program;
 mod sweep;
 
-pub(super) use self::identity::{cgroup_name, process_id};
+pub(super) use self::descendants::with_descendants;
+pub(super) use self::identity::{cgroup_name, unique_process_key};
 pub(super) use self::open_sockets::record as record_open_sockets;
 pub(crate) use self::program::Program;
 pub(crate) use self::sweep::sweep;

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use anyhow::Result;
 
 use super::program::Program;
-use crate::fault::{Fault, Proto};
+use crate::fault::{Fault, ProgramScope, Proto};
 use crate::inject::netns::processes::listening_at;
 use crate::linux::netlink::nft::Nft;
 use crate::linux::netlink::{conntrack, sockets};
@@ -42,6 +42,9 @@ fn list(ns: &NetNs, program: &Program, fault: &Fault) -> Result<Vec<OpenSocket>>
         .into_iter()
         .map(|(proto, local)| OpenSocket { proto, local, remote: None })
         .collect();
+    // The rules cannot tell when a TCP port has a new listener, and recognize the SYN-ACK of a tagged one anyway. A unit
+    // has no tags, and systemd may have opened its listeners in another cgroup.
+    open.retain(|socket| socket.proto == Proto::Udp || matches!(program.scope.program, ProgramScope::Unit(_)));
     let tcp = sockets::connections(ns)?.into_iter().filter(|one| inodes.contains(&one.inode));
     let tcp: Vec<_> = tcp.map(|one| (one.local, one.remote)).collect();
     let udp = sockets::connected_udp(ns)?.into_iter().filter(|one| inodes.contains(&one.inode));

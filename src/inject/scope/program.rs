@@ -1,34 +1,30 @@
-//! The processes and cgroups of a scope.
+//! The processes and sockets of a scope.
 
 use std::collections::{BTreeSet, HashSet};
 use std::fs;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 
+use super::cgroups::ScopeCgroups;
 use super::descendants::with_descendants;
-use super::identity::{cgroup_name, process_id};
+use super::identity::unique_process_key;
 use super::sweep::sweep;
 use crate::error::{Missing, Usage};
-use crate::fault::{ControlGroup, ProgramScope, ProgramSockets, ResolvedScope, in_place};
+use crate::fault::{ProgramScope, ProgramSockets, ResolvedScope, in_place};
 use crate::inject::netns::target::NetnsTarget;
 use crate::linux::netns::NetNs;
-use crate::linux::process::cgroup::scope::{LockedCgroup, may_move};
+use crate::linux::process::caller::{check_may_change, may_change};
 use crate::linux::process::cgroup::{self, Cgroup};
-use crate::linux::process::{self, Stat, socket_tags};
+use crate::linux::process::socket_tags::{self, Tagged};
+use crate::linux::process::{self, Stat};
 
-/// Before Linux 6.11, a rule counts levels from the real root, which a cgroup namespace hides. Rules in a container
-/// therefore also try this many deeper levels.
-const MAX_HIDDEN_LEVELS: u32 = 7;
 /// Limits the search for descendants of a program that keeps forking.
 const MAX_ROUNDS: usize = 100;
 
 /// A scope's program. Dropping it puts the processes back, unless another fault still needs their cgroups.
 pub(crate) struct Program {
     pub(in crate::inject) scope: ResolvedScope,
-    root: Cgroup,
-    /// Together they contain all of its processes.
-    cgroups: BTreeSet<Cgroup>,
-    locks: Vec<LockedCgroup>,
+    cgroups: ScopeCgroups,
     tags: BTreeSet<u32>,
     pub(in crate::inject) notes: Vec<String>,
 }
@@ -38,34 +34,32 @@ impl Program {
     pub(in crate::inject) fn find(scope: &ProgramScope) -> Result<Self> {
         let root = Cgroup::root().ok_or_else(|| Missing("--scope needs cgroup v2, which is not mounted".into()))?;
         let resolved = |id| ResolvedScope { program: scope.clone(), id };
-        let (scope, cgroup) = match scope {
+        let (scope, cgroups) = match scope {
             ProgramScope::Command(pid) | ProgramScope::Pid(pid) => {
-                let id =
-                    process_id(*pid).ok_or_else(|| Usage(format!("--scope {}: no such process", scope.option())))?;
-                (resolved(id), cgroup_for(&root, *pid, &resolved(id))?)
+                let missing = || Usage(format!("--scope {}: no such process", scope.flag_value()));
+                let scope = resolved(unique_process_key(*pid).ok_or_else(missing)?);
+                let cgroups = ScopeCgroups::beneath(root, *pid, &scope)?;
+                (scope, cgroups)
             }
             ProgramScope::Unit(unit) => {
                 let cgroup = cgroup::of_unit(&root, unit)?;
-                (resolved(cgroup.id().with_context(|| format!("unit {unit} has stopped"))?), cgroup)
+                let id = cgroup.id().with_context(|| format!("unit {unit} has stopped"))?;
+                (resolved(id), ScopeCgroups::existing(root, cgroup))
             }
         };
-        let cgroups = [cgroup].into();
-        Ok(Self { scope, root, cgroups, locks: Vec::new(), tags: BTreeSet::new(), notes: Vec::new() })
+        Ok(Self { scope, cgroups, tags: BTreeSet::new(), notes: Vec::new() })
     }
 
-    /// Gives the program its own cgroups. A unit already has one, and that of a command starts empty.
-    pub(crate) fn enclose(scope: &ProgramScope) -> Result<Self> {
+    /// Finds the program and gives it its own cgroups. A unit already has one, and that of a command starts empty.
+    pub(crate) fn prepare(scope: &ProgramScope) -> Result<Self> {
         let mut program = Self::find(scope)?;
-        let (&ProgramScope::Command(pid) | &ProgramScope::Pid(pid)) = scope else { return Ok(program) };
-        ensure!(may_move(pid), Missing(format!("{} belongs to another user; use sudo", scope.subject())));
-        if pid == 1 && Stat::of(pid).is_some_and(|stat| stat.name == "systemd") {
-            bail!(Usage("--scope pid:1 is the whole host; omit --scope".into()));
-        }
-        program.notes.extend(cgroup::path_of(pid).and_then(|path| limits_note(&program.root.descendant(&path)?)));
-        let name = cgroup_name(&program.scope);
-        let existing = program.root.descendants().into_iter().filter(|cgroup| Some(cgroup.name()) == name.as_deref());
-        for cgroup in existing.chain(program.cgroups.clone()) {
-            program.lock(cgroup)?;
+        if let &ProgramScope::Command(pid) | &ProgramScope::Pid(pid) = scope {
+            check_may_change(pid)?;
+            if pid == 1 && Stat::of(pid).is_some_and(|stat| stat.name == "systemd") {
+                bail!(Usage("--scope pid:1 is the whole host; omit --scope".into()));
+            }
+            program.notes.extend(limits_note(pid));
+            program.cgroups.create()?;
         }
         sweep();
         if let ProgramScope::Pid(pid) = scope {
@@ -77,81 +71,59 @@ impl Program {
 
     /// Creates and removes an empty cgroup beneath this process's own.
     pub(crate) fn check_support() -> Result<()> {
-        let mut program = Self::find(&ProgramScope::Command(std::process::id()))?;
-        program.cgroups.clone().into_iter().try_for_each(|cgroup| program.lock(cgroup).map(drop))
+        Self::find(&ProgramScope::Command(std::process::id()))?.cgroups.create()
     }
 
-    /// Moves a process into a cgroup of the scope, unless it is in one. Its later descendants inherit the cgroup.
+    /// Adds a process to the program. Its later descendants inherit its cgroup.
     pub(crate) fn add(&mut self, pid: u32) -> Result<()> {
-        let (is_movable, cgroup) = (may_move(pid), cgroup_for(&self.root, pid, &self.scope));
-        if Stat::of(pid).is_none() {
-            return Ok(());
-        }
-        ensure!(is_movable, Missing(format!("process {pid} belongs to another user; use sudo")));
-        self.lock(cgroup?)?.add(pid)
-    }
-
-    fn lock(&mut self, cgroup: Cgroup) -> Result<&LockedCgroup> {
-        let position = self.locks.iter().position(|locked| locked.cgroup == cgroup).unwrap_or(self.locks.len());
-        if position == self.locks.len() {
-            self.locks.push(LockedCgroup::create(&cgroup)?);
-            self.cgroups.insert(cgroup);
-        }
-        Ok(&self.locks[position])
+        self.cgroups.add(pid)
     }
 
     /// Repeats the search, because a process can fork until it has been moved.
     fn add_with_descendants(&mut self, pid: u32) -> Result<()> {
-        let (mut seen, mut foreign) = (HashSet::new(), Vec::new());
+        let mut seen = HashSet::new();
         for _ in 0..MAX_ROUNDS {
-            let inside: HashSet<_> = self.processes().collect();
+            let inside: HashSet<_> = self.cgroups.processes().collect();
             let mut found = with_descendants(pid);
             found.retain(|pid| !inside.contains(pid) && seen.insert(*pid));
             if found.is_empty() {
-                break;
+                return Ok(());
             }
             for pid in found {
-                if may_move(pid) { self.add(pid)? } else { foreign.extend(Stat::of(pid).map(|stat| (pid, stat.name))) }
+                if may_change(pid) {
+                    self.cgroups.add(pid)?;
+                } else if let Some(Stat { name, .. }) = Stat::of(pid) {
+                    self.notes.push(format!("process {pid} ({name:?}) belongs to another user and is not affected"));
+                }
             }
         }
-        let note = |(pid, name)| format!("process {pid} ({name:?}) belongs to another user and is not affected");
-        self.notes.extend(foreign.into_iter().map(note));
+        self.notes.push(format!("process {pid} keeps forking, so some of its descendants may not be affected"));
         Ok(())
     }
 
     fn tag_sockets(&mut self) -> Result<()> {
-        for pid in self.processes().filter(|pid| may_move(*pid)).collect::<Vec<_>>() {
+        for pid in self.cgroups.processes().filter(|pid| may_change(*pid)) {
             let explain =
                 |error| Missing(format!("cannot access the sockets of process {pid} (needs CAP_SYS_PTRACE): {error}"));
-            let tags = socket_tags::add(pid).map_err(explain)?;
-            if tags.contains(&None) {
+            let Tagged { tags, skipped } = socket_tags::add(pid).map_err(explain)?;
+            if skipped > 0 {
                 self.notes.push(format!(
-                    "process {pid} has open sockets with a priority above 15; only their TCP connections are affected"
+                    "process {pid} has sockets that belong to another user or have a priority above 15; of those, only \
+                     open TCP connections are affected"
                 ));
             }
-            self.tags.extend(tags.into_iter().flatten());
+            self.tags.extend(tags);
         }
         Ok(())
     }
 
-    /// Its visible processes right now.
-    fn processes(&self) -> impl Iterator<Item = u32> {
-        self.cgroups.iter().flat_map(Cgroup::members).filter(|pid| *pid != 0)
-    }
-
     /// The inodes of the sockets that it has right now.
     pub(in crate::inject) fn socket_inodes(&self) -> HashSet<u32> {
-        self.processes().flat_map(process::sockets).collect()
+        self.cgroups.processes().flat_map(process::sockets).collect()
     }
 
     pub(in crate::inject) fn sockets_in_rules(&self) -> ProgramSockets {
-        let hidden_levels = if cgroup::is_namespaced() { MAX_HIDDEN_LEVELS } else { 0 };
-        let at_each_level = |cgroup: &Cgroup| {
-            let (id, level, path) = (cgroup.id().unwrap_or_default(), cgroup.level(), cgroup.nft_path());
-            (level..=level + hidden_levels).map(move |level| ControlGroup { id, level, path: path.clone() })
-        };
-        let cgroups = self.cgroups.iter().flat_map(at_each_level).collect();
-        ProgramSockets { cgroups, tags: self.tags.iter().copied().collect() }
+        ProgramSockets { cgroups: self.cgroups.in_rules(), tags: self.tags.iter().copied().collect() }
     }
 
     /// Rules see only the sockets of their own namespace. Returns a note if the program is elsewhere but could enter it.
@@ -162,7 +134,8 @@ impl Program {
             ProgramScope::Pid(pid) => Some(pid),
             ProgramScope::Unit(_) => None,
         };
-        let namespaces = first.into_iter().chain(self.processes()).map(|pid| NetNs::id_at(&NetNs::path_of_pid(pid)));
+        let namespaces =
+            first.into_iter().chain(self.cgroups.processes()).map(|pid| NetNs::id_at(&NetNs::path_of_pid(pid)));
         let (namespaces, wanted) = (namespaces.flatten().collect::<Vec<_>>(), target.ns.id()?);
         if namespaces.is_empty() || namespaces.contains(&wanted) {
             return Ok(None);
@@ -175,24 +148,9 @@ impl Program {
     }
 }
 
-impl Drop for Program {
-    fn drop(&mut self) {
-        if !std::mem::take(&mut self.locks).is_empty() {
-            sweep();
-        }
-    }
-}
-
-/// The scope's cgroup that contains the process, or else the one to create for it.
-fn cgroup_for(root: &Cgroup, pid: u32, scope: &ResolvedScope) -> Result<Cgroup> {
-    let name = cgroup_name(scope).context("a unit's processes cannot be moved")?;
-    let current = cgroup::path_of(pid).and_then(|path| root.descendant(&path));
-    let current = current.ok_or_else(|| Missing(format!("the cgroup of process {pid} is not mounted here")))?;
-    Ok(current.ancestors().find(|ancestor| ancestor.name() == name).unwrap_or_else(|| current.child(name)))
-}
-
 /// A cgroup beneath one with processes cannot have controllers, and so has no files that show the limits.
-fn limits_note(current: &Cgroup) -> Option<String> {
+fn limits_note(pid: u32) -> Option<String> {
+    let current = Cgroup::root()?.descendant(&cgroup::path_of(pid)?)?;
     let is_set = |file| fs::read_to_string(current.directory().join(file)).is_ok_and(|limit| !limit.starts_with("max"));
     ["memory.max", "cpu.max"].into_iter().any(is_set).then(|| {
         "the cgroup's memory and CPU limits still apply, but a runtime that starts under the scope, such as a JVM, may \

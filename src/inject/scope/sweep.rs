@@ -15,7 +15,7 @@ use crate::linux::process::cgroup::scope::{LockedCgroup, is_scope};
 pub(crate) fn sweep() {
     let cgroups = Cgroup::root().map(|root| root.descendants()).unwrap_or_default();
     let mut needed = HashSet::new();
-    for locked in cgroups.iter().filter(|cgroup| is_scope(cgroup)).filter_map(LockedCgroup::if_unused) {
+    for locked in cgroups.iter().filter(|cgroup| is_scope(cgroup)).filter_map(LockedCgroup::try_lock_exclusive) {
         let name = locked.cgroup.name().to_owned();
         if !locked.cgroup.members().is_empty() {
             // Only a reading after the lock proves that no fault needs it, because a fault is committed under a lock.
@@ -27,9 +27,7 @@ pub(crate) fn sweep() {
                 continue;
             }
         }
-        if let Err(error) = locked.dissolve() {
-            log::debug!("cannot remove the cgroup {name}: {error:#}");
-        }
+        locked.dissolve();
     }
 }
 

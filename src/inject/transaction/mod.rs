@@ -178,6 +178,6 @@ pub(crate) fn undo(plan: &FaultPlan, nft: &Nft, replaced: &[ActiveFault]) -> Res
             Err(error) if is_race(&error) && Instant::now() < deadline => continue,
             done => done.with_context(|| in_place(&plan.place.label))?,
         }
-        return restored.iter().try_for_each(|old| old.complete(ns, nft));
+        return restored.iter().try_for_each(|old| old.record_open_sockets(ns, nft));
     }
 }

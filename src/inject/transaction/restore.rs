@@ -20,7 +20,7 @@ pub(in crate::inject) struct Restored {
 
 impl Restored {
     /// Call this after committing the rules.
-    pub(super) fn complete(&self, ns: &NetNs, nft: &Nft) -> Result<()> {
+    pub(super) fn record_open_sockets(&self, ns: &NetNs, nft: &Nft) -> Result<()> {
         self.program.as_ref().map_or(Ok(()), |program| record_open_sockets(ns, nft, program, &self.fault, &self.rules))
     }
 }
@@ -32,7 +32,7 @@ pub(in crate::inject) fn restored(ns: &NetNs, old: &ActiveFault, facts: &NetnsFa
     let Some(fault) = old.fault().filter(|fault| old.is_active() && !fault.kind.needs_holder()) else {
         return Ok(None);
     };
-    let program = fault.scope.as_ref().and_then(|scope| Program::enclose(&scope.program).ok());
+    let program = fault.scope.as_ref().and_then(|scope| Program::prepare(&scope.program).ok());
     if program.as_ref().map(|program| &program.scope) != fault.scope.as_ref() {
         return Ok(None);
     }

@@ -1,5 +1,6 @@
 //! Reads processes from `/proc`. A process that has exited or may not be inspected gives empty results.
 
+pub(crate) mod caller;
 pub mod cgroup;
 pub mod child;
 pub(crate) mod output;
@@ -54,6 +55,12 @@ pub fn read(pid: u32, file: &str) -> Option<Vec<u8>> {
     // `take` avoids the `statx` and `lseek` calls of `File::read_to_end`.
     File::open(format!("/proc/{pid}/{file}")).ok()?.take(u64::MAX).read_to_end(&mut bytes).ok()?;
     Some(bytes)
+}
+
+/// The value of a field of `/proc/PID/status`.
+pub fn status_field(pid: u32, name: &str) -> Option<String> {
+    let status = String::from_utf8_lossy(&read(pid, "status")?).into_owned();
+    status.lines().find_map(|line| Some(line.strip_prefix(name)?.strip_prefix(':')?.trim().to_owned()))
 }
 
 /// The file that a process runs.

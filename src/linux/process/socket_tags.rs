@@ -7,8 +7,11 @@ use std::io;
 
 use nix::sys::socket::sockopt::Priority;
 use nix::sys::socket::{getsockopt, setsockopt};
+use nix::sys::stat::fstat;
+use nix::unistd::Uid;
 use socket2::{Domain, Socket};
 
+use super::caller::may_act_for;
 use super::{copy, descriptors};
 
 const TAG_MASK: u32 = 0xf000_0000;
@@ -16,30 +19,43 @@ const TAG: u32 = 0x5000_0000;
 /// `TC_PRIO_MAX`.
 const OWN_PRIORITY: u32 = 0xf;
 
-/// Tags the IP sockets of a process, unless they have a tag. Returns their tags, with `None` for a socket whose own
-/// priority leaves no room for one.
-///
-/// # Errors
-/// Fails if this process may not trace the other one.
-pub(crate) fn add(pid: u32) -> io::Result<Vec<Option<u32>>> {
-    let tag = |(inode, socket): (u32, Socket)| match priority(&socket)? {
-        tag if tag & TAG_MASK == TAG => Ok(Some(tag)),
-        own if own > OWN_PRIORITY => Ok(None),
-        own => {
-            let tag = TAG | (inode << 4 & !TAG_MASK) | own;
-            set_priority(&socket, tag).map(|()| Some(tag))
+/// The IP sockets of a process.
+#[derive(Default)]
+pub(crate) struct Tagged {
+    pub(crate) tags: Vec<u32>,
+    /// The number of sockets that belong to another user, or whose own priority leaves no room for a tag.
+    pub(crate) skipped: usize,
+}
+
+/// Tags the IP sockets of a process, unless they have a tag. Fails if this process may not trace the other one.
+pub(crate) fn add(pid: u32) -> io::Result<Tagged> {
+    let mut tagged = Tagged::default();
+    for (inode, socket) in ip_sockets(pid)? {
+        match priority(&socket)? {
+            tag if tag & TAG_MASK == TAG => tagged.tags.push(tag),
+            own if own > OWN_PRIORITY || !is_callers(&socket) => tagged.skipped += 1,
+            own => {
+                let tag = TAG | (inode << 4 & !TAG_MASK) | own;
+                set_priority(&socket, tag)?;
+                tagged.tags.push(tag);
+            }
         }
-    };
-    ip_sockets(pid)?.into_iter().map(tag).collect()
+    }
+    Ok(tagged)
 }
 
 /// Restores the priorities of a process's sockets, as far as possible.
 pub(crate) fn remove(pid: u32) {
     for (_, socket) in ip_sockets(pid).unwrap_or_default() {
-        if let Some(tag) = priority(&socket).ok().filter(|tag| tag & TAG_MASK == TAG) {
+        if let Some(tag) = priority(&socket).ok().filter(|tag| tag & TAG_MASK == TAG && is_callers(&socket)) {
             let _ = set_priority(&socket, tag & OWN_PRIORITY);
         }
     }
+}
+
+/// Checks the socket itself, because its process may have changed, or inherited it from another user.
+fn is_callers(socket: &Socket) -> bool {
+    fstat(socket).is_ok_and(|file| may_act_for(Uid::from_raw(file.st_uid)))
 }
 
 fn ip_sockets(pid: u32) -> io::Result<Vec<(u32, Socket)>> {

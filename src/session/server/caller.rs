@@ -10,7 +10,7 @@ use crate::error::Missing;
 use crate::inject::Selector;
 use crate::linux::container::engine_proxy;
 use crate::linux::container::{self, EngineEnvironment};
-use crate::linux::process::cgroup;
+use crate::linux::process::caller::restrict_to;
 use crate::linux::process::privilege::{calling_user, is_started_for_other_user, sudo_user};
 use crate::ops::Place;
 
@@ -26,12 +26,15 @@ pub(super) fn is_trusted() -> bool {
 
 /// The error for a request that [`is_trusted`] rules out.
 pub(super) fn distrust() -> Missing {
-    let advice = if is_started_for_other_user() {
+    Missing(format!("a root session reads no files and runs no kubectl; {}", advice()))
+}
+
+fn advice() -> String {
+    if is_started_for_other_user() {
         WITHOUT_SUDO.into()
     } else {
         format!("if its client is root, set {TRUST_VARIABLE}=1")
-    };
-    Missing(format!("a root session reads no files and runs no kubectl; {advice}"))
+    }
 }
 
 /// From now on, `docker` and `podman` never run with this process's privileges, because the caller may control PATH.
@@ -42,9 +45,11 @@ pub(super) fn restrict_engines(environment: EngineEnvironment) {
     }
 }
 
-/// From now on, a scope moves only the caller's own processes between cgroups.
+/// From now on, a scope changes only the caller's own processes and sockets, unless the caller [`is_trusted`].
 pub(super) fn restrict_scopes() {
-    cgroup::scope::restrict_to(calling_user());
+    if !is_trusted() {
+        restrict_to(calling_user().filter(|_| is_started_for_other_user()), advice());
+    }
 }
 
 /// Opening a path as root would reveal whether it exists.

@@ -51,9 +51,7 @@ pub(crate) fn run(cluster: &Cluster, places: &[Place], enable_logging: fn()) -> 
         channel: Channel::open()?,
         enable_logging,
     };
-    if session.is_restricted {
-        caller::restrict_scopes();
-    }
+    caller::restrict_scopes();
     session.channel.catch_wake_signals()?;
     while let Some(request) = session.next_request()? {
         // A panic must not end the faults of earlier requests.

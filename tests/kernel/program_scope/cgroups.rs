@@ -15,6 +15,8 @@ has_no_scopes
 playdead dead-host 10.0.0.2 --for 1m --scope pid:$pid --name leased
 inside=$(cgroup_of $pid)
 [ "$(dirname "$inside")" = "$before" ]
+# A user's service manager has to list the cgroup to stop the job.
+as_tester ls "$cgroups$inside" >/dev/null
 hold dead-host 10.0.0.3 --scope pid:$pid
 [ "$(cgroup_of $pid)" = "$inside" ]
 release 3

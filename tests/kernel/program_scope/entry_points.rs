@@ -63,7 +63,10 @@ reply = request(do="outcome", name="f", heal=True)
 assert "untested" in str(reply) and "{'endpoint': '10.0.0.1:81', 'proto': 'tcp'}" in str(reply), reply
 assert cgroup("self") == before
 END
-python3 client.py
+# A wrapper such as an SSH forced command may hide the caller of a root session.
+ends 1 python3 client.py
+says PLAYDEAD_TRUST_CLIENT
+PLAYDEAD_TRUST_CLIENT=1 python3 client.py
 as_tester python3 client.py
 has_no_scopes
 "#);
@@ -84,6 +87,9 @@ done
 for scope in process pid:0 pid:x pid:999999 unit:no-such-unit command:1 ''; do
     ends 2 playdead dead-host 10.0.0.2 --scope "$scope" --for 1s
 done
+python3 -c 'import threading, time; threading.Thread(target=time.sleep, args=[60]).start()' &
+eventually sh -c "ls /proc/$!/task | grep -vx $! >thread"
+ends 2 playdead dead-host 10.0.0.2 --scope pid:$(cat thread) --for 1s
 ends 2 scenario 'fault = "dead-host 10.0.0.2 --node n1 --scope command"'
 sed -i 's/netns = "/via = "ip netns exec /' nodes.toml
 ends 2 playdead dead-host 10.0.0.2 --nodes nodes.toml --node n1 --scope pid:$$ --for 1s

@@ -48,12 +48,13 @@ fn status_shows_the_scope_and_probe_does_not_vouch_for_it() {
 serve; client program 10.0.0.2
 scope=pid:${pids[program]}
 playdead dead-host 10.0.0.1 --scope $scope --for 1m
-reports program "$HEALTHY"
-ends 0 playdead status
-says "scope $scope" 'no hits so far; the program contacted 10.0.0.2:7000 (tcp), 10.0.0.2:7000 (udp)'
-playdead status --json | jq -e --arg scope $scope '.faults[0] | .scope == $scope and .active and (.contacted | length) == 2'
 ends 1 playdead probe
 says 'cannot verify'
+playdead status --json | jq -e '.faults[0].stale == null'
+reports program "$HEALTHY"
+ends 0 playdead status
+says "scope $scope" "stale: process ${pids[program]} has exited" 'no hits so far; the program contacted 10.0.0.2:7000 (tcp), 10.0.0.2:7000 (udp)'
+playdead status --json | jq -e --arg scope $scope '.faults[0] | .scope == $scope and .active and (.contacted | length) == 2'
 "#);
 }
 
@@ -95,11 +96,14 @@ says "unit $unit has stopped or restarted"
 #[test]
 fn a_process_that_leaves_the_scope_ends_the_fault_early() {
     run(r#"
-sleep 60 & pid=$!
-hold dead-host 10.0.0.2 --scope pid:$pid
-echo $pid >"$home/cgroup.procs"
-release 3
-says "process $pid moved to another cgroup"
+(sleep 61 & wait) & parent=$!
+eventually pgrep -xf 'sleep 61'
+for pid in $parent $(pgrep -xf 'sleep 61'); do
+    hold dead-host 10.0.0.2 --scope pid:$parent
+    echo $pid >"$home/cgroup.procs"
+    release 3
+    says "process $pid moved to another cgroup"
+done
 "#);
 }
 

@@ -89,7 +89,7 @@ other("server = create_server(('127.0.0.9', 7000)); udp = socket(2, 2); udp.bind
 subscriber = socket.create_connection(("127.0.0.9", 7000))
 connected = listen(socket.SOCK_DGRAM, 7001); connected.connect(("127.0.0.9", 7000))
 servers = {7002: listen(socket.SOCK_DGRAM, 7002), 7003: listen(socket.SOCK_STREAM, 7003)}
-fault("dead-host 127.0.0.9 --direction from")
+fault("dead-host 127.0.0.9")
 servers |= {7004: listen(socket.SOCK_DGRAM, 7004), 7005: listen(socket.SOCK_STREAM, 7005)}
 assert other("print(server.accept()[0].send(b'x'))") == "1"
 assert is_silent(lambda: subscriber.recv(9))
@@ -101,6 +101,9 @@ for port, one in {7001: connected, **servers}.items():
         assert "Timeout" in other(f"create_connection(('127.0.0.1', {port}), 0.5, ('127.0.0.9', 0)); print()"), port
         assert "7000" not in other(f"print(create_connection(('127.0.0.1', {port})).getsockname())")
         assert one.accept()[1][0] == "127.0.0.1"
+        one.close()
+        reused = f"s = create_server(('127.0.0.1', {port})); create_connection(s.getsockname(), 5, ('127.0.0.9', 0))"
+        assert other(f"{reused}; print(1)") == "1", port
 END"#,
     );
 }

@@ -3,46 +3,32 @@
 //! Each lies directly beneath the cgroup that its processes were in, so their limits still apply, and moving them back
 //! needs no stored state. A process that uses such a cgroup holds a shared lock on its directory.
 
+use std::collections::HashSet;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
-use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Result, ensure};
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
-use nix::unistd::Uid;
 
 use super::{Cgroup, path_of};
 use crate::error::Missing;
+use crate::linux::process::caller::may_change;
 use crate::linux::process::child::poll_until;
 use crate::linux::process::{self, socket_tags};
 
 /// Starts the name of every cgroup of this module.
 pub const PREFIX: &str = "playdead-scope-";
-/// Other users can read the files, but cannot open the directory to lock it.
-const MODE: u32 = 0o711;
-/// Any user can lock a cgroup's files, so the wait for them is limited.
-const TURN_TIMEOUT: Duration = Duration::from_secs(2);
+/// A user's own service manager or CI runner must be able to list the cgroup to kill its processes.
+const MODE: u32 = 0o755;
+/// Any user can lock a cgroup and its files, so both waits are limited.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
+const SWEEP_LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_millis(2);
 /// Limits the rounds of moving processes that keep forking.
 const MAX_ROUNDS: usize = 100;
-
-/// The only user whose processes may be moved. `Some(None)` stands for an unknown user.
-static CALLER: OnceLock<Option<Uid>> = OnceLock::new();
-
-/// From now on, this process moves only the processes of `caller`, and none if the caller is unknown.
-pub fn restrict_to(caller: Option<Uid>) {
-    CALLER.get_or_init(|| caller);
-}
-
-/// Whether this process may move the other one. A setuid program does not belong to the user who started it.
-pub fn may_move(pid: u32) -> bool {
-    let Some(caller) = CALLER.get() else { return true };
-    let status = String::from_utf8_lossy(&process::read(pid, "status").unwrap_or_default()).into_owned();
-    let ids = status.lines().find_map(|line| line.strip_prefix("Uid:"));
-    caller.zip(ids).is_some_and(|(caller, ids)| ids.split_whitespace().all(|id| id.parse() == Ok(caller.as_raw())))
-}
 
 /// Whether playdead has created the cgroup.
 pub fn is_scope(cgroup: &Cgroup) -> bool {
@@ -53,8 +39,8 @@ pub fn is_scope(cgroup: &Cgroup) -> bool {
 pub struct LockedCgroup {
     pub cgroup: Cgroup,
     _lock: Flock<File>,
-    /// See [`if_unused`](Self::if_unused). It is released last.
-    _turn: Option<Flock<File>>,
+    /// See [`try_lock_exclusive`](Self::try_lock_exclusive). It is released last.
+    _sweep_lock: Option<Flock<File>>,
 }
 
 impl LockedCgroup {
@@ -65,29 +51,33 @@ impl LockedCgroup {
     pub fn create(cgroup: &Cgroup) -> Result<Self> {
         let directory = cgroup.directory();
         let explain = |error| Missing(format!("cannot create the cgroup {}: {error}", directory.display()));
+        let deadline = Instant::now() + LOCK_TIMEOUT;
         loop {
             match DirBuilder::new().mode(MODE).create(directory) {
                 Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(explain(error).into()),
                 _ => {}
             }
-            // Another process may remove the cgroup until it is locked.
-            match Self::lock(cgroup, FlockArg::LockShared) {
-                Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Interrupted) => {}
+            // Another process may be removing the cgroup.
+            match Self::lock(cgroup, FlockArg::LockSharedNonblock) {
+                Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::WouldBlock) => {
+                    ensure!(Instant::now() < deadline, "another process has locked the cgroup {}", directory.display());
+                }
                 locked => return Ok(locked.map_err(explain)?),
             }
+            std::thread::sleep(RETRY_DELAY);
         }
     }
 
     /// Locks the cgroup exclusively, if no playdead process uses it. Callers take turns by locking one of its files
     /// first, so that they do not mistake each other for users.
-    pub fn if_unused(cgroup: &Cgroup) -> Option<Self> {
-        let mut turn = None;
-        poll_until(Instant::now() + TURN_TIMEOUT, || {
+    pub fn try_lock_exclusive(cgroup: &Cgroup) -> Option<Self> {
+        let mut sweep_lock = None;
+        poll_until(Instant::now() + SWEEP_LOCK_TIMEOUT, || {
             let Ok(file) = File::open(cgroup.directory().join("cgroup.type")) else { return true };
-            turn = Flock::lock(file, FlockArg::LockExclusiveNonblock).ok();
-            turn.is_some()
+            sweep_lock = Flock::lock(file, FlockArg::LockExclusiveNonblock).ok();
+            sweep_lock.is_some()
         });
-        Some(Self { _turn: turn, ..Self::lock(cgroup, FlockArg::LockExclusiveNonblock).ok()? })
+        Some(Self { _sweep_lock: sweep_lock, ..Self::lock(cgroup, FlockArg::LockExclusiveNonblock).ok()? })
     }
 
     fn lock(cgroup: &Cgroup, how: FlockArg) -> io::Result<Self> {
@@ -95,7 +85,7 @@ impl LockedCgroup {
         if Some(lock.metadata()?.ino()) != cgroup.id() {
             return Err(ErrorKind::NotFound.into());
         }
-        Ok(Self { cgroup: cgroup.clone(), _lock: lock, _turn: None })
+        Ok(Self { cgroup: cgroup.clone(), _lock: lock, _sweep_lock: None })
     }
 
     /// Moves a process into the cgroup, unless it has exited or is already in or beneath it.
@@ -111,34 +101,33 @@ impl LockedCgroup {
         Ok(move_process(pid, &self.cgroup).map_err(explain)?)
     }
 
-    /// Moves the processes back to the parent, and removes the cgroup if nothing is left in it.
-    ///
-    /// # Errors
-    /// Fails if a process cannot be moved.
-    pub fn dissolve(self) -> Result<()> {
-        let parent = self.cgroup.parent().context("the cgroup has no parent")?;
+    /// Moves the processes back to the parent, and removes the cgroup. It stays while it has a child, or a process that
+    /// cannot be moved.
+    pub fn dissolve(self) {
+        let Some(parent) = self.cgroup.parent() else { return };
         // An enclosing scope may rely on the tags.
         let is_outermost = !parent.ancestors().any(|ancestor| is_scope(&ancestor));
+        // Writing 0 would move this process.
+        let mut seen = HashSet::from([0]);
         for _ in 0..MAX_ROUNDS {
-            let mut movable = self.cgroup.processes();
-            // Writing 0 would move this process.
-            movable.retain(|pid| *pid != 0 && may_move(*pid));
-            if movable.is_empty() {
+            let mut remaining = self.cgroup.processes();
+            remaining.retain(|pid| seen.insert(*pid));
+            if remaining.is_empty() {
                 break;
             }
-            for pid in movable {
+            for pid in remaining {
                 is_outermost.then(|| socket_tags::remove(pid));
-                move_process(pid, &parent).with_context(|| format!("cannot move process {pid} back"))?;
+                if let Err(error) = move_process(pid, &parent) {
+                    log::debug!("process {pid} stays in the cgroup {}: {error}", self.cgroup.name());
+                }
             }
         }
-        // It stays busy while it has a child, or a process that may not be moved.
         let _ = fs::remove_dir(self.cgroup.directory());
-        Ok(())
     }
 }
 
 fn move_process(pid: u32, to: &Cgroup) -> io::Result<()> {
-    if !may_move(pid) {
+    if !may_change(pid) {
         return process::Stat::of(pid).map_or(Ok(()), |_| Err(io::Error::other("it belongs to another user")));
     }
     match fs::write(to.directory().join("cgroup.procs"), pid.to_string()) {

@@ -1,25 +1,21 @@
 //! The sets that hold the flows of a scope's program, and the rules that fill, search and clean them.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::super::super::element::Element;
 use super::super::super::key::{ACK, SYN};
 use super::super::statements::{accept, goto, is_ip, is_tcp, is_udp};
 use super::super::{Base, Dynamic, Ip, Key, Order, Rule, Set, Stmt, Update, Verdict, filled, rule};
-use crate::fault::{Contact, Proto};
+use crate::fault::Proto;
 
 /// The ports of the [`STREAMS`], of both IP versions. It only saves other programs time, so stale elements are harmless.
-const PORT_PAIRS: &str = "scope_tcp_ports";
+pub(super) const PORT_PAIRS: &str = "scope_tcp_ports";
 /// TCP connections, each with an element for either direction.
-const STREAMS: [&str; 2] = ["scope_tcp4", "scope_tcp6"];
+pub(super) const STREAMS: [&str; 2] = ["scope_tcp4", "scope_tcp6"];
 /// UDP and ping flows, in the program's sending direction only. A packet of another program in that direction shows
 /// that it has taken over the port.
-const DATAGRAMS: [&str; 2] = ["scope_udp4", "scope_udp6"];
+pub(super) const DATAGRAMS: [&str; 2] = ["scope_udp4", "scope_udp6"];
 /// The addresses and ports on which the program was already listening when the fault began.
-const SERVED: [&str; 2] = ["scope_served4", "scope_served6"];
-/// The addresses and ports to which the program has sent packets.
-pub const CONTACT_SETS: [&str; 2] = ["scope_contacted4", "scope_contacted6"];
+pub(super) const SERVED: [&str; 2] = ["scope_served4", "scope_served6"];
 /// Counts the program's packets that escape the fault because their flow could not be recorded.
 pub const UNTRACKED_COUNTER: &str = "untracked";
 
@@ -27,7 +23,6 @@ pub const UNTRACKED_COUNTER: &str = "untracked";
 const IDLE_TIMEOUT: Duration = Duration::from_secs(86_400);
 /// The kernel takes the initial size of the hash table from the low 16 bits, so the table starts small.
 const MAX_ELEMENTS: u32 = 1 << 20;
-const MAX_CONTACTS: u32 = 256;
 
 /// Which end of a flow has sent a packet.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,13 +57,13 @@ impl Layout {
     }
 
     /// The packet that a "destination unreachable" error quotes after its own 8 bytes.
-    fn quoted(ip: Ip, number: u8, set: [&'static str; 2]) -> Self {
+    fn quoted(ip: Ip, proto: Proto) -> Self {
         let (unreachable, protocol, ports) = if ip == Ip::V4 { (3, 8 + 9, 8 + 20) } else { (1, 8 + 6, 8 + 40) };
-        let is_protocol = Stmt::Is(bytes(Base::Transport, protocol, 1), Order::Eq, vec![number]);
+        let is_protocol = Stmt::Is(bytes(Base::Transport, protocol, 1), Order::Eq, proto.numbers().to_vec());
         let [source, destination] = addresses(ip, Base::Transport, 8);
         Self {
             conditions: vec![is_ip(ip), is_icmp_type(ip, unreachable), is_protocol],
-            set: ip.name(set),
+            set: ip.name(if proto == Proto::Tcp { STREAMS } else { DATAGRAMS }),
             key: [source, destination, bytes(Base::Transport, ports, 2), bytes(Base::Transport, ports + 2, 2)],
         }
     }
@@ -112,7 +107,7 @@ pub(super) fn opens_connection() -> Stmt {
     Stmt::Is(Key::TcpFlags(SYN | ACK), Order::Eq, vec![SYN])
 }
 
-fn update(set: &'static str, key: Vec<Key>) -> Stmt {
+pub(super) fn update(set: &'static str, key: Vec<Key>) -> Stmt {
     Stmt::Update(Update { set, key, timeout: IDLE_TIMEOUT, over: None })
 }
 
@@ -120,38 +115,36 @@ fn port_pair(sender: Sender) -> Vec<Key> {
     if sender == Sender::Program { vec![Key::Sport, Key::Dport] } else { vec![Key::Dport, Key::Sport] }
 }
 
-fn destination(ip: Ip) -> Vec<Key> {
+pub(super) fn destination(ip: Ip) -> Vec<Key> {
     vec![ip.daddr(), Key::L4proto, Key::Dport]
+}
+
+pub(super) fn dynamic_set(name: &'static str, key: Vec<Key>, size: u32) -> Set {
+    Set { dynamic: Some(Dynamic { size: Some(size), timeout: IDLE_TIMEOUT }), ..filled(name, key, IDLE_TIMEOUT) }
 }
 
 /// Declares all sets of this module.
 pub(super) fn sets() -> Vec<Set> {
-    let set = |name, key, size| Set {
-        dynamic: Some(Dynamic { size: Some(size), timeout: IDLE_TIMEOUT }),
-        ..filled(name, key, IDLE_TIMEOUT)
-    };
-    let of = |ip: Ip| {
-        let flows = |Layout { set: name, key, .. }| set(name, key.into(), MAX_ELEMENTS);
-        let served = set(ip.name(SERVED), destination(ip), MAX_ELEMENTS);
-        [
-            flows(Layout::tcp(ip)),
-            flows(Layout::udp(ip)),
-            served,
-            set(ip.name(CONTACT_SETS), destination(ip), MAX_CONTACTS),
-        ]
-    };
-    Ip::BOTH.into_iter().flat_map(of).chain([set(PORT_PAIRS, port_pair(Sender::Program), MAX_ELEMENTS)]).collect()
+    let mut keys = vec![(PORT_PAIRS, port_pair(Sender::Program))];
+    for ip in Ip::BOTH {
+        keys.extend([Layout::tcp(ip), Layout::udp(ip)].map(|layout| (layout.set, layout.key.into())));
+        keys.push((ip.name(SERVED), destination(ip)));
+    }
+    keys.into_iter().map(|(name, key)| dynamic_set(name, key, MAX_ELEMENTS)).collect()
 }
 
-/// Whether the set describes a scope's program. Such a set must keep its elements while the fault flaps.
-pub fn is_scope_set(set: &Set) -> bool {
-    sets().iter().any(|own| own.name == set.name)
+/// Accepts most segments of other programs with as few instructions as possible.
+pub(super) fn skip_other_segments() -> Rule {
+    skip_unknown_ports(is_tcp())
 }
 
-/// Accepts most segments of other programs with as few instructions as possible. Put it first in a base chain.
-pub(super) fn skip_other_segments(except_syn: bool) -> Rule {
-    let is_of_tcp = if except_syn { Stmt::Is(Key::TcpFlags(SYN), Order::Eq, vec![0]) } else { is_tcp() };
-    rule([is_of_tcp, Stmt::NotIn(port_pair(Sender::Program), PORT_PAIRS), accept()])
+/// The same for a hook at which a SYN may begin a flow of the program.
+pub(super) fn skip_other_segments_without_syn() -> Rule {
+    skip_unknown_ports(Stmt::Is(Key::TcpFlags(SYN), Order::Eq, vec![0]))
+}
+
+fn skip_unknown_ports(is_segment: Stmt) -> Rule {
+    rule([is_segment, Stmt::NotIn(port_pair(Sender::Program), PORT_PAIRS), accept()])
 }
 
 /// Sends the packets of recorded flows to `chain`.
@@ -163,7 +156,7 @@ pub(super) fn select(chain: &str) -> Vec<Rule> {
     rules.push(rule([is_udp(), accept()]));
     for ip in Ip::BOTH {
         rules.extend([Sender::Program, Sender::Other].map(|sender| Layout::ping(ip, sender).lookup(sender, chain)));
-        let one_way = [Layout::tcp(ip), Layout::quoted(ip, 6, STREAMS), Layout::quoted(ip, 17, DATAGRAMS)];
+        let one_way = [Layout::tcp(ip), Layout::quoted(ip, Proto::Tcp), Layout::quoted(ip, Proto::Udp)];
         rules.extend(one_way.map(|layout| layout.lookup(Sender::Program, chain)));
     }
     rules
@@ -211,58 +204,4 @@ pub(super) fn forget() -> Vec<Rule> {
 /// Matches packets to the sockets on which the program was already listening.
 pub(super) fn is_served() -> [Stmt; 2] {
     Ip::BOTH.map(|ip| Stmt::In(destination(ip), ip.name(SERVED)))
-}
-
-/// Records the destination of the program's packet.
-pub(super) fn record_contact() -> Vec<Rule> {
-    let of = |ip: Ip| {
-        [Layout::tcp(ip), Layout::udp(ip)].map(|one| one.rule([update(ip.name(CONTACT_SETS), destination(ip))]))
-    };
-    Ip::BOTH.into_iter().flat_map(of).collect()
-}
-
-/// Decodes an element of the [`CONTACT_SETS`], whose fields are padded to four bytes.
-pub fn read_contact(key: &[u8]) -> Option<Contact> {
-    let (address, [number, _, _, _, port_high, port_low, _, _]) = key.split_last_chunk::<8>()?;
-    let address =
-        <[u8; 4]>::try_from(address).map(Into::into).or_else(|_| <[u8; 16]>::try_from(address).map(Into::into));
-    let proto = [Proto::Tcp, Proto::Udp].into_iter().find(|proto| proto.numbers() == [*number])?;
-    Some(Contact { endpoint: SocketAddr::new(address.ok()?, u16::from_be_bytes([*port_high, *port_low])), proto })
-}
-
-/// A socket that the program had before the rules were committed.
-#[derive(Debug, Clone, Copy)]
-pub struct OpenSocket {
-    /// TCP or UDP.
-    pub proto: Proto,
-    pub local: SocketAddr,
-    /// `None` if the socket is listening.
-    pub remote: Option<SocketAddr>,
-}
-
-/// The sets with the elements for these sockets. Without them, a flow is recorded only at the program's next packet.
-pub fn open_socket_sets(sockets: &[OpenSocket]) -> Vec<Set> {
-    let mut elements = Vec::new();
-    let port = |end: SocketAddr| end.port().to_be_bytes();
-    let flow = |from: SocketAddr, to: SocketAddr| {
-        Element::one(&[&Ip::encode(from.ip()).1, &Ip::encode(to.ip()).1, &port(from), &port(to)])
-    };
-    for &OpenSocket { proto, local, remote } in sockets {
-        let (ip, address) = Ip::encode(local.ip());
-        match remote {
-            None => elements.push((ip.name(SERVED), Element::one(&[&address, proto.numbers(), &port(local)]))),
-            Some(remote) if proto == Proto::Udp => elements.push((ip.name(DATAGRAMS), flow(local, remote))),
-            Some(remote) => {
-                for (from, to) in [(local, remote), (remote, local)] {
-                    elements.push((ip.name(STREAMS), flow(from, to)));
-                    elements.push((PORT_PAIRS, Element::one(&[&port(from), &port(to)])));
-                }
-            }
-        }
-    }
-    let fill = |set: Set| {
-        let own = elements.iter().filter(|(name, _)| *name == set.name).map(|(_, element)| element.clone());
-        Set { elements: own.collect::<Vec<_>>().into(), ..set }
-    };
-    sets().into_iter().map(fill).filter(|set| !set.elements.is_empty()).collect()
 }

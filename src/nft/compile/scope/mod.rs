@@ -5,12 +5,16 @@
 //! fault does without the netdev, bridge and ARP tables and uses the rules for kernels without an egress hook. `slow`
 //! needs its netdev table, which recognizes the program's packets by a tag.
 
+mod contacts;
 mod flows;
+mod open_sockets;
 
 use std::mem::take;
 
-pub use self::flows::{CONTACT_SETS, OpenSocket, UNTRACKED_COUNTER, is_scope_set, open_socket_sets, read_contact};
-use self::flows::{Sender, opens_connection, skip_other_segments};
+pub use self::contacts::{CONTACT_SETS, read_contact};
+pub use self::flows::UNTRACKED_COUNTER;
+use self::flows::{Sender, opens_connection, skip_other_segments, skip_other_segments_without_syn};
+pub use self::open_sockets::{OpenSocket, open_socket_sets};
 use super::super::element::Element;
 use super::hooks::on_lo;
 use super::statements::{accept, goto, is_mark, is_udp, jump};
@@ -23,7 +27,8 @@ use crate::fault::ResolvedScope;
 
 /// The set of [`ProgramSockets::tags`](crate::fault::ProgramSockets::tags).
 const TAGS: &str = "scope_tags";
-/// With the low bits of the scope's ID, the priority that carries a packet's owner to the netdev table.
+/// With a hash of the scope, the priority that carries a packet's owner to the netdev table. Its first four bits differ
+/// from those of the other priorities that playdead sets, in `first_packet` and `linux::process::socket_tags`.
 const EGRESS_TAG: u32 = 0x4000_0000;
 
 const SENT: &str = "scope_sent";
@@ -40,22 +45,20 @@ impl Compiler<'_> {
         let chains = &mut table.chains;
         // A forwarded packet belongs to no local program.
         chains.retain(|chain| !matches!(chain.hook, Some(Hook::Forward(_))));
-        guard_base_chains(chains);
-        chains.splice(0..0, [self.outgoing_chains(), self.incoming_chains()].concat());
-
-        let prerouting = &mut first_chain(chains, "prerouting", Hook::Prerouting(FIRST)).rules;
+        let track_output =
+            |sent| [self.for_own_packets(&jump(sent)), vec![skip_other_segments(), rule([jump(FORGET)])]].concat();
         let first_packets = [opens_connection(), is_udp()].map(|is_first| rule([is_first, jump(ARRIVED)]));
-        prerouting.splice(..1, [skip_other_segments(true)].into_iter().chain(first_packets));
-        let mut track_output = |name, priority, sent| {
-            let output = &mut first_chain(chains, name, Hook::Output(priority)).rules;
-            output.insert(1, rule([jump(FORGET)]));
-            output.splice(0..0, self.for_own_packets(&jump(sent)));
-        };
-        track_output("output", FIRST, SENT);
+        let track_input = [skip_other_segments_without_syn()].into_iter().chain(first_packets).collect();
+        let mut tracking = vec![
+            chain("prerouting", Some(Hook::Prerouting(FIRST)), track_input),
+            chain("output", Some(Hook::Output(FIRST)), track_output(SENT)),
+        ];
         if self.facts.translates {
             // DNAT gives a flow a second pair of addresses, which the later hooks and the replies have.
-            track_output("output_translated", LAST, SENT_NATED);
+            tracking.push(chain("output_translated", Some(Hook::Output(LAST)), track_output(SENT_NATED)));
         }
+        guard_base_chains(chains, tracking);
+        chains.splice(0..0, [self.outgoing_chains(), self.incoming_chains()].concat());
         self.declare_scope_sets(table);
     }
 
@@ -68,7 +71,7 @@ impl Compiler<'_> {
         let mut chains = vec![
             chain(RECORD_SENT, None, flows::record(Sender::Program)),
             chain(FORGET, None, [self.for_own_packets(&Stmt::Do(Verdict::Return)), flows::forget()].concat()),
-            chain(SENT, None, [flows::record_contact(), to_peers].concat()),
+            chain(SENT, None, [contacts::record(), to_peers].concat()),
         ];
         chains.extend(self.facts.translates.then(|| chain(SENT_NATED, None, nated)));
         chains
@@ -108,7 +111,7 @@ impl Compiler<'_> {
         let tagging = when(&to_peers, &Stmt::Write(Key::Priority, egress_tag(scope)));
         // After the other faults, which may need the socket's own tag.
         let output = chain("output", Some(Hook::Output(LAST + 2)), self.for_own_packets(&goto(SENT)));
-        inet.chains.splice(0..0, [chain(SENT, None, [flows::record_contact(), tagging].concat()), output]);
+        inet.chains.splice(0..0, [chain(SENT, None, [contacts::record(), tagging].concat()), output]);
         self.declare_scope_sets(inet);
     }
 
@@ -122,7 +125,7 @@ impl Compiler<'_> {
         let own = rule([Stmt::Is(Key::Priority, Order::Eq, egress_tag(scope)), goto(RECORD_SENT)]);
         let tracking = [chain(RECORD_SENT, None, flows::record(Sender::Program)), chain(FORGET, None, flows::forget())];
         netdev.chains.splice(0..0, tracking);
-        netdev.chains.extend(egress(vec![own, skip_other_segments(false), rule([jump(FORGET)])]));
+        netdev.chains.extend(egress(vec![own, skip_other_segments(), rule([jump(FORGET)])]));
         self.declare_scope_sets(netdev);
     }
 
@@ -142,7 +145,7 @@ impl Compiler<'_> {
             self.facts.program.tags.iter().map(|tag| Element::one(&[&tag.to_ne_bytes()])).collect::<Vec<_>>();
         let (key, elements) = (vec![Key::Priority], elements.into());
         let tags = Set { name: TAGS, key, data: None, interval: false, timeout: false, dynamic: None, elements };
-        for set in self.sets.iter().cloned().chain(flows::sets()).chain([tags]) {
+        for set in self.sets.iter().cloned().chain(flows::sets()).chain(contacts::sets()).chain([tags]) {
             let is_declared = table.sets.iter().any(|declared| declared.name == set.name);
             if !is_declared && table.chains.iter().any(|chain| mentions(chain, set.name)) {
                 table.sets.push(set);
@@ -152,46 +155,44 @@ impl Compiler<'_> {
             table.counters.push(UNTRACKED_COUNTER);
         }
         if table.family == Family::Inet {
-            table
-                .chains
-                .iter_mut()
-                .flat_map(|chain| &mut chain.rules)
-                .flat_map(|rule| &mut rule.0)
-                .for_each(in_ip_stack);
+            let rules = table.chains.iter_mut().flat_map(|chain| &mut chain.rules);
+            rules.flat_map(|rule| &mut rule.0).for_each(in_ip_stack);
         }
     }
 }
 
 /// The low four bits of a priority select the queue of a device, and stay 0.
 fn egress_tag(scope: &ResolvedScope) -> Vec<u8> {
-    let id = u32::try_from(scope.id & 0xff_ffff).unwrap_or_default();
-    (EGRESS_TAG | id << 4).to_ne_bytes().to_vec()
+    (EGRESS_TAG | (scope.digest() & 0xff_ffff) << 4).to_ne_bytes().to_vec()
+}
+
+/// Whether the set describes a scope's program. Such a set must keep its elements while the fault flaps.
+pub fn is_scope_set(set: &Set) -> bool {
+    flows::sets().iter().chain(&contacts::sets()).any(|own| own.name == set.name)
 }
 
 /// Moves the rules of each base chain into a regular chain, which only the program's flows enter.
-pub(super) fn guard_base_chains(chains: &mut Vec<Chain>) {
-    let mut guarded = Vec::new();
+///
+/// Each `tracking` chain becomes the start of the base chain with its name, or of a twin's counting chain, which runs
+/// earlier. It is added separately only if there is neither, because each base chain costs every packet time.
+pub(super) fn guard_base_chains(chains: &mut Vec<Chain>, mut tracking: Vec<Chain>) {
+    for tracker in &mut tracking {
+        if chains.iter().any(|chain| chain.name == counting_name(&tracker.name)) {
+            tracker.name = counting_name(&tracker.name);
+        }
+    }
+    let mut bodies = Vec::new();
     for base in chains.iter_mut().filter(|chain| chain.hook.is_some()) {
         let body = chain(&format!("scoped_{}", base.name), None, take(&mut base.rules));
-        base.rules.push(skip_other_segments(false));
+        let tracker = tracking.extract_if(.., |tracker| tracker.name == base.name).next();
+        base.rules = tracker.map_or_else(|| vec![skip_other_segments()], |tracker| tracker.rules);
         if matches!(base.hook, Some(Hook::Prerouting(_))) {
             // A packet that was rerouted to lo to be dropped no longer has the addresses of its flow.
             base.rules.push(rule([is_mark(DOOMED_MARK), goto(&body.name)]));
         }
         base.rules.extend(flows::select(&body.name));
-        guarded.push(body);
+        bodies.push(body);
     }
-    chains.extend(guarded);
+    chains.extend(bodies.into_iter().chain(tracking));
     chains.sort_by_key(|chain| chain.hook.is_some());
-}
-
-/// The base chain `name`, or a twin's counting chain, which runs before it. Adds it if the fault has no rules there. It
-/// starts with [`skip_other_segments`].
-fn first_chain<'a>(chains: &'a mut Vec<Chain>, name: &str, hook: Hook) -> &'a mut Chain {
-    let position = |name: &str| chains.iter().position(|chain| chain.name == name);
-    let first = position(&counting_name(name)).or_else(|| position(name)).unwrap_or(chains.len());
-    if first == chains.len() {
-        chains.push(chain(name, Some(hook), vec![skip_other_segments(false)]));
-    }
-    &mut chains[first]
 }

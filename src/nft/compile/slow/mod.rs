@@ -57,7 +57,7 @@ impl Compiler<'_> {
 
         let mut netdev = self.gated_table(Family::Netdev, self.slow_sets(), self.diverting_chains());
         if self.fault.scope.is_some() {
-            guard_base_chains(&mut netdev.chains);
+            guard_base_chains(&mut netdev.chains, Vec::new());
         }
         let has_waited = |verdict| rule([has_mark_bits(DelayLine::TAG_MASK, DelayLine::TAG), verdict]);
         for chain in netdev.chains.iter_mut().filter(|chain| chain.hook.is_some()) {

@@ -1,0 +1,44 @@
+//! Limits a root session to changing the processes and sockets of its caller.
+
+use std::sync::OnceLock;
+
+use nix::unistd::Uid;
+
+use crate::error::Missing;
+
+enum Caller {
+    User(Uid),
+    /// With the advice for the error message.
+    Unknown(String),
+}
+
+/// Unset unless this process acts for a less privileged one.
+static CALLER: OnceLock<Caller> = OnceLock::new();
+
+/// From now on, this process changes only what belongs to `caller`. If that user is unknown, it changes nothing, and
+/// errors end with `advice`.
+pub(crate) fn restrict_to(caller: Option<Uid>, advice: String) {
+    CALLER.get_or_init(|| caller.map_or(Caller::Unknown(advice), Caller::User));
+}
+
+/// Whether this process may change what this user owns.
+pub(super) fn may_act_for(owner: Uid) -> bool {
+    CALLER.get().is_none_or(|caller| matches!(caller, Caller::User(user) if *user == owner))
+}
+
+/// Whether this process may change the other one. A setuid program does not belong to the user who started it.
+pub(crate) fn may_change(pid: u32) -> bool {
+    let is_callers = |id: &str| id.parse().is_ok_and(|id| may_act_for(Uid::from_raw(id)));
+    CALLER.get().is_none() || super::status_field(pid, "Uid").is_some_and(|ids| ids.split_whitespace().all(is_callers))
+}
+
+/// Like [`may_change`], with the reason.
+pub(crate) fn check_may_change(pid: u32) -> Result<(), Missing> {
+    match CALLER.get() {
+        _ if may_change(pid) => Ok(()),
+        Some(Caller::Unknown(advice)) => {
+            Err(Missing(format!("a root session moves no process for an unknown caller; {advice}")))
+        }
+        _ => Err(Missing(format!("process {pid} belongs to another user; use sudo"))),
+    }
+}

@@ -136,8 +136,8 @@ impl Outcome {
 /// Lists where a scope's program has sent packets.
 pub(crate) fn describe_contacts(contacts: &BTreeSet<Contact>) -> String {
     if contacts.is_empty() {
-        return "the program sent no TCP or UDP packets in the target namespace; a Unix socket or another process may \
-                carry its traffic"
+        return "the program sent no TCP or UDP packets in the target namespace during the fault; a Unix socket or \
+                another process may carry its traffic"
             .into();
     }
     // Ephemeral ports are more likely those of the program's own clients.

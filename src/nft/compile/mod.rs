@@ -115,6 +115,9 @@ pub(crate) fn compile_with_digest(fault: &Fault, digest: u32, facts: &NetnsFacts
     } else {
         compiler.between_processes().into_iter().collect()
     };
+    if fault.scope.is_some() {
+        tables.iter_mut().for_each(scope::ignore_bare_acks);
+    }
     fallback::adapt(&mut tables, requested, facts);
     twin::adapt(&mut tables, fault);
     let comment = Meta::new(fault, digest, tables.len()).to_string();

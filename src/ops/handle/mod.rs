@@ -3,7 +3,6 @@
 pub(super) mod backend;
 pub(super) mod commit_report;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::{Error, Result};
@@ -19,7 +18,8 @@ use crate::inject::{Cause, EarlyEnd, FlapEvent, HealedFault, Outcome};
 pub(crate) struct FaultHandle<B: Backend + ?Sized = dyn Backend> {
     backend: Box<B>,
     context: FaultContext,
-    early_ends: BTreeSet<EarlyEnd>,
+    /// The early ends and contacts that the backend does not know, or may no longer know. It has no counts.
+    recorded: Outcome,
     /// Set once the lease or flap has ended. Later changes of the nodes do not count.
     is_over: bool,
     has_rules: bool,
@@ -43,7 +43,7 @@ impl FaultContext {
 
 impl<B: Backend + ?Sized> FaultHandle<B> {
     pub(crate) fn new(backend: Box<B>, context: FaultContext) -> Self {
-        Self { backend, context, early_ends: BTreeSet::new(), is_over: false, has_rules: true, healed: None }
+        Self { backend, context, recorded: Outcome::default(), is_over: false, has_rules: true, healed: None }
     }
 
     pub(crate) fn backend(&self) -> &B {
@@ -73,7 +73,7 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
     pub(crate) fn outcome(&self) -> Result<Outcome> {
         let mut outcome =
             self.healed.as_ref().map_or_else(|| self.backend.outcome(), |done| Ok(done.outcome.clone()))?;
-        outcome.early_ends.extend(self.early_ends.iter().cloned());
+        outcome.add(self.recorded.clone());
         Ok(outcome)
     }
 
@@ -100,7 +100,7 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
         self.check_planned_end();
         if !self.is_over && self.has_rules {
             let outcome = self.backend.outcome().unwrap_or_else(|error| Outcome::unverified(&error));
-            self.early_ends.extend(outcome.early_ends);
+            self.recorded.add(Outcome { packets: None, dropped: None, ..outcome });
             self.record_node_changes();
         }
     }
@@ -124,17 +124,17 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
         let FaultContext { cluster, left_out, .. } = &self.context;
         let injected = self.backend.injected();
         let moved = injected.faults().into_iter().flat_map(|fault| moved_peers(cluster, &fault.peers));
-        self.early_ends.extend(moved.map(|text| Cause::Moved.with(text)));
+        self.recorded.early_ends.extend(moved.map(|text| Cause::Moved.with(text)));
         let is_present = |name: &&String| cluster.node(name).and_then(|node| cluster.require_present(node)).is_ok();
         let started =
             |node| Cause::Restarted.with(format!("node {node} started after the partition and is not part of it"));
-        self.early_ends.extend(left_out.iter().filter(is_present).map(started));
+        self.recorded.early_ends.extend(left_out.iter().filter(is_present).map(started));
     }
 
     /// Removes the rules before the planned end, unless they are gone already.
     pub(crate) fn end_early(&mut self, reason: EarlyEnd) {
         if self.has_rules {
-            self.early_ends.insert(reason);
+            self.recorded.early_ends.insert(reason);
             self.remove_rules();
         }
     }
@@ -155,7 +155,7 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
         if !self.is_over {
             self.record_node_changes();
         }
-        healed.outcome.early_ends.append(&mut self.early_ends);
+        healed.outcome.add(std::mem::take(&mut self.recorded));
         self.healed.insert(healed).clone()
     }
 

@@ -37,6 +37,7 @@ as_tester playdead $drill -- curl -sm0.5 10.0.0.2 >report.json
 jq -e '[.rounds[1:][] | .result == "passed" and .errors > 0] == [true, true]' report.json
 ends 3 playdead $drill -- sh -c 'curl -s 10.0.0.2:81; true'
 says '"untested"' 'the program contacted 10.0.0.2:81 (tcp)'
+echo "$said" | grep -v ^playdead: | jq -e '[.rounds[1:][].contacted[].endpoint] == ["10.0.0.2:81", "10.0.0.2:81"]'
 [ ! -e bystander.log ]; has_no_scopes
 "#);
 }
@@ -95,6 +96,11 @@ sed -i 's/netns = "/via = "ip netns exec /' nodes.toml
 ends 2 playdead dead-host 10.0.0.2 --nodes nodes.toml --node n1 --scope pid:$$ --for 1s
 says '--scope'
 has_no_rules; has_no_scopes
+
+spawn 1 sleep sleep 60
+eventually test "/proc/$(cat /run/n1.pid)/ns/net" -ef /run/netns/n1
+ends 0 playdead dead-host 10.0.0.2 --scope "pid:$(cat /run/n1.pid)" -- true
+says 'does not run on this host'
 
 # A privileged command can enter the target.
 ends 28 playdead dead-host 10.0.0.2 --netns n1 --scope command --privileged -- ip netns exec n1 curl -sm1 10.0.0.2:9

@@ -172,3 +172,33 @@ eventually test -s daemon.out
 release
 "#);
 }
+
+#[test]
+fn the_delayed_ack_of_an_earlier_exchange_is_not_a_hit() {
+    run_python(
+        r#"
+serve
+script <<'END'
+import json, struct, time
+for kind in "dead-host", "unreachable", "lossy --percent 100", "slow --delay 1ms":
+    client = socket.create_connection(("10.0.0.2", 7000))
+    def hits():
+        status = json.loads(subprocess.check_output(["playdead", "status", "--json"]))
+        return status["faults"][0]["hits"]["to"]["packets"]
+    arguments = ["playdead", *kind.split(), "10.0.0.2", "--scope", f"pid:{os.getpid()}", "--hold"]
+    holder = subprocess.Popen(arguments, stdout=subprocess.PIPE)
+    holder.stdout.readline()
+    # Linux delays an ACK for too short a time to test, so a keepalive stands in for it.
+    segments_sent = lambda: client.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 140)[136:]
+    before = segments_sent()
+    client.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)
+    client.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    while segments_sent() == before: time.sleep(0.05)
+    assert hits() == 0, kind
+    client.send(b"x")
+    assert hits() > 0, kind
+    holder.terminate(); holder.wait()
+    client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0)); client.close()
+END"#,
+    );
+}

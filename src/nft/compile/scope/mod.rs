@@ -7,6 +7,7 @@
 
 mod contacts;
 mod flows;
+mod hits;
 mod open_sockets;
 
 use std::mem::take;
@@ -14,6 +15,7 @@ use std::mem::take;
 pub use self::contacts::{CONTACT_SETS, read_contact};
 pub use self::flows::UNTRACKED_COUNTER;
 use self::flows::{Sender, opens_connection, skip_other_segments, skip_other_segments_without_syn};
+pub(super) use self::hits::ignore_bare_acks;
 pub use self::open_sockets::{OpenSocket, open_socket_sets};
 use super::super::element::Element;
 use super::hooks::on_lo;

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use crate::report::{Row, number};
 
 /// The task and baseline in the table, followed by their names in the full results.
-const ROWS: [[&str; 4]; 15] = [
+const ROWS: [[&str; 4]; 16] = [
     ["`dead-process`, 1 connection", "`kill -9`", "dead-process, until the last EOF of 1", "kill -9"],
     ["`dead-process`, 100 connections", "`kill -9`", "dead-process, until the last EOF of 100", "kill -9"],
     ["`dead-process`, 2,000 connections", "`kill -9`", "dead-process, until the last EOF of 2000", "kill -9"],
@@ -21,6 +21,12 @@ const ROWS: [[&str; 4]; 15] = [
     ["Peak memory, 100,000 peers", "nft", "100000 addresses, memory to apply", "nft -f"],
     ["Spread of a partition, 30 namespaces", "nft in each", "30 namespaces, first to last cut", "nft -f in each"],
     ["Unaffected round trip", "No rules", "a round trip within one thread, beside 100000 cut peers", "no rules"],
+    [
+        "Round trip beside a scoped fault",
+        "No rules",
+        "scoped dead-process, another program's round trip on loopback",
+        "no fault",
+    ],
     ["`slow --rate 10mbit`", "tbf", "slow --rate 10mbit, TCP throughput", "tbf"],
     ["Error of `slow --delay 10ms`", "", "slow --delay 10ms, error to the peer", ""],
 ];

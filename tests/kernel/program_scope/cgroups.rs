@@ -84,13 +84,13 @@ done
 
 #[test]
 fn the_next_heal_puts_a_process_back_after_its_lease_has_expired() {
-    run(r#"
+    run(r"
 sleep 60 &
 playdead dead-host 10.0.0.2 --scope pid:$! --for 10ms
 eventually sh -c 'playdead status | grep expired'
 playdead heal
 has_no_scopes
-"#);
+");
 }
 
 #[test]

@@ -166,11 +166,11 @@ release"
 
 #[test]
 fn a_dropped_packet_does_not_reach_the_container_that_publishes_its_port_on_loopback() {
-    run(r#"
+    run(r"
 publish
 nft add rule inet engine output ip daddr 127.0.0.1 counter dnat ip to 10.0.0.1
 ends 0 playdead dead-host 10.0.0.2 --scope command --require-hits -- bash -c 'echo >/dev/udp/10.0.0.2/7000'
 ends 0 nft list chain inet engine output
 says 'counter packets 0 '
-"#);
+");
 }

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 /// The longest key: two IPv6 addresses and two ports.
 const MAX_KEY_BYTES: usize = 40;
+/// The longest key of a range: an IPv6 address, a protocol and a port.
+const MAX_RANGE_KEY_BYTES: usize = 24;
 
 /// One value of a set, or a range of values that includes both ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Element {
-    pub first: ElementKey,
-    pub last: ElementKey,
+    pub bounds: ElementBounds,
     /// When it stops matching, counted from the commit.
     pub timeout: Option<Duration>,
     /// The name that the user gave the peer.
@@ -23,11 +24,43 @@ impl Element {
     }
 
     pub fn range(first: &[&[u8]], last: &[&[u8]]) -> Self {
-        Self { first: ElementKey::new(first), last: ElementKey::new(last), timeout: None, comment: None }
+        let bounds = ElementBounds::new(ElementKey::new(first), ElementKey::new(last));
+        Self { bounds, timeout: None, comment: None }
     }
 
     pub fn is_range(&self) -> bool {
-        self.first != self.last
+        self.bounds.is_range
+    }
+
+    pub fn first(&self) -> ElementKey {
+        self.bounds.key_at(0)
+    }
+
+    pub fn last(&self) -> ElementKey {
+        self.bounds.key_at(if self.is_range() { MAX_RANGE_KEY_BYTES } else { 0 })
+    }
+}
+
+/// One key or two. They share their space, because the longest keys are never ranges.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ElementBounds {
+    bytes: [u8; 2 * MAX_RANGE_KEY_BYTES],
+    key_len: u8,
+    is_range: bool,
+}
+
+impl ElementBounds {
+    fn new(first: ElementKey, last: ElementKey) -> Self {
+        let (mut bytes, is_range) = ([0; 2 * MAX_RANGE_KEY_BYTES], first != last);
+        bytes[..first.len.into()].copy_from_slice(first.as_bytes());
+        if is_range {
+            bytes[MAX_RANGE_KEY_BYTES..][..last.len.into()].copy_from_slice(last.as_bytes());
+        }
+        Self { bytes, key_len: first.len, is_range }
+    }
+
+    fn key_at(&self, offset: usize) -> ElementKey {
+        ElementKey::new(&[&self.bytes[offset..][..self.key_len.into()]])
     }
 }
 

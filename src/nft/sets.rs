@@ -285,7 +285,7 @@ mod tests {
             let key = vec![Ip::V4.daddr(), Key::L4proto, Key::Dport];
             let set = target_set("ports4", Ip::V4, key, std::slice::from_ref(&target), &[6]).unwrap();
             // A short range has one element per port.
-            let (first, last) = (set.elements[0].first, set.elements.last().unwrap().last);
+            let (first, last) = (set.elements[0].first(), set.elements.last().unwrap().last());
             let read = read_back(first.as_bytes(), last.as_bytes(), None);
             prop_assert_eq!(read, Some(target));
         }

@@ -25,9 +25,9 @@ pub(super) fn put_elements(out: &mut Vec<u8>, set: &Set, elements: &[Element]) {
 fn put_element(out: &mut Vec<u8>, set: &Set, element: &Element) {
     let is_concatenation = set.key.len() > 1;
     put_nested(out, LIST_ELEMENT, |out| {
-        put_key(out, KEY, &element.first);
+        put_key(out, KEY, &element.first());
         if set.interval && is_concatenation {
-            put_key(out, KEY_END, &element.last);
+            put_key(out, KEY_END, &element.last());
         }
         if let Some(timeout) = element.timeout {
             put_attribute(out, TIMEOUT, &millis(timeout).to_be_bytes());
@@ -38,7 +38,7 @@ fn put_element(out: &mut Vec<u8>, set: &Set, element: &Element) {
     });
     if set.interval
         && !is_concatenation
-        && let Some(end) = element.last.successor()
+        && let Some(end) = element.last().successor()
     {
         put_nested(out, LIST_ELEMENT, |out| {
             put_attribute(out, FLAGS, &libc::NFT_SET_ELEM_INTERVAL_END.to_be_bytes());

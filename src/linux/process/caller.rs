@@ -28,8 +28,11 @@ pub(super) fn may_act_for(owner: Uid) -> bool {
 
 /// Whether this process may change the other one. A setuid program does not belong to the user who started it.
 pub(crate) fn may_change(pid: u32) -> bool {
-    let is_callers = |id: &str| id.parse().is_ok_and(|id| may_act_for(Uid::from_raw(id)));
-    CALLER.get().is_none() || super::status_field(pid, "Uid").is_some_and(|ids| ids.split_whitespace().all(is_callers))
+    if CALLER.get().is_none() {
+        return true;
+    }
+    let ids = super::users::user_ids(pid);
+    !ids.is_empty() && ids.into_iter().map(Uid::from_raw).all(may_act_for)
 }
 
 /// Like [`may_change`], with the reason.

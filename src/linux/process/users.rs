@@ -42,9 +42,8 @@ impl Users {
 }
 
 /// The real, effective, saved and file system user ID of a process.
-fn user_ids(pid: u32) -> Vec<u32> {
-    let status = process::read(pid, "status").unwrap_or_default();
-    String::from_utf8_lossy(&status).lines().find_map(|line| line.strip_prefix("Uid:")).map(numbers).unwrap_or_default()
+pub(super) fn user_ids(pid: u32) -> Vec<u32> {
+    process::status_field(pid, "Uid").as_deref().map(numbers).unwrap_or_default()
 }
 
 /// Translates user IDs into the user namespace that owns `ns`. Unless that is playdead's, one of `pids` must be in it.

@@ -1,5 +1,6 @@
 //! The statements that rules of all chains are made of.
 
+use super::super::key::{ACK, SYN};
 use super::{Base, Ip, Key, Order, Stmt, Verdict};
 
 /// The first and last ICMPv6 type of neighbour discovery (RFC 4861).
@@ -51,6 +52,11 @@ pub(super) fn has_vlan_tag() -> Stmt {
 
 pub(super) fn has_flags(mask: u8) -> Stmt {
     Stmt::Is(Key::TcpFlags(mask), Order::Ne, vec![0])
+}
+
+/// Matches the first segment of a TCP connection.
+pub(super) fn opens_connection() -> Stmt {
+    Stmt::Is(Key::TcpFlags(SYN | ACK), Order::Eq, vec![SYN])
 }
 
 /// Matches a TCP segment with payload.

@@ -3,7 +3,7 @@
 use super::super::key::{ACK, FIN, RST, SYN};
 use super::super::value::{IcmpCode, Reject};
 use super::statements::{
-    accept, carries_data, has_flags, is_ip, is_mark, is_neighbour_discovery, is_tcp, is_udp, mark,
+    accept, carries_data, has_flags, is_ip, is_mark, is_neighbour_discovery, is_tcp, is_udp, mark, opens_connection,
 };
 use super::{
     ABSORB, Base, Chain, Compiler, Connections, DOOMED_MARK, DropMethod, FORGED_MARK, FRESH, FRESH_LIFE, FROM, Failure,
@@ -127,8 +127,7 @@ impl Compiler<'_> {
             Failure::Slow(_) => Vec::new(),
             Failure::Hush => count_and_drop(way, drop, vec![has_flags(FIN | RST)]),
             Failure::HungProcess(_) => {
-                let opens = Stmt::Is(Key::TcpFlags(SYN | ACK), Order::Eq, vec![SYN]);
-                let lost = [vec![has_flags(FIN | RST)], vec![opens], carries_data(), vec![is_udp()]];
+                let lost = [vec![has_flags(FIN | RST)], vec![opens_connection()], carries_data(), vec![is_udp()]];
                 let lost = lost.into_iter().flat_map(|conditions| count_and_drop(way, drop, conditions));
                 // If the process is really killed meanwhile, its kernel refuses a SYN with an RST whose sequence number
                 // is 0.

@@ -102,11 +102,6 @@ fn is_icmp_type(ip: Ip, number: u8) -> Stmt {
     Stmt::Is(if ip == Ip::V4 { Key::IcmpType } else { Key::Icmp6Type }, Order::Eq, vec![number])
 }
 
-/// Matches the first segment of a TCP connection.
-pub(super) fn opens_connection() -> Stmt {
-    Stmt::Is(Key::TcpFlags(SYN | ACK), Order::Eq, vec![SYN])
-}
-
 pub(super) fn update(set: &'static str, key: Vec<Key>) -> Stmt {
     Stmt::Update(Update { set, key, timeout: IDLE_TIMEOUT, over: None })
 }

@@ -14,12 +14,12 @@ use std::mem::take;
 
 pub use self::contacts::{CONTACT_SETS, read_contact};
 pub use self::flows::UNTRACKED_COUNTER;
-use self::flows::{Sender, opens_connection, skip_other_segments, skip_other_segments_without_syn};
+use self::flows::{Sender, skip_other_segments, skip_other_segments_without_syn};
 pub(super) use self::hits::ignore_bare_acks;
 pub use self::open_sockets::{OpenSocket, open_socket_sets};
 use super::super::element::Element;
 use super::hooks::on_lo;
-use super::statements::{accept, goto, is_mark, is_udp, jump};
+use super::statements::{accept, goto, is_mark, is_udp, jump, opens_connection};
 use super::twin::counting_name;
 use super::{
     Chain, Compiler, DOOMED_MARK, FIRST, Family, Hook, Ip, Key, LAST, Order, Rule, Set, Stmt, Table, Verdict, Way,

@@ -1,5 +1,6 @@
 //! Tells the rules about the sockets that a scope's program already has, on which the peer may be the next to send.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use anyhow::Result;
@@ -46,7 +47,7 @@ fn list(ns: &NetNs, program: &Program, fault: &Fault) -> Result<Vec<OpenSocket>>
     // has no tags, and systemd may have opened its listeners in another cgroup.
     open.retain(|socket| socket.proto == Proto::Udp || matches!(program.scope.program, ProgramScope::Unit(_)));
     let tcp = sockets::connections(ns)?.into_iter().filter(|one| inodes.contains(&one.inode));
-    let tcp: Vec<_> = tcp.map(|one| (one.local, one.remote)).collect();
+    let tcp: BTreeSet<_> = tcp.map(|one| (one.local, one.remote)).collect();
     let udp = sockets::connected_udp(ns)?.into_iter().filter(|one| inodes.contains(&one.inode));
     open.extend(udp.map(|one| connected(Proto::Udp, one.local, one.remote)));
     open.extend(tcp.iter().map(|(local, remote)| connected(Proto::Tcp, *local, *remote)));

@@ -98,10 +98,13 @@ pub(super) fn build(layout: &Layout, cancelled: &AtomicBool) -> Result<()> {
 
 /// Writes the marker before creating the namespace, so that `down` can recognize and remove whatever exists.
 fn make_node(layout: &Layout, role: Role) -> Result<()> {
-    let etc = nodes::etc(&layout.name, role);
-    fs::create_dir_all(&etc).with_context(|| format!("cannot create {}", etc.display()))?;
-    let hosts = etc.join("hosts");
-    fs::write(&hosts, layout.hosts()).with_context(|| format!("cannot write {}", hosts.display()))?;
+    // `claim` has written the switch's marker. Rewriting would empty it briefly, and another process could claim the name.
+    if role != Role::Switch {
+        let etc = nodes::etc(&layout.name, role);
+        fs::create_dir_all(&etc).with_context(|| format!("cannot create {}", etc.display()))?;
+        let hosts = etc.join("hosts");
+        fs::write(&hosts, layout.hosts()).with_context(|| format!("cannot write {}", hosts.display()))?;
+    }
     let ns = NetNs::create(&Node::of(layout, role).netns)?;
     sysctl::set(&ns, if role == Role::Switch { &SWITCH } else { &NODE })?;
     match role {

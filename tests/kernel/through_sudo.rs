@@ -190,3 +190,29 @@ fn flap_is_active_when_the_command_starts() {
         done",
     );
 }
+
+#[test]
+fn flap_has_closed_the_open_connections_when_the_command_starts() {
+    // Closing this many connections takes longer than starting a command.
+    run_with_sudo(
+        r#"ip link set lo up
+        for user in env as_tester; do
+            for kind in dead-process rebooted; do
+                rm -f ready
+                python3 -Ic 'import os, socket, time
+server = socket.create_server(("127.0.0.9", 7000), backlog=400)
+is_client = os.fork() == 0
+if is_client: server.close()
+kept = [socket.create_connection(("127.0.0.9", 7000)) if is_client else server.accept() for _ in range(400)]
+if not is_client: open("ready", "w")
+time.sleep(600)' &
+                eventually test -e ready
+                open='ss -Htn state established sport 7000 | wc -l'
+                [ "$(sh -c "$open")" = 400 ]
+                ends 0 $user playdead $kind 127.0.0.9:7000 --up 1m --down 1m -- sh -c "echo open: \$($open)."
+                says 'open: 0.'
+                pkill -P $!; kill $!; wait $! || true
+            done
+        done"#,
+    );
+}

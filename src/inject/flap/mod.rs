@@ -95,17 +95,21 @@ impl Flapping {
     }
 
     /// Commits each transition on time, until the schedule ends or the timer is stopped.
+    ///
+    /// `first_activation` gets a message after the first transition, and disconnects once that transition has closed
+    /// the open connections.
     pub(crate) fn run(
         &self,
         schedule: &FlapSchedule,
         timer: &Timer,
+        first_activation: mpsc::Sender<()>,
         on_transition: impl Fn(Transition),
     ) -> Result<FlapReport> {
         let start = timer::now()? + START_DELAY;
         let elapsed = || timer::now().map(|now| now.saturating_sub(start));
         let mut report = FlapReport { start, ..FlapReport::default() };
         let (send, closings) = mpsc::channel();
-        let mut edges = schedule.edges().peekable();
+        let (mut edges, mut first_activation) = (schedule.edges().peekable(), Some(first_activation));
         thread::scope(|scope| -> Result<()> {
             while let Some(edge) = edges.next() {
                 if !timer.wait_until(start + edge.at)? {
@@ -122,11 +126,15 @@ impl Flapping {
                 let transition = Transition { edge, woke, done: elapsed()? };
                 report.transitions.push(transition);
                 on_transition(transition);
+                let waiter = first_activation.take().filter(|waiter| waiter.send(()).is_ok());
                 for part in self.fault.active_parts() {
                     if edge.down && matches!(part.plan.fault.kind, Kind::DeadProcess(_) | Kind::Rebooted) {
                         // Closing takes a round trip. The thread is not joined, so that its stack is freed at once.
-                        let send = send.clone();
-                        let started = start_in(scope, move || send.send(part.close_connections(&[])));
+                        let (send, waiter) = (send.clone(), waiter.clone());
+                        let started = start_in(scope, move || {
+                            let _ = send.send(part.close_connections(&[]));
+                            drop(waiter);
+                        });
                         report
                             .notes
                             .extend(started.err().map(|error| format!("cannot close open connections: {error:#}")));

@@ -54,14 +54,14 @@ impl FlapRunner {
         &self.flapping.fault
     }
 
-    /// Returns after the first activation, so that the next command or step never sees a healthy peer first.
+    /// Returns after the first activation has closed the open connections, so that the next command or step sees what
+    /// it would see under a steady fault. Closing may delay the return by up to half of the first active phase.
     pub(crate) fn start(&mut self, listener: impl Fn(FlapEvent) + Send + 'static) -> Result<()> {
         let (flapping, last_reading) = (Arc::clone(&self.flapping), Arc::clone(&self.last_reading));
         let (schedule, (timer, stop)) = (self.schedule, Timer::new()?);
-        let (on_transition, transitions) = mpsc::channel();
+        let (on_first_activation, first_activation) = mpsc::channel();
         let thread = start(move || {
-            let report = flapping.run(&schedule, &timer, |transition| {
-                let _ = on_transition.send(());
+            let report = flapping.run(&schedule, &timer, on_first_activation, |transition| {
                 listener(FlapEvent::Transition(transition));
             });
             let hits = report.as_ref().map(|report| report.hits.clone()).map_err(|error| format!("{error:#}"));
@@ -82,7 +82,9 @@ impl FlapRunner {
         })?;
         self.thread = Some((stop, thread));
         // If the thread ends without a transition, `stop` reports why.
-        let _ = transitions.recv();
+        let _ = first_activation.recv();
+        let first_phase = schedule.edges().find(|edge| !edge.down).map_or(schedule.down, |end| end.at);
+        let _ = first_activation.recv_timeout(first_phase / 2);
         Ok(())
     }
 

@@ -10,6 +10,7 @@ use testkit::net::capture::Capture;
 use testkit::net::places::at_all;
 use testkit::net::view::{BRIEF, assert_alike, assert_met, assert_only, by};
 use testkit::net::{At, PORT, Segment, other_port, port_fault, targets};
+use testkit::own_machine::run_cluster;
 use testkit::{eventually, tcp};
 
 fn observe_kill(routed: bool) -> Vec<Observation> {
@@ -154,4 +155,37 @@ fn two_hundred_connects_in_a_row_are_each_refused_at_once() {
             }
         }
     }
+}
+
+#[test]
+fn unread_data_is_found_although_another_network_has_an_identical_connection() {
+    run_cluster(
+        r#"hosts 2
+        # Namespaces are searched by name, so this one comes first. It has both ends of its connection.
+        ip netns add a-twin
+        ip -n a-twin link set lo up
+        ip -n a-twin addr add 10.0.0.1/24 dev lo
+        ip netns exec a-twin python3 -Ic 'import socket, time
+server = socket.create_server(("10.0.0.2", 7000))
+kept = socket.create_connection(("10.0.0.2", 7000), source_address=("10.0.0.1", 40000)), server.accept()
+open("twin.ready", "w")
+time.sleep(600)' &
+        spawn 2 server python3 -Ic 'import socket, time
+server = socket.create_server(("10.0.0.2", 7000))
+open("server.ready", "w")
+kept = server.accept(), server.accept()
+open("server.accepted", "w")
+time.sleep(600)'
+        eventually test -e twin.ready -a -e server.ready
+        ends 0 ip netns exec n1 python3 -Ic 'import os, socket, subprocess, time
+clients = [socket.create_connection(("10.0.0.2", 7000), 10, ("10.0.0.1", port)) for port in (40000, 40001)]
+for client in clients: client.send(b"never read")
+while not os.path.exists("server.accepted"): time.sleep(0.01)
+subprocess.run([os.environ["PLAYDEAD"], "dead-process", "10.0.0.2:7000"], check=True)
+def outcome(client):
+    try: return client.recv(9) or "eof"
+    except ConnectionResetError: return "reset"
+print("sees", *map(outcome, clients))'
+        says 'sees reset reset'"#,
+    );
 }

@@ -216,6 +216,9 @@ fn is_redirected(ending: &Ending) -> bool {
     is_proxy && ending.translated.is_some_and(|(dialled, _)| dialled != ending.peer)
 }
 
+/// The local and remote address of a socket.
+type Ends = (SocketAddr, SocketAddr);
+
 /// Chooses FIN or RST from the peers' own sockets, because only those show unread data. They may be in any namespace of
 /// this host. Returns the number of sockets that were not found.
 fn inspect_peer_sockets(endings: &mut [Ending], connections: &[Connection], hung: bool) -> Result<usize> {
@@ -228,29 +231,36 @@ fn inspect_peer_sockets(endings: &mut [Ending], connections: &[Connection], hung
     if asked.is_empty() {
         return Ok(0);
     }
-    let mut found = HashMap::new();
-    for place in everywhere()?.filter_map(Result::ok) {
-        // One connection per peer is enough to identify its namespace.
-        let take_local_peers = || {
-            asked.retain(|_, all| {
-                let is_elsewhere = sockets::ends(&place.ns, &all[..1]).unwrap_or_default().is_empty();
-                if !is_elsewhere {
-                    let theirs = sockets::ends(&place.ns, all).unwrap_or_default();
-                    found.extend(theirs.iter().map(|one| ((one.local, one.remote), as_killed(one, hung))));
-                }
-                is_elsewhere
-            });
-        };
-        // Peers in a namespace that cannot be entered count as not found.
-        let _ = place.ns.run(take_local_peers);
-        if asked.is_empty() {
-            break;
-        }
-    }
+    let found = find_peer_sockets(&asked)?;
     for ending in endings {
-        ending.how = found.get(&ends(ending)).copied().flatten().unwrap_or(ending.how);
+        ending.how = found.get(&ends(ending)).and_then(|socket| as_killed(socket, hung)).unwrap_or(ending.how);
     }
-    Ok(asked.values().map(Vec::len).sum())
+    let was_found = |all: &&Vec<Ends>| all.iter().any(|ends| found.contains_key(ends));
+    Ok(asked.values().filter(|all| !was_found(all)).map(Vec::len).sum())
+}
+
+/// Looks up each peer's sockets in the namespace that has most of them. Separate networks reuse addresses, so an
+/// unrelated namespace can have an identical connection.
+fn find_peer_sockets(by_peer: &BTreeMap<IpAddr, Vec<Ends>>) -> Result<HashMap<Ends, Connection>> {
+    let mut searches: Vec<(&[Ends], Vec<Connection>)> = by_peer.values().map(|all| (&all[..], Vec::new())).collect();
+    let is_complete = |(wanted, best): &(&[Ends], Vec<Connection>)| best.len() == wanted.len();
+    let mut targets = everywhere()?.filter_map(Result::ok);
+    while !searches.iter().all(is_complete)
+        && let Some(NetnsTarget { ns, .. }) = targets.next()
+    {
+        let look_up = |wanted| sockets::ends(&ns, wanted).unwrap_or_default();
+        // Peers in a namespace that cannot be entered count as not found.
+        let _ = ns.run(|| {
+            for (wanted, best) in searches.iter_mut().filter(|search| !is_complete(search)) {
+                // One lookup rules out most namespaces.
+                let found = if look_up(&wanted[..1]).is_empty() { Vec::new() } else { look_up(wanted) };
+                if found.len() > best.len() {
+                    *best = found;
+                }
+            }
+        });
+    }
+    Ok(searches.into_iter().flat_map(|(_, best)| best).map(|one| ((one.local, one.remote), one)).collect())
 }
 
 /// Shuts down the peer's own sockets that have unsent data, so that its kernel sends the data and then FIN. Removes

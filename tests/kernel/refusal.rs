@@ -157,26 +157,31 @@ fn two_hundred_connects_in_a_row_are_each_refused_at_once() {
     }
 }
 
-#[test]
-fn unread_data_is_found_although_another_network_has_an_identical_connection() {
-    run_cluster(
-        r#"hosts 2
-        # Namespaces are searched by name, so this one comes first. It has both ends of its connection.
+/// The namespace `a-twin` is searched before n1 and n2. It has their addresses, and a connection between them.
+#[track_caller]
+fn run_beside_twin_network(script: &str) {
+    let twin = r#"hosts 2
         ip netns add a-twin
-        ip -n a-twin link set lo up
-        ip -n a-twin addr add 10.0.0.1/24 dev lo
+        printf 'link set lo up\naddr add 10.0.0.1 dev lo\naddr add 10.0.0.2 dev lo\n' | ip -n a-twin -batch -
         ip netns exec a-twin python3 -Ic 'import socket, time
 server = socket.create_server(("10.0.0.2", 7000))
 kept = socket.create_connection(("10.0.0.2", 7000), source_address=("10.0.0.1", 40000)), server.accept()
 open("twin.ready", "w")
 time.sleep(600)' &
-        spawn 2 server python3 -Ic 'import socket, time
+        eventually test -e twin.ready"#;
+    run_cluster(&format!("{twin}\n{script}"));
+}
+
+#[test]
+fn unread_data_is_found_although_another_network_has_an_identical_connection() {
+    run_beside_twin_network(
+        r#"spawn 2 server python3 -Ic 'import socket, time
 server = socket.create_server(("10.0.0.2", 7000))
 open("server.ready", "w")
 kept = server.accept(), server.accept()
 open("server.accepted", "w")
 time.sleep(600)'
-        eventually test -e twin.ready -a -e server.ready
+        eventually test -e server.ready
         ends 0 ip netns exec n1 python3 -Ic 'import os, socket, subprocess, time
 clients = [socket.create_connection(("10.0.0.2", 7000), 10, ("10.0.0.1", port)) for port in (40000, 40001)]
 for client in clients: client.send(b"never read")
@@ -187,5 +192,25 @@ def outcome(client):
     except ConnectionResetError: return "reset"
 print("sees", *map(outcome, clients))'
         says 'sees reset reset'"#,
+    );
+}
+
+#[test]
+fn outgoing_connections_are_found_although_another_network_has_an_identical_connection() {
+    run_beside_twin_network(
+        r#"spawn 2 server python3 -Ic 'import socket, time
+server = socket.create_server(("10.0.0.2", 7000))
+open("server.ready", "w")
+kept = server.accept(), socket.create_connection(("10.0.0.1", 5432))
+time.sleep(600)'
+        eventually test -e server.ready
+        ends 0 ip netns exec n1 python3 -Ic 'import os, socket, subprocess
+service = socket.create_server(("10.0.0.1", 5432))
+client = socket.create_connection(("10.0.0.2", 7000), source_address=("10.0.0.1", 40000))
+incoming, _ = service.accept()
+subprocess.run([os.environ["PLAYDEAD"], "dead-process", "10.0.0.2:7000"], check=True)
+incoming.settimeout(10)
+print("sees", incoming.recv(9) or "eof")'
+        says 'sees eof'"#,
     );
 }

@@ -1,7 +1,7 @@
 //! Finds the processes of remote peers in other namespaces of this machine.
 //!
 //! An address alone does not identify a namespace, because separate networks reuse addresses. The namespace must also
-//! be at the far end of a veth device, or hold the other end of a connection.
+//! be at the far end of a veth device, or hold the other end of most connections to that address.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -19,6 +19,9 @@ use crate::linux::netlink::sockets;
 use crate::linux::netlink::sockets::{Connection, HeldSocket, TcpState};
 use crate::linux::netlink::{conntrack, route};
 use crate::linux::netns::NetNs;
+
+/// Maximum number of connections that are looked up to identify the namespace of an address.
+const MAX_SAMPLED_CONNECTIONS: usize = 3;
 
 /// The namespace of some peers.
 pub(super) struct Host {
@@ -81,7 +84,7 @@ impl<'a> Surroundings<'a> {
             return Ok(Vec::new());
         }
         let links = Links::find(self.ns, true)?;
-        if links.is_none() && wanted.values().all(Option::is_none) {
+        if links.is_none() && wanted.values().all(Vec::is_empty) {
             return Ok(Vec::new());
         }
         let mut hosts = Vec::new();
@@ -101,8 +104,8 @@ impl<'a> Surroundings<'a> {
         Ok(hosts)
     }
 
-    /// The addresses to look for, each with the peer's end of a connection to or through this namespace.
-    fn wanted(&self, peers: &[ResolvedPeer]) -> Result<BTreeMap<IpAddr, Option<Ends>>> {
+    /// The addresses to look for, each with the peer's ends of a few connections to or through this namespace.
+    fn wanted(&self, peers: &[ResolvedPeer]) -> Result<BTreeMap<IpAddr, Vec<Ends>>> {
         let mut connected: BTreeMap<_, Vec<Ends>> = BTreeMap::new();
         for Connection { local, remote, .. } in self.open.iter().filter(|one| one.state == TcpState::Established) {
             connected.entry(remote.ip()).or_default().push((*remote, *local));
@@ -118,7 +121,7 @@ impl<'a> Surroundings<'a> {
             let ends = connected.get(&peer.net.addr()).map_or(&[][..], Vec::as_slice);
             // The process may have opened any connection that does not lead to a named port.
             let matters = self.sees_traffic_to(peer.ports) || !ends.iter().all(|(theirs, _)| is_named(theirs));
-            matters.then(|| (peer.net.addr(), ends.first().copied()))
+            matters.then(|| (peer.net.addr(), ends.iter().copied().take(MAX_SAMPLED_CONNECTIONS).collect()))
         };
         Ok(peers.iter().filter(|peer| is_single(&peer.net)).filter_map(want).collect())
     }
@@ -141,10 +144,15 @@ impl<'a> Surroundings<'a> {
 type Ends = (SocketAddr, SocketAddr);
 
 /// Returns all addresses of `other` if it is the namespace of a wanted address.
-fn identify(other: &NetNs, is_linked: bool, wanted: &BTreeMap<IpAddr, Option<Ends>>) -> Option<Vec<IpAddr>> {
+fn identify(other: &NetNs, is_linked: bool, wanted: &BTreeMap<IpAddr, Vec<Ends>>) -> Option<Vec<IpAddr>> {
     let ends: Vec<_> = wanted.values().flatten().copied().collect();
-    if !is_linked && (ends.is_empty() || sockets::ends(other, &ends).ok()?.is_empty()) {
-        return None;
+    if !is_linked {
+        let found = if ends.is_empty() { Vec::new() } else { sockets::ends(other, &ends).ok()? };
+        // An unrelated network can have one identical connection, and the peer can have closed one since the listing.
+        let has_most = |(address, sample): (&IpAddr, &Vec<Ends>)| {
+            2 * found.iter().filter(|socket| socket.local.ip() == *address).count() > sample.len()
+        };
+        wanted.iter().any(has_most).then_some(())?;
     }
     let addresses: Vec<_> = route::addresses(other).ok()?.iter().map(|(_, net)| net.addr()).collect();
     addresses.iter().any(|address| wanted.contains_key(address)).then_some(addresses)

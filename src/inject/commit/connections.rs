@@ -23,7 +23,7 @@ use crate::linux::netlink::conntrack;
 use crate::linux::netlink::conntrack::TrackedConnection;
 use crate::linux::netlink::route;
 use crate::linux::netlink::sockets;
-use crate::linux::netlink::sockets::Connection;
+use crate::linux::netlink::sockets::{Connection, Ends};
 use crate::linux::netns::NetNs;
 use crate::linux::sysctl;
 use crate::nft::FORGED_MARK;
@@ -215,9 +215,6 @@ fn is_redirected(ending: &Ending) -> bool {
     let is_proxy = [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()].contains(&ending.peer.ip());
     is_proxy && ending.translated.is_some_and(|(dialled, _)| dialled != ending.peer)
 }
-
-/// The local and remote address of a socket.
-type Ends = (SocketAddr, SocketAddr);
 
 /// Chooses FIN or RST from the peers' own sockets, because only those show unread data. They may be in any namespace of
 /// this host. Returns the number of sockets that were not found.

@@ -187,19 +187,22 @@ fn held_of(ns: &NetNs, protocol: u8) -> Result<Vec<HeldSocket>> {
 
 /// Returns the local and remote address of each TCP connection in `ns`, including those that are still closing after
 /// both sides have sent FIN.
-pub fn all_ends(ns: &NetNs) -> Result<Vec<(SocketAddr, SocketAddr)>> {
+pub fn all_ends(ns: &NetNs) -> Result<Vec<Ends>> {
     let states = StateFlags::all() & !(StateFlags::LISTEN | StateFlags::CLOSE | StateFlags::TIME_WAIT);
     list(ns, IPPROTO_TCP, &states, |socket| Some((local_address(socket), remote_address(socket))))
 }
 
+/// The local and remote address of a socket.
+pub type Ends = (SocketAddr, SocketAddr);
+
 /// Looks up connections by their local and remote address, and returns those whose local end is in `ns`.
-pub fn ends(ns: &NetNs, wanted: &[(SocketAddr, SocketAddr)]) -> Result<Vec<Connection>> {
+pub fn ends(ns: &NetNs, wanted: &[Ends]) -> Result<Vec<Connection>> {
     if wanted.len() > MAX_LOOKUPS {
         let wanted: HashSet<_> = wanted.iter().collect();
         return Ok(connections(ns)?.into_iter().filter(|one| wanted.contains(&(one.local, one.remote))).collect());
     }
     let netlink = NetlinkSocket::open(ns, SockProtocol::NetlinkSockDiag)?;
-    let ask = |(local, remote): &(SocketAddr, SocketAddr)| {
+    let ask = |(local, remote): &Ends| {
         let socket_id = SocketId {
             source_port: local.port(),
             destination_port: remote.port(),

@@ -16,7 +16,7 @@ use crate::inject::netns::target::everywhere;
 use crate::inject::netns::transit::{linked, passes_traffic};
 use crate::linux::net::veth::Links;
 use crate::linux::netlink::sockets;
-use crate::linux::netlink::sockets::{Connection, HeldSocket, TcpState};
+use crate::linux::netlink::sockets::{Connection, Ends, HeldSocket, TcpState};
 use crate::linux::netlink::{conntrack, route};
 use crate::linux::netns::NetNs;
 
@@ -139,9 +139,6 @@ impl<'a> Surroundings<'a> {
         Ok(servers)
     }
 }
-
-/// The local and remote address of a socket.
-type Ends = (SocketAddr, SocketAddr);
 
 /// Returns all addresses of `other` if it is the namespace of a wanted address.
 fn identify(other: &NetNs, is_linked: bool, wanted: &BTreeMap<IpAddr, Vec<Ends>>) -> Option<Vec<IpAddr>> {

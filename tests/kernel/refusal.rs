@@ -158,8 +158,9 @@ fn two_hundred_connects_in_a_row_are_each_refused_at_once() {
 }
 
 /// The namespace `a-twin` is searched before n1 and n2. It has their addresses, and a connection between them.
+/// A process in n2 listens as `server`, and then runs the Python code `serve`.
 #[track_caller]
-fn run_beside_twin_network(script: &str) {
+fn run_beside_twin_network(serve: &str, script: &str) {
     let twin = r#"hosts 2
         ip netns add a-twin
         printf 'link set lo up\naddr add 10.0.0.1 dev lo\naddr add 10.0.0.2 dev lo\n' | ip -n a-twin -batch -
@@ -169,20 +170,23 @@ kept = socket.create_connection(("10.0.0.2", 7000), source_address=("10.0.0.1", 
 open("twin.ready", "w")
 time.sleep(600)' &
         eventually test -e twin.ready"#;
-    run_cluster(&format!("{twin}\n{script}"));
+    run_cluster(&format!(
+        r#"{twin}
+        spawn 2 server python3 -Ic 'import socket, time
+server = socket.create_server(("10.0.0.2", 7000))
+open("server.ready", "w")
+{serve}
+time.sleep(600)'
+        eventually test -e server.ready
+        {script}"#
+    ));
 }
 
 #[test]
 fn unread_data_is_found_although_another_network_has_an_identical_connection() {
     run_beside_twin_network(
-        r#"spawn 2 server python3 -Ic 'import socket, time
-server = socket.create_server(("10.0.0.2", 7000))
-open("server.ready", "w")
-kept = server.accept(), server.accept()
-open("server.accepted", "w")
-time.sleep(600)'
-        eventually test -e server.ready
-        ends 0 ip netns exec n1 python3 -Ic 'import os, socket, subprocess, time
+        r#"kept = server.accept(), server.accept(); open("server.accepted", "w")"#,
+        r#"ends 0 ip netns exec n1 python3 -Ic 'import os, socket, subprocess, time
 clients = [socket.create_connection(("10.0.0.2", 7000), 10, ("10.0.0.1", port)) for port in (40000, 40001)]
 for client in clients: client.send(b"never read")
 while not os.path.exists("server.accepted"): time.sleep(0.01)
@@ -198,13 +202,8 @@ print("sees", *map(outcome, clients))'
 #[test]
 fn outgoing_connections_are_found_although_another_network_has_an_identical_connection() {
     run_beside_twin_network(
-        r#"spawn 2 server python3 -Ic 'import socket, time
-server = socket.create_server(("10.0.0.2", 7000))
-open("server.ready", "w")
-kept = server.accept(), socket.create_connection(("10.0.0.1", 5432))
-time.sleep(600)'
-        eventually test -e server.ready
-        ends 0 ip netns exec n1 python3 -Ic 'import os, socket, subprocess
+        r#"kept = server.accept(), socket.create_connection(("10.0.0.1", 5432))"#,
+        r#"ends 0 ip netns exec n1 python3 -Ic 'import os, socket, subprocess
 service = socket.create_server(("10.0.0.1", 5432))
 client = socket.create_connection(("10.0.0.2", 7000), source_address=("10.0.0.1", 40000))
 incoming, _ = service.accept()

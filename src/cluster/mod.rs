@@ -20,7 +20,7 @@ mod via;
 mod view;
 
 pub(crate) use agent::{check_from_agent, wait_for_lab};
-pub(crate) use check::{Access, Check, Live, Question, Quorum, TlsFiles};
+pub(crate) use check::{Access, Check, Live, Question, Quorum, TlsFiles, get_over};
 pub(crate) use export::ExportedCluster;
 pub(crate) use health::{
     HEALTH_TIMEOUT, HealthQuery, Observer, Role, Snapshot, answer_query, check_health, poll_health,

@@ -15,7 +15,7 @@ const MAX_UNIT_BYTES: usize = 100;
 /// The program for which the peers fail, with all of its descendants.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ProgramScope {
-    /// The commands that the playdead process with this ID starts.
+    /// The commands that the playdead process or thread with this ID starts.
     Command(u32),
     /// A running process.
     Pid(u32),

@@ -201,6 +201,7 @@ impl Display for Stmt {
                 let over = over.map(|rate| format!(" {rate}")).unwrap_or_default();
                 write!(f, "update @{set} {{ {} timeout {}{over} }}", concat(key), Time(*timeout))
             }
+            Self::CountPerKey(keys, set) => write!(f, "update @{set} {{ {} counter }}", concat(keys)),
             Self::Delete(keys, set) => write!(f, "delete @{set} {{ {} }}", concat(keys)),
             Self::Learn(Entry { map, key, data }, life) => {
                 write!(f, "update @{map} {{ {} timeout {} : {data} }}", concat(key), Time(*life))

@@ -168,6 +168,8 @@ pub enum Stmt {
     Flip(Key, u8),
     /// Adds or refreshes an element. With a rate, matches only the packets that exceed it.
     Update(Update),
+    /// Adds the packet to the counter of the element with these keys, which it adds to a dynamic set if necessary.
+    CountPerKey(Vec<Key>, &'static str),
     /// Removes the element with these keys from a dynamic set.
     Delete(Vec<Key>, &'static str),
     /// Stores a packet field in a map, with this timeout. An existing entry keeps its value, and its timeout restarts.

@@ -8,11 +8,12 @@ use super::doctor::{self, Finding};
 use super::handle::FaultContext;
 use super::heal::{HealReport, expand_services, heal};
 use super::health::HealthWatch;
+use super::observer::ObserverHandle;
 use super::prepared::{Plans, Prepared};
 use super::probe::probe_from;
 use super::renew::{RenewReport, renew};
 use super::request::{HealRequest, HealthRequest, ProbeCall, RenewRequest, Subjects};
-use super::request::{Injection, PrepareOptions, Subject};
+use super::request::{Injection, ObserveRequest, PrepareOptions, Subject};
 use super::status::{StatusReport, status};
 use super::subject::{resolve_remote_peers, resolve_roles};
 use super::sudo::{Call, PrepareCall, Sudo};
@@ -95,6 +96,11 @@ impl Executor {
         let mut commands = lock(&self.commands);
         let program = commands.take().map_or_else(|| Program::prepare(scope), Ok)?;
         commands.insert(program).add(pid)
+    }
+
+    /// Starts observing a client's sockets. Also returns notes for the user.
+    pub(crate) fn observe(&self, request: ObserveRequest) -> Result<(ObserverHandle, Vec<String>)> {
+        ObserverHandle::start(self.sudo.as_ref(), &self.cluster, request)
     }
 
     /// Replaces each role by one node that has it now.

@@ -9,6 +9,7 @@ mod executor;
 mod handle;
 mod heal;
 mod health;
+mod observer;
 mod prepare;
 mod prepared;
 mod probe;
@@ -29,17 +30,18 @@ pub(crate) use handle::commit_report::{CommitResult, Injected, InjectedPart};
 pub(crate) use handle::{FaultContext, FaultHandle};
 pub(crate) use heal::{FaultLocation, HealReport, heal};
 pub(crate) use health::{HealthWatch, QuorumReport};
+pub(crate) use observer::ObserverHandle;
 pub(crate) use prepare::fault::prepare_fault;
 pub(crate) use prepared::{Planned, PlannedPart, Prepared, no_start_time, wait_until};
 pub(crate) use probe::{prepare_single_probe, probe, probe_once};
 pub(crate) use remote::{NodeFailures, SessionReport, plan_part};
 pub(crate) use renew::{RenewReport, renew};
 pub(crate) use request::{
-    EtcdMembers, HealRequest, HealthRequest, Injection, PrepareOptions, ProbeCall, ProbeRequest, RenewRequest, Subject,
-    Subjects,
+    EtcdMembers, HealRequest, HealthRequest, Injection, ObserveRequest, PrepareOptions, ProbeCall, ProbeRequest,
+    RenewRequest, Subject, Subjects,
 };
 pub(crate) use status::{FaultStatus, StatusReport, status};
 pub(crate) use subject::roles;
-pub(crate) use sudo::{Call, FaultCall};
+pub(crate) use sudo::{Call, FaultCall, ObserverCall};
 pub(crate) use targets::{Place, Scope, Search, Targets};
 pub(crate) use verify::{FaultVerdict, VerifyReport, readable_reason, verify};

@@ -9,8 +9,8 @@ use super::targets::Place;
 use crate::fault::symptoms::observation::Probe;
 use crate::fault::symptoms::signature::Expect;
 use crate::fault::{
-    FaultRequest, FlapSchedule, Lifetime, Members, Name, PartitionRequest, PeerSpec, ProgramScope, deserialize_list,
-    deserialize_peers, parse_list, parse_names_or_peers, time,
+    Fault, FaultRequest, FlapSchedule, Lifetime, Members, Name, PartitionRequest, PeerSpec, ProgramScope,
+    deserialize_list, deserialize_peers, parse_list, parse_names_or_peers, time,
 };
 use crate::probe::{Keepalive, Options, Request};
 
@@ -227,4 +227,15 @@ impl Injection {
             Subject::Partition(request) => request.lifetime = lifetime,
         }
     }
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ObserveRequest {
+    /// The scope for the client's processes.
+    pub(crate) commands: ProgramScope,
+    /// The fault in each target. Its peers are those that matter.
+    pub(crate) faults: Vec<Fault>,
+    /// The namespace in which the client starts, followed by the targets.
+    pub(crate) places: Vec<Place>,
 }

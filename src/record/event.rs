@@ -113,13 +113,21 @@ pub(crate) enum Event {
     Client {
         successes: Vec<[f64; 2]>,
         errors: Vec<[f64; 2]>,
+        marks: Vec<Mark>,
         output: String,
     },
-    Round(RoundReport),
+    Round(Box<RoundReport>),
     Finish {
         outcome: Outcome,
         failed: Vec<String>,
     },
+}
+
+/// A labelled point on the timeline of a drill.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub(crate) struct Mark {
+    pub(crate) ms: f64,
+    pub(crate) text: &'static str,
 }
 
 impl Event {

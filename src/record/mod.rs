@@ -15,10 +15,10 @@ mod summary;
 mod timeline;
 mod writer;
 
-pub(crate) use event::{Event, FORMAT, MemberState, Outcome, Stamped};
+pub(crate) use event::{Event, FORMAT, Mark, MemberState, Outcome, Stamped};
 pub(crate) use folder::Owner;
 pub(crate) use plain::{json, line, plain};
-pub(crate) use round::{RoundReport, RoundResult};
+pub(crate) use round::{EvidenceKind, RoundReport, RoundResult, StuckConnection};
 pub(crate) use story::background_failure;
 pub(crate) use timeline::{truncate, wrapped};
 pub(crate) use writer::Record;

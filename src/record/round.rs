@@ -1,5 +1,8 @@
 //! The result of one round of a drill. Its fields are documented in `docs/json.md`.
 
+use std::fmt;
+use std::net::SocketAddr;
+
 use serde::Serialize;
 use serde_json::Value;
 
@@ -15,12 +18,22 @@ pub(crate) struct RoundReport {
     /// From the injection to the first error.
     pub(crate) first_error_ms: Option<f64>,
     pub(crate) first_error: Option<String>,
+    /// From the injection until a long-running client had closed the connections that it was using.
+    pub(crate) closed_ms: Option<f64>,
     /// If the client did not recover, this includes the time from its last success to the end of the round.
     pub(crate) longest_gap_ms: f64,
     /// From the heal, or from the injection of a fault that is never healed. `None` if the client did not recover.
     pub(crate) recovery_ms: Option<f64>,
-    /// Whether the client worked during the fault without an error.
+    /// Whether the client or one of its operations waited for the end of the fault, or beyond the notice limit.
+    pub(crate) hung: bool,
+    pub(crate) stuck: Vec<StuckConnection>,
+    /// The unused connections that the client still holds, although the peer has lost them.
+    pub(crate) idle_connections: usize,
+    /// Whether the client worked during the fault without an error, with data from `failover_to`.
     pub(crate) failed_over: bool,
+    pub(crate) failover_to: Option<SocketAddr>,
+    /// Whether it did so without any server.
+    pub(crate) offline: bool,
     /// The last line that counted as a success under the fault, so that the user can check the failover.
     pub(crate) failover_line: Option<String>,
     /// How a long-running client first exited.
@@ -29,6 +42,11 @@ pub(crate) struct RoundReport {
     pub(crate) errors: u64,
     /// Matched packets to and from the peer.
     pub(crate) packets: Option<[u64; 2]>,
+    pub(crate) evidence: Option<EvidenceKind>,
+    /// Why the evidence is only the client's output.
+    pub(crate) missing_evidence: Option<String>,
+    /// The other programs that counted as part of the client.
+    pub(crate) followed: Vec<String>,
     /// Only with `--scope`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) contacted: Option<Value>,
@@ -46,7 +64,53 @@ pub(crate) enum RoundResult {
     Skipped,
 }
 
+/// What the verdict rests on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum EvidenceKind {
+    /// The client's sockets, and its output.
+    Sockets,
+    Output,
+}
+
+/// A connection on which the client has waited too long.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub(crate) struct StuckConnection {
+    pub(crate) local: SocketAddr,
+    pub(crate) remote: SocketAddr,
+    /// The process is unknown if a whole namespace counts as the client.
+    pub(crate) pid: Option<u32>,
+    pub(crate) process: Option<String>,
+    pub(crate) waited_ms: f64,
+}
+
+impl fmt::Display for StuckConnection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the connection {} -> {}", self.local, self.remote)?;
+        self.process.as_ref().zip(self.pid).map_or(Ok(()), |(name, pid)| write!(f, " of {name} (pid {pid})"))
+    }
+}
+
 impl RoundReport {
+    /// What the times do not show, one sentence each.
+    pub(crate) fn remarks(&self) -> Vec<String> {
+        let is_passed = self.result == RoundResult::Passed;
+        let hung = self.stuck.first().map_or("the client".into(), ToString::to_string);
+        let (idle, line) = (self.idle_connections, self.failover_line.as_ref());
+        let remarks = [
+            (is_passed && self.hung)
+                .then(|| format!("{hung} hung until the heal; --notice-within would fail this round")),
+            self.exited.as_ref().map(|exited| format!("drill restarted the client, which {exited}")),
+            self.failover_to.map(|endpoint| format!("under the fault, the client received data from {endpoint}")),
+            line.map(|line| format!("counted as a success under the fault: {line}")),
+            (idle > 0)
+                .then(|| format!("dead idle connections, which the client will notice only when it uses them: {idle}")),
+            self.missing_evidence.as_ref().map(|reason| format!("judged by output only: {reason}")),
+            self.hint.map(|hint| format!("hint: {hint}")),
+        ];
+        remarks.into_iter().flatten().collect()
+    }
+
     pub(super) fn texts(&mut self) -> Vec<&mut String> {
         self.reasons
             .iter_mut()
@@ -56,18 +120,17 @@ impl RoundReport {
             .collect()
     }
 
-    /// The measurements and the hint in one line.
+    /// The measurements and the remarks in one line.
     pub(super) fn summary(&self) -> String {
         let time = |ms: f64| format!("{:.2} s", ms / 1e3);
         let first_error = self.first_error_ms.zip(self.first_error.as_ref());
         let parts = [
             Some(format!("successes: {}, errors: {}", self.successes, self.errors)),
             first_error.map(|(ms, message)| format!("first error after {} ({message})", time(ms))),
+            self.closed_ms.map(|ms| format!("closed its connections after {}", time(ms))),
             Some(format!("longest gap {}", time(self.longest_gap_ms))),
             self.recovery_ms.map(|ms| format!("recovered in {}", time(ms))),
-            self.exited.as_ref().map(|exited| format!("the client {exited}")),
-            self.hint.map(|hint| format!("hint: {hint}")),
         ];
-        parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
+        parts.into_iter().flatten().chain(self.remarks()).collect::<Vec<_>>().join("; ")
     }
 }

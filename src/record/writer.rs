@@ -14,6 +14,7 @@ use super::folder::{Folder, Owner};
 use super::plain::{json, plain};
 use super::story::Story;
 use super::{junit, summary, timeline};
+use crate::linux::thread::lock;
 use crate::mask::Masked;
 
 /// Minimum interval between updates of the views during a run.
@@ -21,11 +22,17 @@ const BETWEEN_VIEWS: Duration = Duration::from_secs(1);
 
 /// A record: in memory, and in a directory if there is one.
 #[derive(Clone)]
-pub(crate) struct Record(Arc<Shared>);
+pub(crate) struct Record {
+    shared: Arc<Shared>,
+    /// Overrides the current step.
+    step: Option<String>,
+}
 
 struct Shared {
     folder: Option<Folder>,
     inner: Mutex<Inner>,
+    /// Keeps threads from replacing a view at the same time.
+    writing_views: Mutex<()>,
 }
 
 struct Inner {
@@ -64,11 +71,19 @@ impl Record {
             failed,
             listener: Box::new(listener),
         };
-        Ok(Self(Arc::new(Shared { folder, inner: Mutex::new(inner) })))
+        Ok(Self {
+            shared: Arc::new(Shared { folder, inner: Mutex::new(inner), writing_views: Mutex::default() }),
+            step: None,
+        })
+    }
+
+    /// A handle whose events all belong to this step, so that steps can run at the same time.
+    pub(crate) fn for_step(&self, id: &str) -> Self {
+        Self { shared: Arc::clone(&self.shared), step: Some(id.to_owned()) }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sets time zero to now. Earlier events also have time zero.
@@ -96,7 +111,7 @@ impl Record {
     /// Adds an event. It has been written, but not synced, when this returns.
     pub(crate) fn add(&self, event: Event) {
         let mut inner = self.lock();
-        let step = inner.step.clone();
+        let step = self.step.clone().or_else(|| inner.step.clone());
         inner.add(step, event);
     }
 
@@ -139,11 +154,11 @@ impl Record {
     /// # Errors
     /// Fails if the file exists or cannot be created.
     pub(crate) fn create(&self, name: &str) -> Result<Option<File>> {
-        self.0.folder.as_ref().map(|folder| folder.create(name)).transpose()
+        self.shared.folder.as_ref().map(|folder| folder.create(name)).transpose()
     }
 
     fn put(&self, name: &str, content: &mut (dyn Read + Send)) -> Option<File> {
-        self.0.folder.as_ref()?.put(name, content).inspect_err(|error| self.lock().keep(error)).ok()
+        self.shared.folder.as_ref()?.put(name, content).inspect_err(|error| self.lock().keep(error)).ok()
     }
 
     /// The events so far.
@@ -162,7 +177,8 @@ impl Record {
     }
 
     fn make_views(&self) {
-        if self.0.folder.is_none() {
+        let _writing = lock(&self.shared.writing_views);
+        if self.shared.folder.is_none() {
             return;
         }
         let (start, events, outputs) = (Instant::now(), self.events(), self.lock().excerpts.by_step.clone());

@@ -1,11 +1,13 @@
 //! Scenarios: sequences of faults, commands and expectations for a cluster.
 //!
-//! `file` parses a scenario and makes its random choices; `storm` and `drill` generate plans directly. `context` resolves
-//! the nodes and validates the plan. `run` executes it with `steps`, which share the `state` of the run.
+//! `file` parses a scenario and makes its random choices; `storm` and `drill_spec` generate plans directly. `context`
+//! resolves the nodes and validates the plan. `run` executes it with `steps`, which share the `state` of the run.
+//! `drill` executes the plan of a drill instead.
 
 mod cleanup;
 mod context;
 mod drill;
+mod drill_spec;
 mod file;
 mod request;
 mod run;
@@ -16,7 +18,8 @@ mod storm;
 pub(crate) use cleanup::cancel::CancelToken;
 pub(crate) use context::check::{Writes, check};
 pub(crate) use context::{Options, ScenarioContext};
-pub(crate) use drill::{Drill, DrillKind, Judge, Limits, Pattern, Patterns};
+pub(crate) use drill::run as run_drill;
+pub(crate) use drill_spec::{Drill, DrillKind, Judge, Limits, Pattern, Patterns, Request, Service};
 pub(crate) use file::describe::{describe, time};
 pub(crate) use file::plan::step_seed;
 pub use file::plan::{Plan, PlannedStep, plan};

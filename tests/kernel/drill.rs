@@ -1,9 +1,12 @@
-//! The verdicts of `playdead drill` for scripted clients. `src/scenario/steps/round/verdict_tests.rs` covers exact times.
+//! The verdicts of `playdead drill` for scripted clients. `src/scenario/drill/judge/tests/` covers exact times.
 
 /// Prepends the servers and helpers of `drill.sh`.
 pub(crate) fn with_servers(script: &str) -> String {
     let (client, helpers) = (include_str!("drill_client.py"), include_str!("drill.sh"));
-    format!("cat >drill_client.py <<'END'\n{client}END\n{helpers}{script}")
+    let stand_ins = include_str!("drill_stand_ins.py");
+    format!(
+        "cat >drill_client.py <<'END'\n{client}END\ncat >drill_stand_ins.py <<'END'\n{stand_ins}END\n{helpers}{script}"
+    )
 }
 
 #[track_caller]
@@ -24,7 +27,9 @@ fn a_client_with_a_timeout_passes_every_default_failure_and_leaves_a_record() {
         says '[2/6] dead-process 10.0.0.1:7000 for 2.00 s: the fault is active' '[6/6] power-cycle'
         [ "$(grep -c '<testcase name="[1-6] ' record/junit.xml)" = 6 ]
         grep -q 'failures="0" errors="0"' record/junit.xml
-        for text in successes errors forgotten rebooted; do grep -q "^$text$" record/timeline.svg; done
+        for text in successes errors '5 forgotten' rebooted 'notice limit' recovered; do
+            grep -q "^$text$" record/timeline.svg
+        done
         grep -q 'stderr: timed out' record/output/3.txt
         jq -se 'map(select(.event == "client"))[1:] | length == 5 and all(.successes != [] and .errors != [])' \
             record/events.jsonl"#);
@@ -33,12 +38,12 @@ fn a_client_with_a_timeout_passes_every_default_failure_and_leaves_a_record() {
 /// psycopg2#1017: queries hang when the host dies.
 #[test]
 fn a_client_that_hangs_has_not_noticed() {
-    run(r#"drill 3 --down 2s --notice-within 2s --kinds hung-process,dead-host,power-cycle --out record -- \
-            client 10.0.0.1 --late
-        each_fault '.result == "failed" and (.reasons | length) == 1 and .recovery_ms != null and (.failed_over | not)'
-        holds '.rounds[1:3] | all(.first_error == null and (.reasons[0] | test("neither")))'
+    run(r#"drill 3 --down 2s --notice-within 2s --kinds hung-process,dead-host,power-cycle --timeout 4s \
+            --out record -- client 10.0.0.1 --late
+        each_fault '.result == "failed" and .hung and .first_error == null and (.reasons[0] | test("neither"))'
+        holds '.rounds[1:3] | all((.reasons | length) == 1 and .recovery_ms != null and (.failed_over | not))'
         holds '.rounds[1].hint | test("request timeout")'
-        holds '.rounds[3] | .first_error_ms >= 2000 and (.first_error | test("reset"))'
+        holds '.rounds[3] | .recovery_ms == null and (.reasons[1] | test("did not recover")) and (.stuck | length) == 1'
         grep -q 'failures="3" errors="0"' record/junit.xml"#);
 }
 

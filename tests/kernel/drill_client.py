@@ -1,6 +1,6 @@
 """An echo server and a scripted client for the drill tests.
 
-drill_client.py serve
+drill_client.py serve|serve6
 drill_client.py HOST[,HOST...] [OPTION...]
 
 The client does not flush its output. It tries the hosts in order, and reports an error only if all of them fail.
@@ -16,13 +16,21 @@ PORT = 7000
 
 
 class Echo(socketserver.BaseRequestHandler):
+    """Echoes `s` late, repeats `w` for ever, and ignores `-`."""
+
     def handle(self) -> None:
         while data := self.request.recv(100):
-            self.request.sendall(data)
+            if data == b"s":
+                time.sleep(0.4)
+            while data == b"w":
+                self.request.sendall(data)
+                time.sleep(0.05)
+            self.request.sendall(data.replace(b"-", b""))
 
 
 class Server(socketserver.ThreadingTCPServer):
     allow_reuse_address = True
+    request_queue_size = 100
 
 
 def ask(connection: socket.socket) -> None:
@@ -40,7 +48,8 @@ def main() -> None:
     parser.add_argument("--once", action="store_true", help="exit after one operation")
     parser.add_argument("--late", action="store_true", help="report a success only after the pause")
     args = parser.parse_args()
-    if args.hosts == "serve":
+    if args.hosts.startswith("serve"):
+        Server.address_family = socket.AF_INET6 if args.hosts == "serve6" else socket.AF_INET
         Server(("", PORT), Echo).serve_forever()
     hosts, connection, failures = args.hosts.split(","), None, 0
     while True:

@@ -19,6 +19,14 @@ fn bad_input_gets_one_line_before_the_client_starts() {
 2|10.0.0.1:7000 --down 0s|too short
 2|10.0.0.1:7000 --delay 1s|add slow to --kinds
 2|10.0.0.1:7000 --inside|--inside needs exactly one
+2|10.0.0.1:7000 --jobs 0|invalid value
+2|10.0.0.1:7000 --jobs 2 --scope pid:1|cannot use another scope
+2|10.0.0.1:7000 --jobs 2 --netns n3|add --inside
+2|10.0.0.1:7000 --jobs 2 --request true|cannot be used with --request
+2|10.0.0.1:7000 --request localhost:8000|must start with http://
+2|10.0.0.1:7000 --request true --every 10s|shorter than --down
+2|10.0.0.1:7000 --request true --judge lines|cannot be used with
+2|10.0.0.1:7000 --every 1s|--request
 2|10.0.0.1:7000 --user no-such-user|unknown user
 1|10.0.0.1:7000 --netns typo|typo
 1|10.0.0.1:7000 --out /run/bin|not empty
@@ -96,7 +104,7 @@ fn a_fault_that_ends_early_fails_the_round() {
     run(
         r#""$PLAYDEAD" drill 10.0.0.1:7000 --json --down 3s --settle 300ms --kinds dead-process --netns n3 --inside -- \
             client 10.0.0.1 >drill.json &
-        has_target_fault() { [ -n "$(ip netns exec n3 nft list tables)" ]; }
+        has_target_fault() { ip netns exec n3 nft list tables | grep -q playdead-; }
         eventually has_target_fault
         ip netns del n3; ip netns add n3
         code=0; wait $! || code=$?
@@ -109,8 +117,9 @@ fn a_fault_that_ends_early_fails_the_round() {
 fn an_overlapping_fault_survives_a_power_cycle() {
     run(r#"nodes 3
         playdead dead-host n1:9 --nodes nodes.toml --node n3 --name other
-        ends 0 playdead drill n1 --nodes nodes.toml --node n3 --inside --down 1500ms --kinds power-cycle -- client n1
-        says 'Connection reset'
+        ends 0 playdead drill n1 --nodes nodes.toml --node n3 --inside --down 1500ms --kinds power-cycle -- \
+            client n1 --timeout 0.7
+        says 'timed out'
         [ "$(ip netns exec n3 nft list tables | cut -d' ' -f3 | sort -u)" = playdead-other ]"#);
 }
 

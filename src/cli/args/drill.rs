@@ -1,6 +1,7 @@
 //! `playdead drill`.
 
 use std::ffi::OsString;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -12,13 +13,14 @@ use super::list::{List, ListParser, entries};
 use super::scope::{SCOPE_HELP, SCOPE_LONG_HELP, parse_scope};
 use crate::fault::time::duration;
 use crate::fault::{FaultRequest, Kind, PeerSpec, Ports, ProgramScope, parse_list, parse_peers, parse_prefixes};
-use crate::scenario::{DrillKind, Judge, Pattern};
+use crate::scenario::{DrillKind, Judge, Pattern, Request};
 
 const CLIENT: &str = "Client";
 const FILTERS: &str = "Traffic filters";
 
 const EXAMPLES: &str = "Examples:
   playdead drill db1:5432 --down 10s --notice-within 5s --recover-within 5s -- ./client
+  playdead drill db1:5432 --request http://localhost:8000/orders --notice-within 5s -- ./app
   sudo playdead drill db1:5432 --container app --inside --out record -- ./client";
 
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
@@ -30,30 +32,56 @@ pub(crate) struct DrillArgs {
     /// Accepts the same peers as a fault; see `playdead dead-host --help`. dead-process and hung-process need a port.
     #[arg(value_name = "PEER", required = true, value_parser = ListParser(parse_peers))]
     peers: Vec<List<PeerSpec>>,
-    /// The client (after --). Runs here, unless --inside is given.
-    #[arg(last = true, required = true, value_name = "COMMAND")]
+    /// The client or service (after --). Runs here, unless --inside is given.
+    #[arg(last = true, required_unless_present = "request", value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
+    /// Test a service with this http:// URL or shell command.
+    ///
+    /// drill sends requests without waiting for earlier ones. A 2xx or 3xx status is a success, another status or a
+    /// refusal is an error, and no reply is a hang. --ok and --error apply to the body.
+    ///
+    /// A shell command, such as `curl -f` for HTTPS, is judged by its exit code. Leave out its timeout, which would
+    /// count as the service's error.
+    ///
+    /// COMMAND is the service, and its output is not judged. Without COMMAND, drill tests a running service, so damage
+    /// can carry over between rounds.
+    #[arg(long, value_name = "URL|COMMAND", conflicts_with = "judge")]
+    pub(crate) request: Option<Request>,
+    /// Interval between requests, shorter than --down [default: 200ms].
+    #[arg(long, value_name = "DURATION", value_parser = duration, requires = "request", hide_short_help = true)]
+    pub(crate) every: Option<Duration>,
+    /// Number of rounds to run at the same time [default: 1].
+    ///
+    /// Each round gets its own `--scope command`, so the fault must be in the namespace where COMMAND runs. The clients
+    /// must not bind the same port or share data. Cannot be used with --request or another scope.
+    #[arg(short, long, value_name = "N")]
+    pub(crate) jobs: Option<NonZeroUsize>,
     /// Failures to test, e.g. dead-host,power-cycle.
     ///
     /// The default is dead-process, hung-process, dead-host, forgotten and power-cycle. slow is also available.
     ///
-    /// forgotten drops the packets of open connections, like a NAT that has lost its state. It is never healed, so
-    /// recovery counts from the injection. power-cycle is a dead host that resets its old connections when it returns.
+    /// forgotten drops the packets of open connections, like a NAT that has lost its state. By default, it is skipped
+    /// if a command or service keeps no connection between operations. power-cycle is a dead host that returns without
+    /// its connections. `playdead explain KIND` describes each failure.
     #[arg(long, value_enum, ignore_case = true, value_name = "KIND", value_delimiter = ',')]
     #[arg(hide_possible_values = true)]
     pub(crate) kinds: Vec<DrillKind>,
     /// How long each fault lasts.
+    ///
+    /// A fault lasts longer if that is needed to check an operation against --notice-within.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub(crate) down: Duration,
     /// Limit for the time to the first error.
     ///
-    /// A client that fails over without an error passes if it is never silent for longer than this. The limit must not
-    /// exceed --down. Without this option, a client that hangs until the heal passes.
+    /// A long-running client may close its connections instead of reporting an error. A client that fails over passes
+    /// if it is never silent for longer than this. No run, request or connection from before the fault may wait longer.
+    ///
+    /// The limit must not exceed --down. Without it, a round that hangs until the heal shows HUNG, but passes.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) notice_within: Option<Duration>,
     /// Limit for the time from the heal to recovery.
     ///
-    /// Without this option, the client must recover within --timeout.
+    /// It also applies to each stuck run, request or connection. Without this option, the limit is --timeout.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) recover_within: Option<Duration>,
     /// Delay of slow in each direction [default: 500ms].
@@ -89,6 +117,11 @@ pub(crate) struct DrillArgs {
     /// Use this for a client that a supervisor restarts. The exit then counts as an ordinary error.
     #[arg(long, help_heading = CLIENT)]
     pub(crate) allow_restart: bool,
+    /// Accept that the client works without any server, as from a cache.
+    ///
+    /// Otherwise, successes under a fault need data from another server, or the round is UNTESTED.
+    #[arg(long, help_heading = CLIENT)]
+    pub(crate) allow_offline: bool,
     /// Judge the client by its lines or by its exit code, instead of detecting its type.
     ///
     /// Use exit-code for a command that prints on stdout and runs for longer than --down.
@@ -141,13 +174,17 @@ pub(crate) struct DrillArgs {
 }
 
 impl DrillArgs {
+    pub(crate) fn jobs(&self) -> usize {
+        self.jobs.map_or(1, NonZeroUsize::get)
+    }
+
     /// The peers and filters that all rounds share, and a name that no other fault has.
-    pub(crate) fn request(&self) -> FaultRequest {
+    pub(crate) fn fault_request(&self) -> FaultRequest {
         FaultRequest {
             name: format!("drill-{:08x}", fastrand::u32(..)).parse().ok(),
             with: entries(&self.with),
             except: entries(&self.except),
-            scope: self.scope.clone(),
+            scope: self.scope.clone().or_else(|| (self.jobs() > 1).then(|| ProgramScope::Command(std::process::id()))),
             connects_to: self.connects_to.as_deref().map(entries),
             allow_lockout: self.allow_lockout || self.dry_run,
             allow_host_network: self.allow_host_network,

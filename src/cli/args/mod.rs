@@ -25,6 +25,7 @@ use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::PossibleValuesParser;
 use clap::{Args, Parser, Subcommand};
 use jiff::Timestamp;
 
@@ -36,6 +37,7 @@ use self::list::{List, ListParser};
 use self::slow::SlowArgs;
 use crate::fault::time::duration;
 use crate::fault::{Host, Kind, Name, PeerSpec, parse_names_or_peers, verb};
+use crate::scenario::DrillKind;
 pub(crate) use common::{PlaceArgs, TlsArgs};
 pub(crate) use drill::DrillArgs;
 pub(crate) use fault::{
@@ -271,16 +273,19 @@ Examples:
     /// stderr is an error. Its stdout is a terminal, so most programs flush each line. If it exits under a fault, it is
     /// started again, but the round fails.
     ///
-    /// A command that exits in the round without a fault, such as curl, is rerun and judged by its exit code. It
-    /// keeps no connection between runs, so forgotten is skipped unless --kinds names it.
+    /// A command that exits in the round without a fault, such as curl, is rerun and judged by its exit code. A service
+    /// is judged by its replies to --request.
+    ///
+    /// drill also watches the client's sockets. A connection that is stuck beyond a limit fails the round, even while
+    /// other threads succeed. A failover counts only if the client receives data from another server.
     ///
     /// The report shows the time from the injection to the first error, the longest gap between successes, and the
     /// time from the heal to the recovery.
     ///
     /// drill calls sudo itself and runs COMMAND with your user, PATH and environment.
     ///
-    /// Exits with 3 if a limit is exceeded, the client exits or does not recover, or a fault matches no traffic or
-    /// ends early. Exits with 1 if the client does not work without a fault.
+    /// Exits with 3 if a limit is exceeded, the client exits or does not recover, or a round is untested, e.g. because
+    /// its fault matches no traffic. Exits with 1 if the client does not work without a fault.
     Drill(DrillArgs),
     /// Run a scenario file.
     ///
@@ -345,10 +350,11 @@ Examples:
     /// Describe a fault kind, its rules and its effect on clients.
     #[command(after_help = "Examples:
   playdead explain dead-host
+  playdead explain power-cycle
   playdead explain hush --json")]
     Explain {
-        /// Fault kind to describe.
-        #[arg(value_name = "KIND", value_parser = verb::ALL)]
+        /// Fault kind or drill failure to describe.
+        #[arg(value_name = "KIND", value_parser = explained_kinds())]
         kind: String,
         #[command(flatten)]
         ignored: IgnoredTargets,
@@ -371,6 +377,10 @@ pub(crate) struct FaultCommand<'a> {
     pub(crate) args: &'a FaultArgs,
     /// The command of `--then`.
     pub(crate) then: Option<&'a OsStr>,
+}
+
+fn explained_kinds() -> PossibleValuesParser {
+    PossibleValuesParser::new(verb::ALL.into_iter().chain(DrillKind::COMPOSED.map(DrillKind::name)))
 }
 
 impl Verb {
@@ -428,7 +438,7 @@ impl Verb {
     /// The peers and exceptions, without literal addresses and prefixes.
     pub(crate) fn named_peers(&self) -> Vec<PeerSpec> {
         let (peers, except) = match self {
-            Self::Drill(args) => (args.request().peers, args.request().except),
+            Self::Drill(args) => (args.fault_request().peers, args.fault_request().except),
             Self::Probe(args) => (args.peers().into(), Vec::new()),
             _ => self.fault().map(|fault| (fault.args.peers(), fault.args.except())).unwrap_or_default(),
         };

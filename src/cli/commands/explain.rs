@@ -11,53 +11,107 @@ use crate::cli::args::Cli;
 use crate::cli::out;
 use crate::fault::symptoms::observation::Probe;
 use crate::fault::symptoms::signature::{Expect, allowed};
-use crate::fault::{BridgeReject, DelayLine, Device, Fault, Kind, Link, LinkKind, NetnsFacts};
+use crate::fault::{BridgeReject, Connections, DelayLine, Device, Fault, Kind, Link, LinkKind, NetnsFacts, Proto};
 use crate::nft::compile;
 use crate::ops::example_fault;
 use crate::render;
+use crate::scenario::DrillKind;
 
-pub(in crate::cli) fn run(kind: &str, json: bool) -> Result<ExitCode> {
-    let kind = Kind::plain(kind).context("unknown fault kind")?;
+const FORGOTTEN: &str = "\
+A NAT or firewall has lost its state: open TCP connections go silent for good, and new ones work.
+
+This failure of `playdead drill` is `playdead dead-host --connections open`. drill never heals it, so recovery counts \
+from the injection. A client recovers only if it gives up its old connections, through a request timeout, \
+TCP_USER_TIMEOUT, keepalive or heartbeats.";
+
+const POWER_CYCLE: &str = "\
+The peer's host loses power and boots again without its connections.
+
+This failure of `playdead drill` is three faults in a row. hung-process lasts until the peer has acknowledged the \
+client's requests, but at most about 1 s, or longer for slow operations. dead-host follows for the rest of --down, and \
+then rebooted resets each old connection when the client next sends on it.
+
+A client that waits for the reply to an acknowledged request sends nothing, so it never gets that reset. It recovers \
+only through a request timeout, keepalive or heartbeats.";
+
+/// A fault kind, or a failure of a drill.
+struct Topic {
+    name: &'static str,
+    text: String,
+    /// In the order of their injection.
+    examples: Vec<Fault>,
+    /// The symptoms, or what to say if they are not fixed.
+    symptoms: Result<Expect, &'static str>,
+}
+
+pub(in crate::cli) fn run(name: &str, json: bool) -> Result<ExitCode> {
+    let topic =
+        Kind::plain(name).map(Topic::of_kind).or_else(|| Topic::of_drill(name)).context("unknown fault kind")?;
     if json {
-        out::print_json(&document(kind))?;
+        out::print_json(&topic.document())?;
     } else {
-        out::print(&page(kind))?;
+        out::print(&topic.page())?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// The fields are listed in `docs/json.md`. A kind without a signature has no probes.
-fn document(kind: Kind) -> Value {
-    let (fault, verb) = (example_fault(kind), kind.verb());
-    let probes =
-        verb.parse().map_or_else(|_| Vec::new(), |expect| Probe::ALL.map(|probe| outcomes(expect, probe)).into());
-    json!({
-        "format": render::FORMAT,
-        "kind": verb,
-        "text": text(kind).replace("\n\n", " "),
-        "probes": probes,
-        "example": fault.peers.iter().map(ToString::to_string).collect::<Vec<_>>(),
-        "rules": compile(&fault, &facts()).to_string(),
-    })
+impl Topic {
+    fn of_kind(kind: Kind) -> Self {
+        let symptoms = kind.verb().parse().map_err(|_| match kind {
+            Kind::Slow(_) => "the same as without the fault, but later",
+            _ => "no fixed results, because loss is random; compare loss rates instead",
+        });
+        Self { name: kind.verb(), text: text(kind), examples: vec![example_fault(kind)], symptoms }
+    }
+
+    fn of_drill(name: &str) -> Option<Self> {
+        let kind = DrillKind::COMPOSED.into_iter().find(|kind| kind.name() == name)?;
+        let (text, examples, symptoms) = if kind == DrillKind::Forgotten {
+            let fault = Fault { connections: Connections::Open, proto: Proto::Tcp, ..example_fault(Kind::DeadHost) };
+            (FORGOTTEN, vec![fault], "those of dead-host on open connections, and no change for new ones")
+        } else {
+            let faults = [Kind::HungProcess(None), Kind::DeadHost, Kind::Rebooted].map(example_fault);
+            (POWER_CYCLE, faults.into(), "those of hung-process, dead-host and rebooted in turn")
+        };
+        Some(Self { name: kind.name(), text: text.into(), examples, symptoms: Err(symptoms) })
+    }
+
+    /// The fields are listed in `docs/json.md`. Without fixed symptoms, there are no probes.
+    fn document(&self) -> Value {
+        let probes = self.symptoms.iter().flat_map(|expect| Probe::ALL.map(|probe| outcomes(*expect, probe)));
+        let peers = self.examples.iter().take(1).flat_map(|fault| &fault.peers);
+        json!({
+            "format": render::FORMAT,
+            "kind": self.name,
+            "text": self.text.replace("\n\n", " "),
+            "probes": probes.collect::<Vec<_>>(),
+            "example": peers.map(ToString::to_string).collect::<Vec<_>>(),
+            "rules": self.examples.iter().map(|fault| compile(fault, &facts()).to_string()).collect::<String>(),
+        })
+    }
+
+    fn page(&self) -> String {
+        let mut page = format!("{}\n\n{}\n\n", self.name, self.text);
+        page.push_str("Expected probe results (alternatives depend on topology and timing):\n");
+        match self.symptoms {
+            Ok(expect) => write_signature(&mut page, expect),
+            Err(text) => page.extend(["  ", text, "\n"]),
+        }
+        for fault in &self.examples {
+            let of = if self.examples.len() > 1 { format!(" of {}", fault.kind.verb()) } else { String::new() };
+            let _ = writeln!(
+                page,
+                "\nExample rules{of} for {} in a namespace with one device, eth0:\n",
+                shown_peers(fault)
+            );
+            let _ = write!(page, "{}", compile(fault, &facts()));
+        }
+        page
+    }
 }
 
 fn outcomes(expect: Expect, probe: Probe) -> Value {
     json!({ "probe": probe, "v4": allowed(expect, probe, false), "v6": allowed(expect, probe, true) })
-}
-
-fn page(kind: Kind) -> String {
-    let (mut page, verb) = (String::new(), kind.verb());
-    let _ = writeln!(page, "{verb}\n\n{}\n", text(kind));
-    let _ = writeln!(page, "Expected probe results (alternatives depend on topology and timing):");
-    match verb.parse::<Expect>() {
-        Ok(expect) => write_signature(&mut page, expect),
-        Err(_) if matches!(kind, Kind::Slow(_)) => page.push_str("  the same as without the fault, but later\n"),
-        Err(_) => page.push_str("  no fixed results, because loss is random; compare loss rates instead\n"),
-    }
-    let fault = example_fault(kind);
-    let _ = writeln!(page, "\nExample rules for {} in a namespace with one device, eth0:\n", shown_peers(&fault));
-    let _ = write!(page, "{}", compile(&fault, &facts()));
-    page
 }
 
 fn shown_peers(fault: &Fault) -> String {
@@ -113,14 +167,14 @@ fn facts() -> NetnsFacts {
 
 #[cfg(test)]
 mod tests {
-    use super::{Kind, document, page};
+    use super::{Kind, Topic};
 
     #[test]
     fn hung_process_caveats_appear_in_text_and_json() {
-        let kind = Kind::HungProcess(None);
+        let topic = Topic::of_kind(Kind::HungProcess(None));
         for caveat in ["still executes requests", "TCP receive window", "retransmits"] {
-            assert!(page(kind).contains(caveat), "{caveat}");
-            assert!(document(kind)["text"].as_str().unwrap().contains(caveat), "{caveat}");
+            assert!(topic.page().contains(caveat), "{caveat}");
+            assert!(topic.document()["text"].as_str().unwrap().contains(caveat), "{caveat}");
         }
     }
 }

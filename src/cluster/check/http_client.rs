@@ -1,19 +1,23 @@
 //! HTTP requests to an [`Endpoint`]. ureq speaks the protocol over our own connection, so no proxy, name lookup or
 //! redirect can lead to another server.
 
+use std::io::{self, Read};
+use std::net::{Ipv4Addr, TcpStream};
 use std::sync::Mutex;
 
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
 use serde::de::DeserializeOwned;
+use ureq::config::Config;
 use ureq::http::{Request, Uri, request};
-use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, Transport};
 use ureq::{Agent, AsSendBody, Error};
 
 use super::endpoint::{Endpoint, QueryError, Stream};
 
 const BUFFER_BYTES: usize = 16 * 1024;
+const MAX_BODY_BYTES: u64 = 1 << 20;
 const MAX_REDIRECTS: usize = 5;
 
 pub(super) struct Response {
@@ -64,6 +68,34 @@ pub(super) fn post(endpoint: &Endpoint, path: &str, body: &str, token: Option<&s
     send(endpoint, request, path, body)
 }
 
+/// Gets `url` over an open connection, without a timeout or redirects. Returns the status and the start of the body,
+/// once the whole body has arrived.
+pub(crate) fn get_over(connection: TcpStream, url: &Uri) -> anyhow::Result<(u16, String)> {
+    let mut response = agent_for(Box::new(connection)).get(url).call().map_err(Error::into_io)?;
+    let (status, mut start) = (response.status().as_u16(), Vec::new());
+    let mut body = response.body_mut().as_reader();
+    body.by_ref().take(MAX_BODY_BYTES).read_to_end(&mut start)?;
+    io::copy(&mut body, &mut io::sink())?;
+    Ok((status, String::from_utf8_lossy(&start).into_owned()))
+}
+
+fn agent_for(connection: Box<dyn Stream>) -> Agent {
+    let config = Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None).build();
+    Agent::with_parts(config, Connected(Mutex::new(Some(connection))), NoLookup)
+}
+
+/// The connection is already open, so its address does not matter.
+#[derive(Debug)]
+struct NoLookup;
+
+impl Resolver for NoLookup {
+    fn resolve(&self, _: &Uri, _: &Config, _: NextTimeout) -> Result<ResolvedSocketAddrs, Error> {
+        let mut addresses = self.empty();
+        addresses.push((Ipv4Addr::UNSPECIFIED, 0).into());
+        Ok(addresses)
+    }
+}
+
 fn local_redirect(endpoint: &Endpoint, response: &Response) -> Option<String> {
     let location = response.location.as_deref().filter(|location| !location.starts_with("//"))?;
     if location.starts_with('/') {
@@ -85,8 +117,7 @@ fn send(
     body: impl AsSendBody,
 ) -> Result<Response, QueryError> {
     let path = format!("/{}", path.trim_start_matches('/'));
-    let config = Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None).build();
-    let agent = Agent::with_parts(config, Connected(Mutex::new(Some(endpoint.connect()?))), DefaultResolver::default());
+    let agent = agent_for(endpoint.connect()?);
     let exchange = || -> Result<Response, Error> {
         // The connection adds TLS, if any.
         let mut response = agent.run(request.uri(format!("http://{}{path}", endpoint.address)).body(body)?)?;

@@ -20,5 +20,6 @@ pub(crate) use answer::{Answer, Live, Quorum};
 pub(crate) use driver::Question;
 pub(crate) use endpoint::{Access, Endpoint, QueryError, first_to_accept};
 pub(crate) use http::Paths as HttpPaths;
+pub(crate) use http_client::get_over;
 pub(crate) use registry::Check;
 pub(crate) use tls::TlsFiles;

@@ -56,7 +56,7 @@ pub(crate) fn find_escape(scope: &ResolvedScope) -> Option<String> {
             let is_outside = |pid| cgroup::path_of(pid).is_some_and(|path| path.iter().all(|part| *part != *name));
             // The injection has already reported those of other users.
             let has_left = |pid: &u32| may_change(*pid) && is_outside(*pid) && unique_process_key(*pid).is_some();
-            let processes = (unique_process_key(pid) == Some(scope.id)).then(|| with_descendants(pid))?;
+            let processes = (unique_process_key(pid) == Some(scope.id)).then(|| with_descendants(&[pid]))?;
             processes.into_iter().find(has_left).map(|pid| format!("process {pid} moved to another cgroup"))
         }
         ProgramScope::Unit(unit) => {

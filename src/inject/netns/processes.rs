@@ -190,10 +190,22 @@ fn addresses_of(ns: &NetNs, all: &[Served], sockets: &HashSet<u32>, label: &str)
     Ok(targets)
 }
 
-/// Every address and port at which these sockets accept connections or datagrams from any sender.
-pub(in crate::inject) fn listening_at(ns: &NetNs, sockets: &HashSet<u32>) -> Result<Vec<(Proto, SocketAddr)>> {
+/// The processes that accept TCP connections at a selected endpoint, except for exempt ones.
+pub(in crate::inject) fn serving(ns: &NetNs, is_selected: impl Fn(SocketAddr) -> bool) -> Result<Vec<u32>> {
     let (own, mut all) = (own_addresses(ns)?, sockets::served(ns)?);
-    all.retain(|served| sockets.contains(&served.inode));
+    all.retain(|Served { at, protocol, .. }| {
+        *protocol == Protocol::Tcp && reachable_at(*at, &own).into_iter().any(|ip| is_selected((ip, at.port()).into()))
+    });
+    Ok(holders(&all.iter().map(|served| served.inode).collect()).1)
+}
+
+/// Every address and port at which the sockets with a selected inode accept connections or datagrams from any sender.
+pub(in crate::inject) fn listening_at(
+    ns: &NetNs,
+    is_selected: impl Fn(u32) -> bool,
+) -> Result<Vec<(Proto, SocketAddr)>> {
+    let (own, mut all) = (own_addresses(ns)?, sockets::served(ns)?);
+    all.retain(|served| is_selected(served.inode));
     let ends = |Served { at, protocol, .. }| {
         let proto = if protocol == Protocol::Tcp { Proto::Tcp } else { Proto::Udp };
         reachable_at(at, &own).into_iter().map(move |ip| (proto, SocketAddr::new(ip, at.port())))

@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 
 use crate::fault::{ProgramScope, ResolvedScope};
+use crate::linux::process::Stat;
 use crate::linux::process::cgroup::scope::PREFIX;
-use crate::linux::process::{self, Stat};
 
 /// The name of the scope's cgroups. `None` for a unit, which has its own.
 pub(in crate::inject) fn cgroup_name(ResolvedScope { program, id }: &ResolvedScope) -> Option<String> {
@@ -16,10 +16,9 @@ pub(in crate::inject) fn cgroup_name(ResolvedScope { program, id }: &ResolvedSco
     }
 }
 
-/// Distinguishes a running process from all that have had its PID, in any PID namespace. `None` for the ID of a thread.
+/// Distinguishes a running process or thread from all that have had its ID, in any PID namespace.
 pub(in crate::inject) fn unique_process_key(pid: u32) -> Option<u64> {
     let started = Stat::of(pid).filter(|stat| !stat.has_exited())?.started;
-    process::status_field(pid, "Tgid").filter(|leader| *leader == pid.to_string())?;
     let namespace = fs::metadata("/proc/self/ns/pid").ok()?.ino();
     Some((started << 24 | u64::from(pid)) ^ namespace << 32)
 }

@@ -39,7 +39,7 @@ fn list(ns: &NetNs, program: &Program, fault: &Fault) -> Result<Vec<OpenSocket>>
         return Ok(Vec::new());
     }
     let connected = |proto, local, remote| OpenSocket { proto, local, remote: Some(remote) };
-    let mut open: Vec<_> = listening_at(ns, &inodes)?
+    let mut open: Vec<_> = listening_at(ns, |inode| inodes.contains(&inode))?
         .into_iter()
         .map(|(proto, local)| OpenSocket { proto, local, remote: None })
         .collect();

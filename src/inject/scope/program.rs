@@ -37,7 +37,9 @@ impl Program {
         let (scope, cgroups) = match scope {
             ProgramScope::Command(pid) | ProgramScope::Pid(pid) => {
                 let missing = || Usage(format!("--scope {}: no such process", scope.flag_value()));
-                let scope = resolved(unique_process_key(*pid).ok_or_else(missing)?);
+                let is_thread = process::status_field(*pid, "Tgid") != Some(pid.to_string());
+                let key = unique_process_key(*pid).filter(|_| !is_thread || matches!(scope, ProgramScope::Command(_)));
+                let scope = resolved(key.ok_or_else(missing)?);
                 let cgroups = ScopeCgroups::beneath(root, *pid, &scope)?;
                 (scope, cgroups)
             }
@@ -69,6 +71,13 @@ impl Program {
         Ok(program)
     }
 
+    /// Gives running processes the cgroups of the first one's `pid:` scope, and leaves their open sockets unchanged.
+    pub(in crate::inject) fn gather(pids: &[u32]) -> Result<Self> {
+        let mut program = Self::find(&ProgramScope::Pid(*pids.first().context("the program has exited")?))?;
+        pids.iter().try_for_each(|pid| program.add(*pid))?;
+        Ok(program)
+    }
+
     /// Creates and removes an empty cgroup beneath this process's own.
     pub(crate) fn check_support() -> Result<()> {
         Self::find(&ProgramScope::Command(std::process::id()))?.cgroups.create()
@@ -84,7 +93,7 @@ impl Program {
         let mut seen = HashSet::new();
         for _ in 0..MAX_ROUNDS {
             let inside: HashSet<_> = self.cgroups.processes().collect();
-            let mut found = with_descendants(pid);
+            let mut found = with_descendants(&[pid]);
             found.retain(|pid| !inside.contains(pid) && seen.insert(*pid));
             if found.is_empty() {
                 return Ok(());
@@ -115,6 +124,11 @@ impl Program {
             self.tags.extend(tags);
         }
         Ok(())
+    }
+
+    /// Its processes right now.
+    pub(in crate::inject) fn processes(&self) -> impl Iterator<Item = u32> {
+        self.cgroups.processes()
     }
 
     /// The inodes of the sockets that it has right now.

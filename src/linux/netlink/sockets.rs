@@ -12,6 +12,7 @@ use netlink_packet_sock_diag::{
 };
 use nix::sys::socket::SockProtocol;
 use rtnetlink::packet_core::{NLM_F_DUMP, Parseable};
+use serde::{Deserialize, Serialize};
 use socket2::Socket;
 
 use super::{NetlinkSocket, encode};
@@ -24,6 +25,18 @@ use crate::nft::encode::netlink::{HEADER, messages, u32_at};
 const WINDOW_SHIFTS: usize = 6;
 const RECEIVED_WINDOW: usize = 228;
 const SENT_WINDOW: usize = 232;
+
+/// Offsets in `struct tcp_info` of the counters and times of a [`TcpActivity`] (Linux 4.19).
+const MS_SINCE_DATA_SENT: usize = 44;
+const MS_SINCE_DATA_RECEIVED: usize = 52;
+const MS_SINCE_ACK_RECEIVED: usize = 56;
+const BYTES_ACKNOWLEDGED: usize = 120;
+const BYTES_RECEIVED: usize = 128;
+const SEGMENTS_SENT: usize = 136;
+const BYTES_NOT_SENT: usize = 144;
+const DATA_SEGMENTS_SENT: usize = 156;
+const BYTES_SENT: usize = 200;
+const BYTES_RETRANSMITTED: usize = 208;
 
 /// The size of `struct inet_diag_msg`.
 const SOCKET_HEADER: usize = 72;
@@ -183,6 +196,61 @@ fn held_of(ns: &NetNs, protocol: u8) -> Result<Vec<HeldSocket>> {
         uid: socket.header.uid,
     };
     list(ns, protocol, &states, |socket| (socket.header.inode != 0).then(|| held(socket)))
+}
+
+/// The progress of a TCP socket that a process holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TcpActivity {
+    /// The address of this end.
+    pub local: SocketAddr,
+    /// The address of the other end.
+    pub remote: SocketAddr,
+    /// The inode, as in `/proc/PID/fd`.
+    pub inode: u32,
+    /// False while it connects, and after either end has closed it.
+    pub is_established: bool,
+    /// Bytes that the process has written.
+    pub written: u64,
+    /// How many of them the other end has acknowledged, for a connection that this end has opened.
+    pub acknowledged: u64,
+    /// Bytes that have arrived.
+    pub received: u64,
+    /// Segments without data that this end has sent. Most of them are ACKs.
+    pub bare_acks: u32,
+    /// Whether data was sent or acknowledged after the last data arrived. `None` if both happened within one tick of the
+    /// kernel's clock, which lasts up to 10 ms.
+    pub has_sent_last: Option<bool>,
+}
+
+impl TcpActivity {
+    /// Whether the other end has yet to acknowledge written bytes.
+    pub fn is_unacknowledged(&self) -> bool {
+        self.written > self.acknowledged
+    }
+}
+
+/// Lists the [`TcpActivity`] of the sockets in `ns` that their process has not closed or shut down.
+pub fn activity(ns: &NetNs) -> Result<Vec<TcpActivity>> {
+    let convert = |socket: &ListedSocket| {
+        let (header, info) = (&socket.header, socket.attributes.get(TCP_INFO).filter(|_| socket.header.inode != 0)?);
+        let bytes = |at: usize| Some(u64::from_ne_bytes(*info.get(at..)?.first_chunk()?));
+        let not_sent = u64::from(u32_at(info, BYTES_NOT_SENT)?);
+        let ms_since_sent = u32_at(info, MS_SINCE_DATA_SENT)?.min(u32_at(info, MS_SINCE_ACK_RECEIVED)?);
+        let ms_since_received = u32_at(info, MS_SINCE_DATA_RECEIVED)?;
+        Some(TcpActivity {
+            local: local_address(socket),
+            remote: remote_address(socket),
+            inode: header.inode,
+            is_established: header.state == TCP_ESTABLISHED,
+            written: bytes(BYTES_SENT)?.saturating_sub(bytes(BYTES_RETRANSMITTED)?) + not_sent,
+            // The kernel counts a SYN or a FIN as one byte.
+            acknowledged: bytes(BYTES_ACKNOWLEDGED)?.saturating_sub(1),
+            received: bytes(BYTES_RECEIVED)?.saturating_sub((header.state == TCP_CLOSE_WAIT).into()),
+            bare_acks: u32_at(info, SEGMENTS_SENT)?.wrapping_sub(u32_at(info, DATA_SEGMENTS_SENT)?),
+            has_sent_last: (ms_since_sent != ms_since_received).then_some(ms_since_sent < ms_since_received),
+        })
+    };
+    list(ns, IPPROTO_TCP, &(StateFlags::SYN_SENT | StateFlags::ESTABLISHED | StateFlags::CLOSE_WAIT), convert)
 }
 
 /// Returns the local and remote address of each TCP connection in `ns`, including those that are still closing after

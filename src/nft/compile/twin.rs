@@ -84,6 +84,7 @@ fn counting_statement(stmt: &Stmt) -> Option<Stmt> {
         // The twin's own sets must also learn from the packets that another fault drops.
         Stmt::Update(_)
         | Stmt::Do(Verdict::Return)
+        | Stmt::CountPerKey(..)
         | Stmt::Delete(..)
         | Stmt::Learn(..)
         | Stmt::Forget(_)

@@ -107,6 +107,11 @@ impl Lowering {
                 }
                 expr.add_to(&mut self.rule);
             }
+            Stmt::CountPerKey(keys, set) => {
+                self.load_all(keys, REG);
+                let update = dynset(set, libc::NFT_DYNSET_OP_UPDATE, None);
+                update.nested(sys::NFTNL_EXPR_DYNSET_EXPR, Expr::new(c"counter")).add_to(&mut self.rule);
+            }
             Stmt::Delete(keys, set) => {
                 self.load_all(keys, REG);
                 dynset(set, DYNSET_DELETE, None).add_to(&mut self.rule);

@@ -113,6 +113,8 @@ pub struct ElementInfo {
     pub comment: Option<String>,
     /// Milliseconds until it stops matching.
     pub expires_ms: Option<u64>,
+    /// The value of its counter, if it has one.
+    pub packets: Option<u64>,
 }
 
 /// A set as the kernel shows it, without its elements.
@@ -231,6 +233,8 @@ fn read_element(element: Attributes) -> ElementInfo {
         ends_interval: element.u32(3).is_some_and(|flags| flags & 1 != 0),
         comment: element.get(6).and_then(comment),
         expires_ms: element.u64(5),
+        // NFTA_SET_ELEM_EXPR, NFTA_EXPR_DATA and NFTA_COUNTER_PACKETS
+        packets: element.inside(7).inside(2).u64(2),
     }
 }
 

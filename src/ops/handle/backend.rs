@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use anyhow::{Error, Result};
+use jiff::Timestamp;
 
 use super::commit_report::{CommitResult, Injected, InjectedPart};
 use crate::inject::{FlapEvent, Handle, HealedFault, Outcome};
@@ -53,7 +54,8 @@ impl Backend for Handle {
             }),
         });
         let spread_ms = Some(self.local().spread.as_secs_f64() * 1e3);
-        Injected { parts: parts.collect(), spread_ms, hosts: Vec::new(), partition: None }
+        let committed = self.local().last_commit.and_then(|at| Timestamp::now().checked_sub(at.elapsed()).ok());
+        Injected { parts: parts.collect(), spread_ms, committed, hosts: Vec::new(), partition: None }
     }
 
     fn notes(&self) -> Vec<String> {

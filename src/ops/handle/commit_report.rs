@@ -16,6 +16,8 @@ pub(crate) struct Injected<'a> {
     pub(crate) partition: Option<Partition>,
     /// The time between the first commit and the last. `None` if no remote node replied.
     pub(crate) spread_ms: Option<f64>,
+    /// When the kernel confirmed the last commit. `None` for remote nodes.
+    pub(crate) committed: Option<Timestamp>,
     /// Empty unless the fault is on remote nodes.
     pub(crate) hosts: Vec<HostCommit>,
 }

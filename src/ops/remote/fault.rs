@@ -120,7 +120,7 @@ impl Backend for RemoteFault {
         });
         let times = || self.parts.iter().filter_map(|part| part.committed_ms);
         let spread_ms = times().reduce(f64::max).zip(times().reduce(f64::min)).map(|(last, first)| last - first);
-        Injected { parts: parts.collect(), partition: None, spread_ms, hosts: hosts.collect() }
+        Injected { parts: parts.collect(), partition: None, spread_ms, committed: None, hosts: hosts.collect() }
     }
 
     fn notes(&self) -> Vec<String> {

@@ -1,5 +1,7 @@
 //! What an unprivileged playdead can ask of its root session.
 
+use std::net::SocketAddr;
+
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +9,7 @@ use crate::cluster::{Access, ExportedCluster};
 use crate::fault::{Lifetime, ProgramScope};
 use crate::inject::Selector;
 use crate::ops::request::{HealRequest, HealthRequest, ProbeCall, RenewRequest, Subjects};
-use crate::ops::request::{Injection, PrepareOptions, Subject};
+use crate::ops::request::{Injection, ObserveRequest, PrepareOptions, Subject};
 use crate::ops::targets::{Place, Search};
 
 /// Each call runs the method of the same name of an `Executor`, a `Prepared` or a `HealthWatch`.
@@ -35,6 +37,12 @@ pub(crate) enum Call {
         scope: ProgramScope,
         pid: u32,
     },
+    /// Returns the observer's id and its notes.
+    Observe(ObserveRequest),
+    Observer {
+        id: usize,
+        call: ObserverCall,
+    },
     ResolveRoles(Subjects),
     Status(Search),
     Heal(Search, HealRequest),
@@ -55,6 +63,17 @@ pub(crate) enum FaultCall {
     HasEnded,
     Heal,
     RollBack { cause: String },
+}
+
+/// Each call but `End` runs the method of the same name of an `ObserverHandle`.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub(crate) enum ObserverCall {
+    Add(u32),
+    Follow(Vec<SocketAddr>),
+    Unfollow,
+    Sample,
+    End,
 }
 
 /// An injection, with what the frozen JSON form of its request cannot express.
@@ -102,6 +121,7 @@ impl Call {
             Self::Probe(places, probe) => with_origins(places, probe),
             Self::Verify(search, probe) => with_origins(search.places(), probe),
             Self::ResolveRoles(Subjects { places, .. })
+            | Self::Observe(ObserveRequest { places, .. })
             | Self::Doctor(places)
             | Self::WatchHealth(HealthRequest { places, .. }) => places.clone(),
             Self::Open { .. }
@@ -110,6 +130,7 @@ impl Call {
             | Self::Commit { .. }
             | Self::Fault { .. }
             | Self::AddToScope { .. }
+            | Self::Observer { .. }
             | Self::CheckHealth => Vec::new(),
         }
     }

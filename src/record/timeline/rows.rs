@@ -1,6 +1,6 @@
 //! Selects what each row of the timeline shows.
 
-use super::style::{BAD, COMMAND, FAILED, FAULT, GOOD, LEADER, MET, Paint, REAL, STEP, STRIP, health_style};
+use super::style::{BAD, COMMAND, FAILED, FAULT, GOOD, LEADER, MARK, MET, Paint, REAL, STEP, STRIP, health_style};
 use super::text::{describe_command, truncate};
 use crate::record::event::Event;
 use crate::record::story::{CommandSpan, FaultSpan, Step, Story};
@@ -28,7 +28,7 @@ pub(super) struct Row {
 /// A name, and segments with their start, end, height and color.
 pub(super) type Strip = (String, Vec<(f64, f64, (f64, &'static str))>);
 
-/// The steps, one row per node, and the expectations and commands if there are any.
+/// The steps, one row per node or round, and the expectations and commands if there are any.
 pub(super) fn rows(story: &Story, end: f64) -> Vec<Row> {
     let step = |step: &Step| Item {
         from: step.begin,
@@ -55,31 +55,31 @@ pub(super) fn rows(story: &Story, end: f64) -> Vec<Row> {
     let commands =
         Row { name: "commands".into(), items: in_order(commands.map(command_item).collect()), ..Row::default() };
     let results = [expectations, commands].into_iter().filter(|row| !row.items.is_empty());
-    [steps].into_iter().chain(nodes).chain(drill_rows(story, end)).chain(results).collect()
+    let rounds = story.steps.iter().filter_map(|step| round_row(story, step, end));
+    [steps].into_iter().chain(nodes).chain(rounds).chain(results).collect()
 }
 
-/// The faults of a drill, and the successes and errors of its client. Other runs have no such rows.
-fn drill_rows(story: &Story, end: f64) -> Vec<Row> {
-    if !story.has_client() {
-        return Vec::new();
-    }
+/// One row for a round of a drill: its faults, its limits, and the successes and errors of its client.
+fn round_row(story: &Story, step: &Step, end: f64) -> Option<Row> {
+    let (successes, errors, marks) = step.events.iter().find_map(|event| match event {
+        Event::Client { successes, errors, marks, .. } => Some((successes, errors, marks)),
+        _ => None,
+    })?;
     // A single event needs some width to be visible.
-    let mark = |[from, to]: &[f64; 2], color| (*from, to.max(from + end / 500.0), (STRIP, color));
-    let (mut good, mut bad) = (Vec::new(), Vec::new());
-    for stamped in story.events {
-        if let Event::Client { successes, errors, .. } = &stamped.event {
-            good.extend(successes.iter().map(|span| mark(span, GOOD)));
-            bad.extend(errors.iter().map(|span| mark(span, BAD)));
-        }
-    }
-    let mut items: Vec<_> = story.faults.iter().map(|fault| fault_item(fault, end)).collect();
+    let strip = |name: &str, spans: &[[f64; 2]], color| {
+        (name.to_owned(), spans.iter().map(|[from, to]| (*from, to.max(from + end / 500.0), (STRIP, color))).collect())
+    };
+    let faults = story.faults.iter().filter(|fault| fault.step == Some(step.id));
+    let mut items: Vec<_> = faults.map(|fault| fault_item(fault, end)).collect();
     // A fault has one span for each target.
     items.dedup_by(|later, first| later.label == first.label && later.from < first.to);
-    let strips = vec![("successes".into(), good), ("errors".into(), bad)];
-    vec![
-        Row { name: "faults".into(), items, ..Row::default() },
-        Row { name: "client".into(), strips, ..Row::default() },
-    ]
+    items.extend(marks.iter().map(|mark| Item { from: mark.ms, to: mark.ms, label: mark.text.into(), paint: MARK }));
+    let failure = if step.id == "1" { step.text } else { step.text.split(' ').next().unwrap_or_default() };
+    Some(Row {
+        name: format!("{} {failure}{}", step.id, if step.has_failed() { " ✗" } else { "" }),
+        items: in_order(items),
+        strips: vec![strip("successes", successes, GOOD), strip("errors", errors, BAD)],
+    })
 }
 
 fn fault_item(fault: &FaultSpan, end: f64) -> Item {

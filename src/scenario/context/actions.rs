@@ -75,9 +75,6 @@ impl ScenarioContext {
 
     /// Lists the actions needed to restore lab nodes that are paused, unplugged or dead.
     pub(in crate::scenario) fn repairs(&self) -> Result<Vec<(String, Verb)>> {
-        if self.is_drill {
-            return Ok(Vec::new());
-        }
         let names: BTreeMap<_, _> =
             self.cluster.nodes().iter().filter_map(|node| Some((lab_name(node)?, &node.name))).collect();
         let mut labs: Vec<_> = names.keys().filter_map(|name| Some(name.split_once('/')?.0)).collect();

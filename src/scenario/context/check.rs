@@ -13,7 +13,7 @@ use crate::error::{Missing, Usage, is_of};
 use crate::fault::{Host, Partition};
 use crate::inject::Sockets;
 use crate::ops::{NodeFailures, Planned, PlannedPart};
-use crate::scenario::drill::Round;
+use crate::scenario::drill_spec::Round;
 use crate::scenario::file::describe::describe_action;
 use crate::scenario::file::plan::PlannedStep;
 use crate::scenario::file::{Action, Inject, Names, Pick, Test, Verb};

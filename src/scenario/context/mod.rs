@@ -14,7 +14,7 @@ use anyhow::{Context, Result};
 
 use super::cleanup::cancel::CancelToken;
 use super::cleanup::guard::{CleanupAction, Guard};
-use super::drill::Drill;
+use super::drill_spec::Drill;
 use super::file::{Names, Scenario, Verb, parse};
 
 use super::file::plan::{Plan, plan};
@@ -60,7 +60,7 @@ pub(crate) struct ScenarioContext {
     pub(crate) name: String,
     pub(crate) scenario: Scenario,
     pub(crate) plan: Plan,
-    /// What a storm leaves out or cannot verify.
+    /// What a storm or a drill leaves out or cannot verify.
     pub(crate) notes: Vec<String>,
     pub(super) parser: StepParser,
     pub(super) overrides: Overrides,
@@ -72,7 +72,6 @@ pub(crate) struct ScenarioContext {
     /// The working directory of step commands, which is the directory of the scenario file.
     directory: PathBuf,
     pub(super) privilege: Privilege,
-    /// A drill uses nodes only to resolve names. It does not watch, heal or repair them.
     pub(crate) is_drill: bool,
     pub(super) executor: Executor,
 }
@@ -161,8 +160,8 @@ impl ScenarioContext {
         Ok(Self {
             name: "drill".into(),
             scenario: Scenario { about: drill.about(), ..Scenario::default() },
+            notes: drill.notes(),
             plan: Plan::of_drill(drill),
-            notes: Vec::new(),
             parser,
             overrides: Overrides::default(),
             cluster: Arc::clone(&executor.cluster),

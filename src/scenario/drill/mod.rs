@@ -1,169 +1,111 @@
-//! A drill runs a client once without a fault and once per failure. This module generates its rounds.
+//! A drill runs a client once without a fault and once per failure.
+//!
+//! This file schedules the rounds, each as a step of the record. `round` executes one, `client` records what the client
+//! does, and `judge` turns that into a verdict.
 
-mod patterns;
+mod client;
+mod judge;
+mod round;
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Instant;
 
-pub(super) use self::patterns::{Class, Stream};
-pub(crate) use self::patterns::{Pattern, Patterns};
-use super::request::FaultStep;
-use crate::fault::{Connections, FaultRequest, Kind, Lifetime, OpenConnections, Shape};
-use crate::ops::Place;
+use anyhow::{Context, Result};
 
-/// The failures that a drill can inject.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
-pub(crate) enum DrillKind {
-    /// Close open connections and refuse new ones, as after `kill -9`.
-    DeadProcess,
-    /// Accept connections but never reply, as after SIGSTOP.
-    HungProcess,
-    /// Drop all packets, as if the cable were unplugged.
-    DeadHost,
-    /// Drop the packets of open connections for good, as a NAT does that has lost its state.
-    #[cfg_attr(feature = "cli", value(alias = "forgotten-connections"))]
-    Forgotten,
-    /// Drop all packets, then reset the connections from before.
-    PowerCycle,
-    /// Delay all packets.
-    Slow,
+use self::round::Shared;
+use crate::linux::thread::{at_most, start_in};
+use crate::record::{Event, Record};
+use crate::scenario::cleanup::cancel::CancelToken;
+use crate::scenario::cleanup::guard::Guard;
+use crate::scenario::context::ScenarioContext;
+use crate::scenario::drill_spec::Round;
+use crate::scenario::file::Action;
+use crate::scenario::file::describe::describe;
+use crate::scenario::file::plan::PlannedStep;
+use crate::scenario::run::{self, Ended, begin, restore::execute_pending};
+use crate::scenario::state::faults::Faults;
+use crate::scenario::state::{Failure, Runner};
+
+struct Rounds<'a> {
+    context: &'a ScenarioContext,
+    record: &'a Record,
+    cancel: &'a CancelToken,
+    guard: &'a Guard,
+    shared: Shared,
+    /// Set after an error, which ends the drill.
+    is_broken: AtomicBool,
 }
 
-impl DrillKind {
-    const DEFAULT: [Self; 5] =
-        [Self::DeadProcess, Self::HungProcess, Self::DeadHost, Self::Forgotten, Self::PowerCycle];
-
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::DeadProcess => "dead-process",
-            Self::HungProcess => "hung-process",
-            Self::DeadHost => "dead-host",
-            Self::Forgotten => "forgotten",
-            Self::PowerCycle => "power-cycle",
-            Self::Slow => "slow",
-        }
-    }
-
-    pub(super) fn is_healed(self) -> bool {
-        self != Self::Forgotten
-    }
+/// How one round has ended.
+#[derive(Default)]
+struct RoundEnd {
+    /// Its line in the list of failures.
+    failed: Option<String>,
+    error: Option<anyhow::Error>,
 }
 
-/// What counts as one operation of the client.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
-pub(crate) enum Judge {
-    /// The client keeps running and prints a line per operation.
-    Lines,
-    /// Each run is one operation.
-    ExitCode,
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Limits {
-    pub(crate) notice: Option<Duration>,
-    pub(crate) recover: Option<Duration>,
-    /// Whether a long-running client may exit under a fault.
-    pub(crate) allows_restart: bool,
-}
-
-#[derive(Debug, PartialEq)]
-pub(crate) struct Drill {
-    /// The client, quoted for the shell.
-    pub(crate) command: String,
-    /// Whether the client runs in the drill's only target, rather than in playdead's own namespace.
-    pub(crate) is_inside: bool,
-    /// `None` detects the type of the client in the first round.
-    pub(crate) judge: Option<Judge>,
-    pub(crate) patterns: Patterns,
-    /// The name, peers and filters of every fault. Each round sets the kind.
-    pub(crate) request: FaultRequest,
-    pub(crate) places: Vec<Place>,
-    /// Empty means [`DrillKind::DEFAULT`].
-    pub(crate) kinds: Vec<DrillKind>,
-    pub(crate) down: Duration,
-    /// The delay of `slow` in each direction.
-    pub(crate) delay: Duration,
-    /// How long the client must succeed without interruption to count as working.
-    pub(crate) settle: Duration,
-    /// How long to wait for the client to work, before and after a fault.
-    pub(crate) timeout: Duration,
-    pub(crate) limits: Limits,
-}
-
-/// One step of a drill.
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Round {
-    pub(super) drill: Arc<Drill>,
-    /// `None` in the first round.
-    pub(super) kind: Option<DrillKind>,
-}
-
-impl Drill {
-    /// Describes the drill for the record.
-    pub(super) fn about(&self) -> String {
-        format!("How `{}` copes with failures of {}.", self.command, self.peers())
-    }
-
-    pub(super) fn peers(&self) -> String {
-        self.request.peers.iter().map(|peer| peer.text.as_str()).collect::<Vec<_>>().join(" ")
-    }
-
-    fn kinds(&self) -> &[DrillKind] {
-        if self.kinds.is_empty() { &DrillKind::DEFAULT } else { &self.kinds }
-    }
-
-    /// Validates the options without resolving any names.
-    pub(crate) fn check(&self) -> Result<(), String> {
-        if self.limits.notice.is_some_and(|limit| limit > self.down) {
-            return Err("--notice-within must not exceed --down, or a client that hangs would pass; \
-                        increase --down"
-                .into());
-        }
-        if self.is_inside && self.places.len() != 1 {
-            return Err("--inside needs exactly one --container, --netns, --node, --pod or --pid".into());
-        }
-        self.kinds().iter().flat_map(|kind| self.requests(*kind)).try_for_each(|request| request.check())
-    }
-
-    /// The round without a fault, and then one for each kind.
-    pub(super) fn rounds(self) -> Vec<Round> {
-        let (drill, mut kinds) = (Arc::new(self), vec![None]);
-        for kind in drill.kinds().iter().copied().map(Some) {
-            kinds.extend((!kinds.contains(&kind)).then_some(kind));
-        }
-        kinds.into_iter().map(|kind| Round { drill: Arc::clone(&drill), kind }).collect()
-    }
-
-    /// The fault of a round, followed by the one that replaces it after `down`, if any.
-    fn requests(&self, kind: DrillKind) -> Vec<FaultRequest> {
-        let request = |kind: Kind| {
-            let connects_to = self.request.connects_to.clone().filter(|_| kind.needs_port());
-            FaultRequest { kind, connects_to, lifetime: Lifetime::Held, ..self.request.clone() }.with_default_ports()
-        };
-        match kind {
-            DrillKind::DeadProcess => vec![request(Kind::DeadProcess(OpenConnections::Fin))],
-            DrillKind::HungProcess => vec![request(Kind::HungProcess(None))],
-            DrillKind::DeadHost => vec![request(Kind::DeadHost)],
-            DrillKind::Forgotten => vec![FaultRequest { connections: Connections::Open, ..request(Kind::DeadHost) }],
-            DrillKind::Slow => vec![request(Kind::Slow(Shape::with_delay(self.delay)))],
-            DrillKind::PowerCycle => {
-                vec![request(Kind::DeadHost), FaultRequest { replace_by_name: true, ..request(Kind::Rebooted) }]
+/// Runs the round without a fault, and then `jobs` of the others at a time. Returns an error only if the drill cannot
+/// start.
+pub(crate) fn run(context: &ScenarioContext, record: &Record, jobs: usize, cancel: &CancelToken) -> Result<Ended> {
+    let guard = &begin(context, record, Vec::new())?;
+    context.notes.iter().for_each(|text| record.add(Event::Note { text: text.clone() }));
+    record.zero();
+    let rounds =
+        &Rounds { context, record, cancel, guard, shared: Shared::default(), is_broken: AtomicBool::new(false) };
+    let run_all =
+        |steps: &[PlannedStep]| at_most(jobs, steps.iter().map(|planned| move || rounds.run(planned)).collect());
+    let (first, others) = context.plan.steps.split_at(1);
+    let (mut failed, mut error, mut cleanup_errors) = (Vec::new(), None, Vec::new());
+    for ended in [first, others].into_iter().flat_map(run_all) {
+        match ended {
+            Ok(ended) => {
+                failed.extend(ended.failed);
+                error = error.or(ended.error);
             }
+            Err(error) => cleanup_errors.push(error),
         }
     }
+    match execute_pending(guard, &cancel.second()) {
+        Ok(results) => cleanup_errors.extend(results.into_iter().filter_map(|(_, result)| result.err())),
+        Err(error) => cleanup_errors.push(error),
+    }
+    let ended =
+        run::judge(error.map_or(Ok(()), |error| Err(error.into())), failed, cleanup_errors, cancel.is_cancelled());
+    record.add(Event::Finish { outcome: ended.outcome, failed: ended.failed.clone() });
+    Ok(ended)
 }
 
-impl Round {
-    pub(super) fn shortest_duration(&self) -> Duration {
-        self.drill.settle * (1 + u32::from(self.kind.is_some_and(DrillKind::is_healed))) + self.drill.down
+impl Rounds<'_> {
+    /// Returns an error if the round's faults could not be healed.
+    fn run(&self, planned: &PlannedStep) -> Result<RoundEnd> {
+        let (&Self { context, cancel, guard, .. }, step) = (self, planned.id.clone());
+        let Action::Drill(round) = &planned.step.action else { return Ok(RoundEnd::default()) };
+        if cancel.is_cancelled() || self.is_broken.load(Ordering::Relaxed) {
+            return Ok(RoundEnd::default());
+        }
+        let (record, finished) = (&self.record.for_step(&step), CancelToken::new());
+        let faults = &Faults::new(context, record, cancel)?;
+        let runner = Runner { context, record, cancel, faults, guard, step, picked: BTreeMap::new() };
+        thread::scope(|scope| {
+            let healing = start_in(scope, || faults.heal_on_cancel(&finished))?;
+            let ended = self.record_step(round, planned, &runner);
+            finished.cancel();
+            healing.join().ok().context("a thread panicked")?.map(|()| ended)
+        })
     }
 
-    /// The faults of the round, in order.
-    pub(super) fn faults(&self) -> Vec<FaultStep> {
-        let requests = self.kind.into_iter().flat_map(|kind| self.drill.requests(kind));
-        let step = |request| FaultStep { request, flap: None, then: None, places: self.drill.places.clone(), seed: 0 };
-        requests.map(step).collect()
+    fn record_step(&self, round: &Round, planned: &PlannedStep, runner: &Runner) -> RoundEnd {
+        let (start, text) = (Instant::now(), describe(&planned.step));
+        runner.record.add(Event::Begin { text: text.clone(), late_ms: None });
+        let result = round.run(runner, &self.shared);
+        let failed = Failure::describe(&result, self.cancel);
+        runner.record.add(Event::End { took_ms: start.elapsed().as_secs_f64() * 1e3, failed: failed.clone() });
+        // This updates the record's views.
+        self.record.set_step(None);
+        let error = if let Err(Failure::Error(error)) = result { Some(error) } else { None };
+        self.is_broken.fetch_or(error.is_some(), Ordering::Relaxed);
+        RoundEnd { failed: failed.map(|reason| format!("step {}, {text}: {reason}", planned.id)), error }
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Action, Claim, ClusterTest, Condition, Inject, Names, Order, ReadyCheck, Restart, Step, Test};
 use crate::fault::Sides;
-use crate::scenario::drill::Round;
+use crate::scenario::drill_spec::Round;
 use crate::scenario::request::StepRequest;
 
 /// Describes a step in one line. A named command step shows only its name, because scripts make poor labels.

@@ -12,7 +12,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use toml::Spanned;
 
-use super::drill::Round;
+use super::drill_spec::Round;
 use super::request::StepRequest;
 use crate::cluster::Nodes;
 use crate::fault::time::{self, in_json::Text};

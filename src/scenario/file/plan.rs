@@ -9,7 +9,7 @@ use toml::Spanned;
 use super::variables::{fill, is_name, size, undefined};
 use super::{Action, Pick, Scenario, Sleep, Step};
 use crate::cluster::{Lines, Role};
-use crate::scenario::drill::Drill;
+use crate::scenario::drill_spec::Drill;
 
 /// Maximum number of steps after expanding `repeat` and `one-of`.
 const MAX_STEPS: usize = 100_000;

@@ -70,7 +70,7 @@ pub(super) struct Logs(Vec<(Node, PathBuf, u64)>);
 
 impl Logs {
     pub(in crate::scenario) fn mark(context: &ScenarioContext) -> Self {
-        let logs = context.cluster.nodes().iter().filter(|_| !context.is_drill).filter_map(|node| {
+        let logs = context.cluster.nodes().iter().filter_map(|node| {
             let (node, path) = (node.clone(), node.log.clone()?);
             // A missing log may be created by a process that starts during the run.
             let length = open(&node, &path).and_then(|log| Ok(log.metadata()?.len())).unwrap_or(0);

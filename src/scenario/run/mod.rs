@@ -37,24 +37,11 @@ pub(crate) struct Ended {
 
 /// Runs the plan, then heals and restores everything. Returns an error only if the run cannot start.
 pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel: &CancelToken) -> Result<Ended> {
-    record.add(Event::Start {
-        format: FORMAT.into(),
-        scenario: context.name.clone(),
-        about: context.scenario.about.trim().to_owned(),
-        seed: context.plan.seed,
-        nodes: if context.is_drill { Vec::new() } else { context.cluster.names() },
-        plan: context.plan.steps.iter().map(|step| [step.id.clone(), describe::describe(&step.step)]).collect(),
-    });
-    // Writes a first junit.xml, which reports an error until the run has finished.
-    record.set_step(None);
-    let guard = &Guard::start()?;
-    context.make_work(guard)?;
-    if !context.is_drill {
-        clean_up_before(context, record)?;
-    }
+    let guard = &begin(context, record, context.cluster.names())?;
+    clean_up_before(context, record)?;
     let mut captures = if pcap { capture::start(context, record, guard)? } else { Vec::new() };
     let telemetry = &context.scenario.telemetry;
-    let is_watched = telemetry.on && !context.is_drill && context.cluster.members().next().is_some();
+    let is_watched = telemetry.on && context.cluster.members().next().is_some();
     let watch = is_watched.then(|| Watch::begin(context, telemetry, record, cancel)).transpose()?;
     let (logs, finished, faults) = (Logs::mark(context), CancelToken::new(), &Faults::new(context, record, cancel)?);
 
@@ -78,6 +65,23 @@ pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel
     let ended = judge(result, steps.failures, cleanup_errors, cancel.is_cancelled());
     record.add(Event::Finish { outcome: ended.outcome, failed: ended.failed.clone() });
     Ok(ended)
+}
+
+/// Starts the record and the cleanup process, and creates the work directory. The timeline has a row for each of `nodes`.
+pub(super) fn begin(context: &ScenarioContext, record: &Record, nodes: Vec<String>) -> Result<Guard> {
+    record.add(Event::Start {
+        format: FORMAT.into(),
+        scenario: context.name.clone(),
+        about: context.scenario.about.trim().to_owned(),
+        seed: context.plan.seed,
+        nodes,
+        plan: context.plan.steps.iter().map(|step| [step.id.clone(), describe::describe(&step.step)]).collect(),
+    });
+    // Writes a first junit.xml, which reports an error until the run has finished.
+    record.set_step(None);
+    let guard = Guard::start()?;
+    context.make_work(&guard)?;
+    Ok(guard)
 }
 
 /// Heals all faults on the nodes and repairs a lab, since an earlier run may have left them broken.
@@ -121,7 +125,7 @@ fn restore(context: &ScenarioContext, record: &Record, guard: &Guard, cancel: &C
     if failures.is_empty() { Ok(()) } else { Err(anyhow!("cleanup failed: {}", failures.join("; "))) }
 }
 
-fn judge(
+pub(super) fn judge(
     result: Result<(), Failure>,
     mut failed: Vec<String>,
     cleanup_errors: Vec<Error>,

@@ -8,6 +8,7 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
 use super::step_processes;
+use crate::inject::sweep_scopes;
 use crate::lab;
 use crate::linux::container;
 use crate::linux::thread::at_once;
@@ -51,7 +52,7 @@ fn on_lab(node: &lab::Node, verb: Verb) -> Result<Option<u32>> {
 type Results = Vec<(CleanupAction, Result<Option<u32>>)>;
 
 /// Executes the pending actions, newest first. Commands keep running until their jobs are dropped.
-pub(super) fn execute_pending(guard: &Guard, cancel: &CancelToken) -> Result<Results> {
+pub(in crate::scenario) fn execute_pending(guard: &Guard, cancel: &CancelToken) -> Result<Results> {
     let actions = guard.pending().into_iter().rev().filter(|action| !matches!(action, CleanupAction::End(_)));
     let results = execute_all(actions.collect(), Some(guard), cancel);
     results.iter().try_for_each(|(action, _)| guard.done(action))?;
@@ -92,5 +93,9 @@ pub(crate) fn guard() -> Vec<Error> {
     let mut errors: Vec<_> = execute(kills).collect();
     errors.extend(step_processes::end(&steps, &never).into_result().err());
     errors.extend(execute(pending));
+    if !steps.is_empty() {
+        // The client of a drill had its own cgroup.
+        sweep_scopes();
+    }
     errors
 }

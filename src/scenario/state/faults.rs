@@ -4,6 +4,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, bail};
+use jiff::Timestamp;
 
 use crate::error::all_of;
 use crate::inject::{FlapEvent, Outcome, Packets, Transition};
@@ -54,7 +55,7 @@ impl<'a> Faults<'a> {
         Ok(Self { context, record, cancel, wake_signals: Mutex::new(Signals::catch_wake()?), state: Mutex::default() })
     }
 
-    /// Commits and records a fault. Returns a time just before the commit.
+    /// Commits and records a fault. Returns when the kernel confirmed it, or for remote nodes a time before that.
     pub(in crate::scenario) fn commit(&self, step: &str, title: &str, mut prepared: Prepared) -> Result<Instant> {
         let (planned, is_remote) = (prepared.describe()?, prepared.is_remote());
         let mut events = self.context.fault_events(&planned, step, title, self.record)?;
@@ -74,6 +75,8 @@ impl<'a> Faults<'a> {
         let mut state = state.unwrap_or_else(|| lock(&self.state));
 
         let injected = handle.injected();
+        let age = injected.committed.and_then(|at| Timestamp::now().duration_since(at).try_into().ok());
+        let committed = age.and_then(|age| Instant::now().checked_sub(age)).map_or(before, |at| at.max(before));
         let name = injected.faults().first().map(|fault| fault.name.to_string()).unwrap_or_default();
         state.active.iter_mut().for_each(|older| older.handle.yield_to(&injected));
         let replaced = self.heal_locked(&mut state, |older| older.handle.has_ended());
@@ -89,7 +92,7 @@ impl<'a> Faults<'a> {
         state.active.push(Active { name, step: step.to_owned(), is_remote, handle });
         drop(state);
         notes.into_iter().chain(accuracy).for_each(|text| self.record.add(Event::Note { text }));
-        replaced.and(started).map(|()| before)
+        replaced.and(started).map(|()| committed)
     }
 
     fn flap_recorder(&self, step: &str, name: &str) -> impl Fn(FlapEvent) + Send + 'static {
@@ -129,14 +132,9 @@ impl<'a> Faults<'a> {
         packets.with_context(|| format!("cannot read the packet counters of {name}: the fault was removed"))
     }
 
-    /// The outcome of a step whose faults are healed. Only the packets of its first fault count, because a client need
-    /// not use its old connections after a reboot.
-    pub(in crate::scenario) fn outcome(&self, step: &str) -> Outcome {
-        let state = lock(&self.state);
-        let mut outcomes = state.healed.iter().filter(|healed| healed.step == step).map(|one| one.outcome.clone());
-        let mut first = outcomes.next().unwrap_or_default();
-        first.early_ends.extend(outcomes.flat_map(|later| later.early_ends));
-        first
+    /// The outcomes of the healed faults, in order.
+    pub(in crate::scenario) fn outcomes(&self) -> Vec<Outcome> {
+        lock(&self.state).healed.iter().map(|healed| healed.outcome.clone()).collect()
     }
 
     /// Called after each step, because a node may have stopped again by the time the fault is healed.
@@ -189,8 +187,7 @@ impl<'a> Faults<'a> {
     /// One line for each problem that fails the run.
     pub(in crate::scenario) fn failures(&self, require_hits: bool) -> Vec<String> {
         let state = lock(&self.state);
-        let failed =
-            state.healed.iter().filter(|one| !self.context.is_drill && one.outcome.verdict().fails(require_hits));
+        let failed = state.healed.iter().filter(|one| one.outcome.verdict().fails(require_hits));
         let lines = |Healed { name, step, outcome }: &Healed| -> Vec<_> {
             outcome.problems(name).into_iter().map(|problem| format!("step {step}: {problem}")).collect()
         };

@@ -27,6 +27,19 @@ pub(super) enum Failure {
     Error(Error),
 }
 
+impl Failure {
+    /// Why a step with this result has failed, if it has.
+    pub(super) fn describe(result: &Result<(), Self>, cancel: &CancelToken) -> Option<String> {
+        match result {
+            // The signal has healed the faults, so the step's result means nothing.
+            _ if cancel.is_cancelled() => Some("interrupted".to_owned()),
+            Ok(()) => None,
+            Err(Self::Unmet(reason) | Self::Deadlock(reason)) => Some(reason.clone()),
+            Err(Self::Error(error)) => Some(format!("{error:#}")),
+        }
+    }
+}
+
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         Self::Error(error)

@@ -4,14 +4,12 @@ mod command;
 mod condition;
 mod pick;
 mod restart;
-mod round;
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 
 use self::command::Background;
-use self::round::Baseline;
 use super::file::describe;
 use super::file::plan::PlannedStep;
 use super::file::{Action, Inject, Names, Step, Verb};
@@ -28,7 +26,6 @@ pub(super) struct Steps<'a> {
     runner: Runner<'a>,
     sockets: Sockets,
     background: Background,
-    baseline: Option<Baseline>,
     /// Why a storm first skipped a step.
     skip_reason: Option<&'static str>,
     /// One line per failed step.
@@ -41,7 +38,6 @@ impl<'a> Steps<'a> {
             runner,
             sockets: Sockets::default(),
             background: Background::default(),
-            baseline: None,
             skip_reason: None,
             failures: Vec::new(),
         }
@@ -120,13 +116,7 @@ impl<'a> Steps<'a> {
             }
             result => result,
         };
-        let failed = match &result {
-            // The signal has healed the faults, so the step's result means nothing.
-            _ if self.runner.cancel.is_cancelled() => Some("interrupted".to_owned()),
-            Ok(()) => None,
-            Err(Failure::Unmet(reason) | Failure::Deadlock(reason)) => Some(reason.clone()),
-            Err(Failure::Error(error)) => Some(format!("{error:#}")),
-        };
+        let failed = Failure::describe(&result, self.runner.cancel);
         record.add(Event::End { took_ms: start.elapsed().as_secs_f64() * 1e3, failed: failed.clone() });
         let line = if planned.line == 0 { String::new() } else { format!(" (line {})", planned.line) };
         self.failures.extend(failed.map(|reason| format!("step {}{line}, {text}: {reason}", planned.id)));
@@ -134,7 +124,7 @@ impl<'a> Steps<'a> {
         self.sockets.close_unused();
 
         let is_expectation = match &step.action {
-            Action::Expect(_) | Action::Probe(_) | Action::Drill(_) => true,
+            Action::Expect(_) | Action::Probe(_) => true,
             Action::Restart(restart) => restart.deadlock,
             _ => false,
         };
@@ -179,8 +169,9 @@ impl<'a> Steps<'a> {
                 condition.within.unwrap_or_default(),
             ),
             Action::Pick(pick) => Ok(self.runner.pick(pick)?),
-            Action::Drill(round) => round.run(&self.runner, &mut self.sockets, &mut self.baseline),
-            Action::Repeat(_) | Action::OneOf(_) => Err(anyhow!("a plan must not contain blocks").into()),
+            Action::Repeat(_) | Action::OneOf(_) | Action::Drill(_) => {
+                Err(anyhow!("a scenario's plan must not contain blocks or rounds").into())
+            }
         }
     }
 

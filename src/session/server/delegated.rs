@@ -12,7 +12,7 @@ use super::caller::{reject_node_paths, reject_paths};
 use super::channel::Channel;
 use crate::cluster::EtcdCluster;
 use crate::inject::{EarlyEnd, FlapEvent, Sockets};
-use crate::ops::{Call, Executor, FaultCall, FaultHandle, HealthWatch, Prepared};
+use crate::ops::{Call, Executor, FaultCall, FaultHandle, HealthWatch, ObserverCall, ObserverHandle, Prepared};
 
 /// What the caller's earlier calls have set up.
 #[derive(Default)]
@@ -23,6 +23,8 @@ pub(super) struct Delegated {
     health: Option<HealthWatch>,
     /// The caller refers to them by position. A fault that it has healed leaves a gap.
     faults: Vec<Option<FaultHandle>>,
+    /// Likewise.
+    observers: Vec<Option<ObserverHandle>>,
     sockets: Sockets,
 }
 
@@ -72,6 +74,12 @@ impl Delegated {
             }
             Call::Fault { id, call } => call_fault(self.faults.get_mut(id).unwrap_or(&mut None), call)?,
             Call::AddToScope { scope, pid } => json!(executor?.add_to_scope(&scope, pid)?),
+            Call::Observe(request) => {
+                let (observer, notes) = executor?.observe(request)?;
+                self.observers.push(Some(observer));
+                json!((self.observers.len() - 1, notes))
+            }
+            Call::Observer { id, call } => call_observer(self.observers.get_mut(id).unwrap_or(&mut None), call)?,
             Call::ResolveRoles(subjects) => json!(executor?.resolve_roles(subjects)?),
             Call::Status(search) => json!(executor?.status(search)?),
             Call::Heal(search, request) => json!(executor?.heal(search, request)?),
@@ -106,6 +114,17 @@ impl Drop for Delegated {
     fn drop(&mut self) {
         self.faults.iter_mut().flatten().filter(|fault| fault.is_held()).for_each(FaultHandle::remove_rules);
     }
+}
+
+fn call_observer(slot: &mut Option<ObserverHandle>, call: ObserverCall) -> Result<Value> {
+    let observer = slot.as_mut().context("this session has no such observer")?;
+    Ok(match call {
+        ObserverCall::Add(pid) => json!(observer.add(pid)?),
+        ObserverCall::Follow(endpoints) => json!(observer.follow(&endpoints)?),
+        ObserverCall::Unfollow => json!(observer.unfollow()?),
+        ObserverCall::Sample => json!(observer.sample()?),
+        ObserverCall::End => json!(slot.take().map(drop)),
+    })
 }
 
 fn call_fault(slot: &mut Option<FaultHandle>, call: FaultCall) -> Result<Value> {

@@ -95,12 +95,12 @@ run_command() {
   "$@" "$PLAYDEAD" "${arguments[@]}" --nodes nodes.toml -- pause
 }
 
-# The client always succeeds, so only the ending can fail the round.
+# The client reports one error under the fault and carries on, so only the ending can fail the round.
 run_drill() {
   allow_changes
   { eventually grep -q 'the fault is active' log; touch ready; } &
   "$@" "$PLAYDEAD" drill db --netns "$CLIENT" --kinds "$KIND" --down 4s --settle 200ms -- \
-    sh -c 'while echo ok; do sleep 0.1; done'
+    sh -c 'until [ -e ready ]; do echo ok; sleep 0.1; done; echo lost >&2; while echo ok; do sleep 0.1; done'
 }
 
 enter_command() { allow_changes; run_command env; }

@@ -2,7 +2,7 @@
 
 mod report;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -20,10 +20,11 @@ use crate::linux::process::privilege::sudo_user;
 use crate::ops::{self, Credentials, Place, Subjects, Targets};
 use crate::record::{self, Event, Outcome, Owner, Record, Stamped};
 use crate::render;
-use crate::scenario::{self, Drill, DrillKind, Limits, Patterns, ScenarioContext};
+use crate::scenario::{self, Drill, DrillKind, Judge, Limits, Patterns, ScenarioContext, Service};
 use crate::session::sudo;
 
 const DEFAULT_DELAY: Duration = Duration::from_millis(500);
+const DEFAULT_EVERY: Duration = Duration::from_millis(200);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -> Result<ExitCode> {
@@ -36,7 +37,10 @@ pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -
         sudo::require_privileges("a drill with --inside, --user or --privileged")?;
     }
     if !args.inside && !args.privileged {
-        child::check_scope_target(cluster, drill.request.scope.as_ref(), &drill.places)?;
+        let serial_only =
+            || Usage("--jobs needs the fault in the network namespace where COMMAND runs; add --inside".into());
+        child::check_scope_target(cluster, drill.request.scope.as_ref(), &drill.places)
+            .map_err(|error| if drill.jobs > 1 { serial_only() } else { error })?;
     }
     let has_roles = !ops::roles(cluster, &drill.request, &drill.places).is_empty();
     let credentials = Credentials { of_nodes: has_roles, of_etcd_urls: drill.request.is_live() };
@@ -67,7 +71,7 @@ pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -
     }
     let owner = sudo_user()?.map(|user| Owner { user: user.uid, group: user.gid });
     let record = Record::open(args.out.as_deref(), owner, progress())?;
-    let ended = scenario::run(&context, &record, false, &cancel_on_signals()?)?;
+    let ended = scenario::run_drill(&context, &record, args.jobs(), &cancel_on_signals()?)?;
     let written = record.finish();
     let report = report::Report {
         ended: &ended,
@@ -85,11 +89,13 @@ fn drill(selection: &Selection, args: &DrillArgs) -> Result<Drill> {
     if args.delay.is_some() && !args.kinds.contains(&DrillKind::Slow) {
         bail!(Usage("--delay applies only to slow; add slow to --kinds".into()));
     }
-    let request = args.request();
+    let request = args.fault_request();
     Ok(Drill {
-        command: shell_command(&args.command)?,
+        command: (!args.command.is_empty()).then(|| shell_command(&args.command)).transpose()?,
+        service: args.request.clone().map(|request| Service { request, every: args.every.unwrap_or(DEFAULT_EVERY) }),
+        jobs: args.jobs(),
         is_inside: args.inside,
-        judge: args.judge,
+        judge: args.request.as_ref().map_or(args.judge, |_| Some(Judge::Requests)),
         patterns: Patterns { ok: args.ok.clone(), error: args.error.clone() },
         places: selection.fault_places(&request.peers)?,
         request,
@@ -97,8 +103,13 @@ fn drill(selection: &Selection, args: &DrillArgs) -> Result<Drill> {
         down: args.down,
         delay: args.delay.unwrap_or(DEFAULT_DELAY),
         settle: args.settle,
-        timeout: args.timeout.unwrap_or(DEFAULT_TIMEOUT.max(args.down)),
-        limits: Limits { notice: args.notice_within, recover: args.recover_within, allows_restart: args.allow_restart },
+        limits: Limits {
+            notice: args.notice_within,
+            recover: args.recover_within,
+            timeout: args.timeout.unwrap_or(DEFAULT_TIMEOUT.max(args.down)),
+            allows_restart: args.allow_restart,
+            allows_offline: args.allow_offline,
+        },
     })
 }
 
@@ -108,18 +119,21 @@ fn progress() -> impl FnMut(&Stamped) + Send {
     let style = ProgressStyle::with_template("{spinner} {wide_msg} {elapsed}");
     let bar = ProgressBar::new_spinner().with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
     bar.enable_steady_tick(Duration::from_millis(100));
-    let (mut round, mut count, mut notes) = (String::new(), 0, BTreeSet::new());
-    move |Stamped { step, event, .. }| match event {
-        Event::Start { plan, .. } => count = plan.len(),
-        Event::Begin { text, .. } => round = format!("[{}/{count}] {text}", step.as_deref().unwrap_or_default()),
-        Event::Phase { text } if bar.is_hidden() => out::error(&format!("{round}: {text}")),
-        Event::Phase { text } => {
-            bar.reset_elapsed();
-            bar.set_message(record::line(&format!("{round}: {text}")));
+    let (mut titles, mut count, mut notes) = (BTreeMap::<_, String>::new(), 0, BTreeSet::new());
+    move |Stamped { step, event, .. }| {
+        let round = titles.entry(step.clone()).or_default();
+        match event {
+            Event::Start { plan, .. } => count = plan.len(),
+            Event::Begin { text, .. } => *round = format!("[{}/{count}] {text}", step.as_deref().unwrap_or_default()),
+            Event::Phase { text } if bar.is_hidden() => out::error(&format!("{round}: {text}")),
+            Event::Phase { text } => {
+                bar.reset_elapsed();
+                bar.set_message(record::line(&format!("{round}: {text}")));
+            }
+            Event::Round(report) => bar.suspend(|| out::error(&format!("{round}: {}", report::result(report)))),
+            Event::Note { text } if notes.insert(text.clone()) => bar.suspend(|| out::note(text)),
+            Event::Finish { .. } => bar.finish_and_clear(),
+            _ => {}
         }
-        Event::Round(report) => bar.suspend(|| out::error(&format!("{round}: {}", report::result(report)))),
-        Event::Note { text } if notes.insert(text.clone()) => bar.suspend(|| out::note(text)),
-        Event::Finish { .. } => bar.finish_and_clear(),
-        _ => {}
     }
 }

@@ -1,18 +1,21 @@
 //! Renders the result of a drill.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde_json::{Value, json};
 
 use crate::mask::mask;
-use crate::record::{Event, FORMAT, Outcome, RoundReport, RoundResult, Stamped, truncate, wrapped};
+use crate::record::{Event, FORMAT, Outcome, RoundReport, RoundResult, Stamped, line, truncate, wrapped};
 use crate::render;
 use crate::render::table;
 use crate::scenario::Ended;
 
 const COLUMNS: usize = 100;
 /// Width left for the error message column.
-const MESSAGE_CHARS: usize = 36;
+const MESSAGE_CHARS: usize = 33;
+/// An error this soon after the client has closed its connection is the report of that.
+const SAME_EVENT_MS: f64 = 500.0;
 const INDENT: &str = "  ";
 
 pub(super) struct Report<'a> {
@@ -24,8 +27,12 @@ pub(super) struct Report<'a> {
 
 impl Report<'_> {
     fn rounds(&self) -> Vec<&RoundReport> {
-        let rounds = self.events.iter().map(|stamped| &stamped.event);
-        rounds.filter_map(|event| if let Event::Round(round) = event { Some(round) } else { None }).collect()
+        // Parallel rounds end in any order.
+        let rounds = self.events.iter().filter_map(|Stamped { step, event, .. }| match event {
+            Event::Round(round) => Some((step, &**round)),
+            _ => None,
+        });
+        rounds.collect::<BTreeMap<_, _>>().into_values().collect()
     }
 
     fn took_ms(&self) -> f64 {
@@ -49,14 +56,21 @@ impl Report<'_> {
         let mut table = table::new(["FAILURE", "FIRST ERROR", "LONGEST GAP", "RECOVERY", "RESULT", "ERROR MESSAGE"]);
         table.add_rows(rounds.iter().map(|round| row(round)));
         let table = (!rounds.is_empty()).then(|| table::text(&table));
-        let sections = table.into_iter().chain(rounds.iter().filter_map(|round| details(round)));
-        sections.chain([self.verdict(&rounds)]).collect::<Vec<_>>().join("\n")
+        let sections = table.into_iter().chain(sections(&rounds));
+        let followed: BTreeSet<_> = rounds.iter().flat_map(|round| &round.followed).map(String::as_str).collect();
+        let followed = (!followed.is_empty())
+            .then(|| format!("counted as part of the client: {}\n", line(&Vec::from_iter(followed).join(", "))));
+        sections.chain(followed).chain([self.verdict(&rounds)]).collect::<Vec<_>>().join("\n")
     }
 
     fn verdict(&self, rounds: &[&RoundReport]) -> String {
-        let (faults, failed) = (rounds.iter().filter(|round| round.packets.is_some()).count(), self.ended.failed.len());
+        let faults = rounds.iter().skip(1).filter(|round| round.result != RoundResult::Skipped).count();
+        let (failed, hung) = (self.ended.failed.len(), rounds.iter().filter(|round| round.hung).count());
         let verdict = match self.ended.outcome {
             Outcome::Unmet => format!("{failed} of {faults} rounds with a fault did not pass"),
+            Outcome::Passed if hung > 0 => {
+                format!("the client hung in {hung} of {faults} rounds; add --notice-within to fail them")
+            }
             Outcome::Passed if !self.has_notice_limit => {
                 "passed; add --notice-within to fail a client that hangs".into()
             }
@@ -69,44 +83,64 @@ impl Report<'_> {
 
 pub(super) fn result(round: &RoundReport) -> String {
     let result = match round.result {
+        RoundResult::Passed if round.hung => "HUNG",
         RoundResult::Passed => "ok",
         RoundResult::Failed => "FAILED",
         RoundResult::Untested => return "UNTESTED".into(),
         RoundResult::Skipped => return "skipped".into(),
     };
-    match round.exited {
-        Some(_) => format!("{result}, exited"),
-        None if round.failed_over && round.result == RoundResult::Passed => "ok, failover".into(),
-        None => result.into(),
-    }
+    let is_passed = round.result == RoundResult::Passed;
+    let qualifiers = [
+        (is_passed && round.missing_evidence.is_some(), "output only"),
+        (round.exited.is_some(), "exited"),
+        (is_passed && round.failed_over, "failover"),
+        (is_passed && round.offline, "offline"),
+    ];
+    qualifiers.into_iter().find(|(applies, _)| *applies).map_or(result.into(), |(_, text)| format!("{result}, {text}"))
 }
 
 fn row(round: &RoundReport) -> [String; 6] {
-    if round.result == RoundResult::Skipped {
+    let has_fault = round.packets.is_some();
+    if round.result != RoundResult::Passed && !has_fault {
         return [round.kind, "-", "-", "-", &result(round), ""].map(str::to_owned);
     }
     let time = |ms: f64| format!("{:.1} s", ms / 1e3);
-    let (has_fault, gap) = (round.packets.is_some(), time(round.longest_gap_ms));
-    let or = |ms: Option<f64>, text: &str| ms.map_or(if has_fault { text } else { "-" }.into(), time);
+    let is_tested = has_fault && round.result != RoundResult::Untested;
+    let (gap, never_recovered) = (time(round.longest_gap_ms), is_tested && round.recovery_ms.is_none());
+    let is_first_sign = |closed: &f64| round.first_error_ms.is_none_or(|error| error > closed + SAME_EVENT_MS);
+    let closed = round.closed_ms.filter(is_first_sign).filter(|_| is_tested && !round.failed_over && !round.offline);
+    let stuck = round.stuck.first().map(|stuck| format!("(stuck on {})", stuck.remote));
+    let message = stuck.or(closed.map(|_| "(closed its connection)".into())).or(round.first_error.clone());
     [
         if has_fault { round.kind } else { "no fault" }.into(),
-        or(round.first_error_ms, "none"),
-        if has_fault && round.recovery_ms.is_none() { format!(">= {gap}") } else { gap },
-        or(round.recovery_ms, "never"),
+        closed.or(round.first_error_ms).map_or(if has_fault { "none" } else { "-" }.into(), time),
+        if never_recovered { format!(">= {gap}") } else { gap },
+        round.recovery_ms.map_or(if never_recovered { "never" } else { "-" }.into(), time),
         result(round),
-        truncate(round.first_error.as_deref().unwrap_or_default(), MESSAGE_CHARS),
+        truncate(&message.unwrap_or_default(), MESSAGE_CHARS),
     ]
 }
 
-fn details(round: &RoundReport) -> Option<String> {
-    let is_cut = |error: &&String| error.chars().count() > MESSAGE_CHARS && Some(*error) != round.exited.as_ref();
-    let error = round.first_error.as_ref().filter(is_cut).map(|error| format!("first error: {error}"));
-    let exited = round.exited.as_ref().map(|exited| format!("drill restarted the client, which {exited}"));
-    let failover = round.failover_line.as_ref().map(|line| format!("counted as a success under the fault: {line}"));
-    let hint = round.hint.map(|hint| format!("hint: {hint}"));
-    let mut text = String::new();
-    for detail in round.reasons.iter().cloned().chain(error).chain(exited).chain(failover).chain(hint) {
-        text.extend([INDENT, &wrapped(&detail, COLUMNS - 2 * INDENT.len()).join(&format!("\n{INDENT}{INDENT}")), "\n"]);
+/// One section for each round with details. Rounds with the same details share it.
+fn sections(rounds: &[&RoundReport]) -> Vec<String> {
+    let mut sections: Vec<(Vec<&str>, String)> = Vec::new();
+    for (kind, text) in rounds.iter().map(|round| (round.kind, details(round))).filter(|(_, text)| !text.is_empty()) {
+        match sections.iter_mut().find(|(_, other)| *other == text) {
+            Some((kinds, _)) => kinds.push(kind),
+            None => sections.push((vec![kind], text)),
+        }
     }
-    (!text.is_empty()).then(|| format!("{}:\n{text}", round.kind))
+    sections.into_iter().map(|(kinds, text)| format!("{}:\n{text}", kinds.join(", "))).collect()
+}
+
+fn details(round: &RoundReport) -> String {
+    let is_hidden = |error: &&String| error.chars().count() > MESSAGE_CHARS || !round.stuck.is_empty();
+    let error = round.first_error.as_ref().filter(|error| is_hidden(error) && Some(*error) != round.exited.as_ref());
+    let error = error.map(|error| format!("first error: {error}"));
+    let mut text = String::new();
+    for detail in round.reasons.iter().cloned().chain(error).chain(round.remarks()) {
+        let lines = wrapped(&line(&detail), COLUMNS - 2 * INDENT.len());
+        text.extend([INDENT, &lines.join(&format!("\n{INDENT}{INDENT}")), "\n"]);
+    }
+    text
 }

@@ -110,11 +110,11 @@ fn port_pair(sender: Sender) -> Vec<Key> {
     if sender == Sender::Program { vec![Key::Sport, Key::Dport] } else { vec![Key::Dport, Key::Sport] }
 }
 
-pub(super) fn destination(ip: Ip) -> Vec<Key> {
+pub(in super::super) fn destination(ip: Ip) -> Vec<Key> {
     vec![ip.daddr(), Key::L4proto, Key::Dport]
 }
 
-pub(super) fn dynamic_set(name: &'static str, key: Vec<Key>, size: u32) -> Set {
+pub(in super::super) fn dynamic_set(name: &'static str, key: Vec<Key>, size: u32) -> Set {
     Set { dynamic: Some(Dynamic { size: Some(size), timeout: IDLE_TIMEOUT }), ..filled(name, key, IDLE_TIMEOUT) }
 }
 

@@ -15,6 +15,7 @@ use std::mem::take;
 pub use self::contacts::{CONTACT_SETS, read_contact};
 pub use self::flows::UNTRACKED_COUNTER;
 use self::flows::{Sender, skip_other_segments, skip_other_segments_without_syn};
+pub(super) use self::flows::{destination, dynamic_set};
 pub(super) use self::hits::ignore_bare_acks;
 pub use self::open_sockets::{OpenSocket, open_socket_sets};
 use super::super::element::Element;

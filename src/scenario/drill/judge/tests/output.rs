@@ -1,83 +1,10 @@
-//! Verdicts for scripted traces. Times are in milliseconds; the fault starts at 2 s and is healed at 12 s.
+//! Clients whose output agrees with their traffic.
 
-use std::ops::Range;
-use std::time::Duration;
-
-use super::trace::{Observed, Trace};
-use super::verdict::{FaultHistory, Pace, judge};
-use crate::inject::{Cause, Outcome};
-use crate::record::RoundReport;
-use crate::record::RoundResult::{Failed, Passed, Untested};
-use crate::scenario::drill::DrillKind::{self, DeadHost, DeadProcess, Forgotten, HungProcess, PowerCycle, Slow};
-use crate::scenario::drill::Limits;
-
-const END: u64 = 42_000;
-
-fn ms(ms: u64) -> Duration {
-    Duration::from_millis(ms)
-}
-
-struct Case {
-    events: Vec<(u64, Observed)>,
-    fault: FaultHistory,
-    period: u64,
-    limits: Limits,
-}
-
-impl Case {
-    /// A client that succeeds every 100 ms until the fault, with limits of 5 s.
-    fn new(kind: DrillKind) -> Self {
-        let outcome = Outcome { packets: Some([3, 1].into()), ..Outcome::default() };
-        let healed = kind.is_healed().then_some(ms(12_000));
-        let fault = FaultHistory {
-            kind,
-            injected: ms(2000),
-            active: ms(2010),
-            healed,
-            end: ms(END),
-            outcome,
-            missed_error: None,
-        };
-        let limits = Limits { notice: Some(ms(5000)), recover: Some(ms(5000)), allows_restart: false };
-        Self { events: Vec::new(), fault, period: 100, limits }.ok(0..2000)
-    }
-
-    fn ok(self, during: Range<u64>) -> Self {
-        let period = self.period;
-        self.ok_every(period, during)
-    }
-
-    fn ok_every(mut self, period: u64, during: Range<u64>) -> Self {
-        self.events.extend(during.step_by(period.try_into().unwrap()).map(|at| (at, Observed::Success)));
-        self
-    }
-
-    fn error(mut self, at: u64) -> Self {
-        self.events.push((at, Observed::Error(format!("error at {at}"))));
-        self
-    }
-
-    fn with(mut self, change: impl FnOnce(&mut Self)) -> Self {
-        change(&mut self);
-        self
-    }
-
-    fn without_limits(self) -> Self {
-        self.with(|case| case.limits = Limits::default())
-    }
-
-    fn judge(mut self) -> RoundReport {
-        self.events.sort_by_key(|(at, _)| *at);
-        let mut trace = Trace::default();
-        self.events.into_iter().for_each(|(at, observed)| trace.add(ms(at), observed));
-        judge(&trace, &self.fault, Pace { period: ms(self.period), settle: ms(1000) }, self.limits)
-    }
-}
-
-#[track_caller]
-fn assert_fails(report: &RoundReport, reason: &str) {
-    assert!(report.result == Failed && report.reasons.len() == 1 && report.reasons[0].contains(reason), "{report:#?}");
-}
+use super::case::{Case, END, assert_fails, ms};
+use crate::inject::Cause;
+use crate::record::RoundResult::{Passed, Untested};
+use crate::scenario::drill::judge::Observed;
+use crate::scenario::drill_spec::DrillKind::{DeadHost, DeadProcess, Forgotten, HungProcess, PowerCycle, Slow};
 
 #[test]
 fn times_count_from_the_injection_and_from_the_heal() {
@@ -111,6 +38,13 @@ fn a_client_that_waits_for_the_heal_has_not_noticed() {
     }
     assert_fails(&Case::new(DeadHost).ok(2000..8000).ok(12_001..END).judge(), "neither");
     assert_fails(&Case::new(PowerCycle).error(12_100).ok(12_200..END).judge(), "first error after 10.10 s");
+}
+
+#[test]
+fn a_hang_without_a_limit_passes_but_is_reported() {
+    let report = Case::new(DeadHost).ok(12_001..END).without_limits().judge();
+    assert!(report.result == Passed && report.hung && report.remarks()[0].contains("--notice-within"), "{report:#?}");
+    assert!(!Case::new(DeadHost).error(11_000).ok(12_001..END).without_limits().judge().hung);
 }
 
 #[test]

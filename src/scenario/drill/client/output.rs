@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use nix::poll::{PollFd, PollFlags, poll};
 
-use crate::scenario::drill::Stream;
+use crate::scenario::drill_spec::Stream;
 
 /// Maximum length of a line. The rest of a longer line is discarded.
 const MAX_LINE_BYTES: usize = 1 << 14;

@@ -1,0 +1,129 @@
+//! The processes of an observed client, and the cgroups by which rules recognize their sockets.
+
+use std::collections::HashMap;
+
+use anyhow::Result;
+
+use crate::error::Missing;
+use crate::fault::{ControlGroup, Feature, ProgramScope};
+use crate::inject::netns::kernel;
+use crate::inject::scope::{Program, with_descendants};
+use crate::linux::netns::NetNs;
+use crate::linux::process::cgroup::{self, Group};
+use crate::linux::process::{self, Stat};
+
+pub(super) struct Processes {
+    /// The processes that playdead starts.
+    commands: Part,
+    /// The running program to which the fault is limited.
+    scoped: Option<Part>,
+    /// The local processes that carry the client's traffic.
+    followed: Vec<Part>,
+}
+
+enum Part {
+    /// They are in cgroups that playdead has created, and return when this is dropped.
+    Moved(Box<Program>),
+    /// They already had a cgroup to themselves.
+    InOwnCgroup { pids: Vec<u32>, cgroup: ControlGroup },
+    /// Only the list of sockets shows their traffic.
+    WithoutCgroup { pids: Vec<u32>, reason: String },
+}
+
+impl Processes {
+    /// `scope` is that of the fault.
+    pub(super) fn new(commands: &ProgramScope, scope: Option<&ProgramScope>) -> Result<Self> {
+        let commands = match check_kernel().and_then(|()| Program::prepare(commands)) {
+            Ok(program) => Part::Moved(Box::new(program)),
+            Err(error) if scope == Some(commands) => return Err(error),
+            Err(error) => Part::WithoutCgroup { pids: Vec::new(), reason: format!("{error:#}") },
+        };
+        let scoped = match scope {
+            Some(ProgramScope::Pid(pid)) => Some(with_descendants(&[*pid])),
+            Some(ProgramScope::Unit(unit)) => Some(cgroup::processes_of(unit)?),
+            Some(ProgramScope::Command(_)) | None => None,
+        };
+        Ok(Self { commands, scoped: scoped.map(Part::of_running), followed: Vec::new() })
+    }
+
+    fn parts(&self) -> impl Iterator<Item = &Part> {
+        [&self.commands].into_iter().chain(&self.scoped).chain(&self.followed)
+    }
+
+    pub(super) fn notes(&self) -> Vec<String> {
+        if let Part::Moved(program) = &self.commands { program.notes.clone() } else { Vec::new() }
+    }
+
+    pub(super) fn add(&mut self, pid: u32) -> Result<()> {
+        match &mut self.commands {
+            Part::Moved(program) => return program.add(pid),
+            Part::InOwnCgroup { pids, .. } | Part::WithoutCgroup { pids, .. } => {
+                pids.retain(|pid| Stat::of(*pid).is_some());
+                pids.push(pid);
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the processes of one running program. Returns its name, unless it is already included.
+    pub(super) fn follow(&mut self, pids: &[u32]) -> Option<String> {
+        let known: Vec<_> = self.parts().flat_map(Part::pids).collect();
+        let first = pids.iter().find(|pid| !known.contains(pid))?;
+        let name = format!("{} (pid {first})", Stat::of(*first)?.name);
+        self.followed.push(Part::of_running(pids.to_vec()));
+        Some(name)
+    }
+
+    pub(super) fn unfollow(&mut self) {
+        self.followed.clear();
+    }
+
+    pub(super) fn cgroups(&self) -> Vec<ControlGroup> {
+        let of = |part: &Part| match part {
+            Part::Moved(program) => program.sockets_in_rules().cgroups,
+            Part::InOwnCgroup { cgroup, .. } => vec![cgroup.clone()],
+            Part::WithoutCgroup { .. } => Vec::new(),
+        };
+        self.parts().flat_map(of).collect()
+    }
+
+    /// Why some of the processes have no cgroup.
+    pub(super) fn blind_spot(&self) -> Option<String> {
+        self.parts()
+            .find_map(|part| if let Part::WithoutCgroup { reason, .. } = part { Some(reason.clone()) } else { None })
+    }
+
+    /// The process that holds each socket, by inode.
+    pub(super) fn sockets(&self) -> HashMap<u32, u32> {
+        let of = |pid| process::sockets(pid).into_iter().map(move |inode| (inode, pid));
+        self.parts().flat_map(Part::pids).flat_map(of).collect()
+    }
+}
+
+impl Part {
+    fn of_running(pids: Vec<u32>) -> Self {
+        let with_cgroup = || match cgroup::of_processes(&pids, |_| true) {
+            Some(Group { id, level, path, members, is_own: true }) => {
+                Ok(Self::InOwnCgroup { pids: members, cgroup: ControlGroup { id, level, path } })
+            }
+            _ => Program::gather(&pids).map(|program| Self::Moved(Box::new(program))),
+        };
+        let part = check_kernel().and_then(|()| with_cgroup());
+        part.unwrap_or_else(|error| Self::WithoutCgroup { pids, reason: format!("{error:#}") })
+    }
+
+    fn pids(&self) -> Vec<u32> {
+        match self {
+            Self::Moved(program) => program.processes().collect(),
+            Self::InOwnCgroup { pids, .. } | Self::WithoutCgroup { pids, .. } => with_descendants(pids),
+        }
+    }
+}
+
+fn check_kernel() -> Result<()> {
+    if cgroup::Cgroup::root().is_none() {
+        return Err(Missing("cgroup v2 is not mounted".into()).into());
+    }
+    let can_match = kernel::offers(&NetNs::current()?, Feature::Cgroup);
+    Ok(can_match.then_some(()).ok_or_else(|| Missing("matching a cgroup needs Linux 5.13".into()))?)
+}

@@ -1,0 +1,139 @@
+//! Turns the lines, exits and responses of a client into its trace and transcript.
+
+use std::fs::File;
+use std::io::Write;
+use std::time::Instant;
+
+use anyhow::{Context, Result};
+
+use crate::linux::process::output::unnamed_file;
+use crate::mask::mask;
+use crate::record::plain;
+use crate::scenario::drill::judge::{Activity, Observed, Trace};
+use crate::scenario::drill_spec::{Class, Judge, Pattern, Patterns, Stream};
+
+const MAX_MESSAGE_CHARS: usize = 300;
+/// Limits the output that is saved for one round.
+const MAX_TRANSCRIPT_BYTES: usize = 4 << 20;
+
+/// What the client has done in this round.
+pub(in crate::scenario::drill) struct Log {
+    pub(in crate::scenario::drill) start: Instant,
+    /// While this is `None`, lines are judged. An exit then shows that the client is a command.
+    pub(in crate::scenario::drill) judge: Option<Judge>,
+    patterns: Patterns,
+    pub(in crate::scenario::drill) trace: Trace,
+    pub(in crate::scenario::drill) sockets: Activity,
+    /// Describes the last exit that was an error.
+    pub(in crate::scenario::drill) last_exit: Option<String>,
+    last_success: Option<String>,
+    /// The first line that [`Patterns::may_miss_error`] has flagged.
+    pub(in crate::scenario::drill) missed_error: Option<String>,
+    pub(in crate::scenario::drill) transcript: File,
+    transcript_bytes: usize,
+}
+
+/// What one process has printed, or the body of one response.
+#[derive(Default)]
+pub(super) struct Printed {
+    pub(super) last_line: Option<String>,
+    last_on_stderr: Option<String>,
+    has_ok_match: bool,
+    error_match: Option<String>,
+}
+
+impl Printed {
+    pub(super) fn add(&mut self, patterns: &Patterns, stream: Stream, line: &str) {
+        let matches = |pattern: &Option<Pattern>| pattern.as_ref().is_some_and(|pattern| pattern.is_match(line));
+        self.has_ok_match |= matches(&patterns.ok);
+        if matches(&patterns.error) {
+            self.error_match.get_or_insert_with(|| line.to_owned());
+        }
+        line.clone_into(self.last_line.get_or_insert_default());
+        if stream == Stream::Stderr {
+            line.clone_into(self.last_on_stderr.get_or_insert_default());
+        }
+    }
+
+    /// Why an operation with this output has failed, as a suffix for its status. `None` if it has succeeded.
+    pub(super) fn failure(&self, patterns: &Patterns, has_good_status: bool) -> Option<String> {
+        let lacks_ok = has_good_status && patterns.ok.is_some() && !self.has_ok_match;
+        // A failing command explains itself on stderr, and the two streams are not read in order.
+        let line = suffix(self.error_match.as_ref().or(self.last_on_stderr.as_ref()).or(self.last_line.as_ref()));
+        let details = if lacks_ok { format!(" without a match for --ok{line}") } else { line };
+        (!has_good_status || lacks_ok || self.error_match.is_some()).then_some(details)
+    }
+}
+
+impl Log {
+    pub(super) fn new(start: Instant, judge: Option<Judge>, patterns: Patterns) -> Result<Self> {
+        Ok(Self {
+            start,
+            judge,
+            patterns,
+            trace: Trace::default(),
+            sockets: Activity::default(),
+            last_exit: None,
+            last_success: None,
+            missed_error: None,
+            transcript: unnamed_file().context("cannot create a temporary file for the client's output")?,
+            transcript_bytes: 0,
+        })
+    }
+
+    pub(super) fn add_line(&mut self, stream: Stream, line: &str, is_complete: bool) {
+        self.write(if stream == Stream::Stdout { "stdout" } else { "stderr" }, line);
+        if !is_complete || !matches!(self.judge, None | Some(Judge::Lines)) {
+            return;
+        }
+        match self.patterns.classify(stream, line) {
+            Class::Success => {
+                self.trace.add(self.start.elapsed(), Observed::Success);
+                line.clone_into(self.last_success.get_or_insert_default());
+            }
+            Class::Error => self.trace.add(self.start.elapsed(), Observed::Error(message(line))),
+            Class::Ignored => {}
+        }
+        if self.missed_error.is_none() && self.patterns.may_miss_error(stream, line) {
+            self.missed_error = Some(message(line));
+        }
+    }
+
+    pub(super) fn add_exit(&mut self, code: u8, printed: &Printed) {
+        self.write("exit", &format!("code {code}"));
+        if self.judge.is_none() {
+            (self.judge, self.trace) = (Some(Judge::ExitCode), Trace::default());
+        }
+        let is_command = self.judge == Some(Judge::ExitCode);
+        let last_words = || Some(suffix(printed.error_match.as_ref().or(printed.last_line.as_ref())));
+        let failure = if is_command { printed.failure(&self.patterns, code == 0) } else { last_words() };
+        let observed = failure.map_or(Observed::Success, |details| {
+            let exited = self.last_exit.insert(format!("exited with code {code}{details}"));
+            if is_command { Observed::Error(format!("exit {code}{details}")) } else { Observed::Exit(exited.clone()) }
+        });
+        self.trace.add(self.start.elapsed(), observed);
+    }
+
+    pub(in crate::scenario::drill) fn last_success(&self) -> Option<String> {
+        self.last_success.as_deref().map(message)
+    }
+
+    /// Adds a line to the transcript. The verdict does not depend on it, so errors are ignored.
+    pub(in crate::scenario::drill) fn write(&mut self, source: &str, text: &str) {
+        if self.transcript_bytes <= MAX_TRANSCRIPT_BYTES {
+            let line = format!("{:8.3} {source}: {text}\n", self.start.elapsed().as_secs_f64());
+            self.transcript_bytes += line.len();
+            let end = if self.transcript_bytes > MAX_TRANSCRIPT_BYTES { "[further output omitted]\n" } else { "" };
+            let _ = self.transcript.write_all((line + end).as_bytes());
+        }
+    }
+}
+
+fn suffix(line: Option<&String>) -> String {
+    line.map(|line| format!(": {}", message(line))).unwrap_or_default()
+}
+
+/// Masks before it truncates, because a truncated credential may not be recognized.
+pub(super) fn message(line: &str) -> String {
+    plain(&mask(line.trim())).replace('\t', " ").chars().take(MAX_MESSAGE_CHARS).collect()
+}

@@ -1,0 +1,278 @@
+//! Judges a round by what the client has reported (`trace`) and what its sockets have done (`activity`). This module
+//! has no clock and does no I/O.
+
+mod activity;
+mod hint;
+mod measured;
+mod stalls;
+#[cfg(test)]
+mod tests;
+mod trace;
+mod traffic;
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+pub(super) use self::activity::Activity;
+use self::measured::Measured;
+use self::stalls::{Stall, longer_than};
+pub(super) use self::trace::{Observed, Streak, Trace};
+use crate::fault::time::text;
+use crate::inject::{Outcome, Verdict, describe_contacts};
+use crate::record::{EvidenceKind, RoundReport, RoundResult, StuckConnection};
+use crate::scenario::drill_spec::{DrillKind, Limits};
+
+/// Allows for scheduling delays when gaps are compared.
+const MARGIN: Duration = Duration::from_millis(250);
+/// Maximum number of stuck connections in a report.
+const MAX_STUCK: usize = 20;
+
+/// How a working client behaves.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Pace {
+    /// The longest gap between successes without a fault.
+    pub(super) period: Duration,
+    /// See [`Activity::slowest_reply`].
+    pub(super) slowest_reply: Duration,
+    pub(super) settle: Duration,
+}
+
+impl Pace {
+    /// A longer gap between successes means that the client has stopped working.
+    pub(super) fn stall(self) -> Duration {
+        self.period * 3 / 2 + MARGIN * 2
+    }
+
+    /// The streak that shows the client to be working at `now`. A single success may be luck, or belong to an
+    /// operation from before `since`.
+    pub(super) fn steady_streak(self, trace: &Trace, since: Duration, now: Duration) -> Option<Streak> {
+        trace.streak(since, now, self.stall()).filter(|streak| streak.length() >= self.settle)
+    }
+}
+
+/// What has happened to the fault of a round so far.
+#[derive(Debug, Clone)]
+pub(super) struct FaultHistory {
+    pub(super) kind: DrillKind,
+    /// From here to the injection, the client's traffic is that of its normal work.
+    pub(super) working_since: Duration,
+    /// An error after this time may be due to the fault.
+    pub(super) requested: Duration,
+    /// When the kernel confirmed the commit.
+    pub(super) injected: Duration,
+    /// When the injection was complete, including the closing of connections.
+    pub(super) active: Duration,
+    /// The end of `--down`.
+    pub(super) planned_end: Duration,
+    /// Just before the heal.
+    pub(super) healed: Option<Duration>,
+    /// The current time, and finally the end of the round.
+    pub(super) end: Duration,
+    pub(super) outcome: Outcome,
+    /// A line under the fault that looks like an error, but was not counted as one.
+    pub(super) missed_error: Option<String>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Evidence<'a> {
+    pub(super) trace: &'a Trace,
+    pub(super) sockets: &'a Activity,
+    pub(super) fault: &'a FaultHistory,
+    pub(super) pace: Pace,
+    pub(super) limits: Limits,
+}
+
+/// Why the successes that a client reports under the fault prove nothing.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Doubt {
+    /// The fault matched no packets, or none of the client.
+    NoTraffic,
+    /// The client contacted the peer, but its work did not depend on it.
+    PeerUnused,
+    /// The client received no data that could have served its successes.
+    NoSource,
+}
+
+/// The report of the round without a fault.
+pub(super) fn baseline(trace: &Trace, period: Duration) -> RoundReport {
+    let (successes, errors) = trace.counts();
+    RoundReport { kind: "no-fault", longest_gap_ms: ms(period), successes, errors, ..RoundReport::default() }
+}
+
+/// The report of a default round whose fault needs a connection that the client does not have.
+pub(super) fn skipped(kind: DrillKind) -> RoundReport {
+    let hint = Some("the client keeps no connection to the peer between operations, so forgotten cannot affect it");
+    RoundReport { kind: kind.name(), result: RoundResult::Skipped, hint, ..RoundReport::default() }
+}
+
+impl<'a> Evidence<'a> {
+    /// Whether the fault must last longer, to show if an early stall exceeds the notice limit. The first run of a
+    /// command that begins under the fault is always early, because the run before it may end in another way.
+    pub(super) fn is_notice_undecided(&self) -> bool {
+        let (fault, stalls) = (self.fault, self.stalls_during_fault());
+        let first_operation = self.trace.operations().iter().map(|one| one.start).find(|start| *start > fault.active);
+        let early = ((fault.active + fault.planned_end) / 2).max(first_operation.unwrap_or_default());
+        self.limits.notice.is_some()
+            && longer_than(&stalls, self.limits.notice).is_empty()
+            && stalls.iter().any(|stall| stall.is_open && stall.from <= early)
+    }
+
+    /// Whether something is stalled that may still end within the recovery limit.
+    pub(super) fn is_recovery_undecided(&self) -> bool {
+        let (stalls, limit) = (self.stalls_after_fault(), self.limits.for_recovery());
+        longer_than(&stalls, Some(limit)).is_empty() && stalls.iter().any(|stall| stall.is_open)
+    }
+
+    /// Whether the client reports successes, but the verdict still needs traffic to confirm them.
+    pub(super) fn awaits_traffic(&self) -> bool {
+        let measured = Measured::new(self);
+        measured.recovery.is_none() && self.doubt(&measured).is_none()
+    }
+
+    pub(super) fn judge(&self) -> RoundReport {
+        let (Self { trace, fault, limits, .. }, measured) = (*self, Measured::new(self));
+        let during = self.stalls_during_fault();
+        let (late, left) =
+            (longer_than(&during, limits.notice), longer_than(&self.stalls_after_fault(), Some(limits.for_recovery())));
+        let hanging = if limits.notice.is_some() { late.clone() } else { self.lasting_until_heal(&during) };
+        let is_stuck = !hanging.is_empty() || !left.is_empty();
+        // A stuck connection shows that the client has met the fault.
+        let doubt = self.doubt(&measured).filter(|_| late.is_empty() && left.is_empty());
+        let doubt = if fault.outcome.verdict() == Verdict::Untested { Some(Doubt::NoTraffic) } else { doubt };
+        let untested = self.untested(doubt);
+
+        let exited = trace.since(fault.requested).iter().find(|sample| matches!(sample.observed, Observed::Exit(_)));
+        let exit = exited
+            .filter(|_| !limits.allows_restart)
+            .map(|_| "the client exited; use --allow-restart if a supervisor would restart it".into());
+        let failures = [self.late_notice(&measured, late.first()), self.late_recovery(&measured, left.first()), exit];
+        let (result, reasons) = match failures.into_iter().flatten().collect::<Vec<_>>() {
+            _ if !untested.is_empty() => (RoundResult::Untested, untested),
+            failures if failures.is_empty() => (RoundResult::Passed, failures),
+            failures => (RoundResult::Failed, failures),
+        };
+        let is_tested = result != RoundResult::Untested;
+        let carries_on = is_tested && measured.works_without_error() && !is_stuck && fault.kind != DrillKind::Slow;
+        let source = self.source_during_fault().filter(|_| carries_on);
+        let last_success_before = trace.successes().rfind(|at| *at < fault.injected).unwrap_or(fault.injected);
+        let ((successes, errors), missing) = (trace.counts(), self.missing_evidence());
+        RoundReport {
+            kind: fault.kind.name(),
+            result,
+            reasons,
+            hint: if is_tested { self.hint(&measured, is_stuck) } else { self.untested_hint(doubt) },
+            first_error_ms: measured.first_error.map(|(after, _)| ms(after)),
+            first_error: measured.first_error.map(|(_, message)| message.to_owned()),
+            closed_ms: measured.closed.map(ms),
+            longest_gap_ms: ms(trace.longest_gap(last_success_before, fault.end)),
+            recovery_ms: measured.recovery.map(ms),
+            hung: is_tested && (measured.hangs() || !hanging.is_empty()),
+            stuck: report_connections(left.iter().chain(&hanging)),
+            idle_connections: self.idle_lost_connections(),
+            failed_over: source.is_some(),
+            failover_to: source.map(|contact| contact.endpoint),
+            failover_line: None,
+            offline: carries_on && source.is_none(),
+            exited: exited.and_then(|sample| sample.error()).map(str::to_owned),
+            successes,
+            errors,
+            packets: Some(fault.outcome.packets.unwrap_or_default().into()),
+            evidence: Some(if missing.is_some() { EvidenceKind::Output } else { EvidenceKind::Sockets }),
+            missing_evidence: missing,
+            followed: self.sockets.followed.clone(),
+            contacted: fault.outcome.contacted.as_ref().map(|contacts| serde_json::json!(contacts)),
+        }
+    }
+
+    /// The stalls that lasted for more than half of the fault, and that only the heal has ended.
+    fn lasting_until_heal(&self, during: &[Stall<'a>]) -> Vec<Stall<'a>> {
+        let half = self.fault.healed.map(|healed| healed.saturating_sub(self.fault.injected) / 2);
+        longer_than(during, half).into_iter().filter(|stall| stall.is_open).collect()
+    }
+
+    /// An error or a hang shows that the client has met the fault. Successes alone do not.
+    fn doubt(&self, measured: &Measured) -> Option<Doubt> {
+        // Closing a connection is a hit, even if the client does not react.
+        let has_only_closed =
+            self.fault.kind == DrillKind::DeadProcess && self.fault.outcome.packets.is_some_and(|hits| hits.to == 0);
+        match () {
+            () if !measured.works_without_error() => None,
+            () if has_only_closed || !self.has_sent_to_peer_during_fault() => Some(Doubt::NoTraffic),
+            () if self.limits.allows_offline => None,
+            () if self.source_during_fault().is_none() => Some(Doubt::NoSource),
+            () => (!self.has_used_peer()).then_some(Doubt::PeerUnused),
+        }
+    }
+
+    /// The reasons why the round proves nothing.
+    fn untested(&self, doubt: Option<Doubt>) -> Vec<String> {
+        let FaultHistory { outcome, missed_error, .. } = self.fault;
+        let ended = outcome.early_ends.iter().map(|reason| format!("the fault ended early: {reason}"));
+        let missed = missed_error.iter().map(|line| format!("a line on stdout looks like an error: {line}"));
+        let doubts = match doubt {
+            None => Vec::new(),
+            Some(Doubt::NoSource) if missed_error.is_some() => Vec::new(),
+            Some(Doubt::NoTraffic) => {
+                let observed = || {
+                    Some(self.sockets.contacts(false, self.fault.working_since))
+                        .filter(|_| self.sockets.blind_spot.is_none() && !self.sockets.has_met_peer())
+                };
+                let contacts = outcome.contacted.clone().or_else(observed).map(|contacts| describe_contacts(&contacts));
+                ["the fault matched no traffic of the client".into()].into_iter().chain(contacts).collect()
+            }
+            Some(Doubt::PeerUnused) => vec!["the client did not use the peer before the fault".into()],
+            Some(Doubt::NoSource) => vec![
+                "the client reported successes under the fault, but received no data from another server; if it \
+                 is meant to work without one, e.g. from a cache, use --allow-offline"
+                    .into(),
+            ],
+        };
+        ended.chain(doubts).chain(missed).collect()
+    }
+
+    fn late_notice(&self, measured: &Measured, stall: Option<&Stall>) -> Option<String> {
+        let limit = self.limits.notice?;
+        let late = |what, time: Duration| (time > limit).then(|| format!("{what} {:.2} s", time.as_secs_f64()));
+        let reported = match (measured.first_error, measured.closed) {
+            (_, Some(closed)) if closed <= limit => None,
+            (Some((after, _)), _) if after > limit || measured.has_error_during_fault => {
+                late("first error after", after)
+            }
+            (None, _) if measured.works_during_fault => late("reported no error, but was silent for", measured.silence),
+            (_, Some(closed)) => late("closed its connection after", closed),
+            (_, None) => Some("neither reported an error nor failed over".into()),
+        };
+        let parts: Vec<_> = reported.into_iter().chain(stall.map(Stall::to_string)).collect();
+        (!parts.is_empty()).then(|| format!("{} (--notice-within {limit:?})", parts.join(", and ")))
+    }
+
+    fn late_recovery(&self, measured: &Measured, stall: Option<&Stall>) -> Option<String> {
+        let waited = text(self.fault.end.saturating_sub(self.fault.healed.unwrap_or(self.fault.injected)));
+        let reason = match (measured.recovery, self.limits.recover) {
+            (None, _) if measured.reported_recovery.is_some() => {
+                format!(
+                    "did not recover: it reported successes, but received no data in the {waited} that drill waited"
+                )
+            }
+            (None, _) => format!("did not recover in the {waited} that drill waited"),
+            (Some(took), Some(limit)) if took > limit => {
+                format!("recovered after {:.2} s (--recover-within {limit:?})", took.as_secs_f64())
+            }
+            (Some(_), Some(limit)) => {
+                return Some(format!("did not fully recover: {} (--recover-within {limit:?})", stall?));
+            }
+            (Some(_), None) => return Some(format!("did not fully recover: {}", stall?)),
+        };
+        Some(stall.map_or_else(|| reason.clone(), |stall| format!("{reason}, and {stall}")))
+    }
+}
+
+/// Keeps the first stall of each connection.
+fn report_connections<'a>(stalls: impl Iterator<Item = &'a Stall<'a>>) -> Vec<StuckConnection> {
+    let mut seen = HashSet::new();
+    stalls.filter_map(Stall::report).filter(|stuck| seen.insert((stuck.local, stuck.remote))).take(MAX_STUCK).collect()
+}
+
+fn ms(time: Duration) -> f64 {
+    (time.as_secs_f64() * 1e6).round() / 1e3
+}

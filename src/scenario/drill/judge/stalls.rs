@@ -1,0 +1,140 @@
+//! Finds the operations and connections that wait for the peer. Other threads of the client may succeed meanwhile.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::activity::{Connection, TimedExchange, Wait};
+use super::{Evidence, MARGIN, ms};
+use crate::inject::Flow;
+use crate::record::StuckConnection;
+
+/// A time in which a request, a run of a command or a connection made no progress.
+#[derive(Clone, Copy)]
+pub(super) struct Stall<'a> {
+    /// `None` for a request or a run.
+    pub(super) connection: Option<&'a Connection>,
+    pub(super) from: Duration,
+    until: Duration,
+    /// Whether it has not ended yet.
+    pub(super) is_open: bool,
+}
+
+impl Stall<'_> {
+    pub(super) fn length(&self) -> Duration {
+        self.until.saturating_sub(self.from)
+    }
+
+    pub(super) fn report(&self) -> Option<StuckConnection> {
+        let last = &self.connection?.last;
+        let (pid, process) = last.process.clone().unzip();
+        Some(StuckConnection {
+            local: last.tcp.local,
+            remote: last.tcp.remote,
+            pid,
+            process,
+            waited_ms: ms(self.length()),
+        })
+    }
+}
+
+impl fmt::Display for Stall<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (seconds, at_least) = (self.length().as_secs_f64(), if self.is_open { "at least " } else { "" });
+        match self.report() {
+            Some(connection) => write!(f, "{connection} was stuck for {at_least}{seconds:.2} s"),
+            None => write!(f, "an operation hung for {at_least}{seconds:.2} s"),
+        }
+    }
+}
+
+impl<'a> Evidence<'a> {
+    /// The stalls under the fault, of all operations and of the connections from before it. A client that writes again
+    /// is not stalled, because each request on a multiplexed connection may have its own timeout.
+    pub(super) fn stalls_during_fault(&self) -> Vec<Stall<'a>> {
+        let of_wait = |connection, wait: &Wait| {
+            let unacknowledged = wait.unacknowledged.map(|[_, until]| until);
+            Some([wait.from, if self.expects_reply(connection, wait) { wait.until } else { unacknowledged? }])
+        };
+        let (fault, end) = (self.fault, self.fault.healed.unwrap_or(self.fault.end));
+        let stalls = self.connection_stalls(fault.injected, of_wait).chain(self.operation_stalls(end));
+        clip(stalls, fault.injected, end)
+    }
+
+    /// The stalls that the fault has left behind, from the heal on. For a fault that is never healed, they count from
+    /// the injection.
+    pub(super) fn stalls_after_fault(&self) -> Vec<Stall<'a>> {
+        let (fault, start) = (self.fault, self.fault.healed.unwrap_or(self.fault.injected));
+        let of_wait = |connection, wait: &Wait| {
+            if !fault.kind.loses_connections() {
+                // The reply will follow once the request has arrived.
+                return wait.unacknowledged.filter(|[from, _]| *from <= start);
+            }
+            let unanswered = self.expects_reply(connection, wait).then_some([wait.from, wait.until]);
+            wait.unacknowledged.filter(|[_, until]| *until == wait.until).or(unanswered)
+        };
+        let operations = self.operation_stalls(fault.healed.unwrap_or(fault.planned_end));
+        clip(self.connection_stalls(start, of_wait).chain(operations), start, fault.end)
+    }
+
+    /// A peer that has never sent anything may not reply by design. Neither may one that left the write unanswered
+    /// while the client worked.
+    fn expects_reply(&self, connection: &Connection, wait: &Wait) -> bool {
+        let tcp = &connection.last.tcp;
+        let is_from_peer = |timed: &TimedExchange| timed.exchange.contact.endpoint == tcp.remote;
+        wait.from >= self.fault.working_since
+            && (tcp.received > 0 || self.sockets.exchanges(Flow::Received).any(is_from_peer))
+    }
+
+    fn connection_stalls(
+        &self,
+        opened_by: Duration,
+        span_of: impl Fn(&'a Connection, &Wait) -> Option<[Duration; 2]> + Copy,
+    ) -> impl Iterator<Item = Stall<'a>> {
+        let last_sample = self.sockets.last_sample;
+        let old = self.sockets.connections.iter().filter(move |connection| connection.first_seen <= opened_by);
+        old.flat_map(move |connection| {
+            let spans = connection.waits.iter().filter_map(move |wait| span_of(connection, wait));
+            spans.map(move |[from, until]| Stall {
+                connection: Some(connection),
+                from,
+                until,
+                is_open: until == last_sample,
+            })
+        })
+    }
+
+    fn operation_stalls(&self, started_by: Duration) -> impl Iterator<Item = Stall<'a>> {
+        let end = self.fault.end;
+        self.trace.operations().iter().filter(move |operation| operation.start <= started_by).map(move |operation| {
+            Stall {
+                connection: None,
+                from: operation.start,
+                until: operation.end.unwrap_or(end),
+                is_open: operation.end.is_none(),
+            }
+        })
+    }
+}
+
+/// Keeps what lies between `start` and `end`.
+fn clip<'a>(stalls: impl Iterator<Item = Stall<'a>>, start: Duration, end: Duration) -> Vec<Stall<'a>> {
+    let clip = |stall: Stall<'a>| Stall {
+        from: stall.from.max(start),
+        until: stall.until.min(end),
+        is_open: stall.is_open || stall.until >= end,
+        ..stall
+    };
+    stalls.map(clip).filter(|stall| stall.from <= stall.until).collect()
+}
+
+/// The stalls that are longer than `limit`. Connections come first, and the longest of them first.
+pub(super) fn longer_than<'a>(stalls: &[Stall<'a>], limit: Option<Duration>) -> Vec<Stall<'a>> {
+    let Some(limit) = limit.filter(|limit| stalls.iter().any(|stall| stall.length() > *limit)) else {
+        return Vec::new();
+    };
+    // Sampling makes the stall of a connection shorter at both ends than that of the operation which waits on it.
+    let margin = |stall: &Stall| if stall.connection.is_some() && stall.is_open { MARGIN * 2 } else { Duration::ZERO };
+    let mut longer: Vec<_> = stalls.iter().copied().filter(|stall| stall.length() + margin(stall) > limit).collect();
+    longer.sort_by_key(|stall| (stall.connection.is_none(), std::cmp::Reverse(stall.length())));
+    longer
+}

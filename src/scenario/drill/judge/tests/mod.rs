@@ -1,0 +1,5 @@
+//! Verdicts for scripted clients. Times are in milliseconds; the fault starts at 2 s and is healed at 12 s.
+
+mod case;
+mod output;
+mod sockets;

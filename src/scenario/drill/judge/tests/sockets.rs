@@ -1,0 +1,146 @@
+//! Clients whose sockets show more than their output.
+
+use super::case::Tcp::{BareAck, Both, Close, Reply, Request, Write};
+use super::case::{Case, END, OTHER, PEER, Tcp, assert_fails, assert_is, ms};
+use crate::inject::Flow::{Received, Sent};
+use crate::record::EvidenceKind;
+use crate::record::RoundResult::{Failed, Passed, Untested};
+use crate::scenario::drill_spec::DrillKind::{self, DeadHost, Forgotten, HungProcess, PowerCycle};
+
+/// A thread that notices the fault and recovers, beside a connection with these steps.
+fn pool(kind: DrillKind, steps: &[(u64, Tcp)]) -> Case {
+    Case::new(kind).error(3000).ok(if kind.is_healed() { 12_100..END } else { 3100..END }).connection(steps)
+}
+
+/// The same, for a connection that has served a request before.
+fn used_pool(kind: DrillKind, steps: &[(u64, Tcp)]) -> Case {
+    pool(kind, &[&[(100, Request), (110, Reply)], steps].concat())
+}
+
+#[test]
+fn a_stuck_connection_fails_the_round_although_other_threads_succeed() {
+    for (kind, step) in [(DeadHost, Write), (HungProcess, Request)] {
+        let steps = [(2100, step), (12_100, Reply)];
+        let report = used_pool(kind, &steps).judge();
+        assert_fails(&report, "10.0.0.9:1 -> 10.0.0.1:7000 of app (pid 7) was stuck for at least 9.90 s");
+        assert_eq!((report.stuck.len(), report.stuck[0].waited_ms), (1, 9900.0));
+        let report = used_pool(kind, &steps).without_limits().judge();
+        assert_eq!((report.result, report.hung), (Passed, true));
+        assert_eq!(used_pool(kind, &[(2100, step), (7000, Close)]).judge().result, Passed);
+        assert_fails(&used_pool(kind, &[(2100, step), (7300, Close)]).judge(), "was stuck for 5.19 s");
+    }
+}
+
+#[test]
+fn a_connection_that_stays_stuck_fails_the_round_without_any_limit() {
+    for (kind, step) in [(Forgotten, Write), (Forgotten, Request), (PowerCycle, Request)] {
+        assert_fails(&used_pool(kind, &[(1900, step)]).without_limits().judge(), "did not fully recover");
+    }
+}
+
+#[test]
+fn writing_again_does_not_hide_a_lost_connection() {
+    let steps: Vec<_> = (2100..END).step_by(1000).map(|at| (at, Write)).collect();
+    assert_fails(&used_pool(Forgotten, &steps).judge(), "did not fully recover");
+}
+
+#[test]
+fn idle_connections_are_only_reported() {
+    // The last one ends like a TLS handshake, with a write that needs no reply.
+    for steps in [&[][..], &[(1900, Request), (1910, Reply)], &[(100, Reply), (110, Request)]] {
+        for (kind, idle) in [(DeadHost, 0), (Forgotten, 1), (PowerCycle, 1)] {
+            let report = pool(kind, steps).judge();
+            assert_eq!((report.result, report.hung, report.idle_connections), (Passed, false, idle), "{report:#?}");
+        }
+    }
+}
+
+#[test]
+fn acks_order_a_request_and_a_reply_within_one_tick() {
+    let result = |steps| used_pool(HungProcess, steps).judge().result;
+    assert_eq!(result(&[(1900, Both)]), Failed);
+    assert_eq!(result(&[(1900, Both), (1900, BareAck)]), Passed);
+    assert_eq!(result(&[(1900, Both), (2100, BareAck)]), Passed);
+    // This is a keepalive probe.
+    assert_eq!(result(&[(1900, Both), (3000, BareAck)]), Failed);
+    assert_eq!(pool(HungProcess, &[(100, Request), (1900, Both), (1900, BareAck)]).judge().result, Failed);
+}
+
+#[test]
+fn the_first_request_of_a_connection_can_be_stuck() {
+    assert_is(&pool(HungProcess, &[(1900, Request)]).judge(), Failed, "was stuck");
+}
+
+#[test]
+fn the_slowest_reply_ignores_a_write_without_one() {
+    let sockets = Case::empty(DeadHost).connection(&[(100, Request), (3110, Reply), (4000, Request)]).sockets();
+    assert_eq!(sockets.slowest_reply(), ms(3000));
+    assert!(sockets.has_unanswered_write_before(ms(4010)) && !sockets.has_unanswered_write_before(ms(4000)));
+}
+
+#[test]
+fn a_request_without_a_reply_is_never_noticed() {
+    let service = |end| Case::new(DeadHost).error(3000).ok(12_100..END).operation(2100, end);
+    assert_eq!(service(Some(3000)).judge().result, Passed);
+    assert_fails(&service(Some(12_100)).judge(), "an operation hung for at least 9.90 s");
+    assert_fails(&service(None).without_limits().judge(), "did not fully recover: an operation hung");
+}
+
+#[test]
+fn closing_the_connection_counts_as_noticing() {
+    let subscriber = |closed| Case::new(DeadHost).ok(12_100..END).connection(&[(1900, Reply), (closed, Close)]).judge();
+    let report = subscriber(4000);
+    assert_eq!((report.result, report.closed_ms, report.hung, report.hint), (Passed, Some(2000.0), false, None));
+    assert_fails(&subscriber(8000), "closed its connection after 6.00 s");
+    assert_fails(&subscriber(12_050), "neither");
+}
+
+#[test]
+fn a_failover_needs_data_from_another_server() {
+    let logging = || Case::new(DeadHost).lines(2000..END);
+    assert_is(&logging().judge(), Untested, "--allow-offline");
+    assert_is(&logging().flow(Sent, OTHER, 2000..END).judge(), Untested, "--allow-offline");
+    assert_is(&logging().flow(Received, OTHER, 2000..4000).judge(), Untested, "--allow-offline");
+    let report = logging().flow(Received, OTHER, 2000..END).judge();
+    assert_eq!((report.result, report.failover_to), (Passed, OTHER.parse().ok()));
+
+    let cache = || logging().with(|case| case.limits.allows_offline = true);
+    let report = cache().flow(Received, PEER, 12_100..END).judge();
+    assert_eq!((report.result, report.offline, report.failed_over), (Passed, true, false));
+    assert_fails(&cache().judge(), "received no data");
+}
+
+#[test]
+fn a_failover_needs_the_clients_own_traffic_with_the_peer() {
+    let elsewhere = || Case::empty(DeadHost).lines(0..END).flow(Received, OTHER, 0..END);
+    assert_is(&elsewhere().judge(), Untested, "matched no traffic of the client; ");
+    assert_is(&elsewhere().flow(Sent, PEER, 2100..END).judge(), Untested, "did not use the peer before");
+    let offline = Case::empty(DeadHost).lines(0..END).with(|case| case.limits.allows_offline = true);
+    assert_is(&offline.judge(), Untested, "matched no traffic");
+}
+
+#[test]
+fn a_recovery_needs_traffic() {
+    let logging = || Case::new(DeadHost).error(3000).lines(3100..END);
+    assert_fails(&logging().judge(), "reported successes, but received no data");
+    assert_fails(&logging().flow(Sent, PEER, 3000..END).judge(), "received no data");
+    assert_fails(&logging().flow(Received, PEER, 18_010..END).judge(), "recovered after 6.00 s");
+}
+
+#[test]
+fn a_client_that_only_sends_recovers_by_sending() {
+    let shipper = || Case::empty(DeadHost).lines(0..2000).flow(Sent, PEER, 0..3000).error(3000).lines(12_100..END);
+    assert_eq!(shipper().flow(Sent, PEER, 12_100..END).judge().result, Passed);
+    assert_eq!(shipper().judge().result, Failed);
+}
+
+#[test]
+fn a_round_without_socket_evidence_says_so() {
+    for blind_spot in [None, Some("no cgroups".to_owned())] {
+        let unseen = || Case::empty(DeadHost).lines(0..2000).with(|case| case.blind_spot.clone_from(&blind_spot));
+        let report = unseen().error(3000).lines(12_100..END).judge();
+        assert_eq!((report.result, report.evidence), (Passed, Some(EvidenceKind::Output)));
+        assert_eq!(unseen().lines(2000..END).judge().result, Untested);
+    }
+    assert_eq!(Case::new(DeadHost).error(3000).ok(12_100..END).judge().evidence, Some(EvidenceKind::Sockets));
+}

@@ -1,0 +1,155 @@
+//! The successes and errors of a client in one round. All times count from the start of the round.
+
+use std::time::Duration;
+
+/// Events of one type within this time share a sample, which bounds the memory for a client that floods.
+const RESOLUTION: Duration = Duration::from_millis(10);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::scenario::drill) enum Observed {
+    Success,
+    Error(String),
+    /// A long-running client has exited, which counts as an error.
+    Exit(String),
+}
+
+#[derive(Debug, Clone)]
+pub(in crate::scenario::drill) struct Sample {
+    pub(in crate::scenario::drill) at: Duration,
+    pub(in crate::scenario::drill) observed: Observed,
+    count: u64,
+}
+
+/// Consecutive successes without an error or a stall between them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::scenario::drill) struct Streak {
+    pub(in crate::scenario::drill) first: Duration,
+    pub(in crate::scenario::drill) last: Duration,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(in crate::scenario::drill) struct Trace {
+    samples: Vec<Sample>,
+    operations: Vec<Operation>,
+}
+
+/// A request, or a run of a command. The operations of a long-running client are unknown.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Operation {
+    pub(super) start: Duration,
+    pub(super) end: Option<Duration>,
+}
+
+impl Sample {
+    pub(in crate::scenario::drill) fn error(&self) -> Option<&str> {
+        match &self.observed {
+            Observed::Success => None,
+            Observed::Error(message) | Observed::Exit(message) => Some(message),
+        }
+    }
+}
+
+impl Trace {
+    /// Times must not decrease.
+    pub(in crate::scenario::drill) fn add(&mut self, at: Duration, observed: Observed) {
+        let mut recent = self.samples.iter_mut().rev().take_while(|sample| at < sample.at + RESOLUTION);
+        match recent.find(|sample| std::mem::discriminant(&sample.observed) == std::mem::discriminant(&observed)) {
+            Some(sample) => sample.count += 1,
+            None => self.samples.push(Sample { at, observed, count: 1 }),
+        }
+    }
+
+    /// Returns the number of the operation.
+    pub(in crate::scenario::drill) fn begin_operation(&mut self, start: Duration) -> usize {
+        self.operations.push(Operation { start, end: None });
+        self.operations.len() - 1
+    }
+
+    /// Returns how long the operation took.
+    pub(in crate::scenario::drill) fn end_operation(&mut self, number: usize, end: Duration) -> Duration {
+        self.operations[number].end = Some(end);
+        end.saturating_sub(self.operations[number].start)
+    }
+
+    /// Leaves out an operation that playdead has interrupted.
+    pub(in crate::scenario::drill) fn abandon_operation(&mut self, number: usize) {
+        self.end_operation(number, self.operations[number].start);
+    }
+
+    pub(super) fn operations(&self) -> &[Operation] {
+        &self.operations
+    }
+
+    pub(in crate::scenario::drill) fn since(&self, start: Duration) -> &[Sample] {
+        &self.samples[self.samples.partition_point(|sample| sample.at < start)..]
+    }
+
+    pub(in crate::scenario::drill) fn first_error(&self, since: Duration) -> Option<(Duration, &str)> {
+        self.since(since).iter().find_map(|sample| Some((sample.at, sample.error()?)))
+    }
+
+    pub(in crate::scenario::drill) fn successes(&self) -> impl DoubleEndedIterator<Item = Duration> {
+        self.samples.iter().filter(|sample| sample.error().is_none()).map(|sample| sample.at)
+    }
+
+    /// The numbers of successes and errors.
+    pub(in crate::scenario::drill) fn counts(&self) -> (u64, u64) {
+        let count = |is_error| {
+            self.samples.iter().filter(|sample| sample.error().is_some() == is_error).map(|sample| sample.count).sum()
+        };
+        (count(false), count(true))
+    }
+
+    /// The longest time without a success between `from` and `to`.
+    pub(in crate::scenario::drill) fn longest_gap(&self, from: Duration, to: Duration) -> Duration {
+        let ends = self.successes().filter(|at| (from..to).contains(at)).chain([to]);
+        ends.scan(from, |start, end| Some(end.saturating_sub(std::mem::replace(start, end)))).max().unwrap_or_default()
+    }
+
+    /// The streak that is still going on at `now`, without the successes before `since`. A gap longer than `stall`
+    /// ends a streak.
+    pub(in crate::scenario::drill) fn streak(&self, since: Duration, now: Duration, stall: Duration) -> Option<Streak> {
+        let mut streak: Option<Streak> = None;
+        for sample in self.since(since).iter().rev() {
+            if sample.error().is_some() || sample.at + stall < streak.map_or(now, |streak| streak.first) {
+                break;
+            }
+            streak = Some(Streak { first: sample.at, last: streak.map_or(sample.at, |streak| streak.last) });
+        }
+        streak
+    }
+
+    /// The periods with errors or with successes, for the timeline. Samples closer than `gap` are joined.
+    pub(in crate::scenario::drill) fn spans(&self, of_errors: bool, gap: Duration) -> Vec<[Duration; 2]> {
+        let mut spans: Vec<[Duration; 2]> = Vec::new();
+        for sample in self.samples.iter().filter(|sample| sample.error().is_some() == of_errors) {
+            match spans.last_mut() {
+                Some([_, end]) if sample.at <= *end + gap => *end = sample.at,
+                _ => spans.push([sample.at; 2]),
+            }
+        }
+        spans
+    }
+}
+
+impl Streak {
+    pub(in crate::scenario::drill) fn length(self) -> Duration {
+        self.last.saturating_sub(self.first)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_needs_few_samples_and_keeps_its_counts() {
+        let mut trace = Trace::default();
+        for micros in 0..100_000 {
+            let observed = if micros % 4 == 0 { Observed::Error(micros.to_string()) } else { Observed::Success };
+            trace.add(Duration::from_micros(micros * 10), observed);
+        }
+        assert_eq!((trace.samples.len(), trace.counts()), (200, (75_000, 25_000)));
+        assert_eq!(trace.first_error(Duration::ZERO), Some((Duration::ZERO, "0")));
+    }
+}

@@ -1,0 +1,88 @@
+//! What the client's traffic proves about the successes that it reports.
+
+use std::time::Duration;
+
+use super::activity::{Connection, TimedExchange};
+use super::{Evidence, MARGIN};
+use crate::fault::Contact;
+use crate::inject::Flow;
+
+impl Evidence<'_> {
+    /// Why the client's traffic with the peer is unknown, so that only its output can be judged.
+    pub(super) fn missing_evidence(&self) -> Option<String> {
+        match &self.sockets.blind_spot {
+            Some(reason) if self.connections_in_use().next().is_none() => {
+                Some(format!("drill cannot see the client's short connections ({reason})"))
+            }
+            _ if self.sockets.has_met_peer() => None,
+            _ => Some("drill saw no traffic between the client's processes and the peer".into()),
+        }
+    }
+
+    fn before_fault(&self, flow: Flow) -> impl Iterator<Item = &TimedExchange> {
+        let (from, to) = (self.fault.working_since, self.fault.injected);
+        self.sockets.exchanges(flow).filter(move |timed| timed.after >= from && timed.before <= to)
+    }
+
+    /// Whether the client's successes before the fault involved the peer.
+    pub(super) fn has_used_peer(&self) -> bool {
+        self.before_fault(Flow::Sent).chain(self.before_fault(Flow::Received)).any(|timed| timed.exchange.is_peer)
+    }
+
+    pub(super) fn has_sent_to_peer_during_fault(&self) -> bool {
+        let (fault, end) = (self.fault, self.fault.healed.unwrap_or(self.fault.end));
+        let is_during = |timed: &TimedExchange| timed.before > fault.injected && timed.after < end;
+        self.sockets.exchanges(Flow::Sent).any(|timed| timed.exchange.is_peer && is_during(timed))
+    }
+
+    /// The traffic that a real success causes. A client that only sends, such as a log shipper, receives nothing.
+    fn progress(&self) -> impl DoubleEndedIterator<Item = &TimedExchange> {
+        let is_with_peer = |flow| self.before_fault(flow).any(|timed| timed.exchange.is_peer);
+        let only_sends = is_with_peer(Flow::Sent) && !is_with_peer(Flow::Received);
+        self.sockets.exchanges(if only_sends { Flow::Sent } else { Flow::Received })
+    }
+
+    /// The endpoint that served the client's last success under the fault.
+    pub(super) fn source_during_fault(&self) -> Option<Contact> {
+        let (fault, end) = (self.fault, self.fault.healed.unwrap_or(self.fault.end));
+        let last_success = self.trace.successes().rfind(|at| *at < end)?;
+        let since = last_success.saturating_sub(self.pace.stall() + MARGIN).max(fault.active);
+        let can_serve = |timed: &&TimedExchange| !timed.exchange.is_peer || fault.kind.leaves_peer_usable();
+        let latest = self.progress().filter(can_serve).rfind(|timed| timed.after < end)?;
+        (latest.before > since).then_some(latest.exchange.contact)
+    }
+
+    /// When the client's traffic resumed after `start`, at the earliest.
+    pub(super) fn resumed_after(&self, start: Duration) -> Option<Duration> {
+        self.progress().find(|timed| timed.before > start).map(|timed| timed.after.max(start))
+    }
+
+    /// The lasting connections from which the client read just before the fault.
+    fn connections_in_use(&self) -> impl Iterator<Item = &Connection> {
+        let (from, to) = (self.fault.working_since, self.fault.injected);
+        self.sockets.connections.iter().filter(move |connection| {
+            let is_lasting = connection.first_seen <= from && connection.closed.is_none_or(|closed| closed > to);
+            is_lasting && connection.receipts.iter().any(|at| *at > from && *at <= to)
+        })
+    }
+
+    /// When a long-running client had closed all connections in use, if that happened under the fault. A request or a
+    /// run must end instead, and a proxy that closes a connection has not told its client.
+    pub(super) fn closed_during_fault(&self) -> Option<Duration> {
+        let is_direct = self.trace.operations().is_empty() && self.sockets.followed.is_empty();
+        let closed: Option<Vec<_>> = self.connections_in_use().map(|connection| connection.closed).collect();
+        closed?.into_iter().max().filter(|at| is_direct && *at <= self.fault.healed.unwrap_or(self.fault.end))
+    }
+
+    /// The connections that the peer has lost, and that the client still holds without using them.
+    pub(super) fn idle_lost_connections(&self) -> usize {
+        let is_idle = |connection: &&Connection| {
+            let is_used = connection.current_wait().is_some_and(|wait| wait.from >= self.fault.working_since);
+            connection.first_seen <= self.fault.injected
+                && connection.closed.is_none()
+                && connection.last.tcp.is_established
+                && !is_used
+        };
+        if self.fault.kind.loses_connections() { self.sockets.connections.iter().filter(is_idle).count() } else { 0 }
+    }
+}

@@ -1,0 +1,206 @@
+//! A round with a fault: injects it, holds it, heals it and waits for the recovery.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+
+use super::{Execution, is_overdue};
+use crate::fault::Proto;
+use crate::inject::Outcome;
+use crate::record::{RoundReport, RoundResult};
+use crate::scenario::drill::client::Log;
+use crate::scenario::drill::judge::{self, Evidence, FaultHistory, Pace};
+use crate::scenario::drill_spec::{DrillKind, Judge, Limits};
+use crate::scenario::request::{FaultStep, StepRequest};
+
+/// The least time that a client gets to have a request acknowledged before a power cycle. It may have to retransmit.
+const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The times of an injection, as in [`FaultHistory`].
+struct Injection {
+    requested: Duration,
+    injected: Duration,
+    active: Duration,
+}
+
+fn evidence<'a>(log: &'a Log, fault: &'a FaultHistory, pace: Pace, limits: Limits) -> Evidence<'a> {
+    Evidence { trace: &log.trace, sockets: &log.sockets, fault, pace, limits }
+}
+
+impl Execution<'_> {
+    pub(super) fn with_fault(&mut self, kind: DrillKind, pace: Pace) -> Result<RoundReport> {
+        let Some(working_since) = self.warm_up(pace)? else { return self.report_not_working(kind) };
+        // A command or a service has a connection that could be forgotten only if it was seen to keep one.
+        let is_optional = kind == DrillKind::Forgotten
+            && self.drill.kinds.is_empty()
+            && self.client.log().judge != Some(Judge::Lines);
+        let longest_connection = {
+            let sockets = &self.client.log().sockets;
+            sockets.oldest_connection().max(sockets.longest_closed_connection())
+        };
+        if is_optional && longest_connection.is_zero() {
+            return Ok(judge::skipped(kind));
+        }
+        // Words that look like errors mean nothing if the client also prints them while it works.
+        let has_usual_words = self.client.log().missed_error.is_some();
+        let (mut fault, counted_faults) = self.begin_failure(kind, pace, working_since)?;
+        let last_success = self.end_failure(&mut fault, pace)?;
+        self.wait_for_recovery(&mut fault, pace)?;
+
+        let (trace, sockets) = {
+            let log = self.client.log();
+            fault.missed_error = log.missed_error.clone().filter(|_| !has_usual_words);
+            (log.trace.clone(), log.sockets.clone())
+        };
+        // Healing comes first, because the packets of an exiting client are not hits.
+        self.heal()?;
+        fault.outcome = combine(self.runner.faults.outcomes(), counted_faults);
+        let report =
+            Evidence { trace: &trace, sockets: &sockets, fault: &fault, pace, limits: self.drill.limits }.judge();
+        if is_optional && report.result == RoundResult::Untested && report.packets == Some([0, 0]) {
+            return Ok(judge::skipped(kind));
+        }
+        self.mark(&fault, &report);
+        Ok(RoundReport { failover_line: last_success.filter(|_| report.failed_over || report.offline), ..report })
+    }
+
+    /// A service that outlives the rounds may have died of an earlier one, which has already failed the drill.
+    fn report_not_working(&mut self, kind: DrillKind) -> Result<RoundReport> {
+        let error = self.not_working(&format!("stopped working before {}", kind.name()));
+        if !self.shared.has_failed_round.load(Ordering::Relaxed) {
+            return Err(error);
+        }
+        let (reasons, hint) = (
+            vec![format!("{error:#}")],
+            Some("an earlier round may have damaged it; restart it, and select this round with --kinds"),
+        );
+        Ok(RoundReport { kind: kind.name(), result: RoundResult::Untested, reasons, hint, ..RoundReport::default() })
+    }
+
+    /// Also returns the number of faults that it has injected.
+    fn begin_failure(&mut self, kind: DrillKind, pace: Pace, working_since: Duration) -> Result<(FaultHistory, usize)> {
+        let main = self.round.faults().swap_remove(0);
+        let contacts = self.client.log().sockets.contacts(true, working_since);
+        let endpoints: Vec<_> =
+            contacts.iter().filter(|contact| contact.proto == Proto::Tcp).map(|contact| contact.endpoint).collect();
+        let prelude = self.round.prelude(&endpoints);
+        let (first, title) =
+            prelude.as_ref().map_or((&main, kind.name()), |prelude| (prelude, prelude.request.kind.verb()));
+        let Injection { requested, injected, active } = self.inject(first, title, Some(pace))?;
+        if let Some((_, error)) = self.client.log().trace.first_error(working_since).filter(|(at, _)| *at < requested) {
+            bail!("the client reported an error just before {}: {error}", kind.name());
+        }
+        let mut planned_end = active + self.drill.down;
+        if prelude.is_some() {
+            let deadline = active + pace.stall().max(ACKNOWLEDGEMENT_TIMEOUT);
+            self.wait(|log, now| {
+                now >= deadline
+                    || (log.sockets.last_sample > active && log.sockets.are_requests_acknowledged(working_since))
+            })?;
+            planned_end = planned_end.max(self.inject(&main, kind.name(), None)?.active + self.drill.down / 2);
+        }
+        self.phase("the fault is active");
+        let (healed, end, outcome, missed_error) = (None, active, Outcome::default(), None);
+        let fault = FaultHistory {
+            kind,
+            working_since,
+            requested,
+            injected,
+            active,
+            planned_end,
+            healed,
+            end,
+            outcome,
+            missed_error,
+        };
+        Ok((fault, 1 + usize::from(prelude.is_some())))
+    }
+
+    /// Holds the fault and heals it. Returns the last line that was a success under it.
+    fn end_failure(&mut self, fault: &mut FaultHistory, pace: Pace) -> Result<Option<String>> {
+        let (limits, is_healed) = (self.drill.limits, fault.kind.is_healed());
+        self.wait(|log, now| {
+            fault.end = now;
+            now >= fault.planned_end && !(is_healed && evidence(log, fault, pace, limits).is_notice_undecided())
+        })?;
+        let last_success = self.client.log().last_success();
+        if let Some(boot) = self.round.faults().get(1) {
+            fault.healed = Some(self.inject(boot, boot.request.kind.verb(), None)?.requested);
+        } else if is_healed {
+            fault.healed = Some(self.client.sample()?);
+            self.heal()?;
+        }
+        self.phase(if is_healed { "healed; waiting for recovery" } else { "waiting for recovery" });
+        Ok(last_success)
+    }
+
+    fn wait_for_recovery(&mut self, fault: &mut FaultHistory, pace: Pace) -> Result<()> {
+        let (limits, since) = (self.drill.limits, fault.healed.unwrap_or(fault.active));
+        let timeout = limits.timeout.max(limits.for_recovery());
+        self.wait(|log, now| {
+            fault.end = now;
+            let evidence = evidence(log, fault, pace, limits);
+            let is_settled = match pace.steady_streak(&log.trace, since, now) {
+                Some(_) => now > since + timeout || !evidence.awaits_traffic(),
+                None => is_overdue(&log.trace, pace, since, timeout, now),
+            };
+            is_settled && !evidence.is_recovery_undecided()
+        })
+    }
+
+    /// Replaces the previous fault, if any. With the client's pace, it first waits for the middle of a command's run.
+    fn inject(&mut self, fault: &FaultStep, title: &str, pace: Option<Pace>) -> Result<Injection> {
+        let (runner, shared, mut injecting) = (self.runner, self.shared, None);
+        self.wait(|_, _| {
+            injecting = shared.injecting.try_lock().ok();
+            injecting.is_some() || shared.injecting.is_poisoned()
+        })?;
+        let prepared = runner.context.prepare(&StepRequest::Fault(fault.clone()), None, false, &mut self.sockets)?;
+        pace.map_or(Ok(()), |pace| self.wait_for_middle_of_run(pace))?;
+        let requested = self.client.sample()?;
+        let committed = runner.faults.commit(&runner.step, title, prepared)?;
+        drop(injecting);
+        let injected = (committed - self.client.log().start).max(requested);
+        Ok(Injection { requested, injected, active: self.client.sample()? })
+    }
+
+    /// A fault between two runs would test only how a command connects. So this waits until its connection to the peer
+    /// has lasted about half as long as the earlier ones.
+    fn wait_for_middle_of_run(&mut self, pace: Pace) -> Result<()> {
+        let (life, start) = (self.client.log().sockets.longest_closed_connection(), self.client.now());
+        if life.is_zero() || self.client.log().judge != Some(Judge::ExitCode) {
+            return Ok(());
+        }
+        self.wait(|log, now| {
+            let is_current = log.sockets.last_sample > start;
+            (is_current && (life / 2..=life * 3 / 4).contains(&log.sockets.oldest_connection()))
+                || now > start + pace.stall()
+        })
+    }
+
+    /// Adds the limits and the recovery to the timeline.
+    fn mark(&mut self, fault: &FaultHistory, report: &RoundReport) {
+        let (limits, start) = (self.drill.limits, fault.healed.unwrap_or(fault.injected));
+        let marks = [
+            (limits.notice.map(|limit| fault.injected + limit), "notice limit"),
+            (limits.recover.map(|limit| start + limit), "recovery limit"),
+            (report.recovery_ms.map(|ms| start + Duration::from_secs_f64(ms / 1e3)), "recovered"),
+        ];
+        self.marks.extend(marks.into_iter().filter_map(|(at, text)| Some((at?, text))));
+    }
+}
+
+/// Only the packets of the first `counted` faults are hits, because a client need not use its old connections after a
+/// reboot.
+fn combine(outcomes: Vec<Outcome>, counted: usize) -> Outcome {
+    let mut combined = Outcome::default();
+    for (index, outcome) in outcomes.into_iter().enumerate() {
+        combined.add(if index < counted {
+            outcome
+        } else {
+            Outcome { early_ends: outcome.early_ends, ..Outcome::default() }
+        });
+    }
+    combined
+}

@@ -1,0 +1,237 @@
+"""Stand-ins for real clients and services, for the drill tests. They use the server of drill_client.py.
+
+drill_stand_ins.py NAME HOST[,HOST...] [--timeout SECONDS]
+
+Without --timeout, most have the mistake of the program that they stand for.
+"""
+
+import argparse
+import contextlib
+import http.server
+import itertools
+import os
+import pathlib
+import queue
+import socket
+import sys
+import threading
+import time
+
+PORT = 7000
+WEB_PORT = 8000
+SHORT = 0.5
+
+
+def connect(host, timeout):
+    """Only the connection attempt always has a timeout."""
+    connection = socket.create_connection((host, PORT), SHORT)
+    connection.settimeout(timeout)
+    return connection
+
+
+def ask(connection, request=b"x"):
+    connection.sendall(request)
+    if not connection.recv(100):
+        raise ConnectionError("closed by the server")
+
+
+def say(line, stream=sys.stdout):
+    stream.write(f"{line}\n")
+    stream.flush()
+
+
+def work(host, timeout, request=b"x", pause=0.05):
+    while True:
+        try:
+            with connect(host, timeout) as connection:
+                while True:
+                    ask(connection, request)
+                    say("ok")
+                    time.sleep(pause)
+        except OSError as error:
+            say(error, sys.stderr)
+            time.sleep(0.05)
+
+
+def in_background(function, *arguments):
+    threading.Thread(target=function, args=arguments, daemon=True).start()
+
+
+def threads(hosts, timeout):
+    """node-postgres, HikariCP or redis-py: one worker has a timeout, the other may not, and connections lie idle."""
+    idle = [connect(hosts[0], None) for _ in range(3)]
+    ask(idle[0])
+    idle[1].sendall(b"-")
+    in_background(work, hosts[0], SHORT)
+    work(hosts[0], timeout)
+
+
+def long_queries(hosts, timeout):
+    """The same, but the second worker sends its next slow query as soon as it has a reply."""
+    in_background(work, hosts[0], SHORT)
+    work(hosts[0], timeout, b"s", 0)
+
+
+def status_log(hosts, _timeout, *, reports_loss=False):
+    """Logs its status whatever happens, and never reconnects."""
+
+    def use_one_connection():
+        with contextlib.suppress(OSError), connect(hosts[0], SHORT) as connection:
+            while True:
+                ask(connection)
+                time.sleep(0.05)
+        if reports_loss:
+            say("lost the connection", sys.stderr)
+
+    in_background(use_one_connection)
+    for line in itertools.cycle(['{"error": null}', "connecting, timeout 1s"]):
+        say(line)
+        time.sleep(0.05)
+
+
+def reporting_status_log(hosts, timeout):
+    status_log(hosts, timeout, reports_loss=True)
+
+
+def cache(hosts, _timeout):
+    """Serves from a cache, which it refreshes when it can."""
+
+    def refresh():
+        while True:
+            with contextlib.suppress(OSError), connect(hosts[0], SHORT) as connection:
+                ask(connection)
+            time.sleep(0.1)
+
+    in_background(refresh)
+    while True:
+        say("ok")
+        time.sleep(0.05)
+
+
+def slow_query(hosts, timeout):
+    """mariadb --connect-timeout -e 'select sleep(1)': the connect timeout also covers the handshake."""
+    with connect(hosts[0], SHORT) as connection:
+        ask(connection)
+        connection.settimeout(timeout)
+        ask(connection, b"s")
+
+
+def no_connect_timeout(hosts, timeout):
+    """The opposite mistake."""
+    with socket.create_connection((hosts[0], PORT)) as connection:
+        ask(connection)
+        connection.settimeout(timeout)
+        ask(connection, b"s")
+
+
+def first_server(hosts, _timeout):
+    """psql with several hosts: one query on the first server that answers."""
+    for host in hosts:
+        with contextlib.suppress(OSError), connect(host, SHORT) as connection:
+            return ask(connection)
+    sys.exit("no server")
+
+
+def watch(hosts, _timeout):
+    """etcdctl watch: connects to every server, and reads from one. Only every third start picks the first."""
+    with pathlib.Path(os.environ["STARTS"]).open("a") as starts:
+        starts.write(".")
+        number = starts.tell()
+    connections = [connect(host, None) for host in hosts]
+    for connection in connections:
+        ask(connection)
+    chosen = connections[0 if number % 3 == 0 else 1]
+    chosen.sendall(b"w")
+    while chosen.recv(100):
+        say("event")
+
+
+def subscriber(hosts, timeout):
+    """mosquitto_sub -k: closes a silent connection and reconnects, without a word."""
+    while True:
+        with contextlib.suppress(OSError), connect(hosts[0], timeout) as connection:
+            connection.sendall(b"w")
+            while connection.recv(100):
+                say("message")
+        time.sleep(0.05)
+
+
+def shipper(hosts, _timeout):
+    """A log shipper, which gets no replies."""
+    while True:
+        try:
+            with connect(hosts[0], SHORT) as connection:
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 500)
+                while True:
+                    connection.sendall(b"-")
+                    say("sent")
+                    time.sleep(0.05)
+        except OSError as error:
+            say(error, sys.stderr)
+            time.sleep(0.05)
+
+
+def serve_http(handle):
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            try:
+                status, body = handle(self.path)
+            except OSError as error:
+                status, body = 503, str(error)
+            with contextlib.suppress(OSError):
+                self.send_response(status)
+                self.end_headers()
+                self.wfile.write(body.encode())
+
+        def log_message(self, *_):
+            pass
+
+    http.server.ThreadingHTTPServer.request_queue_size = 100
+    http.server.ThreadingHTTPServer(("", WEB_PORT), Handler).serve_forever()
+
+
+def web(hosts, timeout):
+    """Flask with SQLAlchemy: each request borrows a connection from a pool."""
+    pool = queue.LifoQueue()
+
+    def handle(path):
+        if path == "/moved":
+            return 302, ""
+        if path == "/lenient":
+            with contextlib.suppress(OSError):
+                return handle("/orders")
+            return 200, "degraded"
+        try:
+            connection = pool.get_nowait()
+        except queue.Empty:
+            connection = connect(hosts[0], timeout)
+        try:
+            ask(connection)
+        except OSError:
+            connection.close()
+            raise
+        pool.put(connection)
+        return 200, "orders"
+
+    serve_http(handle)
+
+
+def proxy(hosts, _timeout):
+    """HAProxy with redispatch: a new connection for each request."""
+
+    def handle(_path):
+        for host in hosts:
+            with contextlib.suppress(OSError), connect(host, SHORT) as connection:
+                ask(connection)
+                return 200, host
+        return 503, "no server"
+
+    serve_http(handle)
+
+
+parser = argparse.ArgumentParser()
+parser.add_argument("name")
+parser.add_argument("hosts")
+parser.add_argument("--timeout", type=float)
+args = parser.parse_args()
+globals()[args.name](args.hosts.split(","), args.timeout)

@@ -5,6 +5,7 @@
 
 mod connections;
 mod contest;
+mod drill;
 mod edges;
 mod growth;
 mod held;
@@ -48,7 +49,7 @@ impl Extent {
 
 type Part = fn(Extent) -> Result<Vec<Row>>;
 
-const PARTS: [(&str, Part); 12] = [
+const PARTS: [(&str, Part); 13] = [
     ("connections", connections::rows),
     ("one fault", one::rows),
     ("inside", inside::rows),
@@ -61,6 +62,7 @@ const PARTS: [(&str, Part); 12] = [
     ("scope", scope::rows),
     ("growth", growth::rows),
     ("start", start::rows),
+    ("drill", drill::rows),
 ];
 
 fn main() -> Result<()> {

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use crate::report::{Row, number};
 
 /// The task and baseline in the table, followed by their names in the full results.
-const ROWS: [[&str; 4]; 16] = [
+const ROWS: [[&str; 4]; 17] = [
     ["`dead-process`, 1 connection", "`kill -9`", "dead-process, until the last EOF of 1", "kill -9"],
     ["`dead-process`, 100 connections", "`kill -9`", "dead-process, until the last EOF of 100", "kill -9"],
     ["`dead-process`, 2,000 connections", "`kill -9`", "dead-process, until the last EOF of 2000", "kill -9"],
@@ -29,6 +29,7 @@ const ROWS: [[&str; 4]; 16] = [
     ],
     ["`slow --rate 10mbit`", "tbf", "slow --rate 10mbit, TCP throughput", "tbf"],
     ["Error of `slow --delay 10ms`", "", "slow --delay 10ms, error to the peer", ""],
+    ["`drill --jobs 5`", "Without `--jobs`", "drill --jobs 5", "serial drill"],
 ];
 const NFT: &str = "nft -f, nft delete table";
 

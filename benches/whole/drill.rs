@@ -1,0 +1,34 @@
+//! How long a default drill takes with and without `--jobs`.
+
+use std::io;
+use std::net::TcpListener;
+use std::thread;
+
+use anyhow::Result;
+
+use crate::Extent;
+use crate::contest::{Contest, Turn};
+use crate::places::Places;
+use crate::process::{self, PLAYDEAD};
+use crate::report::Row;
+
+/// Sends a request every 50 ms, and reconnects after an error.
+const CLIENT: &str = include_str!("../../tests/kernel/drill_client.py");
+
+pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
+    let places = Places::pair("drill")?;
+    let listener = places.open(1)?.run(|| TcpListener::bind("10.99.0.2:7000"))??;
+    thread::spawn(move || {
+        for connection in listener.incoming().flatten() {
+            thread::spawn(move || io::copy(&mut &connection, &mut &connection));
+        }
+    });
+    let (client, down) = (places.name(0), if extent == Extent::Quick { "--down 1s" } else { "" });
+    let mut turns = [5, 1].map(|jobs| -> Turn {
+        let mut words = process::words(&format!("drill 10.99.0.2:7000 --netns {client} --inside --jobs {jobs} {down}"));
+        words.extend(["--", "python3", "-c", CLIENT, "10.99.0.2", "--timeout", "0.7"].map(String::from));
+        Box::new(move || Ok(vec![process::output(PLAYDEAD, &words)?.1 / 1e3]))
+    });
+    let contest = Contest::hold(3, &mut turns)?;
+    Ok(vec![Row::of(&contest, "drill --jobs 5", 0, 0, ("serial drill", 1)).unit("s")])
+}

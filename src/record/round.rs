@@ -101,7 +101,7 @@ impl RoundReport {
             (is_passed && self.hung)
                 .then(|| format!("{hung} hung until the heal; --notice-within would fail this round")),
             self.exited.as_ref().map(|exited| format!("drill restarted the client, which {exited}")),
-            self.failover_to.map(|endpoint| format!("under the fault, the client received data from {endpoint}")),
+            self.failover_to.map(|endpoint| format!("under the fault, the client exchanged data with {endpoint}")),
             line.map(|line| format!("counted as a success under the fault: {line}")),
             (idle > 0)
                 .then(|| format!("dead idle connections, which the client will notice only when it uses them: {idle}")),

@@ -73,6 +73,19 @@ fn a_client_is_restarted_until_it_uses_the_peer() {
 }
 
 #[test]
+fn a_dead_stream_fails_beside_a_working_thread() {
+    run(r#"drill 3 --down 2s --timeout 3s --kinds dead-process,forgotten,power-cycle --jobs 3 -- \
+            stand-in worker_and_subscriber 10.0.0.1
+        holds '[.rounds[1:][] | [.result, (.stuck | length)]] == [["passed", 0], ["failed", 1], ["failed", 1]]'"#);
+}
+
+#[test]
+fn a_power_cycle_of_a_whole_host_also_begins_with_an_acknowledged_request() {
+    run(r#"peer=10.0.0.1 drill 3 --down 1500ms --timeout 3s --kinds power-cycle -- client 10.0.0.1
+        each_fault '.result == "failed" and .recovery_ms == null and (.stuck | length) == 1'"#);
+}
+
+#[test]
 fn closing_a_silent_connection_counts_as_noticing() {
     run(r"drill 0 --down 2s --notice-within 2s --kinds dead-host -- stand-in subscriber 10.0.0.1 --timeout 0.7
         each_fault '.errors == 0 and .closed_ms != null and .hint == null and (.hung | not)'");
@@ -135,12 +148,13 @@ fn a_user_with_sudo_rights_gets_the_same_evidence_from_parallel_rounds() {
 
 #[test]
 fn parallel_rounds_overlap_and_spare_other_programs() {
-    run(r#"client 10.0.0.1 --timeout 5 --crash >/dev/null &
+    run(r#"client 10.0.0.1 --timeout 2 --crash >/dev/null &
         drill 0 --down 3s --notice-within 3s --jobs 5 --out record -- client 10.0.0.1 --timeout 0.7
         holds '[.rounds[].kind] ==
             ["no-fault", "dead-process", "hung-process", "dead-host", "forgotten", "power-cycle"]'
         holds '(.rounds[1].first_error | test("closed|reset")) and (.rounds[2:] | all(.first_error == "timed out"))'
         jq -se '[.[] | select(.step != "1") | .event | select(. == "begin" or . == "end")][:5] | all(. == "begin")' \
             record/events.jsonl
-        kill $!"#);
+        # The other client exits on its first error.
+        kill -0 $!"#);
 }

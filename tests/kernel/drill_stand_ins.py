@@ -29,13 +29,13 @@ def connect(host, timeout):
     return connection
 
 
-def ask(connection, request=b"x"):
+def query(connection, request=b"x"):
     connection.sendall(request)
     if not connection.recv(100):
         raise ConnectionError("closed by the server")
 
 
-def say(line, stream=sys.stdout):
+def print_line(line, stream=sys.stdout):
     stream.write(f"{line}\n")
     stream.flush()
 
@@ -45,11 +45,11 @@ def work(host, timeout, request=b"x", pause=0.05):
         try:
             with connect(host, timeout) as connection:
                 while True:
-                    ask(connection, request)
-                    say("ok")
+                    query(connection, request)
+                    print_line("ok")
                     time.sleep(pause)
         except OSError as error:
-            say(error, sys.stderr)
+            print_line(error, sys.stderr)
             time.sleep(0.05)
 
 
@@ -60,7 +60,7 @@ def in_background(function, *arguments):
 def threads(hosts, timeout):
     """node-postgres, HikariCP or redis-py: one worker has a timeout, the other may not, and connections lie idle."""
     idle = [connect(hosts[0], None) for _ in range(3)]
-    ask(idle[0])
+    query(idle[0])
     idle[1].sendall(b"-")
     in_background(work, hosts[0], SHORT)
     work(hosts[0], timeout)
@@ -78,14 +78,14 @@ def status_log(hosts, _timeout, *, reports_loss=False):
     def use_one_connection():
         with contextlib.suppress(OSError), connect(hosts[0], SHORT) as connection:
             while True:
-                ask(connection)
+                query(connection)
                 time.sleep(0.05)
         if reports_loss:
-            say("lost the connection", sys.stderr)
+            print_line("lost the connection", sys.stderr)
 
     in_background(use_one_connection)
     for line in itertools.cycle(['{"error": null}', "connecting, timeout 1s"]):
-        say(line)
+        print_line(line)
         time.sleep(0.05)
 
 
@@ -99,36 +99,36 @@ def cache(hosts, _timeout):
     def refresh():
         while True:
             with contextlib.suppress(OSError), connect(hosts[0], SHORT) as connection:
-                ask(connection)
+                query(connection)
             time.sleep(0.1)
 
     in_background(refresh)
     while True:
-        say("ok")
+        print_line("ok")
         time.sleep(0.05)
 
 
 def slow_query(hosts, timeout):
     """mariadb --connect-timeout -e 'select sleep(1)': the connect timeout also covers the handshake."""
     with connect(hosts[0], SHORT) as connection:
-        ask(connection)
+        query(connection)
         connection.settimeout(timeout)
-        ask(connection, b"s")
+        query(connection, b"s")
 
 
 def no_connect_timeout(hosts, timeout):
     """The opposite mistake."""
     with socket.create_connection((hosts[0], PORT)) as connection:
-        ask(connection)
+        query(connection)
         connection.settimeout(timeout)
-        ask(connection, b"s")
+        query(connection, b"s")
 
 
 def first_server(hosts, _timeout):
     """psql with several hosts: one query on the first server that answers."""
     for host in hosts:
         with contextlib.suppress(OSError), connect(host, SHORT) as connection:
-            return ask(connection)
+            return query(connection)
     sys.exit("no server")
 
 
@@ -139,11 +139,11 @@ def watch(hosts, _timeout):
         number = starts.tell()
     connections = [connect(host, None) for host in hosts]
     for connection in connections:
-        ask(connection)
+        query(connection)
     chosen = connections[0 if number % 3 == 0 else 1]
     chosen.sendall(b"w")
     while chosen.recv(100):
-        say("event")
+        print_line("event")
 
 
 def subscriber(hosts, timeout):
@@ -152,8 +152,13 @@ def subscriber(hosts, timeout):
         with contextlib.suppress(OSError), connect(hosts[0], timeout) as connection:
             connection.sendall(b"w")
             while connection.recv(100):
-                say("message")
+                print_line("message")
         time.sleep(0.05)
+
+
+def worker_and_subscriber(hosts, timeout):
+    in_background(work, hosts[0], SHORT)
+    subscriber(hosts, timeout)
 
 
 def shipper(hosts, _timeout):
@@ -164,10 +169,10 @@ def shipper(hosts, _timeout):
                 connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 500)
                 while True:
                     connection.sendall(b"-")
-                    say("sent")
+                    print_line("sent")
                     time.sleep(0.05)
         except OSError as error:
-            say(error, sys.stderr)
+            print_line(error, sys.stderr)
             time.sleep(0.05)
 
 
@@ -206,7 +211,7 @@ def web(hosts, timeout):
         except queue.Empty:
             connection = connect(hosts[0], timeout)
         try:
-            ask(connection)
+            query(connection)
         except OSError:
             connection.close()
             raise
@@ -222,7 +227,7 @@ def proxy(hosts, _timeout):
     def handle(_path):
         for host in hosts:
             with contextlib.suppress(OSError), connect(host, SHORT) as connection:
-                ask(connection)
+                query(connection)
                 return 200, host
         return 503, "no server"
 

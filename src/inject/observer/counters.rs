@@ -10,7 +10,7 @@ use crate::inject::read::survey::elements;
 use crate::linux::netlink::nft::Nft;
 use crate::linux::netns::NetNs;
 use crate::nft::encode::Builder;
-use crate::nft::{Family, RECEIVED_SETS, SENT_SETS, observer_rules, read_contact};
+use crate::nft::{DELIVERED_SETS, Family, RECEIVED_SETS, SENT_SETS, observer_rules, read_contact};
 
 /// The kernel deletes the table when this is dropped, or when the process dies.
 pub(super) struct Counters {
@@ -46,7 +46,9 @@ impl Counters {
     /// The counters that have grown since the previous call.
     fn changed(&mut self) -> Result<Vec<(Contact, Flow)>> {
         let mut changed = Vec::new();
-        for (sets, flow) in [(SENT_SETS, Flow::Sent), (RECEIVED_SETS, Flow::Received)] {
+        for (sets, flow) in
+            [(SENT_SETS, Flow::Sent), (DELIVERED_SETS, Flow::Delivered), (RECEIVED_SETS, Flow::Received)]
+        {
             for set in sets {
                 for element in elements(&self.nft, Family::Inet, &self.table, set)? {
                     let Some((contact, packets)) = read_contact(&element.key).zip(element.packets) else { continue };

@@ -47,6 +47,8 @@ pub(crate) struct Exchange {
 pub(crate) enum Flow {
     /// The client has sent data, or has opened or closed a connection.
     Sent,
+    /// The endpoint has accepted a connection or acknowledged data, or the client has sent a datagram.
+    Delivered,
     /// The client has received data.
     Received,
 }
@@ -234,10 +236,13 @@ impl Namespace {
         let (mut flows, mut closed) = (Vec::new(), BTreeSet::new());
         for (inode, now) in &self.connections {
             let before = previous.remove(inode);
-            flows.extend(before.is_none_or(|before| now.written > before.written).then(|| (contact(now), Flow::Sent)));
-            flows.extend(
-                (now.received > before.map_or(0, |before| before.received)).then(|| (contact(now), Flow::Received)),
-            );
+            let (acknowledged, received) = before.map_or((0, 0), |before| (before.acknowledged, before.received));
+            let changes = [
+                (Flow::Sent, before.is_none_or(|before| now.written > before.written)),
+                (Flow::Delivered, now.acknowledged > acknowledged),
+                (Flow::Received, now.received > received),
+            ];
+            flows.extend(changes.into_iter().filter(|(_, has_grown)| *has_grown).map(|(flow, _)| (contact(now), flow)));
         }
         for (inode, before) in previous {
             // The kernel no longer lists a connection that was reset or has timed out, even if its socket is open.

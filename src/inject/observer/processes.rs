@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use crate::error::Missing;
 use crate::fault::{ControlGroup, Feature, ProgramScope};
@@ -124,6 +124,6 @@ fn check_kernel() -> Result<()> {
     if cgroup::Cgroup::root().is_none() {
         return Err(Missing("cgroup v2 is not mounted".into()).into());
     }
-    let can_match = kernel::offers(&NetNs::current()?, Feature::Cgroup);
-    Ok(can_match.then_some(()).ok_or_else(|| Missing("matching a cgroup needs Linux 5.13".into()))?)
+    ensure!(kernel::offers(&NetNs::current()?, Feature::Cgroup), Missing("matching a cgroup needs Linux 5.13".into()));
+    Ok(())
 }

@@ -4,7 +4,8 @@ use std::collections::HashMap;
 
 use crate::linux::process::{self, Stat};
 
-/// The given processes come first. playdead's sessions are left out, so that their health checks neither fail nor count as hits.
+/// Returns `pids`, followed by their descendants. playdead's sessions are left out, so that their health checks neither
+/// fail nor count as hits.
 pub(in crate::inject) fn with_descendants(pids: &[u32]) -> Vec<u32> {
     let mut children = HashMap::<_, Vec<_>>::new();
     for (child, stat) in process::all().filter_map(|pid| Some((pid, Stat::of(pid)?))) {

@@ -40,7 +40,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use fallback::HOLD_LEASE;
-pub use observer::{RECEIVED_SETS, SENT_SETS, observer_rules};
+pub use observer::{DELIVERED_SETS, RECEIVED_SETS, SENT_SETS, observer_rules};
 pub use owner::ENDPOINT_SETS;
 pub use scope::{CONTACT_SETS, OpenSocket, UNTRACKED_COUNTER, is_scope_set, open_socket_sets, read_contact};
 pub use slow::RUNNING_SET;

@@ -2,7 +2,7 @@
 //!
 //! A list of sockets misses short connections, such as one that is refused. These rules see all of them.
 
-use super::super::key::PSH;
+use super::super::key::{PSH, SYN};
 use super::scope::{destination, dynamic_set};
 use super::statements::{goto, has_flags, is_ip, is_tcp, is_udp, opens_connection};
 use super::{Chain, FIRST, Family, Hook, Ip, Key, LAST, Rule, Ruleset, Stmt, Table, chain, rule};
@@ -10,6 +10,8 @@ use crate::fault::ControlGroup;
 
 /// Per address, protocol and port: the connection attempts and datagrams that the program has sent.
 pub const SENT_SETS: [&str; 2] = ["sent4", "sent6"];
+/// The same for the connections that were accepted, and again for datagrams.
+pub const DELIVERED_SETS: [&str; 2] = ["delivered4", "delivered6"];
 /// The same for the data that the program has received from an endpoint of the [`SENT_SETS`].
 pub const RECEIVED_SETS: [&str; 2] = ["received4", "received6"];
 /// The keys of the [`SENT_SETS`]. A lookup in those would count as a packet.
@@ -28,7 +30,8 @@ pub fn observer_rules(name: &str, cgroups: Option<&[ControlGroup]>) -> Ruleset {
     let for_both_families =
         |name, rules: fn(Ip) -> Vec<Rule>| -> Chain { chain(name, None, Ip::BOTH.map(rules).concat()) };
     let sets = |ip: Ip| {
-        [SENT_SETS, RECEIVED_SETS, CONTACTED_SETS].map(|set| dynamic_set(ip.name(set), destination(ip), MAX_ENDPOINTS))
+        [SENT_SETS, DELIVERED_SETS, RECEIVED_SETS, CONTACTED_SETS]
+            .map(|set| dynamic_set(ip.name(set), destination(ip), MAX_ENDPOINTS))
     };
     let table = Table {
         family: Family::Inet,
@@ -52,9 +55,10 @@ pub fn observer_rules(name: &str, cgroups: Option<&[ControlGroup]>) -> Ruleset {
 }
 
 fn count_sent(ip: Ip) -> Vec<Rule> {
-    let [add, count] = [CONTACTED_SETS, SENT_SETS].map(|set| Stmt::CountPerKey(destination(ip), ip.name(set)));
+    let [add, count, count_delivered] =
+        [CONTACTED_SETS, SENT_SETS, DELIVERED_SETS].map(|set| Stmt::CountPerKey(destination(ip), ip.name(set)));
     vec![
-        rule([is_ip(ip), is_udp(), add.clone(), count.clone()]),
+        rule([is_ip(ip), is_udp(), add.clone(), count.clone(), count_delivered]),
         rule([is_ip(ip), is_tcp(), opens_connection(), add, count]),
     ]
 }
@@ -63,9 +67,11 @@ fn count_sent(ip: Ip) -> Vec<Rule> {
 fn count_received(ip: Ip) -> Vec<Rule> {
     let source = vec![ip.saddr(), Key::L4proto, Key::Sport];
     let is_known = Stmt::In(source.clone(), ip.name(CONTACTED_SETS));
-    let count = Stmt::CountPerKey(source, ip.name(RECEIVED_SETS));
+    let [count, count_delivered] =
+        [RECEIVED_SETS, DELIVERED_SETS].map(|set| Stmt::CountPerKey(source.clone(), ip.name(set)));
     vec![
         rule([is_ip(ip), is_udp(), is_known.clone(), count.clone()]),
+        rule([is_ip(ip), is_tcp(), has_flags(SYN), is_known.clone(), count_delivered]),
         rule([is_ip(ip), is_tcp(), has_flags(PSH), is_known, count]),
     ]
 }

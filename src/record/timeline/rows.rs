@@ -74,7 +74,8 @@ fn round_row(story: &Story, step: &Step, end: f64) -> Option<Row> {
     // A fault has one span for each target.
     items.dedup_by(|later, first| later.label == first.label && later.from < first.to);
     items.extend(marks.iter().map(|mark| Item { from: mark.ms, to: mark.ms, label: mark.text.into(), paint: MARK }));
-    let failure = if step.id == "1" { step.text } else { step.text.split(' ').next().unwrap_or_default() };
+    let kind = |event: &&Event| if let Event::Round(round) = event { Some(round.kind) } else { None };
+    let failure = step.events.iter().find_map(kind).unwrap_or_default();
     Some(Row {
         name: format!("{} {failure}{}", step.id, if step.has_failed() { " ✗" } else { "" }),
         items: in_order(items),

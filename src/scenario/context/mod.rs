@@ -72,6 +72,7 @@ pub(crate) struct ScenarioContext {
     /// The working directory of step commands, which is the directory of the scenario file.
     directory: PathBuf,
     pub(super) privilege: Privilege,
+    /// A drill reports the problems of a fault per round, and its plan has no title.
     pub(crate) is_drill: bool,
     pub(super) executor: Executor,
 }

@@ -181,7 +181,7 @@ impl Drill {
         if self.service.as_ref().is_some_and(|service| service.every >= self.down) {
             return Err("--every must be shorter than --down, or the fault could fall between two requests".into());
         }
-        self.kinds().iter().flat_map(|kind| self.requests(*kind)).try_for_each(|request| request.check())
+        self.kinds().iter().flat_map(|kind| self.fault_requests(*kind)).try_for_each(|request| request.check())
     }
 
     /// The round without a fault, and then one for each kind.
@@ -194,7 +194,7 @@ impl Drill {
     }
 
     /// The fault of a round, followed by the one that replaces it after `down`, if any.
-    fn requests(&self, kind: DrillKind) -> Vec<FaultRequest> {
+    fn fault_requests(&self, kind: DrillKind) -> Vec<FaultRequest> {
         let request = |kind: Kind| {
             let connects_to = self.request.connects_to.clone().filter(|_| kind.needs_port());
             FaultRequest { kind, connects_to, lifetime: Lifetime::Held, ..self.request.clone() }.with_default_ports()
@@ -219,20 +219,23 @@ impl Round {
 
     /// The faults of the round, in order.
     pub(super) fn faults(&self) -> Vec<FaultStep> {
-        let requests = self.kind.into_iter().flat_map(|kind| self.drill.requests(kind));
+        let requests = self.kind.into_iter().flat_map(|kind| self.drill.fault_requests(kind));
         requests.map(|request| self.step(request)).collect()
     }
 
     /// A fault with the peers of the drill, also in the round without one.
     pub(super) fn example_fault(&self) -> FaultStep {
-        self.step(self.drill.requests(self.kind.unwrap_or(self.drill.kinds()[0])).swap_remove(0))
+        self.step(self.drill.fault_requests(self.kind.unwrap_or(self.drill.kinds()[0])).swap_remove(0))
     }
 
     /// The hung process with which a power cycle begins. It acknowledges a request, so that the client has nothing to
     /// retransmit and learns nothing of the reboot. Peers without a port are replaced by the `endpoints` in use.
     pub(super) fn prelude(&self, endpoints: &[SocketAddr]) -> Option<FaultStep> {
-        let mut request =
-            self.drill.requests(DrillKind::HungProcess).pop().filter(|_| self.kind == Some(DrillKind::PowerCycle))?;
+        let mut request = self
+            .drill
+            .fault_requests(DrillKind::HungProcess)
+            .pop()
+            .filter(|_| self.kind == Some(DrillKind::PowerCycle))?;
         if request.check().is_err() {
             request.peers =
                 Arc::new(endpoints.iter().filter_map(|endpoint| endpoint.to_string().parse().ok()).collect());
@@ -246,13 +249,13 @@ impl Round {
             request.name = request.name.and_then(|name| format!("{name}-{}", kind.name()).parse().ok());
         }
         if let Some(scope @ ProgramScope::Command(_)) = &mut request.scope {
-            *scope = own_scope();
+            *scope = scope_of_current_thread();
         }
         FaultStep { request, flap: None, then: None, places: self.drill.places.clone(), seed: 0 }
     }
 }
 
 /// The scope of the client of the round that runs on this thread.
-pub(super) fn own_scope() -> ProgramScope {
+pub(super) fn scope_of_current_thread() -> ProgramScope {
     ProgramScope::Command(nix::unistd::gettid().as_raw().cast_unsigned())
 }

@@ -23,7 +23,7 @@ pub(super) struct Delegated {
     health: Option<HealthWatch>,
     /// The caller refers to them by position. A fault that it has healed leaves a gap.
     faults: Vec<Option<FaultHandle>>,
-    /// Likewise.
+    /// Indexed by observer ID. An ended observer leaves a gap.
     observers: Vec<Option<ObserverHandle>>,
     sockets: Sockets,
 }

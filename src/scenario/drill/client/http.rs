@@ -76,7 +76,9 @@ impl Drop for HttpRequest {
         let mut slot = lock(&self.socket);
         slot.is_abandoned = true;
         // This also interrupts `connect`.
-        slot.socket.take().map(|socket| socket.shutdown(Shutdown::Both));
+        if let Some(socket) = slot.socket.take() {
+            let _ = socket.shutdown(Shutdown::Both);
+        }
     }
 }
 

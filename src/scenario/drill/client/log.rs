@@ -105,8 +105,8 @@ impl Log {
             (self.judge, self.trace) = (Some(Judge::ExitCode), Trace::default());
         }
         let is_command = self.judge == Some(Judge::ExitCode);
-        let last_words = || Some(suffix(printed.error_match.as_ref().or(printed.last_line.as_ref())));
-        let failure = if is_command { printed.failure(&self.patterns, code == 0) } else { last_words() };
+        let last_line_suffix = || Some(suffix(printed.error_match.as_ref().or(printed.last_line.as_ref())));
+        let failure = if is_command { printed.failure(&self.patterns, code == 0) } else { last_line_suffix() };
         let observed = failure.map_or(Observed::Success, |details| {
             let exited = self.last_exit.insert(format!("exited with code {code}{details}"));
             if is_command { Observed::Error(format!("exit {code}{details}")) } else { Observed::Exit(exited.clone()) }

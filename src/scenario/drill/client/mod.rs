@@ -98,7 +98,9 @@ impl<'a> Client<'a> {
             && let Some((process, operation)) = self.run.take()
         {
             let (printed, log) = (process.end()?, &mut *lock(&self.log));
-            operation.map(|operation| log.trace.end_operation(operation, log.start.elapsed()));
+            if let Some(operation) = operation {
+                log.trace.end_operation(operation, log.start.elapsed());
+            }
             log.add_exit(code, &printed);
             self.last_line = printed.last_line;
             self.next_start = Instant::now() + RERUN_PAUSE;
@@ -153,7 +155,9 @@ impl<'a> Client<'a> {
     pub(super) fn end(&mut self) -> Result<()> {
         self.requests.iter_mut().for_each(|requests| requests.abandon_all(&self.log));
         let Some((process, operation)) = self.run.take() else { return Ok(()) };
-        operation.inspect(|operation| self.log().trace.abandon_operation(*operation));
+        if let Some(operation) = operation {
+            self.log().trace.abandon_operation(operation);
+        }
         self.last_line = process.end()?.last_line;
         Ok(())
     }

@@ -24,7 +24,7 @@ pub(in crate::scenario::drill) struct Activity {
     pub(in crate::scenario::drill) followed: Vec<String>,
 }
 
-/// It happened between two samples.
+/// An exchange that happened between the samples at `after` and `before`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct TimedExchange {
     pub(super) after: Duration,
@@ -38,10 +38,14 @@ pub(super) struct Connection {
     pub(super) last: PeerConnection,
     pub(super) first_seen: Duration,
     pub(super) last_seen: Duration,
+    /// The last sample in which neither end had closed or reset it.
+    pub(super) last_established: Duration,
     /// The first sample after the client closed it.
     pub(super) closed: Option<Duration>,
     /// The samples that showed new data from the peer.
     pub(super) receipts: Vec<Duration>,
+    /// The samples that showed new data from the client.
+    pub(super) writes: Vec<Duration>,
     pub(super) waits: Vec<Wait>,
 }
 
@@ -50,8 +54,14 @@ pub(super) struct Connection {
 pub(super) struct Wait {
     pub(super) from: Duration,
     pub(super) until: Duration,
-    /// The samples in which the peer left data unacknowledged and acknowledged nothing new. They may begin earlier.
-    pub(super) unacknowledged: Option<[Duration; 2]>,
+    /// The period in which written data stayed unacknowledged. It can start before `from`.
+    pub(super) unacknowledged: Option<Span>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Span {
+    pub(super) from: Duration,
+    pub(super) until: Duration,
 }
 
 impl Activity {
@@ -87,14 +97,23 @@ impl Activity {
         self.exchanges.iter().filter(move |timed| timed.exchange.flow == flow)
     }
 
-    /// The peers, or the other endpoints, with which the client has exchanged anything after `since`.
-    pub(in crate::scenario::drill) fn contacts(&self, of_peers: bool, since: Duration) -> BTreeSet<Contact> {
+    /// The peers with which the client has exchanged anything after `since`.
+    pub(in crate::scenario::drill) fn peer_contacts(&self, since: Duration) -> BTreeSet<Contact> {
+        self.contacts(true, since)
+    }
+
+    /// The same for all other endpoints.
+    pub(in crate::scenario::drill) fn other_contacts(&self, since: Duration) -> BTreeSet<Contact> {
+        self.contacts(false, since)
+    }
+
+    fn contacts(&self, of_peers: bool, since: Duration) -> BTreeSet<Contact> {
         let recent = &self.exchanges[self.exchanges.partition_point(|timed| timed.after < since)..];
         recent.iter().filter(|timed| timed.exchange.is_peer == of_peers).map(|timed| timed.exchange.contact).collect()
     }
 
     /// Whether the client is known to have contacted the peer at all.
-    pub(in crate::scenario::drill) fn has_met_peer(&self) -> bool {
+    pub(in crate::scenario::drill) fn has_contacted_peer(&self) -> bool {
         self.exchanges.iter().any(|timed| timed.exchange.is_peer)
     }
 
@@ -103,12 +122,12 @@ impl Activity {
     }
 
     /// For how long the oldest connection with the peer has been open.
-    pub(in crate::scenario::drill) fn oldest_connection(&self) -> Duration {
+    pub(in crate::scenario::drill) fn oldest_connection_age(&self) -> Duration {
         self.open_connections().map(Connection::lifetime).max().unwrap_or_default()
     }
 
     /// The longest life of a connection with the peer that the client has closed.
-    pub(in crate::scenario::drill) fn longest_closed_connection(&self) -> Duration {
+    pub(in crate::scenario::drill) fn longest_closed_lifetime(&self) -> Duration {
         let closed = self.connections.iter().filter(|connection| connection.closed.is_some());
         closed.map(Connection::lifetime).max().unwrap_or_default()
     }
@@ -142,7 +161,8 @@ impl Connection {
     fn new(at: Duration, seen: &PeerConnection) -> Self {
         let tcp = TcpActivity { written: 0, acknowledged: 0, received: 0, bare_acks: 0, ..seen.tcp };
         let last = PeerConnection { tcp, ..seen.clone() };
-        Self { last, first_seen: at, last_seen: at, closed: None, receipts: Vec::new(), waits: Vec::new() }
+        let (receipts, writes, waits) = Default::default();
+        Self { last, first_seen: at, last_seen: at, last_established: at, closed: None, receipts, writes, waits }
     }
 
     fn lifetime(&self) -> Duration {
@@ -156,20 +176,7 @@ impl Connection {
     fn update(&mut self, at: Duration, seen: PeerConnection) {
         let (before, now, earlier_wait) = (self.last.tcp, seen.tcp, self.current_wait());
         let (has_written, has_received) = (now.written > before.written, now.received > before.received);
-        // If a write and a receipt fall into one tick, the ACK shows their order. A write after the receipt carries
-        // that ACK. Otherwise it is sent alone, possibly after a delay. Only the first reply always gets its own ACK.
-        let is_first_reply = has_received && before.received == 0 && earlier_wait.is_some();
-        let has_bare_ack = now.bare_acks.wrapping_sub(before.bare_acks) > is_first_reply.into();
-        let has_received_last = now.has_sent_last.map_or(has_bare_ack, |has_sent_last| !has_sent_last);
-        let is_unanswered = match (has_written, has_received) {
-            (true, true) => !has_received_last,
-            (true, false) => true,
-            (false, true) => false,
-            (false, false) => {
-                earlier_wait.is_some_and(|wait| !has_received_last || wait.until > wait.from + MAX_ACK_DELAY)
-            }
-        };
-        let is_waiting = now.is_established && (is_unanswered || now.is_unacknowledged());
+        let is_waiting = now.is_established && (is_unanswered(&before, &now, earlier_wait) || now.is_unacknowledged());
         let continued = earlier_wait.filter(|_| is_waiting && !has_written && !has_received);
         // A busy connection has a new wait in each sample. Dropping those bounds the list.
         if continued.is_some() || earlier_wait.is_some_and(|wait| wait.from == wait.until) {
@@ -177,16 +184,35 @@ impl Connection {
         }
         if is_waiting {
             let earlier = earlier_wait.and_then(|wait| wait.unacknowledged);
-            let unacknowledged = match earlier {
-                _ if !now.is_unacknowledged() => continued.and(earlier),
-                Some([from, _]) if before.is_unacknowledged() && now.acknowledged == before.acknowledged => {
-                    Some([from, at])
-                }
-                _ => Some([at, at]),
+            let unacknowledged = if now.is_unacknowledged() {
+                let is_same_data = before.is_unacknowledged() && now.acknowledged == before.acknowledged;
+                Some(Span { from: earlier.filter(|_| is_same_data).map_or(at, |span| span.from), until: at })
+            } else {
+                continued.and(earlier)
             };
             self.waits.push(Wait { from: continued.map_or(at, |wait| wait.from), until: at, unacknowledged });
         }
         self.receipts.extend(has_received.then_some(at));
+        self.writes.extend(has_written.then_some(at));
+        if now.is_established {
+            self.last_established = at;
+        }
         (self.last, self.last_seen) = (seen, at);
+    }
+}
+
+/// Whether the client has written after the last data that it received.
+fn is_unanswered(before: &TcpActivity, now: &TcpActivity, earlier_wait: Option<Wait>) -> bool {
+    let (has_written, has_received) = (now.written > before.written, now.received > before.received);
+    // If a write and a receipt fall into one tick, the ACK shows their order. A write after the receipt carries that
+    // ACK. Otherwise it is sent alone, possibly after a delay. Only the first reply always gets its own ACK.
+    let is_first_reply = has_received && before.received == 0 && earlier_wait.is_some();
+    let has_bare_ack = now.bare_acks.wrapping_sub(before.bare_acks) > u32::from(is_first_reply);
+    let has_received_last = now.has_sent_last.map_or(has_bare_ack, |has_sent_last| !has_sent_last);
+    match (has_written, has_received) {
+        (true, true) => !has_received_last,
+        (true, false) => true,
+        (false, true) => false,
+        (false, false) => earlier_wait.is_some_and(|wait| !has_received_last || wait.until > wait.from + MAX_ACK_DELAY),
     }
 }

@@ -40,6 +40,7 @@ impl Evidence<'_> {
         fault.outcome.early_ends.is_empty().then_some(match (doubt, fault.kind) {
             _ if fault.missed_error.is_some() => "match errors with --error, or this line with --ok if it is a success",
             (Some(Doubt::NoSource), _) => "if the client prints errors or its status on stdout, use --ok and --error",
+            (Some(Doubt::NoEvidence), _) => "run `playdead doctor` to check this host's support for scopes",
             (Some(Doubt::PeerUnused), _) => {
                 "name the server that the client uses, or increase --settle if it uses this one rarely"
             }

@@ -25,7 +25,7 @@ impl<'a> Measured<'a> {
     pub(super) fn new(evidence: &Evidence<'a>) -> Self {
         let Evidence { trace, pace, limits, .. } = *evidence;
         let FaultHistory { requested, injected, active, healed, end, .. } = *evidence.fault;
-        let (fault_end, error) = (healed.unwrap_or(end), trace.first_error(requested));
+        let (fault_end, error) = (evidence.fault.ended(), trace.first_error(requested));
         let silence = trace.longest_gap(injected, fault_end);
         // An earlier success may report an operation that was complete before the injection.
         let last_success = trace.successes().rfind(|at| (active + pace.period + MARGIN..fault_end).contains(at));
@@ -34,7 +34,7 @@ impl<'a> Measured<'a> {
             fault_end <= last + pace.stall().max(trace.longest_gap(injected, last) + MARGIN)
                 && trace.first_error(last).is_none_or(|(at, _)| at >= fault_end)
         });
-        let start = healed.unwrap_or(active);
+        let start = evidence.fault.earliest_recovery();
         let reported_recovery = pace.steady_streak(trace, start, end).map(|streak| match healed {
             Some(healed)
                 if works_at_heal && trace.streak(active, end, pace.stall()).is_some_and(|all| all.first < healed) =>
@@ -49,7 +49,7 @@ impl<'a> Measured<'a> {
         let resumed = match evidence.resumed_after(start) {
             _ if evidence.missing_evidence().is_some() => Some(Duration::ZERO),
             Some(_) if has_failed_over || limits.allows_offline => Some(Duration::ZERO),
-            resumed => resumed.map(|at| at.saturating_sub(healed.unwrap_or(injected))),
+            resumed => resumed.map(|at| at.saturating_sub(evidence.fault.recovery_start())),
         };
         Self {
             first_error: error.map(|(at, message)| (at.saturating_sub(injected), message)),

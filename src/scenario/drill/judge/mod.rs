@@ -4,6 +4,7 @@
 mod activity;
 mod hint;
 mod measured;
+mod reasons;
 mod stalls;
 #[cfg(test)]
 mod tests;
@@ -17,8 +18,7 @@ pub(super) use self::activity::Activity;
 use self::measured::Measured;
 use self::stalls::{Stall, longer_than};
 pub(super) use self::trace::{Observed, Streak, Trace};
-use crate::fault::time::text;
-use crate::inject::{Outcome, Verdict, describe_contacts};
+use crate::inject::{Outcome, Verdict};
 use crate::record::{EvidenceKind, RoundReport, RoundResult, StuckConnection};
 use crate::scenario::drill_spec::{DrillKind, Limits};
 
@@ -73,6 +73,23 @@ pub(super) struct FaultHistory {
     pub(super) missed_error: Option<String>,
 }
 
+impl FaultHistory {
+    /// The heal, or the current time if there has been none.
+    fn ended(&self) -> Duration {
+        self.healed.unwrap_or(self.end)
+    }
+
+    /// The time from which the recovery is measured.
+    pub(super) fn recovery_start(&self) -> Duration {
+        self.healed.unwrap_or(self.injected)
+    }
+
+    /// A success before this time is not part of a recovery.
+    pub(super) fn earliest_recovery(&self) -> Duration {
+        self.healed.unwrap_or(self.active)
+    }
+}
+
 #[derive(Clone, Copy)]
 pub(super) struct Evidence<'a> {
     pub(super) trace: &'a Trace,
@@ -91,6 +108,8 @@ enum Doubt {
     PeerUnused,
     /// The client received no data that could have served its successes.
     NoSource,
+    /// The client's traffic was not visible.
+    NoEvidence,
 }
 
 /// The report of the round without a fault.
@@ -106,15 +125,16 @@ pub(super) fn skipped(kind: DrillKind) -> RoundReport {
 }
 
 impl<'a> Evidence<'a> {
-    /// Whether the fault must last longer, to show if an early stall exceeds the notice limit. The first run of a
-    /// command that begins under the fault is always early, because the run before it may end in another way.
+    /// Whether to extend the fault, because a stall is still within the notice limit. This applies to connections, to
+    /// the operations from the first half of the fault, and to the first operation under it.
     pub(super) fn is_notice_undecided(&self) -> bool {
         let (fault, stalls) = (self.fault, self.stalls_during_fault());
         let first_operation = self.trace.operations().iter().map(|one| one.start).find(|start| *start > fault.active);
         let early = ((fault.active + fault.planned_end) / 2).max(first_operation.unwrap_or_default());
+        let latest_start = |stall: &Stall| if stall.connection.is_some() { fault.planned_end } else { early };
         self.limits.notice.is_some()
             && longer_than(&stalls, self.limits.notice).is_empty()
-            && stalls.iter().any(|stall| stall.is_open && stall.from <= early)
+            && stalls.iter().any(|stall| stall.is_open && stall.from <= latest_start(stall))
     }
 
     /// Whether something is stalled that may still end within the recovery limit.
@@ -126,18 +146,20 @@ impl<'a> Evidence<'a> {
     /// Whether the client reports successes, but the verdict still needs traffic to confirm them.
     pub(super) fn awaits_traffic(&self) -> bool {
         let measured = Measured::new(self);
-        measured.recovery.is_none() && self.doubt(&measured).is_none()
+        let may_be_failover = |doubt| doubt == Doubt::NoSource && self.has_unconfirmed_source();
+        measured.recovery.is_none() && self.doubt(&measured).is_none_or(may_be_failover)
     }
 
     pub(super) fn judge(&self) -> RoundReport {
         let (Self { trace, fault, limits, .. }, measured) = (*self, Measured::new(self));
         let during = self.stalls_during_fault();
-        let (late, left) =
+        let (past_notice_limit, past_recovery_limit) =
             (longer_than(&during, limits.notice), longer_than(&self.stalls_after_fault(), Some(limits.for_recovery())));
-        let hanging = if limits.notice.is_some() { late.clone() } else { self.lasting_until_heal(&during) };
-        let is_stuck = !hanging.is_empty() || !left.is_empty();
-        // A stuck connection shows that the client has met the fault.
-        let doubt = self.doubt(&measured).filter(|_| late.is_empty() && left.is_empty());
+        let hung_stalls =
+            if limits.notice.is_some() { past_notice_limit.clone() } else { self.lasting_until_heal(&during) };
+        let is_stuck = !hung_stalls.is_empty() || !past_recovery_limit.is_empty();
+        // A stuck connection shows that the fault has affected the client.
+        let doubt = self.doubt(&measured).filter(|_| past_notice_limit.is_empty() && past_recovery_limit.is_empty());
         let doubt = if fault.outcome.verdict() == Verdict::Untested { Some(Doubt::NoTraffic) } else { doubt };
         let untested = self.untested(doubt);
 
@@ -145,15 +167,19 @@ impl<'a> Evidence<'a> {
         let exit = exited
             .filter(|_| !limits.allows_restart)
             .map(|_| "the client exited; use --allow-restart if a supervisor would restart it".into());
-        let failures = [self.late_notice(&measured, late.first()), self.late_recovery(&measured, left.first()), exit];
+        let failures = [
+            self.late_notice(&measured, past_notice_limit.first()),
+            self.late_recovery(&measured, past_recovery_limit.first()),
+            exit,
+        ];
         let (result, reasons) = match failures.into_iter().flatten().collect::<Vec<_>>() {
             _ if !untested.is_empty() => (RoundResult::Untested, untested),
             failures if failures.is_empty() => (RoundResult::Passed, failures),
             failures => (RoundResult::Failed, failures),
         };
         let is_tested = result != RoundResult::Untested;
-        let carries_on = is_tested && measured.works_without_error() && !is_stuck && fault.kind != DrillKind::Slow;
-        let source = self.source_during_fault().filter(|_| carries_on);
+        let is_unaffected = is_tested && measured.works_without_error() && !is_stuck && fault.kind != DrillKind::Slow;
+        let source = self.source_during_fault().filter(|_| is_unaffected);
         let last_success_before = trace.successes().rfind(|at| *at < fault.injected).unwrap_or(fault.injected);
         let ((successes, errors), missing) = (trace.counts(), self.missing_evidence());
         RoundReport {
@@ -166,13 +192,13 @@ impl<'a> Evidence<'a> {
             closed_ms: measured.closed.map(ms),
             longest_gap_ms: ms(trace.longest_gap(last_success_before, fault.end)),
             recovery_ms: measured.recovery.map(ms),
-            hung: is_tested && (measured.hangs() || !hanging.is_empty()),
-            stuck: report_connections(left.iter().chain(&hanging)),
+            hung: is_tested && (measured.hangs() || !hung_stalls.is_empty()),
+            stuck: report_connections(past_recovery_limit.iter().chain(&hung_stalls)),
             idle_connections: self.idle_lost_connections(),
             failed_over: source.is_some(),
             failover_to: source.map(|contact| contact.endpoint),
             failover_line: None,
-            offline: carries_on && source.is_none(),
+            offline: is_unaffected && source.is_none(),
             exited: exited.and_then(|sample| sample.error()).map(str::to_owned),
             successes,
             errors,
@@ -190,80 +216,24 @@ impl<'a> Evidence<'a> {
         longer_than(during, half).into_iter().filter(|stall| stall.is_open).collect()
     }
 
-    /// An error or a hang shows that the client has met the fault. Successes alone do not.
+    /// An error or a hang shows that the fault has affected the client. Successes alone do not.
     fn doubt(&self, measured: &Measured) -> Option<Doubt> {
+        if !measured.works_without_error() {
+            return None;
+        }
         // Closing a connection is a hit, even if the client does not react.
         let has_only_closed =
             self.fault.kind == DrillKind::DeadProcess && self.fault.outcome.packets.is_some_and(|hits| hits.to == 0);
-        match () {
-            () if !measured.works_without_error() => None,
-            () if has_only_closed || !self.has_sent_to_peer_during_fault() => Some(Doubt::NoTraffic),
-            () if self.limits.allows_offline => None,
-            () if self.source_during_fault().is_none() => Some(Doubt::NoSource),
-            () => (!self.has_used_peer()).then_some(Doubt::PeerUnused),
-        }
-    }
-
-    /// The reasons why the round proves nothing.
-    fn untested(&self, doubt: Option<Doubt>) -> Vec<String> {
-        let FaultHistory { outcome, missed_error, .. } = self.fault;
-        let ended = outcome.early_ends.iter().map(|reason| format!("the fault ended early: {reason}"));
-        let missed = missed_error.iter().map(|line| format!("a line on stdout looks like an error: {line}"));
-        let doubts = match doubt {
-            None => Vec::new(),
-            Some(Doubt::NoSource) if missed_error.is_some() => Vec::new(),
-            Some(Doubt::NoTraffic) => {
-                let observed = || {
-                    Some(self.sockets.contacts(false, self.fault.working_since))
-                        .filter(|_| self.sockets.blind_spot.is_none() && !self.sockets.has_met_peer())
-                };
-                let contacts = outcome.contacted.clone().or_else(observed).map(|contacts| describe_contacts(&contacts));
-                ["the fault matched no traffic of the client".into()].into_iter().chain(contacts).collect()
-            }
-            Some(Doubt::PeerUnused) => vec!["the client did not use the peer before the fault".into()],
-            Some(Doubt::NoSource) => vec![
-                "the client reported successes under the fault, but received no data from another server; if it \
-                 is meant to work without one, e.g. from a cache, use --allow-offline"
-                    .into(),
-            ],
-        };
-        ended.chain(doubts).chain(missed).collect()
-    }
-
-    fn late_notice(&self, measured: &Measured, stall: Option<&Stall>) -> Option<String> {
-        let limit = self.limits.notice?;
-        let late = |what, time: Duration| (time > limit).then(|| format!("{what} {:.2} s", time.as_secs_f64()));
-        let reported = match (measured.first_error, measured.closed) {
-            (_, Some(closed)) if closed <= limit => None,
-            (Some((after, _)), _) if after > limit || measured.has_error_during_fault => {
-                late("first error after", after)
-            }
-            (None, _) if measured.works_during_fault => late("reported no error, but was silent for", measured.silence),
-            (_, Some(closed)) => late("closed its connection after", closed),
-            (_, None) => Some("neither reported an error nor failed over".into()),
-        };
-        let parts: Vec<_> = reported.into_iter().chain(stall.map(Stall::to_string)).collect();
-        (!parts.is_empty()).then(|| format!("{} (--notice-within {limit:?})", parts.join(", and ")))
-    }
-
-    fn late_recovery(&self, measured: &Measured, stall: Option<&Stall>) -> Option<String> {
-        let waited = text(self.fault.end.saturating_sub(self.fault.healed.unwrap_or(self.fault.injected)));
-        let reason = match (measured.recovery, self.limits.recover) {
-            (None, _) if measured.reported_recovery.is_some() => {
-                format!(
-                    "did not recover: it reported successes, but received no data in the {waited} that drill waited"
-                )
-            }
-            (None, _) => format!("did not recover in the {waited} that drill waited"),
-            (Some(took), Some(limit)) if took > limit => {
-                format!("recovered after {:.2} s (--recover-within {limit:?})", took.as_secs_f64())
-            }
-            (Some(_), Some(limit)) => {
-                return Some(format!("did not fully recover: {} (--recover-within {limit:?})", stall?));
-            }
-            (Some(_), None) => return Some(format!("did not fully recover: {}", stall?)),
-        };
-        Some(stall.map_or_else(|| reason.clone(), |stall| format!("{reason}, and {stall}")))
+        let has_sent = !has_only_closed && self.has_sent_to_peer_during_fault();
+        let has_source = self.limits.allows_offline || self.source_during_fault().is_some();
+        let doubts = [
+            (!has_sent, Doubt::NoTraffic),
+            (!has_source, Doubt::NoSource),
+            (!self.limits.allows_offline && !self.has_used_peer(), Doubt::PeerUnused),
+        ];
+        let (_, doubt) = doubts.into_iter().find(|(applies, _)| *applies)?;
+        let is_blind = self.sockets.blind_spot.is_some() && self.missing_evidence().is_some();
+        Some(if is_blind { Doubt::NoEvidence } else { doubt })
     }
 }
 

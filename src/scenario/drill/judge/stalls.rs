@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::activity::{Connection, TimedExchange, Wait};
-use super::{Evidence, MARGIN, ms};
+use super::activity::{Connection, Span, TimedExchange, Wait};
+use super::{Evidence, FaultHistory, MARGIN, ms};
 use crate::inject::Flow;
 use crate::record::StuckConnection;
 
@@ -52,10 +52,10 @@ impl<'a> Evidence<'a> {
     /// is not stalled, because each request on a multiplexed connection may have its own timeout.
     pub(super) fn stalls_during_fault(&self) -> Vec<Stall<'a>> {
         let of_wait = |connection, wait: &Wait| {
-            let unacknowledged = wait.unacknowledged.map(|[_, until]| until);
-            Some([wait.from, if self.expects_reply(connection, wait) { wait.until } else { unacknowledged? }])
+            let until = if self.expects_reply(connection, wait) { wait.until } else { wait.unacknowledged?.until };
+            Some(Span { from: wait.from, until })
         };
-        let (fault, end) = (self.fault, self.fault.healed.unwrap_or(self.fault.end));
+        let (fault, end) = (self.fault, self.fault.ended());
         let stalls = self.connection_stalls(fault.injected, of_wait).chain(self.operation_stalls(end));
         clip(stalls, fault.injected, end)
     }
@@ -63,21 +63,34 @@ impl<'a> Evidence<'a> {
     /// The stalls that the fault has left behind, from the heal on. For a fault that is never healed, they count from
     /// the injection.
     pub(super) fn stalls_after_fault(&self) -> Vec<Stall<'a>> {
-        let (fault, start) = (self.fault, self.fault.healed.unwrap_or(self.fault.injected));
+        let (fault, start) = (self.fault, self.fault.recovery_start());
         let of_wait = |connection, wait: &Wait| {
             if !fault.kind.loses_connections() {
                 // The reply will follow once the request has arrived.
-                return wait.unacknowledged.filter(|[from, _]| *from <= start);
+                return wait.unacknowledged.filter(|span| span.from <= start);
             }
-            let unanswered = self.expects_reply(connection, wait).then_some([wait.from, wait.until]);
-            wait.unacknowledged.filter(|[_, until]| *until == wait.until).or(unanswered)
+            let unanswered =
+                self.expects_reply(connection, wait).then_some(Span { from: wait.from, until: wait.until });
+            wait.unacknowledged.filter(|span| span.until == wait.until).or(unanswered)
         };
-        let operations = self.operation_stalls(fault.healed.unwrap_or(fault.planned_end));
+        // Some operations may hang while the others show a recovery.
+        let streak = self.pace.steady_streak(self.trace, fault.earliest_recovery(), fault.end);
+        let settled = streak.map(|streak| streak.first + self.pace.settle).unwrap_or_default();
+        let operations = self.operation_stalls(fault.healed.unwrap_or(fault.planned_end).max(settled));
         clip(self.connection_stalls(start, of_wait).chain(operations), start, fault.end)
     }
 
-    /// A peer that has never sent anything may not reply by design. Neither may one that left the write unanswered
-    /// while the client worked.
+    /// The silence that the fault causes on a stream, such as a watch, from which the client only reads.
+    pub(super) fn stream_silence(&self, connection: &Connection) -> Option<Span> {
+        let FaultHistory { working_since, active, .. } = *self.fault;
+        let is_before_fault = |at: &&Duration| (working_since..=active).contains(at);
+        let receipts: Vec<_> = connection.receipts.iter().filter(is_before_fault).collect();
+        let [_, .., last] = receipts[..] else { return None };
+        let until = connection.receipts.iter().copied().find(|at| *at > active).unwrap_or(connection.last_established);
+        connection.writes.iter().find(is_before_fault).is_none().then_some(Span { from: *last, until })
+    }
+
+    /// A reply is expected only if the peer has ever sent data, and the write came after the warm-up.
     fn expects_reply(&self, connection: &Connection, wait: &Wait) -> bool {
         let tcp = &connection.last.tcp;
         let is_from_peer = |timed: &TimedExchange| timed.exchange.contact.endpoint == tcp.remote;
@@ -88,13 +101,13 @@ impl<'a> Evidence<'a> {
     fn connection_stalls(
         &self,
         opened_by: Duration,
-        span_of: impl Fn(&'a Connection, &Wait) -> Option<[Duration; 2]> + Copy,
+        span_of: impl Fn(&'a Connection, &Wait) -> Option<Span> + Copy,
     ) -> impl Iterator<Item = Stall<'a>> {
         let last_sample = self.sockets.last_sample;
         let old = self.sockets.connections.iter().filter(move |connection| connection.first_seen <= opened_by);
         old.flat_map(move |connection| {
             let spans = connection.waits.iter().filter_map(move |wait| span_of(connection, wait));
-            spans.map(move |[from, until]| Stall {
+            spans.chain(self.stream_silence(connection)).map(move |Span { from, until }| Stall {
                 connection: Some(connection),
                 from,
                 until,
@@ -127,7 +140,8 @@ fn clip<'a>(stalls: impl Iterator<Item = Stall<'a>>, start: Duration, end: Durat
     stalls.map(clip).filter(|stall| stall.from <= stall.until).collect()
 }
 
-/// The stalls that are longer than `limit`. Connections come first, and the longest of them first.
+/// Empty unless a stall exceeds `limit`. Then it also includes the open stalls of connections that nearly do, so that
+/// the report can name them. Connections come first, and the longest of them first.
 pub(super) fn longer_than<'a>(stalls: &[Stall<'a>], limit: Option<Duration>) -> Vec<Stall<'a>> {
     let Some(limit) = limit.filter(|limit| stalls.iter().any(|stall| stall.length() > *limit)) else {
         return Vec::new();

@@ -14,7 +14,7 @@ pub(in crate::scenario::drill) enum Observed {
 }
 
 #[derive(Debug, Clone)]
-pub(in crate::scenario::drill) struct Sample {
+pub(in crate::scenario::drill) struct TraceEvent {
     pub(in crate::scenario::drill) at: Duration,
     pub(in crate::scenario::drill) observed: Observed,
     count: u64,
@@ -29,7 +29,7 @@ pub(in crate::scenario::drill) struct Streak {
 
 #[derive(Debug, Clone, Default)]
 pub(in crate::scenario::drill) struct Trace {
-    samples: Vec<Sample>,
+    samples: Vec<TraceEvent>,
     operations: Vec<Operation>,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct Operation {
     pub(super) end: Option<Duration>,
 }
 
-impl Sample {
+impl TraceEvent {
     pub(in crate::scenario::drill) fn error(&self) -> Option<&str> {
         match &self.observed {
             Observed::Success => None,
@@ -55,7 +55,7 @@ impl Trace {
         let mut recent = self.samples.iter_mut().rev().take_while(|sample| at < sample.at + RESOLUTION);
         match recent.find(|sample| std::mem::discriminant(&sample.observed) == std::mem::discriminant(&observed)) {
             Some(sample) => sample.count += 1,
-            None => self.samples.push(Sample { at, observed, count: 1 }),
+            None => self.samples.push(TraceEvent { at, observed, count: 1 }),
         }
     }
 
@@ -80,7 +80,7 @@ impl Trace {
         &self.operations
     }
 
-    pub(in crate::scenario::drill) fn since(&self, start: Duration) -> &[Sample] {
+    pub(in crate::scenario::drill) fn since(&self, start: Duration) -> &[TraceEvent] {
         &self.samples[self.samples.partition_point(|sample| sample.at < start)..]
     }
 

@@ -1,11 +1,12 @@
 //! What the client's traffic proves about the successes that it reports.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::activity::{Connection, TimedExchange};
 use super::{Evidence, MARGIN};
 use crate::fault::Contact;
-use crate::inject::Flow;
+use crate::inject::{Exchange, Flow};
 
 impl Evidence<'_> {
     /// Why the client's traffic with the peer is unknown, so that only its output can be judged.
@@ -14,7 +15,7 @@ impl Evidence<'_> {
             Some(reason) if self.connections_in_use().next().is_none() => {
                 Some(format!("drill cannot see the client's short connections ({reason})"))
             }
-            _ if self.sockets.has_met_peer() => None,
+            _ if self.sockets.has_contacted_peer() => None,
             _ => Some("drill saw no traffic between the client's processes and the peer".into()),
         }
     }
@@ -30,7 +31,7 @@ impl Evidence<'_> {
     }
 
     pub(super) fn has_sent_to_peer_during_fault(&self) -> bool {
-        let (fault, end) = (self.fault, self.fault.healed.unwrap_or(self.fault.end));
+        let (fault, end) = (self.fault, self.fault.ended());
         let is_during = |timed: &TimedExchange| timed.before > fault.injected && timed.after < end;
         self.sockets.exchanges(Flow::Sent).any(|timed| timed.exchange.is_peer && is_during(timed))
     }
@@ -39,22 +40,46 @@ impl Evidence<'_> {
     fn progress(&self) -> impl DoubleEndedIterator<Item = &TimedExchange> {
         let is_with_peer = |flow| self.before_fault(flow).any(|timed| timed.exchange.is_peer);
         let only_sends = is_with_peer(Flow::Sent) && !is_with_peer(Flow::Received);
-        self.sockets.exchanges(if only_sends { Flow::Sent } else { Flow::Received })
+        self.sockets.exchanges(if only_sends { Flow::Delivered } else { Flow::Received })
+    }
+
+    /// The same without the endpoints that may serve another purpose, such as a metrics server: those that the client
+    /// already used before the fault, on another port than the peer's. They count once it has returned to the peer,
+    /// because they may also be replicas.
+    fn relevant_progress(&self) -> impl DoubleEndedIterator<Item = &TimedExchange> {
+        let earlier = self.progress().filter(|timed| timed.before <= self.fault.injected).map(|timed| timed.exchange);
+        let ports: Vec<_> = self.sockets.peer_contacts(Duration::ZERO).iter().map(|one| one.endpoint.port()).collect();
+        let has_returned =
+            self.progress().any(|timed| timed.exchange.is_peer && timed.after >= self.fault.earliest_recovery());
+        let is_background = |one: &Exchange| !one.is_peer && !ports.contains(&one.contact.endpoint.port());
+        let background: BTreeSet<_> = earlier.filter(is_background).map(|one| one.contact).collect();
+        self.progress().filter(move |timed| has_returned || !background.contains(&timed.exchange.contact))
+    }
+
+    /// Whether a return to the peer would turn the client's other traffic into a failover.
+    pub(super) fn has_unconfirmed_source(&self) -> bool {
+        self.progress().count() > self.relevant_progress().count()
     }
 
     /// The endpoint that served the client's last success under the fault.
     pub(super) fn source_during_fault(&self) -> Option<Contact> {
-        let (fault, end) = (self.fault, self.fault.healed.unwrap_or(self.fault.end));
+        let (fault, end) = (self.fault, self.fault.ended());
         let last_success = self.trace.successes().rfind(|at| *at < end)?;
         let since = last_success.saturating_sub(self.pace.stall() + MARGIN).max(fault.active);
         let can_serve = |timed: &&TimedExchange| !timed.exchange.is_peer || fault.kind.leaves_peer_usable();
-        let latest = self.progress().filter(can_serve).rfind(|timed| timed.after < end)?;
+        let latest = self.relevant_progress().filter(can_serve).rfind(|timed| timed.after < end)?;
         (latest.before > since).then_some(latest.exchange.contact)
     }
 
-    /// When the client's traffic resumed after `start`, at the earliest.
+    /// When the client's traffic resumed after `start`, at the earliest. Other servers than the peer count only if they
+    /// keep serving the client.
     pub(super) fn resumed_after(&self, start: Duration) -> Option<Duration> {
-        self.progress().find(|timed| timed.before > start).map(|timed| timed.after.max(start))
+        let since = self.fault.end.saturating_sub(self.pace.settle + self.pace.stall() * 2).max(start);
+        let mut recent = self.relevant_progress().map(|timed| timed.before).filter(|at| *at > since);
+        let is_lasting = recent.next().zip(recent.next_back()).is_some_and(|(a, b)| b >= a + self.pace.settle / 2);
+        let first =
+            self.relevant_progress().find(|timed| timed.before > start && (timed.exchange.is_peer || is_lasting));
+        first.map(|timed| timed.after.max(start))
     }
 
     /// The lasting connections from which the client read just before the fault.
@@ -71,7 +96,7 @@ impl Evidence<'_> {
     pub(super) fn closed_during_fault(&self) -> Option<Duration> {
         let is_direct = self.trace.operations().is_empty() && self.sockets.followed.is_empty();
         let closed: Option<Vec<_>> = self.connections_in_use().map(|connection| connection.closed).collect();
-        closed?.into_iter().max().filter(|at| is_direct && *at <= self.fault.healed.unwrap_or(self.fault.end))
+        closed?.into_iter().max().filter(|at| is_direct && *at <= self.fault.ended())
     }
 
     /// The connections that the peer has lost, and that the client still holds without using them.
@@ -79,6 +104,7 @@ impl Evidence<'_> {
         let is_idle = |connection: &&Connection| {
             let is_used = connection.current_wait().is_some_and(|wait| wait.from >= self.fault.working_since);
             connection.first_seen <= self.fault.injected
+                && self.stream_silence(connection).is_none()
                 && connection.closed.is_none()
                 && connection.last.tcp.is_established
                 && !is_used

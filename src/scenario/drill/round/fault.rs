@@ -37,20 +37,20 @@ impl Execution<'_> {
             && self.client.log().judge != Some(Judge::Lines);
         let longest_connection = {
             let sockets = &self.client.log().sockets;
-            sockets.oldest_connection().max(sockets.longest_closed_connection())
+            sockets.oldest_connection_age().max(sockets.longest_closed_lifetime())
         };
-        if is_optional && longest_connection.is_zero() {
+        if is_optional && longest_connection.is_zero() && self.client.log().sockets.has_contacted_peer() {
             return Ok(judge::skipped(kind));
         }
         // Words that look like errors mean nothing if the client also prints them while it works.
-        let has_usual_words = self.client.log().missed_error.is_some();
+        let prints_error_words_normally = self.client.log().missed_error.is_some();
         let (mut fault, counted_faults) = self.begin_failure(kind, pace, working_since)?;
-        let last_success = self.end_failure(&mut fault, pace)?;
+        let last_success = self.hold_then_heal(&mut fault, pace)?;
         self.wait_for_recovery(&mut fault, pace)?;
 
         let (trace, sockets) = {
             let log = self.client.log();
-            fault.missed_error = log.missed_error.clone().filter(|_| !has_usual_words);
+            fault.missed_error = log.missed_error.clone().filter(|_| !prints_error_words_normally);
             (log.trace.clone(), log.sockets.clone())
         };
         // Healing comes first, because the packets of an exiting client are not hits.
@@ -58,7 +58,8 @@ impl Execution<'_> {
         fault.outcome = combine(self.runner.faults.outcomes(), counted_faults);
         let report =
             Evidence { trace: &trace, sockets: &sockets, fault: &fault, pace, limits: self.drill.limits }.judge();
-        if is_optional && report.result == RoundResult::Untested && report.packets == Some([0, 0]) {
+        let has_missed = report.packets == Some([0, 0]) && fault.outcome.early_ends.is_empty();
+        if is_optional && has_missed && report.result == RoundResult::Untested {
             return Ok(judge::skipped(kind));
         }
         self.mark(&fault, &report);
@@ -68,7 +69,8 @@ impl Execution<'_> {
     /// A service that outlives the rounds may have died of an earlier one, which has already failed the drill.
     fn report_not_working(&mut self, kind: DrillKind) -> Result<RoundReport> {
         let error = self.not_working(&format!("stopped working before {}", kind.name()));
-        if !self.shared.has_failed_round.load(Ordering::Relaxed) {
+        let is_fresh = self.drill.command.is_some() && !self.shared.has_followed.load(Ordering::Relaxed);
+        if is_fresh || !self.shared.has_failed_round.load(Ordering::Relaxed) {
             return Err(error);
         }
         let (reasons, hint) = (
@@ -81,7 +83,7 @@ impl Execution<'_> {
     /// Also returns the number of faults that it has injected.
     fn begin_failure(&mut self, kind: DrillKind, pace: Pace, working_since: Duration) -> Result<(FaultHistory, usize)> {
         let main = self.round.faults().swap_remove(0);
-        let contacts = self.client.log().sockets.contacts(true, working_since);
+        let contacts = self.client.log().sockets.peer_contacts(working_since);
         let endpoints: Vec<_> =
             contacts.iter().filter(|contact| contact.proto == Proto::Tcp).map(|contact| contact.endpoint).collect();
         let prelude = self.round.prelude(&endpoints);
@@ -118,7 +120,7 @@ impl Execution<'_> {
     }
 
     /// Holds the fault and heals it. Returns the last line that was a success under it.
-    fn end_failure(&mut self, fault: &mut FaultHistory, pace: Pace) -> Result<Option<String>> {
+    fn hold_then_heal(&mut self, fault: &mut FaultHistory, pace: Pace) -> Result<Option<String>> {
         let (limits, is_healed) = (self.drill.limits, fault.kind.is_healed());
         self.wait(|log, now| {
             fault.end = now;
@@ -136,7 +138,7 @@ impl Execution<'_> {
     }
 
     fn wait_for_recovery(&mut self, fault: &mut FaultHistory, pace: Pace) -> Result<()> {
-        let (limits, since) = (self.drill.limits, fault.healed.unwrap_or(fault.active));
+        let (limits, since) = (self.drill.limits, fault.earliest_recovery());
         let timeout = limits.timeout.max(limits.for_recovery());
         self.wait(|log, now| {
             fault.end = now;
@@ -149,15 +151,18 @@ impl Execution<'_> {
         })
     }
 
-    /// Replaces the previous fault, if any. With the client's pace, it first waits for the middle of a command's run.
-    fn inject(&mut self, fault: &FaultStep, title: &str, pace: Option<Pace>) -> Result<Injection> {
+    /// Replaces the previous fault, if any. With `mid_run_pace`, it first waits for the middle of a command's run.
+    fn inject(&mut self, fault: &FaultStep, title: &str, mid_run_pace: Option<Pace>) -> Result<Injection> {
         let (runner, shared, mut injecting) = (self.runner, self.shared, None);
         self.wait(|_, _| {
             injecting = shared.injecting.try_lock().ok();
             injecting.is_some() || shared.injecting.is_poisoned()
         })?;
-        let prepared = runner.context.prepare(&StepRequest::Fault(fault.clone()), None, false, &mut self.sockets)?;
-        pace.map_or(Ok(()), |pace| self.wait_for_middle_of_run(pace))?;
+        let prepared =
+            runner.context.prepare(&StepRequest::Fault(fault.clone()), None, false, &mut self.netlink_sockets)?;
+        if let Some(pace) = mid_run_pace {
+            self.wait_for_middle_of_run(pace)?;
+        }
         let requested = self.client.sample()?;
         let committed = runner.faults.commit(&runner.step, title, prepared)?;
         drop(injecting);
@@ -168,20 +173,20 @@ impl Execution<'_> {
     /// A fault between two runs would test only how a command connects. So this waits until its connection to the peer
     /// has lasted about half as long as the earlier ones.
     fn wait_for_middle_of_run(&mut self, pace: Pace) -> Result<()> {
-        let (life, start) = (self.client.log().sockets.longest_closed_connection(), self.client.now());
+        let (life, start) = (self.client.log().sockets.longest_closed_lifetime(), self.client.now());
         if life.is_zero() || self.client.log().judge != Some(Judge::ExitCode) {
             return Ok(());
         }
         self.wait(|log, now| {
             let is_current = log.sockets.last_sample > start;
-            (is_current && (life / 2..=life * 3 / 4).contains(&log.sockets.oldest_connection()))
+            (is_current && (life / 2..=life * 3 / 4).contains(&log.sockets.oldest_connection_age()))
                 || now > start + pace.stall()
         })
     }
 
     /// Adds the limits and the recovery to the timeline.
     fn mark(&mut self, fault: &FaultHistory, report: &RoundReport) {
-        let (limits, start) = (self.drill.limits, fault.healed.unwrap_or(fault.injected));
+        let (limits, start) = (self.drill.limits, fault.recovery_start());
         let marks = [
             (limits.notice.map(|limit| fault.injected + limit), "notice limit"),
             (limits.recover.map(|limit| start + limit), "recovery limit"),

@@ -18,7 +18,7 @@ use crate::inject::{Selector, Sockets};
 use crate::linux::thread::lock;
 use crate::ops::{ObserveRequest, ObserverHandle, Place};
 use crate::record::{Event, Mark, RoundResult};
-use crate::scenario::drill_spec::{Drill, Round, own_scope};
+use crate::scenario::drill_spec::{Drill, Round, scope_of_current_thread};
 use crate::scenario::request::StepRequest;
 use crate::scenario::state::{Failure, Runner};
 
@@ -34,6 +34,8 @@ pub(super) struct Shared {
     injecting: Mutex<()>,
     /// Set once no restart has made the client use the peer.
     are_restarts_futile: AtomicBool,
+    /// Set once a program that outlives the rounds has counted as part of the client.
+    has_followed: AtomicBool,
     has_failed_round: AtomicBool,
 }
 
@@ -43,7 +45,7 @@ struct Execution<'a> {
     round: &'a Round,
     shared: &'a Shared,
     client: Client<'a>,
-    sockets: Sockets,
+    netlink_sockets: Sockets,
     /// Points in time for the timeline, with their labels.
     marks: Vec<(Duration, &'static str)>,
 }
@@ -55,8 +57,15 @@ impl Round {
         let observer = self.observe(runner, shared)?;
         let client =
             Client::new(runner, drill, baseline.map_or(drill.judge, |baseline| Some(baseline.judge)), observer)?;
-        let mut execution =
-            Execution { runner, drill, round: self, shared, client, sockets: Sockets::default(), marks: Vec::new() };
+        let mut execution = Execution {
+            runner,
+            drill,
+            round: self,
+            shared,
+            client,
+            netlink_sockets: Sockets::default(),
+            marks: Vec::new(),
+        };
         execution.phase(if drill.command.is_some() { "starting the client" } else { "sending requests" });
         let result = match self.kind.zip(baseline) {
             Some((kind, baseline)) => execution.with_fault(kind, baseline.pace),
@@ -86,7 +95,7 @@ impl Round {
         };
         let own = (!self.drill.is_inside).then_some(Place::Namespace(Selector::Here));
         let (observer, notes) = context.executor.observe(ObserveRequest {
-            commands: own_scope(),
+            commands: scope_of_current_thread(),
             faults: planned.parts.into_iter().map(|part| part.fault).collect(),
             places: own.into_iter().chain(self.drill.places.clone()).collect(),
         })?;

@@ -1,5 +1,6 @@
 //! Waits until the client works, and until its work depends on the peer.
 
+use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use anyhow::Result;
 use super::Execution;
 use crate::scenario::drill::judge::Pace;
 
-/// A client that picks one of three servers at random misses the peer this often in 0.03% of the rounds.
+/// Maximum number of client starts per round. With three servers, all of them miss the peer in 0.03% of the rounds.
 const MAX_STARTS: usize = 20;
 /// Limits a chain of local programs, such as a reverse proxy, an application and a connection pooler.
 const MAX_HOPS: usize = 4;
@@ -19,41 +20,57 @@ impl Execution<'_> {
     /// Returns the time since which the client has worked, or `None` if it does not work. A client that still does not
     /// use the peer gets the fault anyway, and the verdict tells whether that tested anything.
     pub(super) fn warm_up(&mut self, pace: Pace) -> Result<Option<Duration>> {
-        let Some(mut since) = self.wait_for_peer_traffic(pace, Duration::ZERO)? else { return Ok(None) };
+        let mut since = self.wait_for_peer_traffic(pace, Duration::ZERO)?;
         // A scoped fault does not affect other programs.
-        for _ in (0..MAX_HOPS).filter(|_| self.drill.request.scope.is_none()) {
-            if self.client.log().sockets.has_met_peer() {
+        if self.drill.request.scope.is_none() {
+            since = self.follow_to_peer(pace, since)?;
+        }
+        if self.drill.command.is_some() && !self.shared.are_restarts_futile.load(Ordering::Relaxed) {
+            since = self.restart_until_peer_is_used(pace, since)?;
+        }
+        let Some(since) = since else { return Ok(None) };
+        // A write that is still unanswered after this wait needs no reply, like the end of a TLS handshake.
+        let deadline = since + pace.slowest_reply * 3 / 2;
+        self.wait(|log, now| now >= deadline || !log.sockets.has_unanswered_write_before(since))?;
+        Ok(Some(since))
+    }
+
+    /// Extends the client by local programs until one of them contacts the peer.
+    fn follow_to_peer(&mut self, pace: Pace, mut since: Option<Duration>) -> Result<Option<Duration>> {
+        for _ in 0..MAX_HOPS {
+            if since.is_none() || self.client.log().sockets.has_contacted_peer() {
                 break;
             }
             let names = self.client.follow()?;
             if names.is_empty() {
                 break;
             }
+            self.shared.has_followed.store(true, Ordering::Relaxed);
             self.phase(&format!("looking for the peer's traffic in {}", names.join(", ")));
-            let Some(later) = self.wait_for_peer_traffic(pace, self.client.now())? else { return Ok(None) };
-            since = later;
+            since = self.wait_for_peer_traffic(pace, self.client.now())?;
         }
-        if !self.client.log().sockets.has_met_peer() {
+        if !self.client.log().sockets.has_contacted_peer() {
             self.client.unfollow()?;
         }
-        for start in 2.. {
-            let [peers, others] = [true, false].map(|of_peers| self.client.log().sockets.contacts(of_peers, since));
-            let Some(other) = others.first().filter(|_| peers.is_empty()) else { break };
-            if self.shared.are_restarts_futile.fetch_or(start > MAX_STARTS, Ordering::Relaxed) || start > MAX_STARTS {
-                break;
-            }
-            self.phase(&format!(
-                "the client uses {} instead of the peer; attempt {start} of {MAX_STARTS}",
-                other.endpoint
-            ));
+        Ok(since)
+    }
+
+    fn restart_until_peer_is_used(&mut self, pace: Pace, mut since: Option<Duration>) -> Result<Option<Duration>> {
+        for start in 2..=MAX_STARTS {
+            let Some(other) = since.and_then(|since| self.server_instead_of_peer(since)) else { return Ok(since) };
+            self.phase(&format!("the client uses {other} instead of the peer; attempt {start} of {MAX_STARTS}"));
             self.client.end()?;
-            let Some(later) = self.wait_for_peer_traffic(pace, self.client.now())? else { return Ok(None) };
-            since = later;
+            since = self.wait_for_peer_traffic(pace, self.client.now())?;
         }
-        // A write that is still unanswered after this wait needs no reply, like the end of a TLS handshake.
-        let deadline = since + pace.slowest_reply * 3 / 2;
-        self.wait(|log, now| now >= deadline || !log.sockets.has_unanswered_write_before(since))?;
-        Ok(Some(since))
+        let is_futile = since.is_some_and(|since| self.server_instead_of_peer(since).is_some());
+        self.shared.are_restarts_futile.fetch_or(is_futile, Ordering::Relaxed);
+        Ok(since)
+    }
+
+    fn server_instead_of_peer(&self, since: Duration) -> Option<SocketAddr> {
+        let sockets = &self.client.log().sockets;
+        let other = sockets.other_contacts(since).pop_first()?;
+        sockets.peer_contacts(since).is_empty().then_some(other.endpoint)
     }
 
     /// Waits until the client works, and then for one operation if it has not used the peer yet.
@@ -62,7 +79,7 @@ impl Execution<'_> {
             return Ok(None);
         };
         let since = streak.first + STARTUP_MARGIN;
-        self.wait(|log, now| !log.sockets.contacts(true, since).is_empty() || now > since + pace.stall())?;
+        self.wait(|log, now| !log.sockets.peer_contacts(since).is_empty() || now > since + pace.stall())?;
         Ok(Some(since))
     }
 }

@@ -2,7 +2,7 @@
 
 use super::case::Tcp::{BareAck, Both, Close, Reply, Request, Write};
 use super::case::{Case, END, OTHER, PEER, Tcp, assert_fails, assert_is, ms};
-use crate::inject::Flow::{Received, Sent};
+use crate::inject::Flow::{Delivered, Received, Sent};
 use crate::record::EvidenceKind;
 use crate::record::RoundResult::{Failed, Passed, Untested};
 use crate::scenario::drill_spec::DrillKind::{self, DeadHost, Forgotten, HungProcess, PowerCycle};
@@ -83,6 +83,7 @@ fn a_request_without_a_reply_is_never_noticed() {
     let service = |end| Case::new(DeadHost).error(3000).ok(12_100..END).operation(2100, end);
     assert_eq!(service(Some(3000)).judge().result, Passed);
     assert_fails(&service(Some(12_100)).judge(), "an operation hung for at least 9.90 s");
+    assert_fails(&service(Some(3000)).operation(12_500, None).judge(), "did not fully recover: an operation hung");
     assert_fails(&service(None).without_limits().judge(), "did not fully recover: an operation hung");
 }
 
@@ -120,18 +121,42 @@ fn a_failover_needs_the_clients_own_traffic_with_the_peer() {
 }
 
 #[test]
+fn traffic_on_another_port_from_before_the_fault_counts_only_after_a_return_to_the_peer() {
+    let with_metrics = || Case::new(DeadHost).lines(2000..END).flow(Received, "10.0.0.2:9090", 0..END);
+    assert_is(&with_metrics().judge(), Untested, "no data from another server");
+    assert_fails(&with_metrics().error(3000).judge(), "received no data");
+    let replicas = with_metrics().flow(Received, PEER, 20_000..END).judge();
+    assert_eq!((replicas.result, replicas.failed_over, replicas.recovery_ms), (Passed, true, Some(0.0)));
+}
+
+#[test]
+fn a_silent_stream_is_stuck_beside_a_working_thread() {
+    let stream = |kind, last: &[_]| pool(kind, &[&[(100, Request), (1500, Reply), (1900, Reply)], last].concat());
+    let report = stream(Forgotten, &[]).without_limits().judge();
+    assert_fails(&report, "did not fully recover");
+    assert_eq!(report.idle_connections, 0);
+    assert_fails(&stream(DeadHost, &[(12_100, Reply)]).judge(), "was stuck for at least 10.00 s");
+    assert_eq!(stream(PowerCycle, &[(4000, Close)]).judge().result, Passed);
+    // A long reply is not a stream.
+    assert_eq!(pool(Forgotten, &[(1400, Request), (1500, Reply), (1900, Reply)]).judge().result, Passed);
+}
+
+#[test]
 fn a_recovery_needs_traffic() {
     let logging = || Case::new(DeadHost).error(3000).lines(3100..END);
     assert_fails(&logging().judge(), "reported successes, but received no data");
     assert_fails(&logging().flow(Sent, PEER, 3000..END).judge(), "received no data");
+    assert_fails(&logging().flow(Received, OTHER, END - 200..END).judge(), "received no data");
+    assert_eq!(logging().flow(Received, OTHER, 3100..END).judge().result, Passed);
     assert_fails(&logging().flow(Received, PEER, 18_010..END).judge(), "recovered after 6.00 s");
 }
 
 #[test]
 fn a_client_that_only_sends_recovers_by_sending() {
     let shipper = || Case::empty(DeadHost).lines(0..2000).flow(Sent, PEER, 0..3000).error(3000).lines(12_100..END);
-    assert_eq!(shipper().flow(Sent, PEER, 12_100..END).judge().result, Passed);
-    assert_eq!(shipper().judge().result, Failed);
+    assert_eq!(shipper().flow(Delivered, PEER, 12_100..END).judge().result, Passed);
+    // Its connections are refused.
+    assert_eq!(shipper().flow(Sent, PEER, 3000..END).flow(Sent, OTHER, 3000..END).judge().result, Failed);
 }
 
 #[test]
@@ -140,7 +165,8 @@ fn a_round_without_socket_evidence_says_so() {
         let unseen = || Case::empty(DeadHost).lines(0..2000).with(|case| case.blind_spot.clone_from(&blind_spot));
         let report = unseen().error(3000).lines(12_100..END).judge();
         assert_eq!((report.result, report.evidence), (Passed, Some(EvidenceKind::Output)));
-        assert_eq!(unseen().lines(2000..END).judge().result, Untested);
+        let reason = if blind_spot.is_some() { "cannot confirm the successes" } else { "matched no traffic" };
+        assert_is(&unseen().lines(2000..END).judge(), Untested, reason);
     }
     assert_eq!(Case::new(DeadHost).error(3000).ok(12_100..END).judge().evidence, Some(EvidenceKind::Sockets));
 }

@@ -1,0 +1,76 @@
+//! The reasons for which a round fails or is untested.
+
+use std::time::Duration;
+
+use super::measured::Measured;
+use super::stalls::Stall;
+use super::{Doubt, Evidence, FaultHistory};
+use crate::fault::time::text;
+use crate::inject::describe_contacts;
+
+impl Evidence<'_> {
+    /// The reasons why the round proves nothing.
+    pub(super) fn untested(&self, doubt: Option<Doubt>) -> Vec<String> {
+        let FaultHistory { outcome, missed_error, .. } = self.fault;
+        let ended = outcome.early_ends.iter().map(|reason| format!("the fault ended early: {reason}"));
+        let missed = missed_error.iter().map(|line| format!("a line on stdout looks like an error: {line}"));
+        let doubts = match doubt {
+            None => Vec::new(),
+            Some(Doubt::NoSource) if missed_error.is_some() => Vec::new(),
+            Some(Doubt::NoTraffic) => {
+                let observed = || {
+                    Some(self.sockets.other_contacts(self.fault.working_since))
+                        .filter(|_| self.sockets.blind_spot.is_none() && !self.sockets.has_contacted_peer())
+                };
+                let contacts = outcome.contacted.clone().or_else(observed).map(|contacts| describe_contacts(&contacts));
+                ["the fault matched no traffic of the client".into()].into_iter().chain(contacts).collect()
+            }
+            Some(Doubt::NoEvidence) => {
+                vec![format!("cannot confirm the successes: {}", self.missing_evidence().unwrap_or_default())]
+            }
+            Some(Doubt::PeerUnused) => vec!["the client did not use the peer before the fault".into()],
+            Some(Doubt::NoSource) => vec![
+                "the client reported successes under the fault, but received no data from another server; if it \
+                 is meant to work without one, e.g. from a cache, use --allow-offline"
+                    .into(),
+            ],
+        };
+        ended.chain(doubts).chain(missed).collect()
+    }
+
+    pub(super) fn late_notice(&self, measured: &Measured, stall: Option<&Stall>) -> Option<String> {
+        let limit = self.limits.notice?;
+        let late = |what, time: Duration| (time > limit).then(|| format!("{what} {:.2} s", time.as_secs_f64()));
+        let reported = match (measured.first_error, measured.closed) {
+            (_, Some(closed)) if closed <= limit => None,
+            (Some((after, _)), _) if after > limit || measured.has_error_during_fault => {
+                late("first error after", after)
+            }
+            (None, _) if measured.works_during_fault => late("reported no error, but was silent for", measured.silence),
+            (_, Some(closed)) => late("closed its connection after", closed),
+            (_, None) => Some("neither reported an error nor failed over".into()),
+        };
+        let parts: Vec<_> = reported.into_iter().chain(stall.map(Stall::to_string)).collect();
+        (!parts.is_empty()).then(|| format!("{} (--notice-within {limit:?})", parts.join(", and ")))
+    }
+
+    pub(super) fn late_recovery(&self, measured: &Measured, stall: Option<&Stall>) -> Option<String> {
+        let waited = text(self.fault.end.saturating_sub(self.fault.recovery_start()));
+        let reason = match (measured.recovery, self.limits.recover) {
+            (None, _) if measured.reported_recovery.is_some() => {
+                format!(
+                    "did not recover: it reported successes, but received no data in the {waited} that drill waited"
+                )
+            }
+            (None, _) => format!("did not recover in the {waited} that drill waited"),
+            (Some(took), Some(limit)) if took > limit => {
+                format!("recovered after {:.2} s (--recover-within {limit:?})", took.as_secs_f64())
+            }
+            (Some(_), Some(limit)) => {
+                return Some(format!("did not fully recover: {} (--recover-within {limit:?})", stall?));
+            }
+            (Some(_), None) => return Some(format!("did not fully recover: {}", stall?)),
+        };
+        Some(stall.map_or_else(|| reason.clone(), |stall| format!("{reason}, and {stall}")))
+    }
+}

@@ -24,6 +24,8 @@ pub(crate) struct RoundReport {
     pub(crate) longest_gap_ms: f64,
     /// From the heal, or from the injection of a fault that is never healed. `None` if the client did not recover.
     pub(crate) recovery_ms: Option<f64>,
+    /// Whether the client recovered, but an operation or a connection exceeded the recovery limit.
+    pub(crate) partial_recovery: bool,
     /// Whether the client or one of its operations waited for the end of the fault, or beyond the notice limit.
     pub(crate) hung: bool,
     pub(crate) stuck: Vec<StuckConnection>,

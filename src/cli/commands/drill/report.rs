@@ -111,11 +111,12 @@ fn row(round: &RoundReport) -> [String; 6] {
     let closed = round.closed_ms.filter(is_first_sign).filter(|_| is_tested && !round.failed_over && !round.offline);
     let stuck = round.stuck.first().map(|stuck| format!("(stuck on {})", stuck.remote));
     let message = stuck.or(closed.map(|_| "(closed its connection)".into())).or(round.first_error.clone());
+    let recovery = round.recovery_ms.map_or(if never_recovered { "never" } else { "-" }.into(), time);
     [
         if has_fault { round.kind } else { "no fault" }.into(),
         closed.or(round.first_error_ms).map_or(if has_fault { "none" } else { "-" }.into(), time),
         if never_recovered { format!(">= {gap}") } else { gap },
-        round.recovery_ms.map_or(if never_recovered { "never" } else { "-" }.into(), time),
+        if round.partial_recovery { "partial".into() } else { recovery },
         result(round),
         truncate(&message.unwrap_or_default(), MESSAGE_CHARS),
     ]

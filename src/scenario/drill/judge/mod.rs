@@ -11,15 +11,14 @@ mod tests;
 mod trace;
 mod traffic;
 
-use std::collections::HashSet;
 use std::time::Duration;
 
 pub(super) use self::activity::Activity;
 use self::measured::Measured;
-use self::stalls::{Stall, longer_than};
+use self::stalls::{Stall, describe, longer_than, stuck_connections};
 pub(super) use self::trace::{Observed, Streak, Trace};
 use crate::inject::{Outcome, Verdict};
-use crate::record::{EvidenceKind, RoundReport, RoundResult, StuckConnection};
+use crate::record::{EvidenceKind, RoundReport, RoundResult};
 use crate::scenario::drill_spec::{DrillKind, Limits};
 
 /// Allows for scheduling delays when gaps are compared.
@@ -168,8 +167,8 @@ impl<'a> Evidence<'a> {
             .filter(|_| !limits.allows_restart)
             .map(|_| "the client exited; use --allow-restart if a supervisor would restart it".into());
         let failures = [
-            self.late_notice(&measured, past_notice_limit.first()),
-            self.late_recovery(&measured, past_recovery_limit.first()),
+            self.late_notice(&measured, describe(&past_notice_limit)),
+            self.late_recovery(&measured, describe(&past_recovery_limit)),
             exit,
         ];
         let (result, reasons) = match failures.into_iter().flatten().collect::<Vec<_>>() {
@@ -182,6 +181,8 @@ impl<'a> Evidence<'a> {
         let source = self.source_during_fault().filter(|_| is_unaffected);
         let last_success_before = trace.successes().rfind(|at| *at < fault.injected).unwrap_or(fault.injected);
         let ((successes, errors), missing) = (trace.counts(), self.missing_evidence());
+        let mut stuck = stuck_connections(&[&past_recovery_limit[..], &hung_stalls].concat());
+        stuck.truncate(MAX_STUCK);
         RoundReport {
             kind: fault.kind.name(),
             result,
@@ -192,8 +193,9 @@ impl<'a> Evidence<'a> {
             closed_ms: measured.closed.map(ms),
             longest_gap_ms: ms(trace.longest_gap(last_success_before, fault.end)),
             recovery_ms: measured.recovery.map(ms),
+            partial_recovery: measured.recovery.is_some() && !past_recovery_limit.is_empty(),
             hung: is_tested && (measured.hangs() || !hung_stalls.is_empty()),
-            stuck: report_connections(past_recovery_limit.iter().chain(&hung_stalls)),
+            stuck: stuck,
             idle_connections: self.idle_lost_connections(),
             failed_over: source.is_some(),
             failover_to: source.map(|contact| contact.endpoint),
@@ -235,12 +237,6 @@ impl<'a> Evidence<'a> {
         let is_blind = self.sockets.blind_spot.is_some() && self.missing_evidence().is_some();
         Some(if is_blind { Doubt::NoEvidence } else { doubt })
     }
-}
-
-/// Keeps the first stall of each connection.
-fn report_connections<'a>(stalls: impl Iterator<Item = &'a Stall<'a>>) -> Vec<StuckConnection> {
-    let mut seen = HashSet::new();
-    stalls.filter_map(Stall::report).filter(|stuck| seen.insert((stuck.local, stuck.remote))).take(MAX_STUCK).collect()
 }
 
 fn ms(time: Duration) -> f64 {

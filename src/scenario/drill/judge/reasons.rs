@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use super::measured::Measured;
-use super::stalls::Stall;
 use super::{Doubt, Evidence, FaultHistory};
 use crate::fault::time::text;
 use crate::inject::describe_contacts;
@@ -38,7 +37,7 @@ impl Evidence<'_> {
         ended.chain(doubts).chain(missed).collect()
     }
 
-    pub(super) fn late_notice(&self, measured: &Measured, stall: Option<&Stall>) -> Option<String> {
+    pub(super) fn late_notice(&self, measured: &Measured, stall: Option<String>) -> Option<String> {
         let limit = self.limits.notice?;
         let late = |what, time: Duration| (time > limit).then(|| format!("{what} {:.2} s", time.as_secs_f64()));
         let reported = match (measured.first_error, measured.closed) {
@@ -50,11 +49,11 @@ impl Evidence<'_> {
             (_, Some(closed)) => late("closed its connection after", closed),
             (_, None) => Some("neither reported an error nor failed over".into()),
         };
-        let parts: Vec<_> = reported.into_iter().chain(stall.map(Stall::to_string)).collect();
+        let parts: Vec<_> = reported.into_iter().chain(stall).collect();
         (!parts.is_empty()).then(|| format!("{} (--notice-within {limit:?})", parts.join(", and ")))
     }
 
-    pub(super) fn late_recovery(&self, measured: &Measured, stall: Option<&Stall>) -> Option<String> {
+    pub(super) fn late_recovery(&self, measured: &Measured, stall: Option<String>) -> Option<String> {
         let waited = text(self.fault.end.saturating_sub(self.fault.recovery_start()));
         let reason = match (measured.recovery, self.limits.recover) {
             (None, _) if measured.reported_recovery.is_some() => {

@@ -1,6 +1,6 @@
 //! Finds the operations and connections that wait for the peer. Other threads of the client may succeed meanwhile.
 
-use std::fmt;
+use std::collections::HashSet;
 use std::time::Duration;
 
 use super::activity::{Connection, Span, TimedExchange, Wait};
@@ -24,7 +24,7 @@ impl Stall<'_> {
         self.until.saturating_sub(self.from)
     }
 
-    pub(super) fn report(&self) -> Option<StuckConnection> {
+    fn report(&self) -> Option<StuckConnection> {
         let last = &self.connection?.last;
         let (pid, process) = last.process.clone().unzip();
         Some(StuckConnection {
@@ -37,14 +37,22 @@ impl Stall<'_> {
     }
 }
 
-impl fmt::Display for Stall<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (seconds, at_least) = (self.length().as_secs_f64(), if self.is_open { "at least " } else { "" });
-        match self.report() {
-            Some(connection) => write!(f, "{connection} was stuck for {at_least}{seconds:.2} s"),
-            None => write!(f, "an operation hung for {at_least}{seconds:.2} s"),
-        }
-    }
+/// Describes the first of the stalls that [`longer_than`] has returned, and counts the other connections.
+pub(super) fn describe(stalls: &[Stall]) -> Option<String> {
+    let (first, connections) = (stalls.first()?, stuck_connections(stalls));
+    let time = format!("{}{:.2} s", if first.is_open { "at least " } else { "" }, first.length().as_secs_f64());
+    let Some((named, others)) = connections.split_first() else { return Some(format!("an operation hung for {time}")) };
+    let more = if others.is_empty() { String::new() } else { format!(", as did {} more", others.len()) };
+    Some(match first.connection {
+        Some(_) => format!("{named} stayed stuck for {time}{more}"),
+        None => format!("an operation hung for {time}, and {named} stayed stuck{more}"),
+    })
+}
+
+/// Keeps the first stall of each connection.
+pub(super) fn stuck_connections(stalls: &[Stall]) -> Vec<StuckConnection> {
+    let mut seen = HashSet::new();
+    stalls.iter().filter_map(Stall::report).filter(|stuck| seen.insert((stuck.local, stuck.remote))).collect()
 }
 
 impl<'a> Evidence<'a> {
@@ -141,7 +149,7 @@ fn clip<'a>(stalls: impl Iterator<Item = Stall<'a>>, start: Duration, end: Durat
 }
 
 /// Empty unless a stall exceeds `limit`. Then it also includes the open stalls of connections that nearly do, so that
-/// the report can name them. Connections come first, and the longest of them first.
+/// the report can name them. Those come last. Of the others, connections come first, longest first.
 pub(super) fn longer_than<'a>(stalls: &[Stall<'a>], limit: Option<Duration>) -> Vec<Stall<'a>> {
     let Some(limit) = limit.filter(|limit| stalls.iter().any(|stall| stall.length() > *limit)) else {
         return Vec::new();
@@ -149,6 +157,7 @@ pub(super) fn longer_than<'a>(stalls: &[Stall<'a>], limit: Option<Duration>) -> 
     // Sampling makes the stall of a connection shorter at both ends than that of the operation which waits on it.
     let margin = |stall: &Stall| if stall.connection.is_some() && stall.is_open { MARGIN * 2 } else { Duration::ZERO };
     let mut longer: Vec<_> = stalls.iter().copied().filter(|stall| stall.length() + margin(stall) > limit).collect();
-    longer.sort_by_key(|stall| (stall.connection.is_none(), std::cmp::Reverse(stall.length())));
+    longer
+        .sort_by_key(|stall| (stall.length() <= limit, stall.connection.is_none(), std::cmp::Reverse(stall.length())));
     longer
 }

@@ -22,12 +22,12 @@ fn a_stuck_connection_fails_the_round_although_other_threads_succeed() {
     for (kind, step) in [(DeadHost, Write), (HungProcess, Request)] {
         let steps = [(2100, step), (12_100, Reply)];
         let report = used_pool(kind, &steps).judge();
-        assert_fails(&report, "10.0.0.9:1 -> 10.0.0.1:7000 of app (pid 7) was stuck for at least 9.90 s");
+        assert_fails(&report, "10.0.0.9:1 -> 10.0.0.1:7000 of app (pid 7) stayed stuck for at least 9.90 s");
         assert_eq!((report.stuck.len(), report.stuck[0].waited_ms), (1, 9900.0));
         let report = used_pool(kind, &steps).without_limits().judge();
         assert_eq!((report.result, report.hung), (Passed, true));
         assert_eq!(used_pool(kind, &[(2100, step), (7000, Close)]).judge().result, Passed);
-        assert_fails(&used_pool(kind, &[(2100, step), (7300, Close)]).judge(), "was stuck for 5.19 s");
+        assert_fails(&used_pool(kind, &[(2100, step), (7300, Close)]).judge(), "stayed stuck for 5.19 s");
     }
 }
 
@@ -36,6 +36,19 @@ fn a_connection_that_stays_stuck_fails_the_round_without_any_limit() {
     for (kind, step) in [(Forgotten, Write), (Forgotten, Request), (PowerCycle, Request)] {
         assert_fails(&used_pool(kind, &[(1900, step)]).without_limits().judge(), "did not fully recover");
     }
+}
+
+#[test]
+fn a_reason_names_a_connection_and_a_time_above_the_limit() {
+    let stuck = |from| [(100, Request), (110, Reply), (from, Write)];
+    let report = pool(Forgotten, &stuck(2100)).connection(&stuck(2200)).without_limits().judge();
+    assert_fails(
+        &report,
+        "10.0.0.9:1 -> 10.0.0.1:7000 of app (pid 7) stayed stuck for at least 39.90 s, as did 1 more",
+    );
+    assert!(report.partial_recovery);
+    let report = pool(DeadHost, &[&stuck(7100)[..], &[(12_100, Reply)]].concat()).operation(6900, Some(12_100)).judge();
+    assert_fails(&report, "an operation hung for at least 5.10 s, and the connection 10.0.0.9:1");
 }
 
 #[test]
@@ -68,7 +81,7 @@ fn acks_order_a_request_and_a_reply_within_one_tick() {
 
 #[test]
 fn the_first_request_of_a_connection_can_be_stuck() {
-    assert_is(&pool(HungProcess, &[(1900, Request)]).judge(), Failed, "was stuck");
+    assert_is(&pool(HungProcess, &[(1900, Request)]).judge(), Failed, "stayed stuck");
 }
 
 #[test]
@@ -135,7 +148,7 @@ fn a_silent_stream_is_stuck_beside_a_working_thread() {
     let report = stream(Forgotten, &[]).without_limits().judge();
     assert_fails(&report, "did not fully recover");
     assert_eq!(report.idle_connections, 0);
-    assert_fails(&stream(DeadHost, &[(12_100, Reply)]).judge(), "was stuck for at least 10.00 s");
+    assert_fails(&stream(DeadHost, &[(12_100, Reply)]).judge(), "stayed stuck for at least 10.00 s");
     assert_eq!(stream(PowerCycle, &[(4000, Close)]).judge().result, Passed);
     // A long reply is not a stream.
     assert_eq!(pool(Forgotten, &[(1400, Request), (1500, Reply), (1900, Reply)]).judge().result, Passed);

@@ -7,37 +7,13 @@ packets. --fixed covers both with a deadline in the client, and a connect timeou
 """
 
 import argparse
-import os
-import socket
 import sys
-import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import nullcontext
 
 import psycopg
 
-
-@contextmanager
-def deadline(fileno: int, seconds: float) -> Iterator[None]:
-    """Shuts the socket down if the block takes too long. Cancelling the query would need a working server."""
-    expired = threading.Event()
-    with socket.socket(fileno=os.dup(fileno)) as duplicate:
-
-        def expire() -> None:
-            expired.set()
-            with suppress(OSError):
-                duplicate.shutdown(socket.SHUT_RDWR)
-
-        timer = threading.Timer(seconds, expire)
-        timer.start()
-        try:
-            yield
-        finally:
-            timer.cancel()
-            timer.join()
-            if expired.is_set():
-                raise TimeoutError(f"no response within {seconds} s")
+from deadline import deadline
 
 
 def query_until_error(conninfo: str, fixed: bool) -> None:

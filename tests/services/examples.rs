@@ -5,19 +5,59 @@ use testkit::own_machine::run_cluster;
 #[track_caller]
 fn run(script: &str) {
     let examples = shlex::try_quote(concat!(env!("CARGO_MANIFEST_DIR"), "/examples")).unwrap();
-    run_cluster(&[include_str!("rig/examples.sh"), &format!("cp -R {examples}/. .\n"), script].concat());
+    let rig = concat!(include_str!("rig/real_failures.sh"), include_str!("rig/examples.sh"));
+    run_cluster(&[rig, &format!("cp -R {examples}/. .\n"), script].concat());
 }
 
 /// psycopg/psycopg2#1017
 #[test]
 fn psycopg_hangs_despite_a_statement_timeout_until_it_has_a_deadline() {
     run(r#"
-server_port=5432
-start_server() { start_postgres "$1"; }
-is_ready() { pg_isready -h "10.0.0.$1" -U postgres; }
+use_postgres
 client() { echo "./psycopg_client.py postgresql://postgres@10.0.0.$1"; }
 start_server 1; start_server 2
 compare 1 2 "${without_timeout[@]}"
+"#);
+}
+
+#[test]
+fn a_pool_hides_hung_threads_until_each_query_has_a_deadline() {
+    run(r#"
+use_postgres
+client() { echo "./pooled_client.py postgresql://postgres@10.0.0.$1"; }
+start_server 1; start_server 2
+compare 1 2 "${without_timeout[@]}"
+# The output alone looks healthy: no error and no long gap. Only the sockets show the hang.
+jq -e '.rounds[] | select(.kind == "forgotten") | .errors == 0 and .longest_gap_ms < 2000 and (.stuck | length) >= 5' \
+  drill-default.json
+"#);
+}
+
+#[test]
+fn a_web_service_leaves_requests_unanswered_until_it_has_timeouts() {
+    run(r#"
+use_postgres
+request_url=http://localhost:8000/orders
+client() { echo "./web_service.py postgresql://postgres@10.0.0.$1"; }
+start_server 1; start_server 2
+compare 1 2 "${without_timeout[@]}"
+jq -e '.rounds[1:] | all(.first_error | test("503"))' drill-fixed.json
+"#);
+}
+
+/// curl reports an error in time, but the service behind it still waits for the database.
+#[test]
+fn the_timeout_of_curl_does_not_hide_a_hung_web_service() {
+    run(r#"
+use_postgres
+start_server 1
+eventually is_ready 1
+spawn 4 service ./web_service.py postgresql://postgres@10.0.0.1
+eventually ip netns exec n4 curl -f -m 2 http://localhost:8000/orders
+drill curl 1 4 -- curl -f -m 2 http://localhost:8000/orders
+has_outcomes drill-curl "${without_timeout[@]}" || { cat drill-curl.{log,json}; exit 1; }
+[ "$(cat exit-curl)" = 3 ]
+jq -e '.rounds[1:] | all(.followed | length == 1)' drill-curl.json
 "#);
 }
 

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 /// Times are in milliseconds. Those about a fault are `None` in the round without one.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent fields of the JSON output")]
 pub(crate) struct RoundReport {
     /// A name from `--kinds`, or `no-fault`.
     pub(crate) kind: &'static str,

@@ -59,6 +59,13 @@ fn a_command_needs_a_timeout_both_for_connecting_and_for_its_query() {
 }
 
 #[test]
+fn a_reconnect_without_a_timeout_fails_after_the_first_error() {
+    run(r#"drill 3 --down 3s --notice-within 2s --kinds hung-process,dead-host --jobs 2 -- \
+            stand-in reconnects_without_timeout 10.0.0.1
+        each_fault '.result == "failed" and .first_error == "timed out" and (.hint | test("connect timeout"))'"#);
+}
+
+#[test]
 fn a_command_that_tries_its_servers_in_order_fails_over() {
     run(r#"drill 0 --down 2s --kinds dead-process,dead-host -- stand-in first_server 10.0.0.1,10.0.0.2
         each_fault '.failed_over and .failover_to == "10.0.0.2:7000"'"#);

@@ -124,6 +124,21 @@ def no_connect_timeout(hosts, timeout):
         query(connection, b"s")
 
 
+def reconnects_without_timeout(hosts, _timeout):
+    """node-postgres with only a query timeout."""
+    while True:
+        try:
+            with socket.create_connection((hosts[0], PORT)) as connection:
+                query(connection)
+                connection.settimeout(SHORT)
+                while True:
+                    query(connection)
+                    print_line("ok")
+                    time.sleep(0.05)
+        except OSError as error:
+            print_line(error, sys.stderr)
+
+
 def first_server(hosts, _timeout):
     """psql with several hosts: one query on the first server that answers."""
     for host in hosts:

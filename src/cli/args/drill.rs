@@ -74,7 +74,7 @@ pub(crate) struct DrillArgs {
     /// Limit for the time to the first error.
     ///
     /// A long-running client may close its connections instead of reporting an error. A client that fails over passes
-    /// if it is never silent for longer than this. No run, request or connection from before the fault may wait longer.
+    /// if it is never silent for longer than this. No run, request or connection may stay stuck for longer.
     ///
     /// The limit must not exceed --down. Without it, a round that hangs until the heal shows HUNG, but passes.
     #[arg(long, value_name = "DURATION", value_parser = duration)]

@@ -247,7 +247,7 @@ impl Namespace {
         for (inode, before) in previous {
             // The kernel no longer lists a connection that was reset or has timed out, even if its socket is open.
             if owners.contains_key(&inode) {
-                self.connections.insert(inode, TcpActivity { is_established: false, ..before });
+                self.connections.insert(inode, TcpActivity { is_connecting: false, is_established: false, ..before });
             } else {
                 closed.insert(contact(&before));
             }

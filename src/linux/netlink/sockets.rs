@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, InetResponseHeader, SocketId, StateFlags};
 use netlink_packet_sock_diag::{
     AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP, SockDiagMessage, TCP_CLOSE_WAIT, TCP_ESTABLISHED, TCP_FIN_WAIT1,
-    TCP_FIN_WAIT2, TCP_SYN_RECV,
+    TCP_FIN_WAIT2, TCP_SYN_RECV, TCP_SYN_SENT,
 };
 use nix::sys::socket::SockProtocol;
 use rtnetlink::packet_core::{NLM_F_DUMP, Parseable};
@@ -207,6 +207,8 @@ pub struct TcpActivity {
     pub remote: SocketAddr,
     /// The inode, as in `/proc/PID/fd`.
     pub inode: u32,
+    /// Whether it waits for the reply to its SYN.
+    pub is_connecting: bool,
     /// False while it connects, and after either end has closed it.
     pub is_established: bool,
     /// Bytes that the process has written.
@@ -241,6 +243,7 @@ pub fn activity(ns: &NetNs) -> Result<Vec<TcpActivity>> {
             local: local_address(socket),
             remote: remote_address(socket),
             inode: header.inode,
+            is_connecting: header.state == TCP_SYN_SENT,
             is_established: header.state == TCP_ESTABLISHED,
             written: bytes(BYTES_SENT)?.saturating_sub(bytes(BYTES_RETRANSMITTED)?) + not_sent,
             // The kernel counts a SYN or a FIN as one byte.

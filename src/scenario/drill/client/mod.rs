@@ -40,6 +40,8 @@ pub(super) struct Client<'a> {
     start: Instant,
     next_start: Instant,
     next_sample: Instant,
+    /// Whether to sample as often as possible, to measure the short connections of a command.
+    pub(super) samples_densely: bool,
     /// The last line of the process that ended last.
     last_line: Option<String>,
 }
@@ -68,6 +70,7 @@ impl<'a> Client<'a> {
             start,
             next_start: start,
             next_sample: start,
+            samples_densely: false,
             last_line: None,
         })
     }
@@ -123,8 +126,9 @@ impl<'a> Client<'a> {
     pub(super) fn sample(&mut self) -> Result<Duration> {
         let start = Instant::now();
         let sample = self.launcher.observer.sample()?;
+        let shortest = if self.samples_densely { Duration::ZERO } else { SAMPLE_INTERVAL };
         self.next_sample =
-            Instant::now() + (start.elapsed() * SAMPLE_PAUSE_FACTOR).clamp(SAMPLE_INTERVAL, MAX_SAMPLE_INTERVAL);
+            Instant::now() + (start.elapsed() * SAMPLE_PAUSE_FACTOR).clamp(shortest, MAX_SAMPLE_INTERVAL);
         let now = self.now();
         self.log().sockets.add(now, sample);
         Ok(now)

@@ -13,7 +13,7 @@ const MAX_ACK_DELAY: Duration = Duration::from_millis(200);
 #[derive(Debug, Clone, Default)]
 pub(in crate::scenario::drill) struct Activity {
     exchanges: Vec<TimedExchange>,
-    /// Every connection with the peer that a sample has shown as established.
+    /// Every connection with the peer that a sample has shown as connecting or established.
     pub(super) connections: Vec<Connection>,
     /// The positions in `connections` of those that the client has not closed, by inode.
     open: HashMap<u32, usize>,
@@ -38,6 +38,8 @@ pub(super) struct Connection {
     pub(super) last: PeerConnection,
     pub(super) first_seen: Duration,
     pub(super) last_seen: Duration,
+    /// The last sample in which it was connecting or established, and had never received data.
+    pub(super) last_without_data: Option<Duration>,
     /// The last sample in which neither end had closed or reset it.
     pub(super) last_established: Duration,
     /// The first sample after the client closed it.
@@ -79,7 +81,7 @@ impl Activity {
             let inode = seen.tcp.inode;
             let position = match previous.remove(&inode) {
                 Some(position) => position,
-                None if seen.tcp.is_established => {
+                None if seen.tcp.is_connecting || seen.tcp.is_established => {
                     self.connections.push(Connection::new(at, &seen));
                     self.connections.len() - 1
                 }
@@ -162,7 +164,17 @@ impl Connection {
         let tcp = TcpActivity { written: 0, acknowledged: 0, received: 0, bare_acks: 0, ..seen.tcp };
         let last = PeerConnection { tcp, ..seen.clone() };
         let (receipts, writes, waits) = Default::default();
-        Self { last, first_seen: at, last_seen: at, last_established: at, closed: None, receipts, writes, waits }
+        Self {
+            last,
+            first_seen: at,
+            last_seen: at,
+            last_without_data: None,
+            last_established: at,
+            closed: None,
+            receipts,
+            writes,
+            waits,
+        }
     }
 
     fn lifetime(&self) -> Duration {
@@ -194,6 +206,9 @@ impl Connection {
         }
         self.receipts.extend(has_received.then_some(at));
         self.writes.extend(has_written.then_some(at));
+        if (now.is_connecting || now.is_established) && now.received == 0 {
+            self.last_without_data = Some(at);
+        }
         if now.is_established {
             self.last_established = at;
         }

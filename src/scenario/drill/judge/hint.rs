@@ -1,12 +1,13 @@
 //! Advice for the user on a round.
 
 use super::measured::Measured;
+use super::stalls::Stall;
 use super::{Doubt, Evidence, MARGIN};
 use crate::scenario::drill_spec::DrillKind;
 
 impl Evidence<'_> {
-    /// `is_stuck` is set if an operation or a connection has stalled for too long.
-    pub(super) fn hint(&self, measured: &Measured, is_stuck: bool) -> Option<&'static str> {
+    /// `stall` is an operation or a connection that has stalled for too long.
+    pub(super) fn hint(&self, measured: &Measured, stall: Option<&Stall>) -> Option<&'static str> {
         let (kind, hangs) = (self.fault.kind, measured.hangs());
         let is_late = self.late_notice(measured, None).is_some();
         let recovers_late = self.late_recovery(measured, None).is_some();
@@ -23,7 +24,10 @@ impl Evidence<'_> {
                 "set a request timeout, or TCP_USER_TIMEOUT, keepalive and a connect timeout"
             }
             DrillKind::DeadProcess if hangs => "the client may be ignoring the closed connection",
-            _ if is_stuck && !hangs && !is_late && measured.recovery.is_some() => {
+            _ if stall.is_some_and(|stall| stall.is_of_connection_opened_after(self.fault.injected)) => {
+                "set a connect timeout that also covers the handshake"
+            }
+            _ if stall.is_some() && !hangs && !is_late && measured.recovery.is_some() => {
                 "set a timeout on every operation, including pooled ones, and close the connection when it expires"
             }
             _ if recovers_late && drops_packets => {
@@ -31,6 +35,10 @@ impl Evidence<'_> {
             }
             _ if recovers_late => "reconnect after an error, and limit the backoff between attempts",
             _ if is_late => "shorten the client's timeouts, including its retries",
+            DrillKind::HungProcess | DrillKind::DeadHost if self.has_tested_only_connecting() => {
+                "the fault interrupted no open connection, so a connect timeout may be enough to pass; use a slower \
+                 operation, such as a query that sleeps"
+            }
             _ => return None,
         })
     }

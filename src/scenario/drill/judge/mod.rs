@@ -124,13 +124,14 @@ pub(super) fn skipped(kind: DrillKind) -> RoundReport {
 }
 
 impl<'a> Evidence<'a> {
-    /// Whether to extend the fault, because a stall is still within the notice limit. This applies to connections, to
-    /// the operations from the first half of the fault, and to the first operation under it.
+    /// Whether to extend the fault, because a stall is still within the notice limit. This applies to the connections
+    /// from before the fault, to all stalls from its first half, and to the first operation under it.
     pub(super) fn is_notice_undecided(&self) -> bool {
         let (fault, stalls) = (self.fault, self.stalls_during_fault());
         let first_operation = self.trace.operations().iter().map(|one| one.start).find(|start| *start > fault.active);
         let early = ((fault.active + fault.planned_end) / 2).max(first_operation.unwrap_or_default());
-        let latest_start = |stall: &Stall| if stall.connection.is_some() { fault.planned_end } else { early };
+        let is_old = |stall: &Stall| stall.connection.is_some_and(|connection| connection.first_seen <= fault.injected);
+        let latest_start = |stall: &Stall| if is_old(stall) { fault.planned_end } else { early };
         self.limits.notice.is_some()
             && longer_than(&stalls, self.limits.notice).is_empty()
             && stalls.iter().any(|stall| stall.is_open && stall.from <= latest_start(stall))
@@ -160,7 +161,6 @@ impl<'a> Evidence<'a> {
         // A stuck connection shows that the fault has affected the client.
         let doubt = self.doubt(&measured).filter(|_| past_notice_limit.is_empty() && past_recovery_limit.is_empty());
         let doubt = if fault.outcome.verdict() == Verdict::Untested { Some(Doubt::NoTraffic) } else { doubt };
-        let untested = self.untested(doubt);
 
         let exited = trace.since(fault.requested).iter().find(|sample| matches!(sample.observed, Observed::Exit(_)));
         let exit = exited
@@ -171,6 +171,9 @@ impl<'a> Evidence<'a> {
             self.late_recovery(&measured, describe(&past_recovery_limit)),
             exit,
         ];
+        // The final lines of a client that has exited often look like errors.
+        let untested =
+            self.untested(doubt, fault.missed_error.as_ref().filter(|_| exited.is_none() || limits.allows_restart));
         let (result, reasons) = match failures.into_iter().flatten().collect::<Vec<_>>() {
             _ if !untested.is_empty() => (RoundResult::Untested, untested),
             failures if failures.is_empty() => (RoundResult::Passed, failures),
@@ -187,7 +190,11 @@ impl<'a> Evidence<'a> {
             kind: fault.kind.name(),
             result,
             reasons,
-            hint: if is_tested { self.hint(&measured, is_stuck) } else { self.untested_hint(doubt) },
+            hint: if is_tested {
+                self.hint(&measured, hung_stalls.first().or(past_recovery_limit.first()))
+            } else {
+                self.untested_hint(doubt)
+            },
             first_error_ms: measured.first_error.map(|(after, _)| ms(after)),
             first_error: measured.first_error.map(|(_, message)| message.to_owned()),
             closed_ms: measured.closed.map(ms),
@@ -195,7 +202,7 @@ impl<'a> Evidence<'a> {
             recovery_ms: measured.recovery.map(ms),
             partial_recovery: measured.recovery.is_some() && !past_recovery_limit.is_empty(),
             hung: is_tested && (measured.hangs() || !hung_stalls.is_empty()),
-            stuck: stuck,
+            stuck,
             idle_connections: self.idle_lost_connections(),
             failed_over: source.is_some(),
             failover_to: source.map(|contact| contact.endpoint),

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use super::measured::Measured;
-use super::{Doubt, Evidence, FaultHistory};
+use super::{Doubt, Evidence};
 use crate::fault::time::text;
 use crate::inject::describe_contacts;
 
 impl Evidence<'_> {
     /// The reasons why the round proves nothing.
-    pub(super) fn untested(&self, doubt: Option<Doubt>) -> Vec<String> {
-        let FaultHistory { outcome, missed_error, .. } = self.fault;
+    pub(super) fn untested(&self, doubt: Option<Doubt>, missed_error: Option<&String>) -> Vec<String> {
+        let outcome = &self.fault.outcome;
         let ended = outcome.early_ends.iter().map(|reason| format!("the fault ended early: {reason}"));
         let missed = missed_error.iter().map(|line| format!("a line on stdout looks like an error: {line}"));
         let doubts = match doubt {

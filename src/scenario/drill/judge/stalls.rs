@@ -20,6 +20,10 @@ pub(super) struct Stall<'a> {
 }
 
 impl Stall<'_> {
+    pub(super) fn is_of_connection_opened_after(&self, time: Duration) -> bool {
+        self.connection.is_some_and(|connection| connection.first_seen > time)
+    }
+
     pub(super) fn length(&self) -> Duration {
         self.until.saturating_sub(self.from)
     }
@@ -65,7 +69,21 @@ impl<'a> Evidence<'a> {
         };
         let (fault, end) = (self.fault, self.fault.ended());
         let stalls = self.connection_stalls(fault.injected, of_wait).chain(self.operation_stalls(end));
-        clip(stalls, fault.injected, end)
+        clip(stalls.chain(self.reconnect_stalls()), fault.injected, end)
+    }
+
+    /// The connections opened under the fault, for as long as a client that has reported an error has been silent. If
+    /// it keeps reporting, or has never reported an error, the connection may not block any operation.
+    fn reconnect_stalls(&self) -> impl Iterator<Item = Stall<'a>> {
+        let (injected, end, last_sample) = (self.fault.injected, self.fault.ended(), self.sockets.last_sample);
+        let (events, has_error) = (self.trace.since(injected), self.trace.first_error(injected).is_some());
+        let new = self.sockets.connections.iter().filter(move |one| has_error && one.first_seen > injected);
+        new.filter_map(move |connection| {
+            let until = connection.last_without_data?;
+            let last_event = events.iter().rfind(|event| event.at < until.min(end))?;
+            let from = connection.first_seen.max(last_event.at);
+            Some(Stall { connection: Some(connection), from, until, is_open: until == last_sample })
+        })
     }
 
     /// The stalls that the fault has left behind, from the heal on. For a fault that is never healed, they count from

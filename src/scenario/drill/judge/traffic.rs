@@ -82,6 +82,14 @@ impl Evidence<'_> {
         first.map(|timed| timed.after.max(start))
     }
 
+    /// Whether the client connects for each operation, and had no connection when the fault began.
+    pub(super) fn has_tested_only_connecting(&self) -> bool {
+        let was_open = |one: &Connection| one.first_seen <= self.fault.injected && one.last_seen >= self.fault.active;
+        !self.trace.operations().is_empty()
+            && self.sockets.has_contacted_peer()
+            && !self.sockets.connections.iter().any(was_open)
+    }
+
     /// The lasting connections from which the client read just before the fault.
     fn connections_in_use(&self) -> impl Iterator<Item = &Connection> {
         let (from, to) = (self.fault.working_since, self.fault.injected);

@@ -17,6 +17,9 @@ use crate::scenario::request::{FaultStep, StepRequest};
 /// The least time that a client gets to have a request acknowledged before a power cycle. It may have to retransmit.
 const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A shorter connection would probably end before the fault is committed.
+const SHORTEST_INTERRUPTIBLE: Duration = Duration::from_millis(30);
+
 /// The times of an injection, as in [`FaultHistory`].
 struct Injection {
     requested: Duration,
@@ -30,6 +33,8 @@ fn evidence<'a>(log: &'a Log, fault: &'a FaultHistory, pace: Pace, limits: Limit
 
 impl Execution<'_> {
     pub(super) fn with_fault(&mut self, kind: DrillKind, pace: Pace) -> Result<RoundReport> {
+        let is_command = self.client.log().judge == Some(Judge::ExitCode);
+        self.client.samples_densely = is_command;
         let Some(working_since) = self.warm_up(pace)? else { return self.report_not_working(kind) };
         // A command or a service has a connection that could be forgotten only if it was seen to keep one.
         let is_optional = kind == DrillKind::Forgotten
@@ -39,7 +44,8 @@ impl Execution<'_> {
             let sockets = &self.client.log().sockets;
             sockets.oldest_connection_age().max(sockets.longest_closed_lifetime())
         };
-        if is_optional && longest_connection.is_zero() && self.client.log().sockets.has_contacted_peer() {
+        if is_optional && longest_connection < SHORTEST_INTERRUPTIBLE && self.client.log().sockets.has_contacted_peer()
+        {
             return Ok(judge::skipped(kind));
         }
         // Words that look like errors mean nothing if the client also prints them while it works.
@@ -166,6 +172,7 @@ impl Execution<'_> {
         let requested = self.client.sample()?;
         let committed = runner.faults.commit(&runner.step, title, prepared)?;
         drop(injecting);
+        self.client.samples_densely = false;
         let injected = (committed - self.client.log().start).max(requested);
         Ok(Injection { requested, injected, active: self.client.sample()? })
     }
@@ -174,12 +181,12 @@ impl Execution<'_> {
     /// has lasted about half as long as the earlier ones.
     fn wait_for_middle_of_run(&mut self, pace: Pace) -> Result<()> {
         let (life, start) = (self.client.log().sockets.longest_closed_lifetime(), self.client.now());
-        if life.is_zero() || self.client.log().judge != Some(Judge::ExitCode) {
+        if life < SHORTEST_INTERRUPTIBLE || self.client.log().judge != Some(Judge::ExitCode) {
             return Ok(());
         }
         self.wait(|log, now| {
             let is_current = log.sockets.last_sample > start;
-            (is_current && (life / 2..=life * 3 / 4).contains(&log.sockets.oldest_connection_age()))
+            (is_current && (life / 3..=life * 2 / 3).contains(&log.sockets.oldest_connection_age()))
                 || now > start + pace.stall()
         })
     }

@@ -23,6 +23,8 @@ pub(super) fn ms(ms: u64) -> Duration {
 /// What happens on a lasting connection with the peer.
 #[derive(Clone, Copy)]
 pub(super) enum Tcp {
+    /// The connection does not exist before this, and has no reply to its SYN until the next step.
+    Connect,
     /// The client writes, and the peer does not acknowledge it.
     Write,
     /// The client writes, and the peer acknowledges it.
@@ -100,7 +102,7 @@ impl Case {
         self
     }
 
-    /// A connection that is open from the start. The first one has the local port 1.
+    /// The first connection has the local port 1.
     pub(super) fn connection(mut self, steps: &[(u64, Tcp)]) -> Self {
         self.connections.push(steps.into());
         self
@@ -155,6 +157,7 @@ fn state(port: u16, steps: &[(u64, Tcp)], now: u64) -> Option<PeerConnection> {
         local: SocketAddr::from(([10, 0, 0, 9], port)),
         remote: PEER.parse().unwrap(),
         inode: port.into(),
+        is_connecting: false,
         is_established: true,
         written: 0,
         acknowledged: 0,
@@ -162,9 +165,15 @@ fn state(port: u16, steps: &[(u64, Tcp)], now: u64) -> Option<PeerConnection> {
         bare_acks: 2,
         has_sent_last: None,
     };
+    if matches!(steps.first(), Some((at, Tcp::Connect)) if *at > now) {
+        return None;
+    }
     for (_, step) in steps.iter().filter(|(at, _)| *at <= now) {
+        tcp.is_connecting = matches!(step, Tcp::Connect);
+        tcp.is_established = !tcp.is_connecting;
         let (written, received) = (tcp.written + 1, tcp.received + 1);
         tcp = match step {
+            Tcp::Connect => tcp,
             Tcp::Write => TcpActivity { written, has_sent_last: Some(true), ..tcp },
             Tcp::Request => TcpActivity { written, acknowledged: written, has_sent_last: Some(true), ..tcp },
             Tcp::Reply => TcpActivity { received, acknowledged: tcp.written, has_sent_last: Some(false), ..tcp },

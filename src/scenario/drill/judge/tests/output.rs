@@ -103,6 +103,7 @@ fn an_exit_fails_the_round_unless_restarts_are_allowed() {
     let exit = |case: &mut Case| case.events.push((2100, Observed::Exit("exited with code 1".into())));
     let case = || Case::new(DeadProcess).with(exit).ok(12_200..END);
     assert_fails(&case().judge(), "the client exited");
+    assert_fails(&case().with(|case| case.fault.missed_error = Some("0 failed".into())).judge(), "the client exited");
     let report = case().with(|case| case.limits.allows_restart = true).judge();
     assert_eq!((report.result, report.first_error_ms), (Passed, Some(100.0)));
     assert_eq!(report.exited.as_deref(), Some("exited with code 1"));

@@ -1,6 +1,6 @@
 //! Clients whose sockets show more than their output.
 
-use super::case::Tcp::{BareAck, Both, Close, Reply, Request, Write};
+use super::case::Tcp::{BareAck, Both, Close, Connect, Reply, Request, Write};
 use super::case::{Case, END, OTHER, PEER, Tcp, assert_fails, assert_is, ms};
 use crate::inject::Flow::{Delivered, Received, Sent};
 use crate::record::EvidenceKind;
@@ -49,6 +49,25 @@ fn a_reason_names_a_connection_and_a_time_above_the_limit() {
     assert!(report.partial_recovery);
     let report = pool(DeadHost, &[&stuck(7100)[..], &[(12_100, Reply)]].concat()).operation(6900, Some(12_100)).judge();
     assert_fails(&report, "an operation hung for at least 5.10 s, and the connection 10.0.0.9:1");
+}
+
+#[test]
+fn a_reconnect_is_stuck_only_if_the_client_falls_silent() {
+    for steps in [&[(3100, Connect), (12_050, Reply)][..], &[(3100, Connect), (3110, Request), (12_050, Reply)]] {
+        let report = pool(DeadHost, steps).judge();
+        assert_fails(&report, "stayed stuck for at least 8.90 s");
+        assert!(report.hint.unwrap().contains("connect timeout"), "{report:#?}");
+        assert_eq!(pool(DeadHost, steps).error(6000).error(9000).judge().result, Passed);
+        assert_eq!(pool(DeadHost, steps).ok(3100..12_100).judge().result, Passed);
+    }
+    assert_eq!(pool(DeadHost, &[(3100, Connect), (5000, Close)]).judge().result, Passed);
+}
+
+#[test]
+fn a_command_whose_connections_are_too_short_to_interrupt_gets_a_hint() {
+    let command = || Case::new(DeadHost).error(3000).ok(12_100..END).operation(2100, Some(3000));
+    assert!(command().judge().hint.unwrap().contains("interrupted no open connection"));
+    assert_eq!(command().connection(&[(1900, Request), (3000, Close)]).judge().hint, None);
 }
 
 #[test]

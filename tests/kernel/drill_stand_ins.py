@@ -172,8 +172,9 @@ def subscriber(hosts, timeout):
 
 
 def worker_and_subscriber(hosts, timeout):
-    in_background(work, hosts[0], SHORT)
-    subscriber(hosts, timeout)
+    in_background(subscriber, hosts, timeout)
+    time.sleep(0.2)
+    work(hosts[0], SHORT)
 
 
 def shipper(hosts, _timeout):

@@ -17,7 +17,7 @@ pub(in crate::scenario::drill) struct Activity {
     pub(super) connections: Vec<Connection>,
     /// The positions in `connections` of those that the client has not closed, by inode.
     open: HashMap<u32, usize>,
-    pub(in crate::scenario::drill) last_sample: Duration,
+    sample_times: Vec<Duration>,
     /// See [`Sample::blind_spot`].
     pub(super) blind_spot: Option<String>,
     /// The other programs that count as part of the client.
@@ -69,7 +69,8 @@ pub(super) struct Span {
 impl Activity {
     /// Times must increase.
     pub(in crate::scenario::drill) fn add(&mut self, at: Duration, sample: Sample) {
-        let after = std::mem::replace(&mut self.last_sample, at);
+        let after = self.last_sample();
+        self.sample_times.push(at);
         self.exchanges.extend(sample.exchanges.into_iter().map(|exchange| TimedExchange {
             after,
             before: at,
@@ -93,6 +94,14 @@ impl Activity {
         for position in previous.into_values() {
             self.connections[position].closed = Some(at);
         }
+    }
+
+    pub(in crate::scenario::drill) fn last_sample(&self) -> Duration {
+        self.sample_times.last().copied().unwrap_or_default()
+    }
+
+    pub(in crate::scenario::drill) fn samples_since(&self, time: Duration) -> &[Duration] {
+        &self.sample_times[self.sample_times.partition_point(|at| *at < time)..]
     }
 
     pub(super) fn exchanges(&self, flow: Flow) -> impl DoubleEndedIterator<Item = &TimedExchange> {
@@ -143,17 +152,17 @@ impl Activity {
         self.connections.iter().filter_map(of).max().unwrap_or_default()
     }
 
-    /// Whether a write from before `time` still has no reply.
-    pub(in crate::scenario::drill) fn has_unanswered_write_before(&self, time: Duration) -> bool {
-        self.open_connections().filter_map(Connection::current_wait).any(|wait| wait.from < time)
+    /// Whether a write that a sample had shown by `time` still has no reply.
+    pub(in crate::scenario::drill) fn has_unanswered_write_by(&self, time: Duration) -> bool {
+        self.open_connections().filter_map(Connection::current_wait).any(|wait| wait.from <= time)
     }
 
     /// Whether there is a connection that the client has written to or read from after `since`, and each of those waits
     /// for the reply to a request that the peer has acknowledged.
     pub(in crate::scenario::drill) fn are_requests_acknowledged(&self, since: Duration) -> bool {
-        let wait = |connection: &Connection| connection.current_wait().filter(|wait| wait.from >= since);
+        let wait = |connection: &Connection| connection.current_wait().filter(|wait| wait.from > since);
         let is_used =
-            |connection: &&Connection| wait(connection).is_some() || connection.receipts.last() >= Some(&since);
+            |connection: &&Connection| wait(connection).is_some() || connection.receipts.last() > Some(&since);
         let mut used = self.open_connections().filter(is_used).peekable();
         used.peek().is_some() && used.all(|one| wait(one).is_some() && !one.last.tcp.is_unacknowledged())
     }

@@ -53,7 +53,7 @@ impl Pace {
 #[derive(Debug, Clone)]
 pub(super) struct FaultHistory {
     pub(super) kind: DrillKind,
-    /// From here to the injection, the client's traffic is that of its normal work.
+    /// The time of a sample. From here to the injection, the client's traffic is that of its normal work.
     pub(super) working_since: Duration,
     /// An error after this time may be due to the fault.
     pub(super) requested: Duration,

@@ -75,7 +75,7 @@ impl<'a> Evidence<'a> {
     /// The connections opened under the fault, for as long as a client that has reported an error has been silent. If
     /// it keeps reporting, or has never reported an error, the connection may not block any operation.
     fn reconnect_stalls(&self) -> impl Iterator<Item = Stall<'a>> {
-        let (injected, end, last_sample) = (self.fault.injected, self.fault.ended(), self.sockets.last_sample);
+        let (injected, end, last_sample) = (self.fault.injected, self.fault.ended(), self.sockets.last_sample());
         let (events, has_error) = (self.trace.since(injected), self.trace.first_error(injected).is_some());
         let new = self.sockets.connections.iter().filter(move |one| has_error && one.first_seen > injected);
         new.filter_map(move |connection| {
@@ -109,7 +109,7 @@ impl<'a> Evidence<'a> {
     /// The silence that the fault causes on a stream, such as a watch, from which the client only reads.
     pub(super) fn stream_silence(&self, connection: &Connection) -> Option<Span> {
         let FaultHistory { working_since, active, .. } = *self.fault;
-        let is_before_fault = |at: &&Duration| (working_since..=active).contains(at);
+        let is_before_fault = |at: &&Duration| working_since < **at && **at <= active;
         let receipts: Vec<_> = connection.receipts.iter().filter(is_before_fault).collect();
         let [_, .., last] = receipts[..] else { return None };
         let until = connection.receipts.iter().copied().find(|at| *at > active).unwrap_or(connection.last_established);
@@ -120,7 +120,7 @@ impl<'a> Evidence<'a> {
     fn expects_reply(&self, connection: &Connection, wait: &Wait) -> bool {
         let tcp = &connection.last.tcp;
         let is_from_peer = |timed: &TimedExchange| timed.exchange.contact.endpoint == tcp.remote;
-        wait.from >= self.fault.working_since
+        wait.from > self.fault.working_since
             && (tcp.received > 0 || self.sockets.exchanges(Flow::Received).any(is_from_peer))
     }
 
@@ -129,7 +129,7 @@ impl<'a> Evidence<'a> {
         opened_by: Duration,
         span_of: impl Fn(&'a Connection, &Wait) -> Option<Span> + Copy,
     ) -> impl Iterator<Item = Stall<'a>> {
-        let last_sample = self.sockets.last_sample;
+        let last_sample = self.sockets.last_sample();
         let old = self.sockets.connections.iter().filter(move |connection| connection.first_seen <= opened_by);
         old.flat_map(move |connection| {
             let spans = connection.waits.iter().filter_map(move |wait| span_of(connection, wait));

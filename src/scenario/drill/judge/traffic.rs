@@ -110,7 +110,7 @@ impl Evidence<'_> {
     /// The connections that the peer has lost, and that the client still holds without using them.
     pub(super) fn idle_lost_connections(&self) -> usize {
         let is_idle = |connection: &&Connection| {
-            let is_used = connection.current_wait().is_some_and(|wait| wait.from >= self.fault.working_since);
+            let is_used = connection.current_wait().is_some_and(|wait| wait.from > self.fault.working_since);
             connection.first_seen <= self.fault.injected
                 && self.stream_silence(connection).is_none()
                 && connection.closed.is_none()

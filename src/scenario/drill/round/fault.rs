@@ -104,7 +104,7 @@ impl Execution<'_> {
             let deadline = active + pace.stall().max(ACKNOWLEDGEMENT_TIMEOUT);
             self.wait(|log, now| {
                 now >= deadline
-                    || (log.sockets.last_sample > active && log.sockets.are_requests_acknowledged(working_since))
+                    || (log.sockets.last_sample() > active && log.sockets.are_requests_acknowledged(working_since))
             })?;
             planned_end = planned_end.max(self.inject(&main, kind.name(), None)?.active + self.drill.down / 2);
         }
@@ -185,7 +185,7 @@ impl Execution<'_> {
             return Ok(());
         }
         self.wait(|log, now| {
-            let is_current = log.sockets.last_sample > start;
+            let is_current = log.sockets.last_sample() > start;
             (is_current && (life / 3..=life * 2 / 3).contains(&log.sockets.oldest_connection_age()))
                 || now > start + pace.stall()
         })

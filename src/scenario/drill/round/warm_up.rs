@@ -15,6 +15,8 @@ const MAX_STARTS: usize = 20;
 const MAX_HOPS: usize = 4;
 /// A client may still be connecting to its other servers for this long after its first success.
 const STARTUP_MARGIN: Duration = Duration::from_millis(100);
+/// Number of samples of the client's normal work that precede a fault, even on a busy machine.
+const MIN_SAMPLES: usize = 4;
 
 impl Execution<'_> {
     /// Returns the time since which the client has worked, or `None` if it does not work. A client that still does not
@@ -31,7 +33,7 @@ impl Execution<'_> {
         let Some(since) = since else { return Ok(None) };
         // A write that is still unanswered after this wait needs no reply, like the end of a TLS handshake.
         let deadline = since + pace.slowest_reply * 3 / 2;
-        self.wait(|log, now| now >= deadline || !log.sockets.has_unanswered_write_before(since))?;
+        self.wait(|log, now| now >= deadline || !log.sockets.has_unanswered_write_by(since))?;
         Ok(Some(since))
     }
 
@@ -78,7 +80,10 @@ impl Execution<'_> {
         let Some(streak) = self.wait_until_working(pace, start, self.drill.limits.timeout, |_| false)? else {
             return Ok(None);
         };
-        let since = streak.first + STARTUP_MARGIN;
+        // A late sample can show traffic from the start, so the normal work begins at a sample.
+        let started = streak.first + STARTUP_MARGIN;
+        self.wait(|log, _| log.sockets.samples_since(started).len() > MIN_SAMPLES)?;
+        let since = self.client.log().sockets.samples_since(started)[0];
         self.wait(|log, now| !log.sockets.peer_contacts(since).is_empty() || now > since + pace.stall())?;
         Ok(Some(since))
     }

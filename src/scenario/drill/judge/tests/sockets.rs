@@ -107,7 +107,7 @@ fn the_first_request_of_a_connection_can_be_stuck() {
 fn the_slowest_reply_ignores_a_write_without_one() {
     let sockets = Case::empty(DeadHost).connection(&[(100, Request), (3110, Reply), (4000, Request)]).sockets();
     assert_eq!(sockets.slowest_reply(), ms(3000));
-    assert!(sockets.has_unanswered_write_before(ms(4010)) && !sockets.has_unanswered_write_before(ms(4000)));
+    assert!(sockets.has_unanswered_write_by(ms(4000)) && !sockets.has_unanswered_write_by(ms(3990)));
 }
 
 #[test]

@@ -60,8 +60,8 @@ pub(super) fn stuck_connections(stalls: &[Stall]) -> Vec<StuckConnection> {
 }
 
 impl<'a> Evidence<'a> {
-    /// The stalls under the fault, of all operations and of the connections from before it. A client that writes again
-    /// is not stalled, because each request on a multiplexed connection may have its own timeout.
+    /// The stalls under the fault, of operations, reconnects and the connections from before it. A client that writes
+    /// again is not stalled, because each request on a multiplexed connection may have its own timeout.
     pub(super) fn stalls_during_fault(&self) -> Vec<Stall<'a>> {
         let of_wait = |connection, wait: &Wait| {
             let until = if self.expects_reply(connection, wait) { wait.until } else { wait.unacknowledged?.until };

@@ -9,7 +9,7 @@ use super::node::Node;
 use super::source::{EtcdCluster, lab_nodes, look_up_host};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, Host, Members, PeerSpec, Ports, ResolvedPeer, in_place, is_single};
-use crate::inject::{NetnsTarget, Selector, node_facts};
+use crate::inject::{NetnsTarget, Selector, node_facts, served_rest_of_localhost};
 use crate::linux::container::pod;
 use crate::linux::{container, process};
 
@@ -126,7 +126,9 @@ pub(crate) fn socket_addresses(target: &NetnsTarget, peers: &[PeerSpec]) -> Resu
             let single = text.trim_end_matches(&format!("-{}", ports.last));
             bail!(Usage(format!("cannot probe the port range {text}; use a single port, e.g. {single}")));
         }
-        for resolved in resolve_peer(target, peer, true)? {
+        let mut addresses = resolve_peer(target, peer, true)?;
+        addresses.extend(served_rest_of_localhost(&target.ns, &addresses)?);
+        for resolved in addresses {
             if !is_single(&resolved.net) {
                 bail!(Usage(format!("cannot probe the prefix {text}; use a single address")));
             }

@@ -36,6 +36,8 @@ pub enum Field {
     Shape,
     /// The program that the fault is limited to.
     Scope,
+    /// The [`MatchedCgroups`](super::MatchedCgroups).
+    Cgroups,
 }
 
 impl Field {
@@ -46,6 +48,7 @@ impl Field {
             Self::Companion => "meta_companion",
             Self::Shape => "meta_shape",
             Self::Scope => "meta_scope",
+            Self::Cgroups => "meta_cgroups",
         }
     }
 }

@@ -7,6 +7,7 @@ use serde::de::{DeserializeOwned, IntoDeserializer};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::kind::{Connections, Direction, Kind, Proto};
+use super::netns::elsewhere::Elsewhere;
 use super::partition::Split;
 use super::peer::{Host, PeerSpec, Ports, deserialize_peers, parse_peers, parse_peers_or};
 use super::scope::ProgramScope;
@@ -72,6 +73,9 @@ pub struct FaultRequest {
     /// protocol 5 reject unknown fields here.
     #[serde(default, skip_serializing)]
     pub allow_host_network: bool,
+    /// What a remote host leaves to the fault's other hosts. It is sent beside the request, for the same reason.
+    #[serde(skip)]
+    pub elsewhere: Elsewhere,
 }
 
 // `remote = "Self"` derives inherent functions instead of these traits, so that deserializing can add a step.
@@ -170,6 +174,7 @@ impl FaultRequest {
             separate: false,
             allow_lockout: false,
             allow_host_network: false,
+            elsewhere: Elsewhere::default(),
         }
     }
 
@@ -185,6 +190,11 @@ impl FaultRequest {
     /// Whether the target itself is among the peers.
     pub(crate) fn is_about_target(&self) -> bool {
         self.peers.is_empty() || self.peers.iter().any(|peer| peer.host == Host::Itself)
+    }
+
+    /// Whether a packet between two targets could be affected twice. A scope selects other packets in each target.
+    pub(crate) fn is_divided_between_targets(&self) -> bool {
+        self.kind.is_bad_link() && self.scope.is_none()
     }
 
     /// The peers, followed by the exceptions.

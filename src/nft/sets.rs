@@ -1,6 +1,6 @@
 //! The sets that hold a fault's peers and its lease.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
 use ipnet::IpNet;
@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use super::element::Element;
 use super::key::{Base, Ip, Key};
 use super::value::{GATE_SET, Set};
-use crate::fault::{Fault, Lifetime, Ports, ResolvedPeer};
+use crate::fault::{Fault, Lifetime, NetnsFacts, Ports, ResolvedPeer};
 
 /// Peers without ports.
 pub(super) const HOSTS: [&str; 2] = ["hosts4", "hosts6"];
@@ -19,7 +19,11 @@ pub(super) const OUTGOING: [&str; 2] = ["outgoing4", "outgoing6"];
 /// The other ends that a fault is limited to.
 pub(super) const WITH: [&str; 2] = ["with4", "with6"];
 /// The addresses of this host that belong to a peer of a slow fault.
-const LOCAL: [&str; 2] = ["local4", "local6"];
+pub(super) const LOCAL: [&str; 2] = ["local4", "local6"];
+/// All addresses of this host.
+pub(super) const OWN: [&str; 2] = ["own4", "own6"];
+/// Peers without ports, as an ICMP error quotes them.
+pub(super) const QUOTED_HOSTS: [&str; 2] = ["quoted_hosts4", "quoted_hosts6"];
 /// Peers with ports, as an ICMP error quotes them.
 pub(super) const QUOTED: [&str; 2] = ["quoted4", "quoted6"];
 /// IPv6 peers, as the target of a neighbour solicitation.
@@ -35,7 +39,7 @@ pub(super) const SPARED_SOUGHT: &str = "spared_sought6";
 
 /// The fields of an ICMP error's quoted packet: destination address, protocol, destination port. The ICMP header
 /// has 8 bytes; the quoted IPv4 header has 20 (no options), the IPv6 header 40 (no extension headers).
-fn quoted_key(ip: Ip) -> Vec<Key> {
+pub(super) fn quoted_key(ip: Ip) -> Vec<Key> {
     let raw = |byte: u16, bytes: u16| Key::Raw(Base::Transport, byte * 8, bytes * 8);
     match ip {
         Ip::V4 => vec![raw(8 + 16, 4), raw(8 + 9, 1), raw(8 + 20 + 2, 2)],
@@ -63,9 +67,16 @@ pub(super) fn with(fault: &Fault, ip: Ip) -> Option<Set> {
     target_set(ip.name(WITH), ip, vec![ip.saddr()], &without_ports(&fault.with), &[])
 }
 
-/// The local addresses of one family.
-pub(super) fn local(addresses: &[IpNet], ip: Ip) -> Option<Set> {
-    target_set(ip.name(LOCAL), ip, vec![ip.daddr()], &without_ports(addresses), &[])
+/// Those of the addresses that have one family.
+pub(super) fn addresses(name: &'static str, ip: Ip, addresses: &[IpNet]) -> Option<Set> {
+    target_set(name, ip, vec![ip.daddr()], &without_ports(addresses), &[])
+}
+
+/// The [`OWN`] sets. They always exist, because they include the loopback addresses.
+pub(super) fn own(facts: &NetnsFacts) -> Vec<Set> {
+    let loopback = [IpNet::new_assert([127, 0, 0, 0].into(), 8), IpAddr::from(Ipv6Addr::LOCALHOST).into()];
+    let own = [&facts.addresses[..], &loopback].concat();
+    Ip::BOTH.into_iter().filter_map(|ip| addresses(ip.name(OWN), ip, &own)).collect()
 }
 
 /// The sets for `--except`, and for the `neighbours` whose ARP and NDP must pass. Empty sets are left out.
@@ -102,6 +113,11 @@ pub(super) fn outgoing(fault: &Fault, ip: Ip) -> Option<Set> {
 /// The peers with ports, as an ICMP error quotes them.
 pub(super) fn quoted(fault: &Fault, ip: Ip) -> Option<Set> {
     target_set(ip.name(QUOTED), ip, quoted_key(ip), &fault.peers, fault.proto.numbers())
+}
+
+/// The peers without ports, as an ICMP error quotes them.
+pub(super) fn quoted_hosts(fault: &Fault, ip: Ip) -> Option<Set> {
+    target_set(ip.name(QUOTED_HOSTS), ip, quoted_key(ip)[..1].to_vec(), &fault.peers, &[])
 }
 
 /// A range of up to this many ports is stored as one element per port.

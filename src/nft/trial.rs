@@ -33,8 +33,13 @@ pub fn feature_trial(feature: Feature) -> Ruleset {
         Feature::Socket => (Family::Inet, input, Stmt::Marked(0)),
         Feature::Bridge => (Family::Bridge, Hook::Prerouting(FIRST), accept),
         Feature::Arp => (Family::Arp, input, accept),
+        Feature::Fib => (Family::Inet, input, Stmt::Is(Key::FibDaddrType, Order::Eq, vec![0; 4])),
+        Feature::Dup => (Family::Ip, input, Stmt::CopyOnward(Key::Daddr4)),
     };
     let mut ruleset = trial(family, hook, vec![stmt]);
+    if feature == Feature::Dup {
+        ruleset.tables.extend(trial(Family::Ip6, Hook::Input(FIRST), vec![Stmt::CopyOnward(Key::Daddr6)]).tables);
+    }
     for table in &mut ruleset.tables {
         table.name = format!("{}:{}", table.name, feature.name());
         table.owner = feature == Feature::Owner;

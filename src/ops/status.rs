@@ -13,8 +13,8 @@ use super::targets::Scope;
 use crate::cluster::{Cluster, LOGIN_TIMEOUT, Node};
 use crate::fault::{Contact, Name, PartitionExtent};
 use crate::inject::{
-    ActiveFault, BothHits, FaultDocument, Selector, Surveyed, contacts, faults_of, find_scope_escape, find_scope_exit,
-    is_companion_missing, owners,
+    ActiveFault, BothHits, FaultDocument, Selector, Surveyed, contacts, faults_of, find_restart, find_scope_escape,
+    find_scope_exit, is_companion_missing, owners,
 };
 use crate::linux::process::table_owner;
 
@@ -117,6 +117,7 @@ pub(super) fn describe(cluster: &Cluster, surveyed: &[Surveyed]) -> Vec<FaultSta
             let missing = missing_local_shares(fault, surveyed, || whole_host.as_deref());
             status.stale = missing
                 .or_else(|| is_companion_missing(namespace, fault).then(|| COMPANION_MISSING.into()))
+                .or_else(|| find_restart(&place.ns, &fault.peers, &fault.cgroups))
                 .or_else(|| find_scope_escape(fault.scope.as_ref()?))
                 .or_else(|| find_scope_exit(fault.scope.as_ref()?))
                 .or_else(|| moved_peers(cluster, &fault.peers).pop());

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::ErrorReport;
 use crate::fault::partition::shares::NodeFacts;
-use crate::fault::{Fault, FaultRequest, Name, PartitionExtent};
+use crate::fault::{Elsewhere, Fault, FaultRequest, Name, PartitionExtent};
 use crate::inject::{Closed, Packets};
 
 pub(crate) const PROTOCOL: u32 = 5;
@@ -81,6 +81,9 @@ pub(crate) struct Part {
     /// See [`FaultRequest::separate`]. For a share, it means that the name is derived and must still be free.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) separate: bool,
+    /// An older host ignores this, and then affects these packets a second time.
+    #[serde(default, skip_serializing_if = "Elsewhere::is_empty")]
+    pub(crate) elsewhere: Elsewhere,
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "serde needs the type of the field")]

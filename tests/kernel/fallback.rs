@@ -234,3 +234,84 @@ fn a_kernel_without_optional_modules_uses_the_ip_stack_only() {
         says 'traffic between bridge ports may pass'
         "#);
 }
+
+/// Azure Linux 3 and Container-Optimized OS are built without `fib`, and Talos without `dup`.
+const MANAGED_NODE: &str = "PLAYDEAD_KERNEL_LACKS=${PLAYDEAD_KERNEL_LACKS/all/fib,dup}\n";
+
+#[test]
+fn a_managed_node_without_fib_and_dup_shows_the_real_failures() {
+    run(&[
+        MANAGED_NODE,
+        r#"
+        playdead --netns n1 --json doctor | jq -en 'input | .usable and
+          (.findings[] | select(.what == "kernel") | .found == "lacks fib,dup")'
+        serve
+        killed=$(observe "$KILL_SERVER")
+        serve
+        stopped=$(observe 'kill -STOP $(cat /run/n2.pid)')
+        signal CONT 2
+        for place in "${PLACES[@]}"; do
+          sees "$killed" "playdead $place dead-process 10.0.0.2:7000 [fd00::2]:7000"
+          ends 0 playdead $place probe --from n1
+          ends 0 playdead $place heal
+          sees "$stopped" "playdead $place hung-process 10.0.0.2:7000 [fd00::2]:7000"
+          ends 0 playdead $place heal
+          sees 'ECONNRESET connected echo' "playdead $place rebooted 10.0.0.2 fd00::2"
+          ends 0 playdead $place heal
+          for kind in unreachable dead-host; do
+            ends 0 playdead $place $kind 10.0.0.2 fd00::2
+            ends 0 playdead $place probe --from n1
+            ends 0 playdead $place heal
+          done
+          ip -n n1 neigh flush all
+        done
+        "#,
+    ]
+    .concat());
+}
+
+#[test]
+fn a_managed_node_without_fib_and_dup_still_tells_its_own_traffic_from_that_of_others() {
+    run(&[
+        MANAGED_NODE,
+        r#"
+        serve
+        ends 0 playdead --netns n2 dead-host 10.0.0.2 --direction to
+        ends 1 reachable
+        ends 0 playdead --netns n2 heal
+        ends 0 playdead --netns n2 unreachable 10.0.0.2
+        ends 0 ip netns exec n2 ping -c1 -W1 10.0.0.2
+        ends 0 playdead --netns n2 heal
+        ends 1 playdead --netns n1 lossy 10.0.0.2 --percent 100 --direction from --privileged -- \
+          ip netns exec n1 ping -c1 -W1 10.0.0.2
+
+        # A device that is added later has no egress hook, so the packet itself is rejected.
+        ends 0 playdead --netns n1 dead-process 10.1.0.2:7000
+        says 'this kernel lacks packet copies'
+        ip -n n1 link add late up type veth peer name late netns n2
+        ip -n n1 addr add 10.1.0.1/24 dev late; ip -n n2 addr add 10.1.0.2/24 dev late; ip -n n2 link set late up
+        ends 1 ip netns exec n1 bash -c ': </dev/tcp/10.1.0.2/7000'
+        says 'Connection refused'
+        ends 0 playdead --netns n1 heal
+
+        ip -n n1 neigh flush all
+        ends 0 playdead --netns n1 slow 10.0.0.2 --delay 50ms --privileged -- ip netns exec n1 ping -c1 10.0.0.2
+        [[ $said =~ time=([0-9]+) ]]; ((BASH_REMATCH[1] >= 100))
+        ends 4 playdead --netns n1 slow 127.0.0.1:7000 --delay 50ms -- true
+        says CONFIG_NFT_DUP_IPV4
+        "#,
+    ]
+    .concat());
+}
+
+#[test]
+fn the_rules_for_a_managed_node_load_with_nft() {
+    run(r#"
+        export PLAYDEAD_KERNEL_LACKS=fib,dup
+        for kind in dead-host dead-process hung-process unreachable rebooted 'lossy --percent 5'; do
+          playdead --netns n2 $kind 10.0.0.2:7000 [fd00::1]:7000 --dry-run >rules.nft
+          ends 1 grep -wE 'fib|dup' rules.nft
+          ip netns exec n2 nft -cf rules.nft
+        done
+        "#);
+}

@@ -1,6 +1,7 @@
 //! Tests that need root, the kernel and small tools such as `ip`, `nft` and Python.
 
 mod after;
+mod bad_links;
 mod bystanders;
 mod connections;
 mod devices;
@@ -60,6 +61,7 @@ mod twins;
 mod undone;
 mod upstream_nat;
 mod verdicts;
+mod ways_in;
 mod whole_process;
 mod without_prefix;
 mod wrong_input;

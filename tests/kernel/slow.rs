@@ -2,7 +2,7 @@
 //!
 //! Round trips are compared in whole delays of 50 ms, which shows whether a packet waited once, twice or not at all.
 
-fn run(script: &str) {
+pub(crate) fn run(script: &str) {
     let traffic = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kernel/slow_traffic.py");
     testkit::own_machine::run(false, &format!("TRAFFIC='{traffic}'\n{}\n{script}", include_str!("slow.sh")));
 }

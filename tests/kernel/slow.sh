@@ -46,10 +46,13 @@ serve() {
   eventually ip netns exec "$1" sh -c 'ss -Hltn sport = :8 | grep -q .'
 }
 
-# slow NAMESPACE ARGUMENT...: injects a slow fault. Sets $holder to its process and $log to its output.
-slow() {
+# slow NAMESPACE ARGUMENT...: injects a slow fault.
+slow() { hold --netns "$1" slow "${@:2}"; }
+
+# hold ARGUMENT...: starts playdead and waits for its fault. Sets $holder to its process and $log to its output.
+hold() {
   log=$(mktemp -p /run)
-  "$PLAYDEAD" --netns "$1" slow "${@:2}" >"$log" 2>&1 &
+  "$PLAYDEAD" "$@" >"$log" 2>&1 &
   holder=$!
   (eventually grep -q 'active' "$log") || { cat "$log"; exit 1; }
 }

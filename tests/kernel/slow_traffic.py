@@ -1,5 +1,7 @@
 """An echo server and the measurements of slow.rs."""
 
+import contextlib
+import errno
 import fcntl
 import os
 import socket
@@ -68,6 +70,35 @@ def round_trip(protocol, address, port):
     print(round(min(times) * 1000))
 
 
+def refusal(protocol, address):
+    """Prints the error with which the echo port is refused, and the fastest of two refusals in milliseconds."""
+    times = []
+    for _ in range(2):
+        begin = time.monotonic()
+        try:
+            with connect(protocol, address) as client:
+                client.send(b"?")
+                client.recv(1)
+            sys.exit("the server replied")
+        except OSError as error:
+            name = errno.errorcode.get(error.errno, "silence")
+        times.append(time.monotonic() - begin)
+    print(name, round(min(times) * 1000))
+
+
+def returned(address, count):
+    """Sends datagrams, and prints how many come back before a second of silence."""
+    client, replies = connect("udp", address), 0
+    client.settimeout(1)
+    for _ in range(int(count)):
+        client.send(b"?")
+        time.sleep(0.0001)
+    with contextlib.suppress(TimeoutError):
+        while client.recv(1):
+            replies += 1
+    print(replies)
+
+
 def stream(address, size):
     """Checks that random bytes return unchanged, and prints the milliseconds that they took."""
     client, data, received = connect("tcp", address), os.urandom(int(size)), bytearray()
@@ -112,8 +143,8 @@ def tunnel(near, far):
     start(copy, other, one)
 
 
-COMMANDS = {"serve": serve, "round-trip": round_trip, "stream": stream, "datagrams": datagrams, "tunnel": tunnel}
-COMMANDS[sys.argv[1]](*sys.argv[2:])
+COMMANDS = {command.__name__: command for command in (serve, round_trip, refusal, returned, stream, datagrams, tunnel)}
+COMMANDS[sys.argv[1].replace("-", "_")](*sys.argv[2:])
 # Newer versions of Python refuse to start threads once the main thread has ended.
 for thread in threading.enumerate()[1:]:
     thread.join()

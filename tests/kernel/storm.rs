@@ -45,8 +45,6 @@ junit_fails_with "$untested"
 #[test]
 fn require_hits_fails_a_storm_whose_fault_matched_no_packet() {
     run(r#"
-# Router solicitations would match a fault on a whole node.
-for prefix in env 'ip netns exec n1' 'ip netns exec n2'; do $prefix sysctl -qw net.ipv6.conf.all.disable_ipv6=1; done
 one_fault="until grep -q '\"event\":\"healed\"' o/events.jsonl; do sleep 0.05; done"
 ends 0 storm --every 1s -- sh -c "$one_fault"
 ends 3 storm --every 1s --require-hits -- sh -c "$one_fault"; says "FAILED step" "matched no packets"

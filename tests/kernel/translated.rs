@@ -214,7 +214,10 @@ fn where_both_ends_are_translated_the_peer_loses_its_connections_too() {
     for kind in [Fault::dead_process as fn(&'static str) -> Fault, Fault::rebooted] {
         let clients: Vec<_> = (0..8).map(|_| published.netns("client").run(connect).unwrap()).collect();
         let fault = published.inject(&kind("10.62.0.2:2380"));
-        assert_eq!(fault.notes(), Vec::<String>::new());
+        assert_eq!(
+            fault.notes(),
+            ["the same port also listens on [fd62::2]:2380, which is not affected; add it as a peer"]
+        );
         let left = ["netns", "exec", &published.name("inside"), "ss", "-Htn", "state", "established"];
         let left = Command::new("ip").args(left).output().unwrap();
         assert_eq!(String::from_utf8_lossy(&left.stdout), "");

@@ -276,7 +276,7 @@ fn an_invisible_process_is_assumed_to_connect_to_its_own_port_unless_others_are_
             assert!(notes.contains("add --connects-to 7000"), "{notes}");
             assert!(segment.playdead(at, "probe --timeout 300ms").contains("still connected to local port 7000"));
         }
-        assert_eq!(inject(&["--connects-to", "7000"]), "", "{at:?}");
+        assert_eq!(inject(&["[fd99::2]:2379", "--connects-to", "7000"]), "", "{at:?}");
         assert_eq!(tcp::read(&mut client), Ok(0), "{at:?}");
         assert_eq!(server.tell(&format!("connect {}", ends[1])), "Err(TimedOut)", "{at:?}");
         assert_eq!(server.tell(&format!("connect {}", ends[0])), "Ok(0)", "{at:?}");

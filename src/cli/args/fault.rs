@@ -16,8 +16,8 @@ use super::scope::{SCOPE_HELP, SCOPE_LONG_HELP, parse_scope};
 use crate::error::Usage;
 use crate::fault::time::{duration, pause};
 use crate::fault::{
-    Code, Connections, Direction, FaultRequest, FlapSchedule, Kind, Lifetime, Loss, LossScope, Name, OpenConnections,
-    PeerSpec, Percent, Ports, ProgramScope, Proto, parse_list, parse_peers, parse_prefixes,
+    Code, Connections, Direction, Elsewhere, FaultRequest, FlapSchedule, Kind, Lifetime, Loss, LossScope, Name,
+    OpenConnections, PeerSpec, Percent, Ports, ProgramScope, Proto, parse_list, parse_peers, parse_prefixes,
 };
 use crate::inject;
 
@@ -163,6 +163,7 @@ impl FaultArgs {
             separate: false,
             allow_lockout: self.commit.may_lock_out(),
             allow_host_network: self.commit.allow_host_network,
+            elsewhere: Elsewhere::default(),
         }
         .with_default_ports()
     }

@@ -200,6 +200,11 @@ impl Kind {
         self.properties().needs_holder
     }
 
+    /// Whether the fault degrades a link, so that applying it twice to a packet makes a difference.
+    pub(crate) fn is_bad_link(self) -> bool {
+        self.properties().is_path_failure && !self.refuses()
+    }
+
     /// Whether the fault rejects packets on the peer's behalf.
     pub fn refuses(self) -> bool {
         self.properties().refuses

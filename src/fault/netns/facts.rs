@@ -6,6 +6,7 @@ use ipnet::IpNet;
 
 use super::delay_line::DelayLine;
 use super::device::Device;
+use super::elsewhere::Elsewhere;
 use super::socket_owner::{ProgramSockets, SocketOwner};
 use super::support::{Holder, KernelSupport};
 
@@ -49,6 +50,12 @@ pub struct NetnsFacts {
     pub devices_of_peers: Vec<String>,
     /// The peers that are addresses of this host.
     pub here: Vec<IpNet>,
+    /// All addresses of this host. Only read for slow and lossy faults, and on a kernel without route lookups.
+    pub addresses: Vec<IpNet>,
+    /// The peers of a slow or lossy fault that stand for this host's links. Its packets to itself do not cross them.
+    pub peers_on_links: Vec<IpAddr>,
+    /// The traffic that other targets of a slow or lossy fault handle.
+    pub elsewhere: Elsewhere,
     /// Identifies the sockets of the peers' local processes.
     pub processes: Option<SocketOwner>,
     /// Identifies the sockets of the program that the fault is limited to.
@@ -85,6 +92,9 @@ impl Default for NetnsFacts {
             icmp6_errors: 4,
             devices_of_peers: Vec::new(),
             here: Vec::new(),
+            addresses: Vec::new(),
+            peers_on_links: Vec::new(),
+            elsewhere: Elsewhere::default(),
             processes: None,
             program: ProgramSockets::default(),
             spared_neighbours: Vec::new(),

@@ -20,11 +20,24 @@ pub enum Feature {
     Bridge,
     /// The arp family.
     Arp,
+    /// The `fib` expression in the inet family.
+    Fib,
+    /// The `dup` statement in the ip and ip6 families.
+    Dup,
 }
 
 impl Feature {
-    pub const ALL: [Self; 7] =
-        [Self::Egress, Self::Owner, Self::Cgroup, Self::InnerPayload, Self::Socket, Self::Bridge, Self::Arp];
+    pub const ALL: [Self; 9] = [
+        Self::Egress,
+        Self::Owner,
+        Self::Cgroup,
+        Self::InnerPayload,
+        Self::Socket,
+        Self::Bridge,
+        Self::Arp,
+        Self::Fib,
+        Self::Dup,
+    ];
 
     /// The features that Linux 5.10 lacks in every configuration.
     const AFTER_5_10: [Self; 4] = [Self::Egress, Self::Owner, Self::Cgroup, Self::InnerPayload];
@@ -39,6 +52,8 @@ impl Feature {
             Self::Socket => "socket",
             Self::Bridge => "bridge",
             Self::Arp => "arp",
+            Self::Fib => "fib",
+            Self::Dup => "dup",
         }
     }
 
@@ -52,6 +67,8 @@ impl Feature {
             Self::Socket => "CONFIG_NFT_SOCKET",
             Self::Bridge => "CONFIG_NF_TABLES_BRIDGE",
             Self::Arp => "CONFIG_NF_TABLES_ARP",
+            Self::Fib => "CONFIG_NFT_FIB_INET",
+            Self::Dup => "CONFIG_NFT_DUP_IPV4 and CONFIG_NFT_DUP_IPV6",
         }
     }
 }
@@ -66,6 +83,8 @@ impl fmt::Display for Feature {
             Self::Socket => "socket matches",
             Self::Bridge => "bridge tables",
             Self::Arp => "ARP tables",
+            Self::Fib => "route lookups",
+            Self::Dup => "packet copies",
         })
     }
 }
@@ -74,7 +93,7 @@ impl fmt::Display for Feature {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KernelSupport {
     /// One bit per [`Feature`].
-    missing: u8,
+    missing: u16,
 }
 
 impl KernelSupport {

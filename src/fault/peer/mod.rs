@@ -137,6 +137,16 @@ impl PeerSpec {
         if let Host::Name(name) = &self.host { Some(name) } else { None }
     }
 
+    /// `None` if the addresses depend on the namespace.
+    pub(crate) fn known_addresses(&self) -> Option<Vec<ResolvedPeer>> {
+        let nets = match &self.host {
+            Host::Net(net) => vec![*net],
+            Host::Node { addresses, .. } => addresses.iter().copied().map(IpNet::from).collect(),
+            _ => return None,
+        };
+        Some(nets.into_iter().map(|net| ResolvedPeer { net, ports: self.ports, label: None }).collect())
+    }
+
     /// Returns a text that is the same for all spellings of the peer.
     pub fn canonical(&self) -> String {
         match &self.host {

@@ -7,14 +7,17 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use crate::error::NotRunning;
-use crate::fault::ResolvedPeer;
 use crate::fault::partition::shares::NodeFacts;
+use crate::fault::{self, IMPLIED, MatchedCgroups, ResolvedPeer};
+use crate::inject::netns::processes;
 use crate::inject::netns::target::{NetnsTarget, Selector};
 use crate::inject::outcome::{Cause, EarlyEnd};
 use crate::inject::plan::FaultPlan;
-use crate::inject::prepare::partition::{cgroup_of, node_facts};
+use crate::inject::prepare::partition::node_facts;
 use crate::linux::net::resolve;
 use crate::linux::netns::NetNs;
+use crate::linux::process::Stat;
+use crate::linux::process::cgroup::{self, Cgroup};
 use crate::linux::thread::start;
 
 /// Another fault may block the name server. A client cannot learn a new address then either.
@@ -59,12 +62,32 @@ impl Member {
     }
 }
 
-/// The partitioned processes that have restarted into a cgroup which the rules do not match.
-pub(in crate::inject) fn restarted_processes(plan: &FaultPlan) -> impl Iterator<Item = EarlyEnd> {
-    let restarted = plan.fault.members.iter().filter(|member| {
-        cgroup_of(&plan.place.ns, &member.name, &member.serves).is_ok_and(|cgroup| cgroup != member.group)
-    });
-    restarted.map(|member| Cause::Restarted.with(format!("node {} restarted in a new cgroup", member.name)))
+/// The peers and partitioned nodes whose processes have restarted in a cgroup that the rules do not match.
+pub(in crate::inject) fn restarted_processes(plan: &FaultPlan) -> Vec<EarlyEnd> {
+    let (ns, cgroups) = (&plan.place.ns, MatchedCgroups::of(&plan.fault, &plan.facts));
+    let restart_of_node = |member: &fault::Member| {
+        let peers: Vec<_> = member.serves.iter().map(|at| processes::target(at.ip(), at.port(), IMPLIED)).collect();
+        find_restart(ns, &peers, &cgroups).map(|_| format!("node {} restarted in a new cgroup", member.name))
+    };
+    let restarts = match &plan.fault.members[..] {
+        [] => find_restart(ns, &plan.fault.peers, &cgroups).into_iter().collect(),
+        members => members.iter().filter_map(restart_of_node).collect::<Vec<_>>(),
+    };
+    restarts.into_iter().map(|text| Cause::Restarted.with(text)).collect()
+}
+
+/// Describes a process of the peers that runs outside the `cgroups` that the rules match, if they match any. Nothing
+/// escapes from a process that has only stopped.
+pub(crate) fn find_restart(ns: &NetNs, peers: &[ResolvedPeer], cgroups: &MatchedCgroups) -> Option<String> {
+    let root = Some(&cgroups.0).filter(|ids| !ids.is_empty()).and_then(|_| Cgroup::root())?;
+    let is_matched = |cgroup: Cgroup| cgroup.id().is_some_and(|id| cgroups.0.contains(&id));
+    let describe = |pid: u32| {
+        let cgroup = root.descendant(&cgroup::path_of(pid)?)?;
+        // The cgroup of a process that is exiting may be gone.
+        cgroup.id().filter(|_| !cgroup.ancestors().any(is_matched))?;
+        Some(format!("{} restarted in a new cgroup, where its outgoing connections pass", Stat::of(pid)?.name))
+    };
+    processes::of_peers(ns, peers).ok()?.into_iter().find_map(describe)
 }
 
 /// The host names among the peers that now resolve to an address which the rules do not match. A lookup can itself

@@ -9,7 +9,9 @@ use ipnet::IpNet;
 
 use super::kernel;
 use crate::error::Usage;
-use crate::fault::{ControlGroup, Fault, Feature, Host, IMPLIED, PeerSpec, Ports, Proto, ResolvedPeer, SocketOwner};
+use crate::fault::{
+    ControlGroup, Fault, Feature, Host, IMPLIED, PeerSpec, Ports, Proto, ResolvedPeer, SocketOwner, is_single,
+};
 use crate::linux::netlink::route;
 use crate::linux::netlink::sockets;
 use crate::linux::netlink::sockets::{Connection, Protocol, Served, TcpState};
@@ -87,8 +89,7 @@ pub(crate) fn find(ns: &NetNs, peers: &[ResolvedPeer], here: &[IpNet]) -> Result
     let is_of_peer = |served: &&Served| peers.iter().any(|peer| serves(served.at, peer));
     let (listener, mut pids) = holders(&all.iter().filter(is_of_peer).map(|served| served.inode).collect());
     if listener != Listener::Missing {
-        let units: BTreeSet<_> = peers.iter().filter_map(|peer| unit_of(peer)).collect();
-        pids.extend(units.iter().flat_map(|unit| cgroup::processes_of(unit).unwrap_or_default()));
+        pids.extend(of_units(peers.iter().copied()));
     }
     if pids.is_empty() {
         return Ok(Processes { listener, ..Processes::default() });
@@ -133,6 +134,17 @@ fn holders(inodes: &HashSet<u32>) -> (Listener, Vec<u32>) {
         (true, false) => (Listener::Exempt, pids),
         (true, true) => (Listener::Hidden, pids),
     }
+}
+
+/// The processes that listen on the peers' TCP ports in `ns` or belong to their units.
+pub(in crate::inject) fn of_peers(ns: &NetNs, peers: &[ResolvedPeer]) -> Result<Vec<u32>> {
+    let is_of_peer = |at: SocketAddr| peers.iter().any(|peer| is_single(&peer.net) && peer.names(at.ip(), at.port()));
+    Ok([serving(ns, is_of_peer)?, of_units(peers.iter())].concat())
+}
+
+fn of_units<'a>(peers: impl Iterator<Item = &'a ResolvedPeer>) -> Vec<u32> {
+    let units: BTreeSet<_> = peers.filter_map(unit_of).collect();
+    units.iter().flat_map(|unit| cgroup::processes_of(unit).unwrap_or_default()).collect()
 }
 
 /// The unit of a peer that was given as `unit:NAME`.

@@ -15,7 +15,8 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_millis(150);
 
 pub(in crate::inject) fn read(ns: &NetNs, fault: &Fault, facts: &NetnsFacts, may_ping: bool) -> Result<Routing> {
     let may_be_router = fault.stops_machines() && !facts.here.is_empty() && (facts.ports.len() > 1 || facts.forwards);
-    Ok(Routing { is_dead_router: may_be_router && is_on_link(ns, fault)?, gateways: gateways(ns, fault, may_ping)? })
+    let is_dead_router = may_be_router && !peers_on_links(ns, fault)?.is_empty();
+    Ok(Routing { is_dead_router, gateways: gateways(ns, fault, may_ping)? })
 }
 
 /// The next hops that the fault stops. With `may_ping`, one that is missing from the neighbour cache is pinged to learn
@@ -35,12 +36,13 @@ pub(in crate::inject) fn gateways(ns: &NetNs, fault: &Fault, may_ping: bool) -> 
     with_macs(ns, &addresses)
 }
 
-/// Whether a peer is an address of one of this host's links. An alias on a loopback or dummy device stands for a
-/// service rather than the machine.
-fn is_on_link(ns: &NetNs, fault: &Fault) -> Result<bool> {
+/// The peers without ports that are addresses of this host's links. An alias on a loopback or dummy device stands for
+/// a service rather than the machine.
+pub(super) fn peers_on_links(ns: &NetNs, fault: &Fault) -> Result<Vec<IpAddr>> {
     let links: Vec<_> = route::interfaces(ns)?.into_iter().filter(|one| !one.loopback && !one.is_dummy).collect();
     let is_link = |index| links.iter().any(|link| link.index == index);
-    Ok(route::addresses(ns)?.iter().any(|(index, net)| is_link(*index) && has_host(&fault.peers, net.addr())))
+    let addresses = route::addresses(ns)?.into_iter().filter(|(index, _)| is_link(*index));
+    Ok(addresses.map(|(_, net)| net.addr()).filter(|address| has_host(&fault.peers, *address)).collect())
 }
 
 fn with_macs(ns: &NetNs, addresses: &[(u32, IpAddr)]) -> Result<Vec<Gateway>> {

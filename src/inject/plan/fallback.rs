@@ -6,8 +6,9 @@ use anyhow::{Result, bail};
 
 use super::FaultPlan;
 use crate::error::Missing;
-use crate::fault::{Feature, Holder, KernelSupport, Kind, Lifetime, ResolvedPeer, in_place};
+use crate::fault::{Fault, Feature, Holder, KernelSupport, Kind, Lifetime, ResolvedPeer, in_place};
 use crate::inject::netns::kernel;
+use crate::inject::read::facts;
 use crate::linux::netlink::nft::Nft;
 use crate::nft::{HOLD_LEASE, compile};
 
@@ -32,6 +33,9 @@ fn adapt(plans: &mut [(FaultPlan, Arc<Nft>)], support: KernelSupport) -> Result<
         let outdated_note = note(plan);
         plan.facts.support = support;
         plan.facts.holder = Some(nft.socket_id().map(|(port, inode)| Holder { port, inode })?);
+        if !support.has(Feature::Fib) {
+            plan.facts.addresses = facts::local_addresses(&plan.place.ns, plan.facts.loopback)?;
+        }
         if plan.has_rules() {
             check_required(plan)?;
             check_loopback(plan)?;
@@ -49,12 +53,17 @@ fn check_required(FaultPlan { fault, facts, .. }: &FaultPlan) -> Result<()> {
     for feature in facts.support.missing() {
         let user = match feature {
             Feature::Egress | Feature::Owner if matches!(fault.kind, Kind::Slow(_)) => "slow",
+            Feature::Dup if matches!(fault.kind, Kind::Slow(_)) && is_only_on_loopback(fault) => "slow on loopback",
             Feature::Cgroup if fault.scope.is_some() => "--scope",
             _ => continue,
         };
         bail!(Missing(format!("{user} needs {feature} ({})", feature.requirement())));
     }
     Ok(())
+}
+
+fn is_only_on_loopback(fault: &Fault) -> bool {
+    fault.peers.iter().all(|peer| peer.net.addr().is_loopback())
 }
 
 /// Whether the fault drops packets that this namespace sends to other hosts.
@@ -102,6 +111,12 @@ fn matters(feature: Feature, FaultPlan { fault, facts, .. }: &FaultPlan) -> bool
         Feature::Socket => is_local_process && matches!(fault.kind, Kind::DeadProcess(_)),
         Feature::Bridge => !facts.ports.is_empty() && !matches!(fault.kind, Kind::Slow(_)) && fault.scope.is_none(),
         Feature::Arp => is_whole_host,
+        // A peer's address rarely moves to the target during a fault, and no other address matters.
+        Feature::Fib => false,
+        Feature::Dup => match fault.kind {
+            Kind::Slow(_) => facts.delay_line.local.len() > facts.peers_on_links.len(),
+            kind => kind.refuses() && fault.direction.to(),
+        },
     }
 }
 
@@ -115,5 +130,7 @@ pub(crate) fn cost(feature: Feature) -> Option<String> {
         Feature::Socket => "data that a dead process had not yet sent is lost".into(),
         Feature::Bridge => "traffic between bridge ports may pass, so inject the fault at either end".into(),
         Feature::Arp => "a dead host still answers ARP".into(),
+        Feature::Fib => "a peer's address that moves to the target during a fault can still receive packets".into(),
+        Feature::Dup => "refused UDP sends can fail with EPERM, and slow skips connections within the host".into(),
     })
 }

@@ -15,7 +15,7 @@ use jiff::{SignedDuration, Timestamp};
 
 pub(super) use self::twin::Naming;
 use super::netns::target::NetnsTarget;
-use super::netns::{except, machine};
+use super::netns::{bad_link, except, families, machine};
 use super::read::facts;
 use super::scope::Program;
 use super::slow::{self, RunningLine};
@@ -134,6 +134,9 @@ pub(super) fn plan(
     let theirs = process::include(ns, nft, request, &mut fault, &mut facts, &mut notes)?;
     notes.extend(machine::include(ns, &mut fault, &mut facts, nft.is_some())?);
     facts.spared_neighbours = except::spared_neighbours(ns, &fault, &facts)?;
+    notes.extend(families::note(ns, &fault, &facts)?);
+    bad_link::read_facts(ns, &fault, &mut facts)?;
+    facts.elsewhere = request.elsewhere.clone();
     if let Kind::Slow(_) = fault.kind {
         facts.delay_line = slow::read_links(ns, &fault.peers, &facts).with_context(|| in_place(&target.label))?;
     }
@@ -141,6 +144,7 @@ pub(super) fn plan(
     let digest = fault.digest();
     fault.name = request.name.clone().unwrap_or_else(|| default_name(request, digest));
     notes.extend(notes::leader_is_kept(request, &ways));
+    notes.extend(notes::own_traffic_is_spared(request, &facts));
     if nft.is_none() && !facts.ports.is_empty() {
         notes.push(
             "cannot check the kernel's bridge reject support without privileges; the actual rules may differ".into(),

@@ -15,6 +15,13 @@ pub(super) fn leader_is_kept(request: &FaultRequest, ways: &Ways) -> Option<Stri
     })
 }
 
+/// A client on the peer's own host is probably the point of a fault that does not name a node.
+pub(super) fn own_traffic_is_spared(request: &FaultRequest, facts: &NetnsFacts) -> Option<String> {
+    let names_only_nodes = request.peers.iter().all(|peer| matches!(peer.host, Host::Node { .. }));
+    let address = facts.peers_on_links.first().filter(|_| !names_only_nodes)?;
+    Some(format!("this host's own traffic to {address} crosses no link and is not affected; add a port to include it"))
+}
+
 /// Lists what cannot be simulated exactly in the namespace with this label.
 pub(super) fn limits(label: &str, fault: &Fault, facts: &NetnsFacts, ways: &Ways) -> Vec<String> {
     let mut notes = Vec::new();

@@ -10,10 +10,12 @@ use crate::fault::{FaultRequest, FlapSchedule, Host, PeerSpec, ResolvedPeer};
 use crate::inject::companion;
 use crate::inject::netns::sockets::Sockets;
 use crate::inject::netns::target::NetnsTarget;
+use crate::inject::netns::{bad_link, families};
 use crate::inject::plan::preflight::{Approved, preflight};
 use crate::inject::plan::{FaultPlans, plan};
 use crate::inject::read::survey::readable;
 use crate::inject::scope::Program;
+use crate::linux::netlink::nft::Nft;
 
 /// How a plan will be used.
 #[derive(Debug, Clone, Copy, Default)]
@@ -35,19 +37,12 @@ pub(crate) fn plan_fault(
     let (mut plans, is_about_target) = (FaultPlans::new(), request.is_about_target());
     let open = if options.dry_run { Program::find } else { Program::prepare };
     let program = request.scope.as_ref().map(open).transpose()?.map(Arc::new);
-    for target in targets {
-        let request = &itself::substitute(&target, request)?;
-        let nft = sockets.open(&target)?;
-        let (mut peers, mut host_names) = (Vec::with_capacity(request.peers.len()), Vec::new());
-        for peer in request.peers.iter() {
-            let resolved = resolve_peer(&target, peer)?;
-            host_names.extend(matches!(peer.host, Host::Name(_)).then(|| resolved.clone()));
-            peers.extend(resolved);
-        }
-        peers.sort_unstable();
-        peers.dedup();
-        let except =
-            request.except.iter().map(|spec| resolve_peer(&target, spec)).collect::<Result<Vec<_>>>()?.concat();
+    let resolve = |target| resolve(target, request, sockets, &resolve_peer);
+    let resolved = targets.iter().map(resolve).collect::<Result<Vec<_>>>()?;
+    let divided = bad_link::divide(request, &targets, &resolved.iter().map(|one| &one.peers[..]).collect::<Vec<_>>())?;
+    for ((target, resolved), elsewhere) in targets.into_iter().zip(resolved).zip(divided) {
+        let Resolved { request, nft, peers, except, host_names } = resolved;
+        let request = &FaultRequest { elsewhere, ..request };
         let kernel = if options.dry_run { readable(&nft) } else { Some(&*nft) };
         let mut plan = plan(target, request, peers, except, program.clone(), kernel)?;
         plan.host_names = host_names;
@@ -66,4 +61,38 @@ pub(crate) fn plan_fault(
     }
     companion::attach(&mut plans, sockets)?;
     preflight(plans, request.overrides())
+}
+
+/// A request as one target sees it.
+struct Resolved {
+    request: FaultRequest,
+    nft: Arc<Nft>,
+    peers: Vec<ResolvedPeer>,
+    except: Vec<ResolvedPeer>,
+    /// The addresses of each host name among the peers.
+    host_names: Vec<Vec<ResolvedPeer>>,
+}
+
+fn resolve(
+    target: &NetnsTarget,
+    request: &FaultRequest,
+    sockets: &mut Sockets,
+    resolve_peer: impl Fn(&NetnsTarget, &PeerSpec) -> Result<Vec<ResolvedPeer>>,
+) -> Result<Resolved> {
+    let (request, nft) = (itself::substitute(target, request)?, sockets.open(target)?);
+    let addresses_of = |peer: &PeerSpec| -> Result<_> {
+        let mut resolved = resolve_peer(target, peer)?;
+        resolved.extend(families::rest_of_localhost(&target.ns, &resolved)?);
+        Ok(resolved)
+    };
+    let (mut peers, mut host_names) = (Vec::with_capacity(request.peers.len()), Vec::new());
+    for peer in request.peers.iter() {
+        let resolved = addresses_of(peer)?;
+        host_names.extend(matches!(peer.host, Host::Name(_)).then(|| resolved.clone()));
+        peers.extend(resolved);
+    }
+    peers.sort_unstable();
+    peers.dedup();
+    let except = request.except.iter().map(addresses_of).collect::<Result<Vec<_>>>()?.concat();
+    Ok(Resolved { request, nft, peers, except, host_names })
 }

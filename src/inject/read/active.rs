@@ -9,7 +9,8 @@ use ipnet::IpNet;
 
 use super::counters::{BothHits, Hits};
 use crate::fault::{
-    Bounds, Fault, Kind, Lifetime, Meta, Name, PartitionExtent, ResolvedPeer, ResolvedScope, list_peers, marked_kind,
+    Bounds, Fault, Kind, Lifetime, MatchedCgroups, Meta, Name, PartitionExtent, ResolvedPeer, ResolvedScope,
+    list_peers, marked_kind,
 };
 use crate::nft::Family;
 
@@ -40,6 +41,7 @@ pub(crate) struct ActiveFault {
     pub(crate) with: Vec<IpNet>,
     pub(crate) except: Vec<ResolvedPeer>,
     pub(crate) scope: Option<ResolvedScope>,
+    pub(crate) cgroups: MatchedCgroups,
     pub(crate) to: Hits,
     pub(crate) from: Hits,
     /// What is left of a lease; zero once it has expired.

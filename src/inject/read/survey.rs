@@ -12,7 +12,7 @@ use super::active::ActiveFault;
 use super::facts;
 use super::tables::{outline, search};
 use crate::error::{Missing, all_of, is_of};
-use crate::fault::{Field, Kind, Meta, ResolvedPeer, in_place};
+use crate::fault::{Field, Kind, MatchedCgroups, Meta, ResolvedPeer, in_place};
 use crate::inject::netns::target::{NetnsTarget, Selector};
 use crate::linux::netlink::nft::Nft;
 use crate::nft::encode::{
@@ -70,6 +70,8 @@ fn read_chains(nft: &Nft, faults: &mut [ActiveFault], known: &HashMap<String, us
             fault.scope = chain.comment.and_then(|text| text.parse().ok());
             // A later release's scope must not pass for the whole namespace.
             fault.meta.take_if(|_| fault.scope.is_none());
+        } else if chain.name == Field::Cgroups.chain() {
+            faults[*fault].cgroups = MatchedCgroups::from_field(&chain.comment.unwrap_or_default());
         } else if chain.name == Field::Companion.chain() {
             faults[*fault].has_companion = true;
         } else if chain.name == Field::Shape.chain()

@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::active::ActiveFault;
 use super::counters::Hits;
-use crate::fault::{Meta, Name, PartitionExtent, marked_kind};
+use crate::fault::{MatchedCgroups, Meta, Name, PartitionExtent, marked_kind};
 use crate::linux::netlink::nft::Nft;
 use crate::nft::Family;
 use crate::nft::encode::{TableInfo, family, parse_table, request_table, request_tables, request_tables_in};
@@ -68,6 +68,7 @@ impl Tables {
                 with: Vec::new(),
                 except: Vec::new(),
                 scope: None,
+                cgroups: MatchedCgroups::default(),
                 to: Hits::default(),
                 from: Hits::default(),
                 left: None,

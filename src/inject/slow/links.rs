@@ -13,18 +13,9 @@ use crate::linux::netns::NetNs;
 
 /// Plans a line for these peers, without its TAP device.
 pub(in crate::inject) fn read(ns: &NetNs, peers: &[ResolvedPeer], facts: &NetnsFacts) -> Result<DelayLine> {
-    // An IPv4 address on the loopback device makes its whole prefix local.
-    let owned = |(device, net): (u32, IpNet)| match net {
-        IpNet::V4(_) if device == facts.loopback => net.trunc(),
-        _ => net.addr().into(),
-    };
     let has_peer = |net: &IpNet| peers.iter().any(|peer| peer.net.contains(net) || net.contains(&peer.net));
-    let local: Vec<_> = route::addresses(ns)?.into_iter().map(owned).filter(has_peer).collect();
-    let mut links = links(&route::interfaces(ns)?);
-    // Only a local peer's traffic uses the loopback device, unless DNAT sends a remote peer's traffic there.
-    if local.is_empty() && !facts.translates {
-        links.retain(|link| link.kind != LinkKind::Loopback);
-    }
+    let local: Vec<_> = facts.addresses.iter().copied().filter(has_peer).collect();
+    let links = links(&route::interfaces(ns)?);
     ensure!(links.len() <= DelayLine::MAX_LINKS, "slow supports at most {} devices", DelayLine::MAX_LINKS);
     Ok(DelayLine { links, local, ..DelayLine::default() })
 }

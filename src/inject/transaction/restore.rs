@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 
-use crate::fault::{Fault, NetnsFacts};
-use crate::inject::netns::{except, machine, processes};
+use crate::fault::{Elsewhere, Fault, NetnsFacts};
+use crate::inject::netns::{bad_link, except, machine, processes};
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::facts;
 use crate::inject::scope::{Program, record_open_sockets};
@@ -41,6 +41,9 @@ pub(in crate::inject) fn restored(ns: &NetNs, old: &ActiveFault, facts: &NetnsFa
     let mut facts = NetnsFacts { here, processes, has_companion: old.has_companion, ..facts.clone() };
     facts.program = program.as_ref().map(Program::sockets_in_rules).unwrap_or_default();
     machine::read_facts(ns, &fault, &mut facts, false)?;
+    bad_link::read_facts(ns, &fault, &mut facts)?;
+    // The other targets of the replaced fault are not known.
+    facts.elsewhere = Elsewhere::default();
     facts.spared_neighbours = except::spared_neighbours(ns, &fault, &facts)?;
     Ok(Some(Restored { rules: compile(&fault, &facts), fault, program }))
 }

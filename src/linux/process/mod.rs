@@ -35,6 +35,8 @@ const READ_BUFFER_BYTES: usize = 0x8000;
 const EXEC_TIMEOUT: Duration = Duration::from_millis(500);
 /// `NETLINK_NETFILTER`, as the column `Eth` of `/proc/net/netlink` has it.
 const NETFILTER: &str = "12";
+/// `__SO_ACCEPTCON`, as the column `Flags` of `/proc/net/unix` has it.
+const UNIX_LISTENER: &str = "00010000";
 
 /// The ids of all processes, the lowest first.
 pub fn all() -> impl Iterator<Item = u32> {
@@ -93,6 +95,8 @@ pub struct Stat {
     pub group: u32,
     /// The ID of its session.
     pub session: u32,
+    /// The foreground process group of its terminal, if it has one.
+    pub foreground: Option<u32>,
     /// The number of its threads.
     pub threads: u32,
     /// Its start time in clock ticks since boot, which distinguishes it from a later process with the same ID.
@@ -122,6 +126,7 @@ impl Stat {
             // Both are -1 while the process is being reaped.
             group: number(5).unwrap_or(0),
             session: number(6).unwrap_or(0),
+            foreground: number(8),
             threads: number(20)?,
             started: fields.get(22 - 3)?.parse().ok()?,
         })
@@ -158,11 +163,27 @@ pub fn ancestors_with_stat(pid: u32) -> impl Iterator<Item = (u32, Option<Stat>)
 }
 
 /// Whether all of `members` belong to the program that consists of `pids`. Its descendants do, and so does an ancestor
-/// without sockets, such as the shell that started it.
+/// that only wraps it, such as a start script. One that takes requests, like dockerd, may start other programs later.
 pub fn are_one_program(pids: &[u32], members: &[u32], has_sockets: impl Fn(u32) -> bool) -> bool {
     let is_descendant = |pid| ancestors(pid).any(|ancestor| pids.contains(&ancestor));
     let is_ancestor = |pid| pids.iter().flat_map(|pid| ancestors(*pid)).any(|ancestor| ancestor == pid);
-    members.iter().all(|&pid| is_descendant(pid) || (is_ancestor(pid) && !has_sockets(pid)))
+    let takes_requests = |pid| has_sockets(pid) || has_unix_listener(pid) || is_at_prompt(pid);
+    members.iter().all(|&pid| is_descendant(pid) || (is_ancestor(pid) && !takes_requests(pid)))
+}
+
+fn has_unix_listener(pid: u32) -> bool {
+    let own = sockets(pid);
+    let table = if own.is_empty() { Vec::new() } else { read(pid, "net/unix").unwrap_or_default() };
+    String::from_utf8_lossy(&table).lines().any(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [_, _, _, UNIX_LISTENER, _, _, inode, ..] => inode.parse().is_ok_and(|inode| own.contains(&inode)),
+        _ => false,
+    })
+}
+
+/// Whether the process is an interactive shell that has put its children in the background.
+fn is_at_prompt(pid: u32) -> bool {
+    let Some(shell) = Stat::of(pid).filter(|stat| stat.foreground == Some(stat.group)) else { return false };
+    all().filter_map(Stat::of).any(|child| child.parent == pid && child.group != shell.group)
 }
 
 /// The inodes of the sockets that a process has open.
@@ -290,8 +311,16 @@ sk               Eth Pid        Groups   Rmem     Wmem     Dump  Locks    Drops 
     fn a_process_may_be_called_anything() {
         let rest = "77 76 0 -1 4194560 0 0 0 0 0 0 0 0 20 0 3 0 71542";
         for name in ["sshd-session", "a) S 1 (b"] {
-            let stat =
-                Stat { name: name.into(), state: 'T', parent: 12, group: 77, session: 76, threads: 3, started: 71542 };
+            let stat = Stat {
+                name: name.into(),
+                state: 'T',
+                parent: 12,
+                group: 77,
+                session: 76,
+                foreground: None,
+                threads: 3,
+                started: 71542,
+            };
             assert_eq!(Stat::parse(&format!("77 ({name}) T 12 {rest}")), Some(stat));
         }
         assert_eq!(Stat::parse("77"), None);

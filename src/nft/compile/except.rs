@@ -12,7 +12,7 @@ const ARP_ETHER_TYPE: [u8; 2] = [0x08, 0x06];
 type Match = Vec<Stmt>;
 
 impl Compiler<'_> {
-    /// Adds the exceptions to the sets and base chains of one table.
+    /// Adds the exceptions, including those of a slow or lossy fault, to the sets and base chains of one table.
     pub(super) fn insert_exceptions(&self, family: Family, table_sets: &mut Vec<Set>, chains: &mut [Chain]) {
         let neighbours = if self.silences_neighbours() { &self.facts.spared_neighbours[..] } else { &[] };
         let sets = sets::exceptions(self.fault, neighbours);
@@ -25,6 +25,7 @@ impl Compiler<'_> {
         };
         let has_set = |stmt: &Stmt| matches!(stmt, Stmt::In(_, name) if sets.iter().any(|set| set.name == *name));
         matches.retain(|conditions| conditions.iter().any(has_set));
+        matches.extend(self.skipped_on_bad_link(family, table_sets));
         for chain in chains.iter_mut().filter(|chain| chain.hook.is_some()) {
             // A packet that was rerouted to lo to be dropped has a loopback address now, which may be excepted.
             let sees_doomed = family == Family::Inet && matches!(chain.hook, Some(Hook::Prerouting(_)));

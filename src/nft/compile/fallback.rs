@@ -1,11 +1,12 @@
-//! Adapts a fault's rules to a kernel that lacks optional features. The egress hook is handled in `hooks`.
+//! Adapts a fault's rules to a kernel that lacks optional features. The egress hook is handled in `hooks`, and
+//! `dup` in `reject_by_copy`.
 
 use std::borrow::Cow;
 use std::time::Duration;
 
-use super::hooks::by_bridge;
-use super::statements::{accept, has_payload, has_payload_after_header};
-use super::{Family, Rule, Stmt, Table};
+use super::hooks::{LOCAL, UNICAST, by_bridge, fib};
+use super::statements::{accept, has_payload, has_payload_after_header, is_for_many_hosts};
+use super::{Chain, Family, Ip, Key, Order, Rule, Stmt, Table, sets};
 use crate::fault::{Fault, Feature, Lifetime, NetnsFacts};
 
 /// How long a held fault outlives a killed holder on a kernel without owner tables.
@@ -44,7 +45,7 @@ pub(super) fn adapt(tables: &mut Vec<Table>, fault: &Fault, facts: &NetnsFacts) 
                 remove_rules(tables, |rule| rule.0 == [by_bridge(), accept()]);
             }
             Feature::Arp => tables.retain(|table| table.family != Family::Arp),
-            Feature::Egress | Feature::Owner | Feature::Cgroup => {}
+            Feature::Egress | Feature::Owner | Feature::Cgroup | Feature::Fib | Feature::Dup => {}
         }
     }
 }
@@ -54,6 +55,34 @@ fn without_inner_payload(rule: Rule) -> Vec<Rule> {
     let Some(at) = rule.0.iter().position(|stmt| *stmt == has_payload()) else { return vec![rule] };
     let (before, after) = (&rule.0[..at], &rule.0[at + 1..]);
     TCP_HEADER_WORDS.map(|words| Rule([before, &has_payload_after_header(words), after].concat())).collect()
+}
+
+/// Looks the destination up in the addresses that the host had at injection, instead of in its routes.
+pub(super) fn replace_route_lookups(chain: &mut Chain) {
+    chain.rules = chain.rules.drain(..).flat_map(without_route_lookup).collect();
+}
+
+fn without_route_lookup(rule: Rule) -> Vec<Rule> {
+    let is_lookup = |stmt: &Stmt| matches!(stmt, Stmt::Is(Key::FibDaddrType, ..));
+    let Some(at) = rule.0.iter().position(is_lookup) else { return vec![rule] };
+    let version = rule.0.iter().find_map(ip_version);
+    let versions = Ip::BOTH.into_iter().filter(|ip| version.is_none_or(|version| version == *ip));
+    let lookup = if rule.0[at] == fib(Order::Ne, LOCAL) { Stmt::NotIn } else { Stmt::In };
+    let mut alternatives: Vec<_> = versions.map(|ip| lookup(vec![ip.daddr()], ip.name(sets::OWN))).collect();
+    if rule.0[at] == fib(Order::Ne, UNICAST) {
+        alternatives.extend(is_for_many_hosts());
+    }
+    alternatives.into_iter().map(|stmt| Rule([&rule.0[..at], &[stmt], &rule.0[at + 1..]].concat())).collect()
+}
+
+/// The IP version that a condition is limited to. nft refuses a rule that reads the headers of both.
+fn ip_version(stmt: &Stmt) -> Option<Ip> {
+    let keys = match stmt {
+        Stmt::Is(key, ..) => std::slice::from_ref(key),
+        Stmt::In(keys, _) | Stmt::NotIn(keys, _) => keys,
+        _ => &[],
+    };
+    Ip::BOTH.into_iter().find(|ip| keys.iter().any(|key| key.kind() == ip.kind()))
 }
 
 fn remove_rules(tables: &mut [Table], is_unwanted: impl Fn(&Rule) -> bool) {

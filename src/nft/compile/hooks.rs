@@ -2,7 +2,9 @@
 
 use super::super::element::Element;
 use super::neighbours::asks;
-use super::statements::{accept, goto, has_vlan_tag, is_mark, is_neighbour_discovery, is_udp};
+use super::statements::{
+    accept, goto, has_vlan_tag, is_destination_unreachable, is_for_many_hosts, is_mark, is_neighbour_discovery, is_udp,
+};
 use super::verdict_chains::{FROM_PEER, REFUSE, TO_PEER, count_and_drop_of};
 use super::{
     ABSORB, COPY_MARK, COVERED_SET, Chain, Compiler, DOOMED_MARK, DropMethod, FIN_WAIT, FIRST, FORGED_MARK, Failure,
@@ -16,7 +18,7 @@ pub(super) const ICMP_BURST: u32 = 6;
 /// The class selector of precedence 6.
 const INTERNETWORK_CONTROL: u8 = 0x30;
 /// The kernel's `RTN_UNICAST`: not for this host.
-const UNICAST: u32 = 1;
+pub(super) const UNICAST: u32 = 1;
 /// The kernel's `RTN_LOCAL`: an address of this host.
 pub(super) const LOCAL: u32 = 2;
 
@@ -97,10 +99,8 @@ impl Compiler<'_> {
     /// other addresses still need it.
     fn sent_to_all(&self) -> Vec<Rule> {
         let of = |device: &String| {
-            [1, 2].map(|kind| {
-                let came = Stmt::Is(Key::IifName, Order::Eq, sixteen_bytes(device));
-                rule([came, Stmt::Is(Key::PktType, Order::Eq, vec![kind]), goto(TO_PEER)])
-            })
+            let came = || Stmt::Is(Key::IifName, Order::Eq, sixteen_bytes(device));
+            is_for_many_hosts().map(|is_for_many| rule([came(), is_for_many, goto(TO_PEER)]))
         };
         let rules: Vec<_> = self.facts.devices_of_peers.iter().flat_map(of).collect();
         let discovery = (!rules.is_empty()).then(|| rule([is_neighbour_discovery(), accept()]));
@@ -384,8 +384,8 @@ impl Compiler<'_> {
         }
         // "Packet too big" is about the path, so it must pass. It is a code in IPv4 and a separate type in IPv6.
         let too_big = Stmt::Is(Key::IcmpCode, Order::Ne, vec![4]);
-        let v4 = vec![Stmt::Is(Key::IcmpType, Order::Eq, vec![3]), too_big];
-        let v6 = vec![Stmt::Is(Key::Icmp6Type, Order::Eq, vec![1])];
+        let v4 = vec![is_destination_unreachable(Ip::V4), too_big];
+        let v6 = vec![is_destination_unreachable(Ip::V6)];
         let of = |(ip, mut conditions): (Ip, Vec<Stmt>)| {
             let set = self.set(ip.name(sets::QUOTED))?;
             let scope = self.scope(ip, ip.daddr())?;

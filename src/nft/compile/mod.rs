@@ -14,6 +14,7 @@
 //! The same rules therefore serve on the client, on the peer, and on a router or bridge in between.
 //! `docs/fidelity.md` explains these choices.
 
+mod bad_link;
 mod companion;
 mod distance;
 mod except;
@@ -52,8 +53,8 @@ use super::value::{
     Chain, Dynamic, Family, GATE_SET, Hook, Order, Per, Rate, Rule, Ruleset, Set, Stmt, Table, Update, Verdict,
 };
 use crate::fault::{
-    Bounds, BridgeReject, Connections, Device, Fault, Feature, Field, Kind as Failure, Lifetime, LossScope, Meta,
-    NetnsFacts, OpenConnections, Proto,
+    Bounds, BridgeReject, Connections, Device, Fault, Feature, Field, Kind as Failure, Lifetime, LossScope,
+    MatchedCgroups, Meta, NetnsFacts, OpenConnections, Proto,
 };
 
 /// The mark of the segments that playdead forges on behalf of a dead process ("play").
@@ -105,7 +106,8 @@ pub fn compile(fault: &Fault, facts: &NetnsFacts) -> Ruleset {
 /// Like [`compile`], for a caller that already has the [`Fault::digest`], which is slow for many peers.
 pub(crate) fn compile_with_digest(fault: &Fault, digest: u32, facts: &NetnsFacts) -> Ruleset {
     let (requested, fault) = (fault, &*fallback::with_lease(fault, facts));
-    let compiler = Compiler { fault, facts, sets: [peer_sets(fault), owner::endpoint_sets(facts)].concat() };
+    let sets = [peer_sets(fault), owner::endpoint_sets(facts), sets::own(facts)].concat();
+    let compiler = Compiler { fault, facts, sets };
     let mut tables: Vec<_> = if fault.name.is_companion() {
         compiler.companion()
     } else if let Failure::Slow(_) = fault.kind {
@@ -129,6 +131,7 @@ pub(crate) fn compile_with_digest(fault: &Fault, digest: u32, facts: &NetnsFacts
     if let Some(table) = tables.iter_mut().find(|table| table.family == Family::Inet) {
         table.fields = vec![(Field::Version, env!("CARGO_PKG_VERSION").into())];
         table.fields.extend(facts.has_companion.then(|| (Field::Companion, "yes".into())));
+        table.fields.extend(MatchedCgroups::of(fault, facts).to_field().map(|ids| (Field::Cgroups, ids)));
         if let Failure::Slow(shape) = fault.kind {
             table.fields.push((Field::Shape, shape.to_string()));
         }
@@ -201,6 +204,9 @@ impl Compiler<'_> {
     /// Adds the gate and the exceptions to the base chains, and leaves out unused sets.
     fn gated_table(&self, family: Family, mut sets: Vec<Set>, mut chains: Vec<Chain>) -> Table {
         self.insert_exceptions(family, &mut sets, &mut chains);
+        if !self.facts.support.has(Feature::Fib) {
+            chains.iter_mut().for_each(fallback::replace_route_lookups);
+        }
         if family == Family::Inet {
             chains.iter_mut().flat_map(|chain| &mut chain.rules).flat_map(|rule| &mut rule.0).for_each(in_ip_stack);
         }
@@ -365,6 +371,9 @@ fn peer_sets(fault: &Fault) -> Vec<Set> {
     sets.extend(sets::sought(fault));
     if fault.kind == Failure::Rebooted || fault.connections != Connections::All {
         sets.extend(Ip::BOTH.map(fresh));
+    }
+    if matches!(fault.kind, Failure::Slow(_)) {
+        sets.extend(Ip::BOTH.into_iter().filter_map(|ip| sets::quoted_hosts(fault, ip)));
     }
     if matches!(fault.kind, Failure::HungProcess(_)) {
         sets.extend(Ip::BOTH.map(queued));

@@ -33,7 +33,7 @@ impl Compiler<'_> {
         if !self.silences_neighbours() {
             return None;
         }
-        let fates = [Way::To, Way::From].map(|way| self.chain_without_ttl(way, DropMethod::Drop));
+        let fates = [Way::To, Way::From].map(|way| self.chain_for_any_frame(way, DropMethod::Drop));
         let [to, from] = [0, 1].map(|i| !fates[i].rules.is_empty());
         let inward = self.arp_rules(Family::Arp, to, from);
         let outward = self.arp_rules(Family::Arp, to && !self.sends_neighbour_requests(), from);

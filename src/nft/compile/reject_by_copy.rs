@@ -2,14 +2,14 @@
 //!
 //! Rejecting a packet in the output hook drops it, so its sender gets EPERM. Instead, a copy is rejected and the
 //! original is silently discarded on lo. This covers devices without an egress hook, and datagrams that will be
-//! fragmented, since fragments cannot be rejected.
+//! fragmented, since fragments cannot be rejected. On a kernel without `dup`, the original is rejected.
 
 use super::hooks::rerouting;
 use super::statements::{accept, goto, is_mark, is_not_tcp, is_tcp, mark};
 use super::verdict_chains::{ANSWER_MARK, REFUSE, doomed};
 use super::{
-    Base, COPY_MARK, Chain, Compiler, DOOMED_MARK, FIRST, Failure, Family, Hook, Ip, Key, Order, Rule, Stmt, Table,
-    Way, chain, rule, when, with_extra,
+    Base, COPY_MARK, Chain, Compiler, DOOMED_MARK, FIRST, Failure, Family, Feature, Hook, Ip, Key, Order, Rule, Stmt,
+    Table, Way, chain, rule, when, with_extra,
 };
 
 /// The mark of packets that are to be rejected as by a closed port ("refu").
@@ -25,7 +25,7 @@ const HEADER6: u16 = 40;
 impl Compiler<'_> {
     /// The table that makes the copies. Only the `ip` and `ip6` families support `dup`.
     pub(super) fn copies(&self, ip: Ip) -> Option<Table> {
-        if !self.refuses() || self.matches_of(Way::To, ip).is_empty() {
+        if !self.rejects_copies() || self.matches_of(Way::To, ip).is_empty() {
             return None;
         }
         let aside = |conditions: Option<Stmt>, copy: Stmt| {
@@ -48,7 +48,7 @@ impl Compiler<'_> {
     /// Rejects outgoing copies. Copies to lo are rejected when they come back in.
     pub(super) fn answer(&self) -> Chain {
         let mut rules = Vec::new();
-        if self.refuses() {
+        if self.rejects_copies() {
             rules.extend(self.resets().then(|| rule([is_tcp(), accept()])));
             // The kernel does not limit the errors that it sends to itself.
             let local = with_extra(self.local_datagrams_before_dnat(), Some(&is_mark(COPY_MARK)));
@@ -62,7 +62,7 @@ impl Compiler<'_> {
 
     /// Passes copies on to [`answer`](Self::answer), and selects datagrams for rejection before they are fragmented or NATed.
     pub(super) fn whole(&self) -> Vec<Rule> {
-        if !self.refuses() {
+        if !self.rejects_copies() {
             return Vec::new();
         }
         let out = || self.oif_is_lo(Order::Ne);
@@ -82,7 +82,7 @@ impl Compiler<'_> {
     /// playdead reads the answers to its sequence number probes on lo. Without the egress hook, a local peer's answer
     /// gets there with its destination overwritten, so an unchanged copy is sent as well.
     pub(super) fn copies_answers(&self) -> bool {
-        self.refuses() && self.speaks_for_others() && !self.has_egress_hook()
+        self.rejects_copies() && self.speaks_for_others() && !self.has_egress_hook()
     }
 
     /// Selects a packet for [`copies`](Self::copies). Any fault's table may make the copy, so faults that send it to
@@ -91,8 +91,12 @@ impl Compiler<'_> {
         if self.resets() { REFUSED_MARK } else { UNREACHABLE_MARK }
     }
 
-    fn refuses(&self) -> bool {
-        self.fault.kind.refuses() && self.fault.direction.to()
+    pub(super) fn can_copy(&self) -> bool {
+        self.facts.support.has(Feature::Dup)
+    }
+
+    fn rejects_copies(&self) -> bool {
+        self.fault.kind.refuses() && self.fault.direction.to() && self.can_copy()
     }
 
     /// Whether TCP is rejected with RST.

@@ -26,6 +26,22 @@ pub(super) fn is_neighbour_discovery() -> Stmt {
     Stmt::Is(Key::Icmp6Type, Order::Within, NEIGHBOUR_DISCOVERY.to_vec())
 }
 
+/// Matches IGMP, MLD with router discovery (ICMPv6 types 130 to 134), and MLDv2 reports.
+pub(super) fn announcements() -> [(Ip, Stmt); 3] {
+    [
+        (Ip::V4, Stmt::Is(Key::L4proto, Order::Eq, vec![2])),
+        (Ip::V6, Stmt::Is(Key::Icmp6Type, Order::Within, vec![130, 134])),
+        (Ip::V6, Stmt::Is(Key::Icmp6Type, Order::Eq, vec![143])),
+    ]
+}
+
+pub(super) fn is_destination_unreachable(ip: Ip) -> Stmt {
+    match ip {
+        Ip::V4 => Stmt::Is(Key::IcmpType, Order::Eq, vec![3]),
+        Ip::V6 => Stmt::Is(Key::Icmp6Type, Order::Eq, vec![1]),
+    }
+}
+
 pub(super) fn is_tcp() -> Stmt {
     Stmt::Is(Key::L4proto, Order::Eq, vec![6])
 }
@@ -44,6 +60,11 @@ pub(super) fn is_ip(ip: Ip) -> Stmt {
 
 pub(super) fn is_mark(mark: u32) -> Stmt {
     Stmt::Is(Key::Mark, Order::Eq, mark.to_ne_bytes().to_vec())
+}
+
+/// Matches a broadcast, and a multicast.
+pub(super) fn is_for_many_hosts() -> [Stmt; 2] {
+    [1, 2].map(|kind| Stmt::Is(Key::PktType, Order::Eq, vec![kind]))
 }
 
 pub(super) fn has_vlan_tag() -> Stmt {

@@ -3,7 +3,8 @@
 use super::super::key::{ACK, FIN, RST, SYN};
 use super::super::value::{IcmpCode, Reject};
 use super::statements::{
-    accept, carries_data, has_flags, is_ip, is_mark, is_neighbour_discovery, is_tcp, is_udp, mark, opens_connection,
+    accept, announcements, carries_data, goto, has_flags, is_destination_unreachable, is_ip, is_mark,
+    is_neighbour_discovery, is_tcp, is_udp, mark, opens_connection,
 };
 use super::{
     ABSORB, Base, Chain, Compiler, Connections, DOOMED_MARK, DropMethod, FORGED_MARK, FRESH, FRESH_LIFE, FROM, Failure,
@@ -24,15 +25,26 @@ pub(super) const ANSWER_MARK: u32 = 0x616e_7377;
 impl Compiler<'_> {
     /// The chain for packets in this direction. It is empty if they are not affected.
     pub(super) fn peer_chain(&self, way: Way, drop: DropMethod) -> Chain {
-        let mut chain = self.chain_without_ttl(way, drop);
-        if way == Way::To && !chain.rules.is_empty() {
-            chain.rules.splice(0..0, self.before_the_peer());
+        let mut chain = self.chain_for_any_frame(way, drop);
+        if !chain.rules.is_empty() {
+            let expiring = if way == Way::To { self.before_the_peer() } else { Vec::new() };
+            chain.rules.splice(0..0, [expiring, self.drop_announcements(drop)].concat());
         }
         chain
     }
 
-    /// Like [`peer_chain`](Self::peer_chain), but without the TTL rules, because ARP has no TTL.
-    pub(super) fn chain_without_ttl(&self, way: Way, drop: DropMethod) -> Chain {
+    /// Kernels solicit routers and report multicast groups on their own, so those packets are no hits. They match a
+    /// dead host by its link-local addresses or its devices.
+    fn drop_announcements(&self, drop: DropMethod) -> Vec<Rule> {
+        let has_link_local = || self.fault.peers.iter().any(|peer| !peer.is_named());
+        if !self.fault.stops_machines() || (self.facts.devices_of_peers.is_empty() && !has_link_local()) {
+            return Vec::new();
+        }
+        announcements().into_iter().flat_map(|(ip, is_one)| drop_unnoticed(drop, &[ip], &[is_one])).collect()
+    }
+
+    /// Like [`peer_chain`](Self::peer_chain), but without the rules that read IP headers, so that ARP can use it.
+    pub(super) fn chain_for_any_frame(&self, way: Way, drop: DropMethod) -> Chain {
         let (name, affected) = match way {
             Way::To => (TO_PEER, self.fault.direction.to()),
             Way::From => (FROM_PEER, self.fault.direction.from()),
@@ -101,7 +113,10 @@ impl Compiler<'_> {
         match drop {
             DropMethod::Drop => Vec::new(),
             DropMethod::RedirectToLo => vec![rule(conditions.into_iter().chain([Stmt::RedirectToLo]))],
-            DropMethod::Reroute => vec![rule(conditions.into_iter().chain([mark(self.refusal_mark()), accept()]))],
+            DropMethod::Reroute if self.can_copy() => {
+                vec![rule(conditions.into_iter().chain([mark(self.refusal_mark()), accept()]))]
+            }
+            DropMethod::Reroute => vec![rule(conditions.into_iter().chain([goto(REFUSE)]))],
         }
     }
 
@@ -151,7 +166,7 @@ impl Compiler<'_> {
             }
             Failure::Unreachable(_) => {
                 // In the peer's own namespace, the ICMP error has the peer's address.
-                let mut rules = own_errors().to_vec();
+                let mut rules = Ip::BOTH.map(|ip| rule([is_destination_unreachable(ip), accept()])).to_vec();
                 rules.extend(count_and_drop(way, drop, vec![]));
                 rules
             }
@@ -352,9 +367,4 @@ fn known(way: Way, then: Option<&Stmt>) -> Vec<Rule> {
         [rule(begins.into_iter().chain(then.cloned())), rule(goes_on.into_iter().chain(then.cloned()))]
     };
     Ip::BOTH.into_iter().flat_map(of).collect()
-}
-
-fn own_errors() -> [Rule; 2] {
-    let unreachable = |key: Key, number: u8| rule([Stmt::Is(key, Order::Eq, vec![number]), accept()]);
-    [unreachable(Key::IcmpType, 3), unreachable(Key::Icmp6Type, 1)]
 }

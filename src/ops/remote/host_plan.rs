@@ -34,8 +34,12 @@ pub(crate) fn plan_part(target: NetnsTarget, part: &Part, sockets: &mut Sockets)
         let overrides = Overrides { replace: true, ..Overrides::default() };
         return plan_share(target, block_inbound(Vec::new(), Lifetime::Open), overrides, sockets);
     };
-    let request =
-        FaultRequest { allow_host_network: part.allow_host_network, separate: part.separate, ..request.clone() };
+    let request = FaultRequest {
+        allow_host_network: part.allow_host_network,
+        separate: part.separate,
+        elsewhere: part.elsewhere.clone(),
+        ..request.clone()
+    };
     if !matches!(request.lifetime, Lifetime::Lease(_)) {
         bail!(Usage("a scheduled commit needs a lease".into()));
     }

@@ -22,6 +22,7 @@ use crate::fault::{
 };
 use crate::inject::{
     ActiveFault, BothHits, NetnsTarget, Surveyed, conflicts, faults_of, not_affected, overlap_note, read,
+    without_idle_localhost,
 };
 use crate::linux::netlink::sockets::connections;
 use crate::probe::{Report, source_address};
@@ -313,7 +314,10 @@ fn targets(
 ) -> Result<Vec<SocketAddr>> {
     let is_named = !peers.is_empty();
     // Skip a peer's additional addresses, which may not be reachable from this namespace.
-    let peers = if is_named { selected_peers(surveyed, fault, peers)? } else { named(&fault.peers) };
+    let mut peers = if is_named { selected_peers(surveyed, fault, peers)? } else { named(&fault.peers) };
+    if let Some(Kind::HungProcess(_)) = fault.kind() {
+        peers = without_idle_localhost(&surveyed.place.ns, peers)?;
+    }
     let single = |peer: &&ResolvedPeer| is_single(&peer.net);
     for prefix in peers.iter().filter(|peer| !single(peer)) {
         let name = &fault.name;

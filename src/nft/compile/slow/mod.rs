@@ -7,12 +7,14 @@
 mod dnat;
 
 use super::scope::guard_base_chains;
-use super::statements::{accept, goto, has_vlan_tag, is_ip, is_mark, is_neighbour_discovery, mark};
-use super::{
-    Chain, Compiler, FROM, Family, Hook, Ip, Key, Order, Rule, Set, Stmt, TO, Table, Update, Verdict, Way, chain,
-    chains, filled, rule, sets, when, with_extra,
+use super::statements::{
+    accept, goto, has_vlan_tag, is_destination_unreachable, is_ip, is_mark, is_neighbour_discovery, mark,
 };
-use crate::fault::{DelayLine, Device, Diversion, Link, LinkKind};
+use super::{
+    Chain, Compiler, FORGED_MARK, FROM, Family, Hook, Ip, Key, Order, Rule, Set, Stmt, TO, Table, Update, Verdict, Way,
+    chain, chains, filled, rule, sets, when, with_extra,
+};
+use crate::fault::{DelayLine, Device, Diversion, Feature, Link, LinkKind};
 
 /// Has elements while the holder sends heartbeats.
 pub const RUNNING_SET: &str = "running";
@@ -51,7 +53,7 @@ impl Compiler<'_> {
         let untrack = rule([is_mark(UNROUTED_MARK), is_ip(Ip::V6), mark(0), Stmt::NoTrack]);
         let mut clear_marks = loopback_return(vec![untrack, rule([is_mark(REROUTED_MARK), mark(0)])]);
         // A hook would cost every packet time. The chain stays, because a table without rules counts as damaged.
-        let uses_loopback = self.line().links.iter().any(|link| link.kind == LinkKind::Loopback);
+        let uses_loopback = !self.devices(true).is_empty();
         clear_marks.hook.take_if(|_| !uses_loopback);
         inet.chains.push(clear_marks);
 
@@ -90,8 +92,20 @@ impl Compiler<'_> {
     }
 
     fn slow_sets(&self) -> Vec<Set> {
-        let local = Ip::BOTH.into_iter().filter_map(|ip| sets::local(&self.line().local, ip));
+        let local = Ip::BOTH.into_iter().filter_map(|ip| self.local_set(ip));
         self.sets.iter().cloned().chain(Ip::BOTH.map(dnat::flows)).chain(local).collect()
+    }
+
+    fn local_set(&self, ip: Ip) -> Option<Set> {
+        sets::addresses(ip.name(sets::LOCAL), ip, &self.line().local)
+    }
+
+    /// The loopback device or all others. Packets can return to the loopback device only as copies.
+    fn devices(&self, is_loopback: bool) -> Vec<Device> {
+        let is_usable = !is_loopback || self.facts.support.has(Feature::Dup);
+        let links =
+            self.line().links.iter().filter(|link| is_usable && (link.kind == LinkKind::Loopback) == is_loopback);
+        links.map(|link| link.device.clone()).collect()
     }
 
     fn affects(&self, way: Way) -> bool {
@@ -100,21 +114,18 @@ impl Compiler<'_> {
 
     /// The base chains, preceded by the chains that they jump to.
     fn diverting_chains(&self) -> Vec<Chain> {
-        let devices = |is_loopback: bool| -> Vec<Device> {
-            let links = self.line().links.iter().filter(|link| (link.kind == LinkKind::Loopback) == is_loopback);
-            links.map(|link| link.device.clone()).collect()
-        };
         let egress = |_, devices| Hook::Egress(PRIORITY, devices);
         let ingress = |_, devices| Hook::Ingress(PRIORITY, devices);
-        let outgoing = [self.record_dnat(), self.select(Side::Egress, Way::To)].concat();
-        let leaving = [outgoing.clone(), self.select_local(Side::Egress, Way::From)];
-        let looping = [outgoing, self.select(Side::Egress, Way::From)];
+        let to_peer = self.select(Side::Egress, Way::To);
+        let from_local_peer = self.select_local(Side::Egress, Way::From);
+        let leaving = [self.record_dnat(), self.skip_forwarded_from_peer(), to_peer.clone(), from_local_peer];
+        let looping = [self.record_dnat(), self.pass_refused(), to_peer, self.select(Side::Egress, Way::From)];
         let from_peer = [self.select(Side::Ingress, Way::From), self.select_dnat_replies()].concat();
         let arriving = [from_peer, self.select_local(Side::Ingress, Way::To)];
         let base = [
-            chains("egress", egress, &devices(false), &leaving.concat()),
-            chains("egress_lo", egress, &devices(true), &looping.concat()),
-            chains("ingress", ingress, &devices(false), &arriving.concat()),
+            chains("egress", egress, &self.devices(false), &leaving.concat()),
+            chains("egress_lo", egress, &self.devices(true), &looping.concat()),
+            chains("ingress", ingress, &self.devices(false), &arriving.concat()),
         ]
         .concat();
         let statements = || base.iter().flat_map(|chain| &chain.rules).flat_map(|rule| &rule.0);
@@ -123,22 +134,60 @@ impl Compiler<'_> {
         [used.map(|(side, way)| self.divert(side, way)).collect(), base.clone()].concat()
     }
 
+    /// The conditions that match the diverted packets. An ICMP error about a packet to a peer returns over the link that
+    /// has delayed that packet, so it counts as coming from the peer.
+    fn diverted(&self, way: Way, ip: Ip) -> Vec<Vec<Stmt>> {
+        let errors = if way == Way::From { self.errors_about_peers(ip) } else { Vec::new() };
+        if self.affects(way) { [self.matches_of(way, ip), errors].concat() } else { Vec::new() }
+    }
+
+    fn errors_about_peers(&self, ip: Ip) -> Vec<Vec<Stmt>> {
+        let Some(with) = self.scope(ip, ip.daddr()) else { return Vec::new() };
+        let protocol = self.fault.proto;
+        let has_protocol = (!protocol.is_every())
+            .then(|| Stmt::Is(sets::quoted_key(ip).swap_remove(1), Order::Eq, protocol.numbers().to_vec()));
+        let about = |set: &Set| {
+            let conditions = [is_destination_unreachable(ip), Stmt::In(set.key.clone(), set.name)];
+            conditions.into_iter().chain(has_protocol.clone()).chain(with.clone()).collect()
+        };
+        [sets::QUOTED_HOSTS, sets::QUOTED].into_iter().filter_map(|names| self.set(ip.name(names))).map(about).collect()
+    }
+
     fn select(&self, side: Side, way: Way) -> Vec<Rule> {
-        if self.affects(way) { when(&self.matches(way), &goto(divert_chain(side, way))) } else { Vec::new() }
+        when(&Ip::BOTH.map(|ip| self.diverted(way, ip)).concat(), &goto(divert_chain(side, way)))
+    }
+
+    /// A packet from one remote peer to another has already waited when it arrived.
+    fn skip_forwarded_from_peer(&self) -> Vec<Rule> {
+        let of = |ip| with_extra(self.diverted(Way::From, ip), Some(&is_foreign(ip, ip.saddr())));
+        if self.affects(Way::To) { when(&Ip::BOTH.map(of).concat(), &accept()) } else { Vec::new() }
+    }
+
+    /// A packet for another host is on the loopback device because another fault has redirected it there, after it has
+    /// waited. That fault needs the packet's route to reject it with an ICMP error.
+    fn pass_refused(&self) -> Vec<Rule> {
+        let of = |ip| {
+            let waited = [self.diverted(Way::To, ip), self.diverted(Way::From, ip)].concat();
+            let waited = with_extra(waited, Some(&is_foreign(ip, ip.daddr())));
+            // A copy has its own mark and a route.
+            let unmarked = with_extra(waited.clone(), Some(&is_mark(0))).into_iter().filter(|_| ip == Ip::V4);
+            [when(&unmarked.collect::<Vec<_>>(), &mark(UNROUTED_MARK)), when(&waited, &accept())].concat()
+        };
+        Ip::BOTH.map(of).concat()
     }
 
     /// Like [`select`](Self::select), for the peers that are addresses of this host.
     fn select_local(&self, side: Side, way: Way) -> Vec<Rule> {
         let of = |ip: Ip| {
             let is_local = self.is_local(ip, if way == Way::To { ip.daddr() } else { ip.saddr() })?;
-            Some(when(&with_extra(self.matches_of(way, ip), Some(&is_local)), &goto(divert_chain(side, way))))
+            Some(when(&with_extra(self.diverted(way, ip), Some(&is_local)), &goto(divert_chain(side, way))))
         };
-        Ip::BOTH.into_iter().filter(|_| self.affects(way)).filter_map(of).flatten().collect()
+        Ip::BOTH.into_iter().filter_map(of).flatten().collect()
     }
 
     /// `None` if no peer of this IP version is local.
     fn is_local(&self, ip: Ip, address: Key) -> Option<Stmt> {
-        sets::local(&self.line().local, ip).map(|set| Stmt::In(vec![address], set.name))
+        self.local_set(ip).map(|set| Stmt::In(vec![address], set.name))
     }
 
     fn divert(&self, side: Side, way: Way) -> Chain {
@@ -155,7 +204,9 @@ impl Compiler<'_> {
             rule([is_link].into_iter().chain(is_for_host).chain(actions))
         };
         // Like ARP, neighbour discovery is not delayed. A tagged frame is diverted at the VLAN's own device.
-        let spared = [Stmt::NotIn(vec![Key::Protocol], RUNNING_SET), is_neighbour_discovery(), has_vlan_tag()];
+        // A segment that playdead has forged would lose its mark.
+        let is_stopped = Stmt::NotIn(vec![Key::Protocol], RUNNING_SET);
+        let spared = [is_stopped, is_neighbour_discovery(), has_vlan_tag(), is_mark(FORGED_MARK)];
         let spared = spared.map(|condition| rule([condition, accept()]));
         let diversions = line.diversions(side == Side::Ingress, way == Way::From);
         chain(divert_chain(side, way), None, spared.into_iter().chain(diversions.map(forward)).collect())
@@ -185,6 +236,10 @@ impl Compiler<'_> {
 fn running() -> Set {
     let lease = sets::gate(RUNNING_SET, Some(DelayLine::LEASE), &Ip::BOTH.map(Ip::ether_type));
     Set { elements: lease.elements, ..filled(RUNNING_SET, lease.key, DelayLine::LEASE) }
+}
+
+fn is_foreign(ip: Ip, address: Key) -> Stmt {
+    Stmt::NotIn(vec![address], ip.name(sets::OWN))
 }
 
 fn loopback_return(rules: Vec<Rule>) -> Chain {

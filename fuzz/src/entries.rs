@@ -5,7 +5,7 @@ use std::fmt::{Debug, Display};
 use std::str::FromStr;
 
 use playdead::fault::time::{duration, pause};
-use playdead::fault::{Host, Kind, Meta, Name, PeerSpec, Ports, ResolvedPeer};
+use playdead::fault::{Host, Kind, Meta, Name, PeerSpec, Ports, ResolvedPeer, parse_peers};
 use playdead::linux::netlink::{route, sockets};
 use playdead::nft::encode::{messages, parse_chain, parse_counter, parse_elements, parse_flowtable, parse_table};
 use playdead::nft::read_back;
@@ -21,6 +21,9 @@ pub fn peers(data: &[u8]) {
         Ok(spec) => check_spec(text, &spec),
         Err(error) => assert!(!error.is_empty()),
     }
+    for spec in parse_peers(text).unwrap_or_default() {
+        check_spec(&spec.text, &spec);
+    }
     prints_as_read::<Ports>(text);
     prints_as_read::<Name>(text);
     prints_as_read::<Kind>(text);
@@ -34,8 +37,8 @@ pub fn peers(data: &[u8]) {
 }
 
 fn check_spec(text: &str, spec: &PeerSpec) {
-    // Only the parts of a URL that the parser discards may contain whitespace.
-    let kept = if text.contains("://") { &spec.text } else { text };
+    // Only the parts of a URL or connection string that the parser discards may contain whitespace.
+    let kept = if text.contains("://") || text.contains(['=', '(']) { &spec.text } else { text };
     assert!(!kept.contains(|c: char| c.is_control() || c.is_whitespace()), "{text:?} is taken for a peer");
     let canonical = spec.canonical();
     let again: PeerSpec = canonical.parse().expect("what is canonical is a peer");

@@ -111,7 +111,7 @@ fn in_url(text: &[u8], colon: usize) -> Option<Range<usize>> {
 
 /// `USER:PASSWORD@tcp(HOST)`, as Go's `mysql` driver expects it. The text before `first` is already masked.
 fn in_go_dsn(text: &[u8], first: usize, at: usize) -> Option<Range<usize>> {
-    if !text[at..].starts_with(b"@tcp(") {
+    if !["@tcp(", "@tcp4(", "@tcp6(", "@unix("].iter().any(|network| text[at..].starts_with(network.as_bytes())) {
         return None;
     }
     let before = text[first..at].rsplit(u8::is_ascii_whitespace).next()?;
@@ -140,12 +140,16 @@ fn in_assignment(text: &[u8], equals: usize) -> Option<Range<usize>> {
     secret_of(name, text, || value(text, equals + 1, open_quote)).filter(|secret| !secret.is_empty())
 }
 
-/// `"NAME": "SECRET"` or `NAME = "SECRET"`. Without the quotes around the value, this would match ordinary messages.
+/// `"NAME": "SECRET"` or `NAME = "SECRET"`. Without the quotes around the value, this would match ordinary messages,
+/// so only libpq's `password = SECRET` may omit them.
 fn in_field(text: &[u8], separator: usize) -> Option<Range<usize>> {
     let start = skip(text, separator + 1, is_blank);
-    quote_at(text, start)?;
     let name_end = text[..separator].iter().rposition(|byte| !b" \t\"'\\".contains(byte))? + 1;
-    secret_of(name_before(text, name_end), text, || value(text, start, None))
+    let name = name_before(text, name_end);
+    if text[separator] != b'=' || !has_suffix(name, "password") {
+        quote_at(text, start)?;
+    }
+    secret_of(name, text, || value(text, start, None))
 }
 
 /// `--NAME SECRET`, also as two items of a printed list.
@@ -200,6 +204,8 @@ fn value(text: &[u8], start: usize, open_quote: Option<u8>) -> Range<usize> {
             }
             Some(opening) => (quote, at) = (opening, at + opening.len()),
             _ if quote.is_empty() && text[at].is_ascii_whitespace() => break,
+            // libpq escapes a quote inside single quotes.
+            _ if text[at..].starts_with(b"\\'") => at += 2,
             _ if quote != b"'" && matches!(text[at..], [b'\\', b'"' | b'\\' | b' ', ..]) => at += 2,
             _ => at += 1,
         }

@@ -36,6 +36,9 @@ const PEER_HELP: &str = "Hosts or processes that appear to fail, separated by sp
   0.0.0.0/0:53, [::/0]:53   one port on every IPv4 or IPv6 host, including
                             loopback and the target; /0 needs a port
   redis://db1/0             host and port of a URL (default: the scheme's port)
+  zk1:2181,zk2:2181/kafka   a path after the port is ignored
+  'host=db1 port=5432'      servers of a libpq connection string
+  'app@tcp(db1:3306)/app'   server of a Go MySQL DSN
   pid:PID                   listening ports of a local process
   unit:NAME                 listening ports of a systemd unit (not a user unit)
   etcd://HOST:PORT          members of a running etcd cluster; append ?leader,

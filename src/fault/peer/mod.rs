@@ -1,6 +1,9 @@
 //! Peers, before and after name resolution.
 
+mod go_dsn;
 mod json;
+mod libpq;
+mod parameters;
 mod parse;
 mod scheme;
 mod url;

@@ -1,6 +1,6 @@
 //! The parser for peers, shared by the command line, scenarios, sessions and the library.
 //!
-//! Neither a parsed peer nor an error contains the credentials, path or query of a URL.
+//! Neither a parsed peer nor an error contains the credentials, path or query of a URL or connection string.
 
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -9,13 +9,13 @@ use ipnet::IpNet;
 
 use super::scheme::{check_names_host, default_port};
 use super::url::{Url, is_http, split_port};
-use super::{Host, Members, PeerSpec, Ports, ResolvedPeer, checked};
+use super::{Host, Members, PeerSpec, Ports, ResolvedPeer, checked, go_dsn, libpq};
 use crate::fault::text::list::EMPTY_ENTRY;
 
 const HIDDEN_PEER: &str = "invalid peer (not shown, because it may contain a password); expected HOST, HOST:PORT or \
                            SCHEME://USER:PASSWORD@HOST:PORT with a percent-encoded password";
 
-/// Parses a comma-separated list of peers. A URL with several hosts yields one peer for each.
+/// Parses a comma-separated list of peers. A URL or connection string with several hosts yields one peer for each.
 ///
 /// # Errors
 /// Fails if an entry is empty or is not a peer.
@@ -29,22 +29,34 @@ pub(crate) fn parse_peers_or<T>(
     convert: impl Fn(PeerSpec) -> T,
     other: impl Fn(&str) -> Option<T>,
 ) -> Result<Vec<T>, String> {
-    let mut entries = Vec::new();
+    let (mut entries, mut may_be_in_password) = (Vec::new(), false);
     loop {
-        let rest = if let Some(url) = Url::parse_first(list)? {
+        let url = match Url::parse_first(list)? {
+            None if libpq::is_connection_string(list) => {
+                entries.extend(libpq_peers(list)?.into_iter().map(convert));
+                return Ok(entries);
+            }
+            None => go_dsn::parse_first(list, may_be_in_password)?,
+            url => url,
+        };
+        let rest = if let Some(url) = url {
             check_names_host(&url.scheme)?;
             let peers = url_peers(&url).map_err(|error| hide_secret(error, url.hosts, &[url.tail, url.rest]))?;
             entries.extend(peers.into_iter().map(&convert));
+            may_be_in_password = false;
             url.rest
         } else {
             let (entry, rest) = list.split_at(list.find(',').unwrap_or(list.len()));
             let entry = if rest.is_empty() { entry } else { entry.trim_end() };
-            let parsed = parse_plain(entry).map(&convert).or_else(|error| other(entry).ok_or(error));
+            may_be_in_password |= entry.contains(':');
+            let parsed =
+                without_path(entry).and_then(parse_plain).map(&convert).or_else(|error| other(entry).ok_or(error));
             entries.push(parsed.map_err(|error| hide_secret(error, entry, &[rest]))?);
             rest
         };
         let Some(next) = rest.strip_prefix(',') else { return Ok(entries) };
         list = next.trim_start();
+        may_be_in_password &= list.len() == next.len();
     }
 }
 
@@ -79,6 +91,32 @@ impl PeerSpec {
     }
 }
 
+fn libpq_peers(text: &str) -> Result<Vec<PeerSpec>, String> {
+    let peer = |endpoint: &String| match parse_plain(endpoint) {
+        Ok(peer) if peer.ports.is_some_and(|ports| ports.first == ports.last) && !endpoint.contains('/') => Ok(peer),
+        _ => Err("the connection string has an invalid host or port; put other peers before it".to_owned()),
+    };
+    libpq::endpoints(text)?.iter().map(peer).collect()
+}
+
+/// Removes the path of `HOST:PORT/PATH`, which is a chroot in `ZooKeeper` and a database elsewhere.
+fn without_path(entry: &str) -> Result<&str, String> {
+    let Some((host, after)) = entry.rsplit_once(':') else { return Ok(entry) };
+    let Some((port, path)) = after.split_once('/') else { return Ok(entry) };
+    let endpoint = &entry[..host.len() + ":".len() + port.len()];
+    let is_path = path.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c));
+    if !is_path || !parse_plain(endpoint).is_ok_and(|peer| peer.ports.is_some() && peer.host != Host::Itself) {
+        return Ok(entry);
+    }
+    match &*path.to_ascii_lowercase() {
+        proto @ ("tcp" | "udp") => Err(format!("{entry}: a peer has no protocol; use {endpoint} --proto {proto}")),
+        path if is_numeric(path) => {
+            Err(format!("{entry}: cannot tell a path from a port or prefix; use HOST:PORT or ADDR/BITS:PORT"))
+        }
+        _ => Ok(endpoint),
+    }
+}
+
 fn url_peers(url: &Url) -> Result<Vec<PeerSpec>, String> {
     let hosts = url.hosts.split(',').map(str::trim);
     if url.scheme != "etcd" {
@@ -92,6 +130,8 @@ fn url_peers(url: &Url) -> Result<Vec<PeerSpec>, String> {
 }
 
 fn url_peer(scheme: &str, host: &str) -> Result<PeerSpec, String> {
+    // Migration tools put a scheme before a Go DSN: `mysql://app@tcp(db1:3306)/app`.
+    let host = if let Some((address, "")) = go_dsn::split_address(host) { address } else { host };
     if split_port(host).0.is_empty() {
         return Err(format!("the {scheme}:// URL has no host; expected {scheme}://HOST:PORT"));
     }

@@ -1,4 +1,4 @@
-//! Tests of URLs and lists as peers.
+//! Tests of URLs, connection strings and lists as peers.
 
 use proptest::prelude::*;
 
@@ -57,6 +57,63 @@ fn commas_separate_peers_and_the_hosts_of_a_url() {
 }
 
 #[test]
+fn a_path_after_a_port_is_ignored() {
+    assert_parsed(&[
+        ("zk1:2181,zk2:2181/kafka", "zk1:2181 zk2:2181"),
+        ("10.0.0.1:2181/kafka/prod,[fd00::1]:2181/", "10.0.0.1:2181 [fd00::1]:2181"),
+        ("lab/etcd1:2379/health", "lab/etcd1:2379"),
+        ("fd00::1/64,[fd00::/64]:80,10.0.0.0/24:80", "fd00::/64 [fd00::/64]:80 10.0.0.0/24:80"),
+    ]);
+}
+
+#[test]
+fn a_comma_that_cannot_start_a_peer_belongs_to_its_parameter() {
+    assert_parsed(&[
+        ("mongodb://a/db?compressors=snappy,zlib", "a:27017"),
+        ("mongodb://a,b/db?compressors=zstd,snappy,zlib, c", "a:27017 b:27017 c"),
+        ("mongodb://a/?compressors=snappy,zlib,redis://b", "a:27017 b:6379"),
+        ("mongodb://a/?readPreferenceTags=dc:ny,use:reporting", "a:27017"),
+        ("mongodb://a/?readPreferenceTags=dc:ny,rack:1&compressors=snappy,zlib", "a:27017"),
+        ("jdbc:postgresql://a/app?currentSchema=x,y,z&ssl=true", "a:5432"),
+        ("jdbc:mysql://a/app?tlsVersions=TLSv1.2,TLSv1.3", "a:3306"),
+    ]);
+}
+
+#[test]
+fn a_libpq_connection_string_is_reduced_to_its_servers() {
+    assert_parsed(&[
+        ("host=a port=5432", "a:5432"),
+        ("dbname=app host=a", "a:5432"),
+        ("host=a,b port=1,2 password='x y'", "a:1 b:2"),
+        ("host=a,fd00::1 port=1", "a:1 [fd00::1]:1"),
+        ("host=a,b port=,2", "a:5432 b:2"),
+        ("host=a,b hostaddr=10.0.0.1, sslmode=verify-full", "10.0.0.1:5432 b:5432"),
+        ("host=/run/postgresql hostaddr=10.0.0.1", "10.0.0.1:5432"),
+        (r"user = app password = 'x\' port=2, host=b' host = 'a' port = 1 ", "a:1"),
+        (r"password=x\ host=b host=a options='-c search_path=x,y'", "a:5432"),
+        ("db1:1,host=a", "db1:1 a:5432"),
+        ("redis://u:p@db1, host=a user=app@corp", "db1:6379 a:5432"),
+        ("host=http://a:1,port=http://b:2", "a:1 b:2"),
+    ]);
+}
+
+#[test]
+fn a_go_dsn_is_reduced_to_its_server() {
+    assert_parsed(&[
+        ("u:p@tcp(a:3306)/db", "a:3306"),
+        ("tcp(a)/", "a:3306"),
+        ("u@tcp4(10.0.0.1:1)", "10.0.0.1:1"),
+        ("u:p/@:?=)@tcp6([fd00::1]:1)/db?loc=Europe%2FParis", "[fd00::1]:1"),
+        ("u:p@tcp(x)/@tcp([fd00::1])/db", "[fd00::1]:3306"),
+        ("u:p@tcp(a)/db?charset=utf8mb4,utf8", "a:3306"),
+        ("db1,u:p@tcp(a)/db,u:p@tcp(b)/db,db2", "db1 a:3306 b:3306 db2"),
+        ("db1:1, u:p@tcp(a)/db?x=1, db2", "db1:1 a:3306 db2"),
+        ("redis://:p@db1, u:p@tcp(a)/db", "db1:6379 a:3306"),
+        ("mysql://u:p@tcp(a:1)/db", "a:1"),
+    ]);
+}
+
+#[test]
 fn the_peers_of_earlier_releases_keep_their_meaning() {
     assert_parsed(&[
         ("https://db1/health", "db1"),
@@ -106,8 +163,49 @@ fn an_error_gives_the_reason_and_no_password() {
         ("postgres://db1/app?password=s3cret&port=6432", "port in a parameter"),
         ("jdbc:sqlserver://db1;PortNumber=1444", "port in a parameter"),
         ("app:s3cret,x@db1:5432", "not shown"),
-        ("host=db1 password=s3cret", "not shown"),
-        ("db1:6379,password=s3cret", "not shown"),
+        ("Host=db1;Password=s3cret", "not shown"),
+        ("db1:6379,secret=s3cret", "not shown"),
+        ("db1:6379,password=s3cret", "has no host"),
+        ("port=5432", "quote it as one argument"),
+        ("host=/run/postgresql password=s3cret", "Unix socket"),
+        ("host=a,,b password=s3cret", "empty host"),
+        ("host=a,b,c port=1,2", "differ in length"),
+        ("host=a port=1,db2", "differ in length"),
+        ("host=a,b hostaddr=10.0.0.1", "differ in length"),
+        ("host=a port=1 host=b", "repeats"),
+        ("host=a prot=6432", "not a libpq KEYWORD"),
+        ("host=a password=x s3cret", "not a libpq KEYWORD"),
+        ("host=a password='s3cret',db2", "not a libpq KEYWORD"),
+        ("host=a password='s3cret", "inside a quote"),
+        ("host=a password= port=6432", "without a value"),
+        ("host=a password=s3cret,db2", "starts another peer"),
+        ("host=a dbname=x,host=b", "starts another peer"),
+        ("host=a service=s3cret", "names a service"),
+        ("host=a;password=s3cret", "invalid host or port"),
+        ("host=pid port=1", "invalid host or port"),
+        ("host=10.0.0.0/8", "invalid host or port"),
+        ("u:s3cret@unix(/run/mysqld.sock)/db", "Unix socket"),
+        ("u:s3cret@/db", "not shown"),
+        ("u:s3cret@cloudsql(a:b:c)/db", "not shown"),
+        ("u:s3cret@tcp()/db", "invalid DSN"),
+        ("u:s3cret@tcp(a/db", "invalid DSN"),
+        ("u:s3cret@tcp(a:0)/db", "a:0: invalid port"),
+        ("u:s3cret,x@tcp(a)/db", "not shown"),
+        ("u:1,s3cret,x@tcp(a)/db", "credentials start"),
+        ("db1 u:s3cret@tcp(a)/db", "credentials start"),
+        ("u:s3cret@tcp(a)/db db2", "separate peers with commas"),
+        ("u:s3cret@tcp(a)/db?tls=true,db2", "starts another peer"),
+        ("mongodb://a/db?compressors=snappy,db2", "starts another peer"),
+        ("mongodb://a/db?compressors=snappy,db2,zlib", "starts another peer"),
+        ("mongodb://a/db?appName=x,zlib", "starts another peer"),
+        ("mongodb://a/db?readPreferenceTags=dc:ny,db2:1", "starts another peer"),
+        ("mongodb://a/db?tls=true,u:s3cret@tcp(b)/db?x=1&y=2", "starts another peer"),
+        ("10.0.0.1:80/24", "cannot tell a path"),
+        ("db1:80/443", "cannot tell a path"),
+        ("db1:53/udp", "use db1:53 --proto udp"),
+        ("app:1/s3cret@db1", "not shown"),
+        ("zk1:2181/kafka zk2", "separate peers with commas"),
+        ("zk1:2181/zk2:2181", "invalid"),
         ("etcd://a:1?password=s3cret", "unknown selector ?password"),
         ("etcd://a:1,b:2?others", "single HOST:PORT"),
         ("redis://a/0 redis://:s3cret@b/0", "percent-encode"),
@@ -163,7 +261,7 @@ fn entry() -> impl Strategy<Value = (String, String)> {
         )
     };
     prop_oneof![
-        endpoint().prop_map(|endpoint| (endpoint.clone(), endpoint)),
+        (endpoint(), "(/kafka(/a)?)?").prop_map(|(endpoint, path)| (format!("{endpoint}{path}"), endpoint)),
         url("https?", 1..2, "/(app)?(\\?password=Z[a-z@]{0,3})?"),
         url(
             "redis|mongodb|jdbc:postgresql|custom",
@@ -173,9 +271,29 @@ fn entry() -> impl Strategy<Value = (String, String)> {
     ]
 }
 
+/// A connection string, and the peers that it means. Passwords contain a `Z`, and nothing else does.
+fn connection_string() -> impl Strategy<Value = (String, String)> {
+    let password = r"password ?= ?(Z[a-z@:/#]{0,4}Z|'Z([a-z@,;= ]|host=|\\'){0,6}Z')";
+    let libpq = (prop::collection::vec(endpoint(), 1..4), "host(addr)?", password, 0..4usize).prop_map(
+        |(endpoints, keyword, password, rotation)| {
+            let split = endpoints.iter().filter_map(|endpoint| parse_endpoint(endpoint));
+            let (hosts, ports): (Vec<_>, Vec<_>) = split.map(|(host, port)| (host, port.to_string())).unzip();
+            let (hosts, ports) = (format!("{keyword}={}", hosts.join(",")), format!("port={}", ports.join(",")));
+            let mut settings = [hosts, ports, password, "user=app@corp".into()];
+            settings.rotate_left(rotation);
+            (settings.join(" "), endpoints.join(" "))
+        },
+    );
+    let dsn = ("(app(:Z[a-z0-9@:?=()]{0,6}Z)?@)?tcp[46]?", endpoint(), "/(app)?(\\?charset=utf8mb4,utf8(&tls=true)?)?")
+        .prop_map(|(start, endpoint, tail)| (format!("{start}({endpoint}){tail}"), endpoint));
+    let mongodb = (endpoint(), "compressors=snappy(,zlib|,zstd){0,2}|tags=a(,[a-z]{1,3}){1,3}&password=Z")
+        .prop_map(|(endpoint, query)| (format!("mongodb://{endpoint}/db?{query}"), endpoint));
+    prop_oneof![libpq, dsn, mongodb]
+}
+
 /// Text made of the tokens that matter to the parser.
-const TOKENS: &str =
-    "(https?://|redis://|etcd://|unit:|pid:|db1|10\\.0\\.0\\.1|\\[fd00::1\\]|:80|\\?leader|[,:@/?#;= é]){0,9}";
+const TOKENS: &str = "(https?://|redis://|etcd://|unit:|pid:|db1|10\\.0\\.0\\.1|\\[fd00::1\\]|:80|\\?leader|host=| port=|\
+                      tcp\\(|[,:@/?#;= é)'&]){0,9}";
 
 proptest! {
     #[test]
@@ -190,6 +308,38 @@ proptest! {
     }
 
     #[test]
+    fn a_connection_string_means_its_servers_without_its_credentials(
+        mut entries in prop::collection::vec(entry(), 0..3), last in connection_string()
+    ) {
+        entries.push(last);
+        let (texts, expected): (Vec<_>, Vec<_>) = entries.into_iter().unzip();
+        let list = texts.join(", ");
+        prop_assert_eq!(parsed(&list), Ok(expected.join(" ")), "{}", list);
+        let debug = format!("{:?}", parse_peers(&list));
+        prop_assert!(!debug.contains('Z'), "{}", debug);
+    }
+
+    #[test]
+    fn a_peer_beside_a_connection_string_is_never_dropped(
+        (text, _) in connection_string(), other in "other(:80)?", separator in ", ?", is_first: bool
+    ) {
+        let list = if is_first { format!("{other}{separator}{text}") } else { format!("{text}{separator}{other}") };
+        let result = parsed(&list);
+        prop_assert!(result.as_ref().map_or(true, |peers| peers.contains(&other)), "{}: {:?}", list, result);
+        prop_assert!(!result.unwrap_or_else(|error| error).contains('Z'), "{}", list);
+    }
+
+    #[test]
+    fn an_unquoted_password_in_a_connection_string_is_never_shown(
+        form in prop::sample::select(vec!["app:{}@tcp(db1)/app", "host=db1 password={} port=1", "password={} host=db1"]),
+        password in "Z[Z@,:/?#; '=()]{0,8}"
+    ) {
+        let text = form.replace("{}", &password);
+        let debug = format!("{:?}", parse_peers(&text));
+        prop_assert!(!debug.contains('Z'), "{}: {}", text, debug);
+    }
+
+    #[test]
     fn a_password_with_unescaped_delimiters_is_never_shown(
         scheme in "postgres://|https://|etcd://|", password in "Z[Z@,:/?#; ]{0,8}", host in "db1(:5432|:0)?(/app)?"
     ) {
@@ -201,7 +351,7 @@ proptest! {
     /// Remote hosts may run a release that parses neither lists nor URLs other than `etcd://`.
     #[test]
     fn a_peer_is_sent_in_plain_form_and_read_back_unchanged(
-        list in prop_oneof![TOKENS, entry().prop_map(|entry| entry.0)]
+        list in prop_oneof![TOKENS, prop_oneof![entry(), connection_string()].prop_map(|entry| entry.0)]
     ) {
         for peer in parse_peers(&list).unwrap_or_default() {
             let sent = serde_json::to_value(&peer).unwrap();

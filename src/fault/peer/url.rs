@@ -5,11 +5,11 @@
 
 use std::net::IpAddr;
 
+use super::parameters::{parameters, tail_length};
+use super::{go_dsn, libpq};
+
 const AMBIGUOUS_CREDENTIALS: &str = "cannot tell the URL's credentials from its host; percent-encode special \
                                      characters (%2F for '/', %40 for '@', %2C for ',') or omit the credentials";
-
-const AMBIGUOUS_COMMA: &str = "cannot tell whether a comma in the URL's parameters starts another peer; write %2C in a \
-                               value, or put a space after a comma between peers";
 
 /// Parameters that override the host or port, in libpq and JDBC.
 const ADDRESS_PARAMETERS: [&str; 5] = ["host", "hostaddr", "port", "portNumber", "serverName"];
@@ -32,7 +32,7 @@ impl<'a> Url<'a> {
         let Some((scheme, list)) = split_scheme(without_member_name(list)) else { return Ok(None) };
         let scheme = scheme.to_ascii_lowercase();
         let mut commas = list.match_indices(',').map(|(index, _)| index);
-        let body = &list[..commas.find(|index| starts_entry(list[index + 1..].trim_start())).unwrap_or(list.len())];
+        let body = &list[..commas.find(|index| starts_entry(&list[index + 1..])).unwrap_or(list.len())];
 
         let host_start = authority(body).rfind('@').map_or(0, |index| index + 1);
         let (credentials, body) = body.split_at(host_start);
@@ -95,7 +95,11 @@ fn split_scheme(text: &str) -> Option<(&str, &str)> {
 
 /// Whether the text after a comma starts a new entry even if an `@` follows. Unit names can contain `@`.
 fn starts_entry(text: &str) -> bool {
-    text.starts_with("unit:") || split_scheme(without_member_name(text)).is_some()
+    let entry = text.trim_start();
+    let is_spaced = entry.len() < text.len();
+    entry.starts_with("unit:")
+        || split_scheme(without_member_name(entry)).is_some()
+        || (is_spaced && (libpq::is_connection_string(entry) || go_dsn::is_dsn(entry)))
 }
 
 /// The credentials and hosts. SQL Server's `;KEY=VALUE` properties end them, but another `;` is part of a password.
@@ -105,21 +109,6 @@ fn authority(body: &str) -> &str {
         |text: &str| text.trim_start_matches(|c: char| c.is_ascii_alphabetic() || c == ' ').starts_with('=');
     let properties = authority.match_indices(';').find(|(index, _)| is_property(&authority[index + 1..]));
     properties.map_or(authority, |(index, _)| &authority[..index])
-}
-
-/// A comma ends the URL. Directly after a parameter, as in `?tags=a,b`, it could also be part of the value. In an HTTP
-/// URL, release cef9f62 took it as a separator.
-fn tail_length(scheme: &str, tail: &str) -> Result<usize, String> {
-    let Some((before, after)) = tail.split_once(',') else { return Ok(tail.len()) };
-    let is_in_value = parameters(before).last().is_some_and(|parameter| parameter.contains('='));
-    if is_in_value && !is_http(scheme) && !after.starts_with(char::is_whitespace) {
-        return Err(AMBIGUOUS_COMMA.into());
-    }
-    Ok(before.len())
-}
-
-fn parameters(tail: &str) -> impl Iterator<Item = &str> {
-    tail.split(['?', '#', ';', '&']).skip(1)
 }
 
 /// Rejects a database URL whose client would connect to something other than `hosts`.
@@ -152,7 +141,7 @@ fn lists_hosts(credentials: &str) -> bool {
     !first.contains(':') || is_address(first) || (after.contains(':') && before.split([',', '@']).any(is_address))
 }
 
-fn has_at_sign_before_parameters(tail: &str) -> bool {
+pub(super) fn has_at_sign_before_parameters(tail: &str) -> bool {
     let Some((before, _)) = tail.split_once('@') else { return false };
     !before.split_once(['?', ';']).is_some_and(|(_, query)| query.contains('='))
 }

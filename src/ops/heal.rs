@@ -1,7 +1,6 @@
 //! Removes faults, whichever process injected them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
 
 use anyhow::{Error, Result};
 use serde::{Deserialize, Serialize};
@@ -101,9 +100,9 @@ pub(crate) fn heal(scope: Scope, request: &HealRequest) -> Result<HealReport> {
 }
 
 fn heal_local(scope: Scope, request: &HealRequest) -> Result<HealReport> {
-    let (names, deadline) = (&request.names, Instant::now() + request.wait);
+    let names = &request.names;
     let (lenient, is_default_scope) = (scope.is_lenient(), matches!(scope, Scope::Nearby));
-    let local = inject::heal(scope.namespaces()?, names, lenient, deadline);
+    let local = inject::heal(scope.namespaces()?, names, lenient, request.wait);
     inject::sweep_scopes();
     let socket = <[Nft; 1]>::try_from(local.sockets).ok().map(|[only]| only);
 
@@ -111,7 +110,7 @@ fn heal_local(scope: Scope, request: &HealRequest) -> Result<HealReport> {
     let healed_names = local.healed.iter().filter(|_| !names.is_empty()).map(|(_, name)| name.to_string());
     let sought: Vec<_> = local.unknown.iter().cloned().chain(healed_names).collect();
     let searches = is_default_scope && (names.is_empty() || !sought.is_empty());
-    let elsewhere = if searches { find_elsewhere(&sought, deadline)? } else { Vec::new() };
+    let elsewhere = if searches { find_elsewhere(&sought)? } else { Vec::new() };
 
     let is_elsewhere = |name: &str| elsewhere.iter().any(|(_, fault)| concerns(fault, name));
     let unknown: BTreeSet<_> = local.unknown.iter().filter(|name| !is_elsewhere(name)).cloned().collect();
@@ -133,10 +132,10 @@ fn heal_local(scope: Scope, request: &HealRequest) -> Result<HealReport> {
     })
 }
 
-fn find_elsewhere(names: &[String], deadline: Instant) -> Result<Vec<(Selector, ActiveFault)>> {
+fn find_elsewhere(names: &[String]) -> Result<Vec<(Selector, ActiveFault)>> {
     let healed: Vec<_> = nearby()?.iter().filter_map(|target| target.ns.id().ok()).collect();
     let others = everywhere()?.flatten().filter(|target| target.ns.id().is_ok_and(|id| !healed.contains(&id)));
-    Ok(find_active(others.map(Ok), names, deadline))
+    Ok(find_active(others.map(Ok), names))
 }
 
 fn elsewhere_notes(elsewhere: &[(Selector, ActiveFault)]) -> Vec<String> {

@@ -29,7 +29,7 @@ pub(super) fn moved_peers(cluster: &Cluster, peers: &[ResolvedPeer]) -> Vec<Stri
 /// sees only its own namespace, as in a container.
 pub(super) fn search_host() -> Option<Vec<Surveyed>> {
     drop(everywhere().ok()?.nth(1)?);
-    outlines(everywhere().ok()?, false, Instant::now() + SEARCH_TIMEOUT).check().ok()
+    outlines(everywhere().ok()?, false, Some(Instant::now() + SEARCH_TIMEOUT)).check().ok()
 }
 
 /// Checks that a partition within this host still has all of its shares.

@@ -45,21 +45,21 @@ pub(crate) struct LocalHeal {
 }
 
 /// Heals the faults that `names` selects (see [`is_about`]), or all faults if it is empty. With `lenient`, skips
-/// namespaces that this process has no permission to read.
+/// namespaces that this process has no permission to read. `wait` limits only the time that holders get to release
+/// their faults.
 pub(crate) fn heal(
     targets: impl Iterator<Item = Result<NetnsTarget>>,
     names: &[String],
     lenient: bool,
-    deadline: Instant,
+    wait: Duration,
 ) -> LocalHeal {
-    let Survey { found, mut failed } = outlines(targets, lenient, deadline);
+    let Survey { found, mut failed } = outlines(targets, lenient, None);
     // Healing everything does not require reading the peers.
-    let all =
-        if names.is_empty() { Vec::new() } else { found.iter().flat_map(|one| with_peers(one, deadline)).collect() };
+    let all = if names.is_empty() { Vec::new() } else { found.iter().flat_map(with_peers).collect() };
     let selection = HealSelection::of(names, &all);
     let is_selected = |fault: &ActiveFault| names.is_empty() || selection.selected.contains(&fault.name);
     let companions = heal_companions(&found, is_selected, &mut failed);
-    let (healed, failed) = heal_found(&found, failed, &is_selected, deadline);
+    let (healed, failed) = heal_found(&found, failed, &is_selected, wait);
     let stays = |fault: &&ActiveFault| fault.is_active() && !is_selected(fault) && !companions.contains(&fault.name);
     let remaining: Vec<_> = all.iter().filter(stays).collect();
     let overlaps = |one: &ActiveFault, is_gone: &dyn Fn(&ActiveFault) -> bool| {
@@ -80,25 +80,29 @@ pub(crate) fn heal(
 pub(crate) fn find_active(
     targets: impl Iterator<Item = Result<NetnsTarget>>,
     names: &[String],
-    deadline: Instant,
 ) -> Vec<(Selector, ActiveFault)> {
-    let Survey { found, .. } = outlines(targets, true, deadline);
+    let Survey { found, .. } = outlines(targets, true, None);
     let is_selected = |fault: &ActiveFault| names.is_empty() || names.iter().any(|text| concerns(fault, text));
     let active = |one: &Surveyed| {
-        let faults = with_peers(one, deadline).into_iter().filter(|fault| fault.is_active() && is_selected(fault));
+        let faults = with_peers(one).into_iter().filter(|fault| fault.is_active() && is_selected(fault));
         faults.map(|fault| (one.place.origin.clone(), fault)).collect::<Vec<_>>()
     };
     found.iter().flat_map(active).collect()
 }
 
-/// Lists the faults in each namespace without reading their peers.
-pub(crate) fn outlines(places: impl Iterator<Item = Result<NetnsTarget>>, lenient: bool, deadline: Instant) -> Survey {
-    Survey::by(places, lenient, || deadline.min(Instant::now() + READ_TIMEOUT), |_, nft| outline(nft))
+/// Lists the faults in each namespace without reading their peers. `deadline` limits the time for all namespaces.
+pub(crate) fn outlines(
+    places: impl Iterator<Item = Result<NetnsTarget>>,
+    lenient: bool,
+    deadline: Option<Instant>,
+) -> Survey {
+    let read_until = || deadline.into_iter().fold(Instant::now() + READ_TIMEOUT, Instant::min);
+    Survey::by(places, lenient, read_until, |_, nft| outline(nft))
 }
 
 /// Reads the faults' peers. Falls back to the outlines on error, so that the faults can still be healed by name.
-fn with_peers(one: &Surveyed, deadline: Instant) -> Vec<ActiveFault> {
-    let nft = Nft::open_until(&one.place.ns, deadline.min(Instant::now() + READ_TIMEOUT));
+fn with_peers(one: &Surveyed) -> Vec<ActiveFault> {
+    let nft = Nft::open_until(&one.place.ns, Instant::now() + READ_TIMEOUT);
     nft.and_then(|nft| complete(&nft, one.faults.clone())).unwrap_or_else(|_| one.faults.clone())
 }
 
@@ -190,14 +194,15 @@ fn heal_found(
     found: &[Surveyed],
     mut failed: Vec<Error>,
     is_selected: &(dyn Fn(&ActiveFault) -> bool + Sync),
-    deadline: Instant,
+    wait: Duration,
 ) -> (Vec<(String, Name)>, Vec<Error>) {
     let sites: Vec<_> =
         found.iter().map(|one| Site { ns: &one.place.ns, nft: &one.nft, is_meant: Box::new(is_selected) }).collect();
     let mut removed = remove(&sites);
     let mut signalled = Vec::new();
     // Signal all holders before waiting for any of them.
-    for until in [None, Some(deadline)] {
+    for wait in [None, Some(wait)] {
+        let until = wait.map(|wait| Instant::now() + wait);
         for (one, removed) in found.iter().zip(&mut removed).filter(|(_, removed)| removed.failed.is_none()) {
             match release_held(one, is_selected, &mut signalled, until) {
                 Ok(Removed { faults, failed }) => {

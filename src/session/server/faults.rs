@@ -203,8 +203,7 @@ impl Faults {
         }
         self.heal_unlisted(&target, &mut healing)?;
         if let Ok(opened) = &target.opened {
-            let deadline = Instant::now() + request.wait;
-            for (_, listed) in find_active(std::iter::once(opened.try_clone()), &request.names, deadline) {
+            for (_, listed) in find_active(std::iter::once(opened.try_clone()), &request.names) {
                 if healing.selects(&listed.name, Some(&listed))
                     && let Some(slot) = self.find(&listed.name, &target)
                 {

@@ -71,14 +71,15 @@ struct UnknownName {
 /// The name of a service stands for its replicas as peers, unless a fault has that name.
 pub(super) fn expand_services(cluster: &Cluster, names: Vec<String>) -> Result<Vec<String>> {
     let expand = |name: String| {
-        if cluster.replicas(&name).next().is_none() {
+        let service = name.strip_suffix('.').unwrap_or(&name);
+        if cluster.replicas(service).next().is_none() {
             return Ok(vec![name]);
         }
         let nodes = cluster.nodes().iter().filter(|node| cluster.require_present(node).is_ok());
         let places: Vec<_> = nodes.map(|node| Place::Node(node.name.clone())).collect();
         let faults = status(cluster, Scope::AllNodes(Targets::open(cluster, &places)?))?.faults;
         let is_fault = faults.iter().any(|status| status.fault.name == name);
-        if is_fault { Ok(vec![name]) } else { cluster.expand_to_running(&name) }
+        if is_fault { Ok(vec![name]) } else { cluster.expand_to_running(service) }
     };
     Ok(names.into_iter().map(expand).collect::<Result<Vec<_>>>()?.concat())
 }

@@ -163,11 +163,19 @@ pub(crate) fn concerns(fault: &ActiveFault, text: &str) -> bool {
 /// Whether `text` is the peer's name or address, with or without the port.
 fn peer_matches(peer: &ResolvedPeer, text: &str) -> bool {
     let machine = ResolvedPeer { ports: None, label: None, ..peer.clone() };
-    let label = peer.label.iter().flat_map(|label| {
-        let port = peer.ports.map(|ports| format!("{label}:{ports}"));
-        [Some(label.clone()), port].into_iter().flatten()
-    });
-    label.chain([machine.to_string(), peer.to_string(), peer.whole().to_string()]).any(|name| name == text)
+    let is_label = |label: &String| {
+        // A host name may end in a dot.
+        let Some(rest) = text.strip_prefix(label).map(|rest| rest.strip_prefix('.').unwrap_or(rest)) else {
+            return false;
+        };
+        rest.is_empty()
+            || rest
+                .strip_prefix(':')
+                .and_then(|ports| ports.parse().ok())
+                .is_some_and(|ports| peer.ports == Some(ports))
+    };
+    peer.label.as_ref().is_some_and(is_label)
+        || [&machine, peer, &peer.whole()].iter().any(|one| one.to_string() == text)
 }
 
 /// Heals the companions of the selected faults, and returns their names. A held one is left to its fault's holder.

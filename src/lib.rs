@@ -33,6 +33,7 @@
 
 mod api;
 mod inject;
+mod shell;
 
 #[doc(hidden)]
 pub mod error;

@@ -12,6 +12,7 @@ use crate::fault::{FaultRequest, Host, Members, PeerSpec, Ports, ResolvedPeer, i
 use crate::inject::{NetnsTarget, Selector, node_facts, served_rest_of_localhost};
 use crate::linux::container::pod;
 use crate::linux::{container, process};
+use crate::shell;
 
 /// A peer name that is not a node and does not resolve as a host name.
 #[derive(Debug)]
@@ -57,14 +58,11 @@ pub(crate) fn suggest_container(mut error: Error, request: &FaultRequest) -> Err
     // The engines are slow to query.
     let running = if process::all().any(process::has_own_root) { container::running() } else { Vec::new() };
     let by_name =
-        running.iter().find(|one| one.name() == unknown.name).map(|one| format!("--container {}", one.name()));
+        running.iter().find(|one| one.name() == unknown.name).map(|one| shell::option("--container", one.name()));
     let by_service = || {
         let found = running.iter().find(|one| one.compose_label("service") == Some(&unknown.name))?;
-        Some(format!(
-            "--node {} --compose {}",
-            unknown.name,
-            shlex::try_quote(found.compose_label("project.working_dir")?).ok()?
-        ))
+        let project = shell::option("--compose", found.compose_label("project.working_dir")?);
+        Some(format!("--node {} {project}", unknown.name))
     };
     let ports = peer.ports.map(|ports| format!(" :{ports}")).unwrap_or_default();
     unknown.container_command =
@@ -155,7 +153,7 @@ fn etcd_members(target: &NetnsTarget, contact: &str, which: Members, as_process:
     for node in &selected {
         for address in &node.addresses {
             if let Some(other) = others.iter().find(|other| other.addresses.contains(address)) {
-                let ports = ports.map(|port| port.to_string()).collect::<Vec<_>>().join(" ");
+                let ports = ports.map(|port| shell::quote(port.to_string())).collect::<Vec<_>>().join(" ");
                 bail!(Usage(format!(
                     "blocking {address} would also block member {}; specify ports instead: {ports}",
                     other.name

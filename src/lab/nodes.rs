@@ -94,7 +94,10 @@ pub fn choose(lab: Option<&str>) -> Result<String> {
     let all = labs();
     match lab {
         Some(name) if all.iter().any(|lab| lab == name) => Ok(name.to_owned()),
-        Some(name) => bail!("no lab named {name:?}; create it with `sudo playdead lab up --lab {name}`"),
+        Some(name) => {
+            plan::check_name(name).map_err(anyhow::Error::msg)?;
+            bail!("no lab named {name:?}; create it with `sudo playdead lab up --lab {name}`")
+        }
         None => unnamed(&all)?.map(str::to_owned).ok_or_else(|| {
             anyhow!(
                 "no lab is running; run `sudo playdead lab up`, or pass --nodes FILE with lines such as \

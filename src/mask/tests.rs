@@ -73,6 +73,15 @@ proptest! {
         prop_assert!(!masked.contains(char::REPLACEMENT_CHARACTER));
     }
 
+    /// The advice to use sudo repeats the command line.
+    #[test]
+    fn no_part_of_a_password_in_a_suggested_command_remains(
+        word in r"host=a password ?= ?('QQ([a-z ,;:$]|\\'){0,6}ZZ'|QQ([a-z$]|\\ ){0,6}ZZ)( port=1)?|u:QQ[!-~]{0,6}ZZ@tcp6?\(a\)/db"
+    ) {
+        let masked = mask(&format!("playdead dead-host {} --for 1s", crate::shell::quote(&word)));
+        prop_assert!(!masked.contains("QQ") && !masked.contains("ZZ"), "{}: {}", word, masked);
+    }
+
     /// `storm` quotes its command in this way.
     #[test]
     fn no_part_of_a_shell_quoted_password_remains(middle in "[ -~]{0,6}") {

@@ -14,6 +14,7 @@ use crate::cluster::{Cluster, LOGIN_TIMEOUT, Node};
 use crate::fault::{Name, in_place};
 use crate::inject::{self, ActiveFault, Selector, concerns, everywhere, find_active, heal_caveat, owners};
 use crate::linux::netlink::nft::Nft;
+use crate::shell;
 
 /// Maximum number of faults outside the scope that get their own note.
 const MAX_LISTED: usize = 8;
@@ -148,9 +149,9 @@ fn elsewhere_notes(elsewhere: &[(Selector, ActiveFault)]) -> Vec<String> {
     for (name, origins) in by_name.iter().take(MAX_LISTED) {
         let option = match origins[..] {
             [Selector::Pid(pid)] => format!("--pid {pid}"),
-            [Selector::NetNs(netns)] => format!("--netns {netns}"),
-            [Selector::Container(container)] => format!("--container {container}"),
-            [Selector::Pod(pod)] => format!("--pod {pod}"),
+            [Selector::NetNs(netns)] => shell::option("--netns", netns),
+            [Selector::Container(container)] => shell::option("--container", container),
+            [Selector::Pod(pod)] => shell::option("--pod", pod),
             _ => "--everywhere".into(),
         };
         let places = origins.iter().map(|origin| in_place(&origin.to_string())).collect::<Vec<_>>().join(", ");

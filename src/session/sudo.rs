@@ -1,6 +1,5 @@
 //! Starts `playdead session` through sudo, and explains how to allow that.
 
-use std::ffi::OsString;
 use std::io::IsTerminal;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
@@ -26,6 +25,7 @@ use crate::linux::process::privilege::has_no_new_privs;
 use crate::linux::process::rights::{Capability, Rights};
 use crate::linux::process::signals::{WAKE, signal_own_process};
 use crate::linux::thread::lock;
+use crate::shell;
 
 /// The user chooses how long an operation takes.
 const NO_TIMEOUT: Duration = Duration::MAX;
@@ -121,8 +121,7 @@ pub(crate) fn own_command() -> String {
     if let Some(program) = arguments.first_mut().filter(|_| is_in_home) {
         *program = own_path().into();
     }
-    let quote = |argument: &OsString| shlex::try_quote(&argument.to_string_lossy()).unwrap_or_default().into_owned();
-    format!("sudo {}", arguments.iter().map(quote).collect::<Vec<_>>().join(" "))
+    format!("sudo {}", arguments.iter().map(shell::quote).collect::<Vec<_>>().join(" "))
 }
 
 /// Returns a command that starts a root session without a prompt, or why sudo refuses. It runs this binary if sudo

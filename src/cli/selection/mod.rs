@@ -13,6 +13,7 @@ use crate::cluster::{self, Cluster, NodesFile, OtherNames, Role};
 use crate::error::Usage;
 use crate::fault::{Host, PeerSpec};
 use crate::ops::{Place, Search};
+use crate::shell;
 
 pub(super) struct Selection {
     pub(super) file: Option<NodesFile>,
@@ -109,8 +110,8 @@ pub(super) fn find_nodes_file() -> Result<Option<NodesFile>> {
     log::debug!("found the nodes file {}", path.display());
     let file = NodesFile::read_found(&path).map_err(|error| as_usage_error(&path, error))?;
     if file.is_none() {
-        let path = path.display();
-        out::note(&format!("ignoring {path} because other users can write to it; if you trust it, use --nodes {path}"));
+        let (option, path) = (shell::option("--nodes", &path), path.display());
+        out::note(&format!("ignoring {path} because other users can write to it; if you trust it, use {option}"));
     }
     Ok(file.inspect(print_notes))
 }

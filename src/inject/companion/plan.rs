@@ -25,6 +25,7 @@ use crate::linux::netlink::route;
 use crate::linux::netlink::route::{RouteSocket, Way};
 use crate::linux::netns::NetNs;
 use crate::nft::{Ruleset, compile};
+use crate::shell;
 
 /// Devices of Service implementations that use IPVS or eBPF instead of netfilter NAT.
 const OTHER_PROXIES: [&str; 3] = ["kube-ipvs0", "cilium_host", "bpfin.cali"];
@@ -184,7 +185,7 @@ fn warning(plan: &FaultPlan, far_ends: &[FarEnd]) -> Result<Option<String>> {
     let (is_pod, place) = (is_pod(&plan.place), in_place(&plan.place.label));
     if is_hidden && (is_pod || (plan.fault.is_share() && has_peer(plan, |way| way == Some(Way::Routed))?)) {
         let Some(own) = affected_addresses(plan, |_| true)?.pop() else { return Ok(None) };
-        let (verb, peer) = (plan.fault.kind.verb(), peers[0].whole());
+        let (verb, peer) = (plan.fault.kind.verb(), shell::quote(peers[0].whole().to_string()));
         return Ok(Some(format!(
             "traffic that the node NATs, such as to a Service, is not cut {place}; run \
              `playdead {verb} {peer} --with {own}` on the node"

@@ -22,6 +22,7 @@ use crate::linux::netlink::route::RouteSocket;
 use crate::linux::netlink::sockets::Connection;
 use crate::linux::netns::NetNs;
 use crate::nft::compile;
+use crate::shell;
 
 /// Documentation addresses (RFC 5737, RFC 3849), used to look up the default routes.
 const BEHIND_DEFAULT_ROUTE: [&str; 2] = ["198.51.100.1", "2001:db8::1"];
@@ -202,7 +203,8 @@ fn login_lockout(Connection { local, remote, .. }: &Connection, fault: &Fault, d
 
 /// `exception` is a value for `--except` that would spare the victim. Partitions do not have that option.
 fn lockout(fault: &Fault, victim: &str, exception: impl Display) -> Error {
-    let example = if fault.is_share() { String::new() } else { format!(" (e.g. --except {exception})") };
+    let option = shell::option("--except", exception.to_string());
+    let example = if fault.is_share() { String::new() } else { format!(" (e.g. {option})") };
     Usage(format!("this fault would cut off {victim}; narrow the fault{example}, or use --allow-lockout")).into()
 }
 

@@ -10,6 +10,7 @@ use crate::linux::netlink::route::Interface;
 use crate::linux::process::rights::legacy_tables;
 use crate::nft::FIRST;
 use crate::nft::encode::{ChainInfo, HookInfo, parse_chain, parse_flowtable, request_chains, request_flowtables};
+use crate::shell;
 
 /// Hooks where faults must run first: family, family name, hook number and hook name.
 const HOOKS: [(u8, &str, u32, &str); 12] = [
@@ -59,7 +60,7 @@ fn rival(chain: &ChainInfo) -> Option<Finding> {
                 .costs(
                     "runs before playdead's rules, so packets that it drops, redirects or rewrites can bypass a fault",
                 )
-                .mend(format!("nft list chain {family} {table} {name}")),
+                .mend(format!("nft list chain {family} {} {}", shell::quote(table), shell::quote(name))),
         ),
     }
 }
@@ -106,7 +107,7 @@ pub(super) fn programs(place: &NetnsTarget) -> Result<Vec<Finding>> {
     let of = |device: Interface| {
         Finding::new(format!("XDP on {}", device.name), Severity::Limited, "program attached")
             .costs("frames that the program drops, answers or redirects bypass all rules")
-            .mend(format!("ip link set dev {} xdp off", device.name))
+            .mend(format!("ip link set dev {} xdp off", shell::quote(&device.name)))
     };
     Ok(devices.into_iter().map(of).collect())
 }

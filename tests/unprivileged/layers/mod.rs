@@ -6,9 +6,10 @@ mod paths;
 
 use paths::{Found, Source, blank, sources};
 
-/// Each layer, and those of the others that it may use; `error` is for all. `cli` is where all of them meet.
-const LAYERS: [(&str, &[&str]); 18] = [
+/// Each layer, and those of the others that it may use; `error` and `shell` are for all. `cli` is where all of them meet.
+const LAYERS: [(&str, &[&str]); 19] = [
     ("error", &[]),
+    ("shell", &[]),
     ("mask", &[]),
     ("fault", &[]),
     ("nft", &["fault"]),
@@ -82,7 +83,7 @@ fn a_layer_uses_only_the_layers_before_it() {
             let other = path.words.strip_prefix(&["crate".to_owned()]).and_then(<[_]>::first);
             if let Some((other, _)) = LAYERS.iter().find(|(name, _)| other.is_some_and(|other| other == name))
                 && *other != layer
-                && *other != "error"
+                && !["error", "shell"].contains(other)
                 && !may_use.contains(other)
             {
                 wrong.push(path.shown(&source, &format!("{layer} does not use {other}")));

@@ -8,6 +8,7 @@ use anyhow::{Result, bail};
 use super::inspect::{Details, Listing};
 use super::no_engine;
 use crate::error::Usage;
+use crate::shell;
 
 /// The files that Compose reads without `-f`.
 const DEFAULT_FILES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
@@ -25,7 +26,7 @@ pub(crate) fn of_project(path: &Path) -> Result<Vec<Details>> {
         let (place, command) = if path.is_dir() {
             (format!("in {}", path.display()), "`docker compose up` in that directory".to_owned())
         } else {
-            (format!("from {}", path.display()), format!("`docker compose -f {} up`", path.display()))
+            (format!("from {}", path.display()), format!("`docker compose -f {} up`", shell::quote(path)))
         };
         let name = name.map(|name| format!(" with {PROJECT_VARIABLE}={name}")).unwrap_or_default();
         let (wanted, reasons) = (format!("a Docker Compose project {place}{name}"), reasons.join("; "));

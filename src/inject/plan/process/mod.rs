@@ -107,7 +107,8 @@ impl Step<'_> {
             self.note_guess(&peers);
         }
         self.notes.extend(processes.service.as_ref().map(|service| {
-            format!("other processes of {service} are not affected; use the peer unit:{service} to include them")
+            let peer = crate::shell::quote(format!("unit:{service}"));
+            format!("other processes of {service} are not affected; use the peer {peer} to include them")
         }));
         if self.facts.processes.is_none() && self.fault.proto != Proto::Udp && self.fault.direction.from() {
             self.include_shared_user(processes, &peers)?;

@@ -40,5 +40,5 @@ pub use request::{
 };
 pub use scope::{Contact, ProgramScope, ResolvedScope};
 pub use spec::{Fault, Lifetime, Member, Name, PartitionExtent};
-pub(crate) use text::list::{deserialize_list, parse_list};
+pub(crate) use text::list::{EMPTY_ENTRY, deserialize_list, parse_list};
 pub use text::place::in_place;

@@ -8,6 +8,7 @@ use jiff::Timestamp;
 
 use super::check::CheckArgs;
 use super::kube::KubeArgs;
+use super::list;
 use crate::cluster::TlsFiles;
 use crate::inject::Selector;
 use crate::ops::Place;
@@ -21,14 +22,15 @@ pub(super) const ADVANCED: &str = "Advanced";
 pub(crate) struct PlaceArgs {
     /// Docker or Podman container.
     ///
-    /// playdead acts in the container's network namespace. You can select several targets; a fault is
-    /// injected in all targets or in none. Without a target, faults are injected in the current namespace.
-    #[arg(long, value_name = "NAME")]
+    /// playdead acts in the container's network namespace. To select several targets, repeat the option or separate
+    /// them with commas; a fault is injected in all targets or in none. Without a target, faults are injected in the
+    /// current namespace.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = list::name)]
     pub(crate) container: Vec<String>,
     /// Node from the nodes file, --compose, --kube or the lab.
     ///
-    /// Use LAB/NODE to select a lab. Can be repeated.
-    #[arg(long, value_name = "NODE")]
+    /// Use LAB/NODE to select a lab. Can be repeated, or take a comma-separated list.
+    #[arg(long, value_name = "NODE", value_delimiter = ',', value_parser = list::name)]
     pub(crate) node: Vec<String>,
     /// Nodes file, or Docker Compose directory or file.
     ///
@@ -45,18 +47,18 @@ pub(crate) struct PlaceArgs {
     pub(crate) checks: CheckArgs,
     /// Network namespace, by `ip netns` name or absolute path.
     ///
-    /// Can be repeated.
+    /// Can be repeated. A comma is part of the name.
     #[arg(long, value_name = "NAME|PATH")]
     pub(crate) netns: Vec<String>,
     /// Kubernetes pod on this host, or anywhere with --kube.
     ///
-    /// Can be repeated.
-    #[arg(long, value_name = "NAMESPACE/NAME")]
+    /// Can be repeated, or take a comma-separated list.
+    #[arg(long, value_name = "NAMESPACE/NAME", value_delimiter = ',', value_parser = list::name)]
     pub(crate) pod: Vec<String>,
     /// Network namespace of a process.
     ///
-    /// Can be repeated.
-    #[arg(long, value_name = "PID", hide_short_help = true)]
+    /// Can be repeated, or take a comma-separated list.
+    #[arg(long, value_name = "PID", value_delimiter = ',', hide_short_help = true)]
     pub(crate) pid: Vec<u32>,
 }
 

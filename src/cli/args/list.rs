@@ -6,6 +6,8 @@ use clap::builder::{StringValueParser, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, Command, Error};
 
+use crate::fault::EMPTY_ENTRY;
+
 /// The entries of one argument.
 #[derive(Debug, Clone)]
 pub(crate) struct List<T>(Box<[T]>);
@@ -32,6 +34,11 @@ impl<T: Clone + Send + Sync + 'static> TypedValueParser for ListParser<T> {
             Error::raw(ErrorKind::ValueValidation, format!("invalid value for '{name}': {reason}"))
         })
     }
+}
+
+/// Parses an entry of a list that clap splits, for names that cannot contain a comma.
+pub(super) fn name(entry: &str) -> Result<String, &'static str> {
+    Some(entry.trim()).filter(|name| !name.is_empty()).map(str::to_owned).ok_or(EMPTY_ENTRY)
 }
 
 /// Rejects a list that ends in a comma, so that `$A,$B` with an unset variable does not silently lose an entry.

@@ -25,8 +25,8 @@ pub(crate) struct QuorumArgs {
     pub(crate) watch: bool,
     /// Also run the health checks from this node.
     ///
-    /// Can be repeated.
-    #[arg(long, value_name = "NODE")]
+    /// Can be repeated, or take a comma-separated list.
+    #[arg(long, value_name = "NODE", value_delimiter = ',', value_parser = super::list::name)]
     pub(crate) from: Vec<String>,
     /// Timeout for each request to a member.
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = duration)]

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
-pub(in crate::fault) const EMPTY_ENTRY: &str = "the value is empty or has an extra comma; check for an unset variable";
+pub(crate) const EMPTY_ENTRY: &str = "the value is empty or has an extra comma; check for an unset variable";
 
 /// Parses a list whose entries cannot contain commas. Spaces around the entries are ignored.
 pub(crate) fn parse_list<T: FromStr<Err = String>>(text: &str) -> Result<Vec<T>, String> {

@@ -202,7 +202,7 @@ impl Fault {
     /// Limits the fault to traffic between the peers and `other`. Repeat the call to add more networks.
     #[must_use]
     pub fn with(mut self, other: IpNet) -> Self {
-        self.request.with.push(other);
+        self.request.with.push(other.into());
         self
     }
 

@@ -30,9 +30,9 @@ pub struct FaultRequest {
     /// ports, because cluster members listen on the same ones.
     #[serde(default, deserialize_with = "optional_ports")]
     pub connects_to: Option<Vec<Ports>>,
-    /// Limits the fault to traffic between the peers and these networks. Empty means no limit.
-    #[serde(default, deserialize_with = "prefixes")]
-    pub with: Vec<IpNet>,
+    /// Limits the fault to traffic between the peers and these hosts, which have no ports. Empty means no limit.
+    #[serde(default, deserialize_with = "hosts", serialize_with = "as_prefixes")]
+    pub with: Vec<PeerSpec>,
     /// Spares traffic that has one of these addresses (and ports) at either end. Not serialized if empty, because older
     /// peers of protocol 5 reject unknown fields here.
     #[serde(default, deserialize_with = "deserialize_peers", skip_serializing_if = "Vec::is_empty")]
@@ -115,8 +115,17 @@ fn shared_peers<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<Vec<Pe
     deserialize_peers(deserializer).map(Arc::new)
 }
 
-fn prefixes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<IpNet>, D::Error> {
-    deserialize_list(deserializer, parse_prefixes)
+fn hosts<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<PeerSpec>, D::Error> {
+    deserialize_list(deserializer, parse_hosts)
+}
+
+/// Older peers of protocol 5 accept only prefixes, so only a name whose addresses are unknown is sent as a name.
+fn as_prefixes<S: Serializer>(hosts: &[PeerSpec], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(hosts.iter().flat_map(|host| match &host.host {
+        Host::Net(net) => vec![net.to_string()],
+        Host::Node { addresses, .. } => addresses.iter().map(|address| IpNet::from(*address).to_string()).collect(),
+        _ => vec![host.canonical()],
+    }))
 }
 
 fn optional_ports<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<Ports>>, D::Error> {
@@ -129,16 +138,16 @@ fn optional_ports<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<V
     Ok(Option::<PortList>::deserialize(deserializer)?.map(|list| list.0))
 }
 
-/// Parses a comma-separated list of addresses and CIDR prefixes.
+/// Parses a comma-separated list of addresses, CIDR prefixes and names.
 ///
 /// # Errors
-/// Fails if an entry is neither, or includes a port.
-pub fn parse_prefixes(text: &str) -> Result<Vec<IpNet>, String> {
-    let prefix = |peer| match peer {
-        PeerSpec { host: Host::Net(net), ports: None, .. } => Ok(net),
-        PeerSpec { text, .. } => Err(format!("{text}: --with takes an address or a prefix, without a port")),
+/// Fails if an entry is none of these, or includes a port.
+pub fn parse_hosts(text: &str) -> Result<Vec<PeerSpec>, String> {
+    let host = |peer| match peer {
+        PeerSpec { host: Host::Net(_) | Host::Name(_), ports: None, .. } => Ok(peer),
+        PeerSpec { text, .. } => Err(format!("{text}: --with takes an address, prefix or name, without a port")),
     };
-    parse_peers(text)?.into_iter().map(prefix).collect()
+    parse_peers(text)?.into_iter().map(host).collect()
 }
 
 /// Parses a comma-separated list of fault names and peers for `heal`. Peers are returned in canonical form.
@@ -197,14 +206,14 @@ impl FaultRequest {
         self.kind.is_bad_link() && self.scope.is_none()
     }
 
-    /// The peers, followed by the exceptions.
-    pub(crate) fn peers_and_exceptions(&self) -> impl Iterator<Item = &PeerSpec> {
-        self.peers.iter().chain(&self.except)
+    /// The peers, followed by `with` and the exceptions.
+    pub(crate) fn peers_and_filters(&self) -> impl Iterator<Item = &PeerSpec> {
+        self.peers.iter().chain(&self.with).chain(&self.except)
     }
 
-    /// Like [`peers_and_exceptions`](Self::peers_and_exceptions). Copies the peers if they are shared.
-    pub(crate) fn peers_and_exceptions_mut(&mut self) -> impl Iterator<Item = &mut PeerSpec> {
-        Arc::make_mut(&mut self.peers).iter_mut().chain(&mut self.except)
+    /// Like [`peers_and_filters`](Self::peers_and_filters). Copies the peers if they are shared.
+    pub(crate) fn peers_and_filters_mut(&mut self) -> impl Iterator<Item = &mut PeerSpec> {
+        Arc::make_mut(&mut self.peers).iter_mut().chain(&mut self.with).chain(&mut self.except)
     }
 
     /// The peers, with [`Host::Itself`] if there are none.
@@ -252,9 +261,15 @@ impl FaultRequest {
                 return Err(format!("--connections cannot be used with {what}"));
             }
         }
+        let with: Option<Vec<_>> = self.with.iter().map(PeerSpec::net).collect();
+        with.map_or(Ok(()), |with| self.check_families(&with))
+    }
+
+    /// Rejects a peer address for whose family the resolved `with` has no address.
+    pub(crate) fn check_families(&self, with: &[IpNet]) -> Result<(), String> {
         for peer in self.peers.iter() {
-            let Host::Net(net) = peer.host else { continue };
-            if !self.with.is_empty() && !self.with.iter().any(|with| same_family(net, *with)) {
+            let Some(net) = peer.net() else { continue };
+            if !with.is_empty() && !with.iter().any(|with| same_family(net, *with)) {
                 let (text, family) = (&peer.text, if matches!(net, IpNet::V4(_)) { "IPv4" } else { "IPv6" });
                 return Err(format!("peer {text} is {family}, but --with has no {family} address; add one"));
             }

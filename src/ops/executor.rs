@@ -72,6 +72,7 @@ impl Executor {
             if request.peers.iter().any(|peer| peer.name().is_some()) {
                 resolve_remote_peers(&self.cluster, Arc::make_mut(&mut request.peers), *seed)?;
             }
+            resolve_remote_peers(&self.cluster, &mut request.with, *seed)?;
             resolve_remote_peers(&self.cluster, &mut request.except, *seed)?;
         }
         sudo.call::<()>(&Call::Prepare(Box::new(PrepareCall::new(sent, options))))?;

@@ -16,7 +16,7 @@ pub(crate) fn resolve_subjects(
 ) -> Result<(FaultRequest, Vec<Place>)> {
     let (mut request, mut places) = (request.clone(), places.to_vec());
     if !roles(cluster, &request, &places).is_empty() {
-        resolve_roles(cluster, request.peers_and_exceptions_mut(), &mut places, seed)?;
+        resolve_roles(cluster, request.peers_and_filters_mut(), &mut places, seed)?;
     }
     if !places.is_empty() {
         let needs_port = request.kind.needs_port();
@@ -76,7 +76,7 @@ pub(super) fn resolve_remote_peers(cluster: &Cluster, peers: &mut Vec<PeerSpec>,
 
 /// The roles among the peers and places of a fault.
 pub(crate) fn roles(cluster: &Cluster, request: &FaultRequest, places: &[Place]) -> Vec<Role> {
-    let peers = request.peers_and_exceptions().filter_map(PeerSpec::name);
+    let peers = request.peers_and_filters().filter_map(PeerSpec::name);
     peers.chain(places.iter().filter_map(Place::node)).filter_map(|name| cluster.role(name)).collect()
 }
 

@@ -6,13 +6,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use ipnet::IpNet;
 
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
 use super::list::{List, ListParser, entries};
 use super::scope::{SCOPE_HELP, SCOPE_LONG_HELP, parse_scope};
 use crate::fault::time::duration;
-use crate::fault::{FaultRequest, Kind, PeerSpec, Ports, ProgramScope, parse_list, parse_peers, parse_prefixes};
+use crate::fault::{FaultRequest, Kind, PeerSpec, Ports, ProgramScope, parse_hosts, parse_list, parse_peers};
 use crate::scenario::{DrillKind, Judge, Pattern, Request};
 
 const CLIENT: &str = "Client";
@@ -150,9 +149,9 @@ pub(crate) struct DrillArgs {
     #[arg(help_heading = FILTERS)]
     scope: Option<ProgramScope>,
     /// Only traffic between the peers and these addresses.
-    #[arg(long, value_name = "ADDR", num_args = 1.., value_parser = ListParser(parse_prefixes))]
+    #[arg(long, value_name = "ADDR", num_args = 1.., value_parser = ListParser(parse_hosts))]
     #[arg(help_heading = FILTERS, hide_short_help = true)]
-    with: Vec<List<IpNet>>,
+    with: Vec<List<PeerSpec>>,
     /// Spare traffic to and from these addresses or ports.
     #[arg(long, value_name = "ADDR[:PORT]", num_args = 1.., value_parser = ListParser(parse_peers))]
     #[arg(help_heading = FILTERS, hide_short_help = true)]

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use ipnet::IpNet;
 use jiff::Timestamp;
 
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
@@ -17,7 +16,7 @@ use crate::error::Usage;
 use crate::fault::time::{duration, pause};
 use crate::fault::{
     Code, Connections, Direction, Elsewhere, FaultRequest, FlapSchedule, Kind, Lifetime, Loss, LossScope, Name,
-    OpenConnections, PeerSpec, Percent, Ports, ProgramScope, Proto, parse_list, parse_peers, parse_prefixes,
+    OpenConnections, PeerSpec, Percent, Ports, ProgramScope, Proto, parse_hosts, parse_list, parse_peers,
 };
 use crate::inject;
 
@@ -74,10 +73,11 @@ pub(crate) struct FaultArgs {
     pub(crate) place: PlaceArgs,
     /// Only traffic between the peers and these addresses.
     ///
-    /// Accepts addresses and CIDR prefixes. This option takes several values, so put it after the peers.
-    #[arg(long, value_name = "ADDR", num_args = 1.., value_parser = ListParser(parse_prefixes))]
+    /// Accepts addresses, CIDR prefixes, host names and nodes, without a port. This option takes several values, so put
+    /// it after the peers.
+    #[arg(long, value_name = "ADDR", num_args = 1.., value_parser = ListParser(parse_hosts))]
     #[arg(help_heading = FILTERS)]
-    pub(crate) with: Vec<List<IpNet>>,
+    pub(crate) with: Vec<List<PeerSpec>>,
     /// Spare traffic to and from these addresses or ports.
     ///
     /// Accepts addresses, CIDR prefixes, host names and nodes, each with an optional port or port range. Traffic that
@@ -136,8 +136,9 @@ impl FaultArgs {
         self.loaded_peers.clone().unwrap_or_else(|| entries(&self.peers).into())
     }
 
-    pub(crate) fn except(&self) -> Vec<PeerSpec> {
-        entries(&self.except)
+    /// The values of `--with` and `--except`.
+    pub(crate) fn filters(&self) -> Vec<PeerSpec> {
+        [entries(&self.with), entries(&self.except)].concat()
     }
 
     /// An option with several values that may have taken the peer, so that the fault would hit the target instead.
@@ -154,7 +155,7 @@ impl FaultArgs {
             peers: self.peers(),
             connects_to: self.connects_to.as_deref().map(entries),
             with: entries(&self.with),
-            except: self.except(),
+            except: entries(&self.except),
             direction: self.direction,
             proto: self.proto,
             connections: self.connections,

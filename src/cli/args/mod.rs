@@ -437,12 +437,15 @@ impl Verb {
 
     /// The peers and exceptions, without literal addresses and prefixes.
     pub(crate) fn named_peers(&self) -> Vec<PeerSpec> {
-        let (peers, except) = match self {
-            Self::Drill(args) => (args.fault_request().peers, args.fault_request().except),
+        let (peers, filters) = match self {
+            Self::Drill(args) => {
+                let request = args.fault_request();
+                (request.peers, [request.with, request.except].concat())
+            }
             Self::Probe(args) => (args.peers().into(), Vec::new()),
-            _ => self.fault().map(|fault| (fault.args.peers(), fault.args.except())).unwrap_or_default(),
+            _ => self.fault().map(|fault| (fault.args.peers(), fault.args.filters())).unwrap_or_default(),
         };
-        peers.iter().chain(&except).filter(|peer| !matches!(peer.host, Host::Net(_))).cloned().collect()
+        peers.iter().chain(&filters).filter(|peer| !matches!(peer.host, Host::Net(_))).cloned().collect()
     }
 
     pub(crate) fn has_ignored_targets(&self) -> bool {

@@ -150,6 +150,11 @@ impl PeerSpec {
         Some(nets.into_iter().map(|net| ResolvedPeer { net, ports: self.ports, label: None }).collect())
     }
 
+    /// The address or prefix, if the peer was written as one.
+    pub(crate) fn net(&self) -> Option<IpNet> {
+        if let Host::Net(net) = self.host { Some(net) } else { None }
+    }
+
     /// Returns a text that is the same for all spellings of the peer.
     pub fn canonical(&self) -> String {
         match &self.host {
@@ -178,6 +183,12 @@ impl PeerSpec {
     pub fn finds_ports(&self) -> bool {
         matches!(self.host, Host::Etcd { .. } | Host::Process(_) | Host::Unit(_))
             || (self.host == Host::Itself && self.ports.is_none())
+    }
+}
+
+impl From<IpNet> for PeerSpec {
+    fn from(net: IpNet) -> Self {
+        Self { text: net.to_string(), host: Host::Net(net), ports: None }
     }
 }
 

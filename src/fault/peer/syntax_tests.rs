@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::{PeerSpec, parse_endpoint, parse_peers};
-use crate::fault::{FaultRequest, parse_names_or_peers, parse_prefixes};
+use crate::fault::{FaultRequest, Kind, parse_hosts, parse_names_or_peers};
 
 /// The canonical peers of a list, separated by spaces.
 fn parsed(list: &str) -> Result<String, String> {
@@ -231,9 +231,10 @@ fn an_error_gives_the_reason_and_no_password() {
 fn heal_and_with_read_the_same_lists() {
     let names = parse_names_or_peers("42, fd00:0::1,redis://:a,b@db1/0,v1..2").unwrap();
     assert_eq!(names, ["42", "fd00::1", "db1:6379", "v1..2"]);
-    let prefixes = parse_prefixes("10.0.0.1, 10.1.0.9/255.255.0.0").unwrap();
-    assert_eq!(prefixes, ["10.0.0.1/32", "10.1.0.0/16"].map(|prefix| prefix.parse().unwrap()));
-    assert!(parse_prefixes("10.1.0.0/255.0.255.0").is_err() && parse_prefixes("").is_err());
+    let with = parse_hosts("10.0.0.1, 10.1.0.9/255.255.0.0,https://app:pw@db1/").unwrap();
+    let sent = serde_json::to_value(FaultRequest { with, ..FaultRequest::new(Kind::DeadHost, Vec::new()) }).unwrap();
+    assert_eq!(sent["with"], serde_json::json!(["10.0.0.1/32", "10.1.0.0/16", "db1"]));
+    assert!(parse_hosts("10.1.0.0/255.0.255.0").is_err() && parse_hosts("").is_err());
 }
 
 #[test]

@@ -11,6 +11,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
+use ipnet::IpNet;
 use jiff::{SignedDuration, Timestamp};
 
 pub(super) use self::twin::Naming;
@@ -102,21 +103,22 @@ pub(super) fn plan(
     target: NetnsTarget,
     request: &FaultRequest,
     resolved: Vec<ResolvedPeer>,
+    with: Vec<IpNet>,
     except: Vec<ResolvedPeer>,
     program: Option<Arc<Program>>,
     nft: Option<&Nft>,
 ) -> Result<FaultPlan> {
     let (ns, mut notes) = (&target.ns, Vec::new());
-    let mut selected = peers::select(ns, request, resolved, &mut notes)?;
+    let mut selected = peers::select(ns, request, resolved, &with, &mut notes)?;
     let except = peers::exceptions(ns, except)?;
     // Only the notes on exceptions need `selected` later.
     let peers = if except.is_empty() {
         std::mem::take(&mut selected)
     } else {
-        peers::without_excepted(&selected, &except, &request.with)?
+        peers::without_excepted(&selected, &except, &with)?
     };
     let scope = program.as_ref().map(|program| program.scope.clone());
-    let mut fault = Fault { except, scope, ..unnamed_fault(request, peers) };
+    let mut fault = Fault { with, except, scope, ..unnamed_fault(request, peers) };
     let needs_distance = matches!(fault.kind, Kind::DeadHost | Kind::DeadProcess(_) | Kind::Rebooted);
     let facts = facts::read(ns, nft)?;
     let mut ways = facts::ways(ns, &fault.peers, facts.forwards, false)?;
@@ -170,7 +172,7 @@ fn unnamed_fault(request: &FaultRequest, peers: Vec<ResolvedPeer>) -> Fault {
         kind: request.kind,
         peers,
         connects_to: Vec::new(),
-        with: request.with.clone(),
+        with: Vec::new(),
         except: Vec::new(),
         direction: request.direction,
         // Only TCP has connections.

@@ -15,9 +15,10 @@ pub(super) fn select(
     ns: &NetNs,
     request: &FaultRequest,
     resolved: Vec<ResolvedPeer>,
+    with: &[IpNet],
     notes: &mut Vec<String>,
 ) -> Result<Vec<ResolvedPeer>> {
-    let peers = without_own(ns, in_with_families(resolved, &request.with, notes)?, notes)?;
+    let peers = without_own(ns, in_with_families(resolved, with, notes)?, notes)?;
     notes.extend(every_host_notes(ns, &peers)?);
     notes.extend(request.peers.iter().filter_map(ambiguous_port_note));
     Ok(peers)

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::Result;
+use ipnet::IpNet;
 
 use super::itself;
 use crate::error::Usage;
@@ -41,10 +42,10 @@ pub(crate) fn plan_fault(
     let resolved = targets.iter().map(resolve).collect::<Result<Vec<_>>>()?;
     let divided = bad_link::divide(request, &targets, &resolved.iter().map(|one| &one.peers[..]).collect::<Vec<_>>())?;
     for ((target, resolved), elsewhere) in targets.into_iter().zip(resolved).zip(divided) {
-        let Resolved { request, nft, peers, except, host_names } = resolved;
+        let Resolved { request, nft, peers, with, except, host_names } = resolved;
         let request = &FaultRequest { elsewhere, ..request };
         let kernel = if options.dry_run { readable(&nft) } else { Some(&*nft) };
-        let mut plan = plan(target, request, peers, except, program.clone(), kernel)?;
+        let mut plan = plan(target, request, peers, with, except, program.clone(), kernel)?;
         plan.host_names = host_names;
         // The same fault may also be active without flapping.
         if options.flap.is_some() && request.name.is_none() {
@@ -68,6 +69,7 @@ struct Resolved {
     request: FaultRequest,
     nft: Arc<Nft>,
     peers: Vec<ResolvedPeer>,
+    with: Vec<IpNet>,
     except: Vec<ResolvedPeer>,
     /// The addresses of each host name among the peers.
     host_names: Vec<Vec<ResolvedPeer>>,
@@ -93,6 +95,9 @@ fn resolve(
     }
     peers.sort_unstable();
     peers.dedup();
-    let except = request.except.iter().map(addresses_of).collect::<Result<Vec<_>>>()?.concat();
-    Ok(Resolved { request, nft, peers, except, host_names })
+    let resolve_all = |specs: &[PeerSpec]| specs.iter().map(addresses_of).collect::<Result<Vec<_>>>();
+    let with: Vec<_> = resolve_all(&request.with)?.concat().iter().map(|host| host.net).collect();
+    request.check_families(&with).map_err(Usage)?;
+    let except = resolve_all(&request.except)?.concat();
+    Ok(Resolved { request, nft, peers, with, except, host_names })
 }

@@ -52,11 +52,12 @@ pub(crate) fn prepare_fault(
 
 /// Replaces the names of nodes and groups by their addresses.
 fn substitute_nodes(cluster: &Cluster, request: &FaultRequest, remote_nodes: &[Node]) -> Result<FaultRequest> {
-    if request.peers_and_exceptions().all(|peer| peer.name().is_none()) {
+    if request.peers_and_filters().all(|peer| peer.name().is_none()) {
         return Ok(request.clone());
     }
-    let peers = cluster.expand_peers(&request.peers)?;
-    let mut substituted = cluster.substitute_nodes(&[&peers[..], &request.except].concat(), remote_nodes)?;
-    let except = substituted.split_off(peers.len());
-    Ok(FaultRequest { peers: substituted.into(), except, ..request.clone() })
+    let (peers, with) = (cluster.expand_peers(&request.peers)?, cluster.expand_peers(&request.with)?);
+    let mut substituted = cluster.substitute_nodes(&[&peers[..], &with, &request.except].concat(), remote_nodes)?;
+    let except = substituted.split_off(peers.len() + with.len());
+    let with = substituted.split_off(peers.len());
+    Ok(FaultRequest { peers: substituted.into(), with, except, ..request.clone() })
 }

@@ -45,16 +45,16 @@ pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -
     let has_roles = !ops::roles(cluster, &drill.request, &drill.places).is_empty();
     let credentials = Credentials { of_nodes: has_roles, of_etcd_urls: drill.request.is_live() };
     let executor = if args.dry_run {
-        let nodes = privileges::nodes_behind(cluster, drill.request.peers_and_exceptions());
+        let nodes = privileges::nodes_behind(cluster, drill.request.peers_and_filters());
         privileges::for_entering(cluster, &[drill.places.clone(), nodes].concat(), credentials)?
     } else {
         privileges::for_rules(cluster, is_remote, credentials)?
     };
     if has_roles {
         // All rounds affect the same node, even if its role changes.
-        let peers = drill.request.peers_and_exceptions().cloned().collect();
+        let peers = drill.request.peers_and_filters().cloned().collect();
         let Subjects { peers, places } = executor.resolve_roles(Subjects { peers, places: drill.places })?;
-        drill.request.peers_and_exceptions_mut().zip(peers).for_each(|(role, node)| *role = node);
+        drill.request.peers_and_filters_mut().zip(peers).for_each(|(role, node)| *role = node);
         drill.places = places;
     }
     if is_remote {

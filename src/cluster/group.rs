@@ -1,5 +1,7 @@
 //! Names that stand for all replicas of a service.
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
 
 use super::node::Node;
@@ -16,6 +18,20 @@ impl Cluster {
     /// The node with this name, or the nodes of that group.
     pub(crate) fn named<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Node> {
         self.nodes().iter().filter(move |node| node.name == name).chain(self.replicas(name))
+    }
+
+    /// The client and peer ports of a node, or of all nodes of a group. Empty if any of them has none.
+    pub(crate) fn ports_of(&self, name: &str) -> BTreeSet<u16> {
+        let ports = self.named(name).map(|node| Some(node.ports()).filter(|ports| !ports.is_empty()));
+        ports.collect::<Option<Vec<_>>>().into_iter().flatten().flatten().collect()
+    }
+
+    /// Whether a process fault on this node, group or role can omit the port.
+    pub(crate) fn has_ports(&self, name: &str) -> bool {
+        match self.role(name) {
+            Some(_) => self.nodes().iter().any(|node| !node.ports().is_empty()),
+            None => !self.ports_of(name).is_empty(),
+        }
     }
 
     /// Replaces each group by its nodes. Other names are unchanged.

@@ -232,13 +232,20 @@ impl FaultRequest {
     /// Fails if a required port is missing, a value is out of range, an option does not apply to the kind,
     /// or `with` has no address in a peer's family.
     pub fn check(&self) -> Result<(), String> {
+        self.check_with_nodes(|_| false)
+    }
+
+    /// Like [`check`](Self::check), but a name needs no port if `has_ports` reports that its node provides them.
+    pub(crate) fn check_with_nodes(&self, has_ports: impl Fn(&str) -> bool) -> Result<(), String> {
+        let lacks_port =
+            |peer: &&PeerSpec| peer.ports.is_none() && !peer.finds_ports() && !peer.name().is_some_and(&has_ports);
         self.lifetime.check()?;
         self.kind.check()?;
         if self.kind.needs_holder() && self.lifetime == Lifetime::Open {
             return Err(format!("{} lasts only as long as the process that holds it", self.kind.verb()));
         }
         if self.kind.needs_port()
-            && let Some(peer) = self.peers.iter().find(|peer| peer.ports.is_none() && !peer.finds_ports())
+            && let Some(peer) = self.peers.iter().find(lacks_port)
         {
             return Err(format!("{} needs a port, e.g. {}", self.kind.verb(), peer.text_with_port("PORT")));
         }

@@ -15,7 +15,7 @@ use super::renew::{RenewReport, renew};
 use super::request::{HealRequest, HealthRequest, ProbeCall, RenewRequest, Subjects};
 use super::request::{Injection, ObserveRequest, PrepareOptions, Subject};
 use super::status::{StatusReport, status};
-use super::subject::{resolve_remote_peers, resolve_roles};
+use super::subject::{add_node_ports, resolve_remote_peers, resolve_roles};
 use super::sudo::{Call, PrepareCall, Sudo};
 use super::targets::{Place, Search, Targets};
 use super::verify::{VerifyReport, verify_from};
@@ -71,6 +71,7 @@ impl Executor {
         if let Subject::Fault { request, seed, .. } = &mut sent.subject {
             if request.peers.iter().any(|peer| peer.name().is_some()) {
                 resolve_remote_peers(&self.cluster, Arc::make_mut(&mut request.peers), *seed)?;
+                add_node_ports(&self.cluster, request);
             }
             resolve_remote_peers(&self.cluster, &mut request.with, *seed)?;
             resolve_remote_peers(&self.cluster, &mut request.except, *seed)?;

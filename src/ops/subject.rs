@@ -1,5 +1,8 @@
 //! Decides which nodes a fault is about when it names them indirectly: by role, or by being injected on them.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use anyhow::{Result, bail};
 
 use super::targets::Place;
@@ -7,7 +10,7 @@ use crate::cluster::{Cluster, HEALTH_TIMEOUT, Node, Role, check_health};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, Host, PeerSpec, Ports};
 
-/// Replaces roles, and peers that mean the target itself, by node names.
+/// Replaces roles, and peers that mean the target itself, by node names, and adds the ports of nodes.
 pub(crate) fn resolve_subjects(
     cluster: &Cluster,
     request: &FaultRequest,
@@ -25,7 +28,27 @@ pub(crate) fn resolve_subjects(
         }
         request.except = without_itself(cluster, request.except, &places, needs_port)?;
     }
+    add_node_ports(cluster, &mut request);
     Ok((request, places))
+}
+
+/// In a process fault, a node without a port means its client and peer ports.
+pub(super) fn add_node_ports(cluster: &Cluster, request: &mut FaultRequest) {
+    if !request.kind.needs_port() || request.peers.iter().all(|peer| peer.ports.is_some()) {
+        return;
+    }
+    let with_ports = |peer: &PeerSpec| {
+        let ports = match (&peer.host, peer.ports) {
+            (Host::Name(name) | Host::Node { name, .. }, None) => cluster.ports_of(name),
+            _ => BTreeSet::new(),
+        };
+        let at_port = |port| {
+            let ports = Some(Ports { first: port, last: port });
+            PeerSpec { text: peer.text_with_port(port), host: peer.host.clone(), ports }
+        };
+        if ports.is_empty() { vec![peer.clone()] } else { ports.into_iter().map(at_port).collect() }
+    };
+    request.peers = Arc::new(request.peers.iter().flat_map(with_ports).collect());
 }
 
 /// Replaces each role by one node that has it now, which is the same for all peers and places.

@@ -209,7 +209,7 @@ fn what_is_wrong_with_a_file_is_one_line_with_its_place_before_anything_starts()
         ("fault = \"dead-host etcd1\"", ":4: steps[1].fault: ", "needs a target; add --node"),
         ("fault = \"dead-host etcd1 --node agnt\"", ":4: steps[1].fault: ", "agnt"),
         ("fault = \"dead-host nobody.invalid --node agent\"", ":4: steps[1].fault: ", "nobody.invalid"),
-        ("fault = \"dead-process etcd1 --node agent\"", ":4: steps[1].fault: ", "needs a port"),
+        ("fault = \"dead-process agent --node etcd1\"", ":4: steps[1].fault: ", "needs a port"),
         ("fault = \"dead-host etcd1 --node agent --hold\"", ":4: steps[1].fault: ", "--hold"),
         ("fault = \"\"", ":4: steps[1].fault: ", "the step is empty"),
         ("fault = \"heal\"", ":4: steps[1].fault: ", "must start with a fault kind"),

@@ -43,8 +43,9 @@ const PEER_HELP: &str = "Hosts or processes that appear to fail, separated by sp
   etcd://HOST:PORT          members of a running etcd cluster; append ?leader,
                             ?followers or ?others to select some of them
 
-dead-process, hung-process and hush need a port. For other kinds, an http:// or
-https:// URL without a port means the whole host.
+dead-process, hung-process and hush need a port. A node or role without a port
+means its client and peer ports. For other kinds, an http:// or https:// URL
+without a port means the whole host.
 
 Without a peer, a container, pod, PID or node itself fails for all its clients,
 as in `dead-host --container db`. A process fault then affects its listening

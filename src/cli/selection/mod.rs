@@ -12,6 +12,7 @@ use super::out;
 use crate::cluster::{self, Cluster, NodesFile, OtherNames, Role};
 use crate::error::Usage;
 use crate::fault::{Host, PeerSpec};
+use crate::lab;
 use crate::ops::{Place, Search};
 use crate::shell;
 
@@ -132,7 +133,8 @@ fn needs_nodes(verb: &Verb, place: &PlaceArgs) -> bool {
     }
 }
 
-/// Whether a fault names a lab node by its role or as its own peer. In a container, `leader` is a host name.
+/// Whether a fault names a lab node by its role, as its own peer, or without a port that it needs. In a container,
+/// `leader` is a host name.
 fn needs_lab_nodes(verb: &Verb, place: &PlaceArgs) -> bool {
     let peers = verb.named_peers();
     let is_in_container = !(place.container.is_empty() && place.pod.is_empty() && place.pid.is_empty());
@@ -141,7 +143,12 @@ fn needs_lab_nodes(verb: &Verb, place: &PlaceArgs) -> bool {
     let mut names = peers.iter().filter_map(PeerSpec::name).chain(place.node.iter().map(String::as_str));
     let takes_roles = verb.fault().is_some() || matches!(verb, Verb::Probe(_) | Verb::Drill(_));
     let names_role = takes_roles && !is_in_container && names.any(|name| Role::parse(name).is_some());
-    names_role || (verb.fault().is_some() && is_own_peer && !place.node.is_empty())
+    let needs_port = verb.fault().map_or(matches!(verb, Verb::Drill(_)), |fault| fault.kind.needs_port());
+    let is_member = |name: &str| lab::Role::named(name).is_some_and(lab::Role::is_etcd);
+    let lacks_port = |peer: &PeerSpec| peer.ports.is_none() && peer.name().is_some_and(is_member);
+    names_role
+        || (needs_port && !is_in_container && peers.iter().any(lacks_port))
+        || (verb.fault().is_some() && is_own_peer && !place.node.is_empty())
 }
 
 /// A Compose project that is not running is not a mistake in the arguments.

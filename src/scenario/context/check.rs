@@ -138,6 +138,7 @@ impl Checker<'_> {
     /// Validates a fault whose peers or targets are known only at run time.
     fn fault_at_run_time(&self, step: &FaultStep) -> Result<()> {
         let cluster = &self.context.cluster;
+        step.request.check_with_nodes(|name| cluster.has_ports(name)).map_err(Usage)?;
         if step.has_roles(cluster) {
             Role::require_support(cluster)?;
         }

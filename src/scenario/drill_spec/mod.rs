@@ -11,6 +11,7 @@ pub(super) use self::patterns::{Class, Stream};
 pub(crate) use self::patterns::{Pattern, Patterns};
 pub(crate) use self::request::Request;
 use super::request::FaultStep;
+use crate::cluster::Cluster;
 use crate::fault::{Connections, FaultRequest, Kind, Lifetime, OpenConnections, ProgramScope, Shape};
 use crate::ops::Place;
 
@@ -160,7 +161,7 @@ impl Drill {
     }
 
     /// Validates the options without resolving any names.
-    pub(crate) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self, cluster: &Cluster) -> Result<(), String> {
         if self.limits.notice.is_some_and(|limit| limit > self.down) {
             return Err("--notice-within must not exceed --down, or a client that hangs would pass; \
                         increase --down"
@@ -181,7 +182,8 @@ impl Drill {
         if self.service.as_ref().is_some_and(|service| service.every >= self.down) {
             return Err("--every must be shorter than --down, or the fault could fall between two requests".into());
         }
-        self.kinds().iter().flat_map(|kind| self.fault_requests(*kind)).try_for_each(|request| request.check())
+        let mut requests = self.kinds().iter().flat_map(|kind| self.fault_requests(*kind));
+        requests.try_for_each(|request| request.check_with_nodes(|name| cluster.has_ports(name)))
     }
 
     /// The round without a fault, and then one for each kind.

@@ -29,7 +29,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -> Result<ExitCode> {
     let mut drill = drill(selection, args)?;
-    drill.check().map_err(Usage)?;
+    drill.check(&selection.cluster).map_err(Usage)?;
     let privilege = child::privilege(args.user.as_deref(), args.privileged)?;
     let cluster = &selection.cluster;
     let is_remote = drill.places.iter().any(|place| place.is_remote(cluster));

@@ -36,7 +36,7 @@ pub(in crate::cli) fn fault(
     }
     let (request, commit, cluster) = (args.request(kind), &args.commit, &selection.cluster);
     // A usage error takes precedence over a namespace that cannot be opened.
-    request.check().map_err(Usage)?;
+    request.check_with_nodes(|name| cluster.has_ports(name)).map_err(Usage)?;
     let places = selection.fault_places(&request.peers)?;
     if places.is_empty() && request.is_about_target() {
         bail!(Usage(FaultRequest::NO_PEER.into()));

@@ -39,7 +39,8 @@ fn injection(text: &str, seed: u64) -> Result<StepRequest> {
     if let Some(ProgramScope::Command(_)) = request.scope {
         bail!(unsupported("--scope command", "use pid:PID or unit:NAME"));
     }
-    request.check().map_err(Usage)?;
+    // The scenario checks the ports once it knows its nodes.
+    request.check_with_nodes(|_| true).map_err(Usage)?;
     let then = then.map(|command| Then::Run(command.to_string_lossy().into_owned()));
     Ok(StepRequest::Fault(FaultStep { request, flap, then, places: args.place.places(), seed: args.commit.seed() }))
 }

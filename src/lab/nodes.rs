@@ -95,7 +95,7 @@ pub fn choose(lab: Option<&str>) -> Result<String> {
     match lab {
         Some(name) if all.iter().any(|lab| lab == name) => Ok(name.to_owned()),
         Some(name) => {
-            plan::check_name(name).map_err(anyhow::Error::msg)?;
+            plan::check_name(name)?;
             bail!("no lab named {name:?}; create it with `sudo playdead lab up --lab {name}`")
         }
         None => unnamed(&all)?.map(str::to_owned).ok_or_else(|| {

@@ -42,7 +42,7 @@ fn syntax_error(text: &str) -> String {
     let units = text.split(|c: char| c.is_ascii_digit()).filter(|unit| !unit.is_empty());
     let with_small_numbers = units.fold(String::new(), |text, unit| text + "1" + unit);
     if is_valid(&format!("{text}s")) && text.ends_with(|c: char| c.is_ascii_digit()) {
-        format!("the unit is missing; use e.g. {text}s")
+        format!("the unit is missing; use e.g. {}s", text.escape_debug())
     } else if is_valid(&text.to_ascii_lowercase()) {
         "units must be in lower case".into()
     } else if is_valid(&with_small_numbers) && text.starts_with(|c: char| c.is_ascii_digit()) {

@@ -213,9 +213,11 @@ fn value(text: &[u8], start: usize, open_quote: Option<u8>) -> Range<usize> {
     start..at
 }
 
-/// The quote at this position. Inside a quoted message, a double quote is escaped.
+/// The quote at this position. Inside a quoted message, a double quote is escaped, and so is a single quote inside a
+/// quoted shell word.
 fn quote_at(text: &[u8], at: usize) -> Option<&[u8]> {
     match text[at..] {
+        [b'\'', b'\\', b'\'', b'\'', ..] => Some(&text[at..at + 4]),
         [b'"' | b'\'', ..] => Some(&text[at..=at]),
         [b'\\', b'"', ..] => Some(&text[at..at + 2]),
         _ => None,

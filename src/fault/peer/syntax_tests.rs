@@ -211,6 +211,9 @@ fn an_error_gives_the_reason_and_no_password() {
         ("redis://a/0 redis://:s3cret@b/0", "percent-encode"),
         ("redis://a/0 b:1", "separate peers with commas"),
         ("http://a:1;http://b:2", "separate peers with commas"),
+        ("redis://a/0 host=b password=s3cret", "separate peers with commas"),
+        ("redis://a/0?db=0 u:s3cret@tcp(b)/db", "separate peers with commas"),
+        ("password=x://s3cret/ host=b", "separate peers with commas"),
         ("a:1 b:2", "separate peers with commas"),
         ("a:1;b:2", "separate peers with commas"),
         ("a:80,443", "a port without a host"),
@@ -274,7 +277,7 @@ fn entry() -> impl Strategy<Value = (String, String)> {
 
 /// A connection string, and the peers that it means. Passwords contain a `Z`, and nothing else does.
 fn connection_string() -> impl Strategy<Value = (String, String)> {
-    let password = r"password ?= ?(Z[a-z@:/#]{0,4}Z|'Z([a-z@,;= ]|host=|\\'){0,6}Z')";
+    let password = r"password ?= ?(Z[a-z@/#]{0,4}:?Z|'Z([a-z@,;= ]|host=|\\'){0,6}Z')";
     let libpq = (prop::collection::vec(endpoint(), 1..4), "host(addr)?", password, 0..4usize).prop_map(
         |(endpoints, keyword, password, rotation)| {
             let split = endpoints.iter().filter_map(|endpoint| parse_endpoint(endpoint));

@@ -50,7 +50,9 @@ impl<'a> Url<'a> {
             return Err(AMBIGUOUS_CREDENTIALS.into());
         }
         let mut words = tail.split(|c: char| c.is_whitespace() || c == ';').skip(1);
-        if words.any(|word| split_scheme(word).is_some() || is_address(word)) {
+        let is_peer = |word| split_scheme(word).is_some() || is_address(word) || go_dsn::is_dsn(word);
+        let names_host = |word: &str| word.starts_with("host=") || word.starts_with("hostaddr=");
+        if words.any(is_peer) || tail.split_whitespace().any(names_host) {
             return Err("a URL is followed by another peer; separate peers with commas".into());
         }
         if !is_http(&scheme) {

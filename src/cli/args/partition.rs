@@ -14,13 +14,13 @@ use crate::fault::{Overrides, PartitionRequest, Sides, Split};
 #[derive(Debug, Clone, Args)]
 #[command(group = ArgGroup::new("how").args(["groups", "isolate", "split"]).required(true))]
 pub(crate) struct PartitionArgs {
-    /// Two or more groups, each a comma-separated list of nodes.
+    /// Two or more groups, each a comma-separated list of nodes or their addresses.
     ///
     /// Nodes in the same group stay connected. A node listed in two groups can reach both, and an unlisted node can
     /// reach every node.
     #[arg(value_name = "GROUP")]
     pub(crate) groups: Vec<String>,
-    /// Isolate one member: a node name, `leader` or `a-follower`.
+    /// Isolate one member: a node name or address, `leader` or `a-follower`.
     #[arg(long, value_name = "NODE")]
     pub(crate) isolate: Option<String>,
     /// Split at random.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 
+use super::lab_route;
 use crate::cluster::{Cluster, Node, resolve_peer, suggest_nodes};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, PeerSpec};
@@ -30,6 +31,7 @@ pub(crate) fn prepare_fault(
     }
     let remote_nodes = if let Targets::Remote(nodes) = &targets { &nodes[..] } else { &[] };
     let request = substitute_nodes(cluster, request, remote_nodes)?;
+    let mut context = FaultContext::new(Arc::clone(cluster));
     let plans = match targets {
         Targets::Remote(nodes) => Plans::Remote(remote::prepare_fault(&nodes, &request)?),
         Targets::Local(targets) => {
@@ -39,15 +41,14 @@ pub(crate) fn prepare_fault(
                 resolve_peer(target, peer, request.kind.needs_port())
                     .map_err(|error| suggest_nodes(error, cluster.nodes()))
             };
-            Plans::Local(plan_fault(targets, &request, options, sockets, resolve)?)
+            let approved = plan_fault(targets, &request, options, sockets, resolve)?;
+            for plan in approved.plans() {
+                context.notes.extend(lab_route::note(&plan.place, &plan.fault.peers)?);
+            }
+            Plans::Local(approved)
         }
     };
-    Ok(Prepared {
-        plans,
-        flap: options.flap,
-        replaces: request.replace,
-        context: FaultContext::new(Arc::clone(cluster)),
-    })
+    Ok(Prepared { plans, flap: options.flap, replaces: request.replace, context })
 }
 
 /// Replaces the names of nodes and groups by their addresses.

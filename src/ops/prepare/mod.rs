@@ -1,7 +1,9 @@
 //! Resolves the nodes and roles of a fault or a partition, and prepares it.
 
 pub(super) mod fault;
+mod lab_route;
 pub(super) mod partition;
+mod sides;
 
 use std::sync::Arc;
 
@@ -9,13 +11,14 @@ use anyhow::Result;
 
 use self::fault::prepare_fault;
 use self::partition::{involves_remote_node, prepare_partition};
+use self::sides::{may_hide_remote_node, with_node_names};
 use super::prepared::Prepared;
 use super::request::{Injection, PrepareOptions, Subject};
 use super::subject::{resolve_subjects, roles};
 use super::targets::Targets;
 use crate::cluster::{Cluster, Role, suggest_container};
 use crate::error::Usage;
-use crate::fault::Sides;
+use crate::fault::{PartitionRequest, Sides};
 use crate::inject::{PlanOptions, Sockets};
 
 impl Injection {
@@ -23,7 +26,9 @@ impl Injection {
     pub(crate) fn is_remote(&self, cluster: &Cluster) -> bool {
         match &self.subject {
             Subject::Fault { places, .. } => places.iter().any(|place| place.is_remote(cluster)),
-            Subject::Partition(request) => involves_remote_node(cluster, &request.sides),
+            Subject::Partition(request) => {
+                involves_remote_node(cluster, &request.sides) || may_hide_remote_node(cluster, &request.sides)
+            }
         }
     }
 
@@ -48,7 +53,10 @@ impl Injection {
         self.flap.map(|schedule| schedule.check()).transpose().map_err(Usage)?;
         let (request, places, seed) = match &self.subject {
             Subject::Fault { request, places, seed } => (request, places, *seed),
-            Subject::Partition(request) => return prepare_partition(cluster, request, self.flap, options, sockets),
+            Subject::Partition(request) => {
+                let request = PartitionRequest { sides: with_node_names(cluster, &request.sides)?, ..request.clone() };
+                return prepare_partition(cluster, &request, self.flap, options, sockets);
+            }
         };
         let (mut request, places) = resolve_subjects(cluster, request, places, seed)?;
         let targets =

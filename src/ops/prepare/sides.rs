@@ -1,0 +1,82 @@
+//! Finds the nodes that a partition names by their addresses.
+
+use std::net::IpAddr;
+
+use anyhow::{Result, bail};
+
+use crate::cluster::{Cluster, Node, Presence};
+use crate::error::{Missing, Usage, is_of};
+use crate::fault::{PeerSpec, Ports, Sides, is_single};
+
+/// Replaces each address, `HOST:PORT` or URL by the name of its node. Other text is unchanged.
+pub(super) fn with_node_names(cluster: &Cluster, sides: &Sides) -> Result<Sides> {
+    let names = |group: &Vec<String>| group.iter().map(|text| node_name(cluster, text)).collect();
+    Ok(match sides {
+        Sides::Groups(groups) => Sides::Groups(groups.iter().map(names).collect::<Result<_>>()?),
+        Sides::Isolate(text) => Sides::Isolate(node_name(cluster, text)?),
+        Sides::Split(how) => Sides::Split(*how),
+    })
+}
+
+/// Whether the sides may name a node with a `via` by something other than its name. Looks up no node.
+pub(super) fn may_hide_remote_node(cluster: &Cluster, sides: &Sides) -> bool {
+    let may_be_remote = |text: &String| {
+        let Some(peer) = as_peer(cluster, text) else { return false };
+        let may_have = |node: &Node, address| node.addresses.is_empty() || node.addresses.contains(&address);
+        match address(&peer) {
+            Some(address) => cluster.nodes().iter().any(|node| node.via().is_some() && may_have(node, address)),
+            None => peer.name().is_some_and(|name| cluster.is_remote_node(name)),
+        }
+    };
+    match sides {
+        Sides::Groups(groups) => groups.iter().flatten().any(may_be_remote),
+        Sides::Isolate(text) => may_be_remote(text),
+        Sides::Split(_) => false,
+    }
+}
+
+/// The name of a node or group takes precedence, because it may look like an address.
+fn as_peer(cluster: &Cluster, text: &str) -> Option<PeerSpec> {
+    text.parse().ok().filter(|_| cluster.named(text).next().is_none())
+}
+
+fn address(peer: &PeerSpec) -> Option<IpAddr> {
+    peer.net().filter(is_single).map(|net| net.addr())
+}
+
+fn node_name(cluster: &Cluster, text: &str) -> Result<String> {
+    let Some(peer) = as_peer(cluster, text) else {
+        if cluster.named(text).next().is_none() && (text.contains(['@', '=']) || text.contains("://")) {
+            bail!(Usage("invalid node (not shown, because it may contain a password); use its name or address".into()));
+        }
+        return Ok(text.to_owned());
+    };
+    match address(&peer) {
+        Some(address) => node_at(cluster, address, peer.ports),
+        None => Ok(peer.name().filter(|name| cluster.named(name).next().is_some()).unwrap_or(&peer.text).to_owned()),
+    }
+}
+
+/// The ports select among nodes that share the address.
+fn node_at(cluster: &Cluster, address: IpAddr, ports: Option<Ports>) -> Result<String> {
+    let is_declared = |node: &Node| node.addresses.contains(&address);
+    let has_declared = cluster.nodes().iter().any(is_declared);
+    let nodes = cluster.resolve(|node| !has_declared || is_declared(node))?;
+    let mut found: Vec<_> = nodes.iter().filter(|one| has_declared || one.facts.has_address(&address)).collect();
+    let sharing = found.iter().map(|one| one.node.name.as_str()).collect::<Vec<_>>().join(", ");
+    if let (Some(ports), 2..) = (ports, found.len()) {
+        found.retain(|one| one.node.ports().into_iter().any(|port| ports.contains(port)));
+    }
+    if let [only] = found[..] {
+        return Ok(only.node.name.clone());
+    }
+    if !sharing.is_empty() {
+        bail!(Usage(format!("several nodes have the address {address}; name one of {sharing}")));
+    }
+    for node in &nodes {
+        if matches!(&node.state, Presence::Unknown(error) if is_of::<Missing>(error)) {
+            node.require_running()?;
+        }
+    }
+    bail!(Usage(format!("no running node has the address {address}; nodes: {}", cluster.names().join(", "))))
+}

@@ -9,6 +9,7 @@ mod localhost;
 mod manual;
 mod parallel;
 mod partition;
+mod pasted_input;
 mod quorum;
 mod restart;
 mod scenario;

@@ -31,6 +31,7 @@ mod nodes;
 mod ordinary_input;
 mod other_kinds;
 mod parallel;
+mod pasted_input;
 mod peers_file;
 mod probe;
 mod probe_faults;

@@ -11,7 +11,7 @@ use testkit::net::{At, Segment};
 const PASSWORD: &str = "s3cret";
 
 /// Each input with the peers that it means for a process fault.
-const INPUTS: [(&str, &[&str]); 7] = [
+const INPUTS: [(&str, &[&str]); 13] = [
     ("redis://10.99.0.2:6380/0", &["10.99.0.2:6380"]),
     ("postgres://app:s3cret@,:%2Fs3cret@10.99.0.2/app", &["10.99.0.2:5432"]),
     ("https://10.99.0.2/health?fields=a%2Cb", &["10.99.0.2:443"]),
@@ -19,6 +19,12 @@ const INPUTS: [(&str, &[&str]); 7] = [
     ("mongodb://app:s3cret@10.99.0.2:1,10.99.0.3/db", &["10.99.0.2:1", "10.99.0.3:27017"]),
     ("a=http://10.99.0.2:2380,b=http://10.99.0.3:2380", &["10.99.0.2:2380", "10.99.0.3:2380"]),
     ("10.99.0.2:2379, 10.99.0.3:2379", &["10.99.0.2:2379", "10.99.0.3:2379"]),
+    ("10.99.0.2:2181,10.99.0.3:2181/kafka", &["10.99.0.2:2181", "10.99.0.3:2181"]),
+    ("mongodb://app:s3cret@10.99.0.2/db?compressors=snappy,zlib", &["10.99.0.2:27017"]),
+    ("host=10.99.0.2,10.99.0.3 port=1,2 password='x s3cret'", &["10.99.0.2:1", "10.99.0.3:2"]),
+    ("password = s3cret host=db.invalid hostaddr=10.99.0.2", &["10.99.0.2:5432"]),
+    ("app:s3cret@tcp(10.99.0.2:3307)/db", &["10.99.0.2:3307"]),
+    ("app:s3cret@tcp4(10.99.0.2)/db?charset=utf8mb4,utf8", &["10.99.0.2:3306"]),
 ];
 
 /// Runs playdead in the client's namespace, and checks that it does not print the password.
@@ -66,6 +72,16 @@ fn the_command_line_injects_probes_and_heals_each_input() {
         assert_probed(&stdout_of(&run(&segment, &["probe", input, "--only", "CONNECT", "--brief"], b"")), peers);
         stdout_of(&run(&segment, &["heal", input], b""));
         assert_eq!(segment.listed(At::Client), "", "{input}");
+    }
+}
+
+#[test]
+fn a_peers_file_takes_each_input() {
+    let segment = Segment::new();
+    for (input, peers) in INPUTS {
+        stdout_of(&run(&segment, &["dead-process", "--peers-from", "-"], format!("{input} # db\n").as_bytes()));
+        assert_active(&segment, peers);
+        segment.playdead(At::Client, "heal");
     }
 }
 
@@ -144,6 +160,11 @@ fn a_usage_error_gives_the_reason_and_no_password() {
         ("hush 10.99.0.2:1 --connects-to redis://:s3cret,x@db1", "not a URL"),
         ("heal postgres://app:s3cret/x@db1", "percent-encode"),
         ("probe redis://:s3cret@db1:0", "invalid port"),
+        ("dead-host host=db1 port=6432 password=s3cret", "quote it as one argument"),
+        ("dead-host app:s3cret@unix(/run/mysqld.sock)/db", "Unix socket"),
+        ("dead-host 10.99.0.2 --with pid:1", "--with takes"),
+        ("dead-host 10.99.0.2 --node a,", "extra comma"),
+        ("dead-host 10.99.0.2 --container a,,b", "extra comma"),
         ("probe fd00::1", "[fd00::1]:PORT"),
         ("probe pid:1", "cannot probe pid:1"),
         ("quorum redis://:s3cret@db1", "not an etcd URL"),

@@ -1,11 +1,10 @@
-//! Reads a DSN of Go's `mysql` driver, `[USER[:PASSWORD]@]tcp(HOST[:PORT])/DATABASE[?PARAMETERS]`, as a URL.
+//! Splits a DSN of Go's `mysql` driver, `[USER[:PASSWORD]@]tcp(HOST[:PORT])/DATABASE[?PARAMETERS]`.
 //!
 //! No error in this module quotes its input.
 
-use super::parameters::tail_length;
-use super::url::{Url, has_at_sign_before_parameters};
+use super::parameters::{has_at_sign_before_parameters, tail_length};
 
-const SCHEME: &str = "mysql";
+pub(super) const SCHEME: &str = "mysql";
 const TCP_NETWORKS: [&str; 3] = ["tcp(", "tcp4(", "tcp6("];
 const UNIX_NETWORK: &str = "unix(";
 
@@ -18,9 +17,9 @@ pub(super) fn is_dsn(list: &str) -> bool {
     network_start(list).is_some()
 }
 
-/// Parses the first entry of a list. Returns `None` if that entry is not a DSN. `may_be_in_password` is set if the
-/// text before `list` could be `USER:PASSWORD,`.
-pub(super) fn parse_first(list: &str, may_be_in_password: bool) -> Result<Option<Url<'_>>, String> {
+/// Returns the address, the database with its parameters, and the rest of the list, or `None` if the first entry is not
+/// a DSN. `may_be_in_password` is set if the text before `list` could be `USER:PASSWORD,`.
+pub(super) fn split_first(list: &str, may_be_in_password: bool) -> Result<Option<[&str; 3]>, String> {
     let Some(start) = network_start(list) else { return Ok(None) };
     let (credentials, body) = list.split_at(start);
     if credentials.contains(is_wrong_separator) || (may_be_in_password && !credentials.is_empty()) {
@@ -36,7 +35,7 @@ pub(super) fn parse_first(list: &str, may_be_in_password: bool) -> Result<Option
     if tail.trim_end().contains(is_wrong_separator) || has_at_sign_before_parameters(tail) {
         return Err("a DSN is followed by another peer; separate peers with commas".into());
     }
-    Ok(Some(Url { scheme: SCHEME.into(), hosts, tail, rest }))
+    Ok(Some([hosts, tail, rest]))
 }
 
 /// Splits `tcp(ADDRESS)REST`.

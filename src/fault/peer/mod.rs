@@ -170,7 +170,7 @@ impl PeerSpec {
 
     /// The text without the scheme of an HTTP URL.
     fn plain_text(&self) -> &str {
-        self.text.split_once("://").filter(|(scheme, _)| url::is_http(scheme)).map_or(&self.text, |(_, host)| host)
+        self.text.split_once("://").filter(|(scheme, _)| scheme::is_http(scheme)).map_or(&self.text, |(_, host)| host)
     }
 
     /// Appends a port to the text of a peer that has none.

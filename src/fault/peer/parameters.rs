@@ -1,6 +1,6 @@
-//! Tells a comma in the parameters of a URL from one that starts another peer.
+//! The path and parameters of a URL, in which a comma may or may not start another peer.
 
-use super::url::is_http;
+use super::scheme::is_http;
 
 const AMBIGUOUS_COMMA: &str = "cannot tell whether a comma in the URL's parameters starts another peer; write %2C in a \
                                value, or put a space after a comma between peers";
@@ -50,4 +50,9 @@ fn is_list_item(parameter: &str, item: &str) -> bool {
         }),
         _ => false,
     }
+}
+
+pub(super) fn has_at_sign_before_parameters(tail: &str) -> bool {
+    let Some((before, _)) = tail.split_once('@') else { return false };
+    !before.split_once(['?', ';']).is_some_and(|(_, query)| query.contains('='))
 }

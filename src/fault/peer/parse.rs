@@ -7,8 +7,8 @@ use std::str::FromStr;
 
 use ipnet::IpNet;
 
-use super::scheme::{check_names_host, default_port};
-use super::url::{Url, is_http, split_port};
+use super::scheme::{check_names_host, default_port, is_http};
+use super::url::{Url, split_port};
 use super::{Host, Members, PeerSpec, Ports, ResolvedPeer, checked, go_dsn, libpq};
 use crate::fault::text::list::EMPTY_ENTRY;
 
@@ -36,7 +36,7 @@ pub(crate) fn parse_peers_or<T>(
                 entries.extend(libpq_peers(list)?.into_iter().map(convert));
                 return Ok(entries);
             }
-            None => go_dsn::parse_first(list, may_be_in_password)?,
+            None => Url::of_first_dsn(list, may_be_in_password)?,
             url => url,
         };
         let rest = if let Some(url) = url {

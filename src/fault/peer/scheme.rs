@@ -35,6 +35,10 @@ const DEFAULT_PORTS: &[(u16, &[&str])] = &[
 /// Schemes that may name a driver, as in `postgresql+asyncpg`. In other schemes, a suffix can change the port.
 const SQL_DIALECTS: [&str; 7] = ["postgres", "postgresql", "mysql", "mariadb", "mssql", "oracle", "cockroachdb"];
 
+pub(super) fn is_http(scheme: &str) -> bool {
+    matches!(scheme, "http" | "https")
+}
+
 /// `scheme` must be in lower case.
 pub(super) fn default_port(scheme: &str) -> Option<u16> {
     let dialect = scheme.split_once('+').map(|(dialect, _)| dialect).filter(|dialect| SQL_DIALECTS.contains(dialect));

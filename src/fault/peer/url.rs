@@ -5,7 +5,8 @@
 
 use std::net::IpAddr;
 
-use super::parameters::{parameters, tail_length};
+use super::parameters::{has_at_sign_before_parameters, parameters, tail_length};
+use super::scheme::is_http;
 use super::{go_dsn, libpq};
 
 const AMBIGUOUS_CREDENTIALS: &str = "cannot tell the URL's credentials from its host; percent-encode special \
@@ -60,10 +61,12 @@ impl<'a> Url<'a> {
         }
         Ok(Some(Self { scheme, hosts, tail, rest: &list[host_start + hosts.len() + tail.len()..] }))
     }
-}
 
-pub(super) fn is_http(scheme: &str) -> bool {
-    matches!(scheme, "http" | "https")
+    /// Like [`go_dsn::split_first`], but returns the equivalent URL.
+    pub(super) fn of_first_dsn(list: &'a str, may_be_in_password: bool) -> Result<Option<Self>, String> {
+        let parts = go_dsn::split_first(list, may_be_in_password)?;
+        Ok(parts.map(|[hosts, tail, rest]| Self { scheme: go_dsn::SCHEME.into(), hosts, tail, rest }))
+    }
 }
 
 /// Splits `HOST[:PORT]` without validating the parts. An IPv6 address keeps its brackets, and needs them for a port.
@@ -141,9 +144,4 @@ fn lists_hosts(credentials: &str) -> bool {
     let Some((before, after)) = credentials.rsplit_once(',') else { return false };
     let first = before.split(',').next().unwrap_or_default();
     !first.contains(':') || is_address(first) || (after.contains(':') && before.split([',', '@']).any(is_address))
-}
-
-pub(super) fn has_at_sign_before_parameters(tail: &str) -> bool {
-    let Some((before, _)) = tail.split_once('@') else { return false };
-    !before.split_once(['?', ';']).is_some_and(|(_, query)| query.contains('='))
 }

@@ -14,6 +14,7 @@ use crate::error::Usage;
 use crate::fault::{Host, PeerSpec};
 use crate::lab;
 use crate::ops::{Place, Search};
+use crate::scenario::DrillKind;
 use crate::shell;
 
 pub(super) struct Selection {
@@ -143,12 +144,21 @@ fn needs_lab_nodes(verb: &Verb, place: &PlaceArgs) -> bool {
     let mut names = peers.iter().filter_map(PeerSpec::name).chain(place.node.iter().map(String::as_str));
     let takes_roles = verb.fault().is_some() || matches!(verb, Verb::Probe(_) | Verb::Drill(_));
     let names_role = takes_roles && !is_in_container && names.any(|name| Role::parse(name).is_some());
-    let needs_port = verb.fault().map_or(matches!(verb, Verb::Drill(_)), |fault| fault.kind.needs_port());
-    let is_member = |name: &str| lab::Role::named(name).is_some_and(lab::Role::is_etcd);
-    let lacks_port = |peer: &PeerSpec| peer.ports.is_none() && peer.name().is_some_and(is_member);
     names_role
-        || (needs_port && !is_in_container && peers.iter().any(lacks_port))
+        || (!is_in_container && lacks_port_of_lab_member(verb))
         || (verb.fault().is_some() && is_own_peer && !place.node.is_empty())
+}
+
+fn lacks_port_of_lab_member(verb: &Verb) -> bool {
+    let is_process = |kind: &DrillKind| matches!(kind, DrillKind::DeadProcess | DrillKind::HungProcess);
+    let peers = match (verb, verb.fault()) {
+        (Verb::Drill(args), _) if args.kinds.is_empty() || args.kinds.iter().any(is_process) => {
+            args.fault_request().peers
+        }
+        (_, Some(fault)) if fault.kind.needs_port() => fault.args.peers(),
+        _ => return false,
+    };
+    peers.iter().any(|peer| lab::Role::named(&peer.text).is_some_and(lab::Role::is_etcd))
 }
 
 /// A Compose project that is not running is not a mistake in the arguments.

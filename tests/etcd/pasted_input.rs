@@ -2,11 +2,11 @@
 
 use testkit::own_machine::run_cluster;
 
-const LAB: &str = r#"
+const LAB: &str = r"
 mount -t tmpfs tmpfs /etc/netns; mount -t tmpfs tmpfs /var/lib/playdead
 hosts 1
 playdead lab up --heartbeat-interval 500
-"#;
+";
 
 #[test]
 fn a_role_without_a_port_means_the_ports_of_its_member() {

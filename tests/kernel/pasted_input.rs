@@ -116,7 +116,7 @@ ends 2 scenario 'run.command = "touch ran"' 'fault = "dead-process n2 --node n1"
 
 #[test]
 fn heal_takes_a_host_name_with_a_trailing_dot() {
-    run(r#"
+    run(r"
 for peer in n2. n2.:80; do
   ends 0 playdead dead-host $peer --nodes nodes.toml --node n1
   ends 3 playdead heal n2.:81 n. --netns n1
@@ -126,7 +126,7 @@ ends 0 playdead dead-host 10.0.0.8 --netns n1 --name a.
 ends 0 playdead dead-host 10.0.0.9 --netns n1 --name a
 ends 0 playdead heal a. --netns n1
 shows n1 .name a
-"#);
+");
 }
 
 #[test]

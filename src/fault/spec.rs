@@ -160,7 +160,7 @@ pub struct Fault {
     /// The peers that appear to fail.
     pub peers: Vec<ResolvedPeer>,
     /// The ports that the peers' processes connect to. A connection from one of these addresses to that port on another
-    /// host counts as theirs.
+    /// host counts as theirs. In a share, these are the published ports that the namespace cannot send to.
     pub connects_to: Vec<ResolvedPeer>,
     /// Limits the fault to traffic between the peers and these networks. Empty means no limit.
     pub with: Vec<IpNet>,
@@ -206,9 +206,10 @@ impl Fault {
 
     /// Whether the fault affects traffic between `peer`, as the failing end, and `other`.
     pub fn is_between(&self, peer: SocketAddr, other: SocketAddr) -> bool {
+        let dialed = if self.is_share() { peer.port() } else { other.port() };
         let is_peer = self.peers.iter().any(|target| target.names(peer.ip(), peer.port()))
             // If both ends have the same address, the rules cannot tell which one opened the connection.
-            || (peer.ip() != other.ip() && self.connects_to.iter().any(|target| target.names(peer.ip(), other.port())));
+            || (peer.ip() != other.ip() && self.connects_to.iter().any(|target| target.names(peer.ip(), dialed)));
         is_peer && !self.excepts(peer) && self.includes(other)
     }
 

@@ -104,9 +104,10 @@ pub(super) fn ports(fault: &Fault, ip: Ip) -> Option<Set> {
     target_set(ip.name(PORTS), ip, key, &fault.peers, fault.proto.numbers())
 }
 
-/// The outgoing connections of the peers' processes, by the peer's address and the destination port.
+/// The outgoing connections of the peers' processes, by the peer's address and the destination port. Those
+/// of a share are selected by their destination address.
 pub(super) fn outgoing(fault: &Fault, ip: Ip) -> Option<Set> {
-    let key = vec![ip.saddr(), Key::L4proto, Key::Dport];
+    let key = vec![if fault.is_share() { ip.daddr() } else { ip.saddr() }, Key::L4proto, Key::Dport];
     target_set(ip.name(OUTGOING), ip, key, &fault.connects_to, fault.proto.numbers())
 }
 

@@ -114,7 +114,10 @@ impl ActiveFault {
     /// Whether it separates processes that share their addresses.
     pub(crate) fn separates_processes(&self) -> bool {
         let has_one_table = self.meta.as_ref().is_some_and(|meta| meta.tables == 1);
-        self.is_share() && has_one_table && self.peers.iter().all(|peer| peer.ports.is_some())
+        self.is_share()
+            && has_one_table
+            && self.connects_to.is_empty()
+            && self.peers.iter().all(|peer| peer.ports.is_some())
     }
 
     /// Describes the problem if the fault is incomplete or switched off.

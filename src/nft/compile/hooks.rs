@@ -193,6 +193,7 @@ impl Compiler<'_> {
     /// hooks.
     fn output(&self, to: bool, from: bool) -> Vec<Rule> {
         let mut rules = self.errors(DropMethod::Reroute);
+        rules.extend(self.sent_to_published_ports(DropMethod::Reroute));
         if from {
             rules.extend(when(&self.matches(Way::From), &goto(rerouting(Way::From))));
         }
@@ -326,6 +327,7 @@ impl Compiler<'_> {
     /// Frames that leave this host, its own and those it forwards.
     fn egress(&self, to: bool, from: bool) -> Vec<Rule> {
         let mut rules = self.errors(DropMethod::RedirectToLo);
+        rules.extend(self.sent_to_published_ports(DropMethod::RedirectToLo));
         if from {
             if !self.facts.devices_of_peers.is_empty() && self.silences_neighbours() {
                 // The kernel's own ARP is already dropped. ARP that programs send passes no other hook.

@@ -26,6 +26,7 @@ mod neighbours;
 mod observer;
 mod owner;
 mod processes;
+mod published;
 mod reject_by_copy;
 mod routing;
 mod scope;
@@ -277,7 +278,7 @@ impl Compiler<'_> {
             Way::To => (ip.daddr(), Key::Sport, ip.saddr()),
             Way::From => (ip.saddr(), Key::Dport, ip.daddr()),
         };
-        let set = self.set(ip.name(sets::OUTGOING))?;
+        let set = self.set(ip.name(sets::OUTGOING)).filter(|_| !self.fault.is_share())?;
         let theirs = Stmt::In(vec![peer, Key::L4proto, port], set.name);
         Some([theirs].into_iter().chain(self.scope(ip, other)?).collect())
     }

@@ -53,7 +53,8 @@ make_user() {
   install -d -o user -m 700 "/run/user/$(id -u user)"
   mknod -m 666 /run/tun c 10 200
   mount --bind /run/tun /dev/net/tun
-  printf '%s\n' '[storage]' 'driver = "vfs"' | install -D -o user /dev/stdin /home/user/.config/containers/storage.conf
+  install -d -o user /home/user/.config{,/containers}
+  printf '%s\n' '[storage]' 'driver = "vfs"' | install -o user /dev/stdin /home/user/.config/containers/storage.conf
 }
 
 # start_daemon READY_CHECK PROGRAM [ARGUMENT...]

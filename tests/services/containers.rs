@@ -349,10 +349,7 @@ fn a_rootless_container_is_its_users_and_what_is_missing_is_told() {
     assert!(String::from_utf8_lossy(&through_sudo.stdout).contains("192.0.2.2"), "{through_sudo:?}");
 
     machine.refuses("--container mine status", 1, &["\"mine\"", "rootless"]);
-    let uid = machine.done("id -u user");
-    let by_sudo = |line: &str| {
-        machine.done(&format!("env SUDO_USER=user SUDO_UID={uid} SUDO_GID={uid} {playdead} --container mine {line}"))
-    };
+    let by_sudo = |line: &str| machine.done(&format!("{} --container mine {line}", machine.playdead_under_sudo()));
     assert!(by_sudo("status").contains("dead-host"));
     by_sudo("heal x");
     assert_eq!(by_sudo("status"), "nothing is active");

@@ -13,6 +13,7 @@ mod kubernetes;
 mod lost_reply;
 mod lost_session;
 mod pods;
+mod published_partition;
 mod published_scope;
 mod python;
 mod redis;

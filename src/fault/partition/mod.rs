@@ -1,5 +1,6 @@
 //! Network partitions: which nodes cannot reach each other, in each direction.
 
+mod published;
 pub(crate) mod shares;
 
 use std::fmt;

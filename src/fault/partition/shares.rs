@@ -3,7 +3,7 @@
 //! A namespace's part of a partition is its *share*. Packets are dropped where they arrive, so a sender sees only what
 //! it would see with a broken link.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 
 use super::Partition;
@@ -23,6 +23,8 @@ pub(crate) struct NodeFacts {
     pub(crate) declared_in: Option<String>,
     /// The ports that identify the node's process in a shared namespace.
     pub(crate) ports: Vec<u16>,
+    /// The addresses and ports of the host that lead to the namespace.
+    pub(crate) published: Vec<ResolvedPeer>,
 }
 
 /// One namespace's part of a partition.
@@ -35,8 +37,9 @@ pub(crate) struct Share {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Blocked {
-    /// Packets from these addresses. An empty share writes no rules, but can replace an older partition.
-    Addresses(Vec<ResolvedPeer>),
+    /// Packets from some addresses, and to some published ports. An empty share writes no rules, but can replace an
+    /// older partition.
+    Addresses { from: Vec<ResolvedPeer>, to: Vec<ResolvedPeer> },
     /// Packets between processes of the namespace.
     Processes(Vec<Process>),
 }
@@ -156,7 +159,7 @@ pub(crate) fn plan_shares(partition: &Partition, nodes: &[NodeFacts]) -> Result<
             ));
         }
         match shares.iter().map(|share| &nodes[share.node]).find(|other| other.namespace == node.namespace) {
-            None => shares.push(Share { node: index, blocked: Blocked::Addresses(planner.targets(&senders)?) }),
+            None => shares.push(Share { node: index, blocked: planner.blocked_at(node, &senders)? }),
             Some(other)
                 if !separates_processes && planner.is_affected(node) && senders != planner.senders_to(other) =>
             {
@@ -169,6 +172,7 @@ pub(crate) fn plan_shares(partition: &Partition, nodes: &[NodeFacts]) -> Result<
             Some(_) => {}
         }
     }
+    shares.sort_by_key(|share| matches!(&share.blocked, Blocked::Addresses { from, to } if from.len() + to.len() == 0));
     Ok(shares)
 }
 
@@ -195,6 +199,20 @@ impl Planner<'_> {
     fn senders_to(&self, receiver: &NodeFacts) -> Vec<usize> {
         let blocked: Vec<_> = self.cuts.iter().filter(|(_, to)| *to == receiver.name).map(|(from, _)| *from).collect();
         (0..self.nodes.len()).filter(|index| blocked.contains(&self.nodes[*index].name.as_str())).collect()
+    }
+
+    fn blocked_at(&self, node: &NodeFacts, senders: &[usize]) -> Result<Blocked, String> {
+        let neighbours: Vec<_> = self.nodes.iter().filter(|other| other.namespace == node.namespace).collect();
+        let published = |is_selected: &dyn Fn(&NodeFacts) -> bool| {
+            let others = self.nodes.iter().filter(|other| !other.published.is_empty() && is_selected(other));
+            // The host needs its own ports to forward the connections of other clients.
+            let ports = others.flat_map(|other| &other.published).filter(|port| !node.has_address(&port.net.addr()));
+            ports.cloned().collect::<BTreeSet<_>>().into_iter()
+        };
+        let mut from = self.targets(senders)?;
+        from.extend(published(&|sender| self.is_cut(sender, node)));
+        let to = published(&|receiver| neighbours.iter().any(|sender| self.is_cut(sender, receiver)));
+        Ok(Blocked::Addresses { from, to: to.collect() })
     }
 
     fn targets(&self, senders: &[usize]) -> Result<Vec<ResolvedPeer>, String> {
@@ -253,7 +271,9 @@ mod tests {
         let groups: Vec<_> = groups.split(' ').map(|group| group.split(',').map(Into::into).collect()).collect();
         let describe = |share: Share| {
             let blocked: Vec<_> = match share.blocked {
-                Blocked::Addresses(targets) => targets.iter().map(ToString::to_string).collect(),
+                Blocked::Addresses { from, to } => {
+                    from.iter().map(ToString::to_string).chain(to.iter().map(|port| format!(">{port}"))).collect()
+                }
                 Blocked::Processes(all) => {
                     all.iter().map(|one| format!("{:?}{:?}", one.listens_at, one.blocked)).collect()
                 }
@@ -280,6 +300,19 @@ mod tests {
         assert_eq!(plan("a b", false, &nodes).unwrap(), ["a: 10.0.0.2", "b: 10.0.0.1", "c: "]);
         assert!(plan("a b,c", false, &nodes).unwrap()[0].contains("10.0.0.100"));
         assert_eq!(nodes[1].own_addresses(&shared_addresses(&nodes)), addresses("10.0.0.2"));
+    }
+
+    #[test]
+    fn published_ports_are_blocked_where_they_are_dialed() {
+        let publishing = |name, address, port| NodeFacts {
+            published: vec![ResolvedPeer::published([10, 0, 0, 9].into(), port)],
+            ..host(name, address)
+        };
+        let nodes = [host("h", "10.0.0.9"), publishing("a", "10.0.0.1", 1), publishing("b", "10.0.0.2", 2)];
+        let two_way = ["a: 10.0.0.2 10.0.0.9:2 >10.0.0.9:2", "b: 10.0.0.1 10.0.0.9:1 >10.0.0.9:1", "h: "];
+        assert_eq!(plan("a b", false, &nodes).unwrap(), two_way);
+        assert_eq!(plan("a b", true, &nodes).unwrap(), ["a: 10.0.0.2 10.0.0.9:2", "b: >10.0.0.9:1", "h: "]);
+        assert_eq!(plan("h a", false, &nodes).unwrap(), ["h: 10.0.0.1", "a: 10.0.0.9", "b: "]);
     }
 
     #[test]

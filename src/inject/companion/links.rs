@@ -1,11 +1,13 @@
 //! Finds the namespaces at the other end of a namespace's veth devices.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::rc::Rc;
 
 use anyhow::Result;
 
-use crate::inject::netns::target::{NetnsTarget, everywhere};
+use crate::inject::netns::target::{NetnsTarget, everywhere, routable_addresses};
+use crate::inject::read::survey::is_closed;
 use crate::linux::netlink::route::{RouteSocket, interfaces};
 use crate::linux::netns::NetNs;
 
@@ -14,6 +16,22 @@ pub(super) struct Link {
     pub(super) devices: Vec<u32>,
     /// `None` if this process cannot see that namespace.
     pub(super) upstream: Option<Rc<NetnsTarget>>,
+}
+
+/// The routable addresses of the visible namespaces that these are attached to.
+pub(in crate::inject) fn upstream_addresses(namespaces: &[&NetNs]) -> Result<Vec<IpAddr>> {
+    let mut finder = LinkFinder::default();
+    for ns in namespaces {
+        finder.links_of(ns)?;
+    }
+    let mut addresses = Vec::new();
+    for upstream in finder.0 {
+        match routable_addresses(&upstream.ns) {
+            Err(error) if is_closed(&error) => {}
+            found => addresses.extend(found?),
+        }
+    }
+    Ok(addresses)
 }
 
 /// Remembers the namespaces that it has found, because the targets of one command usually share them.

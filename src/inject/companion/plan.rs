@@ -200,13 +200,14 @@ fn warning(plan: &FaultPlan, far_ends: &[FarEnd]) -> Result<Option<String>> {
     }))
 }
 
-/// The peers that are outside the target. A `/0` peer selects the port that the target connects to, before any NAT.
+/// The peers that are outside the target. A `/0` peer or a published port is what the target connects to,
+/// before any NAT.
 fn other_peers(plan: &FaultPlan) -> impl Iterator<Item = &ResolvedPeer> {
     let is_outside = |peer: &&ResolvedPeer| {
         let whole = peer.whole().net;
         peer.is_named() && is_routable(&peer.net.addr()) && whole.prefix_len() > 0 && !plan.facts.here.contains(&whole)
     };
-    plan.fault.peers.iter().filter(|_| plan.fault.members.is_empty()).filter(is_outside)
+    plan.fault.peers.iter().filter(|peer| plan.fault.members.is_empty() && !peer.is_published()).filter(is_outside)
 }
 
 /// The target's addresses that the fault applies to, IPv4 last.

@@ -1,11 +1,16 @@
-//! Names the containers and pods behind namespaces that were found by searching the host.
+//! Finds the containers and pods behind namespaces.
 
 use std::collections::{HashMap, HashSet};
 
-use super::target::{Selector, everywhere};
-use crate::linux::container::pod;
+use anyhow::Result;
+
+use super::target::{NetnsTarget, Selector, everywhere};
+use crate::linux::container::{Details, pod};
 use crate::linux::netns::NetNs;
 use crate::linux::{container, process};
+
+/// See [`NetNs::id`].
+type NamespaceId = (u64, u64);
 
 /// The container or pod of each of these labels from [`everywhere`] that has one.
 pub(crate) fn owners<'a>(labels: impl IntoIterator<Item = &'a str>) -> HashMap<String, Selector> {
@@ -16,14 +21,11 @@ pub(crate) fn owners<'a>(labels: impl IntoIterator<Item = &'a str>) -> HashMap<S
     }
     let targets = everywhere().into_iter().flatten().flatten().filter(|target| labels.contains(target.label.as_str()));
     let mut unnamed: HashMap<_, _> = targets.filter_map(|target| Some((target.ns.id().ok()?, target.label))).collect();
-    let namespace = |pid: u32| NetNs::id_at(&NetNs::path_of_pid(pid)).ok();
     let mut owners = HashMap::new();
     for (id, name) in pod::by_namespace() {
         owners.extend(unnamed.remove(&id).map(|label| (label, Selector::Pod(name))));
     }
-    // The engines are slow to query, and most other namespaces belong to a lab.
-    let is_unnamed = |pid: &u32| namespace(*pid).is_some_and(|id| unnamed.contains_key(&id));
-    if process::all().filter(is_unnamed).any(process::has_own_root) {
+    if may_have_container(&unnamed.keys().copied().collect()) {
         let mut containers = container::running();
         containers.sort_by_key(|one| one.network_owner().is_some());
         for container in containers {
@@ -32,4 +34,34 @@ pub(crate) fn owners<'a>(labels: impl IntoIterator<Item = &'a str>) -> HashMap<S
         }
     }
     owners
+}
+
+/// The containers in the namespaces of these targets, by namespace. Ignores pods.
+pub(in crate::inject) fn in_targets<'a>(
+    targets: impl IntoIterator<Item = &'a NetnsTarget>,
+) -> Result<HashMap<NamespaceId, Vec<Details>>> {
+    let (mut wanted, mut has_container) = (HashSet::new(), false);
+    for target in targets.into_iter().filter(|target| !matches!(target.origin, Selector::Pod(_))) {
+        wanted.insert(target.ns.id()?);
+        has_container |= target.origin.is_container();
+    }
+    let mut found = HashMap::<_, Vec<_>>::new();
+    if has_container || may_have_container(&wanted) {
+        for container in container::running() {
+            if let Some(id) = container.pid().and_then(namespace).filter(|id| wanted.contains(id)) {
+                found.entry(id).or_default().push(container);
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Avoids querying the engines, which is slow, about namespaces such as those of a lab.
+fn may_have_container(namespaces: &HashSet<NamespaceId>) -> bool {
+    let is_inside = |pid: &u32| namespace(*pid).is_some_and(|id| namespaces.contains(&id));
+    !namespaces.is_empty() && process::all().filter(is_inside).any(process::has_own_root)
+}
+
+fn namespace(pid: u32) -> Option<NamespaceId> {
+    NetNs::id_at(&NetNs::path_of_pid(pid)).ok()
 }

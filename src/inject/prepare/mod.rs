@@ -3,3 +3,4 @@
 pub(super) mod fault;
 mod itself;
 pub(super) mod partition;
+pub(super) mod published;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
 
+use super::published;
 use crate::error::{Missing, Usage};
 use crate::fault::partition::shares::{Blocked, NodeFacts, Process, plan_shares};
 use crate::fault::{
@@ -48,7 +49,7 @@ pub(crate) fn partition_faults(
     let mut faults = Vec::new();
     for share in plan_shares(partition, nodes).map_err(Usage)? {
         let fault = match share.blocked {
-            Blocked::Addresses(peers) => Fault { peers, ..empty.clone() },
+            Blocked::Addresses { from, to } => Fault { peers: from, connects_to: to, ..empty.clone() },
             Blocked::Processes(processes) => {
                 let members = find_cgroups(targets[share.node], processes)?;
                 Fault { peers: blocked_ports(&members), members, ..empty.clone() }
@@ -58,7 +59,7 @@ pub(crate) fn partition_faults(
     }
     let digest = faults.iter().fold(0u32, |digest, (_, fault)| digest.rotate_left(5) ^ fault.digest());
     let name = request.name.clone().unwrap_or_else(|| Name::of_partition(&partition.shown_groups(), digest));
-    let shares = faults.iter().filter(|(_, fault)| !fault.peers.is_empty()).count();
+    let shares = faults.iter().filter(|(_, fault)| !is_empty(fault)).count();
     let is_local = faults.iter().all(|(node, _)| targets[*node].is_some());
     let extent = if is_local { PartitionExtent::Local(shares) } else { PartitionExtent::Hosts(shares) };
     for (_, fault) in &mut faults {
@@ -75,10 +76,12 @@ pub(crate) fn plan_partition(
     targets: &[Option<&NetnsTarget>],
     sockets: &mut Sockets,
 ) -> Result<Approved> {
-    let mut plans = Vec::new();
-    for (node, fault) in partition_faults(request, partition, nodes, targets)? {
+    let (mut plans, mut nodes) = (Vec::new(), nodes.to_vec());
+    let mut warnings = published::add_to(&mut nodes, targets)?;
+    for (node, fault) in partition_faults(request, partition, &nodes, targets)? {
         let target = targets[node].with_context(|| format!("node {} is not on this host", nodes[node].name))?;
-        let (plan, nft) = compile_share(target.try_clone()?, fault, sockets)?;
+        let (mut plan, nft) = compile_share(target.try_clone()?, fault, sockets)?;
+        plan.notes.append(&mut warnings);
         let naming = Naming::of(request.name.as_ref(), request.overrides.replace);
         plans.push((FaultPlan { naming, separate: request.separate, ..plan }, nft));
     }
@@ -102,7 +105,7 @@ fn compile_share(target: NetnsTarget, fault: Fault, sockets: &mut Sockets) -> Re
     let nft = sockets.open(&target)?;
     let mut facts = facts::read(&target.ns, readable(&nft)).with_context(|| in_place(&target.label))?;
     facts.routing = routing::read(&target.ns, &fault, &facts, true)?;
-    let rules = if fault.peers.is_empty() { Ruleset { tables: Vec::new() } } else { compile(&fault, &facts) };
+    let rules = if is_empty(&fault) { Ruleset { tables: Vec::new() } } else { compile(&fault, &facts) };
     let blocks_hosts = fault.peers.iter().any(|peer| peer.ports.is_none());
     let mut notes = routing::notes(&fault, &facts);
     if blocks_hosts && (!facts.ports.is_empty() || facts.forwards) {
@@ -112,6 +115,10 @@ fn compile_share(target: NetnsTarget, fault: Fault, sockets: &mut Sockets) -> Re
         ));
     }
     Ok((FaultPlan { notes, ..FaultPlan::new(target, fault, facts, rules) }, nft))
+}
+
+fn is_empty(share: &Fault) -> bool {
+    share.peers.is_empty() && share.connects_to.is_empty()
 }
 
 /// A fault that drops all packets from `peers`. Its name is a placeholder.

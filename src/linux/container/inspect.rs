@@ -73,7 +73,7 @@ pub(crate) struct Details {
     config: Config,
     pub(super) host_config: HostConfig,
     #[serde(default, deserialize_with = "nullable")]
-    network_settings: NetworkSettings,
+    pub(super) network_settings: NetworkSettings,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -105,9 +105,9 @@ pub(super) struct HostConfig {
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct NetworkSettings {
+pub(super) struct NetworkSettings {
     #[serde(deserialize_with = "nullable")]
-    ports: BTreeMap<String, Value>,
+    pub(super) ports: BTreeMap<String, Value>,
 }
 
 /// The engines print an empty list or map as `null`.
@@ -222,7 +222,11 @@ impl Listing {
 /// The running containers of the engines that can be queried. A sudoers rule for `status` or `heal` must not let its
 /// user choose the program through PATH.
 pub(crate) fn running() -> Vec<Details> {
-    Listing::read(&[], is_started_for_other_user().then_some(SYSTEM_PATH))
-        .map(|listing| listing.containers)
-        .unwrap_or_default()
+    // By default, Podman omits paused containers.
+    Listing::read(
+        &["--filter", "status=running", "--filter", "status=paused"],
+        is_started_for_other_user().then_some(SYSTEM_PATH),
+    )
+    .map(|listing| listing.containers)
+    .unwrap_or_default()
 }

@@ -5,6 +5,7 @@ mod control;
 pub(crate) mod engine_proxy;
 mod inspect;
 pub mod pod;
+mod ports;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,6 +21,7 @@ pub(crate) use self::compose::of_project;
 pub(crate) use self::control::{Control, control};
 use self::inspect::Engine;
 pub(crate) use self::inspect::{Details, running};
+pub(crate) use self::ports::PublishedPort;
 use super::netns::NetNs;
 
 use super::process::privilege::{Privilege, sudo_user};

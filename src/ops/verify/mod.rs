@@ -1,5 +1,6 @@
 //! Verifies active faults: probes their peers, and compares the result with what the kind of fault promises.
 
+mod published;
 mod slow;
 
 use std::net::{IpAddr, SocketAddr};
@@ -232,9 +233,15 @@ fn verify_fault(
         let ns = &surveyed.place.ns;
         report.notes.extend(not_affected(ns, &connections(ns)?, &definition)?);
     }
-    let targets = targets(surveyed, fault, &request.peers, &mut report)?;
+    let mut targets = targets(surveyed, fault, &request.peers, &mut report)?;
+    if request.peers.is_empty() {
+        targets.extend(published::targets(&surveyed.place, fault, &mut report)?);
+    }
+    let mut to_published = Vec::new();
     for from in if from.is_empty() { std::slice::from_ref(&surveyed.place) } else { from } {
         let targets = verifiable_targets(from, &surveyed.place, fault, &targets, &mut report)?;
+        let (ports, targets): (Vec<_>, Vec<_>) = targets.into_iter().partition(|at| published::is_blocked(fault, *at));
+        to_published.extend((!ports.is_empty()).then_some((from, ports)));
         if !targets.is_empty() {
             report
                 .looks
@@ -247,6 +254,7 @@ fn verify_fault(
             delay.judge(&mut report);
         }
     }
+    published::probe(surveyed, fault, &to_published, &probe_request, &mut report)?;
     Ok(report)
 }
 
@@ -290,7 +298,8 @@ fn expected(fault: &Fault) -> Result<(Expect, Vec<Probe>), &'static str> {
     let has_ports = fault.peers.iter().all(|peer| peer.ports.is_some());
     let can_use_port = has_ports || matches!(kind, Kind::DeadHost | Kind::Unreachable(_));
     // A `dead-host` fault that is limited to some ports does not block ping.
-    let can_use_ping = kind != Kind::DeadHost || fault.peers.iter().all(|peer| peer.ports.is_none());
+    let can_use_ping =
+        kind != Kind::DeadHost || fault.peers.iter().all(|peer| peer.ports.is_none() || peer.is_published());
     let applies = |probe: &Probe| match probe {
         Probe::Connect => can_use_port && proto != Proto::Udp,
         Probe::Udp | Probe::UdpRecverr => can_use_port && proto != Proto::Tcp,
@@ -315,6 +324,7 @@ fn targets(
     let is_named = !peers.is_empty();
     // Skip a peer's additional addresses, which may not be reachable from this namespace.
     let mut peers = if is_named { selected_peers(surveyed, fault, peers)? } else { named(&fault.peers) };
+    peers.retain(|peer| !peer.is_published());
     if let Some(Kind::HungProcess(_)) = fault.kind() {
         peers = without_idle_localhost(&surveyed.place.ns, peers)?;
     }
@@ -359,7 +369,7 @@ fn selected_peers(surveyed: &Surveyed, fault: &ActiveFault, specs: &[PeerSpec]) 
         let covers_target = |peer: &&ResolvedPeer| {
             peer.meets(&target) && target.ports.is_none_or(|own| peer.names(target.net.addr(), own.first))
         };
-        let Some(peer) = fault.peers.iter().find(covers_target) else {
+        let Some(peer) = fault.peers.iter().chain(published::blocked(fault)).find(covers_target) else {
             return Err(Usage(format!("{target} is not a peer of fault {}", fault.name)).into());
         };
         target.ports = target.ports.or(peer.ports);

@@ -120,7 +120,12 @@ impl Machine {
     /// The network of a container, found without playdead: by the file of its first process in there.
     #[track_caller]
     pub(crate) fn inside(&self, engine: &str, name: &str) -> NetNs {
-        let pid = self.done(&format!("{engine} inspect --format {{{{.State.Pid}}}} {name}"));
+        self.network_of(&self.done(&format!("{engine} inspect --format {{{{.State.Pid}}}} {name}")))
+    }
+
+    /// The network of a process of the machine.
+    #[track_caller]
+    pub(crate) fn network_of(&self, pid: &str) -> NetNs {
         NetNs::open(Path::new(&format!("/proc/{}/root/proc/{pid}/ns/net", self.first))).unwrap()
     }
 
@@ -150,6 +155,31 @@ impl Machine {
         let line = format!("cd; export XDG_RUNTIME_DIR=/run/user/$(id -u); {line}");
         let user = ["--reuid", "user", "--regid", "user", "--init-groups", "--reset-env", "bash", "-c", &line];
         self.command("setpriv").args(user).output().unwrap()
+    }
+
+    /// Gives the rootless engine the image and the network `pdtest`.
+    #[track_caller]
+    pub(crate) fn prepare_rootless(&self) {
+        // pasta copies the host's default route.
+        self.done("ip route add default via 10.97.0.2");
+        let done =
+            self.as_user("tar -C /run/image -c . | podman import - localhost/etcd && podman network create pdtest");
+        assert!(done.status.success(), "{done:?}");
+    }
+
+    /// Starts a rootless container and returns its PID.
+    #[track_caller]
+    pub(crate) fn start_rootless(&self, name: &str, options: &str, command: &str) -> String {
+        let run = format!("podman run -d --name {name} {options} localhost/etcd {command} >/dev/null");
+        let started = self.as_user(&format!("{run} && podman inspect --format {{{{.State.Pid}}}} {name}"));
+        assert!(started.status.success(), "{started:?}");
+        String::from_utf8_lossy(&started.stdout).trim().to_owned()
+    }
+
+    /// The command that runs playdead as if the user had called sudo.
+    pub(crate) fn playdead_under_sudo(&self) -> String {
+        let uid = self.done("id -u user");
+        format!("env SUDO_USER=user SUDO_UID={uid} SUDO_GID={uid} {}", program())
     }
 
     /// Three members that are called by their names; clients reach them by ports 12371 to 12373 of the machine, too.

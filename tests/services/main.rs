@@ -18,6 +18,7 @@ mod published_scope;
 mod python;
 mod redis;
 mod rig;
+mod rootless_ports;
 mod shipped;
 mod systems;
 mod zookeeper;

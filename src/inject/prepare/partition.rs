@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
 
-use super::published;
+use super::{forwarded, published};
 use crate::error::{Missing, Usage};
 use crate::fault::partition::shares::{Blocked, NodeFacts, Process, plan_shares};
 use crate::fault::{
@@ -81,6 +81,7 @@ pub(crate) fn plan_partition(
     for (node, fault) in partition_faults(request, partition, &nodes, targets)? {
         let target = targets[node].with_context(|| format!("node {} is not on this host", nodes[node].name))?;
         let (mut plan, nft) = compile_share(target.try_clone()?, fault, sockets)?;
+        warnings.extend(forwarded::note(&plan)?);
         plan.notes.append(&mut warnings);
         let naming = Naming::of(request.name.as_ref(), request.overrides.replace);
         plans.push((FaultPlan { naming, separate: request.separate, ..plan }, nft));

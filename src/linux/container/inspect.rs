@@ -108,6 +108,9 @@ pub(super) struct HostConfig {
 pub(super) struct NetworkSettings {
     #[serde(deserialize_with = "nullable")]
     pub(super) ports: BTreeMap<String, Value>,
+    /// The path of the network namespace.
+    #[serde(deserialize_with = "nullable")]
+    pub(super) sandbox_key: String,
 }
 
 /// The engines print an empty list or map as `null`.

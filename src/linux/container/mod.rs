@@ -3,6 +3,7 @@
 mod compose;
 mod control;
 pub(crate) mod engine_proxy;
+mod forwarder;
 mod inspect;
 pub mod pod;
 mod ports;
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::compose::of_project;
 pub(crate) use self::control::{Control, control};
+pub(crate) use self::forwarder::{Forwarder, Forwarders};
 use self::inspect::Engine;
 pub(crate) use self::inspect::{Details, running};
 pub(crate) use self::ports::PublishedPort;

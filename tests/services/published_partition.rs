@@ -244,7 +244,10 @@ fn partitions_cut_the_ports_that_podman_translates() {
     mesh.assert_partitions_cut_published_ports();
 
     mesh.machine.done("podman pause n1");
-    assert!(mesh.playdead("partition n0 n1 --json").contains(&format!("{OUTSIDE}:8011")));
+    let planned = mesh.machine.try_playdead(&format!("partition n0 n1 --dry-run --json {}", mesh.nodes));
+    // With cgroup v1, a frozen process would outlive the machine.
+    mesh.machine.done("podman unpause n1");
+    assert!(String::from_utf8_lossy(&planned.stdout).contains(&format!("{OUTSIDE}:8011")), "{planned:?}");
 }
 
 #[test]

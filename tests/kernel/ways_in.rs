@@ -143,6 +143,7 @@ fn a_cgroup_that_holds_a_launcher_is_not_the_process_alone() {
             subprocess.run("curl -so /dev/null -m 2 10.0.0.1; echo $? >code", shell=True)' >/dev/null 2>&1 &
         eventually curl -sf 127.0.0.1:8000
         ends 0 playdead dead-process 127.0.0.1:8000
+        [[ $said != *unit:* ]]
         ends 7 curl -s 127.0.0.1:8000
         python3 -Ic 'import socket; socket.socket(socket.AF_UNIX).connect("control")'
         eventually test -s code

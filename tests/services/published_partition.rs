@@ -217,6 +217,14 @@ fn partitions_cut_the_ports_that_docker_proxies() {
         mesh.playdead("heal");
     }
 
+    let note = |peers: &str| {
+        let output = mesh.machine.try_playdead(&format!("dead-host {peers} --node n0 --dry-run {}", mesh.nodes));
+        let notes = String::from_utf8(output.stderr).unwrap();
+        Some(notes.split_once("also published on the host at ")?.1.split_once(';')?.0.to_owned())
+    };
+    assert_eq!(note("n1:81").as_deref(), Some("172.30.0.1:8011,[fd30::1]:8011"));
+    assert_eq!((note("n1:81 172.30.0.1:8011 [fd30::1]:8011"), note("n1:83"), note("n0")), (None, None, None));
+
     let mut session = Session::start(mesh.machine.command(program()).arg("session"));
     let groups = json!([[{ "container": "n0" }], [{ "container": "n1" }]]);
     let name = session.done(&json!({ "do": "partition", "groups": groups }))["name"].clone();

@@ -1,11 +1,14 @@
 //! Comma-separated lists, on the command line and in JSON.
 
+use std::fmt::Display;
 use std::str::FromStr;
 
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
 pub(crate) const EMPTY_ENTRY: &str = "the value is empty or has an extra comma; check for an unset variable";
+/// Maximum number of items listed in a note.
+const MAX_LISTED: usize = 6;
 
 /// Parses a list whose entries cannot contain commas. Spaces around the entries are ignored.
 pub(crate) fn parse_list<T: FromStr<Err = String>>(text: &str) -> Result<Vec<T>, String> {
@@ -36,4 +39,13 @@ pub(crate) fn deserialize_list<'de, D: Deserializer<'de>, T>(
     };
     let lists = texts.iter().map(|text| parse(text)).collect::<Result<Vec<_>, _>>().map_err(D::Error::custom)?;
     Ok(lists.into_iter().flatten().collect())
+}
+
+/// Joins ports or endpoints for a note, in the syntax of a list option.
+pub(crate) fn short_list(items: impl IntoIterator<Item = impl Display>) -> String {
+    let items: Vec<_> = items.into_iter().map(|item| item.to_string()).collect();
+    match items.split_at_checked(MAX_LISTED) {
+        Some((listed, rest @ [_, ..])) => format!("{} and {} more", listed.join(","), rest.len()),
+        _ => items.join(","),
+    }
 }

@@ -9,16 +9,14 @@ use super::processes::listening_at;
 use super::target::routable_addresses;
 use super::transit::linked;
 use crate::fault::partition::shares::is_routable;
-use crate::fault::{Fault, NetnsFacts, Proto, ResolvedPeer, is_single};
+use crate::fault::{Fault, NetnsFacts, Proto, ResolvedPeer, is_single, short_list};
 use crate::linux::net::veth::Links;
 use crate::linux::netlink::route;
 use crate::linux::netns::NetNs;
 
-const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
+pub(in crate::inject) const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 /// Maximum number of peers that are checked for a second address.
 const MAX_CHECKED: usize = 64;
-/// Maximum number of endpoints listed in a note.
-const MAX_LISTED: usize = 4;
 
 /// The loopback addresses that `localhost` has although they are not among those `resolved`. Clients such as curl try
 /// both, whatever the hosts file says (RFC 6761).
@@ -61,7 +59,7 @@ pub(in crate::inject) fn note(ns: &NetNs, fault: &Fault, facts: &NetnsFacts) -> 
     {
         open.extend(linked(&links)?.flat_map(|other| open_in_other_family(&other.ns, fault, &remote)).flatten());
     }
-    let listed = open.iter().take(MAX_LISTED).map(ToString::to_string).collect::<Vec<_>>().join(",");
+    let listed = short_list(&open);
     Ok((!open.is_empty())
         .then(|| format!("the same port also listens on {listed}, which is not affected; add it as a peer")))
 }

@@ -109,7 +109,10 @@ pub(crate) fn find(ns: &NetNs, peers: &[ResolvedPeer], here: &[IpNet]) -> Result
         }
         shared => {
             let name = shared.as_ref().and_then(|shared| shared.path.rsplit('/').next());
-            service = name.filter(|name| name.ends_with(".service")).map(Into::into);
+            // The other processes of a launcher such as dockerd serve other purposes.
+            let is_launcher = |pid: &u32| process::has_unix_listener(*pid) && !pids.contains(pid) && !has_sockets(*pid);
+            let has_launcher = shared.iter().flat_map(|shared| &shared.members).any(is_launcher);
+            service = name.filter(|name| name.ends_with(".service") && !has_launcher).map(Into::into);
             pids.extend(users.iter().flat_map(|users| users.exclusive_to.iter().flatten()));
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::Result;
 use ipnet::IpNet;
 
-use super::{forwarded, itself};
+use super::{forwarded, itself, published};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, FlapSchedule, Host, PeerSpec, ResolvedPeer};
 use crate::inject::companion;
@@ -47,7 +47,7 @@ pub(crate) fn plan_fault(
         let kernel = if options.dry_run { readable(&nft) } else { Some(&*nft) };
         let mut plan = plan(target, request, peers, with, except, program.clone(), kernel)?;
         plan.host_names = host_names;
-        plan.notes.extend(forwarded::note(&plan)?);
+        plan.notes.extend(forwarded::note(&plan)?.into_iter().chain(published::proxy_note(&plan)?));
         // The same fault may also be active without flapping.
         if options.flap.is_some() && request.name.is_none() {
             plan.rename(format!("flap-{}", plan.fault.name).parse().map_err(Usage)?);

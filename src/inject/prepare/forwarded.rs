@@ -1,19 +1,19 @@
 //! Warns if the published ports of a rootless container lead around a fault in that container.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 
 use anyhow::Result;
 use ipnet::IpNet;
 
 use crate::fault::{Fault, Kind, has_host, in_place, same_family};
+use crate::inject::netns::families::LOOPBACK;
 use crate::inject::netns::target::{Selector, routable_addresses};
 use crate::inject::netns::{containers, processes};
 use crate::inject::plan::FaultPlan;
 use crate::linux::container::{Details, Forwarder, Forwarders, PublishedPort};
 use crate::linux::netlink::route;
 use crate::linux::netns::NetNs;
-
-const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
+use crate::shell;
 
 /// Names the published ports that the plan misses, and a fault on the host that affects them.
 pub(super) fn note(FaultPlan { place, fault, .. }: &FaultPlan) -> Result<Option<String>> {
@@ -100,7 +100,7 @@ fn command(kind: Kind, peers: &str, clients: &[IpNet]) -> String {
     let options: Vec<_> = options.iter().map(|(name, value)| format!(" --{name} {value}")).collect();
     // `unreachable` would spare the clients on the host.
     let kind = if let Kind::Unreachable(_) = kind { Kind::DeadHost } else { kind };
-    format!("playdead {} '{peers}'{}", kind.verb(), options.concat())
+    format!("playdead {} {}{}", kind.verb(), shell::quote(peers), options.concat())
 }
 
 #[cfg(test)]

@@ -1,16 +1,18 @@
-//! Finds the addresses and ports of the host that lead to the containers of a partition.
+//! Finds the addresses and ports of the host that lead to containers.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use anyhow::Result;
 
-use crate::fault::ResolvedPeer;
 use crate::fault::partition::shares::{NodeFacts, is_routable};
+use crate::fault::{ResolvedPeer, short_list};
 use crate::inject::companion;
 use crate::inject::netns::containers;
 use crate::inject::netns::target::{NetnsTarget, Selector, routable_addresses};
-use crate::linux::container::{Details, PublishedPort};
+use crate::inject::plan::FaultPlan;
+use crate::linux::container::{Details, PublishedPort, proxied_ports};
+use crate::linux::netlink::route;
 use crate::linux::netns::NetNs;
 
 /// Fills in [`NodeFacts::published`]. Returns warnings about the containers whose ports are unknown.
@@ -52,6 +54,32 @@ pub(crate) fn uncut_note<'a>(targets: impl IntoIterator<Item = &'a NetnsTarget>)
         format!(
             "with remote nodes, the published ports of {names} may stay reachable; if a node dials one, also run \
              `playdead dead-host HOST:PORT --node NODE`"
+        )
+    }))
+}
+
+/// Warns if a container can reach a peer through docker-proxy, where the rules see only the host's address.
+pub(super) fn proxy_note(FaultPlan { place, fault, .. }: &FaultPlan) -> Result<Option<String>> {
+    if !matches!(place.origin, Selector::Container(_) | Selector::Pid(_)) {
+        return Ok(None);
+    }
+    let is_peer =
+        |at: &SocketAddr| fault.peers.iter().any(|peer| peer.names(at.ip(), at.port())) && !fault.excepts(*at);
+    let own = routable_addresses(&place.ns)?;
+    let mut proxies = proxied_ports();
+    proxies.retain(|(_, container)| is_peer(container) && !own.contains(&container.ip()));
+    let gateways = if proxies.is_empty() { Vec::new() } else { route::gateways(&place.ns)? };
+    let dialed = |(host, _): (SocketAddr, _)| {
+        let gateway =
+            || gateways.iter().map(|(_, address)| *address).find(|address| address.is_ipv4() == host.is_ipv4());
+        let address = if host.ip().is_unspecified() { gateway()? } else { host.ip() };
+        Some(SocketAddr::new(address, host.port())).filter(|at| is_routable(&at.ip()) && !is_peer(at))
+    };
+    let open: BTreeSet<_> = proxies.into_iter().filter_map(dialed).collect();
+    Ok((!open.is_empty()).then(|| {
+        let open = short_list(open);
+        format!(
+            "the peer is also published on the host at {open}; if the client connects there, add that address as a peer"
         )
     }))
 }

@@ -171,7 +171,8 @@ pub fn are_one_program(pids: &[u32], members: &[u32], has_sockets: impl Fn(u32) 
     members.iter().all(|&pid| is_descendant(pid) || (is_ancestor(pid) && !takes_requests(pid)))
 }
 
-fn has_unix_listener(pid: u32) -> bool {
+/// Whether the process listens on a Unix socket.
+pub fn has_unix_listener(pid: u32) -> bool {
     let own = sockets(pid);
     let table = if own.is_empty() { Vec::new() } else { read(pid, "net/unix").unwrap_or_default() };
     String::from_utf8_lossy(&table).lines().any(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use super::traffic::{Traffic, is_internal, list};
-use crate::fault::ResolvedPeer;
+use super::traffic::{Traffic, is_internal};
+use crate::fault::{ResolvedPeer, short_list};
 use crate::linux::netlink::sockets::HeldSocket;
 
 const OWN_CGROUP: &str = "run it in its own cgroup (a service, a container or `systemd-run --scope`)";
@@ -61,15 +61,18 @@ impl Decision {
             notes.push(format!(
                 "connections to {} are also affected for other programs of the process's user; to avoid that, \
                  {OWN_CGROUP}",
-                list(blocked)
+                short_list(blocked)
             ));
         }
         if !reachable.is_empty() {
-            notes.push(format!("the process can still reconnect to {}; to block that, {OWN_CGROUP}", list(reachable)));
+            notes.push(format!(
+                "the process can still reconnect to {}; to block that, {OWN_CGROUP}",
+                short_list(reachable)
+            ));
         }
         // A process with known endpoints has already shown which ports its cluster uses.
         if !client_facing.is_empty() && blocked.is_empty() {
-            let ports = list(client_facing);
+            let ports = short_list(client_facing);
             notes.push(format!(
                 "the process can still open connections; if its clients are cluster members, add --connects-to {ports}"
             ));
@@ -88,7 +91,7 @@ mod tests {
     fn decided(opened: &str, accepted: &str, others: &str) -> [String; 3] {
         let traffic = Traffic { opened: sockets(opened), accepted: sockets(accepted), others: sockets(others) };
         let decision = decide(&traffic, &[target([10, 0, 0, 1].into(), 2379, "db")], BTreeSet::new());
-        [list(decision.blocked), list(decision.reachable), list(decision.client_facing)]
+        [short_list(decision.blocked), short_list(decision.reachable), short_list(decision.client_facing)]
     }
 
     #[test]

@@ -21,9 +21,10 @@ use std::net::SocketAddr;
 use anyhow::Result;
 
 use self::nearby::Surroundings;
-use self::traffic::{Traffic, list};
+use self::traffic::Traffic;
 use crate::fault::{
     Fault, FaultRequest, IMPLIED, Kind, NetnsFacts, Ports, Proto, ResolvedPeer, SocketOwner, list_peer_names, named,
+    short_list,
 };
 use crate::inject::netns::processes;
 use crate::inject::netns::processes::{Listener, Processes};
@@ -230,7 +231,7 @@ impl Step<'_> {
             self.notes.push(format!(
                 "cannot see the peer's process, so all connections from its host to port {} are affected; use \
                  --connects-to to choose other ports",
-                list(ports)
+                short_list(ports)
             ));
         }
     }

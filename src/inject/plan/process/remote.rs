@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use super::traffic::{Traffic, list};
-use crate::fault::Ports;
+use super::traffic::Traffic;
+use crate::fault::{Ports, short_list};
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Decision {
@@ -53,7 +53,7 @@ fn own_ends(traffic: &Traffic, is_blocked: impl Fn(u16) -> bool) -> BTreeSet<Soc
 impl Decision {
     /// Reports that the fault can affect other programs.
     pub(super) fn bystander_note(&self, peer: &str) -> Option<String> {
-        let ports = list(&self.blocked);
+        let ports = short_list(&self.blocked);
         (!self.blocked.is_empty()).then(|| {
             format!(
                 "outgoing connections to port {ports} are also affected for other programs on the host of {peer}; use \
@@ -67,13 +67,13 @@ impl Decision {
         let mut notes = Vec::new();
         if !self.reachable.is_empty() {
             // The option replaces the ports that were detected.
-            let (ports, all) = (list(&self.reachable), list(self.reachable.union(&self.blocked)));
+            let (ports, all) = (short_list(&self.reachable), short_list(self.reachable.union(&self.blocked)));
             notes.push(format!(
                 "the process at {peer} can still connect out to port {ports}; add --connects-to {all} to block that"
             ));
         }
         if self.ends_connections && !unnamed.is_empty() {
-            let ports = list(unnamed);
+            let ports = short_list(unnamed);
             notes.push(format!("{peer} still accepts traffic on port {ports}; name every port to block it completely"));
         }
         notes
@@ -89,7 +89,7 @@ mod tests {
     fn decided(opened: &str, accepted: &str, others: &str) -> [String; 3] {
         let traffic = Traffic { opened: sockets(opened), accepted: sockets(accepted), others: sockets(others) };
         let decision = decide(&traffic, &["10.0.0.2:2379".parse().unwrap()].into(), BTreeSet::new());
-        [list(decision.blocked), list(decision.own_ends), list(decision.reachable)]
+        [short_list(decision.blocked), short_list(decision.own_ends), short_list(decision.reachable)]
     }
 
     #[test]
@@ -114,6 +114,6 @@ mod tests {
     fn explicit_ports_leave_only_established_connections_to_detect() {
         let opened = sockets("10.0.0.1:40000>10.0.0.2:5432 10.0.0.1:40001>10.0.0.2:80");
         let decision = without_guess(&Traffic { opened, ..Traffic::default() }, &[Ports { first: 80, last: 80 }]);
-        assert_eq!([list(decision.blocked), list(decision.own_ends)], ["", "10.0.0.1:40000"]);
+        assert_eq!([short_list(decision.blocked), short_list(decision.own_ends)], ["", "10.0.0.1:40000"]);
     }
 }

@@ -1,14 +1,10 @@
 //! Sorts the TCP sockets of a namespace by their relation to the peers' processes.
 
 use std::collections::HashSet;
-use std::fmt::Display;
 
 use crate::fault::Fault;
 use crate::inject::netns::processes::Processes;
 use crate::linux::netlink::sockets::HeldSocket;
-
-/// Maximum number of items listed in a note.
-const MAX_LISTED: usize = 6;
 
 #[derive(Debug, Default)]
 pub(super) struct Traffic {
@@ -47,15 +43,6 @@ impl Traffic {
 /// Whether both ends of the connection are on one host.
 pub(super) fn is_internal(socket: &HeldSocket) -> bool {
     socket.local.ip() == socket.remote.ip() || socket.remote.ip().is_loopback()
-}
-
-/// Joins ports or endpoints for a note, in the syntax of a list option.
-pub(super) fn list(items: impl IntoIterator<Item = impl Display>) -> String {
-    let items: Vec<_> = items.into_iter().map(|item| item.to_string()).collect();
-    match items.split_at_checked(MAX_LISTED) {
-        Some((listed, rest @ [_, ..])) => format!("{} and {} more", listed.join(","), rest.len()),
-        _ => items.join(","),
-    }
 }
 
 /// Builds sockets from `LOCAL>REMOTE` pairs.

@@ -161,6 +161,21 @@ fn unreachable_over_a_slow_link_is_as_late_as_the_error_of_a_router() {
 }
 
 #[test]
+fn a_refusal_on_a_bridge_is_delayed_only_by_a_slow_fault_on_the_client() {
+    run(r#"
+        bridged; serve peer
+        slow switch 10.0.0.2 --delay 50ms
+        ends 0 playdead --netns switch dead-process 10.0.0.2:7
+        says 'refusals of forwarded traffic are not delayed; inject slow on the client'
+        release
+        slow client 10.0.0.2 --delay 50ms
+        is_refused ECONNREFUSED 100 tcp 10.0.0.2; is_refused ECONNREFUSED 100 udp 10.0.0.2
+        ends 0 playdead --netns client unreachable 10.0.0.2
+        [[ $said != *refusals* ]]
+    "#);
+}
+
+#[test]
 fn a_dead_process_closes_its_connections_over_a_slow_link() {
     run(r"
         bridged; serve peer; serve client

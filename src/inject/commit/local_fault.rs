@@ -18,7 +18,7 @@ use crate::inject::heal::delete::{Removed, Site, remove};
 use crate::inject::heal::renew::{renew, renew_owned};
 use crate::inject::netns::target::NetnsTarget;
 use crate::inject::outcome::{Cause, EarlyEnd, Outcome};
-use crate::inject::plan::FaultPlan;
+use crate::inject::plan::{FaultPlan, notes};
 use crate::inject::read::active::{ActiveFault, overlap_note};
 use crate::inject::read::counters::{BothHits, Packets};
 use crate::inject::read::survey::{Survey, complete, counted};
@@ -358,7 +358,8 @@ impl LocalPart {
         let nft = Nft::open_until(&self.plan.place.ns, Instant::now() + OVERLAP_TIMEOUT)?;
         let nearby = search(&nft, |other| other.name != fault.name && other.may_overlap(&fault.peers))?;
         let others = complete(&nft, nearby)?.into_iter().filter(|other| other.is_active() && conflicts(other, fault));
-        Ok(others.map(|other| overlap_note(&other)).collect())
+        let notes = |other| [overlap_note(&other)].into_iter().chain(notes::early_refusals(&self.plan, &other));
+        Ok(others.flat_map(notes).collect())
     }
 }
 

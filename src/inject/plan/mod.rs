@@ -1,7 +1,7 @@
 //! Builds the ruleset for one namespace without applying it.
 
 pub(super) mod fallback;
-mod notes;
+pub(super) mod notes;
 mod peers;
 pub(super) mod preflight;
 mod process;

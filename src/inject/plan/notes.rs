@@ -1,8 +1,11 @@
 //! Planning step: describes how a planned fault differs from the real failure.
 
+use super::FaultPlan;
 use crate::fault::{
-    BridgeReject, Fault, FaultRequest, Host, Kind, Loss, LossScope, Members, NetnsFacts, Shape, in_place,
+    BridgeReject, Fault, FaultRequest, Feature, Host, Kind, Loss, LossScope, Members, NetnsFacts, Shape, in_place,
 };
+use crate::inject::netns::transit::passes_traffic;
+use crate::inject::read::active::ActiveFault;
 use crate::inject::read::facts::Ways;
 
 /// Hiding the etcd leader from a client does not cause an election.
@@ -20,6 +23,28 @@ pub(super) fn own_traffic_is_spared(request: &FaultRequest, facts: &NetnsFacts) 
     let names_only_nodes = request.peers.iter().all(|peer| matches!(peer.host, Host::Node { .. }));
     let address = facts.peers_on_links.first().filter(|_| !names_only_nodes)?;
     Some(format!("this host's own traffic to {address} crosses no link and is not affected; add a port to include it"))
+}
+
+/// Warns if one of two overlapping faults refuses packets before the other has delayed them.
+pub(in crate::inject) fn early_refusals(
+    FaultPlan { fault, facts, .. }: &FaultPlan,
+    other: &ActiveFault,
+) -> Option<String> {
+    let refusing_scope = match (fault.kind, other.kind()?) {
+        (Kind::Slow(_), kind) if kind.refuses() => &other.scope,
+        (kind, Kind::Slow(_)) if kind.refuses() => &fault.scope,
+        _ => return None,
+    };
+    let effect = if !facts.support.has(Feature::Dup) {
+        "on this kernel, refusals can arrive too early or be lost"
+    } else if refusing_scope.is_some() {
+        "the refusals of a scoped fault are delayed only on their way back"
+    } else if passes_traffic(facts) {
+        "refusals of forwarded traffic are not delayed; inject slow on the client instead"
+    } else {
+        return None;
+    };
+    Some(format!("together with {}, {effect}", other.name))
 }
 
 /// Lists what cannot be simulated exactly in the namespace with this label.

@@ -189,6 +189,10 @@ fn secret_of(name: &[u8], text: &[u8], value: impl FnOnce() -> Range<usize>) -> 
 /// The shell word at `start`, without its outer quotes. `open_quote` is a quote that began before it.
 fn value(text: &[u8], start: usize, open_quote: Option<u8>) -> Range<usize> {
     let ends_word = |at: usize| text.get(at).is_none_or(|byte| b" \t\r\n,;:&|)]}`".contains(byte));
+    let closes_later = |from: usize| {
+        let mut line = (from..text.len()).take_while(|at| text[*at] != b'\n');
+        line.find(|at| text[*at] == b'\'' && text[at - 1] != b'\\').is_some_and(|at| ends_word(at + 1))
+    };
     let own_quote = quote_at(text, start).filter(|quote| open_quote.as_slice() != *quote);
     let start = start + own_quote.map_or(0, <[u8]>::len);
     let (mut quote, mut at) = (own_quote.unwrap_or(open_quote.as_slice()), start);
@@ -204,8 +208,8 @@ fn value(text: &[u8], start: usize, open_quote: Option<u8>) -> Range<usize> {
             }
             Some(opening) => (quote, at) = (opening, at + opening.len()),
             _ if quote.is_empty() && text[at].is_ascii_whitespace() => break,
-            // libpq escapes a quote inside single quotes.
-            _ if text[at..].starts_with(b"\\'") => at += 2,
+            // libpq escapes a quote inside single quotes. A shell does not, and its next quote opens a word.
+            _ if text[at..].starts_with(b"\\'") && (quote != b"'" || closes_later(at + 2)) => at += 2,
             _ if quote != b"'" && matches!(text[at..], [b'\\', b'"' | b'\\' | b' ', ..]) => at += 2,
             _ => at += 1,
         }

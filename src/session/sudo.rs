@@ -1,5 +1,6 @@
 //! Starts `playdead session` through sudo, and explains how to allow that.
 
+use std::ffi::OsString;
 use std::io::IsTerminal;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
@@ -25,6 +26,7 @@ use crate::linux::process::privilege::has_no_new_privs;
 use crate::linux::process::rights::{Capability, Rights};
 use crate::linux::process::signals::{WAKE, signal_own_process};
 use crate::linux::thread::lock;
+use crate::mask::mask;
 use crate::shell;
 
 /// The user chooses how long an operation takes.
@@ -121,7 +123,10 @@ pub(crate) fn own_command() -> String {
     if let Some(program) = arguments.first_mut().filter(|_| is_in_home) {
         *program = own_path().into();
     }
-    format!("sudo {}", arguments.iter().map(shell::quote).collect::<Vec<_>>().join(" "))
+    // Quoting can hide the context by which a credential is recognized.
+    let quote =
+        |argument: &OsString| argument.to_str().map_or_else(|| shell::quote(argument), |text| shell::quote(mask(text)));
+    format!("sudo {}", arguments.iter().map(quote).collect::<Vec<_>>().join(" "))
 }
 
 /// Returns a command that starts a root session without a prompt, or why sudo refuses. It runs this binary if sudo

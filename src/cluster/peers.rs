@@ -9,7 +9,7 @@ use super::node::Node;
 use super::source::{EtcdCluster, lab_nodes, look_up_host};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, Host, Members, PeerSpec, Ports, ResolvedPeer, in_place, is_single};
-use crate::inject::{NetnsTarget, Selector, node_facts, served_rest_of_localhost};
+use crate::inject::{NetnsTarget, Selector, node_facts, served_missing_localhost};
 use crate::linux::container::pod;
 use crate::linux::{container, process};
 use crate::shell;
@@ -125,7 +125,7 @@ pub(crate) fn socket_addresses(target: &NetnsTarget, peers: &[PeerSpec]) -> Resu
             bail!(Usage(format!("cannot probe the port range {text}; use a single port, e.g. {single}")));
         }
         let mut addresses = resolve_peer(target, peer, true)?;
-        addresses.extend(served_rest_of_localhost(&target.ns, &addresses)?);
+        addresses.extend(served_missing_localhost(&target.ns, &addresses)?);
         for resolved in addresses {
             if !is_single(&resolved.net) {
                 bail!(Usage(format!("cannot probe the prefix {text}; use a single address")));

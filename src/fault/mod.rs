@@ -25,8 +25,8 @@ pub use kind::{Connections, Direction, Kind, Loss, LossScope, OpenConnections, P
 pub use meta::{Field, Meta, marked_kind};
 pub use netns::delay_line::{DelayLine, Diversion, Link, LinkKind};
 pub use netns::device::Device;
-pub use netns::elsewhere::Elsewhere;
 pub use netns::facts::{BridgeReject, Gateway, NetnsFacts, Routing};
+pub use netns::other_targets::LeftToOtherTargets;
 pub use netns::socket_owner::{ControlGroup, MatchedCgroups, ProgramSockets, SocketOwner};
 pub use netns::support::{Feature, Holder, KernelSupport};
 pub use partition::{Partition, Split};

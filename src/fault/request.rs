@@ -7,7 +7,7 @@ use serde::de::{DeserializeOwned, IntoDeserializer};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::kind::{Connections, Direction, Kind, Proto};
-use super::netns::elsewhere::Elsewhere;
+use super::netns::other_targets::LeftToOtherTargets;
 use super::partition::Split;
 use super::peer::{Host, PeerSpec, Ports, deserialize_peers, parse_peers, parse_peers_or};
 use super::scope::ProgramScope;
@@ -73,9 +73,10 @@ pub struct FaultRequest {
     /// protocol 5 reject unknown fields here.
     #[serde(default, skip_serializing)]
     pub allow_host_network: bool,
-    /// What a remote host leaves to the fault's other hosts. It is sent beside the request, for the same reason.
+    /// What a remote host leaves to the fault's other hosts. It is sent beside the request, because older
+    /// hosts reject unknown fields here.
     #[serde(skip)]
-    pub elsewhere: Elsewhere,
+    pub left_to_others: LeftToOtherTargets,
 }
 
 // `remote = "Self"` derives inherent functions instead of these traits, so that deserializing can add a step.
@@ -183,7 +184,7 @@ impl FaultRequest {
             separate: false,
             allow_lockout: false,
             allow_host_network: false,
-            elsewhere: Elsewhere::default(),
+            left_to_others: LeftToOtherTargets::default(),
         }
     }
 
@@ -203,7 +204,7 @@ impl FaultRequest {
 
     /// Whether a packet between two targets could be affected twice. A scope selects other packets in each target.
     pub(crate) fn is_divided_between_targets(&self) -> bool {
-        self.kind.is_bad_link() && self.scope.is_none()
+        self.kind.is_slow_or_lossy() && self.scope.is_none()
     }
 
     /// The peers, followed by `with` and the exceptions.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::ErrorReport;
 use crate::fault::partition::shares::NodeFacts;
-use crate::fault::{Elsewhere, Fault, FaultRequest, Name, PartitionExtent};
+use crate::fault::{Fault, FaultRequest, LeftToOtherTargets, Name, PartitionExtent};
 use crate::inject::{Closed, Packets};
 
 pub(crate) const PROTOCOL: u32 = 5;
@@ -82,8 +82,8 @@ pub(crate) struct Part {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) separate: bool,
     /// An older host ignores this, and then affects these packets a second time.
-    #[serde(default, skip_serializing_if = "Elsewhere::is_empty")]
-    pub(crate) elsewhere: Elsewhere,
+    #[serde(default, skip_serializing_if = "LeftToOtherTargets::is_empty")]
+    pub(crate) left_to_others: LeftToOtherTargets,
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "serde needs the type of the field")]

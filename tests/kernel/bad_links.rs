@@ -36,7 +36,7 @@ fn a_node_reaches_itself_as_it_does_with_its_cable_pulled() {
         ip -n switch link set peer master br0
         hold --nodes nodes.toml slow peer --delay 50ms
         takes 0 peer tcp 10.0.0.2; takes 0 peer udp fd00::2; takes 100 client tcp 10.0.0.2
-        ends 1 grep 'crosses no link' $log
+        ends 1 grep 'its own address' $log
         release
         hold --nodes nodes.toml lossy peer --percent 100 --hold
         takes 0 peer tcp 10.0.0.2; returns 100 peer fd00::2; returns 0 client 10.0.0.2
@@ -51,8 +51,11 @@ fn a_local_port_or_alias_is_affected_for_local_clients() {
         slow peer 10.0.0.2:7 10.9.0.1 --delay 50ms
         takes 100 peer tcp 10.0.0.2; takes 100 peer tcp 10.9.0.1
         release
+        slow peer 10.0.0.2 --with 10.0.0.2 --delay 50ms
+        takes 100 peer tcp 10.0.0.2
+        release
         ends 0 playdead --netns peer lossy 10.0.0.2 --percent 100
-        says 'own traffic to 10.0.0.2 crosses no link'
+        says 'to its own address 10.0.0.2 is not affected'
     ");
 }
 
@@ -122,6 +125,22 @@ fn a_packet_between_two_lossy_nodes_is_at_risk_once() {
 }
 
 #[test]
+fn a_scoped_fault_affects_replies_once_although_snat_has_changed_their_port() {
+    run(r#"
+        bridged; serve peer
+        ip netns exec client nft 'table inet t { chain c { type nat hook postrouting priority 100
+          meta l4proto udp masquerade to :20000-20999 fully-random; }; }'
+        replies() {
+          nsenter --net=/run/netns/client "$PLAYDEAD" "$@" 10.0.0.2:7 --direction from --scope command --privileged -- \
+            python3 "$TRAFFIC" returned 10.0.0.2 2000 2>/dev/null | tail -1
+        }
+        [ "$(replies dead-host)$(replies hung-process)" = 00 ]
+        half=$(replies lossy --percent 50)
+        ((half > 888 && half < 1112))
+    "#);
+}
+
+#[test]
 fn a_refusal_over_a_slow_link_is_as_late_as_that_of_a_closed_port() {
     run(r"
         bridged
@@ -162,7 +181,7 @@ fn unreachable_over_a_slow_link_is_as_late_as_the_error_of_a_router() {
 
 #[test]
 fn a_refusal_on_a_bridge_is_delayed_only_by_a_slow_fault_on_the_client() {
-    run(r#"
+    run(r"
         bridged; serve peer
         slow switch 10.0.0.2 --delay 50ms
         ends 0 playdead --netns switch dead-process 10.0.0.2:7
@@ -172,7 +191,29 @@ fn a_refusal_on_a_bridge_is_delayed_only_by_a_slow_fault_on_the_client() {
         is_refused ECONNREFUSED 100 tcp 10.0.0.2; is_refused ECONNREFUSED 100 udp 10.0.0.2
         ends 0 playdead --netns client unreachable 10.0.0.2
         [[ $said != *refusals* ]]
-    "#);
+    ");
+}
+
+/// As on a Docker host, whose own packets pass the bridge device before its ports.
+#[test]
+fn a_refusal_for_a_client_on_a_bridge_takes_a_slow_round_trip() {
+    run(r"
+        namespaces client peer
+        ip -n client link add br0 type bridge
+        ip -n client link add port up master br0 type veth peer name eth0 netns peer
+        host client br0 0 1; host peer eth0 0 2
+        eventually ip netns exec client ping -c1 -W1 fd00::2
+        serve peer
+        slow client 10.0.0.2 fd00::2 --delay 50ms
+        takes 100 client tcp 10.0.0.2
+        ends 0 playdead --netns client dead-process 10.0.0.2:7 [fd00::2]:7 --name dead
+        for protocol in tcp udp; do
+          for address in 10.0.0.2 fd00::2; do is_refused ECONNREFUSED 100 $protocol $address; done
+        done
+        ends 0 playdead --netns client heal dead
+        ends 0 playdead --netns client unreachable 10.0.0.2
+        is_refused EHOSTUNREACH 100 tcp 10.0.0.2
+    ");
 }
 
 #[test]

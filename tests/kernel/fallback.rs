@@ -274,7 +274,7 @@ fn a_managed_node_without_fib_and_dup_shows_the_real_failures() {
 fn a_managed_node_without_fib_and_dup_still_tells_its_own_traffic_from_that_of_others() {
     run(&[
         MANAGED_NODE,
-        r#"
+        r"
         serve
         ends 0 playdead --netns n2 dead-host 10.0.0.2 --direction to
         ends 1 reachable
@@ -299,19 +299,19 @@ fn a_managed_node_without_fib_and_dup_still_tells_its_own_traffic_from_that_of_o
         [[ $said =~ time=([0-9]+) ]]; ((BASH_REMATCH[1] >= 100))
         ends 4 playdead --netns n1 slow 127.0.0.1:7000 --delay 50ms -- true
         says CONFIG_NFT_DUP_IPV4
-        "#,
+        ",
     ]
     .concat());
 }
 
 #[test]
 fn the_rules_for_a_managed_node_load_with_nft() {
-    run(r#"
+    run(r"
         export PLAYDEAD_KERNEL_LACKS=fib,dup
         for kind in dead-host dead-process hung-process unreachable rebooted 'lossy --percent 5'; do
           playdead --netns n2 $kind 10.0.0.2:7000 [fd00::1]:7000 --dry-run >rules.nft
           ends 1 grep -wE 'fib|dup' rules.nft
           ip netns exec n2 nft -cf rules.nft
         done
-        "#);
+        ");
 }

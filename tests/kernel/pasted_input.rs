@@ -80,6 +80,7 @@ for launch in "playdead --nodes nodes.toml" "as_tester playdead --nodes nodes.to
   ends 2 $launch partition --isolate 10.0.0.9 --for 1h; says "no running node has the address 10.0.0.9; nodes: n1, n2, n3"
   ends 2 $launch partition --isolate 10.0.0.0/24 --for 1h; says "unknown node"
   ends 2 $launch partition n1 redis://app:s3cret,x@10.0.0.2 --for 1h; says "not shown"
+  ends 2 $launch partition n1 'app:s3,cret@tcp(10.0.0.2)/db' --for 1h; says "not shown"
 done
 ends 0 scenario 'partition = "--isolate 10.0.0.2"' 'run.command = "! ip netns exec n1 ping -c 1 -W 0.2 10.0.0.2"'
 for i in 1 2; do ip -n "n$i" addr add 10.0.0.100/32 dev eth0; done
@@ -185,6 +186,8 @@ cd ..
 ip netns add 'two  spaces'
 ends 4 as_tester playdead dead-host 10.0.0.9 --netns 'two  spaces' --privileged -- true
 ends 0 bash -c "$(suggested 'run: sudo \(.*\)')"
+ends 4 as_tester playdead dead-host 10.0.0.9 --privileged -- sh -c $'true\ndb --password s3cret'; says sudo
+[[ $said != *s3cret* ]]
 "#,
         ]
         .concat(),

@@ -216,7 +216,7 @@ fn where_both_ends_are_translated_the_peer_loses_its_connections_too() {
         let fault = published.inject(&kind("10.62.0.2:2380"));
         assert_eq!(
             fault.notes(),
-            ["the same port also listens on [fd62::2]:2380, which is not affected; add it as a peer"]
+            ["a server also listens on [fd62::2]:2380, which the fault does not affect; add that address as a peer"]
         );
         let left = ["netns", "exec", &published.name("inside"), "ss", "-Htn", "state", "established"];
         let left = Command::new("ip").args(left).output().unwrap();

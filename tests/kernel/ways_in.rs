@@ -31,7 +31,7 @@ fn run(script: &str) {
 /// curl tries both loopback addresses, whatever the hosts file says.
 #[test]
 fn localhost_is_both_loopback_addresses() {
-    run(r#"
+    run(r"
         listen :: 8000
         get='curl -sfo /dev/null -m 1 http://localhost:8000/'
         kill -STOP $server; ends 28 $get; kill -CONT $server
@@ -43,7 +43,7 @@ fn localhost_is_both_loopback_addresses() {
         ends 7 playdead dead-process localhost:8000 --privileged -- $get
         ends 0 playdead dead-host '0.0.0.0/0:8000' '[::/0]:8000' --except localhost --privileged -- \
           curl -sfo /dev/null -m 1 'http://[::1]:8000/'
-        "#);
+        ");
 }
 
 #[test]
@@ -66,12 +66,12 @@ fn a_probe_of_localhost_covers_the_addresses_that_have_a_listener() {
 
 #[test]
 fn localhost_needs_no_ipv6() {
-    run(r#"
+    run(r"
         sysctl -qw net.ipv6.conf.all.disable_ipv6=1
         ends 0 playdead --json dead-host localhost:8000
         says 127.0.0.1
         [[ $said != *::1* ]]
-        "#);
+        ");
 }
 
 /// Docker runs one proxy per family.
@@ -152,7 +152,7 @@ fn a_cgroup_that_holds_a_launcher_is_not_the_process_alone() {
 }
 
 #[test]
-fn a_start_script_belongs_to_its_process_but_a_shell_at_its_prompt_does_not() {
+fn a_start_script_belongs_to_its_process_but_a_parent_that_does_more_than_wait_does_not() {
     run(r#"
         in_unit sh -c 'python3 -Im http.server 8000; exit' >/dev/null 2>&1 &
         eventually curl -sf 127.0.0.1:8000
@@ -164,6 +164,15 @@ fn a_start_script_belongs_to_its_process_but_a_shell_at_its_prompt_does_not() {
           python3 -Ic 'import pty; pty.spawn(["in_unit", "bash", "--norc", "-i"])' >/dev/null &
         eventually curl -sf 127.0.0.1:8001
         ends 0 playdead dead-process 127.0.0.1:8001 --dry-run
+        [[ $said != *cgroupv2* ]]
+        echo 1 >"$cgroup/cgroup.kill"
+
+        in_unit python3 -Ic 'if True:
+          import subprocess, time
+          subprocess.Popen(["python3", "-Im", "http.server", "8002"])
+          time.sleep(600)' >/dev/null 2>&1 &
+        eventually curl -sf 127.0.0.1:8002
+        ends 0 playdead dead-process 127.0.0.1:8002 --dry-run
         [[ $said != *cgroupv2* ]]
         "#);
 }

@@ -220,10 +220,17 @@ fn partitions_cut_the_ports_that_docker_proxies() {
     let note = |peers: &str| {
         let output = mesh.machine.try_playdead(&format!("dead-host {peers} --node n0 --dry-run {}", mesh.nodes));
         let notes = String::from_utf8(output.stderr).unwrap();
-        Some(notes.split_once("also published on the host at ")?.1.split_once(';')?.0.to_owned())
+        Some(notes.split_once("also published on the host, for example at ")?.1.split_once(';')?.0.to_owned())
     };
     assert_eq!(note("n1:81").as_deref(), Some("172.30.0.1:8011,[fd30::1]:8011"));
     assert_eq!((note("n1:81 172.30.0.1:8011 [fd30::1]:8011"), note("n1:83"), note("n0")), (None, None, None));
+
+    let limited = mesh.machine.try_playdead(&format!("dead-host n1 --with n0 --dry-run {}", mesh.nodes));
+    let notes = String::from_utf8(limited.stderr).unwrap();
+    assert!(
+        notes.contains("--with does not match connections through the published ports 8000,8001,8002,8010"),
+        "{notes}"
+    );
 
     let mut session = Session::start(mesh.machine.command(program()).arg("session"));
     let groups = json!([[{ "container": "n0" }], [{ "container": "n1" }]]);

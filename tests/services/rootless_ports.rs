@@ -88,6 +88,8 @@ fn a_fault_in_a_rootless_container_affects_its_published_port_or_names_one_that_
         let advice = rootless.advice(sudo, fault).unwrap_or_else(|| panic!("{fault} has no note"));
         assert_eq!(rootless.answers_during(&advice), expected, "{fault}: {advice}");
     }
+    let advice = rootless.advice(sudo, "unreachable --container db --proto tcp --direction to").unwrap();
+    assert!(advice.ends_with(" --direction to --proto tcp"), "{advice}");
     let without_engine = rootless.advice(program(), &format!("unreachable --pid {}", rootless.pid));
     assert!(without_engine.unwrap().contains("localhost:PORT"));
 

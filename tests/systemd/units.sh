@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests that need systemd as PID 1. They use the machine's own network, so run them in a VM, as scripts/test-vm does.
 #
-#   PLAYDEAD=BINARY tests/systemd/units.sh
+#   DISPOSABLE=yes PLAYDEAD=BINARY tests/systemd/units.sh
 DEADLINE=120
 # shellcheck source=tests/kit/src/script.sh
 source "$(dirname "$0")/../kit/src/script.sh"
@@ -35,9 +35,10 @@ get() { curl --silent --max-time 20 --output /dev/null "$1/busybox"; }
 
 a_fault_on_the_only_published_port_spares_later_containers() {
   export DOCKER_HOST=unix://$work/docker.sock
-  start engine dockerd --host "$DOCKER_HOST" --data-root "$work/data" --exec-root "$work/exec" \
-    --pidfile "$work/docker.pid" --storage-driver vfs --containerd "$work/containerd.sock" --exec-opt native.cgroupdriver=cgroupfs
   start runtime containerd --address "$work/containerd.sock" --root "$work/root" --state "$work/state"
+  eventually test -S "$work/containerd.sock"
+  start engine dockerd --host "$DOCKER_HOST" --data-root "$work/data" --exec-root "$work/exec" --storage-driver vfs \
+    --containerd "$work/containerd.sock" --exec-opt native.cgroupdriver=cgroupfs
   eventually docker info
   tar -C "$(dirname "$(command -v busybox)")" -c busybox | docker import - server >/dev/null
   publish 7379
@@ -54,6 +55,7 @@ a_fault_on_the_only_published_port_spares_later_containers() {
   systemctl stop engine runtime
 }
 
+[ "${DISPOSABLE:-}" = yes ] || { echo "this script changes the machine's network; run scripts/test-vm"; exit 2; }
 [ "$(cat /proc/1/comm)" = systemd ]
 [ "$(findmnt --noheadings --types cgroup,cgroup2 --output FSTYPE)" = cgroup2 ]
 work=$(mktemp -d -p /dev/shm)

@@ -201,7 +201,7 @@ impl Kind {
     }
 
     /// Whether the fault degrades a link, so that applying it twice to a packet makes a difference.
-    pub(crate) fn is_bad_link(self) -> bool {
+    pub(crate) fn is_slow_or_lossy(self) -> bool {
         self.properties().is_path_failure && !self.refuses()
     }
 

@@ -6,7 +6,7 @@ use ipnet::IpNet;
 
 use super::delay_line::DelayLine;
 use super::device::Device;
-use super::elsewhere::Elsewhere;
+use super::other_targets::LeftToOtherTargets;
 use super::socket_owner::{ProgramSockets, SocketOwner};
 use super::support::{Holder, KernelSupport};
 
@@ -52,10 +52,11 @@ pub struct NetnsFacts {
     pub here: Vec<IpNet>,
     /// All addresses of this host. Only read for slow and lossy faults, and on a kernel without route lookups.
     pub addresses: Vec<IpNet>,
-    /// The peers of a slow or lossy fault that stand for this host's links. Its packets to itself do not cross them.
+    /// The peers without ports of a slow or lossy fault that are addresses of this host's links. Its packets to
+    /// itself are not affected.
     pub peers_on_links: Vec<IpAddr>,
     /// The traffic that other targets of a slow or lossy fault handle.
-    pub elsewhere: Elsewhere,
+    pub left_to_others: LeftToOtherTargets,
     /// Identifies the sockets of the peers' local processes.
     pub processes: Option<SocketOwner>,
     /// Identifies the sockets of the program that the fault is limited to.
@@ -94,7 +95,7 @@ impl Default for NetnsFacts {
             here: Vec::new(),
             addresses: Vec::new(),
             peers_on_links: Vec::new(),
-            elsewhere: Elsewhere::default(),
+            left_to_others: LeftToOtherTargets::default(),
             processes: None,
             program: ProgramSockets::default(),
             spared_neighbours: Vec::new(),

@@ -2,7 +2,7 @@
 
 pub(super) mod delay_line;
 pub(super) mod device;
-pub(super) mod elsewhere;
 pub(super) mod facts;
+pub(super) mod other_targets;
 pub(super) mod socket_owner;
 pub(super) mod support;

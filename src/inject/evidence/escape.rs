@@ -85,7 +85,10 @@ pub(crate) fn find_restart(ns: &NetNs, peers: &[ResolvedPeer], cgroups: &Matched
         let cgroup = root.descendant(&cgroup::path_of(pid)?)?;
         // The cgroup of a process that is exiting may be gone.
         cgroup.id().filter(|_| !cgroup.ancestors().any(is_matched))?;
-        Some(format!("{} restarted in a new cgroup, where its outgoing connections pass", Stat::of(pid)?.name))
+        Some(format!(
+            "{} restarted in a new cgroup, so its outgoing connections are no longer blocked",
+            Stat::of(pid)?.name
+        ))
     };
     processes::of_peers(ns, peers).ok()?.into_iter().find_map(describe)
 }

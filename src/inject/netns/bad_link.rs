@@ -1,19 +1,24 @@
 //! Finds the traffic that a slow or lossy fault skips.
 
 use anyhow::Result;
+use ipnet::IpNet;
 
 use super::routing::peers_on_links;
 use super::target::{NetnsTarget, routable_addresses};
-use crate::fault::{Elsewhere, Fault, FaultRequest, NetnsFacts, ResolvedPeer};
+use crate::fault::{Fault, FaultRequest, LeftToOtherTargets, NetnsFacts, ResolvedPeer, is_single};
 use crate::inject::read::facts;
 use crate::linux::netns::NetNs;
 
 /// Sets the facts that tell the fault's rules which packets cross no link.
 pub(in crate::inject) fn read_facts(ns: &NetNs, fault: &Fault, facts: &mut NetnsFacts) -> Result<()> {
     facts.peers_on_links.clear();
-    if fault.kind.is_bad_link() {
+    if fault.kind.is_slow_or_lossy() {
         facts.addresses = facts::local_addresses(ns, facts.loopback)?;
-        facts.peers_on_links = if facts.here.is_empty() { Vec::new() } else { peers_on_links(ns, fault)? };
+        // With a local address, `--with` asks for exactly this traffic.
+        let is_local = |with: &IpNet| is_single(with) && facts.addresses.iter().any(|own| own.contains(with));
+        if !facts.here.is_empty() && !fault.with.iter().any(is_local) {
+            facts.peers_on_links = peers_on_links(ns, fault)?;
+        }
     }
     Ok(())
 }
@@ -23,11 +28,11 @@ pub(in crate::inject) fn divide(
     request: &FaultRequest,
     targets: &[NetnsTarget],
     peers: &[&[ResolvedPeer]],
-) -> Result<Vec<Elsewhere>> {
+) -> Result<Vec<LeftToOtherTargets>> {
     let are_alike = request.peers.is_empty() || peers.windows(2).all(|pair| pair[0] == pair[1]);
     if targets.len() < 2 || !request.is_divided_between_targets() || !are_alike {
-        return Ok(vec![request.elsewhere.clone(); targets.len()]);
+        return Ok(vec![request.left_to_others.clone(); targets.len()]);
     }
     let addresses = targets.iter().map(|target| routable_addresses(&target.ns)).collect::<Result<Vec<_>>>()?;
-    Ok(Elsewhere::divide(request, peers[0], &addresses))
+    Ok(LeftToOtherTargets::divide(request, peers[0], &addresses))
 }

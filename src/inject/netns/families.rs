@@ -1,4 +1,4 @@
-//! A server that listens on both IPv4 and IPv6 has a second way in.
+//! A server that listens on IPv4 and IPv6 stays reachable in the family that a fault omits.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -20,7 +20,7 @@ const MAX_CHECKED: usize = 64;
 
 /// The loopback addresses that `localhost` has although they are not among those `resolved`. Clients such as curl try
 /// both, whatever the hosts file says (RFC 6761).
-pub(in crate::inject) fn rest_of_localhost(ns: &NetNs, resolved: &[ResolvedPeer]) -> Result<Vec<ResolvedPeer>> {
+pub(in crate::inject) fn missing_localhost(ns: &NetNs, resolved: &[ResolvedPeer]) -> Result<Vec<ResolvedPeer>> {
     let Some(first) = resolved.first().filter(|first| is_localhost(first)) else { return Ok(Vec::new()) };
     let own = route::addresses(ns)?;
     let exists = |address: &IpAddr| own.iter().any(|(_, net)| net.addr() == *address);
@@ -28,9 +28,9 @@ pub(in crate::inject) fn rest_of_localhost(ns: &NetNs, resolved: &[ResolvedPeer]
     Ok(all.filter(|one| !resolved.contains(one)).collect())
 }
 
-/// Like [`rest_of_localhost`], but only where a server listens on the peer's port.
-pub(crate) fn served_rest_of_localhost(ns: &NetNs, resolved: &[ResolvedPeer]) -> Result<Vec<ResolvedPeer>> {
-    without_idle_localhost(ns, rest_of_localhost(ns, resolved)?)
+/// Like [`missing_localhost`], but only where a server listens on the peer's port.
+pub(crate) fn served_missing_localhost(ns: &NetNs, resolved: &[ResolvedPeer]) -> Result<Vec<ResolvedPeer>> {
+    without_idle_localhost(ns, missing_localhost(ns, resolved)?)
 }
 
 /// Removes the addresses of `localhost` at which no server listens on the peer's port.
@@ -42,7 +42,7 @@ pub(crate) fn without_idle_localhost(ns: &NetNs, mut peers: Vec<ResolvedPeer>) -
 
 fn is_localhost(peer: &ResolvedPeer) -> bool {
     let top_level = peer.label.as_ref().and_then(|name| name.rsplit('.').next());
-    top_level.is_some_and(|name| name.eq_ignore_ascii_case("localhost")) && is_loopback(peer)
+    top_level.is_some_and(|name| name.eq_ignore_ascii_case("localhost")) && LOOPBACK.contains(&peer.net.addr())
 }
 
 /// A note if a peer's port also listens in the other IP family, where the fault does not affect it. This finds the
@@ -60,8 +60,9 @@ pub(in crate::inject) fn note(ns: &NetNs, fault: &Fault, facts: &NetnsFacts) -> 
         open.extend(linked(&links)?.flat_map(|other| open_in_other_family(&other.ns, fault, &remote)).flatten());
     }
     let listed = short_list(&open);
-    Ok((!open.is_empty())
-        .then(|| format!("the same port also listens on {listed}, which is not affected; add it as a peer")))
+    Ok((!open.is_empty()).then(|| {
+        format!("a server also listens on {listed}, which the fault does not affect; add that address as a peer")
+    }))
 }
 
 fn is_dual_stack(ns: &NetNs) -> Result<bool> {

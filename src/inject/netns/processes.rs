@@ -139,10 +139,12 @@ fn holders(inodes: &HashSet<u32>) -> (Listener, Vec<u32>) {
     }
 }
 
-/// The processes that listen on the peers' TCP ports in `ns` or belong to their units.
+/// The processes that listen on the peers' ports in `ns` or belong to their units.
 pub(in crate::inject) fn of_peers(ns: &NetNs, peers: &[ResolvedPeer]) -> Result<Vec<u32>> {
-    let is_of_peer = |at: SocketAddr| peers.iter().any(|peer| is_single(&peer.net) && peer.names(at.ip(), at.port()));
-    Ok([serving(ns, is_of_peer)?, of_units(peers.iter())].concat())
+    let (own, mut all) = (own_addresses(ns)?, sockets::served(ns)?);
+    let is_peer = |ip, port| peers.iter().any(|peer| is_single(&peer.net) && peer.names(ip, port));
+    all.retain(|Served { at, .. }| reachable_at(*at, &own).into_iter().any(|ip| is_peer(ip, at.port())));
+    Ok([holders(&all.iter().map(|served| served.inode).collect()).1, of_units(peers.iter())].concat())
 }
 
 fn of_units<'a>(peers: impl Iterator<Item = &'a ResolvedPeer>) -> Vec<u32> {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::{Result, bail};
+use ipnet::IpNet;
 
 use super::FaultPlan;
 use crate::error::Missing;
@@ -48,7 +49,7 @@ fn adapt(plans: &mut [(FaultPlan, Arc<Nft>)], support: KernelSupport) -> Result<
     Ok(has_changed)
 }
 
-/// A slow fault and a scope have no fallback.
+/// Refuses a slow or scoped fault that no fallback can serve.
 fn check_required(FaultPlan { fault, facts, .. }: &FaultPlan) -> Result<()> {
     for feature in facts.support.missing() {
         let user = match feature {
@@ -103,18 +104,18 @@ fn matters(feature: Feature, FaultPlan { fault, facts, .. }: &FaultPlan) -> bool
     let is_whole_host = fault.kind == Kind::DeadHost && has_host && fault.scope.is_none();
     let is_local_process = fault.kind.needs_port() && !facts.here.is_empty();
     let is_routed = |peer: &ResolvedPeer| facts.hops.iter().any(|(net, hops)| *hops > 0 && *net == peer.whole().net);
+    let is_served_locally = |net: &IpNet| !facts.peers_on_links.contains(&net.addr());
     match feature {
         Feature::Egress => is_whole_host && fault.direction.to() && !fault.peers.iter().all(is_routed),
         Feature::Owner => fault.lifetime == Lifetime::Held,
         Feature::Cgroup => is_local_process,
-        Feature::InnerPayload => false,
+        // Without route lookups, only a peer's address that moves to the target during the fault is missed.
+        Feature::InnerPayload | Feature::Fib => false,
         Feature::Socket => is_local_process && matches!(fault.kind, Kind::DeadProcess(_)),
         Feature::Bridge => !facts.ports.is_empty() && !matches!(fault.kind, Kind::Slow(_)) && fault.scope.is_none(),
         Feature::Arp => is_whole_host,
-        // A peer's address rarely moves to the target during a fault, and no other address matters.
-        Feature::Fib => false,
         Feature::Dup => match fault.kind {
-            Kind::Slow(_) => facts.delay_line.local.len() > facts.peers_on_links.len(),
+            Kind::Slow(_) => facts.translates || facts.delay_line.local.iter().any(is_served_locally),
             kind => kind.refuses() && fault.direction.to(),
         },
     }
@@ -131,6 +132,9 @@ pub(crate) fn cost(feature: Feature) -> Option<String> {
         Feature::Bridge => "traffic between bridge ports may pass, so inject the fault at either end".into(),
         Feature::Arp => "a dead host still answers ARP".into(),
         Feature::Fib => "a peer's address that moves to the target during a fault can still receive packets".into(),
-        Feature::Dup => "refused UDP sends can fail with EPERM, and slow skips connections within the host".into(),
+        Feature::Dup => {
+            "UDP sends to a refusing peer can fail with EPERM, and `slow` does not affect connections within the host"
+                .into()
+        }
     })
 }

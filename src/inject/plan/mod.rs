@@ -138,7 +138,7 @@ pub(super) fn plan(
     facts.spared_neighbours = except::spared_neighbours(ns, &fault, &facts)?;
     notes.extend(families::note(ns, &fault, &facts)?);
     bad_link::read_facts(ns, &fault, &mut facts)?;
-    facts.elsewhere = request.elsewhere.clone();
+    facts.left_to_others = request.left_to_others.clone();
     if let Kind::Slow(_) = fault.kind {
         facts.delay_line = slow::read_links(ns, &fault.peers, &facts).with_context(|| in_place(&target.label))?;
     }

@@ -1,6 +1,9 @@
 //! Planning step: describes how a planned fault differs from the real failure.
 
+use ipnet::IpNet;
+
 use super::FaultPlan;
+use crate::fault::partition::shares::is_routable;
 use crate::fault::{
     BridgeReject, Fault, FaultRequest, Feature, Host, Kind, Loss, LossScope, Members, NetnsFacts, Shape, in_place,
 };
@@ -18,11 +21,15 @@ pub(super) fn leader_is_kept(request: &FaultRequest, ways: &Ways) -> Option<Stri
     })
 }
 
-/// A client on the peer's own host is probably the point of a fault that does not name a node.
+/// Notes that local traffic to a local peer is spared, unless the peers are nodes that have the target to themselves.
 pub(super) fn own_traffic_is_spared(request: &FaultRequest, facts: &NetnsFacts) -> Option<String> {
     let names_only_nodes = request.peers.iter().all(|peer| matches!(peer.host, Host::Node { .. }));
-    let address = facts.peers_on_links.first().filter(|_| !names_only_nodes)?;
-    Some(format!("this host's own traffic to {address} crosses no link and is not affected; add a port to include it"))
+    let mut own = facts.addresses.iter().map(IpNet::addr).filter(is_routable);
+    let is_expected = names_only_nodes && own.all(|address| facts.peers_on_links.contains(&address));
+    let address = facts.peers_on_links.first().filter(|_| !is_expected)?;
+    Some(format!(
+        "traffic from the target to its own address {address} is not affected; add a port to the peer to include it"
+    ))
 }
 
 /// Warns if one of two overlapping faults refuses packets before the other has delayed them.

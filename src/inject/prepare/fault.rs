@@ -41,9 +41,9 @@ pub(crate) fn plan_fault(
     let resolve = |target| resolve(target, request, sockets, &resolve_peer);
     let resolved = targets.iter().map(resolve).collect::<Result<Vec<_>>>()?;
     let divided = bad_link::divide(request, &targets, &resolved.iter().map(|one| &one.peers[..]).collect::<Vec<_>>())?;
-    for ((target, resolved), elsewhere) in targets.into_iter().zip(resolved).zip(divided) {
+    for ((target, resolved), left_to_others) in targets.into_iter().zip(resolved).zip(divided) {
         let Resolved { request, nft, peers, with, except, host_names } = resolved;
-        let request = &FaultRequest { elsewhere, ..request };
+        let request = &FaultRequest { left_to_others, ..request };
         let kernel = if options.dry_run { readable(&nft) } else { Some(&*nft) };
         let mut plan = plan(target, request, peers, with, except, program.clone(), kernel)?;
         plan.host_names = host_names;
@@ -85,7 +85,7 @@ fn resolve(
     let (request, nft) = (itself::substitute(target, request)?, sockets.open(target)?);
     let addresses_of = |peer: &PeerSpec| -> Result<_> {
         let mut resolved = resolve_peer(target, peer)?;
-        resolved.extend(families::rest_of_localhost(&target.ns, &resolved)?);
+        resolved.extend(families::missing_localhost(&target.ns, &resolved)?);
         Ok(resolved)
     };
     let (mut peers, mut host_names) = (Vec::with_capacity(request.peers.len()), Vec::new());

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use anyhow::Result;
 use ipnet::IpNet;
 
-use crate::fault::{Fault, Kind, has_host, in_place, same_family};
+use crate::fault::{Connections, Direction, Fault, Kind, Lifetime, has_host, in_place, same_family};
 use crate::inject::netns::families::LOOPBACK;
 use crate::inject::netns::target::{Selector, routable_addresses};
 use crate::inject::netns::{containers, processes};
@@ -42,9 +42,9 @@ pub(super) fn note(FaultPlan { place, fault, .. }: &FaultPlan) -> Result<Option<
     missed.retain(|port| is_missed(port.container_port));
     let endpoints = |port: &PublishedPort| {
         let addresses = port.address.map_or_else(|| host.clone(), |bound| vec![bound]).into_iter().filter(is_dialed);
-        addresses.map(|address| SocketAddr::new(address, port.host_port).to_string()).collect::<Vec<_>>()
+        addresses.map(|address| shell::quote(SocketAddr::new(address, port.host_port).to_string())).collect::<Vec<_>>()
     };
-    let peers = match missed.iter().flat_map(endpoints).collect::<Vec<_>>().join(",") {
+    let peers = match missed.iter().flat_map(endpoints).collect::<Vec<_>>().join(" ") {
         peers if !peers.is_empty() => peers,
         // The engine of another user cannot be queried.
         _ if containers.is_empty() && processes::ports_served_at(&place.ns, &own)?.into_iter().any(is_missed) => {
@@ -52,12 +52,13 @@ pub(super) fn note(FaultPlan { place, fault, .. }: &FaultPlan) -> Result<Option<
         }
         _ => return Ok(None),
     };
-    let name = if forwarder == Forwarder::Rootlessport { "rootlessport" } else { "pasta" };
+    let (name, escaping) =
+        if forwarder == Forwarder::Rootlessport { ("rootlessport", "clients") } else { ("pasta", "localhost clients") };
     Ok(Some(format!(
-        "clients of a published port bypass the fault {}, because {name} connects from inside the container; \
-         run `{}` on the host",
+        "{escaping} of a published port bypass the fault {}, because {name} connects from inside the container; \
+         to affect them, also run `{}` on the host",
         in_place(&place.label),
-        command(fault.kind, &peers, &clients)
+        command(fault, &peers, &clients)
     )))
 }
 
@@ -89,24 +90,34 @@ fn escapes(fault: &Fault, forwarder: Forwarder, at: SocketAddr) -> bool {
     !is_matched || (forwarder == Forwarder::Rootlessport && !fault.includes((at.ip(), 0).into()))
 }
 
-fn command(kind: Kind, peers: &str, clients: &[IpNet]) -> String {
+/// The same fault for these quoted peers.
+fn command(fault: &Fault, peers: &str, clients: &[IpNet]) -> String {
+    let kind = fault.kind;
     let mut options = match kind {
         Kind::Lossy(loss) => vec![("percent", (f64::from(loss.per_myriad) / 100.0).to_string())],
         Kind::Slow(shape) => shape.options(),
         _ => Vec::new(),
     };
+    let is_one_way = fault.direction != Direction::Both && !fault.is_share();
+    options.extend(is_one_way.then(|| ("direction", fault.direction.name().to_owned())));
+    options.extend((!fault.proto.is_every()).then(|| ("proto", fault.proto.name().to_owned())));
+    options
+        .extend((fault.connections != Connections::All).then(|| ("connections", fault.connections.name().to_owned())));
+    if let Lifetime::Lease(lease) = fault.lifetime {
+        options.push(("for", format!("{}ms", lease.as_millis())));
+    }
     let clients: Vec<_> = clients.iter().map(ToString::to_string).collect();
     options.extend((!clients.is_empty()).then(|| ("with", clients.join(","))));
     let options: Vec<_> = options.iter().map(|(name, value)| format!(" --{name} {value}")).collect();
     // `unreachable` would spare the clients on the host.
     let kind = if let Kind::Unreachable(_) = kind { Kind::DeadHost } else { kind };
-    format!("playdead {} {}{}", kind.verb(), shell::quote(peers), options.concat())
+    format!("playdead {} {peers}{}", kind.verb(), options.concat())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fault::{Code, Lifetime, Loss, LossScope, Ports, ResolvedPeer};
+    use crate::fault::{Code, Loss, LossScope, Ports, ResolvedPeer};
     use crate::inject::block_inbound;
 
     #[test]

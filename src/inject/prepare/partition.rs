@@ -77,7 +77,7 @@ pub(crate) fn plan_partition(
     sockets: &mut Sockets,
 ) -> Result<Approved> {
     let (mut plans, mut nodes) = (Vec::new(), nodes.to_vec());
-    let mut warnings = published::add_to(&mut nodes, targets)?;
+    let mut warnings = published::read_ports(&mut nodes, targets)?;
     for (node, fault) in partition_faults(request, partition, &nodes, targets)? {
         let target = targets[node].with_context(|| format!("node {} is not on this host", nodes[node].name))?;
         let (mut plan, nft) = compile_share(target.try_clone()?, fault, sockets)?;

@@ -6,17 +6,17 @@ use std::net::{IpAddr, SocketAddr};
 use anyhow::Result;
 
 use crate::fault::partition::shares::{NodeFacts, is_routable};
-use crate::fault::{ResolvedPeer, short_list};
+use crate::fault::{Fault, ResolvedPeer, short_list};
 use crate::inject::companion;
 use crate::inject::netns::containers;
 use crate::inject::netns::target::{NetnsTarget, Selector, routable_addresses};
 use crate::inject::plan::FaultPlan;
-use crate::linux::container::{Details, PublishedPort, proxied_ports};
+use crate::linux::container::{Details, Proxy, PublishedPort, proxied_ports};
 use crate::linux::netlink::route;
 use crate::linux::netns::NetNs;
 
 /// Fills in [`NodeFacts::published`]. Returns warnings about the containers whose ports are unknown.
-pub(super) fn add_to(nodes: &mut [NodeFacts], targets: &[Option<&NetnsTarget>]) -> Result<Vec<String>> {
+pub(super) fn read_ports(nodes: &mut [NodeFacts], targets: &[Option<&NetnsTarget>]) -> Result<Vec<String>> {
     let containers = containers::in_targets(targets.iter().flatten().copied())?;
     let (mut warnings, mut ports, mut publishers) = (Vec::new(), Vec::new(), Vec::new());
     for (node, target) in nodes.iter_mut().zip(targets) {
@@ -46,42 +46,63 @@ pub(super) fn add_to(nodes: &mut [NodeFacts], targets: &[Option<&NetnsTarget>]) 
 }
 
 /// The remote protocol cannot describe published ports, so a partition that uses it leaves those of these targets open.
-pub(crate) fn uncut_note<'a>(targets: impl IntoIterator<Item = &'a NetnsTarget>) -> Result<Option<String>> {
+pub(crate) fn unblocked_ports_note<'a>(targets: impl IntoIterator<Item = &'a NetnsTarget>) -> Result<Option<String>> {
     let containers = containers::in_targets(targets)?;
     let publishers = containers.values().flatten().filter(|container| !container.published_ports().is_empty());
     let names = Vec::from_iter(publishers.map(Details::name).collect::<BTreeSet<_>>()).join(", ");
     Ok((!names.is_empty()).then(|| {
         format!(
-            "with remote nodes, the published ports of {names} may stay reachable; if a node dials one, also run \
-             `playdead dead-host HOST:PORT --node NODE`"
+            "a partition with remote nodes does not block the published ports of {names}; if NODE connects to one at \
+             HOST:PORT, also run `playdead dead-host HOST:PORT --node NODE`"
         )
     }))
 }
 
-/// Warns if a container can reach a peer through docker-proxy, where the rules see only the host's address.
+/// Warns if a container's traffic can bypass the fault through docker-proxy, where the rules see the host's address.
 pub(super) fn proxy_note(FaultPlan { place, fault, .. }: &FaultPlan) -> Result<Option<String>> {
-    if !matches!(place.origin, Selector::Container(_) | Selector::Pid(_)) {
+    let is_container = matches!(place.origin, Selector::Container(_) | Selector::Pid(_));
+    let proxies = if is_container { proxied_ports() } else { Vec::new() };
+    if proxies.is_empty() {
         return Ok(None);
     }
-    let is_peer =
-        |at: &SocketAddr| fault.peers.iter().any(|peer| peer.names(at.ip(), at.port())) && !fault.excepts(*at);
     let own = routable_addresses(&place.ns)?;
-    let mut proxies = proxied_ports();
-    proxies.retain(|(_, container)| is_peer(container) && !own.contains(&container.ip()));
-    let gateways = if proxies.is_empty() { Vec::new() } else { route::gateways(&place.ns)? };
-    let dialed = |(host, _): (SocketAddr, _)| {
-        let gateway =
-            || gateways.iter().map(|(_, address)| *address).find(|address| address.is_ipv4() == host.is_ipv4());
-        let address = if host.ip().is_unspecified() { gateway()? } else { host.ip() };
-        Some(SocketAddr::new(address, host.port())).filter(|at| is_routable(&at.ip()) && !is_peer(at))
+    let gateways: Vec<_> = route::gateways(&place.ns)?.into_iter().map(|(_, address)| address).collect();
+    Ok(published_peer_note(fault, &proxies, &own, &gateways).or_else(|| with_note(fault, &proxies, &own, &gateways)))
+}
+
+fn is_peer(fault: &Fault, at: SocketAddr) -> bool {
+    fault.peers.iter().any(|peer| peer.names(at.ip(), at.port())) && !fault.excepts(at)
+}
+
+/// For a fault in a client, which has the addresses `own`.
+fn published_peer_note(fault: &Fault, proxies: &[Proxy], own: &[IpAddr], gateways: &[IpAddr]) -> Option<String> {
+    let dialed = |Proxy { host, .. }: &Proxy| {
+        let gateway = gateways.iter().copied().find(|address| address.is_ipv4() == host.is_ipv4());
+        let address = if host.ip().is_unspecified() { gateway? } else { host.ip() };
+        Some(SocketAddr::new(address, host.port())).filter(|at| is_routable(&at.ip()) && !is_peer(fault, *at))
     };
-    let open: BTreeSet<_> = proxies.into_iter().filter_map(dialed).collect();
-    Ok((!open.is_empty()).then(|| {
-        let open = short_list(open);
+    let to_peers = proxies.iter().filter(|one| is_peer(fault, one.container) && !own.contains(&one.container.ip()));
+    let open = short_list(to_peers.filter_map(dialed).collect::<BTreeSet<_>>());
+    (!open.is_empty()).then(|| {
         format!(
-            "the peer is also published on the host at {open}; if the client connects there, add that address as a peer"
+            "the peer is also published on the host, for example at {open}; add each such address that the client \
+             connects to as a peer"
         )
-    }))
+    })
+}
+
+/// For a fault in the peer, which has the addresses `own`.
+fn with_note(fault: &Fault, proxies: &[Proxy], own: &[IpAddr], gateways: &[IpAddr]) -> Option<String> {
+    let is_in_with = |address: &IpAddr| fault.with.iter().any(|with| with.contains(address));
+    let is_own_peer = own.iter().any(|address| fault.peers.iter().any(|peer| peer.net.contains(address)));
+    if fault.with.is_empty() || !is_own_peer || gateways.iter().any(is_in_with) {
+        return None;
+    }
+    let bypasses = proxies.iter().filter(|one| is_peer(fault, one.container) || is_in_with(&one.container.ip()));
+    let ports = short_list(bypasses.map(|one| one.host.port()).collect::<BTreeSet<_>>());
+    (!ports.is_empty()).then(|| {
+        format!("--with does not match connections through the published ports {ports}; `playdead partition` cuts them")
+    })
 }
 
 /// `aliases` are addresses that the network stack of a rootless engine translates to one of the host's.

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use crate::fault::{Elsewhere, Fault, NetnsFacts};
+use crate::fault::{Fault, LeftToOtherTargets, NetnsFacts};
 use crate::inject::netns::{bad_link, except, machine, processes};
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::facts;
@@ -43,7 +43,7 @@ pub(in crate::inject) fn restored(ns: &NetNs, old: &ActiveFault, facts: &NetnsFa
     machine::read_facts(ns, &fault, &mut facts, false)?;
     bad_link::read_facts(ns, &fault, &mut facts)?;
     // The other targets of the replaced fault are not known.
-    facts.elsewhere = Elsewhere::default();
+    facts.left_to_others = LeftToOtherTargets::default();
     facts.spared_neighbours = except::spared_neighbours(ns, &fault, &facts)?;
     Ok(Some(Restored { rules: compile(&fault, &facts), fault, program }))
 }

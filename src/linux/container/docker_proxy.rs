@@ -4,20 +4,24 @@ use std::net::SocketAddr;
 
 use crate::linux::process;
 
-/// The endpoint of each proxy on the host, which may be a wildcard, and that of its container.
-pub(crate) fn proxied_ports() -> Vec<(SocketAddr, SocketAddr)> {
-    process::all().filter_map(|pid| parse(&String::from_utf8_lossy(&process::read(pid, "cmdline")?))).collect()
+pub(crate) struct Proxy {
+    /// Where it listens. The address may be a wildcard.
+    pub(crate) host: SocketAddr,
+    pub(crate) container: SocketAddr,
 }
 
-fn parse(command_line: &str) -> Option<(SocketAddr, SocketAddr)> {
-    let words = || command_line.split('\0');
-    words().next().filter(|program| program.ends_with("docker-proxy"))?;
-    let value = |option: String| words().skip_while(|word| *word != option).nth(1);
+pub(crate) fn proxied_ports() -> Vec<Proxy> {
+    process::command_lines().filter_map(|(_, arguments)| parse(&arguments)).collect()
+}
+
+fn parse(arguments: &[String]) -> Option<Proxy> {
+    arguments.first().filter(|program| program.ends_with("docker-proxy"))?;
+    let value = |option: String| arguments.iter().skip_while(|argument| **argument != option).nth(1);
     let endpoint = |side: &str| {
         Some(SocketAddr::new(
             value(format!("-{side}-ip"))?.parse().ok()?,
             value(format!("-{side}-port"))?.parse().ok()?,
         ))
     };
-    endpoint("host").zip(endpoint("container"))
+    Some(Proxy { host: endpoint("host")?, container: endpoint("container")? })
 }

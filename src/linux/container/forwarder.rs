@@ -29,13 +29,12 @@ impl Forwarders {
     /// Returns `None` if there are none. Does not query the engines.
     pub(crate) fn near(ns: &NetNs) -> Option<Self> {
         let (id, mut found) = (ns.id().ok()?, Self { has_rootlessport: false, pastas: Vec::new() });
-        for (pid, line) in process::all().filter_map(|pid| Some((pid, process::read(pid, "cmdline")?))) {
-            let line = String::from_utf8_lossy(&line);
-            match line.split('\0').next().and_then(|program| Path::new(program).file_stem()?.to_str()) {
+        for (pid, arguments) in process::command_lines() {
+            match arguments.first().and_then(|program| Path::new(program).file_stem()?.to_str()) {
                 Some("rootlessport-child") => {
                     found.has_rootlessport |= NetNs::id_at(&NetNs::path_of_pid(pid)).is_ok_and(|own| own == id);
                 }
-                Some("pasta") => found.pastas.push(line.split('\0').map(Into::into).collect()),
+                Some("pasta") => found.pastas.push(arguments),
                 _ => {}
             }
         }

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::compose::of_project;
 pub(crate) use self::control::{Control, control};
-pub(crate) use self::docker_proxy::proxied_ports;
+pub(crate) use self::docker_proxy::{Proxy, proxied_ports};
 pub(crate) use self::forwarder::{Forwarder, Forwarders};
 use self::inspect::Engine;
 pub(crate) use self::inspect::{Details, running};

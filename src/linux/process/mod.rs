@@ -59,6 +59,12 @@ pub fn read(pid: u32, file: &str) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
+/// The arguments of every process, starting with its program.
+pub fn command_lines() -> impl Iterator<Item = (u32, Vec<String>)> {
+    let split = |line: Vec<u8>| String::from_utf8_lossy(&line).split('\0').map(Into::into).collect();
+    all().filter_map(move |pid| Some((pid, split(read(pid, "cmdline")?))))
+}
+
 /// The value of a field of `/proc/PID/status`.
 pub fn status_field(pid: u32, name: &str) -> Option<String> {
     let status = String::from_utf8_lossy(&read(pid, "status")?).into_owned();
@@ -95,8 +101,6 @@ pub struct Stat {
     pub group: u32,
     /// The ID of its session.
     pub session: u32,
-    /// The foreground process group of its terminal, if it has one.
-    pub foreground: Option<u32>,
     /// The number of its threads.
     pub threads: u32,
     /// Its start time in clock ticks since boot, which distinguishes it from a later process with the same ID.
@@ -126,7 +130,6 @@ impl Stat {
             // Both are -1 while the process is being reaped.
             group: number(5).unwrap_or(0),
             session: number(6).unwrap_or(0),
-            foreground: number(8),
             threads: number(20)?,
             started: fields.get(22 - 3)?.parse().ok()?,
         })
@@ -163,12 +166,14 @@ pub fn ancestors_with_stat(pid: u32) -> impl Iterator<Item = (u32, Option<Stat>)
 }
 
 /// Whether all of `members` belong to the program that consists of `pids`. Its descendants do, and so does an ancestor
-/// that only wraps it, such as a start script. One that takes requests, like dockerd, may start other programs later.
+/// that only wraps it, such as a start script. Any other parent, like dockerd, may start more programs later.
 pub fn are_one_program(pids: &[u32], members: &[u32], has_sockets: impl Fn(u32) -> bool) -> bool {
     let is_descendant = |pid| ancestors(pid).any(|ancestor| pids.contains(&ancestor));
     let is_ancestor = |pid| pids.iter().flat_map(|pid| ancestors(*pid)).any(|ancestor| ancestor == pid);
-    let takes_requests = |pid| has_sockets(pid) || has_unix_listener(pid) || is_at_prompt(pid);
-    members.iter().all(|&pid| is_descendant(pid) || (is_ancestor(pid) && !takes_requests(pid)))
+    let takes_requests = |pid| has_sockets(pid) || has_unix_listener(pid);
+    // A container is one program, however its entry point waits.
+    let is_wrapper = |pid| !takes_requests(pid) && (waits_for_child(pid) || has_own_root(pid));
+    members.iter().all(|&pid| is_descendant(pid) || (is_ancestor(pid) && is_wrapper(pid)))
 }
 
 /// Whether the process listens on a Unix socket.
@@ -181,10 +186,10 @@ pub fn has_unix_listener(pid: u32) -> bool {
     })
 }
 
-/// Whether the process is an interactive shell that has put its children in the background.
-fn is_at_prompt(pid: u32) -> bool {
-    let Some(shell) = Stat::of(pid).filter(|stat| stat.foreground == Some(stat.group)) else { return false };
-    all().filter_map(Stat::of).any(|child| child.parent == pid && child.group != shell.group)
+/// Whether the process sleeps until a child exits or a signal arrives.
+fn waits_for_child(pid: u32) -> bool {
+    let function = String::from_utf8_lossy(&read(pid, "wchan").unwrap_or_default()).into_owned();
+    ["do_wait", "kernel_wait", "sigsuspend", "sigtimedwait"].iter().any(|name| function.contains(name))
 }
 
 /// The inodes of the sockets that a process has open.
@@ -312,16 +317,8 @@ sk               Eth Pid        Groups   Rmem     Wmem     Dump  Locks    Drops 
     fn a_process_may_be_called_anything() {
         let rest = "77 76 0 -1 4194560 0 0 0 0 0 0 0 0 20 0 3 0 71542";
         for name in ["sshd-session", "a) S 1 (b"] {
-            let stat = Stat {
-                name: name.into(),
-                state: 'T',
-                parent: 12,
-                group: 77,
-                session: 76,
-                foreground: None,
-                threads: 3,
-                started: 71542,
-            };
+            let stat =
+                Stat { name: name.into(), state: 'T', parent: 12, group: 77, session: 76, threads: 3, started: 71542 };
             assert_eq!(Stat::parse(&format!("77 ({name}) T 12 {rest}")), Some(stat));
         }
         assert_eq!(Stat::parse("77"), None);

@@ -8,7 +8,7 @@ use super::{Compiler, Family, Ip, Key, Set, Stmt, sets};
 
 /// The sets of [`NetnsFacts::peers_on_links`](crate::fault::NetnsFacts::peers_on_links).
 const ON_LINKS: [&str; 2] = ["on_links4", "on_links6"];
-/// The sets of [`Elsewhere`](crate::fault::Elsewhere).
+/// The sets of [`LeftToOtherTargets`](crate::fault::LeftToOtherTargets).
 const SOURCES: [&str; 2] = ["other_sources4", "other_sources6"];
 const DESTINATIONS: [&str; 2] = ["other_destinations4", "other_destinations6"];
 
@@ -29,9 +29,10 @@ impl Compiler<'_> {
                 Some(ip.name(names))
             };
             let is_in = |key: &Key, set| Stmt::In(vec![key.clone()], set);
-            let elsewhere = &self.facts.elsewhere;
-            matches.extend(declare(SOURCES, &elsewhere.sources).map(|set| vec![is_in(&source, set)]));
-            matches.extend(declare(DESTINATIONS, &elsewhere.destinations).map(|set| vec![is_in(&destination, set)]));
+            let left_to_others = &self.facts.left_to_others;
+            matches.extend(declare(SOURCES, &left_to_others.sources).map(|set| vec![is_in(&source, set)]));
+            matches
+                .extend(declare(DESTINATIONS, &left_to_others.destinations).map(|set| vec![is_in(&destination, set)]));
             if let Some(peers) = declare(ON_LINKS, &self.facts.peers_on_links) {
                 let own = ip.name(sets::OWN);
                 matches.push(vec![is_in(&source, peers), is_in(&destination, own)]);

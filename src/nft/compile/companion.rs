@@ -4,11 +4,11 @@
 //! closes connections.
 
 use super::first_packet::{is_first_packet, is_untagged};
-use super::nat::{ORIGINAL, REPLY, has_direction, is_dnat};
+use super::nat::{ORIGINAL, REPLY, has_direction, is_dnat, is_snat};
 use super::statements::goto;
 use super::verdict_chains::{FROM_PEER, REFUSE, TO_PEER};
 use super::{
-    Chain, Compiler, DropMethod, FIRST, Failure, Family, Hook, Key, LAST, Order, Rule, Stmt, Table, Way, chain, when,
+    Chain, Compiler, DropMethod, FIRST, Failure, Family, Hook, Key, LAST, Rule, Stmt, Table, Way, chain, when,
 };
 
 impl Compiler<'_> {
@@ -81,10 +81,6 @@ impl Compiler<'_> {
             |ends: Vec<Stmt>| is_new.iter().cloned().chain(ends.into_iter().map(by_original_source)).collect();
         when(&self.matches(way).into_iter().map(before_snat).collect::<Vec<_>>(), &goto(name))
     }
-}
-
-fn is_snat() -> Stmt {
-    Stmt::Is(Key::SourceTranslated, Order::Ne, vec![0; 4])
 }
 
 /// Makes a set lookup use the source address from before SNAT.

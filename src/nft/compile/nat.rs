@@ -75,12 +75,15 @@ impl Compiler<'_> {
         matches.map(|conditions| [vec![is_udp(), self.oif_is_lo(Order::Eq)], conditions].concat()).collect()
     }
 
-    /// Handles replies to this host while they still have the address of the peer that DNAT selected.
+    /// Handles replies to this host while they have the real addresses of both ends.
     pub(super) fn input_before_snat(&self, from: bool) -> Vec<Rule> {
-        if !from || !self.matches_before_snat() || self.is_lossy() {
+        if !from || !self.matches_before_snat() {
             return Vec::new();
         }
-        when(&with_extra(self.matches(Way::From), Some(&is_dnat())), &goto(FROM_PEER))
+        // The prerouting hook cannot recognize a scope's flow while the reply has the address and port that SNAT chose.
+        let translations = [(!self.is_lossy()).then(is_dnat), self.fault.scope.is_some().then(is_snat)];
+        let of = |nat: Stmt| when(&with_extra(self.matches(Way::From), Some(&nat)), &goto(FROM_PEER));
+        translations.into_iter().flatten().flat_map(of).collect()
     }
 
     /// Handles packets from other hosts that DNAT sent to a local peer. This host's own pass the prerouting hook later.
@@ -183,6 +186,10 @@ pub(super) fn untrack_doomed(chain: &mut Chain) {
 
 pub(super) fn is_dnat() -> Stmt {
     Stmt::Is(Key::Translated, Order::Ne, vec![0; 4])
+}
+
+pub(super) fn is_snat() -> Stmt {
+    Stmt::Is(Key::SourceTranslated, Order::Ne, vec![0; 4])
 }
 
 pub(super) fn has_direction(direction: u8) -> Stmt {

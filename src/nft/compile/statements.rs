@@ -26,7 +26,7 @@ pub(super) fn is_neighbour_discovery() -> Stmt {
     Stmt::Is(Key::Icmp6Type, Order::Within, NEIGHBOUR_DISCOVERY.to_vec())
 }
 
-/// Matches IGMP, MLD with router discovery (ICMPv6 types 130 to 134), and MLDv2 reports.
+/// Matches IGMP, MLD with router discovery (ICMPv6 types 130 to 134), and MLD version 2 reports.
 pub(super) fn announcements() -> [(Ip, Stmt); 3] {
     [
         (Ip::V4, Stmt::Is(Key::L4proto, Order::Eq, vec![2])),

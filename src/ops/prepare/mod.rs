@@ -11,7 +11,7 @@ use anyhow::Result;
 
 use self::fault::prepare_fault;
 use self::partition::{involves_remote_node, prepare_partition};
-use self::sides::{may_hide_remote_node, with_node_names};
+use self::sides::{may_name_remote_node, with_node_names};
 use super::prepared::Prepared;
 use super::request::{Injection, PrepareOptions, Subject};
 use super::subject::{resolve_subjects, roles};
@@ -27,7 +27,7 @@ impl Injection {
         match &self.subject {
             Subject::Fault { places, .. } => places.iter().any(|place| place.is_remote(cluster)),
             Subject::Partition(request) => {
-                involves_remote_node(cluster, &request.sides) || may_hide_remote_node(cluster, &request.sides)
+                involves_remote_node(cluster, &request.sides) || may_name_remote_node(cluster, &request.sides)
             }
         }
     }

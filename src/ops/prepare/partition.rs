@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 use crate::cluster::{Cluster, HEALTH_TIMEOUT, Node, Presence, Question, ResolvedNode, Role, check_health};
 use crate::error::Usage;
 use crate::fault::{FlapSchedule, Partition, PartitionExtent, PartitionRequest, Sides};
-use crate::inject::{NetnsTarget, Sockets, plan_partition, read, uncut_ports_note};
+use crate::inject::{NetnsTarget, Sockets, plan_partition, read, unblocked_ports_note};
 use crate::linux::netlink::nft::Nft;
 use crate::ops::handle::FaultContext;
 use crate::ops::prepared::{Plans, Prepared};
@@ -61,7 +61,7 @@ pub(in crate::ops) fn prepare_partition(
     log::debug!("partition into {}", partition.shown_groups());
 
     let plans = if is_remote {
-        notes.extend(uncut_ports_note(local.iter().filter_map(ResolvedNode::target))?);
+        notes.extend(unblocked_ports_note(local.iter().filter_map(ResolvedNode::target))?);
         let request =
             PartitionRequest { lifetime: options.lifetime_on_remote_nodes(request.lifetime), ..request.clone() };
         Plans::Remote(remote::prepare_partition(&present.cloned().collect::<Vec<_>>(), &request, &partition)?)

@@ -10,16 +10,20 @@ use crate::fault::{PeerSpec, Ports, Sides, is_single};
 
 /// Replaces each address, `HOST:PORT` or URL by the name of its node. Other text is unchanged.
 pub(super) fn with_node_names(cluster: &Cluster, sides: &Sides) -> Result<Sides> {
-    let names = |group: &Vec<String>| group.iter().map(|text| node_name(cluster, text)).collect();
+    let names = |group: &Vec<String>| {
+        // A comma in a password splits it over several entries.
+        let may_be_secret = group.iter().any(|text| may_hold_password(cluster, text));
+        group.iter().map(|text| node_name(cluster, text, may_be_secret)).collect()
+    };
     Ok(match sides {
         Sides::Groups(groups) => Sides::Groups(groups.iter().map(names).collect::<Result<_>>()?),
-        Sides::Isolate(text) => Sides::Isolate(node_name(cluster, text)?),
+        Sides::Isolate(text) => Sides::Isolate(node_name(cluster, text, may_hold_password(cluster, text))?),
         Sides::Split(how) => Sides::Split(*how),
     })
 }
 
 /// Whether the sides may name a node with a `via` by something other than its name. Looks up no node.
-pub(super) fn may_hide_remote_node(cluster: &Cluster, sides: &Sides) -> bool {
+pub(super) fn may_name_remote_node(cluster: &Cluster, sides: &Sides) -> bool {
     let may_be_remote = |text: &String| {
         let Some(peer) = as_peer(cluster, text) else { return false };
         let may_have = |node: &Node, address| node.addresses.is_empty() || node.addresses.contains(&address);
@@ -37,24 +41,31 @@ pub(super) fn may_hide_remote_node(cluster: &Cluster, sides: &Sides) -> bool {
 
 /// The name of a node or group takes precedence, because it may look like an address.
 fn as_peer(cluster: &Cluster, text: &str) -> Option<PeerSpec> {
-    text.parse().ok().filter(|_| cluster.named(text).next().is_none())
+    text.parse().ok().filter(|_| !is_node(cluster, text))
 }
 
 fn address(peer: &PeerSpec) -> Option<IpAddr> {
     peer.net().filter(is_single).map(|net| net.addr())
 }
 
-fn node_name(cluster: &Cluster, text: &str) -> Result<String> {
-    let Some(peer) = as_peer(cluster, text) else {
-        if cluster.named(text).next().is_none() && (text.contains(['@', '=']) || text.contains("://")) {
-            bail!(Usage("invalid node (not shown, because it may contain a password); use its name or address".into()));
-        }
-        return Ok(text.to_owned());
-    };
-    match address(&peer) {
-        Some(address) => node_at(cluster, address, peer.ports),
-        None => Ok(peer.name().filter(|name| cluster.named(name).next().is_some()).unwrap_or(&peer.text).to_owned()),
+fn is_node(cluster: &Cluster, name: &str) -> bool {
+    cluster.named(name).next().is_some()
+}
+
+fn may_hold_password(cluster: &Cluster, text: &str) -> bool {
+    !is_node(cluster, text) && (text.contains(['@', '=']) || text.contains("://"))
+}
+
+fn node_name(cluster: &Cluster, text: &str, may_be_secret: bool) -> Result<String> {
+    let peer = as_peer(cluster, text);
+    if let Some((address, ports)) = peer.as_ref().and_then(|peer| Some((address(peer)?, peer.ports))) {
+        return node_at(cluster, address, ports);
     }
+    let name = peer.as_ref().and_then(PeerSpec::name).filter(|name| is_node(cluster, name)).unwrap_or(text);
+    if may_be_secret && !is_node(cluster, name) {
+        bail!(Usage("invalid node (not shown, because it may contain a password); use its name or address".into()));
+    }
+    Ok(name.to_owned())
 }
 
 /// The ports select among nodes that share the address.

@@ -37,7 +37,7 @@ pub(crate) fn plan_part(target: NetnsTarget, part: &Part, sockets: &mut Sockets)
     let request = FaultRequest {
         allow_host_network: part.allow_host_network,
         separate: part.separate,
-        elsewhere: part.elsewhere.clone(),
+        left_to_others: part.left_to_others.clone(),
         ..request.clone()
     };
     if !matches!(request.lifetime, Lifetime::Lease(_)) {

@@ -13,7 +13,7 @@ use super::node_fault::{HELD_LEASE, RemotePart};
 use crate::cluster::Node;
 use crate::error::Usage;
 use crate::fault::partition::shares::is_routable;
-use crate::fault::{Elsewhere, FaultRequest, Lifetime, Partition, PartitionRequest, PeerSpec};
+use crate::fault::{FaultRequest, LeftToOtherTargets, Lifetime, Partition, PartitionRequest, PeerSpec};
 use crate::inject::{check_remote_lockout, partition_faults};
 use crate::session::protocol::{Part, PrepareReply, Request};
 
@@ -58,26 +58,26 @@ fn fault_parts(nodes: &[Node], request: &FaultRequest, lease: Duration) -> Resul
     // A held fault is a lease on its host, which an identical fault would restart.
     let separate = request.separate || request.lifetime == Lifetime::Held;
     let fault = Some(FaultRequest { separate: false, ..request.clone() });
-    let part = |elsewhere| Part {
+    let part = |left_to_others| Part {
         fault: fault.clone(),
         gone: Vec::new(),
         partition: None,
         allow_host_network,
         separate,
-        elsewhere,
+        left_to_others,
     };
     let parts = divide(request, &hosts).into_iter().map(part);
     prepare_all(hosts.into_iter().zip(parts).collect(), request.lifetime, lease)
 }
 
 /// Returns what each host leaves to the others: nothing if they may resolve a peer differently.
-fn divide(request: &FaultRequest, hosts: &[Host]) -> Vec<Elsewhere> {
+fn divide(request: &FaultRequest, hosts: &[Host]) -> Vec<LeftToOtherTargets> {
     let peers = || request.peers.iter().map(PeerSpec::known_addresses).collect::<Option<Vec<_>>>();
     let Some(peers) = request.is_divided_between_targets().then(peers).flatten() else {
-        return vec![Elsewhere::default(); hosts.len()];
+        return vec![LeftToOtherTargets::default(); hosts.len()];
     };
     let addresses = |host: &Host| host.hello.facts().devices.into_iter().flatten().filter(is_routable).collect();
-    Elsewhere::divide(request, &peers.concat(), &hosts.iter().map(addresses).collect::<Vec<_>>())
+    LeftToOtherTargets::divide(request, &peers.concat(), &hosts.iter().map(addresses).collect::<Vec<_>>())
 }
 
 pub(crate) fn prepare_partition(
@@ -132,8 +132,8 @@ fn partition_parts(
         let gone: Vec<_> = replaced.iter().cloned().chain(fault.is_none().then_some(share.name)).collect();
         if fault.is_some() || host.hello.partitions.iter().any(|(name, _)| gone.contains(name)) {
             let allow_host_network = overrides.allow_host_network;
-            let (partition, elsewhere) = (share.partition, Elsewhere::default());
-            parts.push((host, Part { fault, gone, partition, allow_host_network, separate, elsewhere }));
+            let (partition, left_to_others) = (share.partition, LeftToOtherTargets::default());
+            parts.push((host, Part { fault, gone, partition, allow_host_network, separate, left_to_others }));
         }
     }
     prepare_all(parts, request.lifetime, lease)

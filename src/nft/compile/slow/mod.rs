@@ -14,7 +14,7 @@ use super::{
     Chain, Compiler, FORGED_MARK, FROM, Family, Hook, Ip, Key, Order, Rule, Set, Stmt, TO, Table, Update, Verdict, Way,
     chain, chains, filled, rule, sets, when, with_extra,
 };
-use crate::fault::{DelayLine, Device, Diversion, Feature, Link, LinkKind};
+use crate::fault::{DelayLine, Device, Diversion, Link, LinkKind};
 
 /// Has elements while the holder sends heartbeats.
 pub const RUNNING_SET: &str = "running";
@@ -26,6 +26,8 @@ const PRIORITY: i32 = -100_000;
 const UNROUTED_MARK: u32 = 0x5cff_0000;
 /// Marks the routed copy of such a packet. Its tag keeps it out of all lines.
 const REROUTED_MARK: u32 = DelayLine::TAG | 0xff_0000;
+/// Marks a packet of this host that is on its way from a bridge to the port where it will wait.
+const PENDING_MARK: u32 = 0x5cff_0001;
 /// `PACKET_OTHERHOST`.
 const FOR_OTHER_HOST: u8 = 3;
 
@@ -102,10 +104,25 @@ impl Compiler<'_> {
 
     /// The loopback device or all others. Packets can return to the loopback device only as copies.
     fn devices(&self, is_loopback: bool) -> Vec<Device> {
-        let is_usable = !is_loopback || self.facts.support.has(Feature::Dup);
+        let is_usable = !is_loopback || self.can_copy();
         let links =
             self.line().links.iter().filter(|link| is_usable && (link.kind == LinkKind::Loopback) == is_loopback);
         links.map(|link| link.device.clone()).collect()
+    }
+
+    /// The devices on which this host sends, and whose packets are diverted only at a port.
+    fn bridges(&self) -> Vec<Device> {
+        let is_link = |device: &Device| self.line().links.iter().any(|link| link.device == *device);
+        self.facts.devices.iter().filter(|device| self.can_copy() && !is_link(device)).cloned().collect()
+    }
+
+    /// Another fault may redirect the packet to the loopback device before it reaches the port. It then waits there.
+    fn mark_pending(&self) -> Vec<Rule> {
+        let of = |ip: Ip| {
+            let own = with_extra(self.diverted(Way::To, ip), Some(&Stmt::In(vec![ip.saddr()], ip.name(sets::OWN))));
+            with_extra(own, Some(&is_mark(0)))
+        };
+        when(&Ip::BOTH.map(of).concat(), &mark(PENDING_MARK))
     }
 
     fn affects(&self, way: Way) -> bool {
@@ -119,11 +136,13 @@ impl Compiler<'_> {
         let to_peer = self.select(Side::Egress, Way::To);
         let from_local_peer = self.select_local(Side::Egress, Way::From);
         let leaving = [self.record_dnat(), self.skip_forwarded_from_peer(), to_peer.clone(), from_local_peer];
-        let looping = [self.record_dnat(), self.pass_refused(), to_peer, self.select(Side::Egress, Way::From)];
+        let looping =
+            [self.record_dnat(), self.skip_redirected_to_loopback(), to_peer, self.select(Side::Egress, Way::From)];
         let from_peer = [self.select(Side::Ingress, Way::From), self.select_dnat_replies()].concat();
         let arriving = [from_peer, self.select_local(Side::Ingress, Way::To)];
         let base = [
             chains("egress", egress, &self.devices(false), &leaving.concat()),
+            chains("egress_bridges", egress, &self.bridges(), &self.mark_pending()),
             chains("egress_lo", egress, &self.devices(true), &looping.concat()),
             chains("ingress", ingress, &self.devices(false), &arriving.concat()),
         ]
@@ -165,10 +184,11 @@ impl Compiler<'_> {
 
     /// A packet for another host is on the loopback device because another fault has redirected it there, after it has
     /// waited. That fault needs the packet's route to reject it with an ICMP error.
-    fn pass_refused(&self) -> Vec<Rule> {
+    fn skip_redirected_to_loopback(&self) -> Vec<Rule> {
         let of = |ip| {
             let waited = [self.diverted(Way::To, ip), self.diverted(Way::From, ip)].concat();
             let waited = with_extra(waited, Some(&is_foreign(ip, ip.daddr())));
+            let waited = with_extra(waited, Some(&Stmt::Is(Key::Mark, Order::Ne, PENDING_MARK.to_ne_bytes().to_vec())));
             // A copy has its own mark and a route.
             let unmarked = with_extra(waited.clone(), Some(&is_mark(0))).into_iter().filter(|_| ip == Ip::V4);
             [when(&unmarked.collect::<Vec<_>>(), &mark(UNROUTED_MARK)), when(&waited, &accept())].concat()

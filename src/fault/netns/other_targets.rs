@@ -11,28 +11,28 @@ use crate::fault::{Direction, FaultRequest, ResolvedPeer, is_single};
 /// A target that is a peer handles its own packets. If both ends are such targets, the sender does, unless the fault
 /// affects only the packets to the peers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Elsewhere {
+pub struct LeftToOtherTargets {
     /// Packets from these addresses.
-    pub sources: Vec<IpAddr>,
+    pub sources: Box<[IpAddr]>,
     /// Packets to these addresses.
-    pub destinations: Vec<IpAddr>,
+    pub destinations: Box<[IpAddr]>,
 }
 
-impl Elsewhere {
+impl LeftToOtherTargets {
     /// Divides a fault's traffic between targets that have these addresses, and returns one value for each target.
     /// `peers` are the peers that all targets have in common.
     pub(crate) fn divide(request: &FaultRequest, peers: &[ResolvedPeer], targets: &[Vec<IpAddr>]) -> Vec<Self> {
-        let are_peers: Vec<_> = targets.iter().map(|own| is_peer(request, peers, own, targets)).collect();
+        let are_peers: Vec<_> = targets.iter().map(|own| handles_own_packets(request, peers, own, targets)).collect();
         // Each machine of a Vagrant rig has 10.0.2.15, for example.
         let is_unique = |address: &IpAddr| targets.iter().filter(|own| own.contains(address)).count() == 1;
         let of = |index: usize| {
             let others = (0..targets.len()).filter(|other| *other != index && are_peers[*other]);
-            let addresses: Vec<_> = others.flat_map(|other| &targets[other]).copied().filter(is_unique).collect();
+            let addresses: Box<[_]> = others.flat_map(|other| &targets[other]).copied().filter(is_unique).collect();
             let direction = request.direction;
             let is_sender = are_peers[index] && direction.from();
             Self {
-                sources: if direction.from() { addresses.clone() } else { Vec::new() },
-                destinations: if direction.to() && !is_sender { addresses } else { Vec::new() },
+                sources: if direction.from() { addresses.clone() } else { Box::default() },
+                destinations: if direction.to() && !is_sender { addresses } else { Box::default() },
             }
         };
         (0..targets.len()).map(of).collect()
@@ -44,7 +44,12 @@ impl Elsewhere {
 }
 
 /// Whether the rules of the target with the addresses `own` match all of its packets that the other targets' rules do.
-fn is_peer(request: &FaultRequest, peers: &[ResolvedPeer], own: &[IpAddr], targets: &[Vec<IpAddr>]) -> bool {
+fn handles_own_packets(
+    request: &FaultRequest,
+    peers: &[ResolvedPeer],
+    own: &[IpAddr],
+    targets: &[Vec<IpAddr>],
+) -> bool {
     let affects_all_traffic = request.direction == Direction::Both && request.with.is_empty();
     if request.peers.is_empty() {
         return affects_all_traffic;
@@ -77,8 +82,8 @@ mod tests {
         let peers: Vec<_> = request.peers.iter().map(resolve).collect();
         let targets = [1, 2, 3].map(|octet| vec![[10, 0, 0, octet].into(), [10, 0, 2, 15].into()]);
         let octets = |all: &[IpAddr]| all.iter().map(|one| one.to_string().replace("10.0.0.", "")).collect::<String>();
-        let describe = |one: &Elsewhere| format!("{}>{}", octets(&one.sources), octets(&one.destinations));
-        Elsewhere::divide(&request, &peers, &targets).iter().map(describe).collect()
+        let describe = |one: &LeftToOtherTargets| format!("{}>{}", octets(&one.sources), octets(&one.destinations));
+        LeftToOtherTargets::divide(&request, &peers, &targets).iter().map(describe).collect()
     }
 
     #[test]

@@ -54,7 +54,7 @@ mod cluster;
 #[cfg(feature = "quorum")]
 #[doc(hidden)]
 pub mod lab;
-#[cfg(feature = "cli")]
+#[cfg(feature = "quorum")]
 mod mask;
 #[cfg(feature = "cli")]
 mod ops;

@@ -18,7 +18,7 @@ const LAYERS: [(&str, &[&str]); 19] = [
     ("probe", &["fault", "linux"]),
     ("api", &["fault", "inject", "linux", "nft", "probe"]),
     ("lab", &["linux"]),
-    ("session", &["fault", "inject", "linux"]),
+    ("session", &["fault", "inject", "linux", "mask"]),
     ("cluster", &["fault", "inject", "lab", "linux", "nft", "session"]),
     ("quorum", &["api", "cluster", "inject"]),
     ("ops", &["cluster", "fault", "inject", "lab", "linux", "nft", "probe", "session"]),

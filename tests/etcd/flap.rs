@@ -236,7 +236,7 @@ fn what_was_missed_is_not_made_up_for() {
 fn what_cannot_be_meant_is_refused() {
     let lab = Lab::up(1);
     for line in [
-        "dead-process etcd1 --down 1s --up 1s",
+        "dead-process agent --down 1s --up 1s",
         "lossy etcd1 --down 1s --up 1s",
         "dead-host etcd1 --down 0s --up 1s",
         "dead-host etcd1 --down 1s",

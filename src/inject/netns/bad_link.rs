@@ -4,16 +4,15 @@ use anyhow::Result;
 use ipnet::IpNet;
 
 use super::routing::peers_on_links;
-use super::target::{NetnsTarget, routable_addresses};
+use super::target::{NetnsTarget, local_addresses, routable_addresses};
 use crate::fault::{Fault, FaultRequest, LeftToOtherTargets, NetnsFacts, ResolvedPeer, is_single};
-use crate::inject::read::facts;
 use crate::linux::netns::NetNs;
 
 /// Sets the facts that tell the fault's rules which packets cross no link.
 pub(in crate::inject) fn read_facts(ns: &NetNs, fault: &Fault, facts: &mut NetnsFacts) -> Result<()> {
     facts.peers_on_links.clear();
     if fault.kind.is_slow_or_lossy() {
-        facts.addresses = facts::local_addresses(ns, facts.loopback)?;
+        facts.addresses = local_addresses(ns, facts.loopback)?;
         // With a local address, `--with` asks for exactly this traffic.
         let is_local = |with: &IpNet| is_single(with) && facts.addresses.iter().any(|own| own.contains(with));
         if !facts.here.is_empty() && !fault.with.iter().any(is_local) {

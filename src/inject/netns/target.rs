@@ -130,6 +130,15 @@ pub(in crate::inject) fn routable_addresses(ns: &NetNs) -> Result<Vec<IpAddr>> {
     Ok(route::addresses(ns)?.into_iter().map(|(_, net)| net.addr()).filter(is_routable).collect())
 }
 
+/// The addresses of the namespace. An IPv4 address on the loopback device makes its whole prefix local.
+pub(in crate::inject) fn local_addresses(ns: &NetNs, loopback: u32) -> Result<Vec<IpNet>> {
+    let owned = |(device, net): (u32, IpNet)| match net {
+        IpNet::V4(_) if device == loopback => net.trunc(),
+        _ => net.addr().into(),
+    };
+    Ok(route::addresses(ns)?.into_iter().map(owned).collect())
+}
+
 /// Keeps the first target of each namespace.
 pub(crate) fn deduplicate(targets: Vec<NetnsTarget>) -> Result<Vec<NetnsTarget>> {
     let mut seen = HashSet::new();

@@ -9,7 +9,7 @@ use super::FaultPlan;
 use crate::error::Missing;
 use crate::fault::{Fault, Feature, Holder, KernelSupport, Kind, Lifetime, ResolvedPeer, in_place};
 use crate::inject::netns::kernel;
-use crate::inject::read::facts;
+use crate::inject::netns::target::local_addresses;
 use crate::linux::netlink::nft::Nft;
 use crate::nft::{HOLD_LEASE, compile};
 
@@ -35,7 +35,7 @@ fn adapt(plans: &mut [(FaultPlan, Arc<Nft>)], support: KernelSupport) -> Result<
         plan.facts.support = support;
         plan.facts.holder = Some(nft.socket_id().map(|(port, inode)| Holder { port, inode })?);
         if !support.has(Feature::Fib) {
-            plan.facts.addresses = facts::local_addresses(&plan.place.ns, plan.facts.loopback)?;
+            plan.facts.addresses = local_addresses(&plan.place.ns, plan.facts.loopback)?;
         }
         if plan.has_rules() {
             check_required(plan)?;

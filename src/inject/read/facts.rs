@@ -88,15 +88,6 @@ pub(crate) fn devices(ns: &NetNs, nft: Option<&Nft>, refuses: bool) -> Result<Ne
     })
 }
 
-/// The addresses of the namespace. An IPv4 address on the loopback device makes its whole prefix local.
-pub(in crate::inject) fn local_addresses(ns: &NetNs, loopback: u32) -> Result<Vec<IpNet>> {
-    let owned = |(device, net): (u32, IpNet)| match net {
-        IpNet::V4(_) if device == loopback => net.trunc(),
-        _ => net.addr().into(),
-    };
-    Ok(route::addresses(ns)?.into_iter().map(owned).collect())
-}
-
 /// This host's frames pass the egress hook of the topmost device first, so a frame on a bridge port has already passed
 /// the bridge. A non-Ethernet device has no header from which lo could tell that a frame is for another host.
 fn sends_frames(interface: &Interface) -> bool {

@@ -25,9 +25,10 @@ impl LeftToOtherTargets {
         let are_peers: Vec<_> = targets.iter().map(|own| handles_own_packets(request, peers, own, targets)).collect();
         // Each machine of a Vagrant rig has 10.0.2.15, for example.
         let is_unique = |address: &IpAddr| targets.iter().filter(|own| own.contains(address)).count() == 1;
+        let unique: Vec<Vec<_>> = targets.iter().map(|own| own.iter().copied().filter(is_unique).collect()).collect();
         let of = |index: usize| {
             let others = (0..targets.len()).filter(|other| *other != index && are_peers[*other]);
-            let addresses: Box<[_]> = others.flat_map(|other| &targets[other]).copied().filter(is_unique).collect();
+            let addresses: Box<[_]> = others.flat_map(|other| &unique[other]).copied().collect();
             let direction = request.direction;
             let is_sender = are_peers[index] && direction.from();
             Self {
@@ -69,17 +70,13 @@ fn handles_own_packets(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fault::{Host, Kind, PeerSpec, Shape, parse_peers};
+    use crate::fault::{Kind, Shape, parse_peers};
 
     /// For the targets 10.0.0.1 to 10.0.0.3, lists the last octets of the sources and destinations that each one skips.
     fn divided(peers: &str, direction: Direction) -> Vec<String> {
         let request = FaultRequest::new(Kind::Slow(Shape::default()), parse_peers(peers).unwrap_or_default());
         let request = FaultRequest { direction, ..request };
-        let resolve = |peer: &PeerSpec| match peer.host {
-            Host::Net(net) => ResolvedPeer { net, ports: peer.ports, label: None },
-            _ => panic!("{} is not an address", peer.text),
-        };
-        let peers: Vec<_> = request.peers.iter().map(resolve).collect();
+        let peers: Vec<_> = request.peers.iter().flat_map(|peer| peer.known_addresses().unwrap()).collect();
         let targets = [1, 2, 3].map(|octet| vec![[10, 0, 0, octet].into(), [10, 0, 2, 15].into()]);
         let octets = |all: &[IpAddr]| all.iter().map(|one| one.to_string().replace("10.0.0.", "")).collect::<String>();
         let describe = |one: &LeftToOtherTargets| format!("{}>{}", octets(&one.sources), octets(&one.destinations));

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -10,6 +10,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use crate::fault::{Connections, Fault, Feature, Kind, NetnsFacts, OpenConnections, Proto, is_single};
+use crate::inject::netns::families::LOOPBACK;
 use crate::inject::netns::processes;
 use crate::inject::netns::target::{NetnsTarget, everywhere};
 use crate::inject::netns::transit::{linked, passes_traffic};
@@ -212,7 +213,7 @@ fn retain_own(endings: &mut Vec<Ending>, connections: &[Connection], inodes: &Ha
 
 /// Whether `REDIRECT` has sent the connection to a local proxy, which would survive the peer.
 fn is_redirected(ending: &Ending) -> bool {
-    let is_proxy = [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()].contains(&ending.peer.ip());
+    let is_proxy = LOOPBACK.contains(&ending.peer.ip());
     is_proxy && ending.translated.is_some_and(|(dialled, _)| dialled != ending.peer)
 }
 

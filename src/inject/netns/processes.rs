@@ -141,10 +141,8 @@ fn holders(inodes: &HashSet<u32>) -> (Listener, Vec<u32>) {
 
 /// The processes that listen on the peers' ports in `ns` or belong to their units.
 pub(in crate::inject) fn of_peers(ns: &NetNs, peers: &[ResolvedPeer]) -> Result<Vec<u32>> {
-    let (own, mut all) = (own_addresses(ns)?, sockets::served(ns)?);
-    let is_peer = |ip, port| peers.iter().any(|peer| is_single(&peer.net) && peer.names(ip, port));
-    all.retain(|Served { at, .. }| reachable_at(*at, &own).into_iter().any(|ip| is_peer(ip, at.port())));
-    Ok([holders(&all.iter().map(|served| served.inode).collect()).1, of_units(peers.iter())].concat())
+    let is_peer = |_, at: SocketAddr| peers.iter().any(|peer| is_single(&peer.net) && peer.names(at.ip(), at.port()));
+    Ok([holders_at(ns, is_peer)?, of_units(peers.iter())].concat())
 }
 
 fn of_units<'a>(peers: impl Iterator<Item = &'a ResolvedPeer>) -> Vec<u32> {
@@ -209,9 +207,14 @@ fn addresses_of(ns: &NetNs, all: &[Served], sockets: &HashSet<u32>, label: &str)
 
 /// The processes that accept TCP connections at a selected endpoint, except for exempt ones.
 pub(in crate::inject) fn serving(ns: &NetNs, is_selected: impl Fn(SocketAddr) -> bool) -> Result<Vec<u32>> {
+    holders_at(ns, |protocol, at| protocol == Protocol::Tcp && is_selected(at))
+}
+
+/// The processes that listen at a selected endpoint, except for exempt ones.
+fn holders_at(ns: &NetNs, is_selected: impl Fn(Protocol, SocketAddr) -> bool) -> Result<Vec<u32>> {
     let (own, mut all) = (own_addresses(ns)?, sockets::served(ns)?);
     all.retain(|Served { at, protocol, .. }| {
-        *protocol == Protocol::Tcp && reachable_at(*at, &own).into_iter().any(|ip| is_selected((ip, at.port()).into()))
+        reachable_at(*at, &own).into_iter().any(|ip| is_selected(*protocol, (ip, at.port()).into()))
     });
     Ok(holders(&all.iter().map(|served| served.inode).collect()).1)
 }

@@ -220,11 +220,8 @@ mod tests {
     /// A request and its fault, for peers that are literal addresses.
     pub(super) fn requested(kind: Kind, peers: &str) -> (FaultRequest, Fault) {
         let request = FaultRequest::new(kind, parse_peers(peers).unwrap());
-        let resolve = |peer: &PeerSpec| match peer.host {
-            crate::fault::Host::Net(net) => ResolvedPeer { net, ports: peer.ports, label: None },
-            _ => panic!("{} is not an address", peer.text),
-        };
-        let fault = unnamed_fault(&request, request.peers.iter().map(resolve).collect());
+        let fault =
+            unnamed_fault(&request, request.peers.iter().flat_map(|peer| peer.known_addresses().unwrap()).collect());
         (request, fault)
     }
 

@@ -164,7 +164,7 @@ fn find_cgroups(target: Option<&NetnsTarget>, processes: Vec<Process>) -> Result
 }
 
 /// The cgroup of the process that listens at these addresses. Fails unless the process is alone in it.
-pub(in crate::inject) fn cgroup_of(ns: &NetNs, name: &str, listens_at: &[SocketAddr]) -> Result<ControlGroup> {
+fn cgroup_of(ns: &NetNs, name: &str, listens_at: &[SocketAddr]) -> Result<ControlGroup> {
     let refusal =
         |reason: String| Usage(format!("node {name} shares a network namespace with other nodes, and {reason}"));
     let mut cgroup = None;

@@ -45,6 +45,7 @@ fn fault(lifetime: Lifetime) -> Result<Fault> {
         lifetime,
         since,
         scope: None,
+        ignores_health_checks: false,
         members: Vec::new(),
         partition: None,
     })

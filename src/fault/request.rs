@@ -77,6 +77,9 @@ pub struct FaultRequest {
     /// hosts reject unknown fields here.
     #[serde(skip)]
     pub left_to_others: LeftToOtherTargets,
+    /// Whether the packets of health checks are no hits. It is also sent beside the request.
+    #[serde(skip)]
+    pub ignores_health_checks: bool,
 }
 
 // `remote = "Self"` derives inherent functions instead of these traits, so that deserializing can add a step.
@@ -185,6 +188,7 @@ impl FaultRequest {
             allow_lockout: false,
             allow_host_network: false,
             left_to_others: LeftToOtherTargets::default(),
+            ignores_health_checks: false,
         }
     }
 
@@ -315,13 +319,25 @@ pub struct PartitionRequest {
     /// See [`FaultRequest::separate`].
     #[serde(default)]
     pub separate: bool,
+    /// See [`FaultRequest::ignores_health_checks`].
+    #[serde(skip)]
+    pub ignores_health_checks: bool,
 }
 
 impl PartitionRequest {
     /// A two-way partition into these groups that lasts as long as this process.
     pub(crate) fn of_groups(groups: Vec<Vec<String>>) -> Self {
         let (sides, overrides) = (Sides::Groups(groups), Overrides::default());
-        Self { sides, seed: 0, one_way: false, name: None, lifetime: Lifetime::Held, overrides, separate: false }
+        Self {
+            sides,
+            seed: 0,
+            one_way: false,
+            name: None,
+            lifetime: Lifetime::Held,
+            overrides,
+            separate: false,
+            ignores_health_checks: false,
+        }
     }
 }
 

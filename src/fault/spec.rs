@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::{self, Write};
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -150,6 +151,10 @@ pub enum PartitionExtent {
     Unknown,
 }
 
+/// The source ports of health checks, by which rules in any namespace recognize both directions of their connections.
+/// They are above the kernel's default range of ephemeral ports.
+pub const HEALTH_CHECK_PORTS: RangeInclusive<u16> = 62_500..=62_999;
+
 /// A fault with resolved peers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
@@ -176,6 +181,9 @@ pub struct Fault {
     /// The only program that is affected. `None` means the whole namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scope: Option<ResolvedScope>,
+    /// Whether the packets of health checks are no hits. It is not read back from the kernel.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ignores_health_checks: bool,
     /// When the fault ends.
     pub lifetime: Lifetime,
     /// The injection time, in RFC 3339 format and UTC.

@@ -185,6 +185,8 @@ pub(crate) struct PrepareOptions {
     pub(crate) dry_run: bool,
     /// Labels namespaces with node names, and omits command-line hints from errors.
     pub(crate) is_step: bool,
+    /// See [`FaultRequest::ignores_health_checks`].
+    pub(crate) ignores_health_checks: bool,
     /// A feature that rules out remote nodes.
     #[serde(skip)]
     pub(crate) local_only: Option<&'static str>,

@@ -85,14 +85,16 @@ pub(crate) enum Event {
         node: String,
         from: Option<String>,
         state: MemberState,
-        asked_ms: f64,
+        #[serde(flatten)]
+        observed: Observed,
         able: Option<bool>,
         why: Option<String>,
     },
     Leader {
         leader: Option<String>,
         term: Option<u64>,
-        asked_ms: f64,
+        #[serde(flatten)]
+        observed: Observed,
     },
     Picked {
         name: String,
@@ -170,6 +172,25 @@ fn strings(value: &mut Value) -> Vec<&mut String> {
     }
 }
 
+/// The health check that found a change. The change happened between `unchanged_ms` and the time of the event.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+pub(crate) struct Observed {
+    /// When this check started.
+    pub(crate) asked_ms: f64,
+    /// When the last check started that found the earlier state. `None` for the initial state.
+    pub(crate) unchanged_ms: Option<f64>,
+    pub(crate) evidence: HealthEvidence,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum HealthEvidence {
+    /// A request that may take part in the cluster's protocol.
+    Active,
+    /// The member's own report.
+    Passive,
+}
+
 /// The health of a member, from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -179,7 +200,7 @@ pub(crate) enum MemberState {
     Silent,
     /// Its process responds, but it is not known to have a quorum.
     Live,
-    /// The cluster answers through it.
+    /// It has a quorum, according to the [`HealthEvidence`].
     Quorum,
 }
 

@@ -15,7 +15,7 @@ mod summary;
 mod timeline;
 mod writer;
 
-pub(crate) use event::{Event, FORMAT, Mark, MemberState, Outcome, Stamped};
+pub(crate) use event::{Event, FORMAT, HealthEvidence, Mark, MemberState, Observed, Outcome, Stamped};
 pub(crate) use folder::Owner;
 pub(crate) use plain::{json, line, plain};
 pub(crate) use round::{EvidenceKind, RoundReport, RoundResult, StuckConnection};

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::event::{Event, MemberState, Outcome, Stamped};
+use super::event::{Event, HealthEvidence, MemberState, Outcome, Stamped};
 
 /// All times are milliseconds since the start.
 #[derive(Default)]
@@ -21,6 +21,8 @@ pub(super) struct Story<'a> {
     pub(super) commands: Vec<CommandSpan<'a>>,
     pub(super) members: Vec<MemberView<'a>>,
     pub(super) leaders: Vec<Leader<'a>>,
+    /// The kinds that occur in `members`.
+    evidence: Vec<HealthEvidence>,
     pub(super) end: f64,
     /// `None` if the run is still in progress or was killed.
     pub(super) outcome: Option<Outcome>,
@@ -77,7 +79,10 @@ pub(super) struct MemberView<'a> {
 pub(super) struct Leader<'a> {
     pub(super) node: Option<&'a str>,
     pub(super) term: Option<u64>,
+    /// When it was first observed.
     pub(super) since: f64,
+    /// When the previous state was last known to hold.
+    pub(super) after: Option<f64>,
 }
 
 /// The entry for a background command in a run's list of failures. The timeline reads the step number back from it.
@@ -178,21 +183,40 @@ impl<'a> Story<'a> {
                 self.update_faults(name, |fault| (fault.end, fault.packets) = (fault.end.min(ms), *packets));
                 self.unhealed.remove(name.as_str());
             }
-            Event::Member { node, from, state, asked_ms, .. } => {
+            Event::Member { node, from, state, observed, .. } => {
                 let from = from.as_deref();
                 match self.members.iter_mut().find(|view| view.node == node && view.from == from) {
-                    Some(view) => view.changes.push((*asked_ms, *state)),
-                    None => self.members.push(MemberView { node, from, changes: vec![(*asked_ms, *state)] }),
+                    Some(view) => view.changes.push((ms, *state)),
+                    None => self.members.push(MemberView { node, from, changes: vec![(ms, *state)] }),
                 }
+                self.add_evidence(observed.evidence);
             }
-            Event::Leader { leader, term, asked_ms } => {
-                self.leaders.push(Leader { node: leader.as_deref(), term: *term, since: *asked_ms });
+            Event::Leader { leader, term, observed } => {
+                self.leaders.push(Leader {
+                    node: leader.as_deref(),
+                    term: *term,
+                    since: ms,
+                    after: observed.unchanged_ms,
+                });
             }
             event => {
                 if let Some(index) = step {
                     self.add_to_step(index, ms, event);
                 }
             }
+        }
+    }
+
+    fn add_evidence(&mut self, evidence: HealthEvidence) {
+        self.evidence.extend((!self.evidence.contains(&evidence)).then_some(evidence));
+    }
+
+    /// What the health of the members is based on.
+    pub(super) fn evidence_text(&self) -> &'static str {
+        match self.evidence[..] {
+            [HealthEvidence::Passive] => "passive checks: each member's own report, which can lag",
+            [HealthEvidence::Active] => "active checks: requests that can affect the cluster",
+            _ => "active and passive checks: see `evidence` in events.jsonl",
         }
     }
 

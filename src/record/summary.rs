@@ -28,7 +28,7 @@ pub(super) fn summary(story: &Story) -> String {
     text.push_str(&table("## Leaders\n\n", "| since | leader | term |\n| ---: | --- | ---: |", leaders(story)));
     let head = "| member | checked from | with quorum | live, no quorum seen | silent | unknown |\n\
                 | --- | --- | ---: | ---: | ---: | ---: |";
-    text + &table("## Members\n\n", head, members(story))
+    text + &table(&format!("## Members\n\nFrom {}.\n\n", story.evidence_text()), head, members(story))
 }
 
 /// Writes nothing if there are no rows.
@@ -79,7 +79,8 @@ fn faults(story: &Story) -> Vec<[String; 6]> {
 fn leaders(story: &Story) -> Vec<[String; 3]> {
     let row = |leader: &super::story::Leader| {
         let term = leader.term.map_or_else(String::new, |term| term.to_string());
-        [seconds(leader.since), leader.node.unwrap_or("none").to_owned(), term]
+        let earliest = leader.after.map(|after| format!("{} to ", seconds(after))).unwrap_or_default();
+        [earliest + &seconds(leader.since), leader.node.unwrap_or("none").to_owned(), term]
     };
     story.leaders.iter().map(row).collect()
 }

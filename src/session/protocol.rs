@@ -84,6 +84,9 @@ pub(crate) struct Part {
     /// An older host ignores this, and then affects these packets a second time.
     #[serde(default, skip_serializing_if = "LeftToOtherTargets::is_empty")]
     pub(crate) left_to_others: LeftToOtherTargets,
+    /// An older host ignores this. Its reply then lacks [`Fault::ignores_health_checks`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) ignores_health_checks: bool,
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "serde needs the type of the field")]

@@ -17,6 +17,7 @@ mod shipped;
 mod slow;
 mod step_processes;
 mod storm;
+mod telemetry;
 mod through_sudo;
 mod tls;
 mod victims;

@@ -18,6 +18,7 @@ mod foreign;
 mod forge;
 mod gateway;
 mod heal;
+mod health_check_hits;
 mod hits;
 mod hostile;
 mod interrupted;

@@ -39,6 +39,7 @@ fn rules(segment: &Segment, lifetime: Lifetime) -> Ruleset {
         lifetime,
         since: "2026-11-30T00:00:00Z".into(),
         scope: None,
+        ignores_health_checks: false,
         members: Vec::new(),
         partition: None,
     };

@@ -169,6 +169,7 @@ impl FaultArgs {
             allow_lockout: self.commit.may_lock_out(),
             allow_host_network: self.commit.allow_host_network,
             left_to_others: LeftToOtherTargets::default(),
+            ignores_health_checks: false,
         }
         .with_default_ports()
     }

@@ -72,6 +72,7 @@ impl PartitionArgs {
         };
         PartitionRequest {
             separate: false,
+            ignores_health_checks: false,
             sides,
             seed: self.commit.seed(),
             one_way: self.one_way,

@@ -26,6 +26,24 @@ pub(crate) enum Quorum {
     Unknown(String),
 }
 
+/// How a quorum is found out.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Evidence {
+    /// With any request, including one that takes part in the cluster's protocol, such as a linearizable read.
+    #[default]
+    Active,
+    /// Only from the member's own state, which can lag.
+    Passive,
+}
+
+impl Evidence {
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+    pub(crate) fn is_active(&self) -> bool {
+        *self == Self::Active
+    }
+}
+
 /// What one member reported. It refers to other members by id, name or `IP:PORT`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Answer {
@@ -47,6 +65,9 @@ pub(crate) struct Answer {
     /// Its quorum answer may come from a cache, and counts only while the member reaches the leader.
     #[serde(default)]
     pub(crate) must_reach_leader: bool,
+    /// An older host always checks actively.
+    #[serde(default, skip_serializing_if = "Evidence::is_active")]
+    pub(crate) evidence: Evidence,
 }
 
 impl Answer {
@@ -61,6 +82,7 @@ impl Answer {
             voter: None,
             non_voters: Vec::new(),
             must_reach_leader: false,
+            evidence: Evidence::Passive,
         }
     }
 

@@ -10,6 +10,8 @@ use nix::errno::Errno;
 use rustls::StreamOwned;
 use serde::{Deserialize, Serialize};
 
+use super::answer::Evidence;
+use super::source_port;
 use super::tls::{self, Tls};
 use crate::linux::netns::NetNs;
 use crate::linux::reason;
@@ -95,6 +97,7 @@ pub(crate) struct Endpoint<'a> {
     pub(crate) timeout: Duration,
     /// The member's namespace, if it is on this host.
     pub(crate) server_ns: Option<&'a NetNs>,
+    pub(crate) evidence: Evidence,
 }
 
 /// A connection, with or without TLS.
@@ -173,8 +176,7 @@ impl Write for DeadlineStream {
 }
 
 fn connect(address: SocketAddr, timeout: Duration) -> Result<TcpStream, QueryError> {
-    let socket =
-        TcpStream::connect_timeout(&address, timeout).and_then(|socket| socket.set_nodelay(true).map(|()| socket));
+    let socket = source_port::connect(address, timeout).and_then(|socket| socket.set_nodelay(true).map(|()| socket));
     socket.map_err(|error| QueryError::from_socket(&error, timeout))
 }
 

@@ -3,6 +3,8 @@
 //! A member reports its status even without a quorum, so only a linearizable read proves one. The check prefers the
 //! JSON gateway of the v3 API. If the gateway is off or refuses a request, it uses `/metrics` and `/health`, which need
 //! no credentials.
+//!
+//! A passive check only asks whether the member knows a leader. It does not log in, because that is a Raft proposal.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,7 +16,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
-use super::answer::{Answer, Live, Quorum};
+use super::answer::{Answer, Evidence, Live, Quorum};
 use super::driver::{DefaultPorts, Driver, Question};
 use super::endpoint::{Access, Credentials, Endpoint, QueryError};
 use super::http_client::{Response, get, post};
@@ -40,13 +42,16 @@ impl Driver for Etcd {
         let members = client.gateway_members().unwrap_or_default();
         let quorum = if status.is_learner {
             Quorum::Unknown("learners do not serve linearizable reads".into())
+        } else if endpoint.evidence == Evidence::Passive {
+            if status.has_leader { Quorum::Yes } else { Quorum::No("the member knows no leader".into()) }
         } else {
-            client.quorum().or_else(Quorum::from_error)?
+            let quorum = client.quorum().or_else(Quorum::from_error)?;
+            // The read may have waited for an election.
+            if quorum == Quorum::Yes {
+                status = client.status()?;
+            }
+            quorum
         };
-        // The read may have waited for an election.
-        if quorum == Quorum::Yes {
-            status = client.status()?;
-        }
         Ok(Answer {
             id: Some(status.id),
             cluster_id: status.cluster_id,
@@ -98,6 +103,7 @@ pub(crate) struct Status {
     pub(crate) cluster_id: Option<String>,
     /// Without the gateway, only the leader itself reports this.
     pub(crate) leader: Option<String>,
+    has_leader: bool,
     term: Option<u64>,
     is_learner: bool,
 }
@@ -173,6 +179,7 @@ impl<'a> Client<'a> {
                 .ok_or_else(|| QueryError::Unexpected("the server is not etcd".into()))?,
             cluster_id: hex_id(&status["header"]["cluster_id"]),
             leader: hex_id(&status["leader"]),
+            has_leader: number(&status["leader"]).is_some(),
             term: number(&status["raftTerm"]),
             is_learner: status["isLearner"] == true,
         })
@@ -239,7 +246,8 @@ impl<'a> Client<'a> {
             return Ok(response);
         }
         tokens().remove(&self.endpoint.address);
-        let Some(credentials) = &self.endpoint.access.credentials else {
+        let credentials = self.endpoint.access.credentials.as_ref().filter(|_| self.endpoint.evidence.is_active());
+        let Some(credentials) = credentials else {
             let hint = "if auth is enabled, set ETCDCTL_USER and ETCDCTL_PASSWORD";
             return Err(QueryError::Unexpected(format!("{}; {hint}", refusal(&response))));
         };
@@ -274,6 +282,7 @@ fn refusal(response: &Response) -> String {
 fn parse_metrics(metrics: &str) -> Option<Status> {
     let after = |prefix: &str| metrics.lines().find_map(|line| line.strip_prefix(prefix));
     let id = after("etcd_server_id{server_id=\"")?.split('"').next()?.to_owned();
-    let leader = (after("etcd_server_is_leader ") == Some("1")).then(|| id.clone());
-    Some(Status { id, cluster_id: None, leader, term: None, is_learner: after("etcd_server_is_learner ") == Some("1") })
+    let [is_leader, has_leader, is_learner] =
+        ["is_leader", "has_leader", "is_learner"].map(|gauge| after(&format!("etcd_server_{gauge} ")) == Some("1"));
+    Some(Status { leader: is_leader.then(|| id.clone()), id, cluster_id: None, has_leader, term: None, is_learner })
 }

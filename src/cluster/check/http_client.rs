@@ -187,6 +187,7 @@ mod tests {
 
     use super::super::endpoint::Access;
     use super::*;
+    use crate::cluster::check::Evidence;
 
     #[test]
     fn a_response_that_stalls_in_the_body_times_out() {
@@ -198,7 +199,10 @@ mod tests {
                 client.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nab").unwrap();
                 client
             });
-            let response = get(&Endpoint { name: "a", address, access, timeout, server_ns: None }, "/");
+            let response = get(
+                &Endpoint { name: "a", address, access, timeout, server_ns: None, evidence: Evidence::Active },
+                "/",
+            );
             drop(serving.join());
             assert_eq!(response.err(), Some(QueryError::Timeout(timeout)));
         });

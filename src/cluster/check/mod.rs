@@ -10,13 +10,14 @@ mod http_client;
 mod presets;
 mod registry;
 mod sentinel;
+mod source_port;
 mod tcp;
 mod tls;
 mod zookeeper;
 
 pub(super) mod etcd;
 
-pub(crate) use answer::{Answer, Live, Quorum};
+pub(crate) use answer::{Answer, Evidence, Live, Quorum};
 pub(crate) use driver::Question;
 pub(crate) use endpoint::{Access, Endpoint, QueryError, first_to_accept};
 pub(crate) use http::Paths as HttpPaths;

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::answer::Evidence;
 use super::driver::{Driver, Question};
 use super::{etcd, http, presets, sentinel, tcp, zookeeper};
 
@@ -34,6 +35,18 @@ impl Check {
             Self::RedisSentinel => &sentinel::Sentinel,
             Self::Tcp | Self::Command(_) => &tcp::Tcp,
             Self::Http(paths) => paths,
+        }
+    }
+
+    /// The evidence that the check gives if it is asked for `wanted`.
+    pub(crate) fn evidence(&self, wanted: Evidence) -> Evidence {
+        match self {
+            Self::Etcd | Self::Consul | Self::Command(_) => wanted,
+            Self::Zookeeper | Self::Cockroachdb | Self::Patroni | Self::Nats | Self::RedisSentinel | Self::Tcp => {
+                Evidence::Passive
+            }
+            // What a request for the user's path does is unknown.
+            Self::Http(_) => Evidence::Active,
         }
     }
 

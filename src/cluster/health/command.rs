@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::cluster::check::{QueryError, Quorum};
+use crate::cluster::check::{Evidence, QueryError, Quorum};
 use crate::cluster::node::Node;
 use crate::cluster::via::{Via, script};
 use crate::error::{NOT_EXECUTABLE, NOT_FOUND, shell_code};
@@ -20,7 +20,10 @@ use crate::linux::process::privilege::in_own_session;
 const STARTED: &str = "playdead-check-started";
 
 /// Runs the command in the namespace of the calling thread, or on the host of a `via` node.
-pub(super) fn quorum(node: &Node, command: &str, timeout: Duration) -> Quorum {
+pub(super) fn quorum(node: &Node, command: &str, timeout: Duration, evidence: Evidence) -> Quorum {
+    if evidence == Evidence::Passive {
+        return Quorum::Unknown("a passive check does not run the check command".into());
+    }
     let status = match run(node, command, timeout) {
         Ok(Some(status)) => status,
         Ok(None) => return Quorum::No(format!("check command: {}", QueryError::Timeout(timeout))),

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::command;
 use crate::cluster::check::{
-    Access, Answer, Check, Endpoint, HttpPaths, Live, QueryError, Question, Quorum, first_to_accept,
+    Access, Answer, Check, Endpoint, Evidence, HttpPaths, Live, QueryError, Question, Quorum, first_to_accept,
 };
 use crate::cluster::node::{Location, Node};
 use crate::cluster::view::{PeerReachability, View};
@@ -29,6 +29,9 @@ pub(crate) struct HealthQuery {
     pub(super) members: Vec<Node>,
     #[serde(rename = "patience")]
     pub(super) timeout: Duration,
+    /// An older host ignores this.
+    #[serde(default, skip_serializing_if = "Evidence::is_active")]
+    pub(super) evidence: Evidence,
 }
 
 impl HealthQuery {
@@ -52,7 +55,7 @@ pub(crate) fn answer_query(ns: &NetNs, query: &HealthQuery) -> Result<View> {
         bail!(Usage("check commands are not allowed in a session".into()));
     }
     let node = query.members.iter().find(|member| member.name == query.itself).context("unknown member")?;
-    own_view(node, ns, &node_facts(&node.name, ns)?, &query.members, query.timeout)
+    own_view(node, ns, &node_facts(&node.name, ns)?, &query.members, query.timeout, query.evidence)
 }
 
 /// Checks a member from its own namespace.
@@ -62,6 +65,7 @@ pub(super) fn own_view(
     facts: &NodeFacts,
     members: &[Node],
     timeout: Duration,
+    evidence: Evidence,
 ) -> Result<View> {
     let others: Vec<_> = members.iter().filter(|other| other.name != node.name).collect();
     let mut node = node.clone();
@@ -69,7 +73,8 @@ pub(super) fn own_view(
         node.addresses = facts.detected().into_iter().chain([Ipv4Addr::LOCALHOST.into()]).collect();
     }
     let owns_loopback = has_address_in(&node, facts) && !others.iter().any(|other| has_address_in(other, facts));
-    let query = MemberQuery { node: &node, server_ns: Some(ns), timeout, vantage: Vantage::Own { owns_loopback } };
+    let query =
+        MemberQuery { node: &node, server_ns: Some(ns), timeout, evidence, vantage: Vantage::Own { owns_loopback } };
     let (answer, able) = both(|| query.run_in(ns), || ns.run(|| reach(&others, timeout))?)?;
 
     let is_down = matches!(answer.live, Live::No(_));
@@ -95,8 +100,14 @@ pub(super) fn distrust_old_addresses(answer: Answer, node: &Node, facts: &NodeFa
 }
 
 /// Checks a member from the namespace of an observer.
-pub(super) fn observe(node: &Node, from: &NetNs, server_ns: Option<&NetNs>, timeout: Duration) -> Result<Answer> {
-    MemberQuery { node, server_ns, timeout, vantage: Vantage::Observer }.run_in(from)
+pub(super) fn observe(
+    node: &Node,
+    from: &NetNs,
+    server_ns: Option<&NetNs>,
+    timeout: Duration,
+    evidence: Evidence,
+) -> Result<Answer> {
+    MemberQuery { node, server_ns, timeout, evidence, vantage: Vantage::Observer }.run_in(from)
 }
 
 /// Connects to the peer ports of the other members. Returns `None` if one of them has none.
@@ -130,16 +141,19 @@ struct MemberQuery<'a> {
     node: &'a Node,
     server_ns: Option<&'a NetNs>,
     timeout: Duration,
+    evidence: Evidence,
     vantage: Vantage,
 }
 
 impl MemberQuery<'_> {
     fn run_in(&self, ns: &NetNs) -> Result<Answer> {
         let check = self.node.check.as_ref().context("the node has no health check")?;
-        let over_network = || ns.run(|| self.query_ports(check))?;
+        let evidence = check.evidence(self.evidence);
+        let over_network = || Ok(Answer { evidence, ..ns.run(|| self.query_ports(check))?? });
         if let Some(text) = self.node.check_command() {
-            let (answer, quorum) =
-                both(over_network, || ns.run_with_etc(|| command::quorum(self.node, text, self.timeout)))?;
+            let (answer, quorum) = both(over_network, || {
+                ns.run_with_etc(|| command::quorum(self.node, text, self.timeout, self.evidence))
+            })?;
             return Ok(Answer { quorum, ..answer });
         }
         let mut answer = over_network()?;
@@ -218,8 +232,8 @@ impl MemberQuery<'_> {
     }
 
     fn endpoint(&self, address: SocketAddr) -> Endpoint<'_> {
-        let Self { node, server_ns, timeout, .. } = *self;
-        Endpoint { name: &node.name, address, access: &node.access, timeout, server_ns }
+        let Self { node, server_ns, timeout, evidence, .. } = *self;
+        Endpoint { name: &node.name, address, access: &node.access, timeout, server_ns, evidence }
     }
 }
 

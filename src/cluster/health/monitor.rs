@@ -8,7 +8,7 @@ use anyhow::{Result, bail};
 use super::member::HealthQuery;
 use super::snapshot::Snapshot;
 use super::{command, member};
-use crate::cluster::check::{Access, Answer, Check, Live, Question, Quorum};
+use crate::cluster::check::{Access, Answer, Check, Evidence, Live, Question, Quorum};
 use crate::cluster::node::Node;
 use crate::cluster::resolve::{Cluster, Presence, ResolvedNode};
 use crate::cluster::view::{PeerReachability, View};
@@ -67,6 +67,16 @@ pub(crate) fn validate_members(cluster: &Cluster, needs_quorum: bool) -> Result<
 
 /// Resolves and checks all members. Fails only if playdead itself lacks something; a member's failure is an answer.
 pub(crate) fn check_health(cluster: &Cluster, observers: &[Observer], timeout: Duration) -> Result<Snapshot> {
+    check_health_by(Evidence::Active, cluster, observers, timeout)
+}
+
+/// Like [`check_health`], with the choice of evidence.
+pub(crate) fn check_health_by(
+    evidence: Evidence,
+    cluster: &Cluster,
+    observers: &[Observer],
+    timeout: Duration,
+) -> Result<Snapshot> {
     let start = Instant::now();
     if observers.is_empty() && !cluster.has_located_member() {
         bail!("no members to check; set `check` and one of netns, pid, container, pod, node or via on each member");
@@ -90,7 +100,13 @@ pub(crate) fn check_health(cluster: &Cluster, observers: &[Observer], timeout: D
     let nodes: Vec<_> = resolved.iter().map(|one| one.node.clone()).collect();
     resolved.retain(|one| one.node.is_member());
     let neighbour = resolved.iter().find_map(ResolvedNode::target);
-    let round = &Round { cluster, neighbour, members: resolved.iter().map(|one| one.node.clone()).collect(), timeout };
+    let round = &Round {
+        cluster,
+        neighbour,
+        members: resolved.iter().map(|one| one.node.clone()).collect(),
+        timeout,
+        evidence,
+    };
     let observers: Vec<_> = observers.iter().map(|observer| (observer.label(), observer.open(cluster))).collect();
 
     let own = resolved.iter().filter(|member| member.node.location.is_some() || observers.is_empty());
@@ -154,6 +170,7 @@ struct Round<'a> {
     neighbour: Option<&'a NetnsTarget>,
     members: Vec<Node>,
     timeout: Duration,
+    evidence: Evidence,
 }
 
 impl Round<'_> {
@@ -161,7 +178,7 @@ impl Round<'_> {
         let unknown = |reason: String| view(member, None, Answer::unknown(reason));
         Ok(match &member.state {
             Presence::Local(target) => {
-                member::own_view(&member.node, &target.ns, &member.facts, &self.members, self.timeout)?
+                member::own_view(&member.node, &target.ns, &member.facts, &self.members, self.timeout, self.evidence)?
             }
             Presence::Elsewhere if member.node.via().is_none() => {
                 view(member, None, self.confirm_from_outside(&member.node)?)
@@ -185,7 +202,7 @@ impl Round<'_> {
             }
             (_, Ok(from)) => {
                 let server_ns = member.target().map(|target| &target.ns);
-                let answer = member::observe(&member.node, &from.ns, server_ns, self.timeout)?;
+                let answer = member::observe(&member.node, &from.ns, server_ns, self.timeout, self.evidence)?;
                 member::distrust_old_addresses(answer, &member.node, &member.facts)
             }
         })
@@ -194,7 +211,13 @@ impl Round<'_> {
     /// Checks a member that has only addresses. A negative answer may be caused by the path, so it is unknown.
     fn confirm_from_outside(&self, node: &Node) -> Result<Answer> {
         let here = NetNs::current()?;
-        let mut answer = member::observe(node, self.neighbour.map_or(&here, |target| &target.ns), None, self.timeout)?;
+        let mut answer = member::observe(
+            node,
+            self.neighbour.map_or(&here, |target| &target.ns),
+            None,
+            self.timeout,
+            self.evidence,
+        )?;
         let explain = |reason| format!("{reason} (checked from outside, because the node has only `addresses`)");
         if let Live::No(reason) = answer.live {
             answer.live = Live::Unknown(explain(reason));
@@ -212,12 +235,13 @@ impl Round<'_> {
         for member in members.iter_mut().filter(|member| member.name != node.name || node.check_command().is_some()) {
             (member.check, member.access) = (Some(Check::Tcp), Access::default());
         }
-        let query = HealthQuery { itself: node.name.clone(), members, timeout: self.timeout };
+        let query = HealthQuery { itself: node.name.clone(), members, timeout: self.timeout, evidence: self.evidence };
         // Two requests of a check may time out in turn.
         let mut view: View =
             self.cluster.pool(node)?.call(node, &query, query.needed_capability(), 2 * self.timeout + REPLY_TIMEOUT)?;
         if let Some(text) = node.check_command() {
-            view.answer.quorum = command::quorum(node, text, self.timeout + REPLY_TIMEOUT);
+            view.answer.quorum = command::quorum(node, text, self.timeout + REPLY_TIMEOUT, self.evidence);
+            view.answer.evidence = self.evidence;
         }
         Ok(view)
     }

@@ -8,7 +8,7 @@ use anyhow::{Context, Error, Result, bail, ensure};
 
 use super::lab::look_up_host;
 use crate::cluster::check::etcd::{Client, Member, Status};
-use crate::cluster::check::{Access, Check, Endpoint, TlsFiles, first_to_accept};
+use crate::cluster::check::{Access, Check, Endpoint, Evidence, TlsFiles, first_to_accept};
 use crate::cluster::node::{Listing, Node};
 use crate::error::all_of;
 use crate::fault::{Members, parse_endpoint};
@@ -171,7 +171,15 @@ impl EtcdCluster {
     fn status_at(&self, addresses: &[SocketAddr], access: &Access) -> Result<Status> {
         let query = || {
             let address = first_to_accept(addresses, STATUS_TIMEOUT)?;
-            Client::new(&Endpoint { name: "", address, access, timeout: STATUS_TIMEOUT, server_ns: None }).status()
+            Client::new(&Endpoint {
+                name: "",
+                address,
+                access,
+                timeout: STATUS_TIMEOUT,
+                server_ns: None,
+                evidence: Evidence::Active,
+            })
+            .status()
         };
         Ok(self.ns.run(query)??)
     }
@@ -244,7 +252,8 @@ impl EtcdCluster {
 fn list_members(ns: &NetNs, contact: &Url, access: &Access, timeout: Duration) -> Result<(Vec<Member>, Status)> {
     ns.run(|| {
         let address = first_to_accept(&contact.resolve(ns)?, timeout)?;
-        let endpoint = Endpoint { name: &contact.host, address, access, timeout, server_ns: None };
+        let endpoint =
+            Endpoint { name: &contact.host, address, access, timeout, server_ns: None, evidence: Evidence::Active };
         let mut client = Client::new(&endpoint);
         let status = client.status()?;
         Ok((client.members(&status.id)?, status))

@@ -9,7 +9,9 @@ use anyhow::Result;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use crate::fault::{Connections, Fault, Feature, Kind, NetnsFacts, OpenConnections, Proto, is_single};
+use crate::fault::{
+    Connections, Fault, Feature, HEALTH_CHECK_PORTS, Kind, NetnsFacts, OpenConnections, Proto, is_single,
+};
 use crate::inject::netns::families::LOOPBACK;
 use crate::inject::netns::processes;
 use crate::inject::netns::target::{NetnsTarget, everywhere};
@@ -165,6 +167,7 @@ pub(crate) fn close(
         }
         let mut endings = open_now(ns, fault, (told, hung), theirs, &connections)?;
         endings.retain(|ending| !(facts.spares_proxy() && is_redirected(ending)));
+        endings.retain(|ending| !(fault.ignores_health_checks && is_health_check(ending)));
         if let Some(program) = program {
             retain_own(&mut endings, &connections, &program.socket_inodes());
         }
@@ -209,6 +212,11 @@ fn retain_own(endings: &mut Vec<Ending>, connections: &[Connection], inodes: &Ha
     let own = connections.iter().filter(|one| inodes.contains(&one.inode));
     let own: HashSet<_> = own.map(|one| (one.local, one.remote)).collect();
     endings.retain(|one| own.contains(&(one.client, one.translated.map_or(one.peer, |(dialled, _)| dialled))));
+}
+
+/// A closed connection counts as a hit.
+fn is_health_check(ending: &Ending) -> bool {
+    [ending.client, ending.peer].iter().any(|end| HEALTH_CHECK_PORTS.contains(&end.port()))
 }
 
 /// Whether `REDIRECT` has sent the connection to a local proxy, which would survive the peer.

@@ -179,6 +179,7 @@ fn unnamed_fault(request: &FaultRequest, peers: Vec<ResolvedPeer>) -> Fault {
         proto: if request.connections == Connections::All { request.proto } else { Proto::Tcp },
         connections: request.connections,
         scope: None,
+        ignores_health_checks: request.ignores_health_checks,
         lifetime: request.lifetime,
         since: now(),
         members: Vec::new(),

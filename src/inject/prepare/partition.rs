@@ -45,7 +45,11 @@ pub(crate) fn partition_faults(
     targets: &[Option<&NetnsTarget>],
 ) -> Result<Vec<(usize, Fault)>> {
     request.lifetime.check().map_err(Usage)?;
-    let empty = Fault { proto: partition.proto(), ..block_inbound(Vec::new(), request.lifetime) };
+    let empty = Fault {
+        proto: partition.proto(),
+        ignores_health_checks: request.ignores_health_checks,
+        ..block_inbound(Vec::new(), request.lifetime)
+    };
     let mut faults = Vec::new();
     for share in plan_shares(partition, nodes).map_err(Usage)? {
         let fault = match share.blocked {
@@ -136,6 +140,7 @@ pub(crate) fn block_inbound(mut peers: Vec<ResolvedPeer>, lifetime: Lifetime) ->
         proto: Proto::All,
         connections: Connections::All,
         scope: None,
+        ignores_health_checks: false,
         lifetime,
         since: now(),
         members: Vec::new(),

@@ -158,6 +158,7 @@ impl ActiveFault {
             proto: meta.proto,
             connections: meta.connections,
             scope: self.scope.clone(),
+            ignores_health_checks: false,
             lifetime,
             since: meta.since.clone(),
             members: Vec::new(),

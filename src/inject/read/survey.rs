@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use nix::time::{ClockId, clock_gettime};
 
 use super::active::ActiveFault;
+use super::counters::Hits;
 use super::facts;
 use super::tables::{outline, search};
 use crate::error::{Missing, all_of, is_of};
@@ -20,7 +21,8 @@ use crate::nft::encode::{
     request_counters, request_elements, request_sets,
 };
 use crate::nft::{
-    COVERED_SET, ENDPOINT_SETS, Family, GATE_SET, READ_BACK, RUNNING_SET, disjoint, read_back, uncovered,
+    ATTEMPTS_COUNTER, COVERED_SET, ENDPOINT_SETS, Family, GATE_SET, READ_BACK, RUNNING_SET, disjoint, read_back,
+    uncovered,
 };
 
 /// Returns `None` if the ruleset cannot be read. A dry run then assumes that the kernel supports every feature.
@@ -95,15 +97,27 @@ pub(crate) fn counted(nft: &Nft, mut faults: Vec<ActiveFault>) -> Result<Vec<Act
 
 /// Adds up the hits of all tables.
 fn count(nft: &Nft, faults: &mut [ActiveFault], known: &HashMap<String, usize>) -> Result<()> {
+    let mut attempts = Vec::new();
     for counter in nft.dump(&request_counters())?.iter().filter_map(|message| parse_counter(message)) {
         let Some(fault) = known.get(&counter.table) else { continue };
         let hits = match counter.name.as_str() {
             "to" => &mut faults[*fault].to,
             "from" => &mut faults[*fault].from,
+            ATTEMPTS_COUNTER => {
+                attempts.push((*fault, Hits { packets: counter.packets, bytes: counter.bytes }));
+                continue;
+            }
             _ => continue,
         };
         hits.packets += counter.packets;
         hits.bytes += counter.bytes;
+    }
+    // An attempt that was sent, or its reply, is already counted.
+    for (index, hits) in attempts {
+        let fault = &mut faults[index];
+        if fault.to.packets + fault.from.packets == 0 {
+            fault.to = hits;
+        }
     }
     Ok(())
 }

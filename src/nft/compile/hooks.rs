@@ -53,6 +53,7 @@ impl Compiler<'_> {
             self.spare_proxy(chain);
         }
         chains.extend(base_chains);
+        chains.extend(self.count_attempts());
         let mut sets = self.sets.clone();
         sets.extend(self.absorb());
         sets.push(self.covered());

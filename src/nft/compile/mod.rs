@@ -20,6 +20,7 @@ mod distance;
 mod except;
 mod fallback;
 mod first_packet;
+mod hits;
 mod hooks;
 mod nat;
 mod neighbours;
@@ -42,6 +43,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use fallback::HOLD_LEASE;
+pub use hits::ATTEMPTS_COUNTER;
 pub use observer::{DELIVERED_SETS, RECEIVED_SETS, SENT_SETS, observer_rules};
 pub use owner::ENDPOINT_SETS;
 pub use scope::{CONTACT_SETS, OpenSocket, UNTRACKED_COUNTER, is_scope_set, open_socket_sets, read_contact};
@@ -120,8 +122,8 @@ pub(crate) fn compile_with_digest(fault: &Fault, digest: u32, facts: &NetnsFacts
     } else {
         compiler.between_processes().into_iter().collect()
     };
-    if fault.scope.is_some() {
-        tables.iter_mut().for_each(scope::ignore_bare_acks);
+    for table in &mut tables {
+        compiler.restrict_hits(table);
     }
     fallback::adapt(&mut tables, requested, facts);
     twin::adapt(&mut tables, fault);

@@ -54,11 +54,14 @@ impl Injection {
         let (request, places, seed) = match &self.subject {
             Subject::Fault { request, places, seed } => (request, places, *seed),
             Subject::Partition(request) => {
-                let request = PartitionRequest { sides: with_node_names(cluster, &request.sides)?, ..request.clone() };
+                let (sides, ignores_health_checks) =
+                    (with_node_names(cluster, &request.sides)?, options.ignores_health_checks);
+                let request = PartitionRequest { sides, ignores_health_checks, ..request.clone() };
                 return prepare_partition(cluster, &request, self.flap, options, sockets);
             }
         };
         let (mut request, places) = resolve_subjects(cluster, request, places, seed)?;
+        request.ignores_health_checks = options.ignores_health_checks;
         let targets =
             if options.is_step { Targets::of_step(cluster, &places) } else { Targets::open(cluster, &places) }?;
         if let Targets::Remote(_) = targets {

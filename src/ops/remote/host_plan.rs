@@ -38,6 +38,7 @@ pub(crate) fn plan_part(target: NetnsTarget, part: &Part, sockets: &mut Sockets)
         allow_host_network: part.allow_host_network,
         separate: part.separate,
         left_to_others: part.left_to_others.clone(),
+        ignores_health_checks: part.ignores_health_checks,
         ..request.clone()
     };
     if !matches!(request.lifetime, Lifetime::Lease(_)) {
@@ -50,7 +51,13 @@ pub(crate) fn plan_part(target: NetnsTarget, part: &Part, sockets: &mut Sockets)
             .map(Approved::for_controller);
     };
     let peers = request.peers.iter().map(|peer| look_up(&target.ns, peer)).collect::<Result<Vec<_>>>()?.concat();
-    let share = Fault { name, partition, proto: request.proto, ..block_inbound(peers, request.lifetime) };
+    let share = Fault {
+        name,
+        partition,
+        proto: request.proto,
+        ignores_health_checks: request.ignores_health_checks,
+        ..block_inbound(peers, request.lifetime)
+    };
     let approved = plan_share(target, share, request.overrides(), sockets)?;
     Ok(if part.separate { approved.with_agreed_name() } else { approved })
 }

@@ -65,6 +65,7 @@ fn fault_parts(nodes: &[Node], request: &FaultRequest, lease: Duration) -> Resul
         allow_host_network,
         separate,
         left_to_others,
+        ignores_health_checks: request.ignores_health_checks,
     };
     let parts = divide(request, &hosts).into_iter().map(part);
     prepare_all(hosts.into_iter().zip(parts).collect(), request.lifetime, lease)
@@ -133,7 +134,18 @@ fn partition_parts(
         if fault.is_some() || host.hello.partitions.iter().any(|(name, _)| gone.contains(name)) {
             let allow_host_network = overrides.allow_host_network;
             let (partition, left_to_others) = (share.partition, LeftToOtherTargets::default());
-            parts.push((host, Part { fault, gone, partition, allow_host_network, separate, left_to_others }));
+            parts.push((
+                host,
+                Part {
+                    fault,
+                    gone,
+                    partition,
+                    allow_host_network,
+                    separate,
+                    left_to_others,
+                    ignores_health_checks: request.ignores_health_checks,
+                },
+            ));
         }
     }
     prepare_all(parts, request.lifetime, lease)
@@ -162,8 +174,12 @@ fn prepare(mut host: Host, mut part: Part, lifetime: Lifetime, lease: Duration) 
         // The host's own guard protects the connection of `via`. Only a held fault needs that, for its renewals.
         request.allow_lockout |= host.node.via().is_some() && lifetime != Lifetime::Held;
     }
+    let ignores_health_checks = part.ignores_health_checks && part.fault.is_some();
     let mut plan: PrepareReply = host.session.request(&Request::Prepare(Box::new(part)), PREPARE_TIMEOUT)?;
     plan.fault.lifetime = lifetime;
+    if ignores_health_checks && !plan.fault.ignores_health_checks {
+        plan.notes.push("this host's playdead counts the packets of health checks as hits; upgrade it".into());
+    }
     if guards_caller {
         check_remote_lockout(&host.hello.facts(), &plan.fault)?;
     }

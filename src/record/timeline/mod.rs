@@ -55,7 +55,7 @@ pub(super) fn svg(story: &Story) -> String {
     page.axis(top);
     page.legend();
     if !story.has_client() {
-        page.health_legend();
+        page.health_legend(story);
     }
     page.y += 12.0;
     page.steps(story);
@@ -201,7 +201,7 @@ impl Page {
         }
     }
 
-    fn health_legend(&mut self) {
+    fn health_legend(&mut self, story: &Story) {
         let states = [
             (MemberState::Quorum, "responds, has quorum"),
             (MemberState::Live, "responds, no quorum seen"),
@@ -215,6 +215,9 @@ impl Page {
             self.add(rectangle(x, self.y - height, 22.0, height, fill));
             self.text(x + 28.0, self.y, text, INK, &[]);
         }
+        self.y += 18.0;
+        let source = format!("From {}. A change is drawn when it was observed.", story.evidence_text());
+        self.text(legend_columns().next().unwrap_or_default(), self.y, &source, FAINT, &[]);
     }
 
     /// Lists the steps below the chart.

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-use crate::cluster::{Check, Cluster, Live, Node, Question, Role, Snapshot, View};
+use crate::cluster::{Check, Cluster, Evidence, Live, Node, Question, Role, Snapshot, View};
 use crate::error::Usage;
 use crate::scenario::file::{Claim, ClusterTest, Names};
 
@@ -54,6 +54,15 @@ fn validate_claim(claim: Claim, name: &str, has_observer: bool, cluster: &Cluste
         },
         Claim::Live | Claim::NotLive | Claim::Leader | Claim::NotLeader => Ok(()),
     }
+}
+
+/// Only a quorum needs proof, and a leader is trusted only from a member with a quorum.
+pub(in crate::scenario) fn needed_evidence(test: &ClusterTest) -> Evidence {
+    let needs_quorum = |(claim, _): &(Claim, Names)| match claim {
+        Claim::Quorum | Claim::NoQuorum | Claim::Leader | Claim::NotLeader => true,
+        Claim::Able | Claim::NotAble | Claim::Live | Claim::NotLive => false,
+    };
+    if test.steady.is_some() || test.claims.iter().any(needs_quorum) { Evidence::Active } else { Evidence::Passive }
 }
 
 /// Rejects a cluster whose recovery can never be observed.

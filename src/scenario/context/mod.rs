@@ -22,7 +22,7 @@ use super::request::StepParser;
 use super::storm::Storm;
 use super::storm::victims::Victims;
 use crate::cluster::{
-    self, Cluster, Lines, Location, Node, NodesFile, Observer, OtherNames, Presence, ResolvedNode, Snapshot,
+    self, Cluster, Evidence, Lines, Location, Node, NodesFile, Observer, OtherNames, Presence, ResolvedNode, Snapshot,
 };
 use crate::error::Usage;
 use crate::fault::Overrides;
@@ -207,10 +207,16 @@ impl ScenarioContext {
     }
 
     /// Checks the members from their own namespaces and from these nodes. Fails if the run is cancelled meanwhile.
-    pub(super) fn check_health(&self, from: &[String], timeout: Duration, cancel: &CancelToken) -> Result<Snapshot> {
+    pub(super) fn check_health(
+        &self,
+        evidence: Evidence,
+        from: &[String],
+        timeout: Duration,
+        cancel: &CancelToken,
+    ) -> Result<Snapshot> {
         let (cluster, observers) =
             (Arc::clone(&self.cluster), from.iter().cloned().map(Observer::Node).collect::<Vec<_>>());
-        let check = move || cluster::check_health(&cluster, &observers, timeout);
+        let check = move || cluster::check_health_by(evidence, &cluster, &observers, timeout);
         // A check command must not outlive this process, so it cannot be abandoned.
         if self.cluster.members().any(|member| member.check_command().is_some()) {
             check()

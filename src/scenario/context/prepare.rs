@@ -77,7 +77,8 @@ impl ScenarioContext {
         };
         let local_only = matches!(injection.then(), Some(Then::Run(_))).then_some("--then");
         let remote_lease = lasts.map(|lasts| lasts + LEASE_MARGIN);
-        let options = PrepareOptions { dry_run, is_step: true, local_only, remote_lease };
+        let ignores_health_checks = !self.is_drill && self.cluster.members().next().is_some();
+        let options = PrepareOptions { dry_run, is_step: true, ignores_health_checks, local_only, remote_lease };
         self.executor.prepare(&ops::Injection { subject, flap }, options, sockets)
     }
 

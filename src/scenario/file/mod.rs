@@ -49,13 +49,15 @@ pub(crate) struct Telemetry {
     /// The nodes to check from, in addition to each member's own namespace.
     pub(crate) from: Spanned<Names>,
     pub(crate) on: bool,
+    /// Whether to check as a step does, although that can change what the cluster does.
+    pub(crate) active: bool,
 }
 
 impl Default for Telemetry {
     fn default() -> Self {
         let time = |ms| Time(Duration::from_millis(ms));
         let from = Spanned::new(0..0, Names::default());
-        Self { every: time(250), timeout: time(1000), from, on: true }
+        Self { every: time(250), timeout: time(1000), from, on: true, active: false }
     }
 }
 

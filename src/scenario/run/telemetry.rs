@@ -1,12 +1,13 @@
 //! Polls the cluster's health during a scenario and records changes.
 
 use std::collections::HashMap;
+use std::mem::replace;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use crate::cluster::{Snapshot, View};
-use crate::record::{Event, MemberState, Record};
+use crate::cluster::{Evidence, Snapshot, View};
+use crate::record::{Event, HealthEvidence, MemberState, Observed, Record};
 use crate::scenario::cleanup::cancel::CancelToken;
 use crate::scenario::context::ScenarioContext;
 use crate::scenario::file::Telemetry;
@@ -46,17 +47,24 @@ impl<'a> Watch<'a> {
     }
 
     fn poll(&mut self) -> Result<()> {
-        self.last_poll = Instant::now();
-        match self.context.check_health(&self.config.from.get_ref().0, self.config.timeout.0, self.cancel) {
-            Ok(snapshot) => self.record_changes(&snapshot),
+        let previous_poll = replace(&mut self.last_poll, Instant::now());
+        let evidence = if self.config.active { Evidence::Active } else { Evidence::Passive };
+        match self.context.check_health(evidence, &self.config.from.get_ref().0, self.config.timeout.0, self.cancel) {
+            Ok(snapshot) => self.record_changes(&snapshot, previous_poll),
             Err(_) if self.cancel.is_cancelled() => {}
             Err(error) => return Err(error),
         }
         Ok(())
     }
 
-    fn record_changes(&mut self, snapshot: &Snapshot) {
+    fn record_changes(&mut self, snapshot: &Snapshot, previous_poll: Instant) {
         let asked_ms = self.record.ms(self.last_poll);
+        let unchanged_ms = self.leader.is_some().then(|| self.record.ms(previous_poll));
+        let observed = |is_active: bool| Observed {
+            asked_ms,
+            unchanged_ms,
+            evidence: if is_active { HealthEvidence::Active } else { HealthEvidence::Passive },
+        };
         for view in &snapshot.views {
             let now = (state(view), view.able());
             let (node, from) = (view.node.clone(), view.from.clone());
@@ -64,14 +72,22 @@ impl<'a> Watch<'a> {
                 let (state, able) = now;
                 self.record.add_to(
                     None,
-                    Event::Member { node, from, state, asked_ms, able, why: view.reason().map(str::to_owned) },
+                    Event::Member {
+                        node,
+                        from,
+                        state,
+                        observed: observed(view.answer.evidence.is_active()),
+                        able,
+                        why: view.reason().map(str::to_owned),
+                    },
                 );
             }
         }
         let leadership = (snapshot.leader().map(str::to_owned), snapshot.term());
         if self.leader.as_ref() != Some(&leadership) {
             self.leader = Some(leadership.clone());
-            self.record.add_to(None, Event::Leader { leader: leadership.0, term: leadership.1, asked_ms });
+            let observed = observed(snapshot.views.iter().any(|view| view.answer.evidence.is_active()));
+            self.record.add_to(None, Event::Leader { leader: leadership.0, term: leadership.1, observed });
         }
     }
 }

@@ -12,7 +12,7 @@ use super::cleanup::guard::Guard;
 use super::context::ScenarioContext;
 use super::file::plan::step_seed;
 use super::file::{Names, Verb};
-use crate::cluster::{HEALTH_TIMEOUT, Role, Snapshot, stateful_set_deadlock};
+use crate::cluster::{Evidence, HEALTH_TIMEOUT, Role, Snapshot, stateful_set_deadlock};
 use crate::linux::thread::at_once;
 use crate::record::{Event, Record};
 
@@ -105,8 +105,17 @@ impl Runner<'_> {
         role.choose(&self.context.cluster, step_seed(self.context.plan.seed), check)
     }
 
-    /// A short telemetry timeout makes the timeline precise, but must not decide a verdict.
     pub(super) fn check_health(&self, from: &[String]) -> Result<Snapshot> {
-        self.context.check_health(from, self.context.scenario.telemetry.timeout.0.max(HEALTH_TIMEOUT), self.cancel)
+        self.check_health_by(Evidence::Active, from)
+    }
+
+    /// A short telemetry timeout makes the timeline precise, but must not decide a verdict.
+    pub(super) fn check_health_by(&self, evidence: Evidence, from: &[String]) -> Result<Snapshot> {
+        self.context.check_health(
+            evidence,
+            from,
+            self.context.scenario.telemetry.timeout.0.max(HEALTH_TIMEOUT),
+            self.cancel,
+        )
     }
 }

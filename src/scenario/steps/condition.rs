@@ -50,7 +50,7 @@ impl Runner<'_> {
         let cluster = &self.context.cluster;
         match test {
             Test::Cluster(test) => {
-                let snapshot = self.check_health(test.from.as_slice())?;
+                let snapshot = self.check_health_by(claims::needed_evidence(test), test.from.as_slice())?;
                 let unmet = claims::unmet(test, cluster, &snapshot, steady);
                 Ok(if unmet.is_empty() { Ok(steady.summary(&snapshot)) } else { Err(unmet.join("; ")) })
             }

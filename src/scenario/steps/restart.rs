@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use crate::cluster::View;
+use crate::cluster::{Evidence, View};
 use crate::record::Event;
 use crate::scenario::context::claims::Steady;
 use crate::scenario::file::describe;
@@ -146,7 +146,7 @@ impl Runner<'_> {
         if members.is_empty() {
             return Ok(None);
         }
-        let snapshot = self.check_health(&[])?;
+        let snapshot = self.check_health_by(Evidence::Passive, &[])?;
         members.retain(|name| snapshot.is_voter(name));
         let is_down = |name: &&String| {
             snapshot.view(name, None).and_then(View::live).map_or_else(|| self.was_stopped(name), |live| !live)

@@ -7,7 +7,6 @@
 
 mod contacts;
 mod flows;
-mod hits;
 mod open_sockets;
 
 use std::mem::take;
@@ -16,7 +15,6 @@ pub use self::contacts::{CONTACT_SETS, read_contact};
 pub use self::flows::UNTRACKED_COUNTER;
 use self::flows::{Sender, skip_other_segments, skip_other_segments_without_syn};
 pub(super) use self::flows::{destination, dynamic_set};
-pub(super) use self::hits::ignore_bare_acks;
 pub use self::open_sockets::{OpenSocket, open_socket_sets};
 use super::super::element::Element;
 use super::hooks::on_lo;

@@ -1,0 +1,74 @@
+//! A scenario's background checks neither disturb the cluster nor date a change early (issue 41).
+
+use testkit::own_machine::run_cluster;
+
+/// `run TELEMETRY STEP...` leaves its record in `out`. `requests METHOD` counts that gRPC method on all members.
+const RIG: &str = r#"
+hosts 3; nodes 3 'check = "etcd"'
+for i in 1 2 3; do start_etcd $i 3; done
+becomes 'n1:yes/yes n2:yes/yes n3:yes/yes leader:n'
+run() {
+  rm -rf out
+  { echo "telemetry = { $1 }"; echo "steps = ["; printf '{ %s },\n' "${@:2}"; echo "]"; cat nodes.toml; } >scenario.toml
+  playdead run scenario.toml --privileged --out out
+}
+requests() {
+  for i in 1 2 3; do curl -s 10.0.0.$i:2379/metrics; done |
+    awk "/^grpc_server_started_total.grpc_method=.$1.,/ { sum += \$2 } END { print sum + 0 }"
+}
+members() { jq -rs 'map(select(.event == "member") | "\(.state)/\(.evidence)") | unique | join(" ")' out/events.jsonl; }
+"#;
+
+#[track_caller]
+fn run(script: &str) {
+    run_cluster(&[RIG, script].concat());
+}
+
+#[test]
+fn only_a_step_that_needs_a_quorum_reads() {
+    run(r#"
+reads=$(requests Range); [ "$reads" -gt 0 ]
+run '' 'sleep = "300ms"' 'expect = { live = "all", able = "all" }'
+[ "$(requests Range)" = "$reads" ]; [ "$(members)" = quorum/passive ]; grep 'From passive checks' out/summary.md
+jq -es --arg leader "$(leader)" 'map(select(.event == "leader"))[0] | .leader == $leader and .term > 1' out/events.jsonl
+
+run '' 'expect = { quorum = "all" }'
+[ "$(requests Range)" = $((reads + 3)) ]
+run 'active = true' 'sleep = "1ms"'
+[ "$(requests Range)" -ge $((reads + 6)) ]; [ "$(members)" = quorum/active ]; grep 'From active checks' out/summary.md
+
+reads=$(requests Range)
+for i in 1 2 3; do echo "nodes.n$i = { via = \"ip netns exec n$i\", check = \"etcd\" }"; done >nodes.toml
+run '' 'sleep = "1ms"'
+[ "$(requests Range)" = "$reads" ]; [ "$(members)" = quorum/passive ]
+
+nodes 3 'client-port = 2379, check = { command = "touch asked" }'
+run '' 'sleep = "1ms"'; [ ! -e asked ]; [ "$(members)" = live/passive ]
+run '' 'expect = { quorum = "all" }'; [ -e asked ]
+
+# Logging in is a Raft proposal.
+nodes 3 'check = "etcd"'
+etcdctl --endpoints 10.0.0.1:2379 user add root:secret; etcdctl --endpoints 10.0.0.1:2379 auth enable
+logins=$(requests Authenticate)
+ETCDCTL_USER=root:secret run '' 'sleep = "1ms"'
+[ "$(requests Authenticate)" = "$logins" ]; [ "$(members)" = quorum/passive ]
+"#);
+}
+
+/// An election needs at least the election timeout of 1 s, less the 100 ms since the last heartbeat.
+#[test]
+fn a_new_leader_is_not_dated_before_its_election() {
+    run(r#"
+old=$(leader)
+run '' "partition = \"--isolate $old\"" "wait = { not-leader = \"$old\" }" 'sleep = "3s"'
+jq -s --arg old "$old" '{
+  cut: map(select(.event == "begin"))[0].ms,
+  lost: map(select(.event == "member" and .node == $old and .state == "live"))[0],
+  new: map(select(.event == "leader" and .leader != null and .leader != $old))[0],
+}' out/events.jsonl | tee times
+jq -e '.lost.why == "the member knows no leader" and .new.ms > .cut + 800' times
+jq -e '.new | .unchanged_ms < .asked_ms and .asked_ms < .ms' times
+interval=$(printf '%.2f s to %.2f s' $(jq '.new | .unchanged_ms / 1e3, .ms / 1e3' times))
+grep -F "| $interval | $(jq -r .new.leader times) |" out/summary.md
+"#);
+}

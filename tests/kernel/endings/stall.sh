@@ -7,7 +7,12 @@ process_tree() {
   for child in $(pgrep -P "$1"); do process_tree "$child"; done
 }
 
-has_lapsed() { ! ip netns exec "$1" nft list sets netdev | grep -q expires; }
+# A fault that has ended has no sets, and has not lapsed.
+has_lapsed() {
+  local sets
+  sets=$(ip netns exec "$1" nft list sets netdev)
+  [[ $sets = *"set running"* && $sets != *expires* ]]
+}
 
 # stall PID NAMESPACE: stops the process at or below PID that forwards the packets, until they bypass it.
 stall() {

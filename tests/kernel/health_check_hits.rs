@@ -74,6 +74,27 @@ done"#);
 }
 
 #[test]
+fn they_use_up_neither_an_accept_queue_nor_the_icmp_rate() {
+    run(r#"use_prefix 10.0.0.
+many_checks='repeat = { times = 4, steps = [{ expect = { not-live = "n2", from = "n1" } }] }'
+connect="python3 -c 'import socket; socket.create_connection((\\\"10.0.0.2\\\", 80), 0.9)'"
+ends 0 run 'fault = "unreachable n2 --node n1"' "$many_checks" \
+  "run = { node = \"n1\", exit = 1, output = \"No route to host\", command = \"$connect\" }"
+ends 0 run 'fault = "hung-process n2:80 --backlog 0 --node n1"' 'expect = { not-live = "n2", from = "n1" }' \
+  "run = { node = \"n1\", command = \"$connect\" }" "$(client 10.0.0.2)"
+"#);
+}
+
+#[test]
+fn they_do_not_count_on_a_bridge_and_nft_accepts_the_rules() {
+    run(r#"use_prefix 10.0.0.
+for fault in 'dead-host n2' 'dead-process n2:80' 'hung-process n2:80' 'unreachable n2'; do
+  only_the_client_counts 10.0.0.2 "fault = \"$fault --pid $$\""
+  nft -c -f out/rules/*
+done"#);
+}
+
+#[test]
 fn outside_a_scenario_they_count() {
     run(r#"use_prefix 10.0.0.
 ends 0 playdead dead-process n2:80 --node n1 --nodes nodes.toml --require-hits --privileged -- \

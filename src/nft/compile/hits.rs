@@ -27,6 +27,11 @@ impl Compiler<'_> {
         }
     }
 
+    /// Matches what health checks send, so that they use up no limit that the fault applies to the test's packets.
+    pub(super) fn sent_by_health_check(&self) -> Option<Vec<Stmt>> {
+        self.fault.ignores_health_checks.then(|| vec![is_tcp(), is_health_check(Key::Sport)])
+    }
+
     /// If ARP does not count, a client that has never resolved the dead host would leave no other trace.
     pub(super) fn count_attempts(&self) -> Option<Chain> {
         let is_needed =
@@ -78,17 +83,20 @@ fn all_but_health_checks(family: Family, count: &Stmt) -> Vec<Rule> {
     if family == Family::Arp {
         return vec![rule([Stmt::Do(Verdict::Return)])];
     }
-    let range = [HEALTH_CHECK_PORTS.start(), HEALTH_CHECK_PORTS.end()].map(|port| port.to_be_bytes()).concat();
-    let is_check = |port: Key| Stmt::Is(port, Order::Within, range.clone());
-    let mut ignored = vec![vec![is_tcp(), is_check(Key::Sport)], vec![is_tcp(), is_check(Key::Dport)]];
+    let mut ignored = Vec::from([Key::Sport, Key::Dport].map(|port| vec![is_tcp(), is_health_check(port)]));
     // An ICMP error has 8 bytes of its own, and then quotes the IP header and the source port.
     for (ip, header_bytes) in [(Ip::V4, 20), (Ip::V6, 40)] {
         let quoted_port = Key::Raw(Base::Transport, (8 + header_bytes) * 8, 16);
-        ignored.push(vec![is_destination_unreachable(ip), is_check(quoted_port)]);
+        ignored.push(vec![is_destination_unreachable(ip), is_health_check(quoted_port)]);
     }
     ignored.push(vec![is_neighbour_discovery()]);
     if family != Family::Inet {
         ignored.push(vec![Stmt::Is(Key::Protocol, Order::Eq, ARP.to_vec())]);
     }
     when(&ignored, &Stmt::Do(Verdict::Return)).into_iter().chain([rule([count.clone()])]).collect()
+}
+
+fn is_health_check(port: Key) -> Stmt {
+    let range = [HEALTH_CHECK_PORTS.start(), HEALTH_CHECK_PORTS.end()];
+    Stmt::Is(port, Order::Within, range.map(|port| port.to_be_bytes()).concat())
 }

@@ -129,7 +129,16 @@ impl Compiler<'_> {
         let sent = Stmt::Update(Update { set: ip.name(PACED), key, timeout: PACED_LIFE, over: Some(rate) });
         let too_many = [sent, Stmt::Count(TO), Stmt::Do(Verdict::Drop)];
         let pace = |stmts: &Vec<Stmt>| rule(stmts.iter().cloned().chain(by_icmp.clone()).chain(too_many.clone()));
-        conditions.iter().map(pace).chain(when(&conditions, &goto(REFUSE))).collect()
+        let unlimited = self.sent_by_health_check().map(|is_check| {
+            let of_checks: Vec<_> = conditions.iter().map(|stmts| [&stmts[..], &is_check].concat()).collect();
+            when(&of_checks, &goto(REFUSE))
+        });
+        unlimited
+            .into_iter()
+            .flatten()
+            .chain(conditions.iter().map(pace))
+            .chain(when(&conditions, &goto(REFUSE)))
+            .collect()
     }
 
     /// Packets for a process of this host.

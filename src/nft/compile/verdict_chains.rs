@@ -131,7 +131,8 @@ impl Compiler<'_> {
             let conditions = [is_ip(ip), has_flags(SYN)].into_iter().chain((places > 0).then_some(queue));
             count_and_drop_of(Way::To, drop, &[ip], conditions.collect())
         };
-        Ip::BOTH.into_iter().flat_map(of).collect()
+        let unlimited = self.sent_by_health_check().map(|is_check| rule(is_check.into_iter().chain([accept()])));
+        unlimited.into_iter().chain(Ip::BOTH.into_iter().flat_map(of)).collect()
     }
 
     fn rules_from_peer(&self, drop: DropMethod) -> Vec<Rule> {

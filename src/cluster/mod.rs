@@ -32,7 +32,7 @@ pub(crate) use peers::{resolve_peer, socket_addresses, suggest_container, sugges
 pub(crate) use remote::LOGIN_TIMEOUT;
 pub(crate) use resolve::{Cluster, OtherNames, Presence, ResolvedNode};
 pub(crate) use source::{
-    CheckChoice, EtcdCluster, KubeSource, Lines, MemberSource, NamedSelector, Nodes, NodesFile, add_node,
+    CheckChoice, EtcdCluster, EtcdRoutes, KubeSource, Lines, MemberSource, NamedSelector, Nodes, NodesFile, add_node,
     choose_checks, directory_of, in_file, is_compose, lab_nodes, parse_toml,
 };
 pub(crate) use via::{Via, script};

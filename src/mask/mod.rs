@@ -13,7 +13,7 @@ const MASK: &[u8] = b"***";
 
 /// Endings of the names of options, variables and fields whose value is a secret. They ignore case, and `-` matches
 /// `_`.
-const SECRET_SUFFIXES: [&str; 14] = [
+const SECRET_SUFFIXES: [&str; 15] = [
     "password",
     "passwd",
     "passphrase",
@@ -22,6 +22,7 @@ const SECRET_SUFFIXES: [&str; 14] = [
     "sshpass",
     "requirepass",
     "rediscli-auth",
+    "valkeycli-auth",
     "secret",
     "secret-key",
     "access-key",

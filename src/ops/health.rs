@@ -10,7 +10,7 @@ use super::request::{EtcdMembers, HealthRequest};
 use super::sudo::{Call, Sudo};
 use super::targets::Targets;
 use crate::cluster::{
-    Cluster, EtcdCluster, Observer, OtherNames, Snapshot, check_health, poll_health, validate_members,
+    Cluster, EtcdCluster, EtcdRoutes, Observer, OtherNames, Snapshot, check_health, poll_health, validate_members,
 };
 use crate::fault::Members;
 use crate::inject::NetnsTarget;
@@ -26,6 +26,7 @@ enum Checker {
 /// Reads the member list for every check, because members may start, join or leave in between.
 struct EtcdWatch {
     etcd: EtcdCluster,
+    routes: EtcdRoutes,
     which: Members,
     selected: Vec<String>,
     target: NetnsTarget,
@@ -37,7 +38,8 @@ impl EtcdWatch {
     fn new(target: NetnsTarget, members: &EtcdMembers, timeout: Duration) -> Result<Self> {
         let contacts: Vec<_> = members.contacts.iter().map(String::as_str).collect();
         let (etcd, which) = (EtcdCluster::discover_any(&target.ns, &contacts)?, members.which);
-        Ok(Self { selected: etcd.select(which)?, etcd, which, target, timeout, is_first_check: true })
+        let routes = EtcdRoutes::new(&contacts);
+        Ok(Self { selected: etcd.select(which)?, etcd, routes, which, target, timeout, is_first_check: true })
     }
 
     fn check(&mut self) -> Result<Snapshot> {
@@ -48,7 +50,7 @@ impl EtcdWatch {
         if matches!(self.which, Members::All | Members::Others) {
             self.selected = self.etcd.select(self.which)?;
         }
-        let cluster = Cluster::new(self.etcd.nodes(&self.selected).0, OtherNames::Rejected);
+        let cluster = Cluster::new(self.routes.nodes(&self.etcd, &self.selected), OtherNames::Rejected);
         check_health(&cluster, &[Observer::Namespace(self.target.try_clone()?)], self.timeout)
     }
 }

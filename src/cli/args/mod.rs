@@ -258,8 +258,8 @@ Examples:
     /// QUORUM: the health check confirms a quorum (for etcd, with a linearizable read).
     ///
     /// The supported checks are etcd, zookeeper, consul, cockroachdb, patroni, nats, redis-sentinel, tcp, http and
-    /// command; see docs/nodes-file.md. Credentials are read from `ETCDCTL_USER` and `ETCDCTL_PASSWORD` for etcd, and
-    /// from `REDISCLI_AUTH` for redis-sentinel.
+    /// command; see docs/nodes-file.md. Credentials are read from `ETCDCTL_USER` and `ETCDCTL_PASSWORD` for etcd, from
+    /// `CONSUL_HTTP_TOKEN` for consul, and from `REDISCLI_AUTH` or `VALKEYCLI_AUTH` for redis-sentinel.
     #[command(after_help = "Examples:
   playdead quorum --wait 30s --nodes cluster.toml
   playdead quorum etcd://10.0.0.12:2379")]

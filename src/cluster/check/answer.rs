@@ -2,6 +2,8 @@
 //!
 //! "No" needs evidence from the member or the network. A query that could not be made or understood is "unknown".
 
+use std::net::SocketAddr;
+
 use serde::{Deserialize, Serialize};
 
 use super::endpoint::QueryError;
@@ -54,6 +56,9 @@ pub(crate) struct Answer {
     #[serde(default)]
     pub(crate) cluster_id: Option<String>,
     pub(crate) leader: Option<String>,
+    /// What `leader` resolves to where the member runs, if it is a host name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) leader_addresses: Vec<SocketAddr>,
     /// The term or epoch of that leader.
     pub(crate) term: Option<u64>,
     /// Whether the member counts towards a quorum.
@@ -78,6 +83,7 @@ impl Answer {
             id: None,
             cluster_id: None,
             leader: None,
+            leader_addresses: Vec::new(),
             term: None,
             voter: None,
             non_voters: Vec::new(),

@@ -25,7 +25,7 @@ pub(crate) enum QueryError {
     Unreachable(String),
     Timeout(Duration),
     /// The connection was closed without a response. The text is a hint.
-    Closed(&'static str),
+    Closed(String),
     Tls(String),
     /// The server rejected the request, or speaks another protocol.
     Unexpected(String),
@@ -40,7 +40,9 @@ impl QueryError {
         match (error.kind(), error.raw_os_error().map(Errno::from_raw)) {
             (ErrorKind::ConnectionRefused, _) => Self::Refused,
             (ErrorKind::TimedOut | ErrorKind::WouldBlock, _) => Self::Timeout(timeout),
-            (BrokenPipe | ConnectionAborted | ConnectionReset | NotConnected | UnexpectedEof, _) => Self::Closed(""),
+            (BrokenPipe | ConnectionAborted | ConnectionReset | NotConnected | UnexpectedEof, _) => {
+                Self::Closed(String::new())
+            }
             (_, Some(EMFILE | ENFILE | ENOBUFS | ENOMEM)) => Self::Local(reason(error)),
             (_, Some(_)) => Self::Unreachable(reason(error)),
             (_, None) => Self::Unexpected(error.to_string()),
@@ -126,9 +128,9 @@ impl Endpoint<'_> {
             return QueryError::Tls(tls::explain(error));
         }
         match (QueryError::from_socket(error, self.timeout), &self.access.tls) {
-            (QueryError::Closed(_), None) => QueryError::Closed("; if it uses TLS, set cacert, cert and key"),
+            (QueryError::Closed(_), None) => QueryError::Closed("; if it uses TLS, set cacert, cert and key".into()),
             (QueryError::Closed(_), Some(_)) => {
-                QueryError::Closed("; check that it uses TLS and accepts the client certificate (cert, key)")
+                QueryError::Closed("; check that it uses TLS and accepts the client certificate (cert, key)".into())
             }
             (other, _) => other,
         }

@@ -166,9 +166,9 @@ impl<'a> Client<'a> {
         match self.gateway_status() {
             Err(refusal @ QueryError::Unexpected(_)) => {
                 self.has_gateway = false;
-                parse_metrics(&get(self.endpoint, "/metrics")?.body).ok_or(refusal)
+                parse_metrics(&get(self.endpoint, "/metrics").map_err(suggest_http_port)?.body).ok_or(refusal)
             }
-            status => status,
+            status => status.map_err(suggest_http_port),
         }
     }
 
@@ -277,6 +277,14 @@ fn refusal(response: &Response) -> String {
         Some(message) => message.trim_start_matches("etcdserver: ").to_owned(),
         None => format!("no usable etcd gateway: {}", response.summary()),
     }
+}
+
+/// A client port that speaks only gRPC replies with an HTTP/2 frame, or closes the connection.
+fn suggest_http_port(mut error: QueryError) -> QueryError {
+    if let QueryError::Closed(text) | QueryError::Unexpected(text) = &mut error {
+        text.push_str("; if etcd runs with --listen-client-http-urls, use that port");
+    }
+    error
 }
 
 fn parse_metrics(metrics: &str) -> Option<Status> {

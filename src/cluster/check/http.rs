@@ -66,23 +66,30 @@ impl Driver for Paths {
 
 /// Stops at the first failure, or once there is no quorum: a leader is only trusted from a member with a quorum.
 fn query(endpoint: &Endpoint, requests: &[(&str, Reader)]) -> Result<Answer, QueryError> {
+    let mut first = requests.first().map(|(path, _)| get(endpoint, path)).transpose()?;
+    live_answer(endpoint, |answer| {
+        for (path, read) in requests {
+            read(&first.take().map_or_else(|| get(endpoint, path), Ok)?, answer)?;
+            if matches!(answer.quorum, Quorum::No(_)) {
+                break;
+            }
+        }
+        Ok(())
+    })
+}
+
+/// The answer of a member that has responded once. If `complete` fails, the error decides the quorum.
+pub(super) fn live_answer(
+    endpoint: &Endpoint,
+    complete: impl FnOnce(&mut Answer) -> Result<(), QueryError>,
+) -> Result<Answer, QueryError> {
     let mut answer = Answer::new(Live::Yes, Quorum::Unknown("the check has no quorum path".into()));
     answer.id = Some(endpoint.name.to_owned());
-    for (index, (path, read)) in requests.iter().enumerate() {
-        let result = match get(endpoint, path) {
-            Err(error) if index == 0 => return Err(error),
-            response => response.and_then(|response| read(&response, &mut answer)),
+    if let Err(error) = complete(&mut answer) {
+        answer.quorum = match answer.quorum {
+            Quorum::Yes => Quorum::Unknown(error.to_string()),
+            _ => Quorum::from_error(error)?,
         };
-        if let Err(error) = result {
-            answer.quorum = match answer.quorum {
-                Quorum::Yes => Quorum::Unknown(error.to_string()),
-                _ => Quorum::from_error(error)?,
-            };
-            break;
-        }
-        if matches!(answer.quorum, Quorum::No(_)) {
-            break;
-        }
     }
     Ok(answer)
 }

@@ -50,12 +50,17 @@ impl Response {
     }
 }
 
-/// Follows only redirects to the same server.
 pub(super) fn get(endpoint: &Endpoint, path: &str) -> Result<Response, QueryError> {
-    let mut response = send(endpoint, Request::builder(), path, ())?;
+    get_with(endpoint, path, &[])
+}
+
+/// Follows only redirects to the same server, so no other server receives the headers.
+pub(super) fn get_with(endpoint: &Endpoint, path: &str, headers: &[(&str, &str)]) -> Result<Response, QueryError> {
+    let request = || headers.iter().fold(Request::builder(), |request, (name, value)| request.header(*name, *value));
+    let mut response = send(endpoint, request(), path, ())?;
     for _ in 0..MAX_REDIRECTS {
         let Some(path) = local_redirect(endpoint, &response) else { break };
-        response = send(endpoint, Request::builder(), &path, ())?;
+        response = send(endpoint, request(), &path, ())?;
     }
     Ok(response)
 }

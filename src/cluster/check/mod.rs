@@ -3,10 +3,12 @@
 //! A new check is a file that implements `Driver`, and an entry in `registry`.
 
 mod answer;
+mod consul;
 mod driver;
 mod endpoint;
 mod http;
 mod http_client;
+mod nats;
 mod presets;
 mod registry;
 mod sentinel;

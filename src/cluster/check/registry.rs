@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::answer::Evidence;
 use super::driver::{Driver, Question};
-use super::{etcd, http, presets, sentinel, tcp, zookeeper};
+use super::{consul, etcd, http, nats, presets, sentinel, tcp, zookeeper};
 
 /// The `check` of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,10 +28,10 @@ impl Check {
         match self {
             Self::Etcd => &etcd::Etcd,
             Self::Zookeeper => &zookeeper::Zookeeper,
-            Self::Consul => &presets::CONSUL,
+            Self::Consul => &consul::Consul,
             Self::Cockroachdb => &presets::COCKROACHDB,
             Self::Patroni => &presets::PATRONI,
-            Self::Nats => &presets::NATS,
+            Self::Nats => &nats::Nats,
             Self::RedisSentinel => &sentinel::Sentinel,
             Self::Tcp | Self::Command(_) => &tcp::Tcp,
             Self::Http(paths) => paths,

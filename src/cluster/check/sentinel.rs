@@ -2,12 +2,16 @@
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Take};
 use std::net::{IpAddr, SocketAddr};
+use std::sync::mpsc::channel;
 
 use super::answer::{Answer, Live, Quorum};
 use super::driver::{DefaultPorts, Driver, Question};
 use super::endpoint::{Credentials, Endpoint, QueryError, Stream};
+use crate::linux::net::resolve;
+use crate::linux::thread::start;
 
 const MAX_RESPONSE_BYTES: u64 = 1 << 20;
+const PASSWORD_VARIABLES: [&str; 2] = ["REDISCLI_AUTH", "VALKEYCLI_AUTH"];
 
 pub(super) struct Sentinel;
 
@@ -18,8 +22,11 @@ impl Driver for Sentinel {
 
     fn query(&self, endpoint: &Endpoint) -> Result<Answer, QueryError> {
         let mut client = Client { stream: BufReader::new(endpoint.connect()?.take(MAX_RESPONSE_BYTES)), endpoint };
-        if let (Reply::Error(_), Some(credentials)) = (client.call(&["PING"])?, &endpoint.access.credentials) {
-            client.call(&["AUTH", &credentials.password])?.values()?;
+        if let (Reply::Error(_), Some(credentials)) = (client.call(&["PING"])?, &endpoint.access.credentials)
+            // The server's error may repeat the password.
+            && let Reply::Error(_) = client.call(&["AUTH", &credentials.password])?
+        {
+            return Err(password_error("rejected the password; check"));
         }
         let name = match &endpoint.access.master_name {
             Some(name) => name.clone(),
@@ -33,7 +40,16 @@ impl Driver for Sentinel {
         };
         let master = client.call(&["SENTINEL", "MASTER", &name])?.values()?;
         let term = fields(&master, "config-epoch").next().and_then(|epoch| epoch.parse().ok());
-        Ok(Answer { leader: working_master(&master), term, ..Answer::new(Live::Yes, quorum) })
+        let mut answer = Answer { term, ..Answer::new(Live::Yes, quorum) };
+        if let Some((host, port)) = working_master(&master) {
+            let address = host.parse().map(|ip| SocketAddr::new(ip, port));
+            answer.leader = Some(address.as_ref().map_or_else(|_| host.to_owned(), SocketAddr::to_string));
+            if address.is_err() && answer.quorum == Quorum::Yes {
+                let addresses = look_up(endpoint, host).unwrap_or_default();
+                answer.leader_addresses = addresses.into_iter().map(|ip| SocketAddr::new(ip, port)).collect();
+            }
+        }
+        Ok(answer)
     }
 
     fn default_ports(&self) -> DefaultPorts {
@@ -41,8 +57,13 @@ impl Driver for Sentinel {
     }
 
     fn credentials_from_env(&self) -> Option<Credentials> {
-        Some(Credentials { user: None, password: std::env::var("REDISCLI_AUTH").ok()? })
+        let mut passwords = PASSWORD_VARIABLES.iter().filter_map(|name| std::env::var(name).ok());
+        Some(Credentials { user: None, password: passwords.find(|password| !password.is_empty())? })
     }
+}
+
+fn password_error(problem: &str) -> QueryError {
+    QueryError::Unexpected(format!("the sentinel {problem} {}", PASSWORD_VARIABLES.join(" or ")))
 }
 
 /// The values of a key in a list of alternating keys and values.
@@ -62,11 +83,21 @@ fn only_master(masters: &[String]) -> Result<String, QueryError> {
 }
 
 /// A sentinel keeps reporting a master that is down until the failover has finished.
-fn working_master(master: &[String]) -> Option<String> {
+fn working_master(master: &[String]) -> Option<(&str, u16)> {
     let field = |key: &str| fields(master, key).next();
-    let (host, port) = (field("ip")?, field("port")?.parse().ok()?);
-    let address = host.parse::<IpAddr>().map_or_else(|_| host.to_owned(), |ip| SocketAddr::new(ip, port).to_string());
-    (field("flags")? == "master").then_some(address)
+    (field("flags")? == "master").then_some((field("ip")?, field("port")?.parse().ok()?))
+}
+
+/// Resolves a name where the sentinel runs. The resolver has no deadline of its own, and a fault may have cut off the
+/// name server.
+fn look_up(endpoint: &Endpoint, host: &str) -> Option<Vec<IpAddr>> {
+    let (ns, host, (send, result)) = (endpoint.server_ns?.try_clone().ok()?, host.to_owned(), channel());
+    start(move || send.send(resolve::addresses(&ns, &host))).ok()?;
+    let found = result.recv_timeout(endpoint.timeout).ok()?;
+    let addresses = found.inspect_err(|error| log::debug!("{}: {error:#}", endpoint.name)).ok()?;
+    // A host's own name often resolves to a loopback address.
+    let own = endpoint.address.ip();
+    Some(addresses.into_iter().map(|ip| if ip.is_loopback() && !own.is_loopback() { own } else { ip }).collect())
 }
 
 /// A RESP2 reply, with arrays flattened.
@@ -79,9 +110,7 @@ impl Reply {
     fn values(self) -> Result<Vec<String>, QueryError> {
         match self {
             Self::Values(values) => Ok(values),
-            Self::Error(error) if error.starts_with("NOAUTH") => {
-                Err(QueryError::Unexpected("the sentinel needs a password; set REDISCLI_AUTH".into()))
-            }
+            Self::Error(error) if error.starts_with("NOAUTH") => Err(password_error("needs a password; set")),
             Self::Error(error) => Err(QueryError::Unexpected(format!("{error:.200}"))),
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::check::Quorum;
+use crate::cluster::check::{Answer, Quorum};
 use crate::cluster::node::Node;
 use crate::cluster::view::View;
 
@@ -39,10 +39,8 @@ impl Snapshot {
             voters.extend((voter != Some(false)).then_some(&node.name));
         }
         for view in &mut views {
-            if let Some(leader) = &mut view.answer.leader
-                && let Some(name) = identify(leader, &reported, nodes).or_else(|| host_of(leader, nodes))
-            {
-                name.clone_into(leader);
+            if let Some(name) = leader_node(&view.answer, &reported, nodes) {
+                view.answer.leader = Some(name.to_owned());
             }
             if let Some(able) = &mut view.able {
                 able.reaches.retain(|name| voters.contains(&name));
@@ -137,6 +135,19 @@ impl Snapshot {
     }
 }
 
+/// The node that an answer names as the leader. One member that has resolved a host name is enough for all that report
+/// the same name in the same term.
+fn leader_node<'a>(answer: &Answer, views: &'a [View], nodes: &'a [Node]) -> Option<&'a str> {
+    let reference = answer.leader.as_deref()?;
+    let agreeing = views.iter().filter(|view| view.answer.leader == answer.leader && view.answer.term == answer.term);
+    let addresses = agreeing.flat_map(|view| &view.answer.leader_addresses);
+    let hosts: BTreeSet<_> = addresses.filter_map(|address| host_of(*address, nodes)).collect();
+    if hosts.len() == 1 {
+        return hosts.first().copied();
+    }
+    identify(reference, views, nodes).or_else(|| host_of(reference.parse().ok()?, nodes))
+}
+
 /// The node that a member refers to by id, by peer address, or by the name of a node that reported no id.
 fn identify<'a>(reference: &str, views: &'a [View], nodes: &'a [Node]) -> Option<&'a str> {
     if let Some(view) = views.iter().find(|view| view.answer.id.as_deref() == Some(reference)) {
@@ -152,8 +163,7 @@ fn identify<'a>(reference: &str, views: &'a [View], nodes: &'a [Node]) -> Option
 }
 
 /// The node with this client address, or else the only node with this IP address.
-fn host_of<'a>(reference: &str, nodes: &'a [Node]) -> Option<&'a str> {
-    let address: SocketAddr = reference.parse().ok()?;
+fn host_of(address: SocketAddr, nodes: &[Node]) -> Option<&str> {
     match nodes.iter().filter(|node| node.addresses.contains(&address.ip())).collect::<Vec<_>>()[..] {
         [only] => Some(&only.name),
         ref several => {
@@ -165,7 +175,7 @@ fn host_of<'a>(reference: &str, nodes: &'a [Node]) -> Option<&'a str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::check::{Answer, Check, Live};
+    use crate::cluster::check::{Check, Live};
     use crate::cluster::view::PeerReachability;
 
     /// The members are n1, n2, ... at 10.0.0.1, 10.0.0.2, ... Each reaches only n3.
@@ -194,6 +204,19 @@ mod tests {
         assert_eq!(leader([Some(3), Some(2)]).as_deref(), Some("n1"));
         assert_eq!(leader([Some(3), Some(4)]).as_deref(), Some("n2"));
         assert_eq!(leader([None, None]), None);
+    }
+
+    #[test]
+    fn a_host_name_stands_for_a_node_only_if_the_members_resolve_it_to_that_node_alone() {
+        let leader = |resolved: [&[&str]; 2]| {
+            let answer = |addresses: &[&str]| Answer {
+                leader_addresses: addresses.iter().map(|address| address.parse().unwrap()).collect(),
+                ..following("db", Some(1))
+            };
+            snapshot(resolved.map(answer).into()).leader().map(str::to_owned)
+        };
+        assert_eq!(leader([&["[fd00::2]:6379", "10.0.0.2:6379"], &[]]).as_deref(), Some("n2"));
+        assert_eq!(leader([&["10.0.0.1:6379"], &["10.0.0.2:6379"]]).as_deref(), Some("db"));
     }
 
     #[test]

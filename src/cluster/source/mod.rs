@@ -14,7 +14,7 @@ mod toml_errors;
 
 pub(crate) use choice::{CheckChoice, choose_checks};
 pub(crate) use compose::is_compose;
-pub(crate) use etcd::EtcdCluster;
+pub(crate) use etcd::{EtcdCluster, EtcdRoutes};
 pub(crate) use file::{Nodes, NodesFile, directory_of, in_file};
 pub(crate) use kubernetes::KubeSource;
 pub(crate) use lab::{lab_nodes, look_up_host};

@@ -1,11 +1,14 @@
 //! The members of a running etcd cluster, for `etcd://HOST:PORT`.
 
+mod routes;
+
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use anyhow::{Context, Error, Result, bail, ensure};
 
+pub(crate) use self::routes::EtcdRoutes;
 use super::lab::look_up_host;
 use crate::cluster::check::etcd::{Client, Member, Status};
 use crate::cluster::check::{Access, Check, Endpoint, Evidence, TlsFiles, first_to_accept};
@@ -33,7 +36,7 @@ pub(crate) struct EtcdCluster {
     members: Vec<Member>,
 }
 
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 struct Url {
     host: String,
     port: u16,

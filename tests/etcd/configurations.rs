@@ -164,6 +164,80 @@ becomes "m1:yes/yes m2:yes/yes m3:no/no" --netns n1 etcd://127.0.0.1:2379
     }
 }
 
+/// As with containers whose client ports are published on 127.0.0.1:12379, 22379 and 32379.
+#[test]
+fn members_with_unusable_urls_are_checked_at_the_given_endpoints() {
+    run_cluster(
+        r#"
+hosts 3; mount -t tmpfs tmpfs /etc/netns
+printf '10.0.0.%s etcd%s\n' 1 1 2 2 3 3 >names
+for i in 1 2 3; do
+  mkdir /etc/netns/n$i; cp names /etc/netns/n$i/hosts
+  start_etcd $i 3 --advertise-client-urls http://etcd$i:2379
+done
+echo "127.0.0.1 localhost" >hosts; mount --bind hosts /etc/hosts
+echo "hosts: files" >nsswitch.conf; mount --bind nsswitch.conf /etc/nsswitch.conf
+echo 1 >/proc/sys/net/ipv4/conf/all/route_localnet
+nft 'add table ip published
+  add chain ip published output { type nat hook output priority -100; }
+  add chain ip published postrouting { type nat hook postrouting priority 100; }
+  add rule ip published postrouting ip saddr 127.0.0.1 oifname br0 masquerade'
+for i in 1 2 3; do nft add rule ip published output tcp dport ${i}2379 dnat to 10.0.0.$i:2379; done
+all=etcd://localhost:12379,localhost:22379,localhost:32379
+reports_the_given_endpoints() {
+  ends 0 playdead quorum $all --wait 60s
+  becomes "m1:unknown/unknown m2:yes/yes m3:unknown/unknown leader:m" etcd://localhost:22379
+  ends 3 playdead quorum etcd://localhost:22379 --wait 1ms; says "$1" "add an endpoint of this member"
+}
+eventually playdead quorum $all
+reports_the_given_endpoints 'cannot resolve host "etcd1"'
+ends 1 playdead dead-process etcd://localhost:22379; says "advertises an unusable URL"
+
+# The names resolve, but there is no route to them.
+sed s/10.0.0/10.9.9/ names >>hosts
+reports_the_given_endpoints "10.9.9.1:2379 may be unreachable from here"
+
+"$PLAYDEAD" quorum $all --watch >log & watching=$!
+eventually grep -q "^quorum through m., m., m." log
+signal KILL 3; eventually grep -q "^m3 .*no: Connection refused" log
+kill $watching
+ends 3 playdead quorum $all --wait 1ms
+
+# One of its advertised URLs is enough.
+echo "127.0.0.1 localhost" >hosts
+start_etcd 3 3 --advertise-client-urls http://etcd3:2379,http://localhost:32379
+ends 0 playdead quorum etcd://localhost:12379,localhost:22379 --wait 60s
+"#,
+    );
+}
+
+/// Debian 12's etcd lacks `--listen-client-http-urls`. The advertised port responds like that of etcd 3.5.30, with an
+/// HTTP/2 SETTINGS frame.
+#[test]
+fn members_that_serve_http_on_a_separate_port_are_checked_there() {
+    run_cluster(
+        r#"
+hosts 3
+for i in 1 2; do
+  spawn $i grpc python3 -c '
+import socket
+server = socket.create_server(("", 2379))
+while True:
+    with server.accept()[0] as client:
+        if client.recv(65536):
+            client.sendall(bytes.fromhex("000006040000000000000500004000"))'
+  start_etcd $i 3 --listen-client-urls http://0.0.0.0:2381
+  eventually bash -c ": </dev/tcp/10.0.0.$i/2379"
+done
+start_etcd 3 3
+becomes "m1:yes/yes m2:yes/yes m3:yes/yes leader:m" etcd://10.0.0.1:2381
+ends 1 playdead quorum etcd://10.0.0.1:2379; says "--listen-client-http-urls"
+ends 3 playdead quorum etcd://10.0.0.3:2379 --wait 1ms; says "--listen-client-http-urls"
+signal KILL 3; becomes "m1:yes/yes m2:yes/yes m3:no/no" etcd://10.0.0.1:2381
+"#,
+    );
+}
+
 #[test]
 fn another_server_at_a_members_url_or_a_wrong_port_gives_no_verdict() {
     run_cluster(

@@ -62,3 +62,27 @@ fn patroni_quorum(status: &Value, age: i64) -> Quorum {
         (state, _) => Quorum::No(format!("the state of PostgreSQL is {state:?}")),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_patroni_primary_that_may_accept_writes_never_gives_no() {
+        for (state, role, age, expected) in [
+            ("running", "primary", 60, None),
+            ("running", "master", 60, None),
+            ("unknown", "primary", 60, None),
+            ("unknown", "replica", 1, None),
+            ("running", "replica", 60, Some(false)),
+            ("stopped", "primary", 1, Some(false)),
+            ("running", "primary", 1, Some(true)),
+        ] {
+            let quorum = patroni_quorum(&json!({ "state": state, "role": role }), age);
+            let answer = (!matches!(quorum, Quorum::Unknown(_))).then_some(quorum == Quorum::Yes);
+            assert_eq!(answer, expected, "{state} {role} {age}");
+        }
+    }
+}

@@ -2,8 +2,8 @@
 # Starts real clusters in the namespaces n1..n4, which have the addresses 10.0.0.1..4 on one bridge. Needs the
 # helpers of tests/kit/src/cluster.sh. The functions return before the cluster is ready.
 
-# Servers consul1..3 and the client agent consul4. n3 serves HTTP on 127.0.0.1 only, which is Consul's default.
-# By default, autopilot would remove an isolated server from the voters.
+# start_consul [OPTION...]: servers consul1..3 and the client agent consul4. n3 serves HTTP on 127.0.0.1 only, which is
+# Consul's default. By default, autopilot would remove an isolated server from the voters.
 start_consul() {
   local i options
   for i in 1 2 3 4; do
@@ -13,7 +13,7 @@ start_consul() {
     spawn "$i" consul consul agent "${options[@]}" -node "consul$i" -bind "10.0.0.$i" -data-dir "/run/consul$i" \
       -retry-join 10.0.0.$((i == 1 ? 2 : 1)) -retry-interval 250ms \
       -hcl 'disable_update_check = true' -hcl 'performance { raft_multiplier = 2 }' \
-      -hcl 'autopilot { cleanup_dead_servers = false, server_stabilization_time = "1s" }'
+      -hcl 'autopilot { cleanup_dead_servers = false, server_stabilization_time = "1s" }' "$@"
   done
 }
 
@@ -29,17 +29,48 @@ start_nats() {
   done
 }
 
+# nats_request SUBJECT JSON: prints the reply from n1.
+nats_request() {
+  {
+    printf 'CONNECT {"verbose":false}\r\nSUB reply 1\r\nPUB %s reply %s\r\n%s\r\n' "$1" "${#2}" "$2" >&3
+    timeout 10 grep -m1 '^{' <&3
+  } 3<>/dev/tcp/10.0.0.1/4222
+}
+
+# serve_pages N PORT: responds to GET /PATH?QUERY with the file of that name in /run/pages, whose first line is the
+# status. Appends the request headers to /run/headers.
+serve_pages() {
+  mkdir -p /run/pages
+  spawn "$1" http python3 -c '
+import http.server, sys
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        with open("/run/headers", "a") as headers, open("/run/pages" + self.path, "rb") as page:
+            headers.write(str(self.headers))
+            headers.flush()
+            self.send_response(int(page.readline()))
+            self.end_headers()
+            self.wfile.write(page.read())
+http.server.ThreadingHTTPServer(("", int(sys.argv[1])), Handler).serve_forever()' "$2"
+}
+
+# page PATH STATUS BODY
+page() { printf '%s\n%s' "$2" "$3" >"/run/pages/$1"; }
+
 has_two_redis_replicas() {
   [ "$(ip netns exec n1 redis-cli info replication | grep -c state=online)" = 2 ]
 }
 
-# The master "mymaster" on n1, replicas on n2 and n3, and a sentinel on each.
+knows_both_others() { redis-cli -h "10.0.0.$1" -p 26379 info sentinel | grep -q slaves=2,sentinels=3; }
+
+# start_sentinel [PREFIX]: the master "mymaster" on n1, replicas on n2 and n3, and a sentinel on each. The server on nN
+# is announced as PREFIXN, by default its address.
 start_sentinel() {
-  local i options
+  local i options prefix=${1:-10.0.0.}
   for i in 1 2 3; do
     mkdir "/run/redis$i"
     options=()
-    [ "$i" = 1 ] || options+=(--replicaof 10.0.0.1 6379)
+    [ "$i" = 1 ] || options+=(--replicaof "${prefix}1" 6379 --replica-announce-ip "$prefix$i")
     spawn "$i" redis redis-server --dir "/run/redis$i" --protected-mode no --save '' \
       --repl-diskless-sync-delay 0 "${options[@]}"
   done
@@ -49,7 +80,9 @@ start_sentinel() {
     cat >"/run/redis$i/sentinel.conf" <<CONFIG
 dir /run/redis$i
 protected-mode no
-sentinel monitor mymaster 10.0.0.1 6379 2
+sentinel resolve-hostnames yes
+sentinel announce-hostnames yes
+sentinel monitor mymaster ${prefix}1 6379 2
 sentinel down-after-milliseconds mymaster 2000
 sentinel failover-timeout mymaster 4000
 CONFIG
@@ -99,6 +132,7 @@ start_patroni() {
       --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379 \
       --listen-peer-urls "http://10.0.0.$i:2380" --initial-advertise-peer-urls "http://10.0.0.$i:2380" \
       --initial-cluster etcd1=http://10.0.0.1:2380,etcd2=http://10.0.0.2:2380,etcd3=http://10.0.0.3:2380
+    cp "/run/n$i.pid" "/run/etcd$i.pid"
   done
   for i in 1 2 3; do
     # Patroni sleeps for 5 s if etcd is not ready.

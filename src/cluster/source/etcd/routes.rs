@@ -48,7 +48,9 @@ impl EtcdRoutes {
         if self.distrusts_advertised || !self.http_ports.is_empty() {
             self.find_remaining(cluster, &selected);
         }
-        selected.iter_mut().for_each(|node| self.apply(node));
+        for node in &mut selected {
+            self.apply(node);
+        }
         selected
     }
 

@@ -82,6 +82,7 @@ dir /run/redis$i
 protected-mode no
 sentinel resolve-hostnames yes
 sentinel announce-hostnames yes
+sentinel announce-ip $prefix$i
 sentinel monitor mymaster ${prefix}1 6379 2
 sentinel down-after-milliseconds mymaster 2000
 sentinel failover-timeout mymaster 4000

@@ -25,6 +25,16 @@ start_consul; nodes 4 'check = "consul"'
 becomes "n1:yes/yes n2:yes/yes n3:yes/yes n4:yes/yes leader:n[123]"
 ip netns exec "$(leader)" consul info | grep -q "leader = true"
 ends 0 playdead quorum --nodes nodes.toml --wait 60s; says "n4 (non-voter)" "reaches 2 of 2"
+
+# The background checks of a scenario ask only for the leader.
+ip netns exec n1 tcpdump -Aqlni lo --immediate-mode port 8500 >requests 2>tcpdump.log &
+eventually grep -q listening tcpdump.log
+{ echo 'steps = [{ sleep = "1ms" }]'; cat nodes.toml; } >scenario.toml
+playdead run scenario.toml --out out
+jq -es 'map(select(.event == "member") | "\(.state)/\(.evidence)") | .[:4]
+  == ["quorum/passive", "quorum/passive", "quorum/passive", "live/passive"]' out/events.jsonl
+eventually grep -q "GET /v1/status/leader" requests; kill $!
+[ "$(grep -c consistent requests)" = 0 ]
 isolate leader
 signal STOP "${cut#n}"; becomes "$cut:no/no"
 "#);

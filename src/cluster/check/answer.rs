@@ -112,6 +112,11 @@ impl Answer {
 }
 
 impl Quorum {
+    /// The passive answer of a Raft member, which forgets its leader after an election timeout without contact.
+    pub(super) fn by_known_leader(knows_leader: bool) -> Self {
+        if knows_leader { Self::Yes } else { Self::No("the member knows no leader".into()) }
+    }
+
     /// The answer when the request that tests the quorum fails. A local error stays an error.
     pub(super) fn from_error(error: QueryError) -> Result<Self, QueryError> {
         if matches!(error, QueryError::Local(_)) { Err(error) } else { Ok(Answer::from_error(&error).quorum) }

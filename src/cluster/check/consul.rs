@@ -2,6 +2,8 @@
 //!
 //! Only a consistent read proves a quorum. `/v1/status/leader` also returns 200 on an isolated server, and
 //! `/v1/operator/autopilot/health` returns 429 on a working majority.
+//!
+//! A passive check only asks whether a server knows a leader.
 
 use std::net::SocketAddr;
 
@@ -32,10 +34,16 @@ impl Driver for Consul {
         get(endpoint, "/")?;
         live_answer(endpoint, |answer| {
             read_role(endpoint, answer)?;
-            read_quorum(endpoint, answer)?;
-            if answer.quorum == Quorum::Yes {
-                let leader: String = get(endpoint, "/v1/status/leader")?.json()?;
-                answer.leader = Some(leader).filter(|address| !address.is_empty());
+            if endpoint.evidence.is_active() {
+                read_quorum(endpoint, answer)?;
+                if answer.quorum == Quorum::Yes {
+                    answer.leader = known_leader(endpoint)?;
+                }
+            } else if answer.voter == Some(false) {
+                answer.quorum = Quorum::Unknown("a passive check does not make a client agent query a server".into());
+            } else {
+                answer.leader = known_leader(endpoint)?;
+                answer.quorum = Quorum::by_known_leader(answer.leader.is_some());
             }
             Ok(())
         })
@@ -92,6 +100,11 @@ fn is_server(endpoint: &Endpoint) -> Result<Option<bool>, QueryError> {
     let listens_on = |port: &u16| listeners.iter().any(|listener| listener.port() == *port);
     // Behind a forwarded port, the agent is in another namespace.
     Ok(listens_on(&endpoint.address.port()).then(|| raft_ports.iter().any(listens_on)))
+}
+
+fn known_leader(endpoint: &Endpoint) -> Result<Option<String>, QueryError> {
+    let address: String = get(endpoint, "/v1/status/leader")?.json()?;
+    Ok(Some(address).filter(|address| !address.is_empty()))
 }
 
 /// ACLs filter the result of the read, but do not forbid it.

@@ -43,7 +43,7 @@ impl Driver for Etcd {
         let quorum = if status.is_learner {
             Quorum::Unknown("learners do not serve linearizable reads".into())
         } else if endpoint.evidence == Evidence::Passive {
-            if status.has_leader { Quorum::Yes } else { Quorum::No("the member knows no leader".into()) }
+            Quorum::by_known_leader(status.has_leader)
         } else {
             let quorum = client.quorum().or_else(Quorum::from_error)?;
             // The read may have waited for an election.

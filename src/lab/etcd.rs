@@ -152,9 +152,14 @@ fn read_command(node: &Node) -> Result<String> {
 /// # Errors
 /// When the namespace is gone or `/proc` cannot be read.
 pub(super) fn running(node: &Node) -> Result<Option<Process>> {
+    Ok(processes(node)?.into_iter().next())
+}
+
+/// The node's etcd, and any wrapper script that has started it without `exec`.
+fn processes(node: &Node) -> Result<Vec<Process>> {
     let data = data_flag(node);
     let all = Process::all_in(&node.namespace()?)?;
-    Ok(all.into_iter().find(|process| process.command_line().contains(&data)))
+    Ok(all.into_iter().filter(|process| process.command_line().contains(&data)).collect())
 }
 
 /// Restarts a node's etcd with its existing data, and returns its PID. Waits only for the peer port, because etcd
@@ -218,14 +223,17 @@ pub fn resume(node: &Node) -> Result<u32> {
     signal(node, &[Signal::SIGCONT], |process| process.wait_for_stop(false, SIGNAL_TIMEOUT))
 }
 
-fn signal(node: &Node, signals: &[Signal], wait: impl FnOnce(&Process) -> Result<()>) -> Result<u32> {
+fn signal(node: &Node, signals: &[Signal], wait: impl Fn(&Process) -> Result<()>) -> Result<u32> {
     ensure_etcd(node)?;
-    let process = running(node)?.with_context(|| {
+    let all = processes(node)?;
+    let first = all.first().with_context(|| {
         format!("etcd is not running on {}; start it with `playdead lab start {}/{}`", node.name, node.lab, node.name)
     })?;
-    signals.iter().try_for_each(|signal| process.signal(*signal))?;
-    wait(&process)?;
-    Ok(process.pid)
+    for process in &all {
+        signals.iter().try_for_each(|signal| process.signal(*signal))?;
+    }
+    all.iter().try_for_each(wait)?;
+    Ok(first.pid)
 }
 
 fn ensure_etcd(node: &Node) -> Result<()> {

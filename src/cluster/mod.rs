@@ -26,7 +26,7 @@ pub(crate) use health::{
     HEALTH_TIMEOUT, HealthQuery, Observer, Role, Snapshot, answer_query, check_health, check_health_by, poll_health,
     stateful_set_deadlock, validate_members,
 };
-pub(crate) use kube::KubeOptions;
+pub(crate) use kube::{KubeOptions, KubePod};
 pub(crate) use node::{Commands, Location, Node};
 pub(crate) use peers::{resolve_peer, socket_addresses, suggest_container, suggest_nodes};
 pub(crate) use remote::LOGIN_TIMEOUT;

@@ -34,6 +34,8 @@ pub(crate) struct Via {
     words: Vec<String>,
     /// The local working directory, against which relative paths in the prefix resolve.
     directory: PathBuf,
+    /// Additional variables for the local program.
+    pub(super) env: BTreeMap<String, String>,
     /// The `ssh-config` key, until [`Via::locate_ssh_config`] has added it to the words.
     #[serde(skip)]
     ssh_config: Option<PathBuf>,
@@ -57,7 +59,7 @@ impl Via {
 
     /// `words` must not be empty.
     pub(super) fn of_words(words: Vec<String>) -> Self {
-        Self { words, directory: PathBuf::from("/"), ssh_config: None, missing_ssh_config: None }
+        Self { words, directory: PathBuf::from("/"), env: BTreeMap::new(), ssh_config: None, missing_ssh_config: None }
     }
 
     /// Translates the `ssh` and `ssh-config` keys of release 08086de, with the options that it passed to ssh.
@@ -106,7 +108,7 @@ impl Via {
     /// Builds a remote command. It has no controlling terminal, because no user is there to answer a password prompt.
     pub(super) fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(&self.words[0]);
-        in_own_session(command.args(&self.words[1..]).args(args).current_dir(&self.directory));
+        in_own_session(command.args(&self.words[1..]).args(args).envs(&self.env).current_dir(&self.directory));
         command
     }
 

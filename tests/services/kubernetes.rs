@@ -126,6 +126,46 @@ steps_delete_pods() {
   echo 'steps = [{ stop = "etcd-1" }, { sleep = "5s" }, { expect = { not-live = "etcd-1", within = "10s" } }]' >steps.toml
   replaces etcd-1 run steps.toml --kube sts/etcd
 }
+
+# Makes `kubectl delete` ask for confirmation, and `kubectl exec` fail.
+write_kuberc() {
+  cat >.kube/kuberc <<END
+apiVersion: kubectl.config.k8s.io/v1beta1
+kind: Preference
+defaults:
+  - { command: delete, options: [{ name: interactive, default: "true" }] }
+  - { command: exec, options: [{ name: container, default: absent }] }
+END
+  ends 0 on "${caller[@]}" kubectl delete pod etcd-1 </dev/null; says cancelled
+  ends 1 on "${caller[@]}" kubectl exec web -- etcdctl version; says absent
+}
+
+# ignoring SUBCOMMAND ARGUMENT...: runs playdead with a kubectl that only pretends to run the subcommand.
+ignoring() {
+  install -D /dev/stdin "$work/idle/kubectl" <<END
+#!/bin/sh
+case " \$* " in *" $1 pod/"*) exit 0 ;; esac
+exec /usr/local/sbin/kubectl "\$@"
+END
+  on "${caller[@]}" env "PATH=$work/idle:$PATH" playdead "${@:2}"
+}
+
+a_kubectl_without_effect_fails_the_run() {
+  step "kubectl exits with 0 and does nothing"
+  local before=$(uids)
+  ends 1 ignoring delete storm --kube sts/etcd --kinds kill --for 300ms --every 200ms --out idle
+  says '`kubectl delete` exited with 0, but pod default/etcd-' "was not deleted"
+  jq -es 'all(.event != "node")' idle/events.jsonl >/dev/null
+  echo 'steps = [{ restart = { nodes = "etcd-1", ready = "live" } }]' >steps.toml
+  ends 1 ignoring delete run steps.toml --kube sts/etcd; says "cannot stop etcd-1" "was not deleted"
+  [ "$(uids)" = "$before" ]
+  [ -z "$(field etcd-1 .metadata.finalizers)" ]
+
+  echo 'steps = [{ stop = "etcd-1" }]' >steps.toml
+  ends 1 ignoring patch run steps.toml --kube sts/etcd; says "lacks the finalizer"
+  eventually has_successor etcd-1 "$before"
+  healthy
+}
 "#;
 
 #[track_caller]
@@ -209,6 +249,18 @@ step "kubelet has restarted the container"
 times_out etcd-2.etcd
 heals
 steps_delete_pods
+
+step "a stopped pod comes back after SIGKILL of the run"
+before=$(uids)
+echo 'steps = [{ stop = "etcd-1" }, { sleep = "10m" }]' >steps.toml
+on "${caller[@]}" sh -c 'echo $$ >run.pid; exec playdead run steps.toml --kube sts/etcd' >run.log 2>&1 &
+is_stopped() { [ "$(field etcd-1 .metadata.deletionGracePeriodSeconds)" = 0 ]; }
+eventually is_stopped
+on node1 kill -KILL "$(cat run.pid)"
+wait $! || true
+eventually has_successor etcd-1 "$before"
+healthy
+
 a_deleted_pod_ends_its_fault
 session_waits_for_a_quorum
 session_reports_a_replaced_pod
@@ -273,6 +325,13 @@ deploy_daemonset
 run_as tester control
 install -m 644 "$REPOSITORY/scripts/scenarios/statefulset-kubernetes.toml" outage.toml
 
+write_kuberc
+a_kubectl_without_effect_fails_the_run
+
+step "kill ignores kuberc"
+echo 'steps = [{ kill = "etcd-1" }]' >steps.toml
+replaces etcd-1 run steps.toml --kube sts/etcd
+
 step "storm"
 ends 0 playdead storm --kube sts/etcd --for 8s --every 3s --seed 1 --quiet-end 60s --out storm
 jq -es 'any(.event == "fault" or .event == "node")' storm/events.jsonl >/dev/null
@@ -297,6 +356,12 @@ eventually has_probes $((failed + 3)) etcd-0 Readiness failed
 [ "$(kubectl get pods -l app=etcd -o name)" = pod/etcd-0 ]
 [ "$(field etcd-0 .status.phase)" = Running ]
 is_unready etcd-0
+
+step "a missing pod cannot be killed, but a restart passes over it"
+echo 'steps = [{ kill = "etcd-2" }]' >steps.toml
+ends 1 playdead run steps.toml --kube sts/etcd; says "cannot kill etcd-2" "does not exist"
+echo 'steps = [{ restart = { nodes = "etcd-2", ready = "live", within = "1s" } }]' >steps.toml
+ends 3 playdead run steps.toml --kube sts/etcd; says deadlock
 
 step "OrderedReady recovers with a probe that needs no quorum"
 kubectl patch statefulset etcd --type json --patch '[{ "op": "replace",

@@ -8,9 +8,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::objects::List;
+use crate::cluster::via::Via;
 use crate::error::{Missing, Usage, is_of, last_line};
 use crate::linux::file::reopen;
 use crate::linux::process::child::{kill_group, spawn_for_life, wait};
@@ -19,6 +21,9 @@ use crate::linux::process::privilege::{Privilege, as_caller, in_own_session, sud
 
 /// `--request-timeout` cannot set this, because it turns off the in-cluster configuration.
 const TIMEOUT: Duration = Duration::from_secs(20);
+/// Turns off the user's preferences, which add flags to subcommands. With `--interactive`, `delete` cancels and exits
+/// with 0.
+const NO_PREFERENCES: (&str, &str) = ("KUBERC", "off");
 const SERVICE_ACCOUNT_NAMESPACE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
 
 /// Overrides for kubectl's configuration.
@@ -31,7 +36,7 @@ pub(crate) struct KubeOptions {
     pub(crate) agent_namespace: Option<String>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::cluster) struct Kubectl {
     /// The options that select the cluster.
     options: Vec<String>,
@@ -67,10 +72,13 @@ impl Kubectl {
         Ok(kubectl)
     }
 
-    /// The command line for `kubectl ARGUMENTS` in a namespace.
-    pub(in crate::cluster) fn words(&self, namespace: &str, arguments: &[&str]) -> Vec<String> {
-        let start = ["kubectl".to_owned()].into_iter().chain(self.options.clone());
-        start.chain([format!("--namespace={namespace}")]).chain(arguments.iter().map(|&word| word.into())).collect()
+    /// Runs programs in a pod's default container.
+    pub(super) fn exec(&self, namespace: &str, pod: &str) -> Via {
+        let arguments = [&format!("--namespace={namespace}"), "exec", "-i", pod, "--"].map(str::to_owned);
+        let mut via = Via::of_words([&["kubectl".to_owned()], &self.options[..], &arguments].concat());
+        via.env.insert(NO_PREFERENCES.0.into(), NO_PREFERENCES.1.into());
+        via.relative_to(&self.directory);
+        via
     }
 
     /// Returns `None` if there is no such object. `resource` is `TYPE/NAME`.
@@ -91,10 +99,18 @@ impl Kubectl {
 
     /// Returns `None` if kubectl prints nothing.
     fn query<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<Option<T>> {
+        let text = self.run(&[&["--output=json"], arguments].concat())?;
+        (!text.trim().is_empty())
+            .then(|| serde_json::from_str(&text).context("unexpected output from kubectl"))
+            .transpose()
+    }
+
+    /// Returns what kubectl prints.
+    pub(super) fn run(&self, arguments: &[&str]) -> Result<String> {
         log::debug!("running kubectl {}", arguments.join(" "));
         let (stdout, stderr) = (unnamed_file()?, unnamed_file()?);
         let mut command = Command::new("kubectl");
-        command.args(&self.options).arg("--output=json").args(arguments);
+        command.args(&self.options).args(arguments).envs([NO_PREFERENCES]);
         command.stdin(Stdio::null()).stdout(stdout.try_clone()?).stderr(stderr.try_clone()?);
         // Ctrl-C must not end a lookup that is needed to heal.
         Privilege::of_caller_if(self.as_caller)?.apply(in_own_session(&mut command));
@@ -110,10 +126,7 @@ impl Kubectl {
         if !status.success() {
             bail!("kubectl: {}", last_line(&read(&stderr)?).trim_start_matches("error: "));
         }
-        let text = read(&stdout)?;
-        (!text.trim().is_empty())
-            .then(|| serde_json::from_str(&text).context("unexpected output from kubectl"))
-            .transpose()
+        read(&stdout)
     }
 }
 

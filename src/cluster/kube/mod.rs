@@ -1,5 +1,6 @@
 //! Kubernetes, through the user's `kubectl`.
 
+mod control;
 mod deadlock;
 mod kubectl;
 mod pod;
@@ -8,4 +9,5 @@ pub(super) mod objects;
 
 pub(crate) use kubectl::KubeOptions;
 pub(super) use kubectl::Kubectl;
-pub(super) use pod::{KubePod, Route, is_on_this_host};
+pub(crate) use pod::KubePod;
+pub(super) use pod::{Route, is_on_this_host};

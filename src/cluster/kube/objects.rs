@@ -38,10 +38,12 @@ pub(in crate::cluster) struct Metadata {
     pub(in crate::cluster) name: String,
     pub(in crate::cluster) namespace: String,
     pub(in crate::cluster) labels: Labels,
-    uid: String,
+    pub(super) uid: String,
     annotations: Labels,
     owner_references: Vec<Owner>,
     deletion_timestamp: Option<IgnoredAny>,
+    pub(super) deletion_grace_period_seconds: Option<i64>,
+    pub(super) finalizers: Vec<String>,
 }
 
 #[derive(Clone, Deserialize)]

@@ -1,6 +1,7 @@
 //! Looks up where a named pod currently runs, and how to reach it.
 
 use anyhow::{Error, Result, bail};
+use serde::{Deserialize, Serialize};
 
 use super::kubectl::Kubectl;
 use super::objects::Pod;
@@ -13,7 +14,7 @@ const AGENT_LABEL: &str = "app=playdead";
 const AGENT_NAMESPACE: &str = "playdead";
 
 /// A StatefulSet replaces a pod under the same name, possibly on another Kubernetes node.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KubePod {
     pub(in crate::cluster) kubectl: Kubectl,
     pub(in crate::cluster) namespace: String,
@@ -43,18 +44,22 @@ impl KubePod {
 
     /// Runs programs in the pod's default container.
     pub(in crate::cluster) fn exec(&self) -> Via {
-        self.exec_in(&self.namespace, &self.name)
+        self.kubectl.exec(&self.namespace, &self.name)
     }
 
-    fn exec_in(&self, namespace: &str, pod: &str) -> Via {
-        let mut via = Via::of_words(self.kubectl.words(namespace, &["exec", "-i", pod, "--"]));
-        via.relative_to(&self.kubectl.directory);
-        via
+    /// Returns `None` if no pod has this name now.
+    pub(super) fn get(&self) -> Result<Option<Pod>> {
+        self.kubectl.get(&self.namespace, &format!("pod/{}", self.name))
+    }
+
+    /// Whether the API reports that no pod has this name now.
+    pub(crate) fn is_absent(&self) -> bool {
+        matches!(self.get(), Ok(None))
     }
 
     /// Fails with [`NotRunning`] unless the API reports that the pod has an address.
     pub(in crate::cluster) fn require_running(&self) -> Result<Pod> {
-        match self.kubectl.get::<Pod>(&self.namespace, &format!("pod/{}", self.name))? {
+        match self.get()? {
             Some(pod) if !pod.addresses().is_empty() => Ok(pod),
             Some(pod) if pod.is_terminating() => Err(self.not_running("is terminating")),
             Some(pod) => Err(self.not_running(&format!("is {}", pod.status.phase))),
@@ -62,7 +67,7 @@ impl KubePod {
         }
     }
 
-    fn not_running(&self, state: &str) -> Error {
+    pub(super) fn not_running(&self, state: &str) -> Error {
         NotRunning { text: format!("pod {} {state}", self.qualified_name()), exists: true }.into()
     }
 
@@ -93,7 +98,7 @@ impl KubePod {
         for namespace in &namespaces {
             // The user may be allowed to read only one of the namespaces.
             match self.kubectl.list(namespace, "pods", AGENT_LABEL).map(|pods| pods.into_iter().find(is_agent)) {
-                Ok(Some(agent)) => return Ok(self.exec_in(namespace, &agent.metadata.name)),
+                Ok(Some(agent)) => return Ok(self.kubectl.exec(namespace, &agent.metadata.name)),
                 Ok(None) => {}
                 Err(error) => failure = format!(" ({error:#})"),
             }

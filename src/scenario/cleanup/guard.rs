@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::Via;
+use crate::cluster::{KubePod, Via};
 use crate::linux::container::Control;
 use crate::linux::process::privilege::in_own_session;
 use crate::scenario::file::Verb;
@@ -37,6 +37,8 @@ pub(in crate::scenario) enum CleanupAction {
     Lab(String, Verb),
     /// Lets the engine act on this node's container.
     Container { node: String, container: String, control: Control },
+    /// Lets kubectl act on this node's pod.
+    Pod { node: String, pod: KubePod, control: Control },
     /// Runs a command of this node.
     Run(String, Script),
     /// Deletes a directory.
@@ -68,7 +70,9 @@ impl StepProcesses {
 impl CleanupAction {
     pub(in crate::scenario) fn node(&self) -> Option<&str> {
         match self {
-            Self::Lab(node, _) | Self::Container { node, .. } | Self::Run(node, _) => node.rsplit('/').next(),
+            Self::Lab(node, _) | Self::Container { node, .. } | Self::Pod { node, .. } | Self::Run(node, _) => {
+                node.rsplit('/').next()
+            }
             Self::Remove(_) | Self::End(_) | Self::EndSteps(_) => None,
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Result, bail};
 
 use super::ScenarioContext;
-use crate::cluster::{Commands, Location, Node};
+use crate::cluster::{Commands, KubePod, Location, Node};
 use crate::error::Usage;
 use crate::lab;
 use crate::linux::container::Control;
@@ -43,10 +43,17 @@ impl ScenarioContext {
         let own = self.node(name);
         if let Some((node, command)) = own.and_then(|node| Some((node, command_for(&node.commands, verb)?))) {
             let (directory, as_caller) = (node.directory.clone(), node.as_caller);
-            let mut script = Script { directory, as_caller, ..self.script(command, Some(name))? };
-            // The commands of a pod call kubectl on this host.
-            script.via.take_if(|_| node.pod.is_some());
+            let script = Script { directory, as_caller, ..self.script(command, Some(name))? };
             return Ok(CleanupAction::Run(name.to_owned(), script));
+        }
+        if let Some(pod) = own.and_then(|node| node.pod.clone()) {
+            let Some(control) = control_for(verb).filter(|control| pod.supports(*control)) else {
+                bail!(
+                    "cannot {} pod {name}; --kube supports only kill, stop, start and restart, for pods of a StatefulSet",
+                    verb.name()
+                );
+            };
+            return Ok(CleanupAction::Pod { node: name.to_owned(), pod, control });
         }
         if let Some((container, control)) = own.and_then(Node::container).zip(control_for(verb)) {
             return Ok(CleanupAction::Container { node: name.to_owned(), container: container.to_owned(), control });
@@ -58,12 +65,6 @@ impl ScenarioContext {
             }
             return Ok(CleanupAction::Lab(node, verb));
         }
-        if own.is_some_and(|node| node.pod.is_some()) {
-            bail!(
-                "cannot {} pod {name}; --kube supports only kill, stop, start and restart, for pods of a StatefulSet",
-                verb.name()
-            );
-        }
         if own.is_some_and(|node| node.group.is_some()) {
             bail!("cannot {} service {name}; use a dead-host fault, or a nodes file with commands", verb.name());
         }
@@ -71,6 +72,12 @@ impl ScenarioContext {
             self.cluster.node(name)?.file.as_ref().map(|file| format!(" in {}", file.display())).unwrap_or_default();
         let verb = verb.name();
         bail!("node {name} has no {verb} command; set nodes.{name}.commands.{verb}{file}")
+    }
+
+    /// A pod that its StatefulSet has not created cannot be stopped, and does not need to be for a restart.
+    pub(in crate::scenario) fn without_absent_pods(&self, names: &[String]) -> Vec<String> {
+        let is_absent = |name: &str| self.node(name).and_then(|node| node.pod.as_ref()).is_some_and(KubePod::is_absent);
+        names.iter().filter(|name| !is_absent(name)).cloned().collect()
     }
 
     /// Lists the actions needed to restore lab nodes that are paused, unplugged or dead.

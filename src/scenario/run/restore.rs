@@ -22,6 +22,7 @@ impl CleanupAction {
         match self {
             Self::Lab(node, verb) => on_lab(&lab::node(None, node)?, *verb),
             Self::Container { container, control, .. } => container::control(container, *control).map(|()| None),
+            Self::Pod { pod, control, .. } => pod.control(*control, &|time| cancel.sleep(time)).map(|()| None),
             Self::Run(_, script) => script.run(guard, cancel).map(|()| None),
             Self::Remove(directory) => match std::fs::remove_dir_all(directory) {
                 // The runner ended before creating the directory.

@@ -52,7 +52,7 @@ impl Runner<'_> {
 
     fn restart_nodes(&self, nodes: &[String], is_rolling: bool) -> Result<()> {
         if is_rolling {
-            self.act_on_nodes(nodes, Verb::Stop)?;
+            self.act_on_nodes(&self.context.without_absent_pods(nodes), Verb::Stop)?;
         }
         // Stopping a pod waits until it is down.
         let down =

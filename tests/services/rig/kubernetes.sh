@@ -133,6 +133,9 @@ has_no_faults() {
 
 uids() { kubectl get pods -l app=etcd -o 'jsonpath={range .items[*]}{.metadata.name} {.metadata.uid}{"\n"}{end}'; }
 
+# has_successor POD UIDS: the pod exists, and is not in this earlier output of `uids`.
+has_successor() { uids | grep -vxF "$2" | grep -q "^$1 "; }
+
 # replaces "POD..." ARGUMENT...: playdead must succeed, and exactly these pods must be new afterwards.
 replaces() {
   local before replaced

@@ -1,10 +1,7 @@
 //! The pods of Kubernetes workloads as nodes, including those that a StatefulSet has not created.
 
-mod commands;
-
 use anyhow::{Context, Error, Result, bail};
 
-use self::commands::commands;
 use super::detect::detect_check;
 use crate::cluster::check::{Check, TlsFiles};
 use crate::cluster::kube::objects::{Container, Object, Pod, Service, Workload, selector};
@@ -225,7 +222,6 @@ impl Found {
             }
             let mut node = Node {
                 group: entry.group.clone().filter(|group| self.services.iter().all(|service| service.name != *group)),
-                commands: commands(&pod, spec)?,
                 tls_files: tls_files.clone(),
                 directory: self.kubectl.directory.clone(),
                 as_caller: self.kubectl.as_caller,

@@ -6,6 +6,8 @@ mod api_session;
 mod compose;
 mod container_nodes;
 mod containers;
+mod engine_access;
+mod engine_effects;
 mod examples;
 mod go;
 mod hosts;

@@ -17,7 +17,7 @@ const PROJECT_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
 /// The running and stopped containers of one project. `path` is the canonical path of its directory or of one of its
 /// Compose files.
 pub(crate) fn of_project(path: &Path) -> Result<Vec<Details>> {
-    let Listing { mut containers, has_engine, reasons } =
+    let Listing { mut containers, engines, reasons } =
         Listing::read(&["-a", "--filter", "label=com.docker.compose.service"], None)?;
     let name = std::env::var(PROJECT_VARIABLE).ok().filter(|name| !name.is_empty());
     containers.retain(|one| !is_one_off(one) && name.as_ref().is_none_or(|name| project(one) == name));
@@ -30,7 +30,7 @@ pub(crate) fn of_project(path: &Path) -> Result<Vec<Details>> {
         };
         let name = name.map(|name| format!(" with {PROJECT_VARIABLE}={name}")).unwrap_or_default();
         let (wanted, reasons) = (format!("a Docker Compose project {place}{name}"), reasons.join("; "));
-        no_engine(&wanted, has_engine, &reasons)?;
+        no_engine(&wanted, !engines.is_empty(), &reasons)?;
         let reasons = if reasons.is_empty() { reasons } else { format!(" ({reasons})") };
         bail!("no running services found for {wanted}; run {command}{reasons}");
     }

@@ -1,4 +1,4 @@
-//! Kills, stops, starts, pauses and resumes containers through their engine.
+//! Kills, stops, starts, pauses and resumes containers through their engine, and confirms the effect.
 
 use std::os::unix::process::CommandExt;
 use std::process::Stdio;
@@ -10,10 +10,14 @@ use serde::{Deserialize, Serialize};
 use super::inspect::Details;
 use super::{engine, find, reason};
 use crate::error::NotRunning;
+use crate::linux::process;
 use crate::linux::process::child::{kill_group, wait};
 
 /// Must exceed a container's `stop_grace_period`.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long the engine may take to report the new state after its command has returned.
+const EFFECT_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Control {
@@ -39,35 +43,75 @@ pub(crate) fn control(name: &str, control: Control) -> Result<()> {
         }
         Control::Kill | Control::Stop => {
             if is_paused {
-                run(&container, &["unpause"])?;
+                resume(&container)?;
             }
-            run(&container, &[if control == Control::Kill { "kill" } else { "stop" }])?;
-            // Podman's `kill` returns before the container has exited.
-            if owner.inspect(&[&id])?.iter().any(|now| now.is_running() && now.state.pid == container.state.pid) {
-                run(&container, &["wait"])?;
-            }
-            Ok(())
+            // A supervisor such as systemd may already have started or removed the container.
+            let has_exited = |now: Option<&Details>| match now {
+                Some(now) => !now.is_running() || has_started_since(&container, now),
+                None => container.pid().is_none(),
+            };
+            change(
+                &container,
+                &[if control == Control::Kill { "kill" } else { "stop" }],
+                "is still running",
+                has_exited,
+            )
         }
         Control::Start if !is_running => start(&container),
-        Control::Pause if !is_paused => run(&container, &["pause"]),
-        Control::Resume if is_paused => run(&container, &["unpause"]),
+        Control::Pause if !is_paused => {
+            change(&container, &["pause"], "is not paused", |now| now.is_some_and(|now| now.state.paused))
+        }
+        Control::Resume if is_paused => resume(&container),
         Control::Start | Control::Pause | Control::Resume => Ok(()),
     }
 }
 
+fn resume(container: &Details) -> Result<()> {
+    change(container, &["unpause"], "is still paused", |now| now.is_none_or(|now| !now.state.paused))
+}
+
 /// Like Compose, this also restarts the containers that share the network, because they are left in the old namespace.
 fn start(container: &Details) -> Result<()> {
-    run(container, &["start"])?;
+    // A container that has exited again by itself was started nevertheless.
+    let launch = |old: &Details, arguments: &[&str]| {
+        change(old, arguments, "has not started", |now| now.is_some_and(|now| has_started_since(old, now)))
+    };
+    launch(container, &["start"])?;
     let running = container.engine.list(&[])?.map_err(anyhow::Error::msg)?;
     let is_owner = |owner: &str| owner == container.id || owner == container.name();
     let mut stranded = running.iter().filter(|other| other.network_owner().is_some_and(is_owner));
-    stranded.try_for_each(|other| run(other, &["restart", "-t", "1"]))
+    stranded.try_for_each(|other| launch(other, &["restart", "-t", "1"]))
 }
 
-fn run(container: &Details, arguments: &[&str]) -> Result<()> {
-    let (program, user) = (container.engine.program, container.engine.user.as_ref());
-    let shown = format!("`{program} {} {}`", arguments.join(" "), container.name());
-    let mut command = engine(program, user);
+fn has_started_since(old: &Details, now: &Details) -> bool {
+    now.state.started_at != old.state.started_at || (now.is_running() && now.state.pid != old.state.pid)
+}
+
+/// Runs the engine's command and waits for `is_done`, which receives `None` if the container was removed. `otherwise`
+/// describes a container on which the command had no effect.
+fn change(
+    container: &Details,
+    arguments: &[&str],
+    otherwise: &str,
+    is_done: impl Fn(Option<&Details>) -> bool,
+) -> Result<()> {
+    let shown = format!("`{} {} {}`", container.engine.program, arguments.join(" "), container.name());
+    run(container, arguments, &shown)?;
+    let (start, mut timeout) = (Instant::now(), EFFECT_TIMEOUT);
+    let inspect = || container.engine.inspect(&[&container.id]).with_context(|| format!("cannot confirm {shown}"));
+    while !is_done(inspect()?.first()) {
+        // Podman's `kill` returns before the container has exited, which is slow if it has much memory to release.
+        if container.is_running() && process::read(container.state.pid, "cmdline").is_none_or(|line| line.is_empty()) {
+            timeout = COMMAND_TIMEOUT;
+        }
+        ensure!(start.elapsed() < timeout, "{shown} exited with 0, but the container {otherwise}");
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
+
+fn run(container: &Details, arguments: &[&str], shown: &str) -> Result<()> {
+    let mut command = engine(container.engine.program, container.engine.user.as_ref());
     // In its own process group, Ctrl-C cannot leave the container in an unknown state.
     command.args(arguments).arg(&container.id).process_group(0).stdout(Stdio::null()).stderr(Stdio::piped());
     let mut child = command.spawn().with_context(|| format!("cannot run {shown}"))?;

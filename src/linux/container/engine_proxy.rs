@@ -13,6 +13,10 @@ pub(crate) fn set(proxy: impl Fn(&Command) -> io::Result<Output> + Send + Sync +
     let _ = PROXY.set(Box::new(proxy));
 }
 
+pub(super) fn is_set() -> bool {
+    PROXY.get().is_some()
+}
+
 /// Like [`Command::output`], but through the proxy if there is one.
 pub(in crate::linux) fn output(engine: &mut Command) -> io::Result<Output> {
     match PROXY.get() {

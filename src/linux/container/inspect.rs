@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use super::engine_proxy;
-use super::{ONLY_USER, engine, is_here, is_not_found, reason};
+use super::{ENGINES, ONLY_USER, engine, is_here, is_not_found, reason, rootless};
 use crate::linux::process::privilege::{is_started_for_other_user, sudo_user};
 
 const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/snap/bin";
@@ -81,6 +81,7 @@ pub(crate) struct Details {
 pub(super) struct ContainerState {
     pub(super) pid: u32,
     pub(super) paused: bool,
+    pub(super) started_at: String,
     exit_code: i64,
 }
 
@@ -194,7 +195,8 @@ impl Details {
 #[derive(Default)]
 pub(super) struct Listing {
     pub(super) containers: Vec<Details>,
-    pub(super) has_engine: bool,
+    /// The programs that are installed.
+    pub(super) engines: Vec<&'static str>,
     /// The error messages of the engines that could not be queried.
     pub(super) reasons: Vec<String>,
 }
@@ -205,17 +207,21 @@ impl Listing {
         let (mut listing, mut ids) = (Self::default(), HashSet::new());
         let caller = if ONLY_USER.get().is_none() { sudo_user()? } else { None };
         for user in std::iter::once(None).chain(caller.map(Some)) {
-            for program in ["docker", "podman"] {
-                match (Engine { program, user: user.clone(), path }).list(options) {
+            for program in if user.is_some() { listing.engines.clone() } else { ENGINES.to_vec() } {
+                let listed = match (Engine { program, user: user.clone(), path }).list(options) {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                    Err(error) => listing.reasons.push(format!("{program}: {error}")),
-                    Ok(Err(reason)) => listing.reasons.push(reason),
+                    listed => listed.unwrap_or_else(|error| Err(format!("{program}: {error}"))),
+                };
+                listing.engines.extend(user.is_none().then_some(program));
+                match (listed, &user) {
                     // `docker` may be Podman under another name.
-                    Ok(Ok(found)) => {
+                    (Ok(found), _) => {
                         listing.containers.extend(found.into_iter().filter(|one| ids.insert(one.id.clone())));
                     }
+                    (Err(reason), Some(user)) if rootless::has_no_engine(program, user, &reason) => {}
+                    (Err(reason), Some(user)) => listing.reasons.push(format!("as user {}, {reason}", user.name)),
+                    (Err(reason), None) => listing.reasons.push(reason),
                 }
-                listing.has_engine = true;
             }
         }
         Ok(listing)

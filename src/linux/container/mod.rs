@@ -8,6 +8,7 @@ mod forwarder;
 mod inspect;
 pub mod pod;
 mod ports;
+mod rootless;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -30,6 +31,8 @@ use super::netns::NetNs;
 
 use super::process::privilege::{Privilege, sudo_user};
 use crate::error::{Missing, NotRunning, last_line};
+
+const ENGINES: [&str; 2] = ["docker", "podman"];
 
 /// Variables that point an engine's command at an engine on another host.
 const REMOTE_ENGINE: [&str; 4] = ["DOCKER_HOST", "DOCKER_CONTEXT", "CONTAINER_HOST", "CONTAINER_CONNECTION"];
@@ -116,6 +119,8 @@ fn is_here(id: &str, pid: u32) -> bool {
 struct Found {
     running: Vec<Container>,
     stopped: Vec<Container>,
+    /// The programs that are installed.
+    engines: Vec<&'static str>,
     /// Why the other engines have none.
     reasons: Vec<String>,
     /// Whether an engine could not be queried, so that the container may be running there.
@@ -125,13 +130,15 @@ struct Found {
 impl Found {
     /// Queries the installed engines, as `user` if one is given.
     fn ask_engines(&mut self, user: Option<&User>, name: &str) -> Result<()> {
-        for program in ["docker", "podman"] {
+        // For the user, a missing program can look like a forbidden one, if PATH has a directory of root.
+        for program in if user.is_some() { self.engines.clone() } else { ENGINES.to_vec() } {
             let engine = user.map_or(program.to_owned(), |user| format!("{program} as user {}", user.name));
             let output = match engine_proxy::output(inspect(program, user).args(["--", name])) {
                 Ok(output) => output,
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 Err(error) => return Err(error).with_context(|| format!("cannot run {engine}")),
             };
+            self.engines.extend(user.is_none().then_some(program));
             let answer = String::from_utf8_lossy(&output.stdout);
             match answer.trim().split_once(' ').map(|(pid, id)| (pid.parse(), id)) {
                 // `docker` may be Podman under another name, or may use Podman's socket.
@@ -143,6 +150,9 @@ impl Found {
                 }
                 _ => {
                     let reason = reason(&output.stderr);
+                    if user.is_some_and(|user| rootless::has_no_engine(program, user, &reason)) {
+                        continue;
+                    }
                     self.is_uncertain |= !is_not_found(&reason);
                     self.reasons.push(format!("{engine}: {reason}"));
                 }
@@ -183,9 +193,13 @@ fn is_not_found(message: &str) -> bool {
     ["no such container", "no such object"].iter().any(|text| message.to_lowercase().contains(text))
 }
 
+fn is_denied(message: &str) -> bool {
+    message.contains("permission denied")
+}
+
 fn none_found(name: &str, found: &Found) -> Error {
     let reasons = &found.reasons.join("; ");
-    if let Err(error) = no_engine(&format!("container {name:?}"), !reasons.is_empty(), reasons) {
+    if let Err(error) = no_engine(&format!("container {name:?}"), !found.engines.is_empty(), reasons) {
         return error;
     }
     let hint = if geteuid().is_root() && ONLY_USER.get().is_none() {
@@ -202,10 +216,17 @@ fn no_engine(what: &str, has_engine: bool, reasons: &str) -> Result<()> {
     if !has_engine {
         bail!(Missing(format!("cannot find {what}: neither docker nor podman is installed")));
     }
-    if reasons.contains("permission denied") {
-        bail!(Missing(format!("cannot look up {what}; use sudo ({reasons})")));
+    if !is_denied(reasons) {
+        return Ok(());
     }
-    Ok(())
+    match ONLY_USER.get() {
+        Some((user, _)) if !engine_proxy::is_set() => bail!(Missing(format!(
+            "cannot look up {what}: a session queries the engine as user {}; give that user access ({reasons})",
+            user.name
+        ))),
+        None if sudo_user()?.is_some() => bail!(Missing(format!("cannot look up {what} ({reasons})"))),
+        _ => bail!(Missing(format!("cannot look up {what}; use sudo ({reasons})"))),
+    }
 }
 
 /// The command that prints a container's PID and ID.
@@ -227,7 +248,7 @@ fn engine(program: &str, user: Option<&User>) -> Command {
     if let Some(user) = only_user.or(user) {
         // The user may have no access to root's working directory.
         Privilege::Dropped(Some(user.clone())).apply(command.current_dir("/"));
-        command.env("XDG_RUNTIME_DIR", format!("/run/user/{}", user.uid));
+        command.env("XDG_RUNTIME_DIR", rootless::runtime_directory(user));
     }
     command
 }

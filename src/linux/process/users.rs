@@ -42,7 +42,7 @@ impl Users {
 }
 
 /// The real, effective, saved and file system user ID of a process.
-pub(super) fn user_ids(pid: u32) -> Vec<u32> {
+pub(in crate::linux) fn user_ids(pid: u32) -> Vec<u32> {
     process::status_field(pid, "Uid").as_deref().map(numbers).unwrap_or_default()
 }
 

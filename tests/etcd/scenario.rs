@@ -205,24 +205,24 @@ fn a_fault_that_hits_nothing_is_told_and_fails_where_hits_are_required() {
 fn what_is_wrong_with_a_file_is_one_line_with_its_place_before_anything_starts() {
     let lab = Lab::up(1);
     for (steps, place, what) in [
-        ("fault = \"dead-hots etcd1 --node agent\"", ":4: steps[1].fault: ", "dead-hots"),
-        ("fault = \"dead-host etcd1\"", ":4: steps[1].fault: ", "needs a target; add --node"),
-        ("fault = \"dead-host etcd1 --node agnt\"", ":4: steps[1].fault: ", "agnt"),
-        ("fault = \"dead-host nobody.invalid --node agent\"", ":4: steps[1].fault: ", "nobody.invalid"),
-        ("fault = \"dead-process agent --node etcd1\"", ":4: steps[1].fault: ", "needs a port"),
-        ("fault = \"dead-host etcd1 --node agent --hold\"", ":4: steps[1].fault: ", "--hold"),
-        ("fault = \"\"", ":4: steps[1].fault: ", "the step is empty"),
-        ("fault = \"heal\"", ":4: steps[1].fault: ", "must start with a fault kind"),
-        ("run = { command = \"a\\u0000b\" }", ":4: steps[1].run: ", "NUL byte"),
-        ("kill = \"etcd7\"", ":4: steps[1].kill: ", "etcd7"),
-        ("kill = \"agent\"", ":4: steps[1].kill: ", "agent"),
-        ("heal = \"x\"", ":4: steps[1].heal: ", "\"x\""),
-        ("partition = \"etcd1 etcd9\"", ":4: steps[1].partition: ", "etcd9"),
-        ("expect = { hits = \"x\" }", ":4: steps[1].expect: ", "\"x\""),
-        ("expect = { probe = \"etcd1:2379 --node agent\" }", ":4: steps[1].expect: ", "--expect KIND"),
-        ("run = { command = \"true\", node = \"x\" }", ":4: steps[1].run: ", "\"x\""),
-        ("wait = { quorum = \"agent\" }", ":4: steps[1].wait: ", "not a cluster member"),
-        ("sleep = 3", ":5: steps[1].sleep: ", "the unit is missing"),
+        ("fault = \"dead-hots etcd1 --node agent\"", ":4: step 2: fault: ", "dead-hots"),
+        ("fault = \"dead-host etcd1\"", ":4: step 2: fault: ", "needs a target; add --node"),
+        ("fault = \"dead-host etcd1 --node agnt\"", ":4: step 2: fault: ", "agnt"),
+        ("fault = \"dead-host nobody.invalid --node agent\"", ":4: step 2: fault: ", "nobody.invalid"),
+        ("fault = \"dead-process agent --node etcd1\"", ":4: step 2: fault: ", "needs a port"),
+        ("fault = \"dead-host etcd1 --node agent --hold\"", ":4: step 2: fault: ", "--hold"),
+        ("fault = \"\"", ":4: step 2: fault: ", "the step is empty"),
+        ("fault = \"heal\"", ":4: step 2: fault: ", "must start with a fault kind"),
+        ("run = { command = \"a\\u0000b\" }", ":4: step 2: run: ", "NUL byte"),
+        ("kill = \"etcd7\"", ":4: step 2: kill: ", "etcd7"),
+        ("kill = \"agent\"", ":4: step 2: kill: ", "agent"),
+        ("heal = \"x\"", ":4: step 2: heal: ", "\"x\""),
+        ("partition = \"etcd1 etcd9\"", ":4: step 2: partition: ", "etcd9"),
+        ("expect = { hits = \"x\" }", ":4: step 2: expect: ", "\"x\""),
+        ("expect = { probe = \"etcd1:2379 --node agent\" }", ":4: step 2: expect: ", "--expect KIND"),
+        ("run = { command = \"true\", node = \"x\" }", ":4: step 2: run: ", "\"x\""),
+        ("wait = { quorum = \"agent\" }", ":4: step 2: wait: ", "not a cluster member"),
+        ("sleep = 3", ":5: step 2: sleep: ", "the unit is missing"),
     ] {
         let text = format!("[[steps]]\nkill = \"etcd1\"\n\n[[steps]]\n{steps}");
         let output = Play::new(&lab, "wrong", &text).run("");
@@ -244,7 +244,7 @@ fn what_is_wrong_with_a_file_is_one_line_with_its_place_before_anything_starts()
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(
         output.status.code() == Some(2)
-            && said.contains("port.toml:4: steps[0].wait: cannot check `live`: node a has no client-port"),
+            && said.contains("port.toml:4: step 1: wait: cannot check `live`: node a has no client-port"),
         "{said}"
     );
     let nodes = lab.file("nodes.toml", "[nodes.a]\nnetns = \"x\"\nport = 1");

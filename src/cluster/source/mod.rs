@@ -20,4 +20,4 @@ pub(crate) use kubernetes::KubeSource;
 pub(crate) use lab::{lab_nodes, look_up_host};
 pub(crate) use members::MemberSource;
 pub(crate) use selectors::{NamedSelector, add_node};
-pub(crate) use toml_errors::{Lines, parse as parse_toml};
+pub(crate) use toml_errors::{Lines, parse_naming_fields as parse_toml};

@@ -20,11 +20,16 @@ impl Lines {
 
 /// The error is `LINE: FIELD: what is wrong`.
 pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    parse_naming_fields(text, str::to_owned)
+}
+
+/// Like [`parse`], but `name` turns a path such as `a[0].b` into the `FIELD` of an error.
+pub(crate) fn parse_naming_fields<T: DeserializeOwned>(text: &str, name: fn(&str) -> String) -> Result<T, String> {
     let whole = toml::Deserializer::parse(text).map_err(|error| at(text, None, &error))?;
     serde_path_to_error::deserialize(whole).map_err(|error| {
         // `Spanned` looks like a struct to serde.
         let field = error.path().to_string().replace(".$__serde_spanned_private_value", "");
-        at(text, Some(field.as_str()).filter(|field| *field != "."), error.inner())
+        at(text, (field != ".").then(|| name(&field)).as_deref(), error.inner())
     })
 }
 

@@ -44,7 +44,7 @@ pub(crate) fn check(file: &Path, context: &ScenarioContext, dry_run: bool) -> Re
         }
         checker.check(planned).map_err(|error| {
             let line = if planned.line == 0 { String::new() } else { format!("{}:{}: ", file.display(), planned.line) };
-            let at = format!("{line}{}.{}", planned.path, planned.step.key);
+            let at = format!("{line}step {}: {}", planned.id, planned.step.key);
             if is_of::<Missing>(&error) || is_of::<NodeFailures>(&error) {
                 return error.context(at);
             }

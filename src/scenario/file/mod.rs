@@ -581,7 +581,30 @@ impl TryFrom<RawCondition> for Condition {
 /// # Errors
 /// `LINE: FIELD: what is wrong`.
 pub fn parse(text: &str) -> Result<Scenario, String> {
-    crate::cluster::parse_toml(text)
+    crate::cluster::parse_toml(text, field_name)
+}
+
+/// Numbers the step of a field as the run does: `steps[1].repeat.steps[0].kill` is `step 2.1.1: kill`. A `repeat` is in
+/// its first round.
+fn field_name(path: &str) -> String {
+    fn numbered<'a>(path: &'a str, list: &str) -> Option<(usize, &'a str)> {
+        let (index, rest) = path.strip_prefix(list)?.strip_prefix('[')?.split_once(']')?;
+        Some((index.parse::<usize>().ok()?.checked_add(1)?, rest))
+    }
+    let Some((number, mut rest)) = numbered(path, "steps") else { return path.to_owned() };
+    let mut id = number.to_string();
+    loop {
+        let block = rest.strip_prefix(".repeat").map(|inside| (1, inside)).or_else(|| numbered(rest, ".one-of"));
+        let Some((block, inside)) = block else { break };
+        if let Some((number, inside)) = numbered(inside, ".steps") {
+            (id, rest) = (format!("{id}.{block}.{number}"), inside);
+        } else if let Some((branch, inside)) = numbered(rest, ".one-of") {
+            (id, rest) = (format!("{id}.{branch}"), inside);
+        } else {
+            break;
+        }
+    }
+    format!("step {id}{}", rest.replacen('.', ": ", 1))
 }
 
 #[cfg(test)]
@@ -620,23 +643,29 @@ mod tests {
     #[test]
     fn what_is_wrong_is_told_with_line_and_field() {
         for (text, start, what) in [
-            ("[[steps]]\nkill = \"a\"\n[[steps]]\nfault = 3", "4: steps[1].fault: ", "expected a string"),
-            ("[[steps]]\nsleep = \"5\"", "2: steps[0].sleep: ", "invalid duration"),
-            ("[[steps]]\nsleep = \"1s\"\nheal = \"x\"", "1: steps[0]: ", "has 2 actions"),
-            ("[[steps]]\nname = \"x\"", "1: steps[0]: ", "has no action"),
-            ("[[steps]]\nfautl = \"x\"", "2: steps[0].fautl: ", "unknown field `fautl`"),
-            ("[[steps]]\nexpect = { exit = 3, quorum = \"all\" }", "2: steps[0].expect: ", "`exit` needs command"),
-            ("[[steps]]\nwait = { within = \"3s\" }", "2: steps[0].wait: ", "the condition is empty"),
+            ("[[steps]]\nkill = \"a\"\n[[steps]]\nfault = 3", "4: step 2: fault: ", "expected a string"),
+            ("[[steps]]\nsleep = \"5\"", "2: step 1: sleep: ", "invalid duration"),
+            ("[[steps]]\nsleep = \"1s\"\nheal = \"x\"", "1: step 1: ", "has 2 actions"),
+            ("[[steps]]\nname = \"x\"", "1: step 1: ", "has no action"),
+            ("[[steps]]\nfautl = \"x\"", "2: step 1: fautl: ", "unknown field `fautl`"),
+            ("[[steps]]\nexpect = { exit = 3, quorum = \"all\" }", "2: step 1: expect: ", "`exit` needs command"),
+            ("[[steps]]\nwait = { within = \"3s\" }", "2: step 1: wait: ", "the condition is empty"),
             (
                 "[[steps]]\nrepeat.times = 2\n[[steps.repeat.steps]]\nkill = 3",
-                "4: steps[0].repeat.steps[0].kill: ",
+                "4: step 1.1.1: kill: ",
+                "a name or a list",
+            ),
+            (
+                "steps = [{ heal = 'a' }, { one-of = [{ steps = [{ heal = 'a' }] }, { steps = [{ heal = 'a' }, \
+                 { repeat = { times = 2, steps = [{ wait.live = 3 }] } }] }] }]",
+                "1: step 2.2.2.1.1: wait.live: ",
                 "a name or a list",
             ),
             ("steps = [", "1: ", ""),
             ("", "1: ", "missing field `steps`"),
             ("\nsteps = []", "2: steps: ", "empty"),
-            ("[[steps]]\nkill = []", "2: steps[0].kill: ", "empty"),
-            ("[[steps]]\nkill = \"a\"\nfor = \"0s\"", "1: steps[0]: ", "greater than zero"),
+            ("[[steps]]\nkill = []", "2: step 1: kill: ", "empty"),
+            ("[[steps]]\nkill = \"a\"\nfor = \"0s\"", "1: step 1: ", "greater than zero"),
             (
                 "telemetry = { every = \"0s\" }\nsteps = [{ sleep = \"1s\" }]",
                 "1: telemetry.every: ",
@@ -648,17 +677,13 @@ mod tests {
                 "greater than zero",
             ),
             ("env = { \"a=b\" = \"c\" }\nsteps = [{ sleep = \"1s\" }]", "1: env: ", "variable"),
-            ("[[steps]]\nwait.quorum = []", "2: steps[0].wait.quorum: ", "empty"),
-            ("[[steps]]\nrestart = { nodes = [], ready = \"live\" }", "2: steps[0].restart.nodes: ", "empty"),
-            ("[[steps]]\npick = { as = \"x\", of = [] }", "2: steps[0].pick.of: ", "empty"),
-            ("[[steps]]\none-of = []", "2: steps[0].one-of: ", "empty"),
-            ("[[steps]]\none-of = [{ steps = [] }]", "2: steps[0].one-of[0].steps: ", "empty"),
-            (
-                "[[steps]]\nrepeat = { times = 0, steps = [{ heal = \"all\" }] }",
-                "2: steps[0].repeat.times: ",
-                "nonzero",
-            ),
-            ("[[steps]]\nrepeat = { times = 1, steps = [] }", "2: steps[0].repeat.steps: ", "empty"),
+            ("[[steps]]\nwait.quorum = []", "2: step 1: wait.quorum: ", "empty"),
+            ("[[steps]]\nrestart = { nodes = [], ready = \"live\" }", "2: step 1: restart.nodes: ", "empty"),
+            ("[[steps]]\npick = { as = \"x\", of = [] }", "2: step 1: pick.of: ", "empty"),
+            ("[[steps]]\none-of = []", "2: step 1: one-of: ", "empty"),
+            ("[[steps]]\none-of = [{ steps = [] }]", "2: step 1.1: steps: ", "empty"),
+            ("[[steps]]\nrepeat = { times = 0, steps = [{ heal = \"all\" }] }", "2: step 1: repeat.times: ", "nonzero"),
+            ("[[steps]]\nrepeat = { times = 1, steps = [] }", "2: step 1: repeat.steps: ", "empty"),
         ] {
             let error = parse(text).unwrap_err();
             assert!(error.starts_with(start) && error.contains(what) && !error.contains('\n'), "{text:?}: {error}");

@@ -33,8 +33,6 @@ pub struct PlannedStep {
     pub(crate) id: String,
     /// Its line in the file.
     pub(crate) line: usize,
-    /// The step's path in the file, such as `steps[2]`.
-    pub(crate) path: String,
     /// The earliest start time. Waits and commands can delay the step further.
     pub earliest: Duration,
     /// The step. Any remaining `{{NAME}}` is resolved during the run.
@@ -48,7 +46,7 @@ impl Plan {
         for (index, round) in drill.rounds().into_iter().enumerate() {
             let (duration, action) = (round.shortest_duration(), Action::Drill(round));
             let step = Step { at: None, name: None, lasts: None, while_running: false, key: "round", action };
-            steps.push(PlannedStep { id: (index + 1).to_string(), line: 0, path: "drill".into(), earliest, step });
+            steps.push(PlannedStep { id: (index + 1).to_string(), line: 0, earliest, step });
             earliest += duration;
         }
         Self { seed: 0, steps, notes: Vec::new() }
@@ -70,7 +68,7 @@ impl PlannedStep {
 /// `LINE: FIELD: what is wrong`.
 pub fn plan(scenario: &Scenario, text: &str, seed: u64) -> Result<Plan, String> {
     let mut planner = Planner { lines: Lines::new(text), rng: Rng::with_seed(seed), ..Planner::default() };
-    planner.block(&scenario.steps, "", "steps", true)?;
+    planner.block(&scenario.steps, "")?;
     // Earlier releases passed `{{ NAME }}` on to tools such as Ansible, so it is an error only if it resembles a
     // variable.
     let (variables, mut notes) = (variables(&scenario.steps), Vec::new());
@@ -121,61 +119,54 @@ struct Planner {
 }
 
 impl Planner {
-    fn block(&mut self, steps: &[Spanned<Step>], id: &str, path: &str, outermost: bool) -> Result<(), String> {
+    /// `prefix` starts the numbers of the steps. It is empty for the outermost ones.
+    fn block(&mut self, steps: &[Spanned<Step>], prefix: &str) -> Result<(), String> {
         for (index, spanned) in steps.iter().enumerate() {
-            let line = self.lines.number(spanned.span().start);
-            let (id, path) = (format!("{id}{}", index + 1), format!("{path}[{index}]"));
-            self.step(spanned.get_ref(), &id, line, &path, outermost).map_err(|error| {
-                // The error of a nested step already starts with its location.
-                if error.starts_with(|c: char| c.is_ascii_digit()) { error } else { format!("{line}: {path}{error}") }
-            })?;
+            let (step, line) = (spanned.get_ref(), self.lines.number(spanned.span().start));
+            let id = format!("{prefix}{}", index + 1);
+            let locate = |error: String| format!("{line}: step {id}: {error}");
+            step.at.map_or(Ok(()), |at| self.start_at(at, !prefix.is_empty())).map_err(locate)?;
+            match &step.action {
+                Action::Repeat(repeat) => {
+                    for round in 1..=repeat.times.get() {
+                        self.block(&repeat.steps, &format!("{id}.{round}."))?;
+                    }
+                }
+                Action::OneOf(branches) => {
+                    let empty = || locate("one-of: the list must not be empty".into());
+                    let drawn = self.draw(branches.len()).ok_or_else(empty)?;
+                    self.block(&branches[drawn].steps, &format!("{id}.{}.", drawn + 1))?;
+                }
+                _ => self.plain(step, &id, line).map_err(locate)?,
+            }
         }
         Ok(())
     }
 
-    /// The caller prefixes an error with the step's path.
-    fn step(&mut self, step: &Step, id: &str, line: usize, path: &str, outermost: bool) -> Result<(), String> {
-        if let Some(at) = step.at {
-            if !outermost {
-                return Err(".at: not allowed inside repeat or one-of; use sleep".into());
-            }
-            if at < self.earliest {
-                let earliest = self.earliest;
-                return Err(format!(".at: too early; the previous steps take at least {earliest:?}"));
-            }
-            self.earliest = at;
+    fn start_at(&mut self, at: Duration, is_nested: bool) -> Result<(), String> {
+        if is_nested {
+            return Err("at: not allowed inside repeat or one-of; use sleep".into());
         }
-        match &step.action {
-            Action::Repeat(repeat) => {
-                for round in 1..=repeat.times.get() {
-                    self.block(&repeat.steps, &format!("{id}.{round}."), &format!("{path}.repeat.steps"), false)?;
-                }
-                Ok(())
-            }
-            Action::OneOf(branches) => {
-                let Some(drawn) = self.draw(branches.len()) else {
-                    return Err(".one-of: the list must not be empty".into());
-                };
-                let inner = format!("{path}.one-of[{drawn}].steps");
-                self.block(&branches[drawn].steps, &format!("{id}.{}.", drawn + 1), &inner, false)
-            }
-            _ => self.plain(step, id, line, path),
+        if at < self.earliest {
+            return Err(format!("at: too early; the previous steps take at least {:?}", self.earliest));
         }
+        self.earliest = at;
+        Ok(())
     }
 
-    fn plain(&mut self, step: &Step, id: &str, line: usize, path: &str) -> Result<(), String> {
+    fn plain(&mut self, step: &Step, id: &str, line: usize) -> Result<(), String> {
         if self.steps.len() >= MAX_STEPS {
-            return Err(format!(": the scenario expands to more than {MAX_STEPS} steps"));
+            return Err(format!("the scenario expands to more than {MAX_STEPS} steps"));
         }
         let mut step = step.clone();
-        for name in fill(&mut step, &self.values).map_err(|error| format!(": {error}"))? {
-            self.undefined.entry(name).or_insert_with(|| format!("{line}: {path}"));
+        for name in fill(&mut step, &self.values)? {
+            self.undefined.entry(name).or_insert_with(|| format!("{line}: step {id}"));
         }
         let mut took = Duration::ZERO;
         match &mut step.action {
             Action::Pick(pick) => self.pick(pick)?,
             Action::Run(run) if run.any_exit && run.exit.is_some() => {
-                return Err(".run: exit and any-exit cannot be combined".into());
+                return Err("run: exit and any-exit cannot be combined".into());
             }
             Action::Sleep(sleep) => {
                 let time = self.between(*sleep);
@@ -184,13 +175,12 @@ impl Planner {
             }
             _ => {}
         }
-        self.bytes += size(&mut step) + id.len() + path.len();
+        self.bytes += size(&mut step) + id.len();
         if self.bytes > MAX_PLAN_BYTES {
             let limit = MAX_PLAN_BYTES >> 20;
-            return Err(format!(": the scenario expands to more than {limit} MiB; move long commands into a script"));
+            return Err(format!("the scenario expands to more than {limit} MiB; move long commands into a script"));
         }
-        let (id, path) = (id.to_owned(), path.to_owned());
-        self.steps.push(PlannedStep { id, line, path, earliest: self.earliest, step });
+        self.steps.push(PlannedStep { id: id.to_owned(), line, earliest: self.earliest, step });
         self.earliest += took;
         Ok(())
     }
@@ -198,10 +188,10 @@ impl Planner {
     /// Chooses a value, and reduces the pick's list to that value.
     fn pick(&mut self, pick: &mut Pick) -> Result<(), String> {
         if !is_name(&pick.name) {
-            return Err(format!(".pick.as: invalid name {:?}; use letters, digits, '-' and '_'", pick.name));
+            return Err(format!("pick.as: invalid name {:?}; use letters, digits, '-' and '_'", pick.name));
         }
         if pick.command.is_some() != pick.of.0.is_empty() {
-            return Err(".pick: set exactly one of `of` and `command`".into());
+            return Err("pick: set exactly one of `of` and `command`".into());
         }
         let live = format!("{{{{{}}}}}", pick.name);
         let value = match self.draw(pick.of.0.len()) {
@@ -269,7 +259,7 @@ mod tests {
         assert!(plan.steps.is_sorted_by_key(|step| step.earliest));
         let last = plan.steps.last().unwrap();
         assert!(last.earliest >= Duration::from_secs(9) && last.earliest <= Duration::from_secs(25));
-        assert_eq!((plan.steps[1].line, plan.steps[1].path.as_str()), (7, "steps[1].repeat.steps[0]"));
+        assert_eq!(plan.steps[1].line, 7);
     }
 
     #[test]
@@ -284,21 +274,15 @@ mod tests {
     #[test]
     fn what_cannot_be_planned_is_told_with_line_and_field() {
         for (text, expected) in [
-            ("[[steps]]\nat = \"5s\"\nsleep = \"1s\"\n[[steps]]\nat = \"5s\"\nsleep = \"1s\"", "4: steps[1].at: "),
-            ("[[steps]]\nkill = \"{{x}}\"", "1: steps[0]: {{x}} is undefined"),
-            (
-                "[[steps]]\nrun = { command = \"true\", exit = 0, any-exit = true }",
-                "1: steps[0].run: exit and any-exit",
-            ),
+            ("[[steps]]\nat = \"5s\"\nsleep = \"1s\"\n[[steps]]\nat = \"5s\"\nsleep = \"1s\"", "4: step 2: at: "),
+            ("[[steps]]\nkill = \"{{x}}\"", "1: step 1: {{x}} is undefined"),
+            ("[[steps]]\nrun = { command = \"true\", exit = 0, any-exit = true }", "1: step 1: run: exit and any-exit"),
             (
                 "[[steps]]\nkill = \"{{ y }}\"\n[[steps]]\none-of = [{ steps = [{ pick = { as = \"y\", of = \"a\" } }] }]",
-                "1: steps[0]: {{y}} is undefined",
+                "1: step 1: {{y}} is undefined",
             ),
-            ("[[steps]]\npick = { as = \"x\" }", "1: steps[0].pick: "),
-            (
-                "[[steps]]\nrepeat.times = 1\n[[steps.repeat.steps]]\nat = \"1s\"\nsleep = \"1s\"",
-                "3: steps[0].repeat.steps[0].at: ",
-            ),
+            ("[[steps]]\npick = { as = \"x\" }", "1: step 1: pick: "),
+            ("[[steps]]\nrepeat.times = 1\n[[steps.repeat.steps]]\nat = \"1s\"\nsleep = \"1s\"", "3: step 1.1.1: at: "),
         ] {
             let error = planned(text, 1).unwrap_err();
             assert!(error.starts_with(expected), "{text:?}: {error}");

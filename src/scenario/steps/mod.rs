@@ -101,7 +101,7 @@ impl<'a> Steps<'a> {
         let (start, record) = (Instant::now(), self.runner.record);
         self.runner.step.clone_from(&planned.id);
         record.set_step(Some(&planned.id));
-        let step = planned.filled(&self.runner.picked).map_err(|error| anyhow!("{}: {error}", planned.path))?;
+        let step = planned.filled(&self.runner.picked).map_err(|error| anyhow!("step {}: {error}", planned.id))?;
         let text = describe::describe(&step);
         log::debug!("step {}: {text}", planned.id);
         record.add(Event::Begin { text: text.clone(), late_ms });

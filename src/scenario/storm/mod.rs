@@ -133,7 +133,6 @@ impl Storm {
         let planned = |(index, step): (usize, Step)| PlannedStep {
             id: (index + 1).to_string(),
             line: 0,
-            path: "storm".into(),
             earliest: step.at.unwrap_or(if index == 0 { Duration::ZERO } else { self.lasts }),
             step,
         };

@@ -81,12 +81,12 @@ fn plans_without_measure_are_refused() {
             "100000 steps",
         ),
         ("more", "[[steps]]\nrepeat = { times = 4294967296, steps = [{ sleep = \"1ms\" }] }\n", "repeat.times"),
-        ("sleep", "[[steps]]\nsleep = \"99999999999999999999h\"\n", "steps[0].sleep"),
-        ("at", "[[steps]]\nat = \"P9999Y\"\nsleep = \"1s\"\n", "steps[0].at"),
+        ("sleep", "[[steps]]\nsleep = \"99999999999999999999h\"\n", "step 1: sleep"),
+        ("at", "[[steps]]\nat = \"P9999Y\"\nsleep = \"1s\"\n", "step 1: at"),
         ("percent", "[[steps]]\nfault = \"lossy 10.0.0.1 --percent 1e300 --node a\"\n", "percent"),
-        ("words", "[[steps]]\nfault = \"dead-host '10.0.0.1\"\n", "steps[0].fault"),
-        ("escape", "[[steps]]\nfault = \"dead-host \\u001b[31m\\n\"\n", "steps[0].fault"),
-        ("command", "[[steps]]\nfault = \"dead-host 10.0.0.1 --node a -- touch x\"\n", "steps[0].fault"),
+        ("words", "[[steps]]\nfault = \"dead-host '10.0.0.1\"\n", "step 1: fault"),
+        ("escape", "[[steps]]\nfault = \"dead-host \\u001b[31m\\n\"\n", "step 1: fault"),
+        ("command", "[[steps]]\nfault = \"dead-host 10.0.0.1 --node a -- touch x\"\n", "step 1: fault"),
     ] {
         let file = scratch.file(name, format!("{nodes}{steps}"));
         let said = assert_refused(&playdead().args(["run", &file]).output().unwrap(), &[2], name);

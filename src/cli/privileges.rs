@@ -9,7 +9,7 @@ use crate::error::{NotRunning, advises_sudo, is_of};
 use crate::fault::PeerSpec;
 use crate::linux::netns::NetNs;
 use crate::linux::process::privilege::{has_dropped_sudo, has_no_new_privs};
-use crate::ops::{Credentials, Executor, Place, Search};
+use crate::ops::{Credentials, Executor, Place, Search, peer_roles};
 use crate::session::sudo::{self, RootSession};
 
 /// Appended to an error when `no_new_privs` prevents sudo from working.
@@ -69,9 +69,19 @@ pub(super) fn local_nodes(cluster: &Cluster, is_wanted: impl Fn(&Node) -> bool) 
 }
 
 /// The nodes of this host that must be entered to find the addresses of these peers.
-pub(super) fn nodes_behind<'a>(cluster: &Cluster, peers: impl Iterator<Item = &'a PeerSpec>) -> Vec<Place> {
-    let names: Vec<_> = peers.filter_map(PeerSpec::name).collect();
-    let has_role = names.iter().any(|name| cluster.role(name).is_some());
+pub(super) fn nodes_behind<'a>(
+    cluster: &Cluster,
+    peers: impl Iterator<Item = &'a PeerSpec>,
+    places: &[Place],
+) -> Vec<Place> {
+    let peers: Vec<_> = peers.collect();
+    let names: Vec<_> = peers.iter().filter_map(|peer| peer.name()).collect();
+    // Only the current namespace can be asked for a host of the same name without privileges.
+    let has_role = if places.is_empty() {
+        !peer_roles(cluster, peers, places).is_empty()
+    } else {
+        names.iter().any(|name| cluster.role(name).is_some())
+    };
     let is_named = |node: &Node| names.iter().any(|name| cluster.named(name).any(|named| named.name == node.name));
     local_nodes(cluster, |node| (has_role && node.is_member()) || is_named(node))
 }

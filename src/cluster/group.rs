@@ -20,6 +20,11 @@ impl Cluster {
         self.nodes().iter().filter(move |node| node.name == name).chain(self.replicas(name))
     }
 
+    /// Whether a node or a group has this name.
+    pub(crate) fn has_name(&self, name: &str) -> bool {
+        self.named(name).next().is_some()
+    }
+
     /// The client and peer ports of a node, or of all nodes of a group. Empty if any of them has none.
     pub(crate) fn ports_of(&self, name: &str) -> BTreeSet<u16> {
         let ports = self.named(name).map(|node| Some(node.ports()).filter(|ports| !ports.is_empty()));

@@ -4,6 +4,7 @@
 //! addresses. `health` queries all members with their `check` and combines the answers into a [`Snapshot`].
 
 mod agent;
+mod alias;
 mod bystander;
 mod check;
 mod export;
@@ -20,6 +21,7 @@ mod via;
 mod view;
 
 pub(crate) use agent::{check_from_agent, wait_for_lab};
+pub(crate) use alias::Aliases;
 pub(crate) use check::{Access, Check, Evidence, Live, Question, Quorum, TlsFiles, get_over};
 pub(crate) use export::ExportedCluster;
 pub(crate) use health::{

@@ -216,11 +216,6 @@ impl FaultRequest {
         self.peers.iter().chain(&self.with).chain(&self.except)
     }
 
-    /// Like [`peers_and_filters`](Self::peers_and_filters). Copies the peers if they are shared.
-    pub(crate) fn peers_and_filters_mut(&mut self) -> impl Iterator<Item = &mut PeerSpec> {
-        Arc::make_mut(&mut self.peers).iter_mut().chain(&mut self.with).chain(&mut self.except)
-    }
-
     /// The peers, with [`Host::Itself`] if there are none.
     pub(crate) fn peers_or_target(&self) -> Vec<PeerSpec> {
         if self.peers.is_empty() { vec![PeerSpec::itself()] } else { self.peers.to_vec() }
@@ -347,8 +342,19 @@ impl PartitionRequest {
 pub enum Sides {
     /// Explicit groups of node names.
     Groups(Vec<Vec<String>>),
-    /// One member is isolated from the rest: a node name, `leader` or `a-follower`.
+    /// Members are isolated from the rest, and stay connected to each other: nodes or roles, separated by commas.
     Isolate(String),
     /// A random split, determined by the seed.
     Split(Split),
+}
+
+impl Sides {
+    /// The nodes, services and roles that are named.
+    pub(crate) fn names(&self) -> Vec<String> {
+        match self {
+            Self::Groups(groups) => groups.concat(),
+            Self::Isolate(names) => names.split(',').map(str::to_owned).collect(),
+            Self::Split(_) => Vec::new(),
+        }
+    }
 }

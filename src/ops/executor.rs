@@ -19,7 +19,7 @@ use super::subject::{add_node_ports, resolve_remote_peers, resolve_roles};
 use super::sudo::{Call, PrepareCall, Sudo};
 use super::targets::{Place, Search, Targets};
 use super::verify::{VerifyReport, verify_from};
-use crate::cluster::{Access, Cluster, EtcdCluster, ExportedCluster};
+use crate::cluster::{Access, Aliases, Cluster, EtcdCluster, ExportedCluster};
 use crate::error::Missing;
 use crate::fault::ProgramScope;
 use crate::inject::{Program, Sockets};
@@ -68,13 +68,13 @@ impl Executor {
     ) -> Result<Prepared> {
         let Some(sudo) = &self.sudo else { return injection.prepare(&self.cluster, options, sockets) };
         let mut sent = injection.clone();
-        if let Subject::Fault { request, seed, .. } = &mut sent.subject {
+        if let Subject::Fault { request, places, seed } = &mut sent.subject {
             if request.peers.iter().any(|peer| peer.name().is_some()) {
-                resolve_remote_peers(&self.cluster, Arc::make_mut(&mut request.peers), *seed)?;
+                resolve_remote_peers(&self.cluster, Arc::make_mut(&mut request.peers), places, *seed)?;
                 add_node_ports(&self.cluster, request);
             }
-            resolve_remote_peers(&self.cluster, &mut request.with, *seed)?;
-            resolve_remote_peers(&self.cluster, &mut request.except, *seed)?;
+            resolve_remote_peers(&self.cluster, &mut request.with, places, *seed)?;
+            resolve_remote_peers(&self.cluster, &mut request.except, places, *seed)?;
         }
         sudo.call::<()>(&Call::Prepare(Box::new(PrepareCall::new(sent, options))))?;
         // The root session watches the nodes.
@@ -105,11 +105,11 @@ impl Executor {
         ObserverHandle::start(self.sudo.as_ref(), &self.cluster, request)
     }
 
-    /// Replaces each role by one node that has it now.
-    pub(crate) fn resolve_roles(&self, mut subjects: Subjects) -> Result<Subjects> {
+    /// The nodes that have the roles among the subjects now.
+    pub(crate) fn resolve_roles(&self, subjects: Subjects) -> Result<Aliases> {
         match &self.sudo {
             Some(sudo) if !self.cluster.has_remote_members() => sudo.call(&Call::ResolveRoles(subjects)),
-            _ => resolve_roles(&self.cluster, &mut subjects.peers, &mut subjects.places, 0).map(|()| subjects),
+            _ => resolve_roles(&self.cluster, &subjects.peers, &subjects.places, 0),
         }
     }
 
@@ -147,14 +147,14 @@ impl Executor {
     /// Probes peers from the only place.
     pub(crate) fn probe(&self, places: Vec<Place>, mut probe: ProbeCall) -> Result<Report> {
         let Some(sudo) = &self.sudo else { return probe_from(&self.cluster, &places, probe) };
-        resolve_remote_peers(&self.cluster, &mut probe.request.peers, 0)?;
+        resolve_remote_peers(&self.cluster, &mut probe.request.peers, &places, 0)?;
         sudo.call(&Call::Probe(places, probe))
     }
 
     /// Verifies active faults.
     pub(crate) fn verify(&self, search: Search, mut probe: ProbeCall) -> Result<VerifyReport> {
         let Some(sudo) = &self.sudo else { return verify_from(&self.cluster, &search, probe) };
-        resolve_remote_peers(&self.cluster, &mut probe.request.peers, 0)?;
+        resolve_remote_peers(&self.cluster, &mut probe.request.peers, search.places(), 0)?;
         sudo.call(&Call::Verify(search, probe))
     }
 

@@ -41,7 +41,7 @@ pub(crate) use request::{
     RenewRequest, Subject, Subjects,
 };
 pub(crate) use status::{FaultStatus, StatusReport, status};
-pub(crate) use subject::roles;
+pub(crate) use subject::{expand_aliases, expand_places, is_host_name, peer_roles, roles};
 pub(crate) use sudo::{Call, FaultCall, ObserverCall};
 pub(crate) use targets::{Place, Scope, Search, Targets};
 pub(crate) use verify::{FaultVerdict, VerifyReport, readable_reason, verify};

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 
 use super::remote::{Operation, call};
 use super::request::{ProbeCall, ProbeRequest};
-use super::subject::resolve_roles;
+use super::subject::with_role_holders;
 use super::targets::{Place, Targets, only};
 use crate::cluster::{Cluster, socket_addresses, suggest_nodes};
 use crate::inject::{NetnsTarget, Selector};
@@ -42,15 +42,18 @@ pub(super) fn probe_from(cluster: &Cluster, places: &[Place], mut call: ProbeCal
 /// Replaces the nodes and roles among the peers by their addresses, and opens the namespaces of `from`.
 pub(super) fn resolve_probe(
     cluster: &Cluster,
+    places: &[Place],
     ProbeCall { request, from, .. }: &mut ProbeCall,
 ) -> Result<Vec<NetnsTarget>> {
-    resolve_roles(cluster, &mut request.peers, &mut [], 0)?;
-    request.peers = cluster.substitute_nodes(&request.peers, &[])?;
-    from.iter().map(|name| open_origin(name)).collect()
+    let from = from.iter().map(|name| open_origin(name)).collect::<Result<Vec<_>>>()?;
+    let origins = from.iter().map(|target| Place::Namespace(target.origin.clone())).chain(places.iter().cloned());
+    let peers = with_role_holders(cluster, &request.peers, &origins.collect::<Vec<_>>(), 0)?;
+    request.peers = cluster.substitute_nodes(&peers, &[])?;
+    Ok(from)
 }
 
 fn origins(cluster: &Cluster, places: &[Place], call: &mut ProbeCall) -> Result<Targets> {
-    let (from, targets) = (resolve_probe(cluster, call)?, Targets::open(cluster, places)?);
+    let (from, targets) = (resolve_probe(cluster, places, call)?, Targets::open(cluster, places)?);
     if from.is_empty() {
         return Ok(targets);
     }

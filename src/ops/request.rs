@@ -183,7 +183,7 @@ pub(crate) enum Subject {
 pub(crate) struct PrepareOptions {
     /// The plan is only shown, so it must also work without privileges.
     pub(crate) dry_run: bool,
-    /// Labels namespaces with node names, and omits command-line hints from errors.
+    /// Labels namespaces with node names, and omits command-line hints from errors. A step has resolved its roles.
     pub(crate) is_step: bool,
     /// See [`FaultRequest::ignores_health_checks`].
     pub(crate) ignores_health_checks: bool,

@@ -6,21 +6,20 @@ use std::sync::Arc;
 use anyhow::{Result, bail};
 
 use super::targets::Place;
-use crate::cluster::{Cluster, HEALTH_TIMEOUT, Node, Role, check_health};
+use crate::cluster::{Aliases, Cluster, HEALTH_TIMEOUT, Node, Role, check_health, resolve_peer};
 use crate::error::Usage;
-use crate::fault::{FaultRequest, Host, PeerSpec, Ports};
+use crate::fault::{FaultRequest, Host, PeerSpec, Ports, Sides};
+use crate::inject::Selector;
 
-/// Replaces roles, and peers that mean the target itself, by node names, and adds the ports of nodes.
+/// Replaces aliases, and peers that mean the target itself, by node names, and adds the ports of nodes.
 pub(crate) fn resolve_subjects(
     cluster: &Cluster,
     request: &FaultRequest,
     places: &[Place],
-    seed: u64,
+    aliases: &Aliases,
 ) -> Result<(FaultRequest, Vec<Place>)> {
     let (mut request, mut places) = (request.clone(), places.to_vec());
-    if !roles(cluster, &request, &places).is_empty() {
-        resolve_roles(cluster, request.peers_and_filters_mut(), &mut places, seed)?;
-    }
+    expand_aliases(aliases, &mut request, &mut places);
     if !places.is_empty() {
         let needs_port = request.kind.needs_port();
         if request.is_about_target() {
@@ -51,41 +50,83 @@ pub(super) fn add_node_ports(cluster: &Cluster, request: &mut FaultRequest) {
     request.peers = Arc::new(request.peers.iter().flat_map(with_ports).collect());
 }
 
-/// Replaces each role by one node that has it now, which is the same for all peers and places.
-pub(crate) fn resolve_roles<'a>(
-    cluster: &Cluster,
-    peers: impl IntoIterator<Item = &'a mut PeerSpec>,
-    places: &mut [Place],
-    seed: u64,
-) -> Result<()> {
-    let mut chosen: Vec<(Role, String)> = Vec::new();
-    let mut holder_of = |name: Option<&str>| -> Result<Option<String>> {
-        let Some(role) = name.and_then(|name| cluster.role(name)) else { return Ok(None) };
-        if chosen.iter().all(|(known, _)| *known != role) {
-            chosen.push((role, holder(cluster, role, seed)?));
-        }
-        Ok(chosen.iter().find(|(known, _)| *known == role).map(|(_, name)| name.clone()))
+/// Replaces the aliases among the peers, filters and places of a fault by their nodes.
+pub(crate) fn expand_aliases(aliases: &Aliases, request: &mut FaultRequest, places: &mut Vec<Place>) {
+    if aliases.is_empty() {
+        return;
+    }
+    request.peers = aliases.expand_peers(&request.peers).into();
+    request.with = aliases.expand_peers(&request.with);
+    request.except = aliases.expand_peers(&request.except);
+    *places = expand_places(aliases, places);
+}
+
+pub(crate) fn expand_places(aliases: &Aliases, places: &[Place]) -> Vec<Place> {
+    let expand = |place: &Place| match place {
+        Place::Node(name) => aliases.expand(name).into_iter().map(Place::Node).collect(),
+        Place::Namespace(_) => vec![place.clone()],
     };
-    for peer in peers {
-        if let Some(name) = holder_of(peer.name())? {
-            *peer = PeerSpec::named(&name, peer.ports);
+    places.iter().flat_map(expand).collect()
+}
+
+/// The nodes that have the roles among these peers and places now.
+pub(super) fn resolve_roles<'a>(
+    cluster: &Cluster,
+    peers: impl IntoIterator<Item = &'a PeerSpec>,
+    places: &[Place],
+    seed: u64,
+) -> Result<Aliases> {
+    let mut roles = peer_roles(cluster, peers, places);
+    roles.extend(places.iter().filter_map(|place| cluster.role(place.node()?)));
+    holders(cluster, &roles, seed)
+}
+
+/// Replaces the roles among peers that are used in `places` by their nodes.
+pub(super) fn with_role_holders(
+    cluster: &Cluster,
+    peers: &[PeerSpec],
+    places: &[Place],
+    seed: u64,
+) -> Result<Vec<PeerSpec>> {
+    Ok(holders(cluster, &peer_roles(cluster, peers, places), seed)?.expand_peers(peers))
+}
+
+/// The roles among peers that are used in `places`. A host named `followers` is no role.
+pub(crate) fn peer_roles<'a>(
+    cluster: &Cluster,
+    peers: impl IntoIterator<Item = &'a PeerSpec>,
+    places: &[Place],
+) -> Vec<Role> {
+    let roles: BTreeSet<_> = peers.into_iter().filter_map(|peer| cluster.role(peer.name()?)).collect();
+    roles.into_iter().filter(|role| *role != Role::Followers || !is_host_name(cluster, role.name(), places)).collect()
+}
+
+/// Whether the name resolves in the first of the places that is on this host, or else in the current namespace. Any
+/// member stands in for a place that names no node, such as a role.
+pub(crate) fn is_host_name(cluster: &Cluster, name: &str, places: &[Place]) -> bool {
+    let open = |place: &Place| match place.node() {
+        Some(node) if cluster.has_name(node) => cluster.named(node).find_map(|node| cluster.target(&node.name).ok()),
+        Some(_) => {
+            place.open(cluster).ok().or_else(|| cluster.members().find_map(|one| cluster.target(&one.name).ok()))
         }
-    }
-    for place in places {
-        if let Some(name) = holder_of(place.node())? {
-            *place = Place::Node(name);
-        }
-    }
-    Ok(())
+        None => place.open(cluster).ok(),
+    };
+    let target = places.iter().find_map(open).or_else(|| Selector::Here.open().ok());
+    target.is_some_and(|target| resolve_peer(&target, &PeerSpec::named(name, None), false).is_ok())
 }
 
 /// Resolves the addresses and roles of remote nodes in the caller, because the root session must not log in to them.
-pub(super) fn resolve_remote_peers(cluster: &Cluster, peers: &mut Vec<PeerSpec>, seed: u64) -> Result<()> {
+pub(super) fn resolve_remote_peers(
+    cluster: &Cluster,
+    peers: &mut Vec<PeerSpec>,
+    places: &[Place],
+    seed: u64,
+) -> Result<()> {
     if !cluster.has_remote_nodes() {
         return Ok(());
     }
     if cluster.has_remote_members() {
-        resolve_roles(cluster, &mut *peers, &mut [], seed)?;
+        *peers = with_role_holders(cluster, peers, places, seed)?;
     }
     *peers = cluster.expand_peers(peers)?;
     let mut remote = peers.clone();
@@ -97,15 +138,20 @@ pub(super) fn resolve_remote_peers(cluster: &Cluster, peers: &mut Vec<PeerSpec>,
     Ok(())
 }
 
-/// The roles among the peers and places of a fault.
+/// The names among the peers and places of a fault that may be roles. Looks up nothing.
 pub(crate) fn roles(cluster: &Cluster, request: &FaultRequest, places: &[Place]) -> Vec<Role> {
     let peers = request.peers_and_filters().filter_map(PeerSpec::name);
     peers.chain(places.iter().filter_map(Place::node)).filter_map(|name| cluster.role(name)).collect()
 }
 
-/// One of the nodes that have the role now.
-pub(super) fn holder(cluster: &Cluster, role: Role, seed: u64) -> Result<String> {
-    role.choose(cluster, seed, || check_health(cluster, &[], HEALTH_TIMEOUT))
+/// The roles among the sides of a partition, even if the cluster has no members to have them.
+pub(super) fn side_roles(cluster: &Cluster, sides: &Sides) -> Vec<Role> {
+    sides.names().iter().filter(|name| !cluster.has_name(name)).filter_map(|name| Role::parse(name)).collect()
+}
+
+/// The nodes that have these roles now.
+pub(super) fn holders(cluster: &Cluster, roles: &[Role], seed: u64) -> Result<Aliases> {
+    Role::resolve(roles, cluster, seed, Role::ELECTION_TIMEOUT, || check_health(cluster, &[], HEALTH_TIMEOUT))?
 }
 
 /// A node may declare its addresses and ports, share its namespace or be remote, so it is named as a peer. Other

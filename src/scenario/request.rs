@@ -2,9 +2,8 @@
 
 use anyhow::Result;
 
-use crate::cluster::Cluster;
-use crate::fault::{FaultRequest, FlapSchedule, Name, PartitionRequest, Sides};
-use crate::ops::{self, Place, ProbeRequest};
+use crate::fault::{FaultRequest, FlapSchedule, Name, PartitionRequest};
+use crate::ops::{Place, ProbeRequest};
 
 /// Parses the command-line syntax of scenario files. The `cli` module provides the functions.
 #[derive(Clone, Copy)]
@@ -45,25 +44,18 @@ pub(crate) struct ProbeStep {
     pub(crate) places: Vec<Place>,
 }
 
-impl FaultStep {
-    pub(super) fn has_roles(&self, cluster: &Cluster) -> bool {
-        !ops::roles(cluster, &self.request, &self.places).is_empty()
-    }
-}
-
 impl StepRequest {
-    /// Whether the rules depend on the state of the cluster at the time of the step.
-    pub(super) fn depends_on_cluster(&self, cluster: &Cluster) -> bool {
-        match self {
-            Self::Fault(step) => step.request.is_live() || step.has_roles(cluster),
-            Self::Partition(request) => matches!(&request.sides, Sides::Isolate(name) if cluster.role(name).is_some()),
-        }
-    }
-
     pub(super) fn name(&self) -> Option<&Name> {
         match self {
             Self::Fault(step) => step.request.name.as_ref(),
             Self::Partition(request) => request.name.as_ref(),
+        }
+    }
+
+    pub(super) fn replaces(&self) -> bool {
+        match self {
+            Self::Fault(step) => step.request.replace,
+            Self::Partition(request) => request.overrides.replace,
         }
     }
 

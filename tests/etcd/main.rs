@@ -1,5 +1,6 @@
 //! Tests that need root and a real etcd.
 
+mod aliases;
 mod configurations;
 mod expect;
 mod flap;

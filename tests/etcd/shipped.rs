@@ -23,6 +23,11 @@ fn minority_majority() {
 }
 
 #[test]
+fn minority_majority_of_five() {
+    run_shipped("minority-majority", 5);
+}
+
+#[test]
 fn one_way() {
     run_shipped("one-way", 3);
 }

@@ -130,3 +130,17 @@ ends 2 scenario 'sleep = 5'; says "the unit is missing; use e.g. 5s"
 ends 2 scenario 'run = "true"'; says '{ command = "true" }'
 "#);
 }
+
+#[test]
+fn errors_number_a_step_as_the_run_does() {
+    run(r#"
+nested() { scenario 'sleep = "1ms"' "repeat = { times = 1, steps = [{ sleep = '1ms' }, { one-of = [{ steps = [{ $1 }] }] }] }"; }
+ends 3 nested 'run.command = "false"'; says "step 2.1.2.1.1 (line 3)"
+ends 0 playdead run scenario.toml --dry-run --json
+jq -en 'input.plan[-1].step == "2.1.2.1.1"' <<<"$said"
+ends 1 nested 'pick = { as = "x", command = "false" }'; says "step 2.1.2.1.1 (line 3)"
+ends 2 nested 'run.command = 3'; says "scenario.toml:3: step 2.1.2.1.1: run.command: "
+ends 2 nested 'kill = "{{x}}"'; says "scenario.toml:3: step 2.1.2.1.1: {{x}} is undefined"
+ends 2 nested 'kill = "n9"'; says "scenario.toml:3: step 2.1.2.1.1: kill: unknown node"
+"#);
+}

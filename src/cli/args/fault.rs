@@ -32,6 +32,7 @@ const PEER_HELP: &str = "Hosts or processes that appear to fail, separated by sp
   db1:2379-2380             port range
   :5432                     one port of the target container, pod, PID or node
   leader, a-follower        the cluster member that has this role now
+  followers                 all voting members except the leader
   0.0.0.0/0:53, [::/0]:53   one port on every IPv4 or IPv6 host, including
                             loopback and the target; /0 needs a port
   redis://db1/0             host and port of a URL (default: the scheme's port)

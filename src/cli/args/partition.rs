@@ -14,13 +14,13 @@ use crate::fault::{Overrides, PartitionRequest, Sides, Split};
 #[derive(Debug, Clone, Args)]
 #[command(group = ArgGroup::new("how").args(["groups", "isolate", "split"]).required(true))]
 pub(crate) struct PartitionArgs {
-    /// Two or more groups, each a comma-separated list of nodes or their addresses.
+    /// Two or more groups, each a comma-separated list of nodes, their addresses or roles.
     ///
     /// Nodes in the same group stay connected. A node listed in two groups can reach both, and an unlisted node can
     /// reach every node.
     #[arg(value_name = "GROUP")]
     pub(crate) groups: Vec<String>,
-    /// Isolate one member: a node name or address, `leader` or `a-follower`.
+    /// Isolate a node, by name or address, or `leader`, `a-follower` or `followers`.
     #[arg(long, value_name = "NODE")]
     pub(crate) isolate: Option<String>,
     /// Split at random.
@@ -88,6 +88,6 @@ impl PartitionArgs {
 
     /// Whether members are chosen at random.
     pub(crate) fn is_random(&self) -> bool {
-        self.split.is_some() || self.isolate.as_deref() == Some("a-follower")
+        self.split.is_some() || self.request().sides.names().iter().any(|name| name == "a-follower")
     }
 }

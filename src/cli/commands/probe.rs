@@ -36,8 +36,8 @@ pub(in crate::cli) fn run(selection: &Selection, args: &ProbeArgs, json: bool) -
     }
     let report = if args.command.is_empty() {
         let from = args.from.iter().map(|name| Place::Namespace(Selector::NetNs(name.clone())));
-        let entered =
-            [places.clone(), from.collect(), privileges::nodes_behind(cluster, request.peers.iter())].concat();
+        let mut entered = [places.clone(), from.collect()].concat();
+        entered.extend(privileges::nodes_behind(cluster, request.peers.iter(), &entered));
         // Only a ping tells some failures apart, such as a dead host and a hushed process.
         let executor = if entered.is_empty() && request.expect.is_some() && !may_ping() {
             privileges::if_available(cluster, places, credentials)?

@@ -13,7 +13,7 @@ use crate::cluster::{self, Cluster, NodesFile, OtherNames, Role};
 use crate::error::Usage;
 use crate::fault::{Host, PeerSpec};
 use crate::lab;
-use crate::ops::{Place, Search};
+use crate::ops::{Place, Search, peer_roles};
 use crate::scenario::DrillKind;
 use crate::shell;
 
@@ -72,7 +72,8 @@ impl Selection {
         if self.implied_by_file().is_none() {
             return Ok(self.places.clone());
         }
-        let has_location = |name: &&str| match self.cluster.role(name) {
+        let roles = peer_roles(&self.cluster, peers, &[]);
+        let has_location = |name: &&str| match Role::parse(name).filter(|role| roles.contains(role)) {
             Some(_) => self.cluster.has_located_member(),
             None => self.cluster.named(name).any(|node| node.location.is_some()),
         };

@@ -87,6 +87,12 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
         !self.has_rules || self.backend.has_ended()
     }
 
+    /// Whether the fault has neither ended nor reached the end of its lease.
+    pub(crate) fn is_active(&mut self) -> bool {
+        self.check_planned_end();
+        !self.is_over && !self.has_ended()
+    }
+
     /// Call this on a wake signal. Heals the fault if another process is waiting to replace it.
     pub(crate) fn poll(&mut self) {
         self.check_planned_end();

@@ -14,9 +14,9 @@ use self::partition::{involves_remote_node, prepare_partition};
 use self::sides::{may_name_remote_node, with_node_names};
 use super::prepared::Prepared;
 use super::request::{Injection, PrepareOptions, Subject};
-use super::subject::{resolve_subjects, roles};
+use super::subject::{holders, resolve_roles, resolve_subjects, roles, side_roles};
 use super::targets::Targets;
-use crate::cluster::{Cluster, Role, suggest_container};
+use crate::cluster::{Aliases, Cluster, suggest_container};
 use crate::error::Usage;
 use crate::fault::{PartitionRequest, Sides};
 use crate::inject::{PlanOptions, Sockets};
@@ -36,11 +36,9 @@ impl Injection {
     pub(crate) fn needs_health_check(&self, cluster: &Cluster) -> bool {
         match &self.subject {
             Subject::Fault { request, places, .. } => !roles(cluster, request, places).is_empty(),
-            Subject::Partition(request) => match &request.sides {
-                Sides::Groups(_) => false,
-                Sides::Isolate(name) => Role::parse(name).is_some(),
-                Sides::Split(_) => true,
-            },
+            Subject::Partition(request) => {
+                matches!(request.sides, Sides::Split(_)) || !side_roles(cluster, &request.sides).is_empty()
+            }
         }
     }
 
@@ -54,13 +52,19 @@ impl Injection {
         let (request, places, seed) = match &self.subject {
             Subject::Fault { request, places, seed } => (request, places, *seed),
             Subject::Partition(request) => {
-                let (sides, ignores_health_checks) =
-                    (with_node_names(cluster, &request.sides)?, options.ignores_health_checks);
+                let sides = with_node_names(cluster, &request.sides)?;
+                let sides = holders(cluster, &side_roles(cluster, &sides), request.seed)?.expand_sides(&sides);
+                let ignores_health_checks = options.ignores_health_checks;
                 let request = PartitionRequest { sides, ignores_health_checks, ..request.clone() };
                 return prepare_partition(cluster, &request, self.flap, options, sockets);
             }
         };
-        let (mut request, places) = resolve_subjects(cluster, request, places, seed)?;
+        let aliases = if options.is_step {
+            Aliases::default()
+        } else {
+            resolve_roles(cluster, request.peers_and_filters(), places, seed)?
+        };
+        let (mut request, places) = resolve_subjects(cluster, request, places, &aliases)?;
         request.ignores_health_checks = options.ignores_health_checks;
         let targets =
             if options.is_step { Targets::of_step(cluster, &places) } else { Targets::open(cluster, &places) }?;

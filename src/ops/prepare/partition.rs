@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::{Result, bail};
 
-use crate::cluster::{Cluster, HEALTH_TIMEOUT, Node, Presence, Question, ResolvedNode, Role, check_health};
+use crate::cluster::{Cluster, HEALTH_TIMEOUT, Node, Presence, Question, ResolvedNode, check_health};
 use crate::error::Usage;
 use crate::fault::{FlapSchedule, Partition, PartitionExtent, PartitionRequest, Sides};
 use crate::inject::{NetnsTarget, Sockets, plan_partition, read, unblocked_ports_note};
@@ -13,7 +13,6 @@ use crate::ops::handle::FaultContext;
 use crate::ops::prepared::{Plans, Prepared};
 use crate::ops::remote;
 use crate::ops::request::PrepareOptions;
-use crate::ops::subject::holder;
 use crate::ops::targets::not_remote;
 
 /// Compiles the partition for each namespace and runs the safety checks. Changes nothing.
@@ -81,7 +80,7 @@ pub(in crate::ops) fn prepare_partition(
 pub(super) fn involves_remote_node(cluster: &Cluster, sides: &Sides) -> bool {
     let isolated = match sides {
         Sides::Isolate(name) if cluster.role(name).is_some() => cluster.member_names().into_iter().take(1).collect(),
-        Sides::Isolate(name) => cluster.expand_groups(std::slice::from_ref(name)),
+        Sides::Isolate(_) => cluster.expand_groups(&sides.names()),
         Sides::Groups(_) | Sides::Split(_) => Vec::new(),
     };
     candidates(cluster, sides, &isolated).iter().chain(&isolated).any(|name| cluster.is_remote_node(name))
@@ -92,17 +91,14 @@ fn has_share_across_hosts(target: &NetnsTarget) -> bool {
     faults.iter().any(|fault| matches!(fault.partition(), Some(PartitionExtent::Hosts(_) | PartitionExtent::Unknown)))
 }
 
-/// The groups or the isolated nodes, with roles and services replaced by their running nodes.
+/// The groups or the isolated nodes, with services replaced by their running nodes.
 fn named_groups(cluster: &Cluster, request: &PartitionRequest) -> Result<Vec<Vec<String>>> {
     let expand = |names: &[String]| -> Result<Vec<String>> {
         Ok(names.iter().map(|name| cluster.expand_to_running(name)).collect::<Result<Vec<_>>>()?.concat())
     };
     match &request.sides {
         Sides::Groups(groups) => groups.iter().map(|group| expand(group)).collect(),
-        Sides::Isolate(name) => match Role::parse(name).filter(|_| cluster.replicas(name).next().is_none()) {
-            Some(role) => Ok(vec![vec![holder(cluster, role, request.seed)?]]),
-            None => Ok(vec![cluster.expand_to_running(name)?]),
-        },
+        Sides::Isolate(_) => Ok(vec![expand(&request.sides.names())?]),
         Sides::Split(_) => Ok(Vec::new()),
     }
 }

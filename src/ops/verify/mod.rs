@@ -94,7 +94,7 @@ impl FaultVerdict {
 
 /// Like [`verify`], for peers and origins that are not yet resolved.
 pub(super) fn verify_from(cluster: &Cluster, search: &Search, mut probe: ProbeCall) -> Result<VerifyReport> {
-    let from = resolve_probe(cluster, &mut probe)?;
+    let from = resolve_probe(cluster, search.places(), &mut probe)?;
     if probe.of_all_faults {
         // Without the names of faults, a remote host would only probe the peers.
         let StatusReport { faults, errors, .. } = status(cluster, search.open(cluster)?.0)?;

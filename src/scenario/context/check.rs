@@ -7,17 +7,20 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 
 use super::ScenarioContext;
+use super::aliases::reject_tautology;
 use super::claims;
-use crate::cluster::{Question, Role, socket_addresses, suggest_nodes};
-use crate::error::{Missing, Usage, is_of};
-use crate::fault::{Host, Partition};
+use super::stand_ins::{EarlierPartition, Prediction};
+use crate::cluster::{socket_addresses, suggest_nodes};
+use crate::error::{Missing, NotRunning, Usage, is_of};
+use crate::fault::{Host, Lifetime, Partition, Sides};
 use crate::inject::Sockets;
 use crate::ops::{NodeFailures, Planned, PlannedPart};
 use crate::scenario::drill_spec::Round;
+use crate::scenario::file::alias::Alias;
 use crate::scenario::file::describe::describe_action;
 use crate::scenario::file::plan::PlannedStep;
-use crate::scenario::file::{Action, Inject, Names, Pick, Test, Verb};
-use crate::scenario::request::{FaultStep, StepRequest, Then};
+use crate::scenario::file::{Action, Names, Pick, Probe, Step, Test, Verb};
+use crate::scenario::request::{StepRequest, Then};
 
 /// The rules that a step would commit.
 #[derive(Default)]
@@ -32,7 +35,13 @@ const MAX_RULES_BYTES: usize = 64 << 20;
 /// Validates every step and compiles every fault. For a dry run, returns each step's rules, or `None` for a step whose
 /// rules depend on the cluster's state at run time.
 pub(crate) fn check(file: &Path, context: &ScenarioContext, dry_run: bool) -> Result<Vec<Option<Writes>>> {
-    let mut checker = Checker { context, faults: BTreeSet::new(), stand_ins: BTreeMap::new() };
+    let mut checker = Checker {
+        context,
+        faults: BTreeSet::new(),
+        stand_ins: BTreeMap::new(),
+        partitions: Vec::new(),
+        may_keep_followers: false,
+    };
     let mut known = BTreeSet::new();
     let mut check = |planned: &PlannedStep| {
         if let Action::Drill(round) = &planned.step.action {
@@ -88,79 +97,125 @@ struct Checker<'a> {
     faults: BTreeSet<String>,
     /// Placeholder values for variables that are picked at run time.
     stand_ins: BTreeMap<String, String>,
+    partitions: Vec<EarlierPartition>,
+    /// Whether `followers` may still mean the nodes of an earlier fault or action.
+    may_keep_followers: bool,
 }
 
 impl Checker<'_> {
     fn check(&mut self, planned: &PlannedStep) -> Result<Option<Writes>> {
         let step = planned.filled(&self.stand_ins).map_err(Usage)?;
+        let found = self.context.find_aliases(&step.action)?;
+        reject_tautology(&step.action, &found, self.may_keep_followers)?;
+        let prediction = Prediction::new(self.context, &found, &self.partitions)?;
+        let mut writes = self.with_any_stand_ins(&step, &prediction)?;
+        if let Action::Inject(inject) = &step.action {
+            let parts = writes.iter().flat_map(|writes| &writes.parts);
+            let names: Vec<_> = parts.map(|part| part.fault.name.to_string()).collect();
+            // Rules compiled from stand-ins serve only as validation and may differ from the real ones.
+            writes.take_if(|_| step != planned.step);
+            let groups = writes.as_ref().and_then(|writes| writes.partition.clone());
+            self.remember_fault(planned, &self.context.injection(inject)?, names, groups);
+        }
         match &step.action {
-            Action::Inject(inject) => {
-                let writes = self.inject(inject, step.lasts)?;
-                // Rules compiled from stand-ins serve only as validation and may differ from the real ones.
-                return Ok(writes.filter(|_| step == planned.step));
+            Action::Inject(_) | Action::Do(..) if step.lasts.is_none() => {
+                self.may_keep_followers |= found.aliases.contains(&Alias::FOLLOWERS);
             }
+            Action::Heal(names) => {
+                let is_named = |one: &EarlierPartition| one.name.as_ref().is_some_and(|name| names.0.contains(name));
+                self.partitions.retain(|one| !names.is_all() && !is_named(one));
+            }
+            Action::Pick(pick) => self.pick(pick, &prediction),
+            _ => {}
+        }
+        Ok(writes)
+    }
+
+    /// Fails with the first error if the step is invalid whichever nodes its aliases stand for.
+    fn with_any_stand_ins(&self, step: &Step, prediction: &Prediction) -> Result<Option<Writes>> {
+        let (is_exact, mut first_error) = (prediction.open.is_empty(), None);
+        for aliases in prediction.stand_ins() {
+            let action = self.context.expand_aliases(&step.action, &aliases);
+            match action.and_then(|action| self.action(&action, step.lasts, is_exact)) {
+                Ok(writes) => return Ok(writes),
+                // An earlier step may start the node.
+                Err(error) if !is_exact && is_of::<NotRunning>(&error) => return Ok(None),
+                Err(error) => first_error = first_error.or(Some(error)),
+            }
+        }
+        first_error.map_or(Ok(None), Err)
+    }
+
+    /// `is_exact` is false if the action has stand-ins for aliases.
+    fn action(&self, action: &Action, lasts: Option<Duration>, is_exact: bool) -> Result<Option<Writes>> {
+        match action {
+            Action::Inject(inject) => return self.inject(&self.context.injection(inject)?, lasts, is_exact),
             Action::Heal(names) if names.is_all() => {}
             Action::Heal(names) => names.0.iter().try_for_each(|name| self.fault(name))?,
             Action::Do(verb, nodes) => self.act_on_nodes(nodes, *verb)?,
             Action::Restart(how) => {
                 self.act_on_nodes(&how.nodes, Verb::Start)?;
-                for name in self.context.expand_all(&how.nodes) {
-                    self.test(&how.ready.test(&self.candidates(&name)?[0]))?;
+                for name in self.context.expand_all(&how.nodes)? {
+                    self.test(&how.ready.test(&name))?;
                 }
             }
             Action::Run(run) => self.command(&run.command, run.node.as_deref())?,
-            Action::Probe(arguments) => self.probe(arguments, false)?,
+            Action::Probe(probe) => self.probe(probe, false)?,
             Action::Wait(condition) | Action::Expect(condition) => self.test(&condition.test)?,
-            Action::Pick(pick) => self.pick(pick)?,
+            Action::Pick(pick) => self.command(pick.command.as_deref().unwrap_or_default(), pick.node.as_deref())?,
             Action::Drill(_) | Action::Sleep(_) | Action::Repeat(_) | Action::OneOf(_) => {}
         }
         Ok(Some(Writes::default()))
     }
 
-    fn inject(&mut self, inject: &Inject, lasts: Option<Duration>) -> Result<Option<Writes>> {
-        let injection = self.context.injection(inject)?;
-        self.faults.extend(injection.name().map(ToString::to_string));
+    fn inject(&self, injection: &StepRequest, lasts: Option<Duration>, is_exact: bool) -> Result<Option<Writes>> {
+        let cluster = &self.context.cluster;
         if let Some(Then::Kill(node)) = injection.then() {
             self.act_on_nodes(&Names(vec![node.clone()]), Verb::Kill)?;
         }
-        if injection.depends_on_cluster(&self.context.cluster) {
-            return match &injection {
-                StepRequest::Fault(step) => self.fault_at_run_time(step).map(|()| None),
-                StepRequest::Partition(_) => Role::require_support(&self.context.cluster).map(|()| None),
-            };
+        match injection {
+            StepRequest::Fault(step) if !is_exact || step.request.is_live() => {
+                step.request.check_with_nodes(|name| cluster.has_ports(name)).map_err(Usage)?;
+                self.context.fault_targets(step).map(|_| None)
+            }
+            StepRequest::Partition(request) if !is_exact => self.side_names(&request.sides).map(|()| None),
+            _ => {
+                let Planned { partition, parts, .. } =
+                    self.context.prepare(injection, lasts, true, &mut Sockets::default())?.describe()?;
+                Ok(Some(Writes { partition, parts }))
+            }
         }
-        let Planned { partition, parts, .. } =
-            self.context.prepare(&injection, lasts, true, &mut Sockets::default())?.describe()?;
-        self.faults.extend(parts.iter().map(|part| part.fault.name.to_string()));
-        Ok(Some(Writes { partition, parts }))
     }
 
-    /// Validates a fault whose peers or targets are known only at run time.
-    fn fault_at_run_time(&self, step: &FaultStep) -> Result<()> {
-        let cluster = &self.context.cluster;
-        step.request.check_with_nodes(|name| cluster.has_ports(name)).map_err(Usage)?;
-        if step.has_roles(cluster) {
-            Role::require_support(cluster)?;
-        }
-        let mut places = step.places.clone();
-        places.retain(|place| place.node().is_none_or(|name| cluster.role(name).is_none()));
-        if places.is_empty() && !step.places.is_empty() {
+    /// Rejects mistyped nodes. Anything that may be an address is left to the run.
+    fn side_names(&self, sides: &Sides) -> Result<()> {
+        let (cluster, names) = (&self.context.cluster, sides.names());
+        if names.iter().any(|name| name.contains(['@', '='])) {
             return Ok(());
         }
-        self.context.fault_targets(step, &places).map(drop)
+        let mut unknown = names.iter().filter(|name| !name.contains(['.', ':']) && !cluster.has_name(name));
+        unknown.try_for_each(|name| cluster.node(name).map(drop))
     }
 
-    /// The nodes that `name` may resolve to. There are several for `leader` and `a-follower`.
-    fn candidates(&self, name: &str) -> Result<Vec<String>> {
-        if Role::parse(name).is_none() {
-            return Ok(vec![name.to_owned()]);
+    /// `names` are those of the compiled fault, if it could be compiled.
+    fn remember_fault(
+        &mut self,
+        planned: &PlannedStep,
+        injection: &StepRequest,
+        mut names: Vec<String>,
+        groups: Option<Partition>,
+    ) {
+        names.extend(injection.name().map(ToString::to_string));
+        for earlier in &mut self.partitions {
+            earlier.may_have_ended |=
+                injection.replaces() || earlier.name.as_ref().is_some_and(|name| names.contains(name));
         }
-        let cluster = &self.context.cluster;
-        Role::require_support(cluster)?;
-        let members = cluster.members().filter(|member| member.can_answer(Question::Leader));
-        // With Redis Sentinel, the leader can be a node without a check.
-        let servers = cluster.nodes().iter().filter(|node| !node.is_member() && node.client_port.is_some());
-        Ok(members.chain(servers).map(|node| node.name.clone()).collect())
+        if let (StepRequest::Partition(request), None) = (injection, planned.step.lasts) {
+            let (step, name) = (planned.id.clone(), names.first().cloned());
+            let may_have_ended = request.lifetime != Lifetime::Held;
+            self.partitions.push(EarlierPartition { step, name, groups, may_have_ended });
+        }
+        self.faults.extend(names);
     }
 
     fn fault(&self, name: &str) -> Result<()> {
@@ -173,14 +228,13 @@ impl Checker<'_> {
     }
 
     fn act_on_nodes(&self, names: &Names, verb: Verb) -> Result<()> {
-        let nodes = self.context.expand_all(names);
+        let nodes = self.context.expand_all(names)?;
         let mut seen = BTreeSet::new();
         for node in &nodes {
             if !seen.insert(node) {
                 bail!(Usage(format!("node {node} is listed twice")));
             }
-            let results = self.candidates(node)?.into_iter().map(|candidate| self.act_on_node(&candidate, verb));
-            results.reduce(|first, next| next.or(first)).transpose()?;
+            self.act_on_node(node, verb)?;
         }
         Ok(())
     }
@@ -199,8 +253,8 @@ impl Checker<'_> {
         node.filter(|_| script.via.is_none()).map_or(Ok(()), |node| self.context.target(node).map(drop))
     }
 
-    fn probe(&self, arguments: &str, must_expect: bool) -> Result<()> {
-        let (step, target) = self.context.prepare_probe(arguments)?;
+    fn probe(&self, probe: &Probe, must_expect: bool) -> Result<()> {
+        let (step, target) = self.context.prepare_probe(probe)?;
         if must_expect && step.expect.is_none() {
             bail!(Usage("a probe condition needs --expect KIND or --expect alive".into()));
         }
@@ -213,23 +267,22 @@ impl Checker<'_> {
             Test::Cluster(test) => claims::validate(test, &self.context.cluster),
             Test::Recovered(_) => claims::validate_recovery(&self.context.cluster),
             Test::Running(_) => Ok(()),
-            Test::Probe(arguments) => self.probe(arguments, true),
+            Test::Probe(probe) => self.probe(probe, true),
             Test::Command(test) => self.command(&test.command, test.node.as_deref()),
             Test::Hits { fault, .. } => self.fault(fault),
         }
     }
 
-    fn pick(&mut self, pick: &Pick) -> Result<()> {
-        self.command(pick.command.as_deref().unwrap_or_default(), pick.node.as_deref())?;
+    fn pick(&mut self, pick: &Pick, prediction: &Prediction) {
         let cluster = &self.context.cluster;
-        let candidates = match pick.of.0.first() {
-            Some(chosen) => self.candidates(chosen)?,
-            None if cluster.members().next().is_some() => cluster.member_names(),
-            None => cluster.names(),
+        let candidates = match (pick.of.0.first(), prediction.open.first()) {
+            (Some(_), Some((_, candidates))) if pick.seed.is_some() => candidates.clone(),
+            (Some(chosen), _) => cluster.expand_groups(&prediction.known.expand(chosen)),
+            (None, _) if cluster.members().next().is_some() => cluster.member_names(),
+            (None, _) => cluster.names(),
         };
         // Each variable gets a different stand-in, so that a partition between two of them is valid.
         let index = self.stand_ins.keys().filter(|name| **name != pick.name).count();
         self.stand_ins.extend(candidates.into_iter().cycle().nth(index).map(|value| (pick.name.clone(), value)));
-        Ok(())
     }
 }

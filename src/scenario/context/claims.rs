@@ -78,8 +78,11 @@ fn subjects(claim: Claim, names: &Names, cluster: &Cluster, is_voter: impl Fn(&N
     if !names.is_all() {
         return cluster.expand_groups(&names.0);
     }
-    let needs_vote = matches!(claim, Claim::Quorum | Claim::NoQuorum | Claim::Able | Claim::NotAble);
-    cluster.members().filter(|member| !needs_vote || is_voter(member)).map(|member| member.name.clone()).collect()
+    cluster
+        .members()
+        .filter(|member| !claim.needs_vote() || is_voter(member))
+        .map(|member| member.name.clone())
+        .collect()
 }
 
 /// Describes each part of the test that is false or unknown.

@@ -1,9 +1,12 @@
 //! Loads a scenario, and resolves its nodes and the actions available on them.
 
 mod actions;
+pub(super) mod aliases;
 pub(super) mod check;
 pub(super) mod claims;
 pub(super) mod prepare;
+pub(super) mod sides;
+mod stand_ins;
 
 use std::os::unix::fs::{DirBuilderExt, chown};
 use std::path::{Path, PathBuf};
@@ -12,12 +15,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+use self::aliases::HostNames;
 use super::cleanup::cancel::CancelToken;
 use super::cleanup::guard::{CleanupAction, Guard};
 use super::drill_spec::Drill;
 use super::file::{Names, Scenario, Verb, parse};
 
-use super::file::plan::{Plan, plan};
+use super::file::plan::{Plan, PlannedStep, plan, plan_for_cluster};
 use super::request::StepParser;
 use super::storm::Storm;
 use super::storm::victims::Victims;
@@ -75,6 +79,7 @@ pub(crate) struct ScenarioContext {
     /// A drill reports the problems of a fault per round, and its plan has no title.
     pub(crate) is_drill: bool,
     pub(super) executor: Executor,
+    host_names: HostNames,
 }
 
 impl ScenarioContext {
@@ -95,7 +100,7 @@ impl ScenarioContext {
             (text, scenario, cluster::directory_of(file))
         };
         let seed = seed.or(scenario.seed).unwrap_or_else(|| fastrand::u32(..).into());
-        let plan = plan(&scenario, &text, seed).map_err(file_error)?;
+        let mut plan = plan(&scenario, &text, seed).map_err(file_error)?;
         let lab = lab.or(scenario.lab.as_deref());
         let other = match nodes {
             None if scenario.nodes.is_none() && lab.is_none() => find()?,
@@ -117,6 +122,11 @@ impl ScenarioContext {
         let cluster = found
             .and_then(|found| open_cluster(found, source_lab.clone()))
             .with_context(|| file.display().to_string())?;
+        if cluster.members().next().is_some() && plan.steps.iter().any(PlannedStep::may_pick_alias) {
+            let groups = cluster.nodes().iter().filter_map(|node| node.group.clone());
+            let names = cluster.names().into_iter().chain(groups).collect();
+            plan = plan_for_cluster(&scenario, &text, seed, Some(names)).map_err(file_error)?;
+        }
         let from = &scenario.telemetry.from;
         let line = || Lines::new(&text).number(from.span().start);
         from.get_ref()
@@ -140,6 +150,7 @@ impl ScenarioContext {
             directory,
             privilege,
             is_drill,
+            host_names: HostNames::default(),
         };
         if let Some(storm) = storm {
             let can_kill =
@@ -172,6 +183,7 @@ impl ScenarioContext {
             privilege,
             is_drill: true,
             executor,
+            host_names: HostNames::default(),
         })
     }
 
@@ -247,8 +259,11 @@ impl ScenarioContext {
     }
 
     /// Replaces `all` by the names of the members, and a group by its nodes.
-    pub(super) fn expand_all(&self, names: &Names) -> Vec<String> {
-        if names.is_all() { self.cluster.member_names() } else { self.cluster.expand_groups(&names.0) }
+    pub(super) fn expand_all(&self, names: &Names) -> Result<Vec<String>> {
+        if names.is_all() {
+            return self.cluster.require_members().map(|()| self.cluster.member_names());
+        }
+        Ok(self.cluster.expand_groups(&names.0))
     }
 
     /// Whether `name` is a node. A lab's switch and router count as nodes here.

@@ -15,7 +15,7 @@ use crate::ops::{
     self, Injected, Place, Planned, PlannedPart, PrepareOptions, Prepared, ProbeRequest, Subject, Targets,
 };
 use crate::record::{Event, Record};
-use crate::scenario::file::Inject;
+use crate::scenario::file::{Inject, Probe};
 use crate::scenario::request::{FaultStep, StepRequest, Then};
 
 /// How much longer than planned a remote fault lasts if its host cannot be reached.
@@ -82,18 +82,19 @@ impl ScenarioContext {
         self.executor.prepare(&ops::Injection { subject, flap }, options, sockets)
     }
 
-    pub(super) fn fault_targets(&self, step: &FaultStep, places: &[Place]) -> Result<Targets> {
-        let targets = self.targets(places)?;
+    pub(super) fn fault_targets(&self, step: &FaultStep) -> Result<Targets> {
+        let targets = self.targets(&step.places)?;
         if matches!(step.then, Some(Then::Run(_))) {
             targets.require_local("--then")?;
         }
         Ok(targets)
     }
 
-    pub(in crate::scenario) fn prepare_probe(&self, text: &str) -> Result<(ProbeRequest, NetnsTarget)> {
-        let step = (self.parser.probe)(text)?;
-        let target = self.targets(&step.places)?.into_single("a probe step")?;
-        Ok((ProbeRequest { peers: self.cluster.substitute_nodes(&step.request.peers, &[])?, ..step.request }, target))
+    pub(in crate::scenario) fn prepare_probe(&self, probe: &Probe) -> Result<(ProbeRequest, NetnsTarget)> {
+        let step = (self.parser.probe)(&probe.arguments)?;
+        let target = self.targets(&ops::expand_places(&probe.aliases, &step.places))?.into_single("a probe step")?;
+        let peers = self.cluster.substitute_nodes(&probe.aliases.expand_peers(&step.request.peers), &[])?;
+        Ok((ProbeRequest { peers, ..step.request }, target))
     }
 
     fn targets(&self, places: &[Place]) -> Result<Targets> {

@@ -21,7 +21,7 @@ pub(crate) fn describe(step: &Step) -> String {
 pub(in crate::scenario) fn describe_action(action: &Action) -> String {
     match action {
         Action::Inject(what) => inject(what),
-        Action::Probe(arguments) => arguments.clone(),
+        Action::Probe(probe) => probe.arguments.clone(),
         Action::Heal(names) => format!("heal {}", list(names)),
         Action::Do(verb, nodes) => format!("{} {}", verb.name(), list(nodes)),
         Action::Restart(spec) => restart(spec),
@@ -43,7 +43,7 @@ pub(in crate::scenario) fn describe_action(action: &Action) -> String {
     }
 }
 
-pub(in crate::scenario) fn inject(inject: &Inject) -> String {
+fn inject(inject: &Inject) -> String {
     let injection = match inject {
         Inject::Arguments(text) => return text.clone(),
         Inject::Request(injection) => &**injection,
@@ -97,7 +97,7 @@ pub(in crate::scenario) fn condition(condition: &Condition) -> String {
         Test::Cluster(test) => cluster(test),
         Test::Running(nodes) => format!("{} to be running", nodes.join(", ")),
         Test::Recovered(duration) => format!("a steady cluster for {}", time(*duration)),
-        Test::Probe(arguments) => arguments.clone(),
+        Test::Probe(probe) => probe.arguments.clone(),
         Test::Command(run) => {
             let (command, exit) = (first_line(&run.command), run.exit.unwrap_or(0));
             let expected_output =

@@ -1,5 +1,6 @@
 //! A scenario as its author wrote it in TOML. Its fields are documented in `docs/scenario-file.md`.
 
+pub(super) mod alias;
 pub(super) mod describe;
 pub(super) mod plan;
 mod variables;
@@ -14,7 +15,7 @@ use toml::Spanned;
 
 use super::drill_spec::Round;
 use super::request::StepRequest;
-use crate::cluster::Nodes;
+use crate::cluster::{Aliases, Nodes};
 use crate::fault::time::{self, in_json::Text};
 
 /// A scenario file.
@@ -88,8 +89,7 @@ pub(crate) enum Action {
     Do(Verb, Names),
     Restart(Restart),
     Run(Run),
-    /// The arguments are in command-line syntax.
-    Probe(String),
+    Probe(Probe),
     Sleep(Sleep),
     /// Waits until the condition holds. The scenario ends if it never does.
     Wait(Condition),
@@ -108,6 +108,20 @@ pub(crate) enum Inject {
     Arguments(String),
     /// From a generator such as `storm`.
     Request(Box<StepRequest>),
+}
+
+/// A probe in command-line syntax.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Probe {
+    pub(crate) arguments: String,
+    /// The nodes of the aliases among the arguments, once they are resolved.
+    pub(crate) aliases: Aliases,
+}
+
+impl Probe {
+    fn new(arguments: &str) -> Self {
+        Self { arguments: format!("probe {arguments}"), aliases: Aliases::default() }
+    }
 }
 
 /// An action on a node.
@@ -256,9 +270,11 @@ pub(crate) struct Branch {
 pub(crate) struct Pick {
     #[serde(rename = "as")]
     pub(crate) name: String,
-    /// `leader` and `a-follower` are resolved by querying the live cluster.
     #[serde(default)]
     pub(crate) of: Names,
+    /// Set by the plan if `of` is an alias. Chooses among its nodes at run time.
+    #[serde(skip)]
+    pub(crate) seed: Option<u64>,
     /// A command whose output is the value, as an alternative to `of`.
     pub(crate) command: Option<String>,
     pub(crate) node: Option<String>,
@@ -273,7 +289,7 @@ pub(crate) struct Condition {
     pub(crate) within: Option<Duration>,
 }
 
-/// What a condition checks. A probe is in command-line syntax, with `--expect`. Hits are the packets that a fault
+/// What a condition checks. A probe needs `--expect`. Hits are the packets that a fault
 /// matched in all of its namespaces.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Test {
@@ -282,7 +298,7 @@ pub(crate) enum Test {
     Recovered(Duration),
     /// These nodes are running. This is the final check of a storm on nodes without health checks.
     Running(Vec<String>),
-    Probe(String),
+    Probe(Probe),
     Command(Run),
     Hits {
         fault: String,
@@ -312,6 +328,13 @@ pub(crate) enum Claim {
     NotLive,
     Leader,
     NotLeader,
+}
+
+impl Claim {
+    /// Whether the claim is about voters, so that `all` and the sides of a partition omit other members.
+    pub(crate) fn needs_vote(self) -> bool {
+        matches!(self, Self::Quorum | Self::NoQuorum | Self::Able | Self::NotAble)
+    }
 }
 
 /// Names of nodes or faults: one, or a list.
@@ -474,7 +497,7 @@ impl TryFrom<Raw> for Step {
             verb(Verb::Plug, raw.plug),
             ("restart", raw.restart.map(Action::Restart)),
             ("run", raw.run.map(Action::Run)),
-            ("probe", words("probe", raw.probe).map(Action::Probe)),
+            ("probe", raw.probe.as_deref().map(Probe::new).map(Action::Probe)),
             ("sleep", raw.sleep.map(Action::Sleep)),
             ("wait", raw.wait.map(Action::Wait)),
             ("expect", raw.expect.map(Action::Expect)),
@@ -559,7 +582,7 @@ impl TryFrom<RawCondition> for Condition {
         let at_least = raw.at_least.unwrap_or(u64::from(raw.at_most.is_none()));
         let tests = [
             asks_cluster.then_some(Test::Cluster(ClusterTest { claims, steady, from: raw.from })),
-            raw.probe.map(|words| Test::Probe(format!("probe {words}"))),
+            raw.probe.as_deref().map(Probe::new).map(Test::Probe),
             raw.command.map(run).map(Test::Command),
             raw.hits.map(|fault| Test::Hits { fault, at_least, at_most: raw.at_most }),
         ];

@@ -1,14 +1,15 @@
 //! Expands a scenario file and a seed into a list of steps. All random choices are made here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use fastrand::Rng;
 use toml::Spanned;
 
+use super::alias::Alias;
 use super::variables::{fill, is_name, size, undefined};
 use super::{Action, Pick, Scenario, Sleep, Step};
-use crate::cluster::{Lines, Role};
+use crate::cluster::Lines;
 use crate::scenario::drill_spec::Drill;
 
 /// Maximum number of steps after expanding `repeat` and `one-of`.
@@ -54,6 +55,11 @@ impl Plan {
 }
 
 impl PlannedStep {
+    /// Whether the step picks a word that [`plan_for_cluster`] may take for an alias.
+    pub(in crate::scenario) fn may_pick_alias(&self) -> bool {
+        matches!(&self.step.action, Action::Pick(Pick { of, seed: None, .. }) if of.0.iter().any(|name| Alias::parse(name).is_some()))
+    }
+
     /// Returns the step with the values from the run substituted. Fails if a name was never picked.
     pub(crate) fn filled(&self, live: &BTreeMap<String, String>) -> Result<Step, String> {
         let mut step = self.step.clone();
@@ -67,7 +73,18 @@ impl PlannedStep {
 /// # Errors
 /// `LINE: FIELD: what is wrong`.
 pub fn plan(scenario: &Scenario, text: &str, seed: u64) -> Result<Plan, String> {
-    let mut planner = Planner { lines: Lines::new(text), rng: Rng::with_seed(seed), ..Planner::default() };
+    plan_for_cluster(scenario, text, seed, None)
+}
+
+/// Like [`plan`], but a pick also recognizes the aliases that are not reserved, given the names of a cluster's nodes and
+/// services.
+pub(in crate::scenario) fn plan_for_cluster(
+    scenario: &Scenario,
+    text: &str,
+    seed: u64,
+    names: Option<BTreeSet<String>>,
+) -> Result<Plan, String> {
+    let mut planner = Planner { lines: Lines::new(text), rng: Rng::with_seed(seed), seed, names, ..Planner::default() };
     planner.block(&scenario.steps, "")?;
     // Earlier releases passed `{{ NAME }}` on to tools such as Ansible, so it is an error only if it resembles a
     // variable.
@@ -109,6 +126,9 @@ fn is_same_or_misspelt(name: &str, variable: &str) -> bool {
 struct Planner {
     lines: Lines,
     rng: Rng,
+    seed: u64,
+    /// The nodes and services of the cluster, if it is known and has members.
+    names: Option<BTreeSet<String>>,
     /// The value of each `{{NAME}}`. A name that is resolved only during the run maps to its own placeholder.
     values: BTreeMap<String, String>,
     /// The names that [`fill`] left in the text, each with its first `LINE: FIELD`.
@@ -197,12 +217,25 @@ impl Planner {
         let value = match self.draw(pick.of.0.len()) {
             None => live,
             Some(drawn) => {
+                let is_alias = self.is_alias(&pick.of.0[drawn], &pick.of.0);
                 pick.of.0 = vec![pick.of.0.swap_remove(drawn)];
-                if Role::parse(&pick.of.0[0]).is_some() { live } else { pick.of.0[0].clone() }
+                // Each pick has its own seed. Drawing one would change the later choices of existing scenarios.
+                pick.seed = is_alias.then(|| self.seed.wrapping_add(self.steps.len() as u64));
+                if is_alias { live } else { pick.of.0[0].clone() }
             }
         };
         self.values.insert(pick.name.clone(), value);
         Ok(())
+    }
+
+    /// A list may hold any words, such as `["majority", "halves"]` for `--split`. Among those, only reserved names count.
+    fn is_alias(&self, entry: &str, list: &[String]) -> bool {
+        let is_among_nodes = |names: &BTreeSet<String>| {
+            let is_node =
+                |other: &String| names.contains(other) || Alias::parse(other).is_some() || other.starts_with("{{");
+            !names.contains(entry) && list.iter().all(is_node)
+        };
+        Alias::parse(entry).is_some_and(|alias| alias.is_reserved() || self.names.as_ref().is_some_and(is_among_nodes))
     }
 
     fn draw(&mut self, of: usize) -> Option<usize> {

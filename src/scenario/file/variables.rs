@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Action, Inject, ReadyCheck, Run, Step, Test};
+use super::{Action, Inject, Probe, ReadyCheck, Run, Step, Test};
 
 /// Maximum size of the texts of one step after substitution.
 const MAX_STEP_BYTES: usize = 4 << 20;
@@ -88,7 +88,7 @@ fn is_name_char(c: char) -> bool {
 
 fn texts(step: &mut Step) -> Vec<&mut String> {
     let mut texts: Vec<_> = match &mut step.action {
-        Action::Inject(Inject::Arguments(words)) | Action::Probe(words) => vec![words],
+        Action::Inject(Inject::Arguments(words)) | Action::Probe(Probe { arguments: words, .. }) => vec![words],
         Action::Heal(names) | Action::Do(_, names) => names.0.iter_mut().collect(),
         Action::Restart(restart) => {
             let command = if let ReadyCheck::Command(command) = &mut restart.ready { Some(command) } else { None };
@@ -98,7 +98,7 @@ fn texts(step: &mut Step) -> Vec<&mut String> {
         Action::Run(run) if run.is_shown => Vec::new(),
         Action::Run(run) => run_texts(run),
         Action::Wait(condition) | Action::Expect(condition) => match &mut condition.test {
-            Test::Probe(text) | Test::Hits { fault: text, .. } => vec![text],
+            Test::Probe(Probe { arguments: text, .. }) | Test::Hits { fault: text, .. } => vec![text],
             Test::Recovered(_) | Test::Running(_) => Vec::new(),
             Test::Command(run) => run_texts(run),
             Test::Cluster(test) => {

@@ -7,6 +7,7 @@ use anyhow::{Context, Error, Result, bail};
 use jiff::Timestamp;
 
 use crate::error::all_of;
+use crate::fault::Partition;
 use crate::inject::{FlapEvent, Outcome, Packets, Transition};
 use crate::linux::process::signals::Signals;
 use crate::linux::thread::lock;
@@ -112,6 +113,14 @@ impl<'a> Faults<'a> {
 
     pub(in crate::scenario) fn is_active(&self, name: &str) -> bool {
         lock(&self.state).active.iter().any(|fault| fault.name == name)
+    }
+
+    /// The steps whose faults are in effect now, each with its groups if it is a partition.
+    pub(in crate::scenario) fn in_effect(&self) -> Vec<(String, Option<Partition>)> {
+        let describe = |Active { step, handle, .. }: &mut Active| {
+            handle.is_active().then(|| (step.clone(), handle.injected().partition))
+        };
+        lock(&self.state).active.iter_mut().filter_map(describe).collect()
     }
 
     /// The packets that the latest fault of this name has matched.

@@ -4,15 +4,14 @@ pub(super) mod faults;
 
 use std::collections::BTreeMap;
 
-use anyhow::{Error, Result, ensure};
+use anyhow::{Error, Result};
 
 use self::faults::Faults;
 use super::cleanup::cancel::CancelToken;
 use super::cleanup::guard::Guard;
 use super::context::ScenarioContext;
-use super::file::plan::step_seed;
-use super::file::{Names, Verb};
-use crate::cluster::{Evidence, HEALTH_TIMEOUT, Role, Snapshot, stateful_set_deadlock};
+use super::file::Verb;
+use crate::cluster::{Evidence, HEALTH_TIMEOUT, Snapshot, stateful_set_deadlock};
 use crate::linux::thread::at_once;
 use crate::record::{Event, Record};
 
@@ -89,20 +88,6 @@ impl Runner<'_> {
     pub(super) fn stateful_set_deadlock(&self) -> Option<String> {
         let cluster = &self.context.cluster;
         stateful_set_deadlock(cluster, &cluster.has_kube_pods().then(|| self.check_health(&[]))?.ok()?)
-    }
-
-    /// Expands `all`, `leader` and `a-follower`.
-    pub(super) fn nodes(&self, names: &Names) -> Result<Vec<String>> {
-        self.context.expand_all(names).iter().map(|name| self.node(name)).collect()
-    }
-
-    pub(super) fn node(&self, name: &str) -> Result<String> {
-        let Some(role) = Role::parse(name) else { return Ok(name.to_owned()) };
-        let check = || {
-            ensure!(!self.cancel.is_cancelled(), "interrupted");
-            self.check_health(&[])
-        };
-        role.choose(&self.context.cluster, step_seed(self.context.plan.seed), check)
     }
 
     pub(super) fn check_health(&self, from: &[String]) -> Result<Snapshot> {

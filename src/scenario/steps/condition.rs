@@ -12,8 +12,8 @@ use crate::record::Event;
 use crate::scenario::context::claims;
 use crate::scenario::context::claims::Steady;
 use crate::scenario::file::describe::first_line;
-use crate::scenario::file::{Condition, Test};
-use crate::scenario::state::{Failure, Runner, Verdict};
+use crate::scenario::file::{Probe, Test};
+use crate::scenario::state::{Runner, Verdict};
 
 /// Minimum uptime for a service to count as running. A service in a crash loop exits sooner.
 const MIN_UPTIME: Duration = Duration::from_secs(1);
@@ -22,22 +22,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Runner<'_> {
-    /// Evaluates the condition until it is met or the time is over, and records the last result.
-    pub(super) fn wait_for(&self, condition: &Condition, title: String, within: Duration) -> Result<(), Failure> {
-        let (start, mut steady) = (Instant::now(), Steady::default());
+    /// Evaluates the test until it is met or `within` has passed since `start`, and returns the last result.
+    pub(super) fn wait_for(&self, test: &Test, start: Instant, within: Duration) -> Result<Verdict> {
+        let mut steady = Steady::default();
         let verdict = loop {
             let left = if within.is_zero() { COMMAND_TIMEOUT } else { within.saturating_sub(start.elapsed()) };
-            let verdict = self.evaluate(&condition.test, &mut steady, left)?;
+            let verdict = self.evaluate(test, &mut steady, left)?;
             if verdict.is_ok() || start.elapsed() >= within || !self.cancel.sleep(POLL_INTERVAL) {
                 break verdict;
             }
         };
-        let verdict = verdict.map_err(|reason| match self.stateful_set_deadlock() {
+        Ok(verdict.map_err(|reason| match self.stateful_set_deadlock() {
             Some(deadlock) => format!("{deadlock}; {reason}"),
             None => reason,
-        });
-        self.record_expectation(title, &verdict, start);
-        verdict.map(drop).map_err(Failure::Unmet)
+        }))
     }
 
     pub(super) fn record_expectation(&self, what: String, verdict: &Verdict, since: Instant) {
@@ -71,7 +69,7 @@ impl Runner<'_> {
                 let down: Vec<_> = nodes.filter_map(problem).collect();
                 Ok(if down.is_empty() { Ok("running; health was not checked".into()) } else { Err(down.join("; ")) })
             }
-            Test::Probe(arguments) => self.probe(arguments),
+            Test::Probe(probe) => self.probe(probe),
             Test::Command(run) => {
                 let command = match self.run_command(&run.command, run.node.as_deref(), timeout) {
                     // The node may still be starting.
@@ -92,8 +90,8 @@ impl Runner<'_> {
     }
 
     /// Without `--expect`, any result passes.
-    pub(in crate::scenario) fn probe(&self, text: &str) -> Result<Verdict> {
-        let (request, target) = self.context.prepare_probe(text)?;
+    pub(in crate::scenario) fn probe(&self, probe: &Probe) -> Result<Verdict> {
+        let (request, target) = self.context.prepare_probe(probe)?;
         let peers = request.peers.iter().map(|peer| peer.text.as_str()).collect::<Vec<_>>().join(", ");
         let (from, start) = (target.label.clone(), Instant::now());
         let report = self.cancel.run(move || ops::probe_once(&target, &request, || None))??;

@@ -1,5 +1,6 @@
 //! Executes the steps of a plan in order.
 
+mod aliases;
 mod command;
 mod condition;
 mod pick;
@@ -9,12 +10,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 
+use self::aliases::{Resolved, Resolver};
 use self::command::Background;
 use super::file::describe;
 use super::file::plan::PlannedStep;
-use super::file::{Action, Inject, Names, Step, Verb};
+use super::file::{Action, Condition, Inject, Names, Step, Verb};
 use super::request::Then;
 use super::state::{Failure, Runner};
+use crate::cluster::Role;
 use crate::error::{NotRunning, is_of};
 use crate::inject::Sockets;
 use crate::record::Event;
@@ -26,6 +29,7 @@ pub(super) struct Steps<'a> {
     runner: Runner<'a>,
     sockets: Sockets,
     background: Background,
+    resolver: Resolver,
     /// Why a storm first skipped a step.
     skip_reason: Option<&'static str>,
     /// One line per failed step.
@@ -38,6 +42,7 @@ impl<'a> Steps<'a> {
             runner,
             sockets: Sockets::default(),
             background: Background::default(),
+            resolver: Resolver::default(),
             skip_reason: None,
             failures: Vec::new(),
         }
@@ -132,12 +137,47 @@ impl<'a> Steps<'a> {
     }
 
     fn execute(&mut self, step: &Step) -> Result<(), Failure> {
-        let title = |default: String| step.name.clone().unwrap_or(default);
         match &step.action {
-            Action::Inject(inject) => Ok(self.inject(step, inject, &title(describe::inject(inject)))?),
+            Action::Wait(condition) => self.condition(step, condition, condition.within.unwrap_or(DEFAULT_WAIT)),
+            Action::Expect(condition) => self.condition(step, condition, condition.within.unwrap_or_default()),
+            action => {
+                let resolved = self.resolver.resolve(&self.runner, action, Role::ELECTION_TIMEOUT)??;
+                self.act(step, &resolved.action)
+            }
+        }
+    }
+
+    /// The time for an election is part of `within`, and a role that still has no node is an unmet condition.
+    fn condition(&mut self, step: &Step, condition: &Condition, within: Duration) -> Result<(), Failure> {
+        let (start, runner) = (Instant::now(), &self.runner);
+        let verdict = match self.resolver.resolve(runner, &step.action, within)? {
+            Ok(Resolved { action: Action::Wait(resolved) | Action::Expect(resolved), partition }) => {
+                let verdict = runner.wait_for(&resolved.test, start, within)?;
+                let has_ended = |step: &String| runner.faults.in_effect().iter().all(|(other, _)| other != step);
+                match partition.filter(has_ended) {
+                    Some(step) if verdict.is_ok() => {
+                        Err(format!("the partition of step {step} ended before this held"))
+                    }
+                    _ => verdict,
+                }
+            }
+            Ok(_) => return Err(anyhow!("internal error: a condition became another action").into()),
+            Err(reason) => Err(format!("{reason:#}")),
+        };
+        runner.record_expectation(step.name.clone().unwrap_or_else(|| describe::condition(condition)), &verdict, start);
+        verdict.map(drop).map_err(Failure::Unmet)
+    }
+
+    /// `action` is that of the step, with its aliases resolved.
+    fn act(&mut self, step: &Step, action: &Action) -> Result<(), Failure> {
+        match action {
+            Action::Inject(inject) => {
+                let title = step.name.clone().unwrap_or_else(|| describe::describe_action(&step.action));
+                Ok(self.inject(step, inject, &title)?)
+            }
             Action::Heal(names) => Ok(self.heal(names)?),
             Action::Do(verb, nodes) => {
-                let nodes = self.runner.nodes(nodes)?;
+                let nodes = self.runner.context.expand_all(nodes)?;
                 self.runner.act_on_nodes(&nodes, *verb)?;
                 if *verb == Verb::Kill && nodes.iter().any(|node| self.runner.is_pod(node)) {
                     let text = "Kubernetes replaces a killed pod at once; use `stop` to keep it down".into();
@@ -153,24 +193,14 @@ impl<'a> Steps<'a> {
             Action::Restart(restart) => self.runner.restart(restart),
             Action::Run(run) if run.background => Ok(self.background.start(&self.runner, run)?),
             Action::Run(run) => self.runner.run(run),
-            Action::Probe(text) => self.runner.probe(text)?.map(drop).map_err(Failure::Unmet),
+            Action::Probe(probe) => self.runner.probe(probe)?.map(drop).map_err(Failure::Unmet),
             Action::Sleep(sleep) => {
                 self.runner.cancel.sleep(sleep.least);
                 Ok(())
             }
-            Action::Wait(condition) => self.runner.wait_for(
-                condition,
-                title(describe::condition(condition)),
-                condition.within.unwrap_or(DEFAULT_WAIT),
-            ),
-            Action::Expect(condition) => self.runner.wait_for(
-                condition,
-                title(describe::condition(condition)),
-                condition.within.unwrap_or_default(),
-            ),
             Action::Pick(pick) => Ok(self.runner.pick(pick)?),
-            Action::Repeat(_) | Action::OneOf(_) | Action::Drill(_) => {
-                Err(anyhow!("a scenario's plan must not contain blocks or rounds").into())
+            Action::Wait(_) | Action::Expect(_) | Action::Repeat(_) | Action::OneOf(_) | Action::Drill(_) => {
+                Err(anyhow!("internal error: a condition, block or round is not an action").into())
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::net::Ipv6Addr;
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::record::Event;
 use crate::scenario::file::Pick;
@@ -16,8 +16,10 @@ impl Runner<'_> {
     pub(in crate::scenario) fn pick(&mut self, pick: &Pick) -> Result<()> {
         let value = match (&pick.command, pick.of.0.as_slice()) {
             (Some(command), _) => self.printed_value(command, pick.node.as_deref())?,
-            (None, [chosen]) => self.node(chosen)?,
-            (None, _) => bail!("pick has no value to choose"),
+            (None, values) => {
+                let chosen = fastrand::Rng::with_seed(pick.seed.unwrap_or_default()).choice(values);
+                chosen.context("pick has no value to choose")?.clone()
+            }
         };
         self.picked.insert(pick.name.clone(), value.clone());
         self.record.add(Event::Picked { name: pick.name.clone(), value });

@@ -19,7 +19,7 @@ const READY_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Runner<'_> {
     pub(in crate::scenario) fn restart(&self, spec: &Restart) -> Result<(), Failure> {
-        let (nodes, start) = (self.nodes(&spec.nodes)?, Instant::now());
+        let (nodes, start) = (self.context.expand_all(&spec.nodes)?, Instant::now());
         match (self.restart_in_order(spec, &nodes), spec.deadlock) {
             (Err(Failure::Deadlock(reason)), true) => {
                 self.record.add(Event::Note { text: format!("as expected: {reason}") });

@@ -45,17 +45,16 @@ pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -
     let has_roles = !ops::roles(cluster, &drill.request, &drill.places).is_empty();
     let credentials = Credentials { of_nodes: has_roles, of_etcd_urls: drill.request.is_live() };
     let executor = if args.dry_run {
-        let nodes = privileges::nodes_behind(cluster, drill.request.peers_and_filters());
+        let nodes = privileges::nodes_behind(cluster, drill.request.peers_and_filters(), &drill.places);
         privileges::for_entering(cluster, &[drill.places.clone(), nodes].concat(), credentials)?
     } else {
         privileges::for_rules(cluster, is_remote, credentials)?
     };
     if has_roles {
-        // All rounds affect the same node, even if its role changes.
+        // All rounds affect the same nodes, even if their roles change.
         let peers = drill.request.peers_and_filters().cloned().collect();
-        let Subjects { peers, places } = executor.resolve_roles(Subjects { peers, places: drill.places })?;
-        drill.request.peers_and_filters_mut().zip(peers).for_each(|(role, node)| *role = node);
-        drill.places = places;
+        let aliases = executor.resolve_roles(Subjects { peers, places: drill.places.clone() })?;
+        ops::expand_aliases(&aliases, &mut drill.request, &mut drill.places);
     }
     if is_remote {
         // A remote commit is scheduled ahead, which would distort the times.

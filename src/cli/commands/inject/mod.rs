@@ -230,8 +230,8 @@ impl<'a> Invocation<'a> {
 
 fn choose_executor(cluster: &Arc<Cluster>, injection: &Injection, args: &CommitArgs) -> Result<Executor> {
     let (is_live, nodes) = match &injection.subject {
-        Subject::Fault { request, .. } => {
-            (request.is_live(), privileges::nodes_behind(cluster, request.peers_and_filters()))
+        Subject::Fault { request, places, .. } => {
+            (request.is_live(), privileges::nodes_behind(cluster, request.peers_and_filters(), places))
         }
         Subject::Partition(_) => (false, privileges::local_nodes(cluster, |_| true)),
     };

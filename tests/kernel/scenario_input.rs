@@ -136,7 +136,7 @@ fn errors_number_a_step_as_the_run_does() {
     run(r#"
 nested() { scenario 'sleep = "1ms"' "repeat = { times = 1, steps = [{ sleep = '1ms' }, { one-of = [{ steps = [{ $1 }] }] }] }"; }
 ends 3 nested 'run.command = "false"'; says "step 2.1.2.1.1 (line 3)"
-ends 0 playdead run scenario.toml --dry-run --json
+ends 0 playdead run scenario.toml --seed 1 --dry-run --json
 jq -en 'input.plan[-1].step == "2.1.2.1.1"' <<<"$said"
 ends 1 nested 'pick = { as = "x", command = "false" }'; says "step 2.1.2.1.1 (line 3)"
 ends 2 nested 'run.command = 3'; says "scenario.toml:3: step 2.1.2.1.1: run.command: "

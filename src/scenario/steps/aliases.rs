@@ -72,7 +72,9 @@ impl Resolver {
             aliases.insert(side.name(), members);
             partition = Some(step);
         }
-        record(runner, action, &aliases);
+        for (name, nodes) in aliases.iter() {
+            runner.record.add(Event::Note { text: format!("{name} = {}", nodes.join(", ")) });
+        }
         self.keep_followers(runner, action, &aliases);
         Ok(Ok(Resolved { action: context.expand_aliases(action, &aliases)?, partition }))
     }
@@ -109,13 +111,4 @@ fn side_members(runner: &Runner, side: Side) -> Result<(String, Vec<String>)> {
         bail!(not_one_partition(side, &active.iter().map(|(step, _)| *step).collect::<Vec<_>>()))
     };
     Ok((step.to_owned(), members_on(side, partition, cluster)?))
-}
-
-fn record(runner: &Runner, action: &Action, aliases: &Aliases) {
-    for (name, nodes) in aliases.iter() {
-        // A pick reports its node itself.
-        if !matches!(action, Action::Pick(pick) if pick.seed.is_some() && nodes.len() == 1) {
-            runner.record.add(Event::Note { text: format!("{name} = {}", nodes.join(", ")) });
-        }
-    }
 }

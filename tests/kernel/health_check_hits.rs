@@ -96,7 +96,7 @@ done"#);
 
 #[test]
 fn outside_a_scenario_they_count() {
-    run(r#"use_prefix 10.0.0.
+    run(r"use_prefix 10.0.0.
 ends 0 playdead dead-process n2:80 --node n1 --nodes nodes.toml --require-hits --privileged -- \
-  playdead quorum --nodes nodes.toml --from n1"#);
+  playdead quorum --nodes nodes.toml --from n1");
 }

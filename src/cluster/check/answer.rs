@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use super::endpoint::QueryError;
+use super::evidence::Evidence;
 
 /// Whether a member's process responds. The text is the reason, for display only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,24 +27,6 @@ pub(crate) enum Quorum {
     Yes,
     No(String),
     Unknown(String),
-}
-
-/// How a quorum is found out.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum Evidence {
-    /// With any request, including one that takes part in the cluster's protocol, such as a linearizable read.
-    #[default]
-    Active,
-    /// Only from the member's own state, which can lag.
-    Passive,
-}
-
-impl Evidence {
-    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-    pub(crate) fn is_active(&self) -> bool {
-        *self == Self::Active
-    }
 }
 
 /// What one member reported. It refers to other members by id, name or `IP:PORT`.

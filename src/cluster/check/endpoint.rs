@@ -10,7 +10,7 @@ use nix::errno::Errno;
 use rustls::StreamOwned;
 use serde::{Deserialize, Serialize};
 
-use super::answer::Evidence;
+use super::evidence::Evidence;
 use super::source_port;
 use super::tls::{self, Tls};
 use crate::linux::netns::NetNs;

@@ -16,9 +16,10 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
-use super::answer::{Answer, Evidence, Live, Quorum};
+use super::answer::{Answer, Live, Quorum};
 use super::driver::{DefaultPorts, Driver, Question};
 use super::endpoint::{Access, Credentials, Endpoint, QueryError};
+use super::evidence::Evidence;
 use super::http_client::{Response, get, post};
 
 const DEFAULT_PEER_PORT: u16 = 2380;

@@ -6,6 +6,7 @@ mod answer;
 mod consul;
 mod driver;
 mod endpoint;
+mod evidence;
 mod http;
 mod http_client;
 mod nats;
@@ -19,9 +20,10 @@ mod zookeeper;
 
 pub(super) mod etcd;
 
-pub(crate) use answer::{Answer, Evidence, Live, Quorum};
+pub(crate) use answer::{Answer, Live, Quorum};
 pub(crate) use driver::Question;
 pub(crate) use endpoint::{Access, Endpoint, QueryError, first_to_accept};
+pub(crate) use evidence::Evidence;
 pub(crate) use http::Paths as HttpPaths;
 pub(crate) use http_client::get_over;
 pub(crate) use registry::Check;

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::answer::Evidence;
 use super::driver::{Driver, Question};
+use super::evidence::Evidence;
 use super::{consul, etcd, http, nats, presets, sentinel, tcp, zookeeper};
 
 /// The `check` of a node.

@@ -1,0 +1,21 @@
+//! Whether a health check may affect the cluster that it observes.
+
+use serde::{Deserialize, Serialize};
+
+/// How a check finds out whether there is a quorum.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Evidence {
+    /// With any request, including one that takes part in the cluster's protocol, such as a linearizable read.
+    #[default]
+    Active,
+    /// Only from the member's own state, which can lag.
+    Passive,
+}
+
+impl Evidence {
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+    pub(crate) fn is_active(&self) -> bool {
+        *self == Self::Active
+    }
+}

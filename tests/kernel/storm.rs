@@ -3,7 +3,7 @@
 use testkit::own_machine::run_cluster;
 
 const SETUP: &str = r#"
-hosts 2; nodes 2 'check.command = "echo >>checks"'
+hosts 2; nodes 2 'check.command = "true"'
 options="--nodes nodes.toml --seed 1 --privileged --kinds dead-host --quiet-end 60s --out o"
 storm() { rm -rf o; playdead storm $options "$@"; }
 junit_fails_with() { grep -q 'failures="1" errors="0"' o/junit.xml && grep -q "<failure message=\"[^\"]*$1" o/junit.xml; }
@@ -31,8 +31,11 @@ ends 7 storm --every 10m -- sh -c 'exit 7'; says "$reason" "exit code 7"
 #[test]
 fn a_storm_without_a_command_fails_if_every_fault_was_overdue() {
     run(r#"
+nodes 2 'check.http = "/", client-port = 80'
+for i in 1 2; do spawn $i http python3 -m http.server 80; eventually curl -so /dev/null 10.0.0.$i; done
 "$PLAYDEAD" storm $options --every 4s --for 5s >log 2>&1 &
-is_under_way() { [ "$(wc -l <checks)" -ge 6 ]; }
+# The first two requests come before the storm's clock starts.
+is_under_way() { [ "$(grep -c GET /run/n1-http.log)" -ge 4 ]; }
 eventually is_under_way
 kill -STOP $!; sleep 7; kill -CONT $!
 code=0; wait $! || code=$?

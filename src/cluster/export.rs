@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::check::Check;
 use super::node::{Location, Node};
 use super::resolve::{Cluster, OtherNames};
+use super::server::Server;
 
 /// A cluster without remote nodes, node commands, and paths of files to read.
 #[derive(Serialize, Deserialize)]
@@ -27,6 +28,10 @@ struct ExportedNode {
     voter: Option<bool>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     group: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    servers: Vec<Server>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    is_client: Option<bool>,
     /// Used only in messages.
     file: Option<PathBuf>,
 }
@@ -38,6 +43,8 @@ impl ExportedCluster {
             location: node.location.clone(),
             voter: node.voter,
             group: node.group.clone(),
+            servers: node.servers.clone(),
+            is_client: node.is_client,
             file: node.file.clone(),
         });
         Self { nodes: local.collect(), other_names: cluster.other_names.clone(), has_kube_pods: cluster.has_kube_pods }
@@ -53,10 +60,11 @@ impl ExportedCluster {
 
     /// A check command would run as root, so it becomes a TCP check. Neither kind reports leaders or voters.
     pub(crate) fn import(self) -> Cluster {
-        let nodes = self.nodes.into_iter().map(|ExportedNode { node, location, voter, group, file }| {
-            let check = if node.check_command().is_some() { Some(Check::Tcp) } else { node.check };
-            Node { group, location, check, voter, file, ..node }
-        });
+        let nodes =
+            self.nodes.into_iter().map(|ExportedNode { node, location, voter, group, servers, is_client, file }| {
+                let check = if node.check_command().is_some() { Some(Check::Tcp) } else { node.check };
+                Node { group, location, servers, is_client, check, voter, file, ..node }
+            });
         let mut cluster = Cluster::new(nodes.collect(), self.other_names);
         cluster.has_kube_pods = self.has_kube_pods;
         cluster

@@ -25,18 +25,25 @@ impl Cluster {
         self.named(name).next().is_some()
     }
 
-    /// The client and peer ports of a node, or of all nodes of a group. Empty if any of them has none.
-    pub(crate) fn ports_of(&self, name: &str) -> BTreeSet<u16> {
-        let ports = self.named(name).map(|node| Some(node.ports()).filter(|ports| !ports.is_empty()));
-        ports.collect::<Option<Vec<_>>>().into_iter().flatten().flatten().collect()
+    /// The current client and peer ports of a node, or of all nodes of a group. Empty if any of them has none.
+    pub(crate) fn ports_of(&self, name: &str) -> Result<BTreeSet<u16>> {
+        let mut ports = BTreeSet::new();
+        for node in self.named(name).filter(|_| self.all_have_ports(name)) {
+            ports.extend(self.with_current_ports(node)?.ports());
+        }
+        Ok(ports)
     }
 
     /// Whether a process fault on this node, group or role can omit the port.
     pub(crate) fn has_ports(&self, name: &str) -> bool {
         match self.role(name) {
             Some(_) => self.nodes().iter().any(|node| !node.ports().is_empty()),
-            None => !self.ports_of(name).is_empty(),
+            None => self.named(name).next().is_some() && self.all_have_ports(name),
         }
+    }
+
+    fn all_have_ports(&self, name: &str) -> bool {
+        self.named(name).all(|node| !node.ports().is_empty())
     }
 
     /// Replaces each group by its nodes. Other names are unchanged.

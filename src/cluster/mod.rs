@@ -13,10 +13,13 @@ mod health;
 mod kube;
 mod node;
 mod peers;
+mod ports;
 mod remote;
 mod resolve;
+mod server;
 mod session_pool;
 mod source;
+mod support;
 mod via;
 mod view;
 

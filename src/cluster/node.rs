@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::check::{Access, Check, Question, TlsFiles};
 use super::kube::KubePod;
+use super::server::{Server, SystemPorts};
 use super::via::Via;
 use crate::fault::partition::shares::NodeFacts;
 use crate::inject::{NetnsTarget, Selector};
@@ -32,6 +33,17 @@ pub(crate) struct Node {
     pub(crate) addresses: Vec<IpAddr>,
     pub(crate) client_port: Option<u16>,
     pub(crate) peer_port: Option<u16>,
+    #[serde(default, skip_serializing_if = "PortOrigins::are_set_by_user")]
+    pub(crate) port_origins: PortOrigins,
+    /// Set when the node is resolved.
+    #[serde(skip)]
+    pub(crate) found: Found,
+    /// The servers that its source shows it to run, whether or not it counts as a member.
+    #[serde(skip)]
+    pub(crate) servers: Vec<Server>,
+    /// Overrides whether a node without a check is a client, or else a store or replica of the members.
+    #[serde(skip)]
+    pub(crate) is_client: Option<bool>,
     /// `None` if the node is not a member.
     pub(crate) check: Option<Check>,
     #[serde(flatten)]
@@ -57,6 +69,45 @@ pub(crate) struct Node {
     /// Whether its commands and files are used with the privileges of the user who called sudo.
     #[serde(skip)]
     pub(crate) as_caller: bool,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum PortOrigin {
+    /// Never replaced.
+    #[default]
+    User,
+    /// The command or variables of a container.
+    Settings,
+    /// The default of the check.
+    Default,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PortOrigins {
+    pub(crate) client: PortOrigin,
+    pub(crate) peer: PortOrigin,
+}
+
+impl PortOrigins {
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+    fn are_set_by_user(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// What the listening sockets of a member show, besides its ports.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Found {
+    /// Why the client port may not be the member's, so that its response proves nothing.
+    pub(crate) doubt: Option<String>,
+    pub(crate) is_peer_port_guessed: bool,
+    /// The address of a client port that is open only on loopback.
+    pub(crate) client_loopback: Option<IpAddr>,
+    /// On the host network, the address to which the peer port is bound.
+    pub(crate) peer_address: Option<IpAddr>,
+    /// The same, if the client port is bound to it too.
+    pub(crate) address: Option<IpAddr>,
 }
 
 /// A node's entry in the member list of a running cluster.
@@ -123,8 +174,9 @@ impl Location {
 impl Node {
     /// A node with the default ports of its check.
     pub(crate) fn new(name: String, location: Option<Location>, check: Option<Check>) -> Self {
-        let ports = check.as_ref().map(|check| check.driver().default_ports()).unwrap_or_default();
-        Self { name, location, check, client_port: ports.client, peer_port: ports.peer, ..Self::default() }
+        let mut node = Self { name, location, ..Self::default() };
+        node.set_check(check, None);
+        node
     }
 
     /// Also sets the ports, unless the node has this check already and `client_port` is `None`.
@@ -133,10 +185,31 @@ impl Node {
             return;
         }
         let ports = check.as_ref().map(|check| check.driver().default_ports()).unwrap_or_default();
-        let peer_port = if check == self.check { self.peer_port } else { ports.peer };
-        (self.check, self.client_port) = (check, client_port.or(ports.client));
+        let origin = |default: Option<u16>| if default.is_some() { PortOrigin::Default } else { PortOrigin::User };
+        if check != self.check {
+            (self.check, self.peer_port, self.port_origins.peer) = (check, ports.peer, origin(ports.peer));
+        }
+        self.client_port = client_port.or(ports.client);
+        self.port_origins.client = origin(ports.client.filter(|_| client_port.is_none()));
         // Patroni and Redis Sentinel use one port for clients and peers.
-        self.peer_port = if ports.peer.is_some() && ports.peer == ports.client { self.client_port } else { peer_port };
+        if ports.peer.is_some() && ports.peer == ports.client {
+            (self.peer_port, self.port_origins.peer) = (self.client_port, self.port_origins.client);
+        }
+    }
+
+    /// Replaces default ports by those in the settings of a container.
+    pub(super) fn declare_ports(&mut self, ports: SystemPorts) {
+        if ports.client.is_some() {
+            (self.client_port, self.port_origins.client) = (ports.client, PortOrigin::Settings);
+        }
+        if ports.peer.is_some() {
+            (self.peer_port, self.port_origins.peer) = (ports.peer, PortOrigin::Settings);
+        }
+    }
+
+    /// Whether it is a member with a port that evidence may replace.
+    pub(crate) fn finds_ports(&self) -> bool {
+        self.is_member() && !self.port_origins.are_set_by_user()
     }
 
     pub(crate) fn is_member(&self) -> bool {
@@ -212,6 +285,9 @@ impl Node {
     }
 
     pub(super) fn peer_addresses(&self) -> Vec<SocketAddr> {
+        if let Some(bound) = self.found.peer_address.zip(self.peer_port) {
+            return vec![bound.into()];
+        }
         self.listing.as_ref().map_or_else(|| self.at(self.peer_port), |listing| listing.peer_addresses.clone())
     }
 

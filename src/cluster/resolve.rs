@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::check::Access;
 use super::node::{Location, Node, by_name};
+use super::ports::PortFinder;
 use super::session_pool::SessionPool;
 use crate::error::{Missing, NotRunning, Usage, is_of};
 use crate::fault::partition::shares::{NodeFacts, shared_addresses};
@@ -54,6 +55,7 @@ struct Cache {
     absence: Option<(Instant, NotRunning)>,
     access: Option<Access>,
     voter: Option<bool>,
+    ports: PortFinder,
 }
 
 /// The current state of a node.
@@ -201,14 +203,50 @@ impl Cluster {
         let resolved = at_most(threads, nodes.map(|node| || self.resolve_one(node)).collect());
         let mut resolved = resolved.into_iter().collect::<Result<Vec<_>>>()?;
         let shared = shared_addresses(resolved.iter().map(|one| &one.facts));
+        let searches = resolved.iter().filter(|one| wanted(&one.node) && one.node.finds_ports() && one.node.is_local());
+        let searches = searches.map(|one| || self.find_ports(one, &resolved)).collect();
+        at_most(LOCAL_LOOKUP_THREADS, searches).into_iter().collect::<Result<()>>()?;
         resolved.retain(|one| wanted(&one.node));
         for one in &mut resolved {
+            self.cache(&one.node.name)?.ports.apply(&mut one.node);
+            one.facts.ports = one.node.ports();
+            if one.facts.declared.is_empty() {
+                one.facts.declared.extend(one.node.found.address);
+            } else {
+                one.node.found.peer_address = None;
+            }
             one.node.addresses = one.facts.own_addresses(&shared);
             if !one.node.addresses.is_empty() {
                 self.cache(&one.node.name)?.last_addresses.clone_from(&one.node.addresses);
             }
         }
         Ok(resolved)
+    }
+
+    fn find_ports(&self, member: &ResolvedNode, all: &[ResolvedNode]) -> Result<()> {
+        let Some(target) = member.target() else {
+            self.cache(&member.node.name)?.ports.forget_sockets();
+            return Ok(());
+        };
+        let is_neighbour = |other: &&Node| {
+            let is_beside = |one: &ResolvedNode| one.facts.namespace == member.facts.namespace && one.node == **other;
+            other.name != member.node.name && (other.location == member.node.location || all.iter().any(is_beside))
+        };
+        let neighbours: Vec<_> = self.members().filter(is_neighbour).collect();
+        self.cache(&member.node.name)?.ports.update(&member.node, &target.ns, &neighbours);
+        Ok(())
+    }
+
+    /// The node with its current ports. Fails if they are in doubt.
+    pub(crate) fn with_current_ports(&self, node: &Node) -> Result<Node> {
+        if !node.finds_ports() || !node.is_local() {
+            return Ok(node.clone());
+        }
+        let found = self.resolve(|other| other.name == node.name)?.pop().map_or_else(|| node.clone(), |one| one.node);
+        match &found.found.doubt {
+            Some(doubt) => bail!(Usage(format!("node {}: {doubt}", node.name))),
+            None => Ok(Node { addresses: node.addresses.clone(), ..found }),
+        }
     }
 
     /// The addresses from the last lookup that found any.

@@ -158,6 +158,11 @@ impl NetNs {
         Ok((meta.dev(), meta.ino()))
     }
 
+    /// The process by which the namespace was opened.
+    pub(crate) fn pid(&self) -> Option<u32> {
+        self.path.to_str()?.strip_prefix("/proc/")?.strip_suffix("/ns/net")?.parse().ok()
+    }
+
     /// The path of a process's namespace file.
     pub fn path_of_pid(pid: u32) -> PathBuf {
         PathBuf::from(format!("/proc/{pid}/ns/net"))

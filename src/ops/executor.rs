@@ -71,7 +71,8 @@ impl Executor {
         if let Subject::Fault { request, places, seed } = &mut sent.subject {
             if request.peers.iter().any(|peer| peer.name().is_some()) {
                 resolve_remote_peers(&self.cluster, Arc::make_mut(&mut request.peers), places, *seed)?;
-                add_node_ports(&self.cluster, request);
+                // Only the root session can see the sockets of local nodes.
+                add_node_ports(&self.cluster, request, |name| self.cluster.is_remote_node(name))?;
             }
             resolve_remote_peers(&self.cluster, &mut request.with, places, *seed)?;
             resolve_remote_peers(&self.cluster, &mut request.except, places, *seed)?;

@@ -27,27 +27,32 @@ pub(crate) fn resolve_subjects(
         }
         request.except = without_itself(cluster, request.except, &places, needs_port)?;
     }
-    add_node_ports(cluster, &mut request);
+    add_node_ports(cluster, &mut request, |_| true)?;
     Ok((request, places))
 }
 
-/// In a process fault, a node without a port means its client and peer ports.
-pub(super) fn add_node_ports(cluster: &Cluster, request: &mut FaultRequest) {
+/// In a process fault, a node without a port means its client and peer ports. Changes only the `wanted` nodes.
+pub(super) fn add_node_ports(
+    cluster: &Cluster,
+    request: &mut FaultRequest,
+    wanted: impl Fn(&str) -> bool,
+) -> Result<()> {
     if !request.kind.needs_port() || request.peers.iter().all(|peer| peer.ports.is_some()) {
-        return;
+        return Ok(());
     }
     let with_ports = |peer: &PeerSpec| {
         let ports = match (&peer.host, peer.ports) {
-            (Host::Name(name) | Host::Node { name, .. }, None) => cluster.ports_of(name),
+            (Host::Name(name) | Host::Node { name, .. }, None) if wanted(name) => cluster.ports_of(name)?,
             _ => BTreeSet::new(),
         };
         let at_port = |port| {
             let ports = Some(Ports { first: port, last: port });
             PeerSpec { text: peer.text_with_port(port), host: peer.host.clone(), ports }
         };
-        if ports.is_empty() { vec![peer.clone()] } else { ports.into_iter().map(at_port).collect() }
+        Ok(if ports.is_empty() { vec![peer.clone()] } else { ports.into_iter().map(at_port).collect() })
     };
-    request.peers = Arc::new(request.peers.iter().flat_map(with_ports).collect());
+    request.peers = Arc::new(request.peers.iter().map(with_ports).collect::<Result<Vec<_>>>()?.concat());
+    Ok(())
 }
 
 /// Replaces the aliases among the peers, filters and places of a fault by their nodes.
@@ -174,7 +179,7 @@ fn without_itself(
             let nodes: Vec<_> = names.iter().filter_map(|name| cluster.node(name).ok()).collect();
             is_needed |= nodes.is_empty();
             for node in nodes {
-                let found = as_peers(node, peer.ports, needs_port)?;
+                let found = as_peers(cluster, node, peer.ports, needs_port)?;
                 is_needed |= found.is_empty();
                 replaced.extend(found);
             }
@@ -185,14 +190,15 @@ fn without_itself(
 }
 
 /// Empty if the node's ports have to be looked up in its namespace.
-fn as_peers(node: &Node, ports: Option<Ports>, needs_port: bool) -> Result<Vec<PeerSpec>> {
+fn as_peers(cluster: &Cluster, node: &Node, ports: Option<Ports>, needs_port: bool) -> Result<Vec<PeerSpec>> {
     if ports.is_some() || !needs_port {
         return Ok(vec![PeerSpec::named(&node.name, ports)]);
     }
     if node.ports().is_empty() && node.via().is_some() {
         bail!(Usage(format!("cannot list the ports of remote node {}; name the port as :PORT", node.name)));
     }
-    Ok(node
+    Ok(cluster
+        .with_current_ports(node)?
         .ports()
         .into_iter()
         .map(|port| PeerSpec::named(&node.name, Some(Ports { first: port, last: port })))

@@ -39,6 +39,11 @@ pub(crate) fn link_options(kind: Kind) -> Option<String> {
     Some(shape.options().iter().map(|(name, value)| format!("{name} {value}")).collect::<Vec<_>>().join(", "))
 }
 
+/// The connectivity matrix and the sides.
+pub(crate) fn partition_text(partition: &Partition) -> String {
+    format!("{partition}{}\n", partition.describe_sides())
+}
+
 pub(crate) fn injected_text(injected: &Injected, end: HeldUntil, held_for: Option<Duration>) -> String {
     let (faults, is_remote) = (injected.faults(), !injected.hosts.is_empty());
     let limit = held_for.map(|duration| format!("for {} or ", time::text(duration))).unwrap_or_default();
@@ -52,7 +57,8 @@ pub(crate) fn injected_text(injected: &Injected, end: HeldUntil, held_for: Optio
     let accuracy = injected.accuracy();
     if let Some(partition) = &injected.partition {
         return format!(
-            "{partition}partition {}: active {extent} {lifetime} (name: {}) [{accuracy}]\n",
+            "{}partition {}: active {extent} {lifetime} (name: {}) [{accuracy}]\n",
+            partition_text(partition),
             partition.shown_groups(),
             injected.name()
         );

@@ -8,6 +8,7 @@ mod container_nodes;
 mod containers;
 mod engine_access;
 mod engine_effects;
+mod evidence;
 mod examples;
 mod go;
 mod hosts;

@@ -21,11 +21,14 @@ pub(crate) struct PartitionArgs {
     #[arg(value_name = "GROUP")]
     pub(crate) groups: Vec<String>,
     /// Isolate a node, by name or address, or `leader`, `a-follower` or `followers`.
+    ///
+    /// It also loses Patroni's store and Sentinel's Redis servers. Clients stay connected to both sides.
     #[arg(long, value_name = "NODE")]
     pub(crate) isolate: Option<String>,
     /// Split at random.
     ///
-    /// Voters are assigned to groups at random, and non-voters join the first group.
+    /// Voters are assigned to groups at random, and non-voters join the first group. With `majority` and `halves`,
+    /// Patroni's store and Sentinel's Redis servers join the larger group.
     #[arg(long, value_enum, ignore_case = true, value_name = "HOW")]
     pub(crate) split: Option<Split>,
     /// Block one direction only.

@@ -12,6 +12,7 @@ use crate::cluster::check::{
     Access, Answer, Check, Endpoint, Evidence, HttpPaths, Live, QueryError, Question, Quorum, first_to_accept,
 };
 use crate::cluster::node::{Location, Node};
+use crate::cluster::ports::PortFinder;
 use crate::cluster::view::{PeerReachability, View};
 use crate::error::Usage;
 use crate::fault::partition::shares::{NodeFacts, is_routable};
@@ -55,7 +56,14 @@ pub(crate) fn answer_query(ns: &NetNs, query: &HealthQuery) -> Result<View> {
         bail!(Usage("check commands are not allowed in a session".into()));
     }
     let node = query.members.iter().find(|member| member.name == query.itself).context("unknown member")?;
-    own_view(node, ns, &node_facts(&node.name, ns)?, &query.members, query.timeout, query.evidence)
+    let (facts, mut finder, mut found) = (node_facts(&node.name, ns)?, PortFinder::default(), node.clone());
+    let neighbours = query.members.iter().filter(|other| other.name != node.name && has_address_in(other, &facts));
+    finder.update(node, ns, &neighbours.collect::<Vec<_>>());
+    finder.apply(&mut found);
+    let mut view = own_view(&found, ns, &facts, &query.members, query.timeout, query.evidence)?;
+    // If this member has another peer port than expected, so may the others.
+    view.able.take_if(|able| !able.is_enough() && (found.peer_port != node.peer_port || found.found.doubt.is_some()));
+    Ok(view)
 }
 
 /// Checks a member from its own namespace.
@@ -165,7 +173,8 @@ impl MemberQuery<'_> {
 
     fn query_ports(&self, check: &Check) -> Result<Answer> {
         let listing = self.node.listing.as_ref();
-        if let Some(error) = listing.and_then(|listing| listing.error.clone()) {
+        if let Some(error) = listing.and_then(|listing| listing.error.clone()).or_else(|| self.node.found.doubt.clone())
+        {
             return Ok(Answer::unknown(error));
         }
         let Some(port) = self.node.client_port else {
@@ -189,11 +198,12 @@ impl MemberQuery<'_> {
         // refusal is the answer, since a client there gets the same.
         let may_listen_elsewhere = peer_port_is_open
             && (self.vantage != Vantage::Observer || listing.is_some_and(|listing| listing.is_guessed));
-        if may_listen_elsewhere
+        let owns_loopback = may_listen_elsewhere && self.vantage == (Vantage::Own { owns_loopback: true });
+        let loopback = self.node.found.client_loopback.filter(|_| self.vantage != Vantage::Observer);
+        if let Some(loopback) = loopback.or(owns_loopback.then_some(Ipv4Addr::LOCALHOST.into()))
             && result == Err(QueryError::Refused)
-            && self.vantage == (Vantage::Own { owns_loopback: true })
         {
-            result = self.query_client_port(check, &[(Ipv4Addr::LOCALHOST, port).into()]);
+            result = self.query_client_port(check, &[(loopback, port).into()]);
         }
         let mut answer = match result {
             Ok(answer) => return Ok(self.verify_identity(answer)),

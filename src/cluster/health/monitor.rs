@@ -121,9 +121,10 @@ pub(crate) fn check_health_by(
     let mut snapshot = Snapshot::new(views, &nodes, start.elapsed(), |name, voter| cluster.remember_voter(name, voter));
 
     let is_unlocated = |one: &ResolvedNode| matches!(one.state, Presence::Unknown(_)) && one.node.addresses.is_empty();
+    let has_guessed_port = nodes.iter().any(|node| node.found.is_peer_port_guessed && snapshot.is_voter(&node.name));
     for view in &mut snapshot.views {
-        // A member whose address is unknown may be the one that is missing for a quorum.
-        view.able.take_if(|able| !able.is_enough() && resolved.iter().any(is_unlocated));
+        // A member whose address or port is unknown may be the one that is missing for a quorum.
+        view.able.take_if(|able| !able.is_enough() && (has_guessed_port || resolved.iter().any(is_unlocated)));
         log::debug!("{}", describe(view));
     }
     Ok(snapshot)

@@ -7,9 +7,9 @@ use serde::Deserialize;
 use serde::de::IntoDeserializer;
 use serde::de::value::{Error, StrDeserializer};
 
-use super::detect::known_checks;
 use crate::cluster::check::{Check, HttpPaths};
 use crate::cluster::node::{Node, by_name};
+use crate::cluster::server::{Server, known_checks};
 
 /// `[SERVICE=]CHECK[:PORT][/PATH]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,12 +50,16 @@ impl FromStr for CheckChoice {
 /// Applies the choices, and returns notes.
 pub(crate) fn choose_checks(nodes: &mut [Node], choices: &[CheckChoice]) -> Result<Vec<String>, String> {
     let mut warnings = Vec::new();
+    // A node that loses its check may still be the store of the members.
+    for node in nodes.iter_mut() {
+        node.servers.extend(node.check.clone().map(Server::Of).filter(|server| !node.servers.contains(server)));
+    }
     match choices.iter().filter(|choice| choice.service.is_none()).collect::<Vec<_>>()[..] {
         [] => warnings.extend(keep_one_system(nodes, choices)),
         [choice] => {
-            let is_recognized = choice.check.is_some() && nodes.iter().any(|node| node.check == choice.check);
+            let is_recognized = nodes.iter().any(|node| runs(node, choice.check.as_ref()));
             for node in nodes.iter_mut().filter(|node| node.location.is_some() || node.is_member()) {
-                let is_chosen = !is_recognized || node.check == choice.check;
+                let is_chosen = !is_recognized || runs(node, choice.check.as_ref());
                 node.set_check(choice.check.clone().filter(|_| is_chosen), choice.port.filter(|_| is_chosen));
             }
         }
@@ -73,6 +77,10 @@ pub(crate) fn choose_checks(nodes: &mut [Node], choices: &[CheckChoice]) -> Resu
     Ok(warnings)
 }
 
+fn runs(node: &Node, check: Option<&Check>) -> bool {
+    check.is_some() && node.servers.iter().any(|server| server.check() == check)
+}
+
 impl CheckChoice {
     fn names(&self, node: &Node) -> bool {
         self.service.as_ref().is_some_and(|service| node.name == *service || node.group.as_ref() == Some(service))
@@ -87,7 +95,10 @@ fn keep_one_system(nodes: &mut [Node], choices: &[CheckChoice]) -> Option<String
     let is_chosen = |check: &Check| choices.iter().any(|choice| choice.check.as_ref() == Some(check));
     let kept =
         known_checks().find(|check| is_chosen(check)).or_else(|| known_checks().find(|check| is_in_use(check)))?;
-    let other = known_checks().find(|check| *check != kept && is_in_use(check))?;
+    let is_left_out = |node: &Node, check| {
+        node.group.is_some() && runs(node, Some(check)) && !choices.iter().any(|one| one.names(node))
+    };
+    let other = known_checks().find(|check| *check != kept && nodes.iter().any(|node| is_left_out(node, check)))?;
     for node in nodes.iter_mut().filter(|node| is_detected(node) && node.check.as_ref() != Some(kept)) {
         node.set_check(None, None);
     }

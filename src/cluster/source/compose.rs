@@ -5,9 +5,10 @@ use std::path::Path;
 
 use anyhow::{Error, Result, bail};
 
-use super::detect::{detect_check, runs_server};
+use super::roles::{Role, roles};
 use crate::cluster::check::Check;
 use crate::cluster::node::{Location, Node, check_name};
+use crate::cluster::server::Settings;
 use crate::inject::Selector;
 use crate::linux::container::{self, Details};
 
@@ -24,7 +25,7 @@ pub(super) fn nodes(path: &Path, warnings: &mut Vec<String>) -> Result<Vec<Node>
     // Of the nodes that share a namespace, the first one stands for it.
     containers.sort_by_key(|one| (one.network_owner().is_some(), service(one).to_owned(), number(one)));
     let mut nodes: Vec<Node> = Vec::new();
-    for container in &containers {
+    for (container, Role { check, servers, is_demoted }) in containers.iter().zip(roles(&containers)) {
         let service = service(container);
         let is_scaled = containers.iter().filter(|other| self::service(other) == service).count() > 1;
         let needs_number = is_scaled || check_name(service).is_err();
@@ -33,12 +34,18 @@ pub(super) fn nodes(path: &Path, warnings: &mut Vec<String>) -> Result<Vec<Node>
         if nodes.iter().any(|node| node.name == name) {
             bail!("{}: several containers would be named {name}; use a nodes file", path.display());
         }
-        let mut check = check_of(container);
-        if check.take_if(|check| is_client(container, check, &containers)).is_some() && container.is_running() {
+        if is_demoted && container.is_running() {
             warnings.push(format!("{name} counts as a client, since it runs no server; to change that, use --check"));
         }
         let location = Location::Local(Selector::Container(container.reference().to_owned()));
-        nodes.push(Node { group: Some(service.to_owned()), ..Node::new(name, Some(location), check) });
+        let mut node =
+            Node { group: Some(service.to_owned()), servers, ..Node::new(name, Some(location), check.clone()) };
+        if let Some(check) = &check {
+            node.declare_ports(
+                Settings::new(check, container.command().iter().chain(container.environment())).declared(),
+            );
+        }
+        nodes.push(node);
     }
     let found = nodes.iter().filter(|node| node.check == Some(Check::Etcd)).count();
     if let Some(listed) =
@@ -64,47 +71,4 @@ fn initial_cluster_size(container: &Details) -> Option<usize> {
 
 fn service(container: &Details) -> &str {
     container.compose_label("service").unwrap_or_default()
-}
-
-/// An entry point may start the server in the background, whatever the command is.
-fn check_of(container: &Details) -> Option<Check> {
-    let detect = |command: &[String]| detect_check(container.image(), command, &container.ports());
-    let serves_peers = |check: &Check| {
-        container.has_own_network()
-            && container.listens_on(check.driver().default_ports().peer.as_slice()) == Some(true)
-    };
-    detect(&container.command()).or_else(|| detect(&[]).filter(serves_peers))
-}
-
-/// A client or set-up job often has the server's image and ports, and an unknown command. A member can also be stopped
-/// or still starting. So a client must differ from all servers, and must not appear in their configuration.
-fn is_client(container: &Details, check: &Check, all: &[Details]) -> bool {
-    let ports = check.driver().default_ports();
-    let ports: Vec<_> = ports.client.into_iter().chain(ports.peer).collect();
-    let is_idle = |one: &Details| {
-        one.has_succeeded()
-            || (one.is_running() && !runs_server(&one.command()) && one.listens_on(&ports) == Some(false))
-    };
-    if runs_server(&container.command()) || !is_idle(container) {
-        return false;
-    }
-    let servers: Vec<_> =
-        all.iter().filter(|other| check_of(other).as_ref() == Some(check) && !is_idle(other)).collect();
-    let launchers: HashSet<_> = servers.iter().map(|server| launcher(server)).collect();
-    let used_client = container.command().iter().any(|word| word.contains("etcdctl") || word.contains("zkCli"));
-    let lists_all = |server: &&Details| servers.len() > 1 && servers.iter().all(|other| mentions(server, other));
-    let differs = (launchers.len() == 1 || servers.iter().any(lists_all)) && !launchers.contains(&launcher(container));
-    (differs || (used_client && container.has_succeeded())) && !servers.iter().any(|server| mentions(server, container))
-}
-
-/// The program and, since that may be a shell or an entry point, its first argument unless that is a flag.
-fn launcher(container: &Details) -> Vec<String> {
-    container.command().into_iter().take(2).take_while(|word| !word.starts_with('-')).collect()
-}
-
-/// Whether the arguments or variables of `server` have the service or container name of `other`, as a member list does.
-fn mentions(server: &Details, other: &Details) -> bool {
-    let texts = [&server.command()[1..], server.environment()].concat();
-    let mut words = texts.iter().flat_map(|text| text.split(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c)));
-    words.any(|word| word == service(other) || word == other.name())
 }

@@ -1,44 +1,21 @@
-//! Chooses the health check of a container from its image, command and ports.
+//! Guesses the server of a container from its image, command and ports, for when no process shows it.
 //!
 //! Omitting a member gives wrong quorum verdicts, whereas a client that counts as a member shows up as a dead one. So
 //! a container with a server's image is a member unless its command is known to run only other programs.
 
 use crate::cluster::check::Check;
+use crate::cluster::server::{Server, file_name, is_server_program};
 
-/// How to recognize the servers of one system.
-struct System {
-    check: Check,
-    /// Last components of image names.
-    images: &'static [&'static str],
-    /// Programs that run the server.
-    servers: &'static [&'static str],
-    /// If not empty, the program is a server only with one of these arguments.
-    subcommands: &'static [&'static str],
-}
-
-static SYSTEMS: [System; 7] = [
-    System { check: Check::Etcd, images: &["etcd"], servers: &["etcd"], subcommands: &[] },
-    System {
-        check: Check::Zookeeper,
-        images: &["zookeeper", "cp-zookeeper"],
-        servers: &["zkServer.sh", "zookeeper-server-start.sh", "zookeeper-server-start"],
-        subcommands: &[],
-    },
-    System { check: Check::Consul, images: &["consul"], servers: &["consul"], subcommands: &["agent"] },
-    System {
-        check: Check::Cockroachdb,
-        images: &["cockroach", "cockroachdb"],
-        servers: &["cockroach", "cockroach.sh"],
-        subcommands: &["start", "start-single-node"],
-    },
-    System { check: Check::Patroni, images: &["patroni", "spilo"], servers: &["patroni"], subcommands: &[] },
-    System { check: Check::Nats, images: &["nats", "nats-server"], servers: &["nats-server"], subcommands: &[] },
-    System {
-        check: Check::RedisSentinel,
-        images: &["redis-sentinel", "valkey-sentinel"],
-        servers: &["redis-sentinel", "valkey-sentinel"],
-        subcommands: &[],
-    },
+/// The last components of each server's image names.
+static IMAGES: [(Server, &[&str]); 8] = [
+    (Server::Of(Check::Etcd), &["etcd"]),
+    (Server::Of(Check::Zookeeper), &["zookeeper", "cp-zookeeper"]),
+    (Server::Of(Check::Consul), &["consul"]),
+    (Server::Of(Check::Cockroachdb), &["cockroach", "cockroachdb"]),
+    (Server::Of(Check::Patroni), &["patroni", "spilo"]),
+    (Server::Of(Check::Nats), &["nats", "nats-server"]),
+    (Server::Of(Check::RedisSentinel), &["redis-sentinel", "valkey-sentinel"]),
+    (Server::Redis, &["redis", "valkey"]),
 ];
 
 const SHELLS: [&str; 4] = ["sh", "bash", "ash", "dash"];
@@ -66,13 +43,14 @@ const WRAPPERS: [&str; 18] = [
 ];
 
 /// Clients, utilities and keywords that never start a server.
-const OTHER_PROGRAMS: [&str; 43] = [
+const OTHER_PROGRAMS: [&str; 44] = [
     "etcdctl",
     "etcdutl",
     "benchmark",
     "zkCli.sh",
     "zookeeper-shell",
     "patronictl",
+    "haproxy",
     "psql",
     "pg_isready",
     "nats",
@@ -113,16 +91,18 @@ const OTHER_PROGRAMS: [&str; 43] = [
 ];
 
 /// `command` is the program with its arguments, and may be empty. `ports` are the declared TCP ports.
-pub(super) fn detect_check(image: &str, command: &[String], ports: &[u16]) -> Option<Check> {
+pub(super) fn detect_server(image: &str, command: &[String], ports: &[u16]) -> Option<Server> {
     let commands = simple_commands(command);
-    if let Some(check) = server_check(&commands) {
-        return is_usable(check, &commands).then(|| check.clone());
+    if let Some(server) = server_of(&commands) {
+        return is_usable(&server, &commands).then_some(server);
     }
     let is_idle_shell = matches!(&commands[..], [words] if words.len() == 1 && SHELLS.contains(&file_name(&words[0])));
     if is_idle_shell || (!command.is_empty() && commands.iter().all(|words| is_client(words))) {
         return None;
     }
-    let by_image = SYSTEMS.iter().map(|system| (system, image_name(image))).find(|(one, name)| one.has_image(name));
+    // Spilo's images are named after their database version, as in `spilo-16`.
+    let name = image_name(image).trim_end_matches(|c: char| c.is_ascii_digit()).trim_end_matches('-');
+    let by_image = IMAGES.iter().find(|(_, images)| images.contains(&name)).map(|(server, _)| server.clone());
     let by_ports = || {
         // The ports of the other systems are too common to be evidence.
         [Check::Etcd, Check::Zookeeper].into_iter().find(|check| {
@@ -130,43 +110,25 @@ pub(super) fn detect_check(image: &str, command: &[String], ports: &[u16]) -> Op
             [default.client, default.peer].iter().all(|port| port.is_some_and(|port| ports.contains(&port)))
         })
     };
-    by_image.map(|(system, _)| system.check.clone()).or_else(by_ports).filter(|check| is_usable(check, &commands))
+    by_image.or_else(|| by_ports().map(Server::Of)).filter(|server| is_usable(server, &commands))
 }
 
 /// Whether the command itself shows that it starts a server.
 pub(super) fn runs_server(command: &[String]) -> bool {
-    server_check(&simple_commands(command)).is_some()
+    server_of(&simple_commands(command)).is_some()
 }
 
-/// The checks that can be detected. If a project has several systems, the first one is the default.
-pub(super) fn known_checks() -> impl Iterator<Item = &'static Check> {
-    SYSTEMS.iter().map(|system| &system.check)
-}
-
-fn server_check(commands: &[Vec<String>]) -> Option<&'static Check> {
+/// Of several servers, the one whose system is the default.
+fn server_of(commands: &[Vec<String>]) -> Option<Server> {
+    let servers: Vec<_> = commands.iter().filter_map(|words| Server::run_by(words)).collect();
     let is_sentinel = commands.iter().flatten().any(|word| word == "--sentinel");
-    let system = SYSTEMS.iter().find(|system| commands.iter().any(|words| system.is_run_by(words)));
-    system.map(|system| &system.check).or(is_sentinel.then_some(&Check::RedisSentinel))
-}
-
-impl System {
-    /// Spilo's images are named after their database version, as in `spilo-16`.
-    fn has_image(&self, name: &str) -> bool {
-        let unversioned = name.trim_end_matches(|c: char| c.is_ascii_digit()).trim_end_matches('-');
-        self.images.contains(&unversioned)
-    }
-
-    fn is_run_by(&self, words: &[String]) -> bool {
-        let Some((program, arguments)) = words.split_first() else { return false };
-        let has_subcommand = arguments.iter().any(|word| self.subcommands.contains(&word.as_str()));
-        self.servers.contains(&file_name(program))
-            && (self.subcommands.is_empty() || has_subcommand)
-            && !is_proxy(words)
-    }
+    let is_run =
+        |server: &&Server| servers.contains(server) || (is_sentinel && server.check() == Some(&Check::RedisSentinel));
+    IMAGES.iter().map(|(server, _)| server).find(is_run).cloned()
 }
 
 /// The NATS check needs JetStream and the monitoring port. Only flags or the user's own configuration enable both.
-fn is_usable(check: &Check, commands: &[Vec<String>]) -> bool {
+pub(super) fn is_usable(server: &Server, commands: &[Vec<String>]) -> bool {
     let words = || commands.iter().flatten();
     let has_flag = |names: [&str; 2]| {
         words().any(|word| {
@@ -175,12 +137,9 @@ fn is_usable(check: &Check, commands: &[Vec<String>]) -> bool {
         })
     };
     let has_own_file = words().any(|word| word.contains(".conf") && file_name(word) != "nats-server.conf");
-    *check != Check::Nats || has_own_file || (has_flag(["js", "jetstream"]) && has_flag(["m", "http_port"]))
-}
-
-fn is_proxy(words: &[String]) -> bool {
-    let [program, mode, ..] = words else { return false };
-    file_name(program) == "etcd" && ["grpc-proxy", "gateway"].contains(&mode.as_str())
+    server.check() != Some(&Check::Nats)
+        || has_own_file
+        || (has_flag(["js", "jetstream"]) && has_flag(["m", "http_port"]))
 }
 
 /// Whether a simple command is known not to start a member.
@@ -189,8 +148,7 @@ fn is_client(words: &[String]) -> bool {
     // The entry points of Consul and CockroachDB take a subcommand without the program.
     let is_subcommand = ["init", "sql", "workload", "kv", "members"].contains(&words[0].as_str());
     let has_subcommand = words.get(1).is_some_and(|word| !word.starts_with('$'));
-    let is_other_subcommand =
-        SYSTEMS.iter().any(|system| system.servers.contains(&program) && has_subcommand && !system.is_run_by(words));
+    let is_other_subcommand = is_server_program(program) && has_subcommand && Server::run_by(words).is_none();
     OTHER_PROGRAMS.contains(&program) || is_subcommand || is_other_subcommand
 }
 
@@ -213,11 +171,17 @@ fn simple_commands(command: &[String]) -> Vec<Vec<String>> {
             let is_script_flag = |word: &String| word.starts_with('-') && !word.starts_with("--") && word.contains('c');
             match arguments.iter().skip_while(|word| !is_script_flag(word)).find(|word| !word.starts_with('-')) {
                 Some(script) => script_commands(script),
+                // A script may start several programs, and take the name of one.
+                None if arguments.get(1).is_some_and(|role| is_role(role)) => vec![arguments[1..].to_vec()],
                 None => vec![words],
             }
         }
         _ => vec![words],
     }
+}
+
+fn is_role(word: &str) -> bool {
+    !word.contains('/') && (is_server_program(word) || word == "haproxy")
 }
 
 fn script_commands(script: &str) -> Vec<Vec<String>> {
@@ -235,16 +199,12 @@ fn image_name(image: &str) -> &str {
     file_name(image.split('@').next().unwrap_or(image)).split(':').next().unwrap_or_default()
 }
 
-fn file_name(path: &str) -> &str {
-    path.rsplit('/').next().unwrap_or(path)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn detect(image: &str, command: &str, ports: &[u16]) -> Option<Check> {
-        detect_check(image, &shlex::split(command).unwrap(), ports)
+        detect_server(image, &shlex::split(command).unwrap(), ports)?.check().cloned()
     }
 
     #[test]
@@ -269,6 +229,8 @@ mod tests {
             ("hashicorp/consul", "docker-entrypoint.sh agent -server", Check::Consul),
             ("cockroachdb/cockroach", "/cockroach/cockroach.sh start --insecure", Check::Cockroachdb),
             ("ghcr.io/zalando/spilo-16:3.2", "/bin/sh /launch.sh init", Check::Patroni),
+            ("patroni", "/bin/sh /entrypoint.sh", Check::Patroni),
+            ("patroni", "/bin/sh /entrypoint.sh etcd --name a", Check::Etcd),
             ("nats", "/nats-server -js -m 8222", Check::Nats),
             ("nats:alpine", "docker-entrypoint.sh -c /etc/nats/cluster.conf", Check::Nats),
             ("redis:7", "docker-entrypoint.sh redis-server /s.conf --sentinel", Check::RedisSentinel),
@@ -295,6 +257,7 @@ mod tests {
             ("etcd", "sh -c 'i=0; until etcdctl get a; do i=$((i+1)); done'"),
             ("bitnami/etcd", "/opt/bitnami/scripts/etcd/entrypoint.sh sleep 100"),
             ("zookeeper", "/docker-entrypoint.sh zkCli.sh -server zoo1"),
+            ("patroni", "/bin/sh /entrypoint.sh haproxy"),
             ("consul", "consul kv put a b"),
             ("cockroachdb/cockroach", "/cockroach/cockroach.sh init --insecure"),
         ] {

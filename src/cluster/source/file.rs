@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer};
 
 use super::{KubeSource, compose, lab, toml_errors};
 use crate::cluster::check::{Access, Check, TlsFiles};
-use crate::cluster::node::{Commands, Location, Node, check_name};
+use crate::cluster::node::{Commands, Location, Node, PortOrigin, check_name};
 use crate::cluster::via::Via;
 use crate::inject::Selector;
 use crate::linux::file::{open_path, path_of, read_found};
@@ -60,6 +60,7 @@ struct Raw {
     peer_port: Option<NonZeroU16>,
     check: Option<Check>,
     voter: Option<bool>,
+    client: Option<bool>,
     master_name: Option<String>,
     server_name: Option<String>,
     cacert: Option<PathBuf>,
@@ -114,6 +115,9 @@ impl TryFrom<Raw> for Entry {
         if raw.voter.is_some() && check.is_none() {
             return Err("voter needs a check".into());
         }
+        if raw.client.is_some() && check.is_some() {
+            return Err("client is only for a node without a check".into());
+        }
         if raw.server_name.is_some() && raw.cacert.is_none() && raw.cert.is_none() {
             return Err("server-name needs cacert or cert".into());
         }
@@ -122,9 +126,12 @@ impl TryFrom<Raw> for Entry {
         if defaults.client_port.is_none() && defaults.is_member() && defaults.check_command().is_none() {
             return Err("this check needs a client-port".into());
         }
+        if let Some(port) = raw.peer_port {
+            (defaults.peer_port, defaults.port_origins.peer) = (Some(port.get()), PortOrigin::User);
+        }
         Ok(Self(Node {
             addresses: raw.addresses,
-            peer_port: raw.peer_port.map(NonZeroU16::get).or(defaults.peer_port),
+            is_client: raw.client,
             voter: raw.voter,
             access: Access {
                 server_names: raw.server_name.into_iter().collect(),
@@ -277,6 +284,7 @@ mod tests {
             ("[nodes.a]\nssh = \"-oProxyCommand=x\"", 1, "nodes.a", "HOST or USER@HOST"),
             ("[nodes.a]\nssh = \"a\"\nvia = \"ssh a\"", 1, "nodes.a", "only one of via and ssh"),
             ("[nodes.a]\nssh-config = \"a\"\nvia = \"ssh a\"", 1, "nodes.a", "ssh-config needs ssh"),
+            ("[nodes.a]\nnetns = \"x\"\ncheck = \"etcd\"\nclient = true", 1, "nodes.a", "without a check"),
             ("[nodes.leader]\nnetns = \"x\"", 1, "nodes.leader", "\"leader\" is reserved"),
             ("[nodes.a\nnetns = \"x\"", 1, "", "unclosed table"),
         ] {

@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use crate::cluster::check::Check;
-use crate::cluster::node::{Location, Node};
+use crate::cluster::node::{Location, Node, PortOrigins};
 use crate::fault::{Host, PeerSpec, ResolvedPeer};
 use crate::inject::look_up;
 use crate::lab;
@@ -17,6 +17,8 @@ pub(crate) fn lab_nodes(name: Option<&str>) -> Result<Vec<Node>> {
             log: Some(lab::log_directory(&node.lab).join(&node.name).join("log")),
             addresses: node.addresses,
             directory: "/".into(),
+            // The lab has chosen the ports.
+            port_origins: PortOrigins::default(),
             ..Node::new(node.name, Some(location), node.role.is_etcd().then_some(Check::Etcd))
         }
     };

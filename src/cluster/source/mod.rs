@@ -8,6 +8,7 @@ mod file;
 mod kubernetes;
 mod lab;
 mod members;
+mod roles;
 mod selectors;
 mod stray_nodes;
 mod toml_errors;

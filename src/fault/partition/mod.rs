@@ -98,8 +98,27 @@ impl Partition {
 
     /// Adds nodes to the first group, which is the majority of [`Split::Majority`].
     pub(crate) fn join_first_group(&mut self, names: &[String]) {
-        self.groups[0].extend((0..self.nodes.len()).filter(|node| names.contains(&self.nodes[*node])));
-        self.groups[0].sort_unstable();
+        self.join(0, names);
+    }
+
+    /// Adds nodes to the largest group, or to the first of several.
+    pub(crate) fn join_largest_group(&mut self, names: &[String]) {
+        self.join((0..self.groups.len()).rev().max_by_key(|group| self.groups[*group].len()).unwrap_or(0), names);
+    }
+
+    fn join(&mut self, group: usize, names: &[String]) {
+        self.groups[group].extend((0..self.nodes.len()).filter(|node| names.contains(&self.nodes[*node])));
+        self.groups[group].sort_unstable();
+    }
+
+    /// Says who is on which side: `sides: a | b, c; connected to both sides: app`.
+    pub(crate) fn describe_sides(&self) -> String {
+        let sides: Vec<_> = self.groups().iter().map(|group| group.join(", ")).collect();
+        let outside = (0..self.nodes.len()).filter(|node| !self.groups.iter().any(|group| group.contains(node)));
+        let outside: Vec<_> = outside.map(|node| self.nodes[node].as_str()).collect();
+        let all = if sides.len() == 2 { "both" } else { "all" };
+        let outside = (!outside.is_empty()).then(|| format!("; connected to {all} sides: {}", outside.join(", ")));
+        format!("sides: {}{}", sides.join(" | "), outside.unwrap_or_default())
     }
 
     /// The names of all nodes.

@@ -1,6 +1,6 @@
 //! Lists containers with their configuration and state.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fs;
 use std::io;
 use std::process::Output;
@@ -177,17 +177,20 @@ impl Details {
         Some(self.state.pid).filter(|pid| is_here(&self.id, *pid))
     }
 
-    /// Whether a TCP socket in its network namespace listens on one of the ports. `None` if that is unknown. This reads
-    /// procfs, because entering the namespace would need privileges.
-    pub(crate) fn listens_on(&self, ports: &[u16]) -> Option<bool> {
+    /// The ports on which TCP sockets in its network namespace listen, except for Docker's name server. `None` if that is
+    /// unknown. This reads procfs, because entering the namespace would need privileges.
+    pub(crate) fn listening_ports(&self) -> Option<BTreeSet<u16>> {
         const LISTEN: &str = "0A";
+        let name_server = format!("{:08X}:", u32::from_ne_bytes([127, 0, 0, 11]));
         let read = |table: &str| fs::read_to_string(format!("/proc/{}/net/{table}", self.pid()?)).ok();
         let tables = read("tcp")? + &read("tcp6").unwrap_or_default();
         let port = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
-            [_, local, _, LISTEN, ..] => u16::from_str_radix(local.rsplit(':').next()?, 16).ok(),
+            [_, local, _, LISTEN, ..] if !local.starts_with(&name_server) => {
+                u16::from_str_radix(local.rsplit(':').next()?, 16).ok()
+            }
             _ => None,
         };
-        Some(tables.lines().filter_map(port).any(|port| ports.contains(&port)))
+        Some(tables.lines().filter_map(port).collect())
     }
 }
 

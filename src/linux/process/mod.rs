@@ -9,6 +9,7 @@ pub(crate) mod pty;
 pub mod rights;
 pub(crate) mod signals;
 pub(crate) mod socket_tags;
+pub(crate) mod table;
 pub mod users;
 
 use std::collections::{BTreeMap, BTreeSet};

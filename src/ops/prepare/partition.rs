@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 
 use crate::cluster::{Cluster, HEALTH_TIMEOUT, Node, Presence, Question, ResolvedNode, check_health};
 use crate::error::Usage;
-use crate::fault::{FlapSchedule, Partition, PartitionExtent, PartitionRequest, Sides};
+use crate::fault::{FlapSchedule, Partition, PartitionExtent, PartitionRequest, Sides, Split};
 use crate::inject::{NetnsTarget, Sockets, plan_partition, read, unblocked_ports_note};
 use crate::linux::netlink::nft::Nft;
 use crate::ops::handle::FaultContext;
@@ -29,8 +29,9 @@ pub(in crate::ops) fn prepare_partition(
     }
     let (mut local, mut absent, mut notes) = (Vec::new(), Vec::new(), Vec::new());
     let listed = named_groups(cluster, request)?;
-    let mut candidates = candidates(cluster, &request.sides, &listed.concat());
-    for node in cluster.resolve(Node::is_tracked)? {
+    let resolved = cluster.resolve(Node::is_tracked)?;
+    let mut candidates = candidates(cluster, &request.sides, &listed.concat(), &resolved);
+    for node in resolved {
         match node.require_running() {
             Ok(()) => local.push(node),
             Err(error) if is_required(&node, &request.sides, &listed.concat(), &candidates) => return Err(error),
@@ -83,7 +84,7 @@ pub(super) fn involves_remote_node(cluster: &Cluster, sides: &Sides) -> bool {
         Sides::Isolate(_) => cluster.expand_groups(&sides.names()),
         Sides::Groups(_) | Sides::Split(_) => Vec::new(),
     };
-    candidates(cluster, sides, &isolated).iter().chain(&isolated).any(|name| cluster.is_remote_node(name))
+    candidates(cluster, sides, &isolated, &[]).iter().chain(&isolated).any(|name| cluster.is_remote_node(name))
 }
 
 fn has_share_across_hosts(target: &NetnsTarget) -> bool {
@@ -103,18 +104,28 @@ fn named_groups(cluster: &Cluster, request: &PartitionRequest) -> Result<Vec<Vec
     }
 }
 
-/// The nodes to divide: those in the groups, else the members, else all nodes. A service that has all the members is
-/// isolated from all nodes.
-fn candidates(cluster: &Cluster, sides: &Sides, listed: &[String]) -> Vec<String> {
+/// The nodes to divide: those in the groups, else the members with their store and replicas, else all nodes. A service
+/// that has all of those is isolated from all nodes.
+fn candidates(cluster: &Cluster, sides: &Sides, listed: &[String], resolved: &[ResolvedNode]) -> Vec<String> {
     let members = cluster.member_names();
-    let is_isolated_from_all = |name: &str| {
-        members.iter().all(|member| listed.contains(member) || cluster.named(name).any(|node| node.name == *member))
-    };
     match sides {
         Sides::Groups(groups) => cluster.expand_groups(&groups.concat()),
-        Sides::Isolate(name) if is_isolated_from_all(name) => cluster.names(),
         _ if members.is_empty() => cluster.names(),
-        _ => members,
+        // These shapes have no side that could keep the store.
+        Sides::Split(Split::Ring | Split::Bridge) => members,
+        Sides::Split(_) => [members, cluster.supporting_nodes(resolved)].concat(),
+        Sides::Isolate(name) => {
+            let mut inside = [members, cluster.supporting_nodes(resolved)].concat();
+            // Another node in the namespace of an isolated one cannot be on the other side.
+            let namespace = |name: &str| resolved.iter().find(|one| one.node.name == name)?.facts.namespace.as_ref();
+            let isolated: Vec<_> = listed.iter().filter_map(|name| namespace(name)).collect();
+            inside.retain(|name| {
+                cluster.node(name).is_ok_and(Node::is_member)
+                    || namespace(name).is_none_or(|own| !isolated.contains(&own))
+            });
+            let is_isolated = |one: &String| listed.contains(one) || cluster.named(name).any(|node| node.name == *one);
+            if inside.iter().all(is_isolated) { cluster.names() } else { inside }
+        }
     }
 }
 
@@ -142,8 +153,11 @@ fn choose_sides(
         }
         Sides::Split(how) => {
             let non_voters = non_voters(cluster)?;
+            let (members, has_members) = (cluster.member_names(), cluster.members().next().is_some());
+            let supporting: Vec<_> = candidates.extract_if(.., |name| has_members && !members.contains(name)).collect();
             candidates.retain(|name| !non_voters.contains(name));
             Partition::split(names, &candidates, *how, request.seed, request.one_way).map(|mut partition| {
+                partition.join_largest_group(&supporting);
                 partition.join_first_group(&non_voters);
                 partition
             })

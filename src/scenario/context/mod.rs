@@ -155,9 +155,9 @@ impl ScenarioContext {
         if let Some(storm) = storm {
             let can_kill =
                 |node: &Node| [Verb::Kill, Verb::Start].iter().all(|verb| context.action(&node.name, *verb).is_ok());
-            let Victims { nodes, default_kinds, notes } =
+            let Victims { nodes, supporting, default_kinds, notes } =
                 Victims::choose(&context.cluster, storm, overrides, can_kill)?;
-            context.plan = storm.plan(&Vec::from_iter(&nodes), &default_kinds, seed).map_err(Usage)?;
+            context.plan = storm.plan(&Vec::from_iter(&nodes), &supporting, &default_kinds, seed).map_err(Usage)?;
             context.notes = notes;
         }
         Ok(context)

@@ -85,9 +85,9 @@ impl<'a> Faults<'a> {
         for event in events {
             self.record.add(event);
         }
-        let accuracy = planned
-            .partition
-            .map(|partition| format!("partition {}, {}", partition.shown_groups(), injected.accuracy()));
+        let accuracy = planned.partition.map(|partition| {
+            format!("partition {}, {}; {}", partition.shown_groups(), injected.accuracy(), partition.describe_sides())
+        });
         let started = handle.start_flapping(self.flap_recorder(step, &name));
         let notes = handle.notes();
         state.active.push(Active { name, step: step.to_owned(), is_remote, handle });

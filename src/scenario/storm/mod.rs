@@ -77,7 +77,14 @@ impl Storm {
     }
 
     /// The same seed, members and kinds give the same faults at the same times. Fails if there are too few members.
-    pub(super) fn plan(&self, members: &[&Node], default_kinds: &[StormKind], seed: u64) -> Result<Plan, String> {
+    /// In a partition, the `supporting` nodes are on the larger side.
+    pub(super) fn plan(
+        &self,
+        members: &[&Node],
+        supporting: &[String],
+        default_kinds: &[StormKind],
+        seed: u64,
+    ) -> Result<Plan, String> {
         if self.lasts <= self.every {
             return Err("--for must be longer than --every".into());
         }
@@ -109,7 +116,7 @@ impl Storm {
             steps.push(step("run", Action::Run(run)));
         }
         for at in (1..).map(|round| self.every * round).take_while(|at| *at < self.lasts) {
-            let (key, action) = random_action(kinds, members, &mut rng)?;
+            let (key, action) = random_action(kinds, members, supporting, &mut rng)?;
             // Leave the rest of the interval for recovery.
             let lasts = Some(self.every.mul_f64(0.25 + rng.f64() / 2.0));
             steps.push(Step { at: Some(at), lasts, while_running: true, ..step(key, action) });
@@ -140,7 +147,12 @@ impl Storm {
     }
 }
 
-fn random_action(kinds: &[StormKind], members: &[&Node], rng: &mut Rng) -> Result<(&'static str, Action), String> {
+fn random_action(
+    kinds: &[StormKind],
+    members: &[&Node],
+    supporting: &[String],
+    rng: &mut Rng,
+) -> Result<(&'static str, Action), String> {
     let mut members = members.to_vec();
     rng.shuffle(&mut members);
     let (victim, kind) = (members[0], kinds[rng.usize(..kinds.len())]);
@@ -159,7 +171,8 @@ fn random_action(kinds: &[StormKind], members: &[&Node], rng: &mut Rng) -> Resul
         StormKind::Lossy => fault(Kind::Lossy(Loss { per_myriad: 3000, scope: LossScope::Packet })),
         StormKind::Slow => fault(Kind::Slow(Shape::with_delay(Duration::from_millis(200)))),
         StormKind::Partition => {
-            let groups = sides.map(|side| side.iter().map(|member| member.name.clone()).collect());
+            let mut groups: [Vec<_>; 2] = sides.map(|side| side.iter().map(|member| member.name.clone()).collect());
+            groups[usize::from(sides[1].len() >= sides[0].len())].extend_from_slice(supporting);
             Ok(inject("partition", StepRequest::Partition(PartitionRequest::of_groups(groups.into()))))
         }
         StormKind::Kill => act(Verb::Kill),
@@ -172,7 +185,9 @@ fn fault_on(victim: &Node, kind: Kind) -> Result<FaultStep, String> {
     let name = &victim.name;
     let host = PeerSpec::named(name, None);
     let at_port = |port: u16| PeerSpec::named(name, Some(Ports { first: port, last: port }));
-    let peers = if kind.needs_port() { victim.ports().into_iter().map(at_port).collect() } else { vec![host] };
+    // Ports that the user did not set are looked up when the fault is injected.
+    let names_ports = kind.needs_port() && (!victim.finds_ports() || victim.ports().is_empty());
+    let peers = if names_ports { victim.ports().into_iter().map(at_port).collect() } else { vec![host] };
     if peers.is_empty() {
         return Err(format!("{} needs a port; set client-port on node {name}", kind.verb()));
     }
@@ -202,7 +217,7 @@ mod tests {
         };
         let members = ["a", "b", "c"].map(|name| Node::new(name.into(), None, None));
         storm
-            .plan(&members.each_ref(), &[], seed)
+            .plan(&members.each_ref(), &[], &[], seed)
             .unwrap()
             .steps
             .iter()

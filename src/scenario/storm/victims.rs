@@ -10,6 +10,8 @@ use crate::inject::ports_served_at;
 
 pub(in crate::scenario) struct Victims {
     pub(in crate::scenario) nodes: Vec<Node>,
+    /// The store and replicas of the members, which a partition also divides.
+    pub(in crate::scenario) supporting: Vec<String>,
     /// The kinds to use without `--kinds`.
     pub(in crate::scenario) default_kinds: Vec<StormKind>,
     /// What the storm leaves out or cannot verify.
@@ -25,6 +27,7 @@ impl Victims {
         can_kill: impl Fn(&Node) -> bool,
     ) -> Result<Self> {
         let (mut chosen, mut notes, mut has_network) = (cluster.members().cloned().collect(), Vec::new(), true);
+        let supporting = cluster.separable_supporting_nodes()?;
         if cluster.nodes().iter().all(Node::is_optional) {
             (chosen, has_network) = services(cluster, storm, overrides, &mut notes)?;
             notes.push(
@@ -34,8 +37,8 @@ impl Victims {
             );
         } else {
             cluster.require_members()?;
-            let others: Vec<_> =
-                cluster.nodes().iter().filter(|node| node.is_optional()).map(|node| &*node.name).collect();
+            let is_left_out = |node: &&Node| node.is_optional() && !supporting.contains(&node.name);
+            let others: Vec<_> = cluster.nodes().iter().filter(is_left_out).map(|node| &*node.name).collect();
             notes.extend((!others.is_empty()).then(|| {
                 format!("left out of the storm: {} (no health check); add one with --check", others.join(", "))
             }));
@@ -52,7 +55,7 @@ impl Victims {
             (StormKind::Pause, chosen.iter().all(in_project)),
         ];
         let default_kinds = kinds.into_iter().filter_map(|(kind, is_possible)| is_possible.then_some(kind)).collect();
-        Ok(Self { nodes: chosen, default_kinds, notes })
+        Ok(Self { nodes: chosen, supporting, default_kinds, notes })
     }
 }
 

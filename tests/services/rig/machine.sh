@@ -5,10 +5,10 @@ set -euo pipefail
 logs=$1 group=$2
 shift 2
 mount -t tmpfs -o mode=755 tmpfs /run
-mkdir -p /run/{lock,netns,user,docker-data,containers,image,over/etc,over/lib,work/etc,work/lib}
+mkdir -p /run/{lock,netns,user,docker-data,containers,image,over/etc,over/lib,over/etc-work,over/lib-work}
 # What is written to /etc, /var/lib and to homes is this machine's alone.
-mount -t overlay -o lowerdir=/etc,upperdir=/run/over/etc,workdir=/run/work/etc overlay /etc
-mount -t overlay -o lowerdir=/var/lib,upperdir=/run/over/lib,workdir=/run/work/lib overlay /var/lib
+mount -t overlay -o lowerdir=/etc,upperdir=/run/over/etc,workdir=/run/over/etc-work overlay /etc
+mount -t overlay -o lowerdir=/var/lib,upperdir=/run/over/lib,workdir=/run/over/lib-work overlay /var/lib
 mount -t tmpfs -o mode=755 tmpfs /home
 # Podman keeps its locks here, and parallel tests must not share them.
 mount -t tmpfs tmpfs /dev/shm
@@ -45,7 +45,7 @@ for program in etcd sleep; do
   install -D "$file" "$image/usr/bin/$program"
   ldd "$file" | grep -o '/[^ ]*' | while read -r library; do install -D "$library" "$image$library"; done
 done
-mkdir "$image/tmp"
+mkdir -m 1777 "$image/tmp"
 
 # A user with an engine of its own; what the engine takes of the machine is there for all users elsewhere.
 make_user() {

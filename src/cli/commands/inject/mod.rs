@@ -216,7 +216,7 @@ impl<'a> Invocation<'a> {
             out::print_json(&document)?;
         } else {
             let options = kind.and_then(render::fault::link_options).map(|options| format!("{options}\n"));
-            let heading = planned.partition.iter().map(ToString::to_string).chain(options);
+            let heading = planned.partition.iter().map(render::fault::partition_text).chain(options);
             let mut text =
                 render::fault::comment(&heading.chain(planned.flap.iter().map(flap::edges_text)).collect::<String>());
             text.extend(

@@ -2,11 +2,12 @@
 
 use anyhow::{Context, Error, Result, bail};
 
-use super::detect::detect_check;
-use crate::cluster::check::{Check, TlsFiles};
+use super::detect::detect_server;
+use crate::cluster::check::TlsFiles;
 use crate::cluster::kube::objects::{Container, Object, Pod, Service, Workload, selector};
 use crate::cluster::kube::{KubeOptions, KubePod, Kubectl, is_on_this_host};
 use crate::cluster::node::{Location, Node, check_name};
+use crate::cluster::server::{Server, Settings};
 use crate::error::Usage;
 use crate::inject::Selector;
 
@@ -212,7 +213,8 @@ impl Found {
             };
             let location =
                 if is_local { Location::Local(Selector::Pod(pod.qualified_name())) } else { Location::Via(pod.exec()) };
-            let mut check = spec.containers.iter().find_map(check_of).filter(|_| index < selected);
+            let servers: Vec<_> = spec.containers.iter().filter(|_| index < selected).filter_map(server_of).collect();
+            let mut check = servers.iter().find_map(Server::check).cloned();
             if check.take_if(|_| has_stateful_set && entry.stateful_set.is_none()).is_some() {
                 let name = &metadata.name;
                 warnings.push(format!(
@@ -228,6 +230,13 @@ impl Found {
                 pod: Some(pod),
                 ..Node::new(metadata.name.clone(), Some(location), check)
             };
+            if let Some(check) = node.check.clone() {
+                let own = spec.containers.iter().filter(|one| server_of(one) == Some(Server::Of(check.clone())));
+                let command = own.flat_map(|one| one.command.iter().chain(&one.args));
+                node.declare_ports(Settings::new(&check, command).declared());
+            }
+            // `--check` must not turn a pod beside the StatefulSet into a member.
+            node.servers = servers.into_iter().filter(|server| node.is_member() || server.check().is_none()).collect();
             node.access.server_names = server_names(entry);
             nodes.push(node);
         }
@@ -240,9 +249,9 @@ fn is_current(pod: &Pod) -> bool {
     !pod.has_finished() && !pod.is_terminating()
 }
 
-fn check_of(container: &Container) -> Option<Check> {
+fn server_of(container: &Container) -> Option<Server> {
     let ports: Vec<_> = container.ports.iter().map(|port| port.container_port).collect();
-    detect_check(&container.image, &[&container.command[..], &container.args].concat(), &ports)
+    detect_server(&container.image, &[&container.command[..], &container.args].concat(), &ports)
 }
 
 /// The DNS names that a member's TLS certificate is likely to have.

@@ -1,0 +1,215 @@
+//! Finds the ports of a member that the user did not set, from the listening sockets and the processes that own them.
+//!
+//! A refused connection proves that a member is down only if the port is the member's. So a port is either supported by
+//! evidence, or the node gets a [`Found::doubt`], or nothing in the node could be the member's server.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use super::check::Check;
+use super::node::{Found, Location, Node, PortOrigin};
+use super::server::{Server, Settings, SystemPorts};
+use crate::inject::{Selector, is_host_network};
+use crate::linux::netlink::sockets::{self, Protocol, Served};
+use crate::linux::netns::NetNs;
+use crate::linux::process::{self, table};
+
+/// Docker's name server listens here in the namespace of each container.
+const DOCKER_DNS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 11));
+
+/// What is known about the ports of one member. A port that was seen stays known after its process has been killed.
+#[derive(Default, Clone)]
+pub(super) struct PortFinder {
+    seen: SystemPorts,
+    found: Found,
+    /// The sockets from which `found` was concluded.
+    sockets: Option<Vec<Served>>,
+    /// Other servers of the same system that ran beside the member's.
+    rivals: Vec<u32>,
+}
+
+/// A process with listening TCP sockets.
+struct Listener {
+    pid: u32,
+    addresses: Vec<SocketAddr>,
+    /// Whether it is known to belong to the node, and not only to be in its namespace.
+    is_own: bool,
+}
+
+impl Listener {
+    fn ports(&self) -> BTreeSet<u16> {
+        self.addresses.iter().map(SocketAddr::port).collect()
+    }
+
+    fn has(&self, port: Option<u16>) -> bool {
+        self.addresses.iter().any(|address| Some(address.port()) == port)
+    }
+
+    /// The addresses to which a port is bound, with loopback last. Empty if it is bound to all.
+    fn bound(&self, port: Option<u16>) -> Vec<IpAddr> {
+        let mut bound: Vec<_> =
+            self.addresses.iter().filter(|at| Some(at.port()) == port).map(SocketAddr::ip).collect();
+        bound.sort_by_key(IpAddr::is_loopback);
+        if bound.iter().any(IpAddr::is_unspecified) { Vec::new() } else { bound }
+    }
+}
+
+/// The listeners in the namespace of a member.
+struct Survey<'a> {
+    node: &'a Node,
+    listeners: Vec<Listener>,
+    /// All open ports, including those of processes that playdead cannot inspect.
+    open: BTreeSet<u16>,
+    /// Whether only the node's own processes can be its server.
+    is_exclusive: bool,
+    is_on_host: bool,
+}
+
+impl PortFinder {
+    /// Examines the namespace, unless its sockets are unchanged. `neighbours` are the other members in it.
+    pub(super) fn update(&mut self, node: &Node, ns: &NetNs, neighbours: &[&Node]) {
+        let Some(check) = node.check.as_ref().filter(|_| node.finds_ports()) else { return };
+        let mut sockets = match sockets::served(ns) {
+            Ok(sockets) => sockets,
+            Err(error) => return log::debug!("cannot list the ports of node {}: {error:#}", node.name),
+        };
+        sockets.retain(|socket| socket.protocol == Protocol::Tcp && socket.at.ip() != DOCKER_DNS);
+        // A remote host remembers nothing between checks, so it examines its processes only if a port is closed.
+        let is_open = |port: &u16| sockets.iter().any(|socket| socket.at.port() == *port);
+        if node.location.is_none() && node.ports().iter().all(is_open) {
+            return;
+        }
+        if self.sockets.as_ref() != Some(&sockets) {
+            self.conclude(check, &Survey::new(node, ns, &sockets, !neighbours.is_empty()), neighbours);
+            log::debug!("node {} has {:?}, {:?}", node.name, self.seen, self.found);
+            self.sockets = Some(sockets);
+        }
+    }
+
+    /// Keeps only the ports of a node that is not running.
+    pub(super) fn forget_sockets(&mut self) {
+        *self = Self { seen: self.seen, ..Self::default() };
+    }
+
+    /// Replaces the ports that the user did not set.
+    pub(super) fn apply(&self, node: &mut Node) {
+        if node.port_origins.client != PortOrigin::User {
+            node.client_port = self.seen.client.or(node.client_port);
+        }
+        if node.port_origins.peer != PortOrigin::User {
+            node.peer_port = self.seen.peer.or(node.peer_port);
+        }
+        node.found = self.found.clone();
+    }
+
+    fn conclude(&mut self, check: &Check, survey: &Survey, neighbours: &[&Node]) {
+        let (mut node, origins) = (survey.node.clone(), survey.node.port_origins);
+        self.apply(&mut node);
+        let claimed = neighbours.iter().filter(|other| other.port_origins.client == PortOrigin::User);
+        let claimed: Vec<_> = claimed.map(|other| other.client_port).filter(|port| *port != node.client_port).collect();
+        let is_server = |listener: &&Listener| {
+            Server::run_by(&table::arguments(listener.pid)).is_some_and(|server| server.check() == Some(check))
+                && !self.rivals.contains(&listener.pid)
+                && !claimed.iter().any(|port| listener.has(*port))
+        };
+        let servers = survey.eligible().filter(is_server);
+        let servers: Vec<_> =
+            servers.map(|one| (one, Settings::of_process(check, one.pid).among(&one.ports()))).collect();
+
+        let own: Vec<_> = servers.iter().filter(|(server, _)| server.is_own).collect();
+        let at_expected_port = servers.iter().find(|(server, _)| server.has(node.client_port));
+        let chosen = match own[..] {
+            [only] if origins.client != PortOrigin::User => Some(only),
+            _ => at_expected_port,
+        };
+        if let Some((server, ports)) = chosen {
+            self.seen = SystemPorts { client: ports.client.or(self.seen.client), peer: ports.peer.or(self.seen.peer) };
+            self.rivals.extend(servers.iter().filter(|(_, other)| other != ports).map(|(other, _)| other.pid));
+            self.apply(&mut node);
+            let (client, peer) = (server.bound(node.client_port), server.bound(node.peer_port));
+            self.found.client_loopback = client.first().copied().filter(IpAddr::is_loopback);
+            // The other addresses of the host may be those of other members.
+            if survey.is_on_host && server.is_own {
+                self.found.peer_address = peer.first().copied();
+                self.found.address = self.found.peer_address.filter(|address| client.contains(address));
+            }
+        } else {
+            // An unknown program on the expected port is the member.
+            self.seen.client = self.seen.client.or(node.client_port.filter(|port| survey.serves(*port)));
+            self.seen.peer = self.seen.peer.or(node.peer_port.filter(|port| survey.serves(*port)));
+        }
+
+        let candidates = if servers.is_empty() {
+            survey.unidentified_ports()
+        } else {
+            servers.iter().flat_map(|(server, _)| server.ports()).collect()
+        };
+        // A running server outweighs the settings of its container.
+        let is_guess = |origin, seen: Option<u16>| {
+            seen.is_none() && (origin == PortOrigin::Default || (origin == PortOrigin::Settings && !servers.is_empty()))
+        };
+        self.found.is_peer_port_guessed = is_guess(origins.peer, self.seen.peer) && !candidates.is_empty();
+        self.found.doubt = node.client_port.filter(|_| origins.client != PortOrigin::User).and_then(|port| {
+            // While a process exits, its sockets have no owner.
+            let has_owner = self.seen.client.is_none() || survey.listeners.iter().any(|one| one.has(Some(port)));
+            let reason = if survey.open.contains(&port) && !survey.serves(port) && has_owner {
+                format!("port {port} belongs to a process outside the node")
+            } else if is_guess(origins.client, self.seen.client) && !candidates.is_empty() {
+                let ports: Vec<_> = candidates.iter().map(ToString::to_string).collect();
+                format!("the client port is unknown: the node listens on {}, not on {port}", ports.join(", "))
+            } else {
+                return None;
+            };
+            let is_from_file = node.group.is_none() && node.pod.is_none();
+            Some(format!("{reason}; {}", if is_from_file { "set client-port" } else { "use --check NODE=CHECK:PORT" }))
+        });
+    }
+}
+
+impl<'a> Survey<'a> {
+    fn new(node: &'a Node, ns: &NetNs, sockets: &[Served], has_neighbours: bool) -> Self {
+        let is_on_host = is_host_network(ns).unwrap_or(true);
+        let is_exclusive = node.container().is_some() && (is_on_host || node.group.is_some());
+        // Process 1 stands for the host's namespace.
+        let root = match &node.location {
+            Some(Location::Local(Selector::Container(_) | Selector::Pid(2..))) => ns.pid(),
+            _ => None,
+        };
+        let mounts = root.filter(|_| node.container().is_some()).and_then(table::mount_namespace);
+        let is_own = |pid| {
+            (!is_exclusive && !is_on_host && !has_neighbours)
+                || (mounts.is_some() && table::mount_namespace(pid) == mounts)
+                || root.is_some_and(|root| process::ancestors(pid).any(|ancestor| ancestor == root))
+        };
+        let listener = |pid| {
+            let held = process::sockets(pid);
+            let addresses: Vec<_> = sockets.iter().filter(|one| held.contains(&one.inode)).map(|one| one.at).collect();
+            (!addresses.is_empty()).then(|| Listener { pid, addresses, is_own: is_own(pid) })
+        };
+        let pids = if sockets.is_empty() { Vec::new() } else { table::in_netns(ns) };
+        let mut listeners: Vec<_> = pids.into_iter().filter_map(listener).collect();
+        // A child that has inherited the sockets is not another server.
+        listeners.dedup_by(|child, parent| child.addresses == parent.addresses);
+        Self { node, listeners, open: sockets.iter().map(|one| one.at.port()).collect(), is_exclusive, is_on_host }
+    }
+
+    fn eligible(&self) -> impl Iterator<Item = &Listener> {
+        self.listeners.iter().filter(|listener| listener.is_own || !self.is_exclusive)
+    }
+
+    fn serves(&self, port: u16) -> bool {
+        if self.is_exclusive { self.eligible().any(|one| one.has(Some(port))) } else { self.open.contains(&port) }
+    }
+
+    /// The ports that may be the member's although no process is recognized as its server. The check of a nodes file
+    /// declares the default ports, so other programs do not count there.
+    fn unidentified_ports(&self) -> BTreeSet<u16> {
+        if self.node.group.is_some() || self.node.pod.is_some() {
+            self.eligible().flat_map(Listener::ports).collect()
+        } else if self.listeners.is_empty() && !self.is_exclusive {
+            self.open.clone()
+        } else {
+            BTreeSet::new()
+        }
+    }
+}

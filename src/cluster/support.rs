@@ -1,0 +1,98 @@
+//! Nodes that belong to the cluster without being members: Patroni's store, and the Redis servers of Sentinel.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use anyhow::Result;
+
+use super::check::Check;
+use super::node::Node;
+use super::resolve::{Cluster, Presence, ResolvedNode};
+use super::server::{Server, Settings, is_etcd_proxy};
+use crate::linux::netlink::sockets::{self, Protocol};
+use crate::linux::netns::NetNs;
+use crate::linux::process::{self, table};
+
+impl Cluster {
+    /// The names of the supporting nodes. Those that are not among `resolved` are judged by their definitions alone. A
+    /// node in the namespace of a member is omitted, because it always shares that member's side.
+    pub(crate) fn supporting_nodes(&self, resolved: &[ResolvedNode]) -> Vec<String> {
+        let members = || resolved.iter().filter(|one| one.node.is_member());
+        let addresses: Vec<_> = members().flat_map(|member| member.node.addresses.clone()).collect();
+        let is_supporting = |node: &&Node| {
+            let found = resolved.iter().find(|one| one.node.name == node.name && one.target().is_some());
+            if found.is_some_and(|found| members().any(|member| member.facts.namespace == found.facts.namespace)) {
+                return false;
+            }
+            if let Some(is_client) = node.is_client {
+                return !is_client;
+            }
+            let running = found.and_then(ResolvedNode::target).filter(|_| self.can_have_support());
+            let running = running.map(|target| servers_in(&target.ns, &addresses)).unwrap_or_default();
+            // A running Consul agent may be only the sidecar of a client.
+            let declared = node.servers.iter().filter(|one| found.is_none() || one.check() != Some(&Check::Consul));
+            // A port marks a Redis server that can be Sentinel's leader.
+            let by_port = node.client_port.map(|_| &Server::Redis);
+            declared.chain(&running).chain(by_port).any(|server| self.is_supported_by(server))
+        };
+        let others = self.nodes().iter().filter(|node| !node.is_member());
+        others.filter(is_supporting).map(|node| node.name.clone()).collect()
+    }
+
+    /// The supporting nodes that a partition can name now: those that are not stopped and have their own network.
+    pub(crate) fn separable_supporting_nodes(&self) -> Result<Vec<String>> {
+        if !self.can_have_support() && self.supporting_nodes(&[]).is_empty() {
+            return Ok(Vec::new());
+        }
+        let all = self.resolve(Node::is_tracked)?;
+        let is_excluded =
+            |one: &&ResolvedNode| matches!(one.state, Presence::NotRunning(_)) || one.lacks_own_network(&all).is_some();
+        let mut names = self.supporting_nodes(&all);
+        names.retain(|name| all.iter().filter(is_excluded).all(|one| one.node.name != *name));
+        Ok(names)
+    }
+
+    /// Whether the members are of a system that has supporting nodes.
+    fn can_have_support(&self) -> bool {
+        [Server::Of(Check::Etcd), Server::Redis].iter().any(|server| self.is_supported_by(server))
+    }
+
+    fn is_supported_by(&self, server: &Server) -> bool {
+        self.members().filter_map(|member| member.check.as_ref()).any(|check| server.supports(check))
+    }
+}
+
+/// The servers that run in a namespace. A Consul client agent or an etcd proxy counts only while one of the `members` is
+/// connected to it.
+fn servers_in(ns: &NetNs, members: &[IpAddr]) -> Vec<Server> {
+    let server = |pid| {
+        let (arguments, is_used) = (table::arguments(pid), || is_used_by(ns, pid, members));
+        match Server::run_by(&arguments) {
+            Some(Server::Of(Check::Consul)) if !is_consul_server(ns, pid) && !is_used() => None,
+            None if is_etcd_proxy(&arguments) && is_used() => Some(Server::Of(Check::Etcd)),
+            server => server,
+        }
+    };
+    table::in_netns(ns).into_iter().filter_map(server).collect()
+}
+
+fn is_used_by(ns: &NetNs, pid: u32, members: &[IpAddr]) -> bool {
+    let (held, ports) = (process::sockets(pid), listening_ports(ns, pid));
+    sockets::connections(ns)
+        .unwrap_or_default()
+        .iter()
+        .any(|one| held.contains(&one.inode) && ports.contains(&one.local.port()) && members.contains(&one.remote.ip()))
+}
+
+/// Only a server opens the peer port.
+fn is_consul_server(ns: &NetNs, pid: u32) -> bool {
+    Settings::of_process(&Check::Consul, pid).among(&listening_ports(ns, pid)).peer.is_some()
+}
+
+fn listening_ports(ns: &NetNs, pid: u32) -> BTreeSet<u16> {
+    let (held, all) = (process::sockets(pid), sockets::served(ns).unwrap_or_default());
+    all.iter()
+        .filter(|one| one.protocol == Protocol::Tcp && held.contains(&one.inode))
+        .map(|one| one.at.port())
+        .collect()
+}

@@ -1,0 +1,87 @@
+//! Finds the processes of a container or a network namespace, and reads how they were started.
+
+use std::collections::HashMap;
+use std::fs::{self, Metadata};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use super::{Stat, all, read, status_field};
+use crate::linux::file::read_inside_if;
+use crate::linux::netns::NetNs;
+
+/// Maximum number of files read from one directory.
+const MAX_FILES: usize = 100;
+
+/// The children of all processes at one time. Reading it needs no privileges.
+pub(crate) struct ProcessTree(HashMap<u32, Vec<u32>>);
+
+impl ProcessTree {
+    pub(crate) fn read() -> Self {
+        let mut children: HashMap<_, Vec<_>> = HashMap::new();
+        for (pid, stat) in all().filter_map(|pid| Some((pid, Stat::of(pid)?))) {
+            children.entry(stat.parent).or_default().push(pid);
+        }
+        Self(children)
+    }
+
+    /// The process and its descendants, parents first.
+    pub(crate) fn below(&self, root: u32) -> Vec<u32> {
+        let (mut found, mut next) = (vec![root], 0);
+        while let Some(parent) = found.get(next) {
+            // A reused ID can form a cycle.
+            found.extend(self.0.get(parent).into_iter().flatten().filter(|child| **child != root));
+            next += 1;
+        }
+        found
+    }
+}
+
+/// The processes in a network namespace that playdead may inspect.
+pub(crate) fn in_netns(ns: &NetNs) -> Vec<u32> {
+    let Ok(id) = ns.id() else { return Vec::new() };
+    all().filter(|pid| NetNs::id_at(&NetNs::path_of_pid(*pid)).is_ok_and(|own| own == id)).collect()
+}
+
+/// Equal for the processes of one container, including those of `docker exec`.
+pub(crate) fn mount_namespace(pid: u32) -> Option<u64> {
+    fs::metadata(format!("/proc/{pid}/ns/mnt")).ok().map(|namespace| namespace.ino())
+}
+
+/// The program and its arguments. A title that the process has set, as Redis does, is split at its spaces.
+pub(crate) fn arguments(pid: u32) -> Vec<String> {
+    match &strings(pid, "cmdline")[..] {
+        [title] => title.split_whitespace().map(Into::into).collect(),
+        arguments => arguments.to_vec(),
+    }
+}
+
+/// The variables that the process was started with, as `NAME=VALUE`.
+pub(crate) fn environment(pid: u32) -> Vec<String> {
+    strings(pid, "environ")
+}
+
+fn strings(pid: u32, file: &str) -> Vec<String> {
+    let bytes = read(pid, file).unwrap_or_default();
+    String::from_utf8_lossy(&bytes).split('\0').filter(|text| !text.is_empty()).map(Into::into).collect()
+}
+
+/// The text of a regular file, or of each one in a directory, at a path as the process sees it. The process chooses
+/// the path, so this omits files whose mode denies it access, and empty ones, which may be kernel interfaces that block.
+pub(crate) fn read_files(pid: u32, path: &str) -> Vec<String> {
+    let root = PathBuf::from(format!("/proc/{pid}/root"));
+    let path = fs::read_link(format!("/proc/{pid}/cwd")).unwrap_or_default().join(path);
+    let entries = root.join(path.strip_prefix("/").unwrap_or(&path)).read_dir().into_iter().flatten().flatten();
+    let has = |field, id: u32| {
+        status_field(pid, field).is_some_and(|ids| ids.split_whitespace().any(|own| own.parse() == Ok(id)))
+    };
+    let is_wanted = |file: &Metadata| {
+        let by_group = file.mode() & 0o040 != 0 && (has("Gid", file.gid()) || has("Groups", file.gid()));
+        file.len() > 0 && (file.mode() & 0o004 != 0 || by_group || has("Uid", file.uid()) || has("Uid", 0))
+    };
+    let text =
+        |path: &Path| Some(String::from_utf8_lossy(&read_inside_if(&root, path.to_str()?, is_wanted)?).into_owned());
+    text(&path)
+        .into_iter()
+        .chain(entries.take(MAX_FILES).filter_map(|entry| text(&path.join(entry.file_name()))))
+        .collect()
+}

@@ -9,8 +9,8 @@ use anyhow::anyhow;
 
 use crate::api::{Netns, Result};
 use crate::cluster::{
-    Cluster, HEALTH_TIMEOUT, KubeOptions, KubeSource, MemberSource, NamedSelector, OtherNames, Snapshot, check_health,
-    poll_health, stateful_set_deadlock, validate_members,
+    Cluster, Evidence, HEALTH_TIMEOUT, KubeOptions, KubeSource, MemberSource, NamedSelector, OtherNames, Snapshot,
+    check_health, poll_health, stateful_set_deadlock, validate_members,
 };
 use crate::error::Usage;
 use crate::inject::Selector;
@@ -139,7 +139,11 @@ impl<'a> Quorum<'a> {
         let cluster = Cluster::new(members, OtherNames::Rejected);
         notes.extend(validate_members(&cluster, wait.is_some())?);
         let is_done = |snapshot: &Snapshot| wait.is_none() || snapshot.is_healthy();
-        let snapshot = poll_health(wait.unwrap_or_default(), || check_health(&cluster, &[], self.timeout), is_done)?;
+        let snapshot = poll_health(
+            wait.unwrap_or_default(),
+            || check_health(Evidence::Active, &cluster, &[], self.timeout),
+            is_done,
+        )?;
         notes.extend(stateful_set_deadlock(&cluster, &snapshot));
         Ok(QuorumStatus { snapshot, notes })
     }

@@ -76,7 +76,7 @@ pub(super) fn nodes_behind<'a>(
 ) -> Vec<Place> {
     let peers: Vec<_> = peers.collect();
     let names: Vec<_> = peers.iter().filter_map(|peer| peer.name()).collect();
-    // Only the current namespace can be asked for a host of the same name without privileges.
+    // Without privileges, a host name can be resolved only in the current namespace.
     let has_role = if places.is_empty() {
         !peer_roles(cluster, peers, places).is_empty()
     } else {

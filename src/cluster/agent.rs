@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
+use super::check::Evidence;
 use super::health::{Observer, Snapshot, check_health, poll_health};
 use super::node::Node;
 use super::resolve::{Cluster, OtherNames};
@@ -18,7 +19,7 @@ pub(crate) fn check_from_agent(lab: &str, timeout: Duration) -> Result<Snapshot>
     let members = lab_nodes(Some(lab))?.into_iter().filter(Node::is_member).map(|node| Node { location: None, ..node });
     let cluster = Cluster::new(members.collect(), OtherNames::InLab(Some(lab.to_owned())));
     cluster.target("agent")?;
-    check_health(&cluster, &[Observer::Node("agent".into())], timeout)
+    check_health(Evidence::Active, &cluster, &[Observer::Node("agent".into())], timeout)
 }
 
 /// Waits until a new lab is healthy or `cancelled` is set, and returns the time since its start. After an error the lab

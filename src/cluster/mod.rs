@@ -28,7 +28,7 @@ pub(crate) use alias::Aliases;
 pub(crate) use check::{Access, Check, Evidence, Live, Question, Quorum, TlsFiles, get_over};
 pub(crate) use export::ExportedCluster;
 pub(crate) use health::{
-    HEALTH_TIMEOUT, HealthQuery, Observer, Role, Snapshot, answer_query, check_health, check_health_by, poll_health,
+    HEALTH_TIMEOUT, HealthQuery, Observer, Role, Snapshot, answer_query, check_health, poll_health,
     stateful_set_deadlock, validate_members,
 };
 pub(crate) use kube::{KubeOptions, KubePod};

@@ -37,7 +37,7 @@ pub(crate) struct Node {
     pub(crate) port_origins: PortOrigins,
     /// Set when the node is resolved.
     #[serde(skip)]
-    pub(crate) found: Found,
+    pub(crate) port_evidence: PortEvidence,
     /// The servers that its source shows it to run, whether or not it counts as a member.
     #[serde(skip)]
     pub(crate) servers: Vec<Server>,
@@ -98,15 +98,15 @@ impl PortOrigins {
 
 /// What the listening sockets of a member show, besides its ports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Found {
+pub(crate) struct PortEvidence {
     /// Why the client port may not be the member's, so that its response proves nothing.
-    pub(crate) doubt: Option<String>,
+    pub(crate) uncertain_port: Option<String>,
     pub(crate) is_peer_port_guessed: bool,
     /// The address of a client port that is open only on loopback.
     pub(crate) client_loopback: Option<IpAddr>,
     /// On the host network, the address to which the peer port is bound.
     pub(crate) peer_address: Option<IpAddr>,
-    /// The same, if the client port is bound to it too.
+    /// On the host network, the address to which both ports are bound.
     pub(crate) address: Option<IpAddr>,
 }
 
@@ -208,7 +208,7 @@ impl Node {
     }
 
     /// Whether it is a member with a port that evidence may replace.
-    pub(crate) fn finds_ports(&self) -> bool {
+    pub(crate) fn has_detectable_ports(&self) -> bool {
         self.is_member() && !self.port_origins.are_set_by_user()
     }
 
@@ -285,7 +285,7 @@ impl Node {
     }
 
     pub(super) fn peer_addresses(&self) -> Vec<SocketAddr> {
-        if let Some(bound) = self.found.peer_address.zip(self.peer_port) {
+        if let Some(bound) = self.port_evidence.peer_address.zip(self.peer_port) {
             return vec![bound.into()];
         }
         self.listing.as_ref().map_or_else(|| self.at(self.peer_port), |listing| listing.peer_addresses.clone())

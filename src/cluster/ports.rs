@@ -1,13 +1,13 @@
 //! Finds the ports of a member that the user did not set, from the listening sockets and the processes that own them.
 //!
 //! A refused connection proves that a member is down only if the port is the member's. So a port is either supported by
-//! evidence, or the node gets a [`Found::doubt`], or nothing in the node could be the member's server.
+//! evidence, or the node gets a [`PortEvidence::uncertain_port`], or nothing in the node could be the member's server.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use super::check::Check;
-use super::node::{Found, Location, Node, PortOrigin};
+use super::node::{Location, Node, PortEvidence, PortOrigin};
 use super::server::{Server, Settings, SystemPorts};
 use crate::inject::{Selector, is_host_network};
 use crate::linux::netlink::sockets::{self, Protocol, Served};
@@ -21,11 +21,11 @@ const DOCKER_DNS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 11));
 #[derive(Default, Clone)]
 pub(super) struct PortFinder {
     seen: SystemPorts,
-    found: Found,
-    /// The sockets from which `found` was concluded.
+    port_evidence: PortEvidence,
+    /// The sockets from which `port_evidence` was derived.
     sockets: Option<Vec<Served>>,
     /// Other servers of the same system that ran beside the member's.
-    rivals: Vec<u32>,
+    other_server_pids: Vec<u32>,
 }
 
 /// A process with listening TCP sockets.
@@ -55,7 +55,7 @@ impl Listener {
 }
 
 /// The listeners in the namespace of a member.
-struct Survey<'a> {
+struct NamespaceListeners<'a> {
     node: &'a Node,
     listeners: Vec<Listener>,
     /// All open ports, including those of processes that playdead cannot inspect.
@@ -68,7 +68,7 @@ struct Survey<'a> {
 impl PortFinder {
     /// Examines the namespace, unless its sockets are unchanged. `neighbours` are the other members in it.
     pub(super) fn update(&mut self, node: &Node, ns: &NetNs, neighbours: &[&Node]) {
-        let Some(check) = node.check.as_ref().filter(|_| node.finds_ports()) else { return };
+        let Some(check) = node.check.as_ref().filter(|_| node.has_detectable_ports()) else { return };
         let mut sockets = match sockets::served(ns) {
             Ok(sockets) => sockets,
             Err(error) => return log::debug!("cannot list the ports of node {}: {error:#}", node.name),
@@ -80,8 +80,12 @@ impl PortFinder {
             return;
         }
         if self.sockets.as_ref() != Some(&sockets) {
-            self.conclude(check, &Survey::new(node, ns, &sockets, !neighbours.is_empty()), neighbours);
-            log::debug!("node {} has {:?}, {:?}", node.name, self.seen, self.found);
+            self.identify_ports(
+                check,
+                &NamespaceListeners::new(node, ns, &sockets, !neighbours.is_empty()),
+                neighbours,
+            );
+            log::debug!("node {} has {:?}, {:?}", node.name, self.seen, self.port_evidence);
             self.sockets = Some(sockets);
         }
     }
@@ -99,20 +103,20 @@ impl PortFinder {
         if node.port_origins.peer != PortOrigin::User {
             node.peer_port = self.seen.peer.or(node.peer_port);
         }
-        node.found = self.found.clone();
+        node.port_evidence = self.port_evidence.clone();
     }
 
-    fn conclude(&mut self, check: &Check, survey: &Survey, neighbours: &[&Node]) {
-        let (mut node, origins) = (survey.node.clone(), survey.node.port_origins);
+    fn identify_ports(&mut self, check: &Check, namespace: &NamespaceListeners, neighbours: &[&Node]) {
+        let (mut node, origins) = (namespace.node.clone(), namespace.node.port_origins);
         self.apply(&mut node);
         let claimed = neighbours.iter().filter(|other| other.port_origins.client == PortOrigin::User);
         let claimed: Vec<_> = claimed.map(|other| other.client_port).filter(|port| *port != node.client_port).collect();
         let is_server = |listener: &&Listener| {
             Server::run_by(&table::arguments(listener.pid)).is_some_and(|server| server.check() == Some(check))
-                && !self.rivals.contains(&listener.pid)
+                && !self.other_server_pids.contains(&listener.pid)
                 && !claimed.iter().any(|port| listener.has(*port))
         };
-        let servers = survey.eligible().filter(is_server);
+        let servers = namespace.eligible().filter(is_server);
         let servers: Vec<_> =
             servers.map(|one| (one, Settings::of_process(check, one.pid).among(&one.ports()))).collect();
 
@@ -124,23 +128,24 @@ impl PortFinder {
         };
         if let Some((server, ports)) = chosen {
             self.seen = SystemPorts { client: ports.client.or(self.seen.client), peer: ports.peer.or(self.seen.peer) };
-            self.rivals.extend(servers.iter().filter(|(_, other)| other != ports).map(|(other, _)| other.pid));
+            self.other_server_pids
+                .extend(servers.iter().filter(|(_, other)| other != ports).map(|(other, _)| other.pid));
             self.apply(&mut node);
             let (client, peer) = (server.bound(node.client_port), server.bound(node.peer_port));
-            self.found.client_loopback = client.first().copied().filter(IpAddr::is_loopback);
+            self.port_evidence.client_loopback = client.first().copied().filter(IpAddr::is_loopback);
             // The other addresses of the host may be those of other members.
-            if survey.is_on_host && server.is_own {
-                self.found.peer_address = peer.first().copied();
-                self.found.address = self.found.peer_address.filter(|address| client.contains(address));
+            if namespace.is_on_host && server.is_own {
+                self.port_evidence.peer_address = peer.first().copied();
+                self.port_evidence.address = self.port_evidence.peer_address.filter(|address| client.contains(address));
             }
         } else {
             // An unknown program on the expected port is the member.
-            self.seen.client = self.seen.client.or(node.client_port.filter(|port| survey.serves(*port)));
-            self.seen.peer = self.seen.peer.or(node.peer_port.filter(|port| survey.serves(*port)));
+            self.seen.client = self.seen.client.or(node.client_port.filter(|port| namespace.serves(*port)));
+            self.seen.peer = self.seen.peer.or(node.peer_port.filter(|port| namespace.serves(*port)));
         }
 
         let candidates = if servers.is_empty() {
-            survey.unidentified_ports()
+            namespace.unidentified_ports(check)
         } else {
             servers.iter().flat_map(|(server, _)| server.ports()).collect()
         };
@@ -148,25 +153,29 @@ impl PortFinder {
         let is_guess = |origin, seen: Option<u16>| {
             seen.is_none() && (origin == PortOrigin::Default || (origin == PortOrigin::Settings && !servers.is_empty()))
         };
-        self.found.is_peer_port_guessed = is_guess(origins.peer, self.seen.peer) && !candidates.is_empty();
-        self.found.doubt = node.client_port.filter(|_| origins.client != PortOrigin::User).and_then(|port| {
-            // While a process exits, its sockets have no owner.
-            let has_owner = self.seen.client.is_none() || survey.listeners.iter().any(|one| one.has(Some(port)));
-            let reason = if survey.open.contains(&port) && !survey.serves(port) && has_owner {
-                format!("port {port} belongs to a process outside the node")
-            } else if is_guess(origins.client, self.seen.client) && !candidates.is_empty() {
-                let ports: Vec<_> = candidates.iter().map(ToString::to_string).collect();
-                format!("the client port is unknown: the node listens on {}, not on {port}", ports.join(", "))
-            } else {
-                return None;
-            };
-            let is_from_file = node.group.is_none() && node.pod.is_none();
-            Some(format!("{reason}; {}", if is_from_file { "set client-port" } else { "use --check NODE=CHECK:PORT" }))
-        });
+        self.port_evidence.is_peer_port_guessed = is_guess(origins.peer, self.seen.peer) && !candidates.is_empty();
+        self.port_evidence.uncertain_port =
+            node.client_port.filter(|_| origins.client != PortOrigin::User).and_then(|port| {
+                // While a process exits, its sockets have no owner.
+                let has_owner = self.seen.client.is_none() || namespace.listeners.iter().any(|one| one.has(Some(port)));
+                let reason = if namespace.open.contains(&port) && !namespace.serves(port) && has_owner {
+                    format!("port {port} belongs to a process outside the node")
+                } else if is_guess(origins.client, self.seen.client) && !candidates.is_empty() {
+                    let ports: Vec<_> = candidates.iter().map(ToString::to_string).collect();
+                    format!("the client port is unknown: the node listens on {}, not on {port}", ports.join(", "))
+                } else {
+                    return None;
+                };
+                let is_from_file = node.group.is_none() && node.pod.is_none();
+                Some(format!(
+                    "{reason}; {}",
+                    if is_from_file { "set client-port" } else { "use --check NODE=CHECK:PORT" }
+                ))
+            });
     }
 }
 
-impl<'a> Survey<'a> {
+impl<'a> NamespaceListeners<'a> {
     fn new(node: &'a Node, ns: &NetNs, sockets: &[Served], has_neighbours: bool) -> Self {
         let is_on_host = is_host_network(ns).unwrap_or(true);
         let is_exclusive = node.container().is_some() && (is_on_host || node.group.is_some());
@@ -202,14 +211,16 @@ impl<'a> Survey<'a> {
     }
 
     /// The ports that may be the member's although no process is recognized as its server. The check of a nodes file
-    /// declares the default ports, so other programs do not count there.
-    fn unidentified_ports(&self) -> BTreeSet<u16> {
-        if self.node.group.is_some() || self.node.pod.is_some() {
+    /// declares the default ports, so a program counts there only if it has the settings of such a server.
+    fn unidentified_ports(&self, check: &Check) -> BTreeSet<u16> {
+        let is_found_in_container = self.node.container().is_some() && self.node.file.is_none();
+        if is_found_in_container || self.node.group.is_some() || self.node.pod.is_some() {
             self.eligible().flat_map(Listener::ports).collect()
         } else if self.listeners.is_empty() && !self.is_exclusive {
             self.open.clone()
         } else {
-            BTreeSet::new()
+            let has_settings = |one: &&Listener| one.has(Settings::of_process(check, one.pid).declared().client);
+            self.eligible().filter(has_settings).flat_map(Listener::ports).collect()
         }
     }
 }

@@ -203,7 +203,8 @@ impl Cluster {
         let resolved = at_most(threads, nodes.map(|node| || self.resolve_one(node)).collect());
         let mut resolved = resolved.into_iter().collect::<Result<Vec<_>>>()?;
         let shared = shared_addresses(resolved.iter().map(|one| &one.facts));
-        let searches = resolved.iter().filter(|one| wanted(&one.node) && one.node.finds_ports() && one.node.is_local());
+        let searches =
+            resolved.iter().filter(|one| wanted(&one.node) && one.node.has_detectable_ports() && one.node.is_local());
         let searches = searches.map(|one| || self.find_ports(one, &resolved)).collect();
         at_most(LOCAL_LOOKUP_THREADS, searches).into_iter().collect::<Result<()>>()?;
         resolved.retain(|one| wanted(&one.node));
@@ -211,9 +212,9 @@ impl Cluster {
             self.cache(&one.node.name)?.ports.apply(&mut one.node);
             one.facts.ports = one.node.ports();
             if one.facts.declared.is_empty() {
-                one.facts.declared.extend(one.node.found.address);
+                one.facts.declared.extend(one.node.port_evidence.address);
             } else {
-                one.node.found.peer_address = None;
+                one.node.port_evidence.peer_address = None;
             }
             one.node.addresses = one.facts.own_addresses(&shared);
             if !one.node.addresses.is_empty() {
@@ -239,11 +240,11 @@ impl Cluster {
 
     /// The node with its current ports. Fails if they are in doubt.
     pub(crate) fn with_current_ports(&self, node: &Node) -> Result<Node> {
-        if !node.finds_ports() || !node.is_local() {
+        if !node.has_detectable_ports() || !node.is_local() {
             return Ok(node.clone());
         }
         let found = self.resolve(|other| other.name == node.name)?.pop().map_or_else(|| node.clone(), |one| one.node);
-        match &found.found.doubt {
+        match &found.port_evidence.uncertain_port {
             Some(doubt) => bail!(Usage(format!("node {}: {doubt}", node.name))),
             None => Ok(Node { addresses: node.addresses.clone(), ..found }),
         }

@@ -31,8 +31,9 @@ impl Cluster {
             let running = running.map(|target| servers_in(&target.ns, &addresses)).unwrap_or_default();
             // A running Consul agent may be only the sidecar of a client.
             let declared = node.servers.iter().filter(|one| found.is_none() || one.check() != Some(&Check::Consul));
-            // A port marks a Redis server that can be Sentinel's leader.
-            let by_port = node.client_port.map(|_| &Server::Redis);
+            // A port marks a Redis server that can be Sentinel's leader, unless another program listens there.
+            let is_open = |port: &u16| found.and_then(ResolvedNode::target).is_some_and(|one| is_open(&one.ns, *port));
+            let by_port = node.client_port.filter(|port| !is_open(port)).map(|_| &Server::Redis);
             declared.chain(&running).chain(by_port).any(|server| self.is_supported_by(server))
         };
         let others = self.nodes().iter().filter(|node| !node.is_member());
@@ -50,6 +51,35 @@ impl Cluster {
         let mut names = self.supporting_nodes(&all);
         names.retain(|name| all.iter().filter(is_excluded).all(|one| one.node.name != *name));
         Ok(names)
+    }
+
+    /// Warns if a partition of the `divided` nodes may leave a store or replica connected to all members.
+    pub(crate) fn uncut_support_note(&self, resolved: &[ResolvedNode], divided: &[String]) -> Option<String> {
+        if !self.can_have_support() || !self.members().any(|member| divided.contains(&member.name)) {
+            return None;
+        }
+        let supporting = self.supporting_nodes(resolved);
+        let uncut: Vec<_> = supporting.iter().filter(|name| !divided.contains(name)).map(String::as_str).collect();
+        if !uncut.is_empty() {
+            return Some(format!(
+                "the cluster's store or Redis servers stay connected to all sides: {}; add them to a group, or use --isolate",
+                uncut.join(", ")
+            ));
+        }
+        let runs_one = |member: &ResolvedNode| {
+            member
+                .target()
+                .is_some_and(|target| servers_in(&target.ns, &[]).iter().any(|one| self.is_supported_by(one)))
+        };
+        (supporting.is_empty() && !resolved.iter().any(runs_one)).then(|| {
+            "found no store or Redis server among the nodes; if one runs apart from the members, add it with client = false".into()
+        })
+    }
+
+    /// The nodes without a check that may be the leader. Redis Sentinel names a Redis server.
+    pub(crate) fn non_member_leaders(&self) -> impl Iterator<Item = &Node> {
+        let is_sentinel = self.is_supported_by(&Server::Redis);
+        self.nodes().iter().filter(move |node| is_sentinel && !node.is_member() && node.is_client != Some(true))
     }
 
     /// Whether the members are of a system that has supporting nodes.
@@ -74,6 +104,10 @@ fn servers_in(ns: &NetNs, members: &[IpAddr]) -> Vec<Server> {
         }
     };
     table::in_netns(ns).into_iter().filter_map(server).collect()
+}
+
+fn is_open(ns: &NetNs, port: u16) -> bool {
+    sockets::listeners(ns).unwrap_or_default().iter().any(|listener| listener.port() == port)
 }
 
 fn is_used_by(ns: &NetNs, pid: u32, members: &[IpAddr]) -> bool {

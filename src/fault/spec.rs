@@ -181,7 +181,7 @@ pub struct Fault {
     /// The only program that is affected. `None` means the whole namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scope: Option<ResolvedScope>,
-    /// Whether the packets of health checks are no hits. It is not read back from the kernel.
+    /// Whether health check packets are excluded from the hits. It is not read back from the kernel.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ignores_health_checks: bool,
     /// When the fault ends.

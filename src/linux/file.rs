@@ -1,6 +1,6 @@
 //! Reads files at untrusted paths. Opening one never blocks or calls a device driver, and its size is limited.
 
-use std::fs::{File, FileType, Metadata};
+use std::fs::{File, FileType};
 use std::io::{self, Read};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
@@ -129,15 +129,18 @@ fn text(bytes: Vec<u8>) -> Result<String> {
 /// Reads a regular file of up to 1 MiB with `root` as the root directory, also for symbolic links (`openat2(2)`, Linux
 /// 5.6). Returns `None` if there is no such file.
 pub fn read_inside(root: &Path, path: &str) -> Option<Vec<u8>> {
-    read_inside_if(root, path, |_| true)
+    read_regular(&find_inside(&File::open(root).ok()?, Path::new(path))?)
 }
 
-/// Like [`read_inside`], but opens the file only if `is_wanted`.
-pub(crate) fn read_inside_if(root: &Path, path: &str, is_wanted: impl Fn(&Metadata) -> bool) -> Option<Vec<u8>> {
+/// Looks up a path as [`read_inside`] does, without opening the file.
+pub(crate) fn find_inside(root: &File, path: &Path) -> Option<File> {
     let how = OpenHow::new().flags(OFlag::O_PATH | OFlag::O_CLOEXEC).resolve(ResolveFlag::RESOLVE_IN_ROOT);
-    let found = File::from(openat2(File::open(root).ok()?, path, how).ok()?);
-    found.metadata().ok().filter(is_wanted)?;
-    read_bounded(reopen_plain(&found).ok()?, MAX_BYTES).ok()
+    openat2(root, path, how).ok().map(File::from)
+}
+
+/// Reads up to 1 MiB of what [`find_inside`] has found, if that is a regular file.
+pub(crate) fn read_regular(found: &File) -> Option<Vec<u8>> {
+    read_bounded(reopen_plain(found).ok()?, MAX_BYTES).ok()
 }
 
 /// Describes a file type other than a regular file.

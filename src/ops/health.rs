@@ -10,7 +10,8 @@ use super::request::{EtcdMembers, HealthRequest};
 use super::sudo::{Call, Sudo};
 use super::targets::Targets;
 use crate::cluster::{
-    Cluster, EtcdCluster, EtcdRoutes, Observer, OtherNames, Snapshot, check_health, poll_health, validate_members,
+    Cluster, EtcdCluster, EtcdRoutes, Evidence, Observer, OtherNames, Snapshot, check_health, poll_health,
+    validate_members,
 };
 use crate::fault::Members;
 use crate::inject::NetnsTarget;
@@ -51,7 +52,7 @@ impl EtcdWatch {
             self.selected = self.etcd.select(self.which)?;
         }
         let cluster = Cluster::new(self.routes.nodes(&self.etcd, &self.selected), OtherNames::Rejected);
-        check_health(&cluster, &[Observer::Namespace(self.target.try_clone()?)], self.timeout)
+        check_health(Evidence::Active, &cluster, &[Observer::Namespace(self.target.try_clone()?)], self.timeout)
     }
 }
 
@@ -79,7 +80,9 @@ impl HealthWatch {
 
     pub(crate) fn check(&mut self) -> Result<Snapshot> {
         match &mut self.0 {
-            Checker::Direct { cluster, observers, timeout } => check_health(cluster, observers, *timeout),
+            Checker::Direct { cluster, observers, timeout } => {
+                check_health(Evidence::Active, cluster, observers, *timeout)
+            }
             Checker::Etcd(watch) => watch.check(),
             Checker::Sudo(sudo) => sudo.call(&Call::CheckHealth),
         }

@@ -16,6 +16,7 @@ mod probe;
 mod remote;
 mod renew;
 mod request;
+mod roles;
 mod stale;
 mod status;
 mod subject;
@@ -40,8 +41,9 @@ pub(crate) use request::{
     EtcdMembers, HealRequest, HealthRequest, Injection, ObserveRequest, PrepareOptions, ProbeCall, ProbeRequest,
     RenewRequest, Subject, Subjects,
 };
+pub(crate) use roles::{is_host_name, peer_roles, roles};
 pub(crate) use status::{FaultStatus, StatusReport, status};
-pub(crate) use subject::{expand_aliases, expand_places, is_host_name, peer_roles, roles};
+pub(crate) use subject::{expand_aliases, expand_places};
 pub(crate) use sudo::{Call, FaultCall, ObserverCall};
 pub(crate) use targets::{Place, Scope, Search, Targets};
 pub(crate) use verify::{FaultVerdict, VerifyReport, readable_reason, verify};

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 
 use super::remote::{Operation, call};
 use super::request::{ProbeCall, ProbeRequest};
-use super::subject::with_role_holders;
+use super::roles::with_role_holders;
 use super::targets::{Place, Targets, only};
 use crate::cluster::{Cluster, socket_addresses, suggest_nodes};
 use crate::inject::{NetnsTarget, Selector};

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use anyhow::{Result, bail};
 
+use super::roles::with_role_holders;
 use super::targets::Place;
-use crate::cluster::{Aliases, Cluster, HEALTH_TIMEOUT, Node, Role, check_health, resolve_peer};
+use crate::cluster::{Aliases, Cluster, Node};
 use crate::error::Usage;
-use crate::fault::{FaultRequest, Host, PeerSpec, Ports, Sides};
-use crate::inject::Selector;
+use crate::fault::{FaultRequest, Host, PeerSpec, Ports};
 
 /// Replaces aliases, and peers that mean the target itself, by node names, and adds the ports of nodes.
 pub(crate) fn resolve_subjects(
@@ -74,52 +74,6 @@ pub(crate) fn expand_places(aliases: &Aliases, places: &[Place]) -> Vec<Place> {
     places.iter().flat_map(expand).collect()
 }
 
-/// The nodes that have the roles among these peers and places now.
-pub(super) fn resolve_roles<'a>(
-    cluster: &Cluster,
-    peers: impl IntoIterator<Item = &'a PeerSpec>,
-    places: &[Place],
-    seed: u64,
-) -> Result<Aliases> {
-    let mut roles = peer_roles(cluster, peers, places);
-    roles.extend(places.iter().filter_map(|place| cluster.role(place.node()?)));
-    holders(cluster, &roles, seed)
-}
-
-/// Replaces the roles among peers that are used in `places` by their nodes.
-pub(super) fn with_role_holders(
-    cluster: &Cluster,
-    peers: &[PeerSpec],
-    places: &[Place],
-    seed: u64,
-) -> Result<Vec<PeerSpec>> {
-    Ok(holders(cluster, &peer_roles(cluster, peers, places), seed)?.expand_peers(peers))
-}
-
-/// The roles among peers that are used in `places`. A host named `followers` is no role.
-pub(crate) fn peer_roles<'a>(
-    cluster: &Cluster,
-    peers: impl IntoIterator<Item = &'a PeerSpec>,
-    places: &[Place],
-) -> Vec<Role> {
-    let roles: BTreeSet<_> = peers.into_iter().filter_map(|peer| cluster.role(peer.name()?)).collect();
-    roles.into_iter().filter(|role| *role != Role::Followers || !is_host_name(cluster, role.name(), places)).collect()
-}
-
-/// Whether the name resolves in the first of the places that is on this host, or else in the current namespace. Any
-/// member stands in for a place that names no node, such as a role.
-pub(crate) fn is_host_name(cluster: &Cluster, name: &str, places: &[Place]) -> bool {
-    let open = |place: &Place| match place.node() {
-        Some(node) if cluster.has_name(node) => cluster.named(node).find_map(|node| cluster.target(&node.name).ok()),
-        Some(_) => {
-            place.open(cluster).ok().or_else(|| cluster.members().find_map(|one| cluster.target(&one.name).ok()))
-        }
-        None => place.open(cluster).ok(),
-    };
-    let target = places.iter().find_map(open).or_else(|| Selector::Here.open().ok());
-    target.is_some_and(|target| resolve_peer(&target, &PeerSpec::named(name, None), false).is_ok())
-}
-
 /// Resolves the addresses and roles of remote nodes in the caller, because the root session must not log in to them.
 pub(super) fn resolve_remote_peers(
     cluster: &Cluster,
@@ -141,22 +95,6 @@ pub(super) fn resolve_remote_peers(
         *peer = resolved;
     }
     Ok(())
-}
-
-/// The names among the peers and places of a fault that may be roles. Looks up nothing.
-pub(crate) fn roles(cluster: &Cluster, request: &FaultRequest, places: &[Place]) -> Vec<Role> {
-    let peers = request.peers_and_filters().filter_map(PeerSpec::name);
-    peers.chain(places.iter().filter_map(Place::node)).filter_map(|name| cluster.role(name)).collect()
-}
-
-/// The roles among the sides of a partition, even if the cluster has no members to have them.
-pub(super) fn side_roles(cluster: &Cluster, sides: &Sides) -> Vec<Role> {
-    sides.names().iter().filter(|name| !cluster.has_name(name)).filter_map(|name| Role::parse(name)).collect()
-}
-
-/// The nodes that have these roles now.
-pub(super) fn holders(cluster: &Cluster, roles: &[Role], seed: u64) -> Result<Aliases> {
-    Role::resolve(roles, cluster, seed, Role::ELECTION_TIMEOUT, || check_health(cluster, &[], HEALTH_TIMEOUT))?
 }
 
 /// A node may declare its addresses and ports, share its namespace or be remote, so it is named as a peer. Other

@@ -48,7 +48,7 @@ event() { jq -r --arg step "$1" "select(.step == \$step) | $2" o/events.jsonl | 
 cut='partition = "n1,n2 n3,n4,n5"'
 ends 3 scenario "$cut" 'expect.quorum = "minority"'; says "n1 has no quorum" "n2 has no quorum"
 ends 3 scenario 'partition = "n1,n2 n3,n4,n5 --for 3s"' 'wait = { quorum = "minority", within = "60s" }'
-says "the partition of step 1 ended before this held"
+says "met only after the partition of step 1 had ended"
 ends 2 scenario 'partition = "n1,n2 n3,n4,n5 --for 1s"' 'sleep = "1500ms"' 'kill = "minority"'
 says "step 3 (line 4), kill minority: minority needs an active partition"
 ends 2 scenario 'partition = "leader a-follower"' 'expect.live = "majority"'; says "is in no group"
@@ -147,7 +147,7 @@ nodes 3 "$member"; echo 'nodes.app.netns = "n4"' >>nodes.toml
 mkdir -p /etc/netns/n4
 printf '10.0.0.%s\n' '71 followers' '72 minority' >/etc/netns/n4/hosts
 ends 0 playdead dead-host followers --node app --nodes nodes.toml --dry-run; says 10.0.0.71
-ends 0 scenario 'fault = "dead-host followers minority --node app"'; says "minority is a host name here"
+ends 0 scenario 'fault = "dead-host followers minority --node app"'; says "minority resolves as a host name"
 ends 0 playdead run scenario.toml --dry-run; says 10.0.0.71 10.0.0.72
 rm -r /etc/netns/n4
 

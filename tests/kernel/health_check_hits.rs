@@ -1,4 +1,4 @@
-//! A scenario's health checks meet its faults, but are no hits (issue 41).
+//! Faults affect a scenario's health checks, but do not count them as hits (issue 41).
 
 use testkit::own_machine::run_cluster;
 

@@ -44,7 +44,7 @@ fn an_engine_command_without_effect_fails_the_run() {
     let check = |index: usize| {
         let (engine, subcommand, step, line, state) = cases[index];
         let (name, steps) =
-            (format!("c{index}"), if step.is_empty() { String::new() } else { format!("steps = [{step}]") });
+            (format!("server{index}"), if step.is_empty() { String::new() } else { format!("steps = [{step}]") });
         let output = ignoring(machine, subcommand, &name, &steps, line);
         // A frozen process would keep the machine from ending.
         machine.run(&format!("{engine} unpause {name}"));
@@ -53,7 +53,7 @@ fn an_engine_command_without_effect_fails_the_run() {
         assert!(output.status.code() == Some(1) && errors.trim_end().ends_with(&expected), "{expected}: {output:?}");
     };
     for (index, (engine, ..)) in cases.iter().enumerate() {
-        machine.start(engine, &format!("c{index}"), "--network none --restart always", "sleep infinity");
+        machine.start(engine, &format!("server{index}"), "--network none --restart always", "sleep infinity");
     }
     thread::scope(|scope| {
         for index in 0..cases.len() {

@@ -187,8 +187,8 @@ inside haproxy curl -s --max-time 30 -o /dev/null "$(address_of "$old"):8009/pat
 playdead heal --compose .
 
 docker kill test-etcd3-1 test-haproxy-1 "test-$old-1"
-becomes "^etcd1:yes/yes etcd2:yes/yes etcd3:no/no leader" --compose . --check etcd
-becomes "^pg1:[a-z/]* pg2:[a-z/]* leader" --compose .
+becomes "^etcd1:yes/yes etcd2:yes/yes etcd3:no/no leader:etcd" --compose . --check etcd
+becomes "^pg1:[a-z/]* pg2:[a-z/]* leader:$new" --compose .
 health --compose . | grep -q "$old:no/no"
 "#,
     );
@@ -213,6 +213,19 @@ ends 0 scenario 'expect.able = "all"' 'fault = "partition --isolate leader --nam
   'run = { node = "n2", command = "! ping -c1 -W0.2 10.0.0.1" }'
 says "sides: n1 | n2, n3, n4, n5; connected to both sides: n6"
 ends 0 as_tester playdead partition --isolate n3 --nodes nodes.toml -- true; says "sides: n3 | n1, n2, n4, n5;"
+ends 0 playdead partition --isolate 10.0.0.1,10.0.0.3 --nodes nodes.toml -- true; says "sides: n1, n3 | n2, n4, n5;"
+ends 0 playdead partition leader followers --nodes nodes.toml -- true; says "stay connected to all sides: n2;"
+# The minority has only a sentinel, so the master would never be in it.
+ends 2 scenario 'partition = "n1,n3 n2,n4,n5"' 'wait.not-leader = "minority"'; says "the leader may be n1"
+ends 0 scenario 'expect.leader = "n1"'
+cp nodes.toml all.toml
+
+# A client may have a port, and a Redis server that is not a node cannot be cut off.
+spawn 6 http python3 -m http.server 80; eventually curl -so /dev/null 10.0.0.6
+sed -i '6s/ }/, client-port = 80 }/; 1,2d' nodes.toml
+ends 0 playdead partition --isolate n3 --nodes nodes.toml -- true
+says "sides: n3 | n4, n5; connected to both sides: n6" "found no store or Redis server"
+mv all.toml nodes.toml
 sed -i '2s/ }/, client = true }/; 6s/ }/, client = false }/' nodes.toml
 ends 0 as_tester playdead partition --isolate n3 --nodes nodes.toml -- true; says "sides: n3 | n1, n4, n5, n6;"
 
@@ -267,6 +280,41 @@ eventually ip netns exec n3 consul members
 add_host 4
 nodes 4; sed -i '4s/ }/, check = "patroni" }/' nodes.toml
 ends 0 playdead partition --isolate n4 --nodes nodes.toml --dry-run; says "sides: n4 | n1, n2; connected to both sides: n3"
+"#,
+    );
+}
+
+/// A process chooses the paths in its arguments, so root must not read more through them than the process could.
+#[test]
+fn a_configuration_file_is_read_with_the_permissions_of_the_server() {
+    run_cluster(
+        r#"hosts 1; nodes 1 'check = "etcd"'
+mkdir -m 755 /run/settings; echo "listen-client-urls: http://0.0.0.0:12379" | install -m 644 /dev/stdin /run/settings/etcd.yml
+install -m 644 /dev/stdin /run/etcd <<'END'
+import socket, time
+servers = [socket.create_server(("", port)) for port in (12379, 12380)]
+time.sleep(600)
+END
+spawn 1 etcd setpriv --reuid nobody --regid nogroup --clear-groups /usr/bin/python3 /run/etcd --config-file /run/settings/etcd.yml
+eventually ip netns exec n1 bash -c ': </dev/tcp/127.0.0.1/12380'
+ends 0 playdead dead-process n1 --netns n1 --nodes nodes.toml --dry-run; says 12379
+chmod 700 /run/settings
+ends 2 playdead dead-process n1 --netns n1 --nodes nodes.toml --dry-run; says "the client port is unknown"
+"#,
+    );
+}
+
+#[test]
+fn a_renamed_server_on_other_ports_is_unknown_rather_than_down() {
+    run_cluster(
+        r#"hosts 1; nodes 1 'check = "etcd"'
+ln -s "$(command -v etcd)" store
+spawn 1 etcd ./store --listen-client-urls http://0.0.0.0:12379 --advertise-client-urls http://10.0.0.1:12379 \
+  --listen-peer-urls http://127.0.0.1:12380
+eventually etcdctl --endpoints 10.0.0.1:12379 endpoint health
+ends 3 scenario 'expect.no-quorum = "all"'; says "listens on 12379, 12380, not on 2379; set client-port"
+signal KILL 1; eventually has_no_listener 1
+ends 0 scenario 'expect.no-quorum = "all"'
 "#,
     );
 }

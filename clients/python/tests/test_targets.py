@@ -55,6 +55,8 @@ def test_a_fault_flaps_until_it_is_healed(playdead, link, is_partition):
 
 def test_a_missing_quorum_raises(playdead, link):
     with pytest.raises(AssertionError, match=f"(?s){link.peer}.*no quorum"):
+        playdead.wait_for_quorum(link.peer, check="etcd:2379", wait=0.1)
+    with pytest.raises(AssertionError, match=r"(?s)listens on 80, not on 2379.*quorum unknown"):
         playdead.wait_for_quorum(link.peer, wait=0.1)
 
 

@@ -22,7 +22,8 @@ pub(crate) struct PartitionArgs {
     pub(crate) groups: Vec<String>,
     /// Isolate a node, by name or address, or `leader`, `a-follower` or `followers`.
     ///
-    /// It also loses Patroni's store and Sentinel's Redis servers. Clients stay connected to both sides.
+    /// The isolated nodes are also cut off from Patroni's store and Sentinel's Redis servers. Clients stay connected to
+    /// both sides.
     #[arg(long, value_name = "NODE")]
     pub(crate) isolate: Option<String>,
     /// Split at random.

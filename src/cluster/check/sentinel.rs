@@ -26,7 +26,7 @@ impl Driver for Sentinel {
             // The server's error may repeat the password.
             && let Reply::Error(_) = client.call(&["AUTH", &credentials.password])?
         {
-            return Err(password_error("rejected the password; check"));
+            return Err(QueryError::Unexpected(format!("the sentinel rejected the password; check {}", variables())));
         }
         let name = match &endpoint.access.master_name {
             Some(name) => name.clone(),
@@ -62,8 +62,8 @@ impl Driver for Sentinel {
     }
 }
 
-fn password_error(problem: &str) -> QueryError {
-    QueryError::Unexpected(format!("the sentinel {problem} {}", PASSWORD_VARIABLES.join(" or ")))
+fn variables() -> String {
+    PASSWORD_VARIABLES.join(" or ")
 }
 
 /// The values of a key in a list of alternating keys and values.
@@ -110,7 +110,9 @@ impl Reply {
     fn values(self) -> Result<Vec<String>, QueryError> {
         match self {
             Self::Values(values) => Ok(values),
-            Self::Error(error) if error.starts_with("NOAUTH") => Err(password_error("needs a password; set")),
+            Self::Error(error) if error.starts_with("NOAUTH") => {
+                Err(QueryError::Unexpected(format!("the sentinel needs a password; set {}", variables())))
+            }
             Self::Error(error) => Err(QueryError::Unexpected(format!("{error:.200}"))),
         }
     }

@@ -62,7 +62,9 @@ pub(crate) fn answer_query(ns: &NetNs, query: &HealthQuery) -> Result<View> {
     finder.apply(&mut found);
     let mut view = own_view(&found, ns, &facts, &query.members, query.timeout, query.evidence)?;
     // If this member has another peer port than expected, so may the others.
-    view.able.take_if(|able| !able.is_enough() && (found.peer_port != node.peer_port || found.found.doubt.is_some()));
+    view.able.take_if(|able| {
+        !able.is_enough() && (found.peer_port != node.peer_port || found.port_evidence.uncertain_port.is_some())
+    });
     Ok(view)
 }
 
@@ -173,7 +175,8 @@ impl MemberQuery<'_> {
 
     fn query_ports(&self, check: &Check) -> Result<Answer> {
         let listing = self.node.listing.as_ref();
-        if let Some(error) = listing.and_then(|listing| listing.error.clone()).or_else(|| self.node.found.doubt.clone())
+        if let Some(error) =
+            listing.and_then(|listing| listing.error.clone()).or_else(|| self.node.port_evidence.uncertain_port.clone())
         {
             return Ok(Answer::unknown(error));
         }
@@ -199,7 +202,7 @@ impl MemberQuery<'_> {
         let may_listen_elsewhere = peer_port_is_open
             && (self.vantage != Vantage::Observer || listing.is_some_and(|listing| listing.is_guessed));
         let owns_loopback = may_listen_elsewhere && self.vantage == (Vantage::Own { owns_loopback: true });
-        let loopback = self.node.found.client_loopback.filter(|_| self.vantage != Vantage::Observer);
+        let loopback = self.node.port_evidence.client_loopback.filter(|_| self.vantage != Vantage::Observer);
         if let Some(loopback) = loopback.or(owns_loopback.then_some(Ipv4Addr::LOCALHOST.into()))
             && result == Err(QueryError::Refused)
         {

@@ -13,6 +13,6 @@ mod snapshot;
 
 pub(crate) use deadlock::stateful_set_deadlock;
 pub(crate) use member::{HealthQuery, answer_query};
-pub(crate) use monitor::{HEALTH_TIMEOUT, Observer, check_health, check_health_by, poll_health, validate_members};
+pub(crate) use monitor::{HEALTH_TIMEOUT, Observer, check_health, poll_health, validate_members};
 pub(crate) use role::Role;
 pub(crate) use snapshot::Snapshot;

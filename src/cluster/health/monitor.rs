@@ -66,12 +66,7 @@ pub(crate) fn validate_members(cluster: &Cluster, needs_quorum: bool) -> Result<
 }
 
 /// Resolves and checks all members. Fails only if playdead itself lacks something; a member's failure is an answer.
-pub(crate) fn check_health(cluster: &Cluster, observers: &[Observer], timeout: Duration) -> Result<Snapshot> {
-    check_health_by(Evidence::Active, cluster, observers, timeout)
-}
-
-/// Like [`check_health`], with the choice of evidence.
-pub(crate) fn check_health_by(
+pub(crate) fn check_health(
     evidence: Evidence,
     cluster: &Cluster,
     observers: &[Observer],
@@ -114,14 +109,15 @@ pub(crate) fn check_health_by(
     let tasks = own.map(|member| (member, None)).chain(observed).map(|(member, observer)| {
         move || match observer {
             None => round.own_view(member),
-            Some((label, target)) => Ok(view(member, Some(label), round.observe(member, target)?)),
+            Some((label, target)) => Ok(round.view(member, Some(label), round.observe(member, target)?)),
         }
     });
     let views = at_once(tasks.collect()).into_iter().collect::<Result<Vec<_>>>()?;
     let mut snapshot = Snapshot::new(views, &nodes, start.elapsed(), |name, voter| cluster.remember_voter(name, voter));
 
     let is_unlocated = |one: &ResolvedNode| matches!(one.state, Presence::Unknown(_)) && one.node.addresses.is_empty();
-    let has_guessed_port = nodes.iter().any(|node| node.found.is_peer_port_guessed && snapshot.is_voter(&node.name));
+    let has_guessed_port =
+        nodes.iter().any(|node| node.port_evidence.is_peer_port_guessed && snapshot.is_voter(&node.name));
     for view in &mut snapshot.views {
         // A member whose address or port is unknown may be the one that is missing for a quorum.
         view.able.take_if(|able| !able.is_enough() && (has_guessed_port || resolved.iter().any(is_unlocated)));
@@ -144,10 +140,6 @@ pub(crate) fn poll_health(
         }
         thread::sleep(POLL_INTERVAL);
     }
-}
-
-fn view(member: &ResolvedNode, from: Option<&str>, answer: Answer) -> View {
-    View { node: member.node.name.clone(), from: from.map(str::to_owned), answer, able: None }
 }
 
 /// Formats a health check result for `-v`.
@@ -175,18 +167,28 @@ struct Round<'a> {
 }
 
 impl Round<'_> {
+    fn view(&self, member: &ResolvedNode, from: Option<&str>, answer: Answer) -> View {
+        let evidence = member.node.check.as_ref().map_or(self.evidence, |check| check.evidence(self.evidence));
+        View {
+            node: member.node.name.clone(),
+            from: from.map(str::to_owned),
+            answer: Answer { evidence, ..answer },
+            able: None,
+        }
+    }
+
     fn own_view(&self, member: &ResolvedNode) -> Result<View> {
-        let unknown = |reason: String| view(member, None, Answer::unknown(reason));
+        let unknown = |reason: String| self.view(member, None, Answer::unknown(reason));
         Ok(match &member.state {
             Presence::Local(target) => {
                 member::own_view(&member.node, &target.ns, &member.facts, &self.members, self.timeout, self.evidence)?
             }
             Presence::Elsewhere if member.node.via().is_none() => {
-                view(member, None, self.confirm_from_outside(&member.node)?)
+                self.view(member, None, self.confirm_from_outside(&member.node)?)
             }
             Presence::Elsewhere => self.remote_view(&member.node).unwrap_or_else(|error| unknown(format!("{error:#}"))),
             Presence::NotRunning(_) => {
-                View { able: Some(PeerReachability::default()), ..view(member, None, not_running()) }
+                View { able: Some(PeerReachability::default()), ..self.view(member, None, not_running()) }
             }
             Presence::Unknown(error) => unknown(format!("{error:#}")),
         })

@@ -1,6 +1,6 @@
 //! Tells a server's client port from its peer port by its arguments, variables and configuration files.
 //!
-//! A protocol question would get no answer during a fault, and would disturb the peer port. The formats are only split
+//! Probing the ports would fail during a fault and disturb the peer port. The formats are only split
 //! into words, which suffices because the ports of a running server must also be among its listening sockets.
 
 use std::collections::BTreeSet;

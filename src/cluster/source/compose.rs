@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Error, Result, bail};
 
-use super::roles::{Role, roles};
+use super::compose_servers::{DetectedServers, detect_servers};
 use crate::cluster::check::Check;
 use crate::cluster::node::{Location, Node, check_name};
 use crate::cluster::server::Settings;
@@ -25,7 +25,9 @@ pub(super) fn nodes(path: &Path, warnings: &mut Vec<String>) -> Result<Vec<Node>
     // Of the nodes that share a namespace, the first one stands for it.
     containers.sort_by_key(|one| (one.network_owner().is_some(), service(one).to_owned(), number(one)));
     let mut nodes: Vec<Node> = Vec::new();
-    for (container, Role { check, servers, is_demoted }) in containers.iter().zip(roles(&containers)) {
+    for (container, DetectedServers { check, servers, is_treated_as_client }) in
+        containers.iter().zip(detect_servers(&containers))
+    {
         let service = service(container);
         let is_scaled = containers.iter().filter(|other| self::service(other) == service).count() > 1;
         let needs_number = is_scaled || check_name(service).is_err();
@@ -34,7 +36,7 @@ pub(super) fn nodes(path: &Path, warnings: &mut Vec<String>) -> Result<Vec<Node>
         if nodes.iter().any(|node| node.name == name) {
             bail!("{}: several containers would be named {name}; use a nodes file", path.display());
         }
-        if is_demoted && container.is_running() {
+        if is_treated_as_client && container.is_running() {
             warnings.push(format!("{name} counts as a client, since it runs no server; to change that, use --check"));
         }
         let location = Location::Local(Selector::Container(container.reference().to_owned()));

@@ -172,7 +172,7 @@ fn simple_commands(command: &[String]) -> Vec<Vec<String>> {
             match arguments.iter().skip_while(|word| !is_script_flag(word)).find(|word| !word.starts_with('-')) {
                 Some(script) => script_commands(script),
                 // A script may start several programs, and take the name of one.
-                None if arguments.get(1).is_some_and(|role| is_role(role)) => vec![arguments[1..].to_vec()],
+                None if arguments.get(1).is_some_and(|role| names_program(role)) => vec![arguments[1..].to_vec()],
                 None => vec![words],
             }
         }
@@ -180,7 +180,7 @@ fn simple_commands(command: &[String]) -> Vec<Vec<String>> {
     }
 }
 
-fn is_role(word: &str) -> bool {
+fn names_program(word: &str) -> bool {
     !word.contains('/') && (is_server_program(word) || word == "haproxy")
 }
 

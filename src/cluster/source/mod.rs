@@ -2,13 +2,13 @@
 
 mod choice;
 mod compose;
+mod compose_servers;
 mod detect;
 mod etcd;
 mod file;
 mod kubernetes;
 mod lab;
 mod members;
-mod roles;
 mod selectors;
 mod stray_nodes;
 mod toml_errors;

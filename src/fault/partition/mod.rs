@@ -111,7 +111,7 @@ impl Partition {
         self.groups[group].sort_unstable();
     }
 
-    /// Says who is on which side: `sides: a | b, c; connected to both sides: app`.
+    /// Lists the nodes on each side: `sides: a | b, c; connected to both sides: app`.
     pub(crate) fn describe_sides(&self) -> String {
         let sides: Vec<_> = self.groups().iter().map(|group| group.join(", ")).collect();
         let outside = (0..self.nodes.len()).filter(|node| !self.groups.iter().any(|group| group.contains(node)));

@@ -41,6 +41,9 @@ const ROUNDS: usize = 3;
 pub(crate) struct Closed {
     /// The number of closed connections.
     pub(crate) ended: usize,
+    /// How many of them belong to health checks and are excluded from the hits.
+    #[serde(default)]
+    health_checks: usize,
     challenged: usize,
     silent: usize,
     keyed: usize,
@@ -53,11 +56,21 @@ impl Closed {
     /// The FIN or RST that ended a connection is a hit, because the client received it. `rebooted` sends clients
     /// nothing.
     pub(crate) fn hits(&self, kind: Kind) -> Packets {
-        Packets { to: 0, from: if kind == Kind::Rebooted { 0 } else { self.ended as u64 } }
+        Packets {
+            to: 0,
+            from: if kind == Kind::Rebooted { 0 } else { self.ended.saturating_sub(self.health_checks) as u64 },
+        }
+    }
+
+    fn count(&mut self, fault: &Fault, (peer, client): Ends) {
+        let is_health_check = [peer, client].iter().any(|end| HEALTH_CHECK_PORTS.contains(&end.port()));
+        self.ended += 1;
+        self.health_checks += usize::from(is_health_check && fault.ignores_health_checks);
     }
 
     pub(crate) fn add(&mut self, more: &Self) {
         self.ended += more.ended;
+        self.health_checks += more.health_checks;
         self.challenged += more.challenged;
         self.silent += more.silent;
         self.keyed += more.keyed;
@@ -66,7 +79,7 @@ impl Closed {
     }
 
     pub(crate) fn warnings(&self) -> Vec<String> {
-        let Self { ended: _, challenged, silent, keyed, guessed, unlisted } = self;
+        let Self { ended: _, health_checks: _, challenged, silent, keyed, guessed, unlisted } = self;
         let count = |number: usize| format!("{number} connection{}", if number == 1 { "" } else { "s" });
         let texts = [
             (
@@ -167,7 +180,6 @@ pub(crate) fn close(
         }
         let mut endings = open_now(ns, fault, (told, hung), theirs, &connections)?;
         endings.retain(|ending| !(facts.spares_proxy() && is_redirected(ending)));
-        endings.retain(|ending| !(fault.ignores_health_checks && is_health_check(ending)));
         if let Some(program) = program {
             retain_own(&mut endings, &connections, &program.socket_inodes());
         }
@@ -190,13 +202,15 @@ pub(crate) fn close(
             closed.guessed += inspect_peer_sockets(&mut endings, &connections, hung)?;
         }
         if has_sockets && facts.support.has(Feature::Socket) {
-            closed.ended += finish(&mut endings, theirs, &connections);
+            for ends in finish(&mut endings, theirs, &connections) {
+                closed.count(fault, ends);
+            }
         }
-        for (_, outcome) in tcp_kill::end(ns, &endings, &connections, &hops, FORGED_MARK, CLOSE_TIMEOUT)? {
+        for (ending, outcome) in tcp_kill::end(ns, &endings, &connections, &hops, FORGED_MARK, CLOSE_TIMEOUT)? {
             match outcome {
-                Outcome::Ended => closed.ended += 1,
+                Outcome::Ended => closed.count(fault, (ending.peer, ending.client)),
                 Outcome::EndedByChallenge => {
-                    closed.ended += 1;
+                    closed.count(fault, (ending.peer, ending.client));
                     closed.challenged += 1;
                 }
                 Outcome::NoAnswer => closed.silent += 1,
@@ -212,11 +226,6 @@ fn retain_own(endings: &mut Vec<Ending>, connections: &[Connection], inodes: &Ha
     let own = connections.iter().filter(|one| inodes.contains(&one.inode));
     let own: HashSet<_> = own.map(|one| (one.local, one.remote)).collect();
     endings.retain(|one| own.contains(&(one.client, one.translated.map_or(one.peer, |(dialled, _)| dialled))));
-}
-
-/// A closed connection counts as a hit.
-fn is_health_check(ending: &Ending) -> bool {
-    [ending.client, ending.peer].iter().any(|end| HEALTH_CHECK_PORTS.contains(&end.port()))
 }
 
 /// Whether `REDIRECT` has sent the connection to a local proxy, which would survive the peer.
@@ -270,8 +279,8 @@ fn find_peer_sockets(by_peer: &BTreeMap<IpAddr, Vec<Ends>>) -> Result<HashMap<En
 }
 
 /// Shuts down the peer's own sockets that have unsent data, so that its kernel sends the data and then FIN. Removes
-/// them from `endings`.
-fn finish(endings: &mut Vec<Ending>, theirs: &HashSet<u32>, connections: &[Connection]) -> usize {
+/// them from `endings`, and returns their ends.
+fn finish(endings: &mut Vec<Ending>, theirs: &HashSet<u32>, connections: &[Connection]) -> HashSet<Ends> {
     // Data segments with the mark of forged packets bypass NAT, and these sockets would send theirs with that mark.
     let is_plain = |one: &&Ending| one.how == How::Fin && one.translated.is_none();
     let ends: HashSet<_> = endings.iter().filter(is_plain).map(|one| (one.peer, one.client)).collect();
@@ -281,7 +290,7 @@ fn finish(endings: &mut Vec<Ending>, theirs: &HashSet<u32>, connections: &[Conne
     let finished = sockets::finish(&unsent.keys().copied().collect(), FORGED_MARK);
     let finished: HashSet<_> = finished.iter().map(|inode| (unsent[inode].local, unsent[inode].remote)).collect();
     endings.retain(|one| !finished.contains(&(one.peer, one.client)));
-    finished.len()
+    finished
 }
 
 /// The linked namespaces that have a peer's address, and whether they cover all peers.

@@ -112,11 +112,12 @@ fn count(nft: &Nft, faults: &mut [ActiveFault], known: &HashMap<String, usize>) 
         hits.packets += counter.packets;
         hits.bytes += counter.bytes;
     }
-    // An attempt that was sent, or its reply, is already counted.
+    // An attempt that was sent, or its reply, is already counted, so only the excess is added.
     for (index, hits) in attempts {
         let fault = &mut faults[index];
-        if fault.to.packets + fault.from.packets == 0 {
-            fault.to = hits;
+        let unsent = hits.since(fault.from);
+        if unsent.packets > fault.to.packets {
+            fault.to = unsent;
         }
     }
     Ok(())

@@ -116,19 +116,23 @@ pub fn is_on_terminal_of_root() -> bool {
     is_roots && !(is_sudo && getppid() == leader) && File::open("/dev/tty").is_ok()
 }
 
-/// Runs `open` with the file permissions of the user who called sudo, if there is one. The IDs for file access are per
-/// thread, so this uses a temporary thread.
+/// Runs `open` with the file permissions of the user who called sudo, if there is one.
 ///
 /// # Errors
 /// Fails as [`sudo_user`] does, or if the thread cannot switch to the user.
 pub fn as_caller<T: Send>(open: impl FnOnce() -> T + Send) -> Result<T> {
     let Some(user) = sudo_user()? else { return Ok(open()) };
+    with_file_ids(user.uid, user.gid, &groups(&user), open)
+}
+
+/// The IDs for file access are per thread, so this uses a temporary thread.
+pub(super) fn with_file_ids<T: Send>(uid: Uid, gid: Gid, groups: &[Gid], open: impl FnOnce() -> T + Send) -> Result<T> {
     std::thread::scope(|scope| {
         let opening = start_in(scope, || {
-            set_groups_of_thread(&groups(&user)).context("cannot switch to the sudo user's groups")?;
-            setfsgid(user.gid);
+            set_groups_of_thread(groups).with_context(|| format!("cannot switch to the groups of user {uid}"))?;
+            setfsgid(gid);
             // Changing the file system user ID also drops root's capabilities for files.
-            setfsuid(user.uid);
+            setfsuid(uid);
             Ok(open())
         })?;
         opening.join().map_err(|_| anyhow!("file access thread panicked"))?

@@ -1,12 +1,15 @@
 //! Finds the processes of a container or a network namespace, and reads how they were started.
 
 use std::collections::HashMap;
-use std::fs::{self, Metadata};
+use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use nix::unistd::{Gid, Uid, geteuid};
+
+use super::privilege::with_file_ids;
 use super::{Stat, all, read, status_field};
-use crate::linux::file::read_inside_if;
+use crate::linux::file::{find_inside, path_of, read_regular};
 use crate::linux::netns::NetNs;
 
 /// Maximum number of files read from one directory.
@@ -65,23 +68,31 @@ fn strings(pid: u32, file: &str) -> Vec<String> {
     String::from_utf8_lossy(&bytes).split('\0').filter(|text| !text.is_empty()).map(Into::into).collect()
 }
 
-/// The text of a regular file, or of each one in a directory, at a path as the process sees it. The process chooses
-/// the path, so this omits files whose mode denies it access, and empty ones, which may be kernel interfaces that block.
+/// The text of a regular file, or of each one in a directory, at a path as the process sees it. The process chooses the
+/// path, so the files are opened with its IDs. Empty files are omitted, since they may be kernel interfaces that block.
 pub(crate) fn read_files(pid: u32, path: &str) -> Vec<String> {
-    let root = PathBuf::from(format!("/proc/{pid}/root"));
+    let Ok(root) = File::open(format!("/proc/{pid}/root")) else { return Vec::new() };
     let path = fs::read_link(format!("/proc/{pid}/cwd")).unwrap_or_default().join(path);
-    let entries = root.join(path.strip_prefix("/").unwrap_or(&path)).read_dir().into_iter().flatten().flatten();
-    let has = |field, id: u32| {
-        status_field(pid, field).is_some_and(|ids| ids.split_whitespace().any(|own| own.parse() == Ok(id)))
+    let text = |path: &Path| {
+        let file = find_inside(&root, path).filter(|file| file.metadata().is_ok_and(|file| file.len() > 0))?;
+        Some(String::from_utf8_lossy(&read_regular(&file)?).into_owned())
     };
-    let is_wanted = |file: &Metadata| {
-        let by_group = file.mode() & 0o040 != 0 && (has("Gid", file.gid()) || has("Groups", file.gid()));
-        file.len() > 0 && (file.mode() & 0o004 != 0 || by_group || has("Uid", file.uid()) || has("Uid", 0))
+    let read = || {
+        let entries = find_inside(&root, &path).and_then(|directory| path_of(&directory).read_dir().ok());
+        let entries = entries.into_iter().flatten().flatten().take(MAX_FILES);
+        text(&path).into_iter().chain(entries.filter_map(|entry| text(&path.join(entry.file_name())))).collect()
     };
-    let text =
-        |path: &Path| Some(String::from_utf8_lossy(&read_inside_if(&root, path.to_str()?, is_wanted)?).into_owned());
-    text(&path)
-        .into_iter()
-        .chain(entries.take(MAX_FILES).filter_map(|entry| text(&path.join(entry.file_name()))))
-        .collect()
+    as_process(pid, read).unwrap_or_default()
+}
+
+/// Runs `open` with the file permissions of the process.
+fn as_process<T: Send>(pid: u32, open: impl FnOnce() -> T + Send) -> Option<T> {
+    let ids =
+        |field| status_field(pid, field)?.split_whitespace().map(|id| id.parse().ok()).collect::<Option<Vec<_>>>();
+    // The last of the four IDs is the one for file access.
+    let (uid, gid) = (Uid::from_raw(*ids("Uid")?.last()?), Gid::from_raw(*ids("Gid")?.last()?));
+    if uid == geteuid() {
+        return Some(open());
+    }
+    with_file_ids(uid, gid, &ids("Groups")?.into_iter().map(Gid::from_raw).collect::<Vec<_>>(), open).ok()
 }

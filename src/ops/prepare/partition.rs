@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::{Result, bail};
 
-use crate::cluster::{Cluster, HEALTH_TIMEOUT, Node, Presence, Question, ResolvedNode, check_health};
+use crate::cluster::{Cluster, Evidence, HEALTH_TIMEOUT, Node, Presence, Question, ResolvedNode, check_health};
 use crate::error::Usage;
 use crate::fault::{FlapSchedule, Partition, PartitionExtent, PartitionRequest, Sides, Split};
 use crate::inject::{NetnsTarget, Sockets, plan_partition, read, unblocked_ports_note};
@@ -31,6 +31,11 @@ pub(in crate::ops) fn prepare_partition(
     let listed = named_groups(cluster, request)?;
     let resolved = cluster.resolve(Node::is_tracked)?;
     let mut candidates = candidates(cluster, &request.sides, &listed.concat(), &resolved);
+    notes.extend(
+        cluster
+            .uncut_support_note(&resolved, &candidates)
+            .filter(|_| !matches!(request.sides, Sides::Split(Split::Ring | Split::Bridge))),
+    );
     for node in resolved {
         match node.require_running() {
             Ok(()) => local.push(node),
@@ -114,7 +119,7 @@ fn candidates(cluster: &Cluster, sides: &Sides, listed: &[String], resolved: &[R
         // These shapes have no side that could keep the store.
         Sides::Split(Split::Ring | Split::Bridge) => members,
         Sides::Split(_) => [members, cluster.supporting_nodes(resolved)].concat(),
-        Sides::Isolate(name) => {
+        Sides::Isolate(_) => {
             let mut inside = [members, cluster.supporting_nodes(resolved)].concat();
             // Another node in the namespace of an isolated one cannot be on the other side.
             let namespace = |name: &str| resolved.iter().find(|one| one.node.name == name)?.facts.namespace.as_ref();
@@ -123,8 +128,8 @@ fn candidates(cluster: &Cluster, sides: &Sides, listed: &[String], resolved: &[R
                 cluster.node(name).is_ok_and(Node::is_member)
                     || namespace(name).is_none_or(|own| !isolated.contains(&own))
             });
-            let is_isolated = |one: &String| listed.contains(one) || cluster.named(name).any(|node| node.name == *one);
-            if inside.iter().all(is_isolated) { cluster.names() } else { inside }
+            let named = cluster.expand_groups(&sides.names());
+            if inside.iter().all(|name| named.contains(name)) { cluster.names() } else { inside }
         }
     }
 }
@@ -168,7 +173,7 @@ fn choose_sides(
 
 fn non_voters(cluster: &Cluster) -> Result<Vec<String>> {
     let must_query = cluster.members().any(|member| member.voter.is_none() && member.can_answer(Question::Voter));
-    let snapshot = must_query.then(|| check_health(cluster, &[], HEALTH_TIMEOUT)).transpose()?;
+    let snapshot = must_query.then(|| check_health(Evidence::Passive, cluster, &[], HEALTH_TIMEOUT)).transpose()?;
     let is_voter = |name: &str| snapshot.as_ref().is_none_or(|snapshot| snapshot.is_voter(name));
     let non_voters = cluster.members().filter(|member| !member.voter.unwrap_or_else(|| is_voter(&member.name)));
     Ok(non_voters.map(|member| member.name.clone()).collect())

@@ -10,14 +10,14 @@ use crate::fault::{PeerSpec, Ports, Sides, is_single};
 
 /// Replaces each address, `HOST:PORT` or URL by the name of its node. Other text is unchanged.
 pub(super) fn with_node_names(cluster: &Cluster, sides: &Sides) -> Result<Sides> {
-    let names = |group: &Vec<String>| {
+    let names = |group: &Vec<String>| -> Result<Vec<_>> {
         // A comma in a password splits it over several entries.
         let may_be_secret = group.iter().any(|text| may_hold_password(cluster, text));
         group.iter().map(|text| node_name(cluster, text, may_be_secret)).collect()
     };
     Ok(match sides {
         Sides::Groups(groups) => Sides::Groups(groups.iter().map(names).collect::<Result<_>>()?),
-        Sides::Isolate(text) => Sides::Isolate(node_name(cluster, text, may_hold_password(cluster, text))?),
+        Sides::Isolate(_) => Sides::Isolate(names(&sides.names())?.join(",")),
         Sides::Split(how) => Sides::Split(*how),
     })
 }
@@ -32,28 +32,20 @@ pub(super) fn may_name_remote_node(cluster: &Cluster, sides: &Sides) -> bool {
             None => peer.name().is_some_and(|name| cluster.is_remote_node(name)),
         }
     };
-    match sides {
-        Sides::Groups(groups) => groups.iter().flatten().any(may_be_remote),
-        Sides::Isolate(text) => may_be_remote(text),
-        Sides::Split(_) => false,
-    }
+    sides.names().iter().any(may_be_remote)
 }
 
 /// The name of a node or group takes precedence, because it may look like an address.
 fn as_peer(cluster: &Cluster, text: &str) -> Option<PeerSpec> {
-    text.parse().ok().filter(|_| !is_node(cluster, text))
+    text.parse().ok().filter(|_| !cluster.has_name(text))
 }
 
 fn address(peer: &PeerSpec) -> Option<IpAddr> {
     peer.net().filter(is_single).map(|net| net.addr())
 }
 
-fn is_node(cluster: &Cluster, name: &str) -> bool {
-    cluster.named(name).next().is_some()
-}
-
 fn may_hold_password(cluster: &Cluster, text: &str) -> bool {
-    !is_node(cluster, text) && (text.contains(['@', '=']) || text.contains("://"))
+    !cluster.has_name(text) && (text.contains(['@', '=']) || text.contains("://"))
 }
 
 fn node_name(cluster: &Cluster, text: &str, may_be_secret: bool) -> Result<String> {
@@ -61,8 +53,8 @@ fn node_name(cluster: &Cluster, text: &str, may_be_secret: bool) -> Result<Strin
     if let Some((address, ports)) = peer.as_ref().and_then(|peer| Some((address(peer)?, peer.ports))) {
         return node_at(cluster, address, ports);
     }
-    let name = peer.as_ref().and_then(PeerSpec::name).filter(|name| is_node(cluster, name)).unwrap_or(text);
-    if may_be_secret && !is_node(cluster, name) {
+    let name = peer.as_ref().and_then(PeerSpec::name).filter(|name| cluster.has_name(name)).unwrap_or(text);
+    if may_be_secret && !cluster.has_name(name) {
         bail!(Usage("invalid node (not shown, because it may contain a password); use its name or address".into()));
     }
     Ok(name.to_owned())

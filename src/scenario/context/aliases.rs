@@ -137,6 +137,15 @@ impl ScenarioContext {
                 expanded.push(name.clone());
                 continue;
             };
+            let is_set = matches!(Alias::parse(name), Some(Alias::Side(_) | Alias::FOLLOWERS));
+            if let (true, Some(Claim::Leader | Claim::NotLeader)) = (is_set, claim)
+                && let Some(node) = self.cluster.non_member_leaders().next()
+            {
+                bail!(Usage(format!(
+                    "{name} contains only sentinels, but the leader may be {}; pick the leader in an earlier step",
+                    node.name
+                )));
+            }
             if claim.is_some_and(Claim::needs_vote) && matches!(Alias::parse(name), Some(Alias::Side(_))) {
                 nodes.retain(|node| self.cluster.last_known_vote(node) != Some(false));
             }
@@ -155,7 +164,7 @@ fn only_node(name: &str, aliases: &Aliases) -> Result<String> {
     match aliases.get(name) {
         None => Ok(name.to_owned()),
         Some(_) if name == Role::Followers.name() => {
-            bail!(Usage("one node is needed, not followers; use a-follower".into()))
+            bail!(Usage("this field needs one node, but followers may be several; use a-follower".into()))
         }
         Some([node]) => Ok(node.clone()),
         Some(nodes) => bail!(Usage(format!(

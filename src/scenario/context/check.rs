@@ -133,7 +133,7 @@ impl Checker<'_> {
 
     /// Fails with the first error if the step is invalid whichever nodes its aliases stand for.
     fn with_any_stand_ins(&self, step: &Step, prediction: &Prediction) -> Result<Option<Writes>> {
-        let (is_exact, mut first_error) = (prediction.open.is_empty(), None);
+        let (is_exact, mut first_error) = (prediction.unresolved.is_empty(), None);
         for aliases in prediction.stand_ins() {
             let action = self.context.expand_aliases(&step.action, &aliases);
             match action.and_then(|action| self.action(&action, step.lasts, is_exact)) {
@@ -275,7 +275,7 @@ impl Checker<'_> {
 
     fn pick(&mut self, pick: &Pick, prediction: &Prediction) {
         let cluster = &self.context.cluster;
-        let candidates = match (pick.of.0.first(), prediction.open.first()) {
+        let candidates = match (pick.of.0.first(), prediction.unresolved.first()) {
             (Some(_), Some((_, candidates))) if pick.seed.is_some() => candidates.clone(),
             (Some(chosen), _) => cluster.expand_groups(&prediction.known.expand(chosen)),
             (None, _) if cluster.members().next().is_some() => cluster.member_names(),

@@ -28,8 +28,9 @@ pub(super) fn validate(test: &ClusterTest, cluster: &Cluster) -> Result<()> {
 }
 
 fn validate_claim(claim: Claim, name: &str, has_observer: bool, cluster: &Cluster) -> Result<(), String> {
-    // With Redis Sentinel, the leader can be a node without a check.
-    let can_lead = |node: &Node| node.is_member() || node.client_port.is_some();
+    let can_lead = |node: &Node| {
+        node.is_member() || node.client_port.is_some() || cluster.non_member_leaders().any(|other| other == node)
+    };
     if matches!(claim, Claim::Leader | Claim::NotLeader) && cluster.node(name).is_ok_and(can_lead) {
         return Ok(());
     }

@@ -228,7 +228,7 @@ impl ScenarioContext {
     ) -> Result<Snapshot> {
         let (cluster, observers) =
             (Arc::clone(&self.cluster), from.iter().cloned().map(Observer::Node).collect::<Vec<_>>());
-        let check = move || cluster::check_health_by(evidence, &cluster, &observers, timeout);
+        let check = move || cluster::check_health(evidence, &cluster, &observers, timeout);
         // A check command must not outlive this process, so it cannot be abandoned.
         if self.cluster.members().any(|member| member.check_command().is_some()) {
             check()

@@ -25,7 +25,7 @@ pub(super) struct EarlierPartition {
 pub(super) struct Prediction {
     pub(super) known: Aliases,
     /// The other aliases, each with the nodes that it may stand for.
-    pub(super) open: Vec<(Alias, Vec<String>)>,
+    pub(super) unresolved: Vec<(Alias, Vec<String>)>,
 }
 
 impl Prediction {
@@ -41,9 +41,7 @@ impl Prediction {
                 Alias::Role(_) => {
                     Role::require_support(cluster)?;
                     let members = cluster.members().filter(|member| member.can_answer(Question::Leader));
-                    // With Redis Sentinel, the leader can be a node without a check.
-                    let servers = cluster.nodes().iter().filter(|node| !node.is_member() && node.client_port.is_some());
-                    members.chain(servers).map(|node| node.name.clone()).collect()
+                    members.chain(cluster.non_member_leaders()).map(|node| node.name.clone()).collect()
                 }
                 Alias::Side(side) => {
                     if let Some(members) = known_members(context, *side, partitions)? {
@@ -53,17 +51,17 @@ impl Prediction {
                     cluster.member_names()
                 }
             };
-            prediction.open.push((*alias, candidates));
+            prediction.unresolved.push((*alias, candidates));
         }
         Ok(prediction)
     }
 
-    /// Gives each open alias one node, in turn every one of its candidates. The step is valid if any of these is.
+    /// Gives each unresolved alias one node, in turn every one of its candidates. The step is valid if any of these is.
     pub(super) fn stand_ins(&self) -> impl Iterator<Item = Aliases> {
-        let rounds = self.open.iter().map(|(_, candidates)| candidates.len()).max().unwrap_or(1);
+        let rounds = self.unresolved.iter().map(|(_, candidates)| candidates.len()).max().unwrap_or(1);
         (0..rounds).map(|round| {
             let mut aliases = self.known.clone();
-            for (index, (alias, candidates)) in self.open.iter().enumerate() {
+            for (index, (alias, candidates)) in self.unresolved.iter().enumerate() {
                 aliases.insert(alias.name(), Vec::from_iter(candidates.iter().cycle().nth(round + index).cloned()));
             }
             aliases

@@ -87,15 +87,14 @@ impl Runner<'_> {
     /// Describes the deadlock of a StatefulSet, if that is why the cluster has no quorum.
     pub(super) fn stateful_set_deadlock(&self) -> Option<String> {
         let cluster = &self.context.cluster;
-        stateful_set_deadlock(cluster, &cluster.has_kube_pods().then(|| self.check_health(&[]))?.ok()?)
-    }
-
-    pub(super) fn check_health(&self, from: &[String]) -> Result<Snapshot> {
-        self.check_health_by(Evidence::Active, from)
+        stateful_set_deadlock(
+            cluster,
+            &cluster.has_kube_pods().then(|| self.check_health(Evidence::Active, &[]))?.ok()?,
+        )
     }
 
     /// A short telemetry timeout makes the timeline precise, but must not decide a verdict.
-    pub(super) fn check_health_by(&self, evidence: Evidence, from: &[String]) -> Result<Snapshot> {
+    pub(super) fn check_health(&self, evidence: Evidence, from: &[String]) -> Result<Snapshot> {
         self.context.check_health(
             evidence,
             from,

@@ -38,9 +38,9 @@ impl Resolver {
         let context = runner.context;
         let found = context.find_aliases(action)?;
         for host in &found.hosts {
-            runner
-                .record
-                .add(Event::Note { text: format!("{} is a host name here, not a set of members", host.name()) });
+            runner.record.add(Event::Note {
+                text: format!("{} resolves as a host name, so it is not treated as a role", host.name()),
+            });
         }
         self.forget_undone(runner);
         let is_kept = !self.kept_by.is_empty() && found.aliases.contains(&Alias::FOLLOWERS);
@@ -58,7 +58,7 @@ impl Resolver {
         }
         let check = || {
             ensure!(!runner.cancel.is_cancelled(), "interrupted");
-            runner.check_health(&[])
+            runner.check_health(Evidence::Active, &[])
         };
         let mut aliases = match Role::resolve(&roles, &context.cluster, step_seed(context.plan.seed), limit, check)? {
             Ok(aliases) => aliases,
@@ -104,7 +104,7 @@ impl Resolver {
 fn side_members(runner: &Runner, side: Side) -> Result<(String, Vec<String>)> {
     let cluster = &runner.context.cluster;
     cluster.require_members()?;
-    learn_votes(cluster, || runner.check_health_by(Evidence::Passive, &[]))?;
+    learn_votes(cluster, || runner.check_health(Evidence::Passive, &[]))?;
     let faults = runner.faults.in_effect();
     let active: Vec<_> = faults.iter().filter_map(|(step, groups)| Some((step.as_str(), groups.as_ref()?))).collect();
     let [(step, partition)] = active[..] else {

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use crate::cluster::ResolvedNode;
+use crate::cluster::{Evidence, ResolvedNode};
 use crate::error::NotRunning;
 use crate::fault::symptoms::observation::Observation;
 use crate::ops;
@@ -48,12 +48,12 @@ impl Runner<'_> {
         let cluster = &self.context.cluster;
         match test {
             Test::Cluster(test) => {
-                let snapshot = self.check_health_by(claims::needed_evidence(test), test.from.as_slice())?;
+                let snapshot = self.check_health(claims::needed_evidence(test), test.from.as_slice())?;
                 let unmet = claims::unmet(test, cluster, &snapshot, steady);
                 Ok(if unmet.is_empty() { Ok(steady.summary(&snapshot)) } else { Err(unmet.join("; ")) })
             }
             Test::Recovered(duration) => {
-                let snapshot = self.check_health(&[])?;
+                let snapshot = self.check_health(Evidence::Active, &[])?;
                 let unmet = steady.observe(&snapshot, claims::unrecovered(cluster, &snapshot), *duration);
                 Ok(if unmet.is_empty() { Ok(steady.summary(&snapshot)) } else { Err(unmet.join("; ")) })
             }

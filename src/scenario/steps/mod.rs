@@ -156,7 +156,7 @@ impl<'a> Steps<'a> {
                 let has_ended = |step: &String| runner.faults.in_effect().iter().all(|(other, _)| other != step);
                 match partition.filter(has_ended) {
                     Some(step) if verdict.is_ok() => {
-                        Err(format!("the partition of step {step} ended before this held"))
+                        Err(format!("the condition was met only after the partition of step {step} had ended"))
                     }
                     _ => verdict,
                 }

@@ -85,7 +85,10 @@ impl Runner<'_> {
     /// The nodes that are presumably down. This decides what to start, and is no evidence for a verdict.
     fn down(&self, nodes: &[String]) -> Result<Vec<String>> {
         let cluster = &self.context.cluster;
-        let observed = cluster.members().next().map(|_| self.check_health(&[])).transpose()?;
+        // A check command may be the only sign of life.
+        let has_command = cluster.members().any(|member| member.check_command().is_some());
+        let evidence = if has_command { Evidence::Active } else { Evidence::Passive };
+        let observed = cluster.members().next().map(|_| self.check_health(evidence, &[])).transpose()?;
         let is_down = |node: &&String| {
             let Some(view) = observed.as_ref().and_then(|observed| observed.view(node, None)) else {
                 // Without a health check, only an engine knows what its own `start` would do.
@@ -146,7 +149,7 @@ impl Runner<'_> {
         if members.is_empty() {
             return Ok(None);
         }
-        let snapshot = self.check_health_by(Evidence::Passive, &[])?;
+        let snapshot = self.check_health(Evidence::Passive, &[])?;
         members.retain(|name| snapshot.is_voter(name));
         let is_down = |name: &&String| {
             snapshot.view(name, None).and_then(View::live).map_or_else(|| self.was_stopped(name), |live| !live)

@@ -186,7 +186,7 @@ fn fault_on(victim: &Node, kind: Kind) -> Result<FaultStep, String> {
     let host = PeerSpec::named(name, None);
     let at_port = |port: u16| PeerSpec::named(name, Some(Ports { first: port, last: port }));
     // Ports that the user did not set are looked up when the fault is injected.
-    let names_ports = kind.needs_port() && (!victim.finds_ports() || victim.ports().is_empty());
+    let names_ports = kind.needs_port() && (!victim.has_detectable_ports() || victim.ports().is_empty());
     let peers = if names_ports { victim.ports().into_iter().map(at_port).collect() } else { vec![host] };
     if peers.is_empty() {
         return Err(format!("{} needs a port; set client-port on node {name}", kind.verb()));

@@ -66,7 +66,8 @@ knows_both_others() { redis-cli -h "10.0.0.$1" -p 26379 info sentinel | grep -q 
 # start_sentinel [PREFIX]: the master "mymaster" on n1, replicas on n2 and n3, and a sentinel on each. The server on nN
 # is announced as PREFIXN, by default its address.
 start_sentinel() {
-  local i options prefix=${1:-10.0.0.}
+  local i options prefix=${1:-10.0.0.} uses_names=no
+  [ $# = 0 ] || uses_names=yes
   for i in 1 2 3; do
     mkdir "/run/redis$i"
     options=()
@@ -80,8 +81,8 @@ start_sentinel() {
     cat >"/run/redis$i/sentinel.conf" <<CONFIG
 dir /run/redis$i
 protected-mode no
-sentinel resolve-hostnames yes
-sentinel announce-hostnames yes
+sentinel resolve-hostnames $uses_names
+sentinel announce-hostnames $uses_names
 sentinel announce-ip $prefix$i
 sentinel monitor mymaster ${prefix}1 6379 2
 sentinel down-after-milliseconds mymaster 2000

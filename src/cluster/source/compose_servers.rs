@@ -1,7 +1,7 @@
 //! Decides which server each container of a Compose project runs.
 //!
-//! Its processes are the evidence. A container that runs no server now may be stopped or still starting, so it is like a
-//! container that was started in the same way, or else what its image and command suggest.
+//! Running processes decide. A container without a running server takes the role of one that was started the same way,
+//! or else the role that its image and command suggest.
 
 use std::collections::{BTreeSet, HashSet};
 use std::slice;
@@ -12,11 +12,11 @@ use crate::cluster::server::Server;
 use crate::linux::container::Details;
 use crate::linux::process::table::{self, ProcessTree};
 
-pub(super) struct Role {
+pub(super) struct DetectedServers {
     pub(super) check: Option<Check>,
     pub(super) servers: Vec<Server>,
     /// Whether it counts as a client although it has the image or ports of a server.
-    pub(super) is_demoted: bool,
+    pub(super) is_treated_as_client: bool,
 }
 
 struct Container<'a> {
@@ -26,8 +26,8 @@ struct Container<'a> {
     guess: Option<Server>,
 }
 
-/// One role for each container.
-pub(super) fn roles(containers: &[Details]) -> Vec<Role> {
+/// One result for each container.
+pub(super) fn detect_servers(containers: &[Details]) -> Vec<DetectedServers> {
     let tree = ProcessTree::read();
     let all: Vec<_> = containers.iter().map(|details| Container::new(details, &tree)).collect();
     let mut roles: Vec<_> = all.iter().map(|container| container.role(&all)).collect();
@@ -57,16 +57,16 @@ impl<'a> Container<'a> {
         Self { details, running, guess: detect_server(details.image(), &details.command(), &details.ports()) }
     }
 
-    fn role(&self, all: &[Self]) -> Role {
-        let mut servers = self.twin(all).unwrap_or(self).running.clone();
-        let mut is_demoted = false;
+    fn role(&self, all: &[Self]) -> DetectedServers {
+        let mut servers = self.similar_container(all).unwrap_or(self).running.clone();
+        let mut is_treated_as_client = false;
         match &self.guess {
             Some(guess) if runs_server(&self.details.command()) => servers.insert(0, guess.clone()),
             // Many clients use the image of Redis.
             Some(Server::Redis) if self.details.is_running() => {}
             Some(guess) if servers.is_empty() => {
-                is_demoted = guess.check().is_some_and(|check| self.is_client(check, all));
-                servers.extend((!is_demoted).then(|| guess.clone()));
+                is_treated_as_client = guess.check().is_some_and(|check| self.is_client(check, all));
+                servers.extend((!is_treated_as_client).then(|| guess.clone()));
             }
             _ => {}
         }
@@ -74,7 +74,7 @@ impl<'a> Container<'a> {
         let checks = || servers.iter().filter_map(Server::check);
         let guessed = self.guess.as_ref().and_then(Server::check);
         let check = checks().min_by_key(|check| (Some(*check) != guessed, **check != Check::Patroni)).cloned();
-        Role { check, servers, is_demoted }
+        DetectedServers { check, servers, is_treated_as_client }
     }
 
     fn runs_member(&self) -> bool {
@@ -82,11 +82,11 @@ impl<'a> Container<'a> {
     }
 
     /// If no member runs in this container, the most similar one that was started in the same way and runs a server.
-    fn twin<'b>(&self, all: &'b [Self]) -> Option<&'b Self> {
+    fn similar_container<'b>(&self, all: &'b [Self]) -> Option<&'b Self> {
         if self.runs_member() {
             return None;
         }
-        let is_twin = |other: &&Self| {
+        let is_similar = |other: &&Self| {
             let (own, theirs) = (self.details, other.details);
             // Flags differ between members.
             let has_same_role = self.guess.is_some()
@@ -103,7 +103,7 @@ impl<'a> Container<'a> {
             let shared = other.details.environment().iter().filter(|one| self.details.environment().contains(one));
             (other.runs_member() || self.running.is_empty(), shared.count(), other.runs_member())
         };
-        all.iter().filter(|other| !other.running.is_empty()).filter(is_twin).max_by_key(similarity)
+        all.iter().filter(|other| !other.running.is_empty()).filter(is_similar).max_by_key(similarity)
     }
 
     /// A client or set-up job often has the server's image and ports, and an unknown command. A member can also be stopped

@@ -102,6 +102,8 @@ pub(crate) struct PortEvidence {
     /// Why the client port may not be the member's, so that its response proves nothing.
     pub(crate) uncertain_port: Option<String>,
     pub(crate) is_peer_port_guessed: bool,
+    /// Whether a listening process is recognized as the member's server.
+    pub(crate) has_server: bool,
     /// The address of a client port that is open only on loopback.
     pub(crate) client_loopback: Option<IpAddr>,
     /// On the host network, the address to which the peer port is bound.

@@ -126,6 +126,7 @@ impl PortFinder {
             [only] if origins.client != PortOrigin::User => Some(only),
             _ => at_expected_port,
         };
+        self.port_evidence.has_server = chosen.is_some();
         if let Some((server, ports)) = chosen {
             self.seen = SystemPorts { client: ports.client.or(self.seen.client), peer: ports.peer.or(self.seen.peer) };
             self.other_server_pids

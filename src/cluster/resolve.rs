@@ -55,6 +55,7 @@ struct Cache {
     absence: Option<(Instant, NotRunning)>,
     access: Option<Access>,
     voter: Option<bool>,
+    member_id: Option<String>,
     ports: PortFinder,
 }
 
@@ -355,6 +356,13 @@ impl Cluster {
         let mut cache = self.cache(name).ok()?;
         cache.voter = reported.or(cache.voter);
         cache.voter
+    }
+
+    /// Like [`remember_voter`](Self::remember_voter), for the id by which other members refer to this one.
+    pub(super) fn remember_id(&self, name: &str, reported: Option<String>) -> Option<String> {
+        let mut cache = self.cache(name).ok()?;
+        cache.member_id = reported.or(cache.member_id.take());
+        cache.member_id.clone()
     }
 }
 

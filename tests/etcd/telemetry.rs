@@ -72,3 +72,42 @@ interval=$(printf '%.2f s to %.2f s' $(jq '.new | .unchanged_ms / 1e3, .ms / 1e3
 grep -F "| $interval | $(jq -r .new.leader times) |" out/summary.md
 "#);
 }
+
+#[test]
+fn a_killed_leader_is_followed_by_none_and_then_by_another_node() {
+    run(r#"
+old=$(leader)
+run 'every = "20ms"' "run.command = 'kill -9 $(cat /run/$old.pid)'" "wait = { not-leader = '$old' }" 'sleep = "500ms"'
+leaders=$(jq -rs 'map(select(.event == "leader") | .leader // "none") | join(" ")' out/events.jsonl)
+[[ $leaders =~ ^$old( none)+( n[^${old#n}]| none)+$ ]] || { echo "$leaders"; exit 1; }
+
+# A proxy on the dead member's port does not bring it back.
+cat >proxy.py <<'END'
+import socket, sys, threading
+def copy(source, sink):
+    while data := source.recv(65536):
+        sink.sendall(data)
+    sink.shutdown(socket.SHUT_WR)
+server = socket.create_server(("", 2379))
+while True:
+    ends = server.accept()[0], socket.create_connection((sys.argv[1], 2379))
+    for pair in ends, ends[::-1]:
+        threading.Thread(target=copy, args=pair).start()
+END
+other=$((${old#n} % 3 + 1))
+spawn "${old#n}" proxy python3 proxy.py 10.0.0.$other
+eventually etcdctl --endpoints "10.0.0.${old#n}:2379" endpoint health
+becomes "$old:unknown/unknown"; becomes "n$other:yes/yes"
+ends 3 playdead quorum --nodes nodes.toml --wait 1ms; says "the same member also answers for node n$other"
+"#);
+}
+
+/// etcd answers a check through a gRPC connection to its own client port.
+#[test]
+fn checks_of_a_hung_member_cause_no_hits_on_its_internal_connection() {
+    run(r#"
+run 'every = "20ms"' 'sleep = "300ms"' 'fault = "hung-process n1:2379 --node n1 --except 10.0.0.2,10.0.0.3"' \
+  'expect.no-quorum = "n1"'
+jq -es 'map(select(.event == "healed").packets) == [[0, 0]]' out/events.jsonl
+"#);
+}

@@ -181,10 +181,16 @@ says "sides: $old | etcd1, etcd2, etcd3, $new; connected to both sides: haproxy"
 
 ends 0 playdead partition --isolate leader --compose .
 says "sides: $old | etcd1, etcd2, etcd3, $new; connected to both sides: balancer, haproxy"
+inside haproxy psql -h "$(address_of "$old")" -U postgres -c 'create table lost ()'
 is_primary() { [ "$(inside haproxy psql -h "$(address_of "$1")" -U postgres -Atc 'select pg_is_in_recovery()')" = f ]; }
 DEADLINE=$((DEADLINE + 20)) eventually is_primary "$new"
 inside haproxy curl -s --max-time 30 -o /dev/null "$(address_of "$old"):8009/patroni"
 playdead heal --compose .
+
+# Without pg_rewind, the old primary runs as a replica that cannot follow.
+has_diverged() { playdead quorum --compose . | grep -q "^$old .*the replica is on timeline 1, but leader $new is on 2"; }
+eventually has_diverged
+ends 3 playdead quorum --compose . --wait 1ms
 
 docker kill test-etcd3-1 test-haproxy-1 "test-$old-1"
 becomes "^etcd1:yes/yes etcd2:yes/yes etcd3:no/no leader:etcd" --compose . --check etcd

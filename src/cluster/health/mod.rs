@@ -5,6 +5,7 @@
 //! - *quorum*: does the cluster answer through it?
 
 mod command;
+mod cross_check;
 mod deadlock;
 mod member;
 mod monitor;

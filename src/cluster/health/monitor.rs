@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
+use super::cross_check::discard_forwarded_answers;
 use super::member::HealthQuery;
 use super::snapshot::Snapshot;
 use super::{command, member};
@@ -112,7 +113,15 @@ pub(crate) fn check_health(
             Some((label, target)) => Ok(round.view(member, Some(label), round.observe(member, target)?)),
         }
     });
-    let views = at_once(tasks.collect()).into_iter().collect::<Result<Vec<_>>>()?;
+    let mut views = at_once(tasks.collect()).into_iter().collect::<Result<Vec<_>>>()?;
+    discard_forwarded_answers(&mut views, &nodes);
+    for view in &mut views {
+        let id = cluster.remember_id(&view.node, view.answer.id.clone());
+        // Until the next election, passive answers still name a leader that is down.
+        if evidence == Evidence::Passive && view.live() == Some(false) {
+            view.answer.id = id;
+        }
+    }
     let mut snapshot = Snapshot::new(views, &nodes, start.elapsed(), |name, voter| cluster.remember_voter(name, voter));
 
     let is_unlocated = |one: &ResolvedNode| matches!(one.state, Presence::Unknown(_)) && one.node.addresses.is_empty();

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::check::{Answer, Quorum};
+use super::cross_check::{discard_cached_quorums, discard_dead_leaders};
+use crate::cluster::check::Answer;
 use crate::cluster::node::Node;
 use crate::cluster::view::View;
 
@@ -49,23 +50,11 @@ impl Snapshot {
                 able.needs = voters.len() / 2 + 1;
             }
         }
+        discard_dead_leaders(&mut views, nodes);
         let mut snapshot = Self { views, took };
-        snapshot.discard_cached_quorums(&reported);
+        let leader = snapshot.leading().cloned();
+        discard_cached_quorums(&mut snapshot.views, leader.as_ref(), &reported);
         snapshot
-    }
-
-    fn discard_cached_quorums(&mut self, reported: &[View]) {
-        let leader = self.leader().map(str::to_owned);
-        for view in self.views.iter_mut().filter(|view| view.answer.must_reach_leader && view.quorum() == Some(true)) {
-            let able = reported.iter().filter(|own| own.node == view.node).find_map(|own| own.able.as_ref());
-            view.answer.quorum = match (&leader, able) {
-                (Some(leader), _) if *leader == view.node => continue,
-                (Some(leader), Some(able)) if able.reaches.contains(leader) => continue,
-                (Some(leader), Some(_)) => Quorum::No(format!("the member cannot reach leader {leader}")),
-                (Some(_), None) => Quorum::Unknown("a replica must be checked from its own namespace".into()),
-                (None, _) => Quorum::Unknown("no node reports that it is the leader".into()),
-            };
-        }
     }
 
     /// The view of a member from an observer, or with `None` from its own namespace.
@@ -175,7 +164,7 @@ fn host_of(address: SocketAddr, nodes: &[Node]) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::check::{Check, Live};
+    use crate::cluster::check::{Check, Evidence, Live, Quorum};
     use crate::cluster::view::PeerReachability;
 
     /// The members are n1, n2, ... at 10.0.0.1, 10.0.0.2, ... Each reaches only n3.
@@ -217,6 +206,21 @@ mod tests {
         };
         assert_eq!(leader([&["[fd00::2]:6379", "10.0.0.2:6379"], &[]]).as_deref(), Some("n2"));
         assert_eq!(leader([&["10.0.0.1:6379"], &["10.0.0.2:6379"]]).as_deref(), Some("db"));
+    }
+
+    #[test]
+    fn a_passive_answer_that_names_a_dead_leader_is_no_quorum() {
+        for (evidence, quorum) in [(Evidence::Passive, Some(false)), (Evidence::Active, Some(true))] {
+            let seen = snapshot(vec![Answer::down("refused".into()), Answer { evidence, ..following("n1", Some(2)) }]);
+            assert_eq!((seen.views[1].quorum(), seen.leader().is_some()), (quorum, evidence == Evidence::Active));
+        }
+    }
+
+    #[test]
+    fn a_replica_on_an_older_timeline_has_no_quorum() {
+        let replica = |term| Answer { must_reach_leader: true, term, ..Answer::new(Live::Yes, Quorum::Yes) };
+        let seen = snapshot(vec![replica(Some(3)), replica(Some(4)), following("n3", Some(4)), replica(None)]);
+        assert_eq!(seen.with_quorum(), ["n2", "n3", "n4"]);
     }
 
     #[test]

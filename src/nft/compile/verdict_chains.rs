@@ -3,7 +3,7 @@
 use super::super::key::{ACK, FIN, RST, SYN};
 use super::super::value::{IcmpCode, Reject};
 use super::statements::{
-    accept, announcements, carries_data, goto, has_flags, is_destination_unreachable, is_ip, is_mark,
+    accept, announcements, carries_data, goto, has_flags, has_payload, is_destination_unreachable, is_ip, is_mark,
     is_neighbour_discovery, is_tcp, is_udp, mark, opens_connection,
 };
 use super::{
@@ -131,8 +131,12 @@ impl Compiler<'_> {
             let conditions = [is_ip(ip), has_flags(SYN)].into_iter().chain((places > 0).then_some(queue));
             count_and_drop_of(Way::To, drop, &[ip], conditions.collect())
         };
-        let unlimited = self.sent_by_health_check().map(|is_check| rule(is_check.into_iter().chain([accept()])));
-        unlimited.into_iter().chain(Ip::BOTH.into_iter().flat_map(of)).collect()
+        // The process would act on a check's request, and etcd does that through a connection whose packets are hits.
+        let of_checks = self.sent_by_health_check().into_iter().flat_map(|is_check| {
+            let unread = drop_unnoticed(drop, &Ip::BOTH, &[is_check.clone(), vec![has_payload()]].concat());
+            unread.into_iter().chain([rule(is_check.into_iter().chain([accept()]))])
+        });
+        of_checks.chain(Ip::BOTH.into_iter().flat_map(of)).collect()
     }
 
     fn rules_from_peer(&self, drop: DropMethod) -> Vec<Rule> {

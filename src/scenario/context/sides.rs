@@ -30,7 +30,8 @@ pub(in crate::scenario) fn members_on(side: Side, partition: &Partition, cluster
         presence.is_err_and(|error| is_of::<NotRunning>(&error))
     };
     let found = divide(side, &partition.groups(), &members, votes, is_stopped);
-    let explain = |reason| Usage(format!("partition {} has no {}: {reason}", partition.shown_groups(), side.name()));
+    let explain =
+        |reason| Usage(format!("cannot tell the {} of partition {}: {reason}", side.name(), partition.shown_groups()));
     Ok(found.map_err(explain)?)
 }
 

@@ -114,7 +114,7 @@ pub(crate) fn socket_addresses(target: &NetnsTarget, peers: &[PeerSpec]) -> Resu
         if peer.host == Host::Itself && !target.origin.can_be_own_peer() {
             bail!(Usage(format!("cannot probe {text} without a host; use HOST:PORT")));
         }
-        if peer.has_detectable_ports() {
+        if peer.finds_ports() {
             bail!(Usage(format!("cannot probe {text}, which may have several addresses and ports; use HOST:PORT")));
         }
         let Some(ports) = peer.ports else {

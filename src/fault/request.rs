@@ -237,9 +237,8 @@ impl FaultRequest {
 
     /// Like [`check`](Self::check), but a name needs no port if `has_ports` reports that its node provides them.
     pub(crate) fn check_with_nodes(&self, has_ports: impl Fn(&str) -> bool) -> Result<(), String> {
-        let lacks_port = |peer: &&PeerSpec| {
-            peer.ports.is_none() && !peer.has_detectable_ports() && !peer.name().is_some_and(&has_ports)
-        };
+        let lacks_port =
+            |peer: &&PeerSpec| peer.ports.is_none() && !peer.finds_ports() && !peer.name().is_some_and(&has_ports);
         self.lifetime.check()?;
         self.kind.check()?;
         if self.kind.needs_holder() && self.lifetime == Lifetime::Open {
@@ -259,7 +258,7 @@ impl FaultRequest {
         if self.connects_to.is_some() && self.peers_or_target().iter().all(PeerSpec::is_every_host) {
             return Err("--connects-to does not apply to a /0 peer; add those ports as peers instead".into());
         }
-        if let Some(PeerSpec { text, .. }) = self.except.iter().find(|exception| exception.has_detectable_ports()) {
+        if let Some(PeerSpec { text, .. }) = self.except.iter().find(|exception| exception.finds_ports()) {
             return Err(format!("{text}: --except takes an address, prefix or name, with an optional port"));
         }
         if self.connections != Connections::All {

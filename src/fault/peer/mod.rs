@@ -180,7 +180,7 @@ impl PeerSpec {
     }
 
     /// Whether its ports are known once it is looked up.
-    pub fn has_detectable_ports(&self) -> bool {
+    pub fn finds_ports(&self) -> bool {
         matches!(self.host, Host::Etcd { .. } | Host::Process(_) | Host::Unit(_))
             || (self.host == Host::Itself && self.ports.is_none())
     }

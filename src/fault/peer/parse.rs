@@ -136,7 +136,7 @@ fn url_peer(scheme: &str, host: &str) -> Result<PeerSpec, String> {
         return Err(format!("the {scheme}:// URL has no host; expected {scheme}://HOST:PORT"));
     }
     let peer = parse_plain(host)?;
-    if peer.ports.is_some() || peer.has_detectable_ports() {
+    if peer.ports.is_some() || peer.finds_ports() {
         return Ok(peer);
     }
     if is_http(scheme) {

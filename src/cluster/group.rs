@@ -38,7 +38,7 @@ impl Cluster {
     pub(crate) fn has_ports(&self, name: &str) -> bool {
         match self.role(name) {
             Some(_) => self.nodes().iter().any(|node| !node.ports().is_empty()),
-            None => self.named(name).next().is_some() && self.all_have_ports(name),
+            None => self.has_name(name) && self.all_have_ports(name),
         }
     }
 

@@ -4,18 +4,16 @@
 //! evidence, or the node gets a [`PortEvidence::uncertain_port`], or nothing in the node could be the member's server.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 
 use super::check::Check;
 use super::node::{Location, Node, PortEvidence, PortOrigin};
 use super::server::{Server, Settings, SystemPorts};
 use crate::inject::{Selector, is_host_network};
+use crate::linux::container::DOCKER_DNS;
 use crate::linux::netlink::sockets::{self, Protocol, Served};
 use crate::linux::netns::NetNs;
 use crate::linux::process::{self, table};
-
-/// Docker's name server listens here in the namespace of each container.
-const DOCKER_DNS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 11));
 
 /// What is known about the ports of one member. A port that was seen stays known after its process has been killed.
 #[derive(Default, Clone)]
@@ -196,7 +194,7 @@ impl<'a> NamespaceListeners<'a> {
             let addresses: Vec<_> = sockets.iter().filter(|one| held.contains(&one.inode)).map(|one| one.at).collect();
             (!addresses.is_empty()).then(|| Listener { pid, addresses, is_own: is_own(pid) })
         };
-        let pids = if sockets.is_empty() { Vec::new() } else { table::in_netns(ns) };
+        let pids = if sockets.is_empty() { Vec::new() } else { table::in_netns(ns).unwrap_or_default() };
         let mut listeners: Vec<_> = pids.into_iter().filter_map(listener).collect();
         // A child that has inherited the sockets is not another server.
         listeners.dedup_by(|child, parent| child.addresses == parent.addresses);

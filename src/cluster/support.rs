@@ -32,9 +32,9 @@ impl Cluster {
             // A running Consul agent may be only the sidecar of a client.
             let declared = node.servers.iter().filter(|one| found.is_none() || one.check() != Some(&Check::Consul));
             // A port marks a Redis server that can be Sentinel's leader, unless another program listens there.
-            let is_open = |port: &u16| found.and_then(ResolvedNode::target).is_some_and(|one| is_open(&one.ns, *port));
-            let by_port = node.client_port.filter(|port| !is_open(port)).map(|_| &Server::Redis);
-            declared.chain(&running).chain(by_port).any(|server| self.is_supported_by(server))
+            let is_open = |port| found.and_then(ResolvedNode::target).is_some_and(|one| is_open(&one.ns, port));
+            declared.chain(&running).any(|server| self.is_supported_by(server))
+                || (self.is_supported_by(&Server::Redis) && node.client_port.is_some_and(|port| !is_open(port)))
         };
         let others = self.nodes().iter().filter(|node| !node.is_member());
         others.filter(is_supporting).map(|node| node.name.clone()).collect()
@@ -54,11 +54,15 @@ impl Cluster {
     }
 
     /// Warns if a partition of the `divided` nodes may leave a store or replica connected to all members.
-    pub(crate) fn uncut_support_note(&self, resolved: &[ResolvedNode], divided: &[String]) -> Option<String> {
+    pub(crate) fn uncut_support_note(
+        &self,
+        resolved: &[ResolvedNode],
+        supporting: &[String],
+        divided: &[String],
+    ) -> Option<String> {
         if !self.can_have_support() || !self.members().any(|member| divided.contains(&member.name)) {
             return None;
         }
-        let supporting = self.supporting_nodes(resolved);
         let uncut: Vec<_> = supporting.iter().filter(|name| !divided.contains(name)).map(String::as_str).collect();
         if !uncut.is_empty() {
             return Some(format!(
@@ -103,7 +107,7 @@ fn servers_in(ns: &NetNs, members: &[IpAddr]) -> Vec<Server> {
             server => server,
         }
     };
-    table::in_netns(ns).into_iter().filter_map(server).collect()
+    table::in_netns(ns).unwrap_or_default().into_iter().filter_map(server).collect()
 }
 
 fn is_open(ns: &NetNs, port: u16) -> bool {

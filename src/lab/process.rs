@@ -36,9 +36,8 @@ impl Process {
     /// # Errors
     /// Fails if the namespace cannot be identified.
     pub(super) fn all_in(ns: &NetNs) -> Result<Vec<Self>> {
-        let ns = ns.id()?;
-        let all = process::all().map(|pid| Self { pid, ns });
-        Ok(all.filter(|process| process.pid != std::process::id() && process.is_alive()).collect())
+        let (id, pids) = (ns.id()?, process::table::in_netns(ns)?);
+        Ok(pids.into_iter().filter(|pid| *pid != std::process::id()).map(|pid| Self { pid, ns: id }).collect())
     }
 
     /// Whether the process is still running or stopped in the namespace. A zombie has already left its namespaces, and

@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use super::engine_proxy;
-use super::{ENGINES, ONLY_USER, engine, is_here, is_not_found, reason, rootless};
+use super::{DOCKER_DNS, ENGINES, ONLY_USER, engine, is_here, is_not_found, reason, rootless};
 use crate::linux::process::privilege::{is_started_for_other_user, sudo_user};
 
 const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/snap/bin";
@@ -181,7 +181,7 @@ impl Details {
     /// unknown. This reads procfs, because entering the namespace would need privileges.
     pub(crate) fn listening_ports(&self) -> Option<BTreeSet<u16>> {
         const LISTEN: &str = "0A";
-        let name_server = format!("{:08X}:", u32::from_ne_bytes([127, 0, 0, 11]));
+        let name_server = format!("{:08X}:", u32::from_ne_bytes(DOCKER_DNS.octets()));
         let read = |table: &str| fs::read_to_string(format!("/proc/{}/net/{table}", self.pid()?)).ok();
         let tables = read("tcp")? + &read("tcp6").unwrap_or_default();
         let port = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {

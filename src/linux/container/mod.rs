@@ -13,6 +13,7 @@ mod rootless;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
+use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
@@ -31,6 +32,9 @@ use super::netns::NetNs;
 
 use super::process::privilege::{Privilege, sudo_user};
 use crate::error::{Missing, NotRunning, last_line};
+
+/// Docker's name server listens here in the namespace of each container.
+pub(crate) const DOCKER_DNS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 
 const ENGINES: [&str; 2] = ["docker", "podman"];
 

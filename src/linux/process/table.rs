@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use anyhow::Result;
 use nix::unistd::{Gid, Uid, geteuid};
 
 use super::privilege::with_file_ids;
@@ -40,9 +41,9 @@ impl ProcessTree {
 }
 
 /// The processes in a network namespace that playdead may inspect.
-pub(crate) fn in_netns(ns: &NetNs) -> Vec<u32> {
-    let Ok(id) = ns.id() else { return Vec::new() };
-    all().filter(|pid| NetNs::id_at(&NetNs::path_of_pid(*pid)).is_ok_and(|own| own == id)).collect()
+pub(crate) fn in_netns(ns: &NetNs) -> Result<Vec<u32>> {
+    let id = ns.id()?;
+    Ok(all().filter(|pid| NetNs::id_at(&NetNs::path_of_pid(*pid)).is_ok_and(|own| own == id)).collect())
 }
 
 /// Equal for the processes of one container, including those of `docker exec`.

@@ -32,9 +32,7 @@ impl Users {
         let exclusive_to = if include_caller {
             None
         } else {
-            let netns = ns.id().ok()?;
-            let is_inside = |pid: &u32| NetNs::id_at(&NetNs::path_of_pid(*pid)).is_ok_and(|id| id == netns);
-            let members: Vec<_> = process::all().filter(is_inside).filter(has_id).collect();
+            let members: Vec<_> = process::table::in_netns(ns).ok()?.into_iter().filter(has_id).collect();
             process::are_one_program(pids, &members, has_sockets).then_some(members)
         };
         Some(Self { ids, ids_in_rules, include_caller, exclusive_to })

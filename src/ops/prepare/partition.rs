@@ -30,12 +30,11 @@ pub(in crate::ops) fn prepare_partition(
     let (mut local, mut absent, mut notes) = (Vec::new(), Vec::new(), Vec::new());
     let listed = named_groups(cluster, request)?;
     let resolved = cluster.resolve(Node::is_tracked)?;
-    let mut candidates = candidates(cluster, &request.sides, &listed.concat(), &resolved);
-    notes.extend(
-        cluster
-            .uncut_support_note(&resolved, &candidates)
-            .filter(|_| !matches!(request.sides, Sides::Split(Split::Ring | Split::Bridge))),
-    );
+    let supporting = cluster.supporting_nodes(&resolved);
+    let mut candidates = candidates(cluster, &request.sides, &listed.concat(), &supporting, &resolved);
+    if !matches!(request.sides, Sides::Split(Split::Ring | Split::Bridge)) {
+        notes.extend(cluster.uncut_support_note(&resolved, &supporting, &candidates));
+    }
     for node in resolved {
         match node.require_running() {
             Ok(()) => local.push(node),
@@ -89,7 +88,10 @@ pub(super) fn involves_remote_node(cluster: &Cluster, sides: &Sides) -> bool {
         Sides::Isolate(_) => cluster.expand_groups(&sides.names()),
         Sides::Groups(_) | Sides::Split(_) => Vec::new(),
     };
-    candidates(cluster, sides, &isolated, &[]).iter().chain(&isolated).any(|name| cluster.is_remote_node(name))
+    candidates(cluster, sides, &isolated, &cluster.supporting_nodes(&[]), &[])
+        .iter()
+        .chain(&isolated)
+        .any(|name| cluster.is_remote_node(name))
 }
 
 fn has_share_across_hosts(target: &NetnsTarget) -> bool {
@@ -111,16 +113,22 @@ fn named_groups(cluster: &Cluster, request: &PartitionRequest) -> Result<Vec<Vec
 
 /// The nodes to divide: those in the groups, else the members with their store and replicas, else all nodes. A service
 /// that has all of those is isolated from all nodes.
-fn candidates(cluster: &Cluster, sides: &Sides, listed: &[String], resolved: &[ResolvedNode]) -> Vec<String> {
+fn candidates(
+    cluster: &Cluster,
+    sides: &Sides,
+    listed: &[String],
+    supporting: &[String],
+    resolved: &[ResolvedNode],
+) -> Vec<String> {
     let members = cluster.member_names();
     match sides {
         Sides::Groups(groups) => cluster.expand_groups(&groups.concat()),
         _ if members.is_empty() => cluster.names(),
         // These shapes have no side that could keep the store.
         Sides::Split(Split::Ring | Split::Bridge) => members,
-        Sides::Split(_) => [members, cluster.supporting_nodes(resolved)].concat(),
+        Sides::Split(_) => [&members, supporting].concat(),
         Sides::Isolate(_) => {
-            let mut inside = [members, cluster.supporting_nodes(resolved)].concat();
+            let mut inside = [&members, supporting].concat();
             // Another node in the namespace of an isolated one cannot be on the other side.
             let namespace = |name: &str| resolved.iter().find(|one| one.node.name == name)?.facts.namespace.as_ref();
             let isolated: Vec<_> = listed.iter().filter_map(|name| namespace(name)).collect();

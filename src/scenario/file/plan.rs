@@ -292,7 +292,7 @@ mod tests {
         assert!(plan.steps.is_sorted_by_key(|step| step.earliest));
         let last = plan.steps.last().unwrap();
         assert!(last.earliest >= Duration::from_secs(9) && last.earliest <= Duration::from_secs(25));
-        assert_eq!(plan.steps[1].line, 7);
+        assert_eq!((plan.steps[1].line, plan.steps[1].id.as_str()), (7, "2.1.1"));
     }
 
     #[test]

@@ -24,6 +24,10 @@ const PREFIX: &str = "playdead-";
 pub struct Name(String);
 
 impl Name {
+    pub(crate) fn as_str(&self) -> &str {
+        &self.0
+    }
+
     /// The name of the tables.
     pub fn table(&self) -> String {
         format!("{PREFIX}{}", self.0)

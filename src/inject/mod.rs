@@ -28,7 +28,7 @@ pub(crate) use evidence::scope::{contacts, find_escape as find_scope_escape, fin
 pub(crate) use flap::{FlapEvent, FlapReport, Transition, apply as apply_flap, lease as flap_lease};
 pub(crate) use handle::{Handle, HealedFault};
 pub(crate) use heal::renew::renew;
-pub(crate) use heal::{concerns, find_active, heal, is_about, outlines};
+pub(crate) use heal::{concerns, find_active, heal, is_about, may_be_peer, outlines};
 pub(crate) use netns::containers::owners;
 pub(crate) use netns::families::{served_missing_localhost, without_idle_localhost};
 pub(crate) use netns::kernel::detect as detect_kernel;

@@ -6,6 +6,7 @@
 mod compile;
 mod element;
 pub mod encode;
+pub(crate) mod index;
 mod key;
 mod sets;
 mod text;

@@ -97,7 +97,7 @@ impl Prepared {
 
     /// Takes the evidence about an older fault of the same holder, if the commit may delete its tables.
     pub(crate) fn inspect<B: Backend + ?Sized>(&self, name: &str, older: &mut FaultHandle<B>) {
-        let is_same = |fault: &Fault| fault.name.to_string() == name;
+        let is_same = |fault: &Fault| fault.name.as_str() == name;
         let may_replace = match &self.plans {
             Plans::Local(approved) => self.replaces || approved.plans().any(|plan| is_same(&plan.fault)),
             Plans::Remote(remote) => self.replaces || remote.plans().any(|(_, plan)| is_same(&plan.fault)),

@@ -14,7 +14,7 @@ use super::takeover::describe_released;
 use crate::fault::{Fault, Lifetime, Name, ResolvedPeer, in_place, list_peers};
 use crate::inject::companion;
 use crate::inject::evidence::{read_back, scope};
-use crate::inject::heal::delete::{Removed, Site, remove};
+use crate::inject::heal::delete::{Removed, Selection, Site, remove};
 use crate::inject::heal::renew::{renew, renew_owned};
 use crate::inject::netns::target::NetnsTarget;
 use crate::inject::outcome::{Cause, EarlyEnd, Outcome};
@@ -148,6 +148,11 @@ impl LocalFault {
         Ok(left.collect::<Result<Vec<_>>>()?.into_iter().flatten().min())
     }
 
+    /// Whether the kernel has all rules as they were committed.
+    pub(in crate::inject) fn is_undamaged(&self) -> bool {
+        self.active_parts().all(|part| matches!(part.find_defect(), Ok(None)))
+    }
+
     /// Reads the rules back. `packets` are the counts so far.
     pub(in crate::inject) fn outcome(&self, packets: Option<Packets>) -> Result<Outcome> {
         let mut outcome = Outcome { packets, dropped: self.dropped(), ..Outcome::default() };
@@ -247,13 +252,12 @@ impl LocalFault {
 
 /// Removes the parts at the same time.
 fn remove_parts(parts: &[&LocalPart]) -> Vec<Removed> {
-    let mut sites = Vec::new();
-    for LocalPart { plan, nft, .. } in parts {
-        // Another fault may have taken over the name.
-        let is_own = |found: &ActiveFault| found.is(&plan.fault);
-        sites.push(Site { ns: &plan.place.ns, nft, is_meant: Box::new(is_own) });
-    }
-    remove(&sites)
+    let sites = parts.iter().map(|LocalPart { plan, nft, .. }| Site {
+        ns: &plan.place.ns,
+        nft,
+        selection: Selection::Planned(plan),
+    });
+    remove(&sites.collect::<Vec<_>>())
 }
 
 impl LocalPart {
@@ -282,7 +286,7 @@ impl LocalPart {
     pub(in crate::inject) fn close_connections(&self, replaced: &[ActiveFault]) -> Result<Closed> {
         let mut closed = Closed::default();
         for part in self.with_companions() {
-            closed.add(&connections::close(&part.plan, replaced)?);
+            closed.add(&connections::close(&part.plan, &part.nft, replaced)?);
         }
         Ok(closed)
     }
@@ -354,9 +358,12 @@ impl LocalPart {
 
     fn overlap_notes(&self) -> Result<Vec<String>> {
         let fault = &self.plan.fault;
+        let nearby = search(&self.nft, |other| other.name != fault.name && other.may_overlap(&fault.peers))?;
+        if nearby.is_empty() {
+            return Ok(Vec::new());
+        }
         // A timeout would leave the socket that owns the fault unusable.
         let nft = Nft::open_until(&self.plan.place.ns, Instant::now() + OVERLAP_TIMEOUT)?;
-        let nearby = search(&nft, |other| other.name != fault.name && other.may_overlap(&fault.peers))?;
         let others = complete(&nft, nearby)?.into_iter().filter(|other| other.is_active() && conflicts(other, fault));
         let notes = |other| [overlap_note(&other)].into_iter().chain(notes::early_refusals(&self.plan, &other));
         Ok(others.flat_map(notes).collect())

@@ -15,6 +15,7 @@ use crate::inject::read::tables::search;
 use crate::linux::netlink::nft::Nft;
 use crate::nft::Ruleset;
 use crate::nft::encode::Builder;
+use crate::nft::index::FaultSummary;
 
 /// Adds the companion's rules, if it has any, and removes the `obsolete` companions. Returns those that it removed.
 pub(in crate::inject) fn commit(plan: &FaultPlan, nft: &Nft, obsolete: &[Name]) -> Result<Vec<ActiveFault>> {
@@ -33,20 +34,24 @@ pub(in crate::inject) fn undo(plan: &FaultPlan, nft: &Nft, replaced: &[ActiveFau
         let facts = NetnsFacts { support: plan.facts.support, holder: plan.facts.holder, ..facts };
         restored.extend(restore::restored(ns, old, &facts)?.map(|old| old.rules));
     }
-    swap(plan, nft, |existing| existing.is(&plan.fault), &Vec::from_iter(&restored)).map(drop)
+    let is_own = |existing: &FaultSummary| {
+        existing.name == plan.fault.name && existing.meta.as_ref().is_some_and(|meta| meta.since == plan.fault.since)
+    };
+    swap(plan, nft, is_own, &Vec::from_iter(&restored)).map(drop)
 }
 
 /// Replaces the old faults by the new rules in one transaction, which also deletes expired faults.
 fn swap(
     plan: &FaultPlan,
     nft: &Nft,
-    is_old: impl Fn(&ActiveFault) -> bool,
+    is_old: impl Fn(&FaultSummary) -> bool,
     new: &[&Ruleset],
 ) -> Result<Vec<ActiveFault>> {
     let attempt = || -> Result<Vec<ActiveFault>> {
         let (mut batch, generation) = (Builder::new(plan.facts.loopback), nft.generation()?);
         let old = complete(nft, search(nft, &is_old)?)?;
-        let expired: Vec<_> = expired(nft)?.into_iter().filter(|fault| !is_old(fault)).collect();
+        let mut expired = expired(nft)?;
+        expired.retain(|fault| old.iter().all(|replaced| replaced.name != fault.name));
         if !old.is_empty() || !expired.is_empty() {
             batch.only_in(generation);
         } else if new.iter().all(|rules| rules.tables.is_empty()) {

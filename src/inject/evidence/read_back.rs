@@ -1,6 +1,5 @@
 //! Compares a fault's tables in the kernel with the plan that was committed.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -9,9 +8,10 @@ use crate::fault::in_place;
 use crate::inject::outcome::{Cause, EarlyEnd};
 use crate::inject::plan::FaultPlan;
 use crate::inject::read::survey::elements;
-use crate::inject::read::tables::Tables;
+use crate::inject::read::tables::{Tables, chains_of};
+use crate::inject::transaction::own;
 use crate::linux::netlink::nft::Nft;
-use crate::nft::encode::{ChainInfo, HEALING, parse_chain, request_chains};
+use crate::nft::encode::{ChainInfo, HEALING};
 use crate::nft::{Chain, Family, GATE_SET, Set, Stmt, Table, Verdict};
 
 /// Listing a larger set would delay the heal.
@@ -28,15 +28,9 @@ pub(in crate::inject) fn find_defect(plan: &FaultPlan, nft: &Nft) -> Result<Opti
     if !found.is(&plan.fault) {
         return Ok(Some(Cause::Replaced.with(format!("another process replaced the rules {place}"))));
     }
-    let (mut chains, name) = (HashMap::<_, Vec<_>>::new(), plan.fault.name.table());
-    for chain in nft.dump(&request_chains())?.iter().filter_map(|message| parse_chain(message)) {
-        if chain.table == name {
-            chains.entry(chain.family).or_default().push(chain);
-        }
-    }
     for table in &plan.rules.tables {
-        let has_rules = chains.get(&(table.family as u8)).is_some_and(|found| has_all_rules(table, found));
-        if !has_rules || has_empty_set(table, nft)? {
+        let chains = chains_of(nft, table)?;
+        if chains.is_empty() || !has_all_rules(table, &chains) || has_empty_set(table, nft)? {
             return Ok(Some(Cause::Damaged.with(format!("another process removed some of the rules {place}"))));
         }
     }
@@ -49,7 +43,7 @@ pub(in crate::inject) fn removed(plan: &FaultPlan) -> EarlyEnd {
 
 /// The time until the first of the plan's tables stops matching packets. `None` if they are gone.
 pub(in crate::inject) fn lease_left(plan: &FaultPlan, nft: &Nft) -> Result<Option<Duration>> {
-    let found = Tables::named(nft, &plan.fault.name)?.outline().pop().filter(|found| found.is(&plan.fault));
+    let found = own(plan, nft)?;
     let is_gated = |table: &&Table| {
         found.as_ref().is_some_and(|found| found.families.contains(&table.family))
             && table.sets.iter().any(|set| set.name == GATE_SET)

@@ -6,21 +6,46 @@ use std::time::Instant;
 use anyhow::{Context, Error, Result};
 
 use super::resume::send_answers;
+use crate::inject::plan::FaultPlan;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::{READ_TIMEOUT, counted, expired};
-use crate::inject::read::tables::outline;
-use crate::inject::transaction::RACE_TIMEOUT;
+use crate::inject::read::tables::{chains_of, outline};
+use crate::inject::transaction::{RACE_TIMEOUT, own};
 use crate::linux::netlink::nft::{Nft, Unanswered, is_race};
 use crate::linux::netns::NetNs;
 use crate::linux::thread::{at_most, threads_for};
 use crate::nft::Family;
-use crate::nft::encode::{Builder, Finalized, family, parse_chain, request_chains};
+use crate::nft::encode::{Builder, ChainInfo, Finalized, family, parse_chain, request_chains};
 
 /// A namespace and the faults to delete from it.
 pub(crate) struct Site<'a> {
     pub(crate) ns: &'a NetNs,
     pub(crate) nft: &'a Nft,
-    pub(crate) is_meant: Box<dyn Fn(&ActiveFault) -> bool + Sync + 'a>,
+    pub(crate) selection: Selection<'a>,
+}
+
+/// The faults to delete.
+pub(crate) enum Selection<'a> {
+    /// The fault that this plan committed, unless another has taken its name. No other table has to be listed.
+    Planned(&'a FaultPlan),
+    Matching(&'a (dyn Fn(&ActiveFault) -> bool + Sync)),
+}
+
+impl Selection<'_> {
+    fn faults(&self, nft: &Nft) -> Result<Vec<ActiveFault>> {
+        Ok(match self {
+            Self::Planned(plan) => own(plan, nft)?.into_iter().collect(),
+            Self::Matching(is_selected) => outline(nft)?.into_iter().filter(is_selected).collect(),
+        })
+    }
+
+    /// The chains of the selected faults, and possibly of others.
+    fn chains(&self, nft: &Nft) -> Result<Vec<ChainInfo>> {
+        let Self::Planned(plan) = self else {
+            return Ok(nft.dump(&request_chains())?.iter().filter_map(|message| parse_chain(message)).collect());
+        };
+        Ok(plan.rules.tables.iter().map(|table| chains_of(nft, table)).collect::<Result<Vec<_>>>()?.concat())
+    }
 }
 
 /// The result for one namespace.
@@ -84,14 +109,14 @@ impl<'a> Round<'a> {
         let nft = site.nft;
         let port = nft.port()?;
         nft.read_until(Some(Instant::now() + READ_TIMEOUT));
-        let mut faults = outline(nft)?;
-        faults.retain(|fault| fault.owner.is_none_or(|owner| owner == port) && (site.is_meant)(fault));
+        let mut faults = site.selection.faults(nft)?;
+        faults.retain(|fault| fault.owner.is_none_or(|owner| owner == port));
         if faults.is_empty() {
             nft.read_until(None);
             return Ok(None);
         }
         let mut hooked: HashMap<(String, Option<Family>), Vec<String>> = HashMap::new();
-        for chain in nft.dump(&request_chains())?.iter().filter_map(|message| parse_chain(message)) {
+        for chain in site.selection.chains(nft)? {
             if chain.hook.is_some() {
                 hooked.entry((chain.table, family(chain.family))).or_default().push(chain.name);
             }

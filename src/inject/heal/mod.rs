@@ -6,12 +6,13 @@ pub(super) mod renew;
 mod resume;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Error, Result, bail};
 
-use self::delete::{Removed, Site, remove};
+use self::delete::{Removed, Selection, Site, remove};
 use self::holder::terminate_holder;
 use super::companion;
 use super::netns::target::{NetnsTarget, Selector};
@@ -161,6 +162,12 @@ pub(crate) fn concerns(fault: &ActiveFault, text: &str) -> bool {
     fault.name.to_string() == text || fault.peers.iter().any(|peer| peer_matches(peer, text))
 }
 
+/// False only if `text`, which is a valid fault name, certainly matches none of the peers.
+pub(crate) fn may_be_peer(text: &str, peers: &[ResolvedPeer]) -> bool {
+    let is_label = |peer: &ResolvedPeer| peer.label.is_some() && peer_matches(peer, text);
+    text.parse::<Ipv4Addr>().is_ok() || peers.iter().any(is_label)
+}
+
 /// Whether `text` is the peer's name or address, with or without the port.
 fn peer_matches(peer: &ResolvedPeer, text: &str) -> bool {
     let machine = ResolvedPeer { ports: None, label: None, ..peer.clone() };
@@ -185,8 +192,11 @@ fn heal_companions(
     let companions = companion::find(found, is_selected);
     let names: BTreeSet<_> = faults_of(&companions.found).map(|(_, fault)| fault.name.clone()).collect();
     let is_companion = |fault: &ActiveFault| names.contains(&fault.name);
-    let sites =
-        companions.found.iter().map(|one| Site { ns: &one.place.ns, nft: &one.nft, is_meant: Box::new(is_companion) });
+    let sites = companions.found.iter().map(|one| Site {
+        ns: &one.place.ns,
+        nft: &one.nft,
+        selection: Selection::Matching(&is_companion),
+    });
     for (one, removed) in companions.found.iter().zip(remove(&sites.collect::<Vec<_>>())) {
         failed.extend(removed.failed.map(|error| error.context(in_place(&one.place.label))));
     }
@@ -202,8 +212,10 @@ fn heal_found(
     is_selected: &(dyn Fn(&ActiveFault) -> bool + Sync),
     wait: Duration,
 ) -> (Vec<(String, Name)>, Vec<Error>) {
-    let sites: Vec<_> =
-        found.iter().map(|one| Site { ns: &one.place.ns, nft: &one.nft, is_meant: Box::new(is_selected) }).collect();
+    let sites: Vec<_> = found
+        .iter()
+        .map(|one| Site { ns: &one.place.ns, nft: &one.nft, selection: Selection::Matching(is_selected) })
+        .collect();
     let mut removed = remove(&sites);
     let mut signalled = Vec::new();
     // Signal all holders before waiting for any of them.
@@ -277,6 +289,6 @@ fn remove_abandoned(one: &Surveyed, released: &[ActiveFault]) -> Result<()> {
     }
     let is_released =
         |fault: &ActiveFault| released.iter().any(|old| old.name == fault.name && old.since() == fault.since());
-    let removed = remove(&[Site { ns: &one.place.ns, nft: &one.nft, is_meant: Box::new(is_released) }]);
+    let removed = remove(&[Site { ns: &one.place.ns, nft: &one.nft, selection: Selection::Matching(&is_released) }]);
     all_of(removed.into_iter().filter_map(|removed| removed.failed).collect())
 }

@@ -8,7 +8,6 @@ use anyhow::{Context, Result};
 use ipnet::IpNet;
 use nix::errno::Errno;
 
-use super::tables::Tables;
 use crate::fault::{BridgeReject, DelayLine, Device, NetnsFacts, ResolvedPeer, is_single};
 use crate::inject::netns::processes;
 use crate::linux::net::distance;
@@ -20,6 +19,7 @@ use crate::linux::netlink::sockets;
 use crate::linux::netns::NetNs;
 use crate::linux::sysctl;
 use crate::nft::encode::Builder;
+use crate::nft::index::TableIndex;
 use crate::nft::{Family, reject_trial, write_trial};
 
 /// One more than the default of `net.core.somaxconn`, which caps every backlog.
@@ -106,14 +106,8 @@ pub(in crate::inject) fn device(interface: &Interface) -> Device {
 }
 
 pub(in crate::inject) fn nat_rules(ns: &NetNs, nft: &Nft) -> Result<NatRules> {
-    let mut families = Vec::new();
-    for family in [Family::Ip, Family::Ip6, Family::Inet] {
-        // playdead has no NAT chains, and listing its many others would slow down each further fault.
-        if Tables::of_family(nft, family)?.has_foreign() {
-            families.push(family);
-        }
-    }
-    NatRules::read(ns, nft, &families)
+    // playdead has no NAT chains, and listing its many others would slow down each further fault.
+    NatRules::read(ns, nft, &nft.query_index(TableIndex::foreign_families)?)
 }
 
 /// Detects how the namespace's bridges can reject packets, with up to two dry transactions.

@@ -18,8 +18,9 @@ use crate::inject::netns::target::{NetnsTarget, Selector};
 use crate::linux::netlink::nft::Nft;
 use crate::nft::encode::{
     ElementInfo, HEALING, family, parse_chain, parse_counter, parse_elements, parse_set, request_chains,
-    request_counters, request_elements, request_sets,
+    request_counters, request_counters_in, request_elements, request_sets,
 };
+use crate::nft::index::FaultSummary;
 use crate::nft::{
     ATTEMPTS_COUNTER, COVERED_SET, ENDPOINT_SETS, Family, GATE_SET, READ_BACK, RUNNING_SET, disjoint, read_back,
     uncovered,
@@ -27,7 +28,7 @@ use crate::nft::{
 
 /// Returns `None` if the ruleset cannot be read. A dry run then assumes that the kernel supports every feature.
 pub(crate) fn readable(nft: &Nft) -> Option<&Nft> {
-    outline(nft).ok().map(|_| nft)
+    nft.generation().ok().map(|_| nft)
 }
 
 /// Reads all faults of the namespace, with their peers, counters and leases.
@@ -98,7 +99,12 @@ pub(crate) fn counted(nft: &Nft, mut faults: Vec<ActiveFault>) -> Result<Vec<Act
 /// Adds up the hits of all tables.
 fn count(nft: &Nft, faults: &mut [ActiveFault], known: &HashMap<String, usize>) -> Result<()> {
     let mut attempts = Vec::new();
-    for counter in nft.dump(&request_counters())?.iter().filter_map(|message| parse_counter(message)) {
+    let requests = match &*faults {
+        [only] => only.families.iter().map(|family| request_counters_in(*family, &only.name.table())).collect(),
+        _ => vec![request_counters()],
+    };
+    let replies = requests.iter().map(|request| nft.dump(request)).collect::<Result<Vec<_>>>()?;
+    for counter in replies.iter().flatten().filter_map(|message| parse_counter(message)) {
         let Some(fault) = known.get(&counter.table) else { continue };
         let hits = match counter.name.as_str() {
             "to" => &mut faults[*fault].to,
@@ -170,8 +176,9 @@ fn read_gate(nft: &Nft, fault: &mut ActiveFault) -> Result<()> {
 /// original lease is still running, even if `renew` has shortened it.
 pub(crate) fn expired(nft: &Nft) -> Result<Vec<ActiveFault>> {
     let now = Timestamp::now();
-    let is_due = |fault: &ActiveFault| fault.meta.as_ref().and_then(Meta::lease_end).is_some_and(|end| end <= now);
-    let mut faults = search(nft, |fault| fault.owner.is_none() && is_due(fault))?;
+    let is_due = |fault: &FaultSummary| fault.meta.as_ref().and_then(Meta::lease_end).is_some_and(|end| end <= now);
+    let mut faults = search(nft, is_due)?;
+    faults.retain(|fault| fault.owner.is_none());
     faults.iter_mut().try_for_each(|fault| read_gate(nft, fault))?;
     faults.retain(ActiveFault::has_expired);
     Ok(faults)

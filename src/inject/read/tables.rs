@@ -6,10 +6,13 @@ use anyhow::Result;
 
 use super::active::ActiveFault;
 use super::counters::Hits;
-use crate::fault::{MatchedCgroups, Meta, Name, PartitionExtent, marked_kind};
+use crate::fault::{MatchedCgroups, Meta, Name, PartitionExtent};
 use crate::linux::netlink::nft::Nft;
-use crate::nft::Family;
-use crate::nft::encode::{TableInfo, family, parse_table, request_table, request_tables, request_tables_in};
+use crate::nft::encode::{
+    ChainInfo, HEALING, TableInfo, family, parse_chain, parse_table, request_chain, request_table, request_tables,
+};
+use crate::nft::index::{FaultSummary, marked};
+use crate::nft::{Family, Table};
 
 /// A snapshot of a namespace's tables, including those of other programs.
 pub(crate) struct Tables(Vec<TableInfo>);
@@ -24,10 +27,6 @@ impl Tables {
         Self::request(nft, Family::ALL.map(|family| request_table(family, &name.table())))
     }
 
-    pub(super) fn of_family(nft: &Nft, family: Family) -> Result<Self> {
-        Self::request(nft, [request_tables_in(family)])
-    }
-
     fn request(nft: &Nft, requests: impl IntoIterator<Item = Vec<u8>>) -> Result<Self> {
         let mut tables = Vec::new();
         for request in requests {
@@ -35,10 +34,6 @@ impl Tables {
         }
         find_owners(nft, &mut tables)?;
         Ok(Self(tables))
-    }
-
-    pub(super) fn has_foreign(&self) -> bool {
-        self.0.iter().any(|table| marked(table).is_none())
     }
 
     /// Whether a table has this fault's name but lacks playdead's marker.
@@ -96,11 +91,6 @@ fn find_owners(nft: &Nft, tables: &mut [TableInfo]) -> Result<()> {
     Ok(())
 }
 
-/// Returns the fault's name and the comment if the table belongs to playdead.
-fn marked(table: &TableInfo) -> Option<(Name, &str)> {
-    Name::of_table(&table.name).zip(table.comment.as_deref().filter(|comment| marked_kind(comment).is_some()))
-}
-
 fn parse_meta(name: &Name, comment: &str) -> Option<Meta> {
     let mut meta: Meta = comment.parse().ok()?;
     // In tables of older releases, only the name distinguishes `dead-host --direction from` from a share.
@@ -113,11 +103,24 @@ pub(crate) fn outline(nft: &Nft) -> Result<Vec<ActiveFault>> {
     Ok(Tables::read(nft)?.outline())
 }
 
-/// Like a filtered [`outline`], but usually reads only one table per fault. It may therefore miss a fault whose `inet`
-/// table another program has deleted.
-pub(in crate::inject) fn search(nft: &Nft, is_wanted: impl Fn(&ActiveFault) -> bool) -> Result<Vec<ActiveFault>> {
-    if !Tables::of_family(nft, Family::Inet)?.outline().iter().any(&is_wanted) {
+/// Like a filtered [`outline`], but lists the tables only if the socket's index has a match. It therefore misses a
+/// fault whose `inet` table another program has deleted.
+pub(in crate::inject) fn search(nft: &Nft, is_wanted: impl Fn(&FaultSummary) -> bool) -> Result<Vec<ActiveFault>> {
+    let names: BTreeSet<_> =
+        nft.query_index(|index| index.faults().filter(|one| is_wanted(one)).map(|one| one.name.clone()).collect())?;
+    if names.is_empty() {
         return Ok(Vec::new());
     }
-    Ok(outline(nft)?.into_iter().filter(is_wanted).collect())
+    Ok(outline(nft)?.into_iter().filter(|fault| names.contains(&fault.name)).collect())
+}
+
+/// The chains that the kernel still has of a compiled table, and the chain that marks it as being healed. Listing
+/// chains would return those of all tables.
+pub(in crate::inject) fn chains_of(nft: &Nft, table: &Table) -> Result<Vec<ChainInfo>> {
+    let mut found = Vec::new();
+    for name in table.chains.iter().map(|chain| chain.name.as_str()).chain([HEALING]) {
+        let reply = nft.dump(&request_chain(table.family, &table.name, name))?;
+        found.extend(reply.iter().filter_map(|message| parse_chain(message)));
+    }
+    Ok(found)
 }

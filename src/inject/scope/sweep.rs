@@ -6,7 +6,7 @@ use std::time::Instant;
 use super::identity::cgroup_name;
 use crate::inject::netns::target::everywhere;
 use crate::inject::read::survey::{READ_TIMEOUT, Survey, complete, faults_of};
-use crate::inject::read::tables::search;
+use crate::inject::read::tables::outline;
 use crate::linux::process::cgroup::Cgroup;
 use crate::linux::process::cgroup::scope::{LockedCgroup, is_scope};
 
@@ -33,7 +33,8 @@ pub(crate) fn sweep() {
 
 /// The names of the cgroups that faults without a holder refer to. `None` if a namespace could not be read.
 fn needed_without_holder() -> Option<HashSet<String>> {
-    let read = |_: &_, nft: &_| complete(nft, search(nft, |fault| fault.owner.is_none())?);
+    let read =
+        |_: &_, nft: &_| complete(nft, outline(nft)?.into_iter().filter(|fault| fault.owner.is_none()).collect());
     let found = Survey::by(everywhere().ok()?, true, || Instant::now() + READ_TIMEOUT, read).check().ok()?;
     let unexpired = faults_of(&found).filter(|(_, fault)| !fault.has_expired());
     Some(unexpired.filter_map(|(_, fault)| cgroup_name(fault.scope.as_ref()?)).collect())

@@ -152,7 +152,7 @@ fn check_replaceable(plan: &FaultPlan, nft: &Nft, other: &ActiveFault, replace: 
 
 /// Finds the fault that this plan committed. Returns `None` if it was removed, or replaced by one of the same name.
 pub(crate) fn own(plan: &FaultPlan, nft: &Nft) -> Result<Option<ActiveFault>> {
-    Ok(Tables::read(nft)?.outline().into_iter().find(|existing| existing.is(&plan.fault)))
+    Ok(Tables::named(nft, &plan.fault.name)?.outline().pop().filter(|existing| existing.is(&plan.fault)))
 }
 
 /// Whether the plan's fault is active. Used when the kernel's reply to the commit was lost.

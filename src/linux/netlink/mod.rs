@@ -9,6 +9,7 @@ pub mod nat;
 pub mod nft;
 pub mod route;
 pub mod sockets;
+mod table_cache;
 
 use std::cell::RefCell;
 use std::os::fd::{AsRawFd, OwnedFd};

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::os::fd::{AsFd, AsRawFd};
+use std::sync::Mutex;
 use std::time::Instant;
 
 use anyhow::{Context, Result, anyhow, bail};
@@ -10,18 +11,22 @@ use nix::sys::socket::{NetlinkAddr, SockProtocol, getsockname};
 use nix::sys::stat::fstat;
 
 use super::close::close_in_background;
+use super::table_cache::TableCache;
 use super::{DATAGRAM, Message, NetlinkSocket, status};
 use crate::error::Missing;
 use crate::linux::netns::NetNs;
 use crate::linux::process::netfilter_socket;
+use crate::linux::thread::lock;
 use crate::nft::encode::netlink::u32_at;
 use crate::nft::encode::{Finalized, Sent, parse_generation, request_generation};
+use crate::nft::index::TableIndex;
 
 /// An open connection to `nf_tables`. When it is closed, the kernel deletes the tables that it created with the owner
 /// flag.
 #[derive(Debug)]
 pub struct Nft {
     socket: NetlinkSocket,
+    tables: Mutex<TableCache>,
 }
 
 /// The kernel's reply to a transaction was lost, e.g. to a full socket buffer (`ENOBUFS`). The transaction may have
@@ -124,7 +129,7 @@ impl Nft {
     /// Opens a socket, which stays in that namespace.
     pub fn open(ns: &NetNs) -> Result<Self> {
         let socket = NetlinkSocket::open(ns, SockProtocol::NetlinkNetFilter)?;
-        Ok(Self { socket })
+        Ok(Self { socket, tables: Mutex::default() })
     }
 
     /// Like [`open`](Self::open), with a deadline for dumps.
@@ -167,10 +172,18 @@ impl Nft {
 
     /// Commits a transaction atomically.
     pub fn commit(&self, batch: &Finalized) -> Result<()> {
-        match self.transact(batch)?.into_iter().next() {
-            None => Ok(()),
-            Some(refused) => Err(refused.into_error()),
+        // Another thread must not fill the cache between the commit and its record.
+        let mut tables = lock(&self.tables);
+        if let Some(refused) = self.transact(batch)?.into_iter().next() {
+            return Err(refused.into_error());
         }
+        tables.record_commit(&batch.changed_tables);
+        Ok(())
+    }
+
+    /// Queries the index of the namespace's tables. They are listed again only after another socket has committed.
+    pub(crate) fn query_index<T>(&self, query: impl FnOnce(&TableIndex) -> T) -> Result<T> {
+        lock(&self.tables).refresh(self).map(query)
     }
 
     /// Sends a transaction from [`finalize_dry`](crate::nft::encode::Builder::finalize_dry), which the kernel validates

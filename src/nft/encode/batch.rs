@@ -30,6 +30,7 @@ pub struct Builder {
     last_length: usize,
     /// What each message writes, indexed by its sequence number.
     meanings: Vec<String>,
+    changed_tables: Vec<String>,
     lo: u32,
 }
 
@@ -37,7 +38,7 @@ impl Builder {
     /// An empty batch for a namespace in which `lo` has this index.
     pub fn new(lo: u32) -> Self {
         let bytes = object::begin();
-        Self { last_length: bytes.len(), bytes, meanings: vec![WHOLE.into()], lo }
+        Self { last_length: bytes.len(), bytes, meanings: vec![WHOLE.into()], changed_tables: Vec::new(), lo }
     }
 
     /// Makes the kernel refuse the batch (`ERESTART`) if the ruleset has changed since this generation
@@ -52,6 +53,7 @@ impl Builder {
 
     /// Deletes a table. The kernel fails the whole batch if it is not there.
     pub fn delete_table(&mut self, family: Family, name: &str) {
+        self.record_change(family, name);
         let object = object::Table::new().str(sys::NFTNL_TABLE_NAME, name);
         self.push(format!("delete table {} {name}", family.name()), family, libc::NFT_MSG_DELTABLE, 0, &object);
     }
@@ -61,6 +63,7 @@ impl Builder {
     /// A new first rule takes effect for all packets at once. A deleted chain keeps its rules until it is unhooked,
     /// which happens one chain at a time, and deleting the rules first would cost another RCU grace period.
     pub fn let_pass<'a>(&mut self, family: Family, table: &str, chains: impl Iterator<Item = &'a String>) {
+        self.record_change(family, table);
         let meaning = format!("flush table {} {table}", family.name());
         let mark = object::Chain::new().str(sys::NFTNL_CHAIN_TABLE, table).str(sys::NFTNL_CHAIN_NAME, HEALING);
         self.push(meaning.clone(), family, libc::NFT_MSG_NEWCHAIN, NLM_F_CREATE, &mark);
@@ -109,6 +112,7 @@ impl Builder {
     fn add_table(&mut self, table: &Table, shut: bool) {
         const OWNER: u32 = 2;
         let (family, name) = (table.family, &table.name);
+        self.record_change(family, name);
         let place = format!("{} {name}", family.name());
         let object = object::Table::new()
             .str(sys::NFTNL_TABLE_NAME, name)
@@ -170,6 +174,12 @@ impl Builder {
         }
     }
 
+    fn record_change(&mut self, family: Family, table: &str) {
+        if family == Family::Inet {
+            self.changed_tables.push(table.to_owned());
+        }
+    }
+
     /// The sequence number of the next message.
     fn next(&self) -> u32 {
         u32::try_from(self.meanings.len()).unwrap_or(u32::MAX)
@@ -196,7 +206,11 @@ impl Builder {
         self.bytes[at..at + 2].copy_from_slice(&flags.to_ne_bytes());
         let last = self.next() - 1;
         self.bytes.extend(object::end(last + 1));
-        Finalized { bytes: self.bytes, sent: Sent { last, meanings: self.meanings } }
+        Finalized {
+            bytes: self.bytes,
+            sent: Sent { last, meanings: self.meanings },
+            changed_tables: self.changed_tables,
+        }
     }
 
     /// Finishes the batch with a message that always fails, so that the kernel validates everything and changes
@@ -213,6 +227,8 @@ pub struct Finalized {
     pub bytes: Vec<u8>,
     /// Describes the messages, for errors.
     pub sent: Sent,
+    /// The `inet` tables that it adds, disables or deletes.
+    pub(crate) changed_tables: Vec<String>,
 }
 
 /// The descriptions of a batch's messages.

@@ -18,7 +18,7 @@ pub use netlink::messages;
 pub(crate) use parse::Attributes;
 pub use parse::{
     ChainInfo, CounterInfo, ElementInfo, FlowtableInfo, HookInfo, SetInfo, TableInfo, family, parse_chain,
-    parse_counter, parse_elements, parse_flowtable, parse_generation, parse_set, parse_table, request_chains,
-    request_chains_in, request_counters, request_elements, request_flowtables, request_generation, request_rules,
-    request_sets, request_table, request_tables, request_tables_in,
+    parse_counter, parse_elements, parse_flowtable, parse_generation, parse_set, parse_table, request_chain,
+    request_chains, request_chains_in, request_counters, request_counters_in, request_elements, request_flowtables,
+    request_generation, request_rules, request_sets, request_table, request_tables, request_tables_in,
 };

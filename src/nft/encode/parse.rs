@@ -38,6 +38,12 @@ pub fn request_chains_in(family: Family) -> Vec<u8> {
     object::Chain::new().message(libc::NFT_MSG_GETCHAIN, family, libc::NLM_F_DUMP, 1)
 }
 
+/// A request for one chain.
+pub fn request_chain(family: Family, table: &str, name: &str) -> Vec<u8> {
+    let chain = object::Chain::new().str(sys::NFTNL_CHAIN_TABLE, table).str(sys::NFTNL_CHAIN_NAME, name);
+    chain.message(libc::NFT_MSG_GETCHAIN, family, libc::NLM_F_ACK, 1)
+}
+
 /// A request for the rules of one table.
 pub fn request_rules(family: Family, table: &str) -> Vec<u8> {
     object::Rule::new().str(sys::NFTNL_RULE_TABLE, table).message(libc::NFT_MSG_GETRULE, family, libc::NLM_F_DUMP, 1)
@@ -52,6 +58,11 @@ pub fn request_flowtables() -> Vec<u8> {
 /// A request for all named counters of the namespace.
 pub fn request_counters() -> Vec<u8> {
     object::request(libc::NFT_MSG_GETOBJ, libc::NLM_F_DUMP)
+}
+
+/// A request for the named counters of one table.
+pub fn request_counters_in(family: Family, table: &str) -> Vec<u8> {
+    object::Counter::new().str(sys::NFTNL_OBJ_TABLE, table).message(libc::NFT_MSG_GETOBJ, family, libc::NLM_F_DUMP, 1)
 }
 
 /// A request for all sets of the namespace, without their elements.

@@ -1,6 +1,6 @@
 //! The faults that a session owns.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Instant;
 
 use anyhow::{Context, Error, Result, bail, ensure};
@@ -13,6 +13,7 @@ use crate::error::{NotRunning, Usage};
 use crate::fault::{Name, in_place};
 use crate::inject::{
     self, ActiveFault, FlapEvent, Handle, HealedFault, NetnsTarget, Packets, Selector, Sockets, find_active, is_about,
+    may_be_peer,
 };
 use crate::linux::netlink::nft::Nft;
 use crate::ops::{
@@ -54,7 +55,7 @@ impl Faults {
                 "key {key:?} is in use; end its fault with an outcome request, or choose another key"
             )));
         }
-        self.owned.iter_mut().for_each(|((_, name), older)| prepared.inspect(&name.to_string(), older));
+        self.owned.iter_mut().for_each(|((_, name), older)| prepared.inspect(name.as_str(), older));
         let (flap, mut fault) = (prepared.flap, prepared.commit_locally()?);
         if let Err(error) = fault.start_flapping(FlapEvent::wake_at_end) {
             return Err(fault.roll_back(error));
@@ -99,9 +100,9 @@ impl Faults {
         Some(healed)
     }
 
-    /// When [`check_planned_ends`](Self::check_planned_ends) is due.
+    /// When [`check_planned_ends`](Self::check_planned_ends) is due, or an idle socket is to be closed.
     pub(super) fn next_check(&self) -> Option<Instant> {
-        self.owned.values().filter_map(|fault| fault.backend().next_check()).min()
+        self.owned.values().filter_map(|fault| fault.backend().next_check()).chain(self.sockets.next_close()).min()
     }
 
     pub(super) fn check_planned_ends(&mut self) {
@@ -202,15 +203,7 @@ impl Faults {
             self.heal_own(&mut healing, &slot, None, places.collect())?;
         }
         self.heal_unlisted(&target, &mut healing)?;
-        if let Ok(opened) = &target.opened {
-            for (_, listed) in find_active(std::iter::once(opened.try_clone()), &request.names) {
-                if healing.selects(&listed.name, Some(&listed))
-                    && let Some(slot) = self.find(&listed.name, &target)
-                {
-                    self.heal_own(&mut healing, &slot, Some(&listed), vec![opened.label.clone()])?;
-                }
-            }
-        }
+        self.heal_active(&target, &mut healing)?;
         let Healing { names, rest, healed, early_ends, has_own_faults } = healing;
         let mut report = match target.opened {
             _ if !names.is_empty() && rest.names.is_empty() => HealReport::default(),
@@ -222,12 +215,38 @@ impl Faults {
         Ok((report, early_ends))
     }
 
+    /// Heals the session's faults that are active in the target.
+    fn heal_active(&mut self, target: &Target, healing: &mut Healing) -> Result<()> {
+        let Ok(opened) = &target.opened else { return Ok(()) };
+        let named: Option<BTreeSet<_>> = healing.names.iter().map(|text| self.intact_slot(text, target)).collect();
+        // Listing the namespace takes longer with every fault in it.
+        if let Some(slots) = named.filter(|slots| !slots.is_empty()) {
+            return slots.iter().try_for_each(|slot| self.heal_own(healing, slot, None, vec![opened.label.clone()]));
+        }
+        for (_, listed) in find_active(std::iter::once(opened.try_clone()), healing.names) {
+            if healing.selects(&listed.name, Some(&listed))
+                && let Some(slot) = self.find(&listed.name, target)
+            {
+                self.heal_own(healing, &slot, Some(&listed), vec![opened.label.clone()])?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The intact fault in the target that has the name `text`, unless `text` may also select faults by their peers.
+    fn intact_slot(&self, text: &str, target: &Target) -> Option<Slot> {
+        let slot = (Some(target.namespace()?), text.parse().ok()?);
+        let mut parts = self.owned.values().flat_map(|fault| &fault.backend().local().parts);
+        let is_intact = self.owned.get(&slot)?.backend().is_intact();
+        (is_intact && !parts.any(|part| may_be_peer(text, &part.plan.fault.peers))).then_some(slot)
+    }
+
     /// Heals what may not be active in the target: flapping faults, and those in a namespace that the target has left.
     fn heal_unlisted(&mut self, target: &Target, healing: &mut Healing) -> Result<()> {
-        let mut selected = Vec::new();
+        let (mut selected, namespace) = (Vec::new(), target.namespace());
         for (slot, fault) in &self.owned {
             let is_meant = |place: &&NetnsTarget| {
-                let is_current = place.ns.id().ok() == target.namespace();
+                let is_current = slot.0.or_else(|| place.ns.id().ok()) == namespace;
                 if is_current { fault.backend().is_flapping() } else { Some(&place.origin) == target.named.as_ref() }
             };
             let Some(place) = places(fault).find(is_meant) else { continue };

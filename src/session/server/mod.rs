@@ -86,6 +86,7 @@ impl Session {
     /// Attends to the faults until a request arrives. Returns `None` at EOF.
     fn next_request(&mut self) -> Result<Option<Result<Map<String, Value>, Usage>>> {
         loop {
+            self.faults.sockets.close_idle();
             let input = self.channel.next(self.faults.next_check());
             self.faults.check_planned_ends();
             let notice = match input {
@@ -126,9 +127,7 @@ impl Session {
                 let operation: Operation = parse(request)?;
                 let target =
                     if operation.names_fault() { self.target_of_fault(selector) } else { self.target(selector) }?;
-                let reply = operation.run(&mut self.faults, target, key);
-                self.faults.sockets.close_unused();
-                reply?
+                operation.run(&mut self.faults, target, key)?
             }
             Request::Quorum {} => json!(quorum::run(request, selector, None)?),
             Request::Delegate {} => {

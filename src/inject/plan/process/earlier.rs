@@ -6,11 +6,12 @@ use std::net::SocketAddr;
 
 use anyhow::Result;
 
-use crate::fault::{Kind, ResolvedPeer, meet, named};
+use crate::fault::{ResolvedPeer, meet, named};
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::complete;
 use crate::inject::read::tables::search;
 use crate::linux::netlink::nft::Nft;
+use crate::nft::index::FaultSummary;
 
 /// The endpoints that are blocked for the user of these local peers.
 pub(super) fn endpoints(nft: Option<&Nft>, peers: &[ResolvedPeer]) -> Result<BTreeSet<SocketAddr>> {
@@ -27,7 +28,9 @@ pub(super) fn connects_to(nft: Option<&Nft>, peers: &[ResolvedPeer]) -> Result<V
 
 /// The process faults on any of these peers, including expired ones.
 fn faults(nft: &Nft, peers: &[ResolvedPeer]) -> Result<Vec<ActiveFault>> {
-    let is_candidate = |fault: &ActiveFault| fault.kind().is_some_and(Kind::needs_port) && fault.may_overlap(peers);
+    let is_candidate = |fault: &FaultSummary| {
+        fault.meta.as_ref().is_some_and(|meta| meta.kind.needs_port()) && fault.may_overlap(peers)
+    };
     let mut faults = complete(nft, search(nft, is_candidate)?)?;
     faults.retain(|fault| meet(&named(&fault.peers), peers));
     Ok(faults)

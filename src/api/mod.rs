@@ -315,7 +315,7 @@ impl Fault {
         let flap = self.flap.map(|flap| flap.schedule(&mut request.lifetime)).transpose()?;
         let options = PlanOptions { dry_run: false, flap };
         let resolve = |target: &NetnsTarget, peer: &PeerSpec| inject::look_up(&target.ns, peer);
-        let approved = inject::plan_fault(targets, &request, options, &mut Sockets::default(), resolve)?;
+        let approved = inject::plan_fault(targets, &request, options, &mut Sockets::default(), &resolve)?;
         InjectedFault::commit(approved, flap, Vec::new())
     }
 

@@ -176,6 +176,11 @@ impl Cluster {
     /// Reports mistakes in the definitions: unreadable TLS files, and lookups that fail for a reason other than a node
     /// or host being down. Returns the resolved nodes.
     pub(crate) fn validate(&self, wanted: impl Fn(&Node) -> bool) -> Result<Vec<ResolvedNode>> {
+        self.resolve_wanted(&wanted)
+    }
+
+    /// Not generic, so that it is compiled once.
+    fn resolve_wanted(&self, wanted: &dyn Fn(&Node) -> bool) -> Result<Vec<ResolvedNode>> {
         let resolved = self.resolve(wanted)?;
         for one in &resolved {
             self.access(&one.node.name)?;

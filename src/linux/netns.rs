@@ -8,7 +8,7 @@ use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Component, Path, PathBuf};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -17,6 +17,7 @@ use nix::sys::statfs::{NSFS_MAGIC, fstatfs};
 use serde::{Deserialize, Serialize};
 
 use super::file;
+use super::thread::on_own_thread;
 use crate::error::{Missing, NotRunning};
 
 /// Where `ip netns` keeps its names; ours are compatible with it.
@@ -237,7 +238,7 @@ impl NetNs {
         if Self::id_at(current).map_err(|error| cannot_open(current, error))? == self.id()? {
             return Ok(f());
         }
-        on_own_thread(|| {
+        on_own_thread("netns", || {
             self.enter()?;
             Ok(f())
         })
@@ -249,7 +250,7 @@ impl NetNs {
         if self.etc.is_none() && self.etc_copies.is_empty() {
             return self.run(f);
         }
-        on_own_thread(|| {
+        on_own_thread("netns", || {
             self.enter()?;
             unshare(CloneFlags::CLONE_NEWNS).context("cannot create a mount namespace")?;
             if let Some(directory) = &self.etc {
@@ -292,7 +293,7 @@ impl NetNs {
         std::fs::create_dir_all(NAMES).with_context(|| format!("cannot create {NAMES}"))?;
         share_names()?;
         File::create_new(&path).with_context(|| format!("cannot create network namespace {name:?}"))?;
-        let made = on_own_thread(|| {
+        let made = on_own_thread("netns", || {
             unshare(CloneFlags::CLONE_NEWNET).context("cannot create a network namespace (use sudo)")?;
             let none: Option<&Path> = None;
             mount(Some(CURRENT), &path, none, MsFlags::MS_BIND, none)
@@ -411,11 +412,4 @@ fn cannot_open(path: &Path, error: std::io::Error) -> anyhow::Error {
         return Missing(format!("cannot open the network namespace {}: /proc is not mounted", path.display())).into();
     }
     anyhow::Error::new(error).context(format!("cannot open the network namespace {}", path.display()))
-}
-
-fn on_own_thread<T: Send>(f: impl FnOnce() -> Result<T> + Send) -> Result<T> {
-    std::thread::scope(|scope| {
-        let thread = std::thread::Builder::new().name("netns".into()).spawn_scoped(scope, f)?;
-        thread.join().map_err(|_| anyhow!("namespace thread panicked"))?
-    })
 }

@@ -1,4 +1,6 @@
 //! Starts threads. That can fail at a user or cgroup limit, or without memory (`clone(2)`, EAGAIN).
+//!
+//! Closures are boxed, so that the standard library's thread code is not compiled again for each caller.
 
 use std::num::NonZero;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -10,11 +12,14 @@ use anyhow::{Context, Result, anyhow};
 /// The start of the error message if a thread cannot be started.
 pub const NO_MORE: &str = "cannot start a thread";
 
+type Task<'a> = Box<dyn FnOnce() + Send + 'a>;
+
 /// Starts a thread.
 ///
 /// # Errors
 /// Fails if no more threads can be created.
 pub fn start<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<JoinHandle<T>> {
+    let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
     Builder::new().spawn(work).context(NO_MORE)
 }
 
@@ -26,7 +31,24 @@ pub fn start_in<'scope, T: Send + 'scope>(
     scope: &'scope Scope<'scope, '_>,
     work: impl FnOnce() -> T + Send + 'scope,
 ) -> Result<ScopedJoinHandle<'scope, T>> {
+    let work: Box<dyn FnOnce() -> T + Send + 'scope> = Box::new(work);
     Builder::new().spawn_scoped(scope, work).context(NO_MORE)
+}
+
+/// Runs `work` on a new thread and waits for it. Use this for work that changes attributes of its thread.
+///
+/// # Errors
+/// Fails if the thread cannot be started, or panics.
+pub(super) fn on_own_thread<T: Send>(name: &str, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+    fn run(name: &str, work: Task) -> Result<()> {
+        thread::scope(|scope| {
+            drop(Builder::new().name(name.into()).spawn_scoped(scope, work).context(NO_MORE)?.join());
+            Ok(())
+        })
+    }
+    let mut result = None;
+    run(name, Box::new(|| result = Some(work())))?;
+    result.unwrap_or_else(|| Err(anyhow!("the {name} thread panicked")))
 }
 
 /// Locks the mutex even if a thread has panicked while holding it, so that cleanup can continue.
@@ -50,13 +72,27 @@ pub fn at_once<T: Send>(tasks: Vec<impl FnOnce() -> Result<T> + Send>) -> Vec<Re
 /// Like [`at_once`], but uses at most `threads` threads, including the calling one. If a thread cannot be started
 /// (EAGAIN from `clone(2)`), the others do its work.
 pub fn at_most<T: Send>(threads: usize, tasks: Vec<impl FnOnce() -> Result<T> + Send>) -> Vec<Result<T>> {
+    let mut results: Vec<Option<Result<T>>> = Vec::new();
+    results.resize_with(tasks.len(), || None);
+    let mut boxed: Vec<Task> = Vec::new();
+    for (task, result) in tasks.into_iter().zip(&mut results) {
+        boxed.push(Box::new(move || *result = Some(task())));
+    }
+    run_tasks(threads, boxed);
+    unwrap_results(results)
+}
+
+fn unwrap_results<T>(results: Vec<Option<Result<T>>>) -> Vec<Result<T>> {
+    results.into_iter().map(|result| result.unwrap_or_else(|| Err(anyhow!("a thread panicked")))).collect()
+}
+
+fn run_tasks(threads: usize, tasks: Vec<Task>) {
     let threads = threads.min(tasks.len());
-    let mut results: Vec<_> = tasks.iter().map(|_| None).collect();
-    let left = Mutex::new(tasks.into_iter().zip(&mut results));
+    let left = Mutex::new(tasks.into_iter());
     let next = || lock(&left).next();
     let work = || {
-        while let Some((task, result)) = next() {
-            *result = catch_unwind(AssertUnwindSafe(task)).ok();
+        while let Some(task) = next() {
+            drop(catch_unwind(AssertUnwindSafe(task)));
         }
     };
     thread::scope(|scope| {
@@ -67,8 +103,6 @@ pub fn at_most<T: Send>(threads: usize, tasks: Vec<impl FnOnce() -> Result<T> + 
         }
         work();
     });
-    drop(left);
-    results.into_iter().map(|result| result.unwrap_or_else(|| Err(anyhow!("a thread panicked")))).collect()
 }
 
 /// The number of threads for this many CPU-bound tasks.

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Error, Result, anyhow, bail};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::Value;
 
 use super::capability::{self, Capabilities, Capability};
 use super::engines::EngineCall;
@@ -26,6 +27,7 @@ const MAX_UNREAD_REPLIES: usize = 8;
 const MAX_REPLY_BYTES: u64 = 1 << 26;
 /// Limit for output that is not a reply, such as a login banner.
 const MAX_NOISE_BYTES: usize = 1 << 20;
+const INVALID_REPLY: &str = "invalid reply from the session";
 
 /// Turns the exit status and stderr of a session into an error.
 type ExplainExit = Box<dyn Fn(ExitStatus, &str) -> Error + Send>;
@@ -119,6 +121,10 @@ impl Client {
 
     /// Returns the reply to the last request, or `None` on timeout. Skips late replies to earlier requests.
     pub(crate) fn receive<T: DeserializeOwned>(&mut self, timeout: Duration) -> Result<Option<T>> {
+        self.receive_value(timeout)?.map(|reply| serde_json::from_value(reply).context(INVALID_REPLY)).transpose()
+    }
+
+    fn receive_value(&mut self, timeout: Duration) -> Result<Option<Value>> {
         let (start, mut line) = (Instant::now(), Vec::new());
         while self.unanswered > 0 {
             line = match self.replies.recv_timeout(timeout.saturating_sub(start.elapsed())) {
@@ -128,7 +134,7 @@ impl Client {
             };
             self.unanswered -= 1;
         }
-        let reply: Reply<T> = serde_json::from_slice(&line).context("invalid reply from the session")?;
+        let reply: Reply<Value> = serde_json::from_slice(&line).context(INVALID_REPLY)?;
         reply.into_result().map(Some)
     }
 

@@ -29,10 +29,10 @@ pub(in crate::inject) fn find(found: &[Surveyed], is_selected: impl Fn(&ActiveFa
         failed.extend(add().with_context(|| in_place(&place.label)).err());
     }
     let mut survey = Survey::by(
-        upstreams.values().map(|upstream| upstream.try_clone()),
+        &mut upstreams.values().map(|upstream| upstream.try_clone()),
         true,
-        || Instant::now() + READ_TIMEOUT,
-        |_, nft| search(nft, |fault| names.contains(&fault.name)),
+        &|| Instant::now() + READ_TIMEOUT,
+        &|_, nft| search(nft, |fault| names.contains(&fault.name)),
     );
     survey.failed.retain(|error| !is_closed(error));
     survey.failed.extend(failed);

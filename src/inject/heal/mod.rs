@@ -94,12 +94,12 @@ pub(crate) fn find_active(
 
 /// Lists the faults in each namespace without reading their peers. `deadline` limits the time for all namespaces.
 pub(crate) fn outlines(
-    places: impl Iterator<Item = Result<NetnsTarget>>,
+    mut places: impl Iterator<Item = Result<NetnsTarget>>,
     lenient: bool,
     deadline: Option<Instant>,
 ) -> Survey {
     let read_until = || deadline.into_iter().fold(Instant::now() + READ_TIMEOUT, Instant::min);
-    Survey::by(places, lenient, read_until, |_, nft| outline(nft))
+    Survey::by(&mut places, lenient, &read_until, &|_, nft| outline(nft))
 }
 
 /// Reads the faults' peers. Falls back to the outlines on error, so that the faults can still be healed by name.

@@ -18,6 +18,8 @@ use crate::inject::read::survey::readable;
 use crate::inject::scope::Program;
 use crate::linux::netlink::nft::Nft;
 
+type ResolvePeer<'a> = &'a dyn Fn(&NetnsTarget, &PeerSpec) -> Result<Vec<ResolvedPeer>>;
+
 /// How a plan will be used.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct PlanOptions {
@@ -32,13 +34,13 @@ pub(crate) fn plan_fault(
     request: &FaultRequest,
     options: PlanOptions,
     sockets: &mut Sockets,
-    resolve_peer: impl Fn(&NetnsTarget, &PeerSpec) -> Result<Vec<ResolvedPeer>>,
+    resolve_peer: ResolvePeer,
 ) -> Result<Approved> {
     request.check().map_err(Usage)?;
     let (mut plans, is_about_target) = (FaultPlans::new(), request.is_about_target());
     let open = if options.dry_run { Program::find } else { Program::prepare };
     let program = request.scope.as_ref().map(open).transpose()?.map(Arc::new);
-    let resolve = |target| resolve(target, request, sockets, &resolve_peer);
+    let resolve = |target| resolve(target, request, sockets, resolve_peer);
     let resolved = targets.iter().map(resolve).collect::<Result<Vec<_>>>()?;
     let divided = bad_link::divide(request, &targets, &resolved.iter().map(|one| &one.peers[..]).collect::<Vec<_>>())?;
     for ((target, resolved), left_to_others) in targets.into_iter().zip(resolved).zip(divided) {
@@ -80,7 +82,7 @@ fn resolve(
     target: &NetnsTarget,
     request: &FaultRequest,
     sockets: &mut Sockets,
-    resolve_peer: impl Fn(&NetnsTarget, &PeerSpec) -> Result<Vec<ResolvedPeer>>,
+    resolve_peer: ResolvePeer,
 ) -> Result<Resolved> {
     let (request, nft) = (itself::substitute(target, request)?, sockets.open(target)?);
     let addresses_of = |peer: &PeerSpec| -> Result<_> {

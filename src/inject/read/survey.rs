@@ -240,25 +240,20 @@ pub(in crate::inject) const READ_TIMEOUT: Duration = Duration::from_secs(5);
 impl Survey {
     /// Reads the namespaces one at a time, and keeps open only those with faults. With `lenient`, skips namespaces that
     /// this process has no permission to read.
-    pub(crate) fn of(places: impl Iterator<Item = Result<NetnsTarget>>, lenient: bool) -> Self {
-        Self::by(
-            places,
-            lenient,
-            || Instant::now() + READ_TIMEOUT,
-            |place, nft| {
-                let mut faults = read(nft)?;
-                find_late(place, nft, &mut faults)?;
-                Ok(faults)
-            },
-        )
+    pub(crate) fn of(mut places: impl Iterator<Item = Result<NetnsTarget>>, lenient: bool) -> Self {
+        Self::by(&mut places, lenient, &|| Instant::now() + READ_TIMEOUT, &|place, nft| {
+            let mut faults = read(nft)?;
+            find_late(place, nft, &mut faults)?;
+            Ok(faults)
+        })
     }
 
     /// Like [`of`](Self::of), but reads each namespace with `read`, which must finish by `deadline`.
     pub(crate) fn by(
-        places: impl Iterator<Item = Result<NetnsTarget>>,
+        places: &mut dyn Iterator<Item = Result<NetnsTarget>>,
         lenient: bool,
-        deadline: impl Fn() -> Instant,
-        read: impl Fn(&NetnsTarget, &Nft) -> Result<Vec<ActiveFault>>,
+        deadline: &dyn Fn() -> Instant,
+        read: &dyn Fn(&NetnsTarget, &Nft) -> Result<Vec<ActiveFault>>,
     ) -> Self {
         let mut survey = Self::default();
         for place in places {

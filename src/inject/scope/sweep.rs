@@ -35,7 +35,7 @@ pub(crate) fn sweep() {
 fn needed_without_holder() -> Option<HashSet<String>> {
     let read =
         |_: &_, nft: &_| complete(nft, outline(nft)?.into_iter().filter(|fault| fault.owner.is_none()).collect());
-    let found = Survey::by(everywhere().ok()?, true, || Instant::now() + READ_TIMEOUT, read).check().ok()?;
+    let found = Survey::by(&mut everywhere().ok()?, true, &|| Instant::now() + READ_TIMEOUT, &read).check().ok()?;
     let unexpired = faults_of(&found).filter(|(_, fault)| !fault.has_expired());
     Some(unexpired.filter_map(|(_, fault)| cgroup_name(fault.scope.as_ref()?)).collect())
 }

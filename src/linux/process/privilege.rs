@@ -8,7 +8,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use nix::errno::Errno;
 use nix::sys::prctl::{get_no_new_privs, set_no_new_privs};
 use nix::sys::signal::{SigHandler, Signal, signal};
@@ -18,7 +18,7 @@ use nix::unistd::{
 };
 
 use super::rights::Rights;
-use crate::linux::thread::start_in;
+use crate::linux::thread::on_own_thread;
 
 /// `_LINUX_CAPABILITY_VERSION_3`: sets of 64 bits, in two halves.
 const VERSION: u32 = 0x2008_0522;
@@ -127,15 +127,12 @@ pub fn as_caller<T: Send>(open: impl FnOnce() -> T + Send) -> Result<T> {
 
 /// The IDs for file access are per thread, so this uses a temporary thread.
 pub(super) fn with_file_ids<T: Send>(uid: Uid, gid: Gid, groups: &[Gid], open: impl FnOnce() -> T + Send) -> Result<T> {
-    std::thread::scope(|scope| {
-        let opening = start_in(scope, || {
-            set_groups_of_thread(groups).with_context(|| format!("cannot switch to the groups of user {uid}"))?;
-            setfsgid(gid);
-            // Changing the file system user ID also drops root's capabilities for files.
-            setfsuid(uid);
-            Ok(open())
-        })?;
-        opening.join().map_err(|_| anyhow!("file access thread panicked"))?
+    on_own_thread("file access", || {
+        set_groups_of_thread(groups).with_context(|| format!("cannot switch to the groups of user {uid}"))?;
+        setfsgid(gid);
+        // Changing the file system user ID also drops root's capabilities for files.
+        setfsuid(uid);
+        Ok(open())
     })
 }
 

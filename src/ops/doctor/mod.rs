@@ -165,7 +165,7 @@ fn try_slow(place: &NetnsTarget, kind: Kind) -> Finding {
             ..request
         };
         let (targets, sockets) = (vec![place.try_clone()?], &mut Sockets::default());
-        validate(&plan_fault(targets, &request, PlanOptions::default(), sockets, |at, peer| look_up(&at.ns, peer))?)
+        validate(&plan_fault(targets, &request, PlanOptions::default(), sockets, &|at, peer| look_up(&at.ns, peer))?)
     };
     match attempt() {
         Ok(()) => Finding::ok(kind.verb(), "accepted"),

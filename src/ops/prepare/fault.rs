@@ -41,7 +41,7 @@ pub(crate) fn prepare_fault(
                 resolve_peer(target, peer, request.kind.needs_port())
                     .map_err(|error| suggest_nodes(error, cluster.nodes()))
             };
-            let approved = plan_fault(targets, &request, options, sockets, resolve)?;
+            let approved = plan_fault(targets, &request, options, sockets, &resolve)?;
             for plan in approved.plans() {
                 context.notes.extend(lab_route::note(&plan.place, &plan.fault.peers)?);
             }

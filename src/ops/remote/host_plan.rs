@@ -47,7 +47,7 @@ pub(crate) fn plan_part(target: NetnsTarget, part: &Part, sockets: &mut Sockets)
     let partition = part.partition.filter(|extent| *extent != PartitionExtent::Unknown || resembles_share(&request));
     let (Some(_), Some(name)) = (partition, request.name.clone()) else {
         let resolve = |target: &NetnsTarget, peer: &PeerSpec| resolve_peer(target, peer, request.kind.needs_port());
-        return plan_fault(vec![target], &request, PlanOptions::default(), sockets, resolve)
+        return plan_fault(vec![target], &request, PlanOptions::default(), sockets, &resolve)
             .map(Approved::for_controller);
     };
     let peers = request.peers.iter().map(|peer| look_up(&target.ns, peer)).collect::<Result<Vec<_>>>()?.concat();

@@ -82,7 +82,7 @@ impl<'a> Faults<'a> {
         // A drill replaces only the phases of its own round, so the notes on that replacement do not concern the user.
         let is_next_phase = self.context.is_drill && !state.active.is_empty();
         state.active.iter_mut().for_each(|older| older.handle.yield_to(&injected));
-        let replaced = self.heal_locked(&mut state, |older| older.handle.has_ended());
+        let replaced = self.heal_locked(&mut state, &|older| older.handle.has_ended());
         add_commit_results(&mut events, &injected);
         for event in events {
             self.record.add(event);
@@ -157,10 +157,10 @@ impl<'a> Faults<'a> {
 
     /// Heals the selected faults, and continues after an error.
     pub(in crate::scenario) fn heal(&self, is_selected: impl Fn(&Active) -> bool) -> Result<()> {
-        self.heal_locked(&mut lock(&self.state), is_selected)
+        self.heal_locked(&mut lock(&self.state), &is_selected)
     }
 
-    fn heal_locked(&self, state: &mut FaultList, is_selected: impl Fn(&Active) -> bool) -> Result<()> {
+    fn heal_locked(&self, state: &mut FaultList, is_selected: &dyn Fn(&Active) -> bool) -> Result<()> {
         let mut selected: Vec<_> = state.active.extract_if(.., |fault| is_selected(fault)).collect();
         // Remote hosts, lookups and the reader of the record may be slow, so they come last.
         selected.sort_by_key(|fault| fault.is_remote);

@@ -32,13 +32,13 @@ pub(in crate::cli) fn run(args: &LabArgs, json: bool) -> Result<ExitCode> {
         LabVerb::Down { purge } => run_down(lab.unwrap_or(DEFAULT_NAME), *purge, json),
         LabVerb::Status => run_status(lab, json),
         LabVerb::Exec { node, command } => exec(&lab::node(lab, node)?, command),
-        LabVerb::Kill(nodes) => on_each(nodes, lab, json, "killed", |node| lab::kill(node).map(Some)),
-        LabVerb::Stop(nodes) => on_each(nodes, lab, json, "stopped", |node| lab::stop(node).map(Some)),
-        LabVerb::Start(nodes) => on_each(nodes, lab, json, "started", |node| lab::start(node).map(Some)),
-        LabVerb::Pause(nodes) => on_each(nodes, lab, json, "paused", |node| lab::pause(node).map(Some)),
-        LabVerb::Resume(nodes) => on_each(nodes, lab, json, "resumed", |node| lab::resume(node).map(Some)),
-        LabVerb::Unplug(nodes) => on_each(nodes, lab, json, "unplugged", |node| lab::unplug(node).map(|()| None)),
-        LabVerb::Plug(nodes) => on_each(nodes, lab, json, "plugged", |node| lab::plug(node).map(|()| None)),
+        LabVerb::Kill(nodes) => on_each(nodes, lab, json, "killed", &|node| lab::kill(node).map(Some)),
+        LabVerb::Stop(nodes) => on_each(nodes, lab, json, "stopped", &|node| lab::stop(node).map(Some)),
+        LabVerb::Start(nodes) => on_each(nodes, lab, json, "started", &|node| lab::start(node).map(Some)),
+        LabVerb::Pause(nodes) => on_each(nodes, lab, json, "paused", &|node| lab::pause(node).map(Some)),
+        LabVerb::Resume(nodes) => on_each(nodes, lab, json, "resumed", &|node| lab::resume(node).map(Some)),
+        LabVerb::Unplug(nodes) => on_each(nodes, lab, json, "unplugged", &|node| lab::unplug(node).map(|()| None)),
+        LabVerb::Plug(nodes) => on_each(nodes, lab, json, "plugged", &|node| lab::plug(node).map(|()| None)),
     }
 }
 
@@ -101,10 +101,9 @@ fn on_each(
     lab: Option<&str>,
     json: bool,
     done: &str,
-    act: impl Fn(&Node) -> Result<Option<u32>> + Sync,
+    act: &(dyn Fn(&Node) -> Result<Option<u32>> + Sync),
 ) -> Result<ExitCode> {
     let nodes = nodes.nodes.iter().map(|name| lab::node(lab, name)).collect::<Result<Vec<_>>>()?;
-    let act = &act;
     let results = at_once(nodes.iter().map(|node| move || act(node)).collect());
     let pids: Vec<_> =
         nodes.iter().zip(&results).filter_map(|(node, result)| Some((node, *result.as_ref().ok()?))).collect();

@@ -1,5 +1,7 @@
 //! The classic BPF program of the capture socket.
 
+use std::ops::RangeInclusive;
+
 use socket2::SockFilter;
 
 /// Bytes kept of a captured packet: the longest IPv4 and TCP headers.
@@ -18,15 +20,22 @@ const SET_INDEX: u16 = 0x01;
 const SET_INDEX_TO_IPV4_LENGTH: u16 = 0xb1;
 const SHIFT_RIGHT: u16 = 0x74;
 const IF_EQUAL: u16 = 0x15;
+const IF_GREATER: u16 = 0x25;
+const IF_AT_LEAST: u16 = 0x35;
 const IF_BITS_SET: u16 = 0x45;
 const RETURN: u16 = 0x06;
 
 const DROP: SockFilter = step(RETURN, 0);
 const ACCEPT: SockFilter = step(RETURN, SNAP_LENGTH as u32);
 
-/// Accepts TCP to or from `ports`, except for playdead's own packets, which have `mark`.
-pub(super) fn program(ports: &[u16], mark: u32) -> Vec<SockFilter> {
-    require_tcp().into_iter().chain(drop_forged(mark)).chain(accept_ports(ports)).collect()
+/// Offsets in the TCP header.
+const SOURCE_PORT: u32 = 0;
+const DESTINATION_PORT: u32 = 2;
+
+/// Accepts TCP between `peer_ports` and `client_ports`, except for playdead's own packets, which have `mark`.
+pub(super) fn program(peer_ports: &[u16], client_ports: &RangeInclusive<u16>, mark: u32) -> Vec<SockFilter> {
+    let checks = require_tcp().into_iter().chain(require_port_in(client_ports)).chain(drop_forged(mark));
+    checks.chain(accept_ports(peer_ports)).collect()
 }
 
 /// Also sets the index register. Linux sends no IPv6 extension headers with TCP.
@@ -45,6 +54,19 @@ fn require_tcp() -> [SockFilter; 10] {
         step(SET_INDEX, 40),
         step(LOAD_BYTE, 6),
         branch(IF_EQUAL, TCP, 1, 0),
+        DROP,
+    ]
+}
+
+fn require_port_in(ports: &RangeInclusive<u16>) -> [SockFilter; 7] {
+    let (first, last) = (u32::from(*ports.start()), u32::from(*ports.end()));
+    [
+        step(LOAD_TCP_HALF_WORD, SOURCE_PORT),
+        branch(IF_AT_LEAST, first, 0, 1),
+        branch(IF_GREATER, last, 0, 4),
+        step(LOAD_TCP_HALF_WORD, DESTINATION_PORT),
+        branch(IF_AT_LEAST, first, 0, 1),
+        branch(IF_GREATER, last, 0, 1),
         DROP,
     ]
 }
@@ -69,8 +91,6 @@ fn drop_forged(mark: u32) -> [SockFilter; 8] {
 }
 
 fn accept_ports(ports: &[u16]) -> Vec<SockFilter> {
-    const SOURCE_PORT: u32 = 0;
-    const DESTINATION_PORT: u32 = 2;
     if ports.len() > MAX_PORTS {
         return vec![ACCEPT];
     }

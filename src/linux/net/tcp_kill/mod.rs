@@ -33,7 +33,7 @@ use crate::linux::thread::at_once;
 /// Maximum number of connections served between two reads of the capture, so that it does not overflow.
 const BATCH: usize = 64;
 /// The kernel processes a forged packet on the sending thread, so threads add throughput. Each thread also captures the
-/// other threads' replies, which limits the gain.
+/// other threads' replies if the ranges of their client ports overlap, which limits the gain.
 const MAX_THREADS: usize = 2;
 
 /// How the peer ends a connection.

@@ -2,6 +2,7 @@
 
 use std::io::{self, ErrorKind, Read};
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::os::fd::{AsFd, AsRawFd};
 use std::time::Duration;
 
@@ -130,9 +131,16 @@ fn capture(endings: &[Ending], mark: u32) -> io::Result<Socket> {
         .collect();
     ports.sort_unstable();
     ports.dedup();
-    socket.attach_filter(&filter::program(&ports, mark))?;
+    socket.attach_filter(&filter::program(&ports, &client_ports(endings), mark))?;
     set_receive_buffer(&socket, CAPTURE_BYTES)?;
     Ok(socket)
+}
+
+/// The smallest range with the clients' ports, on both sides of a NAT.
+fn client_ports(endings: &[Ending]) -> RangeInclusive<u16> {
+    let clients = endings.iter().flat_map(|ending| [Some(ending.client), ending.translated.map(|(_, client)| client)]);
+    let ports = clients.flatten().map(|client| client.port());
+    ports.clone().min().unwrap_or(0)..=ports.max().unwrap_or(0)
 }
 
 /// Whether the error means a full queue, an unresolved neighbour, a missing route or a firewall.

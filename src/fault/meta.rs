@@ -97,7 +97,7 @@ impl Meta {
 
     /// The earliest time at which the original lease can expire.
     pub(crate) fn lease_end(&self) -> Option<Timestamp> {
-        self.since.parse::<Timestamp>().ok()?.checked_add(self.lease?).ok()
+        self.lease.and_then(|lease| self.since.parse::<Timestamp>().ok()?.checked_add(lease).ok())
     }
 
     pub(crate) fn is_inbound_block(&self) -> bool {

@@ -2,6 +2,7 @@
 
 mod after;
 mod bad_links;
+mod busy_session;
 mod bystanders;
 mod connections;
 mod devices;

@@ -8,7 +8,7 @@ use crate::fault::in_place;
 use crate::inject::outcome::{Cause, EarlyEnd};
 use crate::inject::plan::FaultPlan;
 use crate::inject::read::survey::elements;
-use crate::inject::read::tables::{Tables, chains_of};
+use crate::inject::read::tables::{Tables, named_chains};
 use crate::inject::transaction::own;
 use crate::linux::netlink::nft::Nft;
 use crate::nft::encode::{ChainInfo, HEALING};
@@ -29,7 +29,7 @@ pub(in crate::inject) fn find_defect(plan: &FaultPlan, nft: &Nft) -> Result<Opti
         return Ok(Some(Cause::Replaced.with(format!("another process replaced the rules {place}"))));
     }
     for table in &plan.rules.tables {
-        let chains = chains_of(nft, table)?;
+        let chains = named_chains(nft, table, table.chains.iter().map(|chain| chain.name.as_str()).chain([HEALING]))?;
         if chains.is_empty() || !has_all_rules(table, &chains) || has_empty_set(table, nft)? {
             return Ok(Some(Cause::Damaged.with(format!("another process removed some of the rules {place}"))));
         }

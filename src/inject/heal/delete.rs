@@ -9,7 +9,7 @@ use super::resume::send_answers;
 use crate::inject::plan::FaultPlan;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::{READ_TIMEOUT, counted, expired};
-use crate::inject::read::tables::{chains_of, outline};
+use crate::inject::read::tables::{named_chains, outline};
 use crate::inject::transaction::{RACE_TIMEOUT, own};
 use crate::linux::netlink::nft::{Nft, Unanswered, is_race};
 use crate::linux::netns::NetNs;
@@ -39,12 +39,17 @@ impl Selection<'_> {
         })
     }
 
-    /// The chains of the selected faults, and possibly of others.
+    /// The base chains of the selected faults, and possibly other chains.
     fn chains(&self, nft: &Nft) -> Result<Vec<ChainInfo>> {
         let Self::Planned(plan) = self else {
             return Ok(nft.dump(&request_chains())?.iter().filter_map(|message| parse_chain(message)).collect());
         };
-        Ok(plan.rules.tables.iter().map(|table| chains_of(nft, table)).collect::<Result<Vec<_>>>()?.concat())
+        let mut found = Vec::new();
+        for table in &plan.rules.tables {
+            let base_chains = table.chains.iter().filter(|chain| chain.hook.is_some());
+            found.extend(named_chains(nft, table, base_chains.map(|chain| chain.name.as_str()))?);
+        }
+        Ok(found)
     }
 }
 
@@ -79,7 +84,12 @@ pub(crate) fn remove(sites: &[Site]) -> Vec<Removed> {
             rounds.into_iter().zip(passed).map(|((_, round), passed)| move || passed.and_then(|()| round.delete()));
         for (index, deleted) in indices.into_iter().zip(at_most(threads, delete.collect())) {
             match deleted {
-                Ok(faults) => removed[index].faults.extend(faults),
+                Ok(faults) => {
+                    removed[index].faults.extend(faults);
+                    if matches!(sites[index].selection, Selection::Planned(_)) {
+                        continue;
+                    }
+                }
                 // Another process changed the tables, or the reply was lost; read them again.
                 Err(error) if (is_race(&error) || error.is::<Unanswered>()) && Instant::now() < until => {}
                 Err(error) => {

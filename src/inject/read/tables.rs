@@ -9,7 +9,7 @@ use super::counters::Hits;
 use crate::fault::{MatchedCgroups, Meta, Name, PartitionExtent};
 use crate::linux::netlink::nft::Nft;
 use crate::nft::encode::{
-    ChainInfo, HEALING, TableInfo, family, parse_chain, parse_table, request_chain, request_table, request_tables,
+    ChainInfo, TableInfo, family, parse_chain, parse_table, request_chain, request_table, request_tables,
 };
 use crate::nft::index::{FaultSummary, marked};
 use crate::nft::{Family, Table};
@@ -114,11 +114,14 @@ pub(in crate::inject) fn search(nft: &Nft, is_wanted: impl Fn(&FaultSummary) -> 
     Ok(outline(nft)?.into_iter().filter(|fault| names.contains(&fault.name)).collect())
 }
 
-/// The chains that the kernel still has of a compiled table, and the chain that marks it as being healed. Listing
-/// chains would return those of all tables.
-pub(in crate::inject) fn chains_of(nft: &Nft, table: &Table) -> Result<Vec<ChainInfo>> {
+/// Reads those of the named chains that the table still has. Listing chains would return those of all tables.
+pub(in crate::inject) fn named_chains<'a>(
+    nft: &Nft,
+    table: &Table,
+    names: impl Iterator<Item = &'a str>,
+) -> Result<Vec<ChainInfo>> {
     let mut found = Vec::new();
-    for name in table.chains.iter().map(|chain| chain.name.as_str()).chain([HEALING]) {
+    for name in names {
         let reply = nft.dump(&request_chain(table.family, &table.name, name))?;
         found.extend(reply.iter().filter_map(|message| parse_chain(message)));
     }

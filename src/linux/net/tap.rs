@@ -3,10 +3,14 @@
 //! The TAP's own file is never read, because only a packet socket reports a frame's mark. Every frame starts with a
 //! `virtio_net_hdr`, so that an offloaded packet (GSO) is captured and sent again in one piece.
 
-#![expect(unsafe_code, reason = "the TAP ioctls and two packet socket options have no safe wrappers")]
+#![expect(
+    unsafe_code,
+    reason = "the TAP ioctls and two packet socket options have no safe wrappers, and `drop` moves fields"
+)]
 
 use std::fs::File;
 use std::io::{self, IoSliceMut};
+use std::mem::ManuallyDrop;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -20,7 +24,7 @@ use socket2::{Domain, Socket, Type};
 use crate::error::Missing;
 use crate::linux::netlink::route::RouteSocket;
 use crate::linux::netns::NetNs;
-use crate::linux::{is_out_of_resources, reason, set_receive_buffer, set_send_buffer};
+use crate::linux::{is_out_of_resources, reason, set_receive_buffer, set_send_buffer, thread};
 
 /// The length of `struct virtio_net_hdr`.
 pub const OFFLOAD_HEADER: usize = 10;
@@ -28,6 +32,7 @@ pub const OFFLOAD_HEADER: usize = 10;
 pub const MAX_FRAME: usize = 128 << 10;
 /// Bytes per direction. The kernel doubles the value.
 const SOCKET_BUFFER: usize = 8 << 20;
+const REMOVAL_POLL_INTERVAL: Duration = Duration::from_micros(100);
 const TUN_PATH: &str = "/dev/net/tun";
 /// Linux 5.19.
 const SO_RCVMARK: libc::c_int = 75;
@@ -38,8 +43,10 @@ pub struct Tap {
     pub name: String,
     /// The interface index.
     pub index: u32,
-    socket: Socket,
-    _device: File,
+    socket: ManuallyDrop<Socket>,
+    /// The device exists while this file is open.
+    device: ManuallyDrop<File>,
+    routes: RouteSocket,
 }
 
 /// A frame that [`Tap::receive`] has copied into the buffer.
@@ -56,10 +63,10 @@ impl Tap {
     /// Creates a device named with `prefix` and the lowest free number. Without `offloads`, the kernel segments and
     /// checksums packets before they are captured.
     pub fn open(ns: &NetNs, prefix: &str, offloads: bool) -> Result<Self> {
-        let (device, name) = ns.run(|| create(prefix, offloads))??;
-        let index = RouteSocket::open(ns)?.prepare_tap(&name)?;
+        let ((device, name), routes) = (ns.run(|| create(prefix, offloads))??, RouteSocket::open(ns)?);
+        let index = routes.prepare_tap(&name)?;
         let socket = ns.run(|| capture(index))??;
-        Ok(Self { name, index, socket, _device: device })
+        Ok(Self { name, index, socket: ManuallyDrop::new(socket), device: ManuallyDrop::new(device), routes })
     }
 
     /// Returns `None` if no frame is waiting.
@@ -100,6 +107,20 @@ impl Tap {
             libc::getsockopt(fd, libc::SOL_PACKET, libc::PACKET_STATISTICS, (&raw mut stats).cast(), &raw mut len)
         };
         stats.tp_drops.into()
+    }
+}
+
+impl Drop for Tap {
+    /// Returns once the device is gone. Each `close` then still waits for an RCU grace period, so it runs on its own
+    /// thread. If a thread cannot be started, this one closes the file.
+    fn drop(&mut self) {
+        // SAFETY: the two fields are not used again.
+        let (socket, device) = unsafe { (ManuallyDrop::take(&mut self.socket), ManuallyDrop::take(&mut self.device)) };
+        drop(thread::start(move || drop(socket)));
+        let Ok(closing) = thread::start(move || drop(device)) else { return };
+        while !closing.is_finished() && self.routes.has_device(self.index) {
+            std::thread::sleep(REMOVAL_POLL_INTERVAL);
+        }
     }
 }
 

@@ -35,7 +35,9 @@ impl TableCache {
         // The generation is read first, so that a commit during the requests invalidates their result.
         let (generation, changed) = (nft.generation()?, std::mem::take(&mut self.changed));
         let requests: Vec<_> = if self.expected_generation.take() == Some(generation) {
-            changed.iter().for_each(|table| self.index.remove(table));
+            for table in &changed {
+                self.index.remove(table);
+            }
             changed.iter().map(|table| request_table(Family::Inet, table)).collect()
         } else {
             self.index = TableIndex::default();

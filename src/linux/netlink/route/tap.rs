@@ -36,6 +36,11 @@ impl RouteSocket {
         Ok(index)
     }
 
+    /// Whether the namespace has a device with this index.
+    pub fn has_device(&self, index: u32) -> bool {
+        self.request(RouteNetlinkMessage::GetLink(LinkUnspec::new_with_index(index).build()), 0).is_ok()
+    }
+
     /// Makes the frames that are sent on `tap` arrive on `device`, if their mark has the given bits in `mask`.
     pub fn redirect_to_ingress(&self, tap: u32, (mask, bits): (u32, u32), device: u32) -> Result<()> {
         let mut mirror = TcMirror::default();

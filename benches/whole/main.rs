@@ -18,6 +18,7 @@ mod process;
 mod reaction;
 mod report;
 mod scope;
+mod session;
 mod slow;
 mod start;
 mod summary;
@@ -49,9 +50,10 @@ impl Extent {
 
 type Part = fn(Extent) -> Result<Vec<Row>>;
 
-const PARTS: [(&str, Part); 13] = [
+const PARTS: [(&str, Part); 14] = [
     ("connections", connections::rows),
     ("one fault", one::rows),
+    ("session", session::rows),
     ("inside", inside::rows),
     ("peers", peers::rows),
     ("namespaces", many::rows),

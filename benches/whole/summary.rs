@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use crate::report::{Row, number};
 
 /// The task and baseline in the table, followed by their names in the full results.
-const ROWS: [[&str; 4]; 17] = [
+const ROWS: [[&str; 4]; 20] = [
     ["`dead-process`, 1 connection", "`kill -9`", "dead-process, until the last EOF of 1", "kill -9"],
     ["`dead-process`, 100 connections", "`kill -9`", "dead-process, until the last EOF of 100", "kill -9"],
     ["`dead-process`, 2,000 connections", "`kill -9`", "dead-process, until the last EOF of 2000", "kill -9"],
@@ -15,6 +15,9 @@ const ROWS: [[&str; 4]; 17] = [
     ["Inject and heal, 1 peer", "nft", "one fault, applied and healed", NFT],
     ["Inject and heal, 1 peer", "iptables-legacy", "one fault, applied and healed", "iptables (legacy), four times"],
     ["Inject and heal, 50 times in a row", "nft", "one fault, 50 cycles back to back", NFT],
+    ["Inject and heal `dead-host` in a session", "0.2.0", "session, inject and heal dead-host", "0.2.0"],
+    ["Inject and heal `slow` in a session", "0.2.0", "session, inject and heal slow:delay=10ms", "0.2.0"],
+    ["CPU time for 250 faults in a session", "25 faults", "session, CPU time for 250 faults", "25 faults"],
     ["Inject and heal, 10,000 peers", "nft", "10000 addresses, applied and healed", NFT],
     ["Inject and heal, 100,000 peers", "nft", "100000 addresses, applied and healed", NFT],
     ["The same, until the kernel has freed the rules", "nft", "100000 addresses, applied, healed and freed", NFT],

@@ -1,0 +1,103 @@
+//! Faults in one `playdead session`: many at once, and one after another beside release 0.2.0.
+
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike;
+use serde_json::{Value, json};
+
+use crate::Extent;
+use crate::contest::{Contest, Turn};
+use crate::places::Places;
+use crate::process::PLAYDEAD;
+use crate::report::Row;
+
+/// The path of 0.2.0's binary, which `scripts/bench` builds.
+const BASELINE: &str = "PLAYDEAD_BENCH_BASELINE";
+const CYCLES: u32 = 30;
+
+pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
+    let baseline = std::env::var(BASELINE).with_context(|| format!("{BASELINE} is not set; use scripts/bench"))?;
+    let places = &Places::pair("session")?;
+    let mut turns = [250, 25].map(|count| -> Turn { Box::new(move || Ok(vec![cpu_ms_for_faults(places, count)?])) });
+    let contest = Contest::hold(extent.rounds(15), &mut turns)?;
+    let mut rows = vec![Row::of(&contest, "session, CPU time for 250 faults", 0, 0, ("25 faults", 1)).goal(12.0)];
+    for kind in ["dead-host", "slow:delay=10ms"] {
+        let mut turns = [PLAYDEAD, &baseline]
+            .map(|program| -> Turn { Box::new(move || Ok(vec![ms_per_cycle(places, program, kind)?])) });
+        let contest = Contest::hold(extent.rounds(15), &mut turns)?;
+        rows.push(Row::of(&contest, &format!("session, inject and heal {kind}"), 0, 0, ("0.2.0", 1)).goal(0.33));
+    }
+    Ok(rows)
+}
+
+/// The user and system time of a session that injects `count` faults, and then heals them one by one.
+fn cpu_ms_for_faults(places: &Places, count: u8) -> Result<f64> {
+    let (before, mut session) = (cpu_ms_of_children()?, Session::start(places, PLAYDEAD)?);
+    for number in 1..=count {
+        session.inject("dead-host", &format!("10.100.0.{number}"), &format!("fault{number}"))?;
+    }
+    (1..=count).try_for_each(|number| session.heal(&format!("fault{number}")))?;
+    session.end()?;
+    Ok(cpu_ms_of_children()? - before)
+}
+
+/// The mean, so that a wait counts even if it occurs only in some cycles.
+fn ms_per_cycle(places: &Places, program: &str, kind: &str) -> Result<f64> {
+    let mut session = Session::start(places, program)?;
+    session.request(&json!({ "do": "capabilities" }))?;
+    let start = Instant::now();
+    for _ in 0..CYCLES {
+        session.inject(kind, "10.99.0.2", "cycle")?;
+        session.heal("cycle")?;
+    }
+    let ms = (start.elapsed() / CYCLES).as_secs_f64() * 1e3;
+    session.end().map(|()| ms)
+}
+
+fn cpu_ms_of_children() -> Result<f64> {
+    let usage = getrusage(UsageWho::RUSAGE_CHILDREN)?;
+    Ok(f64::from(u32::try_from((usage.user_time() + usage.system_time()).num_milliseconds())?))
+}
+
+/// A session in the client's namespace.
+struct Session {
+    child: Child,
+    replies: BufReader<ChildStdout>,
+}
+
+impl Session {
+    fn start(places: &Places, program: &str) -> Result<Self> {
+        let mut command = Command::new(program);
+        command.arg("session").stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut child = places.open(0)?.run(|| command.spawn())?.with_context(|| format!("cannot run {program}"))?;
+        let replies = BufReader::new(child.stdout.take().context("no pipe from the session")?);
+        Ok(Self { child, replies })
+    }
+
+    fn inject(&mut self, kind: &str, peer: &str, name: &str) -> Result<()> {
+        self.request(&json!({ "do": "inject", "kind": kind, "peers": [peer], "name": name })).map(drop)
+    }
+
+    fn heal(&mut self, name: &str) -> Result<()> {
+        let reply = self.request(&json!({ "do": "heal", "names": [name] }))?;
+        ensure!(reply["document"]["healed"][0]["name"] == name, "{name} was not healed: {reply}");
+        Ok(())
+    }
+
+    fn request(&mut self, request: &Value) -> Result<Value> {
+        self.child.stdin.as_mut().context("no pipe to the session")?.write_all(format!("{request}\n").as_bytes())?;
+        let mut line = String::new();
+        self.replies.read_line(&mut line)?;
+        serde_json::from_str::<Value>(&line)?.get("ok").cloned().with_context(|| format!("{request} failed: {line}"))
+    }
+
+    /// `wait` closes the session's input.
+    fn end(mut self) -> Result<()> {
+        ensure!(self.child.wait()?.success(), "the session failed");
+        Ok(())
+    }
+}

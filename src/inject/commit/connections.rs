@@ -24,7 +24,6 @@ use crate::linux::net::tcp_kill::{Ending, How, Outcome};
 use crate::linux::net::veth::{Hops, Links};
 use crate::linux::netlink::conntrack;
 use crate::linux::netlink::conntrack::TrackedConnection;
-use crate::linux::netlink::nft::Nft;
 use crate::linux::netlink::route;
 use crate::linux::netlink::sockets;
 use crate::linux::netlink::sockets::{Connection, Ends};
@@ -128,7 +127,6 @@ impl fmt::Display for Closed {
 /// Closes the open connections as the fault's kind requires. Most kinds close none.
 pub(crate) fn close(
     FaultPlan { place, fault, facts, theirs, program, .. }: &FaultPlan,
-    nft: &Nft,
     replaced: &[ActiveFault],
 ) -> Result<Closed> {
     let (ns, has_sockets) = (&place.ns, facts.has_sockets());
@@ -157,7 +155,7 @@ pub(crate) fn close(
     let (peers, knows_all) = links.as_ref().map(|links| with_peers(links, fault)).transpose()?.unwrap_or_default();
     // The peers' own namespaces list all of their connections. Querying the clients' namespaces takes milliseconds
     // each, so it is the last resort.
-    let is_listed = !passes || knows_all || tracks_passing(ns, nft, facts)?;
+    let is_listed = !passes || knows_all || tracks_passing(ns, facts)?;
     closed.unlisted = !is_listed && fault.kind != Kind::Rebooted;
     let mut hops = Hops::new();
     for round in 0..=ROUNDS {
@@ -180,7 +178,7 @@ pub(crate) fn close(
                 connections.extend(linked(links)?.flat_map(|client| list(&client)));
             }
         }
-        let mut endings = open_now(ns, nft, fault, (told, hung), theirs, &connections)?;
+        let mut endings = open_now(ns, fault, (told, hung), theirs, &connections)?;
         endings.retain(|ending| !(facts.spares_proxy() && is_redirected(ending)));
         if let Some(program) = program {
             retain_own(&mut endings, &connections, &program.socket_inodes());
@@ -309,11 +307,11 @@ fn with_peers(links: &Links, fault: &Fault) -> Result<(Vec<NetnsTarget>, bool)> 
 }
 
 /// Whether conntrack tracks forwarded connections.
-fn tracks_passing(ns: &NetNs, nft: &Nft, facts: &NetnsFacts) -> Result<bool> {
+fn tracks_passing(ns: &NetNs, facts: &NetnsFacts) -> Result<bool> {
     // Bridged packets are tracked only if they also pass the IP hooks.
     let is_bridge = facts.ports.len() > 1;
     let tracks = !is_bridge || sysctl::get(ns, "bridge/bridge-nf-call-iptables")?.is_some_and(|value| value == "1");
-    Ok(tracks && !conntrack::established(ns, nft)?.is_empty())
+    Ok(tracks && !conntrack::established(ns)?.is_empty())
 }
 
 /// How a connection ends when its process is killed. After `hung-process`, unacknowledged data is a dropped reply. A
@@ -329,7 +327,6 @@ fn as_killed(connection: &Connection, hung: bool) -> Option<How> {
 /// end as `told` specifies, or else as those of a killed process.
 fn open_now(
     ns: &NetNs,
-    nft: &Nft,
     fault: &Fault,
     (told, hung): (Option<How>, bool),
     theirs: &HashSet<u32>,
@@ -359,7 +356,7 @@ fn open_now(
         }
     }
     let mut endings: BTreeMap<_, _> = endings.into_iter().map(|(ends, how)| (ends, (how, None))).collect();
-    for Passing { peer, client, translated } in passing_through(ns, nft)? {
+    for Passing { peer, client, translated } in passing_through(ns)? {
         let (known_peer, known_client) = translated.unwrap_or((peer, client));
         if fault.is_between(peer, client) || fault.is_between(known_peer, client) {
             // Each end knows only the translated address of the other.
@@ -381,8 +378,8 @@ struct Passing {
 
 /// Returns each tracked connection twice, with either end as the peer. Omits this host's own connections unless they
 /// are NATed, because their sockets give more detail.
-fn passing_through(ns: &NetNs, nft: &Nft) -> Result<Vec<Passing>> {
-    let tracked = conntrack::established(ns, nft)?;
+fn passing_through(ns: &NetNs) -> Result<Vec<Passing>> {
+    let tracked = conntrack::established(ns)?;
     if tracked.is_empty() {
         return Ok(Vec::new());
     }

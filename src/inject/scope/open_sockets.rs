@@ -22,7 +22,7 @@ pub(in crate::inject) fn record(
     fault: &Fault,
     rules: &Ruleset,
 ) -> Result<()> {
-    let sets = open_socket_sets(&list(ns, nft, program, fault)?);
+    let sets = open_socket_sets(&list(ns, program, fault)?);
     let (mut batch, mut is_empty) = (Builder::new(0), true);
     for table in &rules.tables {
         for set in sets.iter().filter(|set| table.sets.iter().any(|declared| declared.name == set.name)) {
@@ -33,7 +33,7 @@ pub(in crate::inject) fn record(
     if is_empty { Ok(()) } else { nft.commit(&batch.finalize()) }
 }
 
-fn list(ns: &NetNs, nft: &Nft, program: &Program, fault: &Fault) -> Result<Vec<OpenSocket>> {
+fn list(ns: &NetNs, program: &Program, fault: &Fault) -> Result<Vec<OpenSocket>> {
     let inodes = program.socket_inodes();
     if inodes.is_empty() {
         return Ok(Vec::new());
@@ -55,7 +55,7 @@ fn list(ns: &NetNs, nft: &Nft, program: &Program, fault: &Fault) -> Result<Vec<O
     let is_peers_end = |local: SocketAddr, remote| fault.is_between(local, remote) && !fault.is_between(remote, local);
     open.retain(|socket| !socket.remote.is_some_and(|remote| is_peers_end(socket.local, remote)));
     // Behind NAT, each hook sees other addresses.
-    for nated in conntrack::established(ns, nft)?.into_iter().filter(|one| tcp.contains(&(one.from, one.to))) {
+    for nated in conntrack::established(ns)?.into_iter().filter(|one| tcp.contains(&(one.from, one.to))) {
         open.extend([nated.from, nated.client].map(|local| connected(Proto::Tcp, local, nated.server)));
     }
     Ok(open)

@@ -9,15 +9,15 @@ pub use crate::nft::encode::TrackedConnection;
 use crate::nft::encode::{parse_established, request_connections};
 
 /// Returns the established TCP connections that are tracked in `ns`, both local and forwarded. Empty if the kernel
-/// cannot list them. `nft` is a socket in `ns`; closing a new one would wait until the kernel has freed deleted rules.
+/// cannot list them.
 ///
 /// # Errors
 /// When the namespace cannot be entered.
-pub fn established(ns: &NetNs, nft: &Nft) -> Result<Vec<TrackedConnection>> {
+pub fn established(ns: &NetNs) -> Result<Vec<TrackedConnection>> {
     // Querying a kernel without conntrack would load the module.
     if sysctl::get(ns, "netfilter/nf_conntrack_count")?.is_none_or(|count| count == "0") {
         return Ok(Vec::new());
     }
-    let listed = nft.dump(&request_connections()).unwrap_or_default();
+    let listed = Nft::open(ns)?.dump(&request_connections()).unwrap_or_default();
     Ok(listed.iter().filter_map(|message| parse_established(message)).collect())
 }

@@ -15,7 +15,6 @@ use crate::inject::netns::processes::{Listener, Processes};
 use crate::inject::netns::target::everywhere;
 use crate::inject::netns::transit::{linked, passes_traffic};
 use crate::linux::net::veth::Links;
-use crate::linux::netlink::nft::Nft;
 use crate::linux::netlink::sockets;
 use crate::linux::netlink::sockets::{Connection, Ends, HeldSocket, TcpState};
 use crate::linux::netlink::{conntrack, route};
@@ -112,7 +111,7 @@ impl<'a> Surroundings<'a> {
             connected.entry(remote.ip()).or_default().push((*remote, *local));
         }
         if self.passes {
-            let tracked = conntrack::established(self.ns, &Nft::open(self.ns)?)?;
+            let tracked = conntrack::established(self.ns)?;
             for ends in tracked.iter().flat_map(|one| [(one.server, one.client), (one.from, one.to)]) {
                 connected.entry(ends.0.ip()).or_default().push(ends);
             }

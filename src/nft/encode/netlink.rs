@@ -56,12 +56,14 @@ pub(super) fn put_nested(out: &mut Vec<u8>, kind: u16, put_children: impl FnOnce
 
 fn put_with(out: &mut Vec<u8>, kind: u16, put_value: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
-    out.extend([0, 0]);
-    out.extend(kind.to_ne_bytes());
+    let [first, second] = kind.to_ne_bytes();
+    out.extend_from_slice(&[0, 0, first, second]);
     put_value(out);
     let length = u16::try_from(out.len() - start).expect("attributes are shorter than 64 KiB");
     out[start..start + 2].copy_from_slice(&length.to_ne_bytes());
-    out.resize(out.len().next_multiple_of(4), 0);
+    if !length.is_multiple_of(4) {
+        out.resize(out.len().next_multiple_of(4), 0);
+    }
 }
 
 /// Corrects the length in the header of a message to which attributes were appended.

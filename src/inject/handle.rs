@@ -127,11 +127,12 @@ impl Handle {
         matches!(self.fault, Mode::Flapping(_))
     }
 
-    /// Whether the fault is certainly active: it is steady, its rules are undamaged and its lease has time left.
-    pub(crate) fn is_intact(&self) -> bool {
+    /// Whether the fault is steady, its rules are undamaged and its lease has time left.
+    pub(crate) fn is_certainly_active(&self) -> bool {
         let Mode::Steady(fault) = &self.fault else { return false };
+        let has_rules = self.removal.is_none() && fault.active_parts().next().is_some();
         let has_time_left = || matches!(fault.lease_left(), Ok(Some(left)) if !left.is_zero());
-        fault.name().is_some() && fault.is_undamaged() && (lock(&self.lease).is_none() || has_time_left())
+        has_rules && fault.is_undamaged() && (lock(&self.lease).is_none() || has_time_left())
     }
 
     /// Whether the fault ends with this process.

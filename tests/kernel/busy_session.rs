@@ -28,34 +28,35 @@ fn names(faults: &[Value]) -> Vec<String> {
     faults.iter().map(|fault| fault["name"].as_str().unwrap().to_owned()).collect()
 }
 
-/// The notes of a brief fault on the peer.
-fn notes_on_peer(session: &mut Session) -> String {
-    let notes = inject(session, "brief", "10.99.0.2")["notes"].to_string();
+/// The faults that the notes of a brief fault on the peer report as overlapping.
+fn overlaps(session: &mut Session) -> Vec<String> {
+    let reply = inject(session, "brief", "10.99.0.2");
     assert_eq!(heal(session, "brief"), ["brief"]);
-    notes
+    let notes = reply["notes"].as_array().unwrap().iter();
+    notes.filter_map(|note| Some(note.as_str()?.split_once(" is also active")?.0.to_owned())).collect()
 }
 
 #[test]
 fn overlaps_follow_the_faults_of_the_session_and_of_other_processes() {
     let segment = Segment::new();
     let mut session = warm_session(&segment);
-    assert_eq!(notes_on_peer(&mut session), "[]");
+    assert_eq!(overlaps(&mut session), [""; 0]);
 
     inject(&mut session, "own", "10.99.0.2");
-    assert!(notes_on_peer(&mut session).contains("own (dead-host 10.99.0.2) is also active"));
+    assert_eq!(overlaps(&mut session), ["own (dead-host 10.99.0.2)"]);
     heal(&mut session, "own");
-    assert_eq!(notes_on_peer(&mut session), "[]");
+    assert_eq!(overlaps(&mut session), [""; 0]);
 
-    // Another process commits just before a commit of the session that does not consult its index.
+    // Both processes change the ruleset before the next injection.
     session.done(&json!({ "do": "inject", "kind": "dead-host", "peers": ["10.99.0.8"], "name": "a", "for": "1h" }));
     let held = segment.hold(At::Client, "dead-host 10.99.0.2 --name foreign --hold");
     session.done(&json!({ "do": "renew", "name": "a", "for": "2h" }));
-    assert!(notes_on_peer(&mut session).contains("foreign (dead-host 10.99.0.2) is also active"));
+    assert_eq!(overlaps(&mut session), ["foreign (dead-host 10.99.0.2)"]);
 
     // The kernel deletes the tables of a killed holder without a new ruleset generation.
     held.send(Signal::SIGKILL);
     eventually("the killed holder's tables are gone", || !segment.listed(At::Client).contains("foreign"));
-    assert_eq!(notes_on_peer(&mut session), "[]");
+    assert_eq!(overlaps(&mut session), [""; 0]);
 }
 
 #[test]
@@ -110,6 +111,17 @@ fn a_fault_that_another_process_has_removed_is_not_reported_as_healed() {
     segment.playdead(At::Client, "heal db");
     assert_eq!(heal(&mut session, "db"), [""; 0]);
     assert_eq!(session.done(&json!({ "do": "outcome", "name": "db" }))["verdict"], "ended-early");
+}
+
+#[test]
+fn a_fault_that_another_process_has_replaced_keeps_its_outcome_after_a_heal() {
+    let segment = Segment::new();
+    let mut session = warm_session(&segment);
+    inject(&mut session, "db", "10.99.0.2");
+    segment.playdead(At::Client, "unreachable 10.99.0.2 --name successor --replace");
+    assert_eq!(heal(&mut session, "db"), [""; 0]);
+    assert_eq!(session.done(&json!({ "do": "outcome", "name": "db" }))["verdict"], "ended-early");
+    segment.playdead(At::Client, "heal successor");
 }
 
 #[test]

@@ -157,7 +157,8 @@ fn three_hundred_devices_and_ports_are_hooked_all() {
     let segment = Segment::new();
     let _server = segment.serve();
     // Behind the first of each pair there is nobody; the second is a port of a bridge.
-    let link = |i| format!("link add a{i} type veth peer name b{i}\nlink set b{i} master br9\n");
+    // Names of the maximum length make the kernel's description of a chain larger than a page.
+    let link = |i| format!("link add a{i:014} type veth peer name b{i}\nlink set b{i} master br9\n");
     let links: Vec<_> = (0..300).map(link).collect();
     let client = segment.name(At::Client);
     let batch = format!("link add br9 type bridge\n{}", links.concat());
@@ -169,7 +170,7 @@ fn three_hundred_devices_and_ports_are_hooked_all() {
         assert_met(expect, &segment.probe_faulty(At::Client, &targets()));
         let listed = segment.listed(At::Client);
         for i in 0..300 {
-            assert!(listed.contains(&format!("\"a{i}\"")), "{expect}: a{i}");
+            assert!(listed.contains(&format!("\"a{i:014}\"")), "{expect}: a{i}");
         }
         segment.heal_fault(At::Client, fault);
     }

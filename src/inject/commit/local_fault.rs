@@ -27,6 +27,7 @@ use crate::inject::scope::record_open_sockets;
 use crate::inject::slow::{Dropped, RunningLine, late_devices};
 use crate::inject::transaction::{conflicts, own, undo};
 use crate::linux::netlink::nft::Nft;
+use crate::nft::index::FaultSummary;
 
 /// Time limit for reading the other faults of a namespace, which only affects notes.
 const OVERLAP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -286,7 +287,7 @@ impl LocalPart {
     pub(in crate::inject) fn close_connections(&self, replaced: &[ActiveFault]) -> Result<Closed> {
         let mut closed = Closed::default();
         for part in self.with_companions() {
-            closed.add(&connections::close(&part.plan, &part.nft, replaced)?);
+            closed.add(&connections::close(&part.plan, replaced)?);
         }
         Ok(closed)
     }
@@ -358,13 +359,16 @@ impl LocalPart {
 
     fn overlap_notes(&self) -> Result<Vec<String>> {
         let fault = &self.plan.fault;
-        let nearby = search(&self.nft, |other| other.name != fault.name && other.may_overlap(&fault.peers))?;
-        if nearby.is_empty() {
+        let is_nearby = |other: &FaultSummary| other.name != fault.name && other.may_overlap(&fault.peers);
+        // Closing another socket may wait for the kernel, but a listing on this one could delay a flap.
+        if self.nft.has_current_index()? && !self.nft.query_index(|index| index.faults().any(is_nearby))? {
             return Ok(Vec::new());
         }
         // A timeout would leave the socket that owns the fault unusable.
         let nft = Nft::open_until(&self.plan.place.ns, Instant::now() + OVERLAP_TIMEOUT)?;
-        let others = complete(&nft, nearby)?.into_iter().filter(|other| other.is_active() && conflicts(other, fault));
+        let others = complete(&nft, search(&nft, is_nearby)?)?
+            .into_iter()
+            .filter(|other| other.is_active() && conflicts(other, fault));
         let notes = |other| [overlap_note(&other)].into_iter().chain(notes::early_refusals(&self.plan, &other));
         Ok(others.flat_map(notes).collect())
     }

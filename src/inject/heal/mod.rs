@@ -162,7 +162,8 @@ pub(crate) fn concerns(fault: &ActiveFault, text: &str) -> bool {
     fault.name.to_string() == text || fault.peers.iter().any(|peer| peer_matches(peer, text))
 }
 
-/// False only if `text`, which is a valid fault name, certainly matches none of the peers.
+/// False only if the fault name `text` certainly matches none of the peers. Names cannot contain `:` or `/`, so the only
+/// address that one can spell is a plain IPv4 address.
 pub(crate) fn may_be_peer(text: &str, peers: &[ResolvedPeer]) -> bool {
     let is_label = |peer: &ResolvedPeer| peer.label.is_some() && peer_matches(peer, text);
     text.parse::<Ipv4Addr>().is_ok() || peers.iter().any(is_label)

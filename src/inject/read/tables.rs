@@ -9,10 +9,14 @@ use super::counters::Hits;
 use crate::fault::{MatchedCgroups, Meta, Name, PartitionExtent};
 use crate::linux::netlink::nft::Nft;
 use crate::nft::encode::{
-    ChainInfo, TableInfo, family, parse_chain, parse_table, request_chain, request_table, request_tables,
+    ChainInfo, TableInfo, family, parse_chain, parse_table, request_chain, request_chains_in, request_table,
+    request_tables,
 };
 use crate::nft::index::{FaultSummary, marked};
-use crate::nft::{Family, Table};
+use crate::nft::{Family, Hook, Table};
+
+/// The kernel's reply to a request for one chain must fit into one page, and a device takes up to 20 bytes.
+const MAX_DEVICES_PER_REPLY: usize = 128;
 
 /// A snapshot of a namespace's tables, including those of other programs.
 pub(crate) struct Tables(Vec<TableInfo>);
@@ -120,6 +124,12 @@ pub(in crate::inject) fn named_chains<'a>(
     table: &Table,
     names: impl Iterator<Item = &'a str>,
 ) -> Result<Vec<ChainInfo>> {
+    let hooks = table.chains.iter().filter_map(|chain| chain.hook.as_ref());
+    if hooks.map(Hook::parts).any(|(.., devices)| devices.len() > MAX_DEVICES_PER_REPLY) {
+        let (names, all): (Vec<_>, _) = (names.collect(), nft.dump(&request_chains_in(table.family))?);
+        let is_named = |chain: &ChainInfo| chain.table == table.name && names.contains(&chain.name.as_str());
+        return Ok(all.iter().filter_map(|message| parse_chain(message)).filter(is_named).collect());
+    }
     let mut found = Vec::new();
     for name in names {
         let reply = nft.dump(&request_chain(table.family, &table.name, name))?;

@@ -118,7 +118,7 @@ impl Drop for Tap {
         let (socket, device) = unsafe { (ManuallyDrop::take(&mut self.socket), ManuallyDrop::take(&mut self.device)) };
         drop(thread::start(move || drop(socket)));
         let Ok(closing) = thread::start(move || drop(device)) else { return };
-        while !closing.is_finished() && self.routes.has_device(self.index) {
+        while !closing.is_finished() && self.routes.may_have_device(self.index) {
             std::thread::sleep(REMOVAL_POLL_INTERVAL);
         }
     }

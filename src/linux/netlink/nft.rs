@@ -186,6 +186,12 @@ impl Nft {
         lock(&self.tables).refresh(self).map(query)
     }
 
+    /// Whether [`query_index`](Self::query_index) would not have to list the tables.
+    pub(crate) fn has_current_index(&self) -> Result<bool> {
+        let generation = self.generation()?;
+        Ok(lock(&self.tables).is_current(generation))
+    }
+
     /// Sends a transaction from [`finalize_dry`](crate::nft::encode::Builder::finalize_dry), which the kernel validates
     /// without applying it. Returns the first real refusal.
     pub fn check(&self, batch: &Finalized) -> Result<Option<Refused>> {

@@ -31,6 +31,10 @@ impl TableCache {
         }
     }
 
+    pub(super) fn is_current(&self, generation: u32) -> bool {
+        self.expected_generation == Some(generation)
+    }
+
     pub(super) fn refresh(&mut self, nft: &Nft) -> Result<&TableIndex> {
         // The generation is read first, so that a commit during the requests invalidates their result.
         let (generation, changed) = (nft.generation()?, std::mem::take(&mut self.changed));

@@ -174,6 +174,8 @@ impl Builder {
         }
     }
 
+    /// Call this only for a message that certainly starts a new ruleset generation, because the socket's index of the
+    /// tables counts such batches.
     fn record_change(&mut self, family: Family, table: &str) {
         if family == Family::Inet {
             self.changed_tables.push(table.to_owned());

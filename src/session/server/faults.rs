@@ -218,7 +218,7 @@ impl Faults {
     /// Heals the session's faults that are active in the target.
     fn heal_active(&mut self, target: &Target, healing: &mut Healing) -> Result<()> {
         let Ok(opened) = &target.opened else { return Ok(()) };
-        let named: Option<BTreeSet<_>> = healing.names.iter().map(|text| self.intact_slot(text, target)).collect();
+        let named: Option<BTreeSet<_>> = healing.names.iter().map(|text| self.active_slot(text, target)).collect();
         // Listing the namespace takes longer with every fault in it.
         if let Some(slots) = named.filter(|slots| !slots.is_empty()) {
             return slots.iter().try_for_each(|slot| self.heal_own(healing, slot, None, vec![opened.label.clone()]));
@@ -233,12 +233,12 @@ impl Faults {
         Ok(())
     }
 
-    /// The intact fault in the target that has the name `text`, unless `text` may also select faults by their peers.
-    fn intact_slot(&self, text: &str, target: &Target) -> Option<Slot> {
+    /// The active fault in the target that has the name `text`, unless `text` may also select faults by their peers.
+    fn active_slot(&self, text: &str, target: &Target) -> Option<Slot> {
         let slot = (Some(target.namespace()?), text.parse().ok()?);
         let mut parts = self.owned.values().flat_map(|fault| &fault.backend().local().parts);
-        let is_intact = self.owned.get(&slot)?.backend().is_intact();
-        (is_intact && !parts.any(|part| may_be_peer(text, &part.plan.fault.peers))).then_some(slot)
+        let is_active = self.owned.get(&slot)?.backend().is_certainly_active();
+        (is_active && !parts.any(|part| may_be_peer(text, &part.plan.fault.peers))).then_some(slot)
     }
 
     /// Heals what may not be active in the target: flapping faults, and those in a namespace that the target has left.

@@ -58,6 +58,10 @@ pub(crate) fn run(cluster: &Cluster, places: &[Place], enable_logging: fn()) -> 
         let result = catch_unwind(AssertUnwindSafe(|| session.handle(request?)));
         let result = result
             .unwrap_or_else(|_| Err(anyhow!("internal error: the request caused a panic; please report this bug")));
+        if result.is_err() {
+            // Closing a socket removes the held rules that a failed heal or rollback has left.
+            session.faults.sockets.close_unused();
+        }
         let result = result.map_err(|error| match &sudo_denial {
             Some(denial) if is_of::<Missing>(&error) => {
                 Missing(format!("{}; {denial}; {}", without_sudo_advice(&error), sudo::sudoers_advice())).into()

@@ -36,9 +36,9 @@ impl RouteSocket {
         Ok(index)
     }
 
-    /// Whether the namespace has a device with this index.
-    pub fn has_device(&self, index: u32) -> bool {
-        self.request(RouteNetlinkMessage::GetLink(LinkUnspec::new_with_index(index).build()), 0).is_ok()
+    /// False only if the namespace certainly has no device with this index.
+    pub fn may_have_device(&self, index: u32) -> bool {
+        self.request(RouteNetlinkMessage::GetLink(LinkUnspec::new_with_index(index).build()), 0) != Err(Errno::ENODEV)
     }
 
     /// Makes the frames that are sent on `tap` arrive on `device`, if their mark has the given bits in `mask`.

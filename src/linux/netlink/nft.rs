@@ -183,7 +183,8 @@ impl Nft {
 
     /// Queries the index of the namespace's tables. They are listed again only after another socket has committed.
     pub(crate) fn query_index<T>(&self, query: impl FnOnce(&TableIndex) -> T) -> Result<T> {
-        lock(&self.tables).refresh(self).map(query)
+        let mut tables = lock(&self.tables);
+        tables.refresh(self.generation()?, |request| self.dump(request)).map(query)
     }
 
     /// Whether [`query_index`](Self::query_index) would not have to list the tables.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 
-use super::nft::Nft;
+use super::Message;
 use crate::nft::Family;
 use crate::nft::encode::{parse_table, request_table, request_tables_in};
 use crate::nft::index::TableIndex;
@@ -35,9 +35,13 @@ impl TableCache {
         self.expected_generation == Some(generation)
     }
 
-    pub(super) fn refresh(&mut self, nft: &Nft) -> Result<&TableIndex> {
-        // The generation is read first, so that a commit during the requests invalidates their result.
-        let (generation, changed) = (nft.generation()?, std::mem::take(&mut self.changed));
+    /// `generation` is read before the requests, so that a commit during them invalidates their result.
+    pub(super) fn refresh(
+        &mut self,
+        generation: u32,
+        dump: impl Fn(&[u8]) -> Result<Vec<Message>>,
+    ) -> Result<&TableIndex> {
+        let changed = std::mem::take(&mut self.changed);
         let requests: Vec<_> = if self.expected_generation.take() == Some(generation) {
             for table in &changed {
                 self.index.remove(table);
@@ -48,7 +52,7 @@ impl TableCache {
             TableIndex::FAMILIES.map(request_tables_in).into()
         };
         for request in requests {
-            for table in nft.dump(&request)?.iter().filter_map(|message| parse_table(message)) {
+            for table in dump(&request)?.iter().filter_map(|message| parse_table(message)) {
                 self.index.insert(&table);
             }
         }

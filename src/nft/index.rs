@@ -22,6 +22,8 @@ pub(crate) struct FaultSummary {
     pub(crate) name: Name,
     /// `None` if this release cannot parse the table's comment.
     pub(crate) meta: Option<Meta>,
+    /// Whether the kernel has tied its tables to a socket. Always false on a kernel without owner tables.
+    pub(crate) has_owner: bool,
     bounds: Option<Bounds>,
 }
 
@@ -39,7 +41,8 @@ impl TableIndex {
         match marked(table) {
             Some((name, comment)) if table.family == Family::Inet as u8 => {
                 let bounds = table.bounds.as_ref().and_then(|bounds| bounds.parse().ok());
-                self.faults.insert(table.name.clone(), FaultSummary { name, meta: comment.parse().ok(), bounds });
+                let (meta, has_owner) = (comment.parse().ok(), table.owner.is_some());
+                self.faults.insert(table.name.clone(), FaultSummary { name, meta, has_owner, bounds });
             }
             Some(_) => {}
             None => drop(self.foreign.insert((table.family, table.name.clone()))),

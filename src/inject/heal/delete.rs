@@ -86,6 +86,7 @@ pub(crate) fn remove(sites: &[Site]) -> Vec<Removed> {
             match deleted {
                 Ok(faults) => {
                     removed[index].faults.extend(faults);
+                    // Only a predicate can match further faults that were injected meanwhile.
                     if matches!(sites[index].selection, Selection::Planned(_)) {
                         continue;
                     }

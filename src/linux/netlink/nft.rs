@@ -181,7 +181,8 @@ impl Nft {
         Ok(())
     }
 
-    /// Queries the index of the namespace's tables. They are listed again only after another socket has committed.
+    /// Queries the index of the namespace's tables. They are listed again only if [`TableCache`] cannot account for
+    /// every commit since the last query.
     pub(crate) fn query_index<T>(&self, query: impl FnOnce(&TableIndex) -> T) -> Result<T> {
         let mut tables = lock(&self.tables);
         tables.refresh(self.generation()?, |request| self.dump(request)).map(query)

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 
 use crate::scratch::Scratch;
@@ -17,8 +16,8 @@ git checkout -q .
 "#;
 
 fn cargo(scratch: &Scratch) -> Command {
-    let mut cargo = scratch.command(env!("CARGO"));
-    cargo.env("RUSTC", Path::new(env!("CARGO")).with_file_name("rustc")).current_dir(scratch.path("repository"));
+    let mut cargo = scratch.cargo();
+    cargo.current_dir(scratch.path("repository"));
     cargo
 }
 

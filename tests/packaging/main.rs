@@ -3,4 +3,5 @@
 mod action;
 mod cargo;
 mod files;
+mod profile;
 mod scratch;

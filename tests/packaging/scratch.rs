@@ -1,6 +1,6 @@
 //! A temporary directory that is also the home directory of the commands a test runs.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
@@ -22,6 +22,13 @@ impl Scratch {
         let mut command = Command::new(program);
         command.env_clear().env("PATH", "/usr/bin:/usr/sbin:/bin").env("HOME", &self.0);
         command
+    }
+
+    /// The cargo and rustc that built the tests.
+    pub(crate) fn cargo(&self) -> Command {
+        let mut cargo = self.command(env!("CARGO"));
+        cargo.env("RUSTC", Path::new(env!("CARGO")).with_file_name("rustc"));
+        cargo
     }
 
     /// Runs a script in the repository root with `$SCRATCH` and `$PLAYDEAD` set, and returns its output.

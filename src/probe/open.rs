@@ -65,6 +65,7 @@ impl Opened {
         };
         let mut connection = Connection { trace: self.trace, socket, read: None, write: None, answered: false };
         if connection.read_until_gate(gate)? {
+            connection.read_queued()?;
             let watched = how.watched(connection.trace.probe);
             let until = Instant::now() + watched;
             match connection.trace.probe {
@@ -101,6 +102,16 @@ impl Connection {
             self.read_once();
         }
         gate.wait()
+    }
+
+    /// Reads what has already arrived, so that it is not taken for a response to the first request. The byte count ends
+    /// the loop if the peer sends without a pause.
+    fn read_queued(&mut self) -> Result<()> {
+        let arrived = usize::try_from(tcp_info(&self.socket)?.bytes_received)?;
+        while self.read.is_none() && self.trace.received <= arrived && readable(&self.socket, Instant::now())? {
+            self.read_once();
+        }
+        Ok(())
     }
 
     fn read_until(&mut self, until: Instant) -> Result<()> {
@@ -185,6 +196,61 @@ impl Connection {
             _ if self.answered => Some(Outcome::Answered),
             Some(end) => Some(end),
             None => self.write.take(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+    use std::net::{TcpListener, TcpStream};
+
+    use super::super::Observation;
+    use super::*;
+
+    const WRITING_PROBES: [Probe; 2] = [Probe::Writing, Probe::UserTimeout];
+
+    /// Runs `server` first and opens the gate before the probe reads, as if its thread had not been scheduled.
+    fn watch_late<T>(probe: Probe, server: impl FnOnce(TcpStream) -> T) -> Observation {
+        let timeout = Duration::from_millis(400);
+        let how = Options { timeout, user_timeout: timeout, ..Options::default() };
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let opened = open(listener.local_addr().unwrap(), probe, &how).unwrap();
+        let _kept_open = server(listener.accept().unwrap().0);
+        assert!(readable(opened.socket.as_ref().unwrap(), Instant::now() + Duration::from_secs(30)).unwrap());
+        let (reader, mut starter) = std::io::pipe().unwrap();
+        starter.write_all(b"!").unwrap();
+        opened.watch(&Arc::new(Gate::new(reader)), &how).unwrap().since(Instant::now())
+    }
+
+    #[test]
+    fn an_unread_greeting_is_not_a_response() {
+        for probe in WRITING_PROBES {
+            // The second greeting needs several reads.
+            for length in [20, 10_000] {
+                let seen = watch_late(probe, |mut stream| {
+                    stream.write_all(&vec![b'x'; length]).unwrap();
+                    stream
+                });
+                assert_eq!(seen.outcome, Outcome::Acknowledged, "{seen:#?}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_unread_fin_is_reported_before_the_first_request() {
+        for probe in WRITING_PROBES {
+            let seen = watch_late(probe, drop);
+            let steps: Vec<_> = seen.steps.iter().map(|step| step.what.clone()).take(3).collect();
+            assert_eq!(steps, [What::Connected, What::EndOfFile, What::Sent], "{seen:#?}");
+        }
+    }
+
+    #[test]
+    fn an_unread_reset_is_not_reported_as_eof() {
+        for probe in WRITING_PROBES {
+            let seen = watch_late(probe, |stream| Socket::from(stream).set_linger(Some(Duration::ZERO)).unwrap());
+            assert_eq!(seen.outcome, Outcome::errno("ECONNRESET"), "{seen:#?}");
         }
     }
 }

@@ -7,6 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags};
 use socket2::{Socket, TcpKeepalive};
 
@@ -19,7 +20,7 @@ use super::{Keepalive, Options, Outcome, Probe, What};
 
 /// The interval between the requests of the sending connection. Several fit into any timeout.
 fn pace(watched: Duration) -> Duration {
-    Duration::from_millis(100).min(watched / 4)
+    (watched / 4).clamp(Duration::from_nanos(1), Duration::from_millis(100))
 }
 
 /// A connection or the reason why it failed, with its trace.
@@ -63,13 +64,15 @@ impl Opened {
             Ok(socket) => socket,
             Err(why) => return Ok(self.trace.end(Outcome::Untried { why })),
         };
-        let mut connection = Connection { trace: self.trace, socket, read: None, write: None, answered: false };
+        let mut connection = Connection::new(self.trace, socket);
         if connection.read_until_gate(gate)? {
+            // What the peer has sent so far is not a response to the first request.
             connection.read_queued()?;
             let watched = how.watched(connection.trace.probe);
-            let until = Instant::now() + watched;
+            let start = Instant::now();
+            let until = start + watched;
             match connection.trace.probe {
-                Probe::Writing => connection.write_until(how.request.repeated(), pace(watched), until)?,
+                Probe::Writing => connection.write_between(how.request.repeated(), start, until)?,
                 Probe::UserTimeout => {
                     connection.write_once(how.request.repeated());
                     connection.wait_for_reset(until)?;
@@ -94,6 +97,10 @@ struct Connection {
 }
 
 impl Connection {
+    fn new(trace: Trace, socket: Socket) -> Self {
+        Self { trace, socket, read: None, write: None, answered: false }
+    }
+
     /// Returns false if the watch was dropped.
     fn read_until_gate(&mut self, gate: &Gate) -> Result<bool> {
         while self.read.is_none() && !gate.is_open()? {
@@ -104,8 +111,8 @@ impl Connection {
         gate.wait()
     }
 
-    /// Reads what has already arrived, so that it is not taken for a response to the first request. The byte count ends
-    /// the loop if the peer sends without a pause.
+    /// Reads the data that has already arrived, and once more for a RST behind it. The byte count ends the loop if the
+    /// peer sends without a pause.
     fn read_queued(&mut self) -> Result<()> {
         let arrived = usize::try_from(tcp_info(&self.socket)?.bytes_received)?;
         while self.read.is_none() && self.trace.received <= arrived && readable(&self.socket, Instant::now())? {
@@ -115,10 +122,10 @@ impl Connection {
     }
 
     fn read_until(&mut self, until: Instant) -> Result<()> {
-        while self.read.is_none() && readable(&self.socket, until)? {
+        while self.read.is_none() && Instant::now() < until && readable(&self.socket, until)? {
             self.read_once();
         }
-        Ok(())
+        self.read_queued()
     }
 
     fn read_once(&mut self) {
@@ -137,10 +144,11 @@ impl Connection {
         }
     }
 
-    /// Sends at this interval. Continues after the peer's FIN, because the first write only triggers the RST and the
+    /// Sends repeatedly. Continues after the peer's FIN, because the first write only triggers the RST and the
     /// second one fails.
-    fn write_until(&mut self, request: &[u8], pace: Duration, until: Instant) -> Result<()> {
-        let mut next = Instant::now();
+    fn write_between(&mut self, request: &[u8], start: Instant, until: Instant) -> Result<()> {
+        let pace = pace(until - start);
+        let mut next = start;
         // The last request needs a whole interval to be acknowledged.
         while next + pace <= until && !self.is_over() {
             self.write_once(request);
@@ -165,7 +173,11 @@ impl Connection {
         match send(&self.socket, request) {
             Ok(()) => self.trace.sent(),
             // The send buffer is full, but the connection is still open.
-            Err(nix::errno::Errno::EAGAIN) => {}
+            Err(Errno::EAGAIN) => {}
+            // The kernel reports a socket's error only once, so the next read would return EOF.
+            Err(errno) if errno != Errno::EPIPE && self.read.is_none() => {
+                self.read = Some(self.trace.send_failed(errno));
+            }
             Err(errno) => self.write = Some(self.trace.send_failed(errno)),
         }
     }
@@ -210,17 +222,30 @@ mod tests {
 
     const WRITING_PROBES: [Probe; 2] = [Probe::Writing, Probe::UserTimeout];
 
-    /// Runs `server` first and opens the gate before the probe reads, as if its thread had not been scheduled.
-    fn watch_late<T>(probe: Probe, server: impl FnOnce(TcpStream) -> T) -> Observation {
+    fn options() -> Options {
         let timeout = Duration::from_millis(400);
-        let how = Options { timeout, user_timeout: timeout, ..Options::default() };
+        Options { timeout, user_timeout: timeout, ..Options::default() }
+    }
+
+    /// Connects, runs `server`, and waits until the probe's socket has something to read.
+    fn open_unread<T>(probe: Probe, server: impl FnOnce(TcpStream) -> T) -> (Opened, T) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let opened = open(listener.local_addr().unwrap(), probe, &how).unwrap();
-        let _kept_open = server(listener.accept().unwrap().0);
+        let opened = open(listener.local_addr().unwrap(), probe, &options()).unwrap();
+        let kept_open = server(listener.accept().unwrap().0);
         assert!(readable(opened.socket.as_ref().unwrap(), Instant::now() + Duration::from_secs(30)).unwrap());
+        (opened, kept_open)
+    }
+
+    /// Opens the gate before the probe reads, as if its thread had not been scheduled.
+    fn watch_late<T>(probe: Probe, server: impl FnOnce(TcpStream) -> T) -> Observation {
+        let (opened, _kept_open) = open_unread(probe, server);
         let (reader, mut starter) = std::io::pipe().unwrap();
         starter.write_all(b"!").unwrap();
-        opened.watch(&Arc::new(Gate::new(reader)), &how).unwrap().since(Instant::now())
+        opened.watch(&Arc::new(Gate::new(reader)), &options()).unwrap().since(Instant::now())
+    }
+
+    fn reset(stream: TcpStream) {
+        Socket::from(stream).set_linger(Some(Duration::ZERO)).unwrap();
     }
 
     #[test]
@@ -249,8 +274,30 @@ mod tests {
     #[test]
     fn an_unread_reset_is_not_reported_as_eof() {
         for probe in WRITING_PROBES {
-            let seen = watch_late(probe, |stream| Socket::from(stream).set_linger(Some(Duration::ZERO)).unwrap());
-            assert_eq!(seen.outcome, Outcome::errno("ECONNRESET"), "{seen:#?}");
+            for greeting in ["", "hello"] {
+                let seen = watch_late(probe, |mut stream| {
+                    stream.write_all(greeting.as_bytes()).unwrap();
+                    reset(stream);
+                });
+                assert_eq!(seen.outcome, Outcome::errno("ECONNRESET"), "{seen:#?}");
+            }
         }
+    }
+
+    #[test]
+    fn a_reset_that_a_write_finds_is_not_reported_as_eof() {
+        let (opened, ()) = open_unread(Probe::Writing, reset);
+        let mut connection = Connection::new(opened.trace, opened.socket.unwrap());
+        connection.write_once(b"request");
+        connection.read_queued().unwrap();
+        assert_eq!(connection.end().unwrap().since(Instant::now()).outcome, Outcome::errno("ECONNRESET"));
+    }
+
+    #[test]
+    fn a_peer_that_sends_without_a_pause_gets_a_request_and_the_probe_ends() {
+        let seen = watch_late(Probe::Writing, |mut stream| {
+            thread::spawn(move || while stream.write_all(&vec![b'x'; 1 << 20]).is_ok() {})
+        });
+        assert!(seen.sent > 0, "{seen:#?}");
     }
 }

@@ -22,9 +22,11 @@ while True:
 END
 cat >client.py <<'END'
 """Sends one request and prints the reply. With `wait`, it then prints how the connection ends."""
-import socket, sys
+import os, socket, sys
 mode, host, port, request = sys.argv[1:]
 client = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, 2 if mode == "udp" else 1)
+# The kernel can reuse a port at once, and conntrack would then choose the backend of the earlier connection.
+client.bind(("", 10000 + os.getpid() % 20000))
 # Long enough for one SYN retransmission.
 client.settimeout(1.5)
 try:

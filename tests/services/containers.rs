@@ -2,7 +2,7 @@
 //! one that is.
 
 use std::net::SocketAddr;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use playdead::fault::symptoms::signature::Expect;
@@ -303,9 +303,30 @@ fn a_container_is_called_by_its_name_or_id_and_whatever_is_unclear_is_told() {
     assert_refused("no engine there", &output, 1, &["Cannot connect", "tcp://127.0.0.1:1"]);
 }
 
-/// Its new network has none; the old one's is gone, and so is what held it once it is told to end.
-fn a_restarted_container_has_no_fault(machine: &Machine, name: &str) {
-    machine.playdead(&format!("--container {name} dead-host 192.0.2.1 --name leased --for 10m"));
+/// The engines match ID prefixes, so a name such as `db` can also lead to an unrelated container.
+#[test]
+fn a_container_name_is_not_confused_with_the_id_of_another() {
+    let machine = Machine::with(&["docker", "podman"]);
+    for (engine, other_engine) in [("docker", "podman"), ("podman", "docker")] {
+        machine.start(engine, engine, "--network pdtest", "sleep infinity");
+        let name = &machine.done(&format!("{engine} inspect --format {{{{.Id}}}} {engine}"))[..6];
+        for owner in [engine, other_engine] {
+            machine.start(owner, name, "--network pdtest", "sleep infinity");
+            let held = hold_fault(&machine, name);
+            machine.done(&format!("{owner} kill {name}"));
+            machine.done(&format!("{owner} rm -f {name}"));
+            let ended = held.wait_with_output().unwrap();
+            let said = String::from_utf8_lossy(&ended.stderr);
+            assert!(ended.status.success() && said.contains("has stopped") && !said.contains("restarted"), "{ended:?}");
+        }
+        // Without a container of that name, the prefix selects the ID.
+        machine.playdead(&format!("--container {name} dead-host 192.0.2.1 --name by-prefix"));
+        assert!(machine.playdead(&format!("--container {engine} status")).contains("by-prefix"));
+    }
+}
+
+/// Injects the fault `held` into a container. It lasts until the child's stdin is closed.
+fn hold_fault(machine: &Machine, name: &str) -> Child {
     let held = machine
         .command(program())
         .args(["--container", name, "dead-host", "192.0.2.2", "--name", "held", "--", "cat"])
@@ -314,8 +335,15 @@ fn a_restarted_container_has_no_fault(machine: &Machine, name: &str) {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
+    eventually("the held fault is active", || machine.playdead(&format!("--container {name} status")).contains("held"));
+    held
+}
+
+/// Its new network has none; the old one's is gone, and so is what held it once it is told to end.
+fn a_restarted_container_has_no_fault(machine: &Machine, name: &str) {
+    machine.playdead(&format!("--container {name} dead-host 192.0.2.1 --name leased --for 10m"));
+    let held = hold_fault(machine, name);
     let status = || machine.playdead(&format!("--container {name} status"));
-    eventually("the held fault is active", || status().contains("held"));
     assert!(status().contains("leased"), "{}", status());
     machine.done(&format!("{name} restart -t 0 {name}"));
     assert_eq!(status(), "nothing is active");

@@ -10,12 +10,12 @@ pub mod pod;
 mod ports;
 mod rootless;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::ErrorKind;
 use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock};
 
 use anyhow::{Context, Error, Result, anyhow, bail};
 use nix::unistd::{User, geteuid};
@@ -31,6 +31,7 @@ pub(crate) use self::ports::PublishedPort;
 use super::netns::NetNs;
 
 use super::process::privilege::{Privilege, sudo_user};
+use super::thread::lock;
 use crate::error::{Missing, NotRunning, last_line};
 
 /// Docker's name server listens here in the namespace of each container.
@@ -42,6 +43,9 @@ const ENGINES: [&str; 2] = ["docker", "podman"];
 const REMOTE_ENGINE: [&str; 4] = ["DOCKER_HOST", "DOCKER_CONTEXT", "CONTAINER_HOST", "CONTAINER_CONNECTION"];
 
 static ONLY_USER: OnceLock<(User, EngineEnvironment)> = OnceLock::new();
+
+/// The names by which this process has found containers.
+static KNOWN_NAMES: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// The variables that select a container engine. sudo removes them.
 #[derive(Serialize, Deserialize)]
@@ -92,6 +96,7 @@ struct Container {
     engine: String,
     owner: Engine,
     id: String,
+    name: String,
     /// The PID of its main process, in the engine's PID namespace.
     pid: u32,
 }
@@ -144,13 +149,13 @@ impl Found {
             };
             self.engines.extend(user.is_none().then_some(program));
             let answer = String::from_utf8_lossy(&output.stdout);
-            match answer.trim().split_once(' ').map(|(pid, id)| (pid.parse(), id)) {
+            match parse_inspect(&answer) {
                 // `docker` may be Podman under another name, or may use Podman's socket.
-                Some((Ok(_), id)) if self.running.iter().chain(&self.stopped).any(|known| known.id == id) => {}
-                Some((Ok(pid), id)) => {
+                Some((_, id, _)) if self.running.iter().chain(&self.stopped).any(|known| known.id == id) => {}
+                Some((pid, id, name)) => {
                     let owner = Engine { program, user: user.cloned(), path: None };
                     let list = if pid == 0 { &mut self.stopped } else { &mut self.running };
-                    list.push(Container { engine, owner, id: id.to_owned(), pid });
+                    list.push(Container { engine, owner, id: id.to_owned(), name: name.to_owned(), pid });
                 }
                 _ => {
                     let reason = reason(&output.stderr);
@@ -162,7 +167,23 @@ impl Found {
                 }
             }
         }
+        self.prefer_name_to_id(name);
         Ok(())
+    }
+
+    /// The engines also match ID prefixes, and a name such as `db` is one. Once a container has had the name, it must
+    /// not lead to an unrelated container, even after the named one is removed.
+    fn prefer_name_to_id(&mut self, name: &str) {
+        let mut known_names = lock(&KNOWN_NAMES);
+        if self.running.iter().chain(&self.stopped).any(|container| container.name == name) {
+            known_names.insert(name.to_owned());
+        }
+        if known_names.contains(name) {
+            for list in [&mut self.running, &mut self.stopped] {
+                let by_id = list.extract_if(.., |container| container.name != name);
+                self.reasons.extend(by_id.map(|container| format!("{}: no such container", container.engine)));
+            }
+        }
     }
 
     /// The engine and the ID. A running container must be on this host.
@@ -233,11 +254,17 @@ fn no_engine(what: &str, has_engine: bool, reasons: &str) -> Result<()> {
     }
 }
 
-/// The command that prints a container's PID and ID.
+/// The command that prints a container's PID, ID and name.
 fn inspect(program: &str, user: Option<&User>) -> Command {
     let mut command = engine(program, user);
-    command.args(["inspect", "--type", "container", "--format", "{{.State.Pid}} {{.Id}}"]);
+    command.args(["inspect", "--type", "container", "--format", "{{.State.Pid}} {{.Id}} {{.Name}}"]);
     command
+}
+
+/// Parses the output of [`inspect`]. Docker prints a slash before the name.
+fn parse_inspect(output: &str) -> Option<(u32, &str, &str)> {
+    let mut fields = output.split_whitespace();
+    Some((fields.next()?.parse().ok()?, fields.next()?, fields.next().unwrap_or_default().trim_start_matches('/')))
 }
 
 fn engine(program: &str, user: Option<&User>) -> Command {

@@ -88,7 +88,7 @@ impl Opened {
 struct Connection {
     trace: Trace,
     socket: Socket,
-    /// How reading ended, if it did.
+    /// EOF or the error of the socket, which a read or a write can find.
     read: Option<Outcome>,
     /// How writing ended, if it did.
     write: Option<Outcome>,

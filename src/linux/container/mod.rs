@@ -152,10 +152,10 @@ impl Found {
             match parse_inspect(&answer) {
                 // `docker` may be Podman under another name, or may use Podman's socket.
                 Some((_, id, _)) if self.running.iter().chain(&self.stopped).any(|known| known.id == id) => {}
-                Some((pid, id, name)) => {
+                Some((pid, id, container_name)) => {
                     let owner = Engine { program, user: user.cloned(), path: None };
                     let list = if pid == 0 { &mut self.stopped } else { &mut self.running };
-                    list.push(Container { engine, owner, id: id.to_owned(), name: name.to_owned(), pid });
+                    list.push(Container { engine, owner, id: id.to_owned(), name: container_name.to_owned(), pid });
                 }
                 _ => {
                     let reason = reason(&output.stderr);
@@ -181,7 +181,9 @@ impl Found {
         if known_names.contains(name) {
             for list in [&mut self.running, &mut self.stopped] {
                 let by_id = list.extract_if(.., |container| container.name != name);
-                self.reasons.extend(by_id.map(|container| format!("{}: no such container", container.engine)));
+                self.reasons.extend(
+                    by_id.map(|container| format!("{}: matches only another container's ID", container.engine)),
+                );
             }
         }
     }

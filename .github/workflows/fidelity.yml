@@ -12,6 +12,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
+      - uses: ./.github/actions/setup
       - run: scripts/fidelity
       - run: scripts/fidelity --fallback
         if: ${{ !cancelled() }}

@@ -28,6 +28,7 @@ jobs:
         bug: ${{ fromJSON(needs.list.outputs.bugs) }}
     steps:
       - uses: actions/checkout@v4
+      - uses: ./.github/actions/setup
       - run: scripts/known-bug "$BUG"
         env:
           BUG: ${{ matrix.bug }}

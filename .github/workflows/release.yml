@@ -1,4 +1,5 @@
-# Builds and tests the .deb, the tarball and the wheel. For a version tag, it also drafts a release with these files.
+# Builds and tests the .deb, the tarball and the wheel on amd64 and arm64.
+# For a version tag, it also drafts a release with these files.
 name: release
 on:
   push:
@@ -11,7 +12,15 @@ defaults:
     shell: bash
 jobs:
   build:
-    runs-on: ubuntu-24.04
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - architecture: amd64
+            runner: ubuntu-24.04
+          - architecture: arm64
+            runner: ubuntu-24.04-arm
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 60
     container:
       # Debian 12 has the oldest supported glibc. scripts/package-test needs privileges to create namespaces.
@@ -28,7 +37,7 @@ jobs:
       - run: scripts/package-test
       - uses: actions/upload-artifact@v4
         with:
-          name: packages
+          name: packages-${{ matrix.architecture }}
           path: target/debian/
           if-no-files-found: error
 
@@ -41,8 +50,15 @@ jobs:
     steps:
       - uses: actions/download-artifact@v4
         with:
-          name: packages
-      - run: sha256sum --check SHA256SUMS
+          pattern: packages-*
+      - name: Verify and merge the packages
+        run: |
+          for directory in packages-*; do
+            (cd "$directory" && sha256sum --check SHA256SUMS)
+          done
+          # The wheel is pure Python, so one copy serves both architectures.
+          mv packages-*/*.deb packages-*/*.tar.gz packages-amd64/*.whl .
+          sha256sum playdead* >SHA256SUMS
       - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md." playdead* SHA256SUMS
         env:
           GH_REPO: ${{ github.repository }}

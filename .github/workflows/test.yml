@@ -9,6 +9,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
+      - uses: ./.github/actions/setup
       - run: scripts/provision build run
       - name: Check the kernel
         shell: bash

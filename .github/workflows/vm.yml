@@ -12,4 +12,5 @@ jobs:
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
+      - uses: ./.github/actions/setup
       - run: scripts/test-vm

@@ -13,7 +13,7 @@ use crate::process::{self, PLAYDEAD};
 use crate::report::Row;
 
 /// Sends a request every 50 ms, and reconnects after an error.
-const CLIENT: &str = include_str!("../../tests/kernel/drill_client.py");
+const CLIENT: &str = include_str!("../../tests/kernel/drill/drill_client.py");
 
 pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
     let places = Places::pair("drill")?;

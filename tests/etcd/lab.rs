@@ -11,6 +11,8 @@ use serde_json::Value;
 use testkit::cli::program;
 use testkit::eventually;
 
+testkit::shell_tests!();
+
 static COUNT: AtomicU32 = AtomicU32::new(0);
 
 /// A lab with a name that no other run has; gone with the value, whatever the test does.
@@ -181,27 +183,6 @@ fn a_member_stopped_with_sigterm_comes_back_with_its_data() {
     lab.wait_for("serves again", serves, "etcd1");
     assert_eq!(text(&etcdctl(&["get", "a"]).stdout), "a\nb\n");
     lab.down();
-}
-
-#[test]
-fn signals_reach_an_etcd_that_a_wrapper_starts_without_exec() {
-    testkit::own_machine::run_cluster(
-        r#"
-mkdir bin
-printf '#!/bin/sh\n%s "$@"\nexit $?\n' "$(command -v etcd)" >bin/etcd; chmod 755 bin/etcd
-PATH=$PWD/bin:$PATH ends 0 playdead lab up --etcd 1 --heartbeat-interval 50
-ports() { ip netns exec lab-etcd1 ss -Hltnp; }
-is_paused() { grep -q '^State:.T' "/proc/$(ports | grep -om1 'pid=[0-9]*' | cut -d = -f 2)/status"; }
-ends 0 playdead lab pause etcd1; eventually is_paused
-ends 0 playdead lab resume etcd1; ends 1 is_paused
-for verb in kill stop; do
-  ends 0 playdead lab $verb etcd1
-  ends 0 ports; [ -z "$said" ]
-  ends 0 playdead lab start etcd1
-  eventually playdead lab exec agent -- etcdctl --endpoints etcd1:2379 put key value
-done
-ends 0 playdead lab down --purge"#,
-    );
 }
 
 #[test]

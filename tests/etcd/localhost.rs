@@ -5,7 +5,8 @@ use std::process::{Child, Command, Stdio};
 
 use testkit::cgroup::Service;
 use testkit::labs::Lab;
-use testkit::own_machine;
+
+testkit::shell_tests!();
 
 const ALL: [&str; 3] = ["e1", "e2", "e3"];
 
@@ -97,29 +98,4 @@ fn members_that_share_a_control_group_cannot_be_parted() {
     let said = String::from_utf8_lossy(&refused.stderr);
     assert!(refused.status.code() == Some(2) && said.contains("shares its cgroup"), "{said}");
     assert_eq!(lab.listed("agent"), "");
-}
-
-/// As on a developer's machine: one address would take all members with it.
-#[test]
-fn a_member_that_shares_its_address_with_others_is_not_taken_for_a_host() {
-    own_machine::run(
-        false,
-        r#"
-        ip link set lo up
-        cluster=a=http://127.0.0.1:2380,b=http://127.0.0.1:12380
-        for one in a: b:1; do
-            name=${one%:*} first=${one#*:}
-            etcd --name "$name" --data-dir "/run/$name" --initial-cluster "$cluster" \
-                --listen-client-urls "http://127.0.0.1:${first}2379" --advertise-client-urls "http://127.0.0.1:${first}2379" \
-                --listen-peer-urls "http://127.0.0.1:${first}2380" \
-                --initial-advertise-peer-urls "http://127.0.0.1:${first}2380" >"/run/$name.log" 2>&1 &
-        done
-        eventually curl -sf http://127.0.0.1:2379/health; eventually curl -sf http://127.0.0.1:12379/health
-        ends 2 playdead dead-host 'etcd://127.0.0.1:12379?leader'
-        says "127.0.0.1"
-        [ -z "$(nft list tables)" ]
-        ends 0 playdead dead-process 'etcd://127.0.0.1:12379?leader'
-        kill %1 %2
-        "#,
-    );
 }

@@ -4,7 +4,7 @@
 ip link set lo up
 sudoers 'root ALL=(ALL) ALL' 'tester ALL=(root) NOPASSWD: ALL'
 mkdir action caches
-cp -r "${repository:?}"/{action.yml,Cargo.toml,Cargo.lock,README.md,scripts,src} action
+cp -r "$REPOSITORY"/{action.yml,Cargo.toml,Cargo.lock,README.md,scripts,src} action
 chmod -R a+rX action
 cp "$PLAYDEAD" built
 mount -t tmpfs -o mode=755 tmpfs /usr/local/bin

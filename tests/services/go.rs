@@ -6,6 +6,8 @@ use std::{env, fs};
 
 use crate::rig::clients::{docker_with_cluster_and_pod, path_with_playdead, run_tests};
 
+testkit::shell_tests!();
+
 /// A home directory for Go, which writes its cache there.
 struct Home(PathBuf);
 
@@ -51,19 +53,6 @@ fn the_client_and_the_example_of_its_readme_pass_their_tests() {
     fs::write(example.join("failover_test.go"), test.trim_start_matches("go\n")).unwrap();
     fs::write(example.join("go.mod"), format!("module failover\n{module}")).unwrap();
     assert!(home.run(&example, "go test -v").contains("--- PASS: TestFailover"));
-}
-
-/// The Go column of `tests/kernel/endings/table.sh`.
-#[test]
-fn the_client_gets_every_verdict() {
-    let root = env!("CARGO_MANIFEST_DIR");
-    testkit::own_machine::run_with_sudo(&format!(
-        r#"SOURCES='{root}/tests/kernel/endings'
-        cp "$SOURCES/client_test.go" .
-        printf '%s\n' 'module endings' 'require playdead v0.0.0' 'replace playdead => "{root}/clients/go"' >go.mod
-        GOCACHE=/run/go GOPATH=/run/go GOFLAGS=-mod=mod GOPROXY=off GOWORK=off go test -c -o /run/bin/go-client
-        . "$SOURCES/stall.sh"; . "$SOURCES/table.sh"; column go"#
-    ));
 }
 
 #[test]

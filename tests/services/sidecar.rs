@@ -14,13 +14,13 @@ use serde_json::{Value, json};
 use testkit::manual::code_block;
 use testkit::net::view::{ANSWER_TIMEOUT, assert_alike, assert_met};
 use testkit::session::Session;
+use testkit::shell::Script;
 use testkit::{concurrently, eventually};
 
 use crate::rig::engines::{Machine, OUTSIDE, wait_until_served};
 
 const PAGE: &str = include_str!("../../docs/migrating.md");
 const GO_README: &str = include_str!("../../clients/go/README.md");
-const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// The words of the page's command.
 fn recipe() -> Vec<&'static str> {
@@ -38,14 +38,7 @@ struct Rig {
 impl Rig {
     fn start() -> Self {
         let machine = Machine::with(&["docker"]);
-        machine.script(
-            r#"install -D "$PLAYDEAD" /run/sidecar/usr/bin/playdead
-            for library in $(ldd "$PLAYDEAD" | grep -o '/[^ ]*'); do install -D "$library" "/run/sidecar$library"; done
-            strip /run/sidecar/usr/bin/playdead
-            tar -C /run/sidecar -c . | docker import - playdead
-            # The next script creates them again.
-            rm -r /run/bin /run/work"#,
-        );
+        machine.run_script(&Script::new("tests/services/sidecar.sh", "build_image"));
         machine.start("docker", "agent", "--network pdtest", "sleep infinity");
         machine.start("docker", "holder", "--network pdtest -p 2379:2379", "sleep infinity");
         machine.start_etcd("docker", "etcd1", "--network container:holder");
@@ -228,21 +221,7 @@ fn the_go_and_python_clients_take_the_command(rig: &Rig) {
     let (example, recipe) = (code_block(GO_README, "TestSidecar"), recipe());
     assert_eq!(example.split('"').skip(1).step_by(2).take(recipe.len()).collect::<Vec<_>>(), recipe);
     let imports = r#"package sidecar; import ("net/http"; "os"; "testing"; "time"; "playdead");"#;
-    let directory = rig.machine.directory();
-    fs::write(directory.join("sidecar_test.go"), [imports, example].concat()).unwrap();
-    rig.machine.script(&format!(
-        r#"cp '{}/sidecar_test.go' .; cp -r '{ROOT}/clients/python/playdead' .
-        printf '%s\n' 'module sidecar' 'require playdead v0.0.0' 'replace playdead => "{ROOT}/clients/go"' >go.mod
-        GOCACHE=/run/go GOPATH=/run/go GOFLAGS=-mod=mod GOPROXY=off GOWORK=off go test -c -o go-client
-        mkdir /run/only; ln -s "$(command -v docker)" /run/only
-        as_user() {{ setpriv --reuid nobody --regid "$(stat -c %g /run/docker.sock)" --clear-groups env -i PATH=/run/only "$@"; }}
-        ends 0 as_user ./go-client -test.v; says '--- PASS: TestSidecar' 'another PID namespace'
-        ends 0 as_user /usr/bin/python3 -B -c '
-import socket, sys, playdead
-with playdead.Session(sys.argv[1:], require_hits=True) as session, session.dead_process(":2379"), socket.socket() as client:
-    assert client.connect_ex(("{OUTSIDE}", 2379)) == 111
-' {}"#,
-        directory.display(),
-        recipe.join(" ")
-    ));
+    let go_test = [imports, example].concat();
+    let script = Script::new("tests/services/sidecar.sh", "run_clients").args(&[&go_test, OUTSIDE]).args(&recipe);
+    rig.machine.run_script(&script);
 }

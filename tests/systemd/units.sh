@@ -9,7 +9,7 @@ source "$(dirname "$0")/../kit/src/script.sh"
 # start UNIT COMMAND...
 start() { systemd-run --quiet --collect --property DefaultDependencies=no --unit "$@"; }
 
-has_replica() { redis-cli -p 7000 info replication | grep -q connected_slaves:1; }
+has_replica() { redis-cli -p 7000 info replication | grep connected_slaves:1 >/dev/null; }
 
 a_restarted_unit_ends_its_fault_early() {
   start primary redis-server --port 7000 --dir "$work" --repl-diskless-sync-delay 0

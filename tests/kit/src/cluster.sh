@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Helpers for the scripts of `own_machine::run_cluster`.
+# Hosts on a bridge, etcd members and scenarios. Changes to an empty working directory.
 
 # add_host N [OCTET]: creates the namespace nN with the address 10.0.0.N (or 10.0.0.OCTET) on the bridge.
 add_host() {
@@ -35,7 +35,7 @@ spawn() {
 signal() { kill "-$1" "$(cat "/run/n$2.pid")"; }
 
 # has_no_listener N: a killed server keeps its ports until its last thread has exited.
-has_no_listener() { [ -z "$(ip netns exec "n$1" ss -Hltn)" ]; }
+has_no_listener() { prints_nothing ip netns exec "n$1" ss -Hltn; }
 
 # start_etcd N COUNT [FLAG...]: starts the member mN of the cluster m1..mCOUNT. Later flags override earlier ones.
 start_etcd() {
@@ -67,10 +67,10 @@ health() {
     [(.views | sort_by(.member)[] | "\(.member):\(.live.answer)/\(.quorum.answer)"), "leader:\(.quorum.leader)"] | join(" ")'
 }
 
-health_matches() { health "${@:2}" | grep -Eq "$1"; }
+health_matches() { health "${@:2}" | grep -E "$1" >/dev/null; }
 
 # becomes REGEX [QUORUM ARGUMENT...]: waits until the output of `health` matches.
-becomes() { (eventually health_matches "$@") || { cat /run/health.json; exit 1; }; }
+becomes() { (eventually health_matches "$@") || fail "$(cat /run/health.json)"; }
 
 # The leader in the last output of `health`.
 leader() { jq -r .quorum.leader /run/health.json; }

@@ -15,9 +15,11 @@ pub mod own_machine;
 pub mod process;
 pub mod scenarios;
 pub mod session;
+pub mod shell;
 pub mod tcp;
 mod threads;
 mod wait;
 
+pub use testkit_macros::{shell_modules, shell_tests};
 pub use threads::concurrently;
 pub use wait::{Attempt, DEADLINE, eventually, receive};

@@ -1,31 +1,85 @@
 #!/usr/bin/env bash
-# Helpers for every script of `own_machine::run`.
-set -eu
-trap 'echo "line $LINENO: $BASH_COMMAND"' ERR
+# The checks that every shell test has. A failed command ends the test, also in a pipeline, a function or `x=$(...)`.
+# Bash ignores a failure after `!` and before `&&`, so use `not` and one check per line.
+set -Eeuo pipefail
+shopt -s inherit_errexit
+trap 'report_error "$?" "${PIPESTATUS[*]}"' ERR
 
-# ends CODE COMMAND...: runs a command that must exit with this code.
+# Prints the file and line of each call that led to the caller.
+print_calls() {
+  local i
+  for ((i = 2; i < ${#FUNCNAME[@]}; i++)); do
+    [[ ${BASH_SOURCE[i]} != */kit/src/run.sh ]] || continue
+    echo "  at ${BASH_SOURCE[i]#"${REPOSITORY:-$PWD}"/}:${BASH_LINENO[i - 1]} in ${FUNCNAME[i]}"
+  done
+}
+
+# report_error CODE PIPELINE_CODES
+report_error() {
+  # The caller of `playdead ... >log &` judges the exit code, and the log must hold only playdead's output.
+  if [[ $BASHPID != "$$" && ${FUNCNAME[1]} = playdead ]]; then exit "$1"; fi
+  echo "exit code $2: $BASH_COMMAND"
+  print_calls
+} >&2
+
+# fail [MESSAGE]: fails the test, even from a background job or a subshell whose exit code is ignored.
+fail() {
+  {
+    echo "${*:-the check failed}"
+    print_calls
+  } >>"${FAILED_CHECKS:-/dev/stderr}"
+  exit 1
+}
+
+# ends CODE COMMAND...: runs a command that must exit with this code. Sets $said to its output.
 ends() {
   local code=$1 got=0
   shift
   said=$("$@" 2>&1) || got=$?
-  [ "$got" = "$code" ] || { echo "$* ends with $got: $said"; exit 1; }
+  [ "$got" = "$code" ] || fail "$* exits with $got instead of $code: $said"
 }
 
 # says TEXT...: each text must be in the output of the last `ends`.
 says() {
   local text
   for text in "$@"; do
-    case $said in *"$text"*) ;; *) echo "does not say \"$text\": $said"; exit 1 ;; esac
+    [[ $said = *"$text"* ]] || fail "the output lacks \"$text\": $said"
   done
 }
 
-# eventually COMMAND...: retries for $DEADLINE seconds.
+# not COMMAND...: succeeds if the command ran and failed.
+not() {
+  local code=0
+  "$@" || code=$?
+  [[ $code != 12[67] ]] || fail "cannot run $*"
+  [ "$code" != 0 ]
+}
+
+# prints_nothing COMMAND...: unlike `[ -z "$(COMMAND)" ]`, this fails if the command does.
+prints_nothing() {
+  local printed
+  printed=$("$@") || return
+  [ -n "$printed" ] || return 0
+  echo "$* prints: $printed" >&2
+  return 1
+}
+
+# eventually COMMAND...: retries for $DEADLINE seconds, and then fails with the output of the last attempt.
 eventually() {
-  local deadline=$((SECONDS + DEADLINE))
-  until "$@" >/dev/null 2>&1; do
-    [ "$SECONDS" -lt "$deadline" ] || { echo "timed out waiting until this succeeds: $*"; exit 1; }
+  local deadline=$((SECONDS + DEADLINE)) last_attempt=/run/attempt-$BASHPID-${#FUNCNAME[@]}
+  until "$@" >"$last_attempt" 2>&1; do
+    [ "$SECONDS" -lt "$deadline" ] || fail "timed out waiting until this succeeds: $*"$'\n'"$(cat "$last_attempt")"
     sleep 0.05
   done
+}
+
+# With empty input, `jq -e` succeeds in jq 1.6. This gives it the exit code of later versions.
+jq() {
+  if [[ ! " $* " =~ \ (-[a-zA-Z]*e[a-zA-Z]*|--exit-status)\  ]]; then
+    command jq "$@"
+    return
+  fi
+  command jq "$@" | grep '' || return $((PIPESTATUS[0] ? PIPESTATUS[0] : 4))
 }
 
 playdead() { "$PLAYDEAD" "$@"; }

@@ -19,4 +19,4 @@ exec setpriv --reuid tester --regid tester --init-groups "$@"
 END
 chmod 755 /run/bin/as_tester
 
-has_no_rules() { [ -z "$(nft list tables; ip -all netns exec nft list tables | grep ^table)" ]; }
+has_no_rules() { { nft list tables && ip -all netns exec nft list tables; } | not grep ^table; }

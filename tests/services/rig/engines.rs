@@ -10,6 +10,7 @@ use std::process::{Child, Command, Output, Stdio};
 use playdead::linux::netns::NetNs;
 use testkit::cli::program;
 use testkit::eventually;
+use testkit::shell::Script;
 
 /// The machine's address on the network outside, on which its `client` is, too.
 pub(crate) const OUTSIDE: &str = "10.97.0.1";
@@ -150,19 +151,9 @@ impl Machine {
         self.done(&format!("env DOCKER_CONFIG=/run/docker-config docker-compose -p {project} -f {file} up -d"));
     }
 
-    /// Runs a script with the helpers of `own_machine::run_cluster` and of `projects.sh`.
     #[track_caller]
-    pub(crate) fn script(&self, script: &str) {
-        let helpers = [
-            include_str!("../../kit/src/script.sh"),
-            include_str!("../../kit/src/cluster.sh"),
-            include_str!("projects.sh"),
-        ];
-        let mut bash = self.command("bash");
-        bash.env("PLAYDEAD", program()).env("DEADLINE", testkit::DEADLINE.as_secs().to_string()).env_remove("SUDO_UID");
-        let output = bash.args(["-c", &[&helpers.concat(), script].concat()]).output().unwrap();
-        let (said, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-        assert!(output.status.success(), "{said}{errors}");
+    pub(crate) fn run_script(&self, script: &Script) {
+        script.run_through(self.command("env"));
     }
 
     /// Runs a shell command as the user who has a rootless engine.

@@ -58,8 +58,8 @@ has_outcomes() {
 expect_outcomes() {
   local real
   mapfile -t real < <(printf '%s\n' "${@:3}" | grep -v ^forgotten=)
-  has_outcomes "drill-$1" "${@:3}" || { cat "drill-$1".{log,json}; exit 1; }
-  has_outcomes "real-$1" "${real[@]}" || { tail -n 40 {dead,hung,power}-*-"$1".log | cut -c -120; exit 1; }
+  has_outcomes "drill-$1" "${@:3}" || fail "$(cat "drill-$1".{log,json})"
+  has_outcomes "real-$1" "${real[@]}" || fail "$(tail -n 40 {dead,hung,power}-*-"$1".log | cut -c -120)"
   [ "$(cat "exit-$1")" = "$2" ]
 }
 

@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
-# Helpers for the scripts in kubernetes.rs, on top of those of `own_machine::run_with_sudo`. $REPOSITORY is the clone.
-set -E
+# Helpers for the Kubernetes tests. Needs cluster.sh and sudo.sh.
 
 # The cluster's hosts have their own /run, so the files that they share with the test are here.
 work=$(mktemp -d)
@@ -59,10 +58,9 @@ run_as() {
 playdead() { on "${caller[@]}" playdead "$@"; }
 
 # refused CODE COMMAND...: the command must fail with one line.
-# shellcheck disable=SC2154 # `ends` sets $said
 refused() {
   ends "$@"
-  [[ $said != *$'\n'* ]] || { echo "more than one line from ${*:2}: $said"; exit 1; }
+  [[ $said != *$'\n'* ]] || fail "more than one line from ${*:2}: $said"
 }
 
 # shows JQ_CONDITION ARGUMENT...: playdead must succeed, and its JSON document must meet the condition.
@@ -72,7 +70,7 @@ shows() {
 }
 
 # holds JQ_CONDITION: checks the last document.
-holds() { jq -en "input | $1" document.json >/dev/null || { echo "not $1: $(cat document.json)"; exit 1; }; }
+holds() { jq -en "input | $1" document.json >/dev/null || fail "not $1: $(cat document.json)"; }
 
 # field POD JSONPATH
 field() { kubectl get pod "$1" -o "jsonpath={$2}"; }
@@ -134,7 +132,7 @@ has_no_faults() {
 uids() { kubectl get pods -l app=etcd -o 'jsonpath={range .items[*]}{.metadata.name} {.metadata.uid}{"\n"}{end}'; }
 
 # has_successor POD UIDS: the pod exists, and is not in this earlier output of `uids`.
-has_successor() { uids | grep -vxF "$2" | grep -q "^$1 "; }
+has_successor() { uids | grep -vxF "$2" | grep "^$1 " >/dev/null; }
 
 # replaces "POD..." ARGUMENT...: playdead must succeed, and exactly these pods must be new afterwards.
 replaces() {
@@ -143,5 +141,5 @@ replaces() {
   ends 0 playdead "${@:2}"
   healthy
   replaced=$(uids | grep -vxF "$before" | cut -d ' ' -f 1 | xargs)
-  [ "$replaced" = "$1" ] || { echo "${*:2} replaced \"$replaced\" instead of \"$1\": $said"; exit 1; }
+  [ "$replaced" = "$1" ] || fail "${*:2} replaced \"$replaced\" instead of \"$1\": $said"
 }

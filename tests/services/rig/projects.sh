@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Helpers for the scripts of `Machine::script`, which start a Compose project in the working directory.
+# Helpers for the scripts of `Machine::run_script`, which start a Compose project in the working directory.
 
 # Podman is slow to answer every lookup, so playdead must not find it.
 ln -s "$(command -v docker)" "$(command -v sh)" "$(command -v sudo)" /run/bin
@@ -18,7 +18,7 @@ project() {
     echo services:
     sed 's/^/  /'
   } >compose.yaml
-  compose up -d >/run/compose.log 2>&1 || { cat /run/compose.log; exit 1; }
+  compose up -d >/run/compose.log 2>&1 || fail "$(cat /run/compose.log)"
 }
 
 # steps 'OPTION...' STEP...: runs a scenario on the project. Each step is the inside of a TOML table.

@@ -4,7 +4,6 @@
 # A log has lines of the form `MILLISECONDS ok|error TEXT`. Two kinds of TEXT identify concurrent operations:
 #   worker ID    ends an operation of that thread and begins its next one
 #   request ID   ends the request that began with the line `MILLISECONDS start request ID`
-# shellcheck disable=SC2154 # examples.sh sets the variables.
 
 now_ms() { echo $((${EPOCHREALTIME//[!0-9]/} / 1000)); }
 
@@ -75,7 +74,7 @@ judge() {
 # has_recovered LOG: from the last failure.
 has_recovered() { [[ $(judge "$1" "$failed_at" "$repaired_at") != *recover ]]; }
 
-is_empty() { [ -z "$(ip netns pids "n$1")" ]; }
+is_empty() { prints_nothing ip netns pids "n$1"; }
 
 # A process may exit between the listing and the signal.
 signal_all() { ip netns pids "n$2" | xargs -r kill "-$1" 2>/dev/null || true; }

@@ -61,7 +61,7 @@ has_two_redis_replicas() {
   [ "$(ip netns exec n1 redis-cli info replication | grep -c state=online)" = 2 ]
 }
 
-knows_both_others() { redis-cli -h "10.0.0.$1" -p 26379 info sentinel | grep -q slaves=2,sentinels=3; }
+knows_both_others() { redis-cli -h "10.0.0.$1" -p 26379 info sentinel | grep slaves=2,sentinels=3 >/dev/null; }
 
 # start_sentinel [PREFIX]: the master "mymaster" on n1, replicas on n2 and n3, and a sentinel on each. The server on nN
 # is announced as PREFIXN, by default its address.

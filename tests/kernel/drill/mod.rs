@@ -1,0 +1,3 @@
+//! `playdead drill`.
+
+testkit::shell_modules!(evidence, lifecycle, services, verdicts);

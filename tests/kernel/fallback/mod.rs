@@ -1,0 +1,3 @@
+//! Kernels that lack optional features.
+
+testkit::shell_modules!(faults);

@@ -1,0 +1,5 @@
+//! Which addresses and devices a host fault affects.
+
+mod all_addresses;
+mod devices;
+mod gateway;

@@ -1,0 +1,7 @@
+//! How faults start, last and end.
+
+mod interrupted;
+mod leases_and_holds;
+mod rollback;
+
+testkit::shell_modules!(after, heal, remote_hold, replacing);

@@ -1,0 +1,3 @@
+//! The commands in the manual.
+
+mod migrating;

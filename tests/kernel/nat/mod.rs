@@ -1,0 +1,6 @@
+//! Faults on NATed traffic.
+
+mod dnat;
+mod masquerade;
+
+testkit::shell_modules!(twins, upstream);

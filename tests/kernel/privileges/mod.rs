@@ -1,0 +1,5 @@
+//! Running through sudo, as another user or in a user namespace.
+
+mod rootless;
+
+testkit::shell_modules!(inside, through_sudo, without_prefix);

@@ -1,0 +1,4 @@
+//! `playdead probe`.
+
+mod active_faults;
+mod real_failures;

@@ -1,0 +1,17 @@
+#!/usr/bin/env bash
+# `--dry-run`: what it prints is what applying writes, whoever asks, and asking changes nothing.
+
+source "$TESTS/kit/src/cluster.sh"
+
+test_a_namespace_name_cannot_add_statements_to_a_dry_run() {
+  for name in $'a\ntable ip injected {}' $'b\r\ntable ip injected {} "' $'c\n'; do
+    ip netns add "$name"
+    for options in "" "--up 1s --down 1s"; do
+      playdead dead-host 10.0.0.9 --netns "$name" --name x --dry-run $options >rules.nft
+      ip netns exec "$name" nft -f rules.nft
+      [ "$(ip netns exec "$name" nft list tables | grep -cv ' playdead-x$')" = 0 ]
+      ends 0 playdead heal --netns "$name"
+      says "healed x"
+    done
+  done
+}

@@ -1,0 +1,6 @@
+//! `status`, `doctor`, `--dry-run` and other output.
+
+mod doctor;
+mod dry_run;
+
+testkit::shell_modules!(messages);

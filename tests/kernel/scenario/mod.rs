@@ -1,0 +1,3 @@
+//! `playdead run` and `playdead storm` without etcd.
+
+testkit::shell_modules!(health_checks, input, records, restarts, step_processes, storm);

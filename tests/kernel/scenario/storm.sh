@@ -1,0 +1,77 @@
+#!/usr/bin/env bash
+# A storm that tested nothing does not pass.
+
+source "$TESTS/kit/src/cluster.sh"
+
+hosts 2
+nodes 2 'check.command = "true"'
+options="--nodes nodes.toml --seed 1 --privileged --kinds dead-host --quiet-end 60s --out o"
+storm() {
+  rm -rf o
+  playdead storm $options "$@"
+}
+junit_fails_with() { grep -q 'failures="1" errors="0"' o/junit.xml && grep -q "<failure message=\"[^\"]*$1" o/junit.xml; }
+untested="no fault was injected, so nothing was tested"
+
+test_a_command_that_exits_before_the_first_fault_fails_the_storm() {
+  reason="$untested: COMMAND exited before the first fault"
+  ends 3 storm --every 10m -- true
+  says "FAILED $reason"
+  [[ $said != *passed* && $said != *warning* ]]
+  junit_fails_with "$reason"
+  ends 3 storm --every 10m --json -- true
+  jq -en --arg reason "$reason" 'input | .outcome == "unmet" and (.failed | length == 1 and (.[0] | startswith($reason)))' <<<"$said"
+  ends 7 storm --every 10m -- sh -c 'exit 7'
+  says "$reason" "exit code 7"
+}
+
+test_a_storm_without_a_command_fails_if_every_fault_was_overdue() {
+  nodes 2 'check.http = "/", client-port = 80'
+  for i in 1 2; do
+    spawn $i http python3 -m http.server 80
+    eventually curl -so /dev/null 10.0.0.$i
+  done
+  "$PLAYDEAD" storm $options --every 4s --for 5s >log 2>&1 &
+  # The first two requests come before the storm's clock starts.
+  is_under_way() { [ "$(grep -c GET /run/n1-http.log)" -ge 4 ]; }
+  eventually is_under_way
+  kill -STOP $!
+  sleep 7
+  kill -CONT $!
+  code=0
+  wait $! || code=$?
+  [ $code = 3 ] || fail "$(cat log)"
+  grep -q "FAILED $untested: the faults were overdue" log
+  junit_fails_with "$untested"
+}
+
+test_require_hits_fails_a_storm_whose_fault_matched_no_packet() {
+  one_fault="until grep -q '\"event\":\"healed\"' o/events.jsonl; do sleep 0.05; done"
+  ends 0 storm --every 1s -- sh -c "$one_fault"
+  says "note: the storm injected " " of 3599 planned faults"
+  grep -q "^Note: the storm injected $(grep -c '"event":"healed"' o/events.jsonl) of 3599 planned faults" o/summary.md
+  ends 3 storm --every 1s --require-hits -- sh -c "$one_fault"
+  says "FAILED step" "matched no packets"
+  junit_fails_with "matched no packets"
+  ends 7 storm --every 1s --require-hits -- sh -c "$one_fault; exit 7"
+  for host in 1 2; do spawn "$host" ping ping -i 0.01 "10.0.0.$((3 - host))"; done
+  ends 0 storm --every 1s --for 4s --require-hits
+}
+
+test_the_record_has_the_command_that_replays_the_storm() {
+  plan() { head -1 "$1/events.jsonl" | jq -c '[.seed, .plan]'; }
+  random='--nodes nodes.toml --kinds dead-host,partition,lossy --every 10m --for 10h'
+  ends 3 playdead storm --out first $random -- sh -c 'printf "%s|" "$@" >>words' sh "it's  a" '$HOME' $'x\ny' --out ''
+  replay=$(head -1 first/events.jsonl | jq -r .replay)
+  says "to replay this storm: $replay"
+  grep -qF "$replay" first/summary.md
+  grep -q '<property name="replay"' first/junit.xml
+  mv words first-words
+  ends 3 bash -c "${replay/ storm / storm --out second }"
+  [ "$(plan first)" = "$(plan second)" ]
+  cmp words first-words
+
+  ends 3 playdead --seed=5 storm $random --out=third --json -- true --password hunter2 https://me:hunter2@db
+  says '"replay":"' ' --json --seed 5 -- true --password '
+  ends 1 grep -r hunter2 third - <<<"$said"
+}

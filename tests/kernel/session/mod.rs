@@ -1,0 +1,6 @@
+//! `playdead session`.
+
+mod protocol;
+mod table_index;
+
+testkit::shell_modules!(sudo);

@@ -1,0 +1,6 @@
+//! Whether a fault lasted and was tested.
+
+mod endings;
+mod hits;
+
+testkit::shell_modules!(evidence, health_check_hits);

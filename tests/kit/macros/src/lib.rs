@@ -1,0 +1,53 @@
+//! Declares one Rust test for each `test_NAME() {` line of a shell file, so that nextest lists and isolates each.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use proc_macro::{Span, TokenStream, TokenTree};
+
+const DEFAULT_RUNNER: &str = "testkit::shell::Script::run";
+
+/// In `NAME.rs`, declares the tests of `NAME.sh`. The optional argument is a function that runs a `&Script`.
+#[proc_macro]
+pub fn shell_tests(runner: TokenStream) -> TokenStream {
+    let runner = if runner.is_empty() { DEFAULT_RUNNER.to_owned() } else { runner.to_string() };
+    declare_tests(&calling_file().with_extension("sh"), &runner).parse().unwrap()
+}
+
+/// For each `NAME` in the list, declares a module with the tests of `NAME.sh` in the caller's directory.
+#[proc_macro]
+pub fn shell_modules(names: TokenStream) -> TokenStream {
+    let mut modules = Vec::new();
+    for token in names {
+        let TokenTree::Ident(name) = token else { continue };
+        let tests = declare_tests(&calling_file().with_file_name(format!("{name}.sh")), DEFAULT_RUNNER);
+        modules.push(format!("mod {name} {{ {tests} }}"));
+    }
+    modules.concat().parse().unwrap()
+}
+
+/// Relative to the repository, where Cargo runs the compiler.
+fn calling_file() -> PathBuf {
+    Span::call_site().local_file().expect("the macro is called from a file")
+}
+
+fn declare_tests(file: &Path, runner: &str) -> String {
+    let path = file.to_str().unwrap();
+    let text = fs::read_to_string(file).unwrap_or_else(|error| panic!("cannot read {path}: {error}"));
+
+    let mut items = Vec::new();
+    for line in text.lines() {
+        assert!(!line.starts_with("function test_"), "{path}: write a test as `test_NAME() {{`: {line}");
+        let Some(rest) = line.strip_prefix("test_") else { continue };
+        let Some((name, _)) = rest.split_once("()") else { continue };
+        let function = format!("test_{}", name.trim());
+        items
+            .push(format!("#[test] fn {name}() {{ {runner}(&testkit::shell::Script::new({path:?}, {function:?})); }}"));
+    }
+    assert!(!items.is_empty(), "{path} has no `test_NAME() {{` line");
+
+    // Makes Cargo list the tests again when the file changes.
+    let file_name = file.file_name().unwrap().to_str().unwrap();
+    items.push(format!("const _: &[u8] = include_bytes!({file_name:?});"));
+    items.concat()
+}

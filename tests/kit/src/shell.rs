@@ -1,0 +1,100 @@
+//! Runs a function of a shell file, with the checks of `script.sh`.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+use std::{env, fs};
+
+use crate::cli::{program, stdout_of};
+
+const RUNNER: &str = "tests/kit/src/run.sh";
+/// Background processes and mounts end with these namespaces.
+const NEW_NAMESPACES: [&str; 6] = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
+const WITH_EMPTY_RUN: [&str; 4] = ["sh", "-ec", r#"mount -t tmpfs tmpfs /run; mkdir /run/netns; exec "$@""#, "sh"];
+
+/// One call of a shell function. The top level of its file runs first, as the set-up.
+pub struct Script {
+    file: PathBuf,
+    function: String,
+    arguments: Vec<String>,
+}
+
+impl Script {
+    /// `file` is relative to the repository.
+    pub fn new(file: impl Into<PathBuf>, function: &str) -> Self {
+        Self { file: file.into(), function: function.to_owned(), arguments: Vec::new() }
+    }
+
+    #[must_use]
+    pub fn args(mut self, arguments: &[&str]) -> Self {
+        self.arguments.extend(arguments.iter().map(ToString::to_string));
+        self
+    }
+
+    /// Runs as root in new namespaces, and panics on failure.
+    #[track_caller]
+    pub fn run(&self) {
+        assert_passed(self.try_run());
+    }
+
+    /// Like [`Self::run`], but returns the output of a failure.
+    pub fn try_run(&self) -> Result<(), String> {
+        self.call(Command::new("unshare").args(NEW_NAMESPACES).args(WITH_EMPTY_RUN), repository())
+    }
+
+    /// Like [`Self::run`], in a user namespace. The file may source only the kit's helpers.
+    #[track_caller]
+    pub fn run_rootless(&self) {
+        // Root of a user namespace cannot enter another user's private home directory, where the clone may be.
+        let copy = temporary_path("scripts");
+        fs::create_dir(&copy).unwrap();
+        let mut cp = Command::new("cp");
+        cp.current_dir(repository()).args(["-r", "--parents", "tests/kit/src"]).arg(&self.file).arg(&copy);
+        stdout_of(&cp.output().unwrap());
+
+        let result = self.call(Command::new("unshare").arg("-Ur").args(NEW_NAMESPACES).args(WITH_EMPTY_RUN), &copy);
+        fs::remove_dir_all(copy).unwrap();
+        assert_passed(result);
+    }
+
+    /// Runs through a command such as `nsenter`, which must provide a private /run.
+    #[track_caller]
+    pub fn run_through(&self, mut prefix: Command) {
+        assert_passed(self.call(&mut prefix, repository()));
+    }
+
+    fn call(&self, command: &mut Command, root: &Path) -> Result<(), String> {
+        command.arg("bash").arg(root.join(RUNNER)).args(&self.arguments);
+        // As arguments, these names could match a test's `pgrep -f`.
+        command.env("TEST_FILE", root.join(&self.file)).env("TEST_FUNCTION", &self.function);
+        command.env("REPOSITORY", root).env("PLAYDEAD", program()).env("TEST_BINARY", env::current_exe().unwrap());
+        command.env("DEADLINE", crate::DEADLINE.as_secs().to_string()).env_remove("SUDO_UID");
+
+        // `fail` writes to a file, so that neither a redirection nor an ignored exit code can hide it.
+        let report = temporary_path("failed-checks");
+        fs::write(&report, "").unwrap();
+        let Output { status, stdout, stderr } = command.env("FAILED_CHECKS", &report).output().unwrap();
+        let failed_checks = String::from_utf8_lossy(&fs::read(&report).unwrap()).into_owned();
+        fs::remove_file(report).unwrap();
+
+        let stdout = String::from_utf8_lossy(&stdout);
+        if status.success() && failed_checks.is_empty() && stdout.contains("the test ran to its end\n") {
+            return Ok(());
+        }
+        Err(format!("{stdout}{}{failed_checks}{} did not pass ({status})", String::from_utf8_lossy(&stderr), self.function))
+    }
+}
+
+fn temporary_path(prefix: &str) -> PathBuf {
+    env::temp_dir().join(format!("{prefix}-{:x}", fastrand::u64(..)))
+}
+
+fn repository() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap()
+}
+
+#[track_caller]
+fn assert_passed(result: Result<(), String>) {
+    if let Err(output) = result {
+        panic!("{output}");
+    }
+}

@@ -62,7 +62,7 @@ fn statefulset() {
 #[test]
 fn every_shipped_scenario_has_its_test() {
     let tests = [include_str!("shipped.rs"), include_str!("../services/shipped.rs")].concat();
-    let on_kubernetes = include_str!("../services/kubernetes.rs");
+    let on_kubernetes = include_str!("../services/kubernetes.sh");
     for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/scenarios")).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
         let Some(name) = name.strip_suffix(".toml") else { continue };

@@ -118,7 +118,8 @@ test_a_session_renews_the_fault_counts_its_drops_and_ends_it() {
   request '{"do":"heal","names":["link"]}' '.ok.document.healed[0].dropped.mtu == 1'
   request "$inject" .ok
   session=$COPROC_PID
-  exec {COPROC[1]}>&-
+  requests=${COPROC[1]}
+  exec {requests}>&-
   wait $session
   has_no_rules
 }

@@ -1,10 +1,12 @@
-//! Compatibility with the releases 08086de, cef9f62 and 27cbf08 (0.2.0).
+//! Compatibility with the releases 08086de, cef9f62, 27cbf08 (0.2.0) and 2cadd90 (0.3.0).
 //!
 //! `scripts/check-upgrade --record` records their fixtures.
 
 mod legacy;
-mod newer;
 mod releases;
 mod rust_api;
 mod rust_api_0_2;
+mod rust_api_0_3;
 mod transcript;
+
+testkit::shell_modules!(newer);

@@ -3,16 +3,18 @@
 use std::fs;
 
 use serde_json::Value;
-use testkit::own_machine::run_cluster;
+use testkit::shell::Script;
 
 use crate::transcript::differences;
 
-/// Runs a script with the rig and fixtures of a release, and returns the transcript.
+testkit::shell_tests!();
+
+/// Runs a check with today's build on the fixtures of a release, and returns the transcript.
 #[track_caller]
-pub(crate) fn run(release: &str, script: &str) -> String {
+fn run(release: &str, name: &str) -> String {
     let transcript = std::env::temp_dir().join("transcript");
-    let variables = format!("RELEASE='{}' TRANSCRIPT='{}'\n", directory(release), transcript.display());
-    run_cluster(&[&variables, include_str!("rig.sh"), script].concat());
+    let arguments = [release, name, transcript.to_str().unwrap()];
+    Script::new("tests/compat/releases.sh", "write_transcript").args(&arguments).run();
     let text = fs::read_to_string(&transcript).unwrap();
     fs::remove_file(transcript).unwrap();
     text
@@ -26,7 +28,7 @@ fn directory(release: &str) -> String {
 fn check(release: &str, name: &str) {
     let parse = |text: String| text.lines().map(|line| serde_json::from_str(line).unwrap()).collect::<Vec<Value>>();
     let released = parse(fs::read_to_string(format!("{}/{name}.expected.jsonl", directory(release))).unwrap());
-    let today = parse(run(release, &format!("check_{name}")));
+    let today = parse(run(release, name));
     assert!(!released.is_empty());
     assert_eq!(released.len(), today.len(), "{}", Value::from(today.clone()));
     let lines = released.iter().zip(&today).zip(1..);
@@ -54,6 +56,7 @@ fn faults_of_every_release_are_listed_renewed_and_healed() {
     check("08086de", "faults");
     check("cef9f62", "faults");
     check("27cbf08", "faults");
+    check("2cadd90", "faults");
 }
 
 #[test]
@@ -66,6 +69,7 @@ fn labs_of_every_release_restart_with_their_data() {
     check("08086de", "lab");
     check("cef9f62", "lab");
     check("27cbf08", "lab");
+    check("2cadd90", "lab");
 }
 
 #[test]
@@ -73,6 +77,7 @@ fn scenarios_of_every_release_pass_and_their_records_keep_every_field() {
     check("08086de", "scenario");
     check("cef9f62", "scenario");
     check("27cbf08", "scenario");
+    check("2cadd90", "scenario");
 }
 
 #[test]
@@ -106,37 +111,46 @@ fn this_controller_can_use_a_27cbf08_host() {
 }
 
 #[test]
-fn a_cef9f62_host_is_not_sent_what_it_would_misread() {
-    run(
-        "cef9f62",
-        r#"
-remote() { echo "nodes.n1 = { via = '$1', $2 }" >remote.toml; }
-remote ./replay-host "check = 'etcd'"
-keep="dead-process 10.0.0.2:80 --open-connections keep --node n1 --for 1m --nodes remote.toml"
-ends 4 playdead $keep; says "too old for --open-connections keep"
-for fault in "10.0.0.2 --except 10.0.0.2:22" 0.0.0.0/0:53; do
-  ends 4 playdead dead-host $fault --node n1 --for 1m --nodes remote.toml; says "too old for --except and /0 peers"
-done
-ends 4 playdead slow 10.0.0.2 --delay 1ms --node n1 --nodes remote.toml; says "too old for slow faults"
-ends 4 playdead doctor --node n1 --nodes remote.toml; says "n1: remote playdead is too old"
-for subcommand in status heal; do
-  ends 0 playdead $subcommand --nodes remote.toml; says "note: n1: remote playdead is too old for listing or healing"
-done
-becomes n1:yes/ --nodes remote.toml
-# The host would ignore the password and report "no quorum".
-ETCDCTL_USER=root:secret becomes n1:unknown/unknown --nodes remote.toml
-grep -q "too old" /run/health.json
-for check in "check = 'consul'" "check = { http = { live = '/' } }, client-port = 80"; do
-  remote ./replay-host "$check"
-  becomes n1:unknown/unknown --nodes remote.toml
-  grep -q "too old" /run/health.json
-done
+fn command_lines_of_2cadd90_give_the_same_results() {
+    check("2cadd90", "commands");
+}
 
-remote "ip netns exec n1" "check = { http = { live = '/' } }, client-port = 80"
-becomes n1:yes/ --nodes remote.toml
-ends 0 playdead $keep
-ends 0 playdead heal --nodes remote.toml
-[[ $said != *"too old"* ]]
-"#,
-    );
+#[test]
+fn command_lines_of_2cadd90_need_no_sudo_prefix() {
+    check("2cadd90", "unprivileged");
+}
+
+#[test]
+fn drills_of_2cadd90_give_the_same_results() {
+    check("2cadd90", "drills");
+}
+
+#[test]
+fn a_fault_of_2cadd90_is_renewed_and_healed_with_its_companion() {
+    check("2cadd90", "companion");
+}
+
+#[test]
+fn a_scoped_fault_of_2cadd90_keeps_its_cgroup_until_it_is_healed() {
+    check("2cadd90", "scope");
+}
+
+#[test]
+fn a_process_fault_of_2cadd90_is_stale_after_a_restart() {
+    check("2cadd90", "restart");
+}
+
+#[test]
+fn session_requests_of_2cadd90_get_the_same_replies() {
+    check("2cadd90", "session");
+}
+
+#[test]
+fn a_2cadd90_controller_can_use_this_host() {
+    check("2cadd90", "host");
+}
+
+#[test]
+fn this_controller_can_use_a_2cadd90_host() {
+    check("2cadd90", "controller");
 }

@@ -1,20 +1,29 @@
 #!/usr/bin/env bash
 # Checks that write a transcript of JSON lines. `scripts/check-upgrade --record` runs them with a release and stores
 # the transcripts in that release's directory, $RELEASE. The tests run them with today's build and compare.
+#
+#   source rig.sh RELEASE [TRANSCRIPT]
 
+export RELEASE=$TESTS/compat/$1
+http_server=$TESTS/kernel/scenario/http_server.py
 hosts 3
 echo "/ 200" >/run/routes
 for host in 1 2 3; do
   # Link-local addresses are random, and would appear among the peers.
   ip netns exec "n$host" sysctl -qw net.ipv6.conf.all.disable_ipv6=1
-  spawn "$host" http /usr/bin/python3 "$RELEASE/../../kernel/http_server.py" 80 /run/routes
+  spawn "$host" http /usr/bin/python3 "$http_server" 80 /run/routes
 done
 for host in 1 2 3; do eventually curl -s "10.0.0.$host"; done
-exec 3>"$TRANSCRIPT"
+exec 3>"${2:-/dev/null}"
 cp -r "$RELEASE"/. .
+source "$TESTS/compat/cgroups.sh"
 
 is_reachable() { ip netns exec n1 curl -s --max-time 2 "$1" >/dev/null; }
-has_no_tables() { [ -z "$(for host in n1 n2 n3; do ip netns exec "$host" nft list tables; done)" ]; }
+
+has_no_tables() {
+  local host
+  for host in n1 n2 n3; do prints_nothing ip netns exec "$host" nft list tables || return; done
+}
 
 # record ARGUMENT...: runs playdead and records its exit code and JSON output.
 record() {
@@ -27,6 +36,7 @@ record() {
 record_held() {
   local code=0
   playdead "$@" >/run/stdout 2>/run/stderr || code=$?
+  cat /run/stderr >&2
   sed -n '/^{/p' /run/stderr | cat /run/stdout - |
     jq -cs --arg command "$*" --argjson code "$code" '{$command, $code, documents: .}' >&3
 }
@@ -62,10 +72,30 @@ check_commands() {
   has_no_tables
 }
 
+# The names of a drill's faults are random.
+check_drills() {
+  enter_own_cgroup
+  # shellcheck source=/dev/null
+  source drills.sh 3>&1 | sed -E 's/drill-[0-9a-f]{8}/drill-HASH/g' >&3
+  has_no_tables
+}
+
+# The subcommands that work for a user whom sudo allows only `playdead session`.
+check_unprivileged() {
+  # The user may be unable to enter the directory of the build.
+  install "$PLAYDEAD" /run/playdead
+  PLAYDEAD=/run/playdead
+  source "$TESTS/kit/src/sudo.sh"
+  playdead() { as_tester "$PLAYDEAD" "$@"; }
+  # shellcheck source=/dev/null
+  source unprivileged.sh
+  has_no_tables
+}
+
 # The release's rulesets can be listed, renewed and healed. cef9f62 has no keep fault.
 check_faults() {
   ip netns exec n1 nft -f faults.nft
-  if is_reachable 10.0.0.2; then exit 1; fi
+  not is_reachable 10.0.0.2
   record status --netns n1 --json
   record renew leased --for 2h --netns n1 --json
   playdead status --netns n1 --json | jq -en 'input.faults[] | select(.name == "leased") | .left_ms > 3600000'
@@ -82,7 +112,7 @@ check_companion() {
   publish_service
   ip netns exec n1 nft -f natted.nft
   sed "s/natted.nat-HASH/$name/" companion.nft | nft -f -
-  if is_reachable 10.96.0.1; then exit 1; fi
+  not is_reachable 10.96.0.1
   record status --json 3>&1 | sed "s/$name/natted.nat-HASH/g" >&3
   record renew natted --for 2h --netns n1 --json
   playdead status --json | jq -en 'input.faults | length == 2 and all(.left_ms > 3600000)'
@@ -110,15 +140,17 @@ check_lab() {
 
 # The release's scenario passes, and its record keeps every field. The order of the omitted events depends on timing.
 check_scenario() {
+  start_program_for scenario.toml
   record run scenario.toml --dry-run --json
   record run scenario.toml --privileged --out record --json
-  jq -c 'select(.event | IN("member", "leader", "edge", "note") | not)' record/events.jsonl >&3
+  jq -c 'select(.event | IN("member", "leader", "edge", "note") | not)' record/events.jsonl | hide_pid >&3
   has_no_tables
 }
 
 # The default name of a partition ends in a digest, which docs/upgrading.md lists as changed.
 check_session() {
-  playdead session --netns n1 <session.jsonl | sed -E 's/(partition-n1-n2.n3)-[0-9a-f]{4}/\1/g' >&3
+  start_program_for session.jsonl
+  playdead session --netns n1 <session.jsonl | sed -E 's/(partition-n1-n2.n3)-[0-9a-f]{4}/\1/g' | hide_pid >&3
   has_no_tables
 }
 

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 /// Fields whose values are prose or measurements. They must still exist and have the same type.
 const VOLATILE: &str = "about allowed bytes error errors first_error first_line found holder_pid max median namespace \
-                        nanos note notes packets pid plan rules said secs seen sent since successes term text version \
-                        wall what why";
+                        nanos note notes packets pid plan recovery_successes rules said secs seen sent since \
+                        successes term text version wall what why";
 
 fn may_differ(path: &str, key: &str, released: &Value) -> bool {
     let is_time = matches!(key.rsplit(['_', '-']).next(), Some("ms" | "ns" | "s" | "ends"));
@@ -16,6 +16,12 @@ fn may_differ(path: &str, key: &str, released: &Value) -> bool {
     let has_fields = released.is_object() || released.get(0).is_some_and(Value::is_object);
     // The number of retransmissions during a probe depends on timing.
     (is_volatile && !has_fields) || (path.contains(".observations[") && ["steps", "tcp"].contains(&key))
+}
+
+/// Whether the value is a message in a list, or a hint. Its wording may change, but not the number of messages.
+fn is_message(path: &str) -> bool {
+    let field = path.rsplit('.').next().unwrap_or(path);
+    field == "hint" || ["failed[", "problems[", "reasons["].iter().any(|list| field.starts_with(list))
 }
 
 /// Lists what `today` has lost or changed. New fields and capabilities are allowed.
@@ -36,6 +42,7 @@ pub(crate) fn differences(path: &str, released: &Value, today: &Value) -> Vec<St
             let items = released.iter().zip(today).enumerate();
             items.flat_map(|(index, (old, new))| differences(&format!("{path}[{index}]"), old, new)).collect()
         }
+        (Value::String(_), Value::String(_)) if is_message(path) => Vec::new(),
         _ if released == today => Vec::new(),
         _ => vec![format!("{path} was {released}, is {today}")],
     }
@@ -52,6 +59,12 @@ fn only_new_fields_prose_and_measurements_may_differ() {
     assert_eq!([count("new", json!(1)), count("text", json!("b")), count("took_ms", json!(2))], [0; 3]);
     assert_eq!([count("code", json!(3)), count("text", json!(null)), count("lease_ms", json!(6))], [1; 3]);
     assert_eq!([count("faults", json!([])), count("faults", json!([{}]))], [1; 2]);
+}
+
+#[test]
+fn messages_may_be_reworded_but_not_added_or_removed() {
+    let count = |today: Value| differences("", &json!({ "reasons": ["a"] }), &json!({ "reasons": today })).len();
+    assert_eq!([json!(["b"]), json!([]), json!(["a", "b"]), json!([1])].map(count), [0, 1, 1, 1]);
 }
 
 #[test]

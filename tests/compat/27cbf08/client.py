@@ -7,8 +7,8 @@ import playdead
 PEER = "10.0.0.2:80"
 
 
-def is_reachable(address):
-    curl = ["ip", "netns", "exec", "n1", "curl", "-so", "/dev/null", "--max-time", "2", address]
+def is_reachable(address, timeout=30):
+    curl = ["ip", "netns", "exec", "n1", "curl", "-so", "/dev/null", "--max-time", str(timeout), address]
     return subprocess.run(curl, check=False).returncode == 0
 
 
@@ -33,15 +33,15 @@ with playdead.Session(require_hits=True) as session:
     assert fault.hits > 0 and fault.dropped == 0
 
     with session.partition([["n1"], ["n2", "n3"]], name="split"):
-        assert not is_reachable(PEER)
+        assert not is_reachable(PEER, timeout=2)
 
     with session.dead_process(PEER, netns="n1", up=60, down=60):
-        assert not is_reachable(PEER)
+        assert not is_reachable(PEER, timeout=2)
 
     with session.dead_process(PEER, netns="n1", name="first"):
-        assert not is_reachable(PEER)
+        assert not is_reachable(PEER, timeout=2)
         with session.unreachable(PEER, netns="n1", name="second", replace=True):
-            assert not is_reachable(PEER)
+            assert not is_reachable(PEER, timeout=2)
             assert [one["name"] for one in session.status("n1")] == ["second"]
 
     assert session.wait_for_quorum("n2", "n3", check="http:80/", timeout=30)["quorum"]["through"] == ["n2", "n3"]

@@ -64,7 +64,7 @@ record storm --kinds dead-host,partition,slow,lossy --for 20s --every 5s --seed 
     --recover-within 5s --ok up --error down --judge lines --settle 100ms --timeout 10s --allow-restart \
     --except 10.0.0.3 --dry-run --json -- true
 } 3>&1 | sed -E 's/drill-[0-9a-f]{8}/drill-HASH/g' >&3
-record drill n2:80 --node n1 --inside --kinds dead-process --down 2s --settle 100ms --judge exit-code --json -- \
+record drill n2:80 --node n1 --inside --kinds dead-process --down 5s --settle 100ms --judge exit-code --json -- \
   curl -so /dev/null 10.0.0.2
 record doctor --netns n1
 record explain slow --json

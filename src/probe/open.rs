@@ -149,14 +149,16 @@ impl Connection {
     fn write_between(&mut self, request: &[u8], start: Instant, until: Instant) -> Result<()> {
         let pace = pace(until - start);
         let mut next = start;
-        // The last request needs a whole interval to be acknowledged.
+        let mut last_write = start;
         while next + pace <= until && !self.is_over() {
             self.write_once(request);
+            last_write = Instant::now();
             next += pace;
             self.read_until(next)?;
             thread::sleep(next.saturating_duration_since(Instant::now()));
         }
-        Ok(())
+        // The last request needs a whole interval to be acknowledged, even if this thread sent it late.
+        self.read_until(last_write + pace)
     }
 
     /// Waits for the RST that a write after the peer's FIN triggers. It does not change the outcome, but it changes the
@@ -291,6 +293,17 @@ mod tests {
         connection.write_once(b"request");
         connection.read_queued().unwrap();
         assert_eq!(connection.end().unwrap().since(Instant::now()).outcome, Outcome::errno("ECONNRESET"));
+    }
+
+    #[test]
+    fn a_late_request_gets_a_whole_interval_to_be_acknowledged() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let opened = open(listener.local_addr().unwrap(), Probe::Writing, &options()).unwrap();
+        let mut connection = Connection::new(opened.trace, opened.socket.unwrap());
+        let timeout = options().timeout;
+        let until = Instant::now();
+        connection.write_between(b"request", until.checked_sub(timeout).unwrap(), until).unwrap();
+        assert!(until.elapsed() >= pace(timeout));
     }
 
     #[test]

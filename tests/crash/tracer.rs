@@ -12,6 +12,7 @@ use nix::sys::ptrace::{self, Event, Options};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
+use playdead::linux::thread::try_realtime_priority;
 
 /// How a run ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,7 +47,14 @@ struct Tracer {
 /// Kills it at the beginning of the call with that number, from 1 on; else, where `rest` is given, when it has run
 /// for so long.
 pub(crate) fn kill_at(command: &[OsString], at: usize, rest: Option<Duration>) -> Run {
+    // The tracer has its own thread, so that no process inherits its priority.
+    thread::scope(|scope| scope.spawn(|| trace(command, at, rest)).join().unwrap())
+}
+
+fn trace(command: &[OsString], at: usize, rest: Option<Duration>) -> Run {
     let root = start(command);
+    // The program stops twice per system call. On a busy machine, the tracer would wait for a CPU each time.
+    try_realtime_priority();
     let (over, is_over) = channel::<()>();
     thread::scope(|scope| {
         if let Some(rest) = rest {

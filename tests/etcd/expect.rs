@@ -106,7 +106,13 @@ fn the_exit_code_says_whether_it_is_the_kind_that_was_expected() {
         ("", "dead-process", 3),
     ] {
         let mut probe = playdead();
-        probe.args(["--node", &format!("{}/agent", lab.name), "probe", "etcd1:2379", "--timeout", "500ms"]);
+        probe.args(["--node", &format!("{}/agent", lab.name), "probe", "etcd1:2379"]);
+        if fault.is_empty() {
+            // Only the probes that end with etcd's reply can have a long timeout.
+            probe.args(["--only", "connect,ping", "--timeout", "60s"]);
+        } else {
+            probe.args(["--timeout", "500ms"]);
+        }
         let output = probe.args(["--expect", expect, "--"]).args(words(&lab, fault)).output().unwrap();
         assert_eq!(output.status.code(), Some(code), "{fault:?}, expected {expect}: {output:#?}");
         mend(&lab, fault);

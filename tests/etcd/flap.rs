@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Stdio};
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -14,7 +14,7 @@ use playdead::linux::timer;
 use serde_json::Value;
 use testkit::cli::playdead;
 use testkit::labs::Lab;
-use testkit::{eventually, tcp};
+use testkit::{DEADLINE, eventually, tcp};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -66,12 +66,14 @@ struct Sample {
     outcome: Result<(), ErrorKind>,
 }
 
-/// Connects from the agent again and again while it flaps.
-fn sample(lab: &Lab, child: &mut Child) -> Vec<Sample> {
+/// Connects from the agent repeatedly, until it has sampled four down phases and three up phases.
+fn sample(lab: &Lab) -> Vec<Sample> {
+    let start = Instant::now();
     agent(lab)
         .run(|| {
             let mut samples = Vec::new();
-            while child.try_wait().unwrap().is_none() {
+            while sampled_phases(&samples, false) < 4 || sampled_phases(&samples, true) < 3 {
+                assert!(start.elapsed() < DEADLINE, "the fault does not flap");
                 let from = now();
                 let outcome =
                     TcpStream::connect_timeout(&etcd1(), CONNECT_TIMEOUT).map(drop).map_err(|error| error.kind());
@@ -81,6 +83,12 @@ fn sample(lab: &Lab, child: &mut Child) -> Vec<Sample> {
             samples
         })
         .unwrap()
+}
+
+/// Counts the up or down phases with at least four samples, of which the first and the last may overlap a transition.
+fn sampled_phases(samples: &[Sample], is_up: bool) -> usize {
+    let phases = samples.chunk_by(|one, next| one.outcome.is_ok() == next.outcome.is_ok());
+    phases.filter(|phase| phase.len() >= 4 && phase[0].outcome.is_ok() == is_up).count()
 }
 
 /// The outcomes of the samples that fall wholly between two edges; those while it was down come first.
@@ -104,10 +112,11 @@ fn a_machine_and_a_process_come_and_go_and_a_client_sees_each_state_as_that_fail
     for (what, failure) in
         [("dead-host etcd1", ErrorKind::TimedOut), ("dead-process etcd1:2379", ErrorKind::ConnectionRefused)]
     {
-        let mut child = start(&lab, &format!("{what} --down 800ms --up 400ms --cycles 4"));
-        let samples = sample(&lab, &mut child);
+        let child = start(&lab, &format!("{what} --down 800ms --up 400ms"));
+        wait_until_down(&lab);
+        let samples = sample(&lab);
+        send(&child, Signal::SIGINT);
         let document = document(child);
-        assert!(edges(&document, 8).len() >= 4, "{document}");
         let [down, up] = between_edges(&document, &samples);
         assert!(down.len() >= 4 && down.iter().all(|outcome| *outcome == Err(failure)), "{what}: {down:?}");
         assert!(up.len() >= 4 && up.iter().all(Result::is_ok), "{what}: {up:?}");
@@ -223,13 +232,21 @@ fn the_kernel_ends_what_a_stopped_process_does_not() {
 #[test]
 fn what_was_missed_is_not_made_up_for() {
     let lab = Lab::up(1);
-    let child = start(&lab, "dead-host etcd1 --down 200ms --up 200ms --cycles 10");
+    let child = start(&lab, "dead-host etcd1 --down 199ms --up 1ms");
     wait_until_down(&lab);
     send(&child, Signal::SIGSTOP);
     sleep(Duration::from_millis(1500));
+    eventually("the lease has expired", || lab.json("--node LAB/agent status")["faults"][0]["active"] == false);
     send(&child, Signal::SIGCONT);
+    wait_until_down(&lab);
+    send(&child, Signal::SIGINT);
+
     let document = document(child);
-    assert!(edges(&document, 20).len() < 20, "{document}");
+    let activations = document["edges"].as_array().unwrap().iter().step_by(2);
+    let cycles: Vec<_> = activations.map(|edge| edge["planned_ms"].as_f64().unwrap() / 200.0).collect();
+    let skipped: f64 = cycles.windows(2).map(|pair| pair[1] - pair[0] - 1.0).sum();
+    assert!(skipped > 1.0, "{document}");
+    assert_eq!(document["missed"].as_f64(), Some(skipped.round()), "{document}");
 }
 
 #[test]

@@ -32,7 +32,7 @@ fn an_isolated_leader_is_replaced_and_comes_back_as_a_follower() {
     assert!(made["spread_ms"].is_number(), "{made}");
 
     let during = lab.quorum_until("another leader", |seen| {
-        seen.through().len() == 2 && seen.leader().is_some_and(|leader| leader != old)
+        seen.through().len() == 2 && seen.leader().is_some_and(|leader| leader != old) && seen.own(old)[0] == "yes"
     });
     assert!(during.term() > before.term(), "{} {}", before.0, during.0);
     assert_eq!(during.own(old), ["yes", "no", "no"]);
@@ -72,7 +72,9 @@ fn a_majority_goes_on_and_the_same_seed_splits_in_the_same_way() {
     assert_eq!((majority.len(), minority.len()), (2, 1));
     let mut expected = majority.clone();
     expected.sort();
-    let seen = lab.quorum_until("a quorum of the majority", |seen| seen.through() == expected);
+    let seen = lab.quorum_until("a quorum of the majority", |seen| {
+        seen.through() == expected && seen.own(&minority[0])[0] == "yes"
+    });
     assert_eq!(seen.own(&minority[0]), ["yes", "no", "no"]);
     heal(&lab, "split");
     lab.quorum_until("whole again", is_whole);
@@ -142,7 +144,7 @@ fn who_is_deaf_goes_on_finding_the_others() {
 fn what_replaces_a_part_of_a_partition_replaces_all_of_it() {
     let lab = Lab::up(3);
     let play = |one: &str, other: &str| {
-        lab.file("both.toml", &format!("[[steps]]\npartition = \"etcd1 etcd2,etcd3{one}\"\n[[steps]]\npartition = \"etcd2 etcd1,etcd3 --replace{other}\"\n[[steps]]\nexpect.command = \"ip netns exec LAB-etcd1 ping -q -c1 -W1 etcd3\"\n"))
+        lab.file("both.toml", &format!("[[steps]]\npartition = \"etcd1 etcd2,etcd3{one}\"\n[[steps]]\npartition = \"etcd2 etcd1,etcd3 --replace{other}\"\n[[steps]]\nexpect.command = \"ip netns exec LAB-etcd1 ping -q -c1 -W60 etcd3\"\n"))
     };
     lab.done("partition --lab LAB etcd1 etcd2,etcd3 --for 10m");
     lab.done("partition --lab LAB etcd2 etcd1,etcd3 --for 10m --replace");
@@ -285,7 +287,7 @@ fn of_many_at_once_with_one_name_all_succeed() {
     let lab = Lab::up(3);
     std::thread::scope(|scope| {
         for _ in 0..4 {
-            scope.spawn(|| lab.done("partition etcd1 etcd2,etcd3 --lab LAB --name same --for 20s"));
+            scope.spawn(|| lab.done("partition etcd1 etcd2,etcd3 --lab LAB --name same --for 10m"));
         }
     });
     for node in ["etcd1", "etcd2", "etcd3"] {

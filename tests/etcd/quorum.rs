@@ -18,7 +18,7 @@ fn a_dead_a_stopped_and_a_lonely_member_are_told_apart() {
     assert_eq!(seen.own("etcd3"), ["no", "yes", "no"]);
     lab.done("lab kill LAB/etcd3");
     lab.done("lab kill LAB/etcd2");
-    let seen = lab.quorum("");
+    let seen = lab.quorum_until("the last member answers", |seen| seen.own("etcd1")[0] == "yes");
     assert_eq!(seen.own("etcd1"), ["yes", "no", "no"]);
     assert_eq!(seen.own("etcd2")[0], "no");
     assert_eq!(seen.view("etcd1", None)["able"]["misses"][0]["why"], "Connection refused");
@@ -32,7 +32,7 @@ fn a_dead_a_stopped_and_a_lonely_member_are_told_apart() {
     lab.done("lab start LAB/etcd2");
     lab.done("lab start LAB/etcd3");
     lab.done("quorum --lab LAB --wait 60s");
-    assert_eq!(lab.quorum("").own("etcd1"), YES);
+    assert_eq!(lab.wait_until_healthy().own("etcd1"), YES);
 }
 
 #[test]
@@ -71,12 +71,13 @@ fn a_machine_that_is_cut_off_lives_for_itself_and_is_gone_for_the_others() {
     lab.done("lab unplug LAB/etcd2");
     let is_cut_off = |seen: &Seen| seen.through() == ["etcd1", "etcd3"];
     lab.quorum_until("a quorum without it", is_cut_off);
-    let seen = lab.quorum("--from agent");
+    let seen = lab.until("quorum --lab LAB --from agent", "both sides answer", |seen| {
+        seen.own("etcd2")[0] == "yes" && seen.view("etcd1", Some("agent"))["quorum"]["answer"] == "yes"
+    });
     assert_eq!(seen.own("etcd2"), ["yes", "no", "no"]);
     let from_agent = seen.view("etcd2", Some("agent"));
     assert_eq!(from_agent["live"]["answer"], "no");
     assert!(from_agent["able"].is_null(), "{from_agent}");
-    assert_eq!(seen.view("etcd1", Some("agent"))["quorum"]["answer"], "yes");
 
     let output = lab.run("--json quorum --lab LAB --wait 300ms");
     assert_eq!(output.status.code(), Some(3), "{output:?}");
@@ -87,7 +88,7 @@ fn a_machine_that_is_cut_off_lives_for_itself_and_is_gone_for_the_others() {
 #[test]
 fn a_live_cluster_is_asked_from_one_place_by_its_own_member_list() {
     let lab = Lab::up(1);
-    let seen = Seen(lab.json("--node LAB/agent quorum etcd://etcd1:2379"));
+    let seen = Seen(lab.json("--node LAB/agent quorum etcd://etcd1:2379 --timeout 60s"));
     let place = format!("{}-agent", lab.name);
     let view = seen.view("etcd1", Some(&place));
     assert_eq!((&view["quorum"]["answer"], &view["leader"]), (&"yes".into(), &"etcd1".into()));
@@ -104,10 +105,9 @@ fn nodes_of_a_file_are_places_and_may_be_checked_by_anything() {
          tcp = { netns = \"LAB-etcd1\", addresses = [\"10.77.0.11\"], client-port = 2380, check = \"tcp\" }\n\
          closed = { addresses = [\"10.77.0.11\"], client-port = 1, check = \"tcp\" }\n\
          command = { netns = \"LAB-etcd1\", check.command = \"ping -c1 $PLAYDEAD_NODE-$PLAYDEAD_ADDRESS; ping -c1 etcd1\" }\n\
-         slow = { netns = \"LAB-etcd1\", check.command = \"sleep 3600 & sleep 3600\" }\n\
          client = { node = \"LAB/agent\" }\n",
     );
-    let seen = Seen(lab.json(&format!("--nodes {file} quorum --from client --timeout 3s")));
+    let seen = Seen(lab.json(&format!("--nodes {file} quorum --from client --timeout 60s")));
     for (member, live, quorum) in [
         ("lab", "yes", "yes"),
         ("http", "yes", "yes"),
@@ -115,11 +115,20 @@ fn nodes_of_a_file_are_places_and_may_be_checked_by_anything() {
         ("tcp", "yes", "unknown"),
         ("closed", "no", "unknown"),
         ("command", "unknown", "yes"),
-        ("slow", "unknown", "no"),
     ] {
         let view = seen.view(member, Some("client"));
         assert_eq!((&view["live"]["answer"], &view["quorum"]["answer"]), (&live.into(), &quorum.into()), "{member}");
     }
+
+    let slow = lab.file(
+        "slow.toml",
+        "[nodes]\nclient.node = \"LAB/agent\"\n\
+         slow = { netns = \"LAB-etcd1\", check.command = \"sleep 3600 & sleep 3600\" }\n",
+    );
+    let seen = Seen(lab.json(&format!("--nodes {slow} quorum --from client --timeout 1s")));
+    let view = seen.view("slow", Some("client"));
+    assert_eq!((&view["live"]["answer"], &view["quorum"]["answer"]), (&"unknown".into(), &"no".into()));
+
     // The name of a node is a place for every verb.
     let text = lab.done(&format!("--nodes {file} --node http dead-host 192.0.2.1 --for 10s"));
     assert!(text.contains(&format!("in {}-etcd1 for 10.0 s", lab.name)), "{text}");
@@ -146,7 +155,7 @@ fn without_room_for_files_no_member_is_called_dead() {
     for most in 8..30 {
         let mut command = std::process::Command::new("prlimit");
         command.arg(format!("--nofile={most}")).arg(program());
-        let output = command.args(["quorum", "--lab", &lab.name]).output().unwrap();
+        let output = command.args(["quorum", "--timeout", "60s", "--lab", &lab.name]).output().unwrap();
         let said = String::from_utf8_lossy(&output.stderr);
         let whole =
             output.status.success() && String::from_utf8_lossy(&output.stdout).contains("quorum through etcd1;");

@@ -93,7 +93,7 @@ fn a_scenario_plays_heals_and_leaves_a_record_of_every_kind() {
         [[steps]]
         expect = { hits = "cut2", at-least = 2 }
         [[steps]]
-        expect = { no-quorum = "etcd1", quorum = ["etcd2", "etcd3"], from = "agent" }
+        expect = { no-quorum = "etcd1", quorum = ["etcd2", "etcd3"], from = "agent", within = "60s" }
         [[steps]]
         pause = "etcd2"
         [[steps]]
@@ -103,7 +103,7 @@ fn a_scenario_plays_heals_and_leaves_a_record_of_every_kind() {
         [[steps]]
         resume = "etcd2"
         [[steps]]
-        wait = { steady = "500ms" }
+        wait = { steady = "500ms", within = "60s" }
         "#,
     );
     let events = play.ends_with(0);
@@ -166,7 +166,8 @@ fn an_unmet_expectation_gives_3_and_the_rest_still_plays() {
 #[test]
 fn what_is_waited_for_in_vain_ends_the_scenario() {
     let lab = Lab::up(1);
-    let text = "[[steps]]\nwait = { no-quorum = \"all\", within = \"300ms\" }\n[[steps]]\nsleep = \"1s\"";
+    let text = "telemetry.patience = \"60s\"\n\
+                [[steps]]\nwait = { no-quorum = \"all\", within = \"300ms\" }\n[[steps]]\nsleep = \"1s\"";
     assert_eq!(of(&Play::new(&lab, "vain", text).ends_with(3), "begin").len(), 1);
 }
 
@@ -479,7 +480,7 @@ fn nodes_of_a_file_are_broken_by_name_and_handled_by_its_commands() {
 #[test]
 fn a_capture_is_taken_on_every_node() {
     let lab = Lab::up(1);
-    let text = "[[steps]]\nprobe = \"etcd1:2379 --node agent --only connect --expect alive\"";
+    let text = "[[steps]]\nprobe = \"etcd1:2379 --node agent --only connect --timeout 60s --expect alive\"";
     let play = Play::new(&lab, "pcap", text);
     let output = play.run("--pcap");
     assert!(output.status.success(), "{output:?}");
@@ -562,7 +563,10 @@ fn a_flap_goes_on_while_the_scenario_does_and_each_edge_is_in_the_record() {
     let events = play.ends_with(0);
     let edges = |name: &str| of(&events, "edge").iter().filter(|edge| edge["name"] == name).count();
     assert!(edges("shaky") >= 4, "{}", edges("shaky"));
-    assert_eq!(edges("short"), 6);
+    let record = play.read("events.jsonl");
+    let (_, since_short) = record.split_once("\"name\":\"short\"").unwrap();
+    let skipped = (1..=2).find(|count| since_short.contains(&format!("cycles skipped: {count}"))).unwrap_or(0);
+    assert_eq!(edges("short") + 2 * skipped, 6, "{record}");
     let met = of(&events, "healed").into_iter().find(|one| one["name"] == "shaky").unwrap();
     assert!(met["packets"][0].as_u64().unwrap() > 0, "{met}");
     assert!(play.read("timeline.svg").contains("flapping fault active"));

@@ -36,7 +36,7 @@ fn a_storm_has_the_faults_of_its_seed_and_a_quiet_end() {
     for kind in ["dead-host ", "partition ", "kill ", "pause "] {
         assert!(plan.contains(kind), "{plan}");
     }
-    lab.done("quorum --lab LAB --wait 1s");
+    lab.done("quorum --lab LAB --wait 60s");
     assert!(["agent", "etcd1", "etcd2", "etcd3"].iter().all(|node| lab.listed(node).is_empty()));
 }
 

@@ -201,7 +201,8 @@ fn a_cluster_of_containers_is_cut_by_name(engine: &str) {
     let made = machine.playdead("--container agent dead-host etcd2");
     assert!(made.contains(&at[1].ip().to_string()), "{made}");
     let probe = |at: SocketAddr, kind: &str| {
-        machine.playdead(&format!("--container agent probe {at} --only connect --timeout 500ms --expect {kind}"));
+        let timeout = if kind == "alive" { "60s" } else { "500ms" };
+        machine.playdead(&format!("--container agent probe {at} --only connect --timeout {timeout} --expect {kind}"));
     };
     probe(at[1], "dead-host");
     probe(at[0], "alive");

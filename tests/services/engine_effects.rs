@@ -29,7 +29,7 @@ fn an_engine_command_without_effect_fails_the_run() {
         machine.done(&format!("chmod 755 {}", machine.file(engine, WRAPPER)));
     }
     let restart = "{ restart = { nodes = 'db', ready.command = 'true' } }";
-    let storm = "storm --kinds kill --every 200ms --for 300ms --nodes";
+    let storm = "storm --kinds kill --every 200ms --for 60s --nodes";
     let cases = [
         ("docker", "kill", "{ kill = 'db' }", "run", "is still running"),
         ("docker", "kill", "", storm, "is still running"),

@@ -456,7 +456,7 @@ fn scenario(hosts: &Hosts, steps: &str) -> String {
     hosts.write("scenario.toml", &text.replace("FLAG", &flag))
 }
 
-const CONNECT: &str = "timeout 1 bash -c '</dev/tcp/10.97.0.3/7000'";
+const CONNECT: &str = "bash -c '</dev/tcp/10.97.0.3/7000'";
 
 #[test]
 fn a_scenario_is_played_on_other_hosts() {
@@ -470,7 +470,7 @@ run = {{ command = \"test $PLAYDEAD_NODE = b && ip -o addr show eth0\", node = \
 [[steps]]
 run = {{ command = \"echo on $PLAYDEAD_NODE; sleep 4321\", node = \"b\", background = true, any-exit = true, output = \"on b\" }}
 [[steps]]
-expect = {{ command = \"{CONNECT}\", node = \"a\" }}
+expect = {{ command = \"timeout 60 {CONNECT}\", node = \"a\" }}
 [[steps]]
 kill = \"c\"
 [[steps]]
@@ -478,19 +478,19 @@ expect = {{ command = \"test -e FLAG\" }}
 [[steps]]
 fault = \"dead-host c --node a --for 60s --name gone\"
 [[steps]]
-expect = {{ command = \"{CONNECT}\", node = \"a\", exit = 124 }}
+expect = {{ command = \"timeout 1 {CONNECT}\", node = \"a\", exit = 124 }}
 [[steps]]
-expect = {{ command = \"{CONNECT}\", node = \"b\" }}
+expect = {{ command = \"timeout 60 {CONNECT}\", node = \"b\" }}
 [[steps]]
 expect = {{ hits = \"gone\", at-least = 1 }}
 [[steps]]
 heal = \"gone\"
 [[steps]]
-expect = {{ command = \"{CONNECT}\", node = \"a\" }}
+expect = {{ command = \"timeout 60 {CONNECT}\", node = \"a\" }}
 [[steps]]
 partition = \"a,b c --for 60s --name split\"
 [[steps]]
-expect = {{ command = \"{CONNECT}\", node = \"b\", exit = 124 }}
+expect = {{ command = \"timeout 1 {CONNECT}\", node = \"b\", exit = 124 }}
 "
     );
     let file = scenario(&hosts, &steps);

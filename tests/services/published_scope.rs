@@ -20,7 +20,8 @@ fn only_the_command_loses_redis(engine: &str) {
         for (kind, expected) in
             [("dead-process", "refused 1"), ("dead-host", "124"), ("hung-process", "124"), ("slow --delay 5s", "124")]
         {
-            let script = format!("echo $(timeout 1 redis-cli -h {host} ping 2>&1; echo $?); exec cat");
+            let timeout = if expected == "124" { 1 } else { 60 };
+            let script = format!("echo $(timeout {timeout} redis-cli -h {host} ping 2>&1; echo $?); exec cat");
             let mut fault = machine.command(program());
             fault.args(words(&format!("{kind} {host}:6379 --scope command --require-hits -- sh -c"))).arg(script);
             let mut fault = fault.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();

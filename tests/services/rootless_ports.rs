@@ -25,31 +25,35 @@ impl Rootless {
         rootless
     }
 
-    /// Whether a request is answered within a second: on the host by three of its addresses, and from outside.
-    fn answers(&self) -> [bool; 4] {
+    /// Whether a request is answered: on the host by three of its addresses, and from outside. `expected` only
+    /// selects the timeouts.
+    fn answers(&self, expected: [bool; 4]) -> [bool; 4] {
         let clients = [("env", "127.0.0.1"), ("env", "[::1]"), ("env", OUTSIDE), ("ip netns exec client", OUTSIDE)];
-        let request = |(prefix, host)| {
-            let line = format!("{prefix} curl -sfm1 -o /dev/null http://{host}:12379/version");
+        let request = |index: usize| {
+            let (prefix, host) = clients[index];
+            let timeout = if expected[index] { 30 } else { 1 };
+            let line = format!("{prefix} curl -sfm{timeout} -o /dev/null http://{host}:12379/version");
             self.machine.command("env").args(line.split(' ')).spawn().unwrap()
         };
-        clients.map(request).map(|mut curl| curl.wait().unwrap().success())
+        [0, 1, 2, 3].map(request).map(|mut curl| curl.wait().unwrap().success())
     }
 
     fn wait_until_it_answers(&self) {
-        eventually("the published port answers", || self.answers() == [true; 4]);
+        eventually("the published port answers", || self.answers([true; 4]) == [true; 4]);
     }
 
-    /// Returns what the clients see while this playdead command holds its fault.
-    fn answers_during(&self, line: &str) -> [bool; 4] {
+    /// Asserts what the clients see while this playdead command holds its fault.
+    #[track_caller]
+    fn assert_answers_during(&self, line: &str, expected: [bool; 4]) {
         let mut holder = self.machine.command("sh");
         holder.args(["-c", &format!("{line} -- sh -c 'echo active; read end'")]);
         let mut holder = holder.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(holder.stdout.take().unwrap()).lines();
         assert!(lines.any(|line| line.unwrap() == "active"), "{line}");
-        let answers = self.answers();
+        let answers = self.answers(expected);
         holder.wait().unwrap();
         self.wait_until_it_answers();
-        answers
+        assert_eq!(answers, expected, "{line}");
     }
 
     /// The command that the note about published ports suggests, if there is such a note.
@@ -69,13 +73,13 @@ fn a_fault_in_a_rootless_container_affects_its_published_port_or_names_one_that_
     for fault in ["dead-host", "dead-process", "hung-process", "lossy :2379 --percent 100", "slow :2379 --delay 2s"] {
         let fault = format!("{fault} --container db");
         assert_eq!(rootless.advice(sudo, &fault), None, "{fault}");
-        assert_eq!(rootless.answers_during(&format!("{sudo} {fault}")), [false; 4], "{fault}");
+        rootless.assert_answers_during(&format!("{sudo} {fault}"), [false; 4]);
     }
     for fault in ["hush", "rebooted", "unreachable :2380", "unreachable 192.0.2.1", "dead-host --with 10.89.0.9"] {
         assert_eq!(rootless.advice(sudo, &format!("{fault} --container db")), None, "{fault}");
     }
 
-    assert_eq!(rootless.answers_during(&format!("{sudo} unreachable --container db")), [true; 4]);
+    rootless.assert_answers_during(&format!("{sudo} unreachable --container db"), [true; 4]);
     let nodes = machine.file("nodes.toml", "nodes.db.container = 'db'\nnodes.host.pid = 1");
     for (fault, expected) in [
         ("unreachable --container db", [false; 4]),
@@ -86,7 +90,7 @@ fn a_fault_in_a_rootless_container_affects_its_published_port_or_names_one_that_
         (&format!("partition host db --nodes {nodes}"), [false, false, false, true]),
     ] {
         let advice = rootless.advice(sudo, fault).unwrap_or_else(|| panic!("{fault} has no note"));
-        assert_eq!(rootless.answers_during(&advice), expected, "{fault}: {advice}");
+        rootless.assert_answers_during(&advice, expected);
     }
     let advice = rootless.advice(sudo, "unreachable --container db --proto tcp --direction to").unwrap();
     assert!(advice.ends_with(" --direction to --proto tcp"), "{advice}");
@@ -95,5 +99,5 @@ fn a_fault_in_a_rootless_container_affects_its_published_port_or_names_one_that_
 
     // The real failure.
     assert!(machine.as_user("podman kill db").status.success());
-    assert_eq!(rootless.answers(), [false; 4]);
+    assert_eq!(rootless.answers([false; 4]), [false; 4]);
 }

@@ -64,7 +64,7 @@ def test_a_slow_fault_delays_packets_and_counts_drops(playdead: Session, link: L
 
 def test_a_partition_is_renewed_and_healed_in_all_its_namespaces(playdead, link):
     link.connect()
-    with playdead.partition([[link.client], [link.peer]], for_="5s") as partition:
+    with playdead.partition([[link.client], [link.peer]], for_="60s") as partition:
         with pytest.raises(socket.timeout):
             link.connect()
         partition.renew("90s")

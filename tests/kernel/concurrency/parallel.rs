@@ -253,7 +253,8 @@ fn heals_of_everything_beside_applies_everywhere_all_succeed_and_the_last_leaves
         for pid in $pids; do wait "$pid"; done
         "$PLAYDEAD" heal --everywhere
         for place in one two; do
-            [ -z "$(ip netns exec $place nft list tables)" ]
+            tables=$(ip netns exec "$place" nft list tables)
+            [ -z "$tables" ]
             ip netns del "$place"
         done
         echo all done

@@ -52,6 +52,10 @@ fn one_direction_is_cut_and_the_other_is_not() {
             }
             segment.heal(at);
         }
+        // A neighbour lookup that began during the fault may still fail, and then drops the datagrams that wait for it.
+        for host in [At::Client, At::Peer, At::Router].into_iter().filter(|host| segment.has(*host)) {
+            segment.inside(host, &["ip", "neigh", "flush", "all"]);
+        }
         for (client, peer) in client_addresses(segment).into_iter().zip(targets()) {
             assert_passes(segment, at, client, peer.ip(), (true, true), &format!("healed at {at:?}"));
         }
@@ -76,9 +80,12 @@ fn a_prefix_does_not_mean_who_is_in_it_himself() {
         segment.unlimited_errors();
         let made = segment.playdead(At::Client, &line);
         assert!(made.contains("10.99.0.0/24") && !made.contains("10.99.0.2"), "{made}");
-        // Over IPv6 it takes another attempt or two until a connect hears of an error.
-        let look = if matches!(expect, Expect::Unreachable(_)) { ICMP_TIMEOUT } else { BRIEF };
-        assert_met(expect, &segment.look(look, &targets()));
+        let seen = match expect {
+            Expect::Alive | Expect::DeadProcess => segment.probe_responsive(&targets()),
+            Expect::Unreachable(_) => segment.look(ICMP_TIMEOUT, &targets()),
+            _ => segment.look(BRIEF, &targets()),
+        };
+        assert_met(expect, &seen);
         assert_met(Expect::Alive, &segment.probe_responsive(&own));
         segment.playdead(At::Client, "heal 10.99.0.0/24 fd99::/64");
         assert_eq!(segment.listed(At::Client), "", "{line}");
@@ -139,15 +146,16 @@ fn only_the_named_other_ends_are_cut_off() {
 fn only_the_named_protocol_is_cut() {
     at_all(|segment, at| {
         let _server = segment.serve();
-        for proto in ["tcp", "udp"] {
+        for (proto, blocked, spared) in [("tcp", Probe::Connect, Probe::Udp), ("udp", Probe::Udp, Probe::Connect)] {
             segment.playdead(at, &format!("dead-host {HOST} --proto {proto}"));
             let other = targets().map(|target| SocketAddr::new(target.ip(), OTHER_PORT));
-            let how =
-                Options { timeout: BRIEF, probes: vec![Probe::Connect, Probe::Udp, Probe::Ping], ..Options::default() };
+            let how = Options { timeout: BRIEF, probes: vec![blocked], ..Options::default() };
             for seen in matched_by_fault(&segment.netns(at), || look(&segment.client(), &other, &how).unwrap()) {
-                let cut = matches!((proto, seen.probe), ("tcp", Probe::Connect) | ("udp", Probe::Udp));
-                let expected = if cut { Outcome::Silence } else { Outcome::Answered };
-                assert_eq!(seen.outcome, expected, "{proto} at {at:?}: {seen:#?}");
+                assert_eq!(seen.outcome, Outcome::Silence, "{proto} at {at:?}: {seen:#?}");
+            }
+            let how = Options { timeout: DEADLINE, probes: vec![spared, Probe::Ping], ..Options::default() };
+            for seen in look(&segment.client(), &other, &how).unwrap() {
+                assert_eq!(seen.outcome, Outcome::Answered, "{proto} at {at:?}: {seen:#?}");
             }
             segment.heal(at);
         }

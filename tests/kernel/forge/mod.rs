@@ -259,8 +259,9 @@ fn a_connection_that_is_gone_or_was_ended_before_is_told_from_one_that_does_not_
     server.shutdown(Shutdown::Write).unwrap();
     let strange =
         |client: &str| Ending { peer: at(PEERS[0]), client: client.parse().unwrap(), how: How::Fin, translated: None };
-    let endings = [strange("10.77.0.1:9"), ending(&half, How::Fin), strange("10.77.0.99:9")];
-    let outcomes = end(&net.client, &endings, Duration::from_millis(600));
+    let endings = [strange("10.77.0.1:9"), ending(&half, How::Fin)];
+    let mut outcomes = end(&net.client, &endings, DEADLINE);
+    outcomes.extend(end(&net.client, &[strange("10.77.0.99:9")], Duration::from_millis(600)));
     let outcomes: Vec<_> = outcomes.iter().map(|(_, outcome)| *outcome).collect();
     // A client ignores a second FIN without a word; who has sent one before is known by its socket.
     assert_eq!(outcomes, [Outcome::AlreadyGone, Outcome::Ended, Outcome::NoAnswer]);

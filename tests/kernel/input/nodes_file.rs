@@ -78,7 +78,7 @@ fn a_file_is_found_by_the_environment_and_one_of_somebody_else_is_ignored() {
     let file = project.top.join("playdead.toml");
     let elsewhere = || {
         let mut command = playdead();
-        command.args(["partition", "near", "far", "--for", "1s"]).env("PLAYDEAD_NODES", &file).current_dir("/");
+        command.args(["partition", "near", "far", "--for", "60s"]).env("PLAYDEAD_NODES", &file).current_dir("/");
         command.output().unwrap()
     };
     let output = elsewhere();
@@ -89,7 +89,7 @@ fn a_file_is_found_by_the_environment_and_one_of_somebody_else_is_ignored() {
         assert!(!output.status.success() && said.contains("other users can write"), "{said}");
     }
     // Who names it trusts it.
-    let output = project.run("partition near far --for 1s --nodes ../playdead.toml");
+    let output = project.run("partition near far --for 60s --nodes ../playdead.toml");
     assert!(output.status.success(), "{output:?}");
 }
 

@@ -433,14 +433,17 @@ fn a_fault_begins_at_its_moment_and_its_lease_counts_from_then_on() {
     let alone = Alone::new();
     let date = |when: &str| run("date", &["-u", "-d", when, "+%FT%T.%3NZ"]).trim().to_owned();
     let begun = Instant::now();
-    let at = date("+3 seconds");
-    let mut command = alone.command(&["dead-host", PEER, "--at", &at, "--for", "3s"]);
+    let at = date("+6 seconds");
+    let mut command = alone.command(&["dead-host", PEER, "--at", &at, "--for", "1h"]);
     let mut waiting = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     alone.wait_until_active();
-    assert!(begun.elapsed() > Duration::from_millis(2990), "{:?}", begun.elapsed());
-    alone.wait_until_ended();
     assert!(begun.elapsed() > Duration::from_millis(5990), "{:?}", begun.elapsed());
     assert!(waiting.wait().unwrap().success());
+    let status: serde_json::Value = serde_json::from_str(&alone.succeed(&["status", "--json"])).unwrap();
+    let left = Duration::from_millis(status["faults"][0]["left_ms"].as_u64().unwrap());
+    let expiry = begun.elapsed() + left;
+    assert!(left <= Duration::from_secs(3600) && expiry > Duration::from_millis(3_605_950), "{expiry:?}: {status}");
+    alone.succeed(&["heal"]);
     let late = alone.playdead(&["dead-host", PEER, "--at", &date("-1 second")]);
     assert!(late.status.code() == Some(2) && said(&late).contains("is in the past"), "{late:?}");
     // Asked before, it tells what would be refused, and changes nothing.

@@ -12,7 +12,6 @@ use testkit::cgroup::Service;
 use testkit::cli::program;
 use testkit::counters::matched_by_fault;
 use testkit::net::server::{DATAGRAM_PORT, Server};
-use testkit::net::view::BRIEF;
 use testkit::net::{At, PORT, Segment, at_port, host_fault, port_fault, targets};
 use testkit::{DEADLINE, eventually, receive, tcp};
 
@@ -385,9 +384,10 @@ fn others_of_the_same_service_live_on_unless_all_of_it_is_named() {
     let service = Service::of(server.pid());
     let unit = service.0.file_name().unwrap().to_str().unwrap();
     for (peer, is_answered) in [("10.99.0.2:2379".to_owned(), true), (format!("unit:{unit}"), false)] {
-        let script = "read -r go; exec ping -q -c 1 -W 1 10.99.0.1";
+        let timeout = if is_answered { 60 } else { 1 };
+        let script = format!("read -r go; exec ping -q -c 1 -W {timeout} 10.99.0.1");
         let mut other = Command::new("ip");
-        other.args(["netns", "exec", &segment.name(At::Peer), "sh", "-c", script]);
+        other.args(["netns", "exec", &segment.name(At::Peer), "sh", "-c", &script]);
         let mut other = other.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
         fs::write(service.0.join("cgroup.procs"), other.id().to_string()).unwrap();
         let fault = segment.inject(At::Peer, &Fault::dead_process(&peer));
@@ -410,7 +410,7 @@ fn on_its_own_machine_a_process_is_dead_at_every_address_and_healed_by_the_one_t
     let server = segment.serve();
     let _service = Service::of(server.pid());
     let from_itself = |to: &str| {
-        let connect = || TcpStream::connect_timeout(&to.parse().unwrap(), BRIEF).map(drop);
+        let connect = || TcpStream::connect_timeout(&to.parse().unwrap(), DEADLINE).map(drop);
         segment.netns(At::Peer).run(connect).unwrap().map_err(|error| error.kind())
     };
     segment.playdead(At::Peer, "dead-process 10.99.0.2:2379");

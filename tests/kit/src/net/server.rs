@@ -29,7 +29,9 @@ impl Segment {
 
     fn start(&self, at: At, port: u16) -> Process {
         let program = std::env::current_exe().unwrap();
-        let mut command = Command::new(program);
+        // A probe that also waits out a silence has a short timeout, so the server must not wait for a CPU.
+        let mut command = Command::new("nice");
+        command.args(["-n", "-20"]).arg(program);
         command
             .args(["--exact", "peer_process", "--ignored", "--nocapture"])
             .env(SERVED, port.to_string())

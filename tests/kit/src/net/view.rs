@@ -14,6 +14,8 @@ use crate::DEADLINE;
 use crate::counters::{matched_by_fault, syn_retransmits, without_retransmits};
 
 /// How long a probe watches for silence. TCP retransmits data in this time, but not a SYN.
+///
+/// It also suffices for a reply from the peer's kernel, which does not wait for any process to be scheduled.
 pub const BRIEF: Duration = Duration::from_millis(600);
 
 /// The timeout of probes that must get an answer. It cannot be [`DEADLINE`]: open connections are watched for all of it,
@@ -60,7 +62,14 @@ impl Segment {
     /// Probes targets that must accept or refuse immediately, that is, in response to the first SYN.
     #[track_caller]
     pub fn probe_responsive(&self, targets: &[SocketAddr]) -> Vec<Observation> {
-        without_retransmits(&self.client(), || self.look(ANSWER_TIMEOUT, targets))
+        let client = self.client();
+        let connect = Options { timeout: DEADLINE, probes: vec![Probe::Connect], ..Options::default() };
+        let mut datagrams = Options { timeout: ANSWER_TIMEOUT, ..Options::default() };
+        datagrams.probes.retain(|probe| *probe != Probe::Connect);
+
+        let mut seen = without_retransmits(&client, || look(&client, targets, &connect).unwrap());
+        seen.extend(look(&client, targets, &datagrams).unwrap());
+        seen
     }
 
     /// Probes targets that the fault in `at` affects, and asserts that the fault matched the probes.

@@ -3,6 +3,11 @@
 #   PLAYDEAD_ETCD=3 PLAYDEAD_MEMORY=512 PLAYDEAD_CPUS=1 vagrant up
 # Run scripts/package or cargo build --release first, unless the box has a Rust toolchain.
 # scripts/vagrant-test starts the VMs, runs the tests and destroys the VMs. See docs/hosts.md.
+#
+# PLAYDEAD_BOX names another box, and PLAYDEAD_BOX_URL is the URL or path from which Vagrant adds it.
+# scripts/vagrant-box builds a libvirt box without a box registry.
+box = ENV.fetch("PLAYDEAD_BOX", "")
+box_url = ENV.fetch("PLAYDEAD_BOX_URL", "")
 members = Integer(ENV.fetch("PLAYDEAD_ETCD", "3"))
 memory = Integer(ENV.fetch("PLAYDEAD_MEMORY", "512"))
 cpus = Integer(ENV.fetch("PLAYDEAD_CPUS", "1"))
@@ -13,7 +18,8 @@ agent = ["agent", "192.168.61.10"]
 cluster = etcds.map { |name, address| "#{name}=#{address}" }
 
 Vagrant.configure("2") do |config|
-  config.vm.box = "debian/bookworm64"
+  config.vm.box = box.empty? ? "debian/bookworm64" : box
+  config.vm.box_url = box_url unless box_url.empty?
   # From target/, copy only the package and the release binary.
   config.vm.synced_folder ".", "/vagrant", type: "rsync",
     rsync__args: ["-a", "--delete", "--prune-empty-dirs", "--include=/target/", "--include=/target/debian/",

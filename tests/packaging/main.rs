@@ -5,4 +5,4 @@ mod files;
 mod profile;
 mod scratch;
 
-testkit::shell_modules!(action);
+testkit::shell_modules!(action, download, vagrant);

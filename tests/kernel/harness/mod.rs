@@ -1,3 +1,4 @@
 //! The test harness itself.
 
 mod isolation;
+mod shell;

@@ -11,7 +11,6 @@ pub mod manual;
 pub mod net;
 pub mod nft;
 pub mod own_etc;
-pub mod own_machine;
 pub mod process;
 pub mod scenarios;
 pub mod session;

@@ -1,0 +1,27 @@
+#!/usr/bin/env bash
+# Checks that must fail, for shell.rs. Each is on one line, which the report must name.
+
+pipeline() { false | cat; :; }
+empty_json() { true | jq -e .x; :; }
+empty_json_with_more_flags() { true | jq -r --arg a b -ce .x; :; }
+false_json() { jq -e .x <<<'{"x": false}'; :; }
+substitution() { said=$(false; echo); }
+subshell() { (false; :); :; }
+negation() { not true; :; }
+negation_of_a_typo() { not no-such-program; :; }
+silent_failure() { prints_nothing false; :; }
+wrong_code() { ends 1 true; }
+wrong_text() { ends 0 echo a; says b; }
+background_job() { ends 1 true >/dev/null 2>&1 & wait; }
+never_true() { DEADLINE=0 eventually sh -c 'echo attempt $((6 * 7)); false'; }
+
+early_exit() { exit 0; }
+
+sound_checks() {
+  jq -e .x <<<'{"x": true}'
+  not false
+  prints_nothing true
+  ends 3 sh -c 'echo a; exit 3'
+  says a
+  eventually true
+}

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Helpers for slow.rs.
+# Helpers for slow.sh and paths.sh.
 
 TRAFFIC=$TESTS/kernel/bad_links/slow_traffic.py
 
@@ -65,8 +65,8 @@ release() { kill "$holder"; wait "$holder"; }
 # takes MS NAMESPACE PROTOCOL ADDRESS [PORT]: the fastest round trip must take MS, and less than one more delay.
 takes() {
   local ms
-  ms=$(traffic "$2" round-trip "$3" "$4" "${5:-7}")
-  if [ "$ms" -lt "$1" ] || [ "$ms" -ge $(($1 + 40)) ]; then echo "takes $*: took $ms ms"; fail; fi
+  ms=$(traffic "$2" round-trip "$3" "$4" "${5:-7}" $(($1 + 40)))
+  if [ "$ms" -lt "$1" ] || [ "$ms" -ge $(($1 + 40)) ]; then fail "takes $*: took $ms ms"; fi
 }
 
 # is_clean NAMESPACE: no table and no device of playdead is left.

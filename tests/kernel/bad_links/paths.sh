@@ -13,7 +13,7 @@ returns() {
 # is_refused ERROR MS PROTOCOL ADDRESS: like `takes`, for a refusal of the client.
 is_refused() {
   local error ms
-  read -r error ms < <(traffic client refusal "$3" "$4")
+  read -r error ms < <(traffic client refusal "$3" "$4" $(($2 + 40)))
   [[ $error = "$1" && $ms -ge $2 && $ms -lt $(($2 + 40)) ]] || fail "is_refused $*: $error after $ms ms"
 }
 

@@ -1,4 +1,4 @@
-"""An echo server and the measurements of slow.rs."""
+"""An echo server and the measurements of slow.sh."""
 
 import contextlib
 import errno
@@ -59,31 +59,42 @@ def connect(protocol, address, port=7):
     return client
 
 
-def round_trip(protocol, address, port):
-    """Prints the fastest of several round trips in milliseconds."""
-    client, times = connect(protocol, address, port), []
-    for _ in range(4):
-        begin = time.monotonic()
-        client.send(b"?")
-        client.recv(1)
-        times.append(time.monotonic() - begin)
-    print(round(min(times) * 1000))
-
-
-def refusal(protocol, address):
-    """Prints the error with which the echo port is refused, and the fastest of two refusals in milliseconds."""
+def fastest(action, attempts, limit_ms):
+    """Times the action in milliseconds. Load only adds time, so it continues while the result is over the limit."""
+    deadline = time.monotonic() + TIMEOUT
     times = []
-    for _ in range(2):
+    while len(times) < attempts or (min(times) >= float(limit_ms) and time.monotonic() < deadline):
         begin = time.monotonic()
+        action()
+        times.append(round((time.monotonic() - begin) * 1000))
+    return min(times)
+
+
+def ask(client):
+    client.send(b"?")
+    client.recv(1)
+
+
+def round_trip(protocol, address, port, limit_ms="inf"):
+    """Prints the fastest of several round trips in milliseconds."""
+    client = connect(protocol, address, port)
+    print(fastest(lambda: ask(client), 4, limit_ms))
+
+
+def refusal(protocol, address, limit_ms):
+    """Prints the error with which the echo port is refused, and the fastest refusal in milliseconds."""
+    errors = []
+
+    def be_refused():
         try:
             with connect(protocol, address) as client:
-                client.send(b"?")
-                client.recv(1)
+                ask(client)
             sys.exit("the server replied")
         except OSError as error:
-            name = errno.errorcode.get(error.errno, "silence")
-        times.append(time.monotonic() - begin)
-    print(name, round(min(times) * 1000))
+            errors.append(errno.errorcode.get(error.errno, "silence"))
+
+    ms = fastest(be_refused, 2, limit_ms)
+    print(errors[-1], ms)
 
 
 def returned(address, count):

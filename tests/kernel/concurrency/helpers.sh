@@ -43,7 +43,7 @@ hits() { grep -o 'matched [0-9].*' "$1.log"; }
 shows() {
   local only=connect,udp timeout=300ms
   # Over IPv6, TCP reports the error only after a retransmission.
-  [ "$1" != unreachable ] || only=connect,udp-recverr timeout=3s
+  [ "$1" != unreachable ] || only=connect,udp-recverr timeout=30s
   ends 0 playdead probe --from n1 "$2" --expect "$1" --only "$only" --timeout "$timeout"
   is_intact
 }

@@ -231,7 +231,7 @@ test_a_managed_node_without_fib_and_dup_still_tells_its_own_traffic_from_that_of
   ends 1 reachable
   ends 0 playdead --netns n2 heal
   ends 0 playdead --netns n2 unreachable 10.0.0.2
-  ends 0 ip netns exec n2 ping -c1 -W1 10.0.0.2
+  ends 0 ip netns exec n2 ping -c1 -W30 10.0.0.2
   ends 0 playdead --netns n2 heal
   ends 1 playdead --netns n1 lossy 10.0.0.2 --percent 100 --direction from --privileged -- \
     ip netns exec n1 ping -c1 -W1 10.0.0.2

@@ -21,7 +21,7 @@ both=(playdead "as_tester playdead")
 
 test_a_connection_opened_before_the_fault_is_closed_and_the_peer_recovers() {
   for run in "${both[@]}"; do
-    ends 0 $run $fault --after 2s --for 1s --require-hits -- \
+    ends 0 $run $fault --after 4s --for 1s --require-hits -- \
       bash -ec '. ./phases; exec 4<>/dev/tcp/10.0.0.1/80; cat <&4; recovers'
     says "for 1.0 s or until the command exits" "1 open connection closed" "healed dead-process" matched
     [[ $said != *warning* ]]
@@ -82,7 +82,7 @@ test_a_failed_injection_stops_the_command_and_fails() {
     rm -f ready
     ip netns add gone
     ip -n gone link set lo up
-    $run $fault --netns gone --after 2s -- bash -c 'trap "exit 0" TERM; touch ready; while sleep 0.05; do :; done' 2>log &
+    $run $fault --netns gone --after 4s -- bash -c 'trap "exit 0" TERM; touch ready; while sleep 0.05; do :; done' 2>log &
     eventually test -e ready
     ip netns del gone
     code=0

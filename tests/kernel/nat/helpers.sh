@@ -31,6 +31,8 @@ client.bind(("", 10000 + os.getpid() % 20000))
 client.settimeout(1.5)
 try:
     client.connect((host, int(port)))
+    if "TimeoutError" not in os.environ.get("EXPECTED", ""):
+        client.settimeout(15)
     client.send(request.encode())
     print(client.recv(99).decode(), flush=True)
     if mode == "wait":
@@ -49,7 +51,7 @@ service() { for _ in 1 2; do ask "$1" "${2:-10.96.0.1}" 80; done | sort | xargs;
 # is EXPECTED COMMAND...
 is() {
   local got
-  got=$("${@:2}")
+  got=$(EXPECTED=$1 "${@:2}")
   [ "$got" = "$1" ] || { echo "${*:2} printed \"$got\" instead of \"$1\""; return 1; }
 }
 

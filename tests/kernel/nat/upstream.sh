@@ -2,9 +2,9 @@
 # Faults in a namespace whose traffic is NATed by another namespace, as a pod's is by its node.
 
 source "$TESTS/kit/src/cluster.sh"
+source "$TESTS/kernel/nat/helpers.sh"
 
 a_dead_backend_is_silent_through_a_service_and_only_for_the_client() {
-  source "$TESTS/kernel/nat/helpers.sh"
   ends 0 playdead dead-host 10.0.0.3 --netns n1
   says "also has rules on this host"
   seen=$(service 1)
@@ -47,7 +47,6 @@ test_a_dead_backend_is_silent_through_a_service_and_only_for_the_client_routed_w
 }
 
 a_dead_process_closes_and_refuses_through_a_service() {
-  source "$TESTS/kernel/nat/helpers.sh"
   observe() {
     ask 1 10.96.0.1 81 wait >by-service &
     ask 1 10.0.0.3 8080 wait >direct &
@@ -105,7 +104,6 @@ test_a_dead_process_closes_and_refuses_through_a_service_routed_with_masquerade(
 }
 
 test_a_dead_process_on_the_node_closes_a_connection_through_a_service() {
-  source "$TESTS/kernel/nat/helpers.sh"
   node bridged
   publish
   ask 1 10.96.0.1 81 wait >open &
@@ -115,7 +113,6 @@ test_a_dead_process_on_the_node_closes_a_connection_through_a_service() {
 }
 
 a_dead_host_on_the_node_keeps_new_connections_on_the_dead_backend() {
-  source "$TESTS/kernel/nat/helpers.sh"
   for options in "" "--with 10.0.0.1"; do
     # Without a neighbour entry, a bridge drops the SYN before conntrack stores it, in a real failure too.
     eventually is "n3 n4" service 1
@@ -154,7 +151,6 @@ test_a_dead_host_on_the_node_keeps_new_connections_on_the_dead_backend_routed_wi
 }
 
 test_other_kinds_and_ipv6_apply_through_a_service() {
-  source "$TESTS/kernel/nat/helpers.sh"
   node bridged
   publish
   under() {
@@ -178,7 +174,6 @@ test_other_kinds_and_ipv6_apply_through_a_service() {
 }
 
 test_a_backend_on_the_node_itself_is_cut() {
-  source "$TESTS/kernel/nat/helpers.sh"
   node bridged
   publish
   nft add rule inet proxy pre ip daddr 10.96.0.2 tcp dport 443 dnat ip to 10.0.0.254:8080
@@ -192,7 +187,6 @@ test_a_backend_on_the_node_itself_is_cut() {
 }
 
 test_only_a_destination_of_dnat_gets_rules_on_the_node() {
-  source "$TESTS/kernel/nat/helpers.sh"
   node bridged
   adds_nothing() {
     ends 0 playdead dead-host "$1" --netns n1
@@ -224,7 +218,6 @@ test_only_a_destination_of_dnat_gets_rules_on_the_node() {
 }
 
 test_the_rules_on_the_node_share_the_lifetime_of_the_fault() {
-  source "$TESTS/kernel/nat/helpers.sh"
   node bridged
   publish
   left() { node_faults | jq -en "input | length == 1 and .[0].left_ms $1"; }
@@ -264,7 +257,6 @@ test_the_rules_on_the_node_share_the_lifetime_of_the_fault() {
 }
 
 test_the_rules_on_the_node_fall_back_on_an_old_kernel() {
-  source "$TESTS/kernel/nat/helpers.sh"
   node bridged
   publish
   export PLAYDEAD_KERNEL_LACKS=all
@@ -284,7 +276,6 @@ test_the_rules_on_the_node_fall_back_on_an_old_kernel() {
 }
 
 test_replacing_and_rolling_back_include_the_rules_on_the_node() {
-  source "$TESTS/kernel/nat/helpers.sh"
   node bridged
   publish
   playdead lossy 10.0.0.3 --percent 0.01 --name on-node
@@ -304,7 +295,6 @@ test_replacing_and_rolling_back_include_the_rules_on_the_node() {
 }
 
 test_status_and_probe_notice_that_the_rules_on_the_node_are_gone() {
-  source "$TESTS/kernel/nat/helpers.sh"
   node bridged
   publish
   playdead dead-host 10.0.0.3 --netns n1
@@ -319,7 +309,6 @@ test_status_and_probe_notice_that_the_rules_on_the_node_are_gone() {
 }
 
 test_hits_on_the_node_count_and_removing_its_rules_is_noticed() {
-  source "$TESTS/kernel/nat/helpers.sh"
   node bridged
   publish
   under() { ends "$1" playdead dead-process 10.0.0.3:8080 --netns n1 --require-hits --privileged "${@:2}"; }
@@ -334,7 +323,6 @@ test_hits_on_the_node_count_and_removing_its_rules_is_noticed() {
 }
 
 a_partition_delivers_no_request_through_a_service() {
-  source "$TESTS/kernel/nat/helpers.sh"
   nodes 4
   for options in "" "--replace" "--replace --one-way"; do
     playdead partition n3 n1 --nodes nodes.toml $options
@@ -376,7 +364,6 @@ test_a_partition_delivers_no_request_through_a_service_routed_with_masquerade() 
 }
 
 test_a_partition_cuts_masqueraded_traffic_between_local_or_remote_nodes() {
-  source "$TESTS/kernel/nat/helpers.sh"
   node routed
   nft 'add table ip t; add chain ip t c { type nat hook postrouting priority 100; }'
   nft 'add rule ip t c oifname p3 masquerade'
@@ -395,7 +382,6 @@ test_a_partition_cuts_masqueraded_traffic_between_local_or_remote_nodes() {
 }
 
 test_a_pod_that_cannot_see_its_node_gets_a_warning_with_the_command_that_works() {
-  source "$TESTS/kernel/nat/helpers.sh"
   node bridged
   publish
   is n3 ask 1 10.96.0.1 81
@@ -415,7 +401,6 @@ test_a_pod_that_cannot_see_its_node_gets_a_warning_with_the_command_that_works()
 }
 
 test_the_lockout_guard_checks_the_rules_on_the_node() {
-  source "$TESTS/kernel/nat/helpers.sh"
   node bridged
   publish
   nft add rule inet proxy pre ip daddr 10.96.0.2 tcp dport 22 dnat ip to 10.0.0.254:8080
@@ -433,7 +418,6 @@ test_the_lockout_guard_checks_the_rules_on_the_node() {
 
 test_a_sudo_session_holds_and_heals_the_rules_on_the_node() {
   source "$TESTS/kit/src/sudo.sh"
-  source "$TESTS/kernel/nat/helpers.sh"
   node bridged
   publish
   as_tester playdead dead-host 10.0.0.3 --netns n1 -- sh -c 'until [ -e done ]; do sleep 0.05; done' &
@@ -445,7 +429,6 @@ test_a_sudo_session_holds_and_heals_the_rules_on_the_node() {
 }
 
 test_a_fault_on_a_server_cuts_a_masqueraded_client() {
-  source "$TESTS/kernel/nat/helpers.sh"
   node routed
   nft 'add table ip t; add chain ip t c { type nat hook postrouting priority 100; }'
   nft 'add rule ip t c oifname p3 masquerade'
@@ -462,7 +445,6 @@ test_a_fault_on_a_server_cuts_a_masqueraded_client() {
 }
 
 test_a_fault_on_a_local_process_adds_no_rules_on_the_node() {
-  source "$TESTS/kernel/nat/helpers.sh"
   node bridged
   publish
   playdead dead-process 127.0.0.1:8080 --netns n3

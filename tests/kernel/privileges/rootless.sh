@@ -17,11 +17,11 @@ heal() {
   kill "$server"
 }
 
-sees() { ends 0 playdead --netns client probe 10.0.0.2:8080 --timeout 1500ms --expect "$@"; }
+sees() { ends 0 playdead --netns client probe 10.0.0.2:8080 --expect "$@"; }
 
 test_a_dead_host_is_silent() {
   inject dead-host 10.0.0.2
-  sees dead-host
+  sees dead-host --timeout 1500ms
   heal
 }
 
@@ -29,25 +29,25 @@ test_a_dead_host_is_silent() {
 test_a_dead_process_refuses() {
   inject dead-process 10.0.0.2:8080
   says 'forbids packet rewriting'
-  sees dead-process --only connect
+  sees dead-process --only connect --timeout 30s
   heal
 }
 
 test_a_hung_process_accepts_and_says_nothing() {
   inject hung-process 10.0.0.2:8080
-  sees hung-process
+  sees hung-process --timeout 1500ms
   heal
 }
 
 test_a_router_says_that_a_host_is_unreachable() {
   inject unreachable 10.0.0.2
-  sees unreachable --only connect
+  sees unreachable --only connect --timeout 30s
   heal
 }
 
 test_a_rebooted_host_resets_what_was_open() {
   inject rebooted 10.0.0.2:8080
-  sees rebooted
+  sees rebooted --timeout 30s
   heal
 }
 

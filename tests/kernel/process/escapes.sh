@@ -26,18 +26,18 @@ mkdir "$cgroup"
 # curl tries both loopback addresses, whatever the hosts file says.
 test_localhost_is_both_loopback_addresses() {
   listen :: 8000
-  get='curl -sfo /dev/null -m 1 http://localhost:8000/'
+  get='curl -sfo /dev/null http://localhost:8000/'
   kill -STOP $server
-  ends 28 $get
+  ends 28 $get -m 1
   kill -CONT $server
   for fault in dead-host hung-process 'lossy --percent 100' 'slow --delay 5s'; do
-    ends 28 playdead $fault localhost:8000 --require-hits --privileged -- $get
+    ends 28 playdead $fault localhost:8000 --require-hits --privileged -- $get -m 1
     ends 0 $get
   done
-  ends 28 playdead dead-host LOCALHOST. --privileged -- $get
+  ends 28 playdead dead-host LOCALHOST. --privileged -- $get -m 1
   ends 7 playdead dead-process localhost:8000 --privileged -- $get
   ends 0 playdead dead-host '0.0.0.0/0:8000' '[::/0]:8000' --except localhost --privileged -- \
-    curl -sfo /dev/null -m 1 'http://[::1]:8000/'
+    curl -sfo /dev/null -m 60 'http://[::1]:8000/'
 }
 
 test_a_probe_of_localhost_covers_the_addresses_that_have_a_listener() {
@@ -135,7 +135,7 @@ test_a_cgroup_that_holds_a_launcher_is_not_the_process_alone() {
           control.bind("control"); control.listen()
           subprocess.Popen(["python3", "-Im", "http.server", "8000"])
           while control.accept():
-            subprocess.run("curl -so /dev/null -m 2 10.0.0.1; echo $? >code", shell=True)' >/dev/null 2>&1 &
+            subprocess.run("curl -so /dev/null -m 30 10.0.0.1; echo $? >code", shell=True)' >/dev/null 2>&1 &
   eventually curl -sf 127.0.0.1:8000
   ends 0 playdead dead-process 127.0.0.1:8000
   [[ $said != *unit:* ]]

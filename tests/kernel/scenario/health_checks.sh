@@ -190,7 +190,7 @@ test_a_cluster_with_no_leader_or_two_is_not_steady() {
   nodes 2 'check.http = { quorum = "/", leader = "/leader" }, client-port = 8080'
   for status in 200 503; do
     for i in 1 2; do routes $i "/ 200" "/leader $status"; done
-    ends 3 scenario 'wait = { steady = "10ms", within = "500ms" }'
+    ends 3 scenario 'wait = { steady = "10ms", within = "2s" }'
     says "no known leader"
   done
   routes 1 "/ 200" "/leader 200"

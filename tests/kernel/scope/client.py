@@ -1,20 +1,24 @@
 """client.py NAME HOST...: opens sockets to port 7000 of the hosts, and later reports what they experience.
 
-It creates NAME.ready, waits for the FIFO NAME.in, and writes its report to NAME.out. Equal reports of hosts are merged.
+It creates NAME.ready, reads the expected report from the FIFO NAME.in, and writes its report to NAME.out. Equal reports
+of hosts are merged. The expected report only chooses the timeouts: a reply may be late on a busy machine.
 """
 
 import concurrent.futures
 import errno
+import itertools
 import pathlib
 import socket
 import sys
 
 TCP, UDP = socket.SOCK_STREAM, socket.SOCK_DGRAM
+SILENCE_TIMEOUT = 1.5
+REPLY_TIMEOUT = 30
 
 
 def new(host, kind):
     client = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, kind)
-    client.settimeout(1.5)
+    client.settimeout(SILENCE_TIMEOUT)
     return client
 
 
@@ -23,14 +27,15 @@ def connect(client, host):
     return client
 
 
-def echo(client):
+def echo(client, timeout=REPLY_TIMEOUT):
+    client.settimeout(timeout)
     client.send(b"x")
     return "echo" if client.recv(9) else "eof"
 
 
-def outcome(action):
+def outcome(action, expected):
     try:
-        return action()
+        return action(REPLY_TIMEOUT if expected == "echo" else SILENCE_TIMEOUT)
     except TimeoutError:
         return "silence"
     except OSError as error:
@@ -43,20 +48,20 @@ def prepare(host):
     assert echo(established) == echo(connected) == "echo"
     unconnected, unbound = new(host, TCP), new(host, UDP)
     return [
-        lambda: echo(established),
-        lambda: connect(new(host, TCP), host) and "connected",
-        lambda: echo(connect(new(host, UDP), host)),
-        lambda: connect(unconnected, host) and "connected",
-        lambda: echo(connect(unbound, host)),
-        lambda: echo(connected),
+        lambda timeout: echo(established, timeout),
+        lambda _: connect(new(host, TCP), host) and "connected",
+        lambda timeout: echo(connect(new(host, UDP), host), timeout),
+        lambda _: connect(unconnected, host) and "connected",
+        lambda timeout: echo(connect(unbound, host), timeout),
+        lambda timeout: echo(connected, timeout),
     ]
 
 
 name, *hosts = sys.argv[1:]
 prepared = [prepare(host) for host in hosts]
 pathlib.Path(f"{name}.ready").touch()
-pathlib.Path(f"{name}.in").read_text()
+expected = pathlib.Path(f"{name}.in").read_text().split() or ["silence"]
 pool = concurrent.futures.ThreadPoolExecutor(6 * len(hosts))
-started = [[pool.submit(outcome, action) for action in actions] for actions in prepared]
-views = {" ".join(one.result() for one in view) for view in started}
+started = [pool.map(outcome, actions, itertools.cycle(expected)) for actions in prepared]
+views = {" ".join(view) for view in started}
 pathlib.Path(f"{name}.out").write_text(" / ".join(sorted(views)))

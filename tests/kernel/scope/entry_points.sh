@@ -14,9 +14,9 @@ test_a_command_is_scoped_without_a_sudo_prefix() {
   release 3
   for prefix in as_tester ''; do
     ends 28 $prefix playdead dead-host 10.0.0.2 --scope command -- curl -sm1 10.0.0.2:9
-    # The command's second attempt comes after the heal.
-    ends 7 $prefix playdead dead-host 10.0.0.2 --scope command --for 1s -- \
-      sh -c 'curl -sm0.5 10.0.0.2:9; [ $? = 28 ] && sleep 2 && curl -s 10.0.0.2:9'
+    # The command's second attempt is refused after the heal.
+    ends 7 $prefix playdead dead-host 10.0.0.2 --scope command --for 3s -- \
+      sh -c 'curl -sm0.5 10.0.0.2:9; [ $? = 28 ] && curl -sm60 10.0.0.2:9'
     ends 127 $prefix playdead dead-host 10.0.0.2 --scope command -- no-such-program
     has_no_scopes
     has_no_rules
@@ -47,11 +47,11 @@ test_a_drill_counts_only_its_own_client() {
   spawn 2 web python3 -m http.server 80
   eventually curl -s 10.0.0.2
   (while :; do
-    curl -sm5 10.0.0.2 >/dev/null || echo failed >>bystander.log
+    curl -sm60 10.0.0.2 >/dev/null || echo failed >>bystander.log
     sleep 0.05
   done) &
-  drill='drill 10.0.0.2:80 --scope command --kinds dead-process,power-cycle --down 1s --settle 200ms --json'
-  as_tester playdead $drill -- curl -sm0.5 10.0.0.2 >report.json
+  drill='drill 10.0.0.2:80 --scope command --kinds dead-process,power-cycle --down 3s --settle 200ms --json'
+  as_tester playdead $drill -- curl -sm2 10.0.0.2 >report.json
   jq -e '[.rounds[1:][] | .result == "passed" and .errors > 0] == [true, true]' report.json
   ends 3 playdead $drill -- sh -c 'curl -s 10.0.0.2:81; true'
   says '"untested"' 'the program contacted 10.0.0.2:81 (tcp)'

@@ -32,7 +32,7 @@ client() {
 # reports NAME EXPECTED [NAME EXPECTED]...: lets the clients use their sockets at the same time.
 reports() {
   local all=("$@") i
-  for ((i = 0; i < $#; i += 2)); do echo >"${all[i]}.in"; done
+  for ((i = 0; i < $#; i += 2)); do echo "${all[i + 1]}" >"${all[i]}.in"; done
   while [ $# -gt 0 ]; do
     wait "${pids[$1]}"
     [ "$(cat "$1.out")" = "$2" ] || fail "${context:-}: $1 sees \"$(cat "$1.out")\" instead of \"$2\""

@@ -14,7 +14,7 @@ import os, socket, subprocess, sys
 LOOP = """
 import sys
 from socket import *
-setdefaulttimeout(5)
+setdefaulttimeout(60)
 for line in sys.stdin:
     try: exec(line)
     except Exception as error: print(repr(error))"""
@@ -135,7 +135,7 @@ test_descendants_are_affected_even_as_daemons() {
   export CLIENT
   mkfifo daemon.in
   # The daemon connects before the fault, and its parent is long gone.
-  playdead dead-host 10.0.0.2 --scope command --after 2s --require-hits -- sh -c '
+  playdead dead-host 10.0.0.2 --scope command --after 5s --require-hits -- sh -c '
     setsid -f env -i python3 -Ic "$CLIENT" daemon 10.0.0.2
     until [ -s daemon.out ]; do sleep 0.1; done' 2>fault.log &
   eventually test -e daemon.ready

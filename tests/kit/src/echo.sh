@@ -24,12 +24,13 @@ while True:
   eventually ip netns exec "n${1:-2}" grep -qi ':1b58 ' /proc/net/udp6
 }
 
-# observe COMMAND: connects from n1 over IPv4 and IPv6, runs the shell command, and prints what the open connection, a
-# new connection and a datagram experience. Both address families must agree.
+# observe COMMAND [EXPECTED]: connects from n1 over IPv4 and IPv6, runs the shell command, and prints what the open connection, a
+# new connection and a datagram experience. Both address families must agree. An expected echo gets a long timeout.
 observe() {
   ip netns exec n1 python3 -Ic '
 import concurrent.futures, errno, socket, subprocess, sys
-def echo(client):
+def echo(client, timeout=30):
+    client.settimeout(timeout)
     client.send(b"x")
     return "echo" if client.recv(9) else "eof"
 def connect(host, kind):
@@ -43,20 +44,22 @@ def outcome(action):
     except OSError as error: return errno.errorcode[error.errno]
 def view(host, old):
     new = lambda: connect(host, socket.SOCK_STREAM) and "connected"
-    actions = [lambda: echo(old), new, lambda: echo(connect(host, socket.SOCK_DGRAM))]
+    tcp_timeout = 30 if sys.argv[2].startswith("echo") else 2
+    udp_timeout = 30 if sys.argv[2].endswith("echo") else 2
+    actions = [lambda: echo(old, tcp_timeout), new, lambda: echo(connect(host, socket.SOCK_DGRAM), udp_timeout)]
     return [pool.submit(outcome, action) for action in actions]
 clients = {host: connect(host, socket.SOCK_STREAM) for host in ("10.0.0.2", "fd00::2")}
 assert all(echo(client) == "echo" for client in clients.values())
 subprocess.run(["nsenter", "--net=/proc/1/ns/net", "sh", "-ec", sys.argv[1]], check=True, stdout=sys.stderr)
 pool = concurrent.futures.ThreadPoolExecutor(6)
 views = [view(host, old) for host, old in clients.items()]
-print(*{" ".join(one.result() for one in view) for view in views}, sep=" / ")' "$1"
+print(*{" ".join(one.result() for one in view) for view in views}, sep=" / ")' "$1" "${2:-}"
 }
 
 # sees EXPECTED COMMAND
 sees() {
   local seen
-  seen=$(observe "$2")
+  seen=$(observe "$2" "$1")
   [ "$seen" = "$1" ] || fail "after \`$2\` the client sees \"$seen\" instead of \"$1\""
 }
 

@@ -17,11 +17,11 @@ impl Evidence<'_> {
             None => Vec::new(),
             Some(Doubt::NoSource) if missed_error.is_some() => Vec::new(),
             Some(Doubt::NoTraffic) => {
-                let observed = || {
-                    Some(self.sockets.other_contacts(self.fault.working_since))
-                        .filter(|_| self.sockets.blind_spot.is_none() && !self.sockets.has_contacted_peer())
-                };
-                let contacts = outcome.contacted.clone().or_else(observed).map(|contacts| describe_contacts(&contacts));
+                let mut contacts = outcome.contacted.clone();
+                if contacts.is_none() && self.sockets.blind_spot.is_none() && !self.sockets.has_contacted_peer() {
+                    contacts = Some(self.sockets.other_contacts(self.fault.working_since));
+                }
+                let contacts = contacts.map(|contacts| describe_contacts(&contacts));
                 ["the fault matched no traffic of the client".into()].into_iter().chain(contacts).collect()
             }
             Some(Doubt::NoEvidence) => {

@@ -6,6 +6,9 @@ use std::net::SocketAddr;
 use serde::Serialize;
 use serde_json::Value;
 
+/// Shorter pauses are common on a busy machine, and get no remark.
+const NOTABLE_PAUSE_MS: f64 = 500.0;
+
 /// Times are in milliseconds. Those about a fault are `None` in the round without one.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent fields of the JSON output")]
@@ -23,6 +26,8 @@ pub(crate) struct RoundReport {
     pub(crate) closed_ms: Option<f64>,
     /// If the client did not recover, this includes the time from its last success to the end of the round.
     pub(crate) longest_gap_ms: f64,
+    /// For how long drill itself did not observe the client. The other times may be off by this much.
+    pub(crate) paused_ms: f64,
     /// From the heal, or from the injection of a fault that is never healed. `None` if the client did not recover.
     pub(crate) recovery_ms: Option<f64>,
     /// The consecutive successes that showed the recovery.
@@ -111,6 +116,9 @@ impl RoundReport {
             (idle > 0)
                 .then(|| format!("dead idle connections, which the client will notice only when it uses them: {idle}")),
             self.missing_evidence.as_ref().map(|reason| format!("judged by output only: {reason}")),
+            (self.paused_ms >= NOTABLE_PAUSE_MS && self.result != RoundResult::Untested).then(|| {
+                format!("drill itself was paused for {:.2} s, so the times are less exact", self.paused_ms / 1e3)
+            }),
             self.hint.map(|hint| format!("hint: {hint}")),
         ];
         remarks.into_iter().flatten().collect()

@@ -4,6 +4,7 @@ use std::io;
 use std::net::{Shutdown, SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
+use std::time::Instant;
 
 use anyhow::{Context, Result};
 use socket2::{Domain, Socket, Type};
@@ -19,7 +20,13 @@ use crate::scenario::drill_spec::{Patterns, Stream};
 /// Dropping it closes the connection.
 pub(super) struct HttpRequest {
     socket: Arc<Mutex<SocketSlot>>,
-    thread: Option<JoinHandle<Result<Reply, String>>>,
+    thread: Option<JoinHandle<Completion>>,
+}
+
+/// How and when a request has ended.
+pub(super) struct Completion {
+    pub(super) result: Result<Reply, String>,
+    pub(super) at: Instant,
 }
 
 /// A reply that is not an error in itself.
@@ -70,13 +77,17 @@ impl HttpRequest {
         };
         let describe =
             |error: anyhow::Error| message(&error.downcast_ref().map_or_else(|| format!("{error:#}"), reason));
-        Ok(Self { socket, thread: Some(start(move || exchange().unwrap_or_else(|error| Err(describe(error))))?) })
+        let thread = start(move || {
+            let result = exchange().unwrap_or_else(|error| Err(describe(error)));
+            Completion { result, at: Instant::now() }
+        })?;
+        Ok(Self { socket, thread: Some(thread) })
     }
 
     /// Returns the result once, when the request has ended.
-    pub(super) fn result(&mut self) -> Option<Result<Reply, String>> {
-        let result = self.thread.take_if(|thread| thread.is_finished())?.join();
-        Some(result.unwrap_or_else(|_| Err("a thread panicked".into())))
+    pub(super) fn result(&mut self) -> Option<Completion> {
+        let joined = self.thread.take_if(|thread| thread.is_finished())?.join();
+        Some(joined.unwrap_or_else(|_| Completion { result: Err("a thread panicked".into()), at: Instant::now() }))
     }
 }
 

@@ -86,17 +86,17 @@ impl Log {
         })
     }
 
-    pub(super) fn add_line(&mut self, stream: Stream, line: &str, is_complete: bool) {
+    pub(super) fn add_line(&mut self, at: Duration, stream: Stream, line: &str, is_complete: bool) {
         self.write(if stream == Stream::Stdout { "stdout" } else { "stderr" }, line);
         if !is_complete || !matches!(self.judge, None | Some(Judge::Lines)) {
             return;
         }
         match self.patterns.classify(stream, line) {
             Class::Success => {
-                self.trace.add(self.start.elapsed(), Observed::Success);
+                self.trace.add(at, Observed::Success);
                 line.clone_into(self.last_success.get_or_insert_default());
             }
-            Class::Error => self.trace.add(self.start.elapsed(), Observed::Error(message(line))),
+            Class::Error => self.trace.add(at, Observed::Error(message(line))),
             Class::Ignored => {}
         }
         if self.missed_error.is_none() && self.patterns.may_miss_error(stream, line) {
@@ -104,10 +104,11 @@ impl Log {
         }
     }
 
-    pub(super) fn add_exit(&mut self, code: u8, printed: &Printed) {
+    pub(super) fn add_exit(&mut self, at: Duration, code: u8, printed: &Printed) {
         self.write("exit", &format!("code {code}"));
         if self.judge.is_none() {
-            (self.judge, self.trace) = (Some(Judge::ExitCode), Trace::default());
+            self.judge = Some(Judge::ExitCode);
+            self.trace.clear_events();
         }
         let is_command = self.judge == Some(Judge::ExitCode);
         let last_line_suffix = || Some(suffix(printed.error_match.as_ref().or(printed.last_line.as_ref())));
@@ -116,7 +117,8 @@ impl Log {
             let exited = self.last_exit.insert(format!("exited with code {code}{details}"));
             if is_command { Observed::Error(format!("exit {code}{details}")) } else { Observed::Exit(exited.clone()) }
         });
-        self.trace.add(self.start.elapsed(), observed);
+        // The exit of a long-running client must follow its last lines, which may have been read after it.
+        self.trace.add(if is_command { at } else { self.start.elapsed() }, observed);
     }
 
     pub(in crate::scenario::drill) fn last_success(&self) -> Option<String> {

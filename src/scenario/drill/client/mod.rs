@@ -38,6 +38,8 @@ pub(super) struct Client<'a> {
     log: Arc<Mutex<Log>>,
     /// The same as in the log, and readable while that is locked.
     start: Instant,
+    /// The end of the last poll. A pause after it is not recorded yet.
+    pub(super) last_poll: Duration,
     next_start: Instant,
     next_sample: Instant,
     /// Whether to sample as often as possible, to measure the short connections of a command.
@@ -65,6 +67,7 @@ impl<'a> Client<'a> {
             launcher,
             log: Arc::new(Mutex::new(Log::new(start, judge, drill.patterns.clone())?)),
             start,
+            last_poll: Duration::ZERO,
             next_start: start,
             next_sample: start,
             samples_densely: false,
@@ -89,6 +92,10 @@ impl<'a> Client<'a> {
         if Instant::now() >= self.next_sample {
             self.sample()?;
         }
+
+        let now = self.now();
+        self.log().trace.pauses.add_interval(self.last_poll, now);
+        self.last_poll = now;
         Ok(())
     }
 
@@ -97,23 +104,27 @@ impl<'a> Client<'a> {
             && let Some(code) = process.exit()?
             && let Some((process, operation)) = self.run.take()
         {
-            let (printed, log) = (process.end()?, &mut *lock(&self.log));
+            let exited = self.now();
+            let printed = process.end()?;
+            let log = &mut *lock(&self.log);
             if let Some(operation) = operation {
-                log.trace.end_operation(operation, log.start.elapsed());
+                log.trace.end_operation(operation, exited);
             }
-            log.add_exit(code, &printed);
+            log.add_exit(exited, code, &printed);
             self.last_line = printed.last_line;
             self.next_start = Instant::now() + RERUN_PAUSE;
         }
         if let Some(command) = self.command.as_ref().filter(|_| self.run.is_none() && Instant::now() >= self.next_start)
         {
             let log = Arc::clone(&self.log);
-            let process = self
-                .launcher
-                .spawn(command, move |stream, line, is_complete| lock(&log).add_line(stream, line, is_complete))?;
+            let start = self.start;
+            let process = self.launcher.spawn(command, move |stream, line, is_complete| {
+                let at = start.elapsed();
+                lock(&log).add_line(at, stream, line, is_complete);
+            })?;
             let log = &mut *lock(&self.log);
             let operation =
-                (log.judge == Some(Judge::ExitCode)).then(|| log.trace.begin_operation(log.start.elapsed()));
+                (log.judge == Some(Judge::ExitCode)).then(|| log.trace.begin_operation(process.started() - start));
             self.run = Some((process, operation));
         }
         Ok(())

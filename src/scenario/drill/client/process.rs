@@ -5,6 +5,7 @@ use std::os::unix::fs::fchown;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
+use std::time::Instant;
 
 use anyhow::{Context, Result};
 
@@ -78,6 +79,11 @@ impl Launcher<'_> {
 }
 
 impl Process {
+    /// Just before the shell received its command.
+    pub(super) fn started(&self) -> Instant {
+        self.job.started
+    }
+
     /// Its exit code, if it has exited.
     pub(super) fn exit(&mut self) -> Result<Option<u8>> {
         Ok(self.job.has_ended()?.then_some(self.job.exit).flatten())

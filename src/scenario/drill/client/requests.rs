@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use anyhow::Result;
 
-use super::http::{self, HttpRequest, Reply};
+use super::http::{self, Completion, HttpRequest, Reply};
 use super::log::Log;
 use super::process::{Launcher, Process};
 use crate::linux::thread::lock;
@@ -46,7 +46,7 @@ impl<'a> Requests<'a> {
         for (operation, pending) in std::mem::take(&mut self.pending) {
             match pending.advance(launcher)? {
                 Progress::Waiting(pending) => self.pending.push((operation, pending)),
-                Progress::Ended(result) => self.record(&mut lock(log), operation, result),
+                Progress::Ended(completion) => self.record(&mut lock(log), operation, completion),
             }
         }
         if Instant::now() < self.next {
@@ -57,6 +57,7 @@ impl<'a> Requests<'a> {
             let (operation, _) = self.pending.remove(MAX_PENDING / 2);
             lock(log).trace.abandon_operation(operation);
         }
+        let mut started = Instant::now();
         let pending = match &self.service.request {
             Request::Url(url) => {
                 Pending::Http(HttpRequest::send(url, &self.addresses, launcher.namespace.clone(), launcher.patterns)?)
@@ -64,30 +65,31 @@ impl<'a> Requests<'a> {
             Request::Shell(command) => {
                 let log = Arc::clone(log);
                 let process = launcher.spawn(command, move |_, line, _| lock(&log).write("request output", line))?;
+                started = process.started();
                 Pending::Shell(Box::new(process))
             }
         };
         let log = &mut *lock(log);
-        self.pending.push((log.trace.begin_operation(log.start.elapsed()), pending));
+        self.pending.push((log.trace.begin_operation(started - log.start), pending));
         Ok(())
     }
 
-    fn record(&mut self, log: &mut Log, operation: usize, result: Result<Reply, String>) {
-        let now = log.start.elapsed();
-        let result = result.and_then(|reply| match reply {
+    fn record(&mut self, log: &mut Log, operation: usize, completion: Completion) {
+        let at = completion.at - log.start;
+        let result = completion.result.and_then(|reply| match reply {
             Reply::Success => Ok(()),
             Reply::Redirect(_) if log.accepts_redirects => {
-                log.last_redirect = Some(now);
+                log.last_redirect = log.last_redirect.max(Some(at));
                 Ok(())
             }
             Reply::Redirect(status) => Err(format!("HTTP {status}, but the service did not redirect without a fault")),
         });
-        let took = log.trace.end_operation(operation, now).as_secs_f64();
+        let took = log.trace.end_operation(operation, at).as_secs_f64();
         log.write("request", &format!("{} [{took:.3} s]", result.as_ref().err().map_or("ok", String::as_str)));
         self.last_error = result.clone().err().or(self.last_error.take());
         // Requests fail while the service starts.
         if result.is_ok() || log.trace.successes().next().is_some() {
-            log.trace.add(now, result.map_or_else(Observed::Error, |()| Observed::Success));
+            log.trace.add(at, result.map_or_else(Observed::Error, |()| Observed::Success));
         }
     }
 
@@ -100,7 +102,7 @@ impl<'a> Requests<'a> {
 
 enum Progress {
     Waiting(Pending),
-    Ended(Result<Reply, String>),
+    Ended(Completion),
 }
 
 impl Pending {
@@ -112,8 +114,10 @@ impl Pending {
             Self::Shell(mut process) => match process.exit()? {
                 None => Progress::Waiting(Self::Shell(process)),
                 Some(code) => {
+                    let at = Instant::now();
                     let failure = process.end()?.failure(launcher.patterns, code == 0);
-                    Progress::Ended(failure.map_or(Ok(Reply::Success), |details| Err(format!("exit {code}{details}"))))
+                    let result = failure.map_or(Ok(Reply::Success), |details| Err(format!("exit {code}{details}")));
+                    Progress::Ended(Completion { result, at })
                 }
             },
         })

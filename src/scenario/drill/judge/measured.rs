@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Evidence, FaultHistory, MARGIN};
+use super::{Assume, Evidence, FaultHistory, MARGIN};
 
 /// Times count from the injection, except for the recovery.
 pub(super) struct Measured<'a> {
@@ -23,39 +23,34 @@ pub(super) struct Measured<'a> {
 
 impl<'a> Measured<'a> {
     pub(super) fn new(evidence: &Evidence<'a>) -> Self {
-        let Evidence { trace, pace, limits, .. } = *evidence;
-        let FaultHistory { requested, injected, active, healed, end, .. } = *evidence.fault;
+        let Evidence { trace, pace, limits, assume, .. } = *evidence;
+        let FaultHistory { requested, active, healed, end, .. } = *evidence.fault;
         let (fault_end, error) = (evidence.fault.ended(), trace.first_error(requested));
-        let silence = trace.longest_gap(injected, fault_end);
-        // An earlier success may report an operation that was complete before the injection.
-        let last_success = trace.successes().rfind(|at| (active + pace.period + MARGIN..fault_end).contains(at));
-        // Under the fault, each operation may take longer, e.g. because it tries the failed peer first.
-        let works_at_heal = last_success.is_some_and(|last| {
-            fault_end <= last + pace.stall().max(trace.longest_gap(injected, last) + MARGIN)
-                && trace.first_error(last).is_none_or(|(at, _)| at >= fault_end)
-        });
+        let silence = trace.longest_gap(evidence.injection(), fault_end, assume);
+        let works_at_heal = works_at_heal(evidence);
         let start = evidence.fault.earliest_recovery();
-        let reported_recovery = pace.steady_streak(trace, start, end).map(|streak| match healed {
+        let reported_recovery = evidence.recovery_streak().map(|streak| match healed {
             Some(healed)
-                if works_at_heal && trace.streak(active, end, pace.stall()).is_some_and(|all| all.first < healed) =>
+                if works_at_heal
+                    && trace.streak(active, end, pace.stall(), assume).is_some_and(|all| all.first < healed) =>
             {
                 Duration::ZERO
             }
-            Some(healed) => streak.first.saturating_sub(healed),
+            Some(_) => evidence.since_recovery_start(streak.first),
             // A short stall does not end a streak, so its first success may have been in flight at the injection.
-            None => streak.first.saturating_sub(injected).max(silence),
+            None => evidence.since_injection(streak.first).max(silence),
         });
         let has_failed_over =
             works_at_heal && evidence.source_during_fault().is_some() && trace.first_error(start).is_none();
         let resumed = match evidence.resumed_after(start) {
             _ if evidence.missing_evidence().is_some() => Some(Duration::ZERO),
             Some(_) if has_failed_over || limits.allows_offline => Some(Duration::ZERO),
-            resumed => resumed.map(|at| at.saturating_sub(evidence.fault.recovery_start())),
+            resumed => resumed.map(|at| evidence.since_recovery_start(at)),
         };
         Self {
-            first_error: error.map(|(at, message)| (at.saturating_sub(injected), message)),
+            first_error: error.map(|(at, message)| (evidence.since_injection(at), message)),
             has_error_during_fault: error.is_some_and(|(at, _)| at < fault_end),
-            closed: evidence.closed_during_fault().map(|at| at.saturating_sub(injected)),
+            closed: evidence.closed_during_fault().map(|at| evidence.since_injection(at)),
             silence,
             works_during_fault: if healed.is_some() { works_at_heal } else { reported_recovery.is_some() },
             reported_recovery,
@@ -71,4 +66,22 @@ impl<'a> Measured<'a> {
     pub(super) fn hangs(&self) -> bool {
         !self.has_error_during_fault && !self.works_during_fault && self.closed.is_none()
     }
+}
+
+/// Whether the client was still reporting successes when the fault ended.
+fn works_at_heal(evidence: &Evidence) -> bool {
+    let Evidence { trace, fault, pace, assume, .. } = *evidence;
+    let end = fault.ended();
+    let Some(last) = trace.successes().rfind(|at| *at < end) else { return false };
+
+    // An early success may report an operation that was complete before the injection.
+    let delay = if assume == Assume::Worst { trace.pauses.just_before(last) } else { Duration::ZERO };
+    if last < fault.active + pace.period + MARGIN + delay {
+        return false;
+    }
+
+    // Under the fault, each operation may take longer, e.g. because it tries the failed peer first.
+    let usual_gap = trace.longest_gap(fault.injected, last, assume.opposite());
+    trace.elapsed(last, end, assume) <= pace.stall().max(usual_gap + MARGIN)
+        && trace.first_error(last).is_none_or(|(at, _)| at >= end)
 }

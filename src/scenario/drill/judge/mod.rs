@@ -2,8 +2,10 @@
 //! has no clock and does no I/O.
 
 mod activity;
+mod bounds;
 mod hint;
 mod measured;
+mod pauses;
 mod reasons;
 mod stalls;
 #[cfg(test)]
@@ -15,6 +17,7 @@ use std::time::Duration;
 
 pub(super) use self::activity::Activity;
 use self::measured::Measured;
+pub(super) use self::pauses::Assume;
 use self::stalls::{Stall, describe, longer_than, stuck_connections};
 pub(super) use self::trace::{Observed, Streak, Trace};
 use crate::inject::{Outcome, Verdict};
@@ -44,8 +47,9 @@ impl Pace {
 
     /// The streak that shows the client to be working at `now`. A single success may be luck, or belong to an
     /// operation from before `since`.
-    pub(super) fn steady_streak(self, trace: &Trace, since: Duration, now: Duration) -> Option<Streak> {
-        trace.streak(since, now, self.stall()).filter(|streak| streak.length() >= self.settle)
+    pub(super) fn steady_streak(self, trace: &Trace, since: Duration, now: Duration, assume: Assume) -> Option<Streak> {
+        let streak = trace.streak(since, now, self.stall(), assume)?;
+        (trace.pauses.unpaused(streak.first, streak.last) >= self.settle).then_some(streak)
     }
 }
 
@@ -55,6 +59,8 @@ pub(super) struct FaultHistory {
     pub(super) kind: DrillKind,
     /// The time of a sample. From here to the injection, the client's traffic is that of its normal work.
     pub(super) working_since: Duration,
+    /// When drill chose the run of a command that the fault was to interrupt.
+    pub(super) mid_run: Option<Duration>,
     /// An error after this time may be due to the fault.
     pub(super) requested: Duration,
     /// When the kernel confirmed the commit.
@@ -65,6 +71,8 @@ pub(super) struct FaultHistory {
     pub(super) planned_end: Duration,
     /// Just before the heal.
     pub(super) healed: Option<Duration>,
+    /// Just after the heal.
+    pub(super) heal_completed: Option<Duration>,
     /// The current time, and finally the end of the round.
     pub(super) end: Duration,
     pub(super) outcome: Outcome,
@@ -76,6 +84,11 @@ impl FaultHistory {
     /// The heal, or the current time if there has been none.
     fn ended(&self) -> Duration {
         self.healed.unwrap_or(self.end)
+    }
+
+    /// For how long drill must observe the fault, even if a pause has used up `--down`.
+    fn least_observation(&self) -> Duration {
+        self.planned_end.saturating_sub(self.active) / 2
     }
 
     /// The time from which the recovery is measured.
@@ -96,6 +109,7 @@ pub(super) struct Evidence<'a> {
     pub(super) fault: &'a FaultHistory,
     pub(super) pace: Pace,
     pub(super) limits: Limits,
+    pub(super) assume: Assume,
 }
 
 /// Why the successes that a client reports under the fault prove nothing.
@@ -114,7 +128,8 @@ enum Doubt {
 /// The report of the round without a fault.
 pub(super) fn baseline(trace: &Trace, period: Duration) -> RoundReport {
     let (successes, errors) = trace.counts();
-    RoundReport { kind: "no-fault", longest_gap_ms: ms(period), successes, errors, ..RoundReport::default() }
+    let paused_ms = ms(trace.pauses.paused(Duration::ZERO, Duration::MAX));
+    RoundReport { kind: "no-fault", longest_gap_ms: ms(period), paused_ms, successes, errors, ..RoundReport::default() }
 }
 
 /// The report of a default round whose fault needs a connection that the client does not have.
@@ -124,14 +139,32 @@ pub(super) fn skipped(kind: DrillKind) -> RoundReport {
 }
 
 impl<'a> Evidence<'a> {
+    /// Whether the fault has lasted long enough.
+    pub(super) fn is_fault_over(&self) -> bool {
+        let FaultHistory { kind, active, planned_end, end, .. } = *self.fault;
+        if end < planned_end || self.trace.pauses.unpaused(active, end) < self.fault.least_observation() {
+            return false;
+        }
+        let may_still_react = self.is_within_notice_limit() && Measured::new(self).hangs();
+        !kind.is_healed() || !(may_still_react || self.is_notice_undecided())
+    }
+
+    /// Whether the client has had less time under the fault than it may take. After `--down`, only a pause causes that.
+    fn is_within_notice_limit(&self) -> bool {
+        self.limits.notice.is_some_and(|limit| self.since_injection(self.fault.ended()) < limit)
+    }
+
     /// Whether to extend the fault, because a stall is still within the notice limit. This applies to the connections
     /// from before the fault, to all stalls from its first half, and to the first operation under it.
-    pub(super) fn is_notice_undecided(&self) -> bool {
+    fn is_notice_undecided(&self) -> bool {
         let (fault, stalls) = (self.fault, self.stalls_during_fault());
         let first_operation = self.trace.operations().iter().map(|one| one.start).find(|start| *start > fault.active);
         let early = ((fault.active + fault.planned_end) / 2).max(first_operation.unwrap_or_default());
         let is_old = |stall: &Stall| stall.connection.is_some_and(|connection| connection.first_seen <= fault.injected);
-        let latest_start = |stall: &Stall| if is_old(stall) { fault.planned_end } else { early };
+        let latest_start = |stall: &Stall| {
+            let planned = if is_old(stall) { fault.planned_end } else { early };
+            planned + self.trace.pauses.paused(fault.active, stall.from)
+        };
         self.limits.notice.is_some()
             && longer_than(&stalls, self.limits.notice).is_empty()
             && stalls.iter().any(|stall| stall.is_open && stall.from <= latest_start(stall))
@@ -150,7 +183,7 @@ impl<'a> Evidence<'a> {
         measured.recovery.is_none() && self.doubt(&measured).is_none_or(may_be_failover)
     }
 
-    pub(super) fn judge(&self) -> RoundReport {
+    fn judge_case(&self) -> RoundReport {
         let (Self { trace, fault, limits, .. }, measured) = (*self, Measured::new(self));
         let during = self.stalls_during_fault();
         let (past_notice_limit, past_recovery_limit) =
@@ -163,18 +196,18 @@ impl<'a> Evidence<'a> {
         let doubt = if fault.outcome.verdict() == Verdict::Untested { Some(Doubt::NoTraffic) } else { doubt };
 
         let exited = trace.since(fault.requested).iter().find(|sample| matches!(sample.observed, Observed::Exit(_)));
-        let exit = exited
-            .filter(|_| !limits.allows_restart)
-            .map(|_| "the client exited; use --allow-restart if a supervisor would restart it".into());
-        let failures = [
-            self.late_notice(&measured, describe(&past_notice_limit)),
-            self.late_recovery(&measured, describe(&past_recovery_limit)),
-            exit,
-        ];
+        let mut failures = Vec::from_iter(self.late_notice(&measured, describe(&past_notice_limit)));
+        if !self.blames_late_heal() || past_recovery_limit.iter().any(|stall| self.is_beyond_healing(stall)) {
+            failures.extend(self.late_recovery(&measured, describe(&past_recovery_limit)));
+        }
+        if exited.is_some_and(|exit| exit.at <= fault.planned_end || !self.blames_late_heal()) && !limits.allows_restart
+        {
+            failures.push("the client exited; use --allow-restart if a supervisor would restart it".into());
+        }
         // The final lines of a client that has exited often look like errors.
         let untested =
             self.untested(doubt, fault.missed_error.as_ref().filter(|_| exited.is_none() || limits.allows_restart));
-        let (result, reasons) = match failures.into_iter().flatten().collect::<Vec<_>>() {
+        let (result, reasons) = match failures {
             _ if !untested.is_empty() => (RoundResult::Untested, untested),
             failures if failures.is_empty() => (RoundResult::Passed, failures),
             failures => (RoundResult::Failed, failures),
@@ -198,7 +231,8 @@ impl<'a> Evidence<'a> {
             first_error_ms: measured.first_error.map(|(after, _)| ms(after)),
             first_error: measured.first_error.map(|(_, message)| message.to_owned()),
             closed_ms: measured.closed.map(ms),
-            longest_gap_ms: ms(trace.longest_gap(last_success_before, fault.end)),
+            longest_gap_ms: ms(trace.longest_gap(last_success_before, fault.end, Assume::Worst)),
+            paused_ms: ms(trace.pauses.paused(fault.mid_run.unwrap_or(fault.requested), fault.end)),
             recovery_ms: measured.recovery.map(ms),
             recovery_successes: measured.recovery.and_then(|_| self.successes_of_recovery()),
             partial_recovery: measured.recovery.is_some() && !past_recovery_limit.is_empty(),
@@ -220,14 +254,18 @@ impl<'a> Evidence<'a> {
         }
     }
 
+    /// The successes that show a recovery.
+    pub(super) fn recovery_streak(&self) -> Option<Streak> {
+        self.pace.steady_streak(self.trace, self.fault.earliest_recovery(), self.fault.end, self.assume)
+    }
+
     fn successes_of_recovery(&self) -> Option<u64> {
-        let streak = self.pace.steady_streak(self.trace, self.fault.earliest_recovery(), self.fault.end)?;
-        Some(self.trace.count_successes(streak.first))
+        Some(self.trace.count_successes(self.recovery_streak()?.first))
     }
 
     /// The stalls that lasted for more than half of the fault, and that only the heal has ended.
     fn lasting_until_heal(&self, during: &[Stall<'a>]) -> Vec<Stall<'a>> {
-        let half = self.fault.healed.map(|healed| healed.saturating_sub(self.fault.injected) / 2);
+        let half = self.fault.healed.map(|healed| self.trace.pauses.unpaused(self.fault.injected, healed) / 2);
         longer_than(during, half).into_iter().filter(|stall| stall.is_open).collect()
     }
 

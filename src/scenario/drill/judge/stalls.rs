@@ -4,14 +4,14 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use super::activity::{Connection, Span, TimedExchange, Wait};
-use super::{Evidence, FaultHistory, MARGIN, ms};
+use super::{Assume, Evidence, FaultHistory, MARGIN, ms};
 use crate::inject::Flow;
 use crate::record::StuckConnection;
 
 /// A time in which a request, a run of a command or a connection made no progress.
 #[derive(Clone, Copy)]
 pub(super) struct Stall<'a> {
-    /// `None` for a request or a run.
+    /// `None` for a request, a run, or whatever a pause may have hidden.
     pub(super) connection: Option<&'a Connection>,
     pub(super) from: Duration,
     until: Duration,
@@ -67,9 +67,9 @@ impl<'a> Evidence<'a> {
             let until = if self.expects_reply(connection, wait) { wait.until } else { wait.unacknowledged?.until };
             Some(Span { from: wait.from, until })
         };
-        let (fault, end) = (self.fault, self.fault.ended());
-        let stalls = self.connection_stalls(fault.injected, of_wait).chain(self.operation_stalls(end));
-        clip(stalls.chain(self.reconnect_stalls()), fault.injected, end)
+        let end = self.fault.ended();
+        let stalls = self.connection_stalls(self.old_connections_seen(), of_wait).chain(self.operation_stalls(end));
+        self.measure(stalls.chain(self.reconnect_stalls()), self.injection(), end)
     }
 
     /// The connections opened under the fault, for as long as a client that has reported an error has been silent. If
@@ -100,10 +100,52 @@ impl<'a> Evidence<'a> {
             wait.unacknowledged.filter(|span| span.until == wait.until).or(unanswered)
         };
         // Some operations may hang while the others show a recovery.
-        let streak = self.pace.steady_streak(self.trace, fault.earliest_recovery(), fault.end);
-        let settled = streak.map(|streak| streak.first + self.pace.settle).unwrap_or_default();
+        let settled = self.recovery_streak().map_or(Duration::ZERO, |streak| {
+            streak.first + self.pace.settle + self.trace.pauses.paused(streak.first, streak.last)
+        });
         let operations = self.operation_stalls(fault.healed.unwrap_or(fault.planned_end).max(settled));
-        clip(self.connection_stalls(start, of_wait).chain(operations), start, fault.end)
+        let stalls = self.connection_stalls(start.max(self.old_connections_seen()), of_wait).chain(operations);
+        self.measure(stalls, fault.healed.unwrap_or(self.injection()), fault.end)
+    }
+
+    /// Whether the peer has lost a connection that has nothing to retransmit, so that no heal can help it.
+    pub(super) fn is_beyond_healing(&self, stall: &Stall) -> bool {
+        self.fault.kind.loses_connections()
+            && stall.is_open
+            && stall.connection.is_some_and(|connection| !connection.last.tcp.is_unacknowledged())
+    }
+
+    /// The parts of the stalls between `start` and `end`, as short or as long as drill's pauses allow.
+    fn measure(&self, stalls: impl Iterator<Item = Stall<'a>>, start: Duration, end: Duration) -> Vec<Stall<'a>> {
+        if self.assume == Assume::Best {
+            return clip(stalls, start, end).into_iter().map(|stall| self.shortest(stall)).collect();
+        }
+
+        // The timestamps of an operation enclose it, but the samples of a connection can miss either end of a stall.
+        let mut longest = Vec::new();
+        for stall in stalls {
+            longest.push(if stall.connection.is_some() { self.longest(stall) } else { stall });
+        }
+        // They can also miss all of it.
+        for &Span { from, until } in &self.trace.pauses.spans {
+            longest.push(self.longest(Stall { connection: None, from, until, is_open: false }));
+        }
+        clip(longest.into_iter(), start, end)
+    }
+
+    fn shortest(&self, stall: Stall<'a>) -> Stall<'a> {
+        let length = if stall.connection.is_none() || self.fault.healed == Some(stall.from) {
+            self.trace.pauses.least_since_action(stall.from, stall.until)
+        } else {
+            self.trace.pauses.least_since_event(stall.from, stall.until)
+        };
+        Stall { until: stall.from + length, ..stall }
+    }
+
+    fn longest(&self, stall: Stall<'a>) -> Stall<'a> {
+        let from = stall.from.saturating_sub(self.trace.pauses.just_before(stall.from));
+        let until = stall.until + self.trace.pauses.just_after(stall.until);
+        Stall { from, until, ..stall }
     }
 
     /// The silence that the fault causes on a stream, such as a watch, from which the client only reads.

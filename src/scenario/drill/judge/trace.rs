@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use super::pauses::{Assume, Pauses};
+
 /// Events of one type within this time share a sample, which bounds the memory for a client that floods.
 const RESOLUTION: Duration = Duration::from_millis(10);
 
@@ -31,6 +33,7 @@ pub(in crate::scenario::drill) struct Streak {
 pub(in crate::scenario::drill) struct Trace {
     samples: Vec<TraceEvent>,
     operations: Vec<Operation>,
+    pub(in crate::scenario::drill) pauses: Pauses,
 }
 
 /// A request, or a run of a command. The operations of a long-running client are unknown.
@@ -50,13 +53,18 @@ impl TraceEvent {
 }
 
 impl Trace {
-    /// Times must not decrease.
+    /// Events may arrive out of order, because each thread timestamps its own.
     pub(in crate::scenario::drill) fn add(&mut self, at: Duration, observed: Observed) {
-        let mut recent = self.samples.iter_mut().rev().take_while(|sample| at < sample.at + RESOLUTION);
+        let position = self.samples.partition_point(|sample| sample.at <= at);
+        let mut recent = self.samples[..position].iter_mut().rev().take_while(|sample| at < sample.at + RESOLUTION);
         match recent.find(|sample| std::mem::discriminant(&sample.observed) == std::mem::discriminant(&observed)) {
             Some(sample) => sample.count += 1,
-            None => self.samples.push(TraceEvent { at, observed, count: 1 }),
+            None => self.samples.insert(position, TraceEvent { at, observed, count: 1 }),
         }
+    }
+
+    pub(in crate::scenario::drill) fn clear_events(&mut self) {
+        self.samples.clear();
     }
 
     /// Returns the number of the operation.
@@ -108,18 +116,42 @@ impl Trace {
         (count(false), count(true))
     }
 
+    /// How long the client took from `from` to an event. If drill starts the operations, any pause may have delayed it.
+    pub(super) fn elapsed(&self, from: Duration, until: Duration, assume: Assume) -> Duration {
+        match assume {
+            Assume::Best if self.operations.is_empty() => self.pauses.least_since_event(from, until),
+            Assume::Best => self.pauses.unpaused(from, until),
+            Assume::Worst => until.saturating_sub(from),
+        }
+    }
+
     /// The longest time without a success between `from` and `to`.
-    pub(in crate::scenario::drill) fn longest_gap(&self, from: Duration, to: Duration) -> Duration {
-        let ends = self.successes().filter(|at| (from..to).contains(at)).chain([to]);
-        ends.scan(from, |start, end| Some(end.saturating_sub(std::mem::replace(start, end)))).max().unwrap_or_default()
+    pub(in crate::scenario::drill) fn longest_gap(&self, from: Duration, to: Duration, assume: Assume) -> Duration {
+        let mut longest = Duration::ZERO;
+        let mut start = from;
+        for end in self.successes().filter(|at| (from..to).contains(at)).chain([to]) {
+            longest = longest.max(self.elapsed(start, end, assume));
+            start = match assume {
+                Assume::Best => end,
+                Assume::Worst => end.saturating_sub(self.pauses.just_before(end)).max(from),
+            };
+        }
+        longest
     }
 
     /// The streak that is still going on at `now`, without the successes before `since`. A gap longer than `stall`
     /// ends a streak.
-    pub(in crate::scenario::drill) fn streak(&self, since: Duration, now: Duration, stall: Duration) -> Option<Streak> {
+    pub(in crate::scenario::drill) fn streak(
+        &self,
+        since: Duration,
+        now: Duration,
+        stall: Duration,
+        assume: Assume,
+    ) -> Option<Streak> {
         let mut streak: Option<Streak> = None;
-        for sample in self.since(since).iter().rev() {
-            if sample.error().is_some() || sample.at + stall < streak.map_or(now, |streak| streak.first) {
+        for sample in self.since(since).iter().rev().skip_while(|sample| sample.at > now) {
+            let next = streak.map_or(now, |streak| streak.first);
+            if sample.error().is_some() || self.elapsed(sample.at, next, assume) > stall {
                 break;
             }
             streak = Some(Streak { first: sample.at, last: streak.map_or(sample.at, |streak| streak.last) });
@@ -140,15 +172,18 @@ impl Trace {
     }
 }
 
-impl Streak {
-    pub(in crate::scenario::drill) fn length(self) -> Duration {
-        self.last.saturating_sub(self.first)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_event_that_arrives_late_keeps_its_time() {
+        let mut trace = Trace::default();
+        for seconds in [1, 3, 2] {
+            trace.add(Duration::from_secs(seconds), Observed::Success);
+        }
+        assert!(trace.successes().eq([1, 2, 3].map(Duration::from_secs)));
+    }
 
     #[test]
     fn a_flood_needs_few_samples_and_keeps_its_counts() {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::activity::{Connection, TimedExchange};
-use super::{Evidence, MARGIN};
+use super::{Assume, Evidence, MARGIN};
 use crate::fault::Contact;
 use crate::inject::{Exchange, Flow};
 
@@ -77,8 +77,21 @@ impl Evidence<'_> {
         let first = self.first_progress(start)?;
         let Some((error, _)) = self.trace.last_error().filter(|(error, _)| *error > first) else { return Some(first) };
         // Operations that began before the error may end just after it.
-        let confirmed = self.first_progress(error + MARGIN)?;
-        Some(if confirmed <= error + MARGIN + self.pace.stall() { first } else { confirmed })
+        let settled = error + MARGIN;
+        let sampled = self.skip_late_samples(error, settled)?;
+        let confirmed = self.first_progress(sampled)?;
+        let since = if self.assume == Assume::Best { sampled } else { settled };
+        let gap = self.trace.elapsed(since, confirmed, self.assume);
+        Some(if gap <= self.pace.stall() { first } else { confirmed })
+    }
+
+    /// Moves `start` past the samples that, because of a pause, may show traffic from before `error`. These are two,
+    /// because a pause can also fall between the reading of a sample and its timestamp.
+    fn skip_late_samples(&self, error: Duration, start: Duration) -> Option<Duration> {
+        let second = *self.sockets.samples_since(start).get(1)?;
+        let pauses = &self.trace.pauses;
+        let is_on_time = pauses.just_before(error).is_zero() && pauses.paused(error, second).is_zero();
+        Some(if is_on_time { start } else { second })
     }
 
     /// Other servers than the peer count only if they keep serving the client.
@@ -87,8 +100,12 @@ impl Evidence<'_> {
         let mut recent = self.relevant_progress().map(|timed| timed.before).filter(|at| *at > since);
         let is_lasting = recent.next().zip(recent.next_back()).is_some_and(|(a, b)| b >= a + self.pace.settle / 2);
         let first =
-            self.relevant_progress().find(|timed| timed.before > start && (timed.exchange.is_peer || is_lasting));
-        first.map(|timed| timed.after.max(start))
+            self.relevant_progress().find(|timed| timed.before > start && (timed.exchange.is_peer || is_lasting))?;
+        let earliest = first.after.max(start);
+        Some(match self.assume {
+            Assume::Best => earliest,
+            Assume::Worst => earliest + self.trace.pauses.paused(earliest, first.before),
+        })
     }
 
     /// Whether the client connects for each operation, and had no connection when the fault began.

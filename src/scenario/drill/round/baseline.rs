@@ -8,7 +8,7 @@ use super::Execution;
 use crate::fault::time::text;
 use crate::record::{Event, RoundReport};
 use crate::scenario::drill::client::Log;
-use crate::scenario::drill::judge::{self, Pace};
+use crate::scenario::drill::judge::{self, Assume, Pace};
 use crate::scenario::drill_spec::{Drill, Judge, Limits};
 
 /// After this long with only errors, the user gets advice. The client may still be starting, so the round goes on.
@@ -43,14 +43,21 @@ impl Execution<'_> {
         self.phase("observing the client");
         let is_done = |log: &Log, now| {
             // An exit replaces the trace by one success, so there must be a streak again.
-            log.trace.successes().next_back() >= Some(warm + down)
-                && unknown.steady_streak(&log.trace, warm, now).is_some()
+            log.trace
+                .successes()
+                .rfind(|at| *at <= now)
+                .is_some_and(|last| log.trace.pauses.unpaused(warm, last) >= down)
+                && unknown.steady_streak(&log.trace, warm, now, Assume::Best).is_some()
         };
         let has_error = |log: &Log, now| now >= warm + down && log.trace.first_error(warm).is_some();
-        let is_silent = |log: &Log, now| now > log.trace.successes().next_back().unwrap_or(warm) + timeout;
+        let is_silent = |log: &Log, now| {
+            let last = log.trace.successes().next_back().unwrap_or(warm);
+            log.trace.pauses.unpaused(last, now) > timeout
+        };
         self.wait(|log, now| has_exited(log) || has_error(log, now) || is_done(log, now) || is_silent(log, now))?;
 
-        let (now, log) = (self.client.now(), self.client.log());
+        let now = self.client.last_poll;
+        let log = self.client.log();
         match log.trace.first_error(warm).filter(|_| !has_exited(&log)) {
             Some((_, error)) if self.drill.service.is_some() => bail!("a request fails without a fault: {error}"),
             Some((_, error)) => {
@@ -62,8 +69,9 @@ impl Execution<'_> {
                 return Err(self.not_working("stopped working without a fault"));
             }
         }
-        let mut successes = log.trace.successes().filter(|at| *at >= warm);
-        let period = log.trace.longest_gap(successes.next().unwrap_or(warm), successes.next_back().unwrap_or(now));
+        let mut successes = log.trace.successes().filter(|at| (warm..=now).contains(at));
+        let first = successes.next().unwrap_or(warm);
+        let period = log.trace.longest_gap(first, successes.next_back().unwrap_or(now), Assume::Best);
         ensure!(
             period < down,
             "the client's successes are up to {} apart, so it could miss the fault; increase --down",

@@ -10,7 +10,7 @@ use crate::fault::Proto;
 use crate::inject::Outcome;
 use crate::record::{RoundReport, RoundResult};
 use crate::scenario::drill::client::Log;
-use crate::scenario::drill::judge::{self, Evidence, FaultHistory, Pace};
+use crate::scenario::drill::judge::{self, Assume, Evidence, FaultHistory, Pace};
 use crate::scenario::drill_spec::{DrillKind, Judge, Limits};
 use crate::scenario::request::{FaultStep, StepRequest};
 
@@ -19,16 +19,19 @@ const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A shorter connection would probably end before the fault is committed.
 const SHORTEST_INTERRUPTIBLE: Duration = Duration::from_millis(30);
+/// A fault can miss a shorter connection even if drill is not paused.
+const RELIABLY_INTERRUPTIBLE: Duration = Duration::from_millis(200);
 
 /// The times of an injection, as in [`FaultHistory`].
 struct Injection {
+    mid_run: Option<Duration>,
     requested: Duration,
     injected: Duration,
     active: Duration,
 }
 
 fn evidence<'a>(log: &'a Log, fault: &'a FaultHistory, pace: Pace, limits: Limits) -> Evidence<'a> {
-    Evidence { trace: &log.trace, sockets: &log.sockets, fault, pace, limits }
+    Evidence { trace: &log.trace, sockets: &log.sockets, fault, pace, limits, assume: Assume::Best }
 }
 
 impl Execution<'_> {
@@ -62,8 +65,9 @@ impl Execution<'_> {
         // Healing comes first, because the packets of an exiting client are not hits.
         self.heal()?;
         fault.outcome = combine(self.runner.faults.outcomes(), counted_faults);
+        let limits = self.drill.limits;
         let report =
-            Evidence { trace: &trace, sockets: &sockets, fault: &fault, pace, limits: self.drill.limits }.judge();
+            Evidence { trace: &trace, sockets: &sockets, fault: &fault, pace, limits, assume: Assume::Best }.judge();
         let has_missed = report.packets == Some([0, 0]) && fault.outcome.early_ends.is_empty();
         if is_optional && has_missed && report.result == RoundResult::Untested {
             return Ok(judge::skipped(kind));
@@ -95,32 +99,33 @@ impl Execution<'_> {
         let prelude = self.round.prelude(&endpoints);
         let (first, title) =
             prelude.as_ref().map_or((&main, kind.name()), |prelude| (prelude, prelude.request.kind.verb()));
-        let Injection { requested, injected, active } = self.inject(first, title, Some(pace))?;
+        let Injection { mid_run, requested, injected, active } = self.inject(first, title, Some(pace))?;
         if let Some((_, error)) = self.client.log().trace.first_error(working_since).filter(|(at, _)| *at < requested) {
             bail!("the client reported an error just before {}: {error}", kind.name());
         }
         let mut planned_end = active + self.drill.down;
         if prelude.is_some() {
-            let deadline = active + pace.stall().max(ACKNOWLEDGEMENT_TIMEOUT);
+            let timeout = pace.stall().max(ACKNOWLEDGEMENT_TIMEOUT);
             self.wait(|log, now| {
-                now >= deadline
+                log.trace.pauses.unpaused(active, now) >= timeout
                     || (log.sockets.last_sample() > active && log.sockets.are_requests_acknowledged(working_since))
             })?;
             planned_end = planned_end.max(self.inject(&main, kind.name(), None)?.active + self.drill.down / 2);
         }
         self.phase("the fault is active");
-        let (healed, end, outcome, missed_error) = (None, active, Outcome::default(), None);
         let fault = FaultHistory {
             kind,
             working_since,
+            mid_run,
             requested,
             injected,
             active,
             planned_end,
-            healed,
-            end,
-            outcome,
-            missed_error,
+            healed: None,
+            heal_completed: None,
+            end: active,
+            outcome: Outcome::default(),
+            missed_error: None,
         };
         Ok((fault, 1 + usize::from(prelude.is_some())))
     }
@@ -130,7 +135,7 @@ impl Execution<'_> {
         let (limits, is_healed) = (self.drill.limits, fault.kind.is_healed());
         self.wait(|log, now| {
             fault.end = now;
-            now >= fault.planned_end && !(is_healed && evidence(log, fault, pace, limits).is_notice_undecided())
+            evidence(log, fault, pace, limits).is_fault_over()
         })?;
         let last_success = self.client.log().last_success();
         if let Some(boot) = self.round.faults().get(1) {
@@ -139,21 +144,19 @@ impl Execution<'_> {
             fault.healed = Some(self.client.sample()?);
             self.heal()?;
         }
+        if is_healed {
+            fault.heal_completed = Some(self.client.now());
+        }
         self.phase(if is_healed { "healed; waiting for recovery" } else { "waiting for recovery" });
         Ok(last_success)
     }
 
     fn wait_for_recovery(&mut self, fault: &mut FaultHistory, pace: Pace) -> Result<()> {
-        let (limits, since) = (self.drill.limits, fault.earliest_recovery());
-        let timeout = limits.timeout.max(limits.for_recovery());
+        let limits = self.drill.limits;
         self.wait(|log, now| {
             fault.end = now;
-            let evidence = evidence(log, fault, pace, limits);
-            let is_settled = match pace.steady_streak(&log.trace, since, now) {
-                Some(_) => now > since + timeout || !evidence.awaits_traffic(),
-                None => is_overdue(&log.trace, pace, since, timeout, now),
-            };
-            is_settled && !evidence.is_recovery_undecided()
+            let best = evidence(log, fault, pace, limits);
+            is_settled(best) && !best.is_recovery_undecided() && is_settled(best.assuming(Assume::Worst))
         })
     }
 
@@ -166,29 +169,33 @@ impl Execution<'_> {
         })?;
         let prepared =
             runner.context.prepare(&StepRequest::Fault(fault.clone()), None, false, &mut self.netlink_sockets)?;
-        if let Some(pace) = mid_run_pace {
-            self.wait_for_middle_of_run(pace)?;
-        }
+        // What the client did during the preparation must not count as a reaction to the fault.
+        self.wait(|_, _| true)?;
+        let mid_run = match mid_run_pace {
+            Some(pace) => self.wait_for_middle_of_run(pace)?,
+            None => None,
+        };
         let requested = self.client.sample()?;
         let committed = runner.faults.commit(&runner.step, title, prepared)?;
         drop(injecting);
         self.client.samples_densely = false;
         let injected = (committed - self.client.log().start).max(requested);
-        Ok(Injection { requested, injected, active: self.client.sample()? })
+        Ok(Injection { mid_run, requested, injected, active: self.client.sample()? })
     }
 
     /// A fault between two runs would test only how a command connects. So this waits until its connection to the peer
-    /// has lasted about half as long as the earlier ones.
-    fn wait_for_middle_of_run(&mut self, pace: Pace) -> Result<()> {
+    /// has lasted about half as long as the earlier ones. Returns [`FaultHistory::mid_run`].
+    fn wait_for_middle_of_run(&mut self, pace: Pace) -> Result<Option<Duration>> {
         let (life, start) = (self.client.log().sockets.longest_closed_lifetime(), self.client.now());
         if life < SHORTEST_INTERRUPTIBLE || self.client.log().judge != Some(Judge::ExitCode) {
-            return Ok(());
+            return Ok(None);
         }
         self.wait(|log, now| {
             let is_current = log.sockets.last_sample() > start;
             (is_current && (life / 3..=life * 2 / 3).contains(&log.sockets.oldest_connection_age()))
-                || now > start + pace.stall()
-        })
+                || log.trace.pauses.unpaused(start, now) > pace.stall()
+        })?;
+        Ok((life >= RELIABLY_INTERRUPTIBLE).then_some(self.client.last_poll))
     }
 
     /// Adds the limits and the recovery to the timeline.
@@ -200,6 +207,17 @@ impl Execution<'_> {
             (report.recovery_ms.map(|ms| start + Duration::from_secs_f64(ms / 1e3)), "recovered"),
         ];
         self.marks.extend(marks.into_iter().filter_map(|(at, text)| Some((at?, text))));
+    }
+}
+
+/// Whether the client has recovered, or has had its time to do so.
+fn is_settled(evidence: Evidence) -> bool {
+    let Evidence { trace, fault, pace, limits, assume, .. } = evidence;
+    let since = fault.earliest_recovery();
+    let timeout = limits.timeout.max(limits.for_recovery());
+    match evidence.recovery_streak() {
+        Some(_) => trace.pauses.unpaused(since, fault.end) > timeout || !evidence.awaits_traffic(),
+        None => is_overdue(trace, pace, since, timeout, fault.end, assume),
     }
 }
 

@@ -12,7 +12,7 @@ use anyhow::{Result, anyhow, ensure};
 
 use self::baseline::Baseline;
 use super::client::{Client, Log};
-use super::judge::{Pace, Streak, Trace};
+use super::judge::{Assume, Pace, Streak, Trace};
 use crate::fault::time::text;
 use crate::inject::{Selector, Sockets};
 use crate::linux::thread::lock;
@@ -23,6 +23,8 @@ use crate::scenario::request::StepRequest;
 use crate::scenario::state::{Failure, Runner};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Limits the polls without a decision after a pause, because on an overloaded machine each poll may be late.
+const MAX_CATCH_UP_POLLS: usize = 10;
 /// The timeline joins events that are closer than this.
 const TIMELINE_GAP: Duration = Duration::from_millis(150);
 
@@ -122,18 +124,25 @@ impl Execution<'_> {
     ) -> Result<Option<Streak>> {
         let mut working = None;
         self.wait(|log, now| {
-            working = pace.steady_streak(&log.trace, since, now);
-            working.is_some() || gives_up(log) || is_overdue(&log.trace, pace, since, timeout, now)
+            working = pace.steady_streak(&log.trace, since, now, Assume::Best);
+            working.is_some() || gives_up(log) || is_overdue(&log.trace, pace, since, timeout, now, Assume::Best)
         })?;
         Ok(working)
     }
 
+    /// Polls the client until `is_over`. Deadlines must be in unpaused time, or a pause of drill could use them up.
     fn wait(&mut self, mut is_over: impl FnMut(&Log, Duration) -> bool) -> Result<()> {
+        let mut catch_up_polls = 0;
         loop {
             self.client.poll()?;
+            let now = self.client.last_poll;
             let log = self.client.log();
-            if is_over(&log, log.start.elapsed()) {
+            if log.trace.pauses.is_catching_up(now) && catch_up_polls < MAX_CATCH_UP_POLLS {
+                catch_up_polls += 1;
+            } else if is_over(&log, now) {
                 return Ok(());
+            } else {
+                catch_up_polls = 0;
             }
             drop(log);
             ensure!(self.runner.cancel.sleep(POLL_INTERVAL), "interrupted");
@@ -177,7 +186,8 @@ impl Execution<'_> {
 }
 
 /// Whether `timeout` has passed since `since`, and no streak that began in time is still going on.
-fn is_overdue(trace: &Trace, pace: Pace, since: Duration, timeout: Duration, now: Duration) -> bool {
-    let (deadline, stall) = (since + timeout, pace.stall().min(timeout.max(pace.period)));
-    now > deadline && trace.streak(since, now, stall).is_none_or(|streak| streak.first > deadline)
+fn is_overdue(trace: &Trace, pace: Pace, since: Duration, timeout: Duration, now: Duration, assume: Assume) -> bool {
+    let is_late = |at| trace.pauses.unpaused(since, at) > timeout;
+    let stall = pace.stall().min(timeout.max(pace.period));
+    is_late(now) && trace.streak(since, now, stall, assume).is_none_or(|streak| is_late(streak.first))
 }

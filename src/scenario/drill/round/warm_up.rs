@@ -80,11 +80,14 @@ impl Execution<'_> {
         let Some(streak) = self.wait_until_working(pace, start, self.drill.limits.timeout, |_| false)? else {
             return Ok(None);
         };
-        // A late sample can show traffic from the start, so the normal work begins at a sample.
+        // A late sample can show traffic from the start, so the normal work begins at a sample. The first one may
+        // have been read long before its timestamp.
         let started = streak.first + STARTUP_MARGIN;
-        self.wait(|log, _| log.sockets.samples_since(started).len() > MIN_SAMPLES)?;
-        let since = self.client.log().sockets.samples_since(started)[0];
-        self.wait(|log, now| !log.sockets.peer_contacts(since).is_empty() || now > since + pace.stall())?;
+        self.wait(|log, _| log.sockets.samples_since(started).len() > 1 + MIN_SAMPLES)?;
+        let since = self.client.log().sockets.samples_since(started)[1];
+        self.wait(|log, now| {
+            !log.sockets.peer_contacts(since).is_empty() || log.trace.pauses.unpaused(since, now) > pace.stall()
+        })?;
         Ok(Some(since))
     }
 }

@@ -8,7 +8,7 @@ use crate::fault::{Contact, Proto};
 use crate::inject::{Exchange, Flow, Outcome, PeerConnection, Sample};
 use crate::linux::netlink::sockets::TcpActivity;
 use crate::record::{RoundReport, RoundResult};
-use crate::scenario::drill::judge::{Activity, Evidence, FaultHistory, Observed, Pace, Trace};
+use crate::scenario::drill::judge::{Activity, Assume, Evidence, FaultHistory, Observed, Pace, Trace};
 use crate::scenario::drill_spec::{DrillKind, Limits};
 
 pub(super) const END: u64 = 42_000;
@@ -41,6 +41,7 @@ pub(super) struct Case {
     exchanges: Vec<(u64, Exchange)>,
     connections: Vec<Vec<(u64, Tcp)>>,
     operations: Vec<(u64, Option<u64>)>,
+    pauses: Vec<Range<u64>>,
     pub(super) blind_spot: Option<String>,
     pub(super) fault: FaultHistory,
     pub(super) period: u64,
@@ -53,11 +54,13 @@ impl Case {
         let fault = FaultHistory {
             kind,
             working_since: ms(1000),
+            mid_run: None,
             requested: ms(1995),
             injected: ms(2000),
             active: ms(2010),
             planned_end: ms(12_000),
             healed: kind.is_healed().then_some(ms(12_000)),
+            heal_completed: kind.is_healed().then_some(ms(12_000)),
             end: ms(END),
             outcome: Outcome { packets: Some([3, 1].into()), ..Outcome::default() },
             missed_error: None,
@@ -65,7 +68,17 @@ impl Case {
         let limits =
             Limits { notice: Some(ms(5000)), recover: Some(ms(5000)), timeout: ms(20_000), ..Limits::default() };
         let (events, exchanges, connections, operations) = Default::default();
-        Self { events, exchanges, connections, operations, blind_spot: None, fault, period: 100, limits }
+        Self {
+            events,
+            exchanges,
+            connections,
+            operations,
+            pauses: Vec::new(),
+            blind_spot: None,
+            fault,
+            period: 100,
+            limits,
+        }
     }
 
     /// The peer serves the client every 100 ms until the fault, and the client tries it once more.
@@ -127,22 +140,62 @@ impl Case {
         self.with(|case| (case.limits.notice, case.limits.recover) = (None, None))
     }
 
-    pub(super) fn judge(mut self) -> RoundReport {
+    /// drill takes no samples in this period, and timestamps its events at the end. The last poll is 100 ms before it.
+    pub(super) fn pause(mut self, during: Range<u64>) -> Self {
+        self.pauses.push(during);
+        self
+    }
+
+    pub(super) fn healed(mut self, at: u64) -> Self {
+        self.fault.healed = Some(ms(at));
+        self.fault.heal_completed = Some(ms(at));
+        self
+    }
+
+    fn timestamp(&self, at: u64) -> Duration {
+        ms(self.pauses.iter().find(|pause| pause.contains(&at)).map_or(at, |pause| pause.end))
+    }
+
+    pub(super) fn trace(&mut self) -> Trace {
         self.events.sort_by_key(|(at, _)| *at);
-        let (mut trace, sockets) = (Trace::default(), self.sockets());
-        self.events.into_iter().for_each(|(at, observed)| trace.add(ms(at), observed));
-        for (start, end) in self.operations {
-            let number = trace.begin_operation(ms(start));
-            end.map(|end| trace.end_operation(number, ms(end)));
+        let mut trace = Trace::default();
+        for (at, observed) in &self.events {
+            trace.add(self.timestamp(*at), observed.clone());
         }
+        for &(start, end) in &self.operations {
+            let number = trace.begin_operation(ms(start));
+            if let Some(end) = end {
+                trace.end_operation(number, self.timestamp(end));
+            }
+        }
+        for pause in &self.pauses {
+            trace.pauses.add_interval(ms(pause.start - 100), ms(pause.end));
+        }
+        trace
+    }
+
+    fn evidence<'a>(&'a self, trace: &'a Trace, sockets: &'a Activity) -> Evidence<'a> {
         let pace = Pace { period: ms(self.period), slowest_reply: Duration::ZERO, settle: ms(1000) };
-        Evidence { trace: &trace, sockets: &sockets, fault: &self.fault, pace, limits: self.limits }.judge()
+        Evidence { trace, sockets, fault: &self.fault, pace, limits: self.limits, assume: Assume::Best }
+    }
+
+    pub(super) fn judge(mut self) -> RoundReport {
+        let trace = self.trace();
+        let sockets = self.sockets();
+        self.evidence(&trace, &sockets).judge()
+    }
+
+    pub(super) fn would_heal_at(mut self, now: u64) -> bool {
+        self.fault = FaultHistory { healed: None, heal_completed: None, end: ms(now), ..self.fault };
+        let trace = self.trace();
+        let sockets = self.sockets();
+        self.evidence(&trace, &sockets).is_fault_over()
     }
 
     pub(super) fn sockets(&mut self) -> Activity {
         self.exchanges.sort_by_key(|(at, _)| *at);
         let (mut activity, mut pending) = (Activity::default(), self.exchanges.iter().peekable());
-        for now in (0..=END).step_by(SAMPLE_INTERVAL) {
+        for now in (0..=END).step_by(SAMPLE_INTERVAL).filter(|now| self.timestamp(*now) == ms(*now)) {
             let exchanges = std::iter::from_fn(|| Some(pending.next_if(|(at, _)| *at <= now)?.1)).collect();
             let connections =
                 (1..).zip(&self.connections).filter_map(|(port, steps)| state(port, steps, now)).collect();

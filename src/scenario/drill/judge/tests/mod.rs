@@ -1,5 +1,7 @@
 //! Verdicts for scripted clients. Times are in milliseconds; the fault starts at 2 s and is healed at 12 s.
 
 mod case;
+mod limits;
 mod output;
+mod pauses;
 mod sockets;

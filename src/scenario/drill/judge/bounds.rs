@@ -1,0 +1,101 @@
+//! A round is judged twice: in the best and in the worst case that drill's own pauses allow. A failure must hold in the
+//! best case and a pass in the worst. Otherwise the round is untested.
+
+use std::time::Duration;
+
+use super::activity::Connection;
+use super::{Assume, Evidence, FaultHistory};
+use crate::record::{RoundReport, RoundResult};
+use crate::scenario::drill_spec::DrillKind;
+
+/// If a pause delays the heal by more than this, the client has faced a longer outage than the user asked for.
+const MAX_HEAL_DELAY: Duration = Duration::from_secs(1);
+
+impl Evidence<'_> {
+    pub(in crate::scenario::drill) fn assuming(self, assume: Assume) -> Self {
+        Self { assume, ..self }
+    }
+
+    /// The report has the times that prove its result: lower bounds for a failure, and upper bounds for a pass.
+    pub(in crate::scenario::drill) fn judge(&self) -> RoundReport {
+        let best = self.assuming(Assume::Best).judge_case();
+        let worst = self.assuming(Assume::Worst).judge_case();
+        if best.result == worst.result && best.result != RoundResult::Passed {
+            return best;
+        }
+
+        let RoundReport { first_error_ms, closed_ms, recovery_ms, recovery_successes, .. } = worst;
+        let report = RoundReport { first_error_ms, closed_ms, recovery_ms, recovery_successes, ..best };
+        if report.result == worst.result && !self.has_pause_spared_run() {
+            return report;
+        }
+
+        let paused = report.paused_ms / 1e3;
+        RoundReport {
+            result: RoundResult::Untested,
+            reasons: vec![format!("drill itself was paused for {paused:.2} s, which could have decided this round")],
+            hint: Some("drill was stopped or the machine is overloaded; repeat the round with --kinds"),
+            partial_recovery: false,
+            hung: false,
+            stuck: Vec::new(),
+            failed_over: false,
+            failover_to: None,
+            offline: false,
+            ..report
+        }
+    }
+
+    /// When the fault took effect. A pause may have delayed the timestamp of the commit.
+    pub(super) fn injection(&self) -> Duration {
+        let fault = self.fault;
+        match self.assume {
+            Assume::Best => fault.injected,
+            Assume::Worst => fault.injected.saturating_sub(self.trace.pauses.paused(fault.requested, fault.injected)),
+        }
+    }
+
+    /// A connection that a sample has shown by this time was opened before the fault.
+    pub(super) fn old_connections_seen(&self) -> Duration {
+        let fault = self.fault;
+        let was_paused = !self.trace.pauses.just_before(fault.injected).is_zero();
+        if self.assume == Assume::Worst && was_paused { fault.active } else { fault.injected }
+    }
+
+    pub(super) fn since_injection(&self, at: Duration) -> Duration {
+        self.trace.elapsed(self.injection(), at, self.assume)
+    }
+
+    /// The time from the heal, or from the injection of a fault that is never healed.
+    pub(super) fn since_recovery_start(&self, at: Duration) -> Duration {
+        let Some(healed) = self.fault.healed else { return self.since_injection(at) };
+        let elapsed = self.trace.elapsed(healed, at, self.assume);
+        match self.assume {
+            Assume::Best => elapsed.min(self.trace.pauses.least_since_action(healed, at)),
+            Assume::Worst => elapsed,
+        }
+    }
+
+    /// Whether a late heal takes the blame for what follows `--down`. A client may back off further, or give up.
+    pub(super) fn blames_late_heal(&self) -> bool {
+        let FaultHistory { active, planned_end, heal_completed: Some(completed), .. } = *self.fault else {
+            return false;
+        };
+        let pauses = &self.trace.pauses;
+        let extension = pauses.longest(active, planned_end).saturating_sub(self.fault.least_observation());
+        self.assume == Assume::Best && extension + pauses.longest(planned_end, completed) > MAX_HEAL_DELAY
+    }
+
+    /// Whether a pause may have made the fault miss the run that it was to interrupt. A connect timeout is then enough
+    /// to pass.
+    fn has_pause_spared_run(&self) -> bool {
+        let fault = self.fault;
+        let Some(mid_run) = fault.mid_run else { return false };
+        // These kinds cannot make a run hang.
+        if matches!(fault.kind, DrillKind::DeadProcess | DrillKind::Slow) {
+            return false;
+        }
+        let was_interrupted = |one: &Connection| one.first_seen <= mid_run && one.last_seen >= fault.injected;
+        !self.trace.pauses.paused(mid_run, fault.injected).is_zero()
+            && !self.sockets.connections.iter().any(was_interrupted)
+    }
+}

@@ -57,11 +57,15 @@ pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// Gives the calling thread the lowest real-time priority, if that is permitted, so that it wakes on time under load.
+#[expect(unsafe_code, reason = "the call has no safe wrapper")]
 pub fn try_realtime_priority() {
-    let priority = libc::sched_param { sched_priority: 1 };
-    // SAFETY: the call only reads `priority`.
-    #[expect(unsafe_code, reason = "the call has no safe wrapper")]
-    let _ = unsafe { libc::sched_setscheduler(0, libc::SCHED_FIFO, &raw const priority) };
+    // musl's `sched_param` has additional fields, and its `sched_setscheduler` always fails with ENOSYS.
+    // SAFETY: all zeros are a valid `sched_param`, which the call only reads.
+    unsafe {
+        let mut parameters: libc::sched_param = std::mem::zeroed();
+        parameters.sched_priority = 1;
+        libc::pthread_setschedparam(libc::pthread_self(), libc::SCHED_FIFO, &raw const parameters);
+    }
 }
 
 /// Runs all tasks concurrently, one per thread. Returns the results in the order of the tasks.

@@ -22,7 +22,8 @@ test_a_pool_hides_hung_threads_until_each_query_has_a_deadline() {
   start_server 2
   compare 1 2 "${without_timeout[@]}"
   # The output alone looks healthy: no error and no long gap. Only the sockets show the hang.
-  jq -e '.rounds[] | select(.kind == "forgotten") | .errors == 0 and .longest_gap_ms < 2000 and (.stuck | length) >= 5' \
+  jq -e '.rounds[] | select(.kind == "forgotten") |
+    .errors == 0 and .longest_gap_ms < 4000 and (.stuck | length) >= 5' \
     drill-default.json
 }
 

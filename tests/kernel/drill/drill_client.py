@@ -21,7 +21,7 @@ class Echo(socketserver.BaseRequestHandler):
     def handle(self) -> None:
         while data := self.request.recv(100):
             if data == b"s":
-                time.sleep(0.4)
+                time.sleep(1.2)
             while data == b"w":
                 self.request.sendall(data)
                 time.sleep(0.05)

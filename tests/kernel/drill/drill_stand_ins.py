@@ -7,7 +7,6 @@ Without --timeout, most have the mistake of the program that they stand for.
 
 import argparse
 import contextlib
-import http.server
 import itertools
 import os
 import pathlib
@@ -70,6 +69,16 @@ def long_queries(hosts, timeout):
     """The same, but the second worker sends its next slow query as soon as it has a reply."""
     in_background(work, hosts[0], SHORT)
     work(hosts[0], timeout, b"s", 0)
+
+
+def slow_to_give_up(hosts, timeout):
+    """The second worker ends at its first error."""
+    in_background(work, hosts[0], SHORT)
+    with contextlib.suppress(OSError), connect(hosts[0], timeout) as connection:
+        while True:
+            query(connection)
+            time.sleep(0.05)
+    threading.Event().wait()
 
 
 def status_log(hosts, _timeout, *, reports_loss=False):
@@ -193,6 +202,8 @@ def shipper(hosts, _timeout):
 
 
 def serve_http(handle):
+    import http.server  # This import would double the run time of the commands.
+
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             try:

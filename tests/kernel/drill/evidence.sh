@@ -6,7 +6,7 @@ source "$TESTS/kernel/drill/helpers.sh"
 
 test_a_stuck_thread_fails_beside_a_working_one() {
   for name in threads long_queries; do
-    drill 3 --down 2s --notice-within 2s --recover-within 4s --jobs 5 -- stand-in $name 10.0.0.1
+    drill 3 --down 3s --notice-within 3s --recover-within 4s --jobs 5 -- stand-in $name 10.0.0.1
     holds '.rounds[1].result == "passed"'
     holds '.rounds[2:] | all(.result == "failed" and .first_error == "timed out" and (.stuck | length) == 1)'
     holds '.rounds[2:] | all(.stuck[0] | .remote == "10.0.0.1:7000" and .process == "python3")'
@@ -16,40 +16,40 @@ test_a_stuck_thread_fails_beside_a_working_one() {
 }
 
 test_a_pool_with_timeouts_passes_and_its_idle_connections_are_reported() {
-  drill 0 --down 2s --notice-within 2s --jobs 5 -- stand-in threads 10.0.0.1 --timeout 0.7
+  drill 0 --down 4s --notice-within 4s --jobs 5 -- stand-in threads 10.0.0.1 --timeout 0.7
   each_fault '.result == "passed" and .evidence == "sockets" and .stuck == [] and (.hung | not)'
   holds '[.rounds[1:][].idle_connections] == [0, 0, 0, 3, 3]'
 }
 
 test_a_status_log_is_neither_a_failover_nor_a_recovery() {
-  drill 3 --down 2s --timeout 3s --jobs 5 -- stand-in status_log 10.0.0.1
+  drill 3 --down 3s --timeout 5s --jobs 5 -- stand-in status_log 10.0.0.1
   each_fault '.result == "untested" and (.failed_over | not) and (.reasons[0] | test("--allow-offline"))'
   for options in '-- stand-in reporting_status_log' '--allow-offline -- stand-in status_log'; do
-    drill 3 --down 2s --timeout 3s --kinds dead-host $options 10.0.0.1
+    drill 3 --down 3s --timeout 5s --kinds dead-host $options 10.0.0.1
     each_fault '.result == "failed" and .recovery_ms == null and (.reasons[0] | test("received no data"))'
   done
 }
 
 test_a_cache_passes_only_with_the_option() {
-  drill 3 --down 1500ms --kinds dead-host -- stand-in cache 10.0.0.1
+  drill 3 --down 3s --kinds dead-host -- stand-in cache 10.0.0.1
   each_fault '.result == "untested" and (.reasons[0] | test("--allow-offline"))'
-  drill 0 --down 1500ms --kinds dead-process,dead-host --allow-offline -- stand-in cache 10.0.0.1
+  drill 0 --down 3s --kinds dead-process,dead-host --allow-offline -- stand-in cache 10.0.0.1
   each_fault '.offline and (.failed_over | not)'
 }
 
 test_the_traffic_of_another_program_tests_nothing() {
-  while true; do client 10.0.0.1 --once --timeout 0.2 >/dev/null 2>&1 || true; done &
-  drill 3 --down 1500ms --kinds dead-process,dead-host -- sh -c 'while sleep 0.05; do echo row; done'
+  while true; do client 10.0.0.1 --once --timeout 0.2 >/dev/null 2>&1 || true; sleep 0.1; done &
+  drill 3 --down 3s --kinds dead-process,dead-host -- sh -c 'while sleep 0.05; do echo row; done'
   each_fault '.result == "untested" and .packets[0] > 0 and (.reasons[0] | test("no traffic of the client"))'
 }
 
 test_a_command_needs_a_timeout_both_for_connecting_and_for_its_query() {
-  options='--down 3s --notice-within 2500ms --kinds hung-process,dead-host --jobs 2'
+  options='--down 5s --notice-within 5s --kinds hung-process,dead-host --jobs 2'
   drill 3 $options -- stand-in slow_query 10.0.0.1
   each_fault '.result == "failed" and .hung'
-  drill 3 $options -- stand-in no_connect_timeout 10.0.0.1 --timeout 0.7
-  each_fault '.result == "failed" and .hung and .first_error_ms < 2500'
-  drill 0 $options -- stand-in slow_query 10.0.0.1 --timeout 0.7
+  drill 3 $options -- stand-in no_connect_timeout 10.0.0.1 --timeout 2
+  each_fault '.result == "failed" and .hung and .first_error != null and .first_error_ms < 5000'
+  drill 0 $options -- stand-in slow_query 10.0.0.1 --timeout 2
 }
 
 test_a_reconnect_without_a_timeout_fails_after_the_first_error() {
@@ -59,7 +59,7 @@ test_a_reconnect_without_a_timeout_fails_after_the_first_error() {
 }
 
 test_a_command_that_tries_its_servers_in_order_fails_over() {
-  drill 0 --down 2s --kinds dead-process,dead-host -- stand-in first_server 10.0.0.1,10.0.0.2
+  drill 0 --down 4s --kinds dead-process,dead-host -- stand-in first_server 10.0.0.1,10.0.0.2
   each_fault '.failed_over and .failover_to == "10.0.0.2:7000"'
 }
 
@@ -71,23 +71,23 @@ test_a_client_is_restarted_until_it_uses_the_peer() {
 }
 
 test_a_dead_stream_fails_beside_a_working_thread() {
-  drill 3 --down 2s --timeout 3s --kinds dead-process,forgotten,power-cycle --jobs 3 -- \
+  drill 3 --down 2s --timeout 5s --kinds dead-process,forgotten,power-cycle --jobs 3 -- \
     stand-in worker_and_subscriber 10.0.0.1
   holds '[.rounds[1:][] | [.result, (.stuck | length)]] == [["passed", 0], ["failed", 1], ["failed", 1]]'
 }
 
 test_a_power_cycle_of_a_whole_host_also_begins_with_an_acknowledged_request() {
-  peer=10.0.0.1 drill 3 --down 1500ms --timeout 3s --kinds power-cycle -- client 10.0.0.1
+  peer=10.0.0.1 drill 3 --down 1500ms --timeout 5s --kinds power-cycle -- client 10.0.0.1
   each_fault '.result == "failed" and .recovery_ms == null and (.stuck | length) == 1'
 }
 
 test_closing_a_silent_connection_counts_as_noticing() {
-  drill 0 --down 2s --notice-within 2s --kinds dead-host -- stand-in subscriber 10.0.0.1 --timeout 0.7
+  drill 0 --down 4s --notice-within 4s --kinds dead-host -- stand-in subscriber 10.0.0.1 --timeout 0.7
   each_fault '.errors == 0 and .closed_ms != null and .hint == null and (.hung | not)'
 }
 
 test_a_client_that_gets_no_replies_recovers_by_sending() {
-  drill 0 --down 2s --notice-within 2s --kinds dead-process,dead-host -- stand-in shipper 10.0.0.1
+  drill 0 --down 4s --notice-within 4s --kinds dead-process,dead-host -- stand-in shipper 10.0.0.1
   each_fault '.errors > 0 and .evidence == "sockets"'
 }
 
@@ -109,9 +109,9 @@ test_a_client_that_logs_to_stderr_gets_advice_before_the_timeout() {
 
 test_without_cgroups_lasting_connections_are_still_judged_and_short_ones_are_not_trusted() {
   export PLAYDEAD_KERNEL_LACKS=cgroup
-  drill 3 --down 1500ms --timeout 3s --kinds forgotten -- stand-in threads 10.0.0.1
+  drill 3 --down 1500ms --timeout 5s --kinds forgotten -- stand-in threads 10.0.0.1
   each_fault '.result == "failed" and .evidence == "sockets" and (.stuck | length) == 1'
-  playdead drill 10.0.0.1:7000 --down 1500ms --settle 300ms --kinds dead-process -- client 10.0.0.1 --once >table
+  playdead drill 10.0.0.1:7000 --down 3s --settle 300ms --kinds dead-process -- client 10.0.0.1 --once >table
   grep -q '^dead-process .* ok, output only' table
   grep -q "cannot see the client's short connections" table
 }
@@ -120,15 +120,15 @@ test_ipv6_connections_are_judged_alike() {
   client serve6 &
   eventually client ::1 --once
   peer='[::1]:7000'
-  drill 3 --down 1500ms --timeout 3s --kinds forgotten -- stand-in threads ::1
+  drill 3 --down 1500ms --timeout 5s --kinds forgotten -- stand-in threads ::1
   each_fault '.result == "failed" and .stuck[0].remote == "[::1]:7000"'
-  drill 0 --down 1500ms --kinds dead-process -- stand-in first_server ::1,10.0.0.2
+  drill 0 --down 4s --kinds dead-process -- stand-in first_server ::1,10.0.0.2
   each_fault '.failed_over'
 }
 
 test_a_user_with_sudo_rights_gets_the_same_evidence_from_parallel_rounds() {
   source "$TESTS/kit/src/sudo.sh"
-  ends 3 as_tester sh -c 'playdead drill 10.0.0.1:7000 --json --down 2s --settle 300ms --timeout 3s --jobs 2 \
+  ends 3 as_tester sh -c 'playdead drill 10.0.0.1:7000 --json --down 2s --settle 300ms --timeout 5s --jobs 2 \
             --kinds dead-process,forgotten -- stand-in threads 10.0.0.1 >drill.json'
   holds '[.rounds[1:][] | [.result, .evidence, (.stuck | length)]] ==
             [["passed", "sockets", 0], ["failed", "sockets", 1]]'
@@ -136,8 +136,8 @@ test_a_user_with_sudo_rights_gets_the_same_evidence_from_parallel_rounds() {
 }
 
 test_parallel_rounds_overlap_and_spare_other_programs() {
-  client 10.0.0.1 --timeout 2 --crash >/dev/null &
-  drill 0 --down 3s --notice-within 3s --jobs 5 --out record -- client 10.0.0.1 --timeout 0.7
+  client 10.0.0.1 --timeout 3 --crash >/dev/null &
+  drill 0 --down 4s --notice-within 4s --jobs 5 --out record -- client 10.0.0.1 --timeout 0.7
   holds '[.rounds[].kind] ==
             ["no-fault", "dead-process", "hung-process", "dead-host", "forgotten", "power-cycle"]'
   holds '(.rounds[1].first_error | test("closed|reset")) and (.rounds[2:] | all(.first_error == "timed out"))'

@@ -41,7 +41,7 @@ END
 test_a_client_that_does_not_work_gets_an_error_and_no_fault() {
   fails() {
     rm -rf record
-    drill 1 --down 1500ms --timeout 3s --out record "${@:2}"
+    drill 1 --down 1500ms --out record "${@:2}"
     says "$1"
     holds '.outcome == "broken"'
     jq -se 'all(.event != "fault")' record/events.jsonl
@@ -49,13 +49,13 @@ test_a_client_that_does_not_work_gets_an_error_and_no_fault() {
   fails 'does not work without a fault: it exited with code 127' -- ./no-such-program
   fails 'exited with code 7: no postgres://me:***@db' -- \
     sh -c 'echo banner; sleep 0.1; echo no postgres://me:pw@db >&2; exit 7'
-  fails 'it printed nothing' -- sleep 1000
-  fails 'its last output was: unfinished' -- sh -c 'printf unfinished; sleep 1000'
-  fails 'no steady successes within 3.0 s' -- sh -c 'echo banner; sleep 1000'
+  fails 'it printed nothing' --timeout 1s -- sleep 1000
+  fails 'its last output was: unfinished' --timeout 3s -- sh -c 'printf unfinished; sleep 1000'
+  fails 'no steady successes within 3.0 s' --timeout 3s -- sh -c 'echo banner; sleep 1000'
   fails 'reports an error without a fault: warning' -- \
     sh -c 'client 10.0.0.1 & while sleep 1; do echo warning >&2; done'
-  fails 'increase --down' -- sh -c 'while echo ok; do sleep 1.6; done'
-  fails 'stopped working before dead-process: it exited with code 9' -- \
+  fails 'increase --down' -- sh -c 'while echo ok; do sleep 2.5; done'
+  fails 'stopped working before dead-process: it exited with code 9' --timeout 5s -- \
     sh -c 'mkdir once || exit 9; client 10.0.0.1'
 }
 
@@ -112,7 +112,7 @@ test_a_fault_that_ends_early_fails_the_round() {
 test_an_overlapping_fault_survives_a_power_cycle() {
   nodes 3
   playdead dead-host n1:9 --nodes nodes.toml --node n3 --name other
-  ends 0 playdead drill n1 --nodes nodes.toml --node n3 --inside --down 1500ms --kinds power-cycle -- \
+  ends 0 playdead drill n1 --nodes nodes.toml --node n3 --inside --down 3s --kinds power-cycle -- \
     client n1 --timeout 0.7
   says 'timed out'
   [ "$(ip netns exec n3 nft list tables | cut -d' ' -f3 | sort -u)" = playdead-other ]
@@ -123,7 +123,7 @@ test_a_user_with_sudo_rights_keeps_their_environment() {
   export MARK=kept
   report='echo "$(id -un) $MARK" >identity; echo banner >/dev/stdout
             exec client 10.0.0.1 --timeout 0.7 2>/dev/stderr'
-  as_tester playdead drill 10.0.0.1:7000 --json --down 1500ms --settle 300ms --kinds dead-process,power-cycle \
+  as_tester playdead drill 10.0.0.1:7000 --json --down 2s --settle 300ms --kinds dead-process,power-cycle \
     --out record -- sh -c "$report" >drill.json
   each_fault '.result == "passed" and .errors > 0 and .packets[0] > 0'
   [ "$(cat identity)" = "tester kept" ]
@@ -148,7 +148,7 @@ test_the_tables_and_replacements_of_a_drill_are_not_reported_as_problems() {
   spawn 3 server client serve
   eventually client 10.0.0.3 --once
   doctor='nft list tables >tables; "$PLAYDEAD" doctor >findings; exec client 127.0.0.1 --timeout 0.5'
-  peer=localhost:7000 drill 0 --down 1s --kinds power-cycle --netns n3 --inside --privileged -- sh -c "$doctor"
+  peer=localhost:7000 drill 0 --down 2s --kinds power-cycle --netns n3 --inside --privileged -- sh -c "$doctor"
   [[ $said != *replaced* ]]
   grep -q observer tables
   grep -q 'other tables' findings

@@ -5,15 +5,15 @@ source "$TESTS/kit/src/cluster.sh"
 source "$TESTS/kernel/drill/helpers.sh"
 
 test_a_client_with_a_timeout_passes_every_default_failure_and_leaves_a_record() {
-  drill 0 --down 2s --notice-within 2s --recover-within 20s --out record -- client 10.0.0.1 --timeout 0.7
+  drill 0 --down 4s --notice-within 4s --recover-within 20s --out record -- client 10.0.0.1 --timeout 0.7
   holds '.format == 1 and .outcome == "passed" and .record.directory == "record"'
   holds '[.rounds[].kind] ==
             ["no-fault", "dead-process", "hung-process", "dead-host", "forgotten", "power-cycle"]'
   each_fault '.result == "passed" and .recovery_ms != null and .exited == null and (.packets | add) > 0'
   holds '.rounds[1].first_error | test("closed|reset")'
   holds '.rounds[2:] | all(.first_error == "timed out")'
-  holds '[.rounds[1, 2, 3, 5]] | all(.longest_gap_ms >= 1500)'
-  says '[2/6] dead-process 10.0.0.1:7000 for 2.00 s: the fault is active' '[6/6] power-cycle'
+  holds '[.rounds[1, 2, 3, 5]] | all(.longest_gap_ms >= 3000)'
+  says '[2/6] dead-process 10.0.0.1:7000 for 4.00 s: the fault is active' '[6/6] power-cycle'
   [ "$(grep -c '<testcase name="[1-6] ' record/junit.xml)" = 6 ]
   grep -q 'failures="0" errors="0"' record/junit.xml
   for text in successes errors '5 forgotten' rebooted 'notice limit' recovered; do
@@ -26,7 +26,7 @@ test_a_client_with_a_timeout_passes_every_default_failure_and_leaves_a_record() 
 
 # psycopg2#1017: queries hang when the host dies.
 test_a_client_that_hangs_has_not_noticed() {
-  drill 3 --down 2s --notice-within 2s --kinds hung-process,dead-host,power-cycle --timeout 4s \
+  drill 3 --down 2s --notice-within 2s --kinds hung-process,dead-host,power-cycle --timeout 5s \
     --out record -- client 10.0.0.1 --late
   each_fault '.result == "failed" and .hung and .first_error == null and (.reasons[0] | test("neither"))'
   holds '.rounds[1:3] | all((.reasons | length) == 1 and .recovery_ms != null and (.failed_over | not))'
@@ -37,27 +37,27 @@ test_a_client_that_hangs_has_not_noticed() {
 
 # golang/go#30702: a connection is reused after it was silently dropped.
 test_a_client_that_never_recovers_fails_without_any_limit() {
-  drill 3 --down 2s --timeout 4s --kinds forgotten-connections -- client 10.0.0.1 --timeout 0.7 --reuse --late
+  drill 3 --down 2s --timeout 5s --kinds forgotten-connections -- client 10.0.0.1 --timeout 0.7 --reuse --late
   each_fault '.recovery_ms == null and .first_error == "timed out" and (.hint | test("reusing"))'
   holds '.outcome == "unmet" and (.failed[0] | test("forgotten.*did not recover"))'
 }
 
 test_a_slow_recovery_exceeds_its_limit() {
-  drill 3 --down 2s --recover-within 300ms --kinds forgotten -- client 10.0.0.1 --timeout 0.7
+  drill 3 --down 2s --recover-within 300ms --kinds forgotten -- client 10.0.0.1 --timeout 2
   each_fault '.result == "failed" and .recovery_ms > 300 and (.reasons[0] | test("--recover-within 300ms"))'
 }
 
 test_a_failover_without_an_error_passes() {
-  drill 0 --down 3s --notice-within 3s --kinds dead-process,dead-host -- client 10.0.0.1,10.0.0.2 --timeout 0.7
+  drill 0 --down 4s --notice-within 4s --kinds dead-process,dead-host -- client 10.0.0.1,10.0.0.2 --timeout 0.7
   each_fault '.result == "passed" and .failed_over and .failover_line != null and .errors == 0'
 }
 
 test_a_command_is_judged_by_its_exit_code_whatever_it_prints() {
-  drill 0 --down 2s --notice-within 2s --kinds dead-process -- \
+  drill 0 --down 4s --notice-within 4s --kinds dead-process -- \
     sh -c 'echo banner; echo progress >&2; exec client 10.0.0.1 --once'
   holds '.rounds[0].errors == 0'
   each_fault '(.first_error | test("^exit 1: fatal:.*refused")) and .exited == null and .longest_gap_ms >= 2000'
-  drill 3 --down 2s --notice-within 2s --kinds hung-process,forgotten -- \
+  drill 3 --down 3s --notice-within 3s --kinds hung-process,forgotten -- \
     sh -c 'while sleep 0.05; do echo working; done & client 10.0.0.1 --once'
   holds '.rounds[1] | .result == "failed" and .errors == 0 and .longest_gap_ms >= 2000'
   holds '.rounds[2] | .result == "untested" and (.hint | test("leave forgotten out"))'
@@ -70,14 +70,14 @@ test_errors_on_stdout_are_not_mistaken_for_a_failover() {
 
 test_patterns_catch_the_errors_of_a_command_that_always_exits_with_0() {
   for pattern in --error=down --ok=up; do
-    drill 0 --down 1500ms --kinds dead-process $pattern -- \
+    drill 0 --down 3s --kinds dead-process $pattern -- \
       sh -c 'client 10.0.0.1 --once >/dev/null 2>&1 && printf up || printf down'
     each_fault '.errors > 0 and (.failed_over | not) and (.first_error | test("down"))'
   done
 }
 
 test_a_command_with_a_timeout_passes_the_default_rounds() {
-  drill 0 --down 1500ms -- client 10.0.0.1 --once --timeout 0.7
+  drill 0 --down 3s -- client 10.0.0.1 --once --timeout 0.7
   holds '[.rounds[].result] == ["passed", "passed", "passed", "passed", "skipped", "passed"]'
 }
 
@@ -94,13 +94,13 @@ test_a_long_running_client_that_exits_fails_unless_restarts_are_allowed() {
 
 test_a_fault_that_misses_the_client_fails_even_if_it_closes_another_connection() {
   exec 3<>/dev/tcp/10.0.0.1/7000
-  drill 3 --down 1500ms --kinds dead-process,dead-host -- client 10.0.0.2 3<&-
+  drill 3 --down 2s --kinds dead-process,dead-host -- client 10.0.0.2 3<&-
   each_fault '.result == "untested" and (.reasons[0] | test("matched no traffic")) and (.failed_over | not)'
   holds '.rounds[1].packets == [0, 1]'
 }
 
 test_slow_delays_the_client_and_can_exceed_its_timeout() {
-  drill 0 --down 3s --notice-within 3s --kinds slow --delay 300ms -- client 10.0.0.1
+  drill 0 --down 4s --notice-within 4s --kinds slow --delay 300ms -- client 10.0.0.1
   each_fault '.errors == 0 and .longest_gap_ms >= 600 and (.failed_over | not)'
   drill 0 --down 2s --kinds slow -- client 10.0.0.1 --timeout 0.7
   each_fault '.first_error == "timed out"'

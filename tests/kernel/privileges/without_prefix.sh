@@ -16,7 +16,8 @@ test_subcommands_print_the_same_json_as_for_root() {
   # Times and counts vary, but must be present for both users.
   stable() {
     jq -S 'walk(if type == "object" then with_entries(if .value != null and
-        (.key | test("_(ms|ns|s)$|^(since|expires|packets|bytes|seed|pid|owner|successes)$")) then .value = "varies"
+        (.key | test("_(ms|ns|s)$|^(since|expires|packets|bytes|seed|pid|owner|(recovery_)?successes)$"))
+        then .value = "varies"
         else . end) else . end)' | sed -E 's/since [0-9T:.-]+Z//g; s/drill-[0-9a-f]+/drill/g; s/ +[0-9.]+ ms//g'
   }
   pd() { $user playdead --json "$@"; }

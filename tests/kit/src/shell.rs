@@ -80,7 +80,11 @@ impl Script {
         if status.success() && failed_checks.is_empty() && stdout.contains("the test ran to its end\n") {
             return Ok(());
         }
-        Err(format!("{stdout}{}{failed_checks}{} did not pass ({status})", String::from_utf8_lossy(&stderr), self.function))
+        Err(format!(
+            "{stdout}{}{failed_checks}{} did not pass ({status})",
+            String::from_utf8_lossy(&stderr),
+            self.function
+        ))
     }
 }
 

@@ -2,7 +2,8 @@
 # Drills of release 2cadd90. No result depends on a time limit.
 
 drill=(drill n2 --node n1 --inside --json)
-limits=(--down 5s --recover-within 1m --timeout 1m --settle 100ms)
+# An untested round reports a recovery only if drill sees traffic within the settle time.
+limits=(--down 5s --recover-within 1m --timeout 1m --settle 3s)
 get='curl -so /dev/null 10.0.0.2'
 
 record "${drill[@]}" --jobs 2 --allow-offline --dry-run -- true

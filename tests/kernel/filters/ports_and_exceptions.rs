@@ -1,4 +1,4 @@
-//! Faults on one port of every host, and `--except`. `selectors.sh` describes the network.
+//! Faults on one port of every host, and `--except`. `helpers.sh` describes the network.
 
 use playdead::{ErrorKind, Fault, Netns};
 use testkit::net::{At, Segment};

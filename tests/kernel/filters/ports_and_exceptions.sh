@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Faults on one port of every host, and `--except`. `selectors.sh` describes the network.
+# Faults on one port of every host, and `--except`. `helpers.sh` describes the network.
 
 source "$TESTS/kit/src/cluster.sh"
 

@@ -7,6 +7,7 @@ empty_json_with_more_flags() { true | jq -r --arg a b -ce .x; :; }
 false_json() { jq -e .x <<<'{"x": false}'; :; }
 substitution() { said=$(false; echo); }
 subshell() { (false; :); :; }
+redirected() { { false; :; } 2>/dev/null; }
 negation() { not true; :; }
 negation_of_a_typo() { not no-such-program; :; }
 silent_failure() { prints_nothing false; :; }

@@ -12,7 +12,7 @@ const FILE: &str = "tests/kernel/harness/broken.sh";
 #[test]
 fn a_failed_check_reports_its_file_and_line() {
     let functions = "pipeline empty_json empty_json_with_more_flags false_json substitution subshell negation \
-        negation_of_a_typo silent_failure wrong_code wrong_text background_job never_true";
+        redirected negation_of_a_typo silent_failure wrong_code wrong_text background_job never_true";
     for function in functions.split(' ') {
         let definition = format!("{function}()");
         let line = 1 + include_str!("broken.sh").lines().position(|line| line.starts_with(&definition)).unwrap();

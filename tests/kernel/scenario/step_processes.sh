@@ -106,8 +106,10 @@ test_the_id_of_a_finished_command_is_reserved_or_forgotten() {
     for last in true 'kill -KILL $PPID'; do
       rm -f waiting reused
       reuse &
-      scenario "run = { $first }" 'sleep = "500ms"' \
-        "run.command = ': >waiting; until [ -e reused ]; do :; done; $last'" 2>&1 | cat >log
+      code=137
+      [ "$last" != true ] || code=0
+      ends $code scenario "run = { $first }" 'sleep = "500ms"' \
+        "run.command = ': >waiting; until [ -e reused ]; do :; done; $last'"
       wait $!
       eventually has $((++total)) 986
     done

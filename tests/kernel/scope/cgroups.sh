@@ -138,8 +138,11 @@ test_without_kernel_support_or_a_writable_hierarchy_nothing_runs() {
   PLAYDEAD_KERNEL_LACKS=cgroup is_refused '--scope needs cgroup matches'
   mount -o remount,bind,ro "$cgroups"
   is_refused 'Read-only file system'
-  umount "$cgroups"
-  is_refused 'needs cgroup v2' 2>/dev/null
+  # The cgroups stay visible through an open directory.
+  exec {home_fd}<"$home"
+  home=/proc/$$/fd/$home_fd/
+  umount --lazy "$cgroups"
+  is_refused 'needs cgroup v2'
 }
 
 test_a_scope_works_in_a_cgroup_namespace_like_that_of_a_container() {

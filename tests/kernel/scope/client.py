@@ -60,7 +60,8 @@ def prepare(host):
 name, *hosts = sys.argv[1:]
 prepared = [prepare(host) for host in hosts]
 pathlib.Path(f"{name}.ready").touch()
-expected = pathlib.Path(f"{name}.in").read_text().split() or ["silence"]
+# Of several merged reports, the last has the silences.
+expected = pathlib.Path(f"{name}.in").read_text().split("/")[-1].split() or ["silence"]
 pool = concurrent.futures.ThreadPoolExecutor(6 * len(hosts))
 started = [pool.map(outcome, actions, itertools.cycle(expected)) for actions in prepared]
 views = {" ".join(view) for view in started}

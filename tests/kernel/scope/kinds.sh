@@ -94,8 +94,8 @@ test_traffic_filters_narrow_a_scoped_fault_further() {
   only_the_program_sees 'silence connected echo connected echo echo' 10.0.0.2 dead-host 10.0.0.2 --connections open
   only_the_program_sees 'echo silence echo silence echo echo' 10.0.0.2 dead-host 10.0.0.2 --connections new
   only_the_program_sees "$SILENCE" '10.0.0.2 fd00::2' dead-host 10.0.0.2 fd00::2 --direction from
-  only_the_program_sees '$HEALTHY / $SILENCE' '10.0.0.2 fd00::2' dead-host 10.0.0.2 fd00::2 --except '[fd00::2]:7000'
-  only_the_program_sees '$HEALTHY / $SILENCE' '10.0.0.2 fd00::2' dead-host 10.0.0.2 fd00::2 --with 10.0.0.254,fd00::99
+  only_the_program_sees "$HEALTHY / $SILENCE" '10.0.0.2 fd00::2' dead-host 10.0.0.2 fd00::2 --except '[fd00::2]:7000'
+  only_the_program_sees "$HEALTHY / $SILENCE" '10.0.0.2 fd00::2' dead-host 10.0.0.2 fd00::2 --with 10.0.0.254,fd00::99
 }
 
 test_ping_is_affected_in_both_directions_and_neighbours_still_resolve() {

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Calls $TEST_FUNCTION of $TEST_FILE with this script's arguments. Started by shell.rs.
 
-TESTS=$REPOSITORY/tests
+export TESTS=$REPOSITORY/tests
 source "$TESTS/kit/src/script.sh"
 # shellcheck source=/dev/null
 source "$TEST_FILE"

@@ -18,9 +18,11 @@ print_calls() {
 report_error() {
   # The caller of `playdead ... >log &` judges the exit code, and the log must hold only playdead's output.
   if [[ $BASHPID != "$$" && ${FUNCNAME[1]} = playdead ]]; then exit "$1"; fi
-  echo "exit code $2: $BASH_COMMAND"
-  print_calls
-} >&2
+  local report
+  report="exit code $2: $BASH_COMMAND"$'\n'$(print_calls)
+  # The test's own shell is about to exit, and its stderr may be redirected.
+  if [ "$BASHPID" = "$$" ]; then echo "$report" >>"${FAILED_CHECKS:-/dev/stderr}"; else echo "$report" >&2; fi
+}
 
 # fail [MESSAGE]: fails the test, even from a background job or a subshell whose exit code is ignored.
 fail() {

@@ -17,6 +17,7 @@ impl Evidence<'_> {
     }
 
     /// The report has the times that prove its result: lower bounds for a failure, and upper bounds for a pass.
+    /// The longest gap is always an upper bound.
     pub(in crate::scenario::drill) fn judge(&self) -> RoundReport {
         let best = self.assuming(Assume::Best).judge_case();
         let worst = self.assuming(Assume::Worst).judge_case();

@@ -197,11 +197,13 @@ impl<'a> Evidence<'a> {
 
         let exited = trace.since(fault.requested).iter().find(|sample| matches!(sample.observed, Observed::Exit(_)));
         let mut failures = Vec::from_iter(self.late_notice(&measured, describe(&past_notice_limit)));
-        if !self.blames_late_heal() || past_recovery_limit.iter().any(|stall| self.is_beyond_healing(stall)) {
+        let was_healed_in_time = !self.blames_late_heal();
+        let is_beyond_healing = past_recovery_limit.iter().any(|stall| self.is_beyond_healing(stall));
+        if was_healed_in_time || is_beyond_healing {
             failures.extend(self.late_recovery(&measured, describe(&past_recovery_limit)));
         }
-        if exited.is_some_and(|exit| exit.at <= fault.planned_end || !self.blames_late_heal()) && !limits.allows_restart
-        {
+        let exit_counts = exited.is_some_and(|exit| was_healed_in_time || exit.at <= fault.planned_end);
+        if exit_counts && !limits.allows_restart {
             failures.push("the client exited; use --allow-restart if a supervisor would restart it".into());
         }
         // The final lines of a client that has exited often look like errors.

@@ -13,7 +13,7 @@ use super::activity::Span;
 const TOLERANCE: Duration = Duration::from_millis(100);
 /// The time that drill's other threads get after a pause to read what has arrived.
 const CATCH_UP: Duration = Duration::from_millis(50);
-/// Pauses in quick succession delay an event together. Between this many, drill has had time to see it.
+/// Maximum number of consecutive pauses that can delay one event.
 const MAX_CHAINED: usize = 3;
 
 /// What to assume about the client wherever a pause leaves a doubt. Without pauses, both cases are the same.

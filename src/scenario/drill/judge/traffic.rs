@@ -88,10 +88,10 @@ impl Evidence<'_> {
     /// Moves `start` past the samples that, because of a pause, may show traffic from before `error`. These are two,
     /// because a pause can also fall between the reading of a sample and its timestamp.
     fn skip_late_samples(&self, error: Duration, start: Duration) -> Option<Duration> {
-        let second = *self.sockets.samples_since(start).get(1)?;
+        let second = self.sockets.samples_since(start).get(1).copied();
         let pauses = &self.trace.pauses;
-        let is_on_time = pauses.just_before(error).is_zero() && pauses.paused(error, second).is_zero();
-        Some(if is_on_time { start } else { second })
+        let paused = pauses.just_before(error) + pauses.paused(error, second.unwrap_or(self.fault.end));
+        if paused.is_zero() { Some(start) } else { second }
     }
 
     /// Other servers than the peer count only if they keep serving the client.

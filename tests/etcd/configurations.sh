@@ -81,11 +81,11 @@ waiting_ends_when_a_late_member_starts_or_is_removed() {
   wait $waiting
 }
 
-test_waiting_ends_when_a_late_member_starts_or_is_removed_by_starting() {
+test_waiting_ends_when_a_late_member_starts() {
   waiting_ends_when_a_late_member_starts_or_is_removed start_etcd 3 3
 }
 
-test_waiting_ends_when_a_late_member_starts_or_is_removed_by_removal() {
+test_waiting_ends_when_a_late_member_is_removed() {
   remove() { $ctl member remove "$($ctl member list | grep 10.0.0.3: | cut -d, -f1)"; }
   waiting_ends_when_a_late_member_starts_or_is_removed remove
 }

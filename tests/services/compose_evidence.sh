@@ -176,7 +176,10 @@ END
   playdead heal --compose .
 
   # Without pg_rewind, the old primary runs as a replica that cannot follow.
-  has_diverged() { playdead quorum --compose . | grep "^$old .*the replica is on timeline 1, but leader $new is on 2" >/dev/null; }
+  has_diverged() {
+    inside haproxy curl -s "$(address_of "$old"):8009/patroni"
+    playdead quorum --compose . | tee quorum.log && grep "^$old .*the replica is on timeline 1, but leader $new is on 2" quorum.log
+  }
   eventually has_diverged
   ends 3 playdead quorum --compose . --wait 1ms
 

@@ -12,6 +12,7 @@ import threading
 import time
 
 TIMEOUT = 30
+MAX_ATTEMPTS = 20
 SO_RCVBUFFORCE = 33
 TUNSETIFF = 0x400454CA
 TUN_WITHOUT_HEADER = 0x1001
@@ -61,9 +62,8 @@ def connect(protocol, address, port=7):
 
 def fastest(action, attempts, limit_ms):
     """Times the action in milliseconds. Load only adds time, so it continues while the result is over the limit."""
-    deadline = time.monotonic() + TIMEOUT
     times = []
-    while len(times) < attempts or (min(times) >= float(limit_ms) and time.monotonic() < deadline):
+    while len(times) < attempts or (min(times) >= float(limit_ms) and len(times) < MAX_ATTEMPTS):
         begin = time.monotonic()
         action()
         times.append(round((time.monotonic() - begin) * 1000))
@@ -75,7 +75,7 @@ def ask(client):
     client.recv(1)
 
 
-def round_trip(protocol, address, port, limit_ms="inf"):
+def round_trip(protocol, address, port, limit_ms):
     """Prints the fastest of several round trips in milliseconds."""
     client = connect(protocol, address, port)
     print(fastest(lambda: ask(client), 4, limit_ms))
@@ -94,7 +94,7 @@ def refusal(protocol, address, limit_ms):
             errors.append(errno.errorcode.get(error.errno, "silence"))
 
     ms = fastest(be_refused, 2, limit_ms)
-    print(errors[-1], ms)
+    print("+".join(sorted(set(errors))), ms)
 
 
 def returned(address, count):

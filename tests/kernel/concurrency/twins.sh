@@ -19,7 +19,7 @@ use_remote_nodes() {
 kind_overlaps() {
   local kind=$1 peer=$2
   traffic() { shows "$kind" "$peer"; }
-  PLAYDEAD_KERNEL_LACKS=$4 overlap_in_order "$3" traffic "$kind" "$peer" --netns n1
+  PLAYDEAD_KERNEL_LACKS=${4:-${PLAYDEAD_KERNEL_LACKS:-}} overlap_in_order "$3" traffic "$kind" "$peer" --netns n1
 }
 
 test_identical_dead_hosts_overlap() {

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The network of selectors.rs. n1, n2 and the router n3 (10.0.0.N, fd00::N) are on the bridge in the script's own
+# The network of ports_and_exceptions.sh. n1, n2 and the router n3 (10.0.0.N, fd00::N) are on the bridge in the script's own
 # namespace. n4 (10.1.0.4, fd01::4) is behind the router. Every host echoes TCP and UDP on ports 22, 53 and 80.
 
 cat >echo.py <<'END'

@@ -40,7 +40,7 @@ test_dns_is_down_for_a_local_stub_and_for_dockers_resolver() {
   # The same process serves the other ports, and must not be taken for the peer.
   sees n1 echo 127.0.0.1:22 10.0.0.2:22
   sees n2 echo 10.0.0.1:22
-  [ "$(ip netns exec n1 nft list ruleset | grep -cE 'outgoing|ttl set|cgroup|skuid')" = 0 ]
+  ip netns exec n1 nft list ruleset | not grep -E 'outgoing|ttl set|cgroup|skuid'
   inject n1 dead-host 0.0.0.0/0:53 --except 127.0.0.0/8
   sees n1 echo 127.0.0.11:53 127.0.0.53:53
   blocked n1 10.0.0.2:53
@@ -237,7 +237,8 @@ test_exceptions_distinguish_faults_and_survive_a_rollback() {
   plain=$(name)
   with_exception=$(name --except 10.0.0.2:22)
   [ "$plain" != "$with_exception" ]
-  [ "$(name --except 10.0.0.2:22,10.0.0.2:53)" = "$(name --except 10.0.0.2:53,10.0.0.2:22)" ]
+  with_two=$(name --except 10.0.0.2:22,10.0.0.2:53)
+  [ "$with_two" = "$(name --except 10.0.0.2:53,10.0.0.2:22)" ]
   inject n2 dead-host 10.0.0.2 fd00::2 --except 10.1.0.4,fd01::4,10.0.0.2:22 --name old
   playdead status --json | jq -en '[input.faults[0].except[].peer] | sort == ["10.0.0.2:22", "10.1.0.4", "fd01::4"]'
   before=$(ip netns exec n2 nft -s list ruleset)

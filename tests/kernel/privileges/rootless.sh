@@ -61,7 +61,7 @@ test_a_bad_link_can_be_injected() {
   heal
 }
 
-test_it_works_in_a_user_namespace() {
+test_a_slow_link_delays_packets() {
   link a b
   ends 0 playdead --netns a slow 10.0.0.2 --delay 50ms --privileged -- ip netns exec a ping -c2 -i0.2 10.0.0.2
   echo $said | grep -E 'mdev = [1-9][0-9]{2}\.'

@@ -67,7 +67,7 @@ pd dead-host 10.0.0.2 --netns n1 --dry-run; has_no_rules
 leased; pd status; pd status --netns n1
 leased; pd heal f --netns n1; has_no_rules
 leased; pd heal --everywhere; has_no_rules
-leased; pd renew f --for 2h --netns n1; playdead status --netns n1 | grep -Eq '1 ?h 59|2 ?h 0'
+leased; pd renew f --for 2h --netns n1; playdead status --netns n1 | grep -E '1 ?h 59|2 ?h 0' >/dev/null
 leased; pd probe --netns n1 --timeout 200ms
 pd probe 10.0.0.2:81 --netns n1 --only connect --expect dead-process
 pd probe 10.0.0.2:81 --from n1 --only connect --expect dead-process

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `--dry-run`: what it prints is what applying writes, whoever asks, and asking changes nothing.
+# User text in the output of `--dry-run` stays text.
 
 source "$TESTS/kit/src/cluster.sh"
 

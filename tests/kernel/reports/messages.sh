@@ -24,7 +24,7 @@ test_status_fits_80_columns_and_its_names_can_be_healed() {
   says 'nothing is active'
 }
 
-# `slow.rs` and `bad_links/paths.sh` measure these round trips.
+# `bad_links/slow.sh` and `bad_links/paths.sh` measure these round trips.
 test_slow_says_how_much_a_round_trip_grows() {
   hosts 2
   nodes 2

@@ -59,7 +59,7 @@ test_require_hits_fails_a_storm_whose_fault_matched_no_packet() {
 }
 
 test_the_record_has_the_command_that_replays_the_storm() {
-  plan() { head -1 "$1/events.jsonl" | jq -c '[.seed, .plan]'; }
+  plan() { head -1 "$1/events.jsonl" | jq -ce '[.seed, .plan] | select(all)'; }
   random='--nodes nodes.toml --kinds dead-host,partition,lossy --every 10m --for 10h'
   ends 3 playdead storm --out first $random -- sh -c 'printf "%s|" "$@" >>words' sh "it's  a" '$HOME' $'x\ny' --out ''
   replay=$(head -1 first/events.jsonl | jq -r .replay)
@@ -68,7 +68,8 @@ test_the_record_has_the_command_that_replays_the_storm() {
   grep -q '<property name="replay"' first/junit.xml
   mv words first-words
   ends 3 bash -c "${replay/ storm / storm --out second }"
-  [ "$(plan first)" = "$(plan second)" ]
+  first_plan=$(plan first)
+  [ "$first_plan" = "$(plan second)" ]
   cmp words first-words
 
   ends 3 playdead --seed=5 storm $random --out=third --json -- true --password hunter2 https://me:hunter2@db

@@ -12,7 +12,6 @@
 
 # The fixed clients notice a failure within 2 s, and the others not before it ends. TCP retransmits after about 6.5 s
 # and 13 s, so a connection that survives the failure recovers within the limit even if the failure ends late.
-# shellcheck disable=SC2034 # real_failures.sh uses notice_within.
 down=5 notice_within=4 recover_within=9
 request_url=
 
@@ -29,13 +28,10 @@ command_of() {
 }
 
 # drill NAME N CLIENT_HOST ARGUMENT...: writes `FAILURE=OUTCOME` lines to drill-NAME, and the exit code to exit-NAME.
-# drill extends a fault until it can judge a hang, so its notice limit can be as long as the fault.
 drill() {
-  local status=0 recovery=$recover_within
-  # Only a client that does not recover waits for this limit.
-  [ "$1" != fixed ] || recovery=30
-  playdead drill "10.0.0.$2:${server_port:?}" --netns "n$3" --inside --json --timeout "$((recovery + 1))s" \
-    --down "${down}s" --notice-within "${down}s" --recover-within "${recovery}s" "${@:4}" \
+  local status=0
+  playdead drill "10.0.0.$2:${server_port:?}" --netns "n$3" --inside --json --timeout "$((recover_within + 1))s" \
+    --down "${down}s" --notice-within "${notice_within}s" --recover-within "${recover_within}s" "${@:4}" \
     >"drill-$1.json" 2>"drill-$1.log" || status=$?
   echo "$status" >"exit-$1"
   jq -r '

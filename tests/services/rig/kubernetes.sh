@@ -122,8 +122,9 @@ is_cut_off() {
 
 # Reads the rules of every pod and node with nft.
 has_no_faults() {
-  local node tables
-  for node in $(kubectl get nodes -o 'jsonpath={.items[*].metadata.name}'); do
+  local nodes node tables
+  nodes=$(kubectl get nodes -o 'jsonpath={.items[*].metadata.name}') || return
+  for node in ${nodes:?}; do
     tables=$(on "$node" sh -c 'nft list tables && ip -all netns exec nft list tables') || return
     ! grep playdead <<<"$tables" || return
   done

@@ -69,3 +69,10 @@ test_a_stop_without_a_fault_is_neither_a_timeout_nor_the_pace_of_the_client() {
   stopped_drill 'observing the client' 6 0 --down 2s --timeout 5s --kinds dead-process -- client 10.0.0.1
   holds '.rounds[0] | .paused_ms > 5000 and .longest_gap_ms < 2000'
 }
+
+# The client sleeps until 5 s after the planned heal, but only until 1 s after the late one.
+test_a_stop_does_not_hide_a_long_backoff() {
+  delay=2 stopped_drill 'fault is active' 5 3 --down 3s --recover-within 4s --kinds dead-process --judge lines -- \
+    sh -c 'while sleep 0.1; do client 10.0.0.1 --once && echo ok || sleep 8; done'
+  is_undecided
+}

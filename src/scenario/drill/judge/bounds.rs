@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::activity::Connection;
-use super::{Assume, Evidence, FaultHistory};
+use super::{Assume, Evidence};
 use crate::record::{RoundReport, RoundResult};
 use crate::scenario::drill_spec::DrillKind;
 
@@ -63,27 +63,43 @@ impl Evidence<'_> {
     }
 
     pub(super) fn since_injection(&self, at: Duration) -> Duration {
-        self.trace.elapsed(self.injection(), at, self.assume)
+        self.since_action(self.injection(), at)
     }
 
     /// The time from the heal, or from the injection of a fault that is never healed.
     pub(super) fn since_recovery_start(&self, at: Duration) -> Duration {
         let Some(healed) = self.fault.healed else { return self.since_injection(at) };
-        let elapsed = self.trace.elapsed(healed, at, self.assume);
+        self.since_action(healed, at) + self.hidden_recovery_time()
+    }
+
+    /// A pause right after an action may have delayed its effect, or stopped the client too before its next request.
+    fn since_action(&self, action: Duration, at: Duration) -> Duration {
+        let elapsed = self.trace.elapsed(action, at, self.assume);
         match self.assume {
-            Assume::Best => elapsed.min(self.trace.pauses.least_since_action(healed, at)),
+            Assume::Best => elapsed.min(self.trace.pauses.least_since_action(action, at)),
             Assume::Worst => elapsed,
+        }
+    }
+
+    /// The part of a slow recovery that a late heal may hide, because the client's backoff ran on under the fault.
+    pub(super) fn hidden_recovery_time(&self) -> Duration {
+        let Some(healed) = self.fault.healed else { return Duration::ZERO };
+        match self.assume {
+            Assume::Best => Duration::ZERO,
+            Assume::Worst => self.overrun(healed).min(self.trace.pauses.paused(self.fault.requested, healed)),
         }
     }
 
     /// Whether a late heal takes the blame for what follows `--down`. A client may back off further, or give up.
     pub(super) fn blames_late_heal(&self) -> bool {
-        let FaultHistory { active, planned_end, heal_completed: Some(completed), .. } = *self.fault else {
-            return false;
-        };
-        let pauses = &self.trace.pauses;
-        let extension = pauses.longest(active, planned_end).saturating_sub(self.fault.least_observation());
-        self.assume == Assume::Best && extension + pauses.longest(planned_end, completed) > MAX_HEAL_DELAY
+        let Some(completed) = self.fault.heal_completed else { return false };
+        let longest_pause = self.trace.pauses.longest(self.fault.requested, completed);
+        self.assume == Assume::Best && self.overrun(completed).min(longest_pause) > MAX_HEAL_DELAY
+    }
+
+    /// How much longer than `--down` the fault may have lasted by this time.
+    pub(super) fn overrun(&self, at: Duration) -> Duration {
+        at.saturating_sub(self.assuming(Assume::Worst).injection() + self.fault.down)
     }
 
     /// Whether a pause may have made the fault miss the run that it was to interrupt. A connect timeout is then enough

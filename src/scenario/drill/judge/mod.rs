@@ -67,7 +67,8 @@ pub(super) struct FaultHistory {
     pub(super) injected: Duration,
     /// When the injection was complete, including the closing of connections.
     pub(super) active: Duration,
-    /// The end of `--down`.
+    pub(super) down: Duration,
+    /// The end of `--down`, counted from the complete injection.
     pub(super) planned_end: Duration,
     /// Just before the heal.
     pub(super) healed: Option<Duration>,
@@ -186,8 +187,9 @@ impl<'a> Evidence<'a> {
     fn judge_case(&self) -> RoundReport {
         let (Self { trace, fault, limits, .. }, measured) = (*self, Measured::new(self));
         let during = self.stalls_during_fault();
-        let (past_notice_limit, past_recovery_limit) =
-            (longer_than(&during, limits.notice), longer_than(&self.stalls_after_fault(), Some(limits.for_recovery())));
+        let past_notice_limit = longer_than(&during, limits.notice);
+        let recovery_limit = limits.for_recovery().saturating_sub(self.hidden_recovery_time());
+        let past_recovery_limit = longer_than(&self.stalls_after_fault(), Some(recovery_limit));
         let hung_stalls =
             if limits.notice.is_some() { past_notice_limit.clone() } else { self.lasting_until_heal(&during) };
         let is_stuck = !hung_stalls.is_empty() || !past_recovery_limit.is_empty();
@@ -202,7 +204,7 @@ impl<'a> Evidence<'a> {
         if was_healed_in_time || is_beyond_healing {
             failures.extend(self.late_recovery(&measured, describe(&past_recovery_limit)));
         }
-        let exit_counts = exited.is_some_and(|exit| was_healed_in_time || exit.at <= fault.planned_end);
+        let exit_counts = exited.is_some_and(|exit| was_healed_in_time || self.overrun(exit.at).is_zero());
         if exit_counts && !limits.allows_restart {
             failures.push("the client exited; use --allow-restart if a supervisor would restart it".into());
         }

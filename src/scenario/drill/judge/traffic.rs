@@ -90,8 +90,8 @@ impl Evidence<'_> {
     fn skip_late_samples(&self, error: Duration, start: Duration) -> Option<Duration> {
         let second = self.sockets.samples_since(start).get(1).copied();
         let pauses = &self.trace.pauses;
-        let paused = pauses.just_before(error) + pauses.paused(error, second.unwrap_or(self.fault.end));
-        if paused.is_zero() { Some(start) } else { second }
+        let unobserved = pauses.just_before(error) + pauses.paused(error, second.unwrap_or(self.fault.end));
+        if unobserved.is_zero() { Some(start) } else { second }
     }
 
     /// Other servers than the peer count only if they keep serving the client.

@@ -120,6 +120,7 @@ impl Execution<'_> {
             requested,
             injected,
             active,
+            down: self.drill.down,
             planned_end,
             healed: None,
             heal_completed: None,

@@ -58,6 +58,7 @@ impl Case {
             requested: ms(1995),
             injected: ms(2000),
             active: ms(2010),
+            down: ms(10_000),
             planned_end: ms(12_000),
             healed: kind.is_healed().then_some(ms(12_000)),
             heal_completed: kind.is_healed().then_some(ms(12_000)),

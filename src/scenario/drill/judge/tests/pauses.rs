@@ -51,7 +51,7 @@ fn a_line_that_is_read_after_a_pause_is_judged_by_both_ends_of_the_pause() {
 
 #[test]
 fn an_earlier_pause_delays_only_a_client_whose_operations_drill_starts() {
-    let error_at = |at| Case::new(DeadHost).error(at).ok(12_000..END).pause(2100..4100);
+    let error_at = |at| Case::new(DeadHost).error(at).ok(12_000..END).pause(3000..5000);
     assert_fails(&error_at(7001).judge(), "first error after");
     assert_undecided(error_at(9000).operation(8000, Some(9000)));
     assert_fails(&error_at(9001).operation(8000, Some(9001)).judge(), "first error after");
@@ -181,4 +181,32 @@ fn a_pause_that_decides_nothing_is_only_reported() {
     let report = good().pause(4000..6000).judge();
     assert_eq!((report.result, report.paused_ms), (Passed, 2000.0));
     assert_eq!(report.remarks(), ["drill itself was paused for 2.00 s, so the times are less exact"]);
+}
+
+#[test]
+fn a_pause_right_after_the_injection_may_have_stopped_the_client_too() {
+    let error_at = |at| Case::new(DeadHost).error(at).ok(12_000..END).pause(2100..4100);
+    assert_undecided(error_at(9000));
+    assert_fails(&error_at(9001).judge(), "first error after");
+}
+
+#[test]
+fn a_late_heal_does_not_hide_a_long_backoff() {
+    let late_heal = || Case::new(DeadHost).error(3000).pause(11_500..12_800).healed(12_800);
+    assert_passes(late_heal().ok(16_900..END));
+    assert_undecided(late_heal().ok(17_001..END));
+    assert_undecided(late_heal().ok(12_800..END).operation(11_000, Some(17_500)));
+}
+
+#[test]
+fn a_pause_in_the_injection_makes_the_heal_late() {
+    let recovery_at = |at| {
+        let mut case = Case::new(DeadHost).error(5000).pause(2000..4000).healed(14_000).ok(at..END);
+        case.fault.active = ms(4000);
+        case.fault.planned_end = ms(14_000);
+        case
+    };
+    assert_passes(recovery_at(17_000));
+    assert_undecided(recovery_at(17_001));
+    assert_undecided(recovery_at(25_000));
 }

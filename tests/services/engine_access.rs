@@ -37,7 +37,7 @@ fn under_sudo_a_missing_container_is_missing_unless_an_engine_cannot_be_queried(
 
     for (line, code, expected) in [
         ("status --container etcd3", 1, "no running container named \"etcd3\""),
-        ("quorum --compose /run/home", 1, "no running services found"),
+        ("quorum --compose /var/local", 1, "no running services found"),
         ("quorum --container etcd1 --container etcd3 --check etcd", 1, "no running container named \"etcd3\""),
         ("quorum --wait 1ms", 3, "no: not running"),
         (&format!("quorum --nodes {nodes}"), 0, "no: not running"),
@@ -74,6 +74,6 @@ fn under_sudo_a_missing_container_is_missing_unless_an_engine_cannot_be_queried(
     machine.prepare_rootless();
     machine.start_rootless("etcd3", "--network none", "sleep infinity");
     assert_ends(&run("user", "sudo PLAYDEAD status --container etcd3"), 0, "nothing is active");
-    shell("echo broken >/run/home/user/.config/containers/containers.conf");
+    shell("echo broken >/var/local/user/.config/containers/containers.conf");
     is_unknown("sudo PLAYDEAD quorum", 1, "podman as user user");
 }

@@ -5,7 +5,7 @@ pipeline() { false | cat; :; }
 empty_json() { true | jq -e .x; :; }
 empty_json_with_more_flags() { true | jq -r --arg a b -ce .x; :; }
 false_json() { jq -e .x <<<'{"x": false}'; :; }
-substitution() { said=$(false; echo); }
+substitution() { text=$(false; echo); echo "$text"; }
 subshell() { (false; :); :; }
 redirected() { { false; :; } 2>/dev/null; }
 negation() { not true; :; }

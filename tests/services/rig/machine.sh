@@ -9,7 +9,8 @@ mkdir -p /run/{lock,netns,user,docker-data,containers,image,over/etc,over/lib,ov
 # What is written to /etc, /var/lib and to homes is this machine's alone.
 mount -t overlay -o lowerdir=/etc,upperdir=/run/over/etc,workdir=/run/over/etc-work overlay /etc
 mount -t overlay -o lowerdir=/var/lib,upperdir=/run/over/lib,workdir=/run/over/lib-work overlay /var/lib
-mkdir /run/home
+# For home directories. The clone may be in /home, and rootless Podman hides /run.
+mount -t tmpfs -o mode=755 tmpfs /var/local
 # Podman keeps its locks here, and parallel tests must not share them.
 mount -t tmpfs tmpfs /dev/shm
 mkdir -p /etc/containers
@@ -49,12 +50,12 @@ mkdir -m 1777 "$image/tmp"
 
 # A user with an engine of its own; what the engine takes of the machine is there for all users elsewhere.
 make_user() {
-  useradd --create-home --base-dir /run/home --shell /bin/bash user
+  useradd --create-home --base-dir /var/local --shell /bin/bash user
   install -d -o user -m 700 "/run/user/$(id -u user)"
   mknod -m 666 /run/tun c 10 200
   mount --bind /run/tun /dev/net/tun
-  install -d -o user /run/home/user/.config{,/containers}
-  printf '%s\n' '[storage]' 'driver = "vfs"' | install -o user /dev/stdin /run/home/user/.config/containers/storage.conf
+  install -d -o user /var/local/user/.config{,/containers}
+  printf '%s\n' '[storage]' 'driver = "vfs"' | install -o user /dev/stdin /var/local/user/.config/containers/storage.conf
 }
 
 # start_daemon READY_CHECK PROGRAM [ARGUMENT...]

@@ -51,7 +51,9 @@ impl Script {
         cp.current_dir(repository()).args(["-r", "--parents", "tests/kit/src"]).arg(&self.file).arg(&copy);
         stdout_of(&cp.output().unwrap());
 
-        let result = self.call(Command::new("unshare").arg("-Ur").args(NEW_NAMESPACES).args(WITH_EMPTY_RUN), &copy);
+        let mut unshare = Command::new("unshare");
+        unshare.current_dir(&copy).env("PATH", "/usr/sbin:/usr/bin");
+        let result = self.call(unshare.arg("-Ur").args(NEW_NAMESPACES).args(WITH_EMPTY_RUN), &copy);
         fs::remove_dir_all(copy).unwrap();
         assert_passed(result);
     }

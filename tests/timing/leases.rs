@@ -36,6 +36,9 @@ fn a_lease_ends_by_itself_with_no_playdead_left() {
                 assert!(start.elapsed() >= Duration::from_secs(2), "{at:?}: {:?}", start.elapsed());
                 assert!(applied.elapsed() <= Duration::from_secs(3), "{at:?}: {:?}", applied.elapsed());
             });
+            // Each table has its own timer, and a preempted commit starts them some jiffies apart.
+            eventually("the last table has expired", || segment.status(at)[0]["active"] == false);
+            assert!(applied.elapsed() <= Duration::from_secs(3), "{at:?}: {:?}", applied.elapsed());
             // chaos-mesh#1401: the status did not show whether a fault was active.
             let status = segment.status(at);
             assert_eq!((&status[0]["active"], &status[0]["left_ms"]), (&false.into(), &0.into()), "{status:?}");

@@ -68,7 +68,7 @@ pub(crate) enum RoundResult {
     #[default]
     Passed,
     Failed,
-    /// The fault matched no traffic or ended early, so the times prove nothing.
+    /// The fault matched no traffic or ended early, or a pause of drill could have decided the round.
     Untested,
     /// The failure cannot affect this type of client, so the round was not run.
     Skipped,

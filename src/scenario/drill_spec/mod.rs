@@ -65,6 +65,11 @@ impl DrillKind {
     pub(super) fn leaves_peer_usable(self) -> bool {
         matches!(self, Self::Forgotten | Self::Slow)
     }
+
+    /// Whether a client without a timeout can wait forever under the fault.
+    pub(super) fn can_hang_client(self) -> bool {
+        !matches!(self, Self::DeadProcess | Self::Slow)
+    }
 }
 
 /// What counts as one operation of the client.

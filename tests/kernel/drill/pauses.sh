@@ -76,3 +76,24 @@ test_a_stop_does_not_hide_a_long_backoff() {
     sh -c 'while sleep 0.1; do client 10.0.0.1 --once && echo ok || sleep 8; done'
   is_undecided
 }
+
+# The command has only a connect timeout, so it would pass a fault that begins between its connections. After the round
+# without a fault, it stops drill for as long as it is connected.
+test_stops_that_hide_every_connection_do_not_pass_a_command() {
+  cat >hide <<'END'
+#!/bin/sh
+sleep 1
+if grep -q dead-host drill.log && ! grep -q 'fault is active' drill.log; then
+  trap 'kill -CONT "$(cat drill.pid)"' EXIT
+  kill -STOP "$(cat drill.pid)"
+fi
+stand-in slow_query 10.0.0.1
+END
+  "$PLAYDEAD" drill 10.0.0.1:7000 --json --down 6s --notice-within 6s --timeout 6s --settle 300ms --judge exit-code \
+    --kinds dead-host -- sh hide >drill.json 2>drill.log &
+  echo $! >drill.pid
+  code=0
+  wait $! || code=$?
+  [ "$code" = 3 ] || fail "drill exits with $code instead of 3: $(cat drill.log drill.json)"
+  is_undecided
+}

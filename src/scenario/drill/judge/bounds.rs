@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::activity::Connection;
-use super::{Assume, Evidence};
+use super::{Assume, Evidence, Trace, ms};
 use crate::record::{RoundReport, RoundResult};
 use crate::scenario::drill_spec::DrillKind;
 
@@ -21,29 +21,21 @@ impl Evidence<'_> {
     pub(in crate::scenario::drill) fn judge(&self) -> RoundReport {
         let best = self.assuming(Assume::Best).judge_case();
         let worst = self.assuming(Assume::Worst).judge_case();
-        if best.result == worst.result && best.result != RoundResult::Passed {
+        let do_cases_agree = best.result == worst.result;
+        if do_cases_agree && best.result == RoundResult::Failed {
             return best;
         }
-
-        let RoundReport { first_error_ms, closed_ms, recovery_ms, recovery_successes, .. } = worst;
-        let report = RoundReport { first_error_ms, closed_ms, recovery_ms, recovery_successes, ..best };
-        if report.result == worst.result && !self.has_pause_spared_run() {
-            return report;
+        if !do_cases_agree || self.may_have_missed_run() {
+            return undecided(with_times_of(&worst, best));
         }
+        if best.result == RoundResult::Passed { with_times_of(&worst, best) } else { best }
+    }
 
-        let paused = report.paused_ms / 1e3;
-        RoundReport {
-            result: RoundResult::Untested,
-            reasons: vec![format!("drill itself was paused for {paused:.2} s, which could have decided this round")],
-            hint: Some("drill was stopped or the machine is overloaded; repeat the round with --kinds"),
-            partial_recovery: false,
-            hung: false,
-            stuck: Vec::new(),
-            failed_over: false,
-            failover_to: None,
-            offline: false,
-            ..report
-        }
+    /// Whether the fault matched nothing because the client had no connection, and not because of a pause.
+    pub(in crate::scenario::drill) fn has_found_no_connection(&self) -> bool {
+        let outcome = &self.fault.outcome;
+        let has_matched = outcome.packets.is_some_and(|hits| hits.to > 0 || hits.from > 0);
+        !has_matched && outcome.early_ends.is_empty() && !self.may_have_missed_run()
     }
 
     /// When the fault took effect. A pause may have delayed the timestamp of the commit.
@@ -56,7 +48,7 @@ impl Evidence<'_> {
     }
 
     /// A connection that a sample has shown by this time was opened before the fault.
-    pub(super) fn old_connections_seen(&self) -> Duration {
+    pub(super) fn old_connection_cutoff(&self) -> Duration {
         let fault = self.fault;
         let was_paused = !self.trace.pauses.just_before(fault.injected).is_zero();
         if self.assume == Assume::Worst && was_paused { fault.active } else { fault.injected }
@@ -90,8 +82,8 @@ impl Evidence<'_> {
         }
     }
 
-    /// Whether a late heal takes the blame for what follows `--down`. A client may back off further, or give up.
-    pub(super) fn blames_late_heal(&self) -> bool {
+    /// Whether a late heal excuses what follows `--down`. In a longer outage, a client may back off further or give up.
+    pub(super) fn is_excused_by_late_heal(&self) -> bool {
         let Some(completed) = self.fault.heal_completed else { return false };
         let longest_pause = self.trace.pauses.longest(self.fault.requested, completed);
         self.assume == Assume::Best && self.overrun(completed).min(longest_pause) > MAX_HEAL_DELAY
@@ -104,15 +96,42 @@ impl Evidence<'_> {
 
     /// Whether a pause may have made the fault miss the run that it was to interrupt. A connect timeout is then enough
     /// to pass.
-    fn has_pause_spared_run(&self) -> bool {
+    fn may_have_missed_run(&self) -> bool {
         let fault = self.fault;
         let Some(mid_run) = fault.mid_run else { return false };
-        // These kinds cannot make a run hang.
-        if matches!(fault.kind, DrillKind::DeadProcess | DrillKind::Slow) {
+        if !fault.kind.can_hang_client() {
             return false;
         }
         let was_interrupted = |one: &Connection| one.first_seen <= mid_run && one.last_seen >= fault.injected;
         !self.trace.pauses.paused(mid_run, fault.injected).is_zero()
             && !self.sockets.connections.iter().any(was_interrupted)
+    }
+}
+
+/// The report of a command whose fault was not injected, because pauses left the middle of its runs unknown.
+pub(in crate::scenario::drill) fn unobserved(kind: DrillKind, trace: &Trace) -> RoundReport {
+    let paused_ms = ms(trace.pauses.paused(Duration::ZERO, Duration::MAX));
+    undecided(RoundReport { kind: kind.name(), paused_ms, ..RoundReport::default() })
+}
+
+fn with_times_of(source: &RoundReport, report: RoundReport) -> RoundReport {
+    let RoundReport { first_error_ms, closed_ms, recovery_ms, recovery_successes, .. } = *source;
+    RoundReport { first_error_ms, closed_ms, recovery_ms, recovery_successes, ..report }
+}
+
+/// Keeps the measurements of a report, and withdraws its conclusions.
+fn undecided(report: RoundReport) -> RoundReport {
+    let paused = report.paused_ms / 1e3;
+    RoundReport {
+        result: RoundResult::Untested,
+        reasons: vec![format!("drill itself was paused for {paused:.2} s, which could have decided this round")],
+        hint: Some("drill was stopped or the machine is overloaded; repeat the round with --kinds"),
+        partial_recovery: false,
+        hung: false,
+        stuck: Vec::new(),
+        failed_over: false,
+        failover_to: None,
+        offline: false,
+        ..report
     }
 }

@@ -1,5 +1,5 @@
 //! Judges a round by what the client has reported (`trace`) and what its sockets have done (`activity`). This module
-//! has no clock and does no I/O.
+//! has no clock and does no I/O. The entry point is `Evidence::judge` in `bounds`.
 
 mod activity;
 mod bounds;
@@ -16,6 +16,7 @@ mod traffic;
 use std::time::Duration;
 
 pub(super) use self::activity::Activity;
+pub(super) use self::bounds::unobserved;
 use self::measured::Measured;
 pub(super) use self::pauses::Assume;
 use self::stalls::{Stall, describe, longer_than, stuck_connections};
@@ -59,7 +60,7 @@ pub(super) struct FaultHistory {
     pub(super) kind: DrillKind,
     /// The time of a sample. From here to the injection, the client's traffic is that of its normal work.
     pub(super) working_since: Duration,
-    /// When drill chose the run of a command that the fault was to interrupt.
+    /// When drill chose the run of a command that the fault was to interrupt, or began to wait for one in vain.
     pub(super) mid_run: Option<Duration>,
     /// An error after this time may be due to the fault.
     pub(super) requested: Duration,
@@ -199,7 +200,7 @@ impl<'a> Evidence<'a> {
 
         let exited = trace.since(fault.requested).iter().find(|sample| matches!(sample.observed, Observed::Exit(_)));
         let mut failures = Vec::from_iter(self.late_notice(&measured, describe(&past_notice_limit)));
-        let was_healed_in_time = !self.blames_late_heal();
+        let was_healed_in_time = !self.is_excused_by_late_heal();
         let is_beyond_healing = past_recovery_limit.iter().any(|stall| self.is_beyond_healing(stall));
         if was_healed_in_time || is_beyond_healing {
             failures.extend(self.late_recovery(&measured, describe(&past_recovery_limit)));

@@ -1,6 +1,6 @@
 //! The periods in which drill itself did not observe the client, because it was stopped, starved or busy.
 //!
-//! The client keeps running during a pause. drill starts no operation, takes no sample, and timestamps what it has
+//! The client may keep running during a pause. drill starts no operation, takes no sample, and timestamps what it has
 //! missed when it resumes. A time next to a pause is therefore only known to lie between two bounds.
 
 use std::time::Duration;
@@ -98,11 +98,13 @@ impl Pauses {
 
     /// The least time that can have passed between two events.
     pub(super) fn least_since_event(&self, from: Duration, until: Duration) -> Duration {
-        until.saturating_sub(from + self.just_before(until)).max(self.unpaused(from, until))
+        let earliest_end = until.saturating_sub(self.just_before(until));
+        earliest_end.saturating_sub(from).max(self.unpaused(from, until))
     }
 
     /// The least time that can have passed between an action of drill, such as a request or a heal, and an event.
     pub(super) fn least_since_action(&self, from: Duration, until: Duration) -> Duration {
-        self.least_since_event(from, until).saturating_sub(self.just_after(from)).max(self.unpaused(from, until))
+        let if_action_was_delayed = self.least_since_event(from, until).saturating_sub(self.just_after(from));
+        if_action_was_delayed.max(self.unpaused(from, until))
     }
 }

@@ -47,6 +47,7 @@ impl Evidence<'_> {
             }
             (None, _) if measured.works_during_fault => late("reported no error, but was silent for", measured.silence),
             (_, Some(closed)) => late("closed its connection after", closed),
+            // Only the best case of a pause gets here, because --notice-within cannot exceed --down.
             (_, None) if self.is_within_notice_limit() => None,
             (_, None) => Some("neither reported an error nor failed over".into()),
         };

@@ -68,7 +68,7 @@ impl<'a> Evidence<'a> {
             Some(Span { from: wait.from, until })
         };
         let end = self.fault.ended();
-        let stalls = self.connection_stalls(self.old_connections_seen(), of_wait).chain(self.operation_stalls(end));
+        let stalls = self.connection_stalls(self.old_connection_cutoff(), of_wait).chain(self.operation_stalls(end));
         self.measure(stalls.chain(self.reconnect_stalls()), self.injection(), end)
     }
 
@@ -104,7 +104,7 @@ impl<'a> Evidence<'a> {
             streak.first + self.pace.settle + self.trace.pauses.paused(streak.first, streak.last)
         });
         let operations = self.operation_stalls(fault.healed.unwrap_or(fault.planned_end).max(settled));
-        let stalls = self.connection_stalls(start.max(self.old_connections_seen()), of_wait).chain(operations);
+        let stalls = self.connection_stalls(start.max(self.old_connection_cutoff()), of_wait).chain(operations);
         self.measure(stalls, fault.healed.unwrap_or(self.injection()), fault.end)
     }
 

@@ -88,6 +88,14 @@ impl Trace {
         &self.operations
     }
 
+    /// Whether drill has observed a whole operation without a pause.
+    pub(in crate::scenario::drill) fn has_unpaused_operation(&self) -> bool {
+        self.operations.iter().any(|operation| match operation.end {
+            Some(end) => end > operation.start && self.pauses.paused(operation.start, end).is_zero(),
+            None => false,
+        })
+    }
+
     pub(in crate::scenario::drill) fn since(&self, start: Duration) -> &[TraceEvent] {
         &self.samples[self.samples.partition_point(|sample| sample.at < start)..]
     }

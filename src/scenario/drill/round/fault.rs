@@ -39,6 +39,10 @@ impl Execution<'_> {
         let is_command = self.client.log().judge == Some(Judge::ExitCode);
         self.client.samples_densely = is_command;
         let Some(working_since) = self.warm_up(pace)? else { return self.report_not_working(kind) };
+        if is_command && kind.can_hang_client() && !self.measure_connection_lifetime()? {
+            return Ok(judge::unobserved(kind, &self.client.log().trace));
+        }
+
         // A command or a service has a connection that could be forgotten only if it was seen to keep one.
         let is_optional = kind == DrillKind::Forgotten
             && self.drill.kinds.is_empty()
@@ -66,14 +70,27 @@ impl Execution<'_> {
         self.heal()?;
         fault.outcome = combine(self.runner.faults.outcomes(), counted_faults);
         let limits = self.drill.limits;
-        let report =
-            Evidence { trace: &trace, sockets: &sockets, fault: &fault, pace, limits, assume: Assume::Best }.judge();
-        let has_missed = report.packets == Some([0, 0]) && fault.outcome.early_ends.is_empty();
-        if is_optional && has_missed && report.result == RoundResult::Untested {
+        let evidence = Evidence { trace: &trace, sockets: &sockets, fault: &fault, pace, limits, assume: Assume::Best };
+        let report = evidence.judge();
+        if is_optional && report.result == RoundResult::Untested && evidence.has_found_no_connection() {
             return Ok(judge::skipped(kind));
         }
         self.mark(&fault, &report);
         Ok(RoundReport { failover_line: last_success.filter(|_| report.failed_over || report.offline), ..report })
+    }
+
+    /// Waits until drill knows whether a command's connections last long enough to be interrupted, which a pause can
+    /// hide. Returns false if every run until `--timeout` had a pause.
+    fn measure_connection_lifetime(&mut self) -> Result<bool> {
+        let start = self.client.now();
+        let timeout = self.drill.limits.timeout;
+        let mut is_known = false;
+        self.wait(|log, now| {
+            let has_long_connection = log.sockets.longest_closed_lifetime() >= RELIABLY_INTERRUPTIBLE;
+            is_known = has_long_connection || log.trace.has_unpaused_operation();
+            is_known || log.trace.pauses.unpaused(start, now) > timeout
+        })?;
+        Ok(is_known)
     }
 
     /// A service that outlives the rounds may have died of an earlier one, which has already failed the drill.
@@ -171,7 +188,7 @@ impl Execution<'_> {
         let prepared =
             runner.context.prepare(&StepRequest::Fault(fault.clone()), None, false, &mut self.netlink_sockets)?;
         // What the client did during the preparation must not count as a reaction to the fault.
-        self.wait(|_, _| true)?;
+        self.catch_up()?;
         let mid_run = match mid_run_pace {
             Some(pace) => self.wait_for_middle_of_run(pace)?,
             None => None,
@@ -191,12 +208,19 @@ impl Execution<'_> {
         if life < SHORTEST_INTERRUPTIBLE || self.client.log().judge != Some(Judge::ExitCode) {
             return Ok(None);
         }
+
+        let middle = life / 3..=life * 2 / 3;
+        let mut is_in_middle = false;
         self.wait(|log, now| {
-            let is_current = log.sockets.last_sample() > start;
-            (is_current && (life / 3..=life * 2 / 3).contains(&log.sockets.oldest_connection_age()))
-                || log.trace.pauses.unpaused(start, now) > pace.stall()
+            is_in_middle = log.sockets.last_sample() > start && middle.contains(&log.sockets.oldest_connection_age());
+            is_in_middle || log.trace.pauses.unpaused(start, now) > pace.stall()
         })?;
-        Ok((life >= RELIABLY_INTERRUPTIBLE).then_some(self.client.last_poll))
+
+        if life < RELIABLY_INTERRUPTIBLE {
+            return Ok(None);
+        }
+        // After a timeout, any pause in the wait may have hidden the middle of a run.
+        Ok(Some(if is_in_middle { self.client.last_poll } else { start }))
     }
 
     /// Adds the limits and the recovery to the timeline.

@@ -149,6 +149,11 @@ impl Execution<'_> {
         }
     }
 
+    /// Polls the client until drill has seen what it has done so far.
+    fn catch_up(&mut self) -> Result<()> {
+        self.wait(|_, _| true)
+    }
+
     /// Ends the client to get the rest of its output.
     fn not_working(&mut self, what: &str) -> anyhow::Error {
         let (successes, last_line) = (self.client.log().trace.counts().0, self.client.last_line());

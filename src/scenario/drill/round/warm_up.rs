@@ -32,8 +32,10 @@ impl Execution<'_> {
         }
         let Some(since) = since else { return Ok(None) };
         // A write that is still unanswered after this wait needs no reply, like the end of a TLS handshake.
-        let deadline = since + pace.slowest_reply * 3 / 2;
-        self.wait(|log, now| now >= deadline || !log.sockets.has_unanswered_write_by(since))?;
+        let timeout = pace.slowest_reply * 3 / 2;
+        self.wait(|log, now| {
+            log.trace.pauses.unpaused(since, now) >= timeout || !log.sockets.has_unanswered_write_by(since)
+        })?;
         Ok(Some(since))
     }
 

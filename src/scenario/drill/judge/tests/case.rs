@@ -186,6 +186,12 @@ impl Case {
         self.evidence(&trace, &sockets).judge()
     }
 
+    pub(super) fn has_found_no_connection(mut self) -> bool {
+        let trace = self.trace();
+        let sockets = self.sockets();
+        self.evidence(&trace, &sockets).has_found_no_connection()
+    }
+
     pub(super) fn would_heal_at(mut self, now: u64) -> bool {
         self.fault = FaultHistory { healed: None, heal_completed: None, end: ms(now), ..self.fault };
         let trace = self.trace();

@@ -5,7 +5,7 @@ use super::case::{Case, END, PEER, assert_fails, assert_is, ms};
 use crate::inject::Flow::Received;
 use crate::record::RoundResult::{Failed, Passed, Untested};
 use crate::scenario::drill::judge::{Assume, Observed};
-use crate::scenario::drill_spec::DrillKind::{DeadHost, HungProcess, PowerCycle};
+use crate::scenario::drill_spec::DrillKind::{DeadHost, Forgotten, HungProcess, PowerCycle};
 
 /// A client that notices the fault and recovers at once.
 fn good() -> Case {
@@ -104,6 +104,30 @@ fn a_fault_that_misses_its_run_because_of_a_pause_proves_nothing() {
         |end| good().connection(&[(1200, Request), (end, Close)]).with(|case| case.fault.mid_run = Some(ms(1400)));
     assert_undecided(run_until(1600).pause(1500..1990));
     assert_passes(run_until(2500).pause(1500..1990));
+}
+
+#[test]
+fn forgotten_is_not_skipped_if_a_pause_made_it_miss_its_run() {
+    let missed = || {
+        let mut case = Case::empty(Forgotten).ok(0..END).connection(&[(1200, Request), (1600, Close)]);
+        case.fault.mid_run = Some(ms(1400));
+        case.fault.outcome.packets = Some([0, 0].into());
+        case
+    };
+    assert!(missed().has_found_no_connection());
+    assert!(missed().pause(3000..4000).has_found_no_connection());
+    assert!(!missed().pause(1500..1990).has_found_no_connection());
+    assert_undecided(missed().pause(1500..1990));
+}
+
+#[test]
+fn only_a_whole_run_without_a_pause_shows_how_long_its_connection_lasts() {
+    let paused = || Case::empty(DeadHost).operation(100, Some(900)).pause(500..700);
+    assert!(!paused().trace().has_unpaused_operation());
+    assert!(!paused().operation(1000, None).trace().has_unpaused_operation());
+    // An abandoned run.
+    assert!(!paused().operation(1000, Some(1000)).trace().has_unpaused_operation());
+    assert!(paused().operation(1000, Some(1800)).trace().has_unpaused_operation());
 }
 
 #[test]

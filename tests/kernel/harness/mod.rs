@@ -1,4 +1,5 @@
 //! The test harness itself.
 
+mod filters;
 mod isolation;
 mod shell;

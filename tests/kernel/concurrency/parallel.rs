@@ -18,6 +18,8 @@ use testkit::eventually;
 use testkit::net::{At, Segment};
 use testkit::process::Background;
 
+testkit::shell_tests!();
+
 const ROUNDS: &str = "PLAYDEAD_PARALLEL";
 
 fn rounds(usual: u32) -> u32 {
@@ -234,35 +236,6 @@ fn beside_somebody_who_commits_transactions_of_his_own_nothing_fails() {
     assert!(status_names(&segment).is_empty());
     drop(other);
     println!("beside another program's transactions: {done}");
-}
-
-/// In namespaces of their own for processes, mounts and networks, so that "everywhere" is nobody else's.
-#[test]
-fn heals_of_everything_beside_applies_everywhere_all_succeed_and_the_last_leaves_nothing() {
-    let script = r#"
-        set -e
-        mount -t tmpfs tmpfs /run/netns
-        ip netns add one; ip netns add two
-        for i in $(seq 10); do
-            for place in one two; do
-                "$PLAYDEAD" --netns "$place" dead-host "10.1.0.$i" --name "n$i" & pids="$pids $!"
-            done
-            "$PLAYDEAD" heal --everywhere & pids="$pids $!"
-            "$PLAYDEAD" status --json >/run/netns/status & pids="$pids $!"
-        done
-        for pid in $pids; do wait "$pid"; done
-        "$PLAYDEAD" heal --everywhere
-        for place in one two; do
-            tables=$(ip netns exec "$place" nft list tables)
-            [ -z "$tables" ]
-            ip netns del "$place"
-        done
-        echo all done
-    "#;
-    let mut unshare = Command::new("unshare");
-    unshare.args(["--net", "--mount", "--pid", "--fork", "--mount-proc", "sh", "-c", script]);
-    let output = unshare.env("PLAYDEAD", playdead().get_program()).output().unwrap();
-    assert!(stdout_of(&output).ends_with("all done\n"), "{output:?}");
 }
 
 /// As on a machine that has just been booted, where the directory of names is no mount yet.

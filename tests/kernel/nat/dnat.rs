@@ -15,52 +15,12 @@ use testkit::{eventually, tcp};
 const PUBLISHED: [&str; 2] = ["10.61.0.1:2379", "[fd61::1]:2379"];
 const INSIDE: [&str; 2] = ["10.62.0.2:2380", "[fd62::2]:2380"];
 
-const WIRING: &str = r#"
-set -e
-for n in client host inside; do ip netns add $P$n; ip -n $P$n link set lo up; done
-ip -n ${P}host link add outer type veth peer name eth0 netns ${P}client
-ip -n ${P}host link add port type veth peer name eth0 netns ${P}inside
-ip -n ${P}host link add br0 type bridge mcast_snooping 0
-ip -n ${P}host link set port master br0
-for l in outer port br0; do ip -n ${P}host link set $l up; done
-ip -n ${P}client link set eth0 up; ip -n ${P}inside link set eth0 up
-a() { case $2 in *:*) set -- "$@" nodad;; esac; ip -n $P$1 addr add $2 dev $3 ${4:-}; }
-a client 10.61.0.2/24 eth0; a client fd61::2/64 eth0; a host 10.61.0.1/24 outer; a host fd61::1/64 outer
-a host 10.62.0.1/24 br0; a host fd62::1/64 br0; a inside 10.62.0.2/24 eth0; a inside fd62::2/64 eth0
-ip -n ${P}inside route add default via 10.62.0.1; ip -n ${P}inside -6 route add default via fd62::1
-ip netns exec ${P}host sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1
-"#;
-
 /// How the host translates: with nftables, or with the iptables of old, of which `nf_tables` lists nothing.
 #[derive(Debug, Clone, Copy)]
 enum Translator {
     Nft,
     OldIptables,
 }
-
-const BY_NFT: &str = r"
-exec ip netns exec ${P}host nft -f - <<N
-table inet publish {
-  chain in {
-    type nat hook prerouting priority dstnat
-    meta nfproto ipv4 tcp dport 2379 fib daddr type local dnat ip to 10.62.0.2:2380
-    meta nfproto ipv6 tcp dport 2379 fib daddr type local dnat ip6 to [fd62::2]:2380
-  }
-  chain out {
-    type nat hook output priority -100
-    meta nfproto ipv4 tcp dport 2379 fib daddr type local dnat ip to 10.62.0.2:2380
-    meta nfproto ipv6 tcp dport 2379 fib daddr type local dnat ip6 to [fd62::2]:2380
-  }
-}
-N
-";
-
-const BY_OLD_IPTABLES: &str = r"
-for chain in PREROUTING OUTPUT; do
-  ip netns exec ${P}host iptables-legacy -t nat -A $chain -p tcp -d 10.61.0.1 --dport 2379 -j DNAT --to 10.62.0.2:2380
-  ip netns exec ${P}host ip6tables-legacy -t nat -A $chain -p tcp -d fd61::1 --dport 2379 -j DNAT --to '[fd62::2]:2380'
-done
-";
 
 struct Published(String);
 
@@ -74,12 +34,12 @@ impl Published {
     fn without_server(tag: &str, translator: Translator) -> Self {
         let nanos = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap().subsec_nanos();
         let published = Self(format!("pdt{:x}{nanos:x}{tag}", std::process::id()));
-        let rules = match translator {
-            Translator::Nft => BY_NFT,
-            Translator::OldIptables => BY_OLD_IPTABLES,
+        let translator = match translator {
+            Translator::Nft => "nft",
+            Translator::OldIptables => "iptables",
         };
-        let script = format!("{WIRING}{rules}");
-        let wired = Command::new("bash").args(["-c", &script]).env("P", &published.0).status().unwrap();
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kernel/nat/publish.sh");
+        let wired = Command::new("bash").args([script, &published.0, translator]).status().unwrap();
         assert!(wired.success(), "the namespaces of a published port cannot be made");
         published
     }

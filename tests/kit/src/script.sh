@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # The checks that every shell test has. A failed command ends the test, also in a pipeline, a function or `x=$(...)`.
-# Bash ignores a failure after `!` and before `&&`, so use `not` and one check per line.
+# Bash ignores a failure after `!` and before `&&`, so use `not` and one check per line. In a function that `ends`, `not`,
+# `prints_nothing` or `eventually` calls, only the last command counts. In a background job, only `fail` does.
 set -Eeuo pipefail
 shopt -s inherit_errexit
 trap 'report_error "$?" "${PIPESTATUS[*]}"' ERR

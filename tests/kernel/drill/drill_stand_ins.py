@@ -248,6 +248,29 @@ def web(hosts, timeout):
     serve_http(handle)
 
 
+def expiring_pool(hosts, _timeout):
+    """httpx with only a connect timeout. Its pool discards a connection that has been idle for 2 s."""
+    pool = queue.LifoQueue()
+
+    def borrow():
+        with contextlib.suppress(queue.Empty):
+            while True:
+                connection, last_use = pool.get_nowait()
+                if time.monotonic() < last_use + 2:
+                    return connection
+                connection.close()
+        return connect(hosts[0], SHORT)
+
+    def handle(_path):
+        connection = borrow()
+        connection.settimeout(None)
+        query(connection)
+        pool.put((connection, time.monotonic()))
+        return 200, "orders"
+
+    serve_http(handle)
+
+
 def degrading(hosts: list[str], _timeout: float | None) -> None:
     """After its first error, /empty never uses the server again, and /maintenance always redirects."""
     pool: queue.LifoQueue[socket.socket] = queue.LifoQueue()

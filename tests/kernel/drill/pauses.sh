@@ -54,8 +54,9 @@ test_a_stop_is_not_a_late_recovery() {
   is_undecided
 }
 
+# The stop begins after a request has used a pooled connection under the fault.
 test_a_stop_within_the_limits_does_not_change_a_pass() {
-  stopped_drill 'fault is active' 1 0 --down 5s --notice-within 5s --recover-within 20s --kinds hung-process \
+  delay=1.5 stopped_drill 'fault is active' 1 0 --down 5s --notice-within 5s --recover-within 20s --kinds hung-process \
     --request http://localhost:8000/orders -- stand-in web 10.0.0.1 --timeout 0.7
   each_fault '.result == "passed" and (.hung | not)'
 }
@@ -75,6 +76,13 @@ test_a_stop_does_not_hide_a_long_backoff() {
   delay=2 stopped_drill 'fault is active' 5 3 --down 3s --recover-within 4s --kinds dead-process --judge lines -- \
     sh -c 'while sleep 0.1; do client 10.0.0.1 --once && echo ok || sleep 8; done'
   is_undecided
+}
+
+# The stop usually comes before the first request under the fault. Otherwise that request hangs.
+test_a_stop_that_lets_the_pool_expire_does_not_pass_a_service() {
+  stopped_drill 'fault is active' 2.5 3 --down 8s --notice-within 8s --kinds dead-host \
+    --request http://localhost:8000/orders --every 1s -- stand-in expiring_pool 10.0.0.1
+  each_fault '(.result == "untested" and (.reasons[0] | test("drill itself was paused"))) or (.result == "failed" and .hung)'
 }
 
 # The command has only a connect timeout, so it would pass a fault that begins between its connections. After the round

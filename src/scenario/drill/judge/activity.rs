@@ -186,7 +186,7 @@ impl Connection {
         }
     }
 
-    fn lifetime(&self) -> Duration {
+    pub(super) fn lifetime(&self) -> Duration {
         self.last_seen.saturating_sub(self.first_seen)
     }
 

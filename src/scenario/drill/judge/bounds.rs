@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use super::activity::Connection;
 use super::{Assume, Evidence, Trace, ms};
 use crate::record::{RoundReport, RoundResult};
 use crate::scenario::drill_spec::DrillKind;
@@ -25,17 +24,10 @@ impl Evidence<'_> {
         if do_cases_agree && best.result == RoundResult::Failed {
             return best;
         }
-        if !do_cases_agree || self.may_have_missed_run() {
-            return undecided(with_times_of(&worst, best));
+        if !do_cases_agree || self.may_have_missed_connection() {
+            return undecided(with_times_of(&worst, best), self.trace);
         }
         if best.result == RoundResult::Passed { with_times_of(&worst, best) } else { best }
-    }
-
-    /// Whether the fault matched nothing because the client had no connection, and not because of a pause.
-    pub(in crate::scenario::drill) fn has_found_no_connection(&self) -> bool {
-        let outcome = &self.fault.outcome;
-        let has_matched = outcome.packets.is_some_and(|hits| hits.to > 0 || hits.from > 0);
-        !has_matched && outcome.early_ends.is_empty() && !self.may_have_missed_run()
     }
 
     /// When the fault took effect. A pause may have delayed the timestamp of the commit.
@@ -93,25 +85,11 @@ impl Evidence<'_> {
     pub(super) fn overrun(&self, at: Duration) -> Duration {
         at.saturating_sub(self.assuming(Assume::Worst).injection() + self.fault.down)
     }
-
-    /// Whether a pause may have made the fault miss the run that it was to interrupt. A connect timeout is then enough
-    /// to pass.
-    fn may_have_missed_run(&self) -> bool {
-        let fault = self.fault;
-        let Some(mid_run) = fault.mid_run else { return false };
-        if !fault.kind.can_hang_client() {
-            return false;
-        }
-        let was_interrupted = |one: &Connection| one.first_seen <= mid_run && one.last_seen >= fault.injected;
-        !self.trace.pauses.paused(mid_run, fault.injected).is_zero()
-            && !self.sockets.connections.iter().any(was_interrupted)
-    }
 }
 
 /// The report of a command whose fault was not injected, because pauses left the middle of its runs unknown.
 pub(in crate::scenario::drill) fn unobserved(kind: DrillKind, trace: &Trace) -> RoundReport {
-    let paused_ms = ms(trace.pauses.paused(Duration::ZERO, Duration::MAX));
-    undecided(RoundReport { kind: kind.name(), paused_ms, ..RoundReport::default() })
+    undecided(RoundReport { kind: kind.name(), ..RoundReport::default() }, trace)
 }
 
 fn with_times_of(source: &RoundReport, report: RoundReport) -> RoundReport {
@@ -120,12 +98,15 @@ fn with_times_of(source: &RoundReport, report: RoundReport) -> RoundReport {
 }
 
 /// Keeps the measurements of a report, and withdraws its conclusions.
-fn undecided(report: RoundReport) -> RoundReport {
-    let paused = report.paused_ms / 1e3;
+fn undecided(report: RoundReport, trace: &Trace) -> RoundReport {
+    // The deciding pause may be older than the fault.
+    let paused_ms = ms(trace.pauses.paused(Duration::ZERO, Duration::MAX));
+    let paused = paused_ms / 1e3;
     RoundReport {
         result: RoundResult::Untested,
         reasons: vec![format!("drill itself was paused for {paused:.2} s, which could have decided this round")],
         hint: Some("drill was stopped or the machine is overloaded; repeat the round with --kinds"),
+        paused_ms,
         partial_recovery: false,
         hung: false,
         stuck: Vec::new(),

@@ -10,7 +10,7 @@ use crate::fault::Proto;
 use crate::inject::Outcome;
 use crate::record::{RoundReport, RoundResult};
 use crate::scenario::drill::client::Log;
-use crate::scenario::drill::judge::{self, Assume, Evidence, FaultHistory, Pace};
+use crate::scenario::drill::judge::{self, Assume, Evidence, FaultHistory, Pace, RELIABLY_INTERRUPTIBLE};
 use crate::scenario::drill_spec::{DrillKind, Judge, Limits};
 use crate::scenario::request::{FaultStep, StepRequest};
 
@@ -19,8 +19,6 @@ const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A shorter connection would probably end before the fault is committed.
 const SHORTEST_INTERRUPTIBLE: Duration = Duration::from_millis(30);
-/// A fault can miss a shorter connection even if drill is not paused.
-const RELIABLY_INTERRUPTIBLE: Duration = Duration::from_millis(200);
 
 /// The times of an injection, as in [`FaultHistory`].
 struct Injection {

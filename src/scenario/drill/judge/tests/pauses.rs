@@ -5,7 +5,7 @@ use super::case::{Case, END, PEER, assert_fails, assert_is, ms};
 use crate::inject::Flow::Received;
 use crate::record::RoundResult::{Failed, Passed, Untested};
 use crate::scenario::drill::judge::{Assume, Observed};
-use crate::scenario::drill_spec::DrillKind::{DeadHost, Forgotten, HungProcess, PowerCycle};
+use crate::scenario::drill_spec::DrillKind::{DeadHost, DeadProcess, Forgotten, HungProcess, PowerCycle};
 
 /// A client that notices the fault and recovers at once.
 fn good() -> Case {
@@ -118,6 +118,28 @@ fn forgotten_is_not_skipped_if_a_pause_made_it_miss_its_run() {
     assert!(missed().pause(3000..4000).has_found_no_connection());
     assert!(!missed().pause(1500..1990).has_found_no_connection());
     assert_undecided(missed().pause(1500..1990));
+}
+
+#[test]
+fn a_pool_that_expires_in_a_pause_has_tested_only_its_connect_timeout() {
+    let service = |kind| Case::new(kind).operation(1800, Some(1810)).error(4000).ok(12_000..END).without_limits();
+    let closed_at = |kind, at| service(kind).connection(&[(1800, Request), (1810, Reply), (at, Close)]);
+    for kind in [DeadHost, HungProcess, Forgotten, PowerCycle] {
+        assert_passes(closed_at(kind, 3500));
+        assert_undecided(closed_at(kind, 3500).pause(2100..3400));
+        assert_undecided(closed_at(kind, 3000).pause(2100..3400));
+        // These pauses are before the fault, and the second one also hides the last reply.
+        assert_undecided(closed_at(kind, 1900).pause(1850..1980));
+        assert_undecided(closed_at(kind, 2100).pause(1805..1980));
+        assert_passes(closed_at(kind, 3500).pause(500..1000));
+        assert_passes(closed_at(kind, 3500).pause(5000..6000));
+    }
+    assert_passes(closed_at(DeadProcess, 3500).pause(2100..3400));
+
+    let used_under_fault = [(1810, Reply), (3450, Request), (4000, Close)];
+    assert_passes(closed_at(DeadHost, 3500).connection(&used_under_fault).pause(2100..3400));
+    let for_one_request = [(1790, Connect), (1800, Request), (1810, Reply), (1900, Close)];
+    assert_passes(service(DeadHost).connection(&for_one_request).pause(1850..1980));
 }
 
 #[test]

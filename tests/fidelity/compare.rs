@@ -11,7 +11,7 @@ pub(crate) struct Difference {
     /// In words; nothing if the two are equal.
     pub(crate) told: Vec<String>,
     /// Outcome and error queue agree: only packets, times or the kernel's count of retransmissions do not, in which two
-    /// real failures differ now and then, too.
+    /// real failures differ now and then, too. Or the event of one run was late.
     pub(crate) perhaps_chance: bool,
 }
 
@@ -31,7 +31,7 @@ pub(crate) fn compare(real: &Seen, simulated: &Seen) -> Difference {
     .into_iter()
     .flatten()
     .collect();
-    let perhaps_chance = told.is_empty();
+    let perhaps_chance = told.is_empty() || real.is_event_late || simulated.is_event_late;
     told.extend(differ("kernel", &kernel(real), &kernel(simulated)));
     told.extend(pairs(real, simulated).into_iter().filter_map(|(what, real, simulated)| {
         let (real, simulated) = first_difference(real, simulated);

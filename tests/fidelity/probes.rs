@@ -16,10 +16,13 @@ use crate::{delivery, etcd, pace};
 /// The first port; the probe's number is added.
 const FIRST_PORT: u16 = 2379;
 
-/// Asks first when every event is over, also a reboot.
+/// The first keepalive must follow the end of every event, also a reboot.
+pub(crate) fn keepalive_idle() -> Duration {
+    Duration::from_secs(2) + pace::longer()
+}
+
 fn keepalive() -> Keepalive {
-    let idle = Duration::from_secs(2) + pace::longer();
-    Keepalive { idle: idle.as_secs().try_into().unwrap(), interval: 1, count: 1 }
+    Keepalive { idle: keepalive_idle().as_secs().try_into().unwrap(), interval: 1, count: 1 }
 }
 
 /// From the probe `ping` to `raw-ping`.

@@ -12,6 +12,7 @@ use crate::cell::Check;
 use crate::failures::Failure;
 use crate::pace;
 use crate::places::{Family, Location, Rig};
+use crate::probes::{Probe, keepalive_idle};
 use crate::scoped::Clients;
 use crate::wire::Taps;
 
@@ -39,6 +40,8 @@ pub(crate) struct Seen {
     pub(crate) sent: Vec<(f64, String)>,
     /// Every packet that came from the peer, or about what was sent to it.
     pub(crate) heard: Vec<(f64, String)>,
+    /// The event was not complete when the first keepalive was due, so the keepalive probe saw a different failure.
+    pub(crate) is_event_late: bool,
 }
 
 /// What happens so long after the event.
@@ -63,6 +66,7 @@ pub(crate) fn record(
     let (probes, timeout) = (failure.probes, failure.timeout + pace::longer());
     let client = rig.segment.netns(At::Client);
     let taps = Taps::start(rig, failure.has_client_switch);
+    let first_keepalive = Instant::now() + keepalive_idle();
     let mut open = Vec::new();
     match &rig.clients {
         Some(clients) => clients.open(probes, timeout),
@@ -106,6 +110,7 @@ pub(crate) fn record(
             if let Some((after, _)) = later {
                 until_it_resumes(&mut seen.heard, after);
             }
+            seen.is_event_late = probe == Probe::Keepalive && happened >= first_keepalive;
             record.insert((family, Check::Probe(probe)), seen);
         }
     }

@@ -18,6 +18,11 @@ use super::tcp_info::tcp_info;
 use super::trace::{Ended, Trace};
 use super::{Keepalive, Options, Outcome, Probe, What};
 
+/// Limits the wait for the last ACK if the kernel does not retransmit sooner.
+const LAST_ACK_TIMEOUT: Duration = Duration::from_secs(1);
+/// An ACK does not wake a reader, so the probe polls for it.
+const LAST_ACK_POLL_INTERVAL: Duration = Duration::from_millis(5);
+
 /// The interval between the requests of the sending connection. Several fit into any timeout.
 fn pace(watched: Duration) -> Duration {
     (watched / 4).clamp(Duration::from_nanos(1), Duration::from_millis(100))
@@ -148,6 +153,7 @@ impl Connection {
     /// second one fails.
     fn write_between(&mut self, request: &[u8], start: Instant, until: Instant) -> Result<()> {
         let pace = pace(until - start);
+        let acked_before = tcp_info(&self.socket)?.bytes_acked;
         let mut next = start;
         let mut last_write = start;
         while next + pace <= until && !self.is_over() {
@@ -158,7 +164,25 @@ impl Connection {
             thread::sleep(next.saturating_duration_since(Instant::now()));
         }
         // The last request needs a whole interval to be acknowledged, even if this thread sent it late.
-        self.read_until(last_write + pace)
+        self.read_until(last_write + pace)?;
+        if tcp_info(&self.socket)?.bytes_acked > acked_before {
+            self.wait_for_last_ack()?;
+        }
+        Ok(())
+    }
+
+    /// A delayed ACK or a long round trip can take longer than one interval. The ACK is overdue only when the kernel
+    /// retransmits.
+    fn wait_for_last_ack(&mut self) -> Result<()> {
+        let deadline = Instant::now() + LAST_ACK_TIMEOUT;
+        while self.read.is_none() && !self.answered && Instant::now() < deadline {
+            let tcp = tcp_info(&self.socket)?;
+            if tcp.unacked == 0 || tcp.retransmits > 0 {
+                break;
+            }
+            self.read_until(Instant::now() + LAST_ACK_POLL_INTERVAL)?;
+        }
+        Ok(())
     }
 
     /// Waits for the RST that a write after the peer's FIN triggers. It does not change the outcome, but it changes the

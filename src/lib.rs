@@ -26,7 +26,7 @@
 //! - `cluster`: named nodes with their locations, addresses, health and leader
 //! - `quorum`: the public API for health checks
 //! - `ops`: operations in this process, on remote hosts or through sudo
-//! - `render`, `session::server`: reports as text and JSON; the requests of a session
+//! - `render`, `session_server`: reports as text and JSON; the requests of a session
 //! - `record`, `scenario`: records of runs; parsing, validating and running scenarios
 //! - `cli`: argument parsing and printing
 #![cfg_attr(not(feature = "cli"), allow(dead_code, unused_imports, reason = "some of it is only for the command line"))]
@@ -69,6 +69,8 @@ mod render;
 pub mod scenario;
 #[cfg(feature = "quorum")]
 mod session;
+#[cfg(feature = "cli")]
+mod session_server;
 
 pub use crate::fault::symptoms::observation::{Observation, Outcome, Probe};
 pub use api::{

@@ -10,20 +10,20 @@ use crate::linux::container::EngineEnvironment;
 
 /// The client sends an [`EngineAnswer`] back.
 #[derive(Serialize, Deserialize)]
-pub(super) struct EngineCall {
+pub(crate) struct EngineCall {
     engine: String,
     arguments: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum EngineAnswer {
+pub(crate) enum EngineAnswer {
     Exited { wait_status: i32, stdout: String, stderr: String },
     NotStarted { errno: i32 },
 }
 
 impl EngineCall {
-    pub(super) fn run(&self) -> EngineAnswer {
+    pub(crate) fn run(&self) -> EngineAnswer {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         // The root session looks for English error messages.
         match Command::new(&self.engine).args(&self.arguments).env("LC_ALL", "C").stdin(Stdio::null()).output() {
@@ -43,7 +43,7 @@ impl From<&Command> for EngineCall {
 }
 
 impl EngineAnswer {
-    pub(super) fn into_output(self) -> io::Result<Output> {
+    pub(crate) fn into_output(self) -> io::Result<Output> {
         match self {
             Self::Exited { wait_status, stdout, stderr } => {
                 Ok(Output { status: ExitStatus::from_raw(wait_status), stdout: stdout.into(), stderr: stderr.into() })
@@ -56,7 +56,7 @@ impl EngineAnswer {
 /// Announces a client that runs the engines.
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "do", rename = "relay")]
-pub(super) struct RelayRequest {
+pub(crate) struct RelayRequest {
     /// For error messages.
-    pub(super) engines: EngineEnvironment,
+    pub(crate) engines: EngineEnvironment,
 }

@@ -1,14 +1,12 @@
-//! The privilege boundary: everything that passes between a caller and a `playdead session` process.
+//! The caller's side of the privilege boundary: the protocol of `playdead session`, its [`Client`], and calling sudo.
 //!
-//! The protocol and its [`Client`] are a layer below `cluster`. `server` is a layer of its own, above `ops`.
+//! The other side is `session_server`, a higher layer, because it needs `ops`.
 
 mod capability;
 mod client;
-mod engines;
+pub(crate) mod engines;
 
 pub(crate) mod protocol;
-#[cfg(feature = "cli")]
-pub(crate) mod server;
 pub(crate) mod sudo;
 
 pub(crate) use capability::{Capabilities, Capability};

@@ -4,8 +4,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-const SERVER: &str = "session_server";
-
 pub(crate) struct Source {
     /// From the root of the repository.
     pub(crate) name: String,
@@ -61,9 +59,6 @@ pub(crate) fn sources() -> Vec<Source> {
 impl Source {
     /// The folder of `src/`, or the file that stands for one; none for the roots of the two crates.
     pub(crate) fn layer(&self) -> Option<&str> {
-        if self.name.starts_with("src/session/server/") {
-            return Some(SERVER);
-        }
         let name = self.name.strip_prefix("src/")?.split('/').next()?;
         let name = name.strip_suffix(".rs").unwrap_or(name);
         (!["lib", "main"].contains(&name)).then_some(name)
@@ -71,10 +66,6 @@ impl Source {
 
     /// The module that this file is, from `crate` on.
     pub(crate) fn module(&self) -> Vec<String> {
-        with_server_as_layer(self.declared_module())
-    }
-
-    fn declared_module(&self) -> Vec<String> {
         let name = self.name.trim_start_matches("src/").trim_end_matches(".rs");
         let words = name.split('/').filter(|word| !["mod", "lib", "main"].contains(word));
         std::iter::once("crate").chain(words).map(str::to_owned).collect()
@@ -88,20 +79,9 @@ impl Source {
         while at < tokens.len() {
             tree(&tokens, &mut at, &[], &mut found);
         }
-        let module = self.declared_module();
-        found
-            .into_iter()
-            .map(|path| Found { words: with_server_as_layer(resolved(path.words, &module)), ..path })
-            .collect()
+        let module = self.module();
+        found.into_iter().map(|path| Found { words: resolved(path.words, &module), ..path }).collect()
     }
-}
-
-/// The session's server is above `ops`, and the rest of its folder is below `cluster`.
-fn with_server_as_layer(mut words: Vec<String>) -> Vec<String> {
-    if words.iter().take(3).eq(["crate", "session", "server"]) {
-        words.splice(1..3, [SERVER.to_owned()]);
-    }
-    words
 }
 
 /// One path, or the tree of a `use`, from the token `at`, which moves behind it.

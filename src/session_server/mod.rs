@@ -24,9 +24,6 @@ use self::delegated::Delegated;
 use self::faults::Faults;
 use self::operations::Operation;
 use self::target::{Target, take_selector};
-use super::engines::RelayRequest;
-use super::protocol::{Notice, Request, nanos};
-use super::{Capabilities, sudo};
 use crate::cluster::{Cluster, HealthQuery, answer_query};
 use crate::error::{Missing, Usage, is_of, without_sudo_advice};
 use crate::inject::{NetnsTarget, Selector};
@@ -34,6 +31,9 @@ use crate::linux::container::EngineEnvironment;
 use crate::linux::process::privilege::is_started_for_other_user;
 use crate::linux::timer;
 use crate::ops::{self, Place, Targets};
+use crate::session::engines::RelayRequest;
+use crate::session::protocol::{Notice, Request, nanos};
+use crate::session::{Capabilities, sudo};
 
 /// Serves requests until stdin closes. Those without a target act on `places`.
 pub(crate) fn run(cluster: &Cluster, places: &[Place], enable_logging: fn()) -> Result<ExitCode> {

@@ -13,7 +13,7 @@ use crate::cluster::{
     check_health, poll_health, stateful_set_deadlock, validate_members,
 };
 use crate::error::Usage;
-use crate::inject::Selector;
+use crate::inject::NetnsSelector;
 
 /// A builder for the health check of `playdead quorum`, which queries each member from its own namespace. It needs the
 /// feature `quorum`, which the default features include.
@@ -51,7 +51,7 @@ impl<'a> Quorum<'a> {
     pub fn of(members: impl IntoIterator<Item = &'a Netns>) -> Self {
         let member = |Netns(target): &Netns| {
             // A restarted container is looked up again. Any other handle outlives its name, process or thread.
-            let by_descriptor = || Selector::NetNs(format!("/proc/self/fd/{}", target.ns.as_raw_fd()));
+            let by_descriptor = || NetnsSelector::NetNs(format!("/proc/self/fd/{}", target.ns.as_raw_fd()));
             let selector = if target.origin.is_container() { target.origin.clone() } else { by_descriptor() };
             NamedSelector { selector, ..target.origin.clone().into() }
         };

@@ -10,7 +10,7 @@ use anyhow::anyhow;
 use super::Result;
 use super::lease_watcher::LeaseWatcher;
 use crate::fault::{FlapSchedule, Proto};
-use crate::inject::{Approved, BothHits, Cause, Dropped, Handle, Hits, Member, Outcome, Packets};
+use crate::inject::{Approved, BothHits, Cause, Dropped, FaultEvidence, Handle, Hits, Member, Packets};
 use crate::linux::thread::lock;
 
 /// An active fault or partition. Healed when dropped: keep it in a variable (`let _ = …` drops it at once).
@@ -138,7 +138,7 @@ impl InjectedFault {
 #[must_use = "call require_hits to fail a test that the fault did not affect"]
 pub struct FaultOutcome {
     name: String,
-    outcome: Outcome,
+    outcome: FaultEvidence,
 }
 
 impl FaultOutcome {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::Result;
 use crate::fault::symptoms::observation::Observation;
-use crate::inject::{NetnsTarget, Selector};
+use crate::inject::{NetnsSelector, NetnsTarget};
 use crate::linux::netns::NetNs;
 use crate::probe;
 
@@ -21,7 +21,7 @@ impl Netns {
     /// # Errors
     /// Fails if `/proc` is not mounted.
     pub fn current() -> Result<Self> {
-        Ok(Self(Selector::Here.open()?))
+        Ok(Self(NetnsSelector::Here.open()?))
     }
 
     /// Opens a namespace by its `ip netns` name.
@@ -37,7 +37,7 @@ impl Netns {
     /// # Errors
     /// Fails if the process does not exist or permission is denied.
     pub fn of_process(pid: u32) -> Result<Self> {
-        Ok(Self(Selector::Pid(pid).open()?))
+        Ok(Self(NetnsSelector::Pid(pid).open()?))
     }
 
     /// Opens the namespace of a running Docker or Podman container by its name or ID. This runs `docker inspect` and
@@ -58,7 +58,7 @@ impl Netns {
     /// # Errors
     /// Fails if no engine on this host runs exactly one such container, or if permission is denied.
     pub fn of_container(name: &str) -> Result<Self> {
-        Ok(Self(Selector::Container(name.to_owned()).open()?))
+        Ok(Self(NetnsSelector::Container(name.to_owned()).open()?))
     }
 
     /// Opens the namespace of a Kubernetes pod on this host by `NAMESPACE/NAME`, or by `NAME` if that is unique. The
@@ -67,7 +67,7 @@ impl Netns {
     /// # Errors
     /// Fails if this host does not run exactly one such pod, or if permission is denied.
     pub fn of_pod(name: &str) -> Result<Self> {
-        Ok(Self(Selector::Pod(name.to_owned()).open()?))
+        Ok(Self(NetnsSelector::Pod(name.to_owned()).open()?))
     }
 
     /// Opens a namespace file such as `/proc/PID/ns/net`.
@@ -75,7 +75,7 @@ impl Netns {
     /// # Errors
     /// Fails if the file does not refer to a network namespace.
     pub fn at(path: &Path) -> Result<Self> {
-        Ok(Self(NetnsTarget::new(Selector::NetNs(path.display().to_string()), NetNs::open(path)?)))
+        Ok(Self(NetnsTarget::new(NetnsSelector::NetNs(path.display().to_string()), NetNs::open(path)?)))
     }
 
     /// Runs `f` on a thread inside the namespace. Sockets and processes that `f` creates stay in the namespace. The

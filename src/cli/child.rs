@@ -20,7 +20,7 @@ use crate::fault::ProgramScope;
 use crate::linux::process::child::spawn_prepared;
 use crate::linux::process::privilege::{Privilege, in_own_session, is_on_terminal_of_root, sudo_user};
 use crate::linux::process::signals::{Signals, is_wake};
-use crate::ops::{Executor, Inside, Place, Targets};
+use crate::ops::{Executor, Inside, TargetSelector, Targets};
 use crate::session::sudo;
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -56,7 +56,7 @@ impl Command {
     }
 
     /// Makes the command run in the namespace of `place`. Fails now if that would need sudo, and sudo refuses.
-    pub(super) fn move_into(&mut self, executor: &Executor, place: Place) -> Result<()> {
+    pub(super) fn move_into(&mut self, executor: &Executor, place: TargetSelector) -> Result<()> {
         self.inside = Some(executor.find_inside(place)?);
         if sudo::is_needed()? {
             sudo_enter::sudo_command()?;
@@ -160,10 +160,10 @@ impl Running {
 pub(super) fn check_scope_target(
     cluster: &Cluster,
     scope: Option<&ProgramScope>,
-    places: &[Place],
+    selectors: &[TargetSelector],
 ) -> Result<(), Usage> {
-    let is_elsewhere = |place: &Place| !place.is_remote(cluster) && is_other_namespace(cluster, place);
-    if matches!(scope, Some(ProgramScope::Command(_))) && places.iter().any(is_elsewhere) {
+    let is_elsewhere = |place: &TargetSelector| !place.is_remote(cluster) && is_other_namespace(cluster, place);
+    if matches!(scope, Some(ProgramScope::Command(_))) && selectors.iter().any(is_elsewhere) {
         return Err(Usage(
             "--scope command applies in the network namespace where COMMAND runs; add --inside, or omit the target"
                 .into(),
@@ -173,8 +173,8 @@ pub(super) fn check_scope_target(
 }
 
 /// The only one of `places`, for `--inside`.
-pub(super) fn inside_target(cluster: &Cluster, places: &[Place]) -> Result<Place> {
-    let [place] = places else { bail!(Usage(Inside::NEEDS_ONE_TARGET.into())) };
+pub(super) fn inside_target(cluster: &Cluster, selectors: &[TargetSelector]) -> Result<TargetSelector> {
+    let [place] = selectors else { bail!(Usage(Inside::NEEDS_ONE_TARGET.into())) };
     // The fault looks up a role when it is injected, and could then choose another node than the command.
     if let Some(role) = place.node().filter(|name| cluster.role(name).is_some()) {
         bail!(Usage(format!(
@@ -183,7 +183,7 @@ pub(super) fn inside_target(cluster: &Cluster, places: &[Place]) -> Result<Place
         )));
     }
     if place.is_remote(cluster) {
-        Targets::open(cluster, places)?.require_local("--inside")?;
+        Targets::open(cluster, selectors)?.require_local("--inside")?;
     }
     Ok(place.clone())
 }

@@ -76,7 +76,7 @@ fn dispatch(Cli { json, verbose, mut verb }: Cli) -> Result<ExitCode> {
         Verb::Drill(args) => drill::run(&selection, args, json),
         Verb::Enter { socket } => enter::run(socket.as_deref()),
         Verb::Guard => Ok(run::guard()),
-        Verb::Session(_) => session_server::run(&selection.cluster, &selection.places, logging::enable),
+        Verb::Session(_) => session_server::run(&selection.cluster, &selection.selectors, logging::enable),
         verb => {
             let no_kind = || Usage("flap needs a fault kind, e.g. flap dead-host db1 --up 10s --down 2s".into());
             inject::fault(&selection, &verb.fault().ok_or_else(no_kind)?, json)

@@ -9,7 +9,7 @@ use crate::error::{NotRunning, advises_sudo, is_of};
 use crate::fault::PeerSpec;
 use crate::linux::netns::NetNs;
 use crate::linux::process::privilege::{has_dropped_sudo, has_no_new_privs};
-use crate::ops::{Credentials, Executor, Place, Search, peer_roles};
+use crate::ops::{Credentials, Executor, SearchSelector, TargetSelector, peer_roles};
 use crate::session::sudo::{self, RootSession};
 
 /// Appended to an error when `no_new_privs` prevents sudo from working.
@@ -36,21 +36,25 @@ pub(super) fn for_rules(cluster: &Arc<Cluster>, is_remote: bool, credentials: Cr
     Executor::through(RootSession::start(true)?, Arc::clone(cluster), credentials)
 }
 
-pub(super) fn for_search(cluster: &Arc<Cluster>, search: &Search) -> Result<Executor> {
+pub(super) fn for_search(cluster: &Arc<Cluster>, search: &SearchSelector) -> Result<Executor> {
     for_rules(cluster, search.is_remote(cluster), Credentials::default())
 }
 
 /// For an operation that needs privileges only to enter the namespaces of these places.
-pub(super) fn for_entering(cluster: &Arc<Cluster>, places: &[Place], credentials: Credentials) -> Result<Executor> {
-    let is_remote = places.iter().any(|place| place.is_remote(cluster));
-    if !is_remote && sudo::is_needed()? && places.iter().any(|place| is_other_namespace(cluster, place)) {
+pub(super) fn for_entering(
+    cluster: &Arc<Cluster>,
+    selectors: &[TargetSelector],
+    credentials: Credentials,
+) -> Result<Executor> {
+    let is_remote = selectors.iter().any(|place| place.is_remote(cluster));
+    if !is_remote && sudo::is_needed()? && selectors.iter().any(|place| is_other_namespace(cluster, place)) {
         return Executor::through(RootSession::start(true)?, Arc::clone(cluster), credentials);
     }
     Ok(Executor::direct(Arc::clone(cluster)))
 }
 
 /// Also true for a namespace that this process may not open.
-pub(super) fn is_other_namespace(cluster: &Cluster, place: &Place) -> bool {
+pub(super) fn is_other_namespace(cluster: &Cluster, place: &TargetSelector) -> bool {
     match place.open(cluster) {
         Ok(target) => target.ns.id().ok() != NetNs::current().and_then(|own| own.id()).ok(),
         Err(error) => !is_of::<NotRunning>(&error),
@@ -58,8 +62,12 @@ pub(super) fn is_other_namespace(cluster: &Cluster, place: &Place) -> bool {
 }
 
 /// For an operation that also works without privileges, and then reports what it could not do. Never prompts.
-pub(super) fn if_available(cluster: &Arc<Cluster>, places: &[Place], credentials: Credentials) -> Result<Executor> {
-    let may_use_sudo = !places.iter().any(|place| place.is_remote(cluster)) && sudo::is_needed()?;
+pub(super) fn if_available(
+    cluster: &Arc<Cluster>,
+    selectors: &[TargetSelector],
+    credentials: Credentials,
+) -> Result<Executor> {
+    let may_use_sudo = !selectors.iter().any(|place| place.is_remote(cluster)) && sudo::is_needed()?;
     match may_use_sudo.then(|| RootSession::start(false)) {
         Some(Ok(root)) => Executor::through(root, Arc::clone(cluster), credentials),
         _ => Ok(Executor::direct(Arc::clone(cluster))),
@@ -67,22 +75,22 @@ pub(super) fn if_available(cluster: &Arc<Cluster>, places: &[Place], credentials
 }
 
 /// The nodes of this host that pass the filter.
-pub(super) fn local_nodes(cluster: &Cluster, is_wanted: impl Fn(&Node) -> bool) -> Vec<Place> {
+pub(super) fn local_nodes(cluster: &Cluster, is_wanted: impl Fn(&Node) -> bool) -> Vec<TargetSelector> {
     let local = cluster.nodes().iter().filter(|node| node.is_local() && is_wanted(node));
-    local.map(|node| Place::Node(node.name.clone())).collect()
+    local.map(|node| TargetSelector::Node(node.name.clone())).collect()
 }
 
 /// The nodes of this host that must be entered to find the addresses of these peers.
 pub(super) fn nodes_behind<'a>(
     cluster: &Cluster,
     peers: impl Iterator<Item = &'a PeerSpec>,
-    places: &[Place],
-) -> Vec<Place> {
+    selectors: &[TargetSelector],
+) -> Vec<TargetSelector> {
     let peers: Vec<_> = peers.collect();
     let names: Vec<_> = peers.iter().filter_map(|peer| peer.name()).collect();
     // Without privileges, a host name can be resolved only in the current namespace.
-    let has_role = if places.is_empty() {
-        !peer_roles(cluster, peers, places).is_empty()
+    let has_role = if selectors.is_empty() {
+        !peer_roles(cluster, peers, selectors).is_empty()
     } else {
         names.iter().any(|name| cluster.role(name).is_some())
     };

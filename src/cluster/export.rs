@@ -6,7 +6,7 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use super::check::Check;
-use super::node::{Location, Node};
+use super::node::{Node, NodeLocation};
 use super::resolve::{Cluster, OtherNames};
 use super::server::Server;
 
@@ -24,7 +24,7 @@ pub(crate) struct ExportedCluster {
 #[serde(deny_unknown_fields)]
 struct ExportedNode {
     node: Node,
-    location: Option<Location>,
+    location: Option<NodeLocation>,
     voter: Option<bool>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     group: Option<String>,

@@ -32,7 +32,7 @@ pub(crate) use health::{
     stateful_set_deadlock, validate_members,
 };
 pub(crate) use kube::{KubeOptions, KubePod};
-pub(crate) use node::{Commands, Location, Node};
+pub(crate) use node::{Commands, Node, NodeLocation};
 pub(crate) use peers::{resolve_peer, socket_addresses, suggest_container, suggest_nodes};
 pub(crate) use remote::LOGIN_TIMEOUT;
 pub(crate) use resolve::{Cluster, OtherNames, Presence, ResolvedNode};

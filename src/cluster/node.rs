@@ -11,7 +11,7 @@ use super::kube::KubePod;
 use super::server::{Server, SystemPorts};
 use super::via::Via;
 use crate::fault::partition::shares::NodeFacts;
-use crate::inject::{NetnsTarget, Selector};
+use crate::inject::{NetnsSelector, NetnsTarget};
 use crate::lab;
 use crate::linux::process::privilege::{Privilege, as_caller};
 
@@ -25,7 +25,7 @@ pub(crate) struct Node {
     pub(crate) group: Option<String>,
     /// `None` if the node is known only by its addresses.
     #[serde(skip)]
-    pub(crate) location: Option<Location>,
+    pub(crate) location: Option<NodeLocation>,
     /// Set if the node comes from the Kubernetes API.
     #[serde(skip)]
     pub(crate) pod: Option<KubePod>,
@@ -143,8 +143,8 @@ pub(crate) struct Commands {
 /// How a node's network namespace is found.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Location {
-    Local(Selector),
+pub(crate) enum NodeLocation {
+    Local(NetnsSelector),
     /// A lab node, as `NODE` or `LAB/NODE`.
     Lab(String),
     /// The namespace in which a remote session starts. A session must never accept this command from its caller.
@@ -152,11 +152,11 @@ pub(crate) enum Location {
     Via(Via),
 }
 
-impl Location {
+impl NodeLocation {
     /// The name for `ip netns`, if there is one.
     pub(crate) fn netns_name(&self) -> Option<String> {
         match self {
-            Self::Local(Selector::NetNs(name)) => Some(name.clone()),
+            Self::Local(NetnsSelector::NetNs(name)) => Some(name.clone()),
             Self::Lab(name) => Some(name.replace('/', "-")),
             Self::Local(_) | Self::Via(_) => None,
         }
@@ -175,7 +175,7 @@ impl Location {
 
 impl Node {
     /// A node with the default ports of its check.
-    pub(crate) fn new(name: String, location: Option<Location>, check: Option<Check>) -> Self {
+    pub(crate) fn new(name: String, location: Option<NodeLocation>, check: Option<Check>) -> Self {
         let mut node = Self { name, location, ..Self::default() };
         node.set_check(check, None);
         node
@@ -241,11 +241,11 @@ impl Node {
     }
 
     pub(crate) fn container(&self) -> Option<&str> {
-        if let Some(Location::Local(Selector::Container(name))) = &self.location { Some(name) } else { None }
+        if let Some(NodeLocation::Local(NetnsSelector::Container(name))) = &self.location { Some(name) } else { None }
     }
 
     pub(crate) fn via(&self) -> Option<&Via> {
-        if let Some(Location::Via(via)) = &self.location { Some(via) } else { None }
+        if let Some(NodeLocation::Via(via)) = &self.location { Some(via) } else { None }
     }
 
     /// Whether it has a namespace on this host.
@@ -258,7 +258,7 @@ impl Node {
         self.via().is_none() || self.pod.is_some()
     }
 
-    pub(crate) fn require_location(&self) -> Result<&Location> {
+    pub(crate) fn require_location(&self) -> Result<&NodeLocation> {
         self.location.as_ref().with_context(|| {
             format!("node {} has only addresses; set one of netns, pid, container, pod, node or via", self.name)
         })

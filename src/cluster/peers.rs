@@ -9,7 +9,7 @@ use super::node::Node;
 use super::source::{EtcdCluster, lab_nodes, look_up_host};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, Host, Members, PeerSpec, Ports, ResolvedPeer, in_place, is_single};
-use crate::inject::{NetnsTarget, Selector, node_facts, served_missing_localhost, server_addresses};
+use crate::inject::{NetnsSelector, NetnsTarget, node_facts, served_missing_localhost, server_addresses};
 use crate::linux::container::pod;
 use crate::linux::{container, process};
 use crate::shell;
@@ -81,7 +81,7 @@ pub(crate) fn resolve_peer(target: &NetnsTarget, peer: &PeerSpec, as_process: bo
 
 /// A pod's name is not in the DNS. From another pod, it means the pod of this host in the same Kubernetes namespace.
 fn look_up_pod(target: &NetnsTarget, peer: &PeerSpec) -> Option<Result<Vec<ResolvedPeer>>> {
-    let (Selector::Pod(client), Host::Name(name)) = (&target.origin, &peer.host) else { return None };
+    let (NetnsSelector::Pod(client), Host::Name(name)) = (&target.origin, &peer.host) else { return None };
     let addresses = node_facts(name, &pod::sibling(client, name).ok()?).ok()?.detected();
     let host = (!addresses.is_empty()).then(|| Host::Node { name: name.clone(), addresses })?;
     Some(look_up_host(&target.ns, &PeerSpec { host, ..peer.clone() }))
@@ -95,13 +95,13 @@ fn lookup_error(error: Error, target: &NetnsTarget, peer: &PeerSpec) -> Error {
             log::debug!("{error:#}");
             Error::new(UnknownPeer {
                 name: name.clone(),
-                target: (target.origin != Selector::Here).then(|| target.label.clone()),
+                target: (target.origin != NetnsSelector::Here).then(|| target.label.clone()),
                 nodes: lab_nodes(None).unwrap_or_default().into_iter().map(|node| node.name).collect(),
                 container_command: None,
-                is_in_pod: matches!(target.origin, Selector::Pod(_)),
+                is_in_pod: matches!(target.origin, NetnsSelector::Pod(_)),
             })
         }
-        _ if target.origin == Selector::Here => error.context(format!("peer {}", peer.text)),
+        _ if target.origin == NetnsSelector::Here => error.context(format!("peer {}", peer.text)),
         _ => error.context(format!("peer {} {}", peer.text, in_place(&target.label))),
     }
 }

@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use super::check::Check;
-use super::node::{Location, Node, PortEvidence, PortOrigin};
+use super::node::{Node, NodeLocation, PortEvidence, PortOrigin};
 use super::server::{Server, Settings, SystemPorts};
-use crate::inject::{Selector, is_host_network};
+use crate::inject::{NetnsSelector, is_host_network};
 use crate::linux::container::DOCKER_DNS;
 use crate::linux::netlink::sockets::{self, Protocol, Served};
 use crate::linux::netns::NetNs;
@@ -180,7 +180,7 @@ impl<'a> NamespaceListeners<'a> {
         let is_exclusive = node.container().is_some() && (is_on_host || node.group.is_some());
         // Process 1 stands for the host's namespace.
         let root = match &node.location {
-            Some(Location::Local(Selector::Container(_) | Selector::Pid(2..))) => ns.pid(),
+            Some(NodeLocation::Local(NetnsSelector::Container(_) | NetnsSelector::Pid(2..))) => ns.pid(),
             _ => None,
         };
         let mounts = root.filter(|_| node.container().is_some()).and_then(table::mount_namespace);

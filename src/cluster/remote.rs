@@ -7,10 +7,10 @@ use anyhow::{Context, Error, Result, anyhow, bail};
 use serde::de::IgnoredAny;
 
 use super::kube::Route;
-use super::node::{Location, Node};
+use super::node::{Node, NodeLocation};
 use super::via::Via;
 use crate::error::{Missing, last_line};
-use crate::inject::Selector;
+use crate::inject::NetnsSelector;
 use crate::linux::process::privilege::in_own_session;
 use crate::session::protocol::{Hello, PROTOCOL, Request};
 use crate::session::{Client, sudo};
@@ -56,7 +56,7 @@ fn command(node: &Node) -> Result<Command> {
         Ok(command)
     };
     let option = match node.require_location()? {
-        Location::Via(via) => {
+        NodeLocation::Via(via) => {
             let Some(pod) = &node.pod else { return remote(via, None) };
             let option = format!("--pod={}", pod.qualified_name());
             match pod.route()? {
@@ -64,12 +64,12 @@ fn command(node: &Node) -> Result<Command> {
                 Route::ThisHost => Some(option),
             }
         }
-        Location::Lab(name) => Some(format!("--node={name}")),
-        Location::Local(Selector::Here) => None,
-        Location::Local(Selector::NetNs(name)) => Some(format!("--netns={name}")),
-        Location::Local(Selector::Pid(pid)) => Some(format!("--pid={pid}")),
-        Location::Local(Selector::Container(name)) => Some(format!("--container={name}")),
-        Location::Local(Selector::Pod(name)) => Some(format!("--pod={name}")),
+        NodeLocation::Lab(name) => Some(format!("--node={name}")),
+        NodeLocation::Local(NetnsSelector::Here) => None,
+        NodeLocation::Local(NetnsSelector::NetNs(name)) => Some(format!("--netns={name}")),
+        NodeLocation::Local(NetnsSelector::Pid(pid)) => Some(format!("--pid={pid}")),
+        NodeLocation::Local(NetnsSelector::Container(name)) => Some(format!("--container={name}")),
+        NodeLocation::Local(NetnsSelector::Pod(name)) => Some(format!("--pod={name}")),
     };
     sudo::require_privileges("using local and remote nodes together")?;
     let mut command = Command::new(std::env::current_exe().context("cannot find the playdead executable")?);

@@ -9,13 +9,13 @@ use anyhow::{Context, Error, Result, bail};
 use serde::{Deserialize, Serialize};
 
 use super::check::Access;
-use super::node::{Location, Node, by_name};
+use super::node::{Node, NodeLocation, by_name};
 use super::ports::PortFinder;
 use super::session_pool::SessionPool;
 use crate::error::{Missing, NotRunning, Usage, is_of};
 use crate::fault::partition::shares::{NodeFacts, shared_addresses};
 use crate::fault::{Host, PeerSpec};
-use crate::inject::{NetnsTarget, Selector, everywhere, node_facts};
+use crate::inject::{NetnsSelector, NetnsTarget, everywhere, node_facts};
 use crate::lab;
 use crate::linux::is_out_of_resources;
 use crate::linux::thread::at_most;
@@ -263,13 +263,13 @@ impl Cluster {
 
     fn resolve_one(&self, node: &Node) -> Result<ResolvedNode> {
         let found = match &node.location {
-            Some(Location::Via(_)) if node.pod.is_some() => {
+            Some(NodeLocation::Via(_)) if node.pod.is_some() => {
                 self.hello_from_pod(node).map(|hello| (Presence::Elsewhere, hello.facts()))
             }
-            Some(Location::Via(_)) if node.addresses.is_empty() => {
+            Some(NodeLocation::Via(_)) if node.addresses.is_empty() => {
                 self.pool(node)?.hello(node).map(|hello| (Presence::Elsewhere, hello.facts()))
             }
-            Some(Location::Via(_)) | None => Ok((Presence::Elsewhere, NodeFacts::default())),
+            Some(NodeLocation::Via(_)) | None => Ok((Presence::Elsewhere, NodeFacts::default())),
             Some(location) => self.open(node, location).and_then(|target| {
                 let facts = node_facts(&node.name, &target.ns)?;
                 Ok((Presence::Local(target), facts))
@@ -309,7 +309,7 @@ impl Cluster {
         Ok(self.caches[index].lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn open(&self, node: &Node, location: &Location) -> Result<NetnsTarget> {
+    fn open(&self, node: &Node, location: &NodeLocation) -> Result<NetnsTarget> {
         let target = self.cache(&node.name)?.open(location);
         match (target, &node.pod) {
             (Err(error), Some(pod)) if is_of::<NotRunning>(&error) => {
@@ -376,10 +376,10 @@ impl Cache {
         self.pool.is_connected() || self.target.as_ref().is_some_and(|target| target.ns.is_still_at_path())
     }
 
-    fn open(&mut self, location: &Location) -> Result<NetnsTarget> {
+    fn open(&mut self, location: &NodeLocation) -> Result<NetnsTarget> {
         // A restarted process has a new pid, but usually the same namespace.
         let is_valid = |target: &NetnsTarget| {
-            target.ns.is_still_at_path() || (matches!(target.origin, Selector::Pid(_)) && is_in_use(target))
+            target.ns.is_still_at_path() || (matches!(target.origin, NetnsSelector::Pid(_)) && is_in_use(target))
         };
         let target = self.target.take().filter(is_valid).map_or_else(|| location.open(), Ok)?;
         self.target.insert(target).try_clone()

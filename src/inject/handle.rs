@@ -1,4 +1,4 @@
-//! Holds a steady or flapping fault on this host, and collects the evidence for its [`Outcome`].
+//! Holds a steady or flapping fault on this host, and collects the evidence for its [`FaultEvidence`].
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use super::commit::local_fault::{LocalFault, LocalPart};
 use super::commit::takeover::has_successor;
 use super::evidence::escape::{Departure, Member, lost_addresses, moved_hosts, restarted_processes};
 use super::flap::{FlapEvent, FlapReport, FlapRunner, Flapping};
-use super::outcome::{Cause, EarlyEnd, Outcome};
+use super::outcome::{Cause, EarlyEnd, FaultEvidence};
 use super::plan::preflight::Approved;
 use super::read::counters::{BothHits, Packets};
 use crate::error::{ErrorReport, Usage, all_of};
@@ -30,9 +30,9 @@ pub(crate) struct Handle {
     pub(crate) members: Vec<Member>,
     lease: Mutex<Option<Lease>>,
     /// What is known about the parts that the holder has replaced.
-    recorded: Outcome,
+    recorded: FaultEvidence,
     /// The outcome at the planned end of the lease or flap. What happens later does not count.
-    at_planned_end: Option<Outcome>,
+    at_planned_end: Option<FaultEvidence>,
     removal: Option<HealedFault>,
 }
 
@@ -75,7 +75,7 @@ enum Mode {
 /// The result of healing a fault.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct HealedFault {
-    pub(crate) outcome: Outcome,
+    pub(crate) outcome: FaultEvidence,
     pub(crate) notes: Vec<String>,
     pub(crate) flap: Option<FlapReport>,
     /// Why the fault may still be active.
@@ -103,7 +103,7 @@ impl Handle {
     }
 
     fn new(fault: Mode, lease_end: Option<Instant>) -> Self {
-        let (lease, recorded) = (Mutex::new(lease_end.map(Lease::until)), Outcome::default());
+        let (lease, recorded) = (Mutex::new(lease_end.map(Lease::until)), FaultEvidence::default());
         Self {
             fault,
             targets_can_move: false,
@@ -157,7 +157,7 @@ impl Handle {
     }
 
     /// The outcome so far. It does not cover the addresses of peers, which [`heal`](Self::heal) looks up again.
-    pub(crate) fn outcome(&self) -> Result<Outcome> {
+    pub(crate) fn outcome(&self) -> Result<FaultEvidence> {
         let mut outcome =
             match (self.at_planned_end.as_ref().or(self.removal.as_ref().map(|healed| &healed.outcome)), &self.fault) {
                 (Some(outcome), _) => return Ok(outcome.clone()),
@@ -202,7 +202,12 @@ impl Handle {
         fault.parts.retain(|part| {
             let Some(packets) = final_count(part) else { return true };
             let early_ends = moved_hosts(&part.plan).into_iter().collect();
-            self.recorded.add(Outcome { packets: Some(packets), early_ends, dropped: part.dropped(), contacted: None });
+            self.recorded.add(FaultEvidence {
+                packets: Some(packets),
+                early_ends,
+                dropped: part.dropped(),
+                contacted: None,
+            });
             false
         });
     }
@@ -260,7 +265,7 @@ impl Handle {
             self.check_lease();
         }
         if self.at_planned_end.is_none() && self.removal.is_none() && self.has_run_out() {
-            let mut outcome = self.outcome().unwrap_or_else(|error| Outcome::unverified(&error));
+            let mut outcome = self.outcome().unwrap_or_else(|error| FaultEvidence::unverified(&error));
             outcome.early_ends.extend(self.moved_peers());
             self.at_planned_end = Some(outcome);
         }
@@ -275,7 +280,7 @@ impl Handle {
                 Mode::Steady(fault) => fault.heal().into(),
                 Mode::Flapping(runner) => match runner.stop() {
                     Ok((flap, ending)) => HealedFault { flap, ..ending.into() },
-                    Err(error) => (Outcome::default(), vec![error]).into(),
+                    Err(error) => (FaultEvidence::default(), vec![error]).into(),
                 },
             };
             healed.outcome.early_ends.extend(expiry);
@@ -311,8 +316,8 @@ impl Handle {
     }
 }
 
-impl From<(Outcome, Vec<Error>)> for HealedFault {
-    fn from((outcome, errors): (Outcome, Vec<Error>)) -> Self {
+impl From<(FaultEvidence, Vec<Error>)> for HealedFault {
+    fn from((outcome, errors): (FaultEvidence, Vec<Error>)) -> Self {
         Self { outcome, errors: errors.iter().map(ErrorReport::from).collect(), ..Self::default() }
     }
 }

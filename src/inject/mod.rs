@@ -34,9 +34,9 @@ pub(crate) use netns::families::{served_missing_localhost, without_idle_localhos
 pub(crate) use netns::kernel::detect as detect_kernel;
 pub(crate) use netns::processes::{not_affected, ports_served_at};
 pub(crate) use netns::sockets::Sockets;
-pub(crate) use netns::target::{NetnsTarget, Selector, deduplicate, everywhere, look_up};
+pub(crate) use netns::target::{NetnsSelector, NetnsTarget, deduplicate, everywhere, look_up};
 pub(crate) use observer::{ClientObserver, Exchange, Flow, PeerConnection, Sample};
-pub(crate) use outcome::{Cause, EarlyEnd, Outcome, Verdict, describe_contacts};
+pub(crate) use outcome::{Cause, EarlyEnd, FaultEvidence, Verdict, describe_contacts};
 pub(crate) use plan::fallback::cost as fallback_cost;
 pub(crate) use plan::preflight::{Approved, check_remote_lockout, is_host_network};
 pub(crate) use prepare::fault::{PlanOptions, plan_fault};

@@ -16,7 +16,7 @@ const MAX_LISTED: usize = 8;
 
 /// The evidence about one fault.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Outcome {
+pub(crate) struct FaultEvidence {
     /// `None` if no counter could be read.
     pub(crate) packets: Option<Packets>,
     pub(crate) early_ends: BTreeSet<EarlyEnd>,
@@ -79,7 +79,7 @@ pub(crate) enum Verdict {
     Lost,
 }
 
-impl Outcome {
+impl FaultEvidence {
     pub(crate) fn verdict(&self) -> Verdict {
         if self.has(Cause::Lapsed) || self.has(Cause::Unrenewable) {
             Verdict::Lost
@@ -186,9 +186,9 @@ impl fmt::Display for EarlyEnd {
 mod tests {
     use super::*;
 
-    fn outcome(packets: Option<[u64; 2]>, causes: &[Cause]) -> Outcome {
+    fn outcome(packets: Option<[u64; 2]>, causes: &[Cause]) -> FaultEvidence {
         let early_ends = causes.iter().map(|cause| cause.with("")).collect();
-        Outcome { packets: packets.map(Into::into), early_ends, ..Outcome::default() }
+        FaultEvidence { packets: packets.map(Into::into), early_ends, ..FaultEvidence::default() }
     }
 
     #[test]
@@ -208,6 +208,6 @@ mod tests {
     #[test]
     fn an_unknown_cause_from_a_later_release_is_an_early_end() {
         let text = r#"{"packets":[1,1],"early_ends":[{"cause":"new","text":"x"}]}"#;
-        assert_eq!(serde_json::from_str::<Outcome>(text).unwrap().verdict(), Verdict::EndedEarly);
+        assert_eq!(serde_json::from_str::<FaultEvidence>(text).unwrap().verdict(), Verdict::EndedEarly);
     }
 }

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{Context, Result, bail, ensure};
 use nix::fcntl::{Flock, FlockArg};
 
+use super::layout::{Layout, Role, Segment};
 use super::nodes::{self, Node};
-use super::plan::{Layout, Role, Segment};
 use crate::linux::netlink::route::RouteSocket;
 use crate::linux::netns::{NAMES, NetNs};
 use crate::linux::sysctl;

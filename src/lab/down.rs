@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, ensure};
 
+use super::layout::{Role, netns_name};
 use super::nodes::{self, Node};
-use super::plan::{Role, netns_name};
 use super::process;
 use super::{check_name, log_directory};
 use crate::linux::netns::{NAMES, NetNs};

@@ -8,8 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use nix::sys::signal::Signal;
 
+use super::layout::{Layout, Role};
 use super::nodes::Node;
-use super::plan::{Layout, Role};
 use super::process::{DYING, Process, wait_until};
 use crate::linux::netlink::sockets::listeners;
 use crate::linux::process::output::last_line;

@@ -9,8 +9,8 @@
 use anyhow::{Context, Result, bail};
 
 use super::build::BRIDGE;
+use super::layout::{Role, netns_name};
 use super::nodes::Node;
-use super::plan::{Role, netns_name};
 use crate::linux::netlink::route;
 use crate::linux::netlink::route::RouteSocket;
 use crate::linux::netns::NetNs;

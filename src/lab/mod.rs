@@ -7,17 +7,17 @@
 mod build;
 mod down;
 mod etcd;
+mod layout;
 mod link;
 mod nodes;
-mod plan;
 mod process;
 mod status;
 mod up;
 
 pub use down::{Removed, down};
 pub use etcd::{kill, pause, resume, start, stop};
+pub use layout::{DEFAULT_NAME, Layout, MOST_MEMBERS, Role, check_name};
 pub use link::{plug, unplug};
 pub use nodes::{Node, choose, find, labs, log_directory, node, nodes};
-pub use plan::{DEFAULT_NAME, Layout, MOST_MEMBERS, Role, check_name};
 pub use status::{EtcdStatus, NodeStatus, status};
 pub use up::{Made, Options, up};

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow, bail};
 
-use super::plan::{self, DEFAULT_NAME, Layout, MOST_MEMBERS, Role};
+use super::layout::{self, DEFAULT_NAME, Layout, MOST_MEMBERS, Role};
 use crate::linux::netns::{ETC, NetNs};
 
 /// Contains a directory `LAB/NODE` for each etcd node, with `data`, `command` and `log`.
@@ -34,7 +34,7 @@ impl Node {
             lab: layout.name.clone(),
             name: role.to_string(),
             role,
-            netns: plan::netns_name(&layout.name, role),
+            netns: layout::netns_name(&layout.name, role),
             addresses: layout.addresses(role),
         }
     }
@@ -69,7 +69,7 @@ pub fn labs() -> Vec<String> {
     let names = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok());
     let mut labs: Vec<_> = names
         .filter_map(|name| {
-            let (lab, role) = plan::split_netns_name(&name)?;
+            let (lab, role) = layout::split_netns_name(&name)?;
             is_ours(lab, role).then(|| lab.to_owned())
         })
         .collect();
@@ -95,7 +95,7 @@ pub fn choose(lab: Option<&str>) -> Result<String> {
     match lab {
         Some(name) if all.iter().any(|lab| lab == name) => Ok(name.to_owned()),
         Some(name) => {
-            plan::check_name(name)?;
+            layout::check_name(name)?;
             bail!("no lab named {name:?}; create it with `sudo playdead lab up --lab {name}`")
         }
         None => unnamed(&all)?.map(str::to_owned).ok_or_else(|| {
@@ -155,7 +155,7 @@ fn unnamed(all: &[String]) -> Result<Option<&str>> {
 pub(super) fn is_ours(lab: &str, role: Role) -> bool {
     let hosts = etc(lab, role).join("hosts");
     // An invalid name could make the path point anywhere.
-    plan::check_name(lab).is_ok() && fs::read_to_string(hosts).is_ok_and(|text| text.starts_with(&plan::mark(lab)))
+    layout::check_name(lab).is_ok() && fs::read_to_string(hosts).is_ok_and(|text| text.starts_with(&layout::mark(lab)))
 }
 
 /// Whether the node's directory in `/etc/netns` is missing or has no content. An `up` that was killed before it wrote
@@ -167,7 +167,7 @@ pub(super) fn is_nobodys(lab: &str, role: Role) -> bool {
 
 /// The directory of the files that replace those of `/etc` on a node.
 pub(super) fn etc(lab: &str, role: Role) -> PathBuf {
-    Path::new(ETC).join(plan::netns_name(lab, role))
+    Path::new(ETC).join(layout::netns_name(lab, role))
 }
 
 #[cfg(test)]

@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use anyhow::{Error, Result, anyhow};
 
+use super::layout::Layout;
 use super::nodes::Node;
-use super::plan::Layout;
 use super::process::Process;
 use super::{build, down, etcd};
 

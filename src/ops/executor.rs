@@ -19,7 +19,7 @@ use super::roles::resolve_roles;
 use super::status::{StatusReport, status};
 use super::subject::{add_node_ports, resolve_remote_peers};
 use super::sudo::{Call, PrepareCall, Sudo};
-use super::targets::{Place, Search, Targets};
+use super::targets::{SearchSelector, TargetSelector, Targets};
 use super::verify::{VerifyReport, verify_from};
 use crate::cluster::{Access, Aliases, Cluster, EtcdCluster, ExportedCluster};
 use crate::error::Missing;
@@ -70,14 +70,14 @@ impl Executor {
     ) -> Result<Prepared> {
         let Some(sudo) = &self.sudo else { return injection.prepare(&self.cluster, options, sockets) };
         let mut sent = injection.clone();
-        if let Subject::Fault { request, places, seed } = &mut sent.subject {
+        if let Subject::Fault { request, selectors, seed } = &mut sent.subject {
             if request.peers.iter().any(|peer| peer.name().is_some()) {
-                resolve_remote_peers(&self.cluster, Arc::make_mut(&mut request.peers), places, *seed)?;
+                resolve_remote_peers(&self.cluster, Arc::make_mut(&mut request.peers), selectors, *seed)?;
                 // Only the root session can see the sockets of local nodes.
                 add_node_ports(&self.cluster, request, |name| self.cluster.is_remote_node(name))?;
             }
-            resolve_remote_peers(&self.cluster, &mut request.with, places, *seed)?;
-            resolve_remote_peers(&self.cluster, &mut request.except, places, *seed)?;
+            resolve_remote_peers(&self.cluster, &mut request.with, selectors, *seed)?;
+            resolve_remote_peers(&self.cluster, &mut request.except, selectors, *seed)?;
         }
         sudo.call::<()>(&Call::Prepare(Box::new(PrepareCall::new(sent, options))))?;
         // The root session watches the nodes.
@@ -112,18 +112,18 @@ impl Executor {
     pub(crate) fn resolve_roles(&self, subjects: Subjects) -> Result<Aliases> {
         match &self.sudo {
             Some(sudo) if !self.cluster.has_remote_members() => sudo.call(&Call::ResolveRoles(subjects)),
-            _ => resolve_roles(&self.cluster, &subjects.peers, &subjects.places, 0),
+            _ => resolve_roles(&self.cluster, &subjects.peers, &subjects.selectors, 0),
         }
     }
 
-    pub(crate) fn find_inside(&self, place: Place) -> Result<Inside> {
+    pub(crate) fn find_inside(&self, place: TargetSelector) -> Result<Inside> {
         match &self.sudo {
             Some(sudo) => sudo.call(&Call::FindInside(place)),
             None => Inside::find(&self.cluster, &place),
         }
     }
 
-    pub(crate) fn status(&self, search: Search) -> Result<StatusReport> {
+    pub(crate) fn status(&self, search: SearchSelector) -> Result<StatusReport> {
         if let Some(sudo) = &self.sudo {
             return sudo.call(&Call::Status(search));
         }
@@ -133,7 +133,7 @@ impl Executor {
         Ok(report)
     }
 
-    pub(crate) fn heal(&self, search: Search, mut request: HealRequest) -> Result<HealReport> {
+    pub(crate) fn heal(&self, search: SearchSelector, mut request: HealRequest) -> Result<HealReport> {
         if let Some(sudo) = &self.sudo {
             return sudo.call(&Call::Heal(search, request));
         }
@@ -144,7 +144,7 @@ impl Executor {
         Ok(report)
     }
 
-    pub(crate) fn renew(&self, search: Search, request: RenewRequest) -> Result<RenewReport> {
+    pub(crate) fn renew(&self, search: SearchSelector, request: RenewRequest) -> Result<RenewReport> {
         if let Some(sudo) = &self.sudo {
             return sudo.call(&Call::Renew(search, request));
         }
@@ -155,23 +155,23 @@ impl Executor {
     }
 
     /// Probes peers from the only place.
-    pub(crate) fn probe(&self, places: Vec<Place>, mut probe: ProbeCall) -> Result<Report> {
-        let Some(sudo) = &self.sudo else { return probe_from(&self.cluster, &places, probe) };
-        resolve_remote_peers(&self.cluster, &mut probe.request.peers, &places, 0)?;
-        sudo.call(&Call::Probe(places, probe))
+    pub(crate) fn probe(&self, selectors: Vec<TargetSelector>, mut probe: ProbeCall) -> Result<Report> {
+        let Some(sudo) = &self.sudo else { return probe_from(&self.cluster, &selectors, probe) };
+        resolve_remote_peers(&self.cluster, &mut probe.request.peers, &selectors, 0)?;
+        sudo.call(&Call::Probe(selectors, probe))
     }
 
     /// Verifies active faults.
-    pub(crate) fn verify(&self, search: Search, mut probe: ProbeCall) -> Result<VerifyReport> {
+    pub(crate) fn verify(&self, search: SearchSelector, mut probe: ProbeCall) -> Result<VerifyReport> {
         let Some(sudo) = &self.sudo else { return verify_from(&self.cluster, &search, probe) };
-        resolve_remote_peers(&self.cluster, &mut probe.request.peers, search.places(), 0)?;
+        resolve_remote_peers(&self.cluster, &mut probe.request.peers, search.selectors(), 0)?;
         sudo.call(&Call::Verify(search, probe))
     }
 
-    pub(crate) fn doctor(&self, places: Vec<Place>) -> Result<Vec<Finding>> {
+    pub(crate) fn doctor(&self, selectors: Vec<TargetSelector>) -> Result<Vec<Finding>> {
         match &self.sudo {
-            Some(sudo) => sudo.call(&Call::Doctor(places)),
-            None => doctor::examine_all(Targets::open(&self.cluster, &places)?),
+            Some(sudo) => sudo.call(&Call::Doctor(selectors)),
+            None => doctor::examine_all(Targets::open(&self.cluster, &selectors)?),
         }
     }
 

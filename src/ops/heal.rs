@@ -9,10 +9,10 @@ use super::dropped::DropReport;
 use super::remote::{Operation, call_all};
 use super::request::HealRequest;
 use super::status::status;
-use super::targets::{Place, Scope, Targets, nearby};
+use super::targets::{SearchTargets, TargetSelector, Targets, nearby};
 use crate::cluster::{Cluster, LOGIN_TIMEOUT, Node};
 use crate::fault::{Name, in_place};
-use crate::inject::{self, ActiveFault, Selector, concerns, everywhere, find_active, heal_caveat, owners};
+use crate::inject::{self, ActiveFault, NetnsSelector, concerns, everywhere, find_active, heal_caveat, owners};
 use crate::linux::netlink::nft::Nft;
 use crate::shell;
 
@@ -43,7 +43,7 @@ pub(crate) struct FaultLocation {
     pub(crate) place: String,
     /// The container or pod behind a namespace that was found by searching the host.
     #[serde(flatten)]
-    pub(crate) owner: Option<Selector>,
+    pub(crate) owner: Option<NetnsSelector>,
     pub(crate) name: Name,
     /// Only the process that held a slow fault knows this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -77,15 +77,15 @@ pub(super) fn expand_services(cluster: &Cluster, names: Vec<String>) -> Result<V
             return Ok(vec![name]);
         }
         let nodes = cluster.nodes().iter().filter(|node| cluster.require_present(node).is_ok());
-        let places: Vec<_> = nodes.map(|node| Place::Node(node.name.clone())).collect();
-        let faults = status(cluster, Scope::AllNodes(Targets::open(cluster, &places)?))?.faults;
+        let selectors: Vec<_> = nodes.map(|node| TargetSelector::Node(node.name.clone())).collect();
+        let faults = status(cluster, SearchTargets::AllNodes(Targets::open(cluster, &selectors)?))?.faults;
         let is_fault = faults.iter().any(|status| status.fault.name == name);
         if is_fault { Ok(vec![name]) } else { cluster.expand_to_running(service) }
     };
     Ok(names.into_iter().map(expand).collect::<Result<Vec<_>>>()?.concat())
 }
 
-pub(crate) fn heal(scope: Scope, request: &HealRequest) -> Result<HealReport> {
+pub(crate) fn heal(scope: SearchTargets, request: &HealRequest) -> Result<HealReport> {
     let mut report = match scope.remote_nodes() {
         Some(nodes) => heal_remote(nodes, request),
         None => heal_local(scope, request)?,
@@ -101,9 +101,9 @@ pub(crate) fn heal(scope: Scope, request: &HealRequest) -> Result<HealReport> {
     Ok(report)
 }
 
-fn heal_local(scope: Scope, request: &HealRequest) -> Result<HealReport> {
+fn heal_local(scope: SearchTargets, request: &HealRequest) -> Result<HealReport> {
     let names = &request.names;
-    let (lenient, is_default_scope) = (scope.is_lenient(), matches!(scope, Scope::Nearby));
+    let (lenient, is_default_scope) = (scope.is_lenient(), matches!(scope, SearchTargets::Nearby));
     let local = inject::heal(scope.namespaces()?, names, lenient, request.wait);
     inject::sweep_scopes();
     let socket = <[Nft; 1]>::try_from(local.sockets).ok().map(|[only]| only);
@@ -121,7 +121,7 @@ fn heal_local(scope: Scope, request: &HealRequest) -> Result<HealReport> {
     let owners = owners(unnamed.map(|(place, _)| place.as_str()));
     let location =
         |(place, name)| FaultLocation { owner: owners.get(&place).cloned(), ..FaultLocation::new(place, name) };
-    let by_owner = |origin: &Selector| owners.get(&origin.to_string()).unwrap_or(origin).clone();
+    let by_owner = |origin: &NetnsSelector| owners.get(&origin.to_string()).unwrap_or(origin).clone();
     let elsewhere: Vec<_> = elsewhere.into_iter().map(|(origin, fault)| (by_owner(&origin), fault)).collect();
     Ok(HealReport {
         healed: local.healed.into_iter().map(location).collect(),
@@ -134,29 +134,29 @@ fn heal_local(scope: Scope, request: &HealRequest) -> Result<HealReport> {
     })
 }
 
-fn find_elsewhere(names: &[String]) -> Result<Vec<(Selector, ActiveFault)>> {
+fn find_elsewhere(names: &[String]) -> Result<Vec<(NetnsSelector, ActiveFault)>> {
     let healed: Vec<_> = nearby()?.iter().filter_map(|target| target.ns.id().ok()).collect();
     let others = everywhere()?.flatten().filter(|target| target.ns.id().is_ok_and(|id| !healed.contains(&id)));
     Ok(find_active(others.map(Ok), names))
 }
 
-fn elsewhere_notes(elsewhere: &[(Selector, ActiveFault)]) -> Vec<String> {
-    let mut by_name: BTreeMap<&Name, Vec<&Selector>> = BTreeMap::new();
+fn elsewhere_notes(elsewhere: &[(NetnsSelector, ActiveFault)]) -> Vec<String> {
+    let mut by_name: BTreeMap<&Name, Vec<&NetnsSelector>> = BTreeMap::new();
     for (origin, fault) in elsewhere {
         by_name.entry(&fault.name).or_default().push(origin);
     }
     let mut notes = Vec::new();
     for (name, origins) in by_name.iter().take(MAX_LISTED) {
         let option = match origins[..] {
-            [Selector::Pid(pid)] => format!("--pid {pid}"),
-            [Selector::NetNs(netns)] => shell::option("--netns", netns),
-            [Selector::Container(container)] => shell::option("--container", container),
-            [Selector::Pod(pod)] => shell::option("--pod", pod),
+            [NetnsSelector::Pid(pid)] => format!("--pid {pid}"),
+            [NetnsSelector::NetNs(netns)] => shell::option("--netns", netns),
+            [NetnsSelector::Container(container)] => shell::option("--container", container),
+            [NetnsSelector::Pod(pod)] => shell::option("--pod", pod),
             _ => "--everywhere".into(),
         };
-        let places = origins.iter().map(|origin| in_place(&origin.to_string())).collect::<Vec<_>>().join(", ");
+        let namespaces = origins.iter().map(|origin| in_place(&origin.to_string())).collect::<Vec<_>>().join(", ");
         let caveat = heal_caveat(elsewhere.iter().any(|(_, fault)| fault.name == **name && fault.owner.is_some()));
-        notes.push(format!("{name} is still active {places}; run `playdead heal {name} {option}`{caveat}"));
+        notes.push(format!("{name} is still active {namespaces}; run `playdead heal {name} {option}`{caveat}"));
     }
     if by_name.len() > MAX_LISTED {
         let more = by_name.len() - MAX_LISTED;

@@ -59,12 +59,12 @@ impl EtcdWatch {
 impl HealthWatch {
     pub(super) fn direct(cluster: Arc<Cluster>, request: &HealthRequest) -> Result<(Self, Vec<String>)> {
         if let Some(members) = &request.etcd {
-            let target = Targets::open(&cluster, &request.places)?.into_single("quorum etcd://")?;
+            let target = Targets::open(&cluster, &request.selectors)?.into_single("quorum etcd://")?;
             return Ok((Self(Checker::Etcd(Box::new(EtcdWatch::new(target, members, request.timeout)?))), Vec::new()));
         }
         let mut observers: Vec<_> = request.from.iter().cloned().map(Observer::Node).collect();
-        if !request.places.is_empty() {
-            let targets = Targets::open(&cluster, &request.places)?.into_local("quorum --node")?;
+        if !request.selectors.is_empty() {
+            let targets = Targets::open(&cluster, &request.selectors)?.into_local("quorum --node")?;
             observers.extend(targets.into_iter().map(Observer::Namespace));
         }
         let mut labels = HashSet::new();

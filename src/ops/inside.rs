@@ -3,7 +3,7 @@
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use super::targets::{Place, Targets};
+use super::targets::{TargetSelector, Targets};
 use crate::cluster::Cluster;
 use crate::linux::netns::{NetNs, NetNsLocator};
 use crate::linux::process::rights::{Capability, Rights};
@@ -21,7 +21,7 @@ impl Inside {
     pub(crate) const NEEDS_ONE_TARGET: &str = "--inside needs exactly one --container, --netns, --node, --pod or --pid";
 
     /// Fails for a remote node, and for a service with several replicas.
-    pub(crate) fn find(cluster: &Cluster, place: &Place) -> Result<Self> {
+    pub(crate) fn find(cluster: &Cluster, place: &TargetSelector) -> Result<Self> {
         let target = Targets::open(cluster, std::slice::from_ref(place))?.into_single("--inside")?;
         let hosts = if place.node().is_some() { node_hosts(cluster)? } else { String::new() };
         Ok(Self { namespace: target.ns.locator()?, hosts })

@@ -11,12 +11,12 @@ mod heal;
 mod health;
 mod inside;
 mod observer;
-mod prepare;
 mod prepared;
 mod probe;
 mod remote;
 mod renew;
 mod request;
+mod resolve;
 mod roles;
 mod stale;
 mod status;
@@ -34,8 +34,6 @@ pub(crate) use heal::{FaultLocation, HealReport, heal};
 pub(crate) use health::{HealthWatch, QuorumReport};
 pub(crate) use inside::{Inside, node_hosts};
 pub(crate) use observer::ObserverHandle;
-pub(crate) use prepare::fault::prepare_fault;
-pub(crate) use prepare::lab_route::lacks_lab_route;
 pub(crate) use prepared::{Planned, PlannedPart, Prepared, no_start_time, wait_until};
 pub(crate) use probe::{prepare_single_probe, probe, probe_once};
 pub(crate) use remote::{NodeFailures, SessionReport, plan_part};
@@ -44,9 +42,11 @@ pub(crate) use request::{
     EtcdMembers, HealRequest, HealthRequest, Injection, ObserveRequest, PrepareOptions, ProbeCall, ProbeRequest,
     RenewRequest, Subject, Subjects,
 };
+pub(crate) use resolve::fault::prepare_fault;
+pub(crate) use resolve::lab_route::lacks_lab_route;
 pub(crate) use roles::{is_host_name, peer_roles, roles};
 pub(crate) use status::{FaultStatus, StatusReport, status};
-pub(crate) use subject::{expand_aliases, expand_places};
+pub(crate) use subject::{expand_aliases, expand_selectors};
 pub(crate) use sudo::{Call, FaultCall, ObserverCall};
-pub(crate) use targets::{Place, Scope, Search, Targets};
+pub(crate) use targets::{SearchSelector, SearchTargets, TargetSelector, Targets};
 pub(crate) use verify::{FaultVerdict, VerifyReport, readable_reason, verify};

@@ -29,7 +29,7 @@ impl ObserverHandle {
             let (id, notes) = sudo.call(&Call::Observe(request))?;
             return Ok((Self(Backend::Sudo(sudo.clone(), id)), notes));
         }
-        let targets = deduplicate(request.places.iter().map(|place| place.open(cluster)).collect::<Result<_>>()?)?;
+        let targets = deduplicate(request.selectors.iter().map(|place| place.open(cluster)).collect::<Result<_>>()?)?;
         let namespaces = targets.into_iter().map(|target| (target.label, target.ns)).collect();
         let observer = ClientObserver::start(&request.commands, &request.faults, namespaces)?;
         let notes = observer.notes();

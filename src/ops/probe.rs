@@ -9,9 +9,9 @@ use anyhow::{Context, Result};
 use super::remote::{Operation, call};
 use super::request::{ProbeCall, ProbeRequest};
 use super::roles::with_role_holders;
-use super::targets::{Place, Targets, only};
+use super::targets::{TargetSelector, Targets, only};
 use crate::cluster::{Cluster, socket_addresses, suggest_nodes};
-use crate::inject::{NetnsTarget, Selector};
+use crate::inject::{NetnsSelector, NetnsTarget};
 use crate::lab;
 use crate::linux::netns::NetNs;
 use crate::probe::{self, Ran, Report, Watch};
@@ -34,26 +34,27 @@ pub(crate) fn probe(targets: Targets, request: &ProbeRequest) -> Result<Report> 
 }
 
 /// Like [`probe`], for peers and origins that are not yet resolved.
-pub(super) fn probe_from(cluster: &Cluster, places: &[Place], mut call: ProbeCall) -> Result<Report> {
-    let targets = origins(cluster, places, &mut call)?;
+pub(super) fn probe_from(cluster: &Cluster, selectors: &[TargetSelector], mut call: ProbeCall) -> Result<Report> {
+    let targets = origins(cluster, selectors, &mut call)?;
     probe(targets, &call.request).map_err(|error| suggest_nodes(error, cluster.nodes()))
 }
 
 /// Replaces the nodes and roles among the peers by their addresses, and opens the namespaces of `from`.
 pub(super) fn resolve_probe(
     cluster: &Cluster,
-    places: &[Place],
+    selectors: &[TargetSelector],
     ProbeCall { request, from, .. }: &mut ProbeCall,
 ) -> Result<Vec<NetnsTarget>> {
     let from = from.iter().map(|name| open_origin(name)).collect::<Result<Vec<_>>>()?;
-    let origins = from.iter().map(|target| Place::Namespace(target.origin.clone())).chain(places.iter().cloned());
+    let origins =
+        from.iter().map(|target| TargetSelector::Namespace(target.origin.clone())).chain(selectors.iter().cloned());
     let peers = with_role_holders(cluster, &request.peers, &origins.collect::<Vec<_>>(), 0)?;
     request.peers = cluster.substitute_nodes(&peers, &[])?;
     Ok(from)
 }
 
-fn origins(cluster: &Cluster, places: &[Place], call: &mut ProbeCall) -> Result<Targets> {
-    let (from, targets) = (resolve_probe(cluster, places, call)?, Targets::open(cluster, places)?);
+fn origins(cluster: &Cluster, selectors: &[TargetSelector], call: &mut ProbeCall) -> Result<Targets> {
+    let (from, targets) = (resolve_probe(cluster, selectors, call)?, Targets::open(cluster, selectors)?);
     if from.is_empty() {
         return Ok(targets);
     }
@@ -62,7 +63,7 @@ fn origins(cluster: &Cluster, places: &[Place], call: &mut ProbeCall) -> Result<
 
 /// `--from` takes the name or path of a namespace, or a lab node.
 fn open_origin(name: &str) -> Result<NetnsTarget> {
-    match Selector::NetNs(name.to_owned()).open() {
+    match NetnsSelector::NetNs(name.to_owned()).open() {
         Err(_) if !name.starts_with('/') => {
             let node = lab::find(None, name)?
                 .with_context(|| format!("--from: unknown network namespace or lab node {name:?}"))?;
@@ -75,10 +76,10 @@ fn open_origin(name: &str) -> Result<NetnsTarget> {
 /// The namespace and the resolved request for [`probe_once`].
 pub(crate) fn prepare_single_probe(
     cluster: &Cluster,
-    places: &[Place],
+    selectors: &[TargetSelector],
     mut call: ProbeCall,
 ) -> Result<(NetnsTarget, ProbeRequest)> {
-    let target = origins(cluster, places, &mut call)?.into_single("probe -- COMMAND")?;
+    let target = origins(cluster, selectors, &mut call)?.into_single("probe -- COMMAND")?;
     Ok((target, call.request))
 }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::remote::{Operation, call_all};
 use super::request::RenewRequest;
 use super::status::remote_status;
-use super::targets::{Scope, Targets};
+use super::targets::{SearchTargets, Targets};
 use crate::cluster::LOGIN_TIMEOUT;
 use crate::fault::{Name, in_place};
 use crate::inject;
@@ -30,11 +30,11 @@ impl RenewReport {
     }
 }
 
-pub(crate) fn renew(scope: Scope, request: &RenewRequest) -> Result<RenewReport> {
+pub(crate) fn renew(scope: SearchTargets, request: &RenewRequest) -> Result<RenewReport> {
     let (name, mut report) = (&request.name, RenewReport::new(request));
     if let Some(nodes) = scope.remote_nodes() {
         let mut nodes = nodes.to_vec();
-        if matches!(scope, Scope::AllNodes(_)) {
+        if matches!(scope, SearchTargets::AllNodes(_)) {
             let status = remote_status(&nodes, true);
             nodes = status.nodes_with(&nodes, std::slice::from_ref(name))?;
             report.errors = status.errors;
@@ -45,7 +45,7 @@ pub(crate) fn renew(scope: Scope, request: &RenewRequest) -> Result<RenewReport>
         return Ok(report);
     }
     let mut required = Vec::new();
-    if let Scope::Named(Targets::Local(targets)) = &scope {
+    if let SearchTargets::Named(Targets::Local(targets)) = &scope {
         required.extend(targets.iter().map(|target| target.label.clone()));
     }
     report.places = inject::renew(&scope.survey()?.check()?, name, request.lease)?;

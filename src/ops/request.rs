@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::targets::Place;
+use super::targets::TargetSelector;
 use crate::fault::symptoms::observation::Probe;
 use crate::fault::symptoms::signature::Expect;
 use crate::fault::{
@@ -133,7 +133,7 @@ pub(crate) struct ProbeCall {
 pub(crate) struct HealthRequest {
     /// The nodes and the other places from which all members are checked too.
     pub(crate) from: Vec<String>,
-    pub(crate) places: Vec<Place>,
+    pub(crate) selectors: Vec<TargetSelector>,
     pub(crate) needs_quorum: bool,
     pub(crate) timeout: Duration,
     /// Checks the members that etcd lists instead of the nodes, from the only place.
@@ -154,7 +154,7 @@ pub(crate) struct EtcdMembers {
 pub(crate) struct Subjects {
     #[serde(deserialize_with = "deserialize_peers")]
     pub(crate) peers: Vec<PeerSpec>,
-    pub(crate) places: Vec<Place>,
+    pub(crate) selectors: Vec<TargetSelector>,
 }
 
 /// A fault or a partition, before its nodes and roles are resolved.
@@ -170,7 +170,7 @@ pub(crate) struct Injection {
 pub(crate) enum Subject {
     Fault {
         request: FaultRequest,
-        places: Vec<Place>,
+        selectors: Vec<TargetSelector>,
         /// Chooses `a-follower`.
         #[serde(default)]
         seed: u64,
@@ -202,9 +202,9 @@ impl PrepareOptions {
 }
 
 impl Injection {
-    pub(crate) fn places(&self) -> &[Place] {
+    pub(crate) fn selectors(&self) -> &[TargetSelector] {
         match &self.subject {
-            Subject::Fault { places, .. } => places,
+            Subject::Fault { selectors, .. } => selectors,
             Subject::Partition(_) => &[],
         }
     }
@@ -239,5 +239,5 @@ pub(crate) struct ObserveRequest {
     /// The fault in each target. Its peers are those that matter.
     pub(crate) faults: Vec<Fault>,
     /// The namespace in which the client starts, followed by the targets.
-    pub(crate) places: Vec<Place>,
+    pub(crate) selectors: Vec<TargetSelector>,
 }

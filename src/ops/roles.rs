@@ -4,20 +4,20 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 
-use super::targets::Place;
+use super::targets::TargetSelector;
 use crate::cluster::{Aliases, Cluster, Evidence, HEALTH_TIMEOUT, Role, check_health, resolve_peer};
 use crate::fault::{FaultRequest, PeerSpec, Sides};
-use crate::inject::Selector;
+use crate::inject::NetnsSelector;
 
 /// The nodes that have the roles among these peers and places now.
 pub(super) fn resolve_roles<'a>(
     cluster: &Cluster,
     peers: impl IntoIterator<Item = &'a PeerSpec>,
-    places: &[Place],
+    selectors: &[TargetSelector],
     seed: u64,
 ) -> Result<Aliases> {
-    let mut roles = peer_roles(cluster, peers, places);
-    roles.extend(places.iter().filter_map(|place| cluster.role(place.node()?)));
+    let mut roles = peer_roles(cluster, peers, selectors);
+    roles.extend(selectors.iter().filter_map(|place| cluster.role(place.node()?)));
     holders(cluster, &roles, seed)
 }
 
@@ -25,40 +25,43 @@ pub(super) fn resolve_roles<'a>(
 pub(super) fn with_role_holders(
     cluster: &Cluster,
     peers: &[PeerSpec],
-    places: &[Place],
+    selectors: &[TargetSelector],
     seed: u64,
 ) -> Result<Vec<PeerSpec>> {
-    Ok(holders(cluster, &peer_roles(cluster, peers, places), seed)?.expand_peers(peers))
+    Ok(holders(cluster, &peer_roles(cluster, peers, selectors), seed)?.expand_peers(peers))
 }
 
 /// The roles among peers that are used in `places`. A host named `followers` is no role.
 pub(crate) fn peer_roles<'a>(
     cluster: &Cluster,
     peers: impl IntoIterator<Item = &'a PeerSpec>,
-    places: &[Place],
+    selectors: &[TargetSelector],
 ) -> Vec<Role> {
     let roles: BTreeSet<_> = peers.into_iter().filter_map(|peer| cluster.role(peer.name()?)).collect();
-    roles.into_iter().filter(|role| *role != Role::Followers || !is_host_name(cluster, role.name(), places)).collect()
+    roles
+        .into_iter()
+        .filter(|role| *role != Role::Followers || !is_host_name(cluster, role.name(), selectors))
+        .collect()
 }
 
 /// Whether the name resolves in the first of the places that is on this host, or else in the current namespace. Any
 /// member stands in for a place that names no node, such as a role.
-pub(crate) fn is_host_name(cluster: &Cluster, name: &str, places: &[Place]) -> bool {
-    let open = |place: &Place| match place.node() {
+pub(crate) fn is_host_name(cluster: &Cluster, name: &str, selectors: &[TargetSelector]) -> bool {
+    let open = |place: &TargetSelector| match place.node() {
         Some(node) if cluster.has_name(node) => cluster.named(node).find_map(|node| cluster.target(&node.name).ok()),
         Some(_) => {
             place.open(cluster).ok().or_else(|| cluster.members().find_map(|one| cluster.target(&one.name).ok()))
         }
         None => place.open(cluster).ok(),
     };
-    let target = places.iter().find_map(open).or_else(|| Selector::Here.open().ok());
+    let target = selectors.iter().find_map(open).or_else(|| NetnsSelector::Here.open().ok());
     target.is_some_and(|target| resolve_peer(&target, &PeerSpec::named(name, None), false).is_ok())
 }
 
 /// The names among the peers and places of a fault that may be roles. Looks up nothing.
-pub(crate) fn roles(cluster: &Cluster, request: &FaultRequest, places: &[Place]) -> Vec<Role> {
+pub(crate) fn roles(cluster: &Cluster, request: &FaultRequest, selectors: &[TargetSelector]) -> Vec<Role> {
     let peers = request.peers_and_filters().filter_map(PeerSpec::name);
-    peers.chain(places.iter().filter_map(Place::node)).filter_map(|name| cluster.role(name)).collect()
+    peers.chain(selectors.iter().filter_map(TargetSelector::node)).filter_map(|name| cluster.role(name)).collect()
 }
 
 /// The roles among the sides of a partition, even if the cluster has no members to have them.

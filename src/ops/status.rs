@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use super::remote::{Operation, call_all};
 use super::stale::{missing_local_shares, missing_shares, moved_peers, search_host};
-use super::targets::Scope;
+use super::targets::SearchTargets;
 use crate::cluster::{Cluster, LOGIN_TIMEOUT, Node};
 use crate::fault::{Contact, Name, PartitionExtent};
 use crate::inject::{
-    ActiveFault, BothHits, FaultDocument, Selector, Surveyed, contacts, faults_of, find_restart, find_scope_escape,
-    find_scope_exit, is_companion_missing, owners,
+    ActiveFault, BothHits, FaultDocument, NetnsSelector, Surveyed, contacts, faults_of, find_restart,
+    find_scope_escape, find_scope_exit, is_companion_missing, owners,
 };
 use crate::linux::process::table_owner;
 
@@ -27,7 +27,7 @@ pub(crate) struct FaultStatus {
     pub(crate) fault: FaultDocument,
     /// The container or pod behind a namespace that was found by searching the host.
     #[serde(flatten)]
-    pub(crate) owner: Option<Selector>,
+    pub(crate) owner: Option<NetnsSelector>,
     pub(crate) active: bool,
     pub(crate) damage: Option<String>,
     pub(crate) stale: Option<String>,
@@ -91,11 +91,11 @@ pub(crate) struct StatusReport {
     pub(crate) errors: Vec<Error>,
 }
 
-pub(crate) fn status(cluster: &Cluster, scope: Scope) -> Result<StatusReport> {
+pub(crate) fn status(cluster: &Cluster, scope: SearchTargets) -> Result<StatusReport> {
     if let Some(nodes) = scope.remote_nodes() {
-        return Ok(remote_status(nodes, matches!(scope, Scope::AllNodes(_))));
+        return Ok(remote_status(nodes, matches!(scope, SearchTargets::AllNodes(_))));
     }
-    let (is_search, survey) = (matches!(scope, Scope::Everywhere), scope.survey()?);
+    let (is_search, survey) = (matches!(scope, SearchTargets::Everywhere), scope.survey()?);
     let mut faults = describe(cluster, &survey.found);
     if is_search {
         let owners = owners(faults.iter().map(|status| status.fault.place.as_str()));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::{Result, bail};
 
 use super::roles::with_role_holders;
-use super::targets::Place;
+use super::targets::TargetSelector;
 use crate::cluster::{Aliases, Cluster, Node};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, Host, PeerSpec, Ports};
@@ -15,20 +15,20 @@ use crate::fault::{FaultRequest, Host, PeerSpec, Ports};
 pub(crate) fn resolve_subjects(
     cluster: &Cluster,
     request: &FaultRequest,
-    places: &[Place],
+    selectors: &[TargetSelector],
     aliases: &Aliases,
-) -> Result<(FaultRequest, Vec<Place>)> {
-    let (mut request, mut places) = (request.clone(), places.to_vec());
-    expand_aliases(aliases, &mut request, &mut places);
-    if !places.is_empty() {
+) -> Result<(FaultRequest, Vec<TargetSelector>)> {
+    let (mut request, mut selectors) = (request.clone(), selectors.to_vec());
+    expand_aliases(aliases, &mut request, &mut selectors);
+    if !selectors.is_empty() {
         let needs_port = request.kind.needs_port();
         if request.is_about_target() {
-            request.peers = without_itself(cluster, request.peers_or_target(), &places, needs_port)?.into();
+            request.peers = without_itself(cluster, request.peers_or_target(), &selectors, needs_port)?.into();
         }
-        request.except = without_itself(cluster, request.except, &places, needs_port)?;
+        request.except = without_itself(cluster, request.except, &selectors, needs_port)?;
     }
     add_node_ports(cluster, &mut request, |_| true)?;
-    Ok((request, places))
+    Ok((request, selectors))
 }
 
 /// In a process fault, a node without a port means its client and peer ports. Changes only the `wanted` nodes.
@@ -56,36 +56,36 @@ pub(super) fn add_node_ports(
 }
 
 /// Replaces the aliases among the peers, filters and places of a fault by their nodes.
-pub(crate) fn expand_aliases(aliases: &Aliases, request: &mut FaultRequest, places: &mut Vec<Place>) {
+pub(crate) fn expand_aliases(aliases: &Aliases, request: &mut FaultRequest, selectors: &mut Vec<TargetSelector>) {
     if aliases.is_empty() {
         return;
     }
     request.peers = aliases.expand_peers(&request.peers).into();
     request.with = aliases.expand_peers(&request.with);
     request.except = aliases.expand_peers(&request.except);
-    *places = expand_places(aliases, places);
+    *selectors = expand_selectors(aliases, selectors);
 }
 
-pub(crate) fn expand_places(aliases: &Aliases, places: &[Place]) -> Vec<Place> {
-    let expand = |place: &Place| match place {
-        Place::Node(name) => aliases.expand(name).into_iter().map(Place::Node).collect(),
-        Place::Namespace(_) => vec![place.clone()],
+pub(crate) fn expand_selectors(aliases: &Aliases, selectors: &[TargetSelector]) -> Vec<TargetSelector> {
+    let expand = |place: &TargetSelector| match place {
+        TargetSelector::Node(name) => aliases.expand(name).into_iter().map(TargetSelector::Node).collect(),
+        TargetSelector::Namespace(_) => vec![place.clone()],
     };
-    places.iter().flat_map(expand).collect()
+    selectors.iter().flat_map(expand).collect()
 }
 
 /// Resolves the addresses and roles of remote nodes in the caller, because the root session must not log in to them.
 pub(super) fn resolve_remote_peers(
     cluster: &Cluster,
     peers: &mut Vec<PeerSpec>,
-    places: &[Place],
+    selectors: &[TargetSelector],
     seed: u64,
 ) -> Result<()> {
     if !cluster.has_remote_nodes() {
         return Ok(());
     }
     if cluster.has_remote_members() {
-        *peers = with_role_holders(cluster, peers, places, seed)?;
+        *peers = with_role_holders(cluster, peers, selectors, seed)?;
     }
     *peers = cluster.expand_peers(peers)?;
     let mut remote = peers.clone();
@@ -102,7 +102,7 @@ pub(super) fn resolve_remote_peers(
 fn without_itself(
     cluster: &Cluster,
     peers: Vec<PeerSpec>,
-    places: &[Place],
+    selectors: &[TargetSelector],
     needs_port: bool,
 ) -> Result<Vec<PeerSpec>> {
     let mut replaced = Vec::new();
@@ -112,7 +112,7 @@ fn without_itself(
             continue;
         }
         let mut is_needed = false;
-        for place in places {
+        for place in selectors {
             let names = place.node().map(|name| cluster.expand_to_running(name)).transpose()?.unwrap_or_default();
             let nodes: Vec<_> = names.iter().filter_map(|name| cluster.node(name).ok()).collect();
             is_needed |= nodes.is_empty();

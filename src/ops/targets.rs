@@ -5,19 +5,19 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Cluster, Node, ResolvedNode};
 use crate::error::{Missing, NotRunning, Usage, all_of, is_of};
-use crate::inject::{NetnsTarget, Selector, Survey, deduplicate, everywhere};
+use crate::inject::{NetnsSelector, NetnsTarget, Survey, deduplicate, everywhere};
 use crate::lab;
 use crate::linux::process::rights::allow_more_files;
 
 /// A namespace as the user named it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Place {
-    Namespace(Selector),
+pub(crate) enum TargetSelector {
+    Namespace(NetnsSelector),
     Node(String),
 }
 
-impl Place {
+impl TargetSelector {
     pub(crate) fn node(&self) -> Option<&str> {
         if let Self::Node(name) = self { Some(name) } else { None }
     }
@@ -43,37 +43,43 @@ pub(crate) enum Targets {
 
 impl Targets {
     /// No places means the current namespace.
-    pub(crate) fn open(cluster: &Cluster, places: &[Place]) -> Result<Self> {
-        Self::locate(cluster, places, |place| place.open(cluster))
+    pub(crate) fn open(cluster: &Cluster, selectors: &[TargetSelector]) -> Result<Self> {
+        Self::locate(cluster, selectors, |selector| selector.open(cluster))
     }
 
     /// Like [`open`](Self::open), but labels the namespace of a node with the node's name.
-    pub(crate) fn of_step(cluster: &Cluster, places: &[Place]) -> Result<Self> {
-        Self::locate(cluster, places, |place| {
-            let target = place.open(cluster)?;
-            Ok(NetnsTarget { label: place.node().map_or(target.label, str::to_owned), ..target })
+    pub(crate) fn of_step(cluster: &Cluster, selectors: &[TargetSelector]) -> Result<Self> {
+        Self::locate(cluster, selectors, |selector| {
+            let target = selector.open(cluster)?;
+            Ok(NetnsTarget { label: selector.node().map_or(target.label, str::to_owned), ..target })
         })
     }
 
-    fn locate(cluster: &Cluster, places: &[Place], open: impl Fn(&Place) -> Result<NetnsTarget>) -> Result<Self> {
-        let expand = |place: &Place| match place {
-            Place::Node(name) => Ok(cluster.expand_to_running(name)?.into_iter().map(Place::Node).collect()),
-            Place::Namespace(_) => Ok(vec![place.clone()]),
+    fn locate(
+        cluster: &Cluster,
+        selectors: &[TargetSelector],
+        open: impl Fn(&TargetSelector) -> Result<NetnsTarget>,
+    ) -> Result<Self> {
+        let expand = |selector: &TargetSelector| match selector {
+            TargetSelector::Node(name) => {
+                Ok(cluster.expand_to_running(name)?.into_iter().map(TargetSelector::Node).collect())
+            }
+            TargetSelector::Namespace(_) => Ok(vec![selector.clone()]),
         };
-        let places = places.iter().map(expand).collect::<Result<Vec<_>>>()?.concat();
-        let node = |place: &Place| match place {
-            Place::Node(name) => cluster.node(name).cloned(),
-            Place::Namespace(_) => bail!(Usage(
+        let selectors = selectors.iter().map(expand).collect::<Result<Vec<_>>>()?.concat();
+        let node = |selector: &TargetSelector| match selector {
+            TargetSelector::Node(name) => cluster.node(name).cloned(),
+            TargetSelector::Namespace(_) => bail!(Usage(
                 "remote nodes can be combined only with --node; add the other targets to the nodes file".into()
             )),
         };
-        if places.iter().any(|place| place.is_remote(cluster)) {
-            return places.iter().map(node).collect::<Result<_>>().map(Self::Remote);
+        if selectors.iter().any(|selector| selector.is_remote(cluster)) {
+            return selectors.iter().map(node).collect::<Result<_>>().map(Self::Remote);
         }
-        if places.is_empty() {
-            return Ok(Self::Local(vec![Selector::Here.open()?]));
+        if selectors.is_empty() {
+            return Ok(Self::Local(vec![NetnsSelector::Here.open()?]));
         }
-        deduplicate(places.iter().map(open).collect::<Result<_>>()?).map(Self::Local)
+        deduplicate(selectors.iter().map(open).collect::<Result<_>>()?).map(Self::Local)
     }
 
     /// Refuses a `feature` that works only on this host.
@@ -111,11 +117,11 @@ pub(super) fn only<T>(targets: Vec<T>, feature: &str) -> Result<T> {
     Ok(only)
 }
 
-/// A [`Scope`] before its namespaces are opened.
+/// A [`SearchTargets`] before its namespaces are opened.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub(crate) enum Search {
-    Named(Vec<Place>),
+pub(crate) enum SearchSelector {
+    Named(Vec<TargetSelector>),
     /// `source` names the nodes file in messages.
     AllNodes {
         source: String,
@@ -139,30 +145,31 @@ impl Skipped {
     }
 }
 
-impl Search {
-    pub(super) fn places(&self) -> &[Place] {
-        if let Self::Named(places) = self { places } else { &[] }
+impl SearchSelector {
+    pub(super) fn selectors(&self) -> &[TargetSelector] {
+        if let Self::Named(selectors) = self { selectors } else { &[] }
     }
 
     pub(crate) fn is_remote(&self, cluster: &Cluster) -> bool {
         let has_all_nodes = matches!(self, Self::AllNodes { .. });
-        (has_all_nodes && cluster.has_remote_nodes()) || self.places().iter().any(|place| place.is_remote(cluster))
+        (has_all_nodes && cluster.has_remote_nodes())
+            || self.selectors().iter().any(|selector| selector.is_remote(cluster))
     }
 
-    pub(super) fn open(&self, cluster: &Cluster) -> Result<(Scope, Skipped)> {
+    pub(super) fn open(&self, cluster: &Cluster) -> Result<(SearchTargets, Skipped)> {
         allow_more_files();
         let scope = match self {
-            Self::Named(places) => Scope::Named(Targets::open(cluster, places)?),
+            Self::Named(selectors) => SearchTargets::Named(Targets::open(cluster, selectors)?),
             Self::AllNodes { source } => return running_nodes(cluster, source),
-            Self::Nearby => Scope::Nearby,
-            Self::Everywhere => Scope::Everywhere,
+            Self::Nearby => SearchTargets::Nearby,
+            Self::Everywhere => SearchTargets::Everywhere,
         };
         Ok((scope, Skipped::default()))
     }
 }
 
-fn running_nodes(cluster: &Cluster, source: &str) -> Result<(Scope, Skipped)> {
-    let (mut places, mut skipped) = (Vec::new(), Skipped::default());
+fn running_nodes(cluster: &Cluster, source: &str) -> Result<(SearchTargets, Skipped)> {
+    let (mut selectors, mut skipped) = (Vec::new(), Skipped::default());
     let optional = cluster.resolve(|node| node.is_optional() && node.via().is_none())?;
     for node in cluster.nodes() {
         let name = &node.name;
@@ -174,21 +181,21 @@ fn running_nodes(cluster: &Cluster, source: &str) -> Result<(Scope, Skipped)> {
             Err(error) if node.via().is_none() || is_of::<NotRunning>(&error) => {
                 skipped.notes.push(format!("skipped: {error:#}"));
             }
-            _ => places.push(Place::Node(name.clone())),
+            _ => selectors.push(TargetSelector::Node(name.clone())),
         }
     }
-    if !places.is_empty() {
-        return Ok((Scope::AllNodes(Targets::open(cluster, &places)?), skipped));
+    if !selectors.is_empty() {
+        return Ok((SearchTargets::AllNodes(Targets::open(cluster, &selectors)?), skipped));
     }
     all_of(std::mem::take(&mut skipped.errors))?;
     if !optional.iter().any(ResolvedNode::is_optional_on_host) {
         bail!("none of the nodes in {source} is running ({})", skipped.notes.join("; "));
     }
-    Ok((Scope::AllNodes(Targets::Local(Vec::new())), skipped))
+    Ok((SearchTargets::AllNodes(Targets::Local(Vec::new())), skipped))
 }
 
 /// Where to look for existing faults.
-pub(crate) enum Scope {
+pub(crate) enum SearchTargets {
     Named(Targets),
     /// All running nodes of the cluster. A fault need not be on each of them.
     AllNodes(Targets),
@@ -198,7 +205,7 @@ pub(crate) enum Scope {
     Everywhere,
 }
 
-impl Scope {
+impl SearchTargets {
     pub(crate) fn single(target: NetnsTarget) -> Self {
         Self::Named(Targets::Local(vec![target]))
     }
@@ -235,5 +242,5 @@ pub(super) fn nearby() -> Result<Vec<NetnsTarget>> {
     // With no lab, or with several, there is no default lab.
     let lab_nodes = lab::choose(None).map(|lab| lab::nodes(&lab)).unwrap_or_default();
     let in_lab = lab_nodes.iter().filter_map(|node| NetnsTarget::named(&node.netns).ok());
-    deduplicate(std::iter::once(Selector::Here.open()?).chain(in_lab).collect())
+    deduplicate(std::iter::once(NetnsSelector::Here.open()?).chain(in_lab).collect())
 }

@@ -123,7 +123,7 @@ pub(crate) enum Event {
     },
     Round(Box<RoundReport>),
     Finish {
-        outcome: Outcome,
+        outcome: RunResult,
         failed: Vec<String>,
     },
 }
@@ -210,7 +210,7 @@ pub(crate) enum MemberState {
 /// How a scenario ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Outcome {
+pub(crate) enum RunResult {
     Passed,
     /// An expectation was not met.
     Unmet,
@@ -220,7 +220,7 @@ pub(crate) enum Outcome {
     Interrupted,
 }
 
-impl Outcome {
+impl RunResult {
     pub(crate) fn text(self) -> &'static str {
         match self {
             Self::Passed => "passed",

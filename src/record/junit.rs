@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use quick_junit::{NonSuccessKind, Report, TestCase, TestCaseStatus, TestSuite};
 
-use super::event::Outcome;
+use super::event::RunResult;
 use super::story::Story;
 
 /// `outputs` are those of the steps' commands.
@@ -27,9 +27,9 @@ pub(super) fn junit(story: &Story, outputs: &HashMap<String, Arc<str>>) -> Resul
     };
     for step in &story.steps {
         let status = match step.failed {
-            _ if step.end.is_none() => status(Outcome::Interrupted, "the step did not finish"),
+            _ if step.end.is_none() => status(RunResult::Interrupted, "the step did not finish"),
             None => TestCaseStatus::success(),
-            Some(why) => status(Outcome::Unmet, why),
+            Some(why) => status(RunResult::Unmet, why),
         };
         let took = step.end.map_or(0.0, |(_, took)| took);
         // The step's observations, followed by its command's output.
@@ -50,21 +50,21 @@ pub(super) fn junit(story: &Story, outputs: &HashMap<String, Arc<str>>) -> Resul
 /// Carries every failure that no step's test case shows. The file is also written during the run, and a killed run
 /// leaves that version behind.
 fn overall_status(story: &Story) -> TestCaseStatus {
-    let Some(outcome) = story.outcome else { return status(Outcome::Interrupted, "the run did not finish") };
+    let Some(outcome) = story.outcome else { return status(RunResult::Interrupted, "the run did not finish") };
     // The failures of steps are listed first.
     let failed_steps = story.steps.iter().filter(|step| step.failed.is_some()).count();
     let others = story.failed.get(failed_steps..).unwrap_or_default();
-    if outcome == Outcome::Unmet && failed_steps > 0 && others.is_empty() {
+    if outcome == RunResult::Unmet && failed_steps > 0 && others.is_empty() {
         return TestCaseStatus::success();
     }
     status(outcome, &others.join("\n"))
 }
 
-fn status(outcome: Outcome, why: &str) -> TestCaseStatus {
+fn status(outcome: RunResult, why: &str) -> TestCaseStatus {
     let kind = match outcome {
-        Outcome::Passed => return TestCaseStatus::success(),
-        Outcome::Unmet => NonSuccessKind::Failure,
-        Outcome::Broken | Outcome::Interrupted => NonSuccessKind::Error,
+        RunResult::Passed => return TestCaseStatus::success(),
+        RunResult::Unmet => NonSuccessKind::Failure,
+        RunResult::Broken | RunResult::Interrupted => NonSuccessKind::Error,
     };
     let mut status = TestCaseStatus::non_success(kind);
     let why = xml_text(why);

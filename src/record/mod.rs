@@ -15,7 +15,7 @@ mod summary;
 mod timeline;
 mod writer;
 
-pub(crate) use event::{Event, FORMAT, HealthEvidence, Mark, MemberState, Observed, Outcome, Stamped};
+pub(crate) use event::{Event, FORMAT, HealthEvidence, Mark, MemberState, Observed, RunResult, Stamped};
 pub(crate) use folder::Owner;
 pub(crate) use plain::{cut, json, line, plain};
 pub(crate) use round::{EvidenceKind, RoundReport, RoundResult, StuckConnection};

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::event::{Event, HealthEvidence, MemberState, Outcome, Stamped};
+use super::event::{Event, HealthEvidence, MemberState, RunResult, Stamped};
 
 /// All times are milliseconds since the start.
 #[derive(Default)]
@@ -26,7 +26,7 @@ pub(super) struct Story<'a> {
     evidence: Vec<HealthEvidence>,
     pub(super) end: f64,
     /// `None` if the run is still in progress or was killed.
-    pub(super) outcome: Option<Outcome>,
+    pub(super) outcome: Option<RunResult>,
     pub(super) failed: &'a [String],
 }
 
@@ -254,7 +254,7 @@ impl<'a> Story<'a> {
     }
 
     pub(super) fn verdict(&self) -> &'static str {
-        self.outcome.map_or("no result: still running or killed", Outcome::text)
+        self.outcome.map_or("no result: still running or killed", RunResult::text)
     }
 
     /// The start and end of each of a member's states.

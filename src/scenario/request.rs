@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use crate::fault::{FaultRequest, FlapSchedule, Kind, Name, PartitionRequest};
-use crate::ops::{Place, ProbeRequest};
+use crate::ops::{ProbeRequest, TargetSelector};
 
 /// Parses the command-line syntax of scenario files. The `cli` module provides the functions.
 #[derive(Clone, Copy)]
@@ -25,7 +25,7 @@ pub(crate) struct FaultStep {
     pub(crate) request: FaultRequest,
     pub(crate) flap: Option<FlapSchedule>,
     pub(crate) then: Option<Then>,
-    pub(crate) places: Vec<Place>,
+    pub(crate) selectors: Vec<TargetSelector>,
     /// The seed for choosing `a-follower`.
     pub(crate) seed: u64,
 }
@@ -41,7 +41,7 @@ pub(crate) enum Then {
 
 pub(crate) struct ProbeStep {
     pub(crate) request: ProbeRequest,
-    pub(crate) places: Vec<Place>,
+    pub(crate) selectors: Vec<TargetSelector>,
 }
 
 impl StepRequest {

@@ -57,7 +57,7 @@ impl RootSession {
     }
 
     /// Signals to the root session act as if they were sent to this process, while it holds a fault there.
-    pub(super) fn spawn(sudo: Command, on_close: impl Fn() + Send + 'static) -> Result<Arc<Self>> {
+    pub(crate) fn spawn(sudo: Command, on_close: impl Fn() + Send + 'static) -> Result<Arc<Self>> {
         let held = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&held);
         let client = Client::start_root(sudo, move |notice| {
@@ -96,11 +96,11 @@ impl RootSession {
         self.held.fetch_sub(1, Ordering::SeqCst);
     }
 
-    pub(super) fn has_exited(&self) -> bool {
+    pub(crate) fn has_exited(&self) -> bool {
         lock(&self.client).is_unresponsive()
     }
 
-    pub(super) fn close(&self) -> Result<(ExitStatus, Vec<Reply<Value>>)> {
+    pub(crate) fn close(&self) -> Result<(ExitStatus, Vec<Reply<Value>>)> {
         lock(&self.client).close()
     }
 }
@@ -144,7 +144,7 @@ pub(crate) fn subcommand(name: &str) -> Result<Command, String> {
 
 /// Returns a command that starts a root session without a prompt, or why sudo refuses. It runs this binary if sudo
 /// allows that, and otherwise the playdead on sudo's PATH.
-pub(super) fn session() -> Result<Command, String> {
+pub(crate) fn session() -> Result<Command, String> {
     let mut sudo = try_subcommand(&own_path(), "session")
         .or_else(|denial| try_subcommand(Path::new("playdead"), "session").map_err(|_| denial))?;
     // Keeps sudo from reading the terminal and from receiving Ctrl-C. A new session would lose the cached password.
@@ -185,7 +185,7 @@ fn own_path() -> PathBuf {
     std::env::current_exe().unwrap_or_else(|_| "/usr/local/bin/playdead".into())
 }
 
-pub(super) fn sudoers_advice() -> String {
+pub(crate) fn sudoers_advice() -> String {
     let (program, user) = (own_path(), User::from_uid(geteuid()).ok().flatten());
     let user = user.map_or_else(|| format!("#{}", geteuid()), |user| escape(&user.name, "\\,:= !()"));
     let others_can_write = |file: std::fs::Metadata| file.uid() != 0 || file.mode() & 0o022 != 0;

@@ -5,14 +5,14 @@ use std::io;
 use anyhow::{Context, Result, bail};
 use nix::unistd::geteuid;
 
-use crate::cluster::{Cluster, Location};
+use crate::cluster::{Cluster, NodeLocation};
 use crate::error::Missing;
-use crate::inject::Selector;
+use crate::inject::NetnsSelector;
 use crate::linux::container::engine_proxy;
 use crate::linux::container::{self, EngineEnvironment};
 use crate::linux::process::caller::restrict_to;
 use crate::linux::process::privilege::{calling_user, is_started_for_other_user, sudo_user};
-use crate::ops::Place;
+use crate::ops::TargetSelector;
 
 const TRUST_VARIABLE: &str = "PLAYDEAD_TRUST_CLIENT";
 const WITHOUT_SUDO: &str = "start `playdead session` without sudo";
@@ -53,24 +53,24 @@ pub(super) fn restrict_scopes() {
 }
 
 /// Opening a path as root would reveal whether it exists.
-pub(super) fn reject_paths(places: &[Place]) -> Result<()> {
-    places
-        .iter()
-        .try_for_each(|place| if let Place::Namespace(selector) = place { reject_path(selector) } else { Ok(()) })
+pub(super) fn reject_paths(selectors: &[TargetSelector]) -> Result<()> {
+    selectors.iter().try_for_each(|place| {
+        if let TargetSelector::Namespace(selector) = place { reject_path(selector) } else { Ok(()) }
+    })
 }
 
 pub(super) fn reject_node_paths(cluster: &Cluster) -> Result<()> {
     for node in cluster.nodes() {
-        if let Some(Location::Local(selector)) = &node.location {
+        if let Some(NodeLocation::Local(selector)) = &node.location {
             reject_path(selector).with_context(|| format!("node {}", node.name))?;
         }
     }
     Ok(())
 }
 
-fn reject_path(selector: &Selector) -> Result<()> {
+fn reject_path(selector: &NetnsSelector) -> Result<()> {
     match selector {
-        Selector::NetNs(path) if path.starts_with('/') => {
+        NetnsSelector::NetNs(path) if path.starts_with('/') => {
             bail!(Missing(format!("opening the namespace path {path} needs root; use sudo, or give a name or a pid")))
         }
         _ => Ok(()),

@@ -30,7 +30,7 @@ pub(super) struct Delegated {
 
 impl Delegated {
     pub(super) fn run(&mut self, call: Call, channel: &mut Channel, enable_logging: fn()) -> Result<Value> {
-        reject_paths(&call.places())?;
+        reject_paths(&call.selectors())?;
         let executor = self.executor.as_ref().context("the first call must be open");
         let prepared = self.prepared.as_mut().context("no fault has been prepared");
         Ok(match call {
@@ -85,9 +85,9 @@ impl Delegated {
             Call::Status(search) => json!(executor?.status(search)?),
             Call::Heal(search, request) => json!(executor?.heal(search, request)?),
             Call::Renew(search, request) => json!(executor?.renew(search, request)?),
-            Call::Probe(places, probe) => json!(executor?.probe(places, probe)?),
+            Call::Probe(selectors, probe) => json!(executor?.probe(selectors, probe)?),
             Call::Verify(search, probe) => json!(executor?.verify(search, probe)?),
-            Call::Doctor(places) => json!(executor?.doctor(places)?),
+            Call::Doctor(selectors) => json!(executor?.doctor(selectors)?),
             Call::WatchHealth(request) => {
                 let (watch, notes) = executor?.watch_health(request)?;
                 self.health = Some(watch);

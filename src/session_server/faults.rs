@@ -7,18 +7,18 @@ use anyhow::{Context, Error, Result, bail, ensure};
 use serde_json::{Value, json};
 
 use super::outcome::OutcomeRequest;
-use super::target::Target;
+use super::target::RequestTarget;
 use crate::api::Counters;
 use crate::error::{NotRunning, Usage};
 use crate::fault::{Name, in_place};
 use crate::inject::{
-    self, ActiveFault, FlapEvent, Handle, HealedFault, NetnsTarget, Packets, Selector, Sockets, find_active, is_about,
-    may_be_peer,
+    self, ActiveFault, FlapEvent, Handle, HealedFault, NetnsSelector, NetnsTarget, Packets, Sockets, find_active,
+    is_about, may_be_peer,
 };
 use crate::linux::netlink::nft::Nft;
 use crate::ops::{
-    self, DropReport, FaultHandle, FaultLocation, HealReport, HealRequest, Prepared, RenewReport, RenewRequest, Scope,
-    Targets,
+    self, DropReport, FaultHandle, FaultLocation, HealReport, HealRequest, Prepared, RenewReport, RenewRequest,
+    SearchTargets, Targets,
 };
 
 type SessionFault = FaultHandle<Handle>;
@@ -115,13 +115,13 @@ impl Faults {
     }
 
     /// The namespace of a container or pod that has a fault and has not restarted since.
-    pub(super) fn unchanged_container(&self, selector: &Selector) -> Option<&NetnsTarget> {
+    pub(super) fn unchanged_container(&self, selector: &NetnsSelector) -> Option<&NetnsTarget> {
         let mut targets = self.owned.values().flat_map(places);
         targets.find(|target| selector.is_container() && target.origin == *selector && target.ns.is_still_at_path())
     }
 
     /// Prefers the target's current namespace to one that it has left, and either to a partition.
-    fn find(&self, name: &Name, target: &Target) -> Option<Slot> {
+    fn find(&self, name: &Name, target: &RequestTarget) -> Option<Slot> {
         let exact = |namespace| Some((namespace, name.clone())).filter(|slot| self.owned.contains_key(slot));
         let left_behind = || {
             let mut faults = self.owned.iter().filter(|((namespace, own), _)| namespace.is_some() && own == name);
@@ -130,14 +130,14 @@ impl Faults {
         target.namespace().and_then(|namespace| exact(Some(namespace))).or_else(left_behind).or_else(|| exact(None))
     }
 
-    fn slot(&self, name: &Name, target: Target) -> Result<Slot> {
+    fn slot(&self, name: &Name, target: RequestTarget) -> Result<Slot> {
         let Some(slot) = self.find(name, &target) else {
             bail!("this session has no fault named {name} {}", in_place(&target.opened?.label));
         };
         Ok(slot)
     }
 
-    pub(super) fn counters(&self, name: &Name, target: Target) -> Result<Value> {
+    pub(super) fn counters(&self, name: &Name, target: RequestTarget) -> Result<Value> {
         let fault = &self.owned[&self.slot(name, target)?];
         ensure!(fault.backend().local().name().is_some(), "{name} was replaced");
         let (mut counters, outcome) = (json!(Counters::new(fault.backend().hits()?)), fault.outcome()?);
@@ -151,14 +151,14 @@ impl Faults {
     }
 
     /// `None` if the fault has ended early or was replaced.
-    pub(super) fn count(&mut self, name: &Name, target: Target, heal: bool) -> Result<Option<Packets>> {
+    pub(super) fn count(&mut self, name: &Name, target: RequestTarget, heal: bool) -> Result<Option<Packets>> {
         let slot = self.slot(name, target)?;
         let is_replaced = is_replaced(&self.owned[&slot]);
         let outcome = self.read(&slot, heal)?.outcome;
         Ok(outcome.packets.filter(|_| outcome.early_ends.is_empty() && !is_replaced))
     }
 
-    pub(super) fn outcome(&mut self, request: &OutcomeRequest, target: Target) -> Result<Value> {
+    pub(super) fn outcome(&mut self, request: &OutcomeRequest, target: RequestTarget) -> Result<Value> {
         let (slot, healed) = match (&request.name, &request.key) {
             (Some(name), None) => (self.slot(name, target)?, None),
             (None, Some(key)) => {
@@ -185,9 +185,9 @@ impl Faults {
         healed.check().map(|()| healed)
     }
 
-    pub(super) fn renew(&self, request: &RenewRequest, target: Target) -> Result<RenewReport> {
+    pub(super) fn renew(&self, request: &RenewRequest, target: RequestTarget) -> Result<RenewReport> {
         let Some(fault) = self.find(&request.name, &target).map(|slot| self.owned[&slot].backend()) else {
-            return ops::renew(Scope::AllNodes(Targets::Local(vec![target.opened?])), request);
+            return ops::renew(SearchTargets::AllNodes(Targets::Local(vec![target.opened?])), request);
         };
         fault.renew(request.lease)?;
         let places = fault.local().active_parts().map(|part| part.plan.place.label.clone()).collect();
@@ -195,7 +195,7 @@ impl Faults {
     }
 
     /// Heals the session's own faults first, because only their sockets can remove held ones.
-    pub(super) fn heal(&mut self, request: &HealRequest, target: Target) -> Result<(HealReport, EarlyEnds)> {
+    pub(super) fn heal(&mut self, request: &HealRequest, target: RequestTarget) -> Result<(HealReport, EarlyEnds)> {
         let mut healing = Healing::new(request);
         for slot in request.names.iter().filter_map(|name| Some((None, name.parse::<Name>().ok()?))) {
             let Some(partition) = self.owned.get(&slot) else { continue };
@@ -207,7 +207,7 @@ impl Faults {
         let Healing { names, rest, healed, early_ends, has_own_faults } = healing;
         let mut report = match target.opened {
             _ if !names.is_empty() && rest.names.is_empty() => HealReport::default(),
-            Ok(opened) => ops::heal(Scope::single(opened), &rest)?,
+            Ok(opened) => ops::heal(SearchTargets::single(opened), &rest)?,
             Err(error) if has_stopped(&error, has_own_faults) => HealReport::default(),
             Err(error) => return Err(error),
         };
@@ -216,7 +216,7 @@ impl Faults {
     }
 
     /// Heals the session's faults that are active in the target.
-    fn heal_active(&mut self, target: &Target, healing: &mut Healing) -> Result<()> {
+    fn heal_active(&mut self, target: &RequestTarget, healing: &mut Healing) -> Result<()> {
         let Ok(opened) = &target.opened else { return Ok(()) };
         let named: Option<BTreeSet<_>> = healing.names.iter().map(|text| self.active_slot(text, target)).collect();
         // Listing the namespace takes longer with every fault in it.
@@ -234,7 +234,7 @@ impl Faults {
     }
 
     /// The active fault in the target that has the name `text`, unless `text` may also select faults by their peers.
-    fn active_slot(&self, text: &str, target: &Target) -> Option<Slot> {
+    fn active_slot(&self, text: &str, target: &RequestTarget) -> Option<Slot> {
         let slot = (Some(target.namespace()?), text.parse().ok()?);
         let mut parts = self.owned.values().flat_map(|fault| &fault.backend().local().parts);
         let is_active = self.owned.get(&slot)?.backend().is_certainly_active();
@@ -242,7 +242,7 @@ impl Faults {
     }
 
     /// Heals what may not be active in the target: flapping faults, and those in a namespace that the target has left.
-    fn heal_unlisted(&mut self, target: &Target, healing: &mut Healing) -> Result<()> {
+    fn heal_unlisted(&mut self, target: &RequestTarget, healing: &mut Healing) -> Result<()> {
         let (mut selected, namespace) = (Vec::new(), target.namespace());
         for (slot, fault) in &self.owned {
             let is_meant = |place: &&NetnsTarget| {
@@ -326,7 +326,7 @@ fn is_replaced(fault: &SessionFault) -> bool {
     fault.has_ended() && !fault.backend().is_flapping()
 }
 
-fn is_left_behind(fault: &SessionFault, target: &Target) -> bool {
+fn is_left_behind(fault: &SessionFault, target: &RequestTarget) -> bool {
     places(fault).any(|place| Some(&place.origin) == target.named.as_ref())
 }
 

@@ -23,28 +23,28 @@ use self::channel::{Channel, Input, invalid, parse};
 use self::delegated::Delegated;
 use self::faults::Faults;
 use self::operations::Operation;
-use self::target::{Target, take_selector};
+use self::target::{RequestTarget, take_selector};
 use crate::cluster::{Cluster, HealthQuery, answer_query};
 use crate::error::{Missing, Usage, is_of, without_sudo_advice};
-use crate::inject::{NetnsTarget, Selector};
+use crate::inject::{NetnsSelector, NetnsTarget};
 use crate::linux::container::EngineEnvironment;
 use crate::linux::process::privilege::is_started_for_other_user;
 use crate::linux::timer;
-use crate::ops::{self, Place, Targets};
+use crate::ops::{self, TargetSelector, Targets};
 use crate::session::engines::RelayRequest;
 use crate::session::protocol::{Notice, Request, nanos};
 use crate::session::{Capabilities, sudo};
 
 /// Serves requests until stdin closes. Those without a target act on `places`.
-pub(crate) fn run(cluster: &Cluster, places: &[Place], enable_logging: fn()) -> Result<ExitCode> {
-    let sudo_denial = match (places.is_empty() && sudo::is_needed()?).then(sudo::session) {
+pub(crate) fn run(cluster: &Cluster, selectors: &[TargetSelector], enable_logging: fn()) -> Result<ExitCode> {
+    let sudo_denial = match (selectors.is_empty() && sudo::is_needed()?).then(sudo::session) {
         Some(Ok(sudo)) => return relay::run(sudo),
         // Without sudo the session continues, because some requests need no privileges.
         Some(Err(denial)) => Some(denial),
         None => None,
     };
     let mut session = Session {
-        home: Targets::open(cluster, places)?.into_single("a session")?,
+        home: Targets::open(cluster, selectors)?.into_single("a session")?,
         is_restricted: is_started_for_other_user(),
         faults: Faults::default(),
         delegated: Delegated::default(),
@@ -122,7 +122,7 @@ impl Session {
         // `relay` brings the caller's engine settings, and `capabilities` may precede it. For a container on the
         // command line, sudo has already allowed root's engine.
         let sets_engines = matches!(kind, Request::Capabilities | Request::Relay {});
-        if self.is_restricted && !sets_engines && !matches!(self.home.origin, Selector::Container(_)) {
+        if self.is_restricted && !sets_engines && !matches!(self.home.origin, NetnsSelector::Container(_)) {
             caller::restrict_engines(EngineEnvironment::current());
         }
         Ok(match kind {
@@ -168,14 +168,14 @@ impl Session {
         })
     }
 
-    fn target(&mut self, selector: Option<Selector>) -> Result<Target> {
-        selector.map_or_else(|| self.home().map(Target::from), Target::open)
+    fn target(&mut self, selector: Option<NetnsSelector>) -> Result<RequestTarget> {
+        selector.map_or_else(|| self.home().map(RequestTarget::from), RequestTarget::open)
     }
 
     /// Does not query the container engine, which may be slow or down, while the faults are where they were injected.
-    fn target_of_fault(&mut self, selector: Option<Selector>) -> Result<Target> {
+    fn target_of_fault(&mut self, selector: Option<NetnsSelector>) -> Result<RequestTarget> {
         match selector.as_ref().and_then(|selector| self.faults.unchanged_container(selector)) {
-            Some(known) => Ok(Target { named: selector, opened: known.try_clone() }),
+            Some(known) => Ok(RequestTarget { named: selector, opened: known.try_clone() }),
             None => self.target(selector),
         }
     }

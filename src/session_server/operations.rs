@@ -8,11 +8,11 @@ use super::channel::parse;
 use super::faults::Faults;
 use super::outcome::OutcomeRequest;
 use super::requests::{Inject, Partition};
-use super::target::Target;
+use super::target::RequestTarget;
 use crate::cluster::Cluster;
 use crate::error::{Usage, all_of};
 use crate::fault::Name;
-use crate::ops::{self, HealRequest, ProbeRequest, RenewRequest, Scope, Targets};
+use crate::ops::{self, HealRequest, ProbeRequest, RenewRequest, SearchTargets, Targets};
 use crate::render::{heal, probe, renew, status};
 
 #[derive(Deserialize)]
@@ -43,7 +43,7 @@ impl Operation {
         }
     }
 
-    pub(super) fn run(self, faults: &mut Faults, target: Target, key: Option<String>) -> Result<Value> {
+    pub(super) fn run(self, faults: &mut Faults, target: RequestTarget, key: Option<String>) -> Result<Value> {
         let no_nodes = &Cluster::empty();
         let (outcome, errors) = match self {
             Self::Inject(request) => {
@@ -73,13 +73,13 @@ impl Operation {
                 (renew::render(&report), report.errors)
             }
             Self::Status {} => {
-                let report = ops::status(no_nodes, Scope::single(target.opened?))?;
+                let report = ops::status(no_nodes, SearchTargets::single(target.opened?))?;
                 (status::render(&report), report.errors)
             }
             Self::Probe(request) if request.verifies_faults() => {
                 let reason = if request.fault.is_empty() { "needs peers" } else { "cannot be combined with fault" };
                 ensure!(request.expect.is_none(), Usage(format!("expect {reason}")));
-                let report = ops::verify(no_nodes, Scope::single(target.opened?), &[], &request)?;
+                let report = ops::verify(no_nodes, SearchTargets::single(target.opened?), &[], &request)?;
                 (probe::render_verdicts(&report), report.errors)
             }
             Self::Probe(request) => {

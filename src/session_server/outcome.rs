@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::fault::Name;
-use crate::inject::Outcome;
+use crate::inject::FaultEvidence;
 use crate::ops::DropReport;
 
 #[derive(Deserialize)]
@@ -21,7 +21,7 @@ pub(super) struct OutcomeRequest {
 
 impl OutcomeRequest {
     /// The fields are documented in docs/session.md.
-    pub(super) fn reply(&self, name: &Name, outcome: &Outcome, notes: &[String], is_active: bool) -> Value {
+    pub(super) fn reply(&self, name: &Name, outcome: &FaultEvidence, notes: &[String], is_active: bool) -> Value {
         let (mut reply, verdict) = (json!(outcome), outcome.verdict());
         reply["name"] = json!(name);
         reply["active"] = is_active.into();

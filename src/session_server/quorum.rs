@@ -16,8 +16,8 @@ use crate::cluster::{
 };
 use crate::error::Usage;
 use crate::fault::time;
-use crate::inject::Selector;
-use crate::ops::{Credentials, Executor, HealthRequest, Place, QuorumReport};
+use crate::inject::NetnsSelector;
+use crate::ops::{Credentials, Executor, HealthRequest, QuorumReport, TargetSelector};
 use crate::render::{self, Rendered};
 use crate::session::sudo::RootSession;
 
@@ -67,7 +67,7 @@ struct Query {
 /// The request's target is a further observer. A relay passes its `root` session, and reads the nodes as the caller.
 pub(super) fn run(
     request: Map<String, Value>,
-    observer: Option<Selector>,
+    observer: Option<NetnsSelector>,
     root: Option<&Arc<RootSession>>,
 ) -> Result<Rendered> {
     let Query { cluster, mut notes, wait, timeout } = Query::read(request, root.is_some() || is_trusted())?;
@@ -82,7 +82,7 @@ pub(super) fn run(
     let (mut watch, member_notes) = executor.watch_health(HealthRequest {
         etcd: None,
         from: Vec::new(),
-        places: Vec::from_iter(observer.map(Place::Namespace)),
+        selectors: Vec::from_iter(observer.map(TargetSelector::Namespace)),
         needs_quorum: wait.is_some(),
         timeout: timeout.map_or(HEALTH_TIMEOUT, |limit| limit.0),
     })?;

@@ -5,25 +5,27 @@ use serde_json::{Map, Value};
 
 use crate::cluster::NamedSelector;
 use crate::error::Usage;
-use crate::inject::{NetnsTarget, Selector};
+use crate::inject::{NetnsSelector, NetnsTarget};
 use crate::linux::netns::NetNs;
 
 const FIELDS: [&str; 4] = ["netns", "container", "pod", "pid"];
 
 /// The target of a request. Its faults can be counted and healed even if it cannot be opened any more.
-pub(super) struct Target {
+pub(super) struct RequestTarget {
     /// The target field of the request, if it has one.
-    pub(super) named: Option<Selector>,
+    pub(super) named: Option<NetnsSelector>,
     pub(super) opened: Result<NetnsTarget>,
 }
 
-impl Target {
-    pub(super) fn open(selector: Selector) -> Result<Self> {
+impl RequestTarget {
+    pub(super) fn open(selector: NetnsSelector) -> Result<Self> {
         let opened = selector.open();
         match selector {
-            Selector::Here => opened.map(Self::from),
-            Selector::NetNs(_) => Ok(Self { named: Some(selector), opened: Ok(opened?) }),
-            Selector::Container(_) | Selector::Pod(_) | Selector::Pid(_) => Ok(Self { named: Some(selector), opened }),
+            NetnsSelector::Here => opened.map(Self::from),
+            NetnsSelector::NetNs(_) => Ok(Self { named: Some(selector), opened: Ok(opened?) }),
+            NetnsSelector::Container(_) | NetnsSelector::Pod(_) | NetnsSelector::Pid(_) => {
+                Ok(Self { named: Some(selector), opened })
+            }
         }
     }
 
@@ -32,14 +34,14 @@ impl Target {
     }
 }
 
-impl From<NetnsTarget> for Target {
+impl From<NetnsTarget> for RequestTarget {
     fn from(target: NetnsTarget) -> Self {
         Self { named: None, opened: Ok(target) }
     }
 }
 
 /// Removes the target field from a request. Never returns a path.
-pub(super) fn take_selector(request: &mut Map<String, Value>) -> Result<Option<Selector>> {
+pub(super) fn take_selector(request: &mut Map<String, Value>) -> Result<Option<NetnsSelector>> {
     let mut fields = FIELDS.into_iter().filter_map(|field| Some((field, request.remove(field)?)));
     let Some((field, value)) = fields.next() else { return Ok(None) };
     if fields.next().is_some() {
@@ -51,13 +53,13 @@ pub(super) fn take_selector(request: &mut Map<String, Value>) -> Result<Option<S
         "netns" => {
             let name = value.as_str().ok_or_else(|| wrong("the name of a network namespace"))?;
             NetNs::path_of_name(name)?;
-            Selector::NetNs(name.to_owned())
+            NetnsSelector::NetNs(name.to_owned())
         }
-        "container" => Selector::Container(name.ok_or_else(|| wrong("the name or ID of a container"))?),
-        "pod" => Selector::Pod(name.ok_or_else(|| wrong("NAMESPACE/NAME"))?),
+        "container" => NetnsSelector::Container(name.ok_or_else(|| wrong("the name or ID of a container"))?),
+        "pod" => NetnsSelector::Pod(name.ok_or_else(|| wrong("NAMESPACE/NAME"))?),
         _ => {
             let pid = value.as_u64().and_then(|pid| u32::try_from(pid).ok()).filter(|pid| *pid > 0);
-            Selector::Pid(pid.ok_or_else(|| wrong("a process ID"))?)
+            NetnsSelector::Pid(pid.ok_or_else(|| wrong("a process ID"))?)
         }
     }))
 }

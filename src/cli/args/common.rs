@@ -10,8 +10,8 @@ use super::check::CheckArgs;
 use super::kube::KubeArgs;
 use super::list;
 use crate::cluster::TlsFiles;
-use crate::inject::Selector;
-use crate::ops::Place;
+use crate::inject::NetnsSelector;
+use crate::ops::TargetSelector;
 
 /// Heading for options that only `--help` lists.
 pub(super) const ADVANCED: &str = "Advanced";
@@ -63,12 +63,16 @@ pub(crate) struct PlaceArgs {
 }
 
 impl PlaceArgs {
-    pub(crate) fn places(&self) -> Vec<Place> {
-        let mut selectors: Vec<_> = self.netns.iter().cloned().map(Selector::NetNs).collect();
-        selectors.extend(self.pid.iter().copied().map(Selector::Pid));
-        selectors.extend(self.container.iter().cloned().map(Selector::Container));
-        selectors.extend(self.pod.iter().cloned().map(Selector::Pod));
-        selectors.into_iter().map(Place::Namespace).chain(self.node.iter().cloned().map(Place::Node)).collect()
+    pub(crate) fn selectors(&self) -> Vec<TargetSelector> {
+        let mut selectors: Vec<_> = self.netns.iter().cloned().map(NetnsSelector::NetNs).collect();
+        selectors.extend(self.pid.iter().copied().map(NetnsSelector::Pid));
+        selectors.extend(self.container.iter().cloned().map(NetnsSelector::Container));
+        selectors.extend(self.pod.iter().cloned().map(NetnsSelector::Pod));
+        selectors
+            .into_iter()
+            .map(TargetSelector::Namespace)
+            .chain(self.node.iter().cloned().map(TargetSelector::Node))
+            .collect()
     }
 }
 

@@ -9,7 +9,7 @@ use crate::cli::selection::Selection;
 use crate::ops::Credentials;
 use crate::render;
 
-pub(in crate::cli) fn run(Selection { cluster, places, .. }: &Selection, json: bool) -> Result<ExitCode> {
-    let findings = privileges::if_available(cluster, places, Credentials::default())?.doctor(places.clone())?;
+pub(in crate::cli) fn run(Selection { cluster, selectors, .. }: &Selection, json: bool) -> Result<ExitCode> {
+    let findings = privileges::if_available(cluster, selectors, Credentials::default())?.doctor(selectors.clone())?;
     render::doctor::render(&findings).print(json)
 }

@@ -7,13 +7,13 @@ use anyhow::Result;
 use crate::cli::args::{HealArgs, entries};
 use crate::cli::selection::Selection;
 use crate::cli::{out, privileges, start_time};
-use crate::ops::{HealRequest, Search};
+use crate::ops::{HealRequest, SearchSelector};
 use crate::render;
 
 pub(in crate::cli) fn run(selection: &Selection, args: &HealArgs, json: bool) -> Result<ExitCode> {
     // With remote nodes, `--everywhere` must not heal this host instead.
-    let is_everywhere = args.everywhere && !selection.places.iter().any(|place| place.is_remote(&selection.cluster));
-    let search = if is_everywhere { Search::Everywhere } else { selection.search(Search::Nearby) };
+    let is_everywhere = args.everywhere && !selection.selectors.iter().any(|place| place.is_remote(&selection.cluster));
+    let search = if is_everywhere { SearchSelector::Everywhere } else { selection.search(SearchSelector::Nearby) };
     let executor = privileges::for_search(&selection.cluster, &search)?;
     start_time::check_and_wait(args.at)?;
     let request = HealRequest { names: entries(&args.names), wait: args.wait, ..HealRequest::default() };

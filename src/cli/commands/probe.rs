@@ -15,13 +15,13 @@ use crate::cli::{child, out, privileges};
 use crate::cluster::suggest_nodes;
 use crate::error::shell_code;
 use crate::fault::Host;
-use crate::inject::Selector;
-use crate::ops::{self, Credentials, Place, ProbeCall, Search};
+use crate::inject::NetnsSelector;
+use crate::ops::{self, Credentials, ProbeCall, SearchSelector, TargetSelector};
 use crate::probe::{Ran, may_ping};
 use crate::render::probe::{render, render_verdicts};
 
 pub(in crate::cli) fn run(selection: &Selection, args: &ProbeArgs, json: bool) -> Result<ExitCode> {
-    let (Selection { cluster, places, .. }, request) = (selection, args.request());
+    let (Selection { cluster, selectors, .. }, request) = (selection, args.request());
     let of_all_faults = !args.peer.is_empty() && request.fault.is_empty();
     let call = ProbeCall { request: request.clone(), from: args.from.clone(), of_all_faults };
     let credentials = Credentials {
@@ -29,24 +29,24 @@ pub(in crate::cli) fn run(selection: &Selection, args: &ProbeArgs, json: bool) -
         of_etcd_urls: request.peers.iter().any(|peer| matches!(peer.host, Host::Etcd { .. })),
     };
     if of_all_faults || request.verifies_faults() {
-        let search = selection.search(Search::Everywhere);
+        let search = selection.search(SearchSelector::Everywhere);
         let executor = privileges::for_rules(cluster, search.is_remote(cluster), credentials)?;
         let report = with_spinner(|| executor.verify(search, call))?;
         return out::print_partial(&render_verdicts(&report), !report.faults.is_empty(), report.errors, json);
     }
     let report = if args.command.is_empty() {
-        let from = args.from.iter().map(|name| Place::Namespace(Selector::NetNs(name.clone())));
-        let mut entered = [places.clone(), from.collect()].concat();
+        let from = args.from.iter().map(|name| TargetSelector::Namespace(NetnsSelector::NetNs(name.clone())));
+        let mut entered = [selectors.clone(), from.collect()].concat();
         entered.extend(privileges::nodes_behind(cluster, request.peers.iter(), &entered));
         // Only a ping tells some failures apart, such as a dead host and a hushed process.
         let executor = if entered.is_empty() && request.expect.is_some() && !may_ping() {
-            privileges::if_available(cluster, places, credentials)?
+            privileges::if_available(cluster, selectors, credentials)?
         } else {
             privileges::for_entering(cluster, &entered, credentials)?
         };
-        with_spinner(|| executor.probe(places.clone(), call))
+        with_spinner(|| executor.probe(selectors.clone(), call))
     } else {
-        let (target, request) = ops::prepare_single_probe(cluster, places, call)?;
+        let (target, request) = ops::prepare_single_probe(cluster, selectors, call)?;
         ops::probe_once(&target, &request, || {
             let ran = run_command(&args.command);
             sleep(args.settle);

@@ -10,7 +10,7 @@ use crate::cli::{out, privileges};
 use crate::cluster::{Node, Snapshot, stateful_set_deadlock};
 use crate::error::Usage;
 use crate::fault::{Host, Members, PeerSpec};
-use crate::ops::{Credentials, EtcdMembers, HealthRequest, Place, QuorumReport};
+use crate::ops::{Credentials, EtcdMembers, HealthRequest, QuorumReport, TargetSelector};
 use crate::render::quorum::render;
 
 pub(in crate::cli) fn run(selection: Selection, args: &QuorumArgs, json: bool) -> Result<ExitCode> {
@@ -23,11 +23,12 @@ pub(in crate::cli) fn run(selection: Selection, args: &QuorumArgs, json: bool) -
         ));
     }
     let from = selection.cluster.expand_groups(&args.from);
-    let (places, cluster) = (selection.places.clone(), selection.into_cluster(args.lab.as_deref())?);
-    let observers = from.iter().cloned().map(Place::Node).collect();
-    let entered = [places.clone(), observers, privileges::local_nodes(&cluster, Node::is_member)].concat();
+    let (selectors, cluster) = (selection.selectors.clone(), selection.into_cluster(args.lab.as_deref())?);
+    let observers = from.iter().cloned().map(TargetSelector::Node).collect();
+    let entered = [selectors.clone(), observers, privileges::local_nodes(&cluster, Node::is_member)].concat();
     let executor = privileges::for_entering(&cluster, &entered, Credentials { of_nodes: true, of_etcd_urls: false })?;
-    let request = HealthRequest { from, places, needs_quorum: args.wait.is_some(), timeout: args.timeout, etcd: None };
+    let request =
+        HealthRequest { from, selectors, needs_quorum: args.wait.is_some(), timeout: args.timeout, etcd: None };
     let (mut watch, notes) = executor.watch_health(request)?;
     out::notes(&notes);
     show(args, json, || watch.check(), |snapshot| stateful_set_deadlock(&cluster, snapshot))
@@ -47,10 +48,15 @@ fn of_etcd_url(
     for other in others {
         contacts.push(further_endpoint(other, *which)?.to_owned());
     }
-    let (Selection { cluster, places, .. }, etcd) = (selection, Some(EtcdMembers { contacts, which: *which }));
-    let executor = privileges::for_entering(cluster, places, Credentials { of_nodes: false, of_etcd_urls: true })?;
-    let request =
-        HealthRequest { from: Vec::new(), places: places.clone(), needs_quorum: true, timeout: args.timeout, etcd };
+    let (Selection { cluster, selectors, .. }, etcd) = (selection, Some(EtcdMembers { contacts, which: *which }));
+    let executor = privileges::for_entering(cluster, selectors, Credentials { of_nodes: false, of_etcd_urls: true })?;
+    let request = HealthRequest {
+        from: Vec::new(),
+        selectors: selectors.clone(),
+        needs_quorum: true,
+        timeout: args.timeout,
+        etcd,
+    };
     let (mut watch, _) = executor.watch_health(request)?;
     show(args, json, || watch.check(), |_| None)
 }

@@ -7,11 +7,11 @@ use anyhow::Result;
 use crate::cli::args::RenewArgs;
 use crate::cli::selection::Selection;
 use crate::cli::{out, privileges, start_time};
-use crate::ops::{RenewRequest, Search};
+use crate::ops::{RenewRequest, SearchSelector};
 use crate::render;
 
 pub(in crate::cli) fn run(selection: &Selection, args: &RenewArgs, json: bool) -> Result<ExitCode> {
-    let search = selection.search(Search::Nearby);
+    let search = selection.search(SearchSelector::Nearby);
     let executor = privileges::for_search(&selection.cluster, &search)?;
     start_time::check_and_wait(args.at)?;
     let report = executor.renew(search, RenewRequest { name: args.name.clone(), lease: args.lease })?;

@@ -6,11 +6,11 @@ use anyhow::Result;
 
 use crate::cli::selection::Selection;
 use crate::cli::{out, privileges};
-use crate::ops::Search;
+use crate::ops::SearchSelector;
 use crate::render;
 
 pub(in crate::cli) fn run(selection: &Selection, watch: bool, json: bool) -> Result<ExitCode> {
-    let search = selection.search(Search::Everywhere);
+    let search = selection.search(SearchSelector::Everywhere);
     let executor = privileges::for_search(&selection.cluster, &search)?;
     out::watch(watch, json, || {
         let report = executor.status(search.clone())?;

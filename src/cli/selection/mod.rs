@@ -13,7 +13,7 @@ use crate::cluster::{self, Cluster, NodesFile, OtherNames, Role};
 use crate::error::Usage;
 use crate::fault::{Host, PeerSpec};
 use crate::lab;
-use crate::ops::{Place, Search, peer_roles};
+use crate::ops::{SearchSelector, TargetSelector, peer_roles};
 use crate::scenario::DrillKind;
 use crate::shell;
 
@@ -21,7 +21,7 @@ pub(super) struct Selection {
     pub(super) file: Option<NodesFile>,
     /// The nodes of the file.
     pub(super) cluster: Arc<Cluster>,
-    pub(super) places: Vec<Place>,
+    pub(super) selectors: Vec<TargetSelector>,
 }
 
 impl Selection {
@@ -50,7 +50,7 @@ impl Selection {
             None => Vec::new(),
         };
         let cluster = Arc::new(Cluster::new(nodes, other_names));
-        Ok(Self { file, cluster, places: args.places() })
+        Ok(Self { file, cluster, selectors: args.selectors() })
     }
 
     /// The nodes of the file, or else of a lab.
@@ -64,13 +64,13 @@ impl Selection {
 
     /// The `--nodes` file, if no target is given. An auto-discovered file never selects targets.
     fn implied_by_file(&self) -> Option<&NodesFile> {
-        self.file.as_ref().filter(|file| !file.is_found && self.places.is_empty())
+        self.file.as_ref().filter(|file| !file.is_found && self.selectors.is_empty())
     }
 
     /// With `--nodes` and no place, a fault is injected on the nodes that are its peers.
-    pub(super) fn fault_places(&self, peers: &[PeerSpec]) -> Result<Vec<Place>> {
+    pub(super) fn fault_places(&self, peers: &[PeerSpec]) -> Result<Vec<TargetSelector>> {
         if self.implied_by_file().is_none() {
-            return Ok(self.places.clone());
+            return Ok(self.selectors.clone());
         }
         let roles = peer_roles(&self.cluster, peers, &[]);
         let has_location = |name: &&str| match Role::parse(name).filter(|role| roles.contains(role)) {
@@ -78,26 +78,26 @@ impl Selection {
             None => self.cluster.named(name).any(|node| node.location.is_some()),
         };
         let nodes = peers.iter().filter_map(PeerSpec::name).filter(has_location);
-        let mut places: Vec<_> = nodes.map(|name| Place::Node(name.to_owned())).collect();
-        if !places.is_empty() && places.len() < peers.len() {
+        let mut selectors: Vec<_> = nodes.map(|name| TargetSelector::Node(name.to_owned())).collect();
+        if !selectors.is_empty() && selectors.len() < peers.len() {
             bail!(Usage("only some of the peers are nodes; choose where to inject the fault with --node NODE".into()));
         }
-        if places.is_empty() && self.cluster.has_kube_pods() {
+        if selectors.is_empty() && self.cluster.has_kube_pods() {
             let pods: Vec<_> =
                 self.cluster.nodes().iter().filter(|node| node.pod.is_some()).map(|node| &*node.name).collect();
             let pods = pods.join(", ");
             bail!(Usage(format!("name a pod ({pods}) as the peer, or choose the client pod with --pod NAME")));
         }
-        places.dedup();
-        Ok(places)
+        selectors.dedup();
+        Ok(selectors)
     }
 
     /// Where to look for existing faults: the named places, else the running nodes of `--nodes`, else `default`.
-    pub(super) fn search(&self, default: Search) -> Search {
+    pub(super) fn search(&self, default: SearchSelector) -> SearchSelector {
         match self.implied_by_file() {
-            Some(file) => Search::AllNodes { source: file.path.display().to_string() },
-            None if self.places.is_empty() => default,
-            None => Search::Named(self.places.clone()),
+            Some(file) => SearchSelector::AllNodes { source: file.path.display().to_string() },
+            None if self.selectors.is_empty() => default,
+            None => SearchSelector::Named(self.selectors.clone()),
         }
     }
 }

@@ -11,7 +11,7 @@ use super::command;
 use crate::cluster::check::{
     Access, Answer, Check, Endpoint, Evidence, HttpPaths, Live, QueryError, Question, Quorum, first_to_accept,
 };
-use crate::cluster::node::{Location, Node};
+use crate::cluster::node::{Node, NodeLocation};
 use crate::cluster::ports::PortFinder;
 use crate::cluster::view::{PeerReachability, View};
 use crate::error::Usage;
@@ -99,7 +99,7 @@ fn has_address_in(node: &Node, facts: &NodeFacts) -> bool {
 
 /// A container that does not respond at its declared addresses may have restarted with others.
 pub(super) fn distrust_old_addresses(answer: Answer, node: &Node, facts: &NodeFacts) -> Answer {
-    let is_container = matches!(&node.location, Some(Location::Local(selector)) if selector.is_container());
+    let is_container = matches!(&node.location, Some(NodeLocation::Local(selector)) if selector.is_container());
     let has_moved = is_container && !has_address_in(node, facts) && !facts.detected().is_empty();
     if has_moved && matches!(answer.live, Live::No(_)) {
         return Answer::unknown(

@@ -114,14 +114,14 @@ fn name_of_check(check: &Check) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::node::Location;
-    use crate::inject::Selector;
+    use crate::cluster::node::NodeLocation;
+    use crate::inject::NetnsSelector;
 
     /// The members after these choices, each with its client port, and the number of notes.
     fn members(choices: &str) -> Result<(String, usize), String> {
         let node = |name: &str, check| Node {
             group: name.split('-').next().map(str::to_owned),
-            ..Node::new(name.into(), Some(Location::Local(Selector::Here)), check)
+            ..Node::new(name.into(), Some(NodeLocation::Local(NetnsSelector::Here)), check)
         };
         let mut nodes = [
             node("dcs", Some(Check::Etcd)),

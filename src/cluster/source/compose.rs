@@ -7,9 +7,9 @@ use anyhow::{Error, Result, bail};
 
 use super::compose_servers::{DetectedServers, detect_servers};
 use crate::cluster::check::Check;
-use crate::cluster::node::{Location, Node, check_name};
+use crate::cluster::node::{Node, NodeLocation, check_name};
 use crate::cluster::server::Settings;
-use crate::inject::Selector;
+use crate::inject::NetnsSelector;
 use crate::linux::container::{self, Details};
 
 /// Whether the path is a project's directory or its Compose file.
@@ -39,7 +39,7 @@ pub(super) fn nodes(path: &Path, warnings: &mut Vec<String>) -> Result<Vec<Node>
         if is_treated_as_client && container.is_running() {
             warnings.push(format!("{name} counts as a client, since it runs no server; to change that, use --check"));
         }
-        let location = Location::Local(Selector::Container(container.reference().to_owned()));
+        let location = NodeLocation::Local(NetnsSelector::Container(container.reference().to_owned()));
         let mut node =
             Node { group: Some(service.to_owned()), servers, ..Node::new(name, Some(location), check.clone()) };
         if let Some(check) = &check {

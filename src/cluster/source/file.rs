@@ -13,9 +13,9 @@ use serde::{Deserialize, Deserializer};
 
 use super::{KubeSource, compose, lab, toml_errors};
 use crate::cluster::check::{Access, Check, TlsFiles};
-use crate::cluster::node::{Commands, Location, Node, PortOrigin, check_name};
+use crate::cluster::node::{Commands, Node, NodeLocation, PortOrigin, check_name};
 use crate::cluster::via::Via;
-use crate::inject::Selector;
+use crate::inject::NetnsSelector;
 use crate::linux::file::{open_path, path_of, read_found};
 use crate::linux::process::privilege::{as_caller, sudo_user};
 
@@ -90,17 +90,17 @@ impl TryFrom<Raw> for Entry {
             return Err("log is not supported together with via".into());
         }
         let selectors = [
-            raw.netns.map(Selector::NetNs),
-            raw.pid.map(Selector::Pid),
-            raw.container.map(Selector::Container),
-            raw.pod.map(Selector::Pod),
+            raw.netns.map(NetnsSelector::NetNs),
+            raw.pid.map(NetnsSelector::Pid),
+            raw.container.map(NetnsSelector::Container),
+            raw.pod.map(NetnsSelector::Pod),
         ];
         let mut locations = selectors
             .into_iter()
             .flatten()
-            .map(Location::Local)
-            .chain(raw.node.map(Location::Lab))
-            .chain(via.map(Location::Via));
+            .map(NodeLocation::Local)
+            .chain(raw.node.map(NodeLocation::Lab))
+            .chain(via.map(NodeLocation::Via));
         let location = locations.next();
         if locations.next().is_some() {
             return Err("set only one of netns, pid, container, pod, node and via".into());
@@ -227,8 +227,8 @@ pub(crate) fn in_file(path: &Path, directory: &Path, mut nodes: Vec<Node>) -> Ve
         node.tls_files = std::mem::take(&mut node.tls_files).relative_to(directory);
         match &mut node.location {
             // Its log is relative to the lab's log directory.
-            Some(Location::Lab(_)) => {}
-            Some(Location::Via(via)) => {
+            Some(NodeLocation::Lab(_)) => {}
+            Some(NodeLocation::Via(via)) => {
                 via.relative_to(directory);
                 via.locate_ssh_config(node.as_caller);
             }

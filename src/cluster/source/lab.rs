@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use crate::cluster::check::Check;
-use crate::cluster::node::{Location, Node, PortOrigins};
+use crate::cluster::node::{Node, NodeLocation, PortOrigins};
 use crate::fault::{Host, PeerSpec, ResolvedPeer};
 use crate::inject::look_up;
 use crate::lab;
@@ -12,7 +12,7 @@ use crate::linux::netns::NetNs;
 /// The nodes that have addresses, of the named lab or the default one.
 pub(crate) fn lab_nodes(name: Option<&str>) -> Result<Vec<Node>> {
     let node = |node: lab::Node| {
-        let location = Location::Lab(format!("{}/{}", node.lab, node.name));
+        let location = NodeLocation::Lab(format!("{}/{}", node.lab, node.name));
         Node {
             log: Some(lab::log_directory(&node.lab).join(&node.name).join("log")),
             addresses: node.addresses,
@@ -26,8 +26,8 @@ pub(crate) fn lab_nodes(name: Option<&str>) -> Result<Vec<Node>> {
 }
 
 /// The name of a lab node shows whether it runs etcd.
-pub(super) fn default_check(location: &Location) -> Option<Check> {
-    let Location::Lab(name) = location else { return None };
+pub(super) fn default_check(location: &NodeLocation) -> Option<Check> {
+    let NodeLocation::Lab(name) = location else { return None };
     lab::Role::named(name.rsplit('/').next()?).filter(|role| role.is_etcd()).map(|_| Check::Etcd)
 }
 

@@ -1,20 +1,20 @@
 //! Nodes that a session or the library names by their containers, pods, processes or namespaces.
 
 use crate::cluster::check::Check;
-use crate::cluster::node::{Location, Node};
-use crate::inject::Selector;
+use crate::cluster::node::{Node, NodeLocation};
+use crate::inject::NetnsSelector;
 
 #[derive(Debug, Clone)]
 pub(crate) struct NamedSelector {
     pub(crate) name: String,
-    pub(crate) selector: Selector,
+    pub(crate) selector: NetnsSelector,
 }
 
-impl From<Selector> for NamedSelector {
-    fn from(selector: Selector) -> Self {
+impl From<NetnsSelector> for NamedSelector {
+    fn from(selector: NetnsSelector) -> Self {
         let name = match &selector {
-            Selector::NetNs(name) | Selector::Container(name) | Selector::Pod(name) => name.clone(),
-            Selector::Here | Selector::Pid(_) => selector.to_string(),
+            NetnsSelector::NetNs(name) | NetnsSelector::Container(name) | NetnsSelector::Pod(name) => name.clone(),
+            NetnsSelector::Here | NetnsSelector::Pid(_) => selector.to_string(),
         };
         Self { name, selector }
     }
@@ -23,7 +23,7 @@ impl From<Selector> for NamedSelector {
 /// Adds a node unless it is already there, and returns its unique name.
 pub(crate) fn add_node(nodes: &mut Vec<Node>, node: NamedSelector, check: Option<Check>) -> String {
     let NamedSelector { mut name, selector } = node;
-    let location = Some(Location::Local(selector));
+    let location = Some(NodeLocation::Local(selector));
     if let Some(known) = nodes.iter().find(|node| node.location == location) {
         return known.name.clone();
     }

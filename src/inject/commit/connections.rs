@@ -20,7 +20,7 @@ use crate::inject::plan::FaultPlan;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::counters::Packets;
 use crate::linux::net::tcp_kill;
-use crate::linux::net::tcp_kill::{Ending, How, Outcome};
+use crate::linux::net::tcp_kill::{CloseResult, Ending, How};
 use crate::linux::net::veth::{Hops, Links};
 use crate::linux::netlink::conntrack;
 use crate::linux::netlink::conntrack::TrackedConnection;
@@ -208,13 +208,13 @@ pub(crate) fn close(
         }
         for (ending, outcome) in tcp_kill::end(ns, &endings, &connections, &hops, FORGED_MARK, CLOSE_TIMEOUT)? {
             match outcome {
-                Outcome::Ended => closed.count(fault, (ending.peer, ending.client)),
-                Outcome::EndedByChallenge => {
+                CloseResult::Ended => closed.count(fault, (ending.peer, ending.client)),
+                CloseResult::EndedByChallenge => {
                     closed.count(fault, (ending.peer, ending.client));
                     closed.challenged += 1;
                 }
-                Outcome::NoAnswer => closed.silent += 1,
-                Outcome::AlreadyGone => {}
+                CloseResult::NoAnswer => closed.silent += 1,
+                CloseResult::AlreadyGone => {}
             }
         }
     }

@@ -17,7 +17,7 @@ use crate::inject::evidence::{read_back, scope};
 use crate::inject::heal::delete::{Removed, Selection, Site, remove};
 use crate::inject::heal::renew::{renew, renew_owned};
 use crate::inject::netns::target::NetnsTarget;
-use crate::inject::outcome::{Cause, EarlyEnd, Outcome};
+use crate::inject::outcome::{Cause, EarlyEnd, FaultEvidence};
 use crate::inject::plan::{FaultPlan, notes};
 use crate::inject::read::active::{ActiveFault, overlap_note};
 use crate::inject::read::counters::{BothHits, Packets};
@@ -155,8 +155,8 @@ impl LocalFault {
     }
 
     /// Reads the rules back. `packets` are the counts so far.
-    pub(in crate::inject) fn outcome(&self, packets: Option<Packets>) -> Result<Outcome> {
-        let mut outcome = Outcome { packets, dropped: self.dropped(), ..Outcome::default() };
+    pub(in crate::inject) fn outcome(&self, packets: Option<Packets>) -> Result<FaultEvidence> {
+        let mut outcome = FaultEvidence { packets, dropped: self.dropped(), ..FaultEvidence::default() };
         for part in self.active_parts().flat_map(LocalPart::with_companions) {
             outcome.early_ends.extend(part.find_defect()?.into_iter().chain(part.lapse()));
             outcome.add(scope::read(&part.plan));
@@ -165,9 +165,10 @@ impl LocalFault {
     }
 
     /// Reads the rules back, and heals all namespaces at the same time. Also returns why the fault may still be active.
-    pub(in crate::inject) fn heal(&self) -> (Outcome, Vec<Error>) {
+    pub(in crate::inject) fn heal(&self) -> (FaultEvidence, Vec<Error>) {
         self.lines().for_each(RunningLine::release);
-        let (mut outcome, mut errors) = (Outcome { dropped: self.dropped(), ..Outcome::default() }, Vec::new());
+        let (mut outcome, mut errors) =
+            (FaultEvidence { dropped: self.dropped(), ..FaultEvidence::default() }, Vec::new());
         self.active_parts().for_each(|part| outcome.add(scope::read(&part.plan)));
         let companions: Vec<_> = self.active_parts().flat_map(|part| part.with_companions().skip(1)).collect();
         for parts in [companions, self.active_parts().collect()] {
@@ -179,7 +180,7 @@ impl LocalFault {
                 let defect = defect.unwrap_or_else(|error| Some(EarlyEnd::unverified(&error)));
                 let defect = defect.or_else(|| is_gone.then(|| read_back::removed(&part.plan)));
                 let early_ends = defect.into_iter().chain(part.lapse()).collect();
-                outcome.add(Outcome { packets, early_ends, ..Outcome::default() });
+                outcome.add(FaultEvidence { packets, early_ends, ..FaultEvidence::default() });
                 errors.extend(failed.map(|error| error.context(in_place(&part.plan.place.label))));
             }
         }

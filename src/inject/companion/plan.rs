@@ -15,7 +15,7 @@ use crate::error::Usage;
 use crate::fault::partition::shares::is_routable;
 use crate::fault::{Direction, Fault, Kind, NetnsFacts, Proto, ResolvedPeer, in_place, list_peer_names};
 use crate::inject::netns::sockets::Sockets;
-use crate::inject::netns::target::{NetnsTarget, Selector};
+use crate::inject::netns::target::{NetnsSelector, NetnsTarget};
 use crate::inject::netns::transit::linked;
 use crate::inject::read::facts;
 use crate::inject::read::survey::{is_closed, readable};
@@ -121,7 +121,7 @@ fn add_companion(plan: &mut FaultPlan, devices: &[u32], upstream: &Upstream) -> 
     let (ns, mut facts, mut rules) = (&upstream.target.ns, NetnsFacts::default(), Ruleset { tables: Vec::new() });
     let is_needed = !fault.peers.is_empty() && !own.is_empty() && is_nated(plan, &own, upstream)?;
     // A pod with `hostPID` sees its node as the namespace of PID 1.
-    let is_node = upstream.target.origin == Selector::Pid(1) && is_pod(&plan.place);
+    let is_node = upstream.target.origin == NetnsSelector::Pid(1) && is_pod(&plan.place);
     let place = if is_node { "on the pod's node".to_owned() } else { in_place(&upstream.target.label) };
     if is_needed && (matches!(fault.kind, Kind::Slow(_)) || fault.scope.is_some()) {
         let effect = if fault.scope.is_some() { "affected by a scoped fault" } else { "slowed" };
@@ -233,10 +233,10 @@ fn is_two_way_share(fault: &Fault) -> bool {
 
 fn is_pod(target: &NetnsTarget) -> bool {
     match target.origin {
-        Selector::Pod(_) => true,
-        Selector::Here => {
+        NetnsSelector::Pod(_) => true,
+        NetnsSelector::Here => {
             std::env::var_os("KUBERNETES_SERVICE_HOST").is_some() || Path::new("/run/secrets/kubernetes.io").exists()
         }
-        Selector::NetNs(_) | Selector::Pid(_) | Selector::Container(_) => false,
+        NetnsSelector::NetNs(_) | NetnsSelector::Pid(_) | NetnsSelector::Container(_) => false,
     }
 }

@@ -10,7 +10,7 @@ use crate::error::NotRunning;
 use crate::fault::partition::shares::NodeFacts;
 use crate::fault::{self, IMPLIED, MatchedCgroups, ResolvedPeer};
 use crate::inject::netns::processes;
-use crate::inject::netns::target::{NetnsTarget, Selector, routable_addresses};
+use crate::inject::netns::target::{NetnsSelector, NetnsTarget, routable_addresses};
 use crate::inject::outcome::{Cause, EarlyEnd};
 use crate::inject::plan::FaultPlan;
 use crate::inject::prepare::partition::node_facts;
@@ -35,7 +35,7 @@ impl Departure {
         let origin = &target.origin;
         let restarted = |text: String| Self::Restarted(Cause::Restarted.with(text));
         // The current namespace depends on the calling thread.
-        if *origin == Selector::Here {
+        if *origin == NetnsSelector::Here {
             return None;
         }
         Some(match target.is_replaced() {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 
 use crate::fault::{Contact, Name, ProgramScope, ResolvedScope};
-use crate::inject::outcome::{Cause, Outcome};
+use crate::inject::outcome::{Cause, FaultEvidence};
 use crate::inject::plan::FaultPlan;
 use crate::inject::read::survey::elements;
 use crate::inject::scope::{cgroup_name, unique_process_key, with_descendants};
@@ -16,17 +16,17 @@ use crate::nft::encode::{parse_counter, request_counters};
 use crate::nft::{CONTACT_SETS, Family, UNTRACKED_COUNTER, read_contact};
 
 /// The scope's part of the plan's outcome. Call this before the tables are deleted.
-pub(in crate::inject) fn read(plan: &FaultPlan) -> Outcome {
-    let Some(scope) = &plan.fault.scope else { return Outcome::default() };
-    let read_tables = || -> Result<Outcome> {
+pub(in crate::inject) fn read(plan: &FaultPlan) -> FaultEvidence {
+    let Some(scope) = &plan.fault.scope else { return FaultEvidence::default() };
+    let read_tables = || -> Result<FaultEvidence> {
         // The thread of a flap may be using the fault's own socket.
         let (nft, name) = (Nft::open(&plan.place.ns)?, &plan.fault.name);
         let untracked = untracked(&nft, name)?;
         let overflow = format!("{untracked} packets escaped because the program has too many connections to track");
         let early_ends = (untracked > 0).then(|| Cause::Lapsed.with(overflow)).into_iter().collect();
-        Ok(Outcome { early_ends, contacted: Some(contacts(&nft, name)?), ..Outcome::default() })
+        Ok(FaultEvidence { early_ends, contacted: Some(contacts(&nft, name)?), ..FaultEvidence::default() })
     };
-    let mut outcome = read_tables().unwrap_or_else(|error| Outcome::unverified(&error));
+    let mut outcome = read_tables().unwrap_or_else(|error| FaultEvidence::unverified(&error));
     outcome.early_ends.extend(find_escape(scope).map(|text| Cause::Restarted.with(text)));
     outcome
 }

@@ -9,7 +9,7 @@ use anyhow::{Context, Error, Result, anyhow, bail};
 use super::{FlapReport, Flapping, Transition};
 use crate::error::LeaseLapsed;
 use crate::fault::FlapSchedule;
-use crate::inject::{BothHits, Cause, LocalFault, Outcome, Packets};
+use crate::inject::{BothHits, Cause, FaultEvidence, LocalFault, Packets};
 use crate::linux::process::signals::{WAKE, signal_own_process};
 use crate::linux::thread::start;
 use crate::linux::timer::{Stop, Timer};
@@ -35,14 +35,14 @@ impl FlapEvent {
 type FinalHits = Result<Vec<(String, BothHits)>, String>;
 
 /// The report, unless flapping failed, with the outcome and the errors.
-type Ending = (Option<FlapReport>, (Outcome, Vec<Error>));
+type Ending = (Option<FlapReport>, (FaultEvidence, Vec<Error>));
 
 pub(crate) struct FlapRunner {
     flapping: Arc<Flapping>,
     schedule: FlapSchedule,
     thread: Option<(Stop, JoinHandle<Ending>)>,
     /// Set just before the tables are deleted.
-    last_reading: Arc<OnceLock<(FinalHits, Outcome)>>,
+    last_reading: Arc<OnceLock<(FinalHits, FaultEvidence)>>,
 }
 
 impl FlapRunner {
@@ -67,7 +67,7 @@ impl FlapRunner {
             let hits = report.as_ref().map(|report| report.hits.clone()).map_err(|error| format!("{error:#}"));
             let packets = report.as_ref().ok().and_then(FlapReport::packets);
             last_reading.get_or_init(|| {
-                (hits, flapping.fault.outcome(packets).unwrap_or_else(|error| Outcome::unverified(&error)))
+                (hits, flapping.fault.outcome(packets).unwrap_or_else(|error| FaultEvidence::unverified(&error)))
             });
             // If healing fails, the inactive tables end with their sockets.
             let (mut outcome, _) = flapping.fault.heal();
@@ -109,7 +109,7 @@ impl FlapRunner {
     }
 
     /// The outcome so far, or at the end of flapping.
-    pub(crate) fn outcome(&self) -> Result<Outcome> {
+    pub(crate) fn outcome(&self) -> Result<FaultEvidence> {
         let packets = Packets::sum(self.counters()?.into_iter().map(|hits| Some(hits.packets())));
         let current = self.fault().outcome(packets);
         self.last_reading.get().map_or(current, |(_, outcome)| Ok(outcome.clone()))

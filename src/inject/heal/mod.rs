@@ -15,7 +15,7 @@ use anyhow::{Error, Result, bail};
 use self::delete::{Removed, Selection, Site, remove};
 use self::holder::terminate_holder;
 use super::companion;
-use super::netns::target::{NetnsTarget, Selector};
+use super::netns::target::{NetnsSelector, NetnsTarget};
 use super::prepare::itself;
 use super::read::active::{ActiveFault, heal_caveat, overlap_note};
 use super::read::survey::{READ_TIMEOUT, Survey, Surveyed, complete, faults_of};
@@ -82,7 +82,7 @@ pub(crate) fn heal(
 pub(crate) fn find_active(
     targets: impl Iterator<Item = Result<NetnsTarget>>,
     names: &[String],
-) -> Vec<(Selector, ActiveFault)> {
+) -> Vec<(NetnsSelector, ActiveFault)> {
     let Survey { found, .. } = outlines(targets, true, None);
     let is_selected = |fault: &ActiveFault| names.is_empty() || names.iter().any(|text| concerns(fault, text));
     let active = |one: &Surveyed| {

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use anyhow::Result;
 
-use super::target::{NetnsTarget, Selector, everywhere};
+use super::target::{NetnsSelector, NetnsTarget, everywhere};
 use crate::linux::container::{Details, pod};
 use crate::linux::netns::NetNs;
 use crate::linux::{container, process};
@@ -13,8 +13,8 @@ use crate::linux::{container, process};
 type NamespaceId = (u64, u64);
 
 /// The container or pod of each of these labels from [`everywhere`] that has one.
-pub(crate) fn owners<'a>(labels: impl IntoIterator<Item = &'a str>) -> HashMap<String, Selector> {
-    let here = Selector::Here.to_string();
+pub(crate) fn owners<'a>(labels: impl IntoIterator<Item = &'a str>) -> HashMap<String, NetnsSelector> {
+    let here = NetnsSelector::Here.to_string();
     let labels: HashSet<_> = labels.into_iter().filter(|label| *label != here).collect();
     if labels.is_empty() {
         return HashMap::new();
@@ -23,14 +23,14 @@ pub(crate) fn owners<'a>(labels: impl IntoIterator<Item = &'a str>) -> HashMap<S
     let mut unnamed: HashMap<_, _> = targets.filter_map(|target| Some((target.ns.id().ok()?, target.label))).collect();
     let mut owners = HashMap::new();
     for (id, name) in pod::by_namespace() {
-        owners.extend(unnamed.remove(&id).map(|label| (label, Selector::Pod(name))));
+        owners.extend(unnamed.remove(&id).map(|label| (label, NetnsSelector::Pod(name))));
     }
     if may_have_container(&unnamed.keys().copied().collect()) {
         let mut containers = container::running();
         containers.sort_by_key(|one| one.network_owner().is_some());
         for container in containers {
             let label = container.pid().and_then(namespace).and_then(|id| unnamed.remove(&id));
-            owners.extend(label.map(|label| (label, Selector::Container(container.name().to_owned()))));
+            owners.extend(label.map(|label| (label, NetnsSelector::Container(container.name().to_owned()))));
         }
     }
     owners
@@ -41,7 +41,7 @@ pub(in crate::inject) fn in_targets<'a>(
     targets: impl IntoIterator<Item = &'a NetnsTarget>,
 ) -> Result<HashMap<NamespaceId, Vec<Details>>> {
     let (mut wanted, mut has_container) = (HashSet::new(), false);
-    for target in targets.into_iter().filter(|target| !matches!(target.origin, Selector::Pod(_))) {
+    for target in targets.into_iter().filter(|target| !matches!(target.origin, NetnsSelector::Pod(_))) {
         wanted.insert(target.ns.id()?);
         has_container |= target.origin.is_container();
     }

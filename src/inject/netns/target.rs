@@ -23,7 +23,7 @@ use crate::linux::{container, is_out_of_resources, process};
 /// Selects a network namespace of this host. After a restart, the same selector can lead to another namespace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Selector {
+pub(crate) enum NetnsSelector {
     /// The namespace of the calling thread.
     Here,
     /// A name of `ip netns`, or an absolute path.
@@ -33,7 +33,7 @@ pub(crate) enum Selector {
     Pod(String),
 }
 
-impl Selector {
+impl NetnsSelector {
     /// Fails with [`NotRunning`](crate::error::NotRunning) if there is no such namespace now.
     pub(crate) fn open(&self) -> Result<NetnsTarget> {
         let ns = match self {
@@ -60,7 +60,7 @@ impl Selector {
     }
 }
 
-impl fmt::Display for Selector {
+impl fmt::Display for NetnsSelector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Here => f.write_str("here"),
@@ -77,18 +77,18 @@ impl fmt::Display for Selector {
 pub(crate) struct NetnsTarget {
     /// Its name in messages and JSON.
     pub(crate) label: String,
-    pub(crate) origin: Selector,
+    pub(crate) origin: NetnsSelector,
     pub(crate) ns: NetNs,
 }
 
 impl NetnsTarget {
-    pub(crate) fn new(origin: Selector, ns: NetNs) -> Self {
+    pub(crate) fn new(origin: NetnsSelector, ns: NetNs) -> Self {
         Self { label: origin.to_string(), origin, ns }
     }
 
-    /// Opens a namespace by its `ip netns` name. Unlike [`Selector::NetNs`], this rejects paths.
+    /// Opens a namespace by its `ip netns` name. Unlike [`NetnsSelector::NetNs`], this rejects paths.
     pub(crate) fn named(name: &str) -> Result<Self> {
-        Ok(Self::new(Selector::NetNs(name.to_owned()), NetNs::named(name)?))
+        Ok(Self::new(NetnsSelector::NetNs(name.to_owned()), NetNs::named(name)?))
     }
 
     pub(crate) fn try_clone(&self) -> Result<Self> {
@@ -154,11 +154,12 @@ pub(crate) fn deduplicate(targets: Vec<NetnsTarget>) -> Result<Vec<NetnsTarget>>
 /// The current namespace, the named ones, and those of all processes. They are opened lazily, because there may be more
 /// than the limit of open files.
 pub(crate) fn everywhere() -> Result<impl Iterator<Item = Result<NetnsTarget>>> {
-    let here = NetnsTarget::new(Selector::Here, NetNs::current()?);
+    let here = NetnsTarget::new(NetnsSelector::Here, NetNs::current()?);
     let mut seen = HashSet::from([here.ns.id()?]);
-    let named =
-        NetNs::names().into_iter().filter_map(|name| Some((NetNs::path_of_name(&name).ok()?, Selector::NetNs(name))));
-    let of_processes = process::all().map(|pid| (NetNs::path_of_pid(pid), Selector::Pid(pid)));
+    let named = NetNs::names()
+        .into_iter()
+        .filter_map(|name| Some((NetNs::path_of_name(&name).ok()?, NetnsSelector::NetNs(name))));
+    let of_processes = process::all().map(|pid| (NetNs::path_of_pid(pid), NetnsSelector::Pid(pid)));
     let others = named.chain(of_processes).filter_map(move |(path, origin)| {
         NetNs::id_at(&path).is_ok_and(|id| seen.insert(id)).then_some(())?;
         match NetNs::open(&path) {

@@ -15,7 +15,7 @@ use ipnet::IpNet;
 use jiff::{SignedDuration, Timestamp};
 
 pub(super) use self::twin::Naming;
-use super::netns::target::{NetnsTarget, Selector, routable_addresses};
+use super::netns::target::{NetnsSelector, NetnsTarget, routable_addresses};
 use super::netns::{bad_link, except, families, machine};
 use super::read::facts;
 use super::scope::Program;
@@ -157,7 +157,7 @@ pub(super) fn plan(
     }
     notes.extend(notes::limits(&target.label, &fault, &facts, &ways));
     let rules = compile_with_digest(&fault, digest, &facts);
-    let needs_addresses = target.origin == Selector::Here
+    let needs_addresses = target.origin == NetnsSelector::Here
         && fault.peers.iter().any(|peer| !peer.net.addr().is_loopback())
         && !routable_addresses(ns)?.is_empty();
     Ok(FaultPlan {

@@ -14,7 +14,7 @@ use crate::error::Usage;
 use crate::fault::partition::shares::NodeFacts;
 use crate::fault::{Fault, Gateway, Overrides, ProgramScope, ResolvedPeer, in_place, is_single};
 use crate::inject::netns::routing;
-use crate::inject::netns::target::{NetnsTarget, Selector};
+use crate::inject::netns::target::{NetnsSelector, NetnsTarget};
 use crate::inject::scope::Program;
 use crate::linux::net::ssh_logins;
 use crate::linux::netlink::route;
@@ -103,7 +103,7 @@ pub(crate) fn check_remote_lockout(node: &NodeFacts, fault: &Fault) -> Result<()
 
 /// docs/daemonset.yaml sets the variable, because a fault in playdead's own pod affects nothing.
 fn check_explicit_target(target: &NetnsTarget) -> Result<()> {
-    if target.origin == Selector::Here && std::env::var_os(REQUIRE_TARGET).is_some_and(|value| !value.is_empty()) {
+    if target.origin == NetnsSelector::Here && std::env::var_os(REQUIRE_TARGET).is_some_and(|value| !value.is_empty()) {
         bail!(Usage(format!(
             "this fault would affect only playdead's own pod; add --pod NAMESPACE/NAME ({REQUIRE_TARGET} is set)"
         )));

@@ -7,7 +7,7 @@ use ipnet::IpNet;
 
 use crate::fault::{Connections, Direction, Fault, Kind, Lifetime, has_host, in_place, same_family};
 use crate::inject::netns::families::LOOPBACK;
-use crate::inject::netns::target::{Selector, routable_addresses};
+use crate::inject::netns::target::{NetnsSelector, routable_addresses};
 use crate::inject::netns::{containers, processes};
 use crate::inject::plan::FaultPlan;
 use crate::linux::container::{Details, Forwarder, Forwarders, PublishedPort};
@@ -17,7 +17,7 @@ use crate::shell;
 
 /// Names the published ports that the plan misses, and a fault on the host that affects them.
 pub(super) fn note(FaultPlan { place, fault, .. }: &FaultPlan) -> Result<Option<String>> {
-    if matches!(place.origin, Selector::Here | Selector::Pod(_)) || fault.scope.is_some() {
+    if matches!(place.origin, NetnsSelector::Here | NetnsSelector::Pod(_)) || fault.scope.is_some() {
         return Ok(None);
     }
     let (own, host) = (routable_addresses(&place.ns)?, routable_addresses(&NetNs::current()?)?);

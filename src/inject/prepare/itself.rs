@@ -8,7 +8,7 @@ use anyhow::{Result, bail};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, Host, PeerSpec, Ports, in_place};
 use crate::inject::netns::processes;
-use crate::inject::netns::target::{NetnsTarget, Selector, routable_addresses};
+use crate::inject::netns::target::{NetnsSelector, NetnsTarget, routable_addresses};
 use crate::inject::plan::preflight::is_host_network;
 use crate::linux::netlink::route;
 
@@ -34,7 +34,7 @@ pub(super) fn substitute(target: &NetnsTarget, request: &FaultRequest) -> Result
         )));
     }
     let name = match &target.origin {
-        Selector::Container(name) | Selector::Pod(name) if name.len() <= MAX_NAME_BYTES => name,
+        NetnsSelector::Container(name) | NetnsSelector::Pod(name) if name.len() <= MAX_NAME_BYTES => name,
         _ => UNNAMED,
     };
     let own = routable_addresses(&target.ns)?;

@@ -9,7 +9,7 @@ use crate::fault::partition::shares::{NodeFacts, is_routable};
 use crate::fault::{Fault, ResolvedPeer, short_list};
 use crate::inject::companion;
 use crate::inject::netns::containers;
-use crate::inject::netns::target::{NetnsTarget, Selector, routable_addresses};
+use crate::inject::netns::target::{NetnsSelector, NetnsTarget, routable_addresses};
 use crate::inject::plan::FaultPlan;
 use crate::linux::container::{Details, Proxy, PublishedPort, proxied_ports};
 use crate::linux::netlink::route;
@@ -22,7 +22,7 @@ pub(super) fn read_ports(nodes: &mut [NodeFacts], targets: &[Option<&NetnsTarget
     for (node, target) in nodes.iter_mut().zip(targets) {
         let Some(target) = target else { continue };
         let found = containers.get(&target.ns.id()?);
-        if found.is_none() && matches!(target.origin, Selector::Container(_)) {
+        if found.is_none() && matches!(target.origin, NetnsSelector::Container(_)) {
             warnings.push(format!("cannot list the published ports of {}, so they may stay reachable", target.origin));
         }
         let own: Vec<_> = found.into_iter().flatten().flat_map(Details::published_ports).collect();
@@ -60,7 +60,7 @@ pub(crate) fn unblocked_ports_note<'a>(targets: impl IntoIterator<Item = &'a Net
 
 /// Warns if a container's traffic can bypass the fault through docker-proxy, where the rules see the host's address.
 pub(super) fn proxy_note(FaultPlan { place, fault, .. }: &FaultPlan) -> Result<Option<String>> {
-    let is_container = matches!(place.origin, Selector::Container(_) | Selector::Pid(_));
+    let is_container = matches!(place.origin, NetnsSelector::Container(_) | NetnsSelector::Pid(_));
     let proxies = if is_container { proxied_ports() } else { Vec::new() };
     if proxies.is_empty() {
         return Ok(None);

@@ -14,7 +14,7 @@ use super::facts;
 use super::tables::{outline, search};
 use crate::error::{Missing, all_of, is_of};
 use crate::fault::{Field, Kind, MatchedCgroups, Meta, ResolvedPeer, in_place};
-use crate::inject::netns::target::{NetnsTarget, Selector};
+use crate::inject::netns::target::{NetnsSelector, NetnsTarget};
 use crate::linux::netlink::nft::Nft;
 use crate::nft::encode::{
     ElementInfo, HEALING, family, parse_chain, parse_counter, parse_elements, parse_set, request_chains,
@@ -280,7 +280,7 @@ impl Survey {
                 Ok((_, faults)) if faults.is_empty() => {}
                 Ok((nft, faults)) => survey.found.push(Surveyed { place, nft, faults }),
                 // Skip another user's namespace that was not selected explicitly.
-                Err(error) if lenient && place.origin != Selector::Here && is_closed(&error) => {}
+                Err(error) if lenient && place.origin != NetnsSelector::Here && is_closed(&error) => {}
                 Err(error) => survey.failed.push(error.context(in_place(&place.label))),
             }
         }

@@ -6,13 +6,13 @@ use anyhow::{Error, Result};
 use jiff::Timestamp;
 
 use super::commit_report::{CommitResult, Injected, InjectedPart};
-use crate::inject::{FlapEvent, Handle, HealedFault, Outcome};
+use crate::inject::{FaultEvidence, FlapEvent, Handle, HealedFault};
 
 /// This process, sessions on remote nodes, or the root session. [`Handle`] documents the methods.
 pub(crate) trait Backend: Send {
     fn injected(&self) -> Injected<'_>;
     fn notes(&self) -> Vec<String>;
-    fn outcome(&self) -> Result<Outcome>;
+    fn outcome(&self) -> Result<FaultEvidence>;
     /// Whether nothing is left to hold, because flapping is over or the fault was replaced.
     fn has_ended(&self) -> bool;
     fn remove_rules(&mut self);
@@ -62,7 +62,7 @@ impl Backend for Handle {
         self.local().notes()
     }
 
-    fn outcome(&self) -> Result<Outcome> {
+    fn outcome(&self) -> Result<FaultEvidence> {
         self.outcome()
     }
 

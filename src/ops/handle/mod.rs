@@ -12,14 +12,14 @@ use self::commit_report::Injected;
 use super::stale::moved_peers;
 use crate::cluster::Cluster;
 use crate::fault::Partition;
-use crate::inject::{Cause, EarlyEnd, FlapEvent, HealedFault, Outcome};
+use crate::inject::{Cause, EarlyEnd, FaultEvidence, FlapEvent, HealedFault};
 
 /// Adds what only the cluster knows to the evidence of the backend. Dropping the handle leaves the fault to its lifetime.
 pub(crate) struct FaultHandle<B: Backend + ?Sized = dyn Backend> {
     backend: Box<B>,
     context: FaultContext,
     /// The early ends and contacts that the backend does not know, or may no longer know. It has no counts.
-    recorded: Outcome,
+    recorded: FaultEvidence,
     /// Set once the lease or flap has ended. Later changes of the nodes do not count.
     is_over: bool,
     has_rules: bool,
@@ -43,7 +43,7 @@ impl FaultContext {
 
 impl<B: Backend + ?Sized> FaultHandle<B> {
     pub(crate) fn new(backend: Box<B>, context: FaultContext) -> Self {
-        Self { backend, context, recorded: Outcome::default(), is_over: false, has_rules: true, healed: None }
+        Self { backend, context, recorded: FaultEvidence::default(), is_over: false, has_rules: true, healed: None }
     }
 
     pub(crate) fn backend(&self) -> &B {
@@ -70,7 +70,7 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
     }
 
     /// The outcome so far. Only [`heal`](Self::heal) is sure to notice peers that have moved.
-    pub(crate) fn outcome(&self) -> Result<Outcome> {
+    pub(crate) fn outcome(&self) -> Result<FaultEvidence> {
         let mut outcome =
             self.healed.as_ref().map_or_else(|| self.backend.outcome(), |done| Ok(done.outcome.clone()))?;
         outcome.add(self.recorded.clone());
@@ -105,8 +105,8 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
     pub(crate) fn record_early_ends(&mut self) {
         self.check_planned_end();
         if !self.is_over && self.has_rules {
-            let outcome = self.backend.outcome().unwrap_or_else(|error| Outcome::unverified(&error));
-            self.recorded.add(Outcome { packets: None, dropped: None, ..outcome });
+            let outcome = self.backend.outcome().unwrap_or_else(|error| FaultEvidence::unverified(&error));
+            self.recorded.add(FaultEvidence { packets: None, dropped: None, ..outcome });
             self.record_node_changes();
         }
     }

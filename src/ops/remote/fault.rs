@@ -9,7 +9,7 @@ use jiff::Timestamp;
 
 use super::node_fault::RemotePart;
 use crate::error::{ErrorReport, NameTaken, is_of};
-use crate::inject::{Dropped, EarlyEnd, HealedFault, Outcome};
+use crate::inject::{Dropped, EarlyEnd, FaultEvidence, HealedFault};
 use crate::linux::thread::at_once;
 use crate::linux::timer;
 use crate::ops::handle::backend::Backend;
@@ -31,7 +31,7 @@ pub(crate) struct RemoteFault {
     /// Whether the planned end has been noticed. Later restarts do not count.
     is_over: bool,
     /// The counts of the parts that a newer fault has replaced, and the restarts until the planned end.
-    recorded: Outcome,
+    recorded: FaultEvidence,
     removal: Option<HealedFault>,
 }
 
@@ -59,7 +59,7 @@ impl RemoteFault {
             lease_ends,
             planned_end,
             is_over: false,
-            recorded: Outcome::default(),
+            recorded: FaultEvidence::default(),
             removal: None,
         };
         let mut failure = None;
@@ -93,7 +93,7 @@ impl RemoteFault {
     }
 
     /// One result for each part that has rules.
-    fn heal_parts(&mut self) -> Vec<Result<Outcome>> {
+    fn heal_parts(&mut self) -> Vec<Result<FaultEvidence>> {
         let (lease_ends, parts) = (self.lease_ends, self.parts.iter_mut().filter(|part| part.has_rules()));
         at_once(parts.map(|part| move || part.heal(lease_ends)).collect())
     }
@@ -133,7 +133,7 @@ impl Backend for RemoteFault {
         self.parts.iter().flat_map(of_node).collect()
     }
 
-    fn outcome(&self) -> Result<Outcome> {
+    fn outcome(&self) -> Result<FaultEvidence> {
         let mut outcome = self.recorded.clone();
         for part in self.parts.iter().filter(|part| part.has_rules()) {
             outcome.add(part.outcome(false)?);
@@ -148,7 +148,7 @@ impl Backend for RemoteFault {
     fn yield_to(&mut self, newer: &Injected) {
         self.parts.retain(|part| {
             let packets = newer.final_count_of(&part.plan.fault.name, || Some(part.namespace.clone()));
-            self.recorded.add(Outcome { packets, ..Outcome::default() });
+            self.recorded.add(FaultEvidence { packets, ..FaultEvidence::default() });
             packets.is_none()
         });
     }

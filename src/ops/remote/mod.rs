@@ -9,10 +9,10 @@ mod host;
 mod host_plan;
 mod naming;
 mod node_fault;
-mod plan;
+mod validate;
 
 pub(crate) use call::SessionReport;
 pub(super) use call::{Operation, call, call_all};
 pub(crate) use host::NodeFailures;
 pub(crate) use host_plan::plan_part;
-pub(super) use plan::{RemotePlan, prepare_fault, prepare_partition};
+pub(super) use validate::{RemotePlan, prepare_fault, prepare_partition};

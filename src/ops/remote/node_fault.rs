@@ -16,7 +16,7 @@ use crate::cluster::Node;
 use crate::error::{NotRunning, is_of};
 use crate::fault::partition::shares::NodeFacts;
 use crate::fault::{Lifetime, Name};
-use crate::inject::{Cause, EarlyEnd, Outcome, Packets};
+use crate::inject::{Cause, EarlyEnd, FaultEvidence, Packets};
 use crate::linux::process::signals::{WAKE, signal_own_process};
 use crate::linux::thread::{lock, start};
 use crate::ops::dropped::DropReport;
@@ -125,7 +125,7 @@ impl RemotePart {
     }
 
     /// The host's evidence. With `heal`, the host heals the fault first.
-    pub(super) fn outcome(&self, heal: bool) -> Result<Outcome> {
+    pub(super) fn outcome(&self, heal: bool) -> Result<FaultEvidence> {
         #[derive(Deserialize)]
         struct Counters {
             dropped: DropReport,
@@ -141,11 +141,11 @@ impl RemotePart {
         let removed =
             packets.is_none().then(|| Cause::Removed.with(format!("the rules on {} were removed", self.node.name)));
         let dropped = counters.flatten().map(|counters| counters.dropped.causes);
-        Ok(Outcome { packets, early_ends: removed.into_iter().collect(), dropped, contacted: None })
+        Ok(FaultEvidence { packets, early_ends: removed.into_iter().collect(), dropped, contacted: None })
     }
 
     /// Fails if the fault may still be active. `lease_ends` is for that message.
-    pub(super) fn heal(&mut self, lease_ends: Timestamp) -> Result<Outcome> {
+    pub(super) fn heal(&mut self, lease_ends: Timestamp) -> Result<FaultEvidence> {
         let (name, node, was_renewed) = (&self.plan.fault.name, &self.node.name, self.renewer.take().is_some());
         // An expired lease cannot be renewed, so one last renewal proves that there was no gap.
         let has_gap = was_renewed && renew(&mut lock(&self.session), name).is_err();
@@ -165,9 +165,9 @@ impl RemotePart {
         healed.map_err(|error| anyhow!("cannot heal {name} on {node} ({error:#}); the fault expires {end}"))?;
         // A fault with its own lease may have been meant to cut the connection.
         let cause = if was_renewed { Cause::Lapsed } else { Cause::Unverified };
-        Ok(Outcome {
+        Ok(FaultEvidence {
             early_ends: [cause.with(format!("the connection to {node} was lost"))].into(),
-            ..Outcome::default()
+            ..FaultEvidence::default()
         })
     }
 
@@ -198,6 +198,6 @@ fn renew(session: &mut Client, name: &Name) -> Result<()> {
 
 fn was_replaced(session: &mut Client, name: &Name) -> Result<bool> {
     session.require(Capability::Outcomes, REPLY_TIMEOUT)?;
-    let outcome: Outcome = session.call(&Operation::Outcome { key: name, heal: false }, REPLY_TIMEOUT)?;
+    let outcome: FaultEvidence = session.call(&Operation::Outcome { key: name, heal: false }, REPLY_TIMEOUT)?;
     Ok(outcome.has(Cause::Replaced))
 }

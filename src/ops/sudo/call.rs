@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Access, ExportedCluster};
 use crate::fault::{Lifetime, ProgramScope};
-use crate::inject::Selector;
+use crate::inject::NetnsSelector;
 use crate::ops::request::{HealRequest, HealthRequest, ProbeCall, RenewRequest, Subjects};
 use crate::ops::request::{Injection, ObserveRequest, PrepareOptions, Subject};
-use crate::ops::targets::{Place, Search};
+use crate::ops::targets::{SearchSelector, TargetSelector};
 
 /// Each call runs the method of the same name of an `Executor`, a `Prepared` or a `HealthWatch`.
 #[derive(Serialize, Deserialize)]
@@ -44,13 +44,13 @@ pub(crate) enum Call {
         call: ObserverCall,
     },
     ResolveRoles(Subjects),
-    FindInside(Place),
-    Status(Search),
-    Heal(Search, HealRequest),
-    Renew(Search, RenewRequest),
-    Probe(Vec<Place>, ProbeCall),
-    Verify(Search, ProbeCall),
-    Doctor(Vec<Place>),
+    FindInside(TargetSelector),
+    Status(SearchSelector),
+    Heal(SearchSelector, HealRequest),
+    Renew(SearchSelector, RenewRequest),
+    Probe(Vec<TargetSelector>, ProbeCall),
+    Verify(SearchSelector, ProbeCall),
+    Doctor(Vec<TargetSelector>),
     WatchHealth(HealthRequest),
     CheckHealth,
 }
@@ -111,20 +111,20 @@ impl PrepareCall {
 
 impl Call {
     /// Every namespace that the call names, apart from the nodes of [`Open`](Self::Open).
-    pub(crate) fn places(&self) -> Vec<Place> {
-        let with_origins = |places: &[Place], probe: &ProbeCall| {
-            let from = probe.from.iter().map(|name| Place::Namespace(Selector::NetNs(name.clone())));
-            places.iter().cloned().chain(from).collect()
+    pub(crate) fn selectors(&self) -> Vec<TargetSelector> {
+        let with_origins = |selectors: &[TargetSelector], probe: &ProbeCall| {
+            let from = probe.from.iter().map(|name| TargetSelector::Namespace(NetnsSelector::NetNs(name.clone())));
+            selectors.iter().cloned().chain(from).collect()
         };
         match self {
-            Self::Prepare(call) => call.injection.places().to_vec(),
-            Self::Status(search) | Self::Heal(search, _) | Self::Renew(search, _) => search.places().to_vec(),
-            Self::Probe(places, probe) => with_origins(places, probe),
-            Self::Verify(search, probe) => with_origins(search.places(), probe),
-            Self::ResolveRoles(Subjects { places, .. })
-            | Self::Observe(ObserveRequest { places, .. })
-            | Self::Doctor(places)
-            | Self::WatchHealth(HealthRequest { places, .. }) => places.clone(),
+            Self::Prepare(call) => call.injection.selectors().to_vec(),
+            Self::Status(search) | Self::Heal(search, _) | Self::Renew(search, _) => search.selectors().to_vec(),
+            Self::Probe(selectors, probe) => with_origins(selectors, probe),
+            Self::Verify(search, probe) => with_origins(search.selectors(), probe),
+            Self::ResolveRoles(Subjects { selectors, .. })
+            | Self::Observe(ObserveRequest { selectors, .. })
+            | Self::Doctor(selectors)
+            | Self::WatchHealth(HealthRequest { selectors, .. }) => selectors.clone(),
             Self::FindInside(place) => vec![place.clone()],
             Self::Open { .. }
             | Self::Describe

@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use super::{Call, FaultCall, Sudo};
 use crate::error::ErrorReport;
 use crate::fault::Lifetime;
-use crate::inject::{FlapEvent, HealedFault, Outcome};
+use crate::inject::{FaultEvidence, FlapEvent, HealedFault};
 use crate::ops::handle::backend::Backend;
 use crate::ops::handle::commit_report::Injected;
 
@@ -58,7 +58,7 @@ impl Backend for SudoFault {
         self.call(FaultCall::StartFlapping)
     }
 
-    fn outcome(&self) -> Result<Outcome> {
+    fn outcome(&self) -> Result<FaultEvidence> {
         self.call(FaultCall::Outcome)
     }
 

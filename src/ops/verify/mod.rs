@@ -13,7 +13,7 @@ use super::probe::{REMOTE_TIMEOUT, probe_addresses, resolve_probe};
 use super::remote::{Operation, call_all};
 use super::request::{ProbeCall, ProbeRequest};
 use super::status::{FaultStatus, StatusReport, describe, remote_status, status};
-use super::targets::{Scope, Search, not_remote};
+use super::targets::{SearchSelector, SearchTargets, not_remote};
 use crate::cluster::{Cluster, Node, resolve_peer, suggest_nodes};
 use crate::error::{Usage, all_of};
 use crate::fault::symptoms::observation::Probe;
@@ -93,8 +93,8 @@ impl FaultVerdict {
 }
 
 /// Like [`verify`], for peers and origins that are not yet resolved.
-pub(super) fn verify_from(cluster: &Cluster, search: &Search, mut probe: ProbeCall) -> Result<VerifyReport> {
-    let from = resolve_probe(cluster, search.places(), &mut probe)?;
+pub(super) fn verify_from(cluster: &Cluster, search: &SearchSelector, mut probe: ProbeCall) -> Result<VerifyReport> {
+    let from = resolve_probe(cluster, search.selectors(), &mut probe)?;
     if probe.of_all_faults {
         // Without the names of faults, a remote host would only probe the peers.
         let StatusReport { faults, errors, .. } = status(cluster, search.open(cluster)?.0)?;
@@ -112,13 +112,13 @@ pub(super) fn verify_from(cluster: &Cluster, search: &Search, mut probe: ProbeCa
 /// Probes from each namespace in `from`, or else from where the fault is. Fails if there is no such fault.
 pub(crate) fn verify(
     cluster: &Cluster,
-    scope: Scope,
+    scope: SearchTargets,
     from: &[NetnsTarget],
     request: &ProbeRequest,
 ) -> Result<VerifyReport> {
     match scope.remote_nodes() {
         Some(nodes) if !from.is_empty() => bail!(not_remote("probe --from", nodes)),
-        Some(nodes) => verify_remote(nodes, matches!(scope, Scope::AllNodes(_)), request),
+        Some(nodes) => verify_remote(nodes, matches!(scope, SearchTargets::AllNodes(_)), request),
         None => {
             let faults = verify_local(cluster, &scope.survey()?.check()?, from, request)?;
             Ok(VerifyReport { faults, notes: Vec::new(), errors: Vec::new() })

@@ -13,7 +13,7 @@ use self::rows::{Item, Row, Strip, rows};
 use self::style::{BAD, COMMAND, FAILED, FAINT, FAULT, GOOD, INK, LEADER, MET, Paint, REAL, STRIP, health_style};
 use self::text::{describe_step, failures, verdict};
 pub(crate) use self::text::{truncate, wrapped};
-use super::event::{MemberState, Outcome};
+use super::event::{MemberState, RunResult};
 use super::story::Story;
 
 /// Left edge and width of the chart, in pixels.
@@ -95,7 +95,7 @@ impl Page {
 
     /// A green or red banner with the verdict, followed by the failures and the scenario's description.
     fn head(&mut self, story: &Story) {
-        let color = if story.outcome == Some(Outcome::Passed) { GOOD } else { BAD };
+        let color = if story.outcome == Some(RunResult::Passed) { GOOD } else { BAD };
         self.add(rectangle(0.0, 0.0, WIDTH, 36.0, color));
         let title = format!("{}: {}", verdict(story.outcome), story.name);
         self.text(12.0, 24.0, &title, "white", &[("font-size", "17"), ("font-weight", "bold")]);

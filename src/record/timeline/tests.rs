@@ -61,7 +61,7 @@ fn command_step(exit: Option<u8>, is_background: bool, failed: Option<&str>) -> 
 }
 
 /// Draws steps numbered from 1, and returns the visible texts without the tooltips.
-fn visible_texts(steps: Vec<Vec<Event>>, outcome: Outcome, failed: &[&str]) -> Vec<String> {
+fn visible_texts(steps: Vec<Vec<Event>>, outcome: RunResult, failed: &[&str]) -> Vec<String> {
     let finish = Event::Finish { outcome, failed: failed.iter().map(ToString::to_string).collect() };
     let mut events = Vec::new();
     for (number, step) in (1_u32..).zip(steps.into_iter().chain([vec![finish]])) {
@@ -87,7 +87,7 @@ fn failed_command_is_drawn_with_its_exit_code_and_no_tick() {
         (None, "✗ killed by playdead: ./check --all"),
     ] {
         for step in [command_step(exit, true, None), command_step(exit, false, Some("reason"))] {
-            let texts = visible_texts(vec![step], Outcome::Unmet, &["step 1, verify: reason"]);
+            let texts = visible_texts(vec![step], RunResult::Unmet, &["step 1, verify: reason"]);
             assert_shows(&texts, &["✗ FAILED: scenario", "step 1, verify: reason", label, "✗"]);
             assert!(!texts.concat().contains('✓'), "{texts:#?}");
         }
@@ -98,7 +98,7 @@ fn failed_command_is_drawn_with_its_exit_code_and_no_tick() {
 fn expected_exit_code_and_stopped_background_command_are_not_failures() {
     let steps =
         vec![command_step(Some(1), false, None), command_step(Some(1), true, None), command_step(None, true, None)];
-    let texts = visible_texts(steps, Outcome::Passed, &[]);
+    let texts = visible_texts(steps, RunResult::Passed, &[]);
     assert_shows(&texts, &["✓ PASSED: scenario", "exit code 1: ./check --all"]);
     assert!(!texts.concat().contains('✗'), "{texts:#?}");
 }
@@ -106,7 +106,7 @@ fn expected_exit_code_and_stopped_background_command_are_not_failures() {
 #[test]
 fn long_run_labels_and_lists_only_the_failed_command() {
     let steps = (1..=120).map(|number| command_step(Some(number), true, None)).collect();
-    let texts = visible_texts(steps, Outcome::Unmet, &[&background_failure("11", "verify", "reason")]);
+    let texts = visible_texts(steps, RunResult::Unmet, &[&background_failure("11", "verify", "reason")]);
     let commands: Vec<_> = texts.iter().filter(|text| text.contains("./check")).collect();
     assert_eq!(commands, ["✗ exit code 11: ./check --all", "exit code 11: ./check --all"]);
 }
@@ -115,19 +115,19 @@ fn long_run_labels_and_lists_only_the_failed_command() {
 fn failed_step_is_listed_with_its_reason() {
     let begin = Event::Begin { text: "kill a".into(), late_ms: None };
     let end = Event::End { took_ms: 1.0, failed: Some("not running".into()) };
-    let texts = visible_texts(vec![vec![begin, end]], Outcome::Broken, &[]);
+    let texts = visible_texts(vec![vec![begin, end]], RunResult::Broken, &[]);
     assert_shows(&texts, &["✗ FAILED: scenario", "✗", "kill a: not running"]);
 }
 
 #[test]
 fn banner_shows_failures_that_belong_to_no_step() {
-    let texts = visible_texts(Vec::new(), Outcome::Unmet, &["cut matched no packet"; 7]);
+    let texts = visible_texts(Vec::new(), RunResult::Unmet, &["cut matched no packet"; 7]);
     assert_shows(&texts, &["✗ FAILED: scenario", "cut matched no packet", "2 more in summary.md"]);
 }
 
 #[test]
 fn interrupted_and_unfinished_runs_are_marked() {
-    let texts = visible_texts(vec![command_step(Some(0), false, None)], Outcome::Interrupted, &[]);
+    let texts = visible_texts(vec![command_step(Some(0), false, None)], RunResult::Interrupted, &[]);
     assert_shows(&texts, &["✗ INTERRUPTED: scenario", "A signal stopped the run."]);
     assert!(drawn("sleep").contains("✗ NOT FINISHED"));
 }

@@ -1,6 +1,6 @@
 //! Builds the texts of the timeline and fits them into the available width.
 
-use crate::record::event::Outcome;
+use crate::record::event::RunResult;
 use crate::record::story::{CommandSpan, Step, Story};
 
 /// Maximum number of failures listed in the banner.
@@ -8,11 +8,11 @@ const MAX_FAILURES: usize = 5;
 /// Maximum length of a command or a failure, in characters. A command can be a whole script.
 const MAX_DETAIL: usize = 600;
 
-pub(super) fn verdict(outcome: Option<Outcome>) -> &'static str {
+pub(super) fn verdict(outcome: Option<RunResult>) -> &'static str {
     match outcome {
-        Some(Outcome::Passed) => "✓ PASSED",
-        Some(Outcome::Unmet | Outcome::Broken) => "✗ FAILED",
-        Some(Outcome::Interrupted) => "✗ INTERRUPTED",
+        Some(RunResult::Passed) => "✓ PASSED",
+        Some(RunResult::Unmet | RunResult::Broken) => "✗ FAILED",
+        Some(RunResult::Interrupted) => "✗ INTERRUPTED",
         None => "✗ NOT FINISHED",
     }
 }
@@ -24,7 +24,7 @@ pub(super) fn failures(story: &Story) -> Vec<String> {
         lines.push(format!("{} more in summary.md", story.failed.len() - MAX_FAILURES));
     }
     match story.outcome {
-        Some(Outcome::Interrupted) => lines.push("A signal stopped the run.".into()),
+        Some(RunResult::Interrupted) => lines.push("A signal stopped the run.".into()),
         None => lines.push("The run is still in progress, or playdead exited before completing it.".into()),
         Some(_) => {}
     }

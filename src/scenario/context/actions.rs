@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Result, bail};
 
 use super::ScenarioContext;
-use crate::cluster::{Commands, KubePod, Location, Node};
+use crate::cluster::{Commands, KubePod, Node, NodeLocation};
 use crate::error::Usage;
 use crate::lab;
 use crate::linux::container::Control;
@@ -24,7 +24,7 @@ impl ScenarioContext {
             self.cluster.resolve(|other| other == node)?;
         }
         let node_env = node.into_iter().flat_map(|node| {
-            let netns = node.location.as_ref().and_then(Location::netns_name);
+            let netns = node.location.as_ref().and_then(NodeLocation::netns_name);
             let address = self.cluster.last_known_addresses(&node.name).first().map(ToString::to_string);
             let name = Some(node.name.clone());
             [("PLAYDEAD_NODE", name), ("PLAYDEAD_ADDRESS", address), ("PLAYDEAD_NETNS", netns)]
@@ -130,7 +130,7 @@ fn control_for(verb: Verb) -> Option<Control> {
 
 /// Returns `LAB/NODE` if the node belongs to a lab.
 fn lab_name(node: &Node) -> Option<String> {
-    let Some(Location::Lab(name)) = &node.location else { return None };
+    let Some(NodeLocation::Lab(name)) = &node.location else { return None };
     let node = lab::node(None, name).ok()?;
     Some(format!("{}/{}", node.lab, node.name))
 }

@@ -10,7 +10,7 @@ use crate::cluster::{Aliases, Role};
 use crate::error::Usage;
 use crate::fault::PeerSpec;
 use crate::linux::thread::lock;
-use crate::ops::{self, Place};
+use crate::ops::{self, TargetSelector};
 use crate::scenario::file::alias::Alias;
 use crate::scenario::file::{Action, Claim, Inject, Pick, Probe, Test};
 use crate::scenario::request::StepRequest;
@@ -66,12 +66,12 @@ impl ScenarioContext {
 
     pub(in crate::scenario) fn find_aliases(&self, action: &Action) -> Result<FoundAliases> {
         let (mut found, mut nodes) = (FoundAliases::default(), Vec::new());
-        let mut add_peers = |peers: &mut dyn Iterator<Item = &PeerSpec>, places: &[Place]| {
+        let mut add_peers = |peers: &mut dyn Iterator<Item = &PeerSpec>, selectors: &[TargetSelector]| {
             let has_members = self.cluster.members().next().is_some();
             for alias in peers.filter_map(|peer| self.alias(peer.name()?)).filter(|_| has_members) {
-                if self.is_host_name(alias, places) { &mut found.hosts } else { &mut found.aliases }.insert(alias);
+                if self.is_host_name(alias, selectors) { &mut found.hosts } else { &mut found.aliases }.insert(alias);
             }
-            places.iter().filter_map(Place::node).map(str::to_owned).collect::<Vec<_>>()
+            selectors.iter().filter_map(TargetSelector::node).map(str::to_owned).collect::<Vec<_>>()
         };
         for field in fields(&mut action.clone()) {
             nodes.extend(match field {
@@ -83,12 +83,12 @@ impl ScenarioContext {
                     Vec::new()
                 }
                 Field::Inject(inject) => match self.injection(inject)? {
-                    StepRequest::Fault(step) => add_peers(&mut step.request.peers_and_filters(), &step.places),
+                    StepRequest::Fault(step) => add_peers(&mut step.request.peers_and_filters(), &step.selectors),
                     StepRequest::Partition(request) => request.sides.names(),
                 },
                 Field::Probe(probe) => {
                     let step = (self.parser.probe)(&probe.arguments)?;
-                    add_peers(&mut step.request.peers.iter(), &step.places)
+                    add_peers(&mut step.request.peers.iter(), &step.selectors)
                 }
             });
         }
@@ -97,9 +97,9 @@ impl ScenarioContext {
         Ok(found)
     }
 
-    fn is_host_name(&self, alias: Alias, places: &[Place]) -> bool {
-        let key = (alias, places.iter().map(|place| format!("{place:?}")).collect());
-        let look_up = || ops::is_host_name(&self.cluster, alias.name(), places);
+    fn is_host_name(&self, alias: Alias, selectors: &[TargetSelector]) -> bool {
+        let key = (alias, selectors.iter().map(|place| format!("{place:?}")).collect());
+        let look_up = || ops::is_host_name(&self.cluster, alias.name(), selectors);
         !alias.is_reserved() && *lock(&self.host_names.0).entry(key).or_insert_with(look_up)
     }
 
@@ -113,13 +113,16 @@ impl ScenarioContext {
                 Field::Inject(inject) => {
                     let mut injection = self.injection(inject)?;
                     match &mut injection {
-                        StepRequest::Fault(step) => ops::expand_aliases(aliases, &mut step.request, &mut step.places),
+                        StepRequest::Fault(step) => {
+                            ops::expand_aliases(aliases, &mut step.request, &mut step.selectors)
+                        }
                         StepRequest::Partition(request) => request.sides = aliases.expand_sides(&request.sides),
                     }
                     *inject = Inject::Request(Box::new(injection));
                 }
                 Field::Probe(probe) => {
-                    for name in (self.parser.probe)(&probe.arguments)?.places.iter().filter_map(Place::node) {
+                    for name in (self.parser.probe)(&probe.arguments)?.selectors.iter().filter_map(TargetSelector::node)
+                    {
                         only_node(name, aliases)?;
                     }
                     probe.aliases = aliases.clone();

@@ -18,7 +18,7 @@ use crate::ops::{NodeFailures, Planned, PlannedPart};
 use crate::scenario::drill_spec::Round;
 use crate::scenario::file::alias::Alias;
 use crate::scenario::file::describe::describe_action;
-use crate::scenario::file::plan::PlannedStep;
+use crate::scenario::file::expand::PlannedStep;
 use crate::scenario::file::{Action, Names, Pick, Probe, Step, Test, Verb};
 use crate::scenario::request::{StepRequest, Then};
 

@@ -5,7 +5,7 @@ pub(super) mod aliases;
 pub(super) mod check;
 mod check_gate;
 pub(super) mod claims;
-pub(super) mod prepare;
+pub(super) mod operation;
 pub(super) mod sides;
 mod stand_ins;
 
@@ -23,12 +23,13 @@ use super::cleanup::guard::{CleanupAction, Guard};
 use super::drill_spec::Drill;
 use super::file::{Names, Scenario, Verb, parse};
 
-use super::file::plan::{Plan, PlannedStep, plan, plan_for_cluster};
+use super::file::expand::{Plan, PlannedStep, plan, plan_for_cluster};
 use super::request::StepParser;
 use super::storm::Storm;
 use super::storm::victims::Victims;
 use crate::cluster::{
-    self, Cluster, Evidence, Lines, Location, Node, NodesFile, Observer, OtherNames, Presence, ResolvedNode, Snapshot,
+    self, Cluster, Evidence, Lines, Node, NodeLocation, NodesFile, Observer, OtherNames, Presence, ResolvedNode,
+    Snapshot,
 };
 use crate::error::Usage;
 use crate::fault::Overrides;
@@ -290,7 +291,7 @@ fn open_cluster(nodes: Vec<Node>, lab: Option<String>) -> Result<Cluster> {
 
 /// Expands a lab node's location to `LAB/NODE`, and resolves its log path against the lab's log directory.
 fn qualify_lab_node(mut node: Node, lab: Option<&str>) -> Result<Node> {
-    if let Some(Location::Lab(name)) = &mut node.location {
+    if let Some(NodeLocation::Lab(name)) = &mut node.location {
         if !name.contains('/') {
             *name = format!("{}/{name}", lab::choose(lab)?);
         }

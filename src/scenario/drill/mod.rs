@@ -23,7 +23,7 @@ use crate::scenario::context::ScenarioContext;
 use crate::scenario::drill_spec::Round;
 use crate::scenario::file::Action;
 use crate::scenario::file::describe::describe;
-use crate::scenario::file::plan::PlannedStep;
+use crate::scenario::file::expand::PlannedStep;
 use crate::scenario::run::{self, Ended, begin, restore::execute_pending};
 use crate::scenario::state::faults::Faults;
 use crate::scenario::state::{Failure, Runner};

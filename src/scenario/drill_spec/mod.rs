@@ -13,7 +13,7 @@ pub(crate) use self::request::Request;
 use super::request::FaultStep;
 use crate::cluster::Cluster;
 use crate::fault::{Connections, FaultRequest, Kind, Lifetime, OpenConnections, ProgramScope, Shape};
-use crate::ops::{Inside, Place};
+use crate::ops::{Inside, TargetSelector};
 
 /// The failures that a drill can inject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -125,7 +125,7 @@ pub(crate) struct Drill {
     pub(crate) patterns: Patterns,
     /// The name, peers and filters of every fault. Each round sets the kind.
     pub(crate) request: FaultRequest,
-    pub(crate) places: Vec<Place>,
+    pub(crate) selectors: Vec<TargetSelector>,
     /// Empty means [`DrillKind::DEFAULT`].
     pub(crate) kinds: Vec<DrillKind>,
     pub(crate) down: Duration,
@@ -172,7 +172,7 @@ impl Drill {
                         increase --down"
                 .into());
         }
-        if self.is_inside && self.places.len() != 1 {
+        if self.is_inside && self.selectors.len() != 1 {
             return Err(Inside::NEEDS_ONE_TARGET.into());
         }
         if self.jobs > 1 && self.service.is_some() {
@@ -258,7 +258,7 @@ impl Round {
         if let Some(scope @ ProgramScope::Command(_)) = &mut request.scope {
             *scope = scope_of_current_thread();
         }
-        FaultStep { request, flap: None, then: None, places: self.drill.places.clone(), seed: 0 }
+        FaultStep { request, flap: None, then: None, selectors: self.drill.selectors.clone(), seed: 0 }
     }
 }
 

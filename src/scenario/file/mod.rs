@@ -2,7 +2,7 @@
 
 pub(super) mod alias;
 pub(super) mod describe;
-pub(super) mod plan;
+pub(super) mod expand;
 mod variables;
 
 use std::collections::BTreeMap;

@@ -23,12 +23,12 @@ use super::steps::Steps;
 use crate::error::all_of;
 use crate::inject::deduplicate;
 use crate::linux::thread::start_in;
-use crate::ops::{self, FaultLocation, HealRequest, Scope, Targets};
-use crate::record::{Event, FORMAT, Outcome, Record};
+use crate::ops::{self, FaultLocation, HealRequest, SearchTargets, Targets};
+use crate::record::{Event, FORMAT, Record, RunResult};
 
 /// How a run ended.
 pub(crate) struct Ended {
-    pub(crate) outcome: Outcome,
+    pub(crate) outcome: RunResult,
     /// One line per failure, those of steps first.
     pub(crate) failed: Vec<String>,
     /// Set if something could not be done, as opposed to an unmet expectation.
@@ -93,7 +93,7 @@ fn clean_up_before(context: &ScenarioContext, record: &Record) -> Result<()> {
     let remote = cluster.nodes().iter().filter(|node| node.via().is_some() && cluster.require_present(node).is_ok());
     let remote = remote.cloned().collect();
     for targets in [Targets::Local(deduplicate(context.running_targets()?)?), Targets::Remote(remote)] {
-        let report = ops::heal(Scope::AllNodes(targets), &HealRequest::default())?;
+        let report = ops::heal(SearchTargets::AllNodes(targets), &HealRequest::default())?;
         for FaultLocation { place, name, .. } in report.healed {
             note(&format!("healed {name} on {place}"));
         }
@@ -154,10 +154,10 @@ pub(super) fn judge(
     };
     let error = all_of(cause.into_iter().chain(cleanup_errors).collect()).err();
     let outcome = match &error {
-        Some(_) if is_interrupted => Outcome::Interrupted,
-        Some(_) => Outcome::Broken,
-        None if failed.is_empty() => Outcome::Passed,
-        None => Outcome::Unmet,
+        Some(_) if is_interrupted => RunResult::Interrupted,
+        Some(_) => RunResult::Broken,
+        None if failed.is_empty() => RunResult::Passed,
+        None => RunResult::Unmet,
     };
     Ended { outcome, failed, error }
 }

@@ -8,14 +8,14 @@ use jiff::Timestamp;
 
 use crate::error::all_of;
 use crate::fault::Partition;
-use crate::inject::{FlapEvent, Outcome, Packets, Transition};
+use crate::inject::{FaultEvidence, FlapEvent, Packets, Transition};
 use crate::linux::process::signals::Signals;
 use crate::linux::thread::lock;
 use crate::ops::{FaultHandle, Prepared};
 use crate::record::{Event, Record};
 use crate::scenario::cleanup::cancel::CancelToken;
 use crate::scenario::context::ScenarioContext;
-use crate::scenario::context::prepare::add_commit_results;
+use crate::scenario::context::operation::add_commit_results;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -37,7 +37,7 @@ struct FaultList {
 struct Healed {
     name: String,
     step: String,
-    outcome: Outcome,
+    outcome: FaultEvidence,
 }
 
 pub(in crate::scenario) struct Active {
@@ -144,7 +144,7 @@ impl<'a> Faults<'a> {
     }
 
     /// The outcomes of the healed faults, in order.
-    pub(in crate::scenario) fn outcomes(&self) -> Vec<Outcome> {
+    pub(in crate::scenario) fn outcomes(&self) -> Vec<FaultEvidence> {
         lock(&self.state).healed.iter().map(|healed| healed.outcome.clone()).collect()
     }
 

@@ -9,7 +9,7 @@ use crate::record::Event;
 use crate::scenario::context::aliases::reject_tautology;
 use crate::scenario::context::sides::{learn_votes, members_on, not_one_partition};
 use crate::scenario::file::alias::{Alias, Side};
-use crate::scenario::file::plan::step_seed;
+use crate::scenario::file::expand::step_seed;
 use crate::scenario::file::{Action, Verb};
 use crate::scenario::state::Runner;
 

@@ -13,7 +13,7 @@ use anyhow::{Result, anyhow};
 use self::aliases::{Resolved, Resolver};
 use self::command::Background;
 use super::file::describe;
-use super::file::plan::PlannedStep;
+use super::file::expand::PlannedStep;
 use super::file::{Action, Condition, Inject, Names, Step, Verb};
 use super::request::Then;
 use super::state::{Failure, Runner};

@@ -7,14 +7,14 @@ use std::time::Duration;
 use fastrand::Rng;
 
 use super::file::describe;
-use super::file::plan::{MAX_PLAN_BYTES, Plan, PlannedStep};
+use super::file::expand::{MAX_PLAN_BYTES, Plan, PlannedStep};
 use super::file::{Action, Condition, Inject, Names, Run, Scenario, Sleep, Step, Test, Verb};
 use super::request::{FaultStep, StepRequest, Then};
 use crate::cluster::Node;
 use crate::fault::{
     Code, FaultRequest, Kind, Lifetime, Loss, LossScope, OpenConnections, PartitionRequest, PeerSpec, Ports, Shape,
 };
-use crate::ops::Place;
+use crate::ops::TargetSelector;
 
 /// How long the cluster must keep the same leader to count as recovered.
 const STABLE_LEADER_PERIOD: Duration = Duration::from_secs(1);
@@ -195,7 +195,7 @@ fn fault_on(victim: &Node, kind: Kind) -> Result<FaultStep, String> {
         request: FaultRequest { lifetime: Lifetime::Held, ..FaultRequest::new(kind, peers) },
         flap: None,
         then: (kind == Kind::Hush).then(|| Then::Kill(name.clone())),
-        places: vec![Place::Node(name.clone())],
+        selectors: vec![TargetSelector::Node(name.clone())],
         seed: 0,
     })
 }

@@ -3,7 +3,7 @@
 use anyhow::{Result, bail};
 
 use super::{Storm, StormKind};
-use crate::cluster::{Cluster, Location, Node, ResolvedNode};
+use crate::cluster::{Cluster, Node, NodeLocation, ResolvedNode};
 use crate::error::Usage;
 use crate::fault::Overrides;
 use crate::inject::ports_served_at;
@@ -69,7 +69,7 @@ impl Victims {
 fn lab_route_note(victims: &[Node]) -> Result<Option<String>> {
     let here = NetNs::current()?;
     for victim in victims {
-        let Some(Location::Lab(name)) = &victim.location else { return Ok(None) };
+        let Some(NodeLocation::Lab(name)) = &victim.location else { return Ok(None) };
         if !lacks_lab_route(&here, &lab::node(None, name)?)? {
             return Ok(None);
         }

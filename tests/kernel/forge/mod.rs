@@ -10,7 +10,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use playdead::linux::net::tcp_kill;
-use playdead::linux::net::tcp_kill::{Ending, How, Outcome};
+use playdead::linux::net::tcp_kill::{CloseResult, Ending, How};
 use playdead::linux::net::veth::Hops;
 use playdead::linux::netlink::sockets::connections;
 use playdead::linux::netns::NetNs;
@@ -31,7 +31,7 @@ fn ending(client: &TcpStream, how: How) -> Ending {
 }
 
 /// Ends them from within `ns`, whose own sockets tell the windows.
-fn end(ns: &NetNs, endings: &[Ending], limit: Duration) -> Vec<(Ending, Outcome)> {
+fn end(ns: &NetNs, endings: &[Ending], limit: Duration) -> Vec<(Ending, CloseResult)> {
     tcp_kill::end(ns, endings, &connections(ns).unwrap(), &Hops::new(), MARK, limit).unwrap()
 }
 
@@ -44,7 +44,7 @@ fn read_to_end(stream: &TcpStream) -> JoinHandle<Result<(), ErrorKind>> {
 
 /// Ends one connection. The client must have the FIN or RST when the call returns.
 fn check(ns: &NetNs, client: &mut TcpStream, how: How) {
-    assert_eq!(end(ns, &[ending(client, how)], DEADLINE)[0].1, Outcome::Ended);
+    assert_eq!(end(ns, &[ending(client, how)], DEADLINE)[0].1, CloseResult::Ended);
     let expected = if how == How::Fin { Ok(()) } else { Err(ErrorKind::ConnectionReset) };
     assert_eq!(tcp::drain(client).1, expected);
 }
@@ -113,7 +113,7 @@ fn link_local_ends_are_told_apart_by_their_scope() {
         let mut ending = ending(&client, How::Fin);
         let SocketAddr::V6(end_of_client) = &mut ending.client else { unreachable!() };
         end_of_client.set_scope_id(scope);
-        assert_eq!(end(ns, &[ending], DEADLINE)[0].1, Outcome::Ended);
+        assert_eq!(end(ns, &[ending], DEADLINE)[0].1, CloseResult::Ended);
         assert_eq!(watcher.join().unwrap(), Ok(()));
     }
 }
@@ -172,7 +172,7 @@ fn a_client_that_is_read_to_reads_all_that_came_and_then_end_of_file() {
             net.silence_at_peer();
         }
         let ns = if at_client { &net.client } else { &net.peer };
-        assert_eq!(end(ns, &[ending(&client, How::Fin)], DEADLINE)[0].1, Outcome::Ended);
+        assert_eq!(end(ns, &[ending(&client, How::Fin)], DEADLINE)[0].1, CloseResult::Ended);
         assert_eq!(reader.join().unwrap(), Ok(()));
     }
 }
@@ -195,7 +195,7 @@ fn a_client_that_writes_is_cut_off_whether_the_refusal_or_the_end_comes_first() 
     net.silence_at_client(at(PEERS[0]).ip());
     let outcome = end(&net.client, &[ending], DEADLINE)[0].1;
     let error = writing.join().unwrap();
-    assert_ne!(outcome, Outcome::NoAnswer);
+    assert_ne!(outcome, CloseResult::NoAnswer);
     assert!(matches!(error, ErrorKind::BrokenPipe | ErrorKind::ConnectionReset), "{error:?}");
 }
 
@@ -208,7 +208,7 @@ fn a_peer_that_tells_nothing_is_not_waited_for_and_the_client_is_asked() {
         net.deafen_peer();
         // Waiting for this limit would exceed the timeout of the test.
         let limit = Duration::from_secs(3600);
-        assert_eq!(end(&net.client, &[ending(&client, How::Fin)], limit)[0].1, Outcome::EndedByChallenge);
+        assert_eq!(end(&net.client, &[ending(&client, How::Fin)], limit)[0].1, CloseResult::EndedByChallenge);
         assert_eq!(tcp::drain(&mut client), (0, Ok(())));
         check_writes(&mut client);
     }
@@ -232,7 +232,7 @@ fn a_thousand_connections_end_in_one_go() {
         let endings: Vec<_> = pairs.iter().map(|(client, _)| ending(client, How::Fin)).collect();
         net.silence_at_client(at(peer).ip());
         let outcomes = end(&net.client, &endings, DEADLINE);
-        assert!(outcomes.iter().all(|(_, outcome)| *outcome == Outcome::Ended));
+        assert!(outcomes.iter().all(|(_, outcome)| *outcome == CloseResult::Ended));
         assert!(outcomes.iter().map(|(ending, _)| ending).eq(&endings));
         for (mut client, mut server) in pairs {
             client.set_nonblocking(true).unwrap();
@@ -249,7 +249,7 @@ fn a_reset_that_reflects_the_mark_of_the_probe_is_captured() {
     sysctl::set(&net.client, &[("ipv4/fwmark_reflect", "1")]).unwrap();
     let gone = Ending { peer: at(PEERS[0]), client: "10.77.0.1:9".parse().unwrap(), how: How::Fin, translated: None };
     net.deafen_peer();
-    assert_eq!(end(&net.client, &[gone], DEADLINE)[0].1, Outcome::AlreadyGone);
+    assert_eq!(end(&net.client, &[gone], DEADLINE)[0].1, CloseResult::AlreadyGone);
 }
 
 #[test]
@@ -264,5 +264,5 @@ fn a_connection_that_is_gone_or_was_ended_before_is_told_from_one_that_does_not_
     outcomes.extend(end(&net.client, &[strange("10.77.0.99:9")], Duration::from_millis(600)));
     let outcomes: Vec<_> = outcomes.iter().map(|(_, outcome)| *outcome).collect();
     // A client ignores a second FIN without a word; who has sent one before is known by its socket.
-    assert_eq!(outcomes, [Outcome::AlreadyGone, Outcome::Ended, Outcome::NoAnswer]);
+    assert_eq!(outcomes, [CloseResult::AlreadyGone, CloseResult::Ended, CloseResult::NoAnswer]);
 }

@@ -114,7 +114,7 @@ fn is_encoder(source: &Source) -> bool {
 }
 
 /// What a scenario's author wrote, and the plan that is made of it.
-const PLANNING: [&str; 5] = ["mod", "alias", "plan", "describe", "variables"];
+const PLANNING: [&str; 5] = ["mod", "alias", "expand", "describe", "variables"];
 
 fn is_pure(source: &Source) -> bool {
     let is_planning = PLANNING.iter().any(|file| source.name == format!("src/scenario/file/{file}.rs"));

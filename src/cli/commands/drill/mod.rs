@@ -15,10 +15,10 @@ use crate::cli::args::DrillArgs;
 use crate::cli::selection::Selection;
 use crate::cli::{child, out, privileges};
 use crate::error::Usage;
-use crate::inject::Selector;
+use crate::inject::NetnsSelector;
 use crate::linux::process::privilege::sudo_user;
-use crate::ops::{self, Credentials, Place, Subjects, Targets};
-use crate::record::{self, Event, Outcome, Owner, Record, Stamped};
+use crate::ops::{self, Credentials, Subjects, TargetSelector, Targets};
+use crate::record::{self, Event, Owner, Record, RunResult, Stamped};
 use crate::render;
 use crate::scenario::{self, Drill, DrillKind, Judge, Limits, Patterns, ScenarioContext, Service};
 use crate::session::sudo;
@@ -32,36 +32,36 @@ pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -
     drill.check(&selection.cluster).map_err(Usage)?;
     let privilege = child::privilege(args.user.as_deref(), args.privileged)?;
     let cluster = &selection.cluster;
-    let is_remote = drill.places.iter().any(|place| place.is_remote(cluster));
+    let is_remote = drill.selectors.iter().any(|place| place.is_remote(cluster));
     if !args.dry_run && !is_remote && (args.privileged || args.user.is_some() || args.inside) {
         sudo::require_privileges("a drill with --inside, --user or --privileged")?;
     }
     if !args.inside && !args.privileged {
         let serial_only =
             || Usage("--jobs needs the fault in the network namespace where COMMAND runs; add --inside".into());
-        child::check_scope_target(cluster, drill.request.scope.as_ref(), &drill.places)
+        child::check_scope_target(cluster, drill.request.scope.as_ref(), &drill.selectors)
             .map_err(|error| if drill.jobs > 1 { serial_only() } else { error })?;
     }
-    let has_roles = !ops::roles(cluster, &drill.request, &drill.places).is_empty();
+    let has_roles = !ops::roles(cluster, &drill.request, &drill.selectors).is_empty();
     let credentials = Credentials { of_nodes: has_roles, of_etcd_urls: drill.request.is_live() };
     let executor = if args.dry_run {
-        let nodes = privileges::nodes_behind(cluster, drill.request.peers_and_filters(), &drill.places);
-        privileges::for_entering(cluster, &[drill.places.clone(), nodes].concat(), credentials)?
+        let nodes = privileges::nodes_behind(cluster, drill.request.peers_and_filters(), &drill.selectors);
+        privileges::for_entering(cluster, &[drill.selectors.clone(), nodes].concat(), credentials)?
     } else {
         privileges::for_rules(cluster, is_remote, credentials)?
     };
     if has_roles {
         // All rounds affect the same nodes, even if their roles change.
         let peers = drill.request.peers_and_filters().cloned().collect();
-        let aliases = executor.resolve_roles(Subjects { peers, places: drill.places.clone() })?;
-        ops::expand_aliases(&aliases, &mut drill.request, &mut drill.places);
+        let aliases = executor.resolve_roles(Subjects { peers, selectors: drill.selectors.clone() })?;
+        ops::expand_aliases(&aliases, &mut drill.request, &mut drill.selectors);
     }
     if is_remote {
         // A remote commit is scheduled ahead, which would distort the times.
-        Targets::open(cluster, &drill.places)?.require_local("drill")?;
+        Targets::open(cluster, &drill.selectors)?.require_local("drill")?;
     }
-    if drill.places.is_empty() {
-        drill.places.push(Place::Namespace(Selector::Here));
+    if drill.selectors.is_empty() {
+        drill.selectors.push(TargetSelector::Namespace(NetnsSelector::Here));
     }
     let context = ScenarioContext::for_drill(drill, executor, privilege, PARSER)?;
     let checked = scenario::check(Path::new("drill"), &context, args.dry_run)?;
@@ -80,7 +80,7 @@ pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -
     };
     out::print(&if json { render::json(&report.document()) } else { report.text() })?;
     ended.error.map_or(written, Err)?;
-    Ok(if ended.outcome == Outcome::Passed { ExitCode::SUCCESS } else { ExitCode::from(3) })
+    Ok(if ended.outcome == RunResult::Passed { ExitCode::SUCCESS } else { ExitCode::from(3) })
 }
 
 fn drill(selection: &Selection, args: &DrillArgs) -> Result<Drill> {
@@ -96,7 +96,7 @@ fn drill(selection: &Selection, args: &DrillArgs) -> Result<Drill> {
         is_inside: args.inside,
         judge: args.request.as_ref().map_or(args.judge, |_| Some(Judge::Requests)),
         patterns: Patterns { ok: args.ok.clone(), error: args.error.clone() },
-        places: selection.fault_places(&request.peers)?,
+        selectors: selection.fault_places(&request.peers)?,
         request,
         kinds: args.kinds.clone(),
         down: args.down,

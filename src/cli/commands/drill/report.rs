@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use crate::mask::mask;
-use crate::record::{Event, FORMAT, Outcome, RoundReport, RoundResult, Stamped, line, truncate, wrapped};
+use crate::record::{Event, FORMAT, RoundReport, RoundResult, RunResult, Stamped, line, truncate, wrapped};
 use crate::render;
 use crate::render::table;
 use crate::scenario::Ended;
@@ -72,11 +72,11 @@ impl Report<'_> {
         let faults = rounds.iter().skip(1).filter(|round| round.result != RoundResult::Skipped).count();
         let (failed, hung) = (self.ended.failed.len(), rounds.iter().filter(|round| round.hung).count());
         let verdict = match self.ended.outcome {
-            Outcome::Unmet => format!("{failed} of {faults} rounds with a fault did not pass"),
-            Outcome::Passed if hung > 0 => {
+            RunResult::Unmet => format!("{failed} of {faults} rounds with a fault did not pass"),
+            RunResult::Passed if hung > 0 => {
                 format!("the client hung in {hung} of {faults} rounds; add --notice-within to fail them")
             }
-            Outcome::Passed if !self.has_notice_limit => {
+            RunResult::Passed if !self.has_notice_limit => {
                 "passed; add --notice-within to fail a client that hangs".into()
             }
             outcome => outcome.text().into(),

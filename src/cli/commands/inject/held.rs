@@ -7,7 +7,7 @@ use signal_hook::low_level::siginfo::Origin;
 
 use crate::cli::{logging, out};
 use crate::fault::FlapSchedule;
-use crate::inject::{HealedFault, Outcome, Packets};
+use crate::inject::{FaultEvidence, HealedFault, Packets};
 use crate::linux::process::signals::{Signals, is_terminating, is_wake};
 use crate::ops::{DropReport, FaultHandle};
 use crate::render::{self, FORMAT, flap};
@@ -49,7 +49,7 @@ impl HeldFault {
         self.handle.has_ended()
     }
 
-    pub(super) fn counts(&self, outcome: &Outcome) -> String {
+    pub(super) fn counts(&self, outcome: &FaultEvidence) -> String {
         let dropped = outcome.dropped.map(|dropped| format!(", and dropped {}", dropped.total())).unwrap_or_default();
         format!("{} matched {}{dropped}", self.name, outcome.packets.unwrap_or_default())
     }
@@ -63,7 +63,7 @@ impl HeldFault {
                 .unwrap_or_default();
         }
         let mut document = flapping.map(|(report, schedule)| flap::document(&self.name, report, &schedule));
-        let Outcome { packets, dropped, contacted, .. } = &healed.outcome;
+        let FaultEvidence { packets, dropped, contacted, .. } = &healed.outcome;
         if self.has_queue || contacted.is_some() {
             let document = document.get_or_insert_with(|| json!({ "format": FORMAT, "name": self.name }));
             document["matched"] = json!(packets.map(|Packets { to, from }| json!({ "to": to, "from": from })));

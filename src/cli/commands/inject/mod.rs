@@ -18,9 +18,11 @@ use crate::cli::{out, privileges, start_time};
 use crate::cluster::{Cluster, Role};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, Kind, Lifetime, Loss, LossScope, ProgramScope, time};
-use crate::inject::{Cause, FlapEvent, Outcome, Sockets};
+use crate::inject::{Cause, FaultEvidence, FlapEvent, Sockets};
 use crate::linux::process::signals::{Signals, WAKE, is_terminating, signal_own_process};
-use crate::ops::{self, Credentials, Executor, FaultHandle, Injection, Place, PrepareOptions, Prepared, Subject};
+use crate::ops::{
+    self, Credentials, Executor, FaultHandle, Injection, PrepareOptions, Prepared, Subject, TargetSelector,
+};
 use crate::render::fault::HeldUntil;
 use crate::render::{self, flap};
 use crate::session::sudo;
@@ -37,8 +39,8 @@ pub(in crate::cli) fn fault(
     let (request, commit, cluster) = (args.request(kind), &args.commit, &selection.cluster);
     // A usage error takes precedence over a namespace that cannot be opened.
     cluster.check_request(&request).map_err(Usage)?;
-    let places = selection.fault_places(&request.peers)?;
-    if places.is_empty() && request.peers.is_empty() {
+    let selectors = selection.fault_places(&request.peers)?;
+    if selectors.is_empty() && request.peers.is_empty() {
         bail!(Usage(FaultRequest::NO_PEER.into()));
     }
     if matches!(request.scope, Some(ProgramScope::Command(_))) && commit.run.command.is_empty() {
@@ -46,17 +48,17 @@ pub(in crate::cli) fn fault(
     }
     // A privileged command can enter the target.
     if !commit.run.privileged && !commit.run.inside {
-        child::check_scope_target(cluster, request.scope.as_ref(), &places)?;
+        child::check_scope_target(cluster, request.scope.as_ref(), &selectors)?;
     }
-    let roles = ops::roles(cluster, &request, &places);
+    let roles = ops::roles(cluster, &request, &selectors);
     let is_random = matches!(kind, Kind::Lossy(Loss { scope: LossScope::Connection { .. }, .. }))
         || roles.contains(&Role::Follower)
         || (!roles.is_empty() && commit.seed.is_some());
     let seed = commit.new_seed(is_random)?;
     let has_certificates = request.is_live() && args.tls != TlsArgs::default();
     let local_only = then.map(|_| "--then").or(has_certificates.then_some("etcd:// with certificates"));
-    let inside = commit.run.inside.then(|| child::inside_target(cluster, &places)).transpose()?;
-    let subject = Subject::Fault { request, places, seed: commit.seed() };
+    let inside = commit.run.inside.then(|| child::inside_target(cluster, &selectors)).transpose()?;
+    let subject = Subject::Fault { request, selectors, seed: commit.seed() };
     Invocation { seed, then, local_only, ..Invocation::new(cluster, subject, commit, inside, json)? }.run()
 }
 
@@ -68,7 +70,7 @@ pub(in crate::cli) fn partition(selection: Selection, args: &PartitionArgs, json
     let seed = args.commit.new_seed(args.is_random() || (args.isolate.is_some() && args.commit.seed.is_some()))?;
     let cluster = selection.into_cluster(args.lab.as_deref())?;
     let inside = match (&args.node, args.commit.run.inside) {
-        (Some(node), true) => Some(child::inside_target(&cluster, &[Place::Node(node.clone())])?),
+        (Some(node), true) => Some(child::inside_target(&cluster, &[TargetSelector::Node(node.clone())])?),
         (None, false) => None,
         _ => bail!(Usage("a partition has several targets; to run COMMAND on a node, use --node NODE --inside".into())),
     };
@@ -94,7 +96,7 @@ impl<'a> Invocation<'a> {
         cluster: &Arc<Cluster>,
         subject: Subject,
         args: &'a CommitArgs,
-        inside: Option<Place>,
+        inside: Option<TargetSelector>,
         json: bool,
     ) -> Result<Self> {
         let (injection, mut command) = (Injection { subject, flap: args.schedule() }, Command::new(&args.run)?);
@@ -190,7 +192,7 @@ impl<'a> Invocation<'a> {
     }
 
     /// Heals the fault if that is still to do, and prints its report. Fails if it could not be healed.
-    fn report_end(&self, fault: &mut HeldFault) -> Result<Outcome> {
+    fn report_end(&self, fault: &mut HeldFault) -> Result<FaultEvidence> {
         let healed = fault.handle.heal();
         out::notes(&healed.notes);
         self.print(&fault.final_report(&healed, self.injection.flap, self.json))?;
@@ -249,15 +251,15 @@ impl<'a> Invocation<'a> {
 
 fn choose_executor(cluster: &Arc<Cluster>, injection: &Injection, args: &CommitArgs) -> Result<Executor> {
     let (is_live, nodes) = match &injection.subject {
-        Subject::Fault { request, places, .. } => {
-            (request.is_live(), privileges::nodes_behind(cluster, request.peers_and_filters(), places))
+        Subject::Fault { request, selectors, .. } => {
+            (request.is_live(), privileges::nodes_behind(cluster, request.peers_and_filters(), selectors))
         }
         Subject::Partition(_) => (false, privileges::local_nodes(cluster, |_| true)),
     };
     let is_remote = injection.is_remote(cluster);
     let credentials = Credentials { of_nodes: injection.needs_health_check(cluster), of_etcd_urls: is_live };
     if args.dry_run && args.at.is_none() && !is_remote {
-        return privileges::for_entering(cluster, &[injection.places(), &nodes].concat(), credentials);
+        return privileges::for_entering(cluster, &[injection.selectors(), &nodes].concat(), credentials);
     }
     if (args.run.privileged || args.run.user.is_some()) && !is_remote {
         sudo::require_privileges("--privileged or --user")?;

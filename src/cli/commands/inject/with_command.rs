@@ -11,7 +11,7 @@ use crate::cli::child::{Command, Running};
 use crate::cli::out;
 use crate::cli::privileges::is_other_namespace;
 use crate::error::{NOT_EXECUTABLE, NOT_FOUND};
-use crate::inject::{Cause, EarlyEnd, Outcome, Verdict};
+use crate::inject::{Cause, EarlyEnd, FaultEvidence, Verdict};
 use crate::linux::process::signals::{Signals, is_terminating, is_wake};
 use crate::render::fault::HeldUntil;
 
@@ -89,7 +89,7 @@ impl Invocation<'_> {
 
     fn note_command_outside(&self) {
         let cluster = &self.executor.cluster;
-        if let [place] = self.injection.places()
+        if let [place] = self.injection.selectors()
             && !self.args.run.inside
             && !place.is_remote(cluster)
             && is_other_namespace(cluster, place)
@@ -99,7 +99,7 @@ impl Invocation<'_> {
     }
 
     /// The command's own failure takes precedence.
-    fn exit_code(&self, code: u8, outcome: &Outcome) -> ExitCode {
+    fn exit_code(&self, code: u8, outcome: &FaultEvidence) -> ExitCode {
         if code == 0 && outcome.verdict().fails(self.args.run.require_hits) { 3 } else { code }.into()
     }
 
@@ -112,6 +112,6 @@ impl Invocation<'_> {
                  --after",
             );
         }
-        self.exit_code(code, &Outcome::default())
+        self.exit_code(code, &FaultEvidence::default())
     }
 }

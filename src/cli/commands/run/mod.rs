@@ -24,7 +24,7 @@ use crate::linux::process::signals::{Signals, is_terminating};
 use crate::linux::thread::start;
 use crate::mask::mask;
 use crate::ops::PlannedPart;
-use crate::record::{Event, FORMAT, Outcome, Owner, Record, Stamped, plain};
+use crate::record::{Event, FORMAT, Owner, Record, RunResult, Stamped, plain};
 use crate::render;
 use crate::scenario::{self, CancelToken, Ended, ScenarioContext, Storm, Writes, describe, time};
 
@@ -113,9 +113,9 @@ fn run_plan(
         _ => None,
     });
     Ok(match ended.outcome {
-        Outcome::Passed => ExitCode::SUCCESS,
-        Outcome::Unmet => ExitCode::from(code.unwrap_or(3)),
-        Outcome::Broken | Outcome::Interrupted => ExitCode::FAILURE,
+        RunResult::Passed => ExitCode::SUCCESS,
+        RunResult::Unmet => ExitCode::from(code.unwrap_or(3)),
+        RunResult::Broken | RunResult::Interrupted => ExitCode::FAILURE,
     })
 }
 

@@ -45,7 +45,13 @@ fn injection(text: &str, seed: u64) -> Result<StepRequest> {
     // The scenario checks the ports once it knows its nodes.
     request.check_with_nodes(|_| true).map_err(Usage)?;
     let then = then.map(|command| Then::Run(command.to_string_lossy().into_owned()));
-    Ok(StepRequest::Fault(FaultStep { request, flap, then, places: args.place.places(), seed: args.commit.seed() }))
+    Ok(StepRequest::Fault(FaultStep {
+        request,
+        flap,
+        then,
+        selectors: args.place.selectors(),
+        seed: args.commit.seed(),
+    }))
 }
 
 fn probe(text: &str) -> Result<ProbeStep> {
@@ -59,7 +65,7 @@ fn probe(text: &str) -> Result<ProbeStep> {
     if request.verifies_faults() {
         bail!(Usage("a probe step needs PEER:PORT".into()));
     }
-    Ok(ProbeStep { request, places: args.place.places() })
+    Ok(ProbeStep { request, selectors: args.place.selectors() })
 }
 
 /// Splits the text as a shell does. A `--seed` in the text overrides `seed`.

@@ -6,10 +6,10 @@ use super::detect::detect_server;
 use crate::cluster::check::TlsFiles;
 use crate::cluster::kube::objects::{Container, Object, Pod, Service, Workload, selector};
 use crate::cluster::kube::{KubeOptions, KubePod, Kubectl, is_on_this_host};
-use crate::cluster::node::{Location, Node, check_name};
+use crate::cluster::node::{Node, NodeLocation, check_name};
 use crate::cluster::server::{Server, Settings};
 use crate::error::Usage;
-use crate::inject::Selector;
+use crate::inject::NetnsSelector;
 
 /// The nodes of `--kube`.
 #[derive(Debug, Clone, Default)]
@@ -211,8 +211,11 @@ impl Found {
                     .map(Into::into),
                 local_node: local_node.clone(),
             };
-            let location =
-                if is_local { Location::Local(Selector::Pod(pod.qualified_name())) } else { Location::Via(pod.exec()) };
+            let location = if is_local {
+                NodeLocation::Local(NetnsSelector::Pod(pod.qualified_name()))
+            } else {
+                NodeLocation::Via(pod.exec())
+            };
             let servers: Vec<_> = spec.containers.iter().filter(|_| index < selected).filter_map(server_of).collect();
             let mut check = servers.iter().find_map(Server::check).cloned();
             if check.take_if(|_| has_stateful_set && entry.stateful_set.is_none()).is_some() {

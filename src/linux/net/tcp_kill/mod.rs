@@ -77,7 +77,7 @@ pub struct Ending {
 
 /// What became of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Outcome {
+pub enum CloseResult {
     /// The client did not reject the FIN or RST, and received no other segment.
     Ended,
     /// The connection is closed, but the peer did not reply, so the client also received probes.
@@ -103,7 +103,7 @@ pub fn end(
     hops: &Hops,
     mark: u32,
     timeout: Duration,
-) -> Result<Vec<(Ending, Outcome)>> {
+) -> Result<Vec<(Ending, CloseResult)>> {
     let windows = windows(connections);
     let end_all = |endings: &[Ending]| {
         let wire = ns.run(|| Wire::open(endings, hops, mark))??;
@@ -155,7 +155,7 @@ impl<'a> Driver<'a> {
         Self { wire, killers, by_ends, timers: (0..endings.len()).map(|index| (now, index)).collect() }
     }
 
-    fn run(mut self, deadline: Instant) -> Result<Vec<(Ending, Outcome)>> {
+    fn run(mut self, deadline: Instant) -> Result<Vec<(Ending, CloseResult)>> {
         let served = self.serve(deadline);
         // Even after an error, the peers of closed connections must be reset.
         served.and((0..self.killers.len()).try_for_each(|index| self.update(index, ConnectionKiller::give_up)))?;

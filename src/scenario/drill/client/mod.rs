@@ -57,7 +57,7 @@ impl<'a> Client<'a> {
         observer: ObserverHandle,
     ) -> Result<Self> {
         let open = |place| Inside::find(&runner.context.cluster, place)?.open();
-        let namespace = drill.places.first().filter(|_| drill.is_inside).map(open).transpose()?.map(Arc::new);
+        let namespace = drill.selectors.first().filter(|_| drill.is_inside).map(open).transpose()?.map(Arc::new);
         let launcher = Launcher { runner, patterns: &drill.patterns, namespace, observer };
         let start = Instant::now();
         Ok(Self {

@@ -23,7 +23,7 @@ pub(super) use self::missed::RELIABLY_INTERRUPTIBLE;
 pub(super) use self::pauses::Assume;
 use self::stalls::{Stall, describe, longer_than, stuck_connections};
 pub(super) use self::trace::{Observed, Streak, Trace};
-use crate::inject::{Outcome, Verdict};
+use crate::inject::{FaultEvidence, Verdict};
 use crate::record::{EvidenceKind, RoundReport, RoundResult};
 use crate::scenario::drill_spec::{DrillKind, Limits};
 
@@ -79,7 +79,7 @@ pub(super) struct FaultHistory {
     pub(super) heal_completed: Option<Duration>,
     /// The current time, and finally the end of the round.
     pub(super) end: Duration,
-    pub(super) outcome: Outcome,
+    pub(super) outcome: FaultEvidence,
     /// A line under the fault that looks like an error, but was not counted as one.
     pub(super) missed_error: Option<String>,
 }

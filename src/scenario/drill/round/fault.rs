@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 
 use super::{Execution, is_overdue};
 use crate::fault::Proto;
-use crate::inject::Outcome;
+use crate::inject::FaultEvidence;
 use crate::record::{RoundReport, RoundResult};
 use crate::scenario::drill::client::Log;
 use crate::scenario::drill::judge::{self, Assume, Evidence, FaultHistory, Pace, RELIABLY_INTERRUPTIBLE};
@@ -140,7 +140,7 @@ impl Execution<'_> {
             healed: None,
             heal_completed: None,
             end: active,
-            outcome: Outcome::default(),
+            outcome: FaultEvidence::default(),
             missed_error: None,
         };
         Ok((fault, 1 + usize::from(prelude.is_some())))
@@ -246,13 +246,13 @@ fn is_settled(evidence: Evidence) -> bool {
 
 /// Only the packets of the first `counted` faults are hits, because a client need not use its old connections after a
 /// reboot.
-fn combine(outcomes: Vec<Outcome>, counted: usize) -> Outcome {
-    let mut combined = Outcome::default();
+fn combine(outcomes: Vec<FaultEvidence>, counted: usize) -> FaultEvidence {
+    let mut combined = FaultEvidence::default();
     for (index, outcome) in outcomes.into_iter().enumerate() {
         combined.add(if index < counted {
             outcome
         } else {
-            Outcome { early_ends: outcome.early_ends, ..Outcome::default() }
+            FaultEvidence { early_ends: outcome.early_ends, ..FaultEvidence::default() }
         });
     }
     combined

@@ -14,9 +14,9 @@ use self::baseline::Baseline;
 use super::client::{Client, Log};
 use super::judge::{Assume, Pace, Streak, Trace};
 use crate::fault::time::text;
-use crate::inject::{Selector, Sockets};
+use crate::inject::{NetnsSelector, Sockets};
 use crate::linux::thread::lock;
-use crate::ops::{ObserveRequest, ObserverHandle, Place};
+use crate::ops::{ObserveRequest, ObserverHandle, TargetSelector};
 use crate::record::{Event, Mark, RoundResult};
 use crate::scenario::drill_spec::{Drill, Round, scope_of_current_thread};
 use crate::scenario::request::StepRequest;
@@ -96,11 +96,11 @@ impl Round {
                 .prepare(&StepRequest::Fault(self.example_fault()), None, false, &mut Sockets::default())?
                 .describe()?
         };
-        let own = (!self.drill.is_inside).then_some(Place::Namespace(Selector::Here));
+        let own = (!self.drill.is_inside).then_some(TargetSelector::Namespace(NetnsSelector::Here));
         let (observer, notes) = context.executor.observe(ObserveRequest {
             commands: scope_of_current_thread(),
             faults: planned.parts.into_iter().map(|part| part.fault).collect(),
-            places: own.into_iter().chain(self.drill.places.clone()).collect(),
+            selectors: own.into_iter().chain(self.drill.selectors.clone()).collect(),
         })?;
         for text in notes {
             record.add(Event::Note { text });

@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::forge::{Forger, NextSegment, Packet};
 use super::segment::Segment;
-use super::{Ending, How, Outcome};
+use super::{CloseResult, Ending, How};
 
 /// The time to wait for the reply to a probe. It doubles with each retry, up to 16 times this.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(20);
@@ -46,7 +46,7 @@ enum Phase {
     },
     /// Probing the client for its numbers, and after each FIN or RST again to see whether it took effect.
     ProbingClient(ClientProbes),
-    Done(Outcome),
+    Done(CloseResult),
 }
 
 #[derive(Clone, Copy, Default)]
@@ -75,8 +75,8 @@ impl ConnectionKiller {
         (!matches!(self.state, Phase::Done(_))).then_some(self.due)
     }
 
-    pub(super) fn outcome(&self) -> Outcome {
-        if let Phase::Done(outcome) = self.state { outcome } else { Outcome::NoAnswer }
+    pub(super) fn outcome(&self) -> CloseResult {
+        if let Phase::Done(outcome) = self.state { outcome } else { CloseResult::NoAnswer }
     }
 
     /// Returns the packets to send.
@@ -118,7 +118,7 @@ impl ConnectionKiller {
             Phase::Closed { sent } => self.reset_peer(sent),
             Phase::Closing { sent, client_expects: None } if is_reset => self.reset_peer(sent),
             Phase::ProbingClient(progress) if is_reset && progress.closes > 0 => {
-                Ok(self.finish(Outcome::EndedByChallenge))
+                Ok(self.finish(CloseResult::EndedByChallenge))
             }
             _ => Ok(self.finish(self.outcome())),
         }
@@ -139,7 +139,7 @@ impl ConnectionKiller {
 
     fn on_client_segment(&mut self, segment: &Segment, now: Instant) -> Result<Vec<Packet>> {
         match self.state {
-            Phase::ProbingPeer { .. } if segment.is_reset => self.state = Phase::Done(Outcome::AlreadyGone),
+            Phase::ProbingPeer { .. } if segment.is_reset => self.state = Phase::Done(CloseResult::AlreadyGone),
             Phase::Closing { sent, .. } if self.confirms_close(segment, sent.seq) => {
                 (self.state, self.due) = (Phase::Closed { sent }, now);
             }
@@ -156,12 +156,12 @@ impl ConnectionKiller {
 
     fn on_client_reply(&mut self, progress: ClientProbes, reply: &Segment, now: Instant) -> Result<Vec<Packet>> {
         match progress.close_seq {
-            None if reply.is_reset => Ok(self.finish(Outcome::AlreadyGone)),
-            Some(seq) if self.confirms_close(reply, seq) => Ok(self.finish(Outcome::EndedByChallenge)),
+            None if reply.is_reset => Ok(self.finish(CloseResult::AlreadyGone)),
+            Some(seq) if self.confirms_close(reply, seq) => Ok(self.finish(CloseResult::EndedByChallenge)),
             // Probably a copy of the previous reply: a packet is captured on every interface that it crosses.
             Some(seq) if reply.ack == seq && progress.probes < 2 => Ok(Vec::new()),
             Some(seq) if reply.ack == seq && progress.closes >= MAX_FINS && self.ending.how == How::Fin => {
-                Ok(self.finish(Outcome::AlreadyGone))
+                Ok(self.finish(CloseResult::AlreadyGone))
             }
             _ => {
                 let next = self.forger.expected_by_client(reply);
@@ -186,14 +186,14 @@ impl ConnectionKiller {
     }
 
     fn reset_peer(&mut self, next: NextSegment) -> Result<Vec<Packet>> {
-        self.state = Phase::Done(Outcome::Ended);
+        self.state = Phase::Done(CloseResult::Ended);
         Ok(vec![self.forger.reset_peer(next)?])
     }
 
     fn fall_back_to_client(&mut self, now: Instant) -> Result<Vec<Packet>> {
         match self.ending.how {
             // The client of a rebooted peer must not receive anything.
-            How::Forget => Ok(self.finish(Outcome::NoAnswer)),
+            How::Forget => Ok(self.finish(CloseResult::NoAnswer)),
             How::Fin | How::Reset => self.probe_client(ClientProbes::default(), now),
         }
     }
@@ -205,7 +205,7 @@ impl ConnectionKiller {
     }
 
     /// Records the outcome. There is nothing more to send.
-    fn finish(&mut self, outcome: Outcome) -> Vec<Packet> {
+    fn finish(&mut self, outcome: CloseResult) -> Vec<Packet> {
         self.state = Phase::Done(outcome);
         Vec::new()
     }

@@ -68,7 +68,7 @@ fn the_peer_reveals_the_numbers_and_the_client_receives_only_the_fin() {
     assert!(killer.due().unwrap() <= Instant::now());
     let [reset] = fire_timer(&mut killer)[..] else { panic!() };
     assert_eq!((reset.to, reset.is_reset, reset.seq), (killer.ending.peer, true, 100), "the peer is reset too");
-    assert_eq!(killer.outcome(), Outcome::Ended);
+    assert_eq!(killer.outcome(), CloseResult::Ended);
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn a_close_that_the_client_does_not_reject_has_succeeded() {
         let answer = from_peer(&killer, 200, 100);
         assert_eq!(capture(&mut killer, &answer)[0].is_reset, how == How::Reset);
         assert_eq!(fire_timer(&mut killer)[0].to, killer.ending.peer);
-        assert_eq!(killer.outcome(), Outcome::Ended);
+        assert_eq!(killer.outcome(), CloseResult::Ended);
     }
 }
 
@@ -114,7 +114,7 @@ fn a_probe_gives_the_numbers_and_the_next_one_shows_that_the_fin_was_taken() {
     assert!(capture(&mut killer, &segment).is_empty(), "a second copy of the same answer");
     let segment = from_client(&killer, 100, 201);
     assert!(capture(&mut killer, &segment).is_empty());
-    assert_eq!(killer.outcome(), Outcome::EndedByChallenge);
+    assert_eq!(killer.outcome(), CloseResult::EndedByChallenge);
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn numbers_that_moved_on_are_followed() {
 
 #[test]
 fn a_reset_from_the_client_is_success_only_after_a_close() {
-    for (is_ended, outcome) in [(false, Outcome::AlreadyGone), (true, Outcome::EndedByChallenge)] {
+    for (is_ended, outcome) in [(false, CloseResult::AlreadyGone), (true, CloseResult::EndedByChallenge)] {
         let mut killer = with_silent_peer(How::Reset);
         fire_timer(&mut killer);
         let segment = from_client(&killer, 100, 200);
@@ -150,7 +150,7 @@ fn a_fin_that_is_lost_is_sent_again_and_one_that_is_ignored_was_not_the_first() 
         fire_timer(&mut killer);
     }
     assert!(capture(&mut killer, &segment).is_empty());
-    assert_eq!(killer.outcome(), Outcome::AlreadyGone);
+    assert_eq!(killer.outcome(), CloseResult::AlreadyGone);
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn whatever_the_real_numbers_are_one_probe_looks_old_in_both() {
 
 #[test]
 fn giving_up_still_resets_the_peer_of_a_closed_connection() {
-    for (is_confirmed, resets, outcome) in [(true, 1, Outcome::Ended), (false, 0, Outcome::NoAnswer)] {
+    for (is_confirmed, resets, outcome) in [(true, 1, CloseResult::Ended), (false, 0, CloseResult::NoAnswer)] {
         let mut killer = killer(How::Fin);
         fire_timer(&mut killer);
         let (reply, confirmation) = (from_peer(&killer, 200, 100), from_client(&killer, 100, 201));
@@ -187,5 +187,5 @@ fn a_reset_that_the_client_has_rejected_is_no_success_when_time_is_up() {
     for segment in [from_peer(&killer, 200, 100), from_client(&killer, 100, 150)] {
         capture(&mut killer, &segment);
     }
-    assert_eq!((killer.give_up().unwrap().len(), killer.outcome()), (0, Outcome::NoAnswer));
+    assert_eq!((killer.give_up().unwrap().len(), killer.outcome()), (0, CloseResult::NoAnswer));
 }

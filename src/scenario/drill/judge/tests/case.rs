@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use crate::fault::{Contact, Proto};
-use crate::inject::{Exchange, Flow, Outcome, PeerConnection, Sample};
+use crate::inject::{Exchange, FaultEvidence, Flow, PeerConnection, Sample};
 use crate::linux::netlink::sockets::TcpActivity;
 use crate::record::{RoundReport, RoundResult};
 use crate::scenario::drill::judge::{Activity, Assume, Evidence, FaultHistory, Observed, Pace, Trace};
@@ -63,7 +63,7 @@ impl Case {
             healed: kind.is_healed().then_some(ms(12_000)),
             heal_completed: kind.is_healed().then_some(ms(12_000)),
             end: ms(END),
-            outcome: Outcome { packets: Some([3, 1].into()), ..Outcome::default() },
+            outcome: FaultEvidence { packets: Some([3, 1].into()), ..FaultEvidence::default() },
             missed_error: None,
         };
         let limits =

@@ -26,7 +26,7 @@ impl Injection {
     /// Whether rules may be written on another host.
     pub(crate) fn is_remote(&self, cluster: &Cluster) -> bool {
         match &self.subject {
-            Subject::Fault { places, .. } => places.iter().any(|place| place.is_remote(cluster)),
+            Subject::Fault { selectors, .. } => selectors.iter().any(|place| place.is_remote(cluster)),
             Subject::Partition(request) => {
                 involves_remote_node(cluster, &request.sides) || may_name_remote_node(cluster, &request.sides)
             }
@@ -36,7 +36,7 @@ impl Injection {
     /// Whether the members are queried for their roles.
     pub(crate) fn needs_health_check(&self, cluster: &Cluster) -> bool {
         match &self.subject {
-            Subject::Fault { request, places, .. } => !roles(cluster, request, places).is_empty(),
+            Subject::Fault { request, selectors, .. } => !roles(cluster, request, selectors).is_empty(),
             Subject::Partition(request) => {
                 matches!(request.sides, Sides::Split(_)) || !side_roles(cluster, &request.sides).is_empty()
             }
@@ -50,8 +50,8 @@ impl Injection {
         sockets: &mut Sockets,
     ) -> Result<Prepared> {
         self.flap.map(|schedule| schedule.check()).transpose().map_err(Usage)?;
-        let (request, places, seed) = match &self.subject {
-            Subject::Fault { request, places, seed } => (request, places, *seed),
+        let (request, selectors, seed) = match &self.subject {
+            Subject::Fault { request, selectors, seed } => (request, selectors, *seed),
             Subject::Partition(request) => {
                 let sides = with_node_names(cluster, &request.sides)?;
                 let sides = holders(cluster, &side_roles(cluster, &sides), request.seed)?.expand_sides(&sides);
@@ -63,12 +63,12 @@ impl Injection {
         let aliases = if options.is_step {
             Aliases::default()
         } else {
-            resolve_roles(cluster, request.peers_and_filters(), places, seed)?
+            resolve_roles(cluster, request.peers_and_filters(), selectors, seed)?
         };
-        let (mut request, places) = resolve_subjects(cluster, request, places, &aliases)?;
+        let (mut request, selectors) = resolve_subjects(cluster, request, selectors, &aliases)?;
         request.ignores_health_checks = options.ignores_health_checks;
         let targets =
-            if options.is_step { Targets::of_step(cluster, &places) } else { Targets::open(cluster, &places) }?;
+            if options.is_step { Targets::of_step(cluster, &selectors) } else { Targets::open(cluster, &selectors) }?;
         if let Targets::Remote(_) = targets {
             options.local_only.map(|feature| targets.require_local(feature)).transpose()?;
             request.lifetime = options.lifetime_on_remote_nodes(request.lifetime);

@@ -12,7 +12,7 @@ use crate::error::Usage;
 use crate::fault::{Lifetime, PartitionRequest, ResolvedPeer};
 use crate::inject::{FaultDocument, NetnsTarget, Sockets};
 use crate::ops::{
-    self, Injected, Place, Planned, PlannedPart, PrepareOptions, Prepared, ProbeRequest, Subject, Targets,
+    self, Injected, Planned, PlannedPart, PrepareOptions, Prepared, ProbeRequest, Subject, TargetSelector, Targets,
 };
 use crate::record::{Event, Record};
 use crate::scenario::file::{Inject, Probe};
@@ -70,9 +70,9 @@ impl ScenarioContext {
     ) -> Result<Prepared> {
         let (subject, flap) = match injection.clone() {
             StepRequest::Partition(request) => (Subject::Partition(request), None),
-            StepRequest::Fault(FaultStep { request, places, seed, flap, .. }) => {
-                require_target(&places)?;
-                (Subject::Fault { request, places, seed }, flap)
+            StepRequest::Fault(FaultStep { request, selectors, seed, flap, .. }) => {
+                require_target(&selectors)?;
+                (Subject::Fault { request, selectors, seed }, flap)
             }
         };
         let local_only = matches!(injection.then(), Some(Then::Run(_))).then_some("--then");
@@ -83,7 +83,7 @@ impl ScenarioContext {
     }
 
     pub(super) fn fault_targets(&self, step: &FaultStep) -> Result<Targets> {
-        let targets = self.targets(&step.places)?;
+        let targets = self.targets(&step.selectors)?;
         if matches!(step.then, Some(Then::Run(_))) {
             targets.require_local("--then")?;
         }
@@ -92,14 +92,15 @@ impl ScenarioContext {
 
     pub(in crate::scenario) fn prepare_probe(&self, probe: &Probe) -> Result<(ProbeRequest, NetnsTarget)> {
         let step = (self.parser.probe)(&probe.arguments)?;
-        let target = self.targets(&ops::expand_places(&probe.aliases, &step.places))?.into_single("a probe step")?;
+        let target =
+            self.targets(&ops::expand_selectors(&probe.aliases, &step.selectors))?.into_single("a probe step")?;
         let peers = self.cluster.substitute_nodes(&probe.aliases.expand_peers(&step.request.peers), &[])?;
         Ok((ProbeRequest { peers, ..step.request }, target))
     }
 
-    fn targets(&self, places: &[Place]) -> Result<Targets> {
-        require_target(places)?;
-        Targets::of_step(&self.cluster, places)
+    fn targets(&self, selectors: &[TargetSelector]) -> Result<Targets> {
+        require_target(selectors)?;
+        Targets::of_step(&self.cluster, selectors)
     }
 
     /// Writes the rules into the record, and returns the events to add after the commit. The timeline shows a fault on
@@ -162,8 +163,8 @@ impl ScenarioContext {
     }
 }
 
-fn require_target(places: &[Place]) -> Result<()> {
-    if places.is_empty() {
+fn require_target(selectors: &[TargetSelector]) -> Result<()> {
+    if selectors.is_empty() {
         bail!(Usage("the step needs a target; add --node, --netns, --pid, --container or --pod".into()));
     }
     Ok(())

@@ -12,8 +12,70 @@ use serde::{Deserialize, Serialize};
 pub struct Usage(pub String);
 
 /// Privileges or kernel support are missing: exit code 4. The text says which, and how to fix it.
-#[derive(Debug)]
-pub struct Missing(pub String);
+///
+/// The advice to use sudo is kept apart from the problem, because the entry point knows better how to get privileges.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Missing {
+    /// Displayed with semicolons between them. [`all_of`] combines several problems, each with its remedy.
+    clauses: Vec<Clause>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Clause {
+    text: String,
+    is_sudo_remedy: bool,
+}
+
+impl Missing {
+    pub(crate) fn new(problem: impl Into<String>) -> Self {
+        Self { clauses: vec![Clause { text: problem.into(), is_sudo_remedy: false }] }
+    }
+
+    /// Adds the remedy "use sudo".
+    pub(crate) fn use_sudo(self) -> Self {
+        self.use_sudo_with("")
+    }
+
+    /// Adds the remedy "use sudo", followed directly by `suffix`, such as an alternative.
+    pub(crate) fn use_sudo_with(mut self, suffix: &str) -> Self {
+        self.clauses.push(Clause { text: format!("use sudo{suffix}"), is_sudo_remedy: true });
+        self
+    }
+
+    /// Puts `context` and a colon before the text.
+    pub(crate) fn at(mut self, context: &str) -> Self {
+        if let Some(first) = self.clauses.first_mut() {
+            first.text = format!("{context}: {}", first.text);
+        }
+        self
+    }
+
+    /// The text without the advice to use sudo, for a caller that appends more specific advice.
+    pub(crate) fn problem(mut self) -> String {
+        self.clauses.retain(|clause| !clause.is_sudo_remedy);
+        self.to_string()
+    }
+
+    /// Of several identical remedies, only the last one remains.
+    fn append(&mut self, other: Self) {
+        self.clauses.retain(|clause| !(clause.is_sudo_remedy && other.clauses.contains(clause)));
+        self.clauses.extend(other.clauses);
+    }
+}
+
+/// Copies the text of any error, including its context, and keeps the remedies.
+impl From<&Error> for Missing {
+    fn from(error: &Error) -> Self {
+        let Some(cause) = error.root_cause().downcast_ref::<Self>() else {
+            return Self::new(format!("{error:#}"));
+        };
+        let mut missing = cause.clone();
+        for context in error.chain().rev().skip(1) {
+            missing = missing.at(&context.to_string());
+        }
+        missing
+    }
+}
 
 /// A container, pod, process or named namespace is known not to be running: exit code 1.
 #[derive(Debug, Clone)]
@@ -44,7 +106,8 @@ impl fmt::Display for Usage {
 
 impl fmt::Display for Missing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        let texts: Vec<_> = self.clauses.iter().map(|clause| clause.text.as_str()).collect();
+        f.write_str(&texts.join("; "))
     }
 }
 
@@ -90,41 +153,21 @@ pub fn shell_code(status: ExitStatus) -> u8 {
 
 /// Combines errors into one. A single error is returned unchanged.
 pub fn all_of(mut failed: Vec<Error>) -> Result<()> {
-    match failed.len() {
-        0 => Ok(()),
-        1 => Err(failed.remove(0)),
-        _ => {
-            let text = failed.iter().map(|error| format!("{error:#}")).collect::<Vec<_>>().join("; ");
-            let text = deduplicate_sudo_advice(&text);
-            Err(if failed.iter().any(is_of::<Missing>) { Missing(text).into() } else { Error::msg(text) })
-        }
+    if failed.len() <= 1 {
+        return failed.pop().map_or(Ok(()), Err);
     }
-}
 
-fn is_sudo_advice(clause: &str) -> bool {
-    clause.starts_with("use sudo")
-}
-
-/// Whether the message tells the user to run playdead under sudo.
-pub(crate) fn advises_sudo(message: &str) -> bool {
-    message.split("; ").any(is_sudo_advice)
-}
-
-/// Keeps only the last of several identical "use sudo" clauses.
-fn deduplicate_sudo_advice(message: &str) -> String {
-    let mut kept = Vec::new();
-    for clause in message.split("; ") {
-        if is_sudo_advice(clause) {
-            kept.retain(|earlier| *earlier != clause);
-        }
-        kept.push(clause);
+    let mut combined = Missing { clauses: Vec::new() };
+    for error in &failed {
+        combined.append(Missing::from(error));
     }
-    kept.join("; ")
+    Err(if failed.iter().any(is_of::<Missing>) { combined.into() } else { Error::msg(combined.to_string()) })
 }
 
-/// Formats an error without its "use sudo" clauses, for a caller that appends more specific advice.
-pub(crate) fn without_sudo_advice(error: &Error) -> String {
-    format!("{error:#}").split("; ").filter(|clause| !is_sudo_advice(clause)).collect::<Vec<_>>().join("; ")
+/// Whether a remedy of the error is to run playdead under sudo.
+pub(crate) fn needs_sudo(error: &Error) -> bool {
+    let missing = error.root_cause().downcast_ref::<Missing>();
+    missing.is_some_and(|missing| missing.clauses.iter().any(|clause| clause.is_sudo_remedy))
 }
 
 /// Returns the last non-blank line, which is where a program usually reports why it failed. Empty if there is none.
@@ -147,27 +190,48 @@ impl std::error::Error for NameTaken {}
 /// An error that can be stored, or sent to another process.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ErrorReport {
-    pub(crate) error: String,
+    error: String,
     /// The exit code.
     code: u8,
     /// Set for [`NameTaken`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     taken_name: Option<String>,
+    /// Set if the error [`needs_sudo`]. Session replies and protocol 5 lack this field: see [`Self::flatten`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    with_remedy: Option<Missing>,
+}
+
+impl ErrorReport {
+    pub(crate) fn edit_text(&mut self, edit: impl Fn(&str) -> String) {
+        self.error = edit(&self.error);
+        for clause in self.with_remedy.iter_mut().flat_map(|missing| &mut missing.clauses) {
+            clause.text = edit(&clause.text);
+        }
+    }
+
+    /// Leaves the remedy only in the text. On another host, sudo here would not be the remedy anyway.
+    pub(crate) fn flatten(&mut self) {
+        self.with_remedy = None;
+    }
 }
 
 impl From<&Error> for ErrorReport {
     fn from(error: &Error) -> Self {
-        let taken_name = error.downcast_ref().map(|NameTaken(name)| name.clone());
-        Self { error: format!("{error:#}"), code: exit_code(error), taken_name }
+        Self {
+            error: format!("{error:#}"),
+            code: exit_code(error),
+            taken_name: error.downcast_ref().map(|NameTaken(name)| name.clone()),
+            with_remedy: needs_sudo(error).then(|| Missing::from(error)),
+        }
     }
 }
 
 impl From<ErrorReport> for Error {
-    fn from(ErrorReport { error, code, taken_name }: ErrorReport) -> Self {
+    fn from(ErrorReport { error, code, taken_name, with_remedy }: ErrorReport) -> Self {
         match (code, taken_name) {
             (_, Some(name)) => NameTaken(name).into(),
             (2, None) => Usage(error).into(),
-            (4, None) => Missing(error).into(),
+            (4, None) => with_remedy.unwrap_or_else(|| Missing::new(error)).into(),
             (_, None) => Self::msg(error),
         }
     }
@@ -190,14 +254,55 @@ pub(crate) mod as_reports {
 
 #[cfg(test)]
 mod tests {
+    use anyhow::anyhow;
+    use serde_json::json;
+
     use super::*;
+
+    fn denied(namespace: &str) -> Error {
+        Error::new(Missing::new("denied").use_sudo()).context(format!("in {namespace}"))
+    }
 
     #[test]
     fn combined_permission_errors_advise_sudo_once() {
-        let errors = ["a", "b"].map(|name| Missing(format!("in {name}: denied; use sudo")).into());
-        let error = all_of(errors.into()).unwrap_err();
+        let error = all_of(vec![denied("a"), denied("b")]).unwrap_err();
         assert_eq!(error.to_string(), "in a: denied; in b: denied; use sudo");
         assert_eq!(exit_code(&error), 4);
-        assert_eq!(without_sudo_advice(&error), "in a: denied; in b: denied");
+        assert!(needs_sudo(&error));
+        assert_eq!(Missing::from(&error).problem(), "in a: denied; in b: denied");
+    }
+
+    #[test]
+    fn different_remedies_stay_with_their_problems() {
+        let path = Missing::new("a path").use_sudo_with(", or give a name");
+        let inner = all_of(vec![denied("a"), path.into()]).unwrap_err().context("node n").context("step 1");
+        let error = all_of(vec![inner, anyhow!("broken"), denied("b")]).unwrap_err();
+        let expected = "step 1: node n: in a: denied; a path; use sudo, or give a name; broken; in b: denied; use sudo";
+        assert_eq!(error.to_string(), expected);
+    }
+
+    #[test]
+    fn text_that_mentions_sudo_is_not_a_remedy() {
+        let error = Missing::new("the tool printed: a; use sudo").into();
+        assert!(!needs_sudo(&error));
+        assert_eq!(Missing::from(&error).problem(), "the tool printed: a; use sudo");
+    }
+
+    #[test]
+    fn a_report_keeps_the_remedy() {
+        let mut report = ErrorReport::from(&denied("a"));
+        report.edit_text(|text| text.replace("denied", "***"));
+        let error = Error::from(serde_json::from_value::<ErrorReport>(json!(report)).unwrap());
+        assert_eq!(error.to_string(), "in a: ***; use sudo");
+        assert_eq!(exit_code(&error), 4);
+        assert!(needs_sudo(&error));
+    }
+
+    #[test]
+    fn a_flattened_report_has_only_the_released_fields() {
+        let mut report = ErrorReport::from(&denied("a"));
+        report.flatten();
+        assert_eq!(json!(report), json!({"error": "in a: denied; use sudo", "code": 4}));
+        assert_eq!(exit_code(&report.into()), 4);
     }
 }

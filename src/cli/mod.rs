@@ -18,7 +18,7 @@ use self::args::parse::{has_empty_command, parse, wrong_usage};
 use self::args::{Cli, LabArgs, LabVerb, Verb};
 use self::commands::{doctor, drill, enter, explain, generate, heal, inject, lab, probe, quorum, renew, run, status};
 use self::selection::Selection;
-use crate::error::{Usage, exit_code};
+use crate::error::{Usage, exit_code, needs_sudo};
 use crate::ops::NodeFailures;
 use crate::session_server;
 
@@ -38,9 +38,9 @@ pub fn run() -> ExitCode {
         let failures = error.chain().find_map(|cause| cause.downcast_ref::<NodeFailures>());
         failures.into_iter().flat_map(|failures| &failures.lines).for_each(|failure| out::error(failure));
         let code = failures.map_or_else(|| exit_code(&error), |failures| failures.exit_code);
-        let (message, details) = (format!("{error:#}"), failures.map_or(&[][..], |failures| &failures.lines));
-        let advice = if code == 4 { privileges::advice(&message, details, is_lab_exec) } else { String::new() };
-        out::error(&(message + &advice));
+        let needs_sudo = failures.map_or_else(|| needs_sudo(&error), |failures| failures.needs_sudo);
+        let advice = if code == 4 { privileges::advice(needs_sudo, is_lab_exec) } else { String::new() };
+        out::error(&format!("{error:#}{advice}"));
         code.into()
     })
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::Result;
 
 use crate::cluster::{Cluster, Node};
-use crate::error::{NotRunning, advises_sudo, is_of};
+use crate::error::{NotRunning, is_of};
 use crate::fault::PeerSpec;
 use crate::linux::netns::NetNs;
 use crate::linux::process::privilege::{has_dropped_sudo, has_no_new_privs};
@@ -99,13 +99,12 @@ pub(super) fn nodes_behind<'a>(
 }
 
 /// What to append to an error of exit code 4, so that the user can get the missing privileges.
-pub(super) fn advice(message: &str, details: &[String], is_lab_exec: bool) -> String {
-    let needs_prefix = advises_sudo(message) || details.iter().any(|line| advises_sudo(line));
+pub(super) fn advice(needs_sudo: bool, is_lab_exec: bool) -> String {
     match () {
         () if is_lab_exec && (has_no_new_privs() || has_dropped_sudo()) => LAB_EXEC_HINT.into(),
         () if has_no_new_privs() => NO_NEW_PRIVS_HINT.into(),
         () if has_dropped_sudo() => DROPPED_SUDO_HINT.into(),
-        () if needs_prefix && sudo::is_needed().unwrap_or(false) => format!("; run: {}", sudo::own_command()),
+        () if needs_sudo && sudo::is_needed().unwrap_or(false) => format!("; run: {}", sudo::own_command()),
         () => String::new(),
     }
 }

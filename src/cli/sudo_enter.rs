@@ -40,7 +40,7 @@ pub(super) struct Request {
 pub(super) fn sudo_command() -> Result<process::Command, Missing> {
     sudo::subcommand(SUBCOMMAND).map_err(|denial| {
         let command = sudo::own_command();
-        Missing(format!(
+        Missing::new(format!(
             "--inside needs full sudo access, not only the rule for `playdead session`, and {denial}; run: {command}"
         ))
     })

@@ -39,7 +39,7 @@ impl Node {
         let hello: Hello = session.call(&Request::Hello { name: self.name.clone() }, timeout)?;
         if hello.protocol != PROTOCOL {
             let (own, Hello { version, protocol, .. }) = (env!("CARGO_PKG_VERSION"), hello);
-            bail!(Missing(format!(
+            bail!(Missing::new(format!(
                 "remote playdead {version} uses protocol {protocol}, but playdead {own} uses protocol {PROTOCOL}; \
                  install the same version on both hosts"
             )));
@@ -85,11 +85,11 @@ fn explain_exit(node: &Node, status: ExitStatus, stderr: &str) -> Error {
     let message = last_line(stderr).trim_start_matches("playdead: ");
     let message = if message.is_empty() { "no error message" } else { message };
     match status.code() {
-        Some(127) => Missing(format!("{via}playdead not found on the remote host; install it there")).into(),
-        Some(4) => Missing(format!("{via}{message}")).into(),
+        Some(127) => Missing::new(format!("{via}playdead not found on the remote host; install it there")).into(),
+        Some(4) => Missing::new(format!("{via}{message}")).into(),
         Some(2) => {
             let own = env!("CARGO_PKG_VERSION");
-            Missing(format!("{via}remote playdead does not support `session` ({message}); install {own}")).into()
+            Missing::new(format!("{via}remote playdead does not support `session` ({message}); install {own}")).into()
         }
         Some(0) => anyhow!("{via}connection lost"),
         _ => anyhow!("{via}{message} ({status})"),

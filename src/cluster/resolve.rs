@@ -87,7 +87,9 @@ impl ResolvedNode {
         match &self.state {
             Presence::Local(_) | Presence::Elsewhere => Ok(()),
             Presence::NotRunning(reason) => Err(Error::new(reason.clone()).context(format!("node {name}"))),
-            Presence::Unknown(error) if is_of::<Missing>(error) => bail!(Missing(format!("node {name}: {error:#}"))),
+            Presence::Unknown(error) if is_of::<Missing>(error) => {
+                bail!(Missing::from(error).at(&format!("node {name}")))
+            }
             Presence::Unknown(error) if is_of::<Usage>(error) => bail!(Usage(format!("node {name}: {error:#}"))),
             Presence::Unknown(error) => bail!("node {name}: {error:#}"),
         }

@@ -278,11 +278,7 @@ impl NetNs {
 
     fn enter(&self) -> Result<()> {
         setns(&self.file, CloneFlags::CLONE_NEWNET).map_err(|errno| match errno {
-            Errno::EPERM => anyhow::Error::new(Missing(
-                "entering another network namespace needs CAP_SYS_ADMIN; use sudo (or `podman unshare` for a \
-                 rootless container)"
-                    .into(),
-            )),
+            Errno::EPERM => needs_privileges("entering another network namespace needs CAP_SYS_ADMIN"),
             errno => anyhow::Error::new(errno).context("cannot enter the network namespace"),
         })
     }
@@ -399,17 +395,17 @@ fn has_proc() -> bool {
     Path::new("/proc/version").exists()
 }
 
+fn needs_privileges(problem: &str) -> anyhow::Error {
+    Missing::new(problem).use_sudo_with(" (or `podman unshare` for a rootless container)").into()
+}
+
 fn cannot_open(path: &Path, error: std::io::Error) -> anyhow::Error {
     if error.kind() == std::io::ErrorKind::PermissionDenied {
-        let text = format!(
-            "opening network namespace {} needs CAP_SYS_PTRACE; use sudo (or `podman unshare` for a rootless \
-             container)",
-            path.display()
-        );
-        return Missing(text).into();
+        return needs_privileges(&format!("opening network namespace {} needs CAP_SYS_PTRACE", path.display()));
     }
     if path.starts_with("/proc") && !has_proc() {
-        return Missing(format!("cannot open the network namespace {}: /proc is not mounted", path.display())).into();
+        return Missing::new(format!("cannot open the network namespace {}: /proc is not mounted", path.display()))
+            .into();
     }
     anyhow::Error::new(error).context(format!("cannot open the network namespace {}", path.display()))
 }

@@ -185,7 +185,7 @@ impl Executor {
                 (None, Some(_)) => "running a check command in the node's namespace",
                 (None, None) => continue,
             };
-            bail!(Missing(format!("node {}: {feature} needs root; use sudo", member.name)));
+            bail!(Missing::new(format!("node {}: {feature} needs root", member.name)).use_sudo());
         }
         Ok((HealthWatch::through(sudo.clone()), sudo.call(&Call::WatchHealth(request))?))
     }

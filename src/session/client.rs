@@ -94,7 +94,9 @@ impl Client {
     pub(crate) fn require(&mut self, capability: Capability, timeout: Duration) -> Result<()> {
         if !self.capabilities(timeout)?.has(capability) {
             let (feature, own) = (capability.feature(), env!("CARGO_PKG_VERSION"));
-            bail!(Missing(format!("remote playdead is too old for {feature}; install {own} or later on that host")));
+            bail!(Missing::new(format!(
+                "remote playdead is too old for {feature}; install {own} or later on that host"
+            )));
         }
         Ok(())
     }

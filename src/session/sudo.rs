@@ -48,7 +48,7 @@ impl RootSession {
         });
         let explain = |denial| {
             let (command, advice) = (own_command(), sudoers_advice());
-            Missing(format!(
+            Missing::new(format!(
                 "this needs root or CAP_NET_ADMIN (or `podman unshare` for a rootless container), and {denial}; run \
                  `{command}`, or {advice}"
             ))
@@ -81,7 +81,9 @@ impl RootSession {
             "" => "0.1.0",
             version => version,
         };
-        bail!(Missing(format!("sudo runs a different version of playdead ({version}); install {own} in its place")))
+        bail!(Missing::new(format!(
+            "sudo runs a different version of playdead ({version}); install {own} in its place"
+        )))
     }
 
     pub(crate) fn call<T: DeserializeOwned>(&self, request: &impl Serialize) -> Result<T> {
@@ -113,7 +115,7 @@ pub(crate) fn is_needed() -> Result<bool> {
 /// For a `feature` that a root session cannot provide.
 pub(crate) fn require_privileges(feature: &str) -> Result<()> {
     let has_privileges = Rights::read()?.has(Capability::NetAdmin);
-    ensure!(has_privileges, Missing(format!("{feature} needs root or CAP_NET_ADMIN; use sudo")));
+    ensure!(has_privileges, Missing::new(format!("{feature} needs root or CAP_NET_ADMIN")).use_sudo());
     Ok(())
 }
 

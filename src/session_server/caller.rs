@@ -26,7 +26,7 @@ pub(super) fn is_trusted() -> bool {
 
 /// The error for a request that [`is_trusted`] rules out.
 pub(super) fn distrust() -> Missing {
-    Missing(format!("a root session reads no files and runs no kubectl; {}", advice()))
+    Missing::new(format!("a root session reads no files and runs no kubectl; {}", advice()))
 }
 
 fn advice() -> String {
@@ -71,7 +71,8 @@ pub(super) fn reject_node_paths(cluster: &Cluster) -> Result<()> {
 fn reject_path(selector: &NetnsSelector) -> Result<()> {
     match selector {
         NetnsSelector::NetNs(path) if path.starts_with('/') => {
-            bail!(Missing(format!("opening the namespace path {path} needs root; use sudo, or give a name or a pid")))
+            let problem = format!("opening the namespace path {path} needs root");
+            bail!(Missing::new(problem).use_sudo_with(", or give a name or a pid"))
         }
         _ => Ok(()),
     }

@@ -50,6 +50,7 @@ pub(super) struct Channel {
     /// The `id` of the last request, which its reply repeats.
     id: Option<Value>,
     exits_with_reader: bool,
+    sends_remedies: bool,
     catches_terminating_signals: bool,
 }
 
@@ -84,8 +85,16 @@ impl Channel {
         });
         let (from_stdin, of_reader) = (sender.clone(), Arc::clone(&shared));
         start(move || read_stdin(&from_stdin, answer, &of_reader))?;
-        let (is_closed, exits_with_reader, catches_terminating_signals) = (false, false, false);
-        Ok(Self { inputs, sender, shared, is_closed, id: None, exits_with_reader, catches_terminating_signals })
+        Ok(Self {
+            inputs,
+            sender,
+            shared,
+            is_closed: false,
+            id: None,
+            exits_with_reader: false,
+            sends_remedies: false,
+            catches_terminating_signals: false,
+        })
     }
 
     /// Returns a function that ends the input, as EOF does.
@@ -171,11 +180,19 @@ impl Channel {
         }
     }
 
+    /// From now on, errors include their remedy as a value. Only for a client of this version, as other replies are frozen.
+    pub(super) fn send_remedies(&mut self) {
+        self.sends_remedies = true;
+    }
+
     /// Returns whether the client still reads.
     pub(super) fn reply(&self, result: Result<Value>) -> Result<bool> {
         let mut reply = Reply::new(result);
         if let Reply::Failed(report) = &mut reply {
-            report.error = record::line(&report.error);
+            report.edit_text(record::line);
+            if !self.sends_remedies {
+                report.flatten();
+            }
         }
         let mut reply = json!(reply);
         if let Some(id) = &self.id {

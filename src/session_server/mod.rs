@@ -25,7 +25,7 @@ use self::faults::Faults;
 use self::operations::Operation;
 use self::target::{RequestTarget, take_selector};
 use crate::cluster::{Cluster, HealthQuery, answer_query};
-use crate::error::{Missing, Usage, is_of, without_sudo_advice};
+use crate::error::{Missing, Usage, is_of};
 use crate::inject::{NetnsSelector, NetnsTarget};
 use crate::linux::container::EngineEnvironment;
 use crate::linux::process::privilege::is_started_for_other_user;
@@ -64,7 +64,8 @@ pub(crate) fn run(cluster: &Cluster, selectors: &[TargetSelector], enable_loggin
         }
         let result = result.map_err(|error| match &sudo_denial {
             Some(denial) if is_of::<Missing>(&error) => {
-                Missing(format!("{}; {denial}; {}", without_sudo_advice(&error), sudo::sudoers_advice())).into()
+                let problem = Missing::from(&error).problem();
+                Missing::new(format!("{problem}; {denial}; {}", sudo::sudoers_advice())).into()
             }
             _ => error,
         });
@@ -135,6 +136,7 @@ impl Session {
             }
             Request::Quorum {} => json!(quorum::run(request, selector, None)?),
             Request::Delegate {} => {
+                self.channel.send_remedies();
                 let call = parse(request.remove("call").unwrap_or_default())?;
                 self.delegated.run(call, &mut self.channel, self.enable_logging)?
             }

@@ -132,7 +132,7 @@ impl Kubectl {
 
 fn cannot_run(error: &anyhow::Error) -> Missing {
     let is_absent = error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == ErrorKind::NotFound);
-    Missing(match sudo_user() {
+    Missing::new(match sudo_user() {
         _ if !is_absent => format!("cannot run kubectl: {error}"),
         Ok(Some(_)) => "kubectl is not on sudo's PATH; install it, or use `sudo env PATH=\"$PATH\" playdead`".into(),
         _ => "kubectl not found; --kube needs it on the PATH".into(),

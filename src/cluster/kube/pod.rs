@@ -103,7 +103,7 @@ impl KubePod {
                 Err(error) => failure = format!(" ({error:#})"),
             }
         }
-        bail!(Missing(format!(
+        bail!(Missing::new(format!(
             "no ready playdead pod on Kubernetes node {node} in namespace {}{failure}; apply docs/daemonset.yaml, or \
              run playdead as root on that node",
             namespaces.join(" or ")

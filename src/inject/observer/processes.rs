@@ -122,8 +122,8 @@ impl Part {
 
 fn check_kernel() -> Result<()> {
     if cgroup::Cgroup::root().is_none() {
-        return Err(Missing("cgroup v2 is not mounted".into()).into());
+        return Err(Missing::new("cgroup v2 is not mounted").into());
     }
-    ensure!(kernel::offers(&NetNs::current()?, Feature::Cgroup), Missing("matching a cgroup needs Linux 5.13".into()));
+    ensure!(kernel::offers(&NetNs::current()?, Feature::Cgroup), Missing::new("matching a cgroup needs Linux 5.13"));
     Ok(())
 }

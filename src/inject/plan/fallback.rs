@@ -58,7 +58,7 @@ fn check_required(FaultPlan { fault, facts, .. }: &FaultPlan) -> Result<()> {
             Feature::Cgroup if fault.scope.is_some() => "--scope",
             _ => continue,
         };
-        bail!(Missing(format!("{user} needs {feature} ({})", feature.requirement())));
+        bail!(Missing::new(format!("{user} needs {feature} ({})", feature.requirement())));
     }
     Ok(())
 }

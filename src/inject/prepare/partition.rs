@@ -155,7 +155,7 @@ fn find_cgroups(target: Option<&NetnsTarget>, processes: Vec<Process>) -> Result
     };
     if !kernel::offers(&target.ns, Feature::Cgroup) {
         let needed = Feature::Cgroup.requirement();
-        bail!(Missing(format!("a partition between processes in one network namespace needs {needed}")));
+        bail!(Missing::new(format!("a partition between processes in one network namespace needs {needed}")));
     }
     let mut members: Vec<Member> = Vec::new();
     for Process { name, listens_at, blocked } in processes {

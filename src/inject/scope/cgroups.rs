@@ -56,7 +56,8 @@ impl ScopeCgroups {
     fn cgroup_for(&self, pid: u32) -> Result<Cgroup> {
         let name = self.name.as_deref().context("a unit's processes cannot be moved")?;
         let current = cgroup::path_of(pid).and_then(|path| self.root.descendant(&path));
-        let current = current.ok_or_else(|| Missing(format!("the cgroup of process {pid} is not mounted here")))?;
+        let current =
+            current.ok_or_else(|| Missing::new(format!("the cgroup of process {pid} is not mounted here")))?;
         Ok(current.ancestors().find(|ancestor| ancestor.name() == name).unwrap_or_else(|| current.child(name)))
     }
 

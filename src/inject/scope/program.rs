@@ -32,7 +32,7 @@ pub(crate) struct Program {
 impl Program {
     /// Finds the program without changing anything. Its cgroup may not exist yet.
     pub(in crate::inject) fn find(scope: &ProgramScope) -> Result<Self> {
-        let root = Cgroup::root().ok_or_else(|| Missing("--scope needs cgroup v2, which is not mounted".into()))?;
+        let root = Cgroup::root().ok_or_else(|| Missing::new("--scope needs cgroup v2, which is not mounted"))?;
         let resolved = |id| ResolvedScope { program: scope.clone(), id };
         let (scope, cgroups) = match scope {
             ProgramScope::Command(pid) | ProgramScope::Pid(pid) => {
@@ -112,8 +112,9 @@ impl Program {
 
     fn tag_sockets(&mut self) -> Result<()> {
         for pid in self.cgroups.processes().filter(|pid| may_change(*pid)) {
-            let explain =
-                |error| Missing(format!("cannot access the sockets of process {pid} (needs CAP_SYS_PTRACE): {error}"));
+            let explain = |error| {
+                Missing::new(format!("cannot access the sockets of process {pid} (needs CAP_SYS_PTRACE): {error}"))
+            };
             let Tagged { tags, skipped } = socket_tags::add(pid).map_err(explain)?;
             if skipped > 0 {
                 self.notes.push(format!(

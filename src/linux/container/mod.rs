@@ -241,18 +241,18 @@ fn none_found(name: &str, found: &Found) -> Error {
 /// Fails if no engine is installed, or if access to one was denied.
 fn no_engine(what: &str, has_engine: bool, reasons: &str) -> Result<()> {
     if !has_engine {
-        bail!(Missing(format!("cannot find {what}: neither docker nor podman is installed")));
+        bail!(Missing::new(format!("cannot find {what}: neither docker nor podman is installed")));
     }
     if !is_denied(reasons) {
         return Ok(());
     }
     match ONLY_USER.get() {
-        Some((user, _)) if !engine_proxy::is_set() => bail!(Missing(format!(
+        Some((user, _)) if !engine_proxy::is_set() => bail!(Missing::new(format!(
             "cannot look up {what}: a session queries the engine as user {}; give that user access ({reasons})",
             user.name
         ))),
-        None if sudo_user()?.is_some() => bail!(Missing(format!("cannot look up {what} ({reasons})"))),
-        _ => bail!(Missing(format!("cannot look up {what}; use sudo ({reasons})"))),
+        None if sudo_user()?.is_some() => bail!(Missing::new(format!("cannot look up {what} ({reasons})"))),
+        _ => bail!(Missing::new(format!("cannot look up {what}")).use_sudo_with(&format!(" ({reasons})"))),
     }
 }
 

@@ -124,7 +124,7 @@ fn pid_files() -> Result<Vec<PathBuf>> {
             Ok(containers) => containers,
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-                bail!(Missing(format!("cannot list pods in {directory}; use sudo or a privileged pod")))
+                bail!(Missing::new(format!("cannot list pods in {directory}")).use_sudo_with(" or a privileged pod"))
             }
             Err(error) => return Err(error).context(directory),
         };

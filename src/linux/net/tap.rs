@@ -134,11 +134,10 @@ impl AsFd for Tap {
 /// The device belongs to the namespace of the thread that opens the file.
 fn create(prefix: &str, offloads: bool) -> Result<(File, String)> {
     let device = File::options().read(true).write(true).open(TUN_PATH).map_err(|error| {
-        let advice = if error.raw_os_error() == Some(libc::EACCES) {
-            "use sudo"
-        } else {
-            "load the tun module, or start the container with --device /dev/net/tun"
-        };
+        if error.raw_os_error() == Some(libc::EACCES) {
+            return Missing::new(format!("cannot open {TUN_PATH}: {}", reason(&error))).use_sudo().into();
+        }
+        let advice = "load the tun module, or start the container with --device /dev/net/tun";
         missing(error, |reason| format!("cannot open {TUN_PATH}: {reason}; {advice}"))
     })?;
     // SAFETY: all zeroes are a valid `ifreq`.
@@ -165,7 +164,7 @@ fn capture(device: u32) -> Result<Socket> {
         missing(error, |reason| format!("cannot open a packet socket (needs CAP_NET_RAW): {reason}"))
     })?;
     if enable(&socket, libc::SOL_SOCKET, SO_RCVMARK).is_err() {
-        bail!(Missing("the kernel lacks SO_RCVMARK (Linux 5.19)".into()));
+        bail!(Missing::new("the kernel lacks SO_RCVMARK (Linux 5.19)"));
     }
     let configure = || {
         enable(&socket, libc::SOL_PACKET, libc::PACKET_VNET_HDR)?;
@@ -182,7 +181,7 @@ fn capture(device: u32) -> Result<Socket> {
 /// Running out of file descriptors or memory is an ordinary failure, not a missing feature or privilege.
 fn missing(error: io::Error, describe: impl FnOnce(String) -> String) -> Error {
     let text = describe(reason(&error));
-    if is_out_of_resources(&error.into()) { Error::msg(text) } else { Missing(text).into() }
+    if is_out_of_resources(&error.into()) { Error::msg(text) } else { Missing::new(text).into() }
 }
 
 fn enable(socket: &Socket, level: libc::c_int, option: libc::c_int) -> nix::Result<()> {

@@ -53,7 +53,7 @@ pub struct Refused {
 
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the kernel refused {}: {} ({:?}){}", self.what, self.errno.desc(), self.errno, self.hint())
+        self.explain().fmt(f)
     }
 }
 
@@ -94,16 +94,16 @@ impl Refused {
 
     /// Converts the refusal to an error, which is [`Missing`] if privileges or kernel support are missing.
     pub fn into_error(self) -> anyhow::Error {
-        if self.is_missing() && !self.is_race() { Missing(self.to_string()).into() } else { self.into() }
+        if self.is_missing() && !self.is_race() { self.explain().into() } else { self.into() }
     }
 
-    fn hint(&self) -> String {
+    fn explain(&self) -> Missing {
+        let refusal = format!("the kernel refused {}: {} ({:?})", self.what, self.errno.desc(), self.errno);
         let wants = |part: &str| self.what.contains(part);
         let module = match self.errno {
             Errno::EPERM => {
-                return "; changing nftables rules needs CAP_NET_ADMIN; use sudo, or `unshare -rn` and \
-                        `ip link set lo up` for a private network"
-                    .into();
+                return Missing::new(format!("{refusal}; changing nftables rules needs CAP_NET_ADMIN"))
+                    .use_sudo_with(", or `unshare -rn` and `ip link set lo up` for a private network");
             }
             Errno::ENOENT | Errno::EOPNOTSUPP | Errno::EAFNOSUPPORT => match () {
                 () if wants("reject") => "the nft_reject module for this table's family",
@@ -114,9 +114,9 @@ impl Refused {
                 () if wants("counter") => "named counters (CONFIG_NFT_OBJREF, built in from Linux 5.0 on)",
                 () => "an nf_tables feature (CONFIG_NF_TABLES and its families)",
             },
-            _ => return String::new(),
+            _ => return Missing::new(refusal),
         };
-        format!("; the kernel may lack {module}")
+        Missing::new(format!("{refusal}; the kernel may lack {module}"))
     }
 }
 
@@ -258,7 +258,7 @@ impl Nft {
             Err(Errno::ETIMEDOUT) => {
                 bail!("timed out reading the nftables ruleset: it is too large or keeps changing")
             }
-            Err(Errno::EPERM) => Err(Missing("reading nftables rules needs CAP_NET_ADMIN; use sudo".into()).into()),
+            Err(Errno::EPERM) => Err(Missing::new("reading nftables rules needs CAP_NET_ADMIN").use_sudo().into()),
             Err(errno) => Err(errno).context("cannot read the nftables ruleset"),
         }
     }

@@ -40,8 +40,8 @@ pub(crate) fn check_may_change(pid: u32) -> Result<(), Missing> {
     match CALLER.get() {
         _ if may_change(pid) => Ok(()),
         Some(Caller::Unknown(advice)) => {
-            Err(Missing(format!("a root session moves no process for an unknown caller; {advice}")))
+            Err(Missing::new(format!("a root session moves no process for an unknown caller; {advice}")))
         }
-        _ => Err(Missing(format!("process {pid} belongs to another user; use sudo"))),
+        _ => Err(Missing::new(format!("process {pid} belongs to another user")).use_sudo()),
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::cluster::{LOGIN_TIMEOUT, Node};
-use crate::error::{Missing, NameTaken, Usage, is_of};
+use crate::error::{Missing, NameTaken, Usage, is_of, needs_sudo};
 use crate::linux::thread::at_once;
 use crate::linux::timer;
 use crate::session::protocol::{Hello, Request, nanos};
@@ -61,6 +61,8 @@ pub(crate) struct NodeFailures {
     /// One line per node.
     pub(crate) lines: Vec<String>,
     pub(crate) exit_code: u8,
+    /// Whether sudo is the remedy for one of the nodes.
+    pub(crate) needs_sudo: bool,
 }
 
 impl fmt::Display for NodeFailures {
@@ -97,5 +99,6 @@ pub(super) fn on_all<T: Send>(
         () if failed.iter().all(|(_, error)| is_of::<Usage>(error)) => 2,
         () => 1,
     };
-    Err(NodeFailures { summary, lines, exit_code }.into())
+    let needs_sudo = failed.iter().any(|(_, error)| needs_sudo(error));
+    Err(NodeFailures { summary, lines, exit_code, needs_sudo }.into())
 }

@@ -26,7 +26,7 @@ pub(crate) fn check() -> Result<()> {
     match Command::new("tcpdump").arg("--version").output() {
         Ok(_) => Ok(()),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            Err(Missing("--pcap needs tcpdump; install the tcpdump package".into()).into())
+            Err(Missing::new("--pcap needs tcpdump; install the tcpdump package").into())
         }
         Err(error) => Err(error).context("cannot run tcpdump"),
     }

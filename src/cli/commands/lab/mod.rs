@@ -24,7 +24,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_millis(900);
 pub(in crate::cli) fn run(args: &LabArgs, json: bool) -> Result<ExitCode> {
     // Without `CAP_SYS_ADMIN`, every node would appear dead.
     if !Rights::read()?.has(Capability::SysAdmin) {
-        return Err(Missing("lab needs CAP_SYS_ADMIN to enter network namespaces; use sudo".into()).into());
+        return Err(Missing::new("lab needs CAP_SYS_ADMIN to enter network namespaces").use_sudo().into());
     }
     let lab = args.lab.as_deref();
     match &args.verb {

@@ -85,7 +85,7 @@ fn tc_message(device: u32, kind: &str, parent: TcHandle) -> TcMessage {
 
 fn require(added: nix::Result<()>, what: &str, config: &str) -> Result<()> {
     match added {
-        Err(Errno::ENOENT | Errno::EOPNOTSUPP) => bail!(Missing(format!("cannot add {what}: it needs {config}"))),
+        Err(Errno::ENOENT | Errno::EOPNOTSUPP) => bail!(Missing::new(format!("cannot add {what}: it needs {config}"))),
         added => added.with_context(|| format!("cannot add {what}")),
     }
 }

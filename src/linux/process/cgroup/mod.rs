@@ -53,7 +53,7 @@ pub fn of_processes(pids: &[u32], has_sockets: impl Fn(u32) -> bool) -> Option<G
 pub fn of_unit(root: &Cgroup, unit: &str) -> Result<Cgroup> {
     let own = processes_of(unit)?.into_iter().find_map(|pid| root.descendant(&path_of(pid)?));
     let cgroup = own.and_then(|own| own.ancestors().filter(|cgroup| cgroup.name() == unit).last());
-    Ok(cgroup.ok_or_else(|| Missing(format!("the cgroup of unit {unit} is not mounted here")))?)
+    Ok(cgroup.ok_or_else(|| Missing::new(format!("the cgroup of unit {unit} is not mounted here")))?)
 }
 
 /// The processes of a systemd system unit.

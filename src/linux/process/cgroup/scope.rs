@@ -50,7 +50,7 @@ impl LockedCgroup {
     /// [`Missing`] if the cgroup file system is not writable.
     pub fn create(cgroup: &Cgroup) -> Result<Self> {
         let directory = cgroup.directory();
-        let explain = |error| Missing(format!("cannot create the cgroup {}: {error}", directory.display()));
+        let explain = |error| Missing::new(format!("cannot create the cgroup {}: {error}", directory.display()));
         let deadline = Instant::now() + LOCK_TIMEOUT;
         loop {
             match DirBuilder::new().mode(MODE).create(directory) {
@@ -97,7 +97,7 @@ impl LockedCgroup {
             return Ok(());
         }
         let directory = self.cgroup.directory().display();
-        let explain = |error| Missing(format!("cannot move process {pid} to the cgroup {directory}: {error}"));
+        let explain = |error| Missing::new(format!("cannot move process {pid} to the cgroup {directory}: {error}"));
         Ok(move_process(pid, &self.cgroup).map_err(explain)?)
     }
 

@@ -46,7 +46,9 @@ impl Launcher<'_> {
         let Runner { context, guard, .. } = self.runner;
         // Most programs buffer their stdout unless it is a terminal.
         let (stdout, terminal) = pty::open().map_err(|error| {
-            Missing(format!("cannot open a pseudo-terminal for the client: {error}; check that /dev/pts is mounted"))
+            Missing::new(format!(
+                "cannot open a pseudo-terminal for the client: {error}; check that /dev/pts is mounted"
+            ))
         })?;
         let (stderr, pipe) = std::io::pipe()?;
         if let Some(user) = context.privilege.user() {

@@ -27,6 +27,7 @@
 //! - `quorum`: the public API for health checks
 //! - `ops`: operations in this process, on remote hosts or through sudo
 //! - `render`, `session_server`: reports as text and JSON; the requests of a session
+//! - `cleanup`: cancellation, and ending commands and undoing real failures even after a crash
 //! - `record`, `scenario`: records of runs; parsing, validating and running scenarios
 //! - `cli`: argument parsing and printing
 #![cfg_attr(not(feature = "cli"), allow(dead_code, unused_imports, reason = "some of it is only for the command line"))]
@@ -46,6 +47,8 @@ pub mod nft;
 #[doc(hidden)]
 pub mod probe;
 
+#[cfg(feature = "cli")]
+mod cleanup;
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod cli;

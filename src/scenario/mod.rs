@@ -4,7 +4,6 @@
 //! resolves the nodes and validates the plan. `run` executes it with `steps`, which share the `state` of the run.
 //! `drill` executes the plan of a drill instead.
 
-mod cleanup;
 mod context;
 mod drill;
 mod drill_spec;
@@ -15,7 +14,6 @@ mod state;
 mod steps;
 mod storm;
 
-pub(crate) use cleanup::cancel::CancelToken;
 pub(crate) use context::check::{Writes, check};
 pub(crate) use context::{Options, ScenarioContext};
 pub(crate) use drill::run as run_drill;
@@ -26,6 +24,5 @@ pub use file::expand::{Plan, PlannedStep, plan};
 pub use file::{Scenario, parse};
 pub(crate) use request::{FaultStep, ProbeStep, StepParser, StepRequest, Then};
 pub(crate) use run::capture::check as check_capture;
-pub(crate) use run::restore::guard;
 pub(crate) use run::{Ended, run};
 pub(crate) use storm::{Storm, StormKind};

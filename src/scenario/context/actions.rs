@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use anyhow::{Result, bail};
 
 use super::ScenarioContext;
+use crate::cleanup::guard::{CleanupAction, Script};
+use crate::cleanup::verb::Verb;
 use crate::cluster::{Commands, KubePod, Node, NodeLocation};
 use crate::error::Usage;
 use crate::lab;
 use crate::linux::container::Control;
-use crate::scenario::cleanup::guard::{CleanupAction, Script};
-use crate::scenario::file::Verb;
 
 impl ScenarioContext {
     /// Builds the script and environment for a step command that runs on `node`, or locally if that is `None`.

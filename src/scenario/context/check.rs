@@ -10,6 +10,7 @@ use super::ScenarioContext;
 use super::aliases::reject_tautology;
 use super::claims;
 use super::stand_ins::{EarlierPartition, Prediction};
+use crate::cleanup::verb::Verb;
 use crate::cluster::{socket_addresses, suggest_nodes};
 use crate::error::{Missing, NotRunning, Usage, is_of};
 use crate::fault::{Host, Lifetime, Partition, Sides};
@@ -19,7 +20,7 @@ use crate::scenario::drill_spec::Round;
 use crate::scenario::file::alias::Alias;
 use crate::scenario::file::describe::describe_action;
 use crate::scenario::file::expand::PlannedStep;
-use crate::scenario::file::{Action, Names, Pick, Probe, Step, Test, Verb};
+use crate::scenario::file::{Action, Names, Pick, Probe, Step, Test};
 use crate::scenario::request::{StepRequest, Then};
 
 /// The rules that a step would commit.

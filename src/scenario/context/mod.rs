@@ -18,10 +18,11 @@ use anyhow::{Context, Result};
 
 use self::aliases::HostNames;
 use self::check_gate::CheckGate;
-use super::cleanup::cancel::CancelToken;
-use super::cleanup::guard::{CleanupAction, Guard};
 use super::drill_spec::Drill;
-use super::file::{Names, Scenario, Verb, parse};
+use super::file::{Names, Scenario, parse};
+use crate::cleanup::cancel::CancelToken;
+use crate::cleanup::guard::{CleanupAction, Guard};
+use crate::cleanup::verb::Verb;
 
 use super::file::expand::{Plan, PlannedStep, plan, plan_for_cluster};
 use super::request::StepParser;

@@ -5,9 +5,9 @@ use anyhow::{Result, bail};
 use super::ScenarioContext;
 use super::aliases::FoundAliases;
 use super::sides::{learn_votes, members_on, not_one_partition};
+use crate::cleanup::cancel::CancelToken;
 use crate::cluster::{Aliases, Evidence, HEALTH_TIMEOUT, Question, Role};
 use crate::fault::Partition;
-use crate::scenario::cleanup::cancel::CancelToken;
 use crate::scenario::file::alias::{Alias, Side};
 
 /// A partition of an earlier step that has not been healed.

@@ -15,16 +15,17 @@ use std::time::Instant;
 use anyhow::{Context, Result};
 
 use self::round::Shared;
+use crate::cleanup::cancel::CancelToken;
+use crate::cleanup::guard::Guard;
+use crate::cleanup::restore::execute_pending;
 use crate::linux::thread::{at_most, start_in};
 use crate::record::{Event, Record};
-use crate::scenario::cleanup::cancel::CancelToken;
-use crate::scenario::cleanup::guard::Guard;
 use crate::scenario::context::ScenarioContext;
 use crate::scenario::drill_spec::Round;
 use crate::scenario::file::Action;
 use crate::scenario::file::describe::describe;
 use crate::scenario::file::expand::PlannedStep;
-use crate::scenario::run::{self, Ended, begin, restore::execute_pending};
+use crate::scenario::run::{self, Ended, begin};
 use crate::scenario::state::faults::Faults;
 use crate::scenario::state::{Failure, Runner};
 

@@ -255,7 +255,8 @@ impl Planner {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scenario::file::{Verb, parse};
+    use crate::cleanup::verb::Verb;
+    use crate::scenario::file::parse;
 
     const DICE: &str = r#"
         [[steps]]

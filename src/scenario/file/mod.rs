@@ -10,11 +10,12 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use serde::de::Error as _;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Deserializer};
 use toml::Spanned;
 
 use super::drill_spec::Round;
 use super::request::StepRequest;
+use crate::cleanup::verb::Verb;
 use crate::cluster::{Aliases, Nodes};
 use crate::fault::time::{self, in_json::Text};
 
@@ -127,42 +128,6 @@ pub(crate) struct Probe {
 impl Probe {
     fn new(arguments: &str) -> Self {
         Self { arguments: format!("probe {arguments}"), aliases: Aliases::default() }
-    }
-}
-
-/// An action on a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Verb {
-    Kill,
-    Stop,
-    Start,
-    Pause,
-    Resume,
-    Unplug,
-    Plug,
-}
-
-impl Verb {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Kill => "kill",
-            Self::Stop => "stop",
-            Self::Start => "start",
-            Self::Pause => "pause",
-            Self::Resume => "resume",
-            Self::Unplug => "unplug",
-            Self::Plug => "plug",
-        }
-    }
-
-    /// Returns the action that undoes this one.
-    pub(crate) fn undone_by(self) -> Option<Self> {
-        match self {
-            Self::Kill | Self::Stop => Some(Self::Start),
-            Self::Pause => Some(Self::Resume),
-            Self::Unplug => Some(Self::Plug),
-            Self::Start | Self::Resume | Self::Plug => None,
-        }
     }
 }
 

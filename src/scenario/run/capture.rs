@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
+use crate::cleanup::guard::Guard;
+use crate::cleanup::job::Job;
 use crate::cluster::Node;
 use crate::error::Missing;
 use crate::linux::file::open_unlinked;
@@ -14,8 +16,6 @@ use crate::linux::process::child::poll_until;
 use crate::linux::process::output::{contains, last_line};
 use crate::linux::process::rights::Rights;
 use crate::record::{Event, Record};
-use crate::scenario::cleanup::guard::Guard;
-use crate::scenario::cleanup::job::Job;
 use crate::scenario::context::ScenarioContext;
 
 /// How long tcpdump may take to start capturing.

@@ -1,8 +1,6 @@
 //! A whole run: set-up, the steps, clean-up and the outcome.
 
 pub(super) mod capture;
-pub(super) mod restore;
-mod step_processes;
 mod telemetry;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,15 +9,15 @@ use std::thread;
 use anyhow::{Error, Result, anyhow};
 
 use self::capture::Logs;
-use self::restore::execute_pending;
 use self::telemetry::Watch;
-use super::cleanup::cancel::CancelToken;
-use super::cleanup::guard::{CleanupAction, Guard};
 use super::context::ScenarioContext;
 use super::file::describe;
 use super::state::faults::Faults;
 use super::state::{Failure, Runner};
 use super::steps::Steps;
+use crate::cleanup::cancel::CancelToken;
+use crate::cleanup::guard::{CleanupAction, Guard};
+use crate::cleanup::restore::execute_pending;
 use crate::error::all_of;
 use crate::inject::deduplicate;
 use crate::linux::thread::start_in;

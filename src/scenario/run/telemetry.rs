@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
+use crate::cleanup::cancel::CancelToken;
 use crate::cluster::{Evidence, Snapshot, View};
 use crate::record::{Event, HealthEvidence, MemberState, Observed, Record};
-use crate::scenario::cleanup::cancel::CancelToken;
 use crate::scenario::context::ScenarioContext;
 use crate::scenario::file::Telemetry;
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Error, Result, bail};
 use jiff::Timestamp;
 
+use crate::cleanup::cancel::CancelToken;
 use crate::error::all_of;
 use crate::fault::Partition;
 use crate::inject::{FaultEvidence, FlapEvent, Packets, Transition};
@@ -13,7 +14,6 @@ use crate::linux::process::signals::Signals;
 use crate::linux::thread::lock;
 use crate::ops::{FaultHandle, Prepared};
 use crate::record::{Event, Record};
-use crate::scenario::cleanup::cancel::CancelToken;
 use crate::scenario::context::ScenarioContext;
 use crate::scenario::context::operation::add_commit_results;
 

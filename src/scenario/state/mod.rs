@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use anyhow::{Error, Result};
 
 use self::faults::Faults;
-use super::cleanup::cancel::CancelToken;
-use super::cleanup::guard::Guard;
 use super::context::ScenarioContext;
-use super::file::Verb;
+use crate::cleanup::cancel::CancelToken;
+use crate::cleanup::guard::Guard;
+use crate::cleanup::verb::Verb;
 use crate::cluster::{Evidence, HEALTH_TIMEOUT, Snapshot, stateful_set_deadlock};
 use crate::linux::thread::at_once;
 use crate::record::{Event, Record};

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 
+use crate::cleanup::verb::Verb;
 use crate::cluster::{Aliases, Evidence, Role};
 use crate::record::Event;
 use crate::scenario::context::aliases::reject_tautology;
 use crate::scenario::context::sides::{learn_votes, members_on, not_one_partition};
+use crate::scenario::file::Action;
 use crate::scenario::file::alias::{Alias, Side};
 use crate::scenario::file::expand::step_seed;
-use crate::scenario::file::{Action, Verb};
 use crate::scenario::state::Runner;
 
 /// An action with nodes in place of its aliases.

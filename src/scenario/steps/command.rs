@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+use crate::cleanup::guard::{CleanupAction, Guard};
+use crate::cleanup::job::Job;
+use crate::cleanup::step_processes::{self, Errors};
 use crate::linux::file::reopen;
 use crate::linux::process::output;
 use crate::linux::process::output::unnamed_file;
 use crate::mask::mask;
 use crate::record::{Event, Record, background_failure, cut, plain};
-use crate::scenario::cleanup::guard::Guard;
-use crate::scenario::cleanup::job::Job;
 use crate::scenario::context::ScenarioContext;
 use crate::scenario::file::Run;
 use crate::scenario::state::{Failure, Runner, Verdict};
@@ -114,6 +115,18 @@ impl StepCommand {
 }
 
 impl Runner<'_> {
+    fn end_step_processes(&self) -> Result<()> {
+        let mut actions = self.guard.pending();
+        actions.retain(|action| matches!(action, CleanupAction::EndSteps(_)));
+        let Errors { local, remote } = step_processes::end(&actions, &self.cancel.second());
+        // The scenario may have switched a remote node off, so an unreachable node does not fail the run.
+        for error in remote {
+            self.record.add(Event::Note { text: format!("{error:#}") });
+        }
+        actions.iter().try_for_each(|action| self.guard.done(action))?;
+        local.map_or(Ok(()), Err)
+    }
+
     /// Runs a command until it exits, and kills it after `timeout`.
     pub(super) fn run_command(&self, command: &str, node: Option<&str>, timeout: Duration) -> Result<StepCommand> {
         let mut command = StepCommand::start(self.context, self.guard, command, node, false)?;

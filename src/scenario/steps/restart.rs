@@ -4,11 +4,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
+use crate::cleanup::verb::Verb;
 use crate::cluster::{Evidence, View};
 use crate::record::Event;
 use crate::scenario::context::claims::Steady;
 use crate::scenario::file::describe;
-use crate::scenario::file::{Order, ReadyCheck, Restart, Verb};
+use crate::scenario::file::{Order, ReadyCheck, Restart};
 use crate::scenario::state::{Failure, Runner};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -8,8 +8,9 @@ use fastrand::Rng;
 
 use super::file::describe;
 use super::file::expand::{MAX_PLAN_BYTES, Plan, PlannedStep};
-use super::file::{Action, Condition, Inject, Names, Run, Scenario, Sleep, Step, Test, Verb};
+use super::file::{Action, Condition, Inject, Names, Run, Scenario, Sleep, Step, Test};
 use super::request::{FaultStep, StepRequest, Then};
+use crate::cleanup::verb::Verb;
 use crate::cluster::Node;
 use crate::fault::{
     Code, FaultRequest, Kind, Lifetime, Loss, LossScope, OpenConnections, PartitionRequest, PeerSpec, Ports, Shape,

@@ -7,7 +7,7 @@ mod paths;
 use paths::{Found, Source, blank, sources};
 
 /// Each layer, and those of the others that it may use; `error` and `shell` are for all. `cli` is where all of them meet.
-const LAYERS: [(&str, &[&str]); 19] = [
+const LAYERS: [(&str, &[&str]); 20] = [
     ("error", &[]),
     ("shell", &[]),
     ("mask", &[]),
@@ -25,11 +25,13 @@ const LAYERS: [(&str, &[&str]); 19] = [
     ("record", &["linux", "mask"]),
     ("render", &["cluster", "fault", "inject", "ops", "probe", "record"]),
     ("session_server", &["api", "cluster", "fault", "inject", "linux", "ops", "record", "render", "session"]),
-    ("scenario", &["cluster", "fault", "inject", "lab", "linux", "mask", "ops", "record", "session"]),
+    ("cleanup", &["cluster", "inject", "lab", "linux"]),
+    ("scenario", &["cleanup", "cluster", "fault", "inject", "lab", "linux", "mask", "ops", "record", "session"]),
     (
         "cli",
         &[
             "api",
+            "cleanup",
             "cluster",
             "fault",
             "inject",
@@ -180,13 +182,8 @@ fn no_other_program_writes_rules_or_links_for_us() {
 #[test]
 fn a_shell_is_started_only_for_what_was_written_for_one() {
     // detect.rs starts nothing. It recognizes a shell in the command of a container.
-    let expected = [
-        "cli/child.rs",
-        "cluster/health/command.rs",
-        "cluster/source/detect.rs",
-        "cluster/via.rs",
-        "scenario/cleanup/job.rs",
-    ];
+    let expected =
+        ["cleanup/job.rs", "cli/child.rs", "cluster/health/command.rs", "cluster/source/detect.rs", "cluster/via.rs"];
     let expected = expected.map(|file| format!("src/{file}"));
     let starts = |source: &Source| {
         let text = blank(&source.text, false);

@@ -14,6 +14,8 @@ use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
 pub(in crate::cli) use self::steps::PARSER;
+use crate::cleanup::cancel::CancelToken;
+use crate::cleanup::restore;
 use crate::cli::args::{PlayArgs, RunArgs, StormArgs};
 use crate::cli::out;
 use crate::cli::selection::{Selection, find_nodes_file};
@@ -26,7 +28,7 @@ use crate::mask::mask;
 use crate::ops::PlannedPart;
 use crate::record::{Event, FORMAT, Owner, Record, RunResult, Stamped, plain};
 use crate::render;
-use crate::scenario::{self, CancelToken, Ended, ScenarioContext, Storm, Writes, describe, time};
+use crate::scenario::{self, Ended, ScenarioContext, Storm, Writes, describe, time};
 
 /// Signals this soon after the first are treated as duplicates, because timeout(1) signals both the process and its
 /// group.
@@ -121,7 +123,7 @@ fn run_plan(
 
 /// Runs the cleanup process of a scenario, and reports on stderr what it could not restore.
 pub(in crate::cli) fn guard() -> ExitCode {
-    for error in scenario::guard() {
+    for error in restore::guard() {
         out::error(&format!("scenario cleanup failed: {error:#}"));
     }
     ExitCode::SUCCESS

@@ -11,12 +11,12 @@ use anyhow::{Context, Result};
 
 use super::log::{Printed, message};
 use super::output;
+use crate::cleanup::job::Job;
 use crate::error::Missing;
 use crate::linux::netns::NetNs;
 use crate::linux::process::pty;
 use crate::linux::thread::{lock, start};
 use crate::ops::ObserverHandle;
-use crate::scenario::cleanup::job::Job;
 use crate::scenario::drill_spec::{Patterns, Stream};
 use crate::scenario::state::Runner;
 

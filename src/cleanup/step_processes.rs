@@ -12,15 +12,13 @@ use nix::sys::signal::{Signal, kill, killpg};
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::{Pid, getsid};
 
+use super::cancel::CancelToken;
+use super::guard::{CleanupAction, Guard, MARKER, Script, StepProcesses};
+use super::job::TERM_GRACE_PERIOD;
 use crate::error::all_of;
 use crate::linux::process::child::poll_until;
 use crate::linux::process::{self, Stat};
 use crate::linux::thread::{at_once, lock};
-use crate::record::Event;
-use crate::scenario::cleanup::cancel::CancelToken;
-use crate::scenario::cleanup::guard::{CleanupAction, Guard, MARKER, Script, StepProcesses};
-use crate::scenario::cleanup::job::TERM_GRACE_PERIOD;
-use crate::scenario::state::Runner;
 
 /// Maximum time to wait for an exit after SIGKILL. Freeing much memory or waiting for a disk can take seconds.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -42,7 +40,7 @@ exit 0"#;
 
 impl Guard {
     /// Adds the marker to a step's script, and registers the clean-up on the host where it will run.
-    pub(in crate::scenario) fn mark(&self, script: &mut Script) -> Result<()> {
+    pub(crate) fn mark(&self, script: &mut Script) -> Result<()> {
         let variable = format!("{MARKER}={}", self.marker);
         let processes = if script.via.is_some() {
             // These variables are not exported, because the clean-up script would then match its own process.
@@ -56,7 +54,7 @@ impl Guard {
     }
 
     /// Takes over the exited shell of a step, and reaps all such shells that have no process left in their session.
-    pub(in crate::scenario) fn reap_when_session_is_empty(&self, leader: u32) {
+    pub(crate) fn reap_when_session_is_empty(&self, leader: u32) {
         let mut unreaped = lock(&self.unreaped);
         unreaped.push(leader);
         // This runs after every command, and `getsid` is much cheaper than reading a file per process.
@@ -72,23 +70,9 @@ impl Guard {
     }
 }
 
-impl Runner<'_> {
-    pub(in crate::scenario) fn end_step_processes(&self) -> Result<()> {
-        let mut actions = self.guard.pending();
-        actions.retain(|action| matches!(action, CleanupAction::EndSteps(_)));
-        let Errors { local, remote } = end(&actions, &self.cancel.second());
-        // The scenario may have switched a remote node off, so an unreachable node does not fail the run.
-        for error in remote {
-            self.record.add(Event::Note { text: format!("{error:#}") });
-        }
-        actions.iter().try_for_each(|action| self.guard.done(action))?;
-        local.map_or(Ok(()), Err)
-    }
-}
-
-pub(in crate::scenario) struct Errors {
-    local: Option<Error>,
-    remote: Vec<Error>,
+pub(crate) struct Errors {
+    pub(crate) local: Option<Error>,
+    pub(crate) remote: Vec<Error>,
 }
 
 impl Errors {
@@ -98,7 +82,7 @@ impl Errors {
 }
 
 /// Executes the [`CleanupAction::EndSteps`] among `actions`. All local processes share one grace period.
-pub(in crate::scenario) fn end(actions: &[CleanupAction], cancel: &CancelToken) -> Errors {
+pub(crate) fn end(actions: &[CleanupAction], cancel: &CancelToken) -> Errors {
     let (mut local, mut remote) = (Local::default(), Vec::new());
     for action in actions {
         match action {

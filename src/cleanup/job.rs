@@ -20,16 +20,16 @@ use crate::linux::process::privilege::{Privilege, in_own_session};
 /// Timeout for a node's commands, such as `kill` and `start`.
 const NODE_COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time between SIGTERM and SIGKILL.
-pub(in crate::scenario) const TERM_GRACE_PERIOD: Duration = Duration::from_secs(2);
+pub(crate) const TERM_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 impl Script {
     /// Runs the script. Fails unless it exits with 0 within [`NODE_COMMAND_TIMEOUT`].
-    pub(in crate::scenario) fn run(&self, guard: Option<&Guard>, cancel: &CancelToken) -> Result<()> {
+    pub(crate) fn run(&self, guard: Option<&Guard>, cancel: &CancelToken) -> Result<()> {
         self.run_named(&format!("`{}`", self.command), guard, cancel)
     }
 
     /// Like [`run`](Self::run), with `name` instead of the command in the error message.
-    pub(in crate::scenario) fn run_named(&self, name: &str, guard: Option<&Guard>, cancel: &CancelToken) -> Result<()> {
+    pub(crate) fn run_named(&self, name: &str, guard: Option<&Guard>, cancel: &CancelToken) -> Result<()> {
         // Stdout is reserved for playdead's result.
         let mut job = Job::start(self, guard, |shell| Ok(shell.stdout(std::io::stderr()).spawn()?))?;
         let reason = match job.wait(NODE_COMMAND_TIMEOUT, cancel)? {
@@ -45,23 +45,23 @@ impl Script {
 /// A command in its own process group. Dropping a running job kills the group.
 ///
 /// The shell is not reaped before the job is dropped, so the kernel cannot give its ID to an unrelated process group.
-pub(in crate::scenario) struct Job {
+pub(crate) struct Job {
     child: Child,
     /// Kept open because a remote shell kills the command at EOF.
     _stdin: ChildStdin,
     guard: Option<Guard>,
     /// What the guard does about this job after a crash.
     cleanup: CleanupAction,
-    pub(in crate::scenario) started: Instant,
+    pub(crate) started: Instant,
     /// The shell-style exit code, set only if the command exited by itself.
-    pub(in crate::scenario) exit: Option<u8>,
+    pub(crate) exit: Option<u8>,
     exit_noticed: Option<Instant>,
     watchdog: Option<Watchdog>,
 }
 
 impl Job {
     /// Starts a command that may leave processes running after the run, such as the `start` command of a node.
-    pub(in crate::scenario) fn start(
+    pub(crate) fn start(
         script: &Script,
         guard: Option<&Guard>,
         spawn: impl FnOnce(&mut Command) -> Result<Child>,
@@ -70,7 +70,7 @@ impl Job {
     }
 
     /// Starts the command of a step. The processes that it leaves running end with the run.
-    pub(in crate::scenario) fn start_step(
+    pub(crate) fn start_step(
         mut script: Script,
         guard: &Guard,
         spawn: impl FnOnce(&mut Command) -> Result<Child>,
@@ -110,13 +110,13 @@ impl Job {
     }
 
     /// Kills the job once it has run for `timeout`, even if nothing waits for it.
-    pub(in crate::scenario) fn kill_after(&mut self, timeout: Duration) -> Result<()> {
+    pub(crate) fn kill_after(&mut self, timeout: Duration) -> Result<()> {
         self.watchdog = Some(Watchdog::start(&self.child, self.started + timeout)?);
         Ok(())
     }
 
     /// Checks without blocking whether the command has exited or has been killed by [`kill_after`](Self::kill_after).
-    pub(in crate::scenario) fn has_ended(&mut self) -> Result<bool> {
+    pub(crate) fn has_ended(&mut self) -> Result<bool> {
         if self.exit_noticed.is_none()
             && let Some(status) = peek_exit(&self.child)?
         {
@@ -128,17 +128,17 @@ impl Job {
     }
 
     /// Whether [`has_ended`](Self::has_ended) has found the job killed by [`kill_after`](Self::kill_after).
-    pub(in crate::scenario) fn has_timed_out(&self) -> bool {
+    pub(crate) fn has_timed_out(&self) -> bool {
         self.exit_noticed.is_some() && self.exit.is_none()
     }
 
     /// Time from the start until the exit was noticed, or until now.
-    pub(in crate::scenario) fn run_time(&self) -> Duration {
+    pub(crate) fn run_time(&self) -> Duration {
         self.exit_noticed.unwrap_or_else(Instant::now) - self.started
     }
 
     /// Waits for the exit code. Kills the job and returns `None` on cancellation, or once it has run for `timeout`.
-    pub(in crate::scenario) fn wait(&mut self, timeout: Duration, cancel: &CancelToken) -> Result<Option<u8>> {
+    pub(crate) fn wait(&mut self, timeout: Duration, cancel: &CancelToken) -> Result<Option<u8>> {
         poll_until(self.started + timeout, || cancel.is_cancelled() || !matches!(self.has_ended(), Ok(false)));
         if !self.has_ended()? {
             self.signal_and_wait(Signal::SIGKILL)?;
@@ -147,7 +147,7 @@ impl Job {
     }
 
     /// Sends SIGTERM to the process group, then SIGKILL after at most [`TERM_GRACE_PERIOD`].
-    pub(in crate::scenario) fn end(&mut self) -> Result<()> {
+    pub(crate) fn end(&mut self) -> Result<()> {
         self.signal_and_wait(Signal::SIGTERM)?;
         // The command's children may still be running.
         self.signal_and_wait(Signal::SIGKILL)

@@ -27,7 +27,7 @@ impl CancelToken {
     }
 
     /// Returns a token that is cancelled by the second request.
-    pub(in crate::scenario) fn second(&self) -> Self {
+    pub(crate) fn second(&self) -> Self {
         Self { asked: Arc::clone(&self.asked), needed: 2 }
     }
 
@@ -43,7 +43,7 @@ impl CancelToken {
     }
 
     /// Sleeps. Returns false if the token was cancelled meanwhile.
-    pub(in crate::scenario) fn sleep(&self, time: Duration) -> bool {
+    pub(crate) fn sleep(&self, time: Duration) -> bool {
         let until = Instant::now() + time;
         while !self.is_cancelled() && Instant::now() < until {
             thread::sleep(POLL.min(until.saturating_duration_since(Instant::now())));
@@ -52,7 +52,7 @@ impl CancelToken {
     }
 
     /// Runs uninterruptible work on its own thread. On cancellation, this returns an error and abandons the thread.
-    pub(in crate::scenario) fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    pub(crate) fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
         let (send, done) = channel();
         start(move || send.send(work()))?;
         loop {

@@ -12,27 +12,27 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
+use super::verb::Verb;
 use crate::cluster::{KubePod, Via};
 use crate::linux::container::Control;
 use crate::linux::process::privilege::in_own_session;
-use crate::scenario::file::Verb;
 
 /// The environment variable that only step commands get. Its value is unique to the run.
-pub(in crate::scenario) const MARKER: &str = "PLAYDEAD_RUN";
+pub(crate) const MARKER: &str = "PLAYDEAD_RUN";
 
 /// A shell command with everything that another process needs to run it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::scenario) struct Script {
-    pub(in crate::scenario) command: String,
-    pub(in crate::scenario) env: BTreeMap<String, String>,
-    pub(in crate::scenario) directory: PathBuf,
-    pub(in crate::scenario) via: Option<Via>,
+pub(crate) struct Script {
+    pub(crate) command: String,
+    pub(crate) env: BTreeMap<String, String>,
+    pub(crate) directory: PathBuf,
+    pub(crate) via: Option<Via>,
     /// Whether the shell, or the program of `via`, runs as the user who called sudo.
-    pub(in crate::scenario) as_caller: bool,
+    pub(crate) as_caller: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::scenario) enum CleanupAction {
+pub(crate) enum CleanupAction {
     /// Acts on `LAB/NODE`.
     Lab(String, Verb),
     /// Lets the engine act on this node's container.
@@ -51,7 +51,7 @@ pub(in crate::scenario) enum CleanupAction {
 
 /// Selects processes of step commands.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::scenario) enum StepProcesses {
+pub(crate) enum StepProcesses {
     /// The session of a local command. The runner does not reap its leader while this is pending, so the kernel cannot
     /// reuse the ID.
     Session(u32),
@@ -62,13 +62,13 @@ pub(in crate::scenario) enum StepProcesses {
 }
 
 impl StepProcesses {
-    pub(in crate::scenario) fn end_session(leader: u32) -> CleanupAction {
+    pub(crate) fn end_session(leader: u32) -> CleanupAction {
         CleanupAction::EndSteps(Self::Session(leader))
     }
 }
 
 impl CleanupAction {
-    pub(in crate::scenario) fn node(&self) -> Option<&str> {
+    pub(crate) fn node(&self) -> Option<&str> {
         match self {
             Self::Lab(node, _) | Self::Container { node, .. } | Self::Pod { node, .. } | Self::Run(node, _) => {
                 node.rsplit('/').next()
@@ -89,13 +89,13 @@ impl CleanupAction {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(in crate::scenario) enum Message {
+pub(crate) enum Message {
     Add(CleanupAction),
     Done(CleanupAction),
 }
 
 impl Message {
-    pub(in crate::scenario) fn apply(self, pending: &mut Vec<CleanupAction>) {
+    pub(crate) fn apply(self, pending: &mut Vec<CleanupAction>) {
         match self {
             Self::Add(action) if pending.iter().any(|other| other.is_same(&action)) => {}
             Self::Add(action) => pending.push(action),
@@ -106,12 +106,12 @@ impl Message {
 
 /// The runner's side of the pipe, which closes when the last clone is dropped.
 #[derive(Clone)]
-pub(in crate::scenario) struct Guard {
+pub(crate) struct Guard {
     helper: Arc<Mutex<Helper>>,
     /// The value of [`MARKER`] in this run.
-    pub(in crate::scenario) marker: String,
+    pub(crate) marker: String,
     /// The exited shells of step commands that have left processes in their sessions.
-    pub(in crate::scenario) unreaped: Arc<Mutex<Vec<u32>>>,
+    pub(crate) unreaped: Arc<Mutex<Vec<u32>>>,
 }
 
 struct Helper {
@@ -122,7 +122,7 @@ struct Helper {
 
 impl Guard {
     /// The helper gets its own session and no marker, so that neither Ctrl-C nor the end of an enclosing run reaches it.
-    pub(in crate::scenario) fn start() -> Result<Self> {
+    pub(crate) fn start() -> Result<Self> {
         let mut helper = Command::new(std::env::current_exe().context("cannot find the playdead executable")?);
         in_own_session(&mut helper).arg("guard").env_remove(MARKER).stdin(Stdio::piped()).stdout(Stdio::null());
         let mut child = helper.spawn().context("cannot start the cleanup process")?;
@@ -138,19 +138,19 @@ impl Guard {
     }
 
     /// Call this before doing what the action undoes, so that a crash in between leaves nothing behind.
-    pub(in crate::scenario) fn add(&self, action: CleanupAction) -> Result<()> {
+    pub(crate) fn add(&self, action: CleanupAction) -> Result<()> {
         self.send(Message::Add(action))
     }
 
-    pub(in crate::scenario) fn done(&self, action: &CleanupAction) -> Result<()> {
+    pub(crate) fn done(&self, action: &CleanupAction) -> Result<()> {
         self.send(Message::Done(action.clone()))
     }
 
-    pub(in crate::scenario) fn is_pending(&self, action: &CleanupAction) -> bool {
+    pub(crate) fn is_pending(&self, action: &CleanupAction) -> bool {
         self.lock().pending.iter().any(|other| other.is_same(action))
     }
 
-    pub(in crate::scenario) fn pending(&self) -> Vec<CleanupAction> {
+    pub(crate) fn pending(&self) -> Vec<CleanupAction> {
         self.lock().pending.clone()
     }
 

@@ -7,18 +7,18 @@ use anyhow::{Context, Error, Result};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
+use super::cancel::CancelToken;
+use super::guard::{CleanupAction, Guard, Message};
 use super::step_processes;
+use super::verb::Verb;
 use crate::inject::sweep_scopes;
 use crate::lab;
 use crate::linux::container;
 use crate::linux::thread::at_once;
-use crate::scenario::cleanup::cancel::CancelToken;
-use crate::scenario::cleanup::guard::{CleanupAction, Guard, Message};
-use crate::scenario::file::Verb;
 
 impl CleanupAction {
     /// Returns the pid of the affected process, if it is known.
-    pub(in crate::scenario) fn execute(&self, guard: Option<&Guard>, cancel: &CancelToken) -> Result<Option<u32>> {
+    pub(crate) fn execute(&self, guard: Option<&Guard>, cancel: &CancelToken) -> Result<Option<u32>> {
         match self {
             Self::Lab(node, verb) => on_lab(&lab::node(None, node)?, *verb),
             Self::Container { container, control, .. } => container::control(container, *control).map(|()| None),
@@ -53,7 +53,7 @@ fn on_lab(node: &lab::Node, verb: Verb) -> Result<Option<u32>> {
 type Results = Vec<(CleanupAction, Result<Option<u32>>)>;
 
 /// Executes the pending actions, newest first. Commands keep running until their jobs are dropped.
-pub(in crate::scenario) fn execute_pending(guard: &Guard, cancel: &CancelToken) -> Result<Results> {
+pub(crate) fn execute_pending(guard: &Guard, cancel: &CancelToken) -> Result<Results> {
     let actions = guard.pending().into_iter().rev().filter(|action| !matches!(action, CleanupAction::End(_)));
     let results = execute_all(actions.collect(), Some(guard), cancel);
     results.iter().try_for_each(|(action, _)| guard.done(action))?;

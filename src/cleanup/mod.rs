@@ -1,0 +1,11 @@
+//! Makes sure that commands end and real failures are undone, also after a signal or a crash.
+//!
+//! Whatever must be undone is registered with the `guard` before it is done.
+
+pub(crate) mod cancel;
+pub(crate) mod guard;
+pub(crate) mod job;
+pub(crate) mod restore;
+pub(crate) mod step_processes;
+pub(crate) mod verb;
+mod watchdog;

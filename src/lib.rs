@@ -28,7 +28,8 @@
 //! - `ops`: operations in this process, on remote hosts or through sudo
 //! - `render`, `session_server`: reports as text and JSON; the requests of a session
 //! - `cleanup`: cancellation, and ending commands and undoing real failures even after a crash
-//! - `record`, `scenario`: records of runs; parsing, validating and running scenarios
+//! - `record`, `recorded_run`: the record of a run; its start, faults and outcome, for both scenarios and drills
+//! - `scenario`: parsing, validating and running scenarios
 //! - `cli`: argument parsing and printing
 #![cfg_attr(not(feature = "cli"), allow(dead_code, unused_imports, reason = "some of it is only for the command line"))]
 
@@ -65,6 +66,8 @@ mod ops;
 mod quorum;
 #[cfg(feature = "cli")]
 mod record;
+#[cfg(feature = "cli")]
+mod recorded_run;
 #[cfg(feature = "cli")]
 mod render;
 #[cfg(feature = "cli")]

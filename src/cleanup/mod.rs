@@ -9,3 +9,4 @@ pub(crate) mod restore;
 pub(crate) mod step_processes;
 pub(crate) mod verb;
 mod watchdog;
+pub(crate) mod work;

@@ -36,6 +36,11 @@ pub fn pause(text: &str) -> Result<Duration, String> {
     duration.ok_or_else(|| format!("duration {text:?} is too long; the maximum is one year"))
 }
 
+/// Formats a duration like `2.00 s`.
+pub(crate) fn seconds(duration: Duration) -> String {
+    format!("{:.2} s", duration.as_secs_f64())
+}
+
 /// Finds the reason for a syntax error by testing which correction makes the text valid.
 fn syntax_error(text: &str) -> String {
     let is_valid = |text: &str| text.parse::<Span>().is_ok();

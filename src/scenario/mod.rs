@@ -14,15 +14,14 @@ mod state;
 mod steps;
 mod storm;
 
-pub(crate) use context::check::{Writes, check};
+pub(crate) use context::check::check;
 pub(crate) use context::{Options, ScenarioContext};
-pub(crate) use drill::run as run_drill;
+pub(crate) use drill::{DRILL_NAME, Setup, check as check_drill, run as run_drill};
 pub(crate) use drill_spec::{Drill, DrillKind, Judge, Limits, Pattern, Patterns, Request, Service};
-pub(crate) use file::describe::{describe, time};
 pub(crate) use file::expand::step_seed;
 pub use file::expand::{Plan, PlannedStep, plan};
 pub use file::{Scenario, parse};
 pub(crate) use request::{FaultStep, ProbeStep, StepParser, StepRequest, Then};
 pub(crate) use run::capture::check as check_capture;
-pub(crate) use run::{Ended, run};
+pub(crate) use run::run;
 pub(crate) use storm::{Storm, StormKind};

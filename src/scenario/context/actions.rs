@@ -7,6 +7,7 @@ use anyhow::{Result, bail};
 use super::ScenarioContext;
 use crate::cleanup::guard::{CleanupAction, Script};
 use crate::cleanup::verb::Verb;
+use crate::cleanup::work::WorkDirectory;
 use crate::cluster::{Commands, KubePod, Node, NodeLocation};
 use crate::error::Usage;
 use crate::lab;
@@ -30,8 +31,8 @@ impl ScenarioContext {
             [("PLAYDEAD_NODE", name), ("PLAYDEAD_ADDRESS", address), ("PLAYDEAD_NETNS", netns)]
         });
         // The work directory does not exist on remote nodes.
-        let work = via.is_none().then(|| self.work.display().to_string());
-        let own = [("PLAYDEAD_WORK", work)].into_iter().chain(node_env);
+        let work = via.is_none().then(|| self.work.value());
+        let own = [(WorkDirectory::VARIABLE, work)].into_iter().chain(node_env);
         let own = own.filter_map(|(name, value)| Some((name.to_owned(), value?)));
         let env = self.scenario.env.clone().into_iter().chain(own).collect();
         let as_caller = via.is_some() && node.is_some_and(|node| node.as_caller);

@@ -54,7 +54,7 @@ fn fields(action: &mut Action) -> Vec<Field<'_>> {
             Test::Command(run) => vec![Field::Node(&mut run.node)],
             Test::Recovered(_) | Test::Running(_) | Test::Hits { .. } => Vec::new(),
         },
-        Action::Heal(_) | Action::Sleep(_) | Action::Repeat(_) | Action::OneOf(_) | Action::Drill(_) => Vec::new(),
+        Action::Heal(_) | Action::Sleep(_) | Action::Repeat(_) | Action::OneOf(_) => Vec::new(),
     }
 }
 

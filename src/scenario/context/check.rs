@@ -15,27 +15,16 @@ use crate::cluster::{socket_addresses, suggest_nodes};
 use crate::error::{Missing, NotRunning, Usage, is_of};
 use crate::fault::{Host, Lifetime, Partition, Sides};
 use crate::inject::Sockets;
-use crate::ops::{NodeFailures, Planned, PlannedPart};
-use crate::scenario::drill_spec::Round;
+use crate::ops::{NodeFailures, Planned};
+use crate::recorded_run::{DryRun, DryRunStep, Writes};
 use crate::scenario::file::alias::Alias;
-use crate::scenario::file::describe::describe_action;
+use crate::scenario::file::describe::{describe, describe_action};
 use crate::scenario::file::expand::PlannedStep;
 use crate::scenario::file::{Action, Names, Pick, Probe, Step, Test};
 use crate::scenario::request::{StepRequest, Then};
 
-/// The rules that a step would commit.
-#[derive(Default)]
-pub(crate) struct Writes {
-    pub(crate) partition: Option<Partition>,
-    pub(crate) parts: Vec<PlannedPart>,
-}
-
-/// Maximum size of the rules that a dry run prints.
-const MAX_RULES_BYTES: usize = 64 << 20;
-
-/// Validates every step and compiles every fault. For a dry run, returns each step's rules, or `None` for a step whose
-/// rules depend on the cluster's state at run time.
-pub(crate) fn check(file: &Path, context: &ScenarioContext, dry_run: bool) -> Result<Vec<Option<Writes>>> {
+/// Validates every step and compiles every fault. The result lists the steps only for a dry run.
+pub(crate) fn check(file: &Path, context: &ScenarioContext, dry_run: bool) -> Result<DryRun> {
     let mut checker = Checker {
         context,
         faults: BTreeSet::new(),
@@ -45,9 +34,6 @@ pub(crate) fn check(file: &Path, context: &ScenarioContext, dry_run: bool) -> Re
     };
     let mut known = BTreeSet::new();
     let mut check = |planned: &PlannedStep| {
-        if let Action::Drill(round) = &planned.step.action {
-            return check_round(context, round, dry_run);
-        }
         // A storm has thousands of steps, but only a few different ones.
         if planned.step.while_running && !known.insert(describe_action(&planned.step.action)) {
             return Ok(Some(Writes::default()));
@@ -61,35 +47,22 @@ pub(crate) fn check(file: &Path, context: &ScenarioContext, dry_run: bool) -> Re
             Usage(format!("{at}: {error:#}")).into()
         })
     };
-    let (mut kept, mut bytes) = (Vec::new(), 0);
+
+    let mut listing = DryRun::default();
     for planned in &context.plan.steps {
         let writes = check(planned)?;
         if dry_run {
-            bytes += writes.iter().flat_map(|writes| &writes.parts).map(|part| part.rules.len()).sum::<usize>();
-            kept.push(writes);
-        }
-        if bytes > MAX_RULES_BYTES {
-            bail!(Usage(format!(
-                "--dry-run would print more than {} MiB of rules; use fewer steps",
-                MAX_RULES_BYTES >> 20
-            )));
+            listing.add(DryRunStep {
+                id: planned.id.clone(),
+                line: planned.line,
+                at: planned.step.at,
+                earliest: planned.earliest,
+                text: describe(&planned.step),
+                writes,
+            })?;
         }
     }
-    Ok(kept)
-}
-
-/// Also lets the kernel validate the rules, so that a drill does not fail after several rounds. Errors are those of the
-/// fault subcommands.
-fn check_round(context: &ScenarioContext, round: &Round, dry_run: bool) -> Result<Option<Writes>> {
-    let mut parts = Vec::new();
-    for fault in round.faults() {
-        let mut prepared = context.prepare(&StepRequest::Fault(fault), None, dry_run, &mut Sockets::default())?;
-        if !dry_run {
-            prepared.validate()?;
-        }
-        parts.extend(prepared.describe()?.parts);
-    }
-    Ok(Some(Writes { partition: None, parts }))
+    Ok(listing)
 }
 
 struct Checker<'a> {
@@ -164,7 +137,7 @@ impl Checker<'_> {
             Action::Probe(probe) => self.probe(probe, false)?,
             Action::Wait(condition) | Action::Expect(condition) => self.test(&condition.test)?,
             Action::Pick(pick) => self.command(pick.command.as_deref().unwrap_or_default(), pick.node.as_deref())?,
-            Action::Drill(_) | Action::Sleep(_) | Action::Repeat(_) | Action::OneOf(_) => {}
+            Action::Sleep(_) | Action::Repeat(_) | Action::OneOf(_) => {}
         }
         Ok(Some(Writes::default()))
     }

@@ -5,11 +5,10 @@ pub(super) mod aliases;
 pub(super) mod check;
 mod check_gate;
 pub(super) mod claims;
-pub(super) mod operation;
+mod operation;
 pub(super) mod sides;
 mod stand_ins;
 
-use std::os::unix::fs::{DirBuilderExt, chown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,11 +17,10 @@ use anyhow::{Context, Result};
 
 use self::aliases::HostNames;
 use self::check_gate::CheckGate;
-use super::drill_spec::Drill;
 use super::file::{Names, Scenario, parse};
 use crate::cleanup::cancel::CancelToken;
-use crate::cleanup::guard::{CleanupAction, Guard};
 use crate::cleanup::verb::Verb;
+use crate::cleanup::work::WorkDirectory;
 
 use super::file::expand::{Plan, PlannedStep, plan, plan_for_cluster};
 use super::request::StepParser;
@@ -67,7 +65,7 @@ pub(crate) struct ScenarioContext {
     pub(crate) name: String,
     pub(crate) scenario: Scenario,
     pub(crate) plan: Plan,
-    /// What a storm or a drill leaves out or cannot verify.
+    /// What a storm leaves out or cannot verify.
     pub(crate) notes: Vec<String>,
     /// For a storm, the shell command that repeats it.
     pub(crate) replay: Option<String>,
@@ -76,13 +74,10 @@ pub(crate) struct ScenarioContext {
     pub(crate) cluster: Arc<Cluster>,
     /// The lab that provides the nodes, if no file defines them.
     lab: Option<String>,
-    /// `$PLAYDEAD_WORK`: a temporary directory that the commands share during the run.
-    work: PathBuf,
+    pub(super) work: WorkDirectory,
     /// The working directory of step commands, which is the directory of the scenario file.
     directory: PathBuf,
     pub(super) privilege: Privilege,
-    /// A drill reports the problems of a fault per round, and its plan has no title.
-    pub(crate) is_drill: bool,
     pub(super) executor: Executor,
     host_names: HostNames,
     pub(super) check_gate: CheckGate,
@@ -141,7 +136,7 @@ impl ScenarioContext {
             .try_for_each(|name| cluster.target(name).map(drop))
             .map_err(|error| file_error(format!("{}: telemetry.from: {error:#}", line())))?;
         let name = file.file_stem().unwrap_or(file.as_os_str()).to_string_lossy().into_owned();
-        let (cluster, work, is_drill) = (Arc::new(cluster), work_directory(), false);
+        let cluster = Arc::new(cluster);
         let mut context = Self {
             name,
             scenario,
@@ -153,10 +148,9 @@ impl ScenarioContext {
             executor: Executor::direct(Arc::clone(&cluster)),
             cluster,
             lab: source_lab,
-            work,
+            work: WorkDirectory::choose(),
             directory,
             privilege,
-            is_drill,
             host_names: HostNames::default(),
             check_gate: CheckGate::default(),
         };
@@ -169,45 +163,6 @@ impl ScenarioContext {
             context.notes = notes;
         }
         Ok(context)
-    }
-
-    pub(crate) fn for_drill(
-        drill: Drill,
-        executor: Executor,
-        privilege: Privilege,
-        parser: StepParser,
-    ) -> Result<Self> {
-        Ok(Self {
-            name: "drill".into(),
-            scenario: Scenario { about: drill.about(), ..Scenario::default() },
-            notes: drill.notes(),
-            replay: None,
-            plan: Plan::of_drill(drill),
-            parser,
-            overrides: Overrides::default(),
-            cluster: Arc::clone(&executor.cluster),
-            lab: None,
-            work: work_directory(),
-            directory: std::env::current_dir().context("cannot read the working directory")?,
-            privilege,
-            is_drill: true,
-            executor,
-            host_names: HostNames::default(),
-            check_gate: CheckGate::default(),
-        })
-    }
-
-    /// Creates the work directory, accessible only to the user who runs the step commands.
-    pub(super) fn make_work(&self, guard: &Guard) -> Result<()> {
-        let remove = CleanupAction::Remove(self.work.clone());
-        guard.add(remove.clone())?;
-        if let Err(error) = std::fs::DirBuilder::new().mode(0o700).create(&self.work) {
-            // An existing directory does not belong to this run, so the guard must not remove it.
-            guard.done(&remove)?;
-            return Err(error).with_context(|| format!("cannot create {}", self.work.display()));
-        }
-        let user = self.privilege.user().map(|user| (user.uid.as_raw(), user.gid.as_raw()));
-        Ok(user.map_or(Ok(()), |(uid, gid)| chown(&self.work, Some(uid), Some(gid)))?)
     }
 
     fn node(&self, name: &str) -> Option<&Node> {
@@ -271,11 +226,6 @@ impl ScenarioContext {
         let is_in_lab = |lab: &str| lab::find(Some(lab), name).ok().flatten().is_some();
         self.node(name).is_some() || self.lab.as_deref().is_some_and(is_in_lab)
     }
-}
-
-/// The random suffix keeps other users from creating the directory first.
-fn work_directory() -> PathBuf {
-    std::env::temp_dir().join(format!("playdead-run-{}-{:08x}", std::process::id(), fastrand::u32(..)))
 }
 
 /// Every node must exist at the start, although a container may be stopped. Otherwise a mistyped name would satisfy

@@ -10,8 +10,8 @@ use std::time::Duration;
 pub(super) use self::patterns::{Class, Stream};
 pub(crate) use self::patterns::{Pattern, Patterns};
 pub(crate) use self::request::Request;
-use super::request::FaultStep;
 use crate::cluster::Cluster;
+use crate::fault::time::seconds;
 use crate::fault::{Connections, FaultRequest, Kind, Lifetime, OpenConnections, ProgramScope, Shape};
 use crate::ops::{Inside, TargetSelector};
 
@@ -104,14 +104,14 @@ impl Limits {
 }
 
 /// How a drill exercises a service.
-#[derive(Debug, PartialEq)]
+#[derive(Debug)]
 pub(crate) struct Service {
     pub(crate) request: Request,
     /// The interval between requests.
     pub(crate) every: Duration,
 }
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug)]
 pub(crate) struct Drill {
     /// The client, quoted for the shell. `None` for a service that is already running.
     pub(crate) command: Option<String>,
@@ -136,10 +136,11 @@ pub(crate) struct Drill {
     pub(crate) limits: Limits,
 }
 
-/// One step of a drill.
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Round {
-    pub(super) drill: Arc<Drill>,
+/// One run of the client.
+pub(super) struct Round<'a> {
+    pub(super) drill: &'a Drill,
+    /// Counted from 1. It is the number of the round's step in the record.
+    pub(super) number: usize,
     /// `None` in the first round.
     pub(super) kind: Option<DrillKind>,
 }
@@ -157,7 +158,7 @@ impl Drill {
         self.command.is_none().then(|| text.into()).into_iter().collect()
     }
 
-    pub(super) fn peers(&self) -> String {
+    fn peers(&self) -> String {
         self.request.peers.iter().map(|peer| peer.text.as_str()).collect::<Vec<_>>().join(" ")
     }
 
@@ -192,12 +193,14 @@ impl Drill {
     }
 
     /// The round without a fault, and then one for each kind.
-    pub(super) fn rounds(self) -> Vec<Round> {
-        let (drill, mut kinds) = (Arc::new(self), vec![None]);
-        for kind in drill.kinds().iter().copied().map(Some) {
-            kinds.extend((!kinds.contains(&kind)).then_some(kind));
+    pub(super) fn rounds(&self) -> Vec<Round<'_>> {
+        let mut rounds = vec![Round { drill: self, number: 1, kind: None }];
+        for &kind in self.kinds() {
+            if !rounds.iter().any(|round| round.kind == Some(kind)) {
+                rounds.push(Round { drill: self, number: rounds.len() + 1, kind: Some(kind) });
+            }
         }
-        kinds.into_iter().map(|kind| Round { drill: Arc::clone(&drill), kind }).collect()
+        rounds
     }
 
     /// The fault of a round, followed by the one that replaces it after `down`, if any.
@@ -219,25 +222,32 @@ impl Drill {
     }
 }
 
-impl Round {
+impl Round<'_> {
+    /// Describes the round in one line.
+    pub(super) fn describe(&self) -> String {
+        let Some(kind) = self.kind else { return "no fault".into() };
+        let lasts = if kind.is_healed() { format!(" for {}", seconds(self.drill.down)) } else { String::new() };
+        format!("{} {}{lasts}", kind.name(), self.drill.peers())
+    }
+
     pub(super) fn shortest_duration(&self) -> Duration {
         self.drill.settle * (1 + u32::from(self.kind.is_some_and(DrillKind::is_healed))) + self.drill.down
     }
 
     /// The faults of the round, in order.
-    pub(super) fn faults(&self) -> Vec<FaultStep> {
+    pub(super) fn faults(&self) -> Vec<FaultRequest> {
         let requests = self.kind.into_iter().flat_map(|kind| self.drill.fault_requests(kind));
-        requests.map(|request| self.step(request)).collect()
+        requests.map(|request| self.for_this_round(request)).collect()
     }
 
     /// A fault with the peers of the drill, also in the round without one.
-    pub(super) fn example_fault(&self) -> FaultStep {
-        self.step(self.drill.fault_requests(self.kind.unwrap_or(self.drill.kinds()[0])).swap_remove(0))
+    pub(super) fn example_fault(&self) -> FaultRequest {
+        self.for_this_round(self.drill.fault_requests(self.kind.unwrap_or(self.drill.kinds()[0])).swap_remove(0))
     }
 
     /// The hung process with which a power cycle begins. It acknowledges a request, so that the client has nothing to
     /// retransmit and learns nothing of the reboot. Peers without a port are replaced by the `endpoints` in use.
-    pub(super) fn prelude(&self, endpoints: &[SocketAddr]) -> Option<FaultStep> {
+    pub(super) fn prelude(&self, endpoints: &[SocketAddr]) -> Option<FaultRequest> {
         let mut request = self
             .drill
             .fault_requests(DrillKind::HungProcess)
@@ -247,18 +257,18 @@ impl Round {
             request.peers =
                 Arc::new(endpoints.iter().filter_map(|endpoint| endpoint.to_string().parse().ok()).collect());
         }
-        (!request.peers.is_empty()).then(|| self.step(request))
+        (!request.peers.is_empty()).then(|| self.for_this_round(request))
     }
 
     /// Rounds that run at the same time need their own names and scopes.
-    fn step(&self, mut request: FaultRequest) -> FaultStep {
+    fn for_this_round(&self, mut request: FaultRequest) -> FaultRequest {
         if let Some(kind) = self.kind.filter(|_| self.drill.jobs > 1) {
             request.name = request.name.and_then(|name| format!("{name}-{}", kind.name()).parse().ok());
         }
         if let Some(scope @ ProgramScope::Command(_)) = &mut request.scope {
             *scope = scope_of_current_thread();
         }
-        FaultStep { request, flap: None, then: None, selectors: self.drill.selectors.clone(), seed: 0 }
+        request
     }
 }
 

@@ -34,14 +34,8 @@ impl FromStr for Pattern {
     }
 }
 
-impl PartialEq for Pattern {
-    fn eq(&self, other: &Self) -> bool {
-        self.0.as_str() == other.0.as_str()
-    }
-}
-
 /// Each pattern applies to both streams, and replaces the default for its own class.
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Patterns {
     pub(crate) ok: Option<Pattern>,
     pub(crate) error: Option<Pattern>,

@@ -1,15 +1,13 @@
 //! Describes steps for the plan, the progress output and the record.
 
-use std::time::Duration;
-
 use super::{Action, Claim, ClusterTest, Condition, Inject, Names, Order, ReadyCheck, Restart, Step, Test};
 use crate::fault::Sides;
-use crate::scenario::drill_spec::Round;
+use crate::fault::time::seconds;
 use crate::scenario::request::StepRequest;
 
 /// Describes a step in one line. A named command step shows only its name, because scripts make poor labels.
-pub(crate) fn describe(step: &Step) -> String {
-    let lasts = step.lasts.map(|lasts| format!(" for {}", time(lasts))).unwrap_or_default();
+pub(in crate::scenario) fn describe(step: &Step) -> String {
+    let lasts = step.lasts.map(|lasts| format!(" for {}", seconds(lasts))).unwrap_or_default();
     let what = describe_action(&step.action) + &lasts;
     match (&step.name, &step.action) {
         (None, _) => what,
@@ -37,7 +35,6 @@ pub(in crate::scenario) fn describe_action(action: &Action) -> String {
             let of = pick.command.as_ref().map_or_else(|| list(&pick.of), printed);
             format!("pick {{{{{}}}}}: {of}", pick.name)
         }
-        Action::Drill(spec) => round(spec),
         // Planning has already expanded blocks into steps.
         Action::Repeat(_) | Action::OneOf(_) => "nested steps".into(),
     }
@@ -66,12 +63,6 @@ pub(in crate::scenario) fn first_line(script: &str) -> String {
     script.split_once('\n').map_or_else(|| script.to_owned(), |(first, _)| format!("{first} ..."))
 }
 
-fn round(Round { drill, kind }: &Round) -> String {
-    let Some(kind) = kind else { return "no fault".into() };
-    let lasts = if kind.is_healed() { format!(" for {}", time(drill.down)) } else { String::new() };
-    format!("{} {}{lasts}", kind.name(), drill.peers())
-}
-
 fn restart(spec: &Restart) -> String {
     let order = match spec.order {
         Order::OneByOne => "one by one, waiting until each",
@@ -96,7 +87,7 @@ pub(in crate::scenario) fn condition(condition: &Condition) -> String {
     let what = match &condition.test {
         Test::Cluster(test) => cluster(test),
         Test::Running(nodes) => format!("{} to be running", nodes.join(", ")),
-        Test::Recovered(duration) => format!("a steady cluster for {}", time(*duration)),
+        Test::Recovered(duration) => format!("a steady cluster for {}", seconds(*duration)),
         Test::Probe(probe) => probe.arguments.clone(),
         Test::Command(run) => {
             let (command, exit) = (first_line(&run.command), run.exit.unwrap_or(0));
@@ -109,7 +100,7 @@ pub(in crate::scenario) fn condition(condition: &Condition) -> String {
             format!("at least {at_least}{most} packets to match {fault}")
         }
     };
-    condition.within.map_or(what.clone(), |within| format!("{what} within {}", time(within)))
+    condition.within.map_or(what.clone(), |within| format!("{what} within {}", seconds(within)))
 }
 
 fn cluster(test: &ClusterTest) -> String {
@@ -126,7 +117,7 @@ fn cluster(test: &ClusterTest) -> String {
         };
         format!("{what} {}", list(names))
     };
-    let steady = test.steady.map(|steady| format!("a steady cluster for {}", time(steady)));
+    let steady = test.steady.map(|steady| format!("a steady cluster for {}", seconds(steady)));
     let from = test.from.as_ref().map(|from| format!("checked from {from}"));
     test.claims.iter().map(claim).chain(steady).chain(from).collect::<Vec<_>>().join(", ")
 }
@@ -137,9 +128,4 @@ fn on(node: Option<&String>) -> String {
 
 fn list(names: &Names) -> String {
     names.0.join(", ")
-}
-
-/// Formats a duration like `2.00 s`.
-pub(crate) fn time(time: Duration) -> String {
-    format!("{:.2} s", time.as_secs_f64())
 }

@@ -10,7 +10,6 @@ use super::alias::Alias;
 use super::variables::{fill, is_name, size, undefined};
 use super::{Action, Pick, Scenario, Sleep, Step};
 use crate::cluster::Lines;
-use crate::scenario::drill_spec::Drill;
 
 /// Maximum number of steps after expanding `repeat` and `one-of`.
 const MAX_STEPS: usize = 100_000;
@@ -38,20 +37,6 @@ pub struct PlannedStep {
     pub earliest: Duration,
     /// The step. Any remaining `{{NAME}}` is resolved during the run.
     pub(crate) step: Step,
-}
-
-impl Plan {
-    /// Builds the plan of a drill, with one step per round and no random choices.
-    pub(in crate::scenario) fn of_drill(drill: Drill) -> Self {
-        let (mut steps, mut earliest) = (Vec::new(), Duration::ZERO);
-        for (index, round) in drill.rounds().into_iter().enumerate() {
-            let (duration, action) = (round.shortest_duration(), Action::Drill(round));
-            let step = Step { at: None, name: None, lasts: None, while_running: false, key: "round", action };
-            steps.push(PlannedStep { id: (index + 1).to_string(), line: 0, earliest, step });
-            earliest += duration;
-        }
-        Self { seed: 0, steps, notes: Vec::new() }
-    }
 }
 
 impl PlannedStep {

@@ -106,11 +106,7 @@ fn texts(step: &mut Step) -> Vec<&mut String> {
             }
         },
         Action::Pick(pick) => pick.of.0.iter_mut().chain(&mut pick.command).chain(&mut pick.node).collect(),
-        Action::Inject(Inject::Request(_))
-        | Action::Drill(_)
-        | Action::Sleep(_)
-        | Action::Repeat(_)
-        | Action::OneOf(_) => Vec::new(),
+        Action::Inject(Inject::Request(_)) | Action::Sleep(_) | Action::Repeat(_) | Action::OneOf(_) => Vec::new(),
     };
     texts.extend(&mut step.name);
     texts

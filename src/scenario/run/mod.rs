@@ -6,14 +6,14 @@ mod telemetry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 
-use anyhow::{Error, Result, anyhow};
+use anyhow::{Result, anyhow};
 
 use self::capture::Logs;
 use self::telemetry::Watch;
 use super::context::ScenarioContext;
 use super::file::describe;
+use super::state::Runner;
 use super::state::faults::Faults;
-use super::state::{Failure, Runner};
 use super::steps::Steps;
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::{CleanupAction, Guard};
@@ -22,26 +22,21 @@ use crate::error::all_of;
 use crate::inject::deduplicate;
 use crate::linux::thread::start_in;
 use crate::ops::{self, FaultLocation, HealRequest, SearchTargets, Targets};
-use crate::record::{Event, FORMAT, Record, RunResult};
-
-/// How a run ended.
-pub(crate) struct Ended {
-    pub(crate) outcome: RunResult,
-    /// One line per failure, those of steps first.
-    pub(crate) failed: Vec<String>,
-    /// Set if something could not be done, as opposed to an unmet expectation.
-    pub(crate) error: Option<Error>,
-}
+use crate::record::{Event, Record};
+use crate::recorded_run::{Ended, Failure, Header, RunContext, begin, finish};
 
 /// Runs the plan, then heals and restores everything. Returns an error only if the run cannot start.
 pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel: &CancelToken) -> Result<Ended> {
-    let guard = &begin(context, record, context.cluster.names())?;
+    let guard = &begin(record, header(context), &context.work, &context.privilege)?;
     clean_up_before(context, record)?;
     let mut captures = if pcap { capture::start(context, record, guard)? } else { Vec::new() };
     let telemetry = &context.scenario.telemetry;
     let is_watched = telemetry.on && context.cluster.members().next().is_some();
     let watch = is_watched.then(|| Watch::begin(context, telemetry, record, cancel)).transpose()?;
-    let (logs, finished, faults) = (Logs::mark(context), CancelToken::new(), &Faults::new(context, record, cancel)?);
+    let logs = Logs::mark(context);
+    let finished = CancelToken::new();
+    let run_context = RunContext::of_scenario(&context.cluster);
+    let faults = &Faults::new(&run_context, record, cancel)?;
 
     record.zero();
     let mut steps =
@@ -61,27 +56,19 @@ pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel
     note_skipped_faults(context, record);
 
     steps.failures.extend(faults.failures(context.scenario.require_hits));
-    let ended = judge(result, steps.failures, cleanup_errors, cancel.is_cancelled());
-    record.add(Event::Finish { outcome: ended.outcome, failed: ended.failed.clone() });
-    Ok(ended)
+    let error = result.err().and_then(Failure::into_error);
+    Ok(finish(record, error, steps.failures, cleanup_errors, cancel))
 }
 
-/// Starts the record and the cleanup process, and creates the work directory. The timeline has a row for each of `nodes`.
-pub(super) fn begin(context: &ScenarioContext, record: &Record, nodes: Vec<String>) -> Result<Guard> {
-    record.add(Event::Start {
-        format: FORMAT.into(),
-        scenario: context.name.clone(),
+fn header(context: &ScenarioContext) -> Header {
+    Header {
+        name: context.name.clone(),
         about: context.scenario.about.trim().to_owned(),
         seed: context.plan.seed,
         replay: context.replay.clone(),
-        nodes,
+        nodes: context.cluster.names(),
         plan: context.plan.steps.iter().map(|step| [step.id.clone(), describe::describe(&step.step)]).collect(),
-    });
-    // Writes a first junit.xml, which reports an error until the run has finished.
-    record.set_step(None);
-    let guard = Guard::start()?;
-    context.make_work(&guard)?;
-    Ok(guard)
+    }
 }
 
 /// Heals all faults on the nodes and repairs a lab, since an earlier run may have left them broken.
@@ -135,27 +122,4 @@ fn restore(context: &ScenarioContext, record: &Record, guard: &Guard, cancel: &C
         context.repairs()?.into_iter().map(|(node, verb)| format!("{} {node}", verb.name())).collect();
     failures.extend((!remaining.is_empty()).then(|| format!("remaining lab actions: {}", remaining.join(", "))));
     if failures.is_empty() { Ok(()) } else { Err(anyhow!("cleanup failed: {}", failures.join("; "))) }
-}
-
-pub(super) fn judge(
-    result: Result<(), Failure>,
-    mut failed: Vec<String>,
-    cleanup_errors: Vec<Error>,
-    is_interrupted: bool,
-) -> Ended {
-    failed.extend(cleanup_errors.iter().map(|error| format!("{error:#}")));
-    let cause = match result {
-        _ if is_interrupted && cleanup_errors.is_empty() => Some(anyhow!("interrupted by a signal; all faults healed")),
-        _ if is_interrupted => Some(anyhow!("interrupted by a signal")),
-        Err(Failure::Error(error)) => Some(error),
-        Ok(()) | Err(Failure::Unmet(_) | Failure::Deadlock(_)) => None,
-    };
-    let error = all_of(cause.into_iter().chain(cleanup_errors).collect()).err();
-    let outcome = match &error {
-        Some(_) if is_interrupted => RunResult::Interrupted,
-        Some(_) => RunResult::Broken,
-        None if failed.is_empty() => RunResult::Passed,
-        None => RunResult::Unmet,
-    };
-    Ended { outcome, failed, error }
 }

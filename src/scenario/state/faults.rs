@@ -14,14 +14,13 @@ use crate::linux::process::signals::Signals;
 use crate::linux::thread::lock;
 use crate::ops::{FaultHandle, Prepared};
 use crate::record::{Event, Record};
-use crate::scenario::context::ScenarioContext;
-use crate::scenario::context::operation::add_commit_results;
+use crate::recorded_run::{RunContext, add_commit_results};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Shared between the steps and the thread that heals on a signal. The lock also guards the netlink sockets.
 pub(in crate::scenario) struct Faults<'a> {
-    context: &'a ScenarioContext,
+    context: &'a RunContext,
     record: &'a Record,
     cancel: &'a CancelToken,
     wake_signals: Mutex<Signals>,
@@ -49,7 +48,7 @@ pub(in crate::scenario) struct Active {
 
 impl<'a> Faults<'a> {
     pub(in crate::scenario) fn new(
-        context: &'a ScenarioContext,
+        context: &'a RunContext,
         record: &'a Record,
         cancel: &'a CancelToken,
     ) -> Result<Self> {

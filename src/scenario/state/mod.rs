@@ -4,7 +4,7 @@ pub(super) mod faults;
 
 use std::collections::BTreeMap;
 
-use anyhow::{Error, Result};
+use anyhow::Result;
 
 use self::faults::Faults;
 use super::context::ScenarioContext;
@@ -17,33 +17,6 @@ use crate::record::{Event, Record};
 
 /// A description of what was observed: `Ok` if it meets the condition.
 pub(super) type Verdict = Result<String, String>;
-
-/// Why a step failed.
-pub(super) enum Failure {
-    Unmet(String),
-    /// The step waits for something that can never happen.
-    Deadlock(String),
-    Error(Error),
-}
-
-impl Failure {
-    /// Why a step with this result has failed, if it has.
-    pub(super) fn describe(result: &Result<(), Self>, cancel: &CancelToken) -> Option<String> {
-        match result {
-            // The signal has healed the faults, so the step's result means nothing.
-            _ if cancel.is_cancelled() => Some("interrupted".to_owned()),
-            Ok(()) => None,
-            Err(Self::Unmet(reason) | Self::Deadlock(reason)) => Some(reason.clone()),
-            Err(Self::Error(error)) => Some(format!("{error:#}")),
-        }
-    }
-}
-
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        Self::Error(error)
-    }
-}
 
 pub(super) struct Runner<'a> {
     pub(super) context: &'a ScenarioContext,

@@ -13,9 +13,10 @@ use crate::linux::process::output;
 use crate::linux::process::output::unnamed_file;
 use crate::mask::mask;
 use crate::record::{Event, Record, background_failure, cut, plain};
+use crate::recorded_run::Failure;
 use crate::scenario::context::ScenarioContext;
 use crate::scenario::file::Run;
-use crate::scenario::state::{Failure, Runner, Verdict};
+use crate::scenario::state::{Runner, Verdict};
 
 /// For a command in the foreground.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);

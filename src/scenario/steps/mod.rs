@@ -16,12 +16,13 @@ use super::file::describe;
 use super::file::expand::PlannedStep;
 use super::file::{Action, Condition, Inject, Names, Step};
 use super::request::Then;
-use super::state::{Failure, Runner};
+use super::state::Runner;
 use crate::cleanup::verb::Verb;
 use crate::cluster::Role;
 use crate::error::{NotRunning, is_of};
 use crate::inject::Sockets;
 use crate::record::Event;
+use crate::recorded_run::Failure;
 
 const DEFAULT_WAIT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -200,8 +201,8 @@ impl<'a> Steps<'a> {
                 Ok(())
             }
             Action::Pick(pick) => Ok(self.runner.pick(pick)?),
-            Action::Wait(_) | Action::Expect(_) | Action::Repeat(_) | Action::OneOf(_) | Action::Drill(_) => {
-                Err(anyhow!("internal error: a condition, block or round is not an action").into())
+            Action::Wait(_) | Action::Expect(_) | Action::Repeat(_) | Action::OneOf(_) => {
+                Err(anyhow!("internal error: a condition or block is not an action").into())
             }
         }
     }

@@ -7,10 +7,11 @@ use anyhow::Result;
 use crate::cleanup::verb::Verb;
 use crate::cluster::{Evidence, View};
 use crate::record::Event;
+use crate::recorded_run::Failure;
 use crate::scenario::context::claims::Steady;
 use crate::scenario::file::describe;
 use crate::scenario::file::{Order, ReadyCheck, Restart};
-use crate::scenario::state::{Failure, Runner};
+use crate::scenario::state::Runner;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a killed process may keep responding. After that, it is assumed to have been restarted externally.

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use super::file::describe;
 use super::file::expand::{MAX_PLAN_BYTES, Plan, PlannedStep};
 use super::file::{Action, Condition, Inject, Names, Run, Scenario, Sleep, Step, Test};
 use super::request::{FaultStep, StepRequest, Then};
 use crate::cleanup::verb::Verb;
 use crate::cluster::Node;
+use crate::fault::time::seconds;
 use crate::fault::{
     Code, FaultRequest, Kind, Lifetime, Loss, LossScope, OpenConnections, PartitionRequest, PeerSpec, Ports, Shape,
 };
@@ -73,7 +73,7 @@ impl Storm {
     /// The description and settings of the storm. Its steps come from [`plan`](Self::plan).
     pub(super) fn scenario(&self) -> Scenario {
         let suffix = self.command.as_ref().map(|command| format!(" while `{command}` ran")).unwrap_or_default();
-        let about = format!("A random fault every {}{suffix}.", describe::time(self.every));
+        let about = format!("A random fault every {}{suffix}.", seconds(self.every));
         Scenario { about, require_hits: self.require_hits, ..Scenario::default() }
     }
 
@@ -204,7 +204,7 @@ fn fault_on(victim: &Node, kind: Kind) -> Result<FaultStep, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scenario::describe;
+    use crate::scenario::file::describe::describe;
 
     fn plan(seed: u64) -> Vec<String> {
         let storm = Storm {

@@ -7,7 +7,7 @@ mod paths;
 use paths::{Found, Source, blank, sources};
 
 /// Each layer, and those of the others that it may use; `error` and `shell` are for all. `cli` is where all of them meet.
-const LAYERS: [(&str, &[&str]); 20] = [
+const LAYERS: [(&str, &[&str]); 21] = [
     ("error", &[]),
     ("shell", &[]),
     ("mask", &[]),
@@ -26,7 +26,11 @@ const LAYERS: [(&str, &[&str]); 20] = [
     ("render", &["cluster", "fault", "inject", "ops", "probe", "record"]),
     ("session_server", &["api", "cluster", "fault", "inject", "linux", "ops", "record", "render", "session"]),
     ("cleanup", &["cluster", "inject", "lab", "linux"]),
-    ("scenario", &["cleanup", "cluster", "fault", "inject", "lab", "linux", "mask", "ops", "record", "session"]),
+    ("recorded_run", &["cleanup", "cluster", "fault", "inject", "linux", "ops", "record"]),
+    (
+        "scenario",
+        &["cleanup", "cluster", "fault", "inject", "lab", "linux", "mask", "ops", "record", "recorded_run", "session"],
+    ),
     (
         "cli",
         &[
@@ -42,6 +46,7 @@ const LAYERS: [(&str, &[&str]); 20] = [
             "ops",
             "probe",
             "record",
+            "recorded_run",
             "render",
             "scenario",
             "session",

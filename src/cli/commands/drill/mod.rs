@@ -1,16 +1,16 @@
-//! `playdead drill`: builds the drill, runs it as a scenario and reports its progress.
+//! `playdead drill`: builds the drill, runs it and reports its progress.
 
 mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::run::{PARSER, cancel_on_signals, print_plan, shell_command};
+use super::run::dry_run::{self, Heading};
+use super::run::{cancel_on_signals, shell_command};
 use crate::cli::args::DrillArgs;
 use crate::cli::selection::Selection;
 use crate::cli::{child, out, privileges};
@@ -20,7 +20,7 @@ use crate::linux::process::privilege::sudo_user;
 use crate::ops::{self, Credentials, Subjects, TargetSelector, Targets};
 use crate::record::{self, Event, Owner, Record, RunResult, Stamped};
 use crate::render;
-use crate::scenario::{self, Drill, DrillKind, Judge, Limits, Patterns, ScenarioContext, Service};
+use crate::scenario::{self, DRILL_NAME, Drill, DrillKind, Judge, Limits, Patterns, Service, Setup};
 use crate::session::sudo;
 
 const DEFAULT_DELAY: Duration = Duration::from_millis(500);
@@ -63,14 +63,18 @@ pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -
     if drill.selectors.is_empty() {
         drill.selectors.push(TargetSelector::Namespace(NetnsSelector::Here));
     }
-    let context = ScenarioContext::for_drill(drill, executor, privilege, PARSER)?;
-    let checked = scenario::check(Path::new("drill"), &context, args.dry_run)?;
+
+    let nodes = executor.cluster.names();
+    let setup = Setup::new(drill, executor, privilege)?;
+    let listing = scenario::check_drill(&setup, args.dry_run)?;
     if args.dry_run {
-        return print_plan(&context, &checked, json);
+        let heading = Heading { title: DRILL_NAME, name: DRILL_NAME, seed: 0, nodes: &nodes };
+        return dry_run::print(&heading, &listing, json);
     }
+
     let owner = sudo_user()?.map(|user| Owner { user: user.uid, group: user.gid });
     let record = Record::open(args.out.as_deref(), owner, progress())?;
-    let ended = scenario::run_drill(&context, &record, args.jobs(), &cancel_on_signals()?)?;
+    let ended = scenario::run_drill(&setup, &record, &cancel_on_signals()?)?;
     let written = record.finish();
     let report = report::Report {
         ended: &ended,

@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 
 use crate::mask::mask;
 use crate::record::{Event, FORMAT, RoundReport, RoundResult, RunResult, Stamped, line, truncate, wrapped};
+use crate::recorded_run::Ended;
 use crate::render;
 use crate::render::table;
-use crate::scenario::Ended;
 
 const COLUMNS: usize = 100;
 /// Width left for the error message column.

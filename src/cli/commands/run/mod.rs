@@ -1,19 +1,20 @@
 //! `playdead run` and `playdead storm`: run a scenario and report its progress.
 
+pub(super) mod dry_run;
 mod replay;
 mod steps;
 
 use std::ffi::OsString;
-use std::fmt::Write;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use indicatif::ProgressBar;
-use serde_json::{Value, json};
+use serde_json::json;
 
-pub(in crate::cli) use self::steps::PARSER;
+use self::dry_run::Heading;
+use self::steps::PARSER;
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::restore;
 use crate::cli::args::{PlayArgs, RunArgs, StormArgs};
@@ -25,10 +26,10 @@ use crate::linux::process::privilege::{Privilege, sudo_user};
 use crate::linux::process::signals::{Signals, is_terminating};
 use crate::linux::thread::start;
 use crate::mask::mask;
-use crate::ops::PlannedPart;
 use crate::record::{Event, FORMAT, Owner, Record, RunResult, Stamped, plain};
+use crate::recorded_run::{DryRun, Ended};
 use crate::render;
-use crate::scenario::{self, Ended, ScenarioContext, Storm, Writes, describe, time};
+use crate::scenario::{self, ScenarioContext, Storm};
 
 /// Signals this soon after the first are treated as duplicates, because timeout(1) signals both the process and its
 /// group.
@@ -83,7 +84,7 @@ fn run_plan(
     if args.pcap && context.cluster.has_remote_nodes() {
         return Err(Usage("--pcap cannot capture on remote nodes; remove --pcap".into()).into());
     }
-    let checked = scenario::check(file, &context, args.dry_run)?;
+    let listing = scenario::check(file, &context, args.dry_run)?;
     for note in &context.plan.notes {
         out::note(&format!("{}:{note}", file.display()));
     }
@@ -93,7 +94,7 @@ fn run_plan(
         out::note(&format!("seed {seed}: use --seed {seed} to repeat this run"));
     }
     if args.dry_run {
-        return print_plan(&context, &checked, json);
+        return print_plan(&context, &listing, json);
     }
     if args.pcap {
         scenario::check_capture()?;
@@ -206,46 +207,10 @@ fn report(context: &ScenarioContext, out: Option<&Path>, ended: &Ended, events: 
     failed.chain(replay).chain([verdict]).collect::<Vec<_>>().join("\n")
 }
 
-pub(super) fn print_plan(context: &ScenarioContext, checked: &[Option<Writes>], json: bool) -> Result<ExitCode> {
-    out::print(&if json { render::json(&plan_document(context, checked)) } else { plan_text(context, checked) })?;
-    Ok(ExitCode::SUCCESS)
-}
-
-/// The steps of a dry run with their times and rules.
-fn plan_text(context: &ScenarioContext, checked: &[Option<Writes>]) -> String {
-    let (name, seed, nodes) = (&context.name, context.plan.seed, context.cluster.names());
+fn print_plan(context: &ScenarioContext, listing: &DryRun, json: bool) -> Result<ExitCode> {
+    let name = &context.name;
+    let seed = context.plan.seed;
+    let nodes = context.cluster.names();
     let title = format!("{name}, seed {seed}; nodes: {}", nodes.join(", "));
-    let mut page = render::fault::comment(if context.is_drill { name } else { &title });
-    for (planned, writes) in context.plan.steps.iter().zip(checked) {
-        let (id, text) = (&planned.id, mask(&describe(&planned.step)));
-        let since = if planned.step.at.is_some() { "at" } else { "from" };
-        let _ = writeln!(page, "{since:>4} {:>8}  {id:<7} {text}", time(planned.earliest));
-        match writes {
-            None => page.push_str("# the rules of this step are determined at run time\n"),
-            Some(Writes { partition, parts }) => {
-                page.extend(partition.iter().map(|partition| render::fault::comment(&partition.to_string())));
-                page.extend(parts.iter().map(|part| render::fault::rules(&part.fault.name, &part.place, &part.rules)));
-            }
-        }
-    }
-    page
-}
-
-fn plan_document(context: &ScenarioContext, checked: &[Option<Writes>]) -> Value {
-    let ms = |time: Duration| u64::try_from(time.as_millis()).ok();
-    let part = |part: &PlannedPart| json!({ "place": part.place, "name": part.fault.name, "rules": part.rules });
-    let steps = context.plan.steps.iter().zip(checked).map(|(planned, writes)| {
-        json!({
-            "step": planned.id,
-            "line": planned.line,
-            "at_ms": planned.step.at.and_then(ms),
-            "earliest_ms": ms(planned.earliest),
-            "text": mask(&describe(&planned.step)),
-            "rules": writes.as_ref().map(|writes| writes.parts.iter().map(part).collect::<Value>()),
-        })
-    });
-    let (name, seed, nodes) = (&context.name, context.plan.seed, context.cluster.names());
-    let mut document = json!({ "format": render::FORMAT, "scenario": name, "seed": seed, "nodes": nodes });
-    document["plan"] = steps.collect();
-    document
+    dry_run::print(&Heading { title: &title, name, seed, nodes: &nodes }, listing, json)
 }

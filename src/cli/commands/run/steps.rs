@@ -10,7 +10,7 @@ use crate::error::Usage;
 use crate::fault::{Lifetime, PartitionRequest, ProgramScope};
 use crate::scenario::{FaultStep, ProbeStep, StepParser, StepRequest, Then, step_seed};
 
-pub(in crate::cli) const PARSER: StepParser = StepParser { injection, probe };
+pub(super) const PARSER: StepParser = StepParser { injection, probe };
 
 fn injection(text: &str, seed: u64) -> Result<StepRequest> {
     let not_a_fault = || Usage("a fault step must start with a fault kind, e.g. dead-host".into());

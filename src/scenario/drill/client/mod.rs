@@ -17,8 +17,8 @@ use self::process::{Launcher, Process};
 use self::requests::Requests;
 use crate::linux::thread::lock;
 use crate::ops::{Inside, ObserverHandle};
+use crate::scenario::drill::context::RoundContext;
 use crate::scenario::drill_spec::{Drill, Judge};
-use crate::scenario::state::Runner;
 
 /// The time between the exit of the client and its next start.
 const RERUN_PAUSE: Duration = Duration::from_millis(100);
@@ -51,14 +51,14 @@ pub(super) struct Client<'a> {
 impl<'a> Client<'a> {
     /// The first [`poll`](Self::poll) starts the process.
     pub(super) fn new(
-        runner: &'a Runner<'a>,
+        context: &'a RoundContext<'a>,
         drill: &'a Drill,
         judge: Option<Judge>,
         observer: ObserverHandle,
     ) -> Result<Self> {
-        let open = |place| Inside::find(&runner.context.cluster, place)?.open();
+        let open = |place| Inside::find(&context.setup.executor.cluster, place)?.open();
         let namespace = drill.selectors.first().filter(|_| drill.is_inside).map(open).transpose()?.map(Arc::new);
-        let launcher = Launcher { runner, patterns: &drill.patterns, namespace, observer };
+        let launcher = Launcher { context, patterns: &drill.patterns, namespace, observer };
         let start = Instant::now();
         Ok(Self {
             command: drill.command.as_ref().map(|command| format!("exec {command}")),

@@ -17,11 +17,11 @@ use crate::linux::netns::NetNs;
 use crate::linux::process::pty;
 use crate::linux::thread::{lock, start};
 use crate::ops::ObserverHandle;
+use crate::scenario::drill::context::RoundContext;
 use crate::scenario::drill_spec::{Patterns, Stream};
-use crate::scenario::state::Runner;
 
 pub(super) struct Launcher<'a> {
-    pub(super) runner: &'a Runner<'a>,
+    pub(super) context: &'a RoundContext<'a>,
     pub(super) patterns: &'a Patterns,
     /// The client's namespace. `None` means playdead's own.
     pub(super) namespace: Option<Arc<NetNs>>,
@@ -43,7 +43,7 @@ impl Launcher<'_> {
         command: &str,
         mut on_line: impl FnMut(Stream, &str, bool) + Send + 'static,
     ) -> Result<Process> {
-        let Runner { context, guard, .. } = self.runner;
+        let RoundContext { setup, guard, .. } = self.context;
         // Most programs buffer their stdout unless it is a terminal.
         let (stdout, terminal) = pty::open().map_err(|error| {
             Missing::new(format!(
@@ -51,16 +51,13 @@ impl Launcher<'_> {
             ))
         })?;
         let (stderr, pipe) = std::io::pipe()?;
-        if let Some(user) = context.privilege.user() {
+        if let Some(user) = setup.privilege.user() {
             // Otherwise the client could not open /dev/stdout and /dev/stderr.
             fchown(&terminal, Some(user.uid.as_raw()), None)?;
             fchown(&pipe, Some(user.uid.as_raw()), None)?;
         }
-        let mut script = context.script(command, None)?;
-        // A pager would wait for a key.
-        script.env.insert("PAGER".into(), "cat".into());
-        let job = Job::start_step(script, guard, |shell| {
-            context.privilege.apply(shell.stdout(terminal).stderr(pipe));
+        let job = Job::start_step(setup.script(command), guard, |shell| {
+            setup.privilege.apply(shell.stdout(terminal).stderr(pipe));
             let child = match &self.namespace {
                 Some(ns) => ns.run_with_etc(|| shell.spawn())?,
                 None => shell.spawn(),

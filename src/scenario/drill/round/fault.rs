@@ -6,13 +6,12 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 
 use super::{Execution, is_overdue};
-use crate::fault::Proto;
+use crate::fault::{FaultRequest, Proto};
 use crate::inject::FaultEvidence;
 use crate::record::{RoundReport, RoundResult};
 use crate::scenario::drill::client::Log;
 use crate::scenario::drill::judge::{self, Assume, Evidence, FaultHistory, Pace, RELIABLY_INTERRUPTIBLE};
 use crate::scenario::drill_spec::{DrillKind, Judge, Limits};
-use crate::scenario::request::{FaultStep, StepRequest};
 
 /// The least time that a client gets to have a request acknowledged before a power cycle. It may have to retransmit.
 const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -66,7 +65,7 @@ impl Execution<'_> {
         };
         // Healing comes first, because the packets of an exiting client are not hits.
         self.heal()?;
-        fault.outcome = combine(self.runner.faults.outcomes(), counted_faults);
+        fault.outcome = combine(self.context.faults.outcomes(), counted_faults);
         let limits = self.drill.limits;
         let evidence = Evidence { trace: &trace, sockets: &sockets, fault: &fault, pace, limits, assume: Assume::Best };
         let report = evidence.judge();
@@ -112,8 +111,7 @@ impl Execution<'_> {
         let endpoints: Vec<_> =
             contacts.iter().filter(|contact| contact.proto == Proto::Tcp).map(|contact| contact.endpoint).collect();
         let prelude = self.round.prelude(&endpoints);
-        let (first, title) =
-            prelude.as_ref().map_or((&main, kind.name()), |prelude| (prelude, prelude.request.kind.verb()));
+        let (first, title) = prelude.as_ref().map_or((&main, kind.name()), |prelude| (prelude, prelude.kind.verb()));
         let Injection { mid_run, requested, injected, active } = self.inject(first, title, Some(pace))?;
         if let Some((_, error)) = self.client.log().trace.first_error(working_since).filter(|(at, _)| *at < requested) {
             bail!("the client reported an error just before {}: {error}", kind.name());
@@ -155,7 +153,7 @@ impl Execution<'_> {
         })?;
         let last_success = self.client.log().last_success();
         if let Some(boot) = self.round.faults().get(1) {
-            fault.healed = Some(self.inject(boot, boot.request.kind.verb(), None)?.requested);
+            fault.healed = Some(self.inject(boot, boot.kind.verb(), None)?.requested);
         } else if is_healed {
             fault.healed = Some(self.client.sample()?);
             self.heal()?;
@@ -177,14 +175,15 @@ impl Execution<'_> {
     }
 
     /// Replaces the previous fault, if any. With `mid_run_pace`, it first waits for the middle of a command's run.
-    fn inject(&mut self, fault: &FaultStep, title: &str, mid_run_pace: Option<Pace>) -> Result<Injection> {
-        let (runner, shared, mut injecting) = (self.runner, self.shared, None);
+    fn inject(&mut self, fault: &FaultRequest, title: &str, mid_run_pace: Option<Pace>) -> Result<Injection> {
+        let context = self.context;
+        let shared = self.shared;
+        let mut injecting = None;
         self.wait(|_, _| {
             injecting = shared.injecting.try_lock().ok();
             injecting.is_some() || shared.injecting.is_poisoned()
         })?;
-        let prepared =
-            runner.context.prepare(&StepRequest::Fault(fault.clone()), None, false, &mut self.netlink_sockets)?;
+        let prepared = context.setup.prepare(fault.clone(), false, &mut self.netlink_sockets)?;
         // What the client did during the preparation must not count as a reaction to the fault.
         self.catch_up()?;
         let mid_run = match mid_run_pace {
@@ -192,7 +191,7 @@ impl Execution<'_> {
             None => None,
         };
         let requested = self.client.sample()?;
-        let committed = runner.faults.commit(&runner.step, title, prepared)?;
+        let committed = context.faults.commit(&context.step, title, prepared)?;
         drop(injecting);
         self.client.samples_densely = false;
         let injected = (committed - self.client.log().start).max(requested);

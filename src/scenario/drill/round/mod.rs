@@ -12,15 +12,15 @@ use anyhow::{Result, anyhow, ensure};
 
 use self::baseline::Baseline;
 use super::client::{Client, Log};
+use super::context::RoundContext;
 use super::judge::{Assume, Pace, Streak, Trace};
 use crate::fault::time::text;
 use crate::inject::{NetnsSelector, Sockets};
 use crate::linux::thread::lock;
 use crate::ops::{ObserveRequest, ObserverHandle, TargetSelector};
 use crate::record::{Event, Mark, RoundResult};
+use crate::recorded_run::Failure;
 use crate::scenario::drill_spec::{Drill, Round, scope_of_current_thread};
-use crate::scenario::request::StepRequest;
-use crate::scenario::state::{Failure, Runner};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Limits the polls without a decision after a pause, because on an overloaded machine each poll may be late.
@@ -42,9 +42,9 @@ pub(super) struct Shared {
 }
 
 struct Execution<'a> {
-    runner: &'a Runner<'a>,
+    context: &'a RoundContext<'a>,
     drill: &'a Drill,
-    round: &'a Round,
+    round: &'a Round<'a>,
     shared: &'a Shared,
     client: Client<'a>,
     netlink_sockets: Sockets,
@@ -52,16 +52,17 @@ struct Execution<'a> {
     marks: Vec<(Duration, &'static str)>,
 }
 
-impl Round {
+impl Round<'_> {
     /// The round without a fault must run first.
-    pub(super) fn run(&self, runner: &Runner, shared: &Shared) -> Result<(), Failure> {
-        let (drill, baseline) = (&*self.drill, shared.baseline.get());
-        let observer = self.observe(runner, shared)?;
+    pub(super) fn run(&self, context: &RoundContext, shared: &Shared) -> Result<(), Failure> {
+        let drill = self.drill;
+        let baseline = shared.baseline.get();
+        let observer = self.observe(context, shared)?;
         let client =
-            Client::new(runner, drill, baseline.map_or(drill.judge, |baseline| Some(baseline.judge)), observer)?;
+            Client::new(context, drill, baseline.map_or(drill.judge, |baseline| Some(baseline.judge)), observer)?;
         client.log().accepts_redirects = baseline.is_none_or(|baseline| baseline.has_redirects);
         let mut execution = Execution {
-            runner,
+            context,
             drill,
             round: self,
             shared,
@@ -84,20 +85,18 @@ impl Round {
         let report = result.and_then(|report| ended.map(|()| report))?;
         shared.has_failed_round.fetch_or(report.result == RoundResult::Failed, Ordering::Relaxed);
         let reasons = report.reasons.join("; ");
-        runner.record.add(Event::Round(Box::new(report)));
+        context.record.add(Event::Round(Box::new(report)));
         if reasons.is_empty() { Ok(()) } else { Err(Failure::Unmet(reasons)) }
     }
 
     /// Prepares the fault only to resolve its peers.
-    fn observe(&self, Runner { context, record, .. }: &Runner, shared: &Shared) -> Result<ObserverHandle> {
+    fn observe(&self, RoundContext { setup, record, .. }: &RoundContext, shared: &Shared) -> Result<ObserverHandle> {
         let planned = {
             let _injecting = lock(&shared.injecting);
-            context
-                .prepare(&StepRequest::Fault(self.example_fault()), None, false, &mut Sockets::default())?
-                .describe()?
+            setup.prepare(self.example_fault(), false, &mut Sockets::default())?.describe()?
         };
         let own = (!self.drill.is_inside).then_some(TargetSelector::Namespace(NetnsSelector::Here));
-        let (observer, notes) = context.executor.observe(ObserveRequest {
+        let (observer, notes) = setup.executor.observe(ObserveRequest {
             commands: scope_of_current_thread(),
             faults: planned.parts.into_iter().map(|part| part.fault).collect(),
             selectors: own.into_iter().chain(self.drill.selectors.clone()).collect(),
@@ -111,7 +110,7 @@ impl Round {
 
 impl Execution<'_> {
     fn heal(&self) -> Result<()> {
-        self.runner.faults.heal(|_| true)
+        self.context.faults.heal(|_| true)
     }
 
     /// Returns the client's streak, or `None` if it has not begun to work `timeout` after `since`.
@@ -145,7 +144,7 @@ impl Execution<'_> {
                 catch_up_polls = 0;
             }
             drop(log);
-            ensure!(self.runner.cancel.sleep(POLL_INTERVAL), "interrupted");
+            ensure!(self.context.cancel.sleep(POLL_INTERVAL), "interrupted");
         }
     }
 
@@ -177,11 +176,11 @@ impl Execution<'_> {
 
     fn phase(&self, text: &str) {
         self.client.log().write("playdead", text);
-        self.runner.record.add(Event::Phase { text: text.to_owned() });
+        self.context.record.add(Event::Phase { text: text.to_owned() });
     }
 
     fn record(&self, trace: &Trace) {
-        let (Runner { record, step, .. }, log) = (self.runner, self.client.log());
+        let (RoundContext { record, step, .. }, log) = (self.context, self.client.log());
         let ms = |at| record.ms(log.start + at);
         let spans = |of_errors| trace.spans(of_errors, TIMELINE_GAP).into_iter().map(|span| span.map(ms)).collect();
         let marks = self.marks.iter().map(|&(at, text)| Mark { ms: ms(at), text }).collect();

@@ -1,0 +1,13 @@
+//! What scenarios and drills share: the start and the end of a recorded run, its faults, and its dry run.
+//!
+//! Both write the format `playdead-record/1`, in which a round of a drill is a step.
+
+mod context;
+mod dry_run;
+mod ending;
+mod start;
+
+pub(crate) use context::{RunContext, add_commit_results};
+pub(crate) use dry_run::{DryRun, DryRunStep, Writes};
+pub(crate) use ending::{Ended, Failure, finish};
+pub(crate) use start::{Header, begin};

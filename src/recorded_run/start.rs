@@ -1,0 +1,33 @@
+//! Starts a run. The record comes first, so that it also shows a run that could not start.
+
+use anyhow::Result;
+
+use crate::cleanup::guard::Guard;
+use crate::cleanup::work::WorkDirectory;
+use crate::linux::process::privilege::Privilege;
+use crate::record::{Event, FORMAT, Record};
+
+/// Describes a run at the top of its record.
+pub(crate) struct Header {
+    pub(crate) name: String,
+    pub(crate) about: String,
+    pub(crate) seed: u64,
+    /// The shell command that repeats the run.
+    pub(crate) replay: Option<String>,
+    /// The timeline has a row for each of them.
+    pub(crate) nodes: Vec<String>,
+    /// The number and the description of each step.
+    pub(crate) plan: Vec<[String; 2]>,
+}
+
+/// Starts the record and the cleanup process, and creates the work directory for commands that run with `privilege`.
+pub(crate) fn begin(record: &Record, header: Header, work: &WorkDirectory, privilege: &Privilege) -> Result<Guard> {
+    let Header { name, about, seed, replay, nodes, plan } = header;
+    record.add(Event::Start { format: FORMAT.into(), scenario: name, about, seed, replay, nodes, plan });
+    // Writes a first junit.xml, which reports an error until the run has finished.
+    record.set_step(None);
+
+    let guard = Guard::start()?;
+    work.create(&guard, privilege)?;
+    Ok(guard)
+}

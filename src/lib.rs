@@ -29,7 +29,7 @@
 //! - `render`, `session_server`: reports as text and JSON; the requests of a session
 //! - `cleanup`: cancellation, and ending commands and undoing real failures even after a crash
 //! - `record`, `recorded_run`: the record of a run; its start, faults and outcome, for both scenarios and drills
-//! - `scenario`: parsing, validating and running scenarios
+//! - `scenario`, `drill`: parsing, validating and running scenarios; testing one client against each failure
 //! - `cli`: argument parsing and printing
 #![cfg_attr(not(feature = "cli"), allow(dead_code, unused_imports, reason = "some of it is only for the command line"))]
 
@@ -55,6 +55,8 @@ mod cleanup;
 pub mod cli;
 #[cfg(feature = "quorum")]
 mod cluster;
+#[cfg(feature = "cli")]
+mod drill;
 #[cfg(feature = "quorum")]
 #[doc(hidden)]
 pub mod lab;

@@ -16,7 +16,7 @@ use crate::record::{Event, Record};
 pub(crate) struct RunContext {
     cluster: Arc<Cluster>,
     /// A drill reports the problems of a fault in its round, and replaces only the phases of that round.
-    pub(crate) is_drill: bool,
+    pub(super) is_drill: bool,
 }
 
 impl RunContext {
@@ -30,7 +30,7 @@ impl RunContext {
 
     /// Writes the rules into the record, and returns the events to add after the commit. The timeline shows a fault on
     /// its peers, and a partition on the nodes that drop packets.
-    pub(crate) fn fault_events(
+    pub(super) fn fault_events(
         &self,
         planned: &Planned,
         step: &str,
@@ -90,7 +90,7 @@ impl RunContext {
 }
 
 /// Completes the events from [`RunContext::fault_events`]. The results are null for a remote node that did not reply.
-pub(crate) fn add_commit_results(events: &mut [Event], injected: &Injected) {
+pub(super) fn add_commit_results(events: &mut [Event], injected: &Injected) {
     let parts: HashMap<_, _> = injected.parts.iter().map(|part| (part.place.as_str(), part)).collect();
     for event in events {
         let Event::Fault { name, faults, .. } = event else { continue };

@@ -5,9 +5,10 @@
 mod context;
 mod dry_run;
 mod ending;
+pub(crate) mod faults;
 mod start;
 
-pub(crate) use context::{RunContext, add_commit_results};
+pub(crate) use context::RunContext;
 pub(crate) use dry_run::{DryRun, DryRunStep, Writes};
 pub(crate) use ending::{Ended, Failure, finish};
 pub(crate) use start::{Header, begin};

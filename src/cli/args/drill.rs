@@ -10,9 +10,9 @@ use clap::Args;
 use super::common::{ADVANCED, PlaceArgs, TlsArgs};
 use super::list::{List, ListParser, entries};
 use super::scope::{SCOPE_HELP, SCOPE_LONG_HELP, parse_scope};
+use crate::drill::{DrillKind, Judge, Pattern, Request};
 use crate::fault::time::duration;
 use crate::fault::{FaultRequest, Kind, PeerSpec, Ports, ProgramScope, parse_hosts, parse_list, parse_peers};
-use crate::scenario::{DrillKind, Judge, Pattern, Request};
 
 const CLIENT: &str = "Client";
 const FILTERS: &str = "Traffic filters";

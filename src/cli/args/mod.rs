@@ -38,9 +38,9 @@ use self::fault::{DeadHostArgs, RebootedArgs};
 use self::kube::KubeArgs;
 use self::list::{List, ListParser};
 use self::slow::SlowArgs;
+use crate::drill::DrillKind;
 use crate::fault::time::duration;
 use crate::fault::{Host, Kind, Name, PeerSpec, parse_names_or_peers, verb};
-use crate::scenario::DrillKind;
 pub(crate) use common::{PlaceArgs, TlsArgs};
 pub(crate) use drill::DrillArgs;
 pub(crate) use fault::{

@@ -9,13 +9,13 @@ use serde_json::{Value, json};
 
 use crate::cli::args::Cli;
 use crate::cli::out;
+use crate::drill::DrillKind;
 use crate::fault::symptoms::observation::Probe;
 use crate::fault::symptoms::signature::{Expect, allowed};
 use crate::fault::{BridgeReject, Connections, DelayLine, Device, Fault, Kind, Link, LinkKind, NetnsFacts, Proto};
 use crate::nft::compile;
 use crate::ops::example_fault;
 use crate::render;
-use crate::scenario::DrillKind;
 
 const FORGOTTEN: &str = "\
 A NAT or firewall has lost its state: open TCP connections go silent for good, and new ones work.

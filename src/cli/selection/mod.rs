@@ -10,11 +10,11 @@ use anyhow::{Error, Result, bail};
 use super::args::{PlaceArgs, Verb};
 use super::out;
 use crate::cluster::{self, Cluster, NodesFile, OtherNames, Role};
+use crate::drill::DrillKind;
 use crate::error::Usage;
 use crate::fault::{Host, PeerSpec};
 use crate::lab;
 use crate::ops::{SearchSelector, TargetSelector, peer_roles};
-use crate::scenario::DrillKind;
 use crate::shell;
 
 pub(super) struct Selection {

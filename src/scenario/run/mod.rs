@@ -13,7 +13,6 @@ use self::telemetry::Watch;
 use super::context::ScenarioContext;
 use super::file::describe;
 use super::state::Runner;
-use super::state::faults::Faults;
 use super::steps::Steps;
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::{CleanupAction, Guard};
@@ -23,6 +22,7 @@ use crate::inject::deduplicate;
 use crate::linux::thread::start_in;
 use crate::ops::{self, FaultLocation, HealRequest, SearchTargets, Targets};
 use crate::record::{Event, Record};
+use crate::recorded_run::faults::Faults;
 use crate::recorded_run::{Ended, Failure, Header, RunContext, begin, finish};
 
 /// Runs the plan, then heals and restores everything. Returns an error only if the run cannot start.

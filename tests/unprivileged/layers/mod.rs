@@ -7,7 +7,7 @@ mod paths;
 use paths::{Found, Source, blank, sources};
 
 /// Each layer, and those of the others that it may use; `error` and `shell` are for all. `cli` is where all of them meet.
-const LAYERS: [(&str, &[&str]); 21] = [
+const LAYERS: [(&str, &[&str]); 22] = [
     ("error", &[]),
     ("shell", &[]),
     ("mask", &[]),
@@ -31,12 +31,14 @@ const LAYERS: [(&str, &[&str]); 21] = [
         "scenario",
         &["cleanup", "cluster", "fault", "inject", "lab", "linux", "mask", "ops", "record", "recorded_run", "session"],
     ),
+    ("drill", &["cleanup", "cluster", "fault", "inject", "linux", "mask", "ops", "record", "recorded_run"]),
     (
         "cli",
         &[
             "api",
             "cleanup",
             "cluster",
+            "drill",
             "fault",
             "inject",
             "lab",

@@ -14,13 +14,13 @@ use super::run::{cancel_on_signals, shell_command};
 use crate::cli::args::DrillArgs;
 use crate::cli::selection::Selection;
 use crate::cli::{child, out, privileges};
+use crate::drill::{self, DRILL_NAME, Drill, DrillKind, Judge, Limits, Patterns, Service, Setup};
 use crate::error::Usage;
 use crate::inject::NetnsSelector;
 use crate::linux::process::privilege::sudo_user;
 use crate::ops::{self, Credentials, Subjects, TargetSelector, Targets};
 use crate::record::{self, Event, Owner, Record, RunResult, Stamped};
 use crate::render;
-use crate::scenario::{self, DRILL_NAME, Drill, DrillKind, Judge, Limits, Patterns, Service, Setup};
 use crate::session::sudo;
 
 const DEFAULT_DELAY: Duration = Duration::from_millis(500);
@@ -66,7 +66,7 @@ pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -
 
     let nodes = executor.cluster.names();
     let setup = Setup::new(drill, executor, privilege)?;
-    let listing = scenario::check_drill(&setup, args.dry_run)?;
+    let listing = drill::check(&setup, args.dry_run)?;
     if args.dry_run {
         let heading = Heading { title: DRILL_NAME, name: DRILL_NAME, seed: 0, nodes: &nodes };
         return dry_run::print(&heading, &listing, json);
@@ -74,7 +74,7 @@ pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -
 
     let owner = sudo_user()?.map(|user| Owner { user: user.uid, group: user.gid });
     let record = Record::open(args.out.as_deref(), owner, progress())?;
-    let ended = scenario::run_drill(&setup, &record, &cancel_on_signals()?)?;
+    let ended = drill::run(&setup, &record, &cancel_on_signals()?)?;
     let written = record.finish();
     let report = report::Report {
         ended: &ended,

@@ -1,0 +1,102 @@
+//! Starts the client or a request command, and reads its lines.
+
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::fchown;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::Instant;
+
+use anyhow::{Context, Result};
+
+use super::log::{Printed, message};
+use super::output;
+use crate::cleanup::job::Job;
+use crate::drill::context::RoundContext;
+use crate::drill::spec::{Patterns, Stream};
+use crate::error::Missing;
+use crate::linux::netns::NetNs;
+use crate::linux::process::pty;
+use crate::linux::thread::{lock, start};
+use crate::ops::ObserverHandle;
+
+pub(super) struct Launcher<'a> {
+    pub(super) context: &'a RoundContext<'a>,
+    pub(super) patterns: &'a Patterns,
+    /// The client's namespace. `None` means playdead's own.
+    pub(super) namespace: Option<Arc<NetNs>>,
+    pub(super) observer: ObserverHandle,
+}
+
+/// Dropping it kills its process group.
+pub(super) struct Process {
+    job: Job,
+    reader: JoinHandle<()>,
+    stop_reading: Arc<AtomicBool>,
+    printed: Arc<Mutex<Printed>>,
+}
+
+impl Launcher<'_> {
+    /// `on_line` is as for [`output::read`].
+    pub(super) fn spawn(
+        &mut self,
+        command: &str,
+        mut on_line: impl FnMut(Stream, &str, bool) + Send + 'static,
+    ) -> Result<Process> {
+        let RoundContext { setup, guard, .. } = self.context;
+        // Most programs buffer their stdout unless it is a terminal.
+        let (stdout, terminal) = pty::open().map_err(|error| {
+            Missing::new(format!(
+                "cannot open a pseudo-terminal for the client: {error}; check that /dev/pts is mounted"
+            ))
+        })?;
+        let (stderr, pipe) = std::io::pipe()?;
+        if let Some(user) = setup.privilege.user() {
+            // Otherwise the client could not open /dev/stdout and /dev/stderr.
+            fchown(&terminal, Some(user.uid.as_raw()), None)?;
+            fchown(&pipe, Some(user.uid.as_raw()), None)?;
+        }
+        let job = Job::start_step(setup.script(command), guard, |shell| {
+            setup.privilege.apply(shell.stdout(terminal).stderr(pipe));
+            let child = match &self.namespace {
+                Some(ns) => ns.run_with_etc(|| shell.spawn())?,
+                None => shell.spawn(),
+            }?;
+            // The shell is still waiting for its command.
+            self.observer.add(child.id())?;
+            Ok(child)
+        })?;
+        let (printed, stop_reading) = (Arc::new(Mutex::new(Printed::default())), Arc::new(AtomicBool::new(false)));
+        let (stderr, stop) = (OwnedFd::from(stderr).into(), Arc::clone(&stop_reading));
+        let (lines, patterns) = (Arc::clone(&printed), self.patterns.clone());
+        let on_line = move |stream, line: &str, is_complete| {
+            lock(&lines).add(&patterns, stream, line);
+            on_line(stream, line, is_complete);
+        };
+        Ok(Process { job, reader: start(move || output::read(stdout, stderr, &stop, on_line))?, stop_reading, printed })
+    }
+}
+
+impl Process {
+    /// Just before the shell received its command.
+    pub(super) fn started(&self) -> Instant {
+        self.job.started
+    }
+
+    /// Its exit code, if it has exited.
+    pub(super) fn exit(&mut self) -> Result<Option<u8>> {
+        Ok(self.job.has_ended()?.then_some(self.job.exit).flatten())
+    }
+
+    pub(super) fn last_line(&self) -> Option<String> {
+        lock(&self.printed).last_line.as_deref().map(message)
+    }
+
+    /// Ends its process group, and reads the rest of its output.
+    pub(super) fn end(mut self) -> Result<Printed> {
+        let ended = self.job.end();
+        self.stop_reading.store(true, Ordering::Relaxed);
+        self.reader.join().ok().context("a thread panicked")?;
+        ended.map(|()| std::mem::take(&mut *lock(&self.printed)))
+    }
+}

@@ -1,0 +1,242 @@
+//! What the client's sockets have done in one round. All times count from the start of the round.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use crate::fault::Contact;
+use crate::inject::{Exchange, Flow, PeerConnection, Sample};
+use crate::linux::netlink::sockets::TcpActivity;
+
+/// The longest time for which Linux delays an ACK.
+const MAX_ACK_DELAY: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Clone, Default)]
+pub(in crate::drill) struct Activity {
+    exchanges: Vec<TimedExchange>,
+    /// Every connection with the peer that a sample has shown as connecting or established.
+    pub(super) connections: Vec<Connection>,
+    /// The positions in `connections` of those that the client has not closed, by inode.
+    open: HashMap<u32, usize>,
+    sample_times: Vec<Duration>,
+    /// See [`Sample::blind_spot`].
+    pub(super) blind_spot: Option<String>,
+    /// The other programs that count as part of the client.
+    pub(in crate::drill) followed: Vec<String>,
+}
+
+/// An exchange that happened between the samples at `after` and `before`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct TimedExchange {
+    pub(super) after: Duration,
+    pub(super) before: Duration,
+    pub(super) exchange: Exchange,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Connection {
+    /// Its state in the last sample that had it.
+    pub(super) last: PeerConnection,
+    pub(super) first_seen: Duration,
+    pub(super) last_seen: Duration,
+    /// The last sample in which it was connecting or established, and had never received data.
+    pub(super) last_without_data: Option<Duration>,
+    /// The last sample in which neither end had closed or reset it.
+    pub(super) last_established: Duration,
+    /// The first sample after the client closed it.
+    pub(super) closed: Option<Duration>,
+    /// The samples that showed new data from the peer.
+    pub(super) receipts: Vec<Duration>,
+    /// The samples that showed new data from the client.
+    pub(super) writes: Vec<Duration>,
+    pub(super) waits: Vec<Wait>,
+}
+
+/// The samples in which the client's last write had no reply. The next write begins a new wait.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Wait {
+    pub(super) from: Duration,
+    pub(super) until: Duration,
+    /// The period in which written data stayed unacknowledged. It can start before `from`.
+    pub(super) unacknowledged: Option<Span>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Span {
+    pub(super) from: Duration,
+    pub(super) until: Duration,
+}
+
+impl Activity {
+    /// Times must increase.
+    pub(in crate::drill) fn add(&mut self, at: Duration, sample: Sample) {
+        let after = self.last_sample();
+        self.sample_times.push(at);
+        self.exchanges.extend(sample.exchanges.into_iter().map(|exchange| TimedExchange {
+            after,
+            before: at,
+            exchange,
+        }));
+        self.blind_spot = sample.blind_spot;
+        let mut previous = std::mem::take(&mut self.open);
+        for seen in sample.connections {
+            let inode = seen.tcp.inode;
+            let position = match previous.remove(&inode) {
+                Some(position) => position,
+                None if seen.tcp.is_connecting || seen.tcp.is_established => {
+                    self.connections.push(Connection::new(at, &seen));
+                    self.connections.len() - 1
+                }
+                None => continue,
+            };
+            self.connections[position].update(at, seen);
+            self.open.insert(inode, position);
+        }
+        for position in previous.into_values() {
+            self.connections[position].closed = Some(at);
+        }
+    }
+
+    pub(in crate::drill) fn last_sample(&self) -> Duration {
+        self.sample_times.last().copied().unwrap_or_default()
+    }
+
+    pub(in crate::drill) fn samples_since(&self, time: Duration) -> &[Duration] {
+        &self.sample_times[self.sample_times.partition_point(|at| *at < time)..]
+    }
+
+    pub(super) fn exchanges(&self, flow: Flow) -> impl DoubleEndedIterator<Item = &TimedExchange> {
+        self.exchanges.iter().filter(move |timed| timed.exchange.flow == flow)
+    }
+
+    /// The peers with which the client has exchanged anything after `since`.
+    pub(in crate::drill) fn peer_contacts(&self, since: Duration) -> BTreeSet<Contact> {
+        self.contacts(true, since)
+    }
+
+    /// The same for all other endpoints.
+    pub(in crate::drill) fn other_contacts(&self, since: Duration) -> BTreeSet<Contact> {
+        self.contacts(false, since)
+    }
+
+    fn contacts(&self, of_peers: bool, since: Duration) -> BTreeSet<Contact> {
+        let recent = &self.exchanges[self.exchanges.partition_point(|timed| timed.after < since)..];
+        recent.iter().filter(|timed| timed.exchange.is_peer == of_peers).map(|timed| timed.exchange.contact).collect()
+    }
+
+    /// Whether the client is known to have contacted the peer at all.
+    pub(in crate::drill) fn has_contacted_peer(&self) -> bool {
+        self.exchanges.iter().any(|timed| timed.exchange.is_peer)
+    }
+
+    fn open_connections(&self) -> impl Iterator<Item = &Connection> {
+        self.open.values().map(|position| &self.connections[*position])
+    }
+
+    /// For how long the oldest connection with the peer has been open.
+    pub(in crate::drill) fn oldest_connection_age(&self) -> Duration {
+        self.open_connections().map(Connection::lifetime).max().unwrap_or_default()
+    }
+
+    /// The longest life of a connection with the peer that the client has closed.
+    pub(in crate::drill) fn longest_closed_lifetime(&self) -> Duration {
+        let closed = self.connections.iter().filter(|connection| connection.closed.is_some());
+        closed.map(Connection::lifetime).max().unwrap_or_default()
+    }
+
+    /// The longest time for which a connection has waited for a reply that then came.
+    pub(in crate::drill) fn slowest_reply(&self) -> Duration {
+        let of = |connection: &Connection| {
+            let answered = connection.waits.iter().filter(|wait| connection.receipts.last() > Some(&wait.until));
+            answered.map(|wait| wait.until.saturating_sub(wait.from)).max()
+        };
+        self.connections.iter().filter_map(of).max().unwrap_or_default()
+    }
+
+    /// Whether a write that a sample had shown by `time` still has no reply.
+    pub(in crate::drill) fn has_unanswered_write_by(&self, time: Duration) -> bool {
+        self.open_connections().filter_map(Connection::current_wait).any(|wait| wait.from <= time)
+    }
+
+    /// Whether there is a connection that the client has written to or read from after `since`, and each of those waits
+    /// for the reply to a request that the peer has acknowledged.
+    pub(in crate::drill) fn are_requests_acknowledged(&self, since: Duration) -> bool {
+        let wait = |connection: &Connection| connection.current_wait().filter(|wait| wait.from > since);
+        let is_used =
+            |connection: &&Connection| wait(connection).is_some() || connection.receipts.last() > Some(&since);
+        let mut used = self.open_connections().filter(is_used).peekable();
+        used.peek().is_some() && used.all(|one| wait(one).is_some() && !one.last.tcp.is_unacknowledged())
+    }
+}
+
+impl Connection {
+    fn new(at: Duration, seen: &PeerConnection) -> Self {
+        let tcp = TcpActivity { written: 0, acknowledged: 0, received: 0, bare_acks: 0, ..seen.tcp };
+        let last = PeerConnection { tcp, ..seen.clone() };
+        let (receipts, writes, waits) = Default::default();
+        Self {
+            last,
+            first_seen: at,
+            last_seen: at,
+            last_without_data: None,
+            last_established: at,
+            closed: None,
+            receipts,
+            writes,
+            waits,
+        }
+    }
+
+    pub(super) fn lifetime(&self) -> Duration {
+        self.last_seen.saturating_sub(self.first_seen)
+    }
+
+    pub(super) fn current_wait(&self) -> Option<Wait> {
+        self.waits.last().copied().filter(|wait| wait.until == self.last_seen && self.closed.is_none())
+    }
+
+    fn update(&mut self, at: Duration, seen: PeerConnection) {
+        let (before, now, earlier_wait) = (self.last.tcp, seen.tcp, self.current_wait());
+        let (has_written, has_received) = (now.written > before.written, now.received > before.received);
+        let is_waiting = now.is_established && (is_unanswered(&before, &now, earlier_wait) || now.is_unacknowledged());
+        let continued = earlier_wait.filter(|_| is_waiting && !has_written && !has_received);
+        // A busy connection has a new wait in each sample. Dropping those bounds the list.
+        if continued.is_some() || earlier_wait.is_some_and(|wait| wait.from == wait.until) {
+            self.waits.pop();
+        }
+        if is_waiting {
+            let earlier = earlier_wait.and_then(|wait| wait.unacknowledged);
+            let unacknowledged = if now.is_unacknowledged() {
+                let is_same_data = before.is_unacknowledged() && now.acknowledged == before.acknowledged;
+                Some(Span { from: earlier.filter(|_| is_same_data).map_or(at, |span| span.from), until: at })
+            } else {
+                continued.and(earlier)
+            };
+            self.waits.push(Wait { from: continued.map_or(at, |wait| wait.from), until: at, unacknowledged });
+        }
+        self.receipts.extend(has_received.then_some(at));
+        self.writes.extend(has_written.then_some(at));
+        if (now.is_connecting || now.is_established) && now.received == 0 {
+            self.last_without_data = Some(at);
+        }
+        if now.is_established {
+            self.last_established = at;
+        }
+        (self.last, self.last_seen) = (seen, at);
+    }
+}
+
+/// Whether the client has written after the last data that it received.
+fn is_unanswered(before: &TcpActivity, now: &TcpActivity, earlier_wait: Option<Wait>) -> bool {
+    let (has_written, has_received) = (now.written > before.written, now.received > before.received);
+    // If a write and a receipt fall into one tick, the ACK shows their order. A write after the receipt carries that
+    // ACK. Otherwise it is sent alone, possibly after a delay. Only the first reply always gets its own ACK.
+    let is_first_reply = has_received && before.received == 0 && earlier_wait.is_some();
+    let has_bare_ack = now.bare_acks.wrapping_sub(before.bare_acks) > u32::from(is_first_reply);
+    let has_received_last = now.has_sent_last.map_or(has_bare_ack, |has_sent_last| !has_sent_last);
+    match (has_written, has_received) {
+        (true, true) => !has_received_last,
+        (true, false) => true,
+        (false, true) => false,
+        (false, false) => earlier_wait.is_some_and(|wait| !has_received_last || wait.until > wait.from + MAX_ACK_DELAY),
+    }
+}

@@ -1,0 +1,257 @@
+//! Builds the evidence of a round.
+
+use std::net::SocketAddr;
+use std::ops::Range;
+use std::time::Duration;
+
+use crate::drill::judge::{Activity, Assume, Evidence, FaultHistory, Observed, Pace, Trace};
+use crate::drill::spec::{DrillKind, Limits};
+use crate::fault::{Contact, Proto};
+use crate::inject::{Exchange, FaultEvidence, Flow, PeerConnection, Sample};
+use crate::linux::netlink::sockets::TcpActivity;
+use crate::record::{RoundReport, RoundResult};
+
+pub(super) const END: u64 = 42_000;
+pub(super) const PEER: &str = "10.0.0.1:7000";
+pub(super) const OTHER: &str = "10.0.0.2:7000";
+const SAMPLE_INTERVAL: usize = 10;
+
+pub(super) fn ms(ms: u64) -> Duration {
+    Duration::from_millis(ms)
+}
+
+/// What happens on a lasting connection with the peer.
+#[derive(Clone, Copy)]
+pub(super) enum Tcp {
+    /// The connection does not exist before this, and has no reply to its SYN until the next step.
+    Connect,
+    /// The client writes, and the peer does not acknowledge it.
+    Write,
+    /// The client writes, and the peer acknowledges it.
+    Request,
+    Reply,
+    /// A request and a reply in one tick, in an unknown order.
+    Both,
+    BareAck,
+    Close,
+}
+
+pub(super) struct Case {
+    pub(super) events: Vec<(u64, Observed)>,
+    exchanges: Vec<(u64, Exchange)>,
+    connections: Vec<Vec<(u64, Tcp)>>,
+    operations: Vec<(u64, Option<u64>)>,
+    pauses: Vec<Range<u64>>,
+    pub(super) blind_spot: Option<String>,
+    pub(super) fault: FaultHistory,
+    pub(super) period: u64,
+    pub(super) limits: Limits,
+}
+
+impl Case {
+    /// A client without any activity, and limits of 5 s.
+    pub(super) fn empty(kind: DrillKind) -> Self {
+        let fault = FaultHistory {
+            kind,
+            working_since: ms(1000),
+            mid_run: None,
+            requested: ms(1995),
+            injected: ms(2000),
+            active: ms(2010),
+            down: ms(10_000),
+            planned_end: ms(12_000),
+            healed: kind.is_healed().then_some(ms(12_000)),
+            heal_completed: kind.is_healed().then_some(ms(12_000)),
+            end: ms(END),
+            outcome: FaultEvidence { packets: Some([3, 1].into()), ..FaultEvidence::default() },
+            missed_error: None,
+        };
+        let limits =
+            Limits { notice: Some(ms(5000)), recover: Some(ms(5000)), timeout: ms(20_000), ..Limits::default() };
+        let (events, exchanges, connections, operations) = Default::default();
+        Self {
+            events,
+            exchanges,
+            connections,
+            operations,
+            pauses: Vec::new(),
+            blind_spot: None,
+            fault,
+            period: 100,
+            limits,
+        }
+    }
+
+    /// The peer serves the client every 100 ms until the fault, and the client tries it once more.
+    pub(super) fn new(kind: DrillKind) -> Self {
+        Self::empty(kind).ok(0..2000).flow(Flow::Sent, PEER, 2100..2101)
+    }
+
+    pub(super) fn ok(self, during: Range<u64>) -> Self {
+        let period = self.period;
+        self.ok_every(period, during)
+    }
+
+    /// Real successes. While the peer is down, another server provides them.
+    pub(super) fn ok_every(mut self, period: u64, during: Range<u64>) -> Self {
+        for at in during.step_by(period.try_into().unwrap()) {
+            let is_peer_down = (2000..12_000).contains(&at) && !self.fault.kind.leaves_peer_usable();
+            let server = if is_peer_down { OTHER } else { PEER };
+            self = self.lines(at..at + 1).flow(Flow::Sent, server, at..at + 1).flow(Flow::Received, server, at..at + 1);
+        }
+        self
+    }
+
+    /// A success line every 100 ms, without traffic.
+    pub(super) fn lines(mut self, during: Range<u64>) -> Self {
+        self.events.extend(during.step_by(100).map(|at| (at, Observed::Success)));
+        self
+    }
+
+    /// Traffic every 100 ms.
+    pub(super) fn flow(mut self, flow: Flow, endpoint: &str, during: Range<u64>) -> Self {
+        let contact = Contact { endpoint: endpoint.parse().unwrap(), proto: Proto::Tcp };
+        self.exchanges
+            .extend(during.step_by(100).map(|at| (at, Exchange { contact, is_peer: endpoint == PEER, flow })));
+        self
+    }
+
+    /// The first connection has the local port 1.
+    pub(super) fn connection(mut self, steps: &[(u64, Tcp)]) -> Self {
+        self.connections.push(steps.into());
+        self
+    }
+
+    pub(super) fn operation(mut self, start: u64, end: Option<u64>) -> Self {
+        self.operations.push((start, end));
+        self
+    }
+
+    pub(super) fn error(mut self, at: u64) -> Self {
+        self.events.push((at, Observed::Error(format!("error at {at}"))));
+        self
+    }
+
+    pub(super) fn with(mut self, change: impl FnOnce(&mut Self)) -> Self {
+        change(&mut self);
+        self
+    }
+
+    pub(super) fn without_limits(self) -> Self {
+        self.with(|case| (case.limits.notice, case.limits.recover) = (None, None))
+    }
+
+    /// drill takes no samples in this period, and timestamps its events at the end. The last poll is 100 ms before it.
+    pub(super) fn pause(mut self, during: Range<u64>) -> Self {
+        self.pauses.push(during);
+        self
+    }
+
+    pub(super) fn healed(mut self, at: u64) -> Self {
+        self.fault.healed = Some(ms(at));
+        self.fault.heal_completed = Some(ms(at));
+        self
+    }
+
+    fn timestamp(&self, at: u64) -> Duration {
+        ms(self.pauses.iter().find(|pause| pause.contains(&at)).map_or(at, |pause| pause.end))
+    }
+
+    pub(super) fn trace(&mut self) -> Trace {
+        self.events.sort_by_key(|(at, _)| *at);
+        let mut trace = Trace::default();
+        for (at, observed) in &self.events {
+            trace.add(self.timestamp(*at), observed.clone());
+        }
+        for &(start, end) in &self.operations {
+            let number = trace.begin_operation(ms(start));
+            if let Some(end) = end {
+                trace.end_operation(number, self.timestamp(end));
+            }
+        }
+        for pause in &self.pauses {
+            trace.pauses.add_interval(ms(pause.start - 100), ms(pause.end));
+        }
+        trace
+    }
+
+    fn evidence<'a>(&'a self, trace: &'a Trace, sockets: &'a Activity) -> Evidence<'a> {
+        let pace = Pace { period: ms(self.period), slowest_reply: Duration::ZERO, settle: ms(1000) };
+        Evidence { trace, sockets, fault: &self.fault, pace, limits: self.limits, assume: Assume::Best }
+    }
+
+    pub(super) fn judge(mut self) -> RoundReport {
+        let trace = self.trace();
+        let sockets = self.sockets();
+        self.evidence(&trace, &sockets).judge()
+    }
+
+    pub(super) fn has_found_no_connection(mut self) -> bool {
+        let trace = self.trace();
+        let sockets = self.sockets();
+        self.evidence(&trace, &sockets).has_found_no_connection()
+    }
+
+    pub(super) fn would_heal_at(mut self, now: u64) -> bool {
+        self.fault = FaultHistory { healed: None, heal_completed: None, end: ms(now), ..self.fault };
+        let trace = self.trace();
+        let sockets = self.sockets();
+        self.evidence(&trace, &sockets).is_fault_over()
+    }
+
+    pub(super) fn sockets(&mut self) -> Activity {
+        self.exchanges.sort_by_key(|(at, _)| *at);
+        let (mut activity, mut pending) = (Activity::default(), self.exchanges.iter().peekable());
+        for now in (0..=END).step_by(SAMPLE_INTERVAL).filter(|now| self.timestamp(*now) == ms(*now)) {
+            let exchanges = std::iter::from_fn(|| Some(pending.next_if(|(at, _)| *at <= now)?.1)).collect();
+            let connections =
+                (1..).zip(&self.connections).filter_map(|(port, steps)| state(port, steps, now)).collect();
+            activity.add(ms(now), Sample { exchanges, connections, blind_spot: self.blind_spot.clone() });
+        }
+        activity
+    }
+}
+
+fn state(port: u16, steps: &[(u64, Tcp)], now: u64) -> Option<PeerConnection> {
+    let mut tcp = TcpActivity {
+        local: SocketAddr::from(([10, 0, 0, 9], port)),
+        remote: PEER.parse().unwrap(),
+        inode: port.into(),
+        is_connecting: false,
+        is_established: true,
+        written: 0,
+        acknowledged: 0,
+        received: 0,
+        bare_acks: 2,
+        has_sent_last: None,
+    };
+    if matches!(steps.first(), Some((at, Tcp::Connect)) if *at > now) {
+        return None;
+    }
+    for (_, step) in steps.iter().filter(|(at, _)| *at <= now) {
+        tcp.is_connecting = matches!(step, Tcp::Connect);
+        tcp.is_established = !tcp.is_connecting;
+        let (written, received) = (tcp.written + 1, tcp.received + 1);
+        tcp = match step {
+            Tcp::Connect => tcp,
+            Tcp::Write => TcpActivity { written, has_sent_last: Some(true), ..tcp },
+            Tcp::Request => TcpActivity { written, acknowledged: written, has_sent_last: Some(true), ..tcp },
+            Tcp::Reply => TcpActivity { received, acknowledged: tcp.written, has_sent_last: Some(false), ..tcp },
+            Tcp::Both => TcpActivity { written, acknowledged: written, received, has_sent_last: None, ..tcp },
+            Tcp::BareAck => TcpActivity { bare_acks: tcp.bare_acks + 1, ..tcp },
+            Tcp::Close => return None,
+        };
+    }
+    Some(PeerConnection { process: Some((7, "app".into())), tcp })
+}
+
+#[track_caller]
+pub(super) fn assert_fails(report: &RoundReport, reason: &str) {
+    assert_is(report, RoundResult::Failed, reason);
+    assert_eq!(report.reasons.len(), 1, "{report:#?}");
+}
+
+#[track_caller]
+pub(super) fn assert_is(report: &RoundReport, result: RoundResult, reason: &str) {
+    assert!(report.result == result && report.reasons.join("; ").contains(reason), "{report:#?}");
+}

@@ -1,0 +1,32 @@
+//! A time equal to its limit passes, and the next longer one fails. Sockets are sampled every 10 ms.
+
+use super::case::Tcp::{Close, Connect, Reply, Request, Write};
+use super::case::{Case, END, assert_fails, assert_is};
+use crate::drill::spec::DrillKind::{DeadHost, Forgotten, HungProcess};
+use crate::record::RoundResult::Passed;
+
+#[track_caller]
+fn assert_limit(case: impl Fn(u64) -> Case, passing: u64, failing: u64, reason: &str) {
+    assert_is(&case(passing).judge(), Passed, "");
+    assert_fails(&case(failing).judge(), reason);
+}
+
+#[test]
+fn the_notice_limit_is_exact() {
+    let silent = || Case::new(HungProcess).ok(12_000..END);
+    assert_limit(|at| silent().error(at), 7000, 7001, "first error after");
+    assert_limit(|at| Case::new(DeadHost).ok(at..END), 7000, 7001, "silent for");
+    assert_limit(|at| silent().connection(&[(1900, Reply), (at, Close)]), 7000, 7010, "closed its connection");
+    assert_limit(|at| silent().error(3000).operation(4000, Some(at)), 9000, 9001, "an operation hung");
+    assert_limit(|at| silent().error(3000).connection(&[(4000, Request), (at, Close)]), 9010, 9020, "stuck");
+    assert_limit(|at| silent().error(3000).connection(&[(4000, Connect), (at, Close)]), 9010, 9020, "stuck");
+}
+
+#[test]
+fn the_recovery_limit_is_exact() {
+    assert_limit(|at| Case::new(DeadHost).error(3000).ok(at..END), 17_000, 17_001, "recovered after");
+    assert_limit(|at| Case::new(Forgotten).error(3000).ok(at..END), 7000, 7001, "recovered after");
+    let recovered = || Case::new(DeadHost).error(3000).ok(12_000..END);
+    assert_limit(|at| recovered().operation(11_000, Some(at)), 17_000, 17_001, "did not fully recover");
+    assert_limit(|at| recovered().connection(&[(11_000, Write), (at, Reply)]), 17_010, 17_020, "did not fully recover");
+}

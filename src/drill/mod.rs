@@ -1,0 +1,147 @@
+//! A drill runs a client once without a fault and once per failure.
+//!
+//! `spec` derives the rounds from the options, and `check` validates their faults. This file schedules the rounds, each
+//! as a step of the record. `round` executes one, `client` records what the client does, and `judge` turns that into a
+//! verdict.
+
+mod check;
+mod client;
+mod context;
+mod judge;
+mod round;
+mod spec;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Instant;
+
+use anyhow::{Context, Result};
+
+pub(crate) use self::check::check;
+use self::context::RoundContext;
+pub(crate) use self::context::Setup;
+use self::round::Shared;
+use self::spec::Round;
+pub(crate) use self::spec::{Drill, DrillKind, Judge, Limits, Pattern, Patterns, Request, Service};
+use crate::cleanup::cancel::CancelToken;
+use crate::cleanup::guard::Guard;
+use crate::cleanup::restore::execute_pending;
+use crate::linux::thread::{at_most, start_in};
+use crate::record::{Event, Record};
+use crate::recorded_run::faults::Faults;
+use crate::recorded_run::{Ended, Failure, Header, RunContext, begin, finish};
+
+/// The name of every drill in its record and its dry run.
+pub(crate) const DRILL_NAME: &str = "drill";
+
+struct Rounds<'a> {
+    setup: &'a Setup,
+    record: &'a Record,
+    cancel: &'a CancelToken,
+    guard: &'a Guard,
+    shared: Shared,
+    /// Set after an error, which ends the drill.
+    is_broken: AtomicBool,
+}
+
+/// How one round has ended.
+#[derive(Default)]
+struct RoundEnd {
+    /// Its line in the list of failures.
+    failed: Option<String>,
+    error: Option<anyhow::Error>,
+}
+
+/// Runs the rounds, then ends what their commands have left running. Returns an error only if the drill cannot start.
+pub(crate) fn run(setup: &Setup, record: &Record, cancel: &CancelToken) -> Result<Ended> {
+    let guard = &begin(record, header(&setup.drill), &setup.work, &setup.privilege)?;
+    for text in setup.drill.notes() {
+        record.add(Event::Note { text });
+    }
+    record.zero();
+
+    let rounds = Rounds { setup, record, cancel, guard, shared: Shared::default(), is_broken: AtomicBool::new(false) };
+    let mut failed = Vec::new();
+    let mut first_error = None;
+    let mut cleanup_errors = Vec::new();
+    for ended in rounds.run_all() {
+        match ended {
+            Ok(ended) => {
+                failed.extend(ended.failed);
+                first_error = first_error.or(ended.error);
+            }
+            Err(error) => cleanup_errors.push(error),
+        }
+    }
+
+    match execute_pending(guard, &cancel.second()) {
+        Ok(results) => cleanup_errors.extend(results.into_iter().filter_map(|(_, result)| result.err())),
+        Err(error) => cleanup_errors.push(error),
+    }
+    Ok(finish(record, first_error, failed, cleanup_errors, cancel))
+}
+
+fn header(drill: &Drill) -> Header {
+    Header {
+        name: DRILL_NAME.into(),
+        about: drill.about(),
+        seed: 0,
+        replay: None,
+        nodes: Vec::new(),
+        plan: drill.rounds().iter().map(|round| [round.number.to_string(), round.describe()]).collect(),
+    }
+}
+
+impl Rounds<'_> {
+    /// Runs the round without a fault, and then `--jobs` of the others at a time.
+    fn run_all(&self) -> Vec<Result<RoundEnd>> {
+        let drill = &self.setup.drill;
+        let rounds = drill.rounds();
+        let (without_fault, with_faults) = rounds.split_at(1);
+
+        let mut ends = Vec::new();
+        for batch in [without_fault, with_faults] {
+            ends.extend(at_most(drill.jobs, batch.iter().map(|round| move || self.run(round)).collect()));
+        }
+        ends
+    }
+
+    /// Returns an error if the round's faults could not be healed.
+    fn run(&self, round: &Round) -> Result<RoundEnd> {
+        let &Self { setup, cancel, guard, .. } = self;
+        if cancel.is_cancelled() || self.is_broken.load(Ordering::Relaxed) {
+            return Ok(RoundEnd::default());
+        }
+
+        let step = round.number.to_string();
+        let record = &self.record.for_step(&step);
+        let run_context = RunContext::of_drill(&setup.executor.cluster);
+        let faults = &Faults::new(&run_context, record, cancel)?;
+        let context = RoundContext { setup, record, cancel, faults, guard, step };
+
+        let finished = CancelToken::new();
+        thread::scope(|scope| {
+            let healing = start_in(scope, || faults.heal_on_cancel(&finished))?;
+            let ended = self.record_step(round, &context);
+            finished.cancel();
+            healing.join().ok().context("a thread panicked")?.map(|()| ended)
+        })
+    }
+
+    fn record_step(&self, round: &Round, context: &RoundContext) -> RoundEnd {
+        let start = Instant::now();
+        let text = round.describe();
+        context.record.add(Event::Begin { text: text.clone(), late_ms: None });
+
+        let result = round.run(context, &self.shared);
+
+        let failed = Failure::describe(&result, self.cancel);
+        context.record.add(Event::End { took_ms: start.elapsed().as_secs_f64() * 1e3, failed: failed.clone() });
+        // This updates the record's views.
+        self.record.set_step(None);
+
+        let error = result.err().and_then(Failure::into_error);
+        self.is_broken.fetch_or(error.is_some(), Ordering::Relaxed);
+        RoundEnd { failed: failed.map(|reason| format!("step {}, {text}: {reason}", context.step)), error }
+    }
+}

@@ -1,0 +1,258 @@
+//! A round with a fault: injects it, holds it, heals it and waits for the recovery.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+
+use super::{Execution, is_overdue};
+use crate::drill::client::Log;
+use crate::drill::judge::{self, Assume, Evidence, FaultHistory, Pace, RELIABLY_INTERRUPTIBLE};
+use crate::drill::spec::{DrillKind, Judge, Limits};
+use crate::fault::{FaultRequest, Proto};
+use crate::inject::FaultEvidence;
+use crate::record::{RoundReport, RoundResult};
+
+/// The least time that a client gets to have a request acknowledged before a power cycle. It may have to retransmit.
+const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A shorter connection would probably end before the fault is committed.
+const SHORTEST_INTERRUPTIBLE: Duration = Duration::from_millis(30);
+
+/// The times of an injection, as in [`FaultHistory`].
+struct Injection {
+    mid_run: Option<Duration>,
+    requested: Duration,
+    injected: Duration,
+    active: Duration,
+}
+
+fn evidence<'a>(log: &'a Log, fault: &'a FaultHistory, pace: Pace, limits: Limits) -> Evidence<'a> {
+    Evidence { trace: &log.trace, sockets: &log.sockets, fault, pace, limits, assume: Assume::Best }
+}
+
+impl Execution<'_> {
+    pub(super) fn with_fault(&mut self, kind: DrillKind, pace: Pace) -> Result<RoundReport> {
+        let is_command = self.client.log().judge == Some(Judge::ExitCode);
+        self.client.samples_densely = is_command;
+        let Some(working_since) = self.warm_up(pace)? else { return self.report_not_working(kind) };
+        if is_command && kind.can_hang_client() && !self.measure_connection_lifetime()? {
+            return Ok(judge::unobserved(kind, &self.client.log().trace));
+        }
+
+        // A command or a service has a connection that could be forgotten only if it was seen to keep one.
+        let is_optional = kind == DrillKind::Forgotten
+            && self.drill.kinds.is_empty()
+            && self.client.log().judge != Some(Judge::Lines);
+        let longest_connection = {
+            let sockets = &self.client.log().sockets;
+            sockets.oldest_connection_age().max(sockets.longest_closed_lifetime())
+        };
+        if is_optional && longest_connection < SHORTEST_INTERRUPTIBLE && self.client.log().sockets.has_contacted_peer()
+        {
+            return Ok(judge::skipped(kind));
+        }
+        // Words that look like errors mean nothing if the client also prints them while it works.
+        let prints_error_words_normally = self.client.log().missed_error.is_some();
+        let (mut fault, counted_faults) = self.begin_failure(kind, pace, working_since)?;
+        let last_success = self.hold_then_heal(&mut fault, pace)?;
+        self.wait_for_recovery(&mut fault, pace)?;
+
+        let (trace, sockets) = {
+            let log = self.client.log();
+            fault.missed_error = log.missed_error.clone().filter(|_| !prints_error_words_normally);
+            (log.trace.clone(), log.sockets.clone())
+        };
+        // Healing comes first, because the packets of an exiting client are not hits.
+        self.heal()?;
+        fault.outcome = combine(self.context.faults.outcomes(), counted_faults);
+        let limits = self.drill.limits;
+        let evidence = Evidence { trace: &trace, sockets: &sockets, fault: &fault, pace, limits, assume: Assume::Best };
+        let report = evidence.judge();
+        if is_optional && report.result == RoundResult::Untested && evidence.has_found_no_connection() {
+            return Ok(judge::skipped(kind));
+        }
+        self.mark(&fault, &report);
+        Ok(RoundReport { failover_line: last_success.filter(|_| report.failed_over || report.offline), ..report })
+    }
+
+    /// Waits until drill knows whether a command's connections last long enough to be interrupted, which a pause can
+    /// hide. Returns false if every run until `--timeout` had a pause.
+    fn measure_connection_lifetime(&mut self) -> Result<bool> {
+        let start = self.client.now();
+        let timeout = self.drill.limits.timeout;
+        let mut is_known = false;
+        self.wait(|log, now| {
+            let has_long_connection = log.sockets.longest_closed_lifetime() >= RELIABLY_INTERRUPTIBLE;
+            is_known = has_long_connection || log.trace.has_unpaused_operation();
+            is_known || log.trace.pauses.unpaused(start, now) > timeout
+        })?;
+        Ok(is_known)
+    }
+
+    /// A service that outlives the rounds may have died of an earlier one, which has already failed the drill.
+    fn report_not_working(&mut self, kind: DrillKind) -> Result<RoundReport> {
+        let error = self.not_working(&format!("stopped working before {}", kind.name()));
+        let is_fresh = self.drill.command.is_some() && !self.shared.has_followed.load(Ordering::Relaxed);
+        if is_fresh || !self.shared.has_failed_round.load(Ordering::Relaxed) {
+            return Err(error);
+        }
+        let (reasons, hint) = (
+            vec![format!("{error:#}")],
+            Some("an earlier round may have damaged it; restart it, and select this round with --kinds"),
+        );
+        Ok(RoundReport { kind: kind.name(), result: RoundResult::Untested, reasons, hint, ..RoundReport::default() })
+    }
+
+    /// Also returns the number of faults that it has injected.
+    fn begin_failure(&mut self, kind: DrillKind, pace: Pace, working_since: Duration) -> Result<(FaultHistory, usize)> {
+        let main = self.round.faults().swap_remove(0);
+        let contacts = self.client.log().sockets.peer_contacts(working_since);
+        let endpoints: Vec<_> =
+            contacts.iter().filter(|contact| contact.proto == Proto::Tcp).map(|contact| contact.endpoint).collect();
+        let prelude = self.round.prelude(&endpoints);
+        let (first, title) = prelude.as_ref().map_or((&main, kind.name()), |prelude| (prelude, prelude.kind.verb()));
+        let Injection { mid_run, requested, injected, active } = self.inject(first, title, Some(pace))?;
+        if let Some((_, error)) = self.client.log().trace.first_error(working_since).filter(|(at, _)| *at < requested) {
+            bail!("the client reported an error just before {}: {error}", kind.name());
+        }
+        let mut planned_end = active + self.drill.down;
+        if prelude.is_some() {
+            let timeout = pace.stall().max(ACKNOWLEDGEMENT_TIMEOUT);
+            self.wait(|log, now| {
+                log.trace.pauses.unpaused(active, now) >= timeout
+                    || (log.sockets.last_sample() > active && log.sockets.are_requests_acknowledged(working_since))
+            })?;
+            planned_end = planned_end.max(self.inject(&main, kind.name(), None)?.active + self.drill.down / 2);
+        }
+        self.phase("the fault is active");
+        let fault = FaultHistory {
+            kind,
+            working_since,
+            mid_run,
+            requested,
+            injected,
+            active,
+            down: self.drill.down,
+            planned_end,
+            healed: None,
+            heal_completed: None,
+            end: active,
+            outcome: FaultEvidence::default(),
+            missed_error: None,
+        };
+        Ok((fault, 1 + usize::from(prelude.is_some())))
+    }
+
+    /// Holds the fault and heals it. Returns the last line that was a success under it.
+    fn hold_then_heal(&mut self, fault: &mut FaultHistory, pace: Pace) -> Result<Option<String>> {
+        let (limits, is_healed) = (self.drill.limits, fault.kind.is_healed());
+        self.wait(|log, now| {
+            fault.end = now;
+            evidence(log, fault, pace, limits).is_fault_over()
+        })?;
+        let last_success = self.client.log().last_success();
+        if let Some(boot) = self.round.faults().get(1) {
+            fault.healed = Some(self.inject(boot, boot.kind.verb(), None)?.requested);
+        } else if is_healed {
+            fault.healed = Some(self.client.sample()?);
+            self.heal()?;
+        }
+        if is_healed {
+            fault.heal_completed = Some(self.client.now());
+        }
+        self.phase(if is_healed { "healed; waiting for recovery" } else { "waiting for recovery" });
+        Ok(last_success)
+    }
+
+    fn wait_for_recovery(&mut self, fault: &mut FaultHistory, pace: Pace) -> Result<()> {
+        let limits = self.drill.limits;
+        self.wait(|log, now| {
+            fault.end = now;
+            let best = evidence(log, fault, pace, limits);
+            is_settled(best) && !best.is_recovery_undecided() && is_settled(best.assuming(Assume::Worst))
+        })
+    }
+
+    /// Replaces the previous fault, if any. With `mid_run_pace`, it first waits for the middle of a command's run.
+    fn inject(&mut self, fault: &FaultRequest, title: &str, mid_run_pace: Option<Pace>) -> Result<Injection> {
+        let context = self.context;
+        let shared = self.shared;
+        let mut injecting = None;
+        self.wait(|_, _| {
+            injecting = shared.injecting.try_lock().ok();
+            injecting.is_some() || shared.injecting.is_poisoned()
+        })?;
+        let prepared = context.setup.prepare(fault.clone(), false, &mut self.netlink_sockets)?;
+        // What the client did during the preparation must not count as a reaction to the fault.
+        self.catch_up()?;
+        let mid_run = match mid_run_pace {
+            Some(pace) => self.wait_for_middle_of_run(pace)?,
+            None => None,
+        };
+        let requested = self.client.sample()?;
+        let committed = context.faults.commit(&context.step, title, prepared)?;
+        drop(injecting);
+        self.client.samples_densely = false;
+        let injected = (committed - self.client.log().start).max(requested);
+        Ok(Injection { mid_run, requested, injected, active: self.client.sample()? })
+    }
+
+    /// A fault between two runs would test only how a command connects. So this waits until its connection to the peer
+    /// has lasted about half as long as the earlier ones. Returns [`FaultHistory::mid_run`].
+    fn wait_for_middle_of_run(&mut self, pace: Pace) -> Result<Option<Duration>> {
+        let (life, start) = (self.client.log().sockets.longest_closed_lifetime(), self.client.now());
+        if life < SHORTEST_INTERRUPTIBLE || self.client.log().judge != Some(Judge::ExitCode) {
+            return Ok(None);
+        }
+
+        let middle = life / 3..=life * 2 / 3;
+        let mut is_in_middle = false;
+        self.wait(|log, now| {
+            is_in_middle = log.sockets.last_sample() > start && middle.contains(&log.sockets.oldest_connection_age());
+            is_in_middle || log.trace.pauses.unpaused(start, now) > pace.stall()
+        })?;
+
+        if life < RELIABLY_INTERRUPTIBLE {
+            return Ok(None);
+        }
+        // After a timeout, any pause in the wait may have hidden the middle of a run.
+        Ok(Some(if is_in_middle { self.client.last_poll } else { start }))
+    }
+
+    /// Adds the limits and the recovery to the timeline.
+    fn mark(&mut self, fault: &FaultHistory, report: &RoundReport) {
+        let (limits, start) = (self.drill.limits, fault.recovery_start());
+        let marks = [
+            (limits.notice.map(|limit| fault.injected + limit), "notice limit"),
+            (limits.recover.map(|limit| start + limit), "recovery limit"),
+            (report.recovery_ms.map(|ms| start + Duration::from_secs_f64(ms / 1e3)), "recovered"),
+        ];
+        self.marks.extend(marks.into_iter().filter_map(|(at, text)| Some((at?, text))));
+    }
+}
+
+/// Whether the client has recovered, or has had its time to do so.
+fn is_settled(evidence: Evidence) -> bool {
+    let Evidence { trace, fault, pace, limits, assume, .. } = evidence;
+    let since = fault.earliest_recovery();
+    let timeout = limits.timeout.max(limits.for_recovery());
+    match evidence.recovery_streak() {
+        Some(_) => trace.pauses.unpaused(since, fault.end) > timeout || !evidence.awaits_traffic(),
+        None => is_overdue(trace, pace, since, timeout, fault.end, assume),
+    }
+}
+
+/// Only the packets of the first `counted` faults are hits, because a client need not use its old connections after a
+/// reboot.
+fn combine(outcomes: Vec<FaultEvidence>, counted: usize) -> FaultEvidence {
+    let mut combined = FaultEvidence::default();
+    for (index, outcome) in outcomes.into_iter().enumerate() {
+        combined.add(if index < counted {
+            outcome
+        } else {
+            FaultEvidence { early_ends: outcome.early_ends, ..FaultEvidence::default() }
+        });
+    }
+    combined
+}

@@ -1,0 +1,197 @@
+//! Executes one round of a drill: `baseline` the one without a fault, and `warm_up` and `fault` the others.
+
+mod baseline;
+mod fault;
+mod warm_up;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, OnceLock};
+use std::time::Duration;
+
+use anyhow::{Result, anyhow, ensure};
+
+use self::baseline::Baseline;
+use super::client::{Client, Log};
+use super::context::RoundContext;
+use super::judge::{Assume, Pace, Streak, Trace};
+use crate::drill::spec::{Drill, Round, scope_of_current_thread};
+use crate::fault::time::text;
+use crate::inject::{NetnsSelector, Sockets};
+use crate::linux::thread::lock;
+use crate::ops::{ObserveRequest, ObserverHandle, TargetSelector};
+use crate::record::{Event, Mark, RoundResult};
+use crate::recorded_run::Failure;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Limits the polls without a decision after a pause, because on an overloaded machine each poll may be late.
+const MAX_CATCH_UP_POLLS: usize = 10;
+/// The timeline joins events that are closer than this.
+const TIMELINE_GAP: Duration = Duration::from_millis(150);
+
+/// What the rounds of a drill share.
+#[derive(Default)]
+pub(super) struct Shared {
+    baseline: OnceLock<Baseline>,
+    /// Held from the preparation of a fault to its commit, because a root session keeps only one prepared fault.
+    injecting: Mutex<()>,
+    /// Set once no restart has made the client use the peer.
+    are_restarts_futile: AtomicBool,
+    /// Set once a program that outlives the rounds has counted as part of the client.
+    has_followed: AtomicBool,
+    has_failed_round: AtomicBool,
+}
+
+struct Execution<'a> {
+    context: &'a RoundContext<'a>,
+    drill: &'a Drill,
+    round: &'a Round<'a>,
+    shared: &'a Shared,
+    client: Client<'a>,
+    netlink_sockets: Sockets,
+    /// Points in time for the timeline, with their labels.
+    marks: Vec<(Duration, &'static str)>,
+}
+
+impl Round<'_> {
+    /// The round without a fault must run first.
+    pub(super) fn run(&self, context: &RoundContext, shared: &Shared) -> Result<(), Failure> {
+        let drill = self.drill;
+        let baseline = shared.baseline.get();
+        let observer = self.observe(context, shared)?;
+        let client =
+            Client::new(context, drill, baseline.map_or(drill.judge, |baseline| Some(baseline.judge)), observer)?;
+        client.log().accepts_redirects = baseline.is_none_or(|baseline| baseline.has_redirects);
+        let mut execution = Execution {
+            context,
+            drill,
+            round: self,
+            shared,
+            client,
+            netlink_sockets: Sockets::default(),
+            marks: Vec::new(),
+        };
+        execution.phase(if drill.command.is_some() { "starting the client" } else { "sending requests" });
+        let result = match self.kind.zip(baseline) {
+            Some((kind, baseline)) => execution.with_fault(kind, baseline.pace),
+            None => execution.without_fault().map(|(found, report)| {
+                shared.baseline.get_or_init(|| found);
+                report
+            }),
+        };
+        // What the client prints when it is terminated does not count.
+        let trace = execution.client.log().trace.clone();
+        let ended = execution.heal().and(execution.client.end());
+        execution.record(&trace);
+        let report = result.and_then(|report| ended.map(|()| report))?;
+        shared.has_failed_round.fetch_or(report.result == RoundResult::Failed, Ordering::Relaxed);
+        let reasons = report.reasons.join("; ");
+        context.record.add(Event::Round(Box::new(report)));
+        if reasons.is_empty() { Ok(()) } else { Err(Failure::Unmet(reasons)) }
+    }
+
+    /// Prepares the fault only to resolve its peers.
+    fn observe(&self, RoundContext { setup, record, .. }: &RoundContext, shared: &Shared) -> Result<ObserverHandle> {
+        let planned = {
+            let _injecting = lock(&shared.injecting);
+            setup.prepare(self.example_fault(), false, &mut Sockets::default())?.describe()?
+        };
+        let own = (!self.drill.is_inside).then_some(TargetSelector::Namespace(NetnsSelector::Here));
+        let (observer, notes) = setup.executor.observe(ObserveRequest {
+            commands: scope_of_current_thread(),
+            faults: planned.parts.into_iter().map(|part| part.fault).collect(),
+            selectors: own.into_iter().chain(self.drill.selectors.clone()).collect(),
+        })?;
+        for text in notes {
+            record.add(Event::Note { text });
+        }
+        Ok(observer)
+    }
+}
+
+impl Execution<'_> {
+    fn heal(&self) -> Result<()> {
+        self.context.faults.heal(|_| true)
+    }
+
+    /// Returns the client's streak, or `None` if it has not begun to work `timeout` after `since`.
+    fn wait_until_working(
+        &mut self,
+        pace: Pace,
+        since: Duration,
+        timeout: Duration,
+        mut gives_up: impl FnMut(&Log) -> bool,
+    ) -> Result<Option<Streak>> {
+        let mut working = None;
+        self.wait(|log, now| {
+            working = pace.steady_streak(&log.trace, since, now, Assume::Best);
+            working.is_some() || gives_up(log) || is_overdue(&log.trace, pace, since, timeout, now, Assume::Best)
+        })?;
+        Ok(working)
+    }
+
+    /// Polls the client until `is_over`. Deadlines must be in unpaused time, or a pause of drill could use them up.
+    fn wait(&mut self, mut is_over: impl FnMut(&Log, Duration) -> bool) -> Result<()> {
+        let mut catch_up_polls = 0;
+        loop {
+            self.client.poll()?;
+            let now = self.client.last_poll;
+            let log = self.client.log();
+            if log.trace.pauses.is_catching_up(now) && catch_up_polls < MAX_CATCH_UP_POLLS {
+                catch_up_polls += 1;
+            } else if is_over(&log, now) {
+                return Ok(());
+            } else {
+                catch_up_polls = 0;
+            }
+            drop(log);
+            ensure!(self.context.cancel.sleep(POLL_INTERVAL), "interrupted");
+        }
+    }
+
+    /// Polls the client until drill has seen what it has done so far.
+    fn catch_up(&mut self) -> Result<()> {
+        self.wait(|_, _| true)
+    }
+
+    /// Ends the client to get the rest of its output.
+    fn not_working(&mut self, what: &str) -> anyhow::Error {
+        let (successes, last_line) = (self.client.log().trace.counts().0, self.client.last_line());
+        let _ = self.client.end();
+        let subject = if self.drill.service.is_some() { "service" } else { "client" };
+        if let Some(exit) = &self.client.log().last_exit {
+            return anyhow!("the {subject} {what}: it {exit}");
+        }
+        let (steady, timeout) =
+            (if successes > 0 { "steady successes" } else { "success" }, text(self.drill.limits.timeout));
+        let output = match (self.client.last_request_error(), last_line.or_else(|| self.client.last_line())) {
+            (Some(error), _) => format!("the last failed request got: {error}"),
+            _ if self.drill.service.is_some() => "its requests get no reply".into(),
+            (None, Some(line)) => format!("its last output was: {line}; if that is a success, match it with --ok"),
+            (None, None) => {
+                "it printed nothing; if it writes through a pipe, make it flush each line, or use --request".into()
+            }
+        };
+        anyhow!("the {subject} {what}: no {steady} within {timeout} (--timeout); {output}")
+    }
+
+    fn phase(&self, text: &str) {
+        self.client.log().write("playdead", text);
+        self.context.record.add(Event::Phase { text: text.to_owned() });
+    }
+
+    fn record(&self, trace: &Trace) {
+        let (RoundContext { record, step, .. }, log) = (self.context, self.client.log());
+        let ms = |at| record.ms(log.start + at);
+        let spans = |of_errors| trace.spans(of_errors, TIMELINE_GAP).into_iter().map(|span| span.map(ms)).collect();
+        let marks = self.marks.iter().map(|&(at, text)| Mark { ms: ms(at), text }).collect();
+        let output = record.output(step, &log.transcript);
+        record.add(Event::Client { successes: spans(false), errors: spans(true), marks, output });
+    }
+}
+
+/// Whether `timeout` has passed since `since`, and no streak that began in time is still going on.
+fn is_overdue(trace: &Trace, pace: Pace, since: Duration, timeout: Duration, now: Duration, assume: Assume) -> bool {
+    let is_late = |at| trace.pauses.unpaused(since, at) > timeout;
+    let stall = pace.stall().min(timeout.max(pace.period));
+    is_late(now) && trace.streak(since, now, stall, assume).is_none_or(|streak| is_late(streak.first))
+}

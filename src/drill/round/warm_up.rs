@@ -1,0 +1,95 @@
+//! Waits until the client works, and until its work depends on the peer.
+
+use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use anyhow::Result;
+
+use super::Execution;
+use crate::drill::judge::Pace;
+
+/// Maximum number of client starts per round. With three servers, all of them miss the peer in 0.03% of the rounds.
+const MAX_STARTS: usize = 20;
+/// Limits a chain of local programs, such as a reverse proxy, an application and a connection pooler.
+const MAX_HOPS: usize = 4;
+/// A client may still be connecting to its other servers for this long after its first success.
+const STARTUP_MARGIN: Duration = Duration::from_millis(100);
+/// Number of samples of the client's normal work that precede a fault, even on a busy machine.
+const MIN_SAMPLES: usize = 4;
+
+impl Execution<'_> {
+    /// Returns the time since which the client has worked, or `None` if it does not work. A client that still does not
+    /// use the peer gets the fault anyway, and the verdict tells whether that tested anything.
+    pub(super) fn warm_up(&mut self, pace: Pace) -> Result<Option<Duration>> {
+        let mut since = self.wait_for_peer_traffic(pace, Duration::ZERO)?;
+        // A scoped fault does not affect other programs.
+        if self.drill.request.scope.is_none() {
+            since = self.follow_to_peer(pace, since)?;
+        }
+        if self.drill.command.is_some() && !self.shared.are_restarts_futile.load(Ordering::Relaxed) {
+            since = self.restart_until_peer_is_used(pace, since)?;
+        }
+        let Some(since) = since else { return Ok(None) };
+        // A write that is still unanswered after this wait needs no reply, like the end of a TLS handshake.
+        let timeout = pace.slowest_reply * 3 / 2;
+        self.wait(|log, now| {
+            log.trace.pauses.unpaused(since, now) >= timeout || !log.sockets.has_unanswered_write_by(since)
+        })?;
+        Ok(Some(since))
+    }
+
+    /// Extends the client by local programs until one of them contacts the peer.
+    fn follow_to_peer(&mut self, pace: Pace, mut since: Option<Duration>) -> Result<Option<Duration>> {
+        for _ in 0..MAX_HOPS {
+            if since.is_none() || self.client.log().sockets.has_contacted_peer() {
+                break;
+            }
+            let names = self.client.follow()?;
+            if names.is_empty() {
+                break;
+            }
+            self.shared.has_followed.store(true, Ordering::Relaxed);
+            self.phase(&format!("looking for the peer's traffic in {}", names.join(", ")));
+            since = self.wait_for_peer_traffic(pace, self.client.now())?;
+        }
+        if !self.client.log().sockets.has_contacted_peer() {
+            self.client.unfollow()?;
+        }
+        Ok(since)
+    }
+
+    fn restart_until_peer_is_used(&mut self, pace: Pace, mut since: Option<Duration>) -> Result<Option<Duration>> {
+        for start in 2..=MAX_STARTS {
+            let Some(other) = since.and_then(|since| self.server_instead_of_peer(since)) else { return Ok(since) };
+            self.phase(&format!("the client uses {other} instead of the peer; attempt {start} of {MAX_STARTS}"));
+            self.client.end()?;
+            since = self.wait_for_peer_traffic(pace, self.client.now())?;
+        }
+        let is_futile = since.is_some_and(|since| self.server_instead_of_peer(since).is_some());
+        self.shared.are_restarts_futile.fetch_or(is_futile, Ordering::Relaxed);
+        Ok(since)
+    }
+
+    fn server_instead_of_peer(&self, since: Duration) -> Option<SocketAddr> {
+        let sockets = &self.client.log().sockets;
+        let other = sockets.other_contacts(since).pop_first()?;
+        sockets.peer_contacts(since).is_empty().then_some(other.endpoint)
+    }
+
+    /// Waits until the client works, and then for one operation if it has not used the peer yet.
+    fn wait_for_peer_traffic(&mut self, pace: Pace, start: Duration) -> Result<Option<Duration>> {
+        let Some(streak) = self.wait_until_working(pace, start, self.drill.limits.timeout, |_| false)? else {
+            return Ok(None);
+        };
+        // A late sample can show traffic from the start, so the normal work begins at a sample. The first one may
+        // have been read long before its timestamp.
+        let started = streak.first + STARTUP_MARGIN;
+        self.wait(|log, _| log.sockets.samples_since(started).len() > 1 + MIN_SAMPLES)?;
+        let since = self.client.log().sockets.samples_since(started)[1];
+        self.wait(|log, now| {
+            !log.sockets.peer_contacts(since).is_empty() || log.trace.pauses.unpaused(since, now) > pace.stall()
+        })?;
+        Ok(Some(since))
+    }
+}

@@ -1,0 +1,278 @@
+//! The options of a drill, and the rounds and faults that follow from them.
+
+mod patterns;
+mod request;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(super) use self::patterns::{Class, Stream};
+pub(crate) use self::patterns::{Pattern, Patterns};
+pub(crate) use self::request::Request;
+use crate::cluster::Cluster;
+use crate::fault::time::seconds;
+use crate::fault::{Connections, FaultRequest, Kind, Lifetime, OpenConnections, ProgramScope, Shape};
+use crate::ops::{Inside, TargetSelector};
+
+/// The failures that a drill can inject.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
+pub(crate) enum DrillKind {
+    /// Close open connections and refuse new ones, as after `kill -9`.
+    DeadProcess,
+    /// Accept connections but never reply, as after SIGSTOP.
+    HungProcess,
+    /// Drop all packets, as if the cable were unplugged.
+    DeadHost,
+    /// Drop the packets of open connections for good, as a NAT does that has lost its state.
+    #[cfg_attr(feature = "cli", value(alias = "forgotten-connections"))]
+    Forgotten,
+    /// Drop all packets, then reset the connections from before.
+    PowerCycle,
+    /// Delay all packets.
+    Slow,
+}
+
+impl DrillKind {
+    const DEFAULT: [Self; 5] =
+        [Self::DeadProcess, Self::HungProcess, Self::DeadHost, Self::Forgotten, Self::PowerCycle];
+
+    /// Those that are not also the name of a fault.
+    pub(crate) const COMPOSED: [Self; 2] = [Self::Forgotten, Self::PowerCycle];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::DeadProcess => "dead-process",
+            Self::HungProcess => "hung-process",
+            Self::DeadHost => "dead-host",
+            Self::Forgotten => "forgotten",
+            Self::PowerCycle => "power-cycle",
+            Self::Slow => "slow",
+        }
+    }
+
+    pub(super) fn is_healed(self) -> bool {
+        self != Self::Forgotten
+    }
+
+    /// Whether the peer never answers on the old connections again.
+    pub(super) fn loses_connections(self) -> bool {
+        matches!(self, Self::Forgotten | Self::PowerCycle)
+    }
+
+    /// Whether the peer can still serve the client under the fault.
+    pub(super) fn leaves_peer_usable(self) -> bool {
+        matches!(self, Self::Forgotten | Self::Slow)
+    }
+
+    /// Whether a client without a timeout can wait forever under the fault.
+    pub(super) fn can_hang_client(self) -> bool {
+        !matches!(self, Self::DeadProcess | Self::Slow)
+    }
+}
+
+/// What counts as one operation of the client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
+pub(crate) enum Judge {
+    /// The client keeps running and prints a line per operation.
+    Lines,
+    /// Each run is one operation.
+    ExitCode,
+    /// Each request of `--request` is one operation.
+    #[cfg_attr(feature = "cli", value(skip))]
+    Requests,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Limits {
+    pub(crate) notice: Option<Duration>,
+    pub(crate) recover: Option<Duration>,
+    /// How long to wait for the client to work, before and after a fault.
+    pub(crate) timeout: Duration,
+    /// Whether a long-running client may exit under a fault.
+    pub(crate) allows_restart: bool,
+    /// Whether the client may succeed under a fault without another server.
+    pub(crate) allows_offline: bool,
+}
+
+impl Limits {
+    pub(super) fn for_recovery(self) -> Duration {
+        self.recover.unwrap_or(self.timeout)
+    }
+}
+
+/// How a drill exercises a service.
+#[derive(Debug)]
+pub(crate) struct Service {
+    pub(crate) request: Request,
+    /// The interval between requests.
+    pub(crate) every: Duration,
+}
+
+#[derive(Debug)]
+pub(crate) struct Drill {
+    /// The client, quoted for the shell. `None` for a service that is already running.
+    pub(crate) command: Option<String>,
+    pub(crate) service: Option<Service>,
+    /// How many rounds run at the same time.
+    pub(crate) jobs: usize,
+    /// Whether the client runs in the drill's only target, rather than in playdead's own namespace.
+    pub(crate) is_inside: bool,
+    /// `None` detects the type of the client in the first round.
+    pub(crate) judge: Option<Judge>,
+    pub(crate) patterns: Patterns,
+    /// The name, peers and filters of every fault. Each round sets the kind.
+    pub(crate) request: FaultRequest,
+    pub(crate) selectors: Vec<TargetSelector>,
+    /// Empty means [`DrillKind::DEFAULT`].
+    pub(crate) kinds: Vec<DrillKind>,
+    pub(crate) down: Duration,
+    /// The delay of `slow` in each direction.
+    pub(crate) delay: Duration,
+    /// How long the client must succeed without interruption to count as working.
+    pub(crate) settle: Duration,
+    pub(crate) limits: Limits,
+}
+
+/// One run of the client.
+pub(super) struct Round<'a> {
+    pub(super) drill: &'a Drill,
+    /// Counted from 1. It is the number of the round's step in the record.
+    pub(super) number: usize,
+    /// `None` in the first round.
+    pub(super) kind: Option<DrillKind>,
+}
+
+impl Drill {
+    /// Describes the drill for the record.
+    pub(super) fn about(&self) -> String {
+        let running = || self.service.as_ref().map(|service| format!("the service behind `{}`", service.request));
+        let client = self.command.as_ref().map(|command| format!("`{command}`")).or_else(running);
+        format!("How {} copes with failures of {}.", client.unwrap_or_default(), self.peers())
+    }
+
+    pub(super) fn notes(&self) -> Vec<String> {
+        let text = "drill does not restart the service, so damage from one round can carry over to the next";
+        self.command.is_none().then(|| text.into()).into_iter().collect()
+    }
+
+    fn peers(&self) -> String {
+        self.request.peers.iter().map(|peer| peer.text.as_str()).collect::<Vec<_>>().join(" ")
+    }
+
+    fn kinds(&self) -> &[DrillKind] {
+        if self.kinds.is_empty() { &DrillKind::DEFAULT } else { &self.kinds }
+    }
+
+    /// Validates the options without resolving any names.
+    pub(crate) fn check(&self, cluster: &Cluster) -> Result<(), String> {
+        if self.limits.notice.is_some_and(|limit| limit > self.down) {
+            return Err("--notice-within must not exceed --down, or a client that hangs would pass; \
+                        increase --down"
+                .into());
+        }
+        if self.is_inside && self.selectors.len() != 1 {
+            return Err(Inside::NEEDS_ONE_TARGET.into());
+        }
+        if self.jobs > 1 && self.service.is_some() {
+            return Err("--jobs cannot be used with --request, because all rounds would call the same service".into());
+        }
+        if self.jobs > 1 && !matches!(self.request.scope, Some(ProgramScope::Command(_))) {
+            return Err("--jobs gives each round its own `--scope command`, so it cannot use another scope".into());
+        }
+        if self.command.is_none() && matches!(self.request.scope, Some(ProgramScope::Command(_))) {
+            return Err("--scope command needs a COMMAND; for a running service, use pid:PID or unit:NAME".into());
+        }
+        if self.service.as_ref().is_some_and(|service| service.every >= self.down) {
+            return Err("--every must be shorter than --down, or the fault could fall between two requests".into());
+        }
+        let mut requests = self.kinds().iter().flat_map(|kind| self.fault_requests(*kind));
+        requests.try_for_each(|request| cluster.check_request(&request))
+    }
+
+    /// The round without a fault, and then one for each kind.
+    pub(super) fn rounds(&self) -> Vec<Round<'_>> {
+        let mut rounds = vec![Round { drill: self, number: 1, kind: None }];
+        for &kind in self.kinds() {
+            if !rounds.iter().any(|round| round.kind == Some(kind)) {
+                rounds.push(Round { drill: self, number: rounds.len() + 1, kind: Some(kind) });
+            }
+        }
+        rounds
+    }
+
+    /// The fault of a round, followed by the one that replaces it after `down`, if any.
+    fn fault_requests(&self, kind: DrillKind) -> Vec<FaultRequest> {
+        let request = |kind: Kind| {
+            let connects_to = self.request.connects_to.clone().filter(|_| kind.needs_port());
+            FaultRequest { kind, connects_to, lifetime: Lifetime::Held, ..self.request.clone() }.with_default_ports()
+        };
+        match kind {
+            DrillKind::DeadProcess => vec![request(Kind::DeadProcess(OpenConnections::Fin))],
+            DrillKind::HungProcess => vec![request(Kind::HungProcess(None))],
+            DrillKind::DeadHost => vec![request(Kind::DeadHost)],
+            DrillKind::Forgotten => vec![FaultRequest { connections: Connections::Open, ..request(Kind::DeadHost) }],
+            DrillKind::Slow => vec![request(Kind::Slow(Shape::with_delay(self.delay)))],
+            DrillKind::PowerCycle => [Kind::DeadHost, Kind::Rebooted]
+                .map(|kind| FaultRequest { replace_by_name: true, ..request(kind) })
+                .into(),
+        }
+    }
+}
+
+impl Round<'_> {
+    /// Describes the round in one line.
+    pub(super) fn describe(&self) -> String {
+        let Some(kind) = self.kind else { return "no fault".into() };
+        let lasts = if kind.is_healed() { format!(" for {}", seconds(self.drill.down)) } else { String::new() };
+        format!("{} {}{lasts}", kind.name(), self.drill.peers())
+    }
+
+    pub(super) fn shortest_duration(&self) -> Duration {
+        self.drill.settle * (1 + u32::from(self.kind.is_some_and(DrillKind::is_healed))) + self.drill.down
+    }
+
+    /// The faults of the round, in order.
+    pub(super) fn faults(&self) -> Vec<FaultRequest> {
+        let requests = self.kind.into_iter().flat_map(|kind| self.drill.fault_requests(kind));
+        requests.map(|request| self.for_this_round(request)).collect()
+    }
+
+    /// A fault with the peers of the drill, also in the round without one.
+    pub(super) fn example_fault(&self) -> FaultRequest {
+        self.for_this_round(self.drill.fault_requests(self.kind.unwrap_or(self.drill.kinds()[0])).swap_remove(0))
+    }
+
+    /// The hung process with which a power cycle begins. It acknowledges a request, so that the client has nothing to
+    /// retransmit and learns nothing of the reboot. Peers without a port are replaced by the `endpoints` in use.
+    pub(super) fn prelude(&self, endpoints: &[SocketAddr]) -> Option<FaultRequest> {
+        let mut request = self
+            .drill
+            .fault_requests(DrillKind::HungProcess)
+            .pop()
+            .filter(|_| self.kind == Some(DrillKind::PowerCycle))?;
+        if request.check().is_err() {
+            request.peers =
+                Arc::new(endpoints.iter().filter_map(|endpoint| endpoint.to_string().parse().ok()).collect());
+        }
+        (!request.peers.is_empty()).then(|| self.for_this_round(request))
+    }
+
+    /// Rounds that run at the same time need their own names and scopes.
+    fn for_this_round(&self, mut request: FaultRequest) -> FaultRequest {
+        if let Some(kind) = self.kind.filter(|_| self.drill.jobs > 1) {
+            request.name = request.name.and_then(|name| format!("{name}-{}", kind.name()).parse().ok());
+        }
+        if let Some(scope @ ProgramScope::Command(_)) = &mut request.scope {
+            *scope = scope_of_current_thread();
+        }
+        request
+    }
+}
+
+/// The scope of the client of the round that runs on this thread.
+pub(super) fn scope_of_current_thread() -> ProgramScope {
+    ProgramScope::Command(nix::unistd::gettid().as_raw().cast_unsigned())
+}

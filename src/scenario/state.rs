@@ -1,0 +1,76 @@
+//! The state of a run, and what all kinds of steps need from it.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+
+use super::context::ScenarioContext;
+use crate::cleanup::cancel::CancelToken;
+use crate::cleanup::guard::Guard;
+use crate::cleanup::verb::Verb;
+use crate::cluster::{Evidence, HEALTH_TIMEOUT, Snapshot, stateful_set_deadlock};
+use crate::linux::thread::at_once;
+use crate::record::{Event, Record};
+use crate::recorded_run::faults::Faults;
+
+/// A description of what was observed: `Ok` if it meets the condition.
+pub(super) type Verdict = Result<String, String>;
+
+pub(super) struct Runner<'a> {
+    pub(super) context: &'a ScenarioContext,
+    pub(super) record: &'a Record,
+    pub(super) cancel: &'a CancelToken,
+    pub(super) faults: &'a Faults<'a>,
+    pub(super) guard: &'a Guard,
+    /// The number of the current step.
+    pub(super) step: String,
+    /// The values of `{{NAME}}` that were picked during the run.
+    pub(super) picked: BTreeMap<String, String>,
+}
+
+impl Runner<'_> {
+    /// Acts on all nodes concurrently, so that a quorum is lost or regained at once. Continues after an error.
+    pub(super) fn act_on_nodes(&self, nodes: &[String], verb: Verb) -> Result<()> {
+        let actions = nodes.iter().map(|node| self.context.action(node, verb)).collect::<Result<Vec<_>>>()?;
+        // An action that fails may still have had its effect.
+        if let Some(undo) = verb.undone_by() {
+            nodes.iter().try_for_each(|node| self.guard.add(self.context.action(node, undo)?))?;
+        }
+        let results = at_once(actions.iter().map(|action| || action.execute(Some(self.guard), self.cancel)).collect());
+        let mut outcome = Ok(());
+        for ((node, action), result) in nodes.iter().zip(&actions).zip(results) {
+            match result {
+                Ok(pid) => {
+                    self.guard.done(action)?;
+                    self.record.add(Event::Node { node: node.clone(), did: verb.name().to_owned(), pid });
+                }
+                Err(error) => outcome = Err(error.context(format!("cannot {} {node}", verb.name()))),
+            }
+        }
+        outcome
+    }
+
+    /// Whether the node comes from `--kube`.
+    pub(super) fn is_pod(&self, node: &str) -> bool {
+        self.context.cluster.node(node).is_ok_and(|node| node.pod.is_some())
+    }
+
+    /// Describes the deadlock of a StatefulSet, if that is why the cluster has no quorum.
+    pub(super) fn stateful_set_deadlock(&self) -> Option<String> {
+        let cluster = &self.context.cluster;
+        stateful_set_deadlock(
+            cluster,
+            &cluster.has_kube_pods().then(|| self.check_health(Evidence::Active, &[]))?.ok()?,
+        )
+    }
+
+    /// A short telemetry timeout makes the timeline precise, but must not decide a verdict.
+    pub(super) fn check_health(&self, evidence: Evidence, from: &[String]) -> Result<Snapshot> {
+        self.context.check_health(
+            evidence,
+            from,
+            self.context.scenario.telemetry.timeout.0.max(HEALTH_TIMEOUT),
+            self.cancel,
+        )
+    }
+}

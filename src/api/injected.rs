@@ -79,9 +79,9 @@ impl InjectedFault {
     /// process has removed. A container that has only stopped is not listed, because no traffic escapes through it.
     /// Only [`finish`](Self::finish) detects a host name or a partition's member that has moved to another address.
     pub fn early_ends(&self) -> Vec<String> {
-        let outcome = lock(&self.fault).outcome();
-        match outcome {
-            Ok(outcome) => outcome.early_ends.iter().map(ToString::to_string).collect(),
+        let evidence = lock(&self.fault).evidence();
+        match evidence {
+            Ok(evidence) => evidence.early_ends.iter().map(ToString::to_string).collect(),
             Err(error) => vec![format!("{error:#}")],
         }
     }
@@ -109,7 +109,7 @@ impl InjectedFault {
         let mut fault = lock(&self.fault);
         let healed = fault.remove_rules().clone();
         healed.check()?;
-        let lapses = healed.outcome.early_ends.into_iter().filter(|end| end.cause == Cause::Lapsed);
+        let lapses = healed.evidence.early_ends.into_iter().filter(|end| end.cause == Cause::Lapsed);
         Ok(fault.fail_for(&lapses.chain(fault.restarted_containers()).collect::<Vec<_>>())?)
     }
 
@@ -129,7 +129,7 @@ impl InjectedFault {
     pub fn finish(self) -> Result<FaultOutcome> {
         let healed = lock(&self.fault).heal();
         healed.check()?;
-        Ok(FaultOutcome { name: self.name(), outcome: healed.outcome })
+        Ok(FaultOutcome { name: self.name(), evidence: healed.evidence })
     }
 }
 
@@ -138,24 +138,24 @@ impl InjectedFault {
 #[must_use = "call require_hits to fail a test that the fault did not affect"]
 pub struct FaultOutcome {
     name: String,
-    outcome: FaultEvidence,
+    evidence: FaultEvidence,
 }
 
 impl FaultOutcome {
     /// Returns the number of packets that matched the fault in both directions, or `None` if its counters were gone.
     pub fn hits(&self) -> Option<u64> {
-        self.outcome.packets.map(Packets::total)
+        self.evidence.packets.map(Packets::total)
     }
 
     /// Describes each way in which the fault ended before it was healed. A lease that ran out as planned is not listed.
     pub fn early_ends(&self) -> Vec<String> {
-        self.outcome.early_ends.iter().map(ToString::to_string).collect()
+        self.evidence.early_ends.iter().map(ToString::to_string).collect()
     }
 
     /// Returns the addresses and ports to which the program of a [scoped](super::Fault::scope) fault sent TCP or UDP
     /// packets, or `None` without a scope.
     pub fn contacted(&self) -> Option<Vec<(SocketAddr, Proto)>> {
-        Some(self.outcome.contacted.as_ref()?.iter().map(|contact| (contact.endpoint, contact.proto)).collect())
+        Some(self.evidence.contacted.as_ref()?.iter().map(|contact| (contact.endpoint, contact.proto)).collect())
     }
 
     /// Checks that the fault tested something.
@@ -163,8 +163,8 @@ impl FaultOutcome {
     /// # Errors
     /// Fails if the fault ended early or matched no packets.
     pub fn require_hits(&self) -> Result<()> {
-        if self.outcome.verdict().fails(true) {
-            return Err(anyhow!(self.outcome.explain(&self.name).join("; ")).into());
+        if self.evidence.verdict().fails(true) {
+            return Err(anyhow!(self.evidence.explain(&self.name).join("; ")).into());
         }
         Ok(())
     }

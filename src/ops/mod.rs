@@ -28,7 +28,6 @@ mod verify;
 pub(crate) use doctor::{Finding, Severity, examine, example_fault};
 pub(crate) use dropped::DropReport;
 pub(crate) use executor::{Credentials, Executor};
-pub(crate) use handle::commit_report::{CommitResult, Injected, InjectedPart};
 pub(crate) use handle::{FaultContext, FaultHandle};
 pub(crate) use heal::{FaultLocation, HealReport, heal};
 pub(crate) use health::{HealthWatch, QuorumReport};

@@ -8,8 +8,8 @@ use serde_json::json;
 
 use crate::cluster::{Cluster, Node};
 use crate::fault::{Lifetime, ResolvedPeer};
-use crate::inject::FaultDocument;
-use crate::ops::{Injected, Planned, PlannedPart};
+use crate::inject::{FaultDocument, Injected};
+use crate::ops::{Planned, PlannedPart};
 use crate::record::{Event, Record};
 
 /// What recording a fault needs to know about its run.

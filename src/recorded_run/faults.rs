@@ -36,7 +36,7 @@ struct FaultList {
 struct Healed {
     name: String,
     step: String,
-    outcome: FaultEvidence,
+    evidence: FaultEvidence,
 }
 
 pub(crate) struct Active {
@@ -124,14 +124,14 @@ impl<'a> Faults<'a> {
     pub(crate) fn packets(&self, name: &str) -> Result<Packets> {
         let state = lock(&self.state);
         let packets = match state.active.iter().find(|fault| fault.name == name) {
-            Some(fault) => fault.handle.outcome()?.packets,
+            Some(fault) => fault.handle.evidence()?.packets,
             None => {
                 state
                     .healed
                     .iter()
                     .rfind(|healed| healed.name == name)
                     .with_context(|| format!("no fault named {name} has been injected"))?
-                    .outcome
+                    .evidence
                     .packets
             }
         };
@@ -140,7 +140,7 @@ impl<'a> Faults<'a> {
 
     /// The outcomes of the healed faults, in order.
     pub(crate) fn outcomes(&self) -> Vec<FaultEvidence> {
-        lock(&self.state).healed.iter().map(|healed| healed.outcome.clone()).collect()
+        lock(&self.state).healed.iter().map(|healed| healed.evidence.clone()).collect()
     }
 
     /// Called after each step, because a node may have stopped again by the time the fault is healed.
@@ -166,10 +166,10 @@ impl<'a> Faults<'a> {
         for Active { name, step, mut handle, .. } in selected {
             let healed = handle.heal();
             // A drill reports the outcome in its rounds.
-            let problems = if self.context.is_drill { Vec::new() } else { healed.outcome.problems(&name) };
-            self.record.add(Event::Healed { name: name.clone(), packets: healed.outcome.packets.map(Into::into) });
+            let problems = if self.context.is_drill { Vec::new() } else { healed.evidence.problems(&name) };
+            self.record.add(Event::Healed { name: name.clone(), packets: healed.evidence.packets.map(Into::into) });
             healed.notes.into_iter().chain(problems).for_each(|text| self.record.add(Event::Note { text }));
-            state.healed.push(Healed { name, step, outcome: healed.outcome });
+            state.healed.push(Healed { name, step, evidence: healed.evidence });
             errors.extend(healed.errors.into_iter().map(Error::from));
         }
         all_of(errors)
@@ -193,9 +193,9 @@ impl<'a> Faults<'a> {
     /// One line for each problem that fails the run.
     pub(crate) fn failures(&self, require_hits: bool) -> Vec<String> {
         let state = lock(&self.state);
-        let failed = state.healed.iter().filter(|one| one.outcome.verdict().fails(require_hits));
-        let lines = |Healed { name, step, outcome }: &Healed| -> Vec<_> {
-            outcome.problems(name).into_iter().map(|problem| format!("step {step}: {problem}")).collect()
+        let failed = state.healed.iter().filter(|one| one.evidence.verdict().fails(require_hits));
+        let lines = |Healed { name, step, evidence }: &Healed| -> Vec<_> {
+            evidence.problems(name).into_iter().map(|problem| format!("step {step}: {problem}")).collect()
         };
         failed.flat_map(lines).collect()
     }

@@ -10,8 +10,8 @@ use crate::fault::{
     Direction, Fault, Kind, Lifetime, Partition, Percent, ResolvedPeer, in_place, is_single, list_peers, same_family,
     time,
 };
-use crate::inject::FaultDocument;
-use crate::ops::{CommitResult, Injected, InjectedPart, Planned, PlannedPart};
+use crate::inject::{CommitResult, FaultDocument, Injected, InjectedPart};
+use crate::ops::{Planned, PlannedPart};
 
 /// The event that ends a held fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,8 +9,7 @@ use serde_json::{Value, json};
 use super::fault::{self, HeldUntil};
 use super::{FORMAT, table};
 use crate::fault::{Edge, FlapSchedule, LatencyStats, Lifetime, in_place, list_peers, time};
-use crate::inject::{BothHits, FlapReport, Transition};
-use crate::ops::{Injected, InjectedPart};
+use crate::inject::{BothHits, FlapReport, Injected, InjectedPart, Transition};
 
 /// Maximum number of transitions in text output and dry runs. The final JSON report lists all of them.
 const MAX_EDGES_SHOWN: usize = 20;

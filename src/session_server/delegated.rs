@@ -132,7 +132,7 @@ fn call_fault(slot: &mut Option<FaultHandle>, call: FaultCall) -> Result<Value> 
     let fault = slot.as_mut().context("this session has no such fault")?;
     Ok(match call {
         FaultCall::StartFlapping => json!(fault.start_flapping(FlapEvent::wake_at_end)?),
-        FaultCall::Outcome => json!(fault.outcome()?),
+        FaultCall::Evidence => json!(fault.evidence()?),
         FaultCall::HasEnded => json!(fault.has_ended()),
         FaultCall::Heal => json!(slot.take().map(|mut fault| fault.heal())),
         FaultCall::RollBack { cause } => {

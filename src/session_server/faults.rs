@@ -140,12 +140,12 @@ impl Faults {
     pub(super) fn counters(&self, name: &Name, target: RequestTarget) -> Result<Value> {
         let fault = &self.owned[&self.slot(name, target)?];
         ensure!(fault.backend().local().name().is_some(), "{name} was replaced");
-        let (mut counters, outcome) = (json!(Counters::new(fault.backend().hits()?)), fault.outcome()?);
-        if let Some(dropped) = outcome.dropped {
+        let (mut counters, evidence) = (json!(Counters::new(fault.backend().hits()?)), fault.evidence()?);
+        if let Some(dropped) = evidence.dropped {
             counters["dropped"] = json!(DropReport::from(dropped));
         }
-        if !outcome.early_ends.is_empty() {
-            counters["early_ends"] = outcome.early_ends.iter().map(ToString::to_string).collect();
+        if !evidence.early_ends.is_empty() {
+            counters["early_ends"] = evidence.early_ends.iter().map(ToString::to_string).collect();
         }
         Ok(counters)
     }
@@ -154,8 +154,8 @@ impl Faults {
     pub(super) fn count(&mut self, name: &Name, target: RequestTarget, heal: bool) -> Result<Option<Packets>> {
         let slot = self.slot(name, target)?;
         let is_replaced = is_replaced(&self.owned[&slot]);
-        let outcome = self.read(&slot, heal)?.outcome;
-        Ok(outcome.packets.filter(|_| outcome.early_ends.is_empty() && !is_replaced))
+        let evidence = self.read(&slot, heal)?.evidence;
+        Ok(evidence.packets.filter(|_| evidence.early_ends.is_empty() && !is_replaced))
     }
 
     pub(super) fn outcome(&mut self, request: &OutcomeRequest, target: RequestTarget) -> Result<Value> {
@@ -173,13 +173,13 @@ impl Faults {
         if let Some(key) = request.key.as_ref().filter(|_| request.heal) {
             self.keyed.remove(key);
         }
-        read.map(|read| request.reply(&slot.1, &read.outcome, &read.notes, is_active))
+        read.map(|read| request.reply(&slot.1, &read.evidence, &read.notes, is_active))
     }
 
     /// The evidence so far, or after healing.
     fn read(&mut self, slot: &Slot, heal: bool) -> Result<HealedFault> {
         if !heal {
-            return Ok(HealedFault { outcome: self.owned[slot].outcome()?, ..HealedFault::default() });
+            return Ok(HealedFault { evidence: self.owned[slot].evidence()?, ..HealedFault::default() });
         }
         let healed = self.heal_slot(slot).context("internal error: the fault is gone")?;
         healed.check().map(|()| healed)
@@ -271,14 +271,14 @@ impl Faults {
         let was_gone = self.owned.get(slot).is_none_or(|fault| {
             is_replaced(fault) || listed.is_some_and(|listed| !fault.backend().local().is_listed_as(listed))
         });
-        let (outcome, name) = (self.read(slot, true)?.outcome, &slot.1);
-        if outcome.packets.is_some() && !was_gone {
+        let (evidence, name) = (self.read(slot, true)?.evidence, &slot.1);
+        if evidence.packets.is_some() && !was_gone {
             healing.rest.names.retain(|text| !is_named(text, name, listed, healing.names));
-            let dropped = outcome.dropped.map(DropReport::from);
+            let dropped = evidence.dropped.map(DropReport::from);
             let location = |place| FaultLocation { dropped, ..FaultLocation::new(place, name.clone()) };
             healing.healed.extend(places.into_iter().map(location));
         }
-        healing.early_ends.extend(outcome.early_ends.into_iter().map(|end| (name.clone(), end.text)));
+        healing.early_ends.extend(evidence.early_ends.into_iter().map(|end| (name.clone(), end.text)));
         healing.has_own_faults = true;
         Ok(())
     }

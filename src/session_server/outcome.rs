@@ -21,15 +21,15 @@ pub(super) struct OutcomeRequest {
 
 impl OutcomeRequest {
     /// The fields are documented in docs/session.md.
-    pub(super) fn reply(&self, name: &Name, outcome: &FaultEvidence, notes: &[String], is_active: bool) -> Value {
-        let (mut reply, verdict) = (json!(outcome), outcome.verdict());
+    pub(super) fn reply(&self, name: &Name, evidence: &FaultEvidence, notes: &[String], is_active: bool) -> Value {
+        let (mut reply, verdict) = (json!(evidence), evidence.verdict());
         reply["name"] = json!(name);
         reply["active"] = is_active.into();
         reply["verdict"] = json!(verdict);
         reply["fails"] = verdict.fails(self.require_hits).into();
-        reply["problems"] = outcome.explain(&name.to_string()).into();
+        reply["problems"] = evidence.explain(&name.to_string()).into();
         reply["notes"] = notes.into();
-        if let Some(dropped) = outcome.dropped {
+        if let Some(dropped) = evidence.dropped {
             reply["dropped"] = json!(DropReport::from(dropped));
         }
         reply

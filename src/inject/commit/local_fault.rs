@@ -13,11 +13,11 @@ use super::keepalive::Keepalive;
 use super::takeover::describe_released;
 use crate::fault::{Fault, Lifetime, Name, ResolvedPeer, in_place, list_peers};
 use crate::inject::companion;
+use crate::inject::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
 use crate::inject::evidence::{read_back, scope};
 use crate::inject::heal::delete::{Removed, Selection, Site, remove};
 use crate::inject::heal::renew::{renew, renew_owned};
 use crate::inject::netns::target::NetnsTarget;
-use crate::inject::outcome::{Cause, EarlyEnd, FaultEvidence};
 use crate::inject::plan::{FaultPlan, notes};
 use crate::inject::read::active::{ActiveFault, overlap_note};
 use crate::inject::read::counters::{BothHits, Packets};
@@ -155,21 +155,21 @@ impl LocalFault {
     }
 
     /// Reads the rules back. `packets` are the counts so far.
-    pub(in crate::inject) fn outcome(&self, packets: Option<Packets>) -> Result<FaultEvidence> {
-        let mut outcome = FaultEvidence { packets, dropped: self.dropped(), ..FaultEvidence::default() };
+    pub(in crate::inject) fn evidence(&self, packets: Option<Packets>) -> Result<FaultEvidence> {
+        let mut evidence = FaultEvidence { packets, dropped: self.dropped(), ..FaultEvidence::default() };
         for part in self.active_parts().flat_map(LocalPart::with_companions) {
-            outcome.early_ends.extend(part.find_defect()?.into_iter().chain(part.lapse()));
-            outcome.add(scope::read(&part.plan));
+            evidence.early_ends.extend(part.find_defect()?.into_iter().chain(part.lapse()));
+            evidence.add(scope::read(&part.plan));
         }
-        Ok(outcome)
+        Ok(evidence)
     }
 
     /// Reads the rules back, and heals all namespaces at the same time. Also returns why the fault may still be active.
     pub(in crate::inject) fn heal(&self) -> (FaultEvidence, Vec<Error>) {
         self.lines().for_each(RunningLine::release);
-        let (mut outcome, mut errors) =
+        let (mut evidence, mut errors) =
             (FaultEvidence { dropped: self.dropped(), ..FaultEvidence::default() }, Vec::new());
-        self.active_parts().for_each(|part| outcome.add(scope::read(&part.plan)));
+        self.active_parts().for_each(|part| evidence.add(scope::read(&part.plan)));
         let companions: Vec<_> = self.active_parts().flat_map(|part| part.with_companions().skip(1)).collect();
         for parts in [companions, self.active_parts().collect()] {
             let defects: Vec<_> = parts.iter().map(|part| part.find_defect()).collect();
@@ -180,11 +180,11 @@ impl LocalFault {
                 let defect = defect.unwrap_or_else(|error| Some(EarlyEnd::unverified(&error)));
                 let defect = defect.or_else(|| is_gone.then(|| read_back::removed(&part.plan)));
                 let early_ends = defect.into_iter().chain(part.lapse()).collect();
-                outcome.add(FaultEvidence { packets, early_ends, ..FaultEvidence::default() });
+                evidence.add(FaultEvidence { packets, early_ends, ..FaultEvidence::default() });
                 errors.extend(failed.map(|error| error.context(in_place(&part.plan.place.label))));
             }
         }
-        (outcome, errors)
+        (evidence, errors)
     }
 
     /// Does what must follow the commit of the rules. Rolls the fault back if that fails.

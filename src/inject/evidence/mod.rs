@@ -3,3 +3,4 @@
 pub(super) mod escape;
 pub(super) mod read_back;
 pub(super) mod scope;
+pub(super) mod verdict;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::fault::in_place;
-use crate::inject::outcome::{Cause, EarlyEnd};
+use crate::inject::evidence::verdict::{Cause, EarlyEnd};
 use crate::inject::plan::FaultPlan;
 use crate::inject::read::survey::elements;
 use crate::inject::read::tables::{Tables, named_chains};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 
 use crate::fault::{Contact, Name, ProgramScope, ResolvedScope};
-use crate::inject::outcome::{Cause, FaultEvidence};
+use crate::inject::evidence::verdict::{Cause, FaultEvidence};
 use crate::inject::plan::FaultPlan;
 use crate::inject::read::survey::elements;
 use crate::inject::scope::{cgroup_name, unique_process_key, with_descendants};
@@ -26,9 +26,9 @@ pub(in crate::inject) fn read(plan: &FaultPlan) -> FaultEvidence {
         let early_ends = (untracked > 0).then(|| Cause::Lapsed.with(overflow)).into_iter().collect();
         Ok(FaultEvidence { early_ends, contacted: Some(contacts(&nft, name)?), ..FaultEvidence::default() })
     };
-    let mut outcome = read_tables().unwrap_or_else(|error| FaultEvidence::unverified(&error));
-    outcome.early_ends.extend(find_escape(scope).map(|text| Cause::Restarted.with(text)));
-    outcome
+    let mut evidence = read_tables().unwrap_or_else(|error| FaultEvidence::unverified(&error));
+    evidence.early_ends.extend(find_escape(scope).map(|text| Cause::Restarted.with(text)));
+    evidence
 }
 
 /// The addresses and ports to which the program of the scoped fault `name` has sent packets.

@@ -67,17 +67,17 @@ impl FlapRunner {
             let hits = report.as_ref().map(|report| report.hits.clone()).map_err(|error| format!("{error:#}"));
             let packets = report.as_ref().ok().and_then(FlapReport::packets);
             last_reading.get_or_init(|| {
-                (hits, flapping.fault.outcome(packets).unwrap_or_else(|error| FaultEvidence::unverified(&error)))
+                (hits, flapping.fault.evidence(packets).unwrap_or_else(|error| FaultEvidence::unverified(&error)))
             });
             // If healing fails, the inactive tables end with their sockets.
-            let (mut outcome, _) = flapping.fault.heal();
-            outcome.packets = outcome.packets.or(packets);
-            let is_complete = report.as_ref().is_ok_and(|report| report.is_complete) && !outcome.has(Cause::Lapsed);
+            let (mut evidence, _) = flapping.fault.heal();
+            evidence.packets = evidence.packets.or(packets);
+            let is_complete = report.as_ref().is_ok_and(|report| report.is_complete) && !evidence.has(Cause::Lapsed);
             listener(FlapEvent::Finished { is_complete });
             match report {
-                Ok(report) => (Some(report), (outcome, Vec::new())),
-                Err(error) if error.is::<LeaseLapsed>() => (None, (outcome, Vec::new())),
-                Err(error) => (None, (outcome, vec![error])),
+                Ok(report) => (Some(report), (evidence, Vec::new())),
+                Err(error) if error.is::<LeaseLapsed>() => (None, (evidence, Vec::new())),
+                Err(error) => (None, (evidence, vec![error])),
             }
         })?;
         self.thread = Some((stop, thread));
@@ -109,10 +109,10 @@ impl FlapRunner {
     }
 
     /// The outcome so far, or at the end of flapping.
-    pub(crate) fn outcome(&self) -> Result<FaultEvidence> {
+    pub(crate) fn evidence(&self) -> Result<FaultEvidence> {
         let packets = Packets::sum(self.counters()?.into_iter().map(|hits| Some(hits.packets())));
-        let current = self.fault().outcome(packets);
-        self.last_reading.get().map_or(current, |(_, outcome)| Ok(outcome.clone()))
+        let current = self.fault().evidence(packets);
+        self.last_reading.get().map_or(current, |(_, evidence)| Ok(evidence.clone()))
     }
 
     /// The sum over all namespaces. Fails if the fault is gone from any of them.

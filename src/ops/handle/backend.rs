@@ -5,14 +5,13 @@ use std::borrow::Cow;
 use anyhow::{Error, Result};
 use jiff::Timestamp;
 
-use super::commit_report::{CommitResult, Injected, InjectedPart};
-use crate::inject::{FaultEvidence, FlapEvent, Handle, HealedFault};
+use crate::inject::{CommitResult, FaultEvidence, FlapEvent, Handle, HealedFault, Injected, InjectedPart};
 
 /// This process, sessions on remote nodes, or the root session. [`Handle`] documents the methods.
 pub(crate) trait Backend: Send {
     fn injected(&self) -> Injected<'_>;
     fn notes(&self) -> Vec<String>;
-    fn outcome(&self) -> Result<FaultEvidence>;
+    fn evidence(&self) -> Result<FaultEvidence>;
     /// Whether nothing is left to hold, because flapping is over or the fault was replaced.
     fn has_ended(&self) -> bool;
     fn remove_rules(&mut self);
@@ -62,8 +61,8 @@ impl Backend for Handle {
         self.local().notes()
     }
 
-    fn outcome(&self) -> Result<FaultEvidence> {
-        self.outcome()
+    fn evidence(&self) -> Result<FaultEvidence> {
+        self.evidence()
     }
 
     fn has_ended(&self) -> bool {

@@ -1,18 +1,16 @@
 //! One handle for an active fault, whether this process, remote sessions or the root session hold it.
 
 pub(super) mod backend;
-pub(super) mod commit_report;
 
 use std::sync::Arc;
 
 use anyhow::{Error, Result};
 
 use self::backend::Backend;
-use self::commit_report::Injected;
 use super::stale::moved_peers;
 use crate::cluster::Cluster;
 use crate::fault::Partition;
-use crate::inject::{Cause, EarlyEnd, FaultEvidence, FlapEvent, HealedFault};
+use crate::inject::{Cause, EarlyEnd, FaultEvidence, FlapEvent, HealedFault, Injected};
 
 /// Adds what only the cluster knows to the evidence of the backend. Dropping the handle leaves the fault to its lifetime.
 pub(crate) struct FaultHandle<B: Backend + ?Sized = dyn Backend> {
@@ -70,11 +68,11 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
     }
 
     /// The outcome so far. Only [`heal`](Self::heal) is sure to notice peers that have moved.
-    pub(crate) fn outcome(&self) -> Result<FaultEvidence> {
-        let mut outcome =
-            self.healed.as_ref().map_or_else(|| self.backend.outcome(), |done| Ok(done.outcome.clone()))?;
-        outcome.add(self.recorded.clone());
-        Ok(outcome)
+    pub(crate) fn evidence(&self) -> Result<FaultEvidence> {
+        let mut evidence =
+            self.healed.as_ref().map_or_else(|| self.backend.evidence(), |done| Ok(done.evidence.clone()))?;
+        evidence.add(self.recorded.clone());
+        Ok(evidence)
     }
 
     /// Gives up the namespaces in which `newer`, a fault of the same holder, has replaced this one. That is no early end.
@@ -105,8 +103,8 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
     pub(crate) fn record_early_ends(&mut self) {
         self.check_planned_end();
         if !self.is_over && self.has_rules {
-            let outcome = self.backend.outcome().unwrap_or_else(|error| FaultEvidence::unverified(&error));
-            self.recorded.add(FaultEvidence { packets: None, dropped: None, ..outcome });
+            let evidence = self.backend.evidence().unwrap_or_else(|error| FaultEvidence::unverified(&error));
+            self.recorded.add(FaultEvidence { packets: None, dropped: None, ..evidence });
             self.record_node_changes();
         }
     }
@@ -161,7 +159,7 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
         if !self.is_over {
             self.record_node_changes();
         }
-        healed.outcome.add(std::mem::take(&mut self.recorded));
+        healed.evidence.add(std::mem::take(&mut self.recorded));
         self.healed.insert(healed).clone()
     }
 

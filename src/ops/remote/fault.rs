@@ -9,11 +9,10 @@ use jiff::Timestamp;
 
 use super::node_fault::RemotePart;
 use crate::error::{ErrorReport, NameTaken, is_of};
-use crate::inject::{Dropped, EarlyEnd, FaultEvidence, HealedFault};
+use crate::inject::{CommitResult, Dropped, EarlyEnd, FaultEvidence, HealedFault, HostCommit, Injected, InjectedPart};
 use crate::linux::thread::at_once;
 use crate::linux::timer;
 use crate::ops::handle::backend::Backend;
-use crate::ops::handle::commit_report::{CommitResult, HostCommit, Injected, InjectedPart};
 use crate::session::REPLY_TIMEOUT;
 use crate::session::protocol::nanos;
 
@@ -133,12 +132,12 @@ impl Backend for RemoteFault {
         self.parts.iter().flat_map(of_node).collect()
     }
 
-    fn outcome(&self) -> Result<FaultEvidence> {
-        let mut outcome = self.recorded.clone();
+    fn evidence(&self) -> Result<FaultEvidence> {
+        let mut evidence = self.recorded.clone();
         for part in self.parts.iter().filter(|part| part.has_rules()) {
-            outcome.add(part.outcome(false)?);
+            evidence.add(part.evidence(false)?);
         }
-        Ok(outcome)
+        Ok(evidence)
     }
 
     fn has_ended(&self) -> bool {
@@ -166,14 +165,14 @@ impl Backend for RemoteFault {
         if self.removal.is_some() {
             return;
         }
-        let mut healed = HealedFault { outcome: self.recorded.clone(), ..HealedFault::default() };
+        let mut healed = HealedFault { evidence: self.recorded.clone(), ..HealedFault::default() };
         for result in self.heal_parts() {
             match result {
-                Ok(outcome) => healed.outcome.add(outcome),
+                Ok(evidence) => healed.evidence.add(evidence),
                 Err(error) => healed.errors.push(ErrorReport::from(&error)),
             }
         }
-        healed.notes.extend(healed.outcome.dropped.and_then(Dropped::note));
+        healed.notes.extend(healed.evidence.dropped.and_then(Dropped::note));
         self.removal = Some(healed);
     }
 
@@ -181,7 +180,7 @@ impl Backend for RemoteFault {
         self.remove_rules();
         let mut healed = self.removal.clone().unwrap_or_default();
         if !self.is_over {
-            healed.outcome.early_ends.extend(self.find_escapes());
+            healed.evidence.early_ends.extend(self.find_escapes());
         }
         healed
     }

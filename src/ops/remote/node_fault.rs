@@ -125,7 +125,7 @@ impl RemotePart {
     }
 
     /// The host's evidence. With `heal`, the host heals the fault first.
-    pub(super) fn outcome(&self, heal: bool) -> Result<FaultEvidence> {
+    pub(super) fn evidence(&self, heal: bool) -> Result<FaultEvidence> {
         #[derive(Deserialize)]
         struct Counters {
             dropped: DropReport,
@@ -149,13 +149,13 @@ impl RemotePart {
         let (name, node, was_renewed) = (&self.plan.fault.name, &self.node.name, self.renewer.take().is_some());
         // An expired lease cannot be renewed, so one last renewal proves that there was no gap.
         let has_gap = was_renewed && renew(&mut lock(&self.session), name).is_err();
-        if let Ok(mut outcome) = self.outcome(true) {
-            if has_gap && outcome.early_ends.is_empty() {
-                outcome.early_ends.insert(Cause::Lapsed.with(format!("its lease on {node} was not renewed in time")));
-            } else if has_gap && !outcome.has(Cause::Lapsed) && !outcome.has(Cause::Replaced) {
-                outcome.early_ends.insert(Cause::Unrenewable.with(format!("it could not be renewed on {node}")));
+        if let Ok(mut evidence) = self.evidence(true) {
+            if has_gap && evidence.early_ends.is_empty() {
+                evidence.early_ends.insert(Cause::Lapsed.with(format!("its lease on {node} was not renewed in time")));
+            } else if has_gap && !evidence.has(Cause::Lapsed) && !evidence.has(Cause::Replaced) {
+                evidence.early_ends.insert(Cause::Unrenewable.with(format!("it could not be renewed on {node}")));
             }
-            return Ok(outcome);
+            return Ok(evidence);
         }
         // The node may be reachable again although the session is lost.
         let request = HealRequest { names: vec![name.to_string()], ..HealRequest::default() };
@@ -198,6 +198,6 @@ fn renew(session: &mut Client, name: &Name) -> Result<()> {
 
 fn was_replaced(session: &mut Client, name: &Name) -> Result<bool> {
     session.require(Capability::Outcomes, REPLY_TIMEOUT)?;
-    let outcome: FaultEvidence = session.call(&Operation::Outcome { key: name, heal: false }, REPLY_TIMEOUT)?;
-    Ok(outcome.has(Cause::Replaced))
+    let evidence: FaultEvidence = session.call(&Operation::Outcome { key: name, heal: false }, REPLY_TIMEOUT)?;
+    Ok(evidence.has(Cause::Replaced))
 }

@@ -60,7 +60,7 @@ pub(crate) enum Call {
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) enum FaultCall {
     StartFlapping,
-    Outcome,
+    Evidence,
     HasEnded,
     Heal,
     RollBack { cause: String },

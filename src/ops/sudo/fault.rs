@@ -7,9 +7,8 @@ use serde::de::DeserializeOwned;
 use super::{Call, FaultCall, Sudo};
 use crate::error::ErrorReport;
 use crate::fault::Lifetime;
-use crate::inject::{FaultEvidence, FlapEvent, HealedFault};
+use crate::inject::{FaultEvidence, FlapEvent, HealedFault, Injected};
 use crate::ops::handle::backend::Backend;
-use crate::ops::handle::commit_report::Injected;
 
 pub(in crate::ops) struct SudoFault {
     sudo: Sudo,
@@ -58,8 +57,8 @@ impl Backend for SudoFault {
         self.call(FaultCall::StartFlapping)
     }
 
-    fn outcome(&self) -> Result<FaultEvidence> {
-        self.call(FaultCall::Outcome)
+    fn evidence(&self) -> Result<FaultEvidence> {
+        self.call(FaultCall::Evidence)
     }
 
     fn has_ended(&self) -> bool {

@@ -49,9 +49,9 @@ impl HeldFault {
         self.handle.has_ended()
     }
 
-    pub(super) fn counts(&self, outcome: &FaultEvidence) -> String {
-        let dropped = outcome.dropped.map(|dropped| format!(", and dropped {}", dropped.total())).unwrap_or_default();
-        format!("{} matched {}{dropped}", self.name, outcome.packets.unwrap_or_default())
+    pub(super) fn counts(&self, evidence: &FaultEvidence) -> String {
+        let dropped = evidence.dropped.map(|dropped| format!(", and dropped {}", dropped.total())).unwrap_or_default();
+        format!("{} matched {}{dropped}", self.name, evidence.packets.unwrap_or_default())
     }
 
     /// The report of a flap, or the final JSON document of a slow or scoped fault. Empty for other faults.
@@ -63,7 +63,7 @@ impl HeldFault {
                 .unwrap_or_default();
         }
         let mut document = flapping.map(|(report, schedule)| flap::document(&self.name, report, &schedule));
-        let FaultEvidence { packets, dropped, contacted, .. } = &healed.outcome;
+        let FaultEvidence { packets, dropped, contacted, .. } = &healed.evidence;
         if self.has_queue || contacted.is_some() {
             let document = document.get_or_insert_with(|| json!({ "format": FORMAT, "name": self.name }));
             document["matched"] = json!(packets.map(|Packets { to, from }| json!({ "to": to, "from": from })));

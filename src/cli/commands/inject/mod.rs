@@ -131,12 +131,12 @@ impl<'a> Invocation<'a> {
             return Ok(ExitCode::SUCCESS);
         }
         fault.wait(&mut signals);
-        let outcome = self.report_end(&mut fault)?;
-        if outcome.dropped.is_some() && !self.json {
-            self.print(&format!("{}\n", fault.counts(&outcome)))?;
+        let evidence = self.report_end(&mut fault)?;
+        if evidence.dropped.is_some() && !self.json {
+            self.print(&format!("{}\n", fault.counts(&evidence)))?;
         }
         // Without a command there is no test to fail, and healing is the usual end. Only playdead's own failure counts.
-        Ok(if outcome.has(Cause::Lapsed) { 3.into() } else { ExitCode::SUCCESS })
+        Ok(if evidence.has(Cause::Lapsed) { 3.into() } else { ExitCode::SUCCESS })
     }
 
     fn plan(&self) -> Result<Prepared> {
@@ -196,8 +196,8 @@ impl<'a> Invocation<'a> {
         let healed = fault.handle.heal();
         out::notes(&healed.notes);
         self.print(&fault.final_report(&healed, self.injection.flap, self.json))?;
-        if !healed.outcome.early_ends.is_empty() {
-            out::warnings(&healed.outcome.problems(&fault.name));
+        if !healed.evidence.early_ends.is_empty() {
+            out::warnings(&healed.evidence.problems(&fault.name));
         }
         match healed.check() {
             // Such a fault ends with this process anyway.
@@ -206,7 +206,7 @@ impl<'a> Invocation<'a> {
             }
             checked => checked?,
         }
-        Ok(healed.outcome)
+        Ok(healed.evidence)
     }
 
     fn dry_run(&self, mut prepared: Prepared) -> Result<ExitCode> {

@@ -66,7 +66,7 @@ impl Invocation<'_> {
                 fault.handle.end_early(EarlyEnd::interrupted());
                 // An interactive command may survive Ctrl-C and keep running.
                 out::note("interrupted; waiting for the command to exit");
-            } else if is_wake(origin) && fault.poll() && fault.handle.heal().outcome.has(Cause::Replaced) {
+            } else if is_wake(origin) && fault.poll() && fault.handle.heal().evidence.has(Cause::Replaced) {
                 is_reported = true;
                 out::note(&format!("another process replaced {}; the command keeps running", fault.name));
             }
@@ -75,16 +75,16 @@ impl Invocation<'_> {
             out::note(&format!("healed {}; waiting for the command to exit", fault.name));
         }
         let code = running.wait(&mut signals, |_| {})?;
-        let outcome = self.report_end(&mut fault)?;
-        if outcome.packets.is_some_and(|packets| packets.total() > 0) {
-            out::error(&fault.counts(&outcome));
+        let evidence = self.report_end(&mut fault)?;
+        if evidence.packets.is_some_and(|packets| packets.total() > 0) {
+            out::error(&fault.counts(&evidence));
         }
         // A command that could not be started explains the missing hits.
-        if outcome.verdict() == Verdict::Untested && !matches!(code, NOT_EXECUTABLE | NOT_FOUND) {
-            out::warnings(&outcome.explain(&fault.name));
+        if evidence.verdict() == Verdict::Untested && !matches!(code, NOT_EXECUTABLE | NOT_FOUND) {
+            out::warnings(&evidence.explain(&fault.name));
             self.note_command_outside();
         }
-        Ok(self.exit_code(code, &outcome))
+        Ok(self.exit_code(code, &evidence))
     }
 
     fn note_command_outside(&self) {
@@ -99,8 +99,8 @@ impl Invocation<'_> {
     }
 
     /// The command's own failure takes precedence.
-    fn exit_code(&self, code: u8, outcome: &FaultEvidence) -> ExitCode {
-        if code == 0 && outcome.verdict().fails(self.args.run.require_hits) { 3 } else { code }.into()
+    fn exit_code(&self, code: u8, evidence: &FaultEvidence) -> ExitCode {
+        if code == 0 && evidence.verdict().fails(self.args.run.require_hits) { 3 } else { code }.into()
     }
 
     fn report_no_injection(&self, code: u8, is_interrupted: bool) -> ExitCode {

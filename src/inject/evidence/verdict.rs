@@ -5,9 +5,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::read::counters::Packets;
-use super::slow::Dropped;
 use crate::fault::{Contact, Ports};
+use crate::inject::read::counters::Packets;
+use crate::inject::slow::Dropped;
 
 const NO_HITS_ADVICE: &str = "check the peer's address and port, and that the traffic passes through the target \
                               namespace; a fault with --scope lists what the program contacted instead";
@@ -186,22 +186,22 @@ impl fmt::Display for EarlyEnd {
 mod tests {
     use super::*;
 
-    fn outcome(packets: Option<[u64; 2]>, causes: &[Cause]) -> FaultEvidence {
+    fn evidence(packets: Option<[u64; 2]>, causes: &[Cause]) -> FaultEvidence {
         let early_ends = causes.iter().map(|cause| cause.with("")).collect();
         FaultEvidence { packets: packets.map(Into::into), early_ends, ..FaultEvidence::default() }
     }
 
     #[test]
     fn only_a_fault_that_lasted_and_matched_traffic_is_tested() {
-        for (outcome, verdict, fails) in [
-            (outcome(Some([0, 1]), &[]), Verdict::Tested, [false, false]),
-            (outcome(Some([0, 0]), &[]), Verdict::Untested, [false, true]),
-            (outcome(None, &[]), Verdict::Untested, [false, true]),
-            (outcome(Some([9, 9]), &[Cause::Moved]), Verdict::EndedEarly, [false, true]),
-            (outcome(Some([9, 9]), &[Cause::Removed, Cause::Lapsed]), Verdict::Lost, [true, true]),
+        for (evidence, verdict, fails) in [
+            (evidence(Some([0, 1]), &[]), Verdict::Tested, [false, false]),
+            (evidence(Some([0, 0]), &[]), Verdict::Untested, [false, true]),
+            (evidence(None, &[]), Verdict::Untested, [false, true]),
+            (evidence(Some([9, 9]), &[Cause::Moved]), Verdict::EndedEarly, [false, true]),
+            (evidence(Some([9, 9]), &[Cause::Removed, Cause::Lapsed]), Verdict::Lost, [true, true]),
         ] {
-            assert_eq!((outcome.verdict(), [false, true].map(|strict| verdict.fails(strict))), (verdict, fails));
-            assert_eq!(outcome.problems("x").is_empty(), verdict == Verdict::Tested);
+            assert_eq!((evidence.verdict(), [false, true].map(|strict| verdict.fails(strict))), (verdict, fails));
+            assert_eq!(evidence.problems("x").is_empty(), verdict == Verdict::Tested);
         }
     }
 

@@ -1,5 +1,7 @@
 //! Holds a steady or flapping fault on this host, and collects the evidence for its [`FaultEvidence`].
 
+pub(super) mod commit_report;
+
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
@@ -10,8 +12,8 @@ use super::commit::commit;
 use super::commit::local_fault::{LocalFault, LocalPart};
 use super::commit::takeover::has_successor;
 use super::evidence::escape::{Departure, Member, lost_addresses, moved_hosts, restarted_processes};
+use super::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
 use super::flap::{FlapEvent, FlapReport, FlapRunner, Flapping};
-use super::outcome::{Cause, EarlyEnd, FaultEvidence};
 use super::plan::preflight::Approved;
 use super::read::counters::{BothHits, Packets};
 use crate::error::{ErrorReport, Usage, all_of};
@@ -75,7 +77,7 @@ enum Mode {
 /// The result of healing a fault.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct HealedFault {
-    pub(crate) outcome: FaultEvidence,
+    pub(crate) evidence: FaultEvidence,
     pub(crate) notes: Vec<String>,
     pub(crate) flap: Option<FlapReport>,
     /// Why the fault may still be active.
@@ -157,16 +159,18 @@ impl Handle {
     }
 
     /// The outcome so far. It does not cover the addresses of peers, which [`heal`](Self::heal) looks up again.
-    pub(crate) fn outcome(&self) -> Result<FaultEvidence> {
-        let mut outcome =
-            match (self.at_planned_end.as_ref().or(self.removal.as_ref().map(|healed| &healed.outcome)), &self.fault) {
-                (Some(outcome), _) => return Ok(outcome.clone()),
-                (None, Mode::Steady(fault)) => fault.outcome(fault.packets()?)?,
-                (None, Mode::Flapping(runner)) => runner.outcome()?,
-            };
-        outcome.early_ends.extend(self.check_lease().into_iter().chain(self.restarts().0));
-        outcome.add(self.recorded.clone());
-        Ok(outcome)
+    pub(crate) fn evidence(&self) -> Result<FaultEvidence> {
+        let mut evidence = match (
+            self.at_planned_end.as_ref().or(self.removal.as_ref().map(|healed| &healed.evidence)),
+            &self.fault,
+        ) {
+            (Some(evidence), _) => return Ok(evidence.clone()),
+            (None, Mode::Steady(fault)) => fault.evidence(fault.packets()?)?,
+            (None, Mode::Flapping(runner)) => runner.evidence()?,
+        };
+        evidence.early_ends.extend(self.check_lease().into_iter().chain(self.restarts().0));
+        evidence.add(self.recorded.clone());
+        Ok(evidence)
     }
 
     /// The containers and pods that have restarted without the fault.
@@ -265,9 +269,9 @@ impl Handle {
             self.check_lease();
         }
         if self.at_planned_end.is_none() && self.removal.is_none() && self.has_run_out() {
-            let mut outcome = self.outcome().unwrap_or_else(|error| FaultEvidence::unverified(&error));
-            outcome.early_ends.extend(self.moved_peers());
-            self.at_planned_end = Some(outcome);
+            let mut evidence = self.evidence().unwrap_or_else(|error| FaultEvidence::unverified(&error));
+            evidence.early_ends.extend(self.moved_peers());
+            self.at_planned_end = Some(evidence);
         }
         self.at_planned_end.is_some()
     }
@@ -283,7 +287,7 @@ impl Handle {
                     Err(error) => (FaultEvidence::default(), vec![error]).into(),
                 },
             };
-            healed.outcome.early_ends.extend(expiry);
+            healed.evidence.early_ends.extend(expiry);
             healed
         });
         self.removal.insert(healed)
@@ -291,15 +295,15 @@ impl Handle {
 
     pub(crate) fn heal(&mut self) -> HealedFault {
         let mut healed = self.remove_rules().clone();
-        healed.outcome.add(self.recorded.clone());
+        healed.evidence.add(self.recorded.clone());
         if let Some(earlier) = self.at_planned_end.clone() {
             // The kernel may have counted a few more packets, and the tables may have been deleted since.
-            let counts = [earlier.packets, healed.outcome.packets].into_iter().flatten();
-            healed.outcome.packets = counts.max_by_key(|packets| packets.total());
-            (healed.outcome.early_ends, healed.outcome.contacted) = (earlier.early_ends, earlier.contacted);
+            let counts = [earlier.packets, healed.evidence.packets].into_iter().flatten();
+            healed.evidence.packets = counts.max_by_key(|packets| packets.total());
+            (healed.evidence.early_ends, healed.evidence.contacted) = (earlier.early_ends, earlier.contacted);
         } else {
             let (restarts, notes) = self.restarts();
-            healed.outcome.early_ends.extend(restarts.into_iter().chain(self.moved_peers()));
+            healed.evidence.early_ends.extend(restarts.into_iter().chain(self.moved_peers()));
             healed.notes.extend(notes);
         }
         healed.notes.extend(self.local().slow_link_notes());
@@ -317,7 +321,7 @@ impl Handle {
 }
 
 impl From<(FaultEvidence, Vec<Error>)> for HealedFault {
-    fn from((outcome, errors): (FaultEvidence, Vec<Error>)) -> Self {
-        Self { outcome, errors: errors.iter().map(ErrorReport::from).collect(), ..Self::default() }
+    fn from((evidence, errors): (FaultEvidence, Vec<Error>)) -> Self {
+        Self { evidence, errors: errors.iter().map(ErrorReport::from).collect(), ..Self::default() }
     }
 }

@@ -8,7 +8,8 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::fault::{Fault, Name, Partition};
-use crate::inject::{Closed, Packets};
+use crate::inject::commit::connections::Closed;
+use crate::inject::read::counters::Packets;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Injected<'a> {
@@ -26,7 +27,7 @@ pub(crate) struct Injected<'a> {
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct InjectedPart<'a> {
     pub(crate) place: String,
-    pub(in crate::ops) namespace: Option<String>,
+    pub(crate) namespace: Option<String>,
     pub(crate) fault: Cow<'a, Fault>,
     /// False if the part has only replaced other faults.
     pub(crate) has_rules: bool,
@@ -45,10 +46,10 @@ pub(crate) struct CommitResult {
 /// The fields are documented in docs/json.md.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct HostCommit {
-    pub(in crate::ops) node: String,
-    pub(in crate::ops) committed_ms: Option<f64>,
-    pub(in crate::ops) uncertain_ms: f64,
-    pub(in crate::ops) lease_ends: Timestamp,
+    pub(crate) node: String,
+    pub(crate) committed_ms: Option<f64>,
+    pub(crate) uncertain_ms: f64,
+    pub(crate) lease_ends: Timestamp,
 }
 
 impl Injected<'_> {
@@ -69,11 +70,7 @@ impl Injected<'_> {
     }
 
     /// The packets of the fault that this commit has replaced in a namespace, if it has.
-    pub(in crate::ops) fn final_count_of(
-        &self,
-        name: &Name,
-        namespace: impl Fn() -> Option<String>,
-    ) -> Option<Packets> {
+    pub(crate) fn final_count_of(&self, name: &Name, namespace: impl Fn() -> Option<String>) -> Option<Packets> {
         self.commits().find_map(|(part, commit)| {
             let (_, packets) = commit.replaced.iter().find(|(replaced, _)| replaced == name)?;
             (part.namespace == namespace()).then_some(*packets)

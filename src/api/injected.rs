@@ -10,13 +10,15 @@ use anyhow::anyhow;
 use super::Result;
 use super::lease_watcher::LeaseWatcher;
 use crate::fault::{FlapSchedule, Proto};
-use crate::inject::{Approved, BothHits, Cause, Dropped, FaultEvidence, Handle, Hits, Member, Packets};
+use crate::inject::{
+    Approved, BothHits, Cause, Dropped, FaultContext, FaultEvidence, FaultHandle, Hits, LocalBackend, Member, Packets,
+};
 use crate::linux::thread::lock;
 
 /// An active fault or partition. Healed when dropped: keep it in a variable (`let _ = …` drops it at once).
 #[must_use = "the fault is healed when this is dropped"]
 pub struct InjectedFault {
-    fault: Arc<Mutex<Handle>>,
+    fault: Arc<Mutex<FaultHandle<LocalBackend>>>,
     watcher: Option<LeaseWatcher>,
     notes: Vec<String>,
 }
@@ -41,19 +43,19 @@ pub struct Traffic {
 
 impl InjectedFault {
     pub(super) fn commit(approved: Approved, flap: Option<FlapSchedule>, members: Vec<Member>) -> Result<Self> {
-        let mut fault = Handle::commit(approved, flap)?;
-        fault.members = members;
+        let backend = Box::new(LocalBackend::commit(approved, flap)?);
+        let mut fault = FaultHandle::new(backend, FaultContext { members, ..FaultContext::default() });
         if let Err(error) = fault.start_flapping(|_| {}) {
             return Err(fault.roll_back(error).into());
         }
-        let mut injected = Self { notes: fault.local().notes(), fault: Arc::new(Mutex::new(fault)), watcher: None };
+        let mut injected = Self { notes: fault.notes(), fault: Arc::new(Mutex::new(fault)), watcher: None };
         injected.watcher = LeaseWatcher::start(&injected.fault)?;
         Ok(injected)
     }
 
     /// Returns the name shown in `playdead status`.
     pub fn name(&self) -> String {
-        lock(&self.fault).local().name().map(ToString::to_string).unwrap_or_default()
+        lock(&self.fault).backend().fault().name().map(ToString::to_string).unwrap_or_default()
     }
 
     /// Returns one-line caveats, such as how the fault differs from the real failure in this environment.
@@ -66,13 +68,13 @@ impl InjectedFault {
     /// # Errors
     /// Fails if the fault was removed externally.
     pub fn counters(&self) -> Result<Counters> {
-        Ok(Counters::new(lock(&self.fault).hits()?))
+        Ok(Counters::new(lock(&self.fault).backend().hits()?))
     }
 
     /// Returns the number of packets that a [slow](super::Fault::slow) fault has dropped, e.g. because its queue was full.
     /// Other kinds have no queue and return 0.
     pub fn dropped(&self) -> u64 {
-        lock(&self.fault).local().dropped().map_or(0, Dropped::total)
+        lock(&self.fault).backend().fault().dropped().map_or(0, Dropped::total)
     }
 
     /// Describes each way in which the fault has ended so far, such as a restarted container or rules that another
@@ -93,7 +95,7 @@ impl InjectedFault {
     /// A lease under 1 ms is an
     /// [`ErrorKind::Usage`](super::ErrorKind::Usage) error.
     pub fn renew(&self, lease: Duration) -> Result<()> {
-        lock(&self.fault).renew(lease)?;
+        lock(&self.fault).backend().renew(lease)?;
         self.watcher.iter().for_each(LeaseWatcher::reschedule);
         Ok(())
     }
@@ -110,7 +112,7 @@ impl InjectedFault {
         let healed = fault.remove_rules().clone();
         healed.check()?;
         let lapses = healed.evidence.early_ends.into_iter().filter(|end| end.cause == Cause::Lapsed);
-        Ok(fault.fail_for(&lapses.chain(fault.restarted_containers()).collect::<Vec<_>>())?)
+        Ok(fault.backend().require_no_restart(lapses.collect())?)
     }
 
     /// Heals the fault, and returns the evidence that `--require-hits` judges.

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use anyhow::Result;
 
-use crate::inject::Handle;
+use crate::inject::{FaultHandle, LocalBackend};
 use crate::linux::thread::{lock, start};
 
 /// A thread that ends with the lease, or when this is dropped.
@@ -18,11 +18,12 @@ pub(super) struct LeaseWatcher {
 
 impl LeaseWatcher {
     /// `None` if the fault has no lease.
-    pub(super) fn start(fault: &Arc<Mutex<Handle>>) -> Result<Option<Self>> {
+    pub(super) fn start(fault: &Arc<Mutex<FaultHandle<LocalBackend>>>) -> Result<Option<Self>> {
         if lock(fault).next_check().is_none() {
             return Ok(None);
         }
-        let (fault, (renewals, renewed)) = (Arc::clone(fault), channel());
+        let fault = Arc::clone(fault);
+        let (renewals, renewed) = channel();
         let thread = start(move || {
             let next_check = || lock(&fault).next_check();
             while let Some(due) = next_check()

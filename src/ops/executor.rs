@@ -5,7 +5,6 @@ use std::sync::{Arc, Mutex};
 use anyhow::{Result, bail};
 
 use super::doctor::{self, Finding};
-use super::handle::FaultContext;
 use super::heal::{HealReport, expand_services, heal};
 use super::health::HealthWatch;
 use super::inside::Inside;
@@ -24,7 +23,7 @@ use super::verify::{VerifyReport, verify_from};
 use crate::cluster::{Access, Aliases, Cluster, EtcdCluster, ExportedCluster};
 use crate::error::Missing;
 use crate::fault::ProgramScope;
-use crate::inject::{Program, Sockets};
+use crate::inject::{FaultContext, Program, Sockets};
 use crate::linux::thread::lock;
 use crate::probe::Report;
 use crate::session::sudo::RootSession;
@@ -81,7 +80,7 @@ impl Executor {
         }
         sudo.call::<()>(&Call::Prepare(Box::new(PrepareCall::new(sent, options))))?;
         // The root session watches the nodes.
-        let context = FaultContext::new(Arc::new(Cluster::empty()));
+        let context = FaultContext::default();
         Ok(Prepared {
             plans: Plans::Sudo(sudo.clone(), injection.lifetime()),
             flap: injection.flap,

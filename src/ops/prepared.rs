@@ -6,13 +6,12 @@ use anyhow::{Result, bail};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::handle::backend::Backend;
-use super::handle::{FaultContext, FaultHandle};
+use super::fault_set::Replacement;
 use super::remote::RemotePlan;
 use super::sudo::{Call, Sudo, SudoFault};
 use crate::error::Usage;
 use crate::fault::{Fault, FlapSchedule, Lifetime, Partition};
-use crate::inject::{self, Approved, Handle};
+use crate::inject::{self, Approved, Backend, FaultContext, FaultHandle, LocalBackend};
 use crate::linux::timer::wait_for_wall_clock;
 
 pub(crate) struct Prepared {
@@ -55,15 +54,15 @@ pub(crate) struct PlannedPart {
 impl Prepared {
     /// Returns the rules that a commit would use on this kernel.
     pub(crate) fn describe(&mut self) -> Result<Planned> {
-        let (mut parts, mut notes) = (Vec::new(), self.context.notes.clone());
+        let mut parts = Vec::new();
+        let mut notes = self.context.notes.clone();
         match &mut self.plans {
             Plans::Local(approved) => {
                 approved.detect_kernel()?;
                 for plan in approved.plans().filter(|plan| plan.has_rules()) {
-                    let (place, namespace) = (plan.place.label.clone(), plan.place.ns.global_id().ok());
                     parts.push(PlannedPart {
-                        place,
-                        namespace,
+                        place: plan.place.label.clone(),
+                        namespace: plan.place.ns.global_id().ok(),
                         fault: plan.fault.clone(),
                         rules: plan.rules.to_string(),
                     });
@@ -72,8 +71,12 @@ impl Prepared {
             }
             Plans::Remote(remote) => {
                 for (place, plan) in remote.plans() {
-                    let (fault, rules) = (plan.fault.clone(), plan.rules.clone());
-                    parts.push(PlannedPart { place: place.to_owned(), namespace: None, fault, rules });
+                    parts.push(PlannedPart {
+                        place: place.to_owned(),
+                        namespace: None,
+                        fault: plan.fault.clone(),
+                        rules: plan.rules.clone(),
+                    });
                     notes.extend_from_slice(&plan.notes);
                 }
             }
@@ -95,21 +98,21 @@ impl Prepared {
         }
     }
 
-    /// Takes the evidence about an older fault of the same holder, if the commit may delete its tables.
-    pub(crate) fn inspect<B: Backend + ?Sized>(&self, name: &str, older: &mut FaultHandle<B>) {
-        let is_same = |fault: &Fault| fault.name.as_str() == name;
-        let may_replace = match &self.plans {
-            Plans::Local(approved) => self.replaces || approved.plans().any(|plan| is_same(&plan.fault)),
-            Plans::Remote(remote) => self.replaces || remote.plans().any(|(_, plan)| is_same(&plan.fault)),
-            Plans::Sudo(..) => false,
+    /// Which older faults of this process the commit may replace.
+    pub(crate) fn replacement(&self) -> Replacement {
+        let names = match &self.plans {
+            Plans::Local(approved) => approved.plans().map(|plan| plan.fault.name.clone()).collect(),
+            Plans::Remote(remote) => remote.plans().map(|(_, plan)| plan.fault.name.clone()).collect(),
+            // The root session inspects its faults itself.
+            Plans::Sudo(..) => return Replacement::default(),
         };
-        if may_replace { older.record_early_ends() } else { older.check_planned_end() }
+        Replacement { names, of_overlapping: self.replaces, is_remote: self.is_remote() }
     }
 
     /// Activates the fault everywhere, or nowhere. A remote commit takes a while, and is rolled back if `is_interrupted`.
     pub(crate) fn commit(self, is_interrupted: impl FnMut() -> bool) -> Result<FaultHandle> {
         let backend: Box<dyn Backend> = match self.plans {
-            Plans::Local(approved) => local(Handle::commit(approved, self.flap)?, &self.context),
+            Plans::Local(approved) => Box::new(LocalBackend::commit(approved, self.flap)?),
             Plans::Remote(remote) => Box::new(remote.commit(is_interrupted)?),
             Plans::Sudo(sudo, lifetime) => Box::new(SudoFault::commit(sudo, None, lifetime)?),
         };
@@ -122,7 +125,7 @@ impl Prepared {
             Plans::Local(mut approved) => {
                 approved.set_start(start);
                 let wait = |_: &_| wait_until(start).and_then(|()| after_wait());
-                local(Handle::steady(inject::commit_when(approved, &BTreeSet::new(), wait)?), &self.context)
+                Box::new(LocalBackend::steady(inject::commit_when(approved, &BTreeSet::new(), wait)?))
             }
             Plans::Remote(_) => bail!(no_start_time()),
             Plans::Sudo(sudo, lifetime) => {
@@ -137,16 +140,10 @@ impl Prepared {
     }
 
     /// For a session, whose namespaces are all on this host.
-    pub(crate) fn commit_locally(self) -> Result<FaultHandle<Handle>> {
+    pub(crate) fn commit_locally(self) -> Result<FaultHandle<LocalBackend>> {
         let Plans::Local(approved) = self.plans else { bail!("internal error: a session prepared a remote fault") };
-        Ok(FaultHandle::new(local(Handle::commit(approved, self.flap)?, &self.context), self.context))
+        Ok(FaultHandle::new(Box::new(LocalBackend::commit(approved, self.flap)?), self.context))
     }
-}
-
-fn local(mut handle: Handle, context: &FaultContext) -> Box<Handle> {
-    // Kubernetes may replace a pod on another host.
-    handle.targets_can_move = context.cluster.has_kube_pods();
-    Box::new(handle)
 }
 
 /// Sleeps until this time of the wall clock.

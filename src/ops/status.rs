@@ -1,6 +1,5 @@
 //! Lists the faults that the kernels have.
 
-use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -8,17 +7,14 @@ use anyhow::{Error, Result};
 use serde::{Deserialize, Serialize};
 
 use super::remote::{Operation, call_all};
-use super::stale::{missing_local_shares, missing_shares, moved_peers, search_host};
 use super::targets::SearchTargets;
 use crate::cluster::{Cluster, LOGIN_TIMEOUT, Node};
 use crate::fault::{Contact, Name, PartitionExtent};
 use crate::inject::{
-    ActiveFault, BothHits, FaultDocument, NetnsSelector, Surveyed, contacts, faults_of, find_restart,
-    find_scope_escape, find_scope_exit, is_companion_missing, owners,
+    ActiveFault, BothHits, FaultDocument, FaultView, Listing, NetnsSelector, ShareCount, Surveyed, contacts, faults_of,
+    owners,
 };
 use crate::linux::process::table_owner;
-
-const COMPANION_MISSING: &str = "its rules in the NAT namespace are gone or not visible; inject it again";
 
 /// The fields are documented in docs/json.md.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -95,7 +91,8 @@ pub(crate) fn status(cluster: &Cluster, scope: SearchTargets) -> Result<StatusRe
     if let Some(nodes) = scope.remote_nodes() {
         return Ok(remote_status(nodes, matches!(scope, SearchTargets::AllNodes(_))));
     }
-    let (is_search, survey) = (matches!(scope, SearchTargets::Everywhere), scope.survey()?);
+    let is_search = matches!(scope, SearchTargets::Everywhere);
+    let survey = scope.survey()?;
     let mut faults = describe(cluster, &survey.found);
     if is_search {
         let owners = owners(faults.iter().map(|status| status.fault.place.as_str()));
@@ -107,38 +104,44 @@ pub(crate) fn status(cluster: &Cluster, scope: SearchTargets) -> Result<StatusRe
 }
 
 pub(super) fn describe(cluster: &Cluster, surveyed: &[Surveyed]) -> Vec<FaultStatus> {
-    let whole_host = LazyCell::new(search_host);
-    let describe = |(namespace, fault): (&Surveyed, &ActiveFault)| {
+    let listing = Listing::new(surveyed);
+    let mut statuses = Vec::new();
+    for (namespace, fault) in faults_of(surveyed) {
         let place = &namespace.place;
         let mut status = FaultStatus::new(&place.label, fault);
         status.holder_pid = fault.owner.and_then(|owner| table_owner(&place.ns, owner).ok().flatten());
-        status.contacted = fault.scope.as_ref().and_then(|_| contacts(&namespace.nft, &fault.name).ok());
-        if !fault.has_expired() {
-            let missing = missing_local_shares(fault, surveyed, || whole_host.as_deref());
-            status.stale = missing
-                .or_else(|| is_companion_missing(namespace, fault).then(|| COMPANION_MISSING.into()))
-                .or_else(|| find_restart(&place.ns, &fault.peers, &fault.cgroups))
-                .or_else(|| find_scope_escape(fault.scope.as_ref()?))
-                .or_else(|| find_scope_exit(fault.scope.as_ref()?))
-                .or_else(|| moved_peers(cluster, &fault.peers).pop());
+        if fault.scope.is_some() {
+            status.contacted = contacts(&namespace.nft, &fault.name).ok();
         }
-        status
-    };
-    faults_of(surveyed).map(describe).collect()
+        if !fault.has_expired() {
+            status.stale = FaultView::of_listed(fault, namespace, &listing, cluster).stale_reason();
+        }
+        statuses.push(status);
+    }
+    statuses
 }
 
 /// Reports missing shares only if all nodes were queried.
 pub(super) fn remote_status(nodes: &[Node], is_whole_cluster: bool) -> StatusReport {
     let (replies, errors) = call_all::<StatusReport>(nodes, &Operation::Status {}, LOGIN_TIMEOUT);
-    let caveats = replies.iter().flat_map(|reply| reply.notes.clone()).collect();
+    let notes = replies.iter().flat_map(|reply| reply.notes.clone()).collect();
     let mut faults: Vec<_> = replies.into_iter().flat_map(|reply| reply.document.faults).collect();
+    if is_whole_cluster && errors.is_empty() {
+        check_remote_shares(&mut faults);
+    }
+    StatusReport { faults, notes, errors }
+}
+
+/// A single host cannot see that a share is missing on another.
+fn check_remote_shares(faults: &mut [FaultStatus]) {
     let names: Vec<_> = faults.iter().map(|status| status.fault.name.clone()).collect();
-    for status in faults.iter_mut().filter(|status| status.active && is_whole_cluster && errors.is_empty()) {
-        if let Some(PartitionExtent::Hosts(expected)) = status.partition {
-            status.stale = missing_shares(names.iter().filter(|name| **name == status.fault.name).count(), expected);
+    for status in faults.iter_mut().filter(|status| status.active) {
+        let Some(PartitionExtent::Hosts(expected)) = status.partition else { continue };
+        let found = names.iter().filter(|name| **name == status.fault.name).count();
+        if let Some(reason) = FaultView::of_remote_shares(ShareCount { found, expected }).stale_reason() {
+            status.stale = Some(reason);
         }
     }
-    StatusReport { faults, notes: caveats, errors }
 }
 
 impl StatusReport {

@@ -6,23 +6,25 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Error, Result};
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::caller::{reject_node_paths, reject_paths};
 use super::channel::Channel;
 use crate::cluster::EtcdCluster;
-use crate::inject::{EarlyEnd, FlapEvent, Sockets};
-use crate::ops::{Call, Executor, FaultCall, FaultHandle, HealthWatch, ObserverCall, ObserverHandle, Prepared};
+use crate::inject::{FlapEvent, Sockets};
+use crate::ops::{Call, Executor, FaultCall, FaultSet, HealthWatch, ObserverCall, ObserverHandle, Prepared};
 
 /// What the caller's earlier calls have set up.
 #[derive(Default)]
 pub(super) struct Delegated {
+    /// By ID. The first field, so that held rules are removed before `executor` releases the cgroup that they match.
+    pub(super) faults: FaultSet<usize>,
+    next_fault_id: usize,
     executor: Option<Executor>,
     prepared: Option<Prepared>,
     is_dry_run: bool,
     health: Option<HealthWatch>,
-    /// The caller refers to them by position. A fault that it has healed leaves a gap.
-    faults: Vec<Option<FaultHandle>>,
     /// Indexed by observer ID. An ended observer leaves a gap.
     observers: Vec<Option<ObserverHandle>>,
     sockets: Sockets,
@@ -52,27 +54,8 @@ impl Delegated {
             }
             Call::Describe => json!(prepared?.describe()?),
             Call::Validate => json!(prepared?.validate()?),
-            Call::Commit { at } => {
-                let prepared = self.prepared.take().filter(|_| !self.is_dry_run);
-                let prepared = prepared.context("no fault has been prepared for a commit")?;
-                self.faults.iter_mut().flatten().for_each(|older| prepared.inspect(&older.injected().name(), older));
-                // A cancelled `--at` must not inject a fault later.
-                channel.exit_at_eof(at.is_some());
-                let mut before_commit = || {
-                    channel.exit_at_eof(false);
-                    channel.catch_terminating_signals()
-                };
-                let fault = match at {
-                    Some(start) => prepared.commit_at(start, before_commit)?,
-                    None => before_commit().and_then(|()| prepared.commit(|| false))?,
-                };
-                let injected = fault.injected();
-                self.faults.iter_mut().flatten().for_each(|older| older.yield_to(&injected));
-                let reply = json!((self.faults.len(), &injected, fault.notes()));
-                self.faults.push(Some(fault));
-                reply
-            }
-            Call::Fault { id, call } => call_fault(self.faults.get_mut(id).unwrap_or(&mut None), call)?,
+            Call::Commit { at } => self.commit(at, channel)?,
+            Call::Fault { id, call } => self.call_fault(id, call)?,
             Call::AddToScope { scope, pid } => json!(executor?.add_to_scope(&scope, pid)?),
             Call::Observe(request) => {
                 let (observer, notes) = executor?.observe(request)?;
@@ -97,23 +80,41 @@ impl Delegated {
         })
     }
 
-    pub(super) fn has_faults(&self) -> bool {
-        self.faults.iter().any(Option::is_some)
+    fn commit(&mut self, at: Option<Timestamp>, channel: &mut Channel) -> Result<Value> {
+        let prepared = self.prepared.take().filter(|_| !self.is_dry_run);
+        let prepared = prepared.context("no fault has been prepared for a commit")?;
+        self.faults.inspect(&prepared.replacement());
+
+        // A cancelled `--at` must not inject a fault later.
+        channel.exit_at_eof(at.is_some());
+        let mut before_commit = || {
+            channel.exit_at_eof(false);
+            channel.catch_terminating_signals()
+        };
+        let fault = match at {
+            Some(start) => prepared.commit_at(start, before_commit)?,
+            None => before_commit().and_then(|()| prepared.commit(|| false))?,
+        };
+
+        let id = self.next_fault_id;
+        self.next_fault_id += 1;
+        self.faults.insert(id, fault);
+        let fault = &self.faults[&id];
+        Ok(json!((id, fault.injected(), fault.notes())))
     }
 
-    /// Does not wait for the caller, which may be stopped.
-    pub(super) fn poll(&mut self) {
-        self.faults.iter_mut().flatten().for_each(FaultHandle::poll);
-    }
-
-    pub(super) fn interrupt(&mut self) {
-        self.faults.iter_mut().flatten().for_each(|fault| fault.end_early(EarlyEnd::interrupted()));
-    }
-}
-
-impl Drop for Delegated {
-    fn drop(&mut self) {
-        self.faults.iter_mut().flatten().filter(|fault| fault.is_held()).for_each(FaultHandle::remove_rules);
+    fn call_fault(&mut self, id: usize, call: FaultCall) -> Result<Value> {
+        let fault = self.faults.get_mut(&id).context("this session has no such fault")?;
+        Ok(match call {
+            FaultCall::StartFlapping => json!(fault.start_flapping(FlapEvent::wake_at_end)?),
+            FaultCall::Evidence => json!(fault.evidence()?),
+            FaultCall::HasEnded => json!(fault.has_ended()),
+            FaultCall::Heal => json!(self.faults.heal(&id)),
+            FaultCall::RollBack { cause } => match self.faults.take(&id) {
+                Some(fault) => return Err(fault.roll_back(Error::msg(cause))),
+                None => Value::Null,
+            },
+        })
     }
 }
 
@@ -125,18 +126,5 @@ fn call_observer(slot: &mut Option<ObserverHandle>, call: ObserverCall) -> Resul
         ObserverCall::Unfollow => json!(observer.unfollow()?),
         ObserverCall::Sample => json!(observer.sample()?),
         ObserverCall::End => json!(slot.take().map(drop)),
-    })
-}
-
-fn call_fault(slot: &mut Option<FaultHandle>, call: FaultCall) -> Result<Value> {
-    let fault = slot.as_mut().context("this session has no such fault")?;
-    Ok(match call {
-        FaultCall::StartFlapping => json!(fault.start_flapping(FlapEvent::wake_at_end)?),
-        FaultCall::Evidence => json!(fault.evidence()?),
-        FaultCall::HasEnded => json!(fault.has_ended()),
-        FaultCall::Heal => json!(slot.take().map(|mut fault| fault.heal())),
-        FaultCall::RollBack { cause } => {
-            return slot.take().map_or(Ok(Value::Null), |fault| Err(fault.roll_back(Error::msg(cause))));
-        }
     })
 }

@@ -4,6 +4,8 @@ mod caller;
 mod channel;
 mod delegated;
 mod faults;
+mod heal;
+mod keys;
 mod operations;
 mod outcome;
 mod quorum;
@@ -93,22 +95,22 @@ impl Session {
         loop {
             self.faults.sockets.close_idle();
             let input = self.channel.next(self.faults.next_check());
-            self.faults.check_planned_ends();
+            self.faults.owned.check_planned_ends();
             let notice = match input {
                 Input::Request(request) => return Ok(Some(request)),
                 Input::TimedOut => continue,
                 Input::Woken => {
-                    self.faults.poll();
-                    self.delegated.poll();
+                    self.faults.owned.poll();
+                    self.delegated.faults.poll();
                     Notice::Woken
                 }
-                Input::Interrupted if self.delegated.has_faults() => {
-                    self.delegated.interrupt();
+                Input::Interrupted if !self.delegated.faults.is_empty() => {
+                    self.delegated.faults.interrupt();
                     Notice::Interrupted
                 }
                 Input::Interrupted | Input::Closed => return Ok(None),
             };
-            if self.delegated.has_faults() {
+            if !self.delegated.faults.is_empty() {
                 channel::print(&notice)?;
             }
         }

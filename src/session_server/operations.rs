@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::channel::parse;
 use super::faults::Faults;
+use super::heal::SessionHeal;
 use super::outcome::OutcomeRequest;
 use super::requests::{Inject, Partition};
 use super::target::RequestTarget;
@@ -60,7 +61,7 @@ impl Operation {
             Self::Counters { name } => return faults.counters(&name, target),
             Self::Outcome(request) => return faults.outcome(&request, target),
             Self::Heal(request) => {
-                let (report, early_ends) = faults.heal(&request, target)?;
+                let SessionHeal { report, early_ends } = super::heal::run(faults, &request, target)?;
                 let mut outcome = heal::render(&report, request.names.is_empty());
                 if !early_ends.is_empty() {
                     outcome.notes.extend(early_ends.iter().map(|(name, why)| format!("{name} ended early: {why}")));

@@ -1,6 +1,5 @@
 //! A session's side of a fault on several hosts.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, bail};
@@ -8,13 +7,12 @@ use serde_json::json;
 
 use super::channel::Channel;
 use super::faults::Faults;
-use crate::cluster::Cluster;
 use crate::error::{Missing, is_of};
-use crate::inject::{self, ActiveFault, Handle, NetnsTarget};
+use crate::inject::{self, ActiveFault, FaultContext, FaultHandle, LocalBackend, NetnsTarget};
 use crate::linux::netlink::nft::Nft;
 use crate::linux::netns::NetNs;
 use crate::linux::timer::{self, Timer};
-use crate::ops::{self, FaultContext, FaultHandle};
+use crate::ops;
 use crate::session::protocol::{Committed, Hello, PROTOCOL, Part, PrepareReply, Request, nanos};
 
 /// How long a prepared part waits for its commit time.
@@ -59,13 +57,14 @@ pub(super) fn prepare_and_commit(
     let at_ns = nanos(timer::now()?.saturating_sub(fault.last_commit.map_or(Duration::ZERO, |time| time.elapsed())));
     let mut committed = Committed { at_ns, notes: fault.notes(), ..Committed::default() };
     if let Some(part) = fault.parts.first() {
-        (committed.took, committed.closed, committed.replaced) =
-            (part.took, part.closed.clone(), part.replaced_counts());
+        committed.took = part.took;
+        committed.closed = part.closed.clone();
+        committed.replaced = part.replaced_counts();
     }
     // The controller asks for the outcome by this key, which still works if the target has left the namespace.
     let key = fault.name().map(ToString::to_string);
-    let context = FaultContext::new(Arc::new(Cluster::empty()));
-    faults.keep(Some(namespace), FaultHandle::new(Box::new(Handle::steady(fault)), context), key)?;
+    let handle = FaultHandle::new(Box::new(LocalBackend::steady(fault)), FaultContext::default());
+    faults.keep(Some(namespace), handle, key)?;
     Ok(committed)
 }
 

@@ -29,6 +29,11 @@ impl RequestTarget {
         }
     }
 
+    /// Whether the request's target field is the one that selected `other`, possibly before a restart.
+    pub(super) fn names(&self, other: &NetnsTarget) -> bool {
+        self.named.as_ref() == Some(&other.origin)
+    }
+
     pub(super) fn namespace(&self) -> Option<(u64, u64)> {
         self.opened.as_ref().ok()?.ns.id().ok()
     }

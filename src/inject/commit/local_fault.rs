@@ -13,6 +13,7 @@ use super::keepalive::Keepalive;
 use super::takeover::describe_released;
 use crate::fault::{Fault, Lifetime, Name, ResolvedPeer, in_place, list_peers};
 use crate::inject::companion;
+use crate::inject::evidence::escape::{FaultView, Stage};
 use crate::inject::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
 use crate::inject::evidence::{read_back, scope};
 use crate::inject::heal::delete::{Removed, Selection, Site, remove};
@@ -52,6 +53,14 @@ pub(crate) struct LocalPart {
     pub(in crate::inject) companions: Vec<LocalPart>,
     /// Set for a held fault on a kernel without owner tables.
     pub(in crate::inject) keepalive: Option<Keepalive>,
+}
+
+/// The result of removing a fault's rules.
+#[derive(Default)]
+pub(in crate::inject) struct Removal {
+    pub(in crate::inject) evidence: FaultEvidence,
+    /// Why the fault may still be active.
+    pub(in crate::inject) errors: Vec<Error>,
 }
 
 impl LocalFault {
@@ -154,37 +163,40 @@ impl LocalFault {
         self.active_parts().all(|part| matches!(part.find_defect(), Ok(None)))
     }
 
+    pub(in crate::inject) fn view(&self) -> FaultView<'_> {
+        FaultView::of_plans(self.active_parts().map(|part| &part.plan))
+    }
+
     /// Reads the rules back. `packets` are the counts so far.
     pub(in crate::inject) fn evidence(&self, packets: Option<Packets>) -> Result<FaultEvidence> {
-        let mut evidence = FaultEvidence { packets, dropped: self.dropped(), ..FaultEvidence::default() };
+        let mut evidence = FaultEvidence { packets, ..self.traffic_evidence() };
         for part in self.active_parts().flat_map(LocalPart::with_companions) {
-            evidence.early_ends.extend(part.find_defect()?.into_iter().chain(part.lapse()));
-            evidence.add(scope::read(&part.plan));
+            evidence.early_ends.extend(part.find_defect()?);
+            evidence.early_ends.extend(part.lapse());
         }
         Ok(evidence)
     }
 
-    /// Reads the rules back, and heals all namespaces at the same time. Also returns why the fault may still be active.
-    pub(in crate::inject) fn heal(&self) -> (FaultEvidence, Vec<Error>) {
-        self.lines().for_each(RunningLine::release);
-        let (mut evidence, mut errors) =
-            (FaultEvidence { dropped: self.dropped(), ..FaultEvidence::default() }, Vec::new());
-        self.active_parts().for_each(|part| evidence.add(scope::read(&part.plan)));
-        let companions: Vec<_> = self.active_parts().flat_map(|part| part.with_companions().skip(1)).collect();
-        for parts in [companions, self.active_parts().collect()] {
-            let defects: Vec<_> = parts.iter().map(|part| part.find_defect()).collect();
-            for ((part, defect), Removed { mut faults, failed }) in parts.iter().zip(defects).zip(remove_parts(&parts))
-            {
-                let packets = faults.pop().map(|gone| part.final_count(&gone));
-                let is_gone = packets.is_none() && failed.is_none();
-                let defect = defect.unwrap_or_else(|error| Some(EarlyEnd::unverified(&error)));
-                let defect = defect.or_else(|| is_gone.then(|| read_back::removed(&part.plan)));
-                let early_ends = defect.into_iter().chain(part.lapse()).collect();
-                evidence.add(FaultEvidence { packets, early_ends, ..FaultEvidence::default() });
-                errors.extend(failed.map(|error| error.context(in_place(&part.plan.place.label))));
-            }
+    /// The dropped packets, contacts and escapes, which are known only while the rules exist.
+    fn traffic_evidence(&self) -> FaultEvidence {
+        let mut evidence = FaultEvidence { dropped: self.dropped(), ..FaultEvidence::default() };
+        for part in self.active_parts() {
+            evidence.add(scope::read(&part.plan));
         }
-        (evidence, errors)
+        evidence.early_ends.extend(self.view().detect(&[Stage::Rules]).early_ends);
+        evidence
+    }
+
+    /// Reads the rules back, and heals all namespaces at the same time.
+    pub(in crate::inject) fn heal(&self) -> Removal {
+        self.lines().for_each(RunningLine::release);
+        let mut removal = Removal { evidence: self.traffic_evidence(), errors: Vec::new() };
+
+        // Companions go first, so that killing playdead cannot orphan them.
+        let companions: Vec<_> = self.active_parts().flat_map(|part| part.with_companions().skip(1)).collect();
+        remove_parts(&companions, &mut removal);
+        remove_parts(&self.active_parts().collect::<Vec<_>>(), &mut removal);
+        removal
     }
 
     /// Does what must follow the commit of the rules. Rolls the fault back if that fails.
@@ -252,20 +264,35 @@ impl LocalFault {
     }
 }
 
-/// Removes the parts at the same time.
-fn remove_parts(parts: &[&LocalPart]) -> Vec<Removed> {
-    let sites = parts.iter().map(|LocalPart { plan, nft, .. }| Site {
-        ns: &plan.place.ns,
-        nft,
-        selection: Selection::Planned(plan),
-    });
-    remove(&sites.collect::<Vec<_>>())
+/// Reads the parts back, and removes them at the same time.
+fn remove_parts(parts: &[&LocalPart], removal: &mut Removal) {
+    let defects: Vec<_> = parts.iter().map(|part| part.find_defect()).collect();
+    let sites: Vec<_> = parts.iter().map(|part| part.site()).collect();
+    let results = remove(&sites);
+
+    for ((part, defect), Removed { mut faults, failed }) in parts.iter().zip(defects).zip(results) {
+        let packets = faults.pop().map(|healed| part.final_count(&healed));
+        let defect = match defect {
+            Ok(None) if packets.is_none() && failed.is_none() => Some(read_back::removed(&part.plan)),
+            Ok(defect) => defect,
+            Err(error) => Some(EarlyEnd::unverified(&error)),
+        };
+        let early_ends = defect.into_iter().chain(part.lapse()).collect();
+        removal.evidence.add(FaultEvidence { packets, early_ends, ..FaultEvidence::default() });
+        if let Some(error) = failed {
+            removal.errors.push(error.context(in_place(&part.plan.place.label)));
+        }
+    }
 }
 
 impl LocalPart {
     /// This part and its companions that have rules.
     pub(in crate::inject) fn with_companions(&self) -> impl Iterator<Item = &Self> {
         std::iter::once(self).chain(self.companions.iter().filter(|companion| companion.plan.has_rules()))
+    }
+
+    fn site(&self) -> Site<'_> {
+        Site { ns: &self.plan.place.ns, nft: &self.nft, selection: Selection::Planned(&self.plan) }
     }
 
     fn record_open_sockets(&self) -> Result<()> {

@@ -40,6 +40,6 @@ pub(in crate::inject) fn find(found: &[Surveyed], is_selected: impl Fn(&ActiveFa
 }
 
 /// Whether the fault had a companion that was removed, or that this process cannot see.
-pub(crate) fn is_missing(surveyed: &Surveyed, fault: &ActiveFault) -> bool {
+pub(in crate::inject) fn is_missing(surveyed: &Surveyed, fault: &ActiveFault) -> bool {
     fault.has_companion && find(std::slice::from_ref(surveyed), |other| other.name == fault.name).found.is_empty()
 }

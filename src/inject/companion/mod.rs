@@ -10,8 +10,7 @@ mod links;
 mod plan;
 mod transaction;
 
-pub(super) use find::find;
-pub(crate) use find::is_missing;
+pub(super) use find::{find, is_missing};
 pub(super) use links::upstream_addresses;
 pub(super) use plan::attach;
 pub(super) use transaction::{commit, undo};

@@ -1,34 +1,38 @@
-//! What the kernel knows about a scope's program: where it has sent packets, and whether it has escaped.
+//! What a scope's tables know about its program: where it has sent packets, and whether the rules have lost track.
 
 use std::collections::BTreeSet;
 
 use anyhow::Result;
 
-use crate::fault::{Contact, Name, ProgramScope, ResolvedScope};
+use crate::fault::{Contact, Name};
 use crate::inject::evidence::verdict::{Cause, FaultEvidence};
 use crate::inject::plan::FaultPlan;
 use crate::inject::read::survey::elements;
-use crate::inject::scope::{cgroup_name, unique_process_key, with_descendants};
 use crate::linux::netlink::nft::Nft;
-use crate::linux::process::caller::may_change;
-use crate::linux::process::cgroup::{self, Cgroup};
 use crate::nft::encode::{parse_counter, request_counters};
 use crate::nft::{CONTACT_SETS, Family, UNTRACKED_COUNTER, read_contact};
 
-/// The scope's part of the plan's outcome. Call this before the tables are deleted.
+/// The scope's part of the plan's evidence. Call this before the tables are deleted.
 pub(in crate::inject) fn read(plan: &FaultPlan) -> FaultEvidence {
-    let Some(scope) = &plan.fault.scope else { return FaultEvidence::default() };
-    let read_tables = || -> Result<FaultEvidence> {
-        // The thread of a flap may be using the fault's own socket.
-        let (nft, name) = (Nft::open(&plan.place.ns)?, &plan.fault.name);
-        let untracked = untracked(&nft, name)?;
-        let overflow = format!("{untracked} packets escaped because the program has too many connections to track");
-        let early_ends = (untracked > 0).then(|| Cause::Lapsed.with(overflow)).into_iter().collect();
-        Ok(FaultEvidence { early_ends, contacted: Some(contacts(&nft, name)?), ..FaultEvidence::default() })
-    };
-    let mut evidence = read_tables().unwrap_or_else(|error| FaultEvidence::unverified(&error));
-    evidence.early_ends.extend(find_escape(scope).map(|text| Cause::Restarted.with(text)));
-    evidence
+    if plan.fault.scope.is_none() {
+        return FaultEvidence::default();
+    }
+    read_tables(plan).unwrap_or_else(|error| FaultEvidence::unverified(&error))
+}
+
+fn read_tables(plan: &FaultPlan) -> Result<FaultEvidence> {
+    // The thread of a flap may be using the fault's own socket.
+    let nft = Nft::open(&plan.place.ns)?;
+    let mut evidence = FaultEvidence::default();
+
+    let untracked = untracked(&nft, &plan.fault.name)?;
+    if untracked > 0 {
+        let text = format!("{untracked} packets escaped because the program has too many connections to track");
+        evidence.early_ends.insert(Cause::Lapsed.with(text));
+    }
+
+    evidence.contacted = Some(contacts(&nft, &plan.fault.name)?);
+    Ok(evidence)
 }
 
 /// The addresses and ports to which the program of the scoped fault `name` has sent packets.
@@ -42,33 +46,8 @@ pub(crate) fn contacts(nft: &Nft, name: &Name) -> Result<BTreeSet<Contact>> {
 }
 
 fn untracked(nft: &Nft, name: &Name) -> Result<u64> {
-    let (messages, table) = (nft.dump(&request_counters())?, name.table());
+    let messages = nft.dump(&request_counters())?;
+    let table = name.table();
     let counters = messages.iter().filter_map(|message| parse_counter(message));
     Ok(counters.filter(|one| one.table == table && one.name == UNTRACKED_COUNTER).map(|one| one.packets).sum())
-}
-
-/// Describes how the program has left the cgroup that the rules match, if it has.
-pub(crate) fn find_escape(scope: &ResolvedScope) -> Option<String> {
-    match &scope.program {
-        ProgramScope::Command(_) => None,
-        &ProgramScope::Pid(pid) => {
-            let name = cgroup_name(scope)?;
-            let is_outside = |pid| cgroup::path_of(pid).is_some_and(|path| path.iter().all(|part| *part != *name));
-            // The injection has already reported those of other users.
-            let has_left = |pid: &u32| may_change(*pid) && is_outside(*pid) && unique_process_key(*pid).is_some();
-            let processes = (unique_process_key(pid) == Some(scope.id)).then(|| with_descendants(&[pid]))?;
-            processes.into_iter().find(has_left).map(|pid| format!("process {pid} moved to another cgroup"))
-        }
-        ProgramScope::Unit(unit) => {
-            let current = cgroup::of_unit(&Cgroup::root()?, unit).ok().and_then(|cgroup| cgroup.id());
-            (current != Some(scope.id)).then(|| format!("unit {unit} has stopped or restarted"))
-        }
-    }
-}
-
-/// Reports a `pid:` scope that has no process left. That is no early end, because a test may expect the exit.
-pub(crate) fn find_exit(scope: &ResolvedScope) -> Option<String> {
-    let (&ProgramScope::Pid(pid), Some(name)) = (&scope.program, cgroup_name(scope)) else { return None };
-    let has_members = |cgroup: &Cgroup| cgroup.name() == name && !cgroup.members().is_empty();
-    (!Cgroup::root()?.descendants().iter().any(has_members)).then(|| format!("process {pid} has exited"))
 }

@@ -9,10 +9,11 @@ use jiff::Timestamp;
 
 use super::node_fault::RemotePart;
 use crate::error::{ErrorReport, NameTaken, is_of};
-use crate::inject::{CommitResult, Dropped, EarlyEnd, FaultEvidence, HealedFault, HostCommit, Injected, InjectedPart};
+use crate::inject::{
+    Backend, CommitResult, Dropped, FaultEvidence, FaultView, HealedFault, HostCommit, Injected, InjectedPart,
+};
 use crate::linux::thread::at_once;
 use crate::linux::timer;
-use crate::ops::handle::backend::Backend;
 use crate::session::REPLY_TIMEOUT;
 use crate::session::protocol::nanos;
 
@@ -27,11 +28,6 @@ pub(crate) struct RemoteFault {
     lease_ends: Timestamp,
     /// `None` if the fault lasts until this process heals it.
     planned_end: Option<Instant>,
-    /// Whether the planned end has been noticed. Later restarts do not count.
-    is_over: bool,
-    /// The counts of the parts that a newer fault has replaced, and the restarts until the planned end.
-    recorded: FaultEvidence,
-    removal: Option<HealedFault>,
 }
 
 impl RemoteFault {
@@ -45,7 +41,8 @@ impl RemoteFault {
             bail!("interrupted; nothing was changed");
         }
         let slowest = parts.iter().map(|part| part.clock.round_trip).max().unwrap_or_default();
-        let (delay, is_held) = (COMMIT_DELAY + 3 * slowest, parts.iter().any(RemotePart::is_held));
+        let delay = COMMIT_DELAY + 3 * slowest;
+        let is_held = parts.iter().any(RemotePart::is_held);
         let commit_ns = i128::from(nanos(timer::now()? + delay));
         let lease_ends = Timestamp::from_second((Timestamp::now() + delay + lease).as_second() + 1)?;
         let planned_end = (!is_held).then(|| Instant::now() + delay + lease);
@@ -53,14 +50,7 @@ impl RemoteFault {
 
         let deadline = Instant::now() + delay + if is_held { REPLY_TIMEOUT } else { COMMIT_TIMEOUT } + 3 * slowest;
         log::debug!("scheduled the commit on {} nodes in {} ms", parts.len(), delay.as_millis());
-        let mut fault = Self {
-            parts: Vec::new(),
-            lease_ends,
-            planned_end,
-            is_over: false,
-            recorded: FaultEvidence::default(),
-            removal: None,
-        };
+        let mut fault = Self { parts: Vec::new(), lease_ends, planned_end };
         let mut failure = None;
         for (mut part, scheduled) in parts.into_iter().zip(scheduled) {
             match scheduled.and_then(|()| part.await_commit(commit_ns, deadline)) {
@@ -82,18 +72,10 @@ impl RemoteFault {
         }
     }
 
-    fn find_escapes(&self) -> Vec<EarlyEnd> {
-        let peers = || self.parts.iter().flat_map(|part| &part.plan.fault.peers);
-        let lookups = self.parts.iter().map(|part| {
-            let is_peer = peers().any(|peer| peer.label.as_ref() == Some(&part.node.name));
-            move || Ok(part.find_escape(is_peer))
-        });
-        at_once(lookups.collect()).into_iter().flatten().flatten().collect()
-    }
-
     /// One result for each part that has rules.
     fn heal_parts(&mut self) -> Vec<Result<FaultEvidence>> {
-        let (lease_ends, parts) = (self.lease_ends, self.parts.iter_mut().filter(|part| part.has_rules()));
+        let lease_ends = self.lease_ends;
+        let parts = self.parts.iter_mut().filter(|part| part.has_rules());
         at_once(parts.map(|part| move || part.heal(lease_ends)).collect())
     }
 }
@@ -132,8 +114,8 @@ impl Backend for RemoteFault {
         self.parts.iter().flat_map(of_node).collect()
     }
 
-    fn evidence(&self) -> Result<FaultEvidence> {
-        let mut evidence = self.recorded.clone();
+    fn read(&self) -> Result<FaultEvidence> {
+        let mut evidence = FaultEvidence::default();
         for part in self.parts.iter().filter(|part| part.has_rules()) {
             evidence.add(part.evidence(false)?);
         }
@@ -144,28 +126,30 @@ impl Backend for RemoteFault {
         !self.parts.iter().any(RemotePart::has_rules) || self.parts.iter().any(RemotePart::is_replaced)
     }
 
-    fn yield_to(&mut self, newer: &Injected) {
+    fn view(&self) -> FaultView<'_> {
+        FaultView::of_remote_nodes(self.parts.iter().map(RemotePart::view).collect())
+    }
+
+    fn yield_to(&mut self, newer: &Injected) -> FaultEvidence {
+        let mut evidence = FaultEvidence::default();
         self.parts.retain(|part| {
             let packets = newer.final_count_of(&part.plan.fault.name, || Some(part.namespace.clone()));
-            self.recorded.add(FaultEvidence { packets, ..FaultEvidence::default() });
+            evidence.add(FaultEvidence { packets, ..FaultEvidence::default() });
             packets.is_none()
         });
+        evidence
     }
 
-    /// Each host takes its own evidence at the end of its lease.
-    fn check_planned_end(&mut self) -> bool {
-        if !self.is_over && self.removal.is_none() && self.planned_end.is_some_and(|end| end <= Instant::now()) {
-            self.is_over = true;
-            self.recorded.early_ends.extend(self.find_escapes());
-        }
-        self.is_over
+    fn has_run_out(&self) -> bool {
+        self.planned_end.is_some_and(|end| end <= Instant::now())
     }
 
-    fn remove_rules(&mut self) {
-        if self.removal.is_some() {
-            return;
-        }
-        let mut healed = HealedFault { evidence: self.recorded.clone(), ..HealedFault::default() };
+    fn is_remote(&self) -> bool {
+        true
+    }
+
+    fn remove(&mut self) -> HealedFault {
+        let mut healed = HealedFault::default();
         for result in self.heal_parts() {
             match result {
                 Ok(evidence) => healed.evidence.add(evidence),
@@ -173,21 +157,13 @@ impl Backend for RemoteFault {
             }
         }
         healed.notes.extend(healed.evidence.dropped.and_then(Dropped::note));
-        self.removal = Some(healed);
-    }
-
-    fn heal(&mut self) -> HealedFault {
-        self.remove_rules();
-        let mut healed = self.removal.clone().unwrap_or_default();
-        if !self.is_over {
-            healed.evidence.early_ends.extend(self.find_escapes());
-        }
         healed
     }
 
     /// Heals the nodes that are reachable.
     fn roll_back(mut self: Box<Self>, cause: Error) -> Error {
-        let (mut healed, mut remaining) = (Vec::new(), Vec::new());
+        let mut healed = Vec::new();
+        let mut remaining = Vec::new();
         for (result, part) in self.heal_parts().into_iter().zip(self.parts.iter().filter(|part| part.has_rules())) {
             match result {
                 Ok(_) => healed.push(part.node.name.as_str()),

@@ -1,11 +1,11 @@
-//! The fault on one remote node: its commit, its renewals and its outcome.
+//! The fault on one remote node: its commit, its renewals and its evidence.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use jiff::Timestamp;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -13,10 +13,9 @@ use serde::de::IgnoredAny;
 use super::call::Operation;
 use super::host::{Clock, Host};
 use crate::cluster::Node;
-use crate::error::{NotRunning, is_of};
 use crate::fault::partition::shares::NodeFacts;
 use crate::fault::{Lifetime, Name};
-use crate::inject::{Cause, EarlyEnd, FaultEvidence, Packets};
+use crate::inject::{Cause, FaultEvidence, Packets, RemoteView};
 use crate::linux::process::signals::{WAKE, signal_own_process};
 use crate::linux::thread::{lock, start};
 use crate::ops::dropped::DropReport;
@@ -171,20 +170,21 @@ impl RemotePart {
         })
     }
 
-    /// Whether `via` now leads to a namespace without the rules or, if the node `is_peer` of the fault, to another
-    /// address. An open session keeps the old namespace alive, so this logs in again.
-    pub(super) fn find_escape(&self, is_peer: bool) -> Option<EarlyEnd> {
-        let can_move = is_peer && self.node.addresses.is_empty();
-        if self.is_unresponsive() || !(self.has_rules() || can_move) {
-            return None;
+    pub(super) fn view(&self) -> RemoteView<'_> {
+        RemoteView {
+            facts: &self.facts,
+            peers: &self.plan.fault.peers,
+            has_rules: self.has_rules(),
+            has_declared_addresses: !self.node.addresses.is_empty(),
+            log_in: Box::new(|| self.log_in()),
         }
-        let login = self.node.open_session(REPLY_TIMEOUT).map(|(_, hello)| hello);
-        let has_restarted = login.as_ref().map_or_else(is_of::<NotRunning>, |hello| hello.namespace != self.namespace);
-        if has_restarted && self.has_rules() {
-            return Some(Cause::Restarted.with(format!("{} restarted with a new network namespace", self.node.name)));
-        }
-        let moved = self.facts.find_move(&login.ok().filter(|_| can_move)?.facts())?;
-        Some(Cause::Moved.with(format!("node {moved}")))
+    }
+
+    fn log_in(&self) -> Result<NodeFacts> {
+        // Another login would only time out too.
+        ensure!(!self.is_unresponsive(), "{} does not reply", self.node.name);
+        let (_, hello) = self.node.open_session(REPLY_TIMEOUT)?;
+        Ok(hello.facts())
     }
 }
 

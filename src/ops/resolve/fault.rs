@@ -9,7 +9,7 @@ use crate::cluster::{Cluster, Node, resolve_peer, suggest_nodes};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, PeerSpec};
 use crate::inject::{NetnsTarget, PlanOptions, Sockets, plan_fault};
-use crate::ops::handle::FaultContext;
+use crate::ops::nodes::context_of;
 use crate::ops::prepared::{Plans, Prepared};
 use crate::ops::remote;
 use crate::ops::targets::Targets;
@@ -31,7 +31,7 @@ pub(crate) fn prepare_fault(
     }
     let remote_nodes = if let Targets::Remote(nodes) = &targets { &nodes[..] } else { &[] };
     let request = substitute_nodes(cluster, request, remote_nodes)?;
-    let mut context = FaultContext::new(Arc::clone(cluster));
+    let mut context = context_of(cluster);
     let plans = match targets {
         Targets::Remote(nodes) => Plans::Remote(remote::prepare_fault(&nodes, &request)?),
         Targets::Local(targets) => {

@@ -7,9 +7,9 @@ use anyhow::{Result, bail};
 use crate::cluster::{Cluster, Evidence, HEALTH_TIMEOUT, Node, Presence, Question, ResolvedNode, check_health};
 use crate::error::Usage;
 use crate::fault::{FlapSchedule, Partition, PartitionExtent, PartitionRequest, Sides, Split};
-use crate::inject::{NetnsTarget, Sockets, plan_partition, read, unblocked_ports_note};
+use crate::inject::{FaultContext, NetnsTarget, Sockets, plan_partition, read, unblocked_ports_note};
 use crate::linux::netlink::nft::Nft;
-use crate::ops::handle::FaultContext;
+use crate::ops::nodes::context_of;
 use crate::ops::prepared::{Plans, Prepared};
 use crate::ops::remote;
 use crate::ops::request::PrepareOptions;
@@ -77,7 +77,7 @@ pub(in crate::ops) fn prepare_partition(
         let sockets = if flap.is_some() { &mut Sockets::default() } else { sockets };
         Plans::Local(plan_partition(request, &partition, &facts, &targets, sockets)?)
     };
-    let context = FaultContext { cluster: Arc::clone(cluster), partition: Some(partition), left_out, notes };
+    let context = FaultContext { partition: Some(partition), left_out, notes, ..context_of(cluster) };
     Ok(Prepared { plans, flap, replaces: request.overrides.replace, context })
 }
 

@@ -5,28 +5,41 @@ use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 
 use super::{Call, FaultCall, Sudo};
-use crate::error::ErrorReport;
 use crate::fault::Lifetime;
-use crate::inject::{FaultEvidence, FlapEvent, HealedFault, Injected};
-use crate::ops::handle::backend::Backend;
+use crate::inject::{Backend, FaultEvidence, FlapEvent, HealedFault, Injected};
 
 pub(in crate::ops) struct SudoFault {
     sudo: Sudo,
     id: usize,
     injected: Injected<'static>,
     notes: Vec<String>,
-    healed: Option<HealedFault>,
+    holding: Option<Holding>,
+}
+
+/// While this exists, the client of the root session counts a fault as held.
+struct Holding(Sudo);
+
+impl Holding {
+    fn begin(sudo: &Sudo) -> Self {
+        sudo.0.begin_holding();
+        Self(sudo.clone())
+    }
+}
+
+impl Drop for Holding {
+    fn drop(&mut self) {
+        self.0.0.end_holding();
+    }
 }
 
 impl SudoFault {
     /// Commits the prepared fault. `lifetime` is that of its request.
     pub(in crate::ops) fn commit(sudo: Sudo, at: Option<Timestamp>, lifetime: Lifetime) -> Result<Self> {
-        sudo.0.begin_holding();
-        let committed = sudo.call(&Call::Commit { at }).inspect_err(|_| sudo.0.end_holding());
-        let (id, mut injected, notes): (_, Injected, _) = committed?;
+        let holding = Some(Holding::begin(&sudo));
+        let (id, mut injected, notes): (_, Injected, _) = sudo.call(&Call::Commit { at })?;
         // JSON has one value for "held" and "until healed".
         injected.parts.iter_mut().for_each(|part| part.fault.to_mut().lifetime = lifetime);
-        Ok(Self { sudo, id, injected, notes, healed: None })
+        Ok(Self { sudo, id, injected, notes, holding })
     }
 
     fn call<T: DeserializeOwned>(&self, call: FaultCall) -> Result<T> {
@@ -34,15 +47,7 @@ impl SudoFault {
     }
 }
 
-impl Drop for SudoFault {
-    fn drop(&mut self) {
-        if self.healed.is_none() {
-            self.sudo.0.end_holding();
-        }
-    }
-}
-
-/// The root session handles successors and replacements itself.
+/// The root session runs the detectors, and handles leases, successors and replacements itself.
 impl Backend for SudoFault {
     fn injected(&self) -> Injected<'_> {
         self.injected.clone()
@@ -57,7 +62,7 @@ impl Backend for SudoFault {
         self.call(FaultCall::StartFlapping)
     }
 
-    fn evidence(&self) -> Result<FaultEvidence> {
+    fn read(&self) -> Result<FaultEvidence> {
         self.call(FaultCall::Evidence)
     }
 
@@ -65,17 +70,9 @@ impl Backend for SudoFault {
         self.call(FaultCall::HasEnded).unwrap_or(true)
     }
 
-    fn remove_rules(&mut self) {
-        if self.healed.is_none() {
-            self.sudo.0.end_holding();
-            let failed = |error| HealedFault { errors: vec![ErrorReport::from(&error)], ..HealedFault::default() };
-            self.healed = Some(self.call(FaultCall::Heal).unwrap_or_else(failed));
-        }
-    }
-
-    fn heal(&mut self) -> HealedFault {
-        self.remove_rules();
-        self.healed.clone().unwrap_or_default()
+    fn remove(&mut self) -> HealedFault {
+        self.holding = None;
+        self.call(FaultCall::Heal).unwrap_or_else(|error| HealedFault::failed(&error))
     }
 
     fn roll_back(self: Box<Self>, cause: Error) -> Error {

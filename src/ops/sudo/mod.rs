@@ -1,6 +1,6 @@
 //! The backend for an unprivileged process: each operation is a typed call to `sudo playdead session`.
 //!
-//! `session::server::delegated` is the other end. Both ends have the same version, so these messages can change freely.
+//! `session_server::delegated` is the other end. Both ends have the same version, so these messages can change freely.
 
 mod call;
 mod fault;

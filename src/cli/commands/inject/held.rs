@@ -7,9 +7,9 @@ use signal_hook::low_level::siginfo::Origin;
 
 use crate::cli::{logging, out};
 use crate::fault::FlapSchedule;
-use crate::inject::{FaultEvidence, HealedFault, Packets};
+use crate::inject::{FaultEvidence, FaultHandle, HealedFault, Packets};
 use crate::linux::process::signals::{Signals, is_terminating, is_wake};
-use crate::ops::{DropReport, FaultHandle};
+use crate::ops::DropReport;
 use crate::render::{self, FORMAT, flap};
 
 pub(super) struct HeldFault {

@@ -18,11 +18,9 @@ use crate::cli::{out, privileges, start_time};
 use crate::cluster::{Cluster, Role};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, Kind, Lifetime, Loss, LossScope, ProgramScope, time};
-use crate::inject::{Cause, FaultEvidence, FlapEvent, Sockets};
+use crate::inject::{Cause, FaultEvidence, FaultHandle, FlapEvent, Sockets};
 use crate::linux::process::signals::{Signals, WAKE, is_terminating, signal_own_process};
-use crate::ops::{
-    self, Credentials, Executor, FaultHandle, Injection, PrepareOptions, Prepared, Subject, TargetSelector,
-};
+use crate::ops::{self, Credentials, Executor, Injection, PrepareOptions, Prepared, Subject, TargetSelector};
 use crate::render::fault::HeldUntil;
 use crate::render::{self, flap};
 use crate::session::sudo;
@@ -201,7 +199,7 @@ impl<'a> Invocation<'a> {
         }
         match healed.check() {
             // Such a fault ends with this process anyway.
-            Err(error) if fault.handle.is_held() && self.injection.flap.is_none() => {
+            Err(error) if fault.handle.backend().is_held() && self.injection.flap.is_none() => {
                 out::warnings(&[format!("{error:#}")]);
             }
             checked => checked?,

@@ -50,7 +50,9 @@ impl Executor {
 
     pub(crate) fn through(root: Arc<RootSession>, cluster: Arc<Cluster>, credentials: Credentials) -> Result<Self> {
         root.require_same_version()?;
-        let (mut exported, sudo) = (ExportedCluster::new(&cluster), Sudo(root));
+        let sudo = Sudo(root);
+
+        let mut exported = ExportedCluster::new(&cluster);
         if credentials.of_nodes {
             exported.load_access()?;
         }
@@ -68,25 +70,29 @@ impl Executor {
         sockets: &mut Sockets,
     ) -> Result<Prepared> {
         let Some(sudo) = &self.sudo else { return injection.prepare(&self.cluster, options, sockets) };
-        let mut sent = injection.clone();
-        if let Subject::Fault { request, selectors, seed } = &mut sent.subject {
-            if request.peers.iter().any(|peer| peer.name().is_some()) {
-                resolve_remote_peers(&self.cluster, Arc::make_mut(&mut request.peers), selectors, *seed)?;
-                // Only the root session can see the sockets of local nodes.
-                add_node_ports(&self.cluster, request, |name| self.cluster.is_remote_node(name))?;
-            }
-            resolve_remote_peers(&self.cluster, &mut request.with, selectors, *seed)?;
-            resolve_remote_peers(&self.cluster, &mut request.except, selectors, *seed)?;
-        }
+        let sent = self.without_remote_names(injection)?;
         sudo.call::<()>(&Call::Prepare(Box::new(PrepareCall::new(sent, options))))?;
-        // The root session watches the nodes.
-        let context = FaultContext::default();
         Ok(Prepared {
             plans: Plans::Sudo(sudo.clone(), injection.lifetime()),
             flap: injection.flap,
             replaces: false,
-            context,
+            // The root session watches the nodes.
+            context: FaultContext::default(),
         })
+    }
+
+    /// Resolves the peers that are remote nodes, which the root session cannot reach.
+    fn without_remote_names(&self, injection: &Injection) -> Result<Injection> {
+        let mut resolved = injection.clone();
+        let Subject::Fault { request, selectors, seed } = &mut resolved.subject else { return Ok(resolved) };
+        if request.peers.iter().any(|peer| peer.name().is_some()) {
+            resolve_remote_peers(&self.cluster, Arc::make_mut(&mut request.peers), selectors, *seed)?;
+            // Only the root session can see the sockets of local nodes.
+            add_node_ports(&self.cluster, request, |name| self.cluster.is_remote_node(name))?;
+        }
+        resolve_remote_peers(&self.cluster, &mut request.with, selectors, *seed)?;
+        resolve_remote_peers(&self.cluster, &mut request.except, selectors, *seed)?;
+        Ok(resolved)
     }
 
     /// Moves a new process into the scope of a command, before it executes its program. Does nothing for other scopes.
@@ -178,7 +184,14 @@ impl Executor {
     pub(crate) fn watch_health(&self, request: HealthRequest) -> Result<(HealthWatch, Vec<String>)> {
         let Some(sudo) = &self.sudo else { return HealthWatch::direct(Arc::clone(&self.cluster), &request) };
         // The root session gets neither remote members nor check commands, which would change the verdict.
-        for member in self.cluster.members().filter(|_| request.etcd.is_none()) {
+        if request.etcd.is_none() {
+            self.require_plain_members()?;
+        }
+        Ok((HealthWatch::through(sudo.clone()), sudo.call(&Call::WatchHealth(request))?))
+    }
+
+    fn require_plain_members(&self) -> Result<()> {
+        for member in self.cluster.members() {
             let feature = match (member.via(), member.check_command()) {
                 (Some(_), _) => "checking local and remote nodes together",
                 (None, Some(_)) => "running a check command in the node's namespace",
@@ -186,6 +199,6 @@ impl Executor {
             };
             bail!(Missing::new(format!("node {}: {feature} needs root", member.name)).use_sudo());
         }
-        Ok((HealthWatch::through(sudo.clone()), sudo.call(&Call::WatchHealth(request))?))
+        Ok(())
     }
 }

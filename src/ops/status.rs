@@ -105,7 +105,7 @@ pub(crate) fn status(cluster: &Cluster, scope: SearchTargets) -> Result<StatusRe
 
 pub(super) fn describe(cluster: &Cluster, surveyed: &[Surveyed]) -> Vec<FaultStatus> {
     let listing = Listing::new(surveyed);
-    let mut statuses = Vec::new();
+    let mut described = Vec::new();
     for (namespace, fault) in faults_of(surveyed) {
         let place = &namespace.place;
         let mut status = FaultStatus::new(&place.label, fault);
@@ -116,9 +116,9 @@ pub(super) fn describe(cluster: &Cluster, surveyed: &[Surveyed]) -> Vec<FaultSta
         if !fault.has_expired() {
             status.stale = FaultView::of_listed(fault, namespace, &listing, cluster).stale_reason();
         }
-        statuses.push(status);
+        described.push(status);
     }
-    statuses
+    described
 }
 
 /// Reports missing shares only if all nodes were queried.
@@ -157,5 +157,33 @@ impl StatusReport {
             "no matching fault on any node; see `playdead status`"
         );
         Ok(nodes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// One of two shares, as a remote node reports it.
+    fn share(name: &str, stale: Option<&str>) -> FaultStatus {
+        let mut status: FaultStatus = serde_json::from_value(json!({
+            "place": "n1", "name": name, "kind": "partition", "peers": [], "with": [], "direction": "from",
+            "proto": "all", "connections": "all", "since": "", "active": true, "stale": stale, "late_devices": [],
+            "held": false, "hits": BothHits::default(),
+        }))
+        .unwrap();
+        status.partition = Some(PartitionExtent::Hosts(2));
+        status
+    }
+
+    #[test]
+    fn counting_the_shares_keeps_what_a_node_has_found() {
+        let mut faults = [share("whole", Some("restarted")), share("whole", None), share("half", None)];
+        check_remote_shares(&mut faults);
+        assert_eq!(faults[0].stale.as_deref(), Some("restarted"));
+        assert_eq!(faults[1].stale, None);
+        assert!(faults[2].stale.as_ref().unwrap().starts_with("only 1 of its 2 namespaces"));
     }
 }

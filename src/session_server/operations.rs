@@ -90,3 +90,39 @@ impl Operation {
         all_of(errors).map(|()| json!(outcome))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_injection_gives_up_its_key() {
+        for (operation, expected) in [("inject", Some("k")), ("partition", Some("k")), ("outcome", None)] {
+            let mut request = parse(json!({ "do": operation, "key": "k" })).unwrap();
+            assert_eq!(Operation::take_key(&mut request).unwrap().as_deref(), expected);
+            assert_eq!(request.contains_key("key"), expected.is_none());
+        }
+    }
+
+    #[test]
+    fn a_heal_names_a_fault_only_with_names() {
+        let names_fault = |request| parse::<Operation>(request).unwrap().names_fault();
+        assert!(names_fault(json!({ "do": "heal", "names": ["db"] })));
+        assert!(!names_fault(json!({ "do": "heal" })));
+    }
+
+    #[test]
+    fn a_mistaken_request_is_rejected_before_it_runs() {
+        for (request, reason) in [
+            (json!({ "do": "heal", "names": [] }), "the list of names is empty"),
+            (json!({ "do": "heal", "nmaes": ["db"] }), "unknown field"),
+            (json!({ "do": "inject", "kind": "dead-host", "peers": ["10.0.0.2"], "fro": "1s" }), "unknown field"),
+            (json!({ "do": "inject", "kind": "dead-host", "scope": "command" }), "invalid scope"),
+            (json!({ "do": "inject", "kind": "dead-host", "scope": "process:0" }), "did not start this session"),
+            (json!({ "do": "outcome", "key": "k", "require_hits": true }), "unknown field"),
+        ] {
+            let Err(Usage(error)) = parse::<Operation>(request.clone()) else { panic!("accepted {request}") };
+            assert!(error.contains(reason), "{request}: {error}");
+        }
+    }
+}

@@ -22,7 +22,8 @@ pub(super) struct OutcomeRequest {
 impl OutcomeRequest {
     /// The fields are documented in docs/session.md.
     pub(super) fn reply(&self, name: &Name, evidence: &FaultEvidence, notes: &[String], is_active: bool) -> Value {
-        let (mut reply, verdict) = (json!(evidence), evidence.verdict());
+        let verdict = evidence.verdict();
+        let mut reply = json!(evidence);
         reply["name"] = json!(name);
         reply["active"] = is_active.into();
         reply["verdict"] = json!(verdict);
@@ -33,5 +34,47 @@ impl OutcomeRequest {
             reply["dropped"] = json!(DropReport::from(dropped));
         }
         reply
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::inject::Cause;
+
+    fn reply(require_hits: bool, packets: [u64; 2], cause: Option<Cause>) -> Value {
+        let request: OutcomeRequest = serde_json::from_value(json!({ "require-hits": require_hits })).unwrap();
+        let early_ends = cause.map(|cause| cause.with("why")).into_iter().collect();
+        let evidence = FaultEvidence { packets: Some(packets.into()), early_ends, ..FaultEvidence::default() };
+        request.reply(&"db".parse().unwrap(), &evidence, &[], true)
+    }
+
+    #[test]
+    fn a_reply_has_the_documented_fields() {
+        let expected = json!({
+            "name": "db",
+            "active": true,
+            "packets": [2, 1],
+            "early_ends": [{ "cause": "moved", "text": "why" }],
+            "verdict": "ended-early",
+            "fails": true,
+            "problems": ["db ended early: why"],
+            "notes": [],
+        });
+        assert_eq!(reply(true, [2, 1], Some(Cause::Moved)), expected);
+    }
+
+    #[test]
+    fn without_require_hits_only_a_lost_fault_fails() {
+        for (packets, cause, verdict, fails) in [
+            ([1, 0], None, "tested", [false, false]),
+            ([0, 0], None, "untested", [false, true]),
+            ([1, 0], Some(Cause::Removed), "ended-early", [false, true]),
+            ([1, 0], Some(Cause::Lapsed), "lost", [true, true]),
+        ] {
+            let replies = [false, true].map(|require_hits| reply(require_hits, packets, cause));
+            assert_eq!(replies[0]["verdict"], verdict);
+            assert_eq!(replies.map(|reply| reply["fails"].clone()), fails, "{verdict}");
+        }
     }
 }

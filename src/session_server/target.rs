@@ -80,3 +80,54 @@ pub(super) fn parse_node(node: Value) -> Result<NamedSelector> {
         _ => bail!(Usage("a node must have exactly one field: netns, container, pod or pid".into())),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn fields(request: Value) -> Map<String, Value> {
+        serde_json::from_value(request).unwrap()
+    }
+
+    #[test]
+    fn the_target_field_is_taken_out_of_the_request() {
+        for (target, expected) in [
+            (json!({}), None),
+            (json!({ "netns": "n1" }), Some(NetnsSelector::NetNs("n1".into()))),
+            (json!({ "container": "db" }), Some(NetnsSelector::Container("db".into()))),
+            (json!({ "pod": "default/db" }), Some(NetnsSelector::Pod("default/db".into()))),
+            (json!({ "pid": 7 }), Some(NetnsSelector::Pid(7))),
+        ] {
+            let mut request = fields(target);
+            request.insert("do".into(), "status".into());
+            assert_eq!(take_selector(&mut request).unwrap(), expected);
+            assert_eq!(request, fields(json!({ "do": "status" })));
+        }
+    }
+
+    #[test]
+    fn a_path_an_invalid_value_or_a_second_target_is_rejected() {
+        for target in [
+            json!({ "netns": "/run/netns/n1" }),
+            json!({ "netns": "../n1" }),
+            json!({ "netns": 1 }),
+            json!({ "container": "" }),
+            json!({ "pid": 0 }),
+            json!({ "pid": 4_294_967_297_u64 }),
+            json!({ "pid": "7" }),
+            json!({ "netns": "n1", "pid": 7 }),
+        ] {
+            assert!(take_selector(&mut fields(target.clone())).is_err(), "{target}");
+        }
+    }
+
+    #[test]
+    fn a_node_is_a_name_or_exactly_one_target_field() {
+        assert!(parse_node(json!("n1")).is_ok());
+        assert!(parse_node(json!({ "container": "db" })).is_ok());
+        assert!(parse_node(json!({})).is_err());
+        assert!(parse_node(json!({ "netns": "n1", "via": "ssh n1" })).is_err());
+    }
+}

@@ -1,4 +1,7 @@
-//! A fault that this process has committed on this host: its notes, counters, lease and removal.
+//! A fault that this process has committed on this host.
+//!
+//! Deleting a table deletes its evidence, so healing reads everything back first. Any failure after the commit rolls the
+//! fault back, because the caller never learns that it exists.
 
 use std::ops::Add;
 use std::sync::Arc;
@@ -94,12 +97,14 @@ impl LocalFault {
 
     /// The sum over all namespaces. Fails if the fault is gone from any of them.
     pub(crate) fn hits(&self) -> Result<BothHits> {
-        self.active_parts().try_fold(BothHits::default(), |sum, part| {
+        let mut sum = BothHits::default();
+        for part in self.active_parts() {
             part.check_lease()?;
             let hits =
                 part.hits()?.with_context(|| format!("{} was removed by another process", part.plan.fault.name))?;
-            Ok(sum + hits)
-        })
+            sum = sum + hits;
+        }
+        Ok(sum)
     }
 
     /// The sum over the namespaces that still have the fault.
@@ -119,12 +124,9 @@ impl LocalFault {
 
     /// Describes the packets that a slow fault has dropped, and the devices that it has missed.
     pub(crate) fn slow_link_notes(&self) -> Vec<String> {
-        let missed = |LocalPart { plan, .. }: &LocalPart| {
-            let late = plan.line.as_ref().and_then(|_| late_devices(&plan.place.ns, &plan.facts.delay_line).ok())?;
-            let (names, place) = (late.join(", "), in_place(&plan.place.label));
-            (!late.is_empty()).then(|| format!("devices that were added later {place} were not slowed: {names}"))
-        };
-        self.dropped().and_then(Dropped::note).into_iter().chain(self.parts.iter().filter_map(missed)).collect()
+        let mut notes = Vec::from_iter(self.dropped().and_then(Dropped::note));
+        notes.extend(self.parts.iter().filter_map(LocalPart::late_devices_note));
+        notes
     }
 
     /// Whether the fault ends with this process, even if it has a lease.
@@ -201,66 +203,62 @@ impl LocalFault {
 
     /// Does what must follow the commit of the rules. Rolls the fault back if that fails.
     pub(super) fn complete(self) -> Result<Self> {
-        let recorded = self.active_parts().try_for_each(LocalPart::record_open_sockets);
-        recorded.map_err(|error| self.roll_back(error))?;
-        self.commit_companions()?.start_keepalives()
-    }
-
-    /// Commits the companions of all parts. Rolls the fault back if that fails.
-    fn commit_companions(mut self) -> Result<Self> {
-        if let Err(error) = self.parts.iter_mut().try_for_each(LocalPart::commit_companions) {
-            return Err(self.roll_back(error));
-        }
-        if self.active_parts().any(|part| part.with_companions().count() > 1) {
-            self.spread += self.last_commit.replace(Instant::now()).map_or(Duration::ZERO, |last| last.elapsed());
-        }
-        Ok(self)
-    }
-
-    /// Starts renewing the parts that are held by a lease. Rolls the fault back if that fails.
-    fn start_keepalives(mut self) -> Result<Self> {
-        let first_commit = self.last_commit.and_then(|last| last.checked_sub(self.spread));
-        let started = self.parts.iter_mut().try_for_each(|part| part.start_keepalive(first_commit));
-        match started {
-            Ok(()) => Ok(self),
-            Err(error) => Err(self.roll_back(error)),
-        }
+        self.or_roll_back(|fault| {
+            fault.active_parts().try_for_each(LocalPart::record_open_sockets)?;
+            fault.commit_companions()?;
+            fault.start_keepalives()
+        })
     }
 
     /// Ends the open connections that the kind of fault ends. Rolls the fault back if that fails.
-    pub(super) fn end_connections(mut self) -> Result<Self> {
-        let ended = self.parts.iter_mut().try_for_each(|part| {
-            let closed = part.close_connections(&part.replaced);
-            part.closed = closed.with_context(|| in_place(&part.plan.place.label))?;
+    pub(super) fn end_connections(self) -> Result<Self> {
+        self.or_roll_back(|fault| {
+            for part in &mut fault.parts {
+                let closed = part.close_connections(&part.replaced);
+                part.closed = closed.with_context(|| in_place(&part.plan.place.label))?;
+            }
             Ok(())
-        });
-        match ended {
+        })
+    }
+
+    fn or_roll_back(mut self, step: impl FnOnce(&mut Self) -> Result<()>) -> Result<Self> {
+        match step(&mut self) {
             Ok(()) => Ok(self),
             Err(error) => Err(self.roll_back(error)),
         }
+    }
+
+    fn commit_companions(&mut self) -> Result<()> {
+        self.parts.iter_mut().try_for_each(LocalPart::commit_companions)?;
+        if self.active_parts().any(|part| part.with_companions().count() > 1) {
+            self.spread += self.last_commit.map_or(Duration::ZERO, |last| last.elapsed());
+            self.last_commit = Some(Instant::now());
+        }
+        Ok(())
+    }
+
+    /// Starts renewing the parts that are held by a lease.
+    fn start_keepalives(&mut self) -> Result<()> {
+        let first_commit = self.last_commit.and_then(|last| last.checked_sub(self.spread));
+        self.parts.iter_mut().try_for_each(|part| part.start_keepalive(first_commit))
     }
 
     /// Removes the fault and restores those that it replaced. Returns `cause` with the result added.
     pub(crate) fn roll_back(&self, cause: Error) -> Error {
         self.lines().for_each(RunningLine::release);
-        let companions = self.parts.iter().flat_map(|part| &part.companions);
-        let companions = companions.map(|part| companion::undo(&part.plan, &part.nft, &part.replaced));
-        let own = self.parts.iter().map(|part| {
-            let port = part.nft.port()?;
-            let restorable = part.replaced.iter().filter(|old| old.owner.is_none_or(|owner| owner == port));
-            undo(&part.plan, &part.nft, &restorable.cloned().collect::<Vec<_>>())
-        });
-        let failures = companions.chain(own).filter_map(Result::err);
+
+        let mut failures = Vec::new();
+        for part in self.parts.iter().flat_map(|part| &part.companions) {
+            failures.extend(companion::undo(&part.plan, &part.nft, &part.replaced).err());
+        }
+        for part in &self.parts {
+            failures.extend(part.undo().err());
+        }
+
         let ended: usize = self.parts.iter().map(|part| part.closed.ended).sum();
         let ended = if ended > 0 { format!("; connections already closed: {ended}") } else { String::new() };
-        let released = self.parts.iter().flat_map(|part| {
-            part.replaced.iter().filter(|old| old.owner.is_some_and(|owner| part.nft.port().ok() != Some(owner)))
-        });
-        describe_rollback(
-            cause,
-            &format!(" (the fault was rolled back{ended}){}", describe_released(released)),
-            failures,
-        )
+        let released = describe_released(self.parts.iter().flat_map(LocalPart::released));
+        describe_rollback(cause, &format!(" (the fault was rolled back{ended}){released}"), failures.into_iter())
     }
 }
 
@@ -302,13 +300,33 @@ impl LocalPart {
 
     fn commit_companions(&mut self) -> Result<()> {
         for (plan, nft) in std::mem::take(&mut self.plan.companions) {
-            let (start, (_, inode)) = (Instant::now(), self.plan.place.ns.id()?);
+            let start = Instant::now();
+            let (_, inode) = self.plan.place.ns.id()?;
             let obsolete: Vec<_> = self.replaced.iter().map(|old| old.name.companion(inode)).collect();
             let replaced = companion::commit(&plan, &nft, &obsolete)?;
-            let (took, closed) = (start.elapsed(), Closed::default());
-            self.companions.push(Self { plan, nft, replaced, took, closed, companions: Vec::new(), keepalive: None });
+            self.companions.push(Self {
+                plan,
+                nft,
+                replaced,
+                took: start.elapsed(),
+                closed: Closed::default(),
+                companions: Vec::new(),
+                keepalive: None,
+            });
         }
         Ok(())
+    }
+
+    /// Removes the rules, and restores the replaced faults that no other process held.
+    fn undo(&self) -> Result<()> {
+        let port = self.nft.port()?;
+        let restorable = self.replaced.iter().filter(|old| old.owner.is_none_or(|owner| owner == port));
+        undo(&self.plan, &self.nft, &restorable.cloned().collect::<Vec<_>>())
+    }
+
+    /// The replaced faults that another process held.
+    fn released(&self) -> impl Iterator<Item = &ActiveFault> {
+        self.replaced.iter().filter(|old| old.owner.is_some_and(|owner| self.nft.port().ok() != Some(owner)))
     }
 
     /// Ends the direct connections first, so that the companions find only the NATed ones.
@@ -331,16 +349,21 @@ impl LocalPart {
 
     fn start_keepalive(&mut self, first_commit: Option<Instant>) -> Result<()> {
         if self.plan.rules.tables.iter().any(|table| table.holder.is_some()) {
-            let active_since = first_commit.filter(|_| self.plan.rules.has_gates());
+            let active_since = if self.plan.rules.has_gates() { first_commit } else { None };
             self.keepalive = Some(Keepalive::start(&self.plan, active_since)?);
         }
         self.companions.iter_mut().try_for_each(|companion| companion.start_keepalive(first_commit))
     }
 
     fn check_lease(&self) -> Result<()> {
-        let checked = self.keepalive.as_ref().map_or(Ok(()), Keepalive::check);
-        let checked = checked.and(self.plan.line.as_ref().map_or(Ok(()), RunningLine::check));
-        checked.with_context(|| format!("{} was interrupted", self.plan.fault.name))
+        let interrupted = || format!("{} was interrupted", self.plan.fault.name);
+        if let Some(keepalive) = &self.keepalive {
+            keepalive.check().with_context(interrupted)?;
+        }
+        if let Some(line) = &self.plan.line {
+            line.check().with_context(interrupted)?;
+        }
+        Ok(())
     }
 
     pub(in crate::inject) fn dropped(&self) -> Option<Dropped> {
@@ -348,9 +371,11 @@ impl LocalPart {
     }
 
     fn find_defect(&self) -> Result<Option<EarlyEnd>> {
-        let defect = read_back::find_defect(&self.plan, &self.nft)?;
-        let was_cut_short = defect.is_none() && self.keepalive.as_ref().map_or(Ok(false), Keepalive::was_cut_short)?;
-        Ok(defect.or_else(|| was_cut_short.then(EarlyEnd::cut_short)))
+        if let Some(defect) = read_back::find_defect(&self.plan, &self.nft)? {
+            return Ok(Some(defect));
+        }
+        let Some(keepalive) = &self.keepalive else { return Ok(None) };
+        Ok(keepalive.was_cut_short()?.then(EarlyEnd::cut_short))
     }
 
     fn lapse(&self) -> Option<EarlyEnd> {
@@ -370,12 +395,27 @@ impl LocalPart {
     /// The names and final counts of the replaced faults.
     pub(crate) fn replaced_counts(&self) -> Vec<(Name, Packets)> {
         let inode = self.plan.place.ns.id().unwrap_or_default().1;
-        let count = |old: &ActiveFault| {
-            let companions = self.companions.iter().flat_map(|companion| &companion.replaced);
-            let companions = companions.filter(|companion| companion.name == old.name.companion(inode));
-            (old.name.clone(), companions.map(ActiveFault::hits).fold(old.hits(), Add::add).packets())
-        };
-        self.replaced.iter().map(count).collect()
+        let mut counts = Vec::new();
+        for old in &self.replaced {
+            let mut hits = old.hits();
+            for companion in self.companions.iter().flat_map(|companion| &companion.replaced) {
+                if companion.name == old.name.companion(inode) {
+                    hits = hits + companion.hits();
+                }
+            }
+            counts.push((old.name.clone(), hits.packets()));
+        }
+        counts
+    }
+
+    /// Names the devices that a slow fault has missed.
+    fn late_devices_note(&self) -> Option<String> {
+        let FaultPlan { place, facts, line: Some(_), .. } = &self.plan else { return None };
+        let late = late_devices(&place.ns, &facts.delay_line).ok()?;
+        if late.is_empty() {
+            return None;
+        }
+        Some(format!("devices that were added later {} were not slowed: {}", in_place(&place.label), late.join(", ")))
     }
 
     fn notes(&self) -> Vec<String> {

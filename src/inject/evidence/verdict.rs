@@ -106,11 +106,13 @@ impl FaultEvidence {
 
     /// The [`problems`](Self::problems), with advice for a test that has missed the fault.
     pub(crate) fn explain(&self, name: &str) -> Vec<String> {
+        let problems = self.problems(name);
         let has_no_hits = self.verdict() == Verdict::Untested && self.packets.is_some();
-        let advice = || self.contacted.as_ref().map_or(NO_HITS_ADVICE.into(), describe_contacts);
-        let explain =
-            |problem| if has_no_hits { format!("{problem}, so nothing was tested; {}", advice()) } else { problem };
-        self.problems(name).into_iter().map(explain).collect()
+        if !has_no_hits {
+            return problems;
+        }
+        let advice = self.contacted.as_ref().map_or(NO_HITS_ADVICE.into(), describe_contacts);
+        problems.iter().map(|problem| format!("{problem}, so nothing was tested; {advice}")).collect()
     }
 
     pub(crate) fn has(&self, cause: Cause) -> bool {
@@ -122,7 +124,7 @@ impl FaultEvidence {
         Self { early_ends: [EarlyEnd::unverified(error)].into(), ..Self::default() }
     }
 
-    /// Adds the outcome of another part of the same fault.
+    /// Adds the evidence of another part of the same fault.
     pub(crate) fn add(&mut self, part: Self) {
         self.packets = Packets::sum([self.packets, part.packets]);
         self.early_ends.extend(part.early_ends);

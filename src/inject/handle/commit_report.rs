@@ -1,4 +1,4 @@
-//! What a commit has done.
+//! What a commit has done, in the same form for every backend. The root session sends it as JSON.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -84,7 +84,8 @@ impl Injected<'_> {
             return format!("applied within {spread:.2} ms");
         }
         let replied = self.hosts.iter().filter(|host| host.committed_ms.is_some());
-        let (count, uncertain) = (replied.clone().count(), replied.map(|host| host.uncertain_ms).fold(0.0, f64::max));
+        let count = replied.clone().count();
+        let uncertain = replied.map(|host| host.uncertain_ms).fold(0.0, f64::max);
         let nodes = if count == self.hosts.len() { String::new() } else { format!(" on the {count} that replied") };
         format!("applied{nodes} within {spread:.2} ms, clock uncertainty {uncertain:.2} ms")
     }

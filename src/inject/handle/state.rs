@@ -55,6 +55,7 @@ pub(super) enum State {
     Healed(HealedFault),
 }
 
+#[expect(clippy::large_enum_variant, reason = "an event is applied at once and never stored")]
 pub(super) enum Event {
     Recorded(FaultEvidence),
     RanOut {

@@ -1,4 +1,4 @@
-//! Prepares a fault.
+//! Prepares a fault whose roles are resolved. Nodes become addresses here, because `inject` knows no cluster.
 
 use std::sync::Arc;
 
@@ -29,8 +29,10 @@ pub(crate) fn prepare_fault(
     if request.scope.is_some() {
         targets.require_local("--scope")?;
     }
+
     let remote_nodes = if let Targets::Remote(nodes) = &targets { &nodes[..] } else { &[] };
     let request = substitute_nodes(cluster, request, remote_nodes)?;
+
     let mut context = context_of(cluster);
     let plans = match targets {
         Targets::Remote(nodes) => Plans::Remote(remote::prepare_fault(&nodes, &request)?),
@@ -56,7 +58,9 @@ fn substitute_nodes(cluster: &Cluster, request: &FaultRequest, remote_nodes: &[N
     if request.peers_and_filters().all(|peer| peer.name().is_none()) {
         return Ok(request.clone());
     }
-    let (peers, with) = (cluster.expand_peers(&request.peers)?, cluster.expand_peers(&request.with)?);
+    let peers = cluster.expand_peers(&request.peers)?;
+    let with = cluster.expand_peers(&request.with)?;
+
     let mut substituted = cluster.substitute_nodes(&[&peers[..], &with, &request.except].concat(), remote_nodes)?;
     let except = substituted.split_off(peers.len() + with.len());
     let with = substituted.split_off(peers.len());

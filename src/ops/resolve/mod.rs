@@ -16,10 +16,10 @@ use super::prepared::Prepared;
 use super::request::{Injection, PrepareOptions, Subject};
 use super::roles::{holders, resolve_roles, roles, side_roles};
 use super::subject::resolve_subjects;
-use super::targets::Targets;
+use super::targets::{TargetSelector, Targets};
 use crate::cluster::{Aliases, Cluster, suggest_container};
 use crate::error::Usage;
-use crate::fault::{PartitionRequest, Sides};
+use crate::fault::{FaultRequest, PartitionRequest, Sides};
 use crate::inject::{PlanOptions, Sockets};
 
 impl Injection {
@@ -49,33 +49,59 @@ impl Injection {
         options: PrepareOptions,
         sockets: &mut Sockets,
     ) -> Result<Prepared> {
-        self.flap.map(|schedule| schedule.check()).transpose().map_err(Usage)?;
-        let (request, selectors, seed) = match &self.subject {
-            Subject::Fault { request, selectors, seed } => (request, selectors, *seed),
+        if let Some(schedule) = self.flap {
+            schedule.check().map_err(Usage)?;
+        }
+        match &self.subject {
+            Subject::Fault { request, selectors, seed } => {
+                let aliases = if options.is_step {
+                    Aliases::default()
+                } else {
+                    resolve_roles(cluster, request.peers_and_filters(), selectors, *seed)?
+                };
+                let (request, selectors) = resolve_subjects(cluster, request, selectors, &aliases)?;
+                self.prepare_resolved_fault(cluster, request, &selectors, options, sockets)
+            }
             Subject::Partition(request) => {
-                let sides = with_node_names(cluster, &request.sides)?;
-                let sides = holders(cluster, &side_roles(cluster, &sides), request.seed)?.expand_sides(&sides);
+                let sides = resolve_sides(cluster, request)?;
                 let ignores_health_checks = options.ignores_health_checks;
                 let request = PartitionRequest { sides, ignores_health_checks, ..request.clone() };
-                return prepare_partition(cluster, &request, self.flap, options, sockets);
+                prepare_partition(cluster, &request, self.flap, options, sockets)
             }
-        };
-        let aliases = if options.is_step {
-            Aliases::default()
-        } else {
-            resolve_roles(cluster, request.peers_and_filters(), selectors, seed)?
-        };
-        let (mut request, selectors) = resolve_subjects(cluster, request, selectors, &aliases)?;
-        request.ignores_health_checks = options.ignores_health_checks;
+        }
+    }
+
+    fn prepare_resolved_fault(
+        &self,
+        cluster: &Arc<Cluster>,
+        mut request: FaultRequest,
+        selectors: &[TargetSelector],
+        options: PrepareOptions,
+        sockets: &mut Sockets,
+    ) -> Result<Prepared> {
         let targets =
-            if options.is_step { Targets::of_step(cluster, &selectors) } else { Targets::open(cluster, &selectors) }?;
+            if options.is_step { Targets::of_step(cluster, selectors)? } else { Targets::open(cluster, selectors)? };
+
+        request.ignores_health_checks = options.ignores_health_checks;
         if let Targets::Remote(_) = targets {
-            options.local_only.map(|feature| targets.require_local(feature)).transpose()?;
+            if let Some(feature) = options.local_only {
+                targets.require_local(feature)?;
+            }
             request.lifetime = options.lifetime_on_remote_nodes(request.lifetime);
         }
+
         let plan_options = PlanOptions { dry_run: options.dry_run, flap: self.flap };
-        let prepared = prepare_fault(cluster, targets, &request, plan_options, sockets);
-        // The suggestion is a command line.
-        prepared.map_err(|error| if options.is_step { error } else { suggest_container(error, &request) })
+        match prepare_fault(cluster, targets, &request, plan_options, sockets) {
+            // The suggestion is a command line.
+            Err(error) if !options.is_step => Err(suggest_container(error, &request)),
+            prepared => prepared,
+        }
     }
+}
+
+/// Replaces the addresses and roles among the sides by the names of their nodes.
+fn resolve_sides(cluster: &Cluster, request: &PartitionRequest) -> Result<Sides> {
+    let sides = with_node_names(cluster, &request.sides)?;
+    let aliases = holders(cluster, &side_roles(cluster, &sides), request.seed)?;
+    Ok(aliases.expand_sides(&sides))
 }

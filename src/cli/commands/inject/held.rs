@@ -26,7 +26,8 @@ impl HeldFault {
     pub(super) fn new(handle: FaultHandle, planned_end: Option<Instant>) -> Self {
         let injected = handle.injected();
         let has_queue = injected.faults().iter().any(|fault| fault.kind.needs_holder());
-        let (name, subject) = (injected.name(), flap::subject(&injected));
+        let name = injected.name();
+        let subject = flap::subject(&injected);
         Self { handle, name, planned_end, subject, has_queue }
     }
 
@@ -37,7 +38,10 @@ impl HeldFault {
             if let Some(origin) = pending.iter().find(|origin| is_terminating(origin)) {
                 return note_sender(origin);
             }
-            if (pending.iter().any(is_wake) && self.poll()) || !signals.sleep(self.planned_end) {
+            if pending.iter().any(is_wake) && self.poll() {
+                return;
+            }
+            if !signals.sleep(self.planned_end) {
                 return;
             }
         }

@@ -1,12 +1,13 @@
 //! Runs COMMAND with a fault that may begin later (`--after`) and end earlier (`--for`) than the command.
 
 use std::process::ExitCode;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use signal_hook::low_level::siginfo::Origin;
 
-use super::Invocation;
 use super::held::HeldFault;
+use super::invocation::Invocation;
 use crate::cli::child::{Command, Running};
 use crate::cli::out;
 use crate::cli::privileges::is_other_namespace;
@@ -17,20 +18,30 @@ use crate::render::fault::HeldUntil;
 
 impl Invocation<'_> {
     pub(super) fn run_command(&self, command: &Command) -> Result<ExitCode> {
-        let Some(after) = self.args.after else {
-            let (fault, signals) = self.inject(HeldUntil::CommandExits)?;
-            self.note_foreign_hits(&fault);
-            return match self.start_command(command) {
-                Ok(running) => self.finish_command(running, fault, signals),
-                Err(error) => Err(fault.handle.roll_back(error)),
-            };
-        };
-        let mut signals = Signals::catch()?;
-        let (mut running, mut is_interrupted) = (self.start_command(command)?, false);
-        let on_signal = |origin: &_| is_interrupted |= is_terminating(origin);
-        if running.wait_until(&mut signals, Some(Instant::now() + after), on_signal)?.is_some() || is_interrupted {
-            return Ok(self.report_no_injection(running.wait(&mut signals, |_| {})?, is_interrupted));
+        if let Some(after) = self.args.after {
+            return self.inject_after(after, command);
         }
+        let (fault, signals) = self.inject(HeldUntil::CommandExits)?;
+        self.note_foreign_hits(&fault);
+        match self.start_command(command) {
+            Ok(running) => self.finish_command(running, fault, signals),
+            Err(error) => Err(fault.handle.roll_back(error)),
+        }
+    }
+
+    /// Starts the command first.
+    fn inject_after(&self, delay: Duration, command: &Command) -> Result<ExitCode> {
+        let mut signals = Signals::catch()?;
+        let mut running = self.start_command(command)?;
+
+        let mut is_interrupted = false;
+        let start = Instant::now() + delay;
+        let exit = running.wait_until(&mut signals, Some(start), |origin| is_interrupted |= is_terminating(origin))?;
+        if exit.is_some() || is_interrupted {
+            let code = running.wait(&mut signals, |_| {})?;
+            return Ok(self.report_no_injection(code, is_interrupted));
+        }
+
         match self.inject(HeldUntil::CommandExits) {
             // Only this queue has the signals that arrived during planning.
             Ok((fault, _)) => self.finish_command(running, fault, signals),
@@ -58,23 +69,15 @@ impl Invocation<'_> {
     fn finish_command(&self, mut running: Running, mut fault: HeldFault, mut signals: Signals) -> Result<ExitCode> {
         let mut is_reported = false;
         let exit = running.wait_until(&mut signals, fault.planned_end, |origin| {
-            if is_reported {
-                return;
-            }
-            if is_terminating(origin) {
-                is_reported = true;
-                fault.handle.end_early(EarlyEnd::interrupted());
-                // An interactive command may survive Ctrl-C and keep running.
-                out::note("interrupted; waiting for the command to exit");
-            } else if is_wake(origin) && fault.poll() && fault.handle.heal().evidence.has(Cause::Replaced) {
-                is_reported = true;
-                out::note(&format!("another process replaced {}; the command keeps running", fault.name));
-            }
+            is_reported = is_reported || end_on_signal(&mut fault, origin);
         })?;
-        if fault.handle.heal().errors.is_empty() && exit.is_none() && !is_reported {
+
+        let healed = fault.handle.heal();
+        if healed.errors.is_empty() && exit.is_none() && !is_reported {
             out::note(&format!("healed {}; waiting for the command to exit", fault.name));
         }
         let code = running.wait(&mut signals, |_| {})?;
+
         let evidence = self.report_end(&mut fault)?;
         if evidence.packets.is_some_and(|packets| packets.total() > 0) {
             out::error(&fault.counts(&evidence));
@@ -114,4 +117,21 @@ impl Invocation<'_> {
         }
         self.exit_code(code, &FaultEvidence::default())
     }
+}
+
+/// Ends the fault if the signal calls for that. Returns whether the user has been told.
+fn end_on_signal(fault: &mut HeldFault, origin: &Origin) -> bool {
+    if is_terminating(origin) {
+        fault.handle.end_early(EarlyEnd::interrupted());
+        // An interactive command may survive Ctrl-C and keep running.
+        out::note("interrupted; waiting for the command to exit");
+        return true;
+    }
+
+    let has_ended = is_wake(origin) && fault.poll();
+    if has_ended && fault.handle.heal().evidence.has(Cause::Replaced) {
+        out::note(&format!("another process replaced {}; the command keeps running", fault.name));
+        return true;
+    }
+    false
 }

@@ -1,0 +1,218 @@
+//! One fault from its plan to its end: prepare, commit, announce, hold, heal and report.
+//!
+//! A fault that cannot be announced is rolled back, because the user could not heal it.
+
+use std::ffi::OsStr;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Instant;
+
+use anyhow::{Context, Result, bail};
+
+use super::dry_run;
+use super::held::HeldFault;
+use crate::cli::args::CommitArgs;
+use crate::cli::child::Command;
+use crate::cli::{out, privileges, start_time};
+use crate::cluster::Cluster;
+use crate::fault::time;
+use crate::inject::{Cause, FaultEvidence, FaultHandle, FlapEvent, Injected, Sockets};
+use crate::linux::process::signals::{Signals, WAKE, is_terminating, signal_own_process};
+use crate::ops::{Credentials, Executor, Injection, PrepareOptions, Prepared, Subject, TargetSelector};
+use crate::render::fault::HeldUntil;
+use crate::render::{self, flap};
+use crate::session::sudo;
+
+pub(super) struct Invocation<'a> {
+    pub(super) executor: Executor,
+    pub(super) injection: Injection,
+    pub(super) args: &'a CommitArgs,
+    pub(super) command: Option<Command>,
+    /// Set if playdead has chosen the seed.
+    pub(super) seed: Option<u32>,
+    pub(super) then: Option<&'a OsStr>,
+    /// A feature in use that rules out remote nodes.
+    pub(super) local_only: Option<&'static str>,
+    pub(super) json: bool,
+}
+
+impl<'a> Invocation<'a> {
+    pub(super) fn new(
+        cluster: &Arc<Cluster>,
+        subject: Subject,
+        args: &'a CommitArgs,
+        inside: Option<TargetSelector>,
+        json: bool,
+    ) -> Result<Self> {
+        let injection = Injection { subject, flap: args.schedule() };
+        let mut command = Command::new(&args.run)?;
+        let executor = choose_executor(cluster, &injection, args)?;
+        if let Some(command) = &mut command
+            && let Some(target) = inside
+            && !args.dry_run
+        {
+            command.move_into(&executor, target)?;
+        }
+        Ok(Self { executor, injection, args, command, seed: None, then: None, local_only: None, json })
+    }
+
+    pub(super) fn run(&self) -> Result<ExitCode> {
+        if self.args.dry_run {
+            return dry_run::run(self.prepare()?, &self.injection, self.args, self.json);
+        }
+        if self.args.after.is_some() {
+            // The plan is discarded, because connections and processes may change until the injection.
+            self.plan()?.validate()?;
+        }
+        match &self.command {
+            Some(command) => self.run_command(command),
+            None => self.run_alone(),
+        }
+    }
+
+    fn run_alone(&self) -> Result<ExitCode> {
+        if let Some(after) = self.args.after {
+            out::note(&format!("injecting the fault in {}", time::text(after)));
+            std::thread::sleep(after);
+        }
+
+        let (mut fault, mut signals) = self.inject(HeldUntil::ProcessExits)?;
+        if !self.args.hold && self.injection.flap.is_none() {
+            return Ok(ExitCode::SUCCESS);
+        }
+
+        fault.wait(&mut signals);
+        let evidence = self.report_end(&mut fault)?;
+        if evidence.dropped.is_some() && !self.json {
+            self.print(&format!("{}\n", fault.counts(&evidence)))?;
+        }
+        // Without a command there is no test to fail, and healing is the usual end. Only playdead's own failure counts.
+        Ok(if evidence.has(Cause::Lapsed) { 3.into() } else { ExitCode::SUCCESS })
+    }
+
+    fn plan(&self) -> Result<Prepared> {
+        let options =
+            PrepareOptions { dry_run: self.args.dry_run, local_only: self.local_only, ..PrepareOptions::default() };
+        self.executor.prepare(&self.injection, options, &mut Sockets::default())
+    }
+
+    fn prepare(&self) -> Result<Prepared> {
+        let prepared = self.plan()?;
+        if let Some(seed) = self.seed {
+            out::note(&format!("use --seed {seed} to repeat the same random choices"));
+        }
+        start_time::check(self.args.at)?;
+        Ok(prepared)
+    }
+
+    /// Commits and announces the fault. Also returns the queue of the signals since the commit.
+    pub(super) fn inject(&self, end: HeldUntil) -> Result<(HeldFault, Signals)> {
+        let (mut handle, mut signals) = self.commit(self.prepare()?)?;
+        if let Err(error) = self.start(&mut handle, end, &mut signals) {
+            return Err(handle.roll_back(error));
+        }
+
+        // The time of `--for` does not include `--then`.
+        let planned_end = self.args.held_for().map(|duration| Instant::now() + duration);
+        Ok((HeldFault::new(handle, planned_end), signals))
+    }
+
+    /// Catches signals just before the commit, so that one can end the wait for `--at` but cannot prevent a rollback.
+    fn commit(&self, prepared: Prepared) -> Result<(FaultHandle, Signals)> {
+        let Some(start) = self.args.at else {
+            let mut signals = Signals::catch()?;
+            let handle = prepared.commit(|| signals.was_terminated())?;
+            return Ok((handle, signals));
+        };
+
+        let mut signals = None;
+        let handle = prepared.commit_at(start, || {
+            signals = Some(Signals::catch()?);
+            Ok(())
+        })?;
+        Ok((handle, signals.context("internal error: committed without signal handlers")?))
+    }
+
+    /// Starts flapping, announces the fault and runs `--then`.
+    fn start(&self, handle: &mut FaultHandle, end: HeldUntil, signals: &mut Signals) -> Result<()> {
+        handle.start_flapping(FlapEvent::wake_at_end)?;
+
+        self.print(&self.announcement(&handle.injected(), end))?;
+        out::notes(&handle.notes());
+
+        match self.then {
+            Some(then) => run_then(then, &self.executor, signals),
+            None => Ok(()),
+        }
+    }
+
+    fn announcement(&self, injected: &Injected, end: HeldUntil) -> String {
+        let held_for = self.args.held_for();
+        match &self.injection.flap {
+            Some(_) if self.json => String::new(),
+            Some(schedule) => flap::announcement(injected, schedule, end),
+            None if self.json => render::json(&render::fault::injected_document(injected, held_for)),
+            None => render::fault::injected_text(injected, end, held_for),
+        }
+    }
+
+    fn print(&self, output: &str) -> Result<()> {
+        out::print_beside(self.command.is_some(), output)
+    }
+
+    /// Heals the fault if that is still to do, and prints its report. Fails if it could not be healed.
+    pub(super) fn report_end(&self, fault: &mut HeldFault) -> Result<FaultEvidence> {
+        let healed = fault.handle.heal();
+
+        out::notes(&healed.notes);
+        self.print(&fault.final_report(&healed, self.injection.flap, self.json))?;
+        if !healed.evidence.early_ends.is_empty() {
+            out::warnings(&healed.evidence.problems(&fault.name));
+        }
+
+        match healed.check() {
+            // Such a fault ends with this process anyway.
+            Err(error) if fault.handle.backend().is_held() && self.injection.flap.is_none() => {
+                out::warnings(&[format!("{error:#}")]);
+            }
+            checked => checked?,
+        }
+        Ok(healed.evidence)
+    }
+}
+
+fn choose_executor(cluster: &Arc<Cluster>, injection: &Injection, args: &CommitArgs) -> Result<Executor> {
+    let nodes = match &injection.subject {
+        Subject::Fault { request, selectors, .. } => {
+            privileges::nodes_behind(cluster, request.peers_and_filters(), selectors)
+        }
+        Subject::Partition(_) => privileges::local_nodes(cluster, |_| true),
+    };
+    let is_remote = injection.is_remote(cluster);
+    let credentials = Credentials {
+        of_nodes: injection.needs_health_check(cluster),
+        of_etcd_urls: matches!(&injection.subject, Subject::Fault { request, .. } if request.is_live()),
+    };
+
+    if args.dry_run && args.at.is_none() && !is_remote {
+        return privileges::for_entering(cluster, &[injection.selectors(), &nodes].concat(), credentials);
+    }
+    if (args.run.privileged || args.run.user.is_some()) && !is_remote {
+        sudo::require_privileges("--privileged or --user")?;
+    }
+    privileges::for_rules(cluster, is_remote, credentials)
+}
+
+fn run_then(then: &OsStr, executor: &Executor, signals: &mut Signals) -> Result<()> {
+    let mut is_interrupted = false;
+    let mut running = Command::shell(then).start(executor, None)?;
+    let code = running.wait(signals, |origin| is_interrupted |= is_terminating(origin))?;
+
+    // The wait may have consumed a wake signal.
+    signal_own_process(WAKE);
+    match code {
+        _ if is_interrupted => bail!("interrupted by a signal"),
+        0 => Ok(()),
+        code => bail!("the --then command failed with exit code {code}"),
+    }
+}

@@ -100,7 +100,7 @@ fn with_times_of(source: &RoundReport, report: RoundReport) -> RoundReport {
 /// Keeps the measurements of a report, and withdraws its conclusions.
 fn undecided(report: RoundReport, trace: &Trace) -> RoundReport {
     // The deciding pause may be older than the fault.
-    let paused_ms = ms(trace.pauses.paused(Duration::ZERO, Duration::MAX));
+    let paused_ms = ms(trace.pauses.total());
     let paused = paused_ms / 1e3;
     RoundReport {
         result: RoundResult::Untested,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::Evidence;
 use super::activity::Connection;
+use crate::inject::Verdict;
 
 /// A fault can miss a shorter connection even if drill is not paused.
 pub(in crate::drill) const RELIABLY_INTERRUPTIBLE: Duration = Duration::from_millis(200);
@@ -12,9 +13,7 @@ pub(in crate::drill) const RELIABLY_INTERRUPTIBLE: Duration = Duration::from_mil
 impl Evidence<'_> {
     /// Whether the fault matched nothing because the client had no connection, and not because of a pause.
     pub(in crate::drill) fn has_found_no_connection(&self) -> bool {
-        let outcome = &self.fault.outcome;
-        let has_matched = outcome.packets.is_some_and(|hits| hits.to > 0 || hits.from > 0);
-        !has_matched && outcome.early_ends.is_empty() && !self.may_have_missed_connection()
+        self.fault.outcome.verdict() == Verdict::Untested && !self.may_have_missed_connection()
     }
 
     /// Whether a pause may have kept the fault from interrupting an open connection.

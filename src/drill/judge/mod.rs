@@ -132,7 +132,7 @@ enum Doubt {
 /// The report of the round without a fault.
 pub(super) fn baseline(trace: &Trace, period: Duration) -> RoundReport {
     let (successes, errors) = trace.counts();
-    let paused_ms = ms(trace.pauses.paused(Duration::ZERO, Duration::MAX));
+    let paused_ms = ms(trace.pauses.total());
     RoundReport { kind: "no-fault", longest_gap_ms: ms(period), paused_ms, successes, errors, ..RoundReport::default() }
 }
 

@@ -65,6 +65,11 @@ impl Pauses {
         self.lengths(from, until).sum()
     }
 
+    /// The paused time of the whole round.
+    pub(super) fn total(&self) -> Duration {
+        self.paused(Duration::ZERO, Duration::MAX)
+    }
+
     pub(in crate::drill) fn unpaused(&self, from: Duration, until: Duration) -> Duration {
         until.saturating_sub(from + self.paused(from, until))
     }

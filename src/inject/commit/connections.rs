@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 use crate::fault::{
     Connections, Fault, Feature, HEALTH_CHECK_PORTS, Kind, NetnsFacts, OpenConnections, Proto, is_single,
 };
+use crate::inject::fault_plan::FaultPlan;
 use crate::inject::netns::families::LOOPBACK;
 use crate::inject::netns::processes;
 use crate::inject::netns::target::{NetnsTarget, everywhere};
 use crate::inject::netns::transit::{linked, passes_traffic};
-use crate::inject::plan::FaultPlan;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::counters::Packets;
 use crate::linux::net::tcp_kill;

@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 
 use crate::error::LeaseLapsed;
 use crate::fault::Name;
-use crate::inject::plan::FaultPlan;
+use crate::inject::fault_plan::FaultPlan;
 use crate::inject::read::survey::elements;
 use crate::inject::read::tables::Tables;
 use crate::inject::transaction::retry_on_race;

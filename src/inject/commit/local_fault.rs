@@ -19,10 +19,11 @@ use crate::inject::companion;
 use crate::inject::evidence::escape::{FaultView, Stage};
 use crate::inject::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
 use crate::inject::evidence::{read_back, scope};
+use crate::inject::fault_plan::FaultPlan;
 use crate::inject::heal::delete::{Removed, Selection, Site, remove};
 use crate::inject::heal::renew::{renew, renew_owned};
 use crate::inject::netns::target::NetnsTarget;
-use crate::inject::plan::{FaultPlan, notes};
+use crate::inject::plan::limits;
 use crate::inject::read::active::{ActiveFault, overlap_note};
 use crate::inject::read::counters::{BothHits, Packets};
 use crate::inject::read::survey::{Survey, complete, counted};
@@ -437,7 +438,7 @@ impl LocalPart {
         let others = complete(&nft, search(&nft, is_nearby)?)?
             .into_iter()
             .filter(|other| other.is_active() && conflicts(other, fault));
-        let notes = |other| [overlap_note(&other)].into_iter().chain(notes::early_refusals(&self.plan, &other));
+        let notes = |other| [overlap_note(&other)].into_iter().chain(limits::early_refusals(&self.plan, &other));
         Ok(others.flat_map(notes).collect())
     }
 }

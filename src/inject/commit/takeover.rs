@@ -12,9 +12,9 @@ use anyhow::{Context, Error, Result, bail, ensure};
 
 use crate::error::is_of;
 use crate::fault::{Fault, Lifetime, Name, in_place};
+use crate::inject::fault_plan::{FaultPlan, FaultPlans};
 use crate::inject::heal::holder::{wake, wakeable_holder};
-use crate::inject::plan::fallback;
-use crate::inject::plan::{FaultPlan, FaultPlans};
+use crate::inject::preflight::fallback;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::complete;
 use crate::inject::read::tables::{Tables, outline, search};

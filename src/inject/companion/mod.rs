@@ -5,12 +5,12 @@
 //!
 //! A companion is committed after its fault and healed before it, so killing playdead cannot orphan it.
 
+mod attach;
 mod find;
 mod links;
-mod plan;
 mod transaction;
 
+pub(super) use attach::attach;
 pub(super) use find::{find, is_missing};
 pub(super) use links::upstream_addresses;
-pub(super) use plan::attach;
 pub(super) use transaction::{commit, undo};

@@ -5,7 +5,7 @@
 
 use anyhow::{Context, Result};
 
-use super::super::plan::FaultPlan;
+use super::super::fault_plan::FaultPlan;
 use super::super::transaction::{RACE_TIMEOUT, restore, retry_on_race};
 use crate::fault::{Name, NetnsFacts, in_place};
 use crate::inject::read::active::ActiveFault;

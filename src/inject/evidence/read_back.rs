@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use crate::fault::in_place;
 use crate::inject::evidence::verdict::{Cause, EarlyEnd};
-use crate::inject::plan::FaultPlan;
+use crate::inject::fault_plan::FaultPlan;
 use crate::inject::read::survey::elements;
 use crate::inject::read::tables::{Tables, named_chains};
 use crate::inject::transaction::own;

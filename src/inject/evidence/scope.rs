@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use crate::fault::{Contact, Name};
 use crate::inject::evidence::verdict::{Cause, FaultEvidence};
-use crate::inject::plan::FaultPlan;
+use crate::inject::fault_plan::FaultPlan;
 use crate::inject::read::survey::elements;
 use crate::linux::netlink::nft::Nft;
 use crate::nft::encode::{parse_counter, request_counters};

@@ -19,7 +19,7 @@ use crate::inject::commit::takeover::has_successor;
 use crate::inject::evidence::escape::{FaultView, Stage, restarted_containers};
 use crate::inject::evidence::verdict::{EarlyEnd, FaultEvidence};
 use crate::inject::flap::{FlapEvent, FlapReport, FlapRunner, Flapping};
-use crate::inject::plan::preflight::Approved;
+use crate::inject::preflight::Approved;
 use crate::inject::read::counters::BothHits;
 use crate::linux::thread::lock;
 

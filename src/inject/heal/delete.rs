@@ -6,7 +6,7 @@ use std::time::Instant;
 use anyhow::{Context, Error, Result};
 
 use super::resume::send_answers;
-use crate::inject::plan::FaultPlan;
+use crate::inject::fault_plan::FaultPlan;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::{READ_TIMEOUT, counted, expired};
 use crate::inject::read::tables::{named_chains, outline};

@@ -8,7 +8,7 @@ use super::delete::sweep;
 use crate::error::Usage;
 use crate::fault::{Lifetime, Name, in_place};
 use crate::inject::companion;
-use crate::inject::plan::FaultPlan;
+use crate::inject::fault_plan::FaultPlan;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::{Surveyed, complete, faults_of};
 use crate::inject::read::tables::outline;

@@ -1,104 +1,28 @@
 //! Builds the ruleset for one namespace without applying it.
 
-pub(super) mod fallback;
-pub(super) mod notes;
+pub(super) mod bad_link;
+pub(super) mod except;
+pub(super) mod limits;
+pub(super) mod machine;
 mod peers;
-pub(super) mod preflight;
 mod process;
+pub(super) mod routing;
 mod twin;
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
 use ipnet::IpNet;
-use jiff::{SignedDuration, Timestamp};
 
-pub(super) use self::twin::Naming;
+use super::fault_plan::{FaultPlan, Naming, now};
+use super::netns::families;
 use super::netns::target::{NetnsSelector, NetnsTarget, routable_addresses};
-use super::netns::{bad_link, except, families, machine};
 use super::read::facts;
 use super::scope::Program;
-use super::slow::{self, RunningLine};
+use super::slow;
 use crate::fault::{Connections, Fault, FaultRequest, Kind, Name, NetnsFacts, PeerSpec, Proto, ResolvedPeer, in_place};
 use crate::linux::netlink::nft::Nft;
-use crate::nft::{Ruleset, compile, compile_with_digest};
-
-/// The ruleset for one namespace, and what it was compiled from.
-pub(crate) struct FaultPlan {
-    pub(crate) place: NetnsTarget,
-    pub(crate) fault: Fault,
-    pub(crate) facts: NetnsFacts,
-    pub(crate) rules: Ruleset,
-    /// The sockets of the peers' processes, by inode.
-    pub(crate) theirs: HashSet<u32>,
-    /// The addresses that each host name among the peers had.
-    pub(super) host_names: Vec<Vec<ResolvedPeer>>,
-    /// Whether the target is playdead's own namespace, and its routable addresses carry the traffic with a peer.
-    pub(super) needs_addresses: bool,
-    /// Notes for the user.
-    pub(crate) notes: Vec<String>,
-    /// The same fault in the namespaces that NAT this one's traffic.
-    pub(super) companions: FaultPlans,
-    /// The program of a scoped fault. The plans for all targets share it.
-    pub(super) program: Option<Arc<Program>>,
-    /// The queue of a slow fault. `None` in a dry run.
-    pub(super) line: Option<RunningLine>,
-    /// See [`FaultRequest::replace_by_name`].
-    pub(super) replace_by_name: bool,
-    pub(super) naming: Naming,
-    /// See [`FaultRequest::separate`].
-    pub(super) separate: bool,
-}
-
-impl FaultPlan {
-    /// A plan without processes, notes or companions.
-    pub(super) fn new(place: NetnsTarget, fault: Fault, facts: NetnsFacts, rules: Ruleset) -> Self {
-        Self {
-            place,
-            fault,
-            facts,
-            rules,
-            theirs: HashSet::new(),
-            host_names: Vec::new(),
-            needs_addresses: false,
-            notes: Vec::new(),
-            companions: Vec::new(),
-            program: None,
-            line: None,
-            replace_by_name: false,
-            naming: Naming::Fixed,
-            separate: false,
-        }
-    }
-
-    /// False for an empty share of a partition.
-    pub(crate) fn has_rules(&self) -> bool {
-        !self.rules.tables.is_empty()
-    }
-
-    /// This plan and its companions.
-    pub(super) fn with_companions(&self) -> impl Iterator<Item = &Self> {
-        std::iter::once(self).chain(self.companions.iter().map(|(plan, _)| plan))
-    }
-
-    /// Starts the delay line of a slow fault, and compiles the rules again for its device.
-    pub(super) fn start_line(&mut self) -> Result<()> {
-        let Kind::Slow(shape) = self.fault.kind else { return Ok(()) };
-        let line = RunningLine::start(&self.place.ns, &mut self.facts.delay_line, shape);
-        self.line = Some(line.with_context(|| format!("cannot use slow {}", in_place(&self.place.label)))?);
-        self.rules = compile(&self.fault, &self.facts);
-        Ok(())
-    }
-
-    pub(super) fn rename(&mut self, name: Name) {
-        self.rules.tables.iter_mut().for_each(|table| table.name = name.table());
-        self.fault.name = name;
-    }
-}
-
-/// Each plan with the socket that commits it. Only the socket that created a held fault can replace it.
-pub(crate) type FaultPlans = Vec<(FaultPlan, Arc<Nft>)>;
+use crate::nft::compile_with_digest;
 
 /// Compiles a fault for a namespace, with peers that were resolved there. Without `nft` (an unprivileged dry run), the
 /// kernel is assumed to support everything.
@@ -148,14 +72,14 @@ pub(super) fn plan(
     notes.extend(except::notes(ns, &fault, &facts, &selected)?);
     let digest = fault.digest();
     fault.name = request.name.clone().unwrap_or_else(|| default_name(request, digest));
-    notes.extend(notes::leader_is_kept(request, &ways));
-    notes.extend(notes::own_traffic_is_spared(request, &facts));
+    notes.extend(limits::leader_is_kept(request, &ways));
+    notes.extend(limits::own_traffic_is_spared(request, &facts));
     if nft.is_none() && !facts.ports.is_empty() {
         notes.push(
             "cannot check the kernel's bridge reject support without privileges; the actual rules may differ".into(),
         );
     }
-    notes.extend(notes::limits(&target.label, &fault, &facts, &ways));
+    notes.extend(limits::limits(&target.label, &fault, &facts, &ways));
     let rules = compile_with_digest(&fault, digest, &facts);
     let needs_addresses = target.origin == NetnsSelector::Here
         && fault.peers.iter().any(|peer| !peer.net.addr().is_loopback())
@@ -207,17 +131,6 @@ fn check_loopback(target: &NetnsTarget, Fault { kind, scope, .. }: &Fault, facts
         bail!("{verb} needs the loopback device, which is down {place}; run `ip link set lo up`");
     }
     Ok(())
-}
-
-pub(crate) fn now() -> String {
-    stamp(Timestamp::now())
-}
-
-/// A timestamp with random sub-millisecond digits, which identifies one injection.
-pub(super) fn stamp(at: Timestamp) -> String {
-    let chance = SignedDuration::from_nanos(fastrand::i64(0..1_000_000));
-    let whole = Timestamp::from_millisecond(at.as_millisecond()).unwrap_or(at);
-    format!("{:.9}", whole.checked_add(chance).unwrap_or(at))
 }
 
 #[cfg(test)]

@@ -4,30 +4,11 @@ use std::cell::LazyCell;
 
 use anyhow::Result;
 
-use crate::fault::{Fault, Name};
+use crate::fault::Fault;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::complete;
 use crate::inject::read::tables::search;
 use crate::linux::netlink::nft::Nft;
-
-/// Who chooses the name of a fault.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::inject) enum Naming {
-    /// The user has named the fault, or wants to replace the fault that has its name.
-    Fixed,
-    /// The commit may add a suffix.
-    Derived,
-    /// The same, but only until the name is reported to a controller.
-    DerivedUntilReady,
-    /// A controller knows the derived name, and starts again if it is taken.
-    Agreed,
-}
-
-impl Naming {
-    pub(in crate::inject) fn of(name: Option<&Name>, replaces: bool) -> Self {
-        if name.is_some() || replaces { Self::Fixed } else { Self::Derived }
-    }
-}
 
 /// Whether an identical `dead-host` fault is active. It would count a ping to the peers as a hit of its own test.
 pub(super) fn is_silenced(nft: &Nft, fault: &Fault) -> Result<bool> {

@@ -6,10 +6,10 @@ use anyhow::Result;
 use ipnet::IpNet;
 
 use crate::fault::{Connections, Direction, Fault, Kind, Lifetime, has_host, in_place, same_family};
+use crate::inject::fault_plan::FaultPlan;
 use crate::inject::netns::families::LOOPBACK;
 use crate::inject::netns::target::{NetnsSelector, routable_addresses};
 use crate::inject::netns::{containers, processes};
-use crate::inject::plan::FaultPlan;
 use crate::linux::container::{Details, Forwarder, Forwarders, PublishedPort};
 use crate::linux::netlink::route;
 use crate::linux::netns::NetNs;

@@ -9,7 +9,7 @@ use crate::error::Usage;
 use crate::fault::{FaultRequest, Host, PeerSpec, Ports, in_place};
 use crate::inject::netns::processes;
 use crate::inject::netns::target::{NetnsSelector, NetnsTarget, routable_addresses};
-use crate::inject::plan::preflight::is_host_network;
+use crate::inject::preflight::is_host_network;
 use crate::linux::netlink::route;
 
 /// Longer names do not fit into an nftables comment.

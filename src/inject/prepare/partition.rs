@@ -14,11 +14,12 @@ use crate::fault::{
     PartitionExtent, PartitionRequest, Proto, ResolvedPeer, in_place,
 };
 use crate::inject::companion;
+use crate::inject::fault_plan::{FaultPlan, Naming, now};
 use crate::inject::netns::sockets::Sockets;
 use crate::inject::netns::target::NetnsTarget;
-use crate::inject::netns::{kernel, processes, routing};
-use crate::inject::plan::preflight::{Approved, preflight};
-use crate::inject::plan::{FaultPlan, Naming, now};
+use crate::inject::netns::{kernel, processes};
+use crate::inject::plan::routing;
+use crate::inject::preflight::{Approved, preflight};
 use crate::inject::read::facts;
 use crate::inject::read::survey::readable;
 use crate::linux::netlink::nft::Nft;

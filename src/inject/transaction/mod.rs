@@ -10,7 +10,7 @@ use std::{fmt, thread};
 use anyhow::{Context, Result, bail};
 use ipnet::IpNet;
 
-use super::plan::FaultPlan;
+use super::fault_plan::FaultPlan;
 use super::read::active::ActiveFault;
 use super::read::survey::{complete, expired};
 use super::read::tables::Tables;

@@ -6,8 +6,8 @@ use anyhow::{Error, Result};
 
 use crate::error::NameTaken;
 use crate::fault::Name;
-use crate::inject::plan::preflight::Approved;
-use crate::inject::plan::{FaultPlan, FaultPlans, Naming};
+use crate::inject::fault_plan::{FaultPlan, FaultPlans, Naming};
+use crate::inject::preflight::Approved;
 use crate::inject::read::active::ActiveFault;
 use crate::linux::netlink::nft::Nft;
 use crate::nft::compile;

@@ -3,7 +3,8 @@
 use anyhow::Result;
 
 use crate::fault::{Fault, LeftToOtherTargets, NetnsFacts};
-use crate::inject::netns::{bad_link, except, machine, processes};
+use crate::inject::netns::processes;
+use crate::inject::plan::{bad_link, except, machine};
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::facts;
 use crate::inject::scope::{Program, record_open_sockets};

@@ -10,7 +10,7 @@ use super::Finding;
 use super::view::{FaultView, LocatedNode};
 use crate::fault::ResolvedPeer;
 use crate::inject::evidence::verdict::Cause;
-use crate::inject::plan::FaultPlan;
+use crate::inject::fault_plan::FaultPlan;
 use crate::inject::prepare::partition::node_facts;
 use crate::linux::net::resolve;
 use crate::linux::netns::NetNs;

@@ -8,9 +8,9 @@ use anyhow::Result;
 
 use crate::fault::partition::shares::NodeFacts;
 use crate::fault::{MatchedCgroups, ResolvedPeer, ResolvedScope};
+use crate::inject::fault_plan::FaultPlan;
 use crate::inject::heal::outlines;
 use crate::inject::netns::target::{NetnsTarget, everywhere};
-use crate::inject::plan::FaultPlan;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::Surveyed;
 

@@ -2,11 +2,11 @@
 
 use ipnet::IpNet;
 
-use super::FaultPlan;
 use crate::fault::partition::shares::is_routable;
 use crate::fault::{
     BridgeReject, Fault, FaultRequest, Feature, Host, Kind, Loss, LossScope, Members, NetnsFacts, Shape, in_place,
 };
+use crate::inject::fault_plan::FaultPlan;
 use crate::inject::netns::transit::passes_traffic;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::facts::Ways;

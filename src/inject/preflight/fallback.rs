@@ -5,9 +5,9 @@ use std::sync::Arc;
 use anyhow::{Result, bail};
 use ipnet::IpNet;
 
-use super::FaultPlan;
 use crate::error::Missing;
 use crate::fault::{Fault, Feature, Holder, KernelSupport, Kind, Lifetime, ResolvedPeer, in_place};
+use crate::inject::fault_plan::FaultPlan;
 use crate::inject::netns::kernel;
 use crate::inject::netns::target::local_addresses;
 use crate::linux::netlink::nft::Nft;

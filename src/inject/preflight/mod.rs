@@ -1,6 +1,8 @@
 //! The safety checks before a commit: a fault must not cut the caller's SSH connection or, through a container, the
 //! whole host.
 
+pub(super) mod fallback;
+
 use std::fmt::Display;
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
@@ -8,13 +10,12 @@ use std::net::{IpAddr, SocketAddr};
 use anyhow::{Error, Result, bail};
 use jiff::Timestamp;
 
-use super::fallback;
-use super::{FaultPlan, FaultPlans, stamp};
+use super::fault_plan::{FaultPlan, FaultPlans, stamp};
 use crate::error::Usage;
 use crate::fault::partition::shares::NodeFacts;
 use crate::fault::{Fault, Gateway, Overrides, ProgramScope, ResolvedPeer, in_place, is_single};
-use crate::inject::netns::routing;
 use crate::inject::netns::target::{NetnsSelector, NetnsTarget};
+use crate::inject::plan::routing;
 use crate::inject::scope::Program;
 use crate::linux::net::ssh_logins;
 use crate::linux::netlink::route;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail};
 use ipnet::IpNet;
 
-use super::super::plan::{FaultPlan, FaultPlans};
+use super::super::fault_plan::{FaultPlan, FaultPlans};
 use super::links::{Link, LinkFinder};
 use crate::error::Usage;
 use crate::fault::partition::shares::is_routable;

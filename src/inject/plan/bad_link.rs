@@ -4,8 +4,8 @@ use anyhow::Result;
 use ipnet::IpNet;
 
 use super::routing::peers_on_links;
-use super::target::{NetnsTarget, local_addresses, routable_addresses};
 use crate::fault::{Fault, FaultRequest, LeftToOtherTargets, NetnsFacts, ResolvedPeer, is_single};
+use crate::inject::netns::target::{NetnsTarget, local_addresses, routable_addresses};
 use crate::linux::netns::NetNs;
 
 /// Sets the facts that tell the fault's rules which packets cross no link.

@@ -6,8 +6,8 @@ use std::time::Instant;
 use anyhow::{Context, Result};
 use playdead::fault::{Connections, Device, Direction, Fault, Kind, Lifetime, NetnsFacts, Proto, ResolvedPeer};
 use playdead::linux::netlink::nft::Nft;
-use playdead::linux::netlink::route;
 use playdead::linux::netns::NetNs;
+use playdead::linux::snapshot::Snapshot;
 use playdead::nft::encode::{Builder, Finalized, request_tables};
 use playdead::nft::{Ruleset, compile};
 
@@ -18,7 +18,8 @@ use crate::report::Row;
 
 /// As the command would find it.
 fn vantage(ns: &NetNs) -> Result<NetnsFacts> {
-    let interfaces = route::interfaces(ns)?;
+    let snapshot = Snapshot::of(ns);
+    let interfaces = snapshot.interfaces()?;
     let lo = interfaces.iter().find(|one| one.loopback).context("no lo")?.index;
     let devices = interfaces.iter().filter(|one| one.ethernet);
     Ok(NetnsFacts {

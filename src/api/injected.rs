@@ -9,7 +9,7 @@ use anyhow::anyhow;
 
 use super::Result;
 use super::lease_watcher::LeaseWatcher;
-use crate::fault::{FlapSchedule, Proto};
+use crate::fault::{FlapSchedule, Note, Proto};
 use crate::inject::{
     Approved, BothHits, Cause, Dropped, FaultContext, FaultEvidence, FaultHandle, Hits, LocalBackend, Member, Packets,
 };
@@ -48,7 +48,8 @@ impl InjectedFault {
         if let Err(error) = fault.start_flapping(|_| {}) {
             return Err(fault.roll_back(error).into());
         }
-        let mut injected = Self { notes: fault.notes(), fault: Arc::new(Mutex::new(fault)), watcher: None };
+        let mut injected =
+            Self { notes: Note::texts(&fault.notes()), fault: Arc::new(Mutex::new(fault)), watcher: None };
         injected.watcher = LeaseWatcher::start(&injected.fault)?;
         Ok(injected)
     }

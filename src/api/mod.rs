@@ -311,11 +311,12 @@ impl Fault {
     ///   [`allow_host_network`](Self::allow_host_network)
     /// - the caller lacks `CAP_NET_ADMIN`
     pub fn inject(&self, netns: &Netns) -> Result<InjectedFault> {
-        let (mut request, targets) = (self.request()?, vec![netns.target()?]);
+        let mut request = self.request()?;
+        let targets = [netns.target()?];
         let flap = self.flap.map(|flap| flap.schedule(&mut request.lifetime)).transpose()?;
         let options = PlanOptions { dry_run: false, flap };
         let resolve = |target: &NetnsTarget, peer: &PeerSpec| inject::look_up(&target.ns, peer);
-        let approved = inject::plan_fault(targets, &request, options, &mut Sockets::default(), &resolve)?;
+        let approved = inject::plan_fault(&targets, &request, options, &mut Sockets::default(), &resolve)?;
         InjectedFault::commit(approved, flap, Vec::new())
     }
 

@@ -17,6 +17,7 @@ use super::guard::{CleanupAction, Guard, MARKER, Script, StepProcesses};
 use super::job::TERM_GRACE_PERIOD;
 use crate::error::all_of;
 use crate::linux::process::child::poll_until;
+use crate::linux::process::table::ProcessTable;
 use crate::linux::process::{self, Stat};
 use crate::linux::thread::{at_once, lock};
 
@@ -60,7 +61,10 @@ impl Guard {
         // This runs after every command, and `getsid` is much cheaper than reading a file per process.
         let session_of = |pid| Some(getsid(Some(as_pid(pid))).ok()?.as_raw().cast_unsigned());
         let is_running = |pid| Stat::of(pid).is_some_and(|stat| !stat.has_exited());
-        let in_use: BTreeSet<_> = process::all()
+        let in_use: BTreeSet<_> = ProcessTable::default()
+            .pids()
+            .iter()
+            .copied()
             .filter_map(|pid| session_of(pid).filter(|session| unreaped.contains(session) && is_running(pid)))
             .collect();
         for leader in unreaped.extract_if(.., |leader| !in_use.contains(leader)) {
@@ -138,8 +142,7 @@ impl Local<'_> {
                 || self.running.get(&pid).is_some_and(|known| known.started == stat.started)
                 || self.variable.is_some_and(|variable| process::has_variable(pid, variable))
         };
-        let all = process::all().filter_map(|pid| Some((pid, Stat::of(pid)?)));
-        self.running = all.filter(|(pid, stat)| !stat.has_exited() && belongs(*pid, stat)).collect();
+        self.running = ProcessTable::default().running().filter(|(pid, stat)| belongs(*pid, stat)).collect();
         // Once the runner has died, only the members of a session keep its ID reserved.
         self.sessions.retain(|session| self.running.values().any(|stat| stat.session == *session));
         self.running.is_empty()

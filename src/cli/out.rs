@@ -79,9 +79,9 @@ pub(super) fn note(text: &str) {
     error(&format!("note: {text}"));
 }
 
-pub(super) fn notes(texts: &[String]) {
-    for text in texts {
-        note(text);
+pub(super) fn notes(notes: &[impl std::fmt::Display]) {
+    for text in notes {
+        note(&text.to_string());
     }
 }
 

@@ -11,6 +11,8 @@ use crate::error::Usage;
 use crate::fault::{FaultRequest, Host, Members, PeerSpec, Ports, ResolvedPeer, in_place, is_single};
 use crate::inject::{NetnsSelector, NetnsTarget, node_facts, served_missing_localhost, server_addresses};
 use crate::linux::container::pod;
+use crate::linux::process::table::ProcessTable;
+use crate::linux::snapshot::Snapshot;
 use crate::linux::{container, process};
 use crate::shell;
 
@@ -56,7 +58,11 @@ pub(crate) fn suggest_container(mut error: Error, request: &FaultRequest) -> Err
     let Some(unknown) = error.downcast_mut::<UnknownPeer>() else { return error };
     let Some(peer) = request.peers.iter().find(|peer| peer.name() == Some(&unknown.name)) else { return error };
     // The engines are slow to query.
-    let running = if process::all().any(process::has_own_root) { container::running() } else { Vec::new() };
+    let running = if ProcessTable::default().pids().iter().copied().any(process::has_own_root) {
+        container::running()
+    } else {
+        Vec::new()
+    };
     let by_name =
         running.iter().find(|one| one.name() == unknown.name).map(|one| shell::option("--container", one.name()));
     let by_service = || {
@@ -122,11 +128,15 @@ pub(crate) fn socket_addresses(target: &NetnsTarget, peers: &[PeerSpec]) -> Resu
             bail!(Usage(format!("cannot probe the port range {text}; use a single port, e.g. {single}")));
         }
         if peer.host == Host::Itself && !target.origin.can_be_own_peer() {
-            found.extend(server_addresses(target, ports)?.into_iter().map(|ip| SocketAddr::new(ip, ports.first)));
+            found.extend(
+                server_addresses(&target.label, &Snapshot::of(&target.ns), ports)?
+                    .into_iter()
+                    .map(|ip| SocketAddr::new(ip, ports.first)),
+            );
             continue;
         }
         let mut addresses = resolve_peer(target, peer, true)?;
-        addresses.extend(served_missing_localhost(&target.ns, &addresses)?);
+        addresses.extend(served_missing_localhost(&Snapshot::of(&target.ns), &addresses)?);
         for resolved in addresses {
             if !is_single(&resolved.net) {
                 bail!(Usage(format!("cannot probe the prefix {text}; use a single address")));

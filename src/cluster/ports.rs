@@ -11,17 +11,18 @@ use super::node::{Node, NodeLocation, PortEvidence, PortOrigin};
 use super::server::{Server, Settings, SystemPorts};
 use crate::inject::{NetnsSelector, is_host_network};
 use crate::linux::container::DOCKER_DNS;
-use crate::linux::netlink::sockets::{self, Protocol, Served};
+use crate::linux::netlink::sockets::{Protocol, Served};
 use crate::linux::netns::NetNs;
-use crate::linux::process::{self, table};
+use crate::linux::process::{self, settings};
+use crate::linux::snapshot::Snapshot;
 
 /// What is known about the ports of one member. A port that was seen stays known after its process has been killed.
 #[derive(Default, Clone)]
 pub(super) struct PortFinder {
     seen: SystemPorts,
     port_evidence: PortEvidence,
-    /// The sockets from which `port_evidence` was derived.
-    sockets: Option<Vec<Served>>,
+    /// The addresses and inodes of the sockets from which `port_evidence` was derived.
+    sockets: Option<Vec<(SocketAddr, u32)>>,
     /// Other servers of the same system that ran beside the member's.
     other_server_pids: Vec<u32>,
 }
@@ -67,24 +68,26 @@ impl PortFinder {
     /// Examines the namespace, unless its sockets are unchanged. `neighbours` are the other members in it.
     pub(super) fn update(&mut self, node: &Node, ns: &NetNs, neighbours: &[&Node]) {
         let Some(check) = node.check.as_ref().filter(|_| node.has_detectable_ports()) else { return };
-        let mut sockets = match sockets::served(ns) {
-            Ok(sockets) => sockets,
+        let snapshot = Snapshot::of(ns);
+        let mut sockets = match snapshot.listeners(Protocol::Tcp) {
+            Ok(sockets) => sockets.to_vec(),
             Err(error) => return log::debug!("cannot list the ports of node {}: {error:#}", node.name),
         };
-        sockets.retain(|socket| socket.protocol == Protocol::Tcp && socket.at.ip() != DOCKER_DNS);
+        sockets.retain(|socket| socket.at.ip() != DOCKER_DNS);
         // A remote host remembers nothing between checks, so it examines its processes only if a port is closed.
         let is_open = |port: &u16| sockets.iter().any(|socket| socket.at.port() == *port);
         if node.location.is_none() && node.ports().iter().all(is_open) {
             return;
         }
-        if self.sockets.as_ref() != Some(&sockets) {
+        let identities: Vec<_> = sockets.iter().map(|socket| (socket.at, socket.inode)).collect();
+        if self.sockets.as_ref() != Some(&identities) {
             self.identify_ports(
                 check,
-                &NamespaceListeners::new(node, ns, &sockets, !neighbours.is_empty()),
+                &NamespaceListeners::new(node, ns, &snapshot, &sockets, !neighbours.is_empty()),
                 neighbours,
             );
             log::debug!("node {} has {:?}, {:?}", node.name, self.seen, self.port_evidence);
-            self.sockets = Some(sockets);
+            self.sockets = Some(identities);
         }
     }
 
@@ -110,7 +113,7 @@ impl PortFinder {
         let claimed = neighbours.iter().filter(|other| other.port_origins.client == PortOrigin::User);
         let claimed: Vec<_> = claimed.map(|other| other.client_port).filter(|port| *port != node.client_port).collect();
         let is_server = |listener: &&Listener| {
-            Server::run_by(&table::arguments(listener.pid)).is_some_and(|server| server.check() == Some(check))
+            Server::run_by(&settings::arguments(listener.pid)).is_some_and(|server| server.check() == Some(check))
                 && !self.other_server_pids.contains(&listener.pid)
                 && !claimed.iter().any(|port| listener.has(*port))
         };
@@ -175,7 +178,7 @@ impl PortFinder {
 }
 
 impl<'a> NamespaceListeners<'a> {
-    fn new(node: &'a Node, ns: &NetNs, sockets: &[Served], has_neighbours: bool) -> Self {
+    fn new(node: &'a Node, ns: &NetNs, snapshot: &Snapshot, sockets: &[Served], has_neighbours: bool) -> Self {
         let is_on_host = is_host_network(ns).unwrap_or(true);
         let is_exclusive = node.container().is_some() && (is_on_host || node.group.is_some());
         // Process 1 stands for the host's namespace.
@@ -183,18 +186,18 @@ impl<'a> NamespaceListeners<'a> {
             Some(NodeLocation::Local(NetnsSelector::Container(_) | NetnsSelector::Pid(2..))) => ns.pid(),
             _ => None,
         };
-        let mounts = root.filter(|_| node.container().is_some()).and_then(table::mount_namespace);
+        let mounts = root.filter(|_| node.container().is_some()).and_then(settings::mount_namespace);
         let is_own = |pid| {
             (!is_exclusive && !is_on_host && !has_neighbours)
-                || (mounts.is_some() && table::mount_namespace(pid) == mounts)
+                || (mounts.is_some() && settings::mount_namespace(pid) == mounts)
                 || root.is_some_and(|root| process::ancestors(pid).any(|ancestor| ancestor == root))
         };
         let listener = |pid| {
-            let held = process::sockets(pid);
+            let held = snapshot.processes().sockets(pid);
             let addresses: Vec<_> = sockets.iter().filter(|one| held.contains(&one.inode)).map(|one| one.at).collect();
             (!addresses.is_empty()).then(|| Listener { pid, addresses, is_own: is_own(pid) })
         };
-        let pids = if sockets.is_empty() { Vec::new() } else { table::in_netns(ns).unwrap_or_default() };
+        let pids = if sockets.is_empty() { Vec::new() } else { snapshot.pids().unwrap_or_default() };
         let mut listeners: Vec<_> = pids.into_iter().filter_map(listener).collect();
         // A child that has inherited the sockets is not another server.
         listeners.dedup_by(|child, parent| child.addresses == parent.addresses);

@@ -9,9 +9,10 @@ use super::check::Check;
 use super::node::Node;
 use super::resolve::{Cluster, Presence, ResolvedNode};
 use super::server::{Server, Settings, is_etcd_proxy};
-use crate::linux::netlink::sockets::{self, Protocol};
+use crate::linux::netlink::sockets::Protocol;
 use crate::linux::netns::NetNs;
-use crate::linux::process::{self, table};
+use crate::linux::process::settings;
+use crate::linux::snapshot::Snapshot;
 
 impl Cluster {
     /// The names of the supporting nodes. Those that are not among `resolved` are judged by their definitions alone. A
@@ -99,38 +100,40 @@ impl Cluster {
 /// The servers that run in a namespace. A Consul client agent or an etcd proxy counts only while one of the `members` is
 /// connected to it.
 fn servers_in(ns: &NetNs, members: &[IpAddr]) -> Vec<Server> {
-    let server = |pid| {
-        let (arguments, is_used) = (table::arguments(pid), || is_used_by(ns, pid, members));
-        match Server::run_by(&arguments) {
-            Some(Server::Of(Check::Consul)) if !is_consul_server(ns, pid) && !is_used() => None,
-            None if is_etcd_proxy(&arguments) && is_used() => Some(Server::Of(Check::Etcd)),
-            server => server,
-        }
-    };
-    table::in_netns(ns).unwrap_or_default().into_iter().filter_map(server).collect()
+    let snapshot = Snapshot::of(ns);
+    let pids = snapshot.pids().unwrap_or_default();
+    pids.into_iter().filter_map(|pid| server_run_by(&snapshot, pid, members)).collect()
+}
+
+fn server_run_by(snapshot: &Snapshot, pid: u32, members: &[IpAddr]) -> Option<Server> {
+    let arguments = settings::arguments(pid);
+    let is_used = || is_used_by(snapshot, pid, members);
+    match Server::run_by(&arguments) {
+        Some(Server::Of(Check::Consul)) if !is_consul_server(snapshot, pid) && !is_used() => None,
+        None if is_etcd_proxy(&arguments) && is_used() => Some(Server::Of(Check::Etcd)),
+        server => server,
+    }
 }
 
 fn is_open(ns: &NetNs, port: u16) -> bool {
-    sockets::listeners(ns).unwrap_or_default().iter().any(|listener| listener.port() == port)
+    Snapshot::of(ns).listening_ports().is_ok_and(|ports| ports.contains(&port))
 }
 
-fn is_used_by(ns: &NetNs, pid: u32, members: &[IpAddr]) -> bool {
-    let (held, ports) = (process::sockets(pid), listening_ports(ns, pid));
-    sockets::connections(ns)
-        .unwrap_or_default()
-        .iter()
+fn is_used_by(snapshot: &Snapshot, pid: u32, members: &[IpAddr]) -> bool {
+    let held = snapshot.processes().sockets(pid);
+    let ports = listening_ports(snapshot, pid);
+    let mut connections = snapshot.connections().unwrap_or_default().iter();
+    connections
         .any(|one| held.contains(&one.inode) && ports.contains(&one.local.port()) && members.contains(&one.remote.ip()))
 }
 
 /// Only a server opens the peer port.
-fn is_consul_server(ns: &NetNs, pid: u32) -> bool {
-    Settings::of_process(&Check::Consul, pid).among(&listening_ports(ns, pid)).peer.is_some()
+fn is_consul_server(snapshot: &Snapshot, pid: u32) -> bool {
+    Settings::of_process(&Check::Consul, pid).among(&listening_ports(snapshot, pid)).peer.is_some()
 }
 
-fn listening_ports(ns: &NetNs, pid: u32) -> BTreeSet<u16> {
-    let (held, all) = (process::sockets(pid), sockets::served(ns).unwrap_or_default());
-    all.iter()
-        .filter(|one| one.protocol == Protocol::Tcp && held.contains(&one.inode))
-        .map(|one| one.at.port())
-        .collect()
+fn listening_ports(snapshot: &Snapshot, pid: u32) -> BTreeSet<u16> {
+    let held = snapshot.processes().sockets(pid);
+    let listeners = snapshot.listeners(Protocol::Tcp).unwrap_or_default();
+    listeners.iter().filter(|one| held.contains(&one.inode)).map(|one| one.at.port()).collect()
 }

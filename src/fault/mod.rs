@@ -6,6 +6,7 @@ mod kind;
 mod meta;
 mod names;
 mod netns;
+mod note;
 pub(crate) mod partition;
 mod peer;
 mod request;
@@ -29,6 +30,9 @@ pub use netns::facts::{BridgeReject, Gateway, NetnsFacts, Routing};
 pub use netns::other_targets::LeftToOtherTargets;
 pub use netns::socket_owner::{ControlGroup, MatchedCgroups, ProgramSockets, SocketOwner};
 pub use netns::support::{Feature, Holder, KernelSupport};
+pub(crate) use note::Note;
+#[cfg(test)]
+pub(crate) use note::NoteKind;
 pub use partition::{Partition, Split};
 pub use peer::{
     Host, IMPLIED, Members, PeerSpec, Ports, ResolvedPeer, checked, is_single, list_peer_names, list_peers, meet,

@@ -7,9 +7,10 @@ use anyhow::{Context, Result};
 use jiff::{SignedDuration, Timestamp};
 
 use super::netns::target::NetnsTarget;
+use super::plan::Draft;
 use super::scope::Program;
 use super::slow::RunningLine;
-use crate::fault::{Fault, Kind, Name, NetnsFacts, ResolvedPeer, in_place};
+use crate::fault::{Fault, Kind, Name, NetnsFacts, Note, ResolvedPeer, in_place};
 use crate::linux::netlink::nft::Nft;
 use crate::nft::{Ruleset, compile};
 
@@ -19,14 +20,13 @@ pub(crate) struct FaultPlan {
     pub(crate) fault: Fault,
     pub(crate) facts: NetnsFacts,
     pub(crate) rules: Ruleset,
-    /// The sockets of the peers' processes, by inode.
-    pub(crate) theirs: HashSet<u32>,
+    /// The sockets of the peers' local processes, by inode.
+    pub(super) peer_sockets: HashSet<u32>,
     /// The addresses that each host name among the peers had.
     pub(super) host_names: Vec<Vec<ResolvedPeer>>,
     /// Whether the target is playdead's own namespace, and its routable addresses carry the traffic with a peer.
     pub(super) needs_addresses: bool,
-    /// Notes for the user.
-    pub(crate) notes: Vec<String>,
+    pub(crate) notes: Vec<Note>,
     /// The same fault in the namespaces that NAT this one's traffic.
     pub(super) companions: FaultPlans,
     /// The program of a scoped fault. The plans for all targets share it.
@@ -41,17 +41,17 @@ pub(crate) struct FaultPlan {
 }
 
 impl FaultPlan {
-    /// A plan without processes, notes or companions.
-    pub(super) fn new(place: NetnsTarget, fault: Fault, facts: NetnsFacts, rules: Ruleset) -> Self {
+    /// A plan without companions or helpers.
+    pub(super) fn new(place: NetnsTarget, Draft { fault, facts, rules, peer_sockets, notes }: Draft) -> Self {
         Self {
             place,
             fault,
             facts,
             rules,
-            theirs: HashSet::new(),
+            peer_sockets,
             host_names: Vec::new(),
             needs_addresses: false,
-            notes: Vec::new(),
+            notes,
             companions: Vec::new(),
             program: None,
             line: None,

@@ -11,9 +11,9 @@ use nix::sys::signal::Signal;
 use super::layout::{Layout, Role};
 use super::nodes::Node;
 use super::process::{DYING, Process, wait_until};
-use crate::linux::netlink::sockets::listeners;
 use crate::linux::process::output::last_line;
 use crate::linux::process::privilege::in_own_session;
+use crate::linux::snapshot::Snapshot;
 
 const PEER_PORT: u16 = 2380;
 /// How long a signal may take to have an effect.
@@ -174,7 +174,7 @@ pub fn start(node: &Node) -> Result<u32> {
     }
     let (ns, process) = (node.namespace()?, spawn(node)?);
     // Reads the kernel's socket list instead of connecting, so that no fault can interfere.
-    let listens = || listeners(&ns).is_ok_and(|all| all.iter().any(|at| at.port() == PEER_PORT));
+    let listens = || Snapshot::of(&ns).listening_ports().is_ok_and(|ports| ports.contains(&PEER_PORT));
     let is_done = wait_until(START_TIMEOUT, || !process.is_alive() || listens());
     if !process.is_alive() {
         return Err(ended(node));

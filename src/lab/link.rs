@@ -11,9 +11,9 @@ use anyhow::{Context, Result, bail};
 use super::build::BRIDGE;
 use super::layout::{Role, netns_name};
 use super::nodes::Node;
-use crate::linux::netlink::route;
 use crate::linux::netlink::route::RouteSocket;
 use crate::linux::netns::NetNs;
+use crate::linux::snapshot::Snapshot;
 
 /// Removes the node's port from the switch. Does nothing if it is already unplugged.
 ///
@@ -34,9 +34,9 @@ pub fn plug(node: &Node) -> Result<()> {
 /// Returns the name of each node that has a port, and whether that port is plugged in.
 pub(super) fn ports(lab: &str) -> Result<Vec<(String, bool)>> {
     let switch = NetNs::named(&netns_name(lab, Role::Switch))?;
-    let interfaces = route::interfaces(&switch)?;
-    let ports = interfaces.into_iter().filter(|interface| Role::named(&interface.name).is_some());
-    Ok(ports.map(|port| (port.name, port.master_is_bridge)).collect())
+    let snapshot = Snapshot::of(&switch);
+    let ports = snapshot.interfaces()?.iter().filter(|interface| Role::named(&interface.name).is_some());
+    Ok(ports.map(|port| (port.name.clone(), port.master_is_bridge)).collect())
 }
 
 fn switch_socket(node: &Node) -> Result<RouteSocket> {

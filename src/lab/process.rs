@@ -9,6 +9,7 @@ use nix::unistd::Pid;
 
 use crate::linux::netns::NetNs;
 use crate::linux::process::child::poll_until;
+use crate::linux::process::table::ProcessTable;
 use crate::linux::process::{self, Stat};
 
 /// How long a killed process may take to exit. It first has to finish any disk I/O that it is waiting for.
@@ -36,7 +37,8 @@ impl Process {
     /// # Errors
     /// Fails if the namespace cannot be identified.
     pub(super) fn all_in(ns: &NetNs) -> Result<Vec<Self>> {
-        let (id, pids) = (ns.id()?, process::table::in_netns(ns)?);
+        let id = ns.id()?;
+        let pids = ProcessTable::default().in_netns(id);
         Ok(pids.into_iter().filter(|pid| *pid != std::process::id()).map(|pid| Self { pid, ns: id }).collect())
     }
 

@@ -2,10 +2,12 @@
 
 pub mod container;
 pub mod file;
+pub(crate) mod namespaces;
 pub mod net;
 pub mod netlink;
 pub mod netns;
 pub mod process;
+pub mod snapshot;
 pub mod sysctl;
 pub mod thread;
 pub mod timer;

@@ -10,7 +10,7 @@ use super::fault_set::Replacement;
 use super::remote::RemotePlan;
 use super::sudo::{Call, Sudo, SudoFault};
 use crate::error::Usage;
-use crate::fault::{Fault, FlapSchedule, Lifetime, Partition};
+use crate::fault::{Fault, FlapSchedule, Lifetime, Note, Partition};
 use crate::inject::{self, Approved, Backend, FaultContext, FaultHandle, LocalBackend};
 use crate::linux::timer::wait_for_wall_clock;
 
@@ -37,7 +37,7 @@ pub(crate) struct Planned {
     pub(crate) partition: Option<Partition>,
     pub(crate) flap: Option<FlapSchedule>,
     /// The warnings that are known before the commit.
-    pub(crate) notes: Vec<String>,
+    pub(crate) notes: Vec<Note>,
 }
 
 /// The rules for one namespace.
@@ -77,7 +77,7 @@ impl Prepared {
                         fault: plan.fault.clone(),
                         rules: plan.rules.clone(),
                     });
-                    notes.extend_from_slice(&plan.notes);
+                    notes.extend(plan.notes.iter().map(Note::from_remote));
                 }
             }
             Plans::Sudo(sudo, _) => return sudo.call(&Call::Describe),

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use super::context::{RunContext, add_commit_results};
 use crate::cleanup::cancel::CancelToken;
 use crate::error::all_of;
-use crate::fault::Partition;
+use crate::fault::{Note, Partition};
 use crate::inject::{FaultEvidence, FaultHandle, FlapEvent, Injected, Packets, Transition};
 use crate::linux::process::signals::Signals;
 use crate::linux::thread::lock;
@@ -94,7 +94,7 @@ impl<'a> Faults<'a> {
         let started = handle.start_flapping(self.flap_recorder(step, &key.name));
         let notes = if is_next_phase { planned.notes } else { handle.notes() };
         drop(state);
-        for text in notes.into_iter().chain(partition_note) {
+        for text in Note::texts(&notes).into_iter().chain(partition_note) {
             self.record.add(Event::Note { text });
         }
         replaced.and(started).map(|()| committed)
@@ -167,7 +167,7 @@ impl<'a> Faults<'a> {
 
             // A drill reports the verdict in its rounds.
             let problems = if self.context.is_drill { Vec::new() } else { healed.evidence.problems(&key.name) };
-            for text in healed.notes.into_iter().chain(problems) {
+            for text in Note::texts(&healed.notes).into_iter().chain(problems) {
                 self.record.add(Event::Note { text });
             }
 

@@ -10,7 +10,7 @@ use super::outcome::OutcomeRequest;
 use super::target::RequestTarget;
 use crate::api::Counters;
 use crate::error::Usage;
-use crate::fault::{Name, in_place};
+use crate::fault::{Name, Note, in_place};
 use crate::inject::{
     Backend, FaultHandle, FlapEvent, HealedFault, LocalBackend, NetnsSelector, NetnsTarget, Packets, Sockets,
 };
@@ -43,7 +43,7 @@ impl Faults {
             return Err(fault.roll_back(error));
         }
 
-        let mut reply = json!({ "name": fault.backend().fault().name(), "notes": fault.notes() });
+        let mut reply = json!({ "name": fault.backend().fault().name(), "notes": Note::texts(&fault.notes()) });
         if let Some(schedule) = flap.filter(|schedule| schedule.jitter > 0) {
             reply["seed"] = schedule.seed.into();
         }

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::fault::Name;
+use crate::fault::{Name, Note};
 use crate::inject::FaultEvidence;
 use crate::ops::DropReport;
 
@@ -21,7 +21,7 @@ pub(super) struct OutcomeRequest {
 
 impl OutcomeRequest {
     /// The fields are documented in docs/session.md.
-    pub(super) fn reply(&self, name: &Name, evidence: &FaultEvidence, notes: &[String], is_active: bool) -> Value {
+    pub(super) fn reply(&self, name: &Name, evidence: &FaultEvidence, notes: &[Note], is_active: bool) -> Value {
         let verdict = evidence.verdict();
         let mut reply = json!(evidence);
         reply["name"] = json!(name);
@@ -29,7 +29,7 @@ impl OutcomeRequest {
         reply["verdict"] = json!(verdict);
         reply["fails"] = verdict.fails(self.require_hits).into();
         reply["problems"] = evidence.explain(&name.to_string()).into();
-        reply["notes"] = notes.into();
+        reply["notes"] = Note::texts(notes).into();
         if let Some(dropped) = evidence.dropped {
             reply["dropped"] = json!(DropReport::from(dropped));
         }

@@ -8,6 +8,7 @@ use serde_json::json;
 use super::channel::Channel;
 use super::faults::Faults;
 use crate::error::{Missing, is_of};
+use crate::fault::Note;
 use crate::inject::{self, ActiveFault, FaultContext, FaultHandle, LocalBackend, NetnsTarget};
 use crate::linux::netlink::nft::Nft;
 use crate::linux::netns::NetNs;
@@ -50,12 +51,12 @@ pub(super) fn prepare_and_commit(
     let fault = inject::commit_when(approved, &part.gone.iter().cloned().collect(), |plans| {
         let (plan, _) = plans.first().context("internal error: the prepare request produced no plan")?;
         let prepared =
-            PrepareReply { rules: plan.rules.to_string(), fault: plan.fault.clone(), notes: plan.notes.clone() };
+            PrepareReply { rules: plan.rules.to_string(), fault: plan.fault.clone(), notes: Note::texts(&plan.notes) };
         channel.reply(Ok(json!(prepared)))?;
         wait_for_commit_time(channel)
     })?;
     let at_ns = nanos(timer::now()?.saturating_sub(fault.last_commit.map_or(Duration::ZERO, |time| time.elapsed())));
-    let mut committed = Committed { at_ns, notes: fault.notes(), ..Committed::default() };
+    let mut committed = Committed { at_ns, notes: Note::texts(&fault.notes()), ..Committed::default() };
     if let Some(part) = fault.parts.first() {
         committed.took = part.took;
         committed.closed = part.closed.clone();

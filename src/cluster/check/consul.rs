@@ -14,7 +14,7 @@ use super::driver::{DefaultPorts, Driver, Question};
 use super::endpoint::{Credentials, Endpoint, QueryError};
 use super::http::{live_answer, quorum_by_status};
 use super::http_client::{Response, get, get_with};
-use crate::linux::netlink::sockets::listeners;
+use crate::linux::snapshot::Snapshot;
 
 const DEFAULT_RAFT_PORT: u16 = 8300;
 const FORBIDDEN: u16 = 403;
@@ -96,8 +96,8 @@ fn is_server(endpoint: &Endpoint) -> Result<Option<bool>, QueryError> {
         }
     }
     raft_ports.push(DEFAULT_RAFT_PORT);
-    let listeners = listeners(ns).map_err(|error| QueryError::Local(format!("{error:#}")))?;
-    let listens_on = |port: &u16| listeners.iter().any(|listener| listener.port() == *port);
+    let ports = Snapshot::of(ns).listening_ports().map_err(|error| QueryError::Local(format!("{error:#}")))?;
+    let listens_on = |port: &u16| ports.contains(port);
     // Behind a forwarded port, the agent is in another namespace.
     Ok(listens_on(&endpoint.address.port()).then(|| raft_ports.iter().any(listens_on)))
 }

@@ -9,8 +9,8 @@ use std::net::{Shutdown, SocketAddr};
 use super::answer::{Answer, Live, Quorum};
 use super::driver::{Driver, Question};
 use super::endpoint::{Endpoint, QueryError};
-use crate::linux::netlink::sockets;
 use crate::linux::netlink::sockets::TcpState;
+use crate::linux::snapshot::Snapshot;
 
 pub(super) struct Tcp;
 
@@ -35,7 +35,7 @@ impl Driver for Tcp {
 /// A live server may ignore EOF. Its socket then shows that it has accepted the connection and sent nothing.
 fn inspect_server_socket(endpoint: &Endpoint, client: SocketAddr) -> Live {
     let reason = "the port is open, but the process does not respond".to_owned();
-    let socket = endpoint.server_ns.and_then(|ns| sockets::ends(ns, &[(endpoint.address, client)]).ok());
+    let socket = endpoint.server_ns.and_then(|ns| Snapshot::of(ns).look_up(&[(endpoint.address, client)]).ok());
     match socket.as_deref() {
         Some([socket]) if socket.accepted && socket.state == TcpState::CloseWait && socket.unsent == 0 => Live::Yes,
         Some(_) => Live::No(reason),

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use crate::cluster::check::Check;
-use crate::linux::process::table;
+use crate::linux::process::settings;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct SystemPorts {
@@ -77,8 +77,8 @@ impl<'a> Settings<'a> {
     }
 
     pub(crate) fn of_process(check: &'a Check, pid: u32) -> Self {
-        let arguments = table::arguments(pid);
-        let mut settings = Self::new(check, arguments.iter().chain(&table::environment(pid)));
+        let arguments = settings::arguments(pid);
+        let mut settings = Self::new(check, arguments.iter().chain(&settings::environment(pid)));
         match (check, &arguments[..]) {
             // A standalone ZooKeeper also takes its port and its data directory.
             (Check::Zookeeper, [.., port, _]) if port.parse::<u16>().is_ok() => {
@@ -95,7 +95,7 @@ impl<'a> Settings<'a> {
     }
 
     fn add_files(&mut self, pid: u32, path: &str) {
-        self.words.extend(table::read_files(pid, path).iter().flat_map(|text| words(text)));
+        self.words.extend(settings::read_files(pid, path).iter().flat_map(|text| words(text)));
     }
 
     /// The ports of a server that may not be running. Settings that disagree give none.

@@ -10,7 +10,8 @@ use super::detect::{detect_server, is_usable, runs_server};
 use crate::cluster::check::Check;
 use crate::cluster::server::Server;
 use crate::linux::container::Details;
-use crate::linux::process::table::{self, ProcessTree};
+use crate::linux::process::settings;
+use crate::linux::process::table::ProcessTable;
 
 pub(super) struct DetectedServers {
     pub(super) check: Option<Check>,
@@ -28,8 +29,8 @@ struct Container<'a> {
 
 /// One result for each container.
 pub(super) fn detect_servers(containers: &[Details]) -> Vec<DetectedServers> {
-    let tree = ProcessTree::read();
-    let all: Vec<_> = containers.iter().map(|details| Container::new(details, &tree)).collect();
+    let processes = ProcessTable::default();
+    let all: Vec<_> = containers.iter().map(|details| Container::new(details, &processes)).collect();
     let mut roles: Vec<_> = all.iter().map(|container| container.role(&all)).collect();
     let patroni = all.iter().zip(&roles).filter(|(_, role)| role.check == Some(Check::Patroni));
     let patroni_images: Vec<_> = patroni.map(|(container, _)| container.details.image()).collect();
@@ -48,12 +49,13 @@ pub(super) fn detect_servers(containers: &[Details]) -> Vec<DetectedServers> {
 }
 
 impl<'a> Container<'a> {
-    fn new(details: &'a Details, tree: &ProcessTree) -> Self {
+    fn new(details: &'a Details, processes: &ProcessTable) -> Self {
         let server = |pid| {
-            let arguments = table::arguments(pid);
+            let arguments = settings::arguments(pid);
             Server::run_by(&arguments).filter(|server| is_usable(server, slice::from_ref(&arguments)))
         };
-        let running = details.pid().into_iter().flat_map(|pid| tree.below(pid)).filter_map(server).collect();
+        let running =
+            processes.with_descendants(details.pid().as_slice(), |_| false).into_iter().filter_map(server).collect();
         Self { details, running, guess: detect_server(details.image(), &details.command(), &details.ports()) }
     }
 

@@ -120,6 +120,11 @@ impl NetnsFacts {
         self.ports.len() > 1 || (self.forwards && self.devices.len() + self.unnamed.len() > 1)
     }
 
+    /// Whether the peers' traffic can pass through the namespace. That takes two devices, and peers on other hosts.
+    pub(crate) fn passes_traffic(&self) -> bool {
+        self.joins_devices() && self.here.is_empty()
+    }
+
     /// Whether the namespace may NAT the traffic of other hosts.
     pub(crate) fn is_nat_router(&self) -> bool {
         self.translates && (self.forwards || !self.ports.is_empty())

@@ -14,7 +14,7 @@ use super::connections;
 use super::connections::Closed;
 use super::keepalive::Keepalive;
 use super::takeover::describe_released;
-use crate::fault::{Fault, Lifetime, Name, ResolvedPeer, in_place, list_peers};
+use crate::fault::{Fault, Lifetime, Name, Note, ResolvedPeer, in_place, list_peers};
 use crate::inject::companion;
 use crate::inject::evidence::escape::{FaultView, Stage};
 use crate::inject::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
@@ -82,7 +82,7 @@ impl LocalFault {
     }
 
     /// Warnings for the user, without duplicates.
-    pub(crate) fn notes(&self) -> Vec<String> {
+    pub(crate) fn notes(&self) -> Vec<Note> {
         let mut notes = Vec::new();
         for note in self.active_parts().flat_map(LocalPart::notes) {
             if !notes.contains(&note) {
@@ -124,7 +124,7 @@ impl LocalFault {
     }
 
     /// Describes the packets that a slow fault has dropped, and the devices that it has missed.
-    pub(crate) fn slow_link_notes(&self) -> Vec<String> {
+    pub(crate) fn slow_link_notes(&self) -> Vec<Note> {
         let mut notes = Vec::from_iter(self.dropped().and_then(Dropped::note));
         notes.extend(self.parts.iter().filter_map(LocalPart::late_devices_note));
         notes
@@ -410,23 +410,30 @@ impl LocalPart {
     }
 
     /// Names the devices that a slow fault has missed.
-    fn late_devices_note(&self) -> Option<String> {
+    fn late_devices_note(&self) -> Option<Note> {
         let FaultPlan { place, facts, line: Some(_), .. } = &self.plan else { return None };
         let late = late_devices(&place.ns, &facts.delay_line).ok()?;
         if late.is_empty() {
             return None;
         }
-        Some(format!("devices that were added later {} were not slowed: {}", in_place(&place.label), late.join(", ")))
+        Some(Note::gap(format!(
+            "devices that were added later {} were not slowed: {}",
+            in_place(&place.label),
+            late.join(", ")
+        )))
     }
 
-    fn notes(&self) -> Vec<String> {
-        let replaced = self.replaced.iter().filter_map(|old| replacement_note(old, &self.plan.fault));
-        let planned = self.with_companions().flat_map(|part| part.plan.notes.clone());
-        let notes = self.closed.warnings().into_iter().chain(planned).chain(replaced);
-        notes.chain(self.overlap_notes().unwrap_or_default()).collect()
+    fn notes(&self) -> Vec<Note> {
+        let mut notes = self.closed.gaps();
+        for part in self.with_companions() {
+            notes.extend_from_slice(&part.plan.notes);
+        }
+        notes.extend(self.replaced.iter().filter_map(|old| replacement_note(old, &self.plan.fault)).map(Note::advice));
+        notes.extend(self.overlap_notes().unwrap_or_default());
+        notes
     }
 
-    fn overlap_notes(&self) -> Result<Vec<String>> {
+    fn overlap_notes(&self) -> Result<Vec<Note>> {
         let fault = &self.plan.fault;
         let is_nearby = |other: &FaultSummary| other.name != fault.name && other.may_overlap(&fault.peers);
         // Closing another socket may wait for the kernel, but a listing on this one could delay a flap.
@@ -438,8 +445,12 @@ impl LocalPart {
         let others = complete(&nft, search(&nft, is_nearby)?)?
             .into_iter()
             .filter(|other| other.is_active() && conflicts(other, fault));
-        let notes = |other| [overlap_note(&other)].into_iter().chain(limits::early_refusals(&self.plan, &other));
-        Ok(others.flat_map(notes).collect())
+        let mut notes = Vec::new();
+        for other in others {
+            notes.push(Note::advice(overlap_note(&other)));
+            notes.extend(limits::early_refusals(fault, &self.plan.facts, &other));
+        }
+        Ok(notes)
     }
 }
 

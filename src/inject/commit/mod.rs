@@ -26,6 +26,7 @@ use super::transaction::{self, RACE_TIMEOUT, conflicts, is_active, own, retry_on
 use crate::error::{Missing, NameTaken, is_of};
 use crate::fault::{Device, Kind, Name, NetnsFacts, in_place};
 use crate::linux::netlink::nft::{Nft, Refused, Unanswered, is_race};
+use crate::linux::snapshot::Snapshot;
 use crate::linux::thread::{at_most, threads_for};
 use crate::nft::compile;
 use crate::nft::encode::{Builder, Finalized};
@@ -89,7 +90,7 @@ fn recompile_for_kernel(planned: &mut FaultPlans, error: &Error) -> Result<bool>
 fn recompile_for_removed_devices(planned: &mut FaultPlans) -> Result<bool> {
     let mut has_changed = false;
     for (plan, nft) in planned {
-        let now = facts::devices(&plan.place.ns, Some(nft), plan.fault.kind.refuses())?;
+        let now = facts::devices(&Snapshot::of(&plan.place.ns), Some(nft), plan.fault.kind.refuses())?;
         let is_gone = |device: &Device| ![&now.devices, &now.ports].iter().any(|existing| existing.contains(device));
         if plan.facts.devices.iter().chain(&plan.facts.ports).any(is_gone) && !plan.rules.tables.is_empty() {
             let (devices, unnamed, ports) = (now.devices, now.unnamed, now.ports);

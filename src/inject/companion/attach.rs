@@ -1,5 +1,6 @@
 //! Decides which faults need a companion, and warns where one is needed but impossible.
 
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::path::Path;
@@ -9,21 +10,20 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail};
 use ipnet::IpNet;
 
-use super::super::fault_plan::{FaultPlan, FaultPlans};
 use super::links::{Link, LinkFinder};
 use crate::error::Usage;
 use crate::fault::partition::shares::is_routable;
-use crate::fault::{Direction, Fault, Kind, NetnsFacts, Proto, ResolvedPeer, in_place, list_peer_names};
+use crate::fault::{Direction, Fault, Kind, NetnsFacts, Note, Proto, ResolvedPeer, in_place, list_peer_names};
+use crate::inject::fault_plan::FaultPlan;
 use crate::inject::netns::sockets::Sockets;
 use crate::inject::netns::target::{NetnsSelector, NetnsTarget};
-use crate::inject::netns::transit::linked;
+use crate::inject::plan::{Draft, plan_companion};
 use crate::inject::read::facts;
+use crate::inject::read::nftables::Nftables;
 use crate::inject::read::survey::{is_closed, readable};
-use crate::linux::net::veth::Links;
 use crate::linux::netlink::nft::Nft;
-use crate::linux::netlink::route;
-use crate::linux::netlink::route::{RouteSocket, Way};
-use crate::linux::netns::NetNs;
+use crate::linux::netlink::route::{Address, Way};
+use crate::linux::snapshot::{Snapshot, WantedPeer};
 use crate::nft::{Ruleset, compile};
 use crate::shell;
 
@@ -48,39 +48,53 @@ enum FarEnd {
     Nat(Rc<Upstream>),
 }
 
-/// Gives each plan one companion for each upstream namespace that has NAT. A companion that is not needed has no rules,
-/// and only removes the companions of replaced faults.
-pub(in crate::inject) fn attach(plans: &mut FaultPlans, sockets: &mut Sockets) -> Result<()> {
-    let (mut finder, mut known) = (LinkFinder::default(), HashMap::new());
-    for (plan, nft) in plans {
-        if plan.fault.name.is_companion() || plan.fault.name.is_successor() {
-            bail!(Usage(format!(
-                "names like {} are reserved for playdead's own rules; use another --name",
-                plan.fault.name
-            )));
+/// Remembers the upstream namespaces that it has found, because the targets of one command usually share them.
+#[derive(Default)]
+pub(in crate::inject) struct Companions {
+    finder: LinkFinder,
+    far_ends: HashMap<(u64, u64), FarEnd>,
+}
+
+impl Companions {
+    /// Gives the plan one companion for each upstream namespace that has NAT. A companion that is not needed has no
+    /// rules, and only removes the companions of replaced faults.
+    pub(in crate::inject) fn attach(
+        &mut self,
+        plan: &mut FaultPlan,
+        snapshot: &Snapshot,
+        nft: &Nft,
+        sockets: &mut Sockets,
+    ) -> Result<()> {
+        let name = &plan.fault.name;
+        if name.is_companion() || name.is_successor() {
+            bail!(Usage(format!("names like {name} are reserved for playdead's own rules; use another --name")));
         }
-        let links = finder.links_of(&plan.place.ns)?;
+        let links = self.finder.links_of(snapshot)?;
         // An unprivileged dry run cannot read NAT rules.
         if links.is_empty() || readable(nft).is_none() {
-            continue;
+            return Ok(());
         }
+
         let mut far_ends = Vec::new();
-        for Link { devices, upstream } in links {
-            let far_end = match upstream {
-                None => FarEnd::Unknown,
-                Some(target) => match known.get(&target.ns.id()?) {
-                    Some(far_end) => FarEnd::clone(far_end),
-                    None => known.entry(target.ns.id()?).insert_entry(inspect(&target, sockets)?).get().clone(),
-                },
-            };
+        for link in links {
+            let far_end = self.far_end(&link, sockets)?;
             if let FarEnd::Nat(upstream) = &far_end {
-                add_companion(plan, &devices, upstream)?;
+                add_companion(plan, snapshot, &link.devices, upstream)?;
             }
             far_ends.push(far_end);
         }
-        plan.notes.extend(warning(plan, &far_ends)?);
+        plan.notes.extend(warning(plan, snapshot, &far_ends)?);
+        Ok(())
     }
-    Ok(())
+
+    fn far_end(&mut self, link: &Link, sockets: &mut Sockets) -> Result<FarEnd> {
+        let Some(upstream) = &link.upstream else { return Ok(FarEnd::Unknown) };
+        let far_end = match self.far_ends.entry(upstream.ns.id()?) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(inspect(upstream, sockets)?),
+        };
+        Ok(far_end.clone())
+    }
 }
 
 fn inspect(target: &Rc<NetnsTarget>, sockets: &mut Sockets) -> Result<FarEnd> {
@@ -91,7 +105,9 @@ fn inspect(target: &Rc<NetnsTarget>, sockets: &mut Sockets) -> Result<FarEnd> {
         if !rules.exist() {
             return Ok(FarEnd::WithoutNat);
         }
-        let (nft, devices) = (sockets.open(target)?, route::interfaces(ns)?);
+        let nft = sockets.open(target)?;
+        let snapshot = Snapshot::of(ns);
+        let devices = snapshot.interfaces()?;
         Ok(FarEnd::Nat(Rc::new(Upstream {
             target: Rc::clone(target),
             destinations: rules.destinations(&nft)?,
@@ -106,8 +122,8 @@ fn inspect(target: &Rc<NetnsTarget>, sockets: &mut Sockets) -> Result<FarEnd> {
     }
 }
 
-fn add_companion(plan: &mut FaultPlan, devices: &[u32], upstream: &Upstream) -> Result<()> {
-    let own = affected_addresses(plan, |device| devices.contains(&device))?;
+fn add_companion(plan: &mut FaultPlan, snapshot: &Snapshot, devices: &[u32], upstream: &Upstream) -> Result<()> {
+    let own = affected_addresses(plan, snapshot, |device| devices.contains(&device))?;
     let fault = Fault {
         name: plan.fault.name.companion(plan.place.ns.id()?.1),
         peers: other_peers(plan).cloned().collect(),
@@ -118,34 +134,39 @@ fn add_companion(plan: &mut FaultPlan, devices: &[u32], upstream: &Upstream) -> 
         partition: None,
         ..plan.fault.clone()
     };
-    let (ns, mut facts, mut rules) = (&upstream.target.ns, NetnsFacts::default(), Ruleset { tables: Vec::new() });
-    let is_needed = !fault.peers.is_empty() && !own.is_empty() && is_nated(plan, &own, upstream)?;
+    let at_upstream = Snapshot::of(&upstream.target.ns);
+    let is_needed =
+        !fault.peers.is_empty() && !own.is_empty() && is_nated(plan, snapshot, &own, upstream, &at_upstream)?;
     // A pod with `hostPID` sees its node as the namespace of PID 1.
     let is_node = upstream.target.origin == NetnsSelector::Pid(1) && is_pod(&plan.place);
     let place = if is_node { "on the pod's node".to_owned() } else { in_place(&upstream.target.label) };
-    if is_needed && (matches!(fault.kind, Kind::Slow(_)) || fault.scope.is_some()) {
-        let effect = if fault.scope.is_some() { "affected by a scoped fault" } else { "slowed" };
-        plan.notes.push(format!(
+
+    let mut draft = Draft::new(fault, NetnsFacts::default(), Ruleset { tables: Vec::new() });
+    if is_needed && (matches!(draft.fault.kind, Kind::Slow(_)) || draft.fault.scope.is_some()) {
+        let effect = if draft.fault.scope.is_some() { "affected by a scoped fault" } else { "slowed" };
+        plan.notes.push(Note::gap(format!(
             "traffic that is NATed to the peer {place} is not {effect}; add the address that the client connects to"
-        ));
+        )));
     } else if is_needed {
-        facts = facts::read(ns, Some(&upstream.nft))?;
-        let ways = facts::ways(ns, &fault.peers, facts.forwards, false)?;
-        (facts.here, facts.hops) = (ways.here, ways.hops);
-        rules = compile(&fault, &facts);
+        draft = plan_companion(draft.fault, &at_upstream, Nftables(Some(&upstream.nft)))?;
         plan.facts.has_companion = true;
         if plan.has_rules() {
             plan.rules = compile(&plan.fault, &plan.facts);
         }
-        plan.notes.push(format!("the fault also has rules {place}, where some of this traffic is NATed"));
+        plan.notes.push(Note::advice(format!("the fault also has rules {place}, where some of this traffic is NATed")));
     }
-    let companion = FaultPlan::new(upstream.target.try_clone()?, fault, facts, rules);
-    plan.companions.push((companion, Arc::clone(&upstream.nft)));
+    plan.companions.push((FaultPlan::new(upstream.target.try_clone()?, draft), Arc::clone(&upstream.nft)));
     Ok(())
 }
 
 /// Whether the upstream can NAT traffic between the target's addresses and the peers.
-fn is_nated(plan: &FaultPlan, own: &[IpAddr], upstream: &Upstream) -> Result<bool> {
+fn is_nated(
+    plan: &FaultPlan,
+    snapshot: &Snapshot,
+    own: &[IpAddr],
+    upstream: &Upstream,
+    at_upstream: &Snapshot,
+) -> Result<bool> {
     let is_backend = |net: IpNet| upstream.destinations.range(net.network()..=net.broadcast()).next().is_some();
     if other_peers(plan).any(|peer| is_backend(peer.net)) {
         return Ok(true);
@@ -153,26 +174,31 @@ fn is_nated(plan: &FaultPlan, own: &[IpAddr], upstream: &Upstream) -> Result<boo
     if plan.fault.kind != Kind::DeadHost || !upstream.masquerades {
         return Ok(false);
     }
-    let is_routed = has_peer(plan, |way| way != Some(Way::OnLink))?;
+    let is_routed = has_peer(plan, snapshot, |way| way != Some(Way::OnLink))?;
     let may_be_masqueraded = is_routed || own.iter().any(|address| is_backend((*address).into()));
     // Without the last condition, every fault in a container would add rules on its host.
-    Ok(may_be_masqueraded && (plan.fault.is_share() || has_attached_peer(plan, &upstream.target.ns)?))
+    Ok(may_be_masqueraded && (plan.fault.is_share() || has_attached_peer(plan, at_upstream)?))
 }
 
-/// Whether a peer is a namespace at the far end of one of the upstream's veth devices.
-fn has_attached_peer(plan: &FaultPlan, upstream: &NetNs) -> Result<bool> {
-    let routes = RouteSocket::open(upstream)?;
-    let on_link: Vec<_> =
-        other_peers(plan).filter(|peer| routes.way_to(peer.net.addr()) == Some(Way::OnLink)).collect();
-    let Some(links) = (if on_link.is_empty() { None } else { Links::find(upstream, true)? }) else { return Ok(false) };
-    let is_peer = |(_, net): &(u32, IpNet)| on_link.iter().any(|peer| peer.net.contains(&net.addr()));
-    let target = plan.place.ns.id().ok();
-    let mut others = linked(&links)?.filter(|other| other.ns.id().ok() != target);
-    Ok(others.any(|other| route::addresses(&other.ns).unwrap_or_default().iter().any(is_peer)))
+/// Whether a peer is another namespace at the far end of one of the upstream's veth devices.
+fn has_attached_peer(plan: &FaultPlan, upstream: &Snapshot) -> Result<bool> {
+    let mut on_link = Vec::new();
+    for peer in other_peers(plan) {
+        if way_to(upstream, peer)? == Some(Way::OnLink) {
+            on_link.push(WantedPeer::by_address(peer.net));
+        }
+    }
+    let target = plan.place.ns.id()?;
+    for located in upstream.locate(on_link)? {
+        if located.snapshot.ns()?.id()? != target {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Warns if NAT may hide traffic from the fault, and no companion can cut it.
-fn warning(plan: &FaultPlan, far_ends: &[FarEnd]) -> Result<Option<String>> {
+fn warning(plan: &FaultPlan, snapshot: &Snapshot, far_ends: &[FarEnd]) -> Result<Option<Note>> {
     let peers: Vec<_> = other_peers(plan).cloned().collect();
     if peers.is_empty() {
         return Ok(None);
@@ -183,20 +209,20 @@ fn warning(plan: &FaultPlan, far_ends: &[FarEnd]) -> Result<Option<String>> {
     };
     let is_hidden = far_ends.iter().any(|far_end| matches!(far_end, FarEnd::Unknown));
     let (is_pod, place) = (is_pod(&plan.place), in_place(&plan.place.label));
-    if is_hidden && (is_pod || (plan.fault.is_share() && has_peer(plan, |way| way == Some(Way::Routed))?)) {
-        let Some(own) = affected_addresses(plan, |_| true)?.pop() else { return Ok(None) };
+    if is_hidden && (is_pod || (plan.fault.is_share() && has_peer(plan, snapshot, |way| way == Some(Way::Routed))?)) {
+        let Some(own) = affected_addresses(plan, snapshot, |_| true)?.pop() else { return Ok(None) };
         let (verb, peer) = (plan.fault.kind.verb(), shell::quote(peers[0].whole().to_string()));
-        return Ok(Some(format!(
+        return Ok(Some(Note::gap(format!(
             "traffic that the node NATs, such as to a Service, is not cut {place}; run \
              `playdead {verb} {peer} --with {own}` on the node"
-        )));
+        ))));
     }
     Ok((is_pod && !far_ends.iter().any(sees_services)).then(|| {
-        format!(
+        Note::gap(format!(
             "the node does not use netfilter NAT for Services, so {} may stay reachable {place} through a Service; \
              inject a fault on its ClusterIP too",
             list_peer_names(&peers)
-        )
+        ))
     }))
 }
 
@@ -211,19 +237,27 @@ fn other_peers(plan: &FaultPlan) -> impl Iterator<Item = &ResolvedPeer> {
 }
 
 /// The target's addresses that the fault applies to, IPv4 last.
-fn affected_addresses(plan: &FaultPlan, is_device: impl Fn(u32) -> bool) -> Result<Vec<IpAddr>> {
+fn affected_addresses(plan: &FaultPlan, snapshot: &Snapshot, is_device: impl Fn(u32) -> bool) -> Result<Vec<IpAddr>> {
     let with = &plan.fault.with;
     let applies = |ip: &IpAddr| is_routable(ip) && (with.is_empty() || with.iter().any(|net| net.contains(ip)));
-    let on_devices = route::addresses(&plan.place.ns)?.into_iter().filter(|(device, _)| is_device(*device));
-    let mut addresses: Vec<_> = on_devices.map(|(_, net)| net.addr()).filter(applies).collect();
+    let on_devices = snapshot.addresses()?.iter().filter(|address| is_device(address.device));
+    let mut addresses: Vec<_> = on_devices.map(Address::ip).filter(applies).collect();
     addresses.sort_by_key(IpAddr::is_ipv4);
     Ok(addresses)
 }
 
 /// Whether the target's route to some peer, or its absence, satisfies `is_wanted`.
-fn has_peer(plan: &FaultPlan, is_wanted: impl Fn(Option<Way>) -> bool) -> Result<bool> {
-    let routes = RouteSocket::open(&plan.place.ns)?;
-    Ok(other_peers(plan).any(|peer| is_wanted(routes.way_to(peer.net.addr()))))
+fn has_peer(plan: &FaultPlan, snapshot: &Snapshot, is_wanted: impl Fn(Option<Way>) -> bool) -> Result<bool> {
+    for peer in other_peers(plan) {
+        if is_wanted(way_to(snapshot, peer)?) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn way_to(snapshot: &Snapshot, peer: &ResolvedPeer) -> Result<Option<Way>> {
+    Ok(snapshot.route_to(peer.net.addr())?.map(|route| route.way))
 }
 
 /// Only the shares of a one-way partition let ARP pass.

@@ -12,6 +12,7 @@ use crate::inject::netns::target::NetnsTarget;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::{READ_TIMEOUT, Survey, Surveyed, is_closed};
 use crate::inject::read::tables::search;
+use crate::linux::snapshot::Snapshot;
 
 /// Lists the companions of the selected faults, without their peers. Skips namespaces that this process may not read.
 pub(in crate::inject) fn find(found: &[Surveyed], is_selected: impl Fn(&ActiveFault) -> bool) -> Survey {
@@ -21,7 +22,7 @@ pub(in crate::inject) fn find(found: &[Surveyed], is_selected: impl Fn(&ActiveFa
         let mut add = || -> Result<()> {
             let (_, inode) = place.ns.id()?;
             names.extend(faults.iter().filter(|fault| is_selected(fault)).map(|fault| fault.name.companion(inode)));
-            for upstream in finder.links_of(&place.ns)?.into_iter().filter_map(|link| link.upstream) {
+            for upstream in finder.links_of(&Snapshot::of(&place.ns))?.into_iter().filter_map(|link| link.upstream) {
                 upstreams.insert(upstream.ns.id()?, upstream);
             }
             Ok(())

@@ -8,8 +8,8 @@ use anyhow::Result;
 
 use crate::inject::netns::target::{NetnsTarget, everywhere, routable_addresses};
 use crate::inject::read::survey::is_closed;
-use crate::linux::netlink::route::{RouteSocket, interfaces};
 use crate::linux::netns::NetNs;
+use crate::linux::snapshot::Snapshot;
 
 /// The devices that lead to one other namespace.
 pub(super) struct Link {
@@ -22,11 +22,11 @@ pub(super) struct Link {
 pub(in crate::inject) fn upstream_addresses(namespaces: &[&NetNs]) -> Result<Vec<IpAddr>> {
     let mut finder = LinkFinder::default();
     for ns in namespaces {
-        finder.links_of(ns)?;
+        finder.links_of(&Snapshot::of(ns))?;
     }
     let mut addresses = Vec::new();
     for upstream in finder.0 {
-        match routable_addresses(&upstream.ns) {
+        match routable_addresses(&Snapshot::of(&upstream.ns)) {
             Err(error) if is_closed(&error) => {}
             found => addresses.extend(found?),
         }
@@ -34,15 +34,15 @@ pub(in crate::inject) fn upstream_addresses(namespaces: &[&NetNs]) -> Result<Vec
     Ok(addresses)
 }
 
-/// Remembers the namespaces that it has found, because the targets of one command usually share them.
+/// Tries the namespaces that it has already found first.
 #[derive(Default)]
 pub(super) struct LinkFinder(Vec<Rc<NetnsTarget>>);
 
 impl LinkFinder {
     /// Skips bridge ports, which lead to the namespace's own containers.
-    pub(super) fn links_of(&mut self, ns: &NetNs) -> Result<Vec<Link>> {
+    pub(super) fn links_of(&mut self, snapshot: &Snapshot) -> Result<Vec<Link>> {
         let mut missing = BTreeMap::<u32, Vec<u32>>::new();
-        for device in interfaces(ns)?.into_iter().filter(|device| !device.master_is_bridge) {
+        for device in snapshot.interfaces()?.iter().filter(|device| !device.master_is_bridge) {
             if let Some(number) = device.far_netns {
                 missing.entry(number).or_default().push(device.index);
             }
@@ -50,13 +50,13 @@ impl LinkFinder {
         if missing.is_empty() {
             return Ok(Vec::new());
         }
-        let (socket, mut links) = (RouteSocket::open(ns)?, Vec::new());
+
+        let mut links = Vec::new();
         // Scanning the host is deferred until the known namespaces have been tried.
         let scan = std::iter::once_with(everywhere).flatten().flatten().flatten().map(Rc::new);
         for other in self.0.clone().into_iter().chain(scan) {
-            let Some(devices) = socket.number_of(&other.ns).and_then(|number| missing.remove(&number)) else {
-                continue;
-            };
+            let number = snapshot.devices_to(&Snapshot::of(&other.ns))?.first().and_then(|device| device.far_netns);
+            let Some(devices) = number.and_then(|number| missing.remove(&number)) else { continue };
             if !self.0.iter().any(|known| Rc::ptr_eq(known, &other)) {
                 self.0.push(Rc::clone(&other));
             }

@@ -10,7 +10,7 @@ mod find;
 mod links;
 mod transaction;
 
-pub(super) use attach::attach;
+pub(super) use attach::Companions;
 pub(super) use find::{find, is_missing};
 pub(super) use links::upstream_addresses;
 pub(super) use transaction::{commit, undo};

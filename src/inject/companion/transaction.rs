@@ -13,6 +13,7 @@ use crate::inject::read::facts;
 use crate::inject::read::survey::{complete, expired};
 use crate::inject::read::tables::search;
 use crate::linux::netlink::nft::Nft;
+use crate::linux::snapshot::Snapshot;
 use crate::nft::Ruleset;
 use crate::nft::encode::Builder;
 use crate::nft::index::FaultSummary;
@@ -30,9 +31,9 @@ pub(in crate::inject) fn undo(plan: &FaultPlan, nft: &Nft, replaced: &[ActiveFau
     let mut restored = Vec::new();
     for old in replaced {
         // A plan without rules has no facts.
-        let (ns, facts) = (&plan.place.ns, facts::read(&plan.place.ns, Some(nft))?);
+        let facts = facts::read(&Snapshot::of(&plan.place.ns), Some(nft))?;
         let facts = NetnsFacts { support: plan.facts.support, holder: plan.facts.holder, ..facts };
-        restored.extend(restore::restored(ns, old, &facts)?.map(|old| old.rules));
+        restored.extend(restore::restored(&plan.place.ns, old, &facts)?.map(|old| old.rules));
     }
     let is_own = |existing: &FaultSummary| {
         existing.name == plan.fault.name && existing.meta.as_ref().is_some_and(|meta| meta.since == plan.fault.since)

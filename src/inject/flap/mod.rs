@@ -21,7 +21,7 @@ use super::fault_plan::FaultPlan;
 use super::preflight::Approved;
 use super::read::counters::{BothHits, Packets};
 use crate::error::Usage;
-use crate::fault::{Edge, Feature, FlapSchedule, Kind, LatencyStats, Lifetime, in_place};
+use crate::fault::{Edge, Feature, FlapSchedule, Kind, LatencyStats, Lifetime, Note, in_place};
 use crate::linux::netlink::nft::Nft;
 use crate::linux::thread::start_in;
 use crate::linux::timer::{self, Timer};
@@ -135,9 +135,9 @@ impl Flapping {
                             let _ = send.send(part.close_connections(&[]));
                             drop(waiter);
                         });
-                        report
-                            .notes
-                            .extend(started.err().map(|error| format!("cannot close open connections: {error:#}")));
+                        if let Err(error) = started {
+                            report.notes.push(Note::gap(format!("cannot close open connections: {error:#}")));
+                        }
                     }
                 }
             }
@@ -148,13 +148,13 @@ impl Flapping {
         for closed in closings {
             match closed {
                 Ok(closed) => report.closed.add(&closed),
-                Err(error) => report.notes.push(format!("{error:#}")),
+                Err(error) => report.notes.push(Note::gap(format!("{error:#}"))),
             }
         }
         report.hits = self.hits()?;
-        report.notes.extend(report.closed.warnings());
+        report.notes.extend(report.closed.gaps());
         if report.missed > 0 {
-            report.notes.push(format!("flapping fell behind schedule; cycles skipped: {}", report.missed));
+            report.notes.push(Note::gap(format!("flapping fell behind schedule; cycles skipped: {}", report.missed)));
         }
         Ok(report)
     }
@@ -213,7 +213,7 @@ pub(crate) struct FlapReport {
     pub(crate) missed: u64,
     pub(crate) closed: Closed,
     pub(crate) hits: Vec<(String, BothHits)>,
-    pub(crate) notes: Vec<String>,
+    pub(crate) notes: Vec<Note>,
 }
 
 impl FlapReport {

@@ -6,7 +6,7 @@ use anyhow::{Error, Result};
 
 use super::commit_report::Injected;
 use super::state::HealedFault;
-use crate::fault::Name;
+use crate::fault::{Name, Note};
 use crate::inject::evidence::escape::FaultView;
 use crate::inject::evidence::verdict::FaultEvidence;
 use crate::inject::flap::FlapEvent;
@@ -19,7 +19,7 @@ pub(crate) trait Backend: Send {
     fn injected(&self) -> Injected<'_>;
 
     /// Warnings about the commit.
-    fn notes(&self) -> Vec<String>;
+    fn notes(&self) -> Vec<Note>;
 
     /// Reads the counters, and reads the rules back.
     fn read(&self) -> Result<FaultEvidence>;

@@ -9,7 +9,7 @@ use super::backend::Backend;
 use super::commit_report::Injected;
 use super::state::HealedFault;
 use super::{FaultContext, FaultHandle};
-use crate::fault::{Name, ResolvedPeer};
+use crate::fault::{Name, Note, ResolvedPeer};
 use crate::inject::evidence::escape::{LocatedNode, Nodes};
 use crate::inject::evidence::verdict::{Cause, FaultEvidence};
 use crate::linux::thread::lock;
@@ -79,7 +79,7 @@ impl Backend for FakeBackend {
         Injected { parts: Vec::new(), partition: None, spread_ms: None, committed: None, hosts: Vec::new() }
     }
 
-    fn notes(&self) -> Vec<String> {
+    fn notes(&self) -> Vec<Note> {
         Vec::new()
     }
 

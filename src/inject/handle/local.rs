@@ -12,7 +12,7 @@ use super::commit_report::{CommitResult, Injected, InjectedPart};
 use super::lease::Lease;
 use super::state::HealedFault;
 use crate::error::{ErrorReport, Usage};
-use crate::fault::{FlapSchedule, Lifetime, Name};
+use crate::fault::{FlapSchedule, Lifetime, Name, Note};
 use crate::inject::commit::commit;
 use crate::inject::commit::local_fault::{LocalFault, LocalPart, Removal};
 use crate::inject::commit::takeover::has_successor;
@@ -126,7 +126,7 @@ impl Backend for LocalBackend {
         }
     }
 
-    fn notes(&self) -> Vec<String> {
+    fn notes(&self) -> Vec<Note> {
         self.fault().notes()
     }
 

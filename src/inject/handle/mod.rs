@@ -21,7 +21,7 @@ use self::state::{Event, HealedFault, State};
 use super::evidence::escape::{Findings, Member, Nodes, Stage};
 use super::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
 use super::flap::FlapEvent;
-use crate::fault::Partition;
+use crate::fault::{Note, Partition};
 
 /// The backend runs [`Stage::Rules`] itself, because a flap removes its rules on its own thread.
 const FINAL_STAGES: &[Stage] = &[Stage::Targets, Stage::Nodes, Stage::Lookups];
@@ -42,7 +42,7 @@ pub(crate) struct FaultContext {
     pub(crate) left_out: Vec<String>,
     /// The namespaces of a partition without `nodes`.
     pub(crate) members: Vec<Member>,
-    pub(crate) notes: Vec<String>,
+    pub(crate) notes: Vec<Note>,
 }
 
 impl<B: Backend + ?Sized> FaultHandle<B> {
@@ -59,7 +59,7 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
         Injected { partition: self.context.partition.clone().or(injected.partition), ..injected }
     }
 
-    pub(crate) fn notes(&self) -> Vec<String> {
+    pub(crate) fn notes(&self) -> Vec<Note> {
         [self.context.notes.clone(), self.backend.notes()].concat()
     }
 

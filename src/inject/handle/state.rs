@@ -13,6 +13,7 @@ use anyhow::{Error, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{ErrorReport, all_of};
+use crate::fault::Note;
 use crate::inject::evidence::escape::Findings;
 use crate::inject::evidence::verdict::{EarlyEnd, FaultEvidence};
 use crate::inject::flap::FlapReport;
@@ -21,7 +22,7 @@ use crate::inject::flap::FlapReport;
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct HealedFault {
     pub(crate) evidence: FaultEvidence,
-    pub(crate) notes: Vec<String>,
+    pub(crate) notes: Vec<Note>,
     pub(crate) flap: Option<FlapReport>,
     /// Why the fault may still be active.
     pub(crate) errors: Vec<ErrorReport>,

@@ -3,19 +3,20 @@
 //! A process that really hung answers its pending requests as soon as it resumes. Under the fault, the process has
 //! already sent those replies, and they were dropped.
 
-use std::collections::HashMap;
-use std::net::{IpAddr, SocketAddr};
+use std::collections::{HashMap, HashSet};
+use std::net::IpAddr;
 
 use anyhow::Result;
+use ipnet::{IpNet, Ipv6Net};
 
 use crate::fault::Kind;
-use crate::inject::netns::target::everywhere;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::elements;
 use crate::linux::net::tcp_resend::{Unheard, resend};
 use crate::linux::netlink::nft::Nft;
-use crate::linux::netlink::sockets;
+use crate::linux::netlink::sockets::Ends;
 use crate::linux::netns::NetNs;
+use crate::linux::snapshot::{Clue, Located, Snapshot, WantedPeer};
 use crate::nft::SAID;
 
 /// Makes the processes of these faults retransmit their replies. The tables must still exist, but already accept all
@@ -32,18 +33,21 @@ pub(super) fn send_answers(ns: &NetNs, nft: &Nft, faults: &[ActiveFault]) -> Res
     if said.is_empty() {
         return Ok(());
     }
-    let here =
-        by_key(sockets::all_ends(ns)?.into_iter().flat_map(|(local, remote)| [(local, remote), (remote, local)]));
+
+    let snapshot = Snapshot::of(ns);
+    let here = by_key(snapshot.all_ends()?.iter().flat_map(|&(local, remote)| [(local, remote), (remote, local)]));
     resend(ns, &mut said, |(key, sequence)| unheard(sequence, *here.get(&short(key))?))?;
     if said.is_empty() {
         return Ok(());
     }
-    // A bridge has no address to send from, and on a router the map holds only half of an IPv6 address. So search the
-    // other namespaces for the process's socket.
-    for other in everywhere()?.filter_map(Result::ok) {
-        let theirs = by_key(sockets::all_ends(&other.ns).unwrap_or_default().into_iter());
+
+    // A bridge has no address to send from, and on a router the map holds only half of an IPv6 address. So the rest is
+    // sent in the process's own namespace.
+    let wanted = said.iter().map(|(key, _)| WantedPeer::new(possible_addresses(key), [ShortKey(short(key))]));
+    for Located { snapshot: other, .. } in snapshot.locate(wanted.collect())? {
+        let theirs = by_key(other.all_ends().unwrap_or_default().iter().copied());
         // A namespace that has disappeared has nothing to retransmit.
-        let _ = resend(&other.ns, &mut said, |(key, sequence)| unheard(sequence, *theirs.get(&short(key))?));
+        let _ = resend(other.ns()?, &mut said, |(key, sequence)| unheard(sequence, *theirs.get(&short(key))?));
         if said.is_empty() {
             return Ok(());
         }
@@ -51,9 +55,23 @@ pub(super) fn send_answers(ns: &NetNs, nft: &Nft, faults: &[ActiveFault]) -> Res
     resend(ns, &mut said, |(key, sequence)| unheard(sequence, ends4(key)?))
 }
 
-/// The process's end of a connection, and the other end.
-type Ends = (SocketAddr, SocketAddr);
+/// A connection that is known only by its [`key`].
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct ShortKey(Vec<u8>);
 
+impl Clue for ShortKey {
+    fn found_in(namespace: &Snapshot, clues: &[Self]) -> Result<HashSet<Self>> {
+        let sockets: HashSet<_> = namespace.all_ends()?.iter().copied().map(key).collect();
+        Ok(clues.iter().filter(|clue| sockets.contains(&clue.0)).cloned().collect())
+    }
+}
+
+/// The map has only a hash of the process's IPv6 address.
+fn possible_addresses(key: &[u8]) -> IpNet {
+    ends4(key).map_or_else(|| Ipv6Net::default().into(), |(from, _)| from.ip().into())
+}
+
+/// The process's end comes first.
 fn unheard(sequence: &[u8], (from, to): Ends) -> Option<Unheard> {
     Some(Unheard { from, to, sequence: u32::from_be_bytes(sequence.try_into().ok()?) })
 }

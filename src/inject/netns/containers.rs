@@ -7,6 +7,7 @@ use anyhow::Result;
 use super::target::{NetnsSelector, NetnsTarget, everywhere};
 use crate::linux::container::{Details, pod};
 use crate::linux::netns::NetNs;
+use crate::linux::process::table::ProcessTable;
 use crate::linux::{container, process};
 
 /// See [`NetNs::id`].
@@ -58,8 +59,9 @@ pub(in crate::inject) fn in_targets<'a>(
 
 /// Avoids querying the engines, which is slow, about namespaces such as those of a lab.
 fn may_have_container(namespaces: &HashSet<NamespaceId>) -> bool {
-    let is_inside = |pid: &u32| namespace(*pid).is_some_and(|id| namespaces.contains(&id));
-    !namespaces.is_empty() && process::all().filter(is_inside).any(process::has_own_root)
+    let is_inside = |pid: u32| namespace(pid).is_some_and(|id| namespaces.contains(&id));
+    let is_of_container = |pid: &u32| is_inside(*pid) && process::has_own_root(*pid);
+    !namespaces.is_empty() && ProcessTable::default().pids().iter().any(is_of_container)
 }
 
 fn namespace(pid: u32) -> Option<NamespaceId> {

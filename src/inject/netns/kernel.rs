@@ -10,7 +10,7 @@ use anyhow::Result;
 use crate::error::Usage;
 use crate::fault::{Feature, KernelSupport};
 use crate::linux::netlink::nft::{Nft, Refused};
-use crate::linux::netns::NetNs;
+use crate::linux::snapshot::Snapshot;
 use crate::nft::encode::Builder;
 use crate::nft::feature_trial;
 
@@ -50,6 +50,6 @@ pub(crate) fn detect(nft: &Nft) -> Result<KernelSupport> {
 }
 
 /// For a planning decision that recompiling the rules could not revise. If detection fails, the commit reports why.
-pub(in crate::inject) fn offers(ns: &NetNs, feature: Feature) -> bool {
-    Nft::open(ns).and_then(|nft| detect(&nft)).map_or(true, |support| support.has(feature))
+pub(in crate::inject) fn offers(snapshot: &Snapshot, feature: Feature) -> bool {
+    snapshot.ns().and_then(Nft::open).and_then(|nft| detect(&nft)).map_or(true, |support| support.has(feature))
 }

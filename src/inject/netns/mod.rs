@@ -1,9 +1,8 @@
 //! Opens target namespaces and inspects what is in them, apart from faults.
 
 pub(super) mod containers;
-pub(super) mod families;
 pub(super) mod kernel;
+pub(super) mod localhost;
 pub(super) mod processes;
 pub(super) mod sockets;
 pub(super) mod target;
-pub(super) mod transit;

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::fmt;
 use std::net::IpAddr;
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Error, Result};
 use ipnet::IpNet;
@@ -13,12 +14,13 @@ use super::processes;
 use crate::error::Usage;
 use crate::fault::partition::shares::is_routable;
 use crate::fault::{Host, PeerSpec, ResolvedPeer, checked};
+use crate::linux::container;
 use crate::linux::container::pod;
+use crate::linux::namespaces::{self, Found, Origin};
 use crate::linux::net::resolve;
-use crate::linux::netlink::route;
 use crate::linux::netns::NetNs;
 use crate::linux::process::cgroup;
-use crate::linux::{container, is_out_of_resources, process};
+use crate::linux::snapshot::Snapshot;
 
 /// Selects a network namespace of this host. After a restart, the same selector can lead to another namespace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,9 +109,9 @@ pub(crate) fn look_up(ns: &NetNs, peer: &PeerSpec) -> Result<Vec<ResolvedPeer>> 
         Host::Net(net) => return Ok(vec![ResolvedPeer { net: *net, ports: peer.ports, label: None }]),
         Host::Name(name) => (name, &resolve::addresses(ns, name)?),
         Host::Node { name, addresses } => (name, addresses),
-        Host::Itself => (&"itself".to_owned(), &routable_addresses(ns)?),
-        Host::Process(pid) => return processes::served_by(ns, &[*pid], &peer.text),
-        Host::Unit(unit) => return processes::served_by(ns, &cgroup::processes_of(unit)?, &peer.text),
+        Host::Itself => (&"itself".to_owned(), &routable_addresses(&Snapshot::of(ns))?),
+        Host::Process(pid) => return processes::served_by(&Snapshot::of(ns), &[*pid], &peer.text),
+        Host::Unit(unit) => return processes::served_by(&Snapshot::of(ns), &cgroup::processes_of(unit)?, &peer.text),
         Host::Etcd { .. } => {
             return Err(Usage(format!(
                 "{}: etcd:// peers are not supported in this context; use a host name or address",
@@ -126,17 +128,8 @@ pub(crate) fn look_up(ns: &NetNs, peer: &PeerSpec) -> Result<Vec<ResolvedPeer>> 
 }
 
 /// The addresses at which other hosts reach the namespace.
-pub(in crate::inject) fn routable_addresses(ns: &NetNs) -> Result<Vec<IpAddr>> {
-    Ok(route::addresses(ns)?.into_iter().map(|(_, net)| net.addr()).filter(is_routable).collect())
-}
-
-/// The addresses of the namespace. An IPv4 address on the loopback device makes its whole prefix local.
-pub(in crate::inject) fn local_addresses(ns: &NetNs, loopback: u32) -> Result<Vec<IpNet>> {
-    let owned = |(device, net): (u32, IpNet)| match net {
-        IpNet::V4(_) if device == loopback => net.trunc(),
-        _ => net.addr().into(),
-    };
-    Ok(route::addresses(ns)?.into_iter().map(owned).collect())
+pub(in crate::inject) fn routable_addresses(snapshot: &Snapshot) -> Result<Vec<IpAddr>> {
+    Ok(snapshot.ips()?.into_iter().filter(is_routable).collect())
 }
 
 /// Keeps the first target of each namespace.
@@ -151,24 +144,18 @@ pub(crate) fn deduplicate(targets: Vec<NetnsTarget>) -> Result<Vec<NetnsTarget>>
     Ok(kept)
 }
 
-/// The current namespace, the named ones, and those of all processes. They are opened lazily, because there may be more
-/// than the limit of open files.
+/// The current namespace, the named ones, and those of all processes. They are opened lazily.
 pub(crate) fn everywhere() -> Result<impl Iterator<Item = Result<NetnsTarget>>> {
-    let here = NetnsTarget::new(NetnsSelector::Here, NetNs::current()?);
-    let mut seen = HashSet::from([here.ns.id()?]);
-    let named = NetNs::names()
-        .into_iter()
-        .filter_map(|name| Some((NetNs::path_of_name(&name).ok()?, NetnsSelector::NetNs(name))));
-    let of_processes = process::all().map(|pid| (NetNs::path_of_pid(pid), NetnsSelector::Pid(pid)));
-    let others = named.chain(of_processes).filter_map(move |(path, origin)| {
-        NetNs::id_at(&path).is_ok_and(|id| seen.insert(id)).then_some(())?;
-        match NetNs::open(&path) {
-            Ok(ns) => Some(Ok(NetnsTarget::new(origin, ns))),
-            // Skipping this namespace would leave its faults unhealed.
-            Err(error) if is_out_of_resources(&error) => Some(Err(error)),
-            // The process has exited, or belongs to another user.
-            Err(_) => None,
-        }
-    });
-    Ok(std::iter::once(Ok(here)).chain(others))
+    Ok(namespaces::all(Arc::default())?.map(|found| found.map(NetnsTarget::from)))
+}
+
+impl From<Found> for NetnsTarget {
+    fn from(Found { origin, ns }: Found) -> Self {
+        let selector = match origin {
+            Origin::Current => NetnsSelector::Here,
+            Origin::Named(name) => NetnsSelector::NetNs(name),
+            Origin::Process(pid) => NetnsSelector::Pid(pid),
+        };
+        Self::new(selector, ns)
+    }
 }

@@ -14,12 +14,12 @@ use serde::{Deserialize, Serialize};
 
 use self::counters::Counters;
 use self::processes::Processes;
-use super::netns::processes::{listening_at, serving};
+use super::netns::processes::listening_at;
 use crate::fault::{Contact, Fault, IMPLIED, ProgramScope, Proto, ResolvedPeer};
-use crate::linux::netlink::route;
-use crate::linux::netlink::sockets::{self, TcpActivity};
+use crate::linux::netlink::sockets::{Protocol, TcpActivity};
 use crate::linux::netns::NetNs;
 use crate::linux::process::Stat;
+use crate::linux::snapshot::Snapshot;
 
 /// A name lookup says nothing about a client's work.
 const DNS_PORT: u16 = 53;
@@ -139,17 +139,17 @@ impl ClientObserver {
         for namespace in self.namespaces.iter_mut().skip(1).filter(|one| !one.is_whole && !self.contacted.is_empty()) {
             // The peer's own namespace has its health checks and cluster traffic.
             let is_peer = |address| self.peers.named.iter().any(|peer| peer.net.addr() == address);
-            if !route::addresses(&namespace.ns)?.iter().any(|(_, net)| !net.addr().is_loopback() && is_peer(net.addr()))
-            {
+            if !Snapshot::of(&namespace.ns).ips()?.into_iter().any(|ip| !ip.is_loopback() && is_peer(ip)) {
                 namespace.is_whole = true;
                 names.push(format!("all processes in {}", namespace.label));
             }
         }
         if names.is_empty() {
             for Namespace { ns, .. } in self.namespaces.iter().filter(|one| !one.is_whole) {
-                let of_peers = serving(ns, |endpoint| self.peers.contains(endpoint))?;
+                let snapshot = Snapshot::of(ns);
+                let of_peers = listening_at(&snapshot, &[Protocol::Tcp], |endpoint| self.peers.contains(endpoint))?;
                 for endpoint in &self.contacted {
-                    let mut pids = serving(ns, |served| served == *endpoint)?;
+                    let mut pids = listening_at(&snapshot, &[Protocol::Tcp], |served| served == *endpoint)?;
                     pids.retain(|pid| !of_peers.contains(pid));
                     names.extend(self.processes.follow(&pids));
                 }
@@ -186,7 +186,7 @@ impl ClientObserver {
 
     pub(crate) fn sample(&mut self) -> Result<Sample> {
         // A socket is listed first, so that its owner cannot open it after the descriptors have been read.
-        let listed = self.namespaces.iter().map(|namespace| sockets::activity(&namespace.ns));
+        let listed = self.namespaces.iter().map(|namespace| Ok(Snapshot::of(&namespace.ns).activity()?.to_vec()));
         let (listed, owners) = (listed.collect::<Result<Vec<_>>>()?, self.processes.sockets());
         let (mut flows, mut connections, mut own_endpoints) = (BTreeSet::new(), Vec::new(), self.forwarded.clone());
         for (namespace, listed) in self.namespaces.iter_mut().zip(listed) {
@@ -220,8 +220,9 @@ impl ClientObserver {
 impl Namespace {
     /// The endpoints at which the client listens.
     fn served(&self, owners: &HashMap<u32, u32>) -> Result<HashSet<SocketAddr>> {
-        let served = listening_at(&self.ns, |inode| self.is_whole || owners.contains_key(&inode))?;
-        Ok(served.into_iter().filter(|(proto, _)| *proto == Proto::Tcp).map(|(_, endpoint)| endpoint).collect())
+        let mut served = Snapshot::of(&self.ns).endpoints(&[Protocol::Tcp])?;
+        served.retain(|endpoint| self.is_whole || owners.contains_key(&endpoint.inode));
+        Ok(served.iter().map(|endpoint| endpoint.at).collect())
     }
 
     /// Replaces the connections of the previous sample, and returns the traffic since then.

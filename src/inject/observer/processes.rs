@@ -5,12 +5,13 @@ use std::collections::HashMap;
 use anyhow::{Result, ensure};
 
 use crate::error::Missing;
-use crate::fault::{ControlGroup, Feature, ProgramScope};
+use crate::fault::{ControlGroup, Feature, Note, ProgramScope};
 use crate::inject::netns::kernel;
 use crate::inject::scope::{Program, with_descendants};
 use crate::linux::netns::NetNs;
 use crate::linux::process::cgroup::{self, Group};
 use crate::linux::process::{self, Stat};
+use crate::linux::snapshot::Snapshot;
 
 pub(super) struct Processes {
     /// The processes that playdead starts.
@@ -51,7 +52,7 @@ impl Processes {
     }
 
     pub(super) fn notes(&self) -> Vec<String> {
-        if let Part::Moved(program) = &self.commands { program.notes.clone() } else { Vec::new() }
+        if let Part::Moved(program) = &self.commands { Note::texts(&program.notes) } else { Vec::new() }
     }
 
     pub(super) fn add(&mut self, pid: u32) -> Result<()> {
@@ -124,6 +125,9 @@ fn check_kernel() -> Result<()> {
     if cgroup::Cgroup::root().is_none() {
         return Err(Missing::new("cgroup v2 is not mounted").into());
     }
-    ensure!(kernel::offers(&NetNs::current()?, Feature::Cgroup), Missing::new("matching a cgroup needs Linux 5.13"));
+    ensure!(
+        kernel::offers(&Snapshot::of(&NetNs::current()?), Feature::Cgroup),
+        Missing::new("matching a cgroup needs Linux 5.13")
+    );
     Ok(())
 }

@@ -1,22 +1,22 @@
-//! Finds the traffic that a slow or lossy fault skips.
+//! Planning step: finds the traffic that a slow or lossy fault skips.
 
 use anyhow::Result;
 use ipnet::IpNet;
 
 use super::routing::peers_on_links;
 use crate::fault::{Fault, FaultRequest, LeftToOtherTargets, NetnsFacts, ResolvedPeer, is_single};
-use crate::inject::netns::target::{NetnsTarget, local_addresses, routable_addresses};
-use crate::linux::netns::NetNs;
+use crate::inject::netns::target::routable_addresses;
+use crate::linux::snapshot::Snapshot;
 
 /// Sets the facts that tell the fault's rules which packets cross no link.
-pub(in crate::inject) fn read_facts(ns: &NetNs, fault: &Fault, facts: &mut NetnsFacts) -> Result<()> {
+pub(super) fn read_facts(snapshot: &Snapshot, fault: &Fault, facts: &mut NetnsFacts) -> Result<()> {
     facts.peers_on_links.clear();
     if fault.kind.is_slow_or_lossy() {
-        facts.addresses = local_addresses(ns, facts.loopback)?;
+        facts.addresses = snapshot.local_prefixes(facts.loopback)?;
         // With a local address, `--with` asks for exactly this traffic.
         let is_local = |with: &IpNet| is_single(with) && facts.addresses.iter().any(|own| own.contains(with));
         if !facts.here.is_empty() && !fault.with.iter().any(is_local) {
-            facts.peers_on_links = peers_on_links(ns, fault)?;
+            facts.peers_on_links = peers_on_links(snapshot, fault)?;
         }
     }
     Ok(())
@@ -25,13 +25,13 @@ pub(in crate::inject) fn read_facts(ns: &NetNs, fault: &Fault, facts: &mut Netns
 /// Returns what each target leaves to the others. `peers` has the peers as each target has resolved them.
 pub(in crate::inject) fn divide(
     request: &FaultRequest,
-    targets: &[NetnsTarget],
+    targets: &[&Snapshot],
     peers: &[&[ResolvedPeer]],
 ) -> Result<Vec<LeftToOtherTargets>> {
     let are_alike = request.peers.is_empty() || peers.windows(2).all(|pair| pair[0] == pair[1]);
     if targets.len() < 2 || !request.is_divided_between_targets() || !are_alike {
         return Ok(vec![request.left_to_others.clone(); targets.len()]);
     }
-    let addresses = targets.iter().map(|target| routable_addresses(&target.ns)).collect::<Result<Vec<_>>>()?;
+    let addresses = targets.iter().map(|target| routable_addresses(target)).collect::<Result<Vec<_>>>()?;
     Ok(LeftToOtherTargets::divide(request, peers[0], &addresses))
 }

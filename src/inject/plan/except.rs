@@ -1,4 +1,4 @@
-//! What `--except` needs from the namespace: the neighbours that excepted traffic depends on, and notes on its effect.
+//! Planning step: finds the neighbours that excepted traffic depends on, and describes the effect of `--except`.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
@@ -6,27 +6,27 @@ use std::net::{IpAddr, Ipv6Addr};
 use anyhow::Result;
 use ipnet::{IpNet, Ipv6Net};
 
-use crate::fault::{Fault, Kind, NetnsFacts, Ports, Proto, ResolvedPeer, has_host, list_peers, same_family};
-use crate::linux::netlink::route;
-use crate::linux::netlink::route::RouteSocket;
-use crate::linux::netns::NetNs;
+use crate::fault::{Fault, Kind, NetnsFacts, Note, Ports, Proto, ResolvedPeer, has_host, list_peers, same_family};
+use crate::linux::snapshot::Snapshot;
 
 const LINK_LOCAL: IpNet = IpNet::V6(Ipv6Net::new_assert(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 0), 10));
 
 /// The addresses whose ARP and NDP must pass, or excepted traffic would stop once a neighbour entry expires.
-pub(in crate::inject) fn spared_neighbours(ns: &NetNs, fault: &Fault, facts: &NetnsFacts) -> Result<Vec<IpNet>> {
+pub(super) fn spared_neighbours(snapshot: &Snapshot, fault: &Fault, facts: &NetnsFacts) -> Result<Vec<IpNet>> {
     let has_whole_host = fault.peers.iter().any(|peer| peer.ports.is_none());
     if fault.except.is_empty() || !fault.kind.affects_neighbours() || fault.proto != Proto::All || !has_whole_host {
         return Ok(Vec::new());
     }
-    let (routes, in_transit) = (RouteSocket::open(ns)?, is_in_transit(fault, facts));
+    let in_transit = is_in_transit(fault, facts);
     let mut spared = Vec::new();
     for exception in &fault.except {
         spared.push(exception.net);
-        if let Some(gateway) = gateway_to(&routes, exception) {
+        if let Some(gateway) = gateway_to(snapshot, exception)? {
             spared.push(gateway.into());
             // A router solicits from its link-local address, which the route does not have to name.
-            spared.extend(gateway.is_ipv6().then_some(LINK_LOCAL));
+            if gateway.is_ipv6() {
+                spared.push(LINK_LOCAL);
+            }
         }
         if in_transit && !is_among_peers(fault, exception) {
             // The router through which a peer reaches the exception is not known here.
@@ -38,18 +38,18 @@ pub(in crate::inject) fn spared_neighbours(ns: &NetNs, fault: &Fault, facts: &Ne
 
 /// Warns about exceptions that spare less or more than it seems, and about what they make less exact. `selected` are
 /// the peers before the excepted ones were removed.
-pub(in crate::inject) fn notes(
-    ns: &NetNs,
+pub(super) fn notes(
+    snapshot: &Snapshot,
     fault: &Fault,
     facts: &NetnsFacts,
     selected: &[ResolvedPeer],
-) -> Result<Vec<String>> {
+) -> Result<Vec<Note>> {
     if fault.except.is_empty() {
         return Ok(Vec::new());
     }
-    let own: Vec<_> = route::addresses(ns)?.into_iter().map(|(_, net)| net.addr()).collect();
+    let own = snapshot.ips()?;
     let notes = [
-        unmatched_note(ns, fault, facts, selected, &own)?,
+        unmatched_note(snapshot, fault, facts, selected, &own)?,
         local_note(fault, &own),
         source_port_note(fault, &own),
         neighbour_note(fault, facts),
@@ -60,33 +60,43 @@ pub(in crate::inject) fn notes(
 
 /// Lists the exceptions that can be at neither end of the affected traffic.
 fn unmatched_note(
-    ns: &NetNs,
+    snapshot: &Snapshot,
     fault: &Fault,
     facts: &NetnsFacts,
     selected: &[ResolvedPeer],
     own: &[IpAddr],
-) -> Result<Option<String>> {
-    let routes = RouteSocket::open(ns)?;
+) -> Result<Option<Note>> {
     // On a plain client, the other end of a peer's traffic is always a local address.
     let is_client = facts.here.is_empty() && !facts.translates && !is_in_transit(fault, facts);
-    let can_match = |exception: &ResolvedPeer| {
+    let mut matched = Vec::new();
+    let mut unmatched = Vec::new();
+    for exception in &fault.except {
         let is_other_end = fault.peers.iter().any(|peer| same_family(peer.net, exception.net))
             && (fault.with.is_empty() || fault.with.iter().any(|with| overlap(*with, exception.net)))
             && (!is_client || own.iter().any(|address| exception.net.contains(address)));
-        is_other_end
+        let can_match = is_other_end
             || selected.iter().any(|peer| peer.meets(exception))
-            || gateway_to(&routes, exception).is_some_and(|gateway| has_host(&fault.peers, gateway))
-    };
-    let (matched, mut unmatched): (Vec<_>, Vec<_>) = fault.except.iter().cloned().partition(can_match);
+            || gateway_to(snapshot, exception)?.is_some_and(|gateway| has_host(&fault.peers, gateway));
+        if can_match {
+            matched.push(exception);
+        } else {
+            unmatched.push(exception.clone());
+        }
+    }
+
     // It is enough that one address of a name matches.
     let names: BTreeSet<_> = matched.iter().filter_map(|exception| exception.label.as_ref()).collect();
     unmatched.retain(|exception| exception.label.as_ref().is_none_or(|name| !names.contains(name)));
-    Ok((!unmatched.is_empty())
-        .then(|| format!("--except {} has no effect: the fault does not match that traffic", list_peers(&unmatched))))
+    Ok((!unmatched.is_empty()).then(|| {
+        Note::advice(format!(
+            "--except {} has no effect: the fault does not match that traffic",
+            list_peers(&unmatched)
+        ))
+    }))
 }
 
 /// A local address is one end of all of this host's traffic, so excepting it can leave nothing to affect.
-fn local_note(fault: &Fault, own: &[IpAddr]) -> Option<String> {
+fn local_note(fault: &Fault, own: &[IpAddr]) -> Option<Note> {
     let talks_to_peer = |address: &IpAddr| {
         let is_reached = |peer: &ResolvedPeer| peer.net.addr().is_loopback() == address.is_loopback();
         fault.peers.iter().any(|peer| same_family(peer.net, (*address).into()) && is_reached(peer))
@@ -94,35 +104,38 @@ fn local_note(fault: &Fault, own: &[IpAddr]) -> Option<String> {
     let is_excepted =
         |address: &IpAddr| fault.except.iter().any(|one| one.ports.is_none() && one.net.contains(address));
     let address = own.iter().find(|address| talks_to_peer(address) && is_excepted(address))?;
-    Some(format!("--except includes the local address {address}, so none of its traffic is affected"))
+    Some(Note::gap(format!("--except includes the local address {address}, so none of its traffic is affected")))
 }
 
 /// An exception also matches the source port of a local client.
-fn source_port_note(fault: &Fault, own: &[IpAddr]) -> Option<String> {
+fn source_port_note(fault: &Fault, own: &[IpAddr]) -> Option<Note> {
     let is_local = |one: &ResolvedPeer| own.iter().any(|address| one.net.contains(address));
     let has_source_ports = |one: &ResolvedPeer| one.ports.is_some_and(|ports| ports.meets(Ports::EPHEMERAL));
     let exception = fault.except.iter().find(|one| is_local(one) && has_source_ports(one))?;
-    Some(format!(
+    Some(Note::gap(format!(
         "--except {exception} includes ephemeral ports of this host, so it can spare outgoing connections too"
-    ))
+    )))
 }
 
-fn neighbour_note(fault: &Fault, facts: &NetnsFacts) -> Option<String> {
+fn neighbour_note(fault: &Fault, facts: &NetnsFacts) -> Option<Note> {
     let is_resolvable = |peer: &ResolvedPeer| facts.spared_neighbours.iter().any(|spared| overlap(*spared, peer.net));
     let mut hosts = fault.peers.iter().filter(|peer| peer.is_named() && peer.ports.is_none());
     (fault.kind == Kind::DeadHost && hosts.any(is_resolvable)).then(|| {
-        "--except needs the peer to answer ARP and NDP, so its neighbours time out instead of getting EHOSTUNREACH"
-            .into()
+        Note::gap(
+            "--except needs the peer to answer ARP and NDP, so its neighbours time out instead of getting EHOSTUNREACH",
+        )
     })
 }
 
 /// The rules at the edges of a router see a masqueraded client only under the router's address.
-fn masquerade_note(fault: &Fault, facts: &NetnsFacts, selected: &[ResolvedPeer]) -> Option<String> {
+fn masquerade_note(fault: &Fault, facts: &NetnsFacts, selected: &[ResolvedPeer]) -> Option<Note> {
     let is_peer = |exception: &ResolvedPeer| selected.iter().any(|peer| !peer.is_every_host() && peer.meets(exception));
     let may_be_client = |exception: &ResolvedPeer| exception.ports.is_none() && !is_peer(exception);
     let applies = facts.translates && fault.except.iter().any(may_be_client) && is_in_transit(fault, facts);
     applies.then(|| {
-        "--except cannot spare a client if it is masqueraded here; then list the other clients in --with".into()
+        Note::bystander(
+            "--except cannot spare a client if it is masqueraded here; then list the other clients in --with",
+        )
     })
 }
 
@@ -136,8 +149,8 @@ fn is_among_peers(fault: &Fault, exception: &ResolvedPeer) -> bool {
     fault.peers.iter().any(|peer| peer.whole().net.contains(&exception.net))
 }
 
-fn gateway_to(routes: &RouteSocket, exception: &ResolvedPeer) -> Option<IpAddr> {
-    routes.gateway_to(exception.net.hosts().next()?)
+fn gateway_to(snapshot: &Snapshot, exception: &ResolvedPeer) -> Result<Option<IpAddr>> {
+    exception.net.hosts().next().map_or(Ok(None), |host| snapshot.gateway_to(host))
 }
 
 fn overlap(one: IpNet, other: IpNet) -> bool {

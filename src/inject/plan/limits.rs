@@ -2,41 +2,38 @@
 
 use ipnet::IpNet;
 
+use super::routes::Routes;
 use crate::fault::partition::shares::is_routable;
 use crate::fault::{
-    BridgeReject, Fault, FaultRequest, Feature, Host, Kind, Loss, LossScope, Members, NetnsFacts, Shape, in_place,
+    BridgeReject, Fault, FaultRequest, Feature, Host, Kind, Loss, LossScope, Members, NetnsFacts, Note, Shape, in_place,
 };
-use crate::inject::fault_plan::FaultPlan;
-use crate::inject::netns::transit::passes_traffic;
 use crate::inject::read::active::ActiveFault;
-use crate::inject::read::facts::Ways;
 
 /// Hiding the etcd leader from a client does not cause an election.
-pub(super) fn leader_is_kept(request: &FaultRequest, ways: &Ways) -> Option<String> {
+pub(super) fn leader_is_kept(request: &FaultRequest, facts: &NetnsFacts) -> Option<Note> {
     let names_leader = request.peers.iter().any(|peer| matches!(peer.host, Host::Etcd { which: Members::Leader, .. }));
-    (names_leader && ways.here.is_empty()).then(|| {
-        "the etcd members stay connected and keep their leader; use `playdead partition --isolate leader` to force an \
-         election"
-            .into()
+    (names_leader && facts.here.is_empty()).then(|| {
+        Note::advice("the etcd members stay connected and keep their leader; use `playdead partition --isolate leader` to force an \
+         election")
     })
 }
 
 /// Notes that local traffic to a local peer is spared, unless the peers are nodes that have the target to themselves.
-pub(super) fn own_traffic_is_spared(request: &FaultRequest, facts: &NetnsFacts) -> Option<String> {
+pub(super) fn own_traffic_is_spared(request: &FaultRequest, facts: &NetnsFacts) -> Option<Note> {
     let names_only_nodes = request.peers.iter().all(|peer| matches!(peer.host, Host::Node { .. }));
     let mut own = facts.addresses.iter().map(IpNet::addr).filter(is_routable);
     let is_expected = names_only_nodes && own.all(|address| facts.peers_on_links.contains(&address));
-    let address = facts.peers_on_links.first().filter(|_| !is_expected)?;
-    Some(format!(
+    if is_expected {
+        return None;
+    }
+    let address = facts.peers_on_links.first()?;
+    Some(Note::gap(format!(
         "traffic from the target to its own address {address} is not affected; add a port to the peer to include it"
-    ))
+    )))
 }
 
 /// Warns if one of two overlapping faults refuses packets before the other has delayed them.
-pub(in crate::inject) fn early_refusals(
-    FaultPlan { fault, facts, .. }: &FaultPlan,
-    other: &ActiveFault,
-) -> Option<String> {
+pub(in crate::inject) fn early_refusals(fault: &Fault, facts: &NetnsFacts, other: &ActiveFault) -> Option<Note> {
     let refusing_scope = match (fault.kind, other.kind()?) {
         (Kind::Slow(_), kind) if kind.refuses() => &other.scope,
         (kind, Kind::Slow(_)) if kind.refuses() => &fault.scope,
@@ -46,39 +43,39 @@ pub(in crate::inject) fn early_refusals(
         "on this kernel, refusals can arrive too early or be lost"
     } else if refusing_scope.is_some() {
         "the refusals of a scoped fault are delayed only on their way back"
-    } else if passes_traffic(facts) {
+    } else if facts.passes_traffic() {
         "refusals of forwarded traffic are not delayed; inject slow on the client instead"
     } else {
         return None;
     };
-    Some(format!("together with {}, {effect}", other.name))
+    Some(Note::gap(format!("together with {}, {effect}", other.name)))
 }
 
 /// Lists what cannot be simulated exactly in the namespace with this label.
-pub(super) fn limits(label: &str, fault: &Fault, facts: &NetnsFacts, ways: &Ways) -> Vec<String> {
+pub(super) fn limits(label: &str, fault: &Fault, facts: &NetnsFacts, routes: &Routes) -> Vec<Note> {
     let mut notes = Vec::new();
     let refuses = fault.kind.refuses() && fault.direction.to();
     if refuses && fault.scope.is_none() && !facts.ports.is_empty() && facts.bridge_reject == BridgeReject::Missing {
-        notes.push(format!(
+        notes.push(Note::gap(format!(
             "bridged traffic {} is not rejected and still passes: the kernel lacks CONFIG_NFT_BRIDGE_REJECT",
             in_place(label)
-        ));
+        )));
     }
     if facts.spares_proxy() {
-        notes.push(
+        notes.push(Note::gap(
             "connections that a REDIRECT rule sends to a local proxy stay up; the fault affects only the proxy's own \
-             connections to the peer"
-                .into(),
-        );
+             connections to the peer",
+        ));
     }
-    notes.extend((!facts.rewrites).then(|| without_writes(fault)).flatten());
+    if !facts.rewrites {
+        notes.extend(without_writes(fault));
+    }
     let is_slow = matches!(fault.kind, Kind::Slow(_));
     if fault.scope.is_some() && !facts.rewrites && !is_slow {
-        notes.push(
+        notes.push(Note::gap(
             "the kernel forbids packet rewriting in this user namespace, so the program gets EPERM for datagrams to \
-             other hosts"
-                .into(),
-        );
+             other hosts",
+        ));
     }
     if ((fault.direction.to() && fault.scope.is_none()) || is_slow) && !facts.unnamed.is_empty() {
         let names: Vec<_> = facts.unnamed.iter().map(|device| device.name.as_str()).collect();
@@ -87,44 +84,50 @@ pub(super) fn limits(label: &str, fault: &Fault, facts: &NetnsFacts, ways: &Ways
         } else {
             "uncached neighbours on them fail with ETIMEDOUT instead of EHOSTUNREACH"
         };
-        notes.push(format!("nft cannot express these device names: {}; {effect}", names.join(", ")));
+        notes.push(Note::gap(format!("nft cannot express these device names: {}; {effect}", names.join(", "))));
     }
     match fault.kind {
         Kind::Slow(Shape { rate: Some(_), .. }) if fault.peers.iter().any(|peer| peer.net.addr().is_loopback()) => {
-            notes.push(
-                "with loopback's default MTU, TCP can fall short of a low --rate; try `ip link set lo mtu 1500`".into(),
-            );
+            notes.push(Note::gap(
+                "with loopback's default MTU, TCP can fall short of a low --rate; try `ip link set lo mtu 1500`",
+            ));
         }
         Kind::Slow(_) if facts.is_nat_router() && !(fault.with.is_empty() && fault.except.is_empty()) => {
-            notes.push("for masqueraded traffic, --with and --except see this host's address, not the client's".into());
+            notes.push(Note::gap(
+                "for masqueraded traffic, --with and --except see this host's address, not the client's",
+            ));
         }
         Kind::Lossy(Loss { scope: LossScope::Connection { seed }, .. }) => {
-            notes.push(format!("use --seed {seed} to drop the same connections again"));
+            notes.push(Note::advice(format!("use --seed {seed} to drop the same connections again")));
         }
         Kind::Unreachable(_) if fault.peers.iter().any(|peer| peer.net.addr().is_loopback()) => {
-            notes.push("unreachable has no effect on loopback addresses, whose traffic never crosses a router".into());
+            notes.push(Note::gap(
+                "unreachable has no effect on loopback addresses, whose traffic never crosses a router",
+            ));
         }
-        Kind::DeadHost if fault.direction.to() && ways.routed && fault.scope.is_none() => {
-            notes.push(
-                "the peer is behind a router, so clients time out instead of receiving ICMP host unreachable".into(),
-            );
+        Kind::DeadHost if fault.direction.to() && routes.has_routed_peer && fault.scope.is_none() => {
+            notes.push(Note::gap(
+                "the peer is behind a router, so clients time out instead of receiving ICMP host unreachable",
+            ));
         }
         _ => {}
     }
     if fault.kind.properties().resets
-        && let Some(first) = ways.guessed.first()
+        && let Some(first) = routes.guessed.first()
     {
-        let more = match ways.guessed.len() {
+        let more = match routes.guessed.len() {
             1 => String::new(),
             all => format!(" and {} more", all - 1),
         };
-        notes.push(format!("hop count unknown for {first}{more}; the TTL of RST packets may differ from the peer's"));
+        notes.push(Note::gap(format!(
+            "hop count unknown for {first}{more}; the TTL of RST packets may differ from the peer's"
+        )));
     }
     notes
 }
 
 /// Describes how the fault differs if rules may not rewrite packets.
-fn without_writes(fault: &Fault) -> Option<String> {
+fn without_writes(fault: &Fault) -> Option<Note> {
     let what = match fault.kind {
         Kind::DeadProcess(_) => {
             "ICMP errors come from this host's address, RSTs carry this host's TTL, and fragmented datagrams \
@@ -135,7 +138,7 @@ fn without_writes(fault: &Fault) -> Option<String> {
         Kind::Rebooted => "RSTs carry this host's TTL",
         Kind::DeadHost | Kind::Hush | Kind::Lossy(_) | Kind::Slow(_) => return None,
     };
-    Some(format!("the kernel forbids packet rewriting in this user namespace, so {what}"))
+    Some(Note::gap(format!("the kernel forbids packet rewriting in this user namespace, so {what}")))
 }
 
 #[cfg(test)]
@@ -159,9 +162,9 @@ mod tests {
             (unreachable, "10.0.0.2", &with_bridge, Some("CONFIG_NFT_BRIDGE_REJECT")),
             (unreachable, "127.0.0.9", &plain, Some("no effect on loopback")),
         ] {
-            let notes = limits("n1", &requested(kind, peer).1, facts, &Ways::default());
+            let notes = limits("n1", &requested(kind, peer).1, facts, &Routes::default());
             assert_eq!(notes.len(), usize::from(expected.is_some()), "{kind} {peer}: {notes:?}");
-            assert!(notes.concat().contains(expected.unwrap_or_default()), "{notes:?}");
+            assert!(Note::texts(&notes).concat().contains(expected.unwrap_or_default()), "{notes:?}");
         }
     }
 }

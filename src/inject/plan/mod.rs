@@ -1,103 +1,181 @@
-//! Builds the ruleset for one namespace without applying it.
+//! Decides what a fault's rules are in one namespace, and what the user must know about them.
+//!
+//! Planning changes nothing and has no inputs but its arguments. It learns about the namespace only from a [`Snapshot`]
+//! and [`Nftables`], so a test can describe a namespace instead of building one. `tests/unprivileged/layers` enforces
+//! this.
 
 pub(super) mod bad_link;
-pub(super) mod except;
+mod except;
+mod families;
 pub(super) mod limits;
-pub(super) mod machine;
+mod machine;
 mod peers;
-mod process;
+pub(super) mod process;
+mod routes;
 pub(super) mod routing;
-mod twin;
+#[cfg(test)]
+mod tests;
 
-use std::sync::Arc;
+use std::collections::{BTreeSet, HashSet};
+use std::net::SocketAddr;
 
 use anyhow::{Context, Result, bail};
 use ipnet::IpNet;
 
-use super::fault_plan::{FaultPlan, Naming, now};
-use super::netns::families;
-use super::netns::target::{NetnsSelector, NetnsTarget, routable_addresses};
-use super::read::facts;
-use super::scope::Program;
+use self::routes::Routes;
+use super::netns::processes;
+use super::read::nftables::Nftables;
 use super::slow;
-use crate::fault::{Connections, Fault, FaultRequest, Kind, Name, NetnsFacts, PeerSpec, Proto, ResolvedPeer, in_place};
-use crate::linux::netlink::nft::Nft;
-use crate::nft::compile_with_digest;
+use crate::fault::{
+    Connections, Fault, FaultRequest, Kind, LeftToOtherTargets, Name, NetnsFacts, Note, PeerSpec, ProgramSockets,
+    Proto, ResolvedPeer, ResolvedScope, in_place,
+};
+use crate::linux::snapshot::Snapshot;
+use crate::nft::{Ruleset, compile, compile_with_digest};
 
-/// Compiles a fault for a namespace, with peers that were resolved there. Without `nft` (an unprivileged dry run), the
-/// kernel is assumed to support everything.
-pub(super) fn plan(
-    target: NetnsTarget,
-    request: &FaultRequest,
-    resolved: Vec<ResolvedPeer>,
-    with: Vec<IpNet>,
-    except: Vec<ResolvedPeer>,
-    program: Option<Arc<Program>>,
-    nft: Option<&Nft>,
-) -> Result<FaultPlan> {
-    let (ns, mut notes) = (&target.ns, Vec::new());
-    let mut selected = peers::select(ns, request, resolved, &with, &mut notes)?;
-    let except = peers::exceptions(ns, except)?;
-    // Only the notes on exceptions need `selected` later.
-    let peers = if except.is_empty() {
-        std::mem::take(&mut selected)
-    } else {
-        peers::without_excepted(&selected, &except, &with)?
+/// What is known about the target namespace.
+#[derive(Clone, Copy)]
+pub(super) struct Namespace<'a> {
+    /// Its name in messages.
+    pub(super) label: &'a str,
+    pub(super) snapshot: &'a Snapshot<'a>,
+    pub(super) nftables: Nftables<'a>,
+}
+
+/// What a request's names mean in the target namespace.
+#[derive(Default)]
+pub(super) struct Resolved {
+    pub(super) peers: Vec<ResolvedPeer>,
+    pub(super) with: Vec<IpNet>,
+    pub(super) except: Vec<ResolvedPeer>,
+    pub(super) scope: Option<ResolvedScope>,
+    /// Identifies the sockets of the scope's program.
+    pub(super) program: ProgramSockets,
+}
+
+/// The result of planning.
+pub(super) struct Draft {
+    pub(super) fault: Fault,
+    pub(super) facts: NetnsFacts,
+    pub(super) rules: Ruleset,
+    /// The sockets of the peers' local processes, by inode.
+    pub(super) peer_sockets: HashSet<u32>,
+    pub(super) notes: Vec<Note>,
+}
+
+impl Draft {
+    /// A draft without processes or notes.
+    pub(super) fn new(fault: Fault, facts: NetnsFacts, rules: Ruleset) -> Self {
+        Self { fault, facts, rules, peer_sockets: HashSet::new(), notes: Vec::new() }
+    }
+}
+
+/// Plans a fault that starts at `since`.
+pub(super) fn plan(request: &FaultRequest, resolved: Resolved, since: String, namespace: Namespace) -> Result<Draft> {
+    let Namespace { label, snapshot, nftables } = namespace;
+    let mut notes = Vec::new();
+
+    // The traffic that the user has named.
+    let selection = peers::select(snapshot, request, resolved.peers, &resolved.with, resolved.except, &mut notes)?;
+    let mut fault = Fault {
+        with: resolved.with,
+        except: selection.except,
+        scope: resolved.scope,
+        ..unnamed_fault(request, selection.peers, since)
     };
-    let scope = program.as_ref().map(|program| program.scope.clone());
-    let mut fault = Fault { with, except, scope, ..unnamed_fault(request, peers) };
-    let needs_distance = matches!(fault.kind, Kind::DeadHost | Kind::DeadProcess(_) | Kind::Rebooted);
-    let facts = facts::read(ns, nft)?;
-    let mut ways = facts::ways(ns, &fault.peers, facts.forwards, false)?;
-    if let Some(nft) = nft.filter(|_| needs_distance && ways.routed)
-        && !twin::is_silenced(nft, &fault)?
-    {
-        ways = facts::ways(ns, &fault.peers, facts.forwards, true)?;
-    }
-    let mut facts = NetnsFacts { here: ways.here.clone(), hops: ways.hops.clone(), ..facts };
-    if let Some(program) = &program {
-        notes.extend(program.notes.iter().cloned().chain(program.check_namespace(&target)?));
-        facts.program = program.sockets_in_rules();
-    }
-    check_loopback(&target, &fault, &facts)?;
-    let theirs = process::include(ns, nft, request, &mut fault, &mut facts, &mut notes)?;
-    notes.extend(machine::include(ns, &mut fault, &mut facts, nft.is_some())?);
-    facts.spared_neighbours = except::spared_neighbours(ns, &fault, &facts)?;
-    notes.extend(families::note(ns, &fault, &facts)?);
-    bad_link::read_facts(ns, &fault, &mut facts)?;
+
+    // Where the peers are.
+    let mut facts = nftables.facts(snapshot)?;
+    let routes = routes_to_peers(&fault, &facts, namespace)?;
+    facts.here.clone_from(&routes.here);
+    facts.hops.clone_from(&routes.hops);
+    facts.program = resolved.program;
+    check_loopback(label, &fault, &facts)?;
+
+    // What else fails together with the named ports or addresses.
+    let peer_sockets = process::include(namespace, request, &mut fault, &mut facts, &mut notes)?;
+    notes.extend(machine::include(snapshot, &mut fault, &mut facts, nftables.is_readable())?);
+
+    // What the rules must spare.
+    facts.spared_neighbours = except::spared_neighbours(snapshot, &fault, &facts)?;
+    bad_link::read_facts(snapshot, &fault, &mut facts)?;
     facts.left_to_others = request.left_to_others.clone();
     if let Kind::Slow(_) = fault.kind {
-        facts.delay_line = slow::read_links(ns, &fault.peers, &facts).with_context(|| in_place(&target.label))?;
+        facts.delay_line = slow::read_links(snapshot, &fault.peers, &facts).with_context(|| in_place(label))?;
     }
-    notes.extend(except::notes(ns, &fault, &facts, &selected)?);
+
+    // How the fault differs from the real failure.
+    notes.extend(families::note(snapshot, &fault, &facts)?);
+    notes.extend(except::notes(snapshot, &fault, &facts, &selection.before_exceptions)?);
+    notes.extend(limits::leader_is_kept(request, &facts));
+    notes.extend(limits::own_traffic_is_spared(request, &facts));
+    if !nftables.is_readable() && !facts.ports.is_empty() {
+        notes.push(Note::advice(
+            "cannot check the kernel's bridge reject support without privileges; the actual rules may differ",
+        ));
+    }
+    notes.extend(limits::limits(label, &fault, &facts, &routes));
+
     let digest = fault.digest();
     fault.name = request.name.clone().unwrap_or_else(|| default_name(request, digest));
-    notes.extend(limits::leader_is_kept(request, &ways));
-    notes.extend(limits::own_traffic_is_spared(request, &facts));
-    if nft.is_none() && !facts.ports.is_empty() {
-        notes.push(
-            "cannot check the kernel's bridge reject support without privileges; the actual rules may differ".into(),
-        );
-    }
-    notes.extend(limits::limits(&target.label, &fault, &facts, &ways));
     let rules = compile_with_digest(&fault, digest, &facts);
-    let needs_addresses = target.origin == NetnsSelector::Here
-        && fault.peers.iter().any(|peer| !peer.net.addr().is_loopback())
-        && !routable_addresses(ns)?.is_empty();
-    Ok(FaultPlan {
-        theirs,
-        needs_addresses,
-        notes,
-        program,
-        replace_by_name: request.replace_by_name,
-        naming: Naming::of(request.name.as_ref(), request.replace || request.replace_by_name),
-        separate: request.separate,
-        ..FaultPlan::new(target, fault, facts, rules)
-    })
+    Ok(Draft { fault, facts, rules, peer_sockets, notes })
+}
+
+/// Plans one namespace's share of a partition. An empty share has no rules.
+pub(super) fn plan_share(share: Fault, namespace: Namespace) -> Result<Draft> {
+    let Namespace { label, snapshot, nftables } = namespace;
+    let mut facts = nftables.facts(snapshot).with_context(|| in_place(label))?;
+    facts.routing = routing::read(snapshot, &share, &facts, true)?;
+
+    let mut notes = routing::notes(&share, &facts);
+    let blocks_hosts = share.peers.iter().any(|peer| peer.ports.is_none());
+    if blocks_hosts && (!facts.ports.is_empty() || facts.forwards) {
+        notes.push(Note::bystander(format!(
+            "forwarding is enabled {}, so blocked nodes also lose their routes through that namespace",
+            in_place(label)
+        )));
+    }
+
+    let rules = if is_empty_share(&share) { Ruleset { tables: Vec::new() } } else { compile(&share, &facts) };
+    Ok(Draft { notes, ..Draft::new(share, facts, rules) })
+}
+
+/// Plans the rules for a fault in the namespace that NATs its target's traffic.
+pub(super) fn plan_companion(companion: Fault, snapshot: &Snapshot, nftables: Nftables) -> Result<Draft> {
+    let mut facts = nftables.facts(snapshot)?;
+    let routes = Routes::look_up(snapshot, &companion.peers, facts.forwards)?;
+    facts.here = routes.here;
+    facts.hops = routes.hops;
+    let rules = compile(&companion, &facts);
+    Ok(Draft::new(companion, facts, rules))
+}
+
+pub(super) fn is_empty_share(share: &Fault) -> bool {
+    share.peers.is_empty() && share.connects_to.is_empty()
+}
+
+/// The facts for a replaced fault that a rollback restores. It had blocked `endpoints` for the user of its process.
+/// `other_facts` may be those of any fault in the namespace.
+pub(super) fn facts_to_restore(
+    snapshot: &Snapshot,
+    fault: &Fault,
+    endpoints: &BTreeSet<SocketAddr>,
+    other_facts: &NetnsFacts,
+) -> Result<NetnsFacts> {
+    let mut facts = other_facts.clone();
+    facts.here = Routes::look_up(snapshot, &fault.peers, facts.forwards)?.here;
+    facts.processes = processes::restored_owner(snapshot, fault, &facts.here, endpoints)?;
+    machine::read_facts(snapshot, fault, &mut facts, false)?;
+    bad_link::read_facts(snapshot, fault, &mut facts)?;
+    // The other targets of the replaced fault are not known.
+    facts.left_to_others = LeftToOtherTargets::default();
+    facts.spared_neighbours = except::spared_neighbours(snapshot, fault, &facts)?;
+    Ok(facts)
 }
 
 /// The fault as requested. Its name is a placeholder, because the default name depends on the later steps.
-fn unnamed_fault(request: &FaultRequest, peers: Vec<ResolvedPeer>) -> Fault {
+fn unnamed_fault(request: &FaultRequest, peers: Vec<ResolvedPeer>, since: String) -> Fault {
     Fault {
         name: Name::made_up(request.kind, "", 0),
         kind: request.kind,
@@ -112,10 +190,25 @@ fn unnamed_fault(request: &FaultRequest, peers: Vec<ResolvedPeer>) -> Fault {
         scope: None,
         ignores_health_checks: request.ignores_health_checks,
         lifetime: request.lifetime,
-        since: now(),
+        since,
         members: Vec::new(),
         partition: None,
     }
+}
+
+fn routes_to_peers(fault: &Fault, facts: &NetnsFacts, namespace: Namespace) -> Result<Routes> {
+    let mut routes = Routes::look_up(namespace.snapshot, &fault.peers, facts.forwards)?;
+    let forges_packets = matches!(fault.kind, Kind::DeadHost | Kind::DeadProcess(_) | Kind::Rebooted);
+    if !forges_packets || !routes.has_routed_peer || !namespace.nftables.is_readable() {
+        return Ok(routes);
+    }
+
+    // An identical `dead-host` fault would count the ping as a hit of its own test.
+    let is_silenced = fault.stops_machines() && namespace.nftables.has_twin_of(fault)?;
+    if !is_silenced {
+        routes.measure_hops(namespace.snapshot)?;
+    }
+    Ok(routes)
 }
 
 fn default_name(request: &FaultRequest, digest: u32) -> Name {
@@ -125,43 +218,11 @@ fn default_name(request: &FaultRequest, digest: u32) -> Name {
 
 /// Packets forged in the peer's name reach local sockets through the loopback device. A scoped fault discards packets
 /// there.
-fn check_loopback(target: &NetnsTarget, Fault { kind, scope, .. }: &Fault, facts: &NetnsFacts) -> Result<()> {
-    if !facts.loopback_is_up && (kind.refuses() || matches!(kind, Kind::HungProcess(_)) || scope.is_some()) {
-        let (place, verb) = (in_place(&target.label), kind.verb());
-        bail!("{verb} needs the loopback device, which is down {place}; run `ip link set lo up`");
+fn check_loopback(label: &str, fault: &Fault, facts: &NetnsFacts) -> Result<()> {
+    let needs_loopback = fault.kind.refuses() || matches!(fault.kind, Kind::HungProcess(_)) || fault.scope.is_some();
+    if needs_loopback && !facts.loopback_is_up {
+        let verb = fault.kind.verb();
+        bail!("{verb} needs the loopback device, which is down {}; run `ip link set lo up`", in_place(label));
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fault::parse_peers;
-
-    /// A request and its fault, for peers that are literal addresses.
-    pub(super) fn requested(kind: Kind, peers: &str) -> (FaultRequest, Fault) {
-        let request = FaultRequest::new(kind, parse_peers(peers).unwrap());
-        let fault =
-            unnamed_fault(&request, request.peers.iter().flat_map(|peer| peer.known_addresses().unwrap()).collect());
-        (request, fault)
-    }
-
-    #[test]
-    fn selecting_connections_limits_a_fault_to_tcp() {
-        let (request, fault) = requested(Kind::DeadHost, "10.0.0.2");
-        assert_eq!(fault.proto, Proto::All);
-        let request = FaultRequest { connections: Connections::New, ..request };
-        assert_eq!(unnamed_fault(&request, fault.peers).proto, Proto::Tcp);
-    }
-
-    #[test]
-    fn the_default_name_depends_on_the_request_but_not_on_implied_peers() {
-        let (request, mut fault) = requested(Kind::DeadHost, "10.0.0.2");
-        let name = default_name(&request, fault.digest());
-        assert!(name.to_string().starts_with("dead-host-10-0-0-2-"), "{name}");
-        fault.peers.push(ResolvedPeer::implied("fe80::2".parse().unwrap()));
-        assert_eq!(default_name(&request, fault.digest()), name);
-        fault.with.push("10.0.0.1/32".parse().unwrap());
-        assert_ne!(default_name(&request, fault.digest()), name);
-    }
 }

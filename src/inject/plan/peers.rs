@@ -5,27 +5,41 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use crate::error::Usage;
 use crate::fault::partition::shares::is_routable;
-use crate::fault::{FaultRequest, Host, PeerSpec, Ports, ResolvedPeer, is_single, same_family};
-use crate::linux::netlink::route;
-use crate::linux::netns::NetNs;
+use crate::fault::{FaultRequest, Host, Note, PeerSpec, Ports, ResolvedPeer, is_single, same_family};
+use crate::linux::snapshot::Snapshot;
 use crate::nft::disjoint;
 
-/// Narrows the resolved peers to those that the request can affect in `ns`.
+/// The peers and exceptions of a fault.
+pub(super) struct Selection {
+    pub(super) peers: Vec<ResolvedPeer>,
+    pub(super) except: Vec<ResolvedPeer>,
+    /// The peers including the excepted ones. Empty without exceptions, to avoid copying a long list.
+    pub(super) before_exceptions: Vec<ResolvedPeer>,
+}
+
+/// Narrows the resolved peers to those that the request can affect in the namespace.
 pub(super) fn select(
-    ns: &NetNs,
+    snapshot: &Snapshot,
     request: &FaultRequest,
-    resolved: Vec<ResolvedPeer>,
+    peers: Vec<ResolvedPeer>,
     with: &[IpNet],
-    notes: &mut Vec<String>,
-) -> Result<Vec<ResolvedPeer>> {
-    let peers = without_own(ns, in_with_families(resolved, with, notes)?, notes)?;
-    notes.extend(every_host_notes(ns, &peers)?);
+    except: Vec<ResolvedPeer>,
+    notes: &mut Vec<Note>,
+) -> Result<Selection> {
+    let peers = in_with_families(peers, with, notes)?;
+    let peers = without_own(snapshot, peers, notes)?;
+    notes.extend(every_host_notes(snapshot, &peers)?);
     notes.extend(request.peers.iter().filter_map(ambiguous_port_note));
-    Ok(peers)
+
+    let except = exceptions(snapshot, except)?;
+    if except.is_empty() {
+        return Ok(Selection { peers, except, before_exceptions: Vec::new() });
+    }
+    Ok(Selection { peers: without_excepted(&peers, &except, with)?, except, before_exceptions: peers })
 }
 
 /// Keeps the peers whose address family `--with` includes, and notes the others.
-fn in_with_families(peers: Vec<ResolvedPeer>, with: &[IpNet], notes: &mut Vec<String>) -> Result<Vec<ResolvedPeer>> {
+fn in_with_families(peers: Vec<ResolvedPeer>, with: &[IpNet], notes: &mut Vec<Note>) -> Result<Vec<ResolvedPeer>> {
     if with.is_empty() {
         return Ok(peers);
     }
@@ -37,51 +51,48 @@ fn in_with_families(peers: Vec<ResolvedPeer>, with: &[IpNet], notes: &mut Vec<St
         return Err(Usage(format!("--with has no address in the same family as the peers ({left}); add one")).into());
     }
     if !left.is_empty() {
-        notes.push(format!("skipped {}: --with has no address in the same family", left.join(", ")));
+        notes.push(Note::gap(format!("skipped {}: --with has no address in the same family", left.join(", "))));
     }
     Ok(kept)
 }
 
 /// Removes local addresses from peer prefixes. A /0 peer keeps them, because a stub resolver or a proxy may be local.
-fn without_own(ns: &NetNs, peers: Vec<ResolvedPeer>, notes: &mut Vec<String>) -> Result<Vec<ResolvedPeer>> {
+fn without_own(snapshot: &Snapshot, peers: Vec<ResolvedPeer>, notes: &mut Vec<Note>) -> Result<Vec<ResolvedPeer>> {
     if peers.iter().all(|peer| is_single(&peer.net)) {
         return Ok(peers);
     }
-    let own = own_addresses(ns)?;
-    let of = |peer: ResolvedPeer| {
+    let own = own_addresses(snapshot)?;
+    let mut kept = Vec::new();
+    for peer in peers {
         let parts = split(&peer, &own);
         if parts.iter().all(|part| part.net == peer.net) {
-            return vec![peer];
+            kept.push(peer);
+        } else {
+            notes.push(Note::advice(format!("local addresses are excluded from {}", peer.net)));
+            kept.extend(parts);
         }
-        notes.push(format!("local addresses are excluded from {}", peer.net));
-        parts
-    };
-    Ok(peers.into_iter().flat_map(of).collect())
+    }
+    Ok(kept)
 }
 
 /// Removes local addresses from the excepted prefixes that have no ports. A local address is one end of all of this
 /// host's traffic, so `--except 10.0.0.0/8` would otherwise spare everything.
-pub(super) fn exceptions(ns: &NetNs, resolved: Vec<ResolvedPeer>) -> Result<Vec<ResolvedPeer>> {
+fn exceptions(snapshot: &Snapshot, resolved: Vec<ResolvedPeer>) -> Result<Vec<ResolvedPeer>> {
     let (prefixes, mut except): (Vec<_>, Vec<_>) =
         resolved.into_iter().partition(|one| one.ports.is_none() && !is_single(&one.net));
     if !prefixes.is_empty() {
-        let own = own_addresses(ns)?;
+        let own = own_addresses(snapshot)?;
         except.extend(prefixes.iter().flat_map(|prefix| split(prefix, &own)));
     }
     Ok(except)
 }
 
-fn own_addresses(ns: &NetNs) -> Result<Vec<IpNet>> {
-    let addresses = route::addresses(ns)?.into_iter().map(|(_, net)| net.addr());
-    Ok(addresses.filter(|ip| !ip.is_loopback()).map(IpNet::from).collect())
+fn own_addresses(snapshot: &Snapshot) -> Result<Vec<IpNet>> {
+    Ok(snapshot.ips()?.into_iter().filter(|ip| !ip.is_loopback()).map(IpNet::from).collect())
 }
 
 /// Removes the excepted hosts, so that later steps do not treat them as dead machines, gateways or processes.
-pub(super) fn without_excepted(
-    peers: &[ResolvedPeer],
-    except: &[ResolvedPeer],
-    with: &[IpNet],
-) -> Result<Vec<ResolvedPeer>> {
+fn without_excepted(peers: &[ResolvedPeer], except: &[ResolvedPeer], with: &[IpNet]) -> Result<Vec<ResolvedPeer>> {
     let hosts: Vec<_> = except.iter().filter(|one| one.ports.is_none()).map(|one| one.net).collect();
     let merged = disjoint(except.iter());
     let mut peers: Vec<_> = peers.iter().flat_map(|peer| split(peer, &hosts)).collect();
@@ -116,7 +127,7 @@ fn subtract(net: IpNet, removed: &[IpNet]) -> Vec<IpNet> {
 }
 
 /// Warns where a /0 peer matches less or more than "this port on every host" suggests.
-fn every_host_notes(ns: &NetNs, peers: &[ResolvedPeer]) -> Result<Vec<String>> {
+fn every_host_notes(snapshot: &Snapshot, peers: &[ResolvedPeer]) -> Result<Vec<Note>> {
     let mut notes = Vec::new();
     for peer in peers.iter().filter(|peer| peer.is_every_host()) {
         let (family, net) = if peer.net.addr().is_ipv4() {
@@ -125,23 +136,30 @@ fn every_host_notes(ns: &NetNs, peers: &[ResolvedPeer]) -> Result<Vec<String>> {
             ("IPv4", Ipv4Net::default().into())
         };
         let other = ResolvedPeer { net, ..peer.clone() };
-        let is_in_use = route::addresses(ns)?.iter().any(|(_, own)| net.contains(own) && is_routable(&own.addr()));
+        let is_in_use = snapshot.ips()?.iter().any(|own| net.contains(own) && is_routable(own));
         if is_in_use && !peers.iter().any(|peer| peer.covers(&other)) {
-            notes.push(format!("{peer} does not affect {family}; add the peer {other} to include it"));
+            notes.push(Note::gap(format!("{peer} does not affect {family}; add the peer {other} to include it")));
         }
         if peer.ports.is_some_and(|ports| ports.meets(Ports::EPHEMERAL)) {
-            notes.push(format!("{peer} is in the ephemeral port range, so it can also match a client's source port"));
+            notes.push(Note::bystander(format!(
+                "{peer} is in the ephemeral port range, so it can also match a client's source port"
+            )));
         }
     }
     Ok(notes)
 }
 
 /// Warns about an IPv6 address whose last group looks like a port.
-fn ambiguous_port_note(peer: &PeerSpec) -> Option<String> {
+fn ambiguous_port_note(peer: &PeerSpec) -> Option<Note> {
     let Host::Net(IpNet::V6(_)) = peer.host else { return None };
-    let (host, end) = peer.text.rsplit_once(':').filter(|_| peer.ports.is_none())?;
+    if peer.ports.is_some() {
+        return None;
+    }
+    let (host, end) = peer.text.rsplit_once(':')?;
     let is_port = end.len() > 3 && end.bytes().all(|byte| byte.is_ascii_digit());
     let is_address = host.parse::<std::net::Ipv6Addr>().is_ok();
-    (is_port && is_address)
-        .then(|| format!("{} was parsed as an IPv6 address; for port {end}, use [{host}]:{end}", peer.text))
+    if !is_port || !is_address {
+        return None;
+    }
+    Some(Note::advice(format!("{} was parsed as an IPv6 address; for port {end}, use [{host}]:{end}", peer.text)))
 }

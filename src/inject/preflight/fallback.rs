@@ -6,11 +6,11 @@ use anyhow::{Result, bail};
 use ipnet::IpNet;
 
 use crate::error::Missing;
-use crate::fault::{Fault, Feature, Holder, KernelSupport, Kind, Lifetime, ResolvedPeer, in_place};
+use crate::fault::{Fault, Feature, Holder, KernelSupport, Kind, Lifetime, Note, ResolvedPeer, in_place};
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::netns::kernel;
-use crate::inject::netns::target::local_addresses;
 use crate::linux::netlink::nft::Nft;
+use crate::linux::snapshot::Snapshot;
 use crate::nft::{HOLD_LEASE, compile};
 
 /// Adapts the plans to what is already known about the kernel.
@@ -35,7 +35,7 @@ fn adapt(plans: &mut [(FaultPlan, Arc<Nft>)], support: KernelSupport) -> Result<
         plan.facts.support = support;
         plan.facts.holder = Some(nft.socket_id().map(|(port, inode)| Holder { port, inode })?);
         if !support.has(Feature::Fib) {
-            plan.facts.addresses = local_addresses(&plan.place.ns, plan.facts.loopback)?;
+            plan.facts.addresses = Snapshot::of(&plan.place.ns).local_prefixes(plan.facts.loopback)?;
         }
         if plan.has_rules() {
             check_required(plan)?;
@@ -83,7 +83,7 @@ fn check_loopback(plan: &FaultPlan) -> Result<()> {
 }
 
 /// One line about the missing features that matter for this plan.
-fn note(plan: &FaultPlan) -> Option<String> {
+fn note(plan: &FaultPlan) -> Option<Note> {
     let relevant = plan.facts.support.missing().filter(|feature| matters(*feature, plan));
     let mut limits: Vec<_> = relevant.filter_map(|feature| Some((feature.to_string(), cost(feature)?))).collect();
     if !plan.facts.support.has(Feature::Egress) && !plan.facts.rewrites && drops_outgoing(plan) {
@@ -96,7 +96,7 @@ fn note(plan: &FaultPlan) -> Option<String> {
     limits.sort();
     let (mut features, costs): (Vec<_>, Vec<_>) = limits.into_iter().unzip();
     features.dedup();
-    (!costs.is_empty()).then(|| format!("this kernel lacks {}: {}", features.join(", "), costs.join("; ")))
+    (!costs.is_empty()).then(|| Note::gap(format!("this kernel lacks {}: {}", features.join(", "), costs.join("; "))))
 }
 
 fn matters(feature: Feature, FaultPlan { fault, facts, .. }: &FaultPlan) -> bool {

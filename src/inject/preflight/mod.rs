@@ -18,10 +18,9 @@ use crate::inject::netns::target::{NetnsSelector, NetnsTarget};
 use crate::inject::plan::routing;
 use crate::inject::scope::Program;
 use crate::linux::net::ssh_logins;
-use crate::linux::netlink::route;
-use crate::linux::netlink::route::RouteSocket;
 use crate::linux::netlink::sockets::Connection;
 use crate::linux::netns::NetNs;
+use crate::linux::snapshot::Snapshot;
 use crate::nft::compile;
 use crate::shell;
 
@@ -80,10 +79,11 @@ pub(in crate::inject) fn preflight(mut plans: FaultPlans, overrides: Overrides) 
         if !overrides.allow_host_network {
             check_host_network(&plan.place)?;
         }
+        let snapshot = Snapshot::of(&plan.place.ns);
         match &plan.program {
             _ if overrides.allow_lockout => {}
-            Some(program) => check_own_logins(&plan.place.ns, &plan.fault, program)?,
-            None => check_lockout(&plan.place.ns, &plan.fault)?,
+            Some(program) => check_own_logins(&snapshot, &plan.fault, program)?,
+            None => check_lockout(&snapshot, &plan.fault)?,
         }
         log::debug!("{} {} passed the safety checks", plan.fault.name, in_place(&plan.place.label));
     }
@@ -95,9 +95,9 @@ pub(in crate::inject) fn preflight(mut plans: FaultPlans, overrides: Overrides) 
 pub(crate) fn check_remote_lockout(node: &NodeFacts, fault: &Fault) -> Result<()> {
     let here = NetNs::current()?;
     if node.namespace == Some(here.global_id()?) {
-        return check_lockout(&here, fault);
+        return check_lockout(&Snapshot::of(&here), fault);
     }
-    let mut logins = ssh_logins::connections(&here)?;
+    let mut logins = ssh_logins::connections(&Snapshot::of(&here))?;
     logins.retain(|login| !login.remote.ip().is_loopback() && node.has_address(&login.remote.ip()));
     check_logins(&logins, fault)
 }
@@ -131,8 +131,8 @@ fn check_host_network(target: &NetnsTarget) -> Result<()> {
 
 /// During an SSH login, also refuses to cut the gateway of the login, and a prefix that contains the default gateway or
 /// a name server.
-fn check_lockout(ns: &NetNs, fault: &Fault) -> Result<()> {
-    let logins = ssh_logins::connections(ns)?;
+fn check_lockout(snapshot: &Snapshot, fault: &Fault) -> Result<()> {
+    let logins = ssh_logins::connections(snapshot)?;
     if logins.is_empty() {
         return Ok(());
     }
@@ -141,13 +141,12 @@ fn check_lockout(ns: &NetNs, fault: &Fault) -> Result<()> {
     if fault.name.is_companion() {
         return Ok(());
     }
-    let routes = RouteSocket::open(ns)?;
     for login in &logins {
-        if let Some(gateway) = cut_gateway(ns, &routes, fault, login)? {
+        if let Some(gateway) = cut_gateway(snapshot, fault, login)? {
             return Err(login_lockout(login, fault, &format!(", which is routed through {gateway}")));
         }
     }
-    let gateways = BEHIND_DEFAULT_ROUTE.iter().filter_map(|address| routes.gateway_to(address.parse().ok()?));
+    let gateways = BEHIND_DEFAULT_ROUTE.iter().filter_map(|address| snapshot.gateway_to(address.parse().ok()?).ok()?);
     // Only an exception without ports spares port 0, and only such an exception keeps a gateway routing.
     let gateways = gateways.map(|address| ("default gateway", SocketAddr::new(address, 0)));
     let servers = name_servers().into_iter().map(|address| ("name server", SocketAddr::new(address, DNS_PORT)));
@@ -159,15 +158,19 @@ fn check_lockout(ns: &NetNs, fault: &Fault) -> Result<()> {
 }
 
 /// A scoped fault can cut only the SSH connections of its own program.
-fn check_own_logins(ns: &NetNs, fault: &Fault, program: &Program) -> Result<()> {
-    let logins = ssh_logins::connections(ns)?;
+fn check_own_logins(snapshot: &Snapshot, fault: &Fault, program: &Program) -> Result<()> {
+    let logins = ssh_logins::connections(snapshot)?;
     if logins.is_empty() {
         return Ok(());
     }
     let inodes = program.socket_inodes();
     // A login leaves the unit of its SSH server, but its socket stays in that unit's cgroup.
     let is_unit = matches!(program.scope.program, ProgramScope::Unit(_));
-    if is_unit || logins.iter().any(|login| inodes.contains(&login.inode)) { check_lockout(ns, fault) } else { Ok(()) }
+    if is_unit || logins.iter().any(|login| inodes.contains(&login.inode)) {
+        check_lockout(snapshot, fault)
+    } else {
+        Ok(())
+    }
 }
 
 fn check_logins(logins: &[Connection], fault: &Fault) -> Result<()> {
@@ -183,17 +186,18 @@ fn check_logins(logins: &[Connection], fault: &Fault) -> Result<()> {
 
 /// The dead gateway that carries the login, if any. The rules match its MAC address, so the login's next hop can be any
 /// of its addresses.
-fn cut_gateway(ns: &NetNs, routes: &RouteSocket, fault: &Fault, login: &Connection) -> Result<Option<IpAddr>> {
+fn cut_gateway(snapshot: &Snapshot, fault: &Fault, login: &Connection) -> Result<Option<IpAddr>> {
     if !fault.includes(login.local) || fault.excepts(login.remote) {
         return Ok(None);
     }
-    let next_hop = routes.gateway_to(login.remote.ip()).unwrap_or(login.remote.ip());
-    let mac = route::neighbours(ns)?.into_iter().find(|(_, ip, _)| *ip == next_hop).map(|(_, _, mac)| mac);
-    let has_mac = |gateway: &Gateway| gateway.mac.is_some_and(|own| mac.as_deref() == Some(&own[..]));
+    let next_hop = snapshot.gateway_to(login.remote.ip())?.unwrap_or(login.remote.ip());
+    let mac =
+        snapshot.neighbours()?.iter().find(|neighbour| neighbour.ip == next_hop).map(|neighbour| &neighbour.mac[..]);
+    let has_mac = |gateway: &Gateway| gateway.mac.is_some_and(|own| mac == Some(&own[..]));
     let carries = |gateway: &Gateway| {
         gateway.address == next_hop || (gateway.address.is_ipv4() == next_hop.is_ipv4() && has_mac(gateway))
     };
-    Ok(routing::gateways(ns, fault, false)?.into_iter().find(carries).map(|gateway| gateway.address))
+    Ok(routing::gateways(snapshot, fault, false)?.into_iter().find(carries).map(|gateway| gateway.address))
 }
 
 fn login_lockout(Connection { local, remote, .. }: &Connection, fault: &Fault, detail: &str) -> Error {

@@ -1,23 +1,24 @@
-//! Plans a fault request for namespaces of this host.
+//! Takes a fault request to approved plans for namespaces of this host. Commits no rules.
 
 use std::sync::Arc;
 
 use anyhow::Result;
-use ipnet::IpNet;
 
 use super::{forwarded, itself, published};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, FlapSchedule, Host, PeerSpec, ResolvedPeer};
-use crate::inject::companion;
-use crate::inject::fault_plan::FaultPlans;
-use crate::inject::netns::families;
+use crate::inject::companion::Companions;
+use crate::inject::fault_plan::{FaultPlan, FaultPlans, Naming, now};
+use crate::inject::netns::localhost::missing_localhost;
 use crate::inject::netns::sockets::Sockets;
-use crate::inject::netns::target::NetnsTarget;
-use crate::inject::plan::{bad_link, plan};
+use crate::inject::netns::target::{NetnsSelector, NetnsTarget, routable_addresses};
+use crate::inject::plan::{self, Namespace, Resolved, bad_link};
 use crate::inject::preflight::{Approved, preflight};
+use crate::inject::read::nftables::Nftables;
 use crate::inject::read::survey::readable;
 use crate::inject::scope::Program;
 use crate::linux::netlink::nft::Nft;
+use crate::linux::snapshot::Snapshot;
 
 type ResolvePeer<'a> = &'a dyn Fn(&NetnsTarget, &PeerSpec) -> Result<Vec<ResolvedPeer>>;
 
@@ -29,79 +30,151 @@ pub(crate) struct PlanOptions {
     pub(crate) flap: Option<FlapSchedule>,
 }
 
-/// Validates the request, compiles it for each namespace and runs the safety checks. Commits no rules.
+/// Validates the request, plans it for each namespace and runs the safety checks.
 pub(crate) fn plan_fault(
-    targets: Vec<NetnsTarget>,
+    targets: &[NetnsTarget],
     request: &FaultRequest,
     options: PlanOptions,
     sockets: &mut Sockets,
     resolve_peer: ResolvePeer,
 ) -> Result<Approved> {
     request.check().map_err(Usage)?;
-    let (mut plans, is_about_target) = (FaultPlans::new(), request.is_about_target());
-    let open = if options.dry_run { Program::find } else { Program::prepare };
-    let program = request.scope.as_ref().map(open).transpose()?.map(Arc::new);
-    let resolve = |target| resolve(target, request, sockets, resolve_peer);
-    let resolved = targets.iter().map(resolve).collect::<Result<Vec<_>>>()?;
-    let divided = bad_link::divide(request, &targets, &resolved.iter().map(|one| &one.peers[..]).collect::<Vec<_>>())?;
-    for ((target, resolved), left_to_others) in targets.into_iter().zip(resolved).zip(divided) {
-        let Resolved { request, nft, peers, with, except, host_names } = resolved;
-        let request = &FaultRequest { left_to_others, ..request };
-        let kernel = if options.dry_run { readable(&nft) } else { Some(&*nft) };
-        let mut plan = plan(target, request, peers, with, except, program.clone(), kernel)?;
-        plan.host_names = host_names;
-        plan.notes.extend(forwarded::note(&plan)?.into_iter().chain(published::proxy_note(&plan)?));
-        // The same fault may also be active without flapping.
-        if options.flap.is_some() && request.name.is_none() {
-            plan.rename(format!("flap-{}", plan.fault.name).parse().map_err(Usage)?);
-        }
-        // Default names depend on the peers, which here differ between the targets.
-        if let Some((first, _)) = plans.first().filter(|_| is_about_target) {
+    let program = open_program(request, options)?;
+
+    let mut parts = Vec::new();
+    for target in targets {
+        parts.push(Part::resolve(target, request, sockets, resolve_peer)?);
+    }
+    divide_traffic(request, &mut parts)?;
+
+    let mut plans = FaultPlans::new();
+    let mut companions = Companions::default();
+    for mut part in parts {
+        let mut plan = part.plan(program.clone(), options)?;
+        if let Some((first, _)) = plans.first()
+            && request.is_about_target()
+        {
+            // Default names depend on the peers, which here differ between the targets.
             plan.rename(first.fault.name.clone());
         }
         if !options.dry_run {
             plan.start_line()?;
         }
-        plans.push((plan, nft));
+        companions.attach(&mut plan, &part.snapshot, &part.nft, sockets)?;
+        plans.push((plan, part.nft));
     }
-    companion::attach(&mut plans, sockets)?;
+
     preflight(plans, request.overrides())
 }
 
+/// The program of a scoped fault. Unless this is a dry run, it gets its own cgroup.
+fn open_program(request: &FaultRequest, options: PlanOptions) -> Result<Option<Arc<Program>>> {
+    let Some(scope) = &request.scope else { return Ok(None) };
+    let program = if options.dry_run { Program::find(scope)? } else { Program::prepare(scope)? };
+    Ok(Some(Arc::new(program)))
+}
+
+/// A packet between two targets must be delayed or lost only once.
+fn divide_traffic(request: &FaultRequest, parts: &mut [Part]) -> Result<()> {
+    let snapshots: Vec<_> = parts.iter().map(|part| &part.snapshot).collect();
+    let peers: Vec<_> = parts.iter().map(|part| part.resolved.peers.as_slice()).collect();
+    let divided = bad_link::divide(request, &snapshots, &peers)?;
+    for (part, left_to_others) in parts.iter_mut().zip(divided) {
+        part.request.left_to_others = left_to_others;
+    }
+    Ok(())
+}
+
 /// A request as one target sees it.
-struct Resolved {
-    request: FaultRequest,
+struct Part<'a> {
+    target: &'a NetnsTarget,
+    snapshot: Snapshot<'a>,
     nft: Arc<Nft>,
-    peers: Vec<ResolvedPeer>,
-    with: Vec<IpNet>,
-    except: Vec<ResolvedPeer>,
+    request: FaultRequest,
+    resolved: Resolved,
     /// The addresses of each host name among the peers.
     host_names: Vec<Vec<ResolvedPeer>>,
 }
 
-fn resolve(
-    target: &NetnsTarget,
-    request: &FaultRequest,
-    sockets: &mut Sockets,
-    resolve_peer: ResolvePeer,
-) -> Result<Resolved> {
-    let (request, nft) = (itself::substitute(target, request)?, sockets.open(target)?);
-    let addresses_of = |peer: &PeerSpec| -> Result<_> {
-        let mut resolved = resolve_peer(target, peer)?;
-        resolved.extend(families::missing_localhost(&target.ns, &resolved)?);
-        Ok(resolved)
-    };
-    let (mut peers, mut host_names) = (Vec::with_capacity(request.peers.len()), Vec::new());
-    for peer in request.peers.iter() {
-        let resolved = addresses_of(peer)?;
-        host_names.extend(matches!(peer.host, Host::Name(_)).then(|| resolved.clone()));
-        peers.extend(resolved);
+impl<'a> Part<'a> {
+    fn resolve(
+        target: &'a NetnsTarget,
+        request: &FaultRequest,
+        sockets: &mut Sockets,
+        resolve_peer: ResolvePeer,
+    ) -> Result<Self> {
+        let snapshot = Snapshot::of(&target.ns);
+        let request = itself::substitute(target, &snapshot, request)?;
+        let nft = sockets.open(target)?;
+        let addresses_of = |peer: &PeerSpec| -> Result<_> {
+            let mut addresses = resolve_peer(target, peer)?;
+            addresses.extend(missing_localhost(&snapshot, &addresses)?);
+            Ok(addresses)
+        };
+
+        let mut resolved = Resolved { peers: Vec::with_capacity(request.peers.len()), ..Resolved::default() };
+        let mut host_names = Vec::new();
+        for peer in request.peers.iter() {
+            let addresses = addresses_of(peer)?;
+            if let Host::Name(_) = peer.host {
+                host_names.push(addresses.clone());
+            }
+            resolved.peers.extend(addresses);
+        }
+        resolved.peers.sort_unstable();
+        resolved.peers.dedup();
+
+        for host in &request.with {
+            resolved.with.extend(addresses_of(host)?.iter().map(|address| address.net));
+        }
+        request.check_families(&resolved.with).map_err(Usage)?;
+        for exception in &request.except {
+            resolved.except.extend(addresses_of(exception)?);
+        }
+        Ok(Self { target, snapshot, nft, request, resolved, host_names })
     }
-    peers.sort_unstable();
-    peers.dedup();
-    let resolve_all = |specs: &[PeerSpec]| specs.iter().map(addresses_of).collect::<Result<Vec<_>>>();
-    let with: Vec<_> = resolve_all(&request.with)?.concat().iter().map(|host| host.net).collect();
-    request.check_families(&with).map_err(Usage)?;
-    let except = resolve_all(&request.except)?.concat();
-    Ok(Resolved { request, nft, peers, with, except, host_names })
+
+    /// Consumes the resolved peers, of which there can be hundreds of thousands.
+    fn plan(&mut self, program: Option<Arc<Program>>, options: PlanOptions) -> Result<FaultPlan> {
+        let mut resolved = std::mem::take(&mut self.resolved);
+        let mut scope_notes = Vec::new();
+        if let Some(program) = &program {
+            resolved.scope = Some(program.scope.clone());
+            resolved.program = program.sockets_in_rules();
+            scope_notes.clone_from(&program.notes);
+            scope_notes.extend(program.check_namespace(self.target)?);
+        }
+
+        let nftables = Nftables(if options.dry_run { readable(&self.nft) } else { Some(&self.nft) });
+        let namespace = Namespace { label: &self.target.label, snapshot: &self.snapshot, nftables };
+        let draft = plan::plan(&self.request, resolved, now(), namespace)?;
+
+        let request = &self.request;
+        let mut plan = FaultPlan {
+            host_names: std::mem::take(&mut self.host_names),
+            needs_addresses: self.needs_addresses(&draft.fault.peers)?,
+            program,
+            replace_by_name: request.replace_by_name,
+            naming: Naming::of(request.name.as_ref(), request.replace || request.replace_by_name),
+            separate: request.separate,
+            ..FaultPlan::new(self.target.try_clone()?, draft)
+        };
+        // The same fault may also be active without flapping.
+        if options.flap.is_some() && request.name.is_none() {
+            plan.rename(format!("flap-{}", plan.fault.name).parse().map_err(Usage)?);
+        }
+
+        // These notes query container engines, so they are not part of planning.
+        plan.notes.extend(forwarded::note(&plan, &self.snapshot)?);
+        plan.notes.extend(published::proxy_note(&plan, &self.snapshot)?);
+        plan.notes.splice(0..0, scope_notes);
+        Ok(plan)
+    }
+
+    /// See [`FaultPlan::needs_addresses`].
+    fn needs_addresses(&self, peers: &[ResolvedPeer]) -> Result<bool> {
+        let is_own_namespace = self.target.origin == NetnsSelector::Here;
+        let has_outside_peer = peers.iter().any(|peer| !peer.net.addr().is_loopback());
+        Ok(is_own_namespace && has_outside_peer && !routable_addresses(&self.snapshot)?.is_empty())
+    }
 }

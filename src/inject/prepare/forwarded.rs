@@ -5,22 +5,23 @@ use std::net::{IpAddr, SocketAddr};
 use anyhow::Result;
 use ipnet::IpNet;
 
-use crate::fault::{Connections, Direction, Fault, Kind, Lifetime, has_host, in_place, same_family};
+use crate::fault::{Connections, Direction, Fault, Kind, Lifetime, Note, has_host, in_place, same_family};
 use crate::inject::fault_plan::FaultPlan;
-use crate::inject::netns::families::LOOPBACK;
+use crate::inject::netns::localhost::LOOPBACK;
 use crate::inject::netns::target::{NetnsSelector, routable_addresses};
 use crate::inject::netns::{containers, processes};
 use crate::linux::container::{Details, Forwarder, Forwarders, PublishedPort};
-use crate::linux::netlink::route;
 use crate::linux::netns::NetNs;
+use crate::linux::snapshot::Snapshot;
 use crate::shell;
 
 /// Names the published ports that the plan misses, and a fault on the host that affects them.
-pub(super) fn note(FaultPlan { place, fault, .. }: &FaultPlan) -> Result<Option<String>> {
+pub(super) fn note(FaultPlan { place, fault, .. }: &FaultPlan, snapshot: &Snapshot) -> Result<Option<Note>> {
     if matches!(place.origin, NetnsSelector::Here | NetnsSelector::Pod(_)) || fault.scope.is_some() {
         return Ok(None);
     }
-    let (own, host) = (routable_addresses(&place.ns)?, routable_addresses(&NetNs::current()?)?);
+    let own = routable_addresses(snapshot)?;
+    let host = routable_addresses(&Snapshot::of(&NetNs::current()?))?;
     let is_named = |address: &IpAddr| fault.peers.iter().any(|peer| !peer.is_published() && peer.net.contains(address));
     let Some(forwarders) = own.iter().chain(&host).any(is_named).then(|| Forwarders::near(&place.ns)).flatten() else {
         return Ok(None);
@@ -33,7 +34,7 @@ pub(super) fn note(FaultPlan { place, fault, .. }: &FaultPlan) -> Result<Option<
     let is_missed = |port| is_host_peer || own.iter().any(|address| escapes(fault, forwarder, (*address, port).into()));
     let host = [&LOOPBACK[..], &host].concat();
     let with = if is_host_peer { host.iter().copied().map(IpNet::from).collect() } else { fault.with.clone() };
-    let Some(clients) = forwarded_clients(&place.ns, forwarder, with)? else { return Ok(None) };
+    let Some(clients) = forwarded_clients(snapshot, forwarder, with)? else { return Ok(None) };
     let is_dialed = |address: &IpAddr| {
         (forwarder == Forwarder::Rootlessport || address.is_loopback())
             && (clients.is_empty() || clients.iter().any(|client| same_family(*client, (*address).into())))
@@ -47,25 +48,26 @@ pub(super) fn note(FaultPlan { place, fault, .. }: &FaultPlan) -> Result<Option<
     let peers = match missed.iter().flat_map(endpoints).collect::<Vec<_>>().join(" ") {
         peers if !peers.is_empty() => peers,
         // The engine of another user cannot be queried.
-        _ if containers.is_empty() && processes::ports_served_at(&place.ns, &own)?.into_iter().any(is_missed) => {
+        _ if containers.is_empty() && processes::ports_served_at(snapshot, &own)?.into_iter().any(is_missed) => {
             "localhost:PORT".to_owned()
         }
         _ => return Ok(None),
     };
     let (name, escaping) =
         if forwarder == Forwarder::Rootlessport { ("rootlessport", "clients") } else { ("pasta", "localhost clients") };
-    Ok(Some(format!(
+    Ok(Some(Note::gap(format!(
         "{escaping} of a published port bypass the fault {}, because {name} connects from inside the container; \
          to affect them, also run `{}` on the host",
         in_place(&place.label),
         command(fault, &peers, &clients)
-    )))
+    ))))
 }
 
 /// The part of `--with` that reaches the container through the forwarder. `None` if no client does.
-fn forwarded_clients(ns: &NetNs, forwarder: Forwarder, mut with: Vec<IpNet>) -> Result<Option<Vec<IpNet>>> {
-    let (is_for_all, networks) = (with.is_empty(), route::addresses(ns)?);
-    let is_neighbour = |client: &IpNet| networks.iter().any(|(_, network)| network.contains(client));
+fn forwarded_clients(snapshot: &Snapshot, forwarder: Forwarder, mut with: Vec<IpNet>) -> Result<Option<Vec<IpNet>>> {
+    let is_for_all = with.is_empty();
+    let own = snapshot.addresses()?;
+    let is_neighbour = |client: &IpNet| own.iter().any(|address| address.net.contains(client));
     with.retain(|client| {
         client.addr().is_loopback() || (forwarder == Forwarder::Rootlessport && !is_neighbour(client))
     });

@@ -10,7 +10,9 @@ use crate::fault::{FaultRequest, Host, PeerSpec, Ports, in_place};
 use crate::inject::netns::processes;
 use crate::inject::netns::target::{NetnsSelector, NetnsTarget, routable_addresses};
 use crate::inject::preflight::is_host_network;
-use crate::linux::netlink::route;
+use crate::linux::netlink::route::is_link_local;
+use crate::linux::netlink::sockets::Protocol;
+use crate::linux::snapshot::Snapshot;
 
 /// Longer names do not fit into an nftables comment.
 const MAX_NAME_BYTES: usize = 100;
@@ -18,12 +20,12 @@ const MAX_NAME_BYTES: usize = 100;
 pub(in crate::inject) const UNNAMED: &str = "itself";
 
 /// Replaces a missing peer and `:PORT` peers by the addresses of the target.
-pub(super) fn substitute(target: &NetnsTarget, request: &FaultRequest) -> Result<FaultRequest> {
+pub(super) fn substitute(target: &NetnsTarget, snapshot: &Snapshot, request: &FaultRequest) -> Result<FaultRequest> {
     if !request.is_about_target() {
         return Ok(request.clone());
     }
     if !target.origin.can_be_own_peer() {
-        return substitute_servers(target, request);
+        return substitute_servers(target, snapshot, request);
     }
     // The preflight covers only containers, because other faults in the host's namespace are limited to their peers.
     if !request.allow_host_network && !target.origin.is_container() && is_host_network(&target.ns)? {
@@ -37,7 +39,7 @@ pub(super) fn substitute(target: &NetnsTarget, request: &FaultRequest) -> Result
         NetnsSelector::Container(name) | NetnsSelector::Pod(name) if name.len() <= MAX_NAME_BYTES => name,
         _ => UNNAMED,
     };
-    let own = routable_addresses(&target.ns)?;
+    let own = routable_addresses(snapshot)?;
     let peer = |ports| peer_at(name, ports, own.clone());
     let mut peers = Vec::new();
     for spec in request.peers_or_target() {
@@ -46,7 +48,7 @@ pub(super) fn substitute(target: &NetnsTarget, request: &FaultRequest) -> Result
                 bail!("{} has no address other than loopback; name a peer such as localhost:PORT", target.origin)
             }
             (Host::Itself, None) if request.kind.needs_port() => {
-                let ports = processes::ports_served_at(&target.ns, &own)?;
+                let ports = processes::ports_served_at(snapshot, &own)?;
                 if ports.is_empty() {
                     bail!("{} is not listening on any port; name the port as :PORT", target.origin);
                 }
@@ -61,11 +63,12 @@ pub(super) fn substitute(target: &NetnsTarget, request: &FaultRequest) -> Result
 
 /// In a plain namespace, `:PORT` is the server on that port, and there must be one. Its clients are often local, so this
 /// includes loopback.
-fn substitute_servers(target: &NetnsTarget, request: &FaultRequest) -> Result<FaultRequest> {
-    let (mut peers, mut own) = (request.peers_or_target(), routable_addresses(&target.ns)?);
+fn substitute_servers(target: &NetnsTarget, snapshot: &Snapshot, request: &FaultRequest) -> Result<FaultRequest> {
+    let mut peers = request.peers_or_target();
+    let mut own = routable_addresses(snapshot)?;
     for peer in peers.iter_mut().filter(|peer| peer.host == Host::Itself) {
         let Some(ports) = peer.ports else { bail!(Usage(FaultRequest::NO_PEER.into())) };
-        let addresses = server_addresses(target, ports)?;
+        let addresses = server_addresses(&target.label, snapshot, ports)?;
         own.extend(&addresses);
         *peer = peer_at(UNNAMED, peer.ports, addresses);
     }
@@ -80,15 +83,15 @@ fn substitute_servers(target: &NetnsTarget, request: &FaultRequest) -> Result<Fa
 
 /// The addresses at which the target listens on any of these ports. If it has none, the likely cause is an empty
 /// variable in `$HOST:PORT` or a sidecar in the wrong namespace.
-pub(crate) fn server_addresses(target: &NetnsTarget, ports: Ports) -> Result<Vec<IpAddr>> {
-    let served = processes::listening_at(&target.ns, |_| true)?.into_iter().map(|(_, at)| at);
-    let served = served.filter(|at| ports.contains(at.port()) && !route::is_link_local(&at.ip()));
+pub(crate) fn server_addresses(label: &str, snapshot: &Snapshot, ports: Ports) -> Result<Vec<IpAddr>> {
+    let served = snapshot.endpoints(&Protocol::ALL)?.into_iter().map(|endpoint| endpoint.at);
+    let served = served.filter(|at| ports.contains(at.port()) && !is_link_local(&at.ip()));
     let addresses: BTreeSet<_> = served.map(|at| at.ip()).collect();
     if addresses.is_empty() {
         bail!(Usage(format!(
             "nothing listens on :{ports} {}; start the server first, write HOST:{ports}, or select its namespace with \
              --container NAME, --pod, --pid or --node",
-            in_place(&target.label)
+            in_place(label)
         )));
     }
     Ok(addresses.into_iter().collect())

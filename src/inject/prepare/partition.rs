@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
 
@@ -11,27 +10,26 @@ use crate::error::{Missing, Usage};
 use crate::fault::partition::shares::{Blocked, NodeFacts, Process, plan_shares};
 use crate::fault::{
     Connections, ControlGroup, Direction, Fault, Feature, Kind, Lifetime, Member, Name, Overrides, Partition,
-    PartitionExtent, PartitionRequest, Proto, ResolvedPeer, in_place,
+    PartitionExtent, PartitionRequest, Proto, ResolvedPeer,
 };
-use crate::inject::companion;
+use crate::inject::companion::Companions;
 use crate::inject::fault_plan::{FaultPlan, Naming, now};
 use crate::inject::netns::sockets::Sockets;
 use crate::inject::netns::target::NetnsTarget;
 use crate::inject::netns::{kernel, processes};
-use crate::inject::plan::routing;
+use crate::inject::plan::{self, Namespace, is_empty_share};
 use crate::inject::preflight::{Approved, preflight};
-use crate::inject::read::facts;
+use crate::inject::read::nftables::Nftables;
 use crate::inject::read::survey::readable;
 use crate::linux::netlink::nft::Nft;
-use crate::linux::netlink::route;
 use crate::linux::netns::NetNs;
-use crate::nft::{Ruleset, compile};
+use crate::linux::snapshot::Snapshot;
 
 /// Reads the identity and the addresses of a namespace.
 pub(crate) fn node_facts(name: &str, ns: &NetNs) -> Result<NodeFacts> {
     let mut devices = BTreeMap::<u32, Vec<IpAddr>>::new();
-    for (index, net) in route::addresses(ns)? {
-        devices.entry(index).or_default().push(net.addr());
+    for address in Snapshot::of(ns).addresses()? {
+        devices.entry(address.device).or_default().push(address.ip());
     }
     let (namespace, devices) = (Some(ns.global_id()?), devices.into_values().collect());
     Ok(NodeFacts { name: name.to_owned(), namespace, devices, ..NodeFacts::default() })
@@ -64,7 +62,7 @@ pub(crate) fn partition_faults(
     }
     let digest = faults.iter().fold(0u32, |digest, (_, fault)| digest.rotate_left(5) ^ fault.digest());
     let name = request.name.clone().unwrap_or_else(|| Name::of_partition(&partition.shown_groups(), digest));
-    let shares = faults.iter().filter(|(_, fault)| !is_empty(fault)).count();
+    let shares = faults.iter().filter(|(_, fault)| !is_empty_share(fault)).count();
     let is_local = faults.iter().all(|(node, _)| targets[*node].is_some());
     let extent = if is_local { PartitionExtent::Local(shares) } else { PartitionExtent::Hosts(shares) };
     for (_, fault) in &mut faults {
@@ -81,50 +79,45 @@ pub(crate) fn plan_partition(
     targets: &[Option<&NetnsTarget>],
     sockets: &mut Sockets,
 ) -> Result<Approved> {
-    let (mut plans, mut nodes) = (Vec::new(), nodes.to_vec());
+    let mut nodes = nodes.to_vec();
     let mut warnings = published::read_ports(&mut nodes, targets)?;
-    for (node, fault) in partition_faults(request, partition, &nodes, targets)? {
+
+    let mut plans = Vec::new();
+    let mut companions = Companions::default();
+    for (node, share) in partition_faults(request, partition, &nodes, targets)? {
         let target = targets[node].with_context(|| format!("node {} is not on this host", nodes[node].name))?;
-        let (mut plan, nft) = compile_share(target.try_clone()?, fault, sockets)?;
-        warnings.extend(forwarded::note(&plan)?);
+        let snapshot = Snapshot::of(&target.ns);
+        let nft = sockets.open(target)?;
+
+        let mut plan = share_plan(target, &snapshot, &nft, share)?;
+        plan.naming = Naming::of(request.name.as_ref(), request.overrides.replace);
+        plan.separate = request.separate;
+        warnings.extend(forwarded::note(&plan, &snapshot)?);
         plan.notes.append(&mut warnings);
-        let naming = Naming::of(request.name.as_ref(), request.overrides.replace);
-        plans.push((FaultPlan { naming, separate: request.separate, ..plan }, nft));
+        companions.attach(&mut plan, &snapshot, &nft, sockets)?;
+        plans.push((plan, nft));
     }
-    companion::attach(&mut plans, sockets)?;
+
     preflight(plans, request.overrides)
 }
 
 /// Compiles one share that another host has planned, and runs the safety checks.
 pub(crate) fn plan_share(
-    target: NetnsTarget,
+    target: &NetnsTarget,
     share: Fault,
     overrides: Overrides,
     sockets: &mut Sockets,
 ) -> Result<Approved> {
-    let mut plans = vec![compile_share(target, share, sockets)?];
-    companion::attach(&mut plans, sockets)?;
-    preflight(plans, overrides)
+    let snapshot = Snapshot::of(&target.ns);
+    let nft = sockets.open(target)?;
+    let mut plan = share_plan(target, &snapshot, &nft, share)?;
+    Companions::default().attach(&mut plan, &snapshot, &nft, sockets)?;
+    preflight(vec![(plan, nft)], overrides)
 }
 
-fn compile_share(target: NetnsTarget, fault: Fault, sockets: &mut Sockets) -> Result<(FaultPlan, Arc<Nft>)> {
-    let nft = sockets.open(&target)?;
-    let mut facts = facts::read(&target.ns, readable(&nft)).with_context(|| in_place(&target.label))?;
-    facts.routing = routing::read(&target.ns, &fault, &facts, true)?;
-    let rules = if is_empty(&fault) { Ruleset { tables: Vec::new() } } else { compile(&fault, &facts) };
-    let blocks_hosts = fault.peers.iter().any(|peer| peer.ports.is_none());
-    let mut notes = routing::notes(&fault, &facts);
-    if blocks_hosts && (!facts.ports.is_empty() || facts.forwards) {
-        notes.push(format!(
-            "forwarding is enabled {}, so blocked nodes also lose their routes through that namespace",
-            in_place(&target.label)
-        ));
-    }
-    Ok((FaultPlan { notes, ..FaultPlan::new(target, fault, facts, rules) }, nft))
-}
-
-fn is_empty(share: &Fault) -> bool {
-    share.peers.is_empty() && share.connects_to.is_empty()
+fn share_plan(target: &NetnsTarget, snapshot: &Snapshot, nft: &Nft, share: Fault) -> Result<FaultPlan> {
+    let namespace = Namespace { label: &target.label, snapshot, nftables: Nftables(readable(nft)) };
+    Ok(FaultPlan::new(target.try_clone()?, plan::plan_share(share, namespace)?))
 }
 
 /// A fault that drops all packets from `peers`. Its name is a placeholder.
@@ -154,13 +147,14 @@ fn find_cgroups(target: Option<&NetnsTarget>, processes: Vec<Process>) -> Result
         let names = processes.iter().map(|process| process.name.as_str()).collect::<Vec<_>>().join(", ");
         bail!(Usage(format!("{names} share a network namespace; run the partition on their host, without via")));
     };
-    if !kernel::offers(&target.ns, Feature::Cgroup) {
+    let snapshot = Snapshot::of(&target.ns);
+    if !kernel::offers(&snapshot, Feature::Cgroup) {
         let needed = Feature::Cgroup.requirement();
         bail!(Missing::new(format!("a partition between processes in one network namespace needs {needed}")));
     }
     let mut members: Vec<Member> = Vec::new();
     for Process { name, listens_at, blocked } in processes {
-        let group = cgroup_of(&target.ns, &name, &listens_at)?;
+        let group = cgroup_of(&snapshot, &name, &listens_at)?;
         if let Some(same) = members.iter().find(|other| other.group == group) {
             bail!(Usage(format!("{} and {name} are the same process; check their ports", same.name)));
         }
@@ -170,13 +164,13 @@ fn find_cgroups(target: Option<&NetnsTarget>, processes: Vec<Process>) -> Result
 }
 
 /// The cgroup of the process that listens at these addresses. Fails unless the process is alone in it.
-fn cgroup_of(ns: &NetNs, name: &str, listens_at: &[SocketAddr]) -> Result<ControlGroup> {
+fn cgroup_of(snapshot: &Snapshot, name: &str, listens_at: &[SocketAddr]) -> Result<ControlGroup> {
     let refusal =
         |reason: String| Usage(format!("node {name} shares a network namespace with other nodes, and {reason}"));
     let mut cgroup = None;
     for address in listens_at {
         let target = processes::target(address.ip(), address.port(), name);
-        let found = processes::find(ns, std::slice::from_ref(&target), &[target.net])?;
+        let found = processes::find(snapshot, std::slice::from_ref(&target), &[target.net])?;
         if found.sockets.is_empty() {
             bail!(refusal(format!("no process is listening on {address}; start the node or check its ports")));
         }

@@ -16,6 +16,7 @@ use crate::error::{Missing, all_of, is_of};
 use crate::fault::{Field, Kind, MatchedCgroups, Meta, ResolvedPeer, in_place};
 use crate::inject::netns::target::{NetnsSelector, NetnsTarget};
 use crate::linux::netlink::nft::Nft;
+use crate::linux::snapshot::Snapshot;
 use crate::nft::encode::{
     ElementInfo, HEALING, family, parse_chain, parse_counter, parse_elements, parse_set, request_chains,
     request_counters, request_counters_in, request_elements, request_sets,
@@ -315,7 +316,7 @@ fn find_late(place: &NetnsTarget, nft: &Nft, faults: &mut [ActiveFault]) -> Resu
         return Ok(());
     }
     let refuses = faults.iter().filter_map(ActiveFault::kind).any(Kind::refuses);
-    let present = facts::devices(&place.ns, Some(nft), refuses)?;
+    let present = facts::devices(&Snapshot::of(&place.ns), Some(nft), refuses)?;
     for fault in faults.iter_mut().filter(|fault| fault.families.contains(&Family::Inet)) {
         let Some(kind) = fault.kind() else { continue };
         let covered = elements(nft, Family::Inet, &fault.name.table(), COVERED_SET)?;

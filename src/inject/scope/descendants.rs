@@ -1,22 +1,12 @@
 //! Finds the descendants of processes, such as those that a `pid:` scope starts with.
 
-use std::collections::HashMap;
-
+use crate::linux::process::table::ProcessTable;
 use crate::linux::process::{self, Stat};
 
 /// Returns `pids`, followed by their descendants. playdead's sessions are left out, so that their health checks neither
 /// fail nor count as hits.
 pub(in crate::inject) fn with_descendants(pids: &[u32]) -> Vec<u32> {
-    let mut children = HashMap::<_, Vec<_>>::new();
-    for (child, stat) in process::all().filter_map(|pid| Some((pid, Stat::of(pid)?))) {
-        children.entry(stat.parent).or_default().extend((!stat.has_exited()).then_some(child));
-    }
-    let (mut found, mut next) = (pids.to_vec(), 0);
-    while let Some(parent) = found.get(next) {
-        found.extend(children.remove(parent).into_iter().flatten().filter(|child| !is_session(*child)));
-        next += 1;
-    }
-    found
+    ProcessTable::default().with_descendants(pids, is_session)
 }
 
 /// Whether the process is `playdead session`, or the sudo that has started it.

@@ -7,10 +7,10 @@ use anyhow::Result;
 
 use super::program::Program;
 use crate::fault::{Fault, ProgramScope, Proto};
-use crate::inject::netns::processes::listening_at;
 use crate::linux::netlink::nft::Nft;
-use crate::linux::netlink::{conntrack, sockets};
+use crate::linux::netlink::sockets::{Connection, Protocol};
 use crate::linux::netns::NetNs;
+use crate::linux::snapshot::Snapshot;
 use crate::nft::encode::Builder;
 use crate::nft::{OpenSocket, Ruleset, open_socket_sets};
 
@@ -22,7 +22,7 @@ pub(in crate::inject) fn record(
     fault: &Fault,
     rules: &Ruleset,
 ) -> Result<()> {
-    let sets = open_socket_sets(&list(ns, program, fault)?);
+    let sets = open_socket_sets(&list(&Snapshot::of(ns), program, fault)?);
     let (mut batch, mut is_empty) = (Builder::new(0), true);
     for table in &rules.tables {
         for set in sets.iter().filter(|set| table.sets.iter().any(|declared| declared.name == set.name)) {
@@ -33,29 +33,35 @@ pub(in crate::inject) fn record(
     if is_empty { Ok(()) } else { nft.commit(&batch.finalize()) }
 }
 
-fn list(ns: &NetNs, program: &Program, fault: &Fault) -> Result<Vec<OpenSocket>> {
+fn list(snapshot: &Snapshot, program: &Program, fault: &Fault) -> Result<Vec<OpenSocket>> {
     let inodes = program.socket_inodes();
     if inodes.is_empty() {
         return Ok(Vec::new());
     }
-    let connected = |proto, local, remote| OpenSocket { proto, local, remote: Some(remote) };
-    let mut open: Vec<_> = listening_at(ns, |inode| inodes.contains(&inode))?
-        .into_iter()
-        .map(|(proto, local)| OpenSocket { proto, local, remote: None })
-        .collect();
+
     // The rules cannot tell when a TCP port has a new listener, and recognize the SYN-ACK of a tagged one anyway. A unit
     // has no tags, and systemd may have opened its listeners in another cgroup.
-    open.retain(|socket| socket.proto == Proto::Udp || matches!(program.scope.program, ProgramScope::Unit(_)));
-    let tcp = sockets::connections(ns)?.into_iter().filter(|one| inodes.contains(&one.inode));
-    let tcp: BTreeSet<_> = tcp.map(|one| (one.local, one.remote)).collect();
-    let udp = sockets::connected_udp(ns)?.into_iter().filter(|one| inodes.contains(&one.inode));
-    open.extend(udp.map(|one| connected(Proto::Udp, one.local, one.remote)));
+    let is_unit = matches!(program.scope.program, ProgramScope::Unit(_));
+    let protocols: &[_] = if is_unit { &Protocol::ALL } else { &[Protocol::Udp] };
+    let mut open = Vec::new();
+    for listener in snapshot.endpoints(protocols)?.iter().filter(|listener| inodes.contains(&listener.inode)) {
+        let proto = if listener.protocol == Protocol::Tcp { Proto::Tcp } else { Proto::Udp };
+        open.push(OpenSocket { proto, local: listener.at, remote: None });
+    }
+
+    let connected = |proto, local, remote| OpenSocket { proto, local, remote: Some(remote) };
+    let udp = snapshot.connected_udp()?.iter().filter(|socket| inodes.contains(&socket.inode));
+    open.extend(udp.map(|socket| connected(Proto::Udp, socket.local, socket.remote)));
+    let tcp = snapshot.connections()?.iter().filter(|connection| inodes.contains(&connection.inode));
+    let tcp: BTreeSet<_> = tcp.map(Connection::ends).collect();
     open.extend(tcp.iter().map(|(local, remote)| connected(Proto::Tcp, *local, *remote)));
+
     // A peer that the program has started, such as a test's server, keeps serving other programs.
     let is_peers_end = |local: SocketAddr, remote| fault.is_between(local, remote) && !fault.is_between(remote, local);
     open.retain(|socket| !socket.remote.is_some_and(|remote| is_peers_end(socket.local, remote)));
+
     // Behind NAT, each hook sees other addresses.
-    for nated in conntrack::established(ns)?.into_iter().filter(|one| tcp.contains(&(one.from, one.to))) {
+    for nated in snapshot.tracked()?.iter().filter(|tracked| tcp.contains(&(tracked.from, tracked.to))) {
         open.extend([nated.from, nated.client].map(|local| connected(Proto::Tcp, local, nated.server)));
     }
     Ok(open)

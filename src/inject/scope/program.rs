@@ -10,7 +10,7 @@ use super::descendants::with_descendants;
 use super::identity::unique_process_key;
 use super::sweep::sweep;
 use crate::error::{Missing, Usage};
-use crate::fault::{ProgramScope, ProgramSockets, ResolvedScope, in_place};
+use crate::fault::{Note, ProgramScope, ProgramSockets, ResolvedScope, in_place};
 use crate::inject::netns::target::NetnsTarget;
 use crate::linux::netns::NetNs;
 use crate::linux::process::caller::{check_may_change, may_change};
@@ -26,7 +26,7 @@ pub(crate) struct Program {
     pub(in crate::inject) scope: ResolvedScope,
     cgroups: ScopeCgroups,
     tags: BTreeSet<u32>,
-    pub(in crate::inject) notes: Vec<String>,
+    pub(in crate::inject) notes: Vec<Note>,
 }
 
 impl Program {
@@ -102,11 +102,14 @@ impl Program {
                 if may_change(pid) {
                     self.cgroups.add(pid)?;
                 } else if let Some(Stat { name, .. }) = Stat::of(pid) {
-                    self.notes.push(format!("process {pid} ({name:?}) belongs to another user and is not affected"));
+                    self.notes.push(Note::gap(format!(
+                        "process {pid} ({name:?}) belongs to another user and is not affected"
+                    )));
                 }
             }
         }
-        self.notes.push(format!("process {pid} keeps forking, so some of its descendants may not be affected"));
+        self.notes
+            .push(Note::gap(format!("process {pid} keeps forking, so some of its descendants may not be affected")));
         Ok(())
     }
 
@@ -117,10 +120,10 @@ impl Program {
             };
             let Tagged { tags, skipped } = socket_tags::add(pid).map_err(explain)?;
             if skipped > 0 {
-                self.notes.push(format!(
+                self.notes.push(Note::gap(format!(
                     "process {pid} has sockets that belong to another user or have a priority above 15; of those, only \
                      open TCP connections are affected"
-                ));
+                )));
             }
             self.tags.extend(tags);
         }
@@ -142,7 +145,7 @@ impl Program {
     }
 
     /// Rules see only the sockets of their own namespace. Returns a note if the program is elsewhere but could enter it.
-    pub(in crate::inject) fn check_namespace(&self, target: &NetnsTarget) -> Result<Option<String>> {
+    pub(in crate::inject) fn check_namespace(&self, target: &NetnsTarget) -> Result<Option<Note>> {
         let first = match self.scope.program {
             // It has not been started yet.
             ProgramScope::Command(_) => return Ok(None),
@@ -159,17 +162,18 @@ impl Program {
         if target.origin.is_container() {
             bail!(Usage(format!("{problem}; a scoped fault must be injected in the program's own network namespace")));
         }
-        Ok(Some(format!("{problem}, so the fault affects only the sockets that it opens in that network namespace")))
+        Ok(Some(Note::gap(format!(
+            "{problem}, so the fault affects only the sockets that it opens in that network namespace"
+        ))))
     }
 }
 
 /// A cgroup beneath one with processes cannot have controllers, and so has no files that show the limits.
-fn limits_note(pid: u32) -> Option<String> {
+fn limits_note(pid: u32) -> Option<Note> {
     let current = Cgroup::root()?.descendant(&cgroup::path_of(pid)?)?;
     let is_set = |file| fs::read_to_string(current.directory().join(file)).is_ok_and(|limit| !limit.starts_with("max"));
     ["memory.max", "cpu.max"].into_iter().any(is_set).then(|| {
-        "the cgroup's memory and CPU limits still apply, but a runtime that starts under the scope, such as a JVM, may \
-         not detect them"
-            .into()
+        Note::advice("the cgroup's memory and CPU limits still apply, but a runtime that starts under the scope, such as a JVM, may \
+         not detect them")
     })
 }

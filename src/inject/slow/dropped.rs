@@ -4,6 +4,8 @@ use std::ops::Add;
 
 use serde::{Deserialize, Serialize};
 
+use crate::fault::Note;
+
 /// Dropped packets by cause.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Dropped {
@@ -23,7 +25,7 @@ impl Dropped {
     }
 
     /// `None` if nothing was dropped.
-    pub(crate) fn note(self) -> Option<String> {
+    pub(crate) fn note(self) -> Option<Note> {
         let causes = [
             (self.rate, "exceeded --rate"),
             (self.mtu, "exceeded --mtu"),
@@ -32,7 +34,7 @@ impl Dropped {
         ];
         let causes = causes.iter().filter(|(count, _)| *count > 0).map(|(count, cause)| format!("{count} {cause}"));
         let causes = causes.collect::<Vec<_>>().join(", ");
-        (self.total() > 0).then(|| format!("the slow link dropped packets: {causes}"))
+        (self.total() > 0).then(|| Note::advice(format!("the slow link dropped packets: {causes}")))
     }
 }
 

@@ -7,15 +7,15 @@ use ipnet::IpNet;
 
 use crate::fault::{DelayLine, Link, LinkKind, NetnsFacts, ResolvedPeer};
 use crate::inject::read::facts::{device, nft_can_name};
-use crate::linux::netlink::route;
 use crate::linux::netlink::route::Interface;
 use crate::linux::netns::NetNs;
+use crate::linux::snapshot::Snapshot;
 
 /// Plans a line for these peers, without its TAP device.
-pub(in crate::inject) fn read(ns: &NetNs, peers: &[ResolvedPeer], facts: &NetnsFacts) -> Result<DelayLine> {
+pub(in crate::inject) fn read(snapshot: &Snapshot, peers: &[ResolvedPeer], facts: &NetnsFacts) -> Result<DelayLine> {
     let has_peer = |net: &IpNet| peers.iter().any(|peer| peer.net.contains(net) || net.contains(&peer.net));
     let local: Vec<_> = facts.addresses.iter().copied().filter(has_peer).collect();
-    let links = links(&route::interfaces(ns)?);
+    let links = links(snapshot.interfaces()?);
     ensure!(links.len() <= DelayLine::MAX_LINKS, "slow supports at most {} devices", DelayLine::MAX_LINKS);
     Ok(DelayLine { links, local, ..DelayLine::default() })
 }
@@ -23,7 +23,7 @@ pub(in crate::inject) fn read(ns: &NetNs, peers: &[ResolvedPeer], facts: &NetnsF
 /// The names of the devices that were added after the line was planned. Their traffic is not slowed.
 pub(in crate::inject) fn late_devices(ns: &NetNs, line: &DelayLine) -> Result<Vec<String>> {
     let is_late = |link: &Link| link.kind != LinkKind::Loopback && !line.links.contains(link);
-    Ok(links(&route::interfaces(ns)?).into_iter().filter(is_late).map(|link| link.device.name).collect())
+    Ok(links(Snapshot::of(ns).interfaces()?).into_iter().filter(is_late).map(|link| link.device.name).collect())
 }
 
 /// A packet must cross only one of the devices on its way in or out. That is a port rather than its bridge or VRF,

@@ -7,6 +7,7 @@ use anyhow::{Error, Result};
 use crate::error::NameTaken;
 use crate::fault::Name;
 use crate::inject::fault_plan::{FaultPlan, FaultPlans, Naming};
+use crate::inject::plan::Draft;
 use crate::inject::preflight::Approved;
 use crate::inject::read::active::ActiveFault;
 use crate::linux::netlink::nft::Nft;
@@ -72,7 +73,8 @@ pub(in crate::inject) fn settle(plans: &mut FaultPlans) {
 /// Copies of the plans that can be renamed and validated, but not committed.
 pub(in crate::inject) fn trial_copies(plans: &FaultPlans) -> Result<FaultPlans> {
     let copy = |(plan, nft): &(FaultPlan, Arc<Nft>)| {
-        let copy = FaultPlan::new(plan.place.try_clone()?, plan.fault.clone(), plan.facts.clone(), plan.rules.clone());
+        let draft = Draft::new(plan.fault.clone(), plan.facts.clone(), plan.rules.clone());
+        let copy = FaultPlan::new(plan.place.try_clone()?, draft);
         Ok((FaultPlan { naming: plan.naming, separate: plan.separate, ..copy }, Arc::clone(nft)))
     };
     plans.iter().map(copy).collect()

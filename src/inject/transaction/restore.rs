@@ -2,14 +2,13 @@
 
 use anyhow::Result;
 
-use crate::fault::{Fault, LeftToOtherTargets, NetnsFacts};
-use crate::inject::netns::processes;
-use crate::inject::plan::{bad_link, except, machine};
+use crate::fault::{Fault, NetnsFacts};
+use crate::inject::plan::facts_to_restore;
 use crate::inject::read::active::ActiveFault;
-use crate::inject::read::facts;
 use crate::inject::scope::{Program, record_open_sockets};
 use crate::linux::netlink::nft::Nft;
 use crate::linux::netns::NetNs;
+use crate::linux::snapshot::Snapshot;
 use crate::nft::{Ruleset, compile};
 
 /// A replaced fault that a rollback commits again.
@@ -37,14 +36,9 @@ pub(in crate::inject) fn restored(ns: &NetNs, old: &ActiveFault, facts: &NetnsFa
     if program.as_ref().map(|program| &program.scope) != fault.scope.as_ref() {
         return Ok(None);
     }
-    let here = facts::ways(ns, &fault.peers, facts.forwards, false)?.here;
-    let processes = processes::restored_owner(ns, &fault, &here, &old.endpoints)?;
-    let mut facts = NetnsFacts { here, processes, has_companion: old.has_companion, ..facts.clone() };
+
+    let mut facts = facts_to_restore(&Snapshot::of(ns), &fault, &old.endpoints, facts)?;
+    facts.has_companion = old.has_companion;
     facts.program = program.as_ref().map(Program::sockets_in_rules).unwrap_or_default();
-    machine::read_facts(ns, &fault, &mut facts, false)?;
-    bad_link::read_facts(ns, &fault, &mut facts)?;
-    // The other targets of the replaced fault are not known.
-    facts.left_to_others = LeftToOtherTargets::default();
-    facts.spared_neighbours = except::spared_neighbours(ns, &fault, &facts)?;
     Ok(Some(Restored { rules: compile(&fault, &facts), fault, program }))
 }

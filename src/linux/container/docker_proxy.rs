@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use crate::linux::process;
+use crate::linux::process::table::ProcessTable;
 
 pub(crate) struct Proxy {
     /// Where it listens. The address may be a wildcard.
@@ -11,7 +11,7 @@ pub(crate) struct Proxy {
 }
 
 pub(crate) fn proxied_ports() -> Vec<Proxy> {
-    process::command_lines().filter_map(|(_, arguments)| parse(&arguments)).collect()
+    ProcessTable::default().command_lines().filter_map(|(_, arguments)| parse(&arguments)).collect()
 }
 
 fn parse(arguments: &[String]) -> Option<Proxy> {

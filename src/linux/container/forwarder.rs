@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::Details;
 use crate::linux::netns::NetNs;
-use crate::linux::process;
+use crate::linux::process::table::ProcessTable;
 
 /// The connections of both forwarders arrive on the container's loopback device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +29,7 @@ impl Forwarders {
     /// Returns `None` if there are none. Does not query the engines.
     pub(crate) fn near(ns: &NetNs) -> Option<Self> {
         let (id, mut found) = (ns.id().ok()?, Self { has_rootlessport: false, pastas: Vec::new() });
-        for (pid, arguments) in process::command_lines() {
+        for (pid, arguments) in ProcessTable::default().command_lines() {
             match arguments.first().and_then(|program| Path::new(program).file_stem()?.to_str()) {
                 Some("rootlessport-child") => {
                     found.has_rootlessport |= NetNs::id_at(&NetNs::path_of_pid(pid)).is_ok_and(|own| own == id);

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use nix::unistd::User;
 
 use super::is_denied;
+use crate::linux::process::table::ProcessTable;
 use crate::linux::process::{self, users};
 
 /// `XDG_RUNTIME_DIR` for the user's engines.
@@ -27,7 +28,10 @@ pub(super) fn has_no_engine(program: &str, user: &User, reason: &str) -> bool {
 /// A rootless container has a monitor process of its owner in another user namespace.
 fn uses_user_namespace(user: &User) -> bool {
     let own_map = process::read(std::process::id(), "uid_map");
-    process::all()
+    ProcessTable::default()
+        .pids()
+        .iter()
+        .copied()
         .filter(|pid| users::user_ids(*pid).contains(&user.uid.as_raw()))
         .any(|pid| process::read(pid, "uid_map").is_some_and(|map| Some(map) != own_map))
 }

@@ -5,35 +5,35 @@ use std::net::SocketAddr;
 
 use anyhow::Result;
 
-use crate::linux::netlink::sockets;
 use crate::linux::netlink::sockets::Connection;
 use crate::linux::netns::NetNs;
 use crate::linux::process;
 use crate::linux::process::Stat;
+use crate::linux::snapshot::Snapshot;
 
 /// SSH servers, by the names of their processes.
 const SERVERS: [&str; 3] = ["sshd", "sshd-session", "dropbear"];
 
-/// Returns the TCP connections in `ns` through which this process is controlled remotely: those of the SSH servers
+/// Returns the TCP connections in the namespace through which this process is controlled remotely: those of the SSH servers
 /// among its ancestors, and those in any ancestor's `SSH_CONNECTION`. The variable is needed because a terminal
 /// multiplexer does not descend from the server, and is read from the ancestors because sudo removes it. In a
-/// reattached multiplexer it names a closed connection, and then every connection of an SSH server in `ns` counts.
+/// reattached multiplexer it names a closed connection, and then every connection of an SSH server in the namespace counts.
 ///
 /// Fails if the namespace cannot be entered or the kernel does not list its sockets.
-pub fn connections(ns: &NetNs) -> Result<Vec<Connection>> {
+pub fn connections(snapshot: &Snapshot) -> Result<Vec<Connection>> {
     let ancestors: Vec<_> = process::ancestors_with_stat(std::process::id()).collect();
     let announced: HashSet<_> = ancestors.iter().filter_map(|(pid, _)| ssh_connection(*pid)).collect();
     let mut inodes = server_sockets(ancestors.into_iter());
     if inodes.is_empty() && announced.is_empty() {
         return Ok(Vec::new());
     }
-    let mut connections = sockets::connections(ns)?;
-    let is_announced = |one: &Connection| announced.contains(&(one.local, one.remote));
+    let mut connections = snapshot.connections()?.to_vec();
+    let is_announced = |one: &Connection| announced.contains(&one.ends());
     if inodes.is_empty()
         && !connections.iter().any(is_announced)
-        && !sockets::connections(&NetNs::current()?)?.iter().any(is_announced)
+        && !Snapshot::of(&NetNs::current()?).connections()?.iter().any(is_announced)
     {
-        inodes = server_sockets(process::all().map(|pid| (pid, Stat::of(pid))));
+        inodes = server_sockets(snapshot.processes().pids().iter().map(|pid| (*pid, Stat::of(*pid))));
     }
     connections.retain(|one| inodes.contains(&one.inode) || is_announced(one));
     Ok(connections)

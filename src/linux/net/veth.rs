@@ -8,9 +8,10 @@ use etherparse::{EtherType, Ethernet2Header};
 use nix::ifaddrs::getifaddrs;
 use nix::sys::socket::LinkAddr;
 
-use crate::linux::netlink::route::{Interface, RouteSocket, interfaces, neighbours};
-use crate::linux::netlink::sockets::{Connection, connections};
+use crate::linux::netlink::route::Interface;
+use crate::linux::netlink::sockets::Connection;
 use crate::linux::netns::NetNs;
+use crate::linux::snapshot::Snapshot;
 
 /// How to send frames to an address through a bridge, which may have no IP address itself.
 #[derive(Debug, Clone, Copy)]
@@ -24,65 +25,70 @@ pub struct Hop {
 /// The hops to the ends of connections that pass through bridges.
 pub type Hops = HashMap<IpAddr, Hop>;
 
-/// The devices that lead to other namespaces and whose traffic this namespace may forward.
-pub struct Links {
-    socket: RouteSocket,
-    devices: Vec<Interface>,
+/// A namespace that may forward the traffic of the namespaces behind its veth devices.
+pub(crate) struct Links<'a> {
+    snapshot: &'a Snapshot<'a>,
+    is_router: bool,
     /// The link-layer addresses of all devices in the namespace.
     addresses: HashMap<u32, LinkAddr>,
 }
 
-impl Links {
-    /// Finds the links of `ns`: its bridge ports, and in a router all other links too. Returns `None` if there are
-    /// none.
-    pub fn find(ns: &NetNs, is_router: bool) -> Result<Option<Self>> {
-        let mut devices = interfaces(ns)?;
-        devices.retain(|device| device.far_netns.is_some() && (device.master_is_bridge || is_router));
-        if devices.is_empty() {
+impl<'a> Links<'a> {
+    /// Returns `None` unless a veth device is a bridge port, or the namespace is a router with any veth device.
+    pub(crate) fn find(snapshot: &'a Snapshot<'a>, is_router: bool) -> Result<Option<Self>> {
+        if !snapshot.interfaces()?.iter().any(|device| forwards(device, is_router)) {
             return Ok(None);
         }
-        Ok(Some(Self { socket: RouteSocket::open(ns)?, devices, addresses: link_addresses(ns)? }))
-    }
-
-    /// Whether one leads to `other`.
-    pub fn lead_to(&self, other: &NetNs) -> bool {
-        let number = self.socket.number_of(other);
-        number.is_some() && self.devices.iter().any(|device| device.far_netns == number)
+        Ok(Some(Self { snapshot, is_router, addresses: link_addresses(snapshot.ns()?)? }))
     }
 
     /// Returns the connections of `other` that match `is_meant` and leave it through one of these devices. For bridged
     /// connections, adds the hops to both ends.
-    pub fn passing(
+    pub(crate) fn passing(
         &self,
-        other: &NetNs,
+        other: &Snapshot,
         is_meant: impl Fn(&Connection) -> bool,
         hops: &mut Hops,
     ) -> Result<Vec<Connection>> {
-        let number = self.socket.number_of(other);
-        let meant: Vec<_> = connections(other)?.into_iter().filter(is_meant).collect();
-        let (routes, neighbours, addresses) = (RouteSocket::open(other)?, neighbours(other)?, link_addresses(other)?);
+        let mut devices = self.snapshot.devices_to(other)?;
+        devices.retain(|device| forwards(device, self.is_router));
+        if devices.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let far_addresses = link_addresses(other.ns()?)?;
         let mut passing = Vec::new();
-        for connection in meant {
-            let (local, remote) = (connection.local.ip(), connection.remote.ip());
-            let next = routes.gateway_to(remote).unwrap_or(remote);
-            let Some((index, _, next)) = neighbours.iter().find(|(_, ip, _)| *ip == next) else { continue };
-            let leads_there = |device: &&Interface| device.far_netns == number && device.far_index == Some(*index);
-            let Some(device) = self.devices.iter().find(leads_there) else { continue };
-            passing.push(connection);
-            let bridge =
-                device.master.filter(|_| device.master_is_bridge).and_then(|master| self.addresses.get(&master));
-            let own = addresses.get(index).and_then(LinkAddr::addr);
-            if let (Some(bridge), Some(own), Some(next)) = (bridge, own, next.first_chunk())
+        for connection in other.connections()?.iter().filter(|connection| is_meant(connection)) {
+            let remote = connection.remote.ip();
+            let next_hop = other.gateway_to(remote)?.unwrap_or(remote);
+            let Some(next) = other.neighbours()?.iter().find(|neighbour| neighbour.ip == next_hop) else { continue };
+            let Some(device) = devices.iter().find(|device| device.far_index == Some(next.device)) else { continue };
+            passing.push(connection.clone());
+
+            let own_mac = far_addresses.get(&next.device).and_then(LinkAddr::addr);
+            if let (Some(bridge), Some(own_mac), Some(next_mac)) = (self.bridge_of(device), own_mac, next.mac.first_chunk())
                 // A frame that is addressed to the bridge itself is routed.
-                && bridge.addr() != Some(*next)
+                && bridge.addr() != Some(*next_mac)
             {
-                hops.insert(local, Hop::new(*bridge, own, *next, local));
+                let local = connection.local.ip();
+                hops.insert(local, Hop::new(bridge, own_mac, *next_mac, local));
                 // A hop that was learned from the remote end's own link is more reliable, so keep it.
-                hops.entry(remote).or_insert_with(|| Hop::new(*bridge, *next, own, remote));
+                hops.entry(remote).or_insert_with(|| Hop::new(bridge, *next_mac, own_mac, remote));
             }
         }
         Ok(passing)
     }
+
+    fn bridge_of(&self, port: &Interface) -> Option<LinkAddr> {
+        if !port.master_is_bridge {
+            return None;
+        }
+        self.addresses.get(&port.master?).copied()
+    }
+}
+
+fn forwards(device: &Interface, is_router: bool) -> bool {
+    device.far_netns.is_some() && (device.master_is_bridge || is_router)
 }
 
 impl Hop {

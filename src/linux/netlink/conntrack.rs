@@ -13,7 +13,7 @@ use crate::nft::encode::{parse_established, request_connections};
 ///
 /// # Errors
 /// When the namespace cannot be entered.
-pub fn established(ns: &NetNs) -> Result<Vec<TrackedConnection>> {
+pub(in crate::linux) fn established(ns: &NetNs) -> Result<Vec<TrackedConnection>> {
     // Querying a kernel without conntrack would load the module.
     if sysctl::get(ns, "netfilter/nf_conntrack_count")?.is_none_or(|count| count == "0") {
         return Ok(Vec::new());

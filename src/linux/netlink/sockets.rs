@@ -1,7 +1,9 @@
-//! Lists the sockets of a namespace with `sock_diag(7)`. Functions that take a namespace fail if it cannot be entered,
-//! or if the kernel does not list its sockets.
+//! Lists the sockets of a namespace with `sock_diag(7)`, for its [snapshot](crate::linux::snapshot).
+//!
+//! Each listing of TCP connections walks a hash table that all namespaces share, however few sockets it finds. So one
+//! listing covers both address families and every use.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, SocketAddrV6};
 
 use anyhow::{Context, Result};
@@ -11,7 +13,7 @@ use netlink_packet_sock_diag::{
     TCP_FIN_WAIT2, TCP_SYN_RECV, TCP_SYN_SENT,
 };
 use nix::sys::socket::SockProtocol;
-use rtnetlink::packet_core::{NLM_F_DUMP, Parseable};
+use rtnetlink::packet_core::{NLM_F_DUMP, NLM_F_REQUEST, Parseable};
 use serde::{Deserialize, Serialize};
 use socket2::Socket;
 
@@ -53,8 +55,15 @@ const MPTCP_FLAGS: u16 = 8;
 /// the connection is plain TCP.
 const REMOTE_USES_MPTCP: u32 = 0b1101;
 
-/// For more connections than this, listing all sockets is faster than looking up each.
-const MAX_LOOKUPS: usize = 100;
+/// `TCPDIAG_GETSOCK` and the size of its `struct inet_diag_req`. Only this older request lists both address families.
+const LIST_TCP: u16 = 18;
+const LIST_TCP_SIZE: usize = 60;
+/// Offsets of `idiag_ext` and `idiag_states` in that request.
+const LIST_TCP_EXTENSIONS: usize = 3;
+const LIST_TCP_STATES: usize = 52;
+
+/// A failed listing usually means that support is neither built in nor available as a module.
+const CANNOT_LIST: &str = "cannot list sockets (needs the kernel modules tcp_diag and udp_diag)";
 
 /// `INET_DIAG_NOCOOKIE`.
 const ANY_COOKIE: [u8; 8] = [0xff; 8];
@@ -113,6 +122,11 @@ pub struct Connection {
 }
 
 impl Connection {
+    /// The local and remote address.
+    pub fn ends(&self) -> Ends {
+        (self.local, self.remote)
+    }
+
     fn from_socket(socket: &ListedSocket) -> Option<Self> {
         let header = &socket.header;
         let state = TcpState::from_number(header.state)?;
@@ -158,12 +172,6 @@ pub fn finish(inodes: &BTreeSet<u32>, mark: u32) -> BTreeSet<u32> {
     process::copies(inodes).into_iter().filter_map(finish).collect()
 }
 
-/// The TCP connections in `ns`, one for each end that is there, that are open in at least one direction.
-pub fn connections(ns: &NetNs) -> Result<Vec<Connection>> {
-    let half_closed = StateFlags::FIN_WAIT1 | StateFlags::FIN_WAIT2 | StateFlags::CLOSE_WAIT;
-    list(ns, IPPROTO_TCP, &(StateFlags::ESTABLISHED | StateFlags::SYN_RECV | half_closed), Connection::from_socket)
-}
-
 /// A socket that a process holds and that is connected or connecting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HeldSocket {
@@ -177,25 +185,14 @@ pub struct HeldSocket {
     pub uid: u32,
 }
 
-/// Lists the TCP [`HeldSocket`]s of `ns`.
-pub fn held(ns: &NetNs) -> Result<Vec<HeldSocket>> {
-    held_of(ns, IPPROTO_TCP)
-}
-
-/// Lists the UDP [`HeldSocket`]s of `ns`.
-pub fn connected_udp(ns: &NetNs) -> Result<Vec<HeldSocket>> {
-    held_of(ns, IPPROTO_UDP)
-}
-
-fn held_of(ns: &NetNs, protocol: u8) -> Result<Vec<HeldSocket>> {
-    let states = StateFlags::SYN_SENT | StateFlags::ESTABLISHED | StateFlags::CLOSE_WAIT;
-    let held = |socket: &ListedSocket| HeldSocket {
-        local: local_address(socket),
-        remote: remote_address(socket),
-        inode: socket.header.inode,
-        uid: socket.header.uid,
-    };
-    list(ns, protocol, &states, |socket| (socket.header.inode != 0).then(|| held(socket)))
+impl HeldSocket {
+    fn from_socket(socket: &ListedSocket) -> Option<Self> {
+        let InetResponseHeader { inode, uid, state, .. } = socket.header;
+        if inode == 0 || ![TCP_SYN_SENT, TCP_ESTABLISHED, TCP_CLOSE_WAIT].contains(&state) {
+            return None;
+        }
+        Some(Self { local: local_address(socket), remote: remote_address(socket), inode, uid })
+    }
 }
 
 /// The progress of a TCP socket that a process holds.
@@ -229,65 +226,43 @@ impl TcpActivity {
     pub fn is_unacknowledged(&self) -> bool {
         self.written > self.acknowledged
     }
-}
 
-/// Lists the [`TcpActivity`] of the sockets in `ns` that their process has not closed or shut down.
-pub fn activity(ns: &NetNs) -> Result<Vec<TcpActivity>> {
-    let convert = |socket: &ListedSocket| {
-        let (header, info) = (&socket.header, socket.attributes.get(TCP_INFO).filter(|_| socket.header.inode != 0)?);
+    fn from_socket(socket: &ListedSocket) -> Option<Self> {
+        let HeldSocket { local, remote, inode, .. } = HeldSocket::from_socket(socket)?;
+        let state = socket.header.state;
+        let info = socket.attributes.get(TCP_INFO)?;
         let bytes = |at: usize| Some(u64::from_ne_bytes(*info.get(at..)?.first_chunk()?));
+
         let not_sent = u64::from(u32_at(info, BYTES_NOT_SENT)?);
         let ms_since_sent = u32_at(info, MS_SINCE_DATA_SENT)?.min(u32_at(info, MS_SINCE_ACK_RECEIVED)?);
         let ms_since_received = u32_at(info, MS_SINCE_DATA_RECEIVED)?;
-        Some(TcpActivity {
-            local: local_address(socket),
-            remote: remote_address(socket),
-            inode: header.inode,
-            is_connecting: header.state == TCP_SYN_SENT,
-            is_established: header.state == TCP_ESTABLISHED,
+        Some(Self {
+            local,
+            remote,
+            inode,
+            is_connecting: state == TCP_SYN_SENT,
+            is_established: state == TCP_ESTABLISHED,
             written: bytes(BYTES_SENT)?.saturating_sub(bytes(BYTES_RETRANSMITTED)?) + not_sent,
             // The kernel counts a SYN or a FIN as one byte.
             acknowledged: bytes(BYTES_ACKNOWLEDGED)?.saturating_sub(1),
-            received: bytes(BYTES_RECEIVED)?.saturating_sub((header.state == TCP_CLOSE_WAIT).into()),
+            received: bytes(BYTES_RECEIVED)?.saturating_sub((state == TCP_CLOSE_WAIT).into()),
             bare_acks: u32_at(info, SEGMENTS_SENT)?.wrapping_sub(u32_at(info, DATA_SEGMENTS_SENT)?),
             has_sent_last: (ms_since_sent != ms_since_received).then_some(ms_since_sent < ms_since_received),
         })
-    };
-    list(ns, IPPROTO_TCP, &(StateFlags::SYN_SENT | StateFlags::ESTABLISHED | StateFlags::CLOSE_WAIT), convert)
+    }
 }
 
-/// Returns the local and remote address of each TCP connection in `ns`, including those that are still closing after
-/// both sides have sent FIN.
-pub fn all_ends(ns: &NetNs) -> Result<Vec<Ends>> {
-    let states = StateFlags::all() & !(StateFlags::LISTEN | StateFlags::CLOSE | StateFlags::TIME_WAIT);
-    list(ns, IPPROTO_TCP, &states, |socket| Some((local_address(socket), remote_address(socket))))
+/// The views of one listing of the TCP sockets that do not listen.
+#[derive(Debug, Clone, Default)]
+pub(in crate::linux) struct TcpSockets {
+    pub(in crate::linux) ends: Vec<Ends>,
+    pub(in crate::linux) open: Vec<Connection>,
+    pub(in crate::linux) held: Vec<HeldSocket>,
+    pub(in crate::linux) activity: Vec<TcpActivity>,
 }
 
 /// The local and remote address of a socket.
 pub type Ends = (SocketAddr, SocketAddr);
-
-/// Looks up connections by their local and remote address, and returns those whose local end is in `ns`.
-pub fn ends(ns: &NetNs, wanted: &[Ends]) -> Result<Vec<Connection>> {
-    if wanted.len() > MAX_LOOKUPS {
-        let wanted: HashSet<_> = wanted.iter().collect();
-        return Ok(connections(ns)?.into_iter().filter(|one| wanted.contains(&(one.local, one.remote))).collect());
-    }
-    let netlink = NetlinkSocket::open(ns, SockProtocol::NetlinkSockDiag)?;
-    let ask = |(local, remote): &Ends| {
-        let socket_id = SocketId {
-            source_port: local.port(),
-            destination_port: remote.port(),
-            source_address: local.ip(),
-            destination_address: remote.ip(),
-            interface_id: [local, remote].into_iter().map(scope).max().unwrap_or(0),
-            cookie: ANY_COOKIE,
-        };
-        let answer = netlink.request(&encode(SockDiagMessage::InetRequest(request(IPPROTO_TCP, socket_id)), 0)).ok()?;
-        // If there is no such connection, the kernel returns the listening socket instead.
-        Connection::from_socket(&read(answer.first()?)?)
-    };
-    Ok(wanted.iter().filter_map(ask).collect())
-}
 
 fn scope(address: &SocketAddr) -> u32 {
     if let SocketAddr::V6(address) = address { address.scope_id() } else { 0 }
@@ -299,15 +274,7 @@ pub fn read_datagram(datagram: &[u8]) -> Vec<Connection> {
     messages(datagram).filter_map(|message| Connection::from_socket(&read(message)?)).collect()
 }
 
-/// The addresses at which TCP listens in `ns`. A listener on `[::]` that takes IPv4 as well is given as both wildcards.
-pub fn listeners(ns: &NetNs) -> Result<Vec<SocketAddr>> {
-    let mut addresses = list(ns, IPPROTO_TCP, &StateFlags::LISTEN, |socket| Some(bound_addresses(socket)))?.concat();
-    addresses.sort();
-    addresses.dedup();
-    Ok(addresses)
-}
-
-/// An address at which a socket can be reached; wildcards as in [`listeners`].
+/// An address at which a socket accepts connections or datagrams from any sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Served {
     /// The address.
@@ -316,6 +283,8 @@ pub struct Served {
     pub protocol: Protocol,
     /// The inode, which links the socket to a process's descriptor.
     pub inode: u32,
+    /// How many more connections a TCP socket can queue before its process accepts one.
+    pub queue_room: u32,
 }
 
 /// TCP or UDP.
@@ -327,31 +296,17 @@ pub enum Protocol {
     Udp,
 }
 
-/// Where the listening TCP sockets and the unconnected UDP sockets in `ns` can be reached.
-///
-/// Fails if the namespace cannot be entered or the kernel does not list its sockets.
-pub fn served(ns: &NetNs) -> Result<Vec<Served>> {
-    let mut served = Vec::new();
-    // The kernel counts an unconnected UDP socket as closed.
-    for (number, state, protocol) in
-        [(IPPROTO_TCP, StateFlags::LISTEN, Protocol::Tcp), (IPPROTO_UDP, StateFlags::CLOSE, Protocol::Udp)]
-    {
-        for (addresses, inode) in list(ns, number, &state, |one| Some((bound_addresses(one), one.header.inode)))? {
-            served.extend(addresses.into_iter().map(|at| Served { at, protocol, inode }));
-        }
-    }
-    Ok(served)
+impl Protocol {
+    /// Both protocols.
+    pub const ALL: [Self; 2] = [Self::Tcp, Self::Udp];
 }
 
-/// Returns the listening TCP addresses in `ns`, as in [`listeners`], and how many more connections each can queue
-/// before its process accepts one. The queue holds one more than the backlog (`sk_acceptq_is_full`).
-pub fn accept_queues(ns: &NetNs) -> Result<Vec<(SocketAddr, u32)>> {
-    let queues = |socket: &ListedSocket| {
-        // For a listening socket, these fields are the backlog and the number of connections that wait for `accept`.
-        let left = socket.header.send_queue.saturating_add(1).saturating_sub(socket.header.recv_queue);
-        Some(bound_addresses(socket).into_iter().map(move |address| (address, left)))
-    };
-    Ok(list(ns, IPPROTO_TCP, &StateFlags::LISTEN, queues)?.into_iter().flatten().collect())
+fn served(socket: &ListedSocket, protocol: Protocol) -> Vec<Served> {
+    // For a listening socket, these fields are the backlog and the number of connections that wait for `accept`. The
+    // queue holds one more than the backlog (`sk_acceptq_is_full`).
+    let InetResponseHeader { send_queue, recv_queue, inode, .. } = socket.header;
+    let queue_room = send_queue.saturating_add(1).saturating_sub(recv_queue);
+    bound_addresses(socket).into_iter().map(|at| Served { at, protocol, inode, queue_room }).collect()
 }
 
 fn bound_addresses(socket: &ListedSocket) -> Vec<SocketAddr> {
@@ -379,23 +334,90 @@ fn address(ip: IpAddr, port: u16, interface: u32) -> SocketAddr {
     }
 }
 
-/// Converts the sockets of `protocol` in `ns` that are in one of the states.
-fn list<T>(
-    ns: &NetNs,
-    protocol: u8,
-    states: &StateFlags,
-    convert: impl Fn(&ListedSocket) -> Option<T>,
-) -> Result<Vec<T>> {
-    let netlink = NetlinkSocket::open(ns, SockProtocol::NetlinkSockDiag)?;
-    let mut sockets = Vec::new();
-    for socket_id in [SocketId::new_v4(), SocketId::new_v6()] {
-        let request = InetRequest { states: states.clone(), ..request(protocol, socket_id) };
-        let request = encode(SockDiagMessage::InetRequest(request), NLM_F_DUMP);
-        let answer = netlink.request_parsed(&request, |message| convert(&read(message)?));
-        // ENOENT means that support is neither built in nor available as a module.
-        sockets.extend(answer.context("cannot list sockets (needs the kernel modules tcp_diag and udp_diag)")?);
+/// A `sock_diag` socket in one namespace.
+pub(in crate::linux) struct DiagSocket(NetlinkSocket);
+
+impl DiagSocket {
+    pub(in crate::linux) fn open(ns: &NetNs) -> Result<Self> {
+        NetlinkSocket::open(ns, SockProtocol::NetlinkSockDiag).map(Self)
     }
-    Ok(sockets)
+
+    pub(in crate::linux) fn listeners(&self, protocol: Protocol) -> Result<Vec<Served>> {
+        let convert = |socket: &ListedSocket| Some(served(socket, protocol));
+        let listed = match protocol {
+            Protocol::Tcp => self.list(&list_tcp_request(&StateFlags::LISTEN), convert)?,
+            // The kernel counts an unconnected UDP socket as closed.
+            Protocol::Udp => self.list_udp(&StateFlags::CLOSE, convert)?,
+        };
+        Ok(listed.concat())
+    }
+
+    pub(in crate::linux) fn tcp_sockets(&self) -> Result<TcpSockets> {
+        let states = StateFlags::all() & !(StateFlags::LISTEN | StateFlags::CLOSE | StateFlags::TIME_WAIT);
+        let views = |socket: &ListedSocket| {
+            let ends = (local_address(socket), remote_address(socket));
+            Some((
+                ends,
+                Connection::from_socket(socket),
+                HeldSocket::from_socket(socket),
+                TcpActivity::from_socket(socket),
+            ))
+        };
+        let mut sockets = TcpSockets::default();
+        for (ends, open, held, activity) in self.list(&list_tcp_request(&states), views)? {
+            sockets.ends.push(ends);
+            sockets.open.extend(open);
+            sockets.held.extend(held);
+            sockets.activity.extend(activity);
+        }
+        Ok(sockets)
+    }
+
+    pub(in crate::linux) fn connected_udp(&self) -> Result<Vec<HeldSocket>> {
+        self.list_udp(&StateFlags::ESTABLISHED, HeldSocket::from_socket)
+    }
+
+    pub(in crate::linux) fn look_up(&self, wanted: &[Ends]) -> Vec<Connection> {
+        wanted.iter().filter_map(|ends| self.look_up_one(ends)).collect()
+    }
+
+    fn look_up_one(&self, (local, remote): &Ends) -> Option<Connection> {
+        let socket_id = SocketId {
+            source_port: local.port(),
+            destination_port: remote.port(),
+            source_address: local.ip(),
+            destination_address: remote.ip(),
+            interface_id: scope(local).max(scope(remote)),
+            cookie: ANY_COOKIE,
+        };
+        let answer = self.0.request(&encode(SockDiagMessage::InetRequest(request(IPPROTO_TCP, socket_id)), 0)).ok()?;
+        // If there is no such connection, the kernel returns the listening socket instead.
+        Connection::from_socket(&read(answer.first()?)?)
+    }
+
+    fn list_udp<T>(&self, states: &StateFlags, convert: impl Fn(&ListedSocket) -> Option<T>) -> Result<Vec<T>> {
+        let mut sockets = Vec::new();
+        for socket_id in [SocketId::new_v4(), SocketId::new_v6()] {
+            let request = InetRequest { states: states.clone(), ..request(IPPROTO_UDP, socket_id) };
+            sockets.extend(self.list(&encode(SockDiagMessage::InetRequest(request), NLM_F_DUMP), &convert)?);
+        }
+        Ok(sockets)
+    }
+
+    fn list<T>(&self, request: &[u8], convert: impl Fn(&ListedSocket) -> Option<T>) -> Result<Vec<T>> {
+        self.0.request_parsed(request, |message| convert(&read(message)?)).context(CANNOT_LIST)
+    }
+}
+
+fn list_tcp_request(states: &StateFlags) -> Vec<u8> {
+    let mut body = [0; LIST_TCP_SIZE];
+    body[LIST_TCP_EXTENSIONS] = ExtensionFlags::INFO.bits();
+    body[LIST_TCP_STATES..][..4].copy_from_slice(&states.bits().to_ne_bytes());
+
+    let length = u32::try_from(HEADER + LIST_TCP_SIZE).unwrap_or_default();
+    let flags = NLM_F_REQUEST | NLM_F_DUMP;
+    let sequence_and_port = [0; 8];
+    [&length.to_ne_bytes()[..], &LIST_TCP.to_ne_bytes(), &flags.to_ne_bytes(), &sequence_and_port, &body].concat()
 }
 
 fn request(protocol: u8, socket_id: SocketId) -> InetRequest {

@@ -7,6 +7,7 @@ pub(crate) mod output;
 pub mod privilege;
 pub(crate) mod pty;
 pub mod rights;
+pub(crate) mod settings;
 pub(crate) mod signals;
 pub(crate) mod socket_tags;
 pub(crate) mod table;
@@ -28,6 +29,7 @@ use nix::errno::Errno;
 use socket2::Socket;
 
 use self::child::poll_until;
+use self::table::ProcessTable;
 use super::netns::NetNs;
 
 /// In bytes. Large enough for a typical environment.
@@ -38,12 +40,6 @@ const EXEC_TIMEOUT: Duration = Duration::from_millis(500);
 const NETFILTER: &str = "12";
 /// `__SO_ACCEPTCON`, as the column `Flags` of `/proc/net/unix` has it.
 const UNIX_LISTENER: &str = "00010000";
-
-/// The ids of all processes, the lowest first.
-pub fn all() -> impl Iterator<Item = u32> {
-    let entries = Path::new("/proc").read_dir().into_iter().flatten().flatten();
-    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-}
 
 /// Whether the process has another root directory than this one, as a container does. False if that cannot be read.
 pub fn has_own_root(pid: u32) -> bool {
@@ -58,12 +54,6 @@ pub fn read(pid: u32, file: &str) -> Option<Vec<u8>> {
     // `take` avoids the `statx` and `lseek` calls of `File::read_to_end`.
     File::open(format!("/proc/{pid}/{file}")).ok()?.take(u64::MAX).read_to_end(&mut bytes).ok()?;
     Some(bytes)
-}
-
-/// The arguments of every process, starting with its program.
-pub fn command_lines() -> impl Iterator<Item = (u32, Vec<String>)> {
-    let split = |line: Vec<u8>| String::from_utf8_lossy(&line).split('\0').map(Into::into).collect();
-    all().filter_map(move |pid| Some((pid, split(read(pid, "cmdline")?))))
 }
 
 /// The value of a field of `/proc/PID/status`.
@@ -213,7 +203,7 @@ pub fn copies(inodes: &BTreeSet<u32>) -> Vec<(u32, Socket)> {
     if inodes.is_empty() {
         return Vec::new();
     }
-    for pid in all() {
+    for &pid in ProcessTable::default().pids() {
         for (inode, descriptor) in descriptors(pid).filter(|(inode, _)| inodes.contains(inode)) {
             if !copies.contains_key(&inode) {
                 copies.extend(copy(pid, descriptor).ok().map(|socket| (inode, socket)));
@@ -244,7 +234,7 @@ fn copy(pid: u32, descriptor: i32) -> io::Result<Socket> {
 /// there is no such socket, or if no process that playdead may inspect has it.
 pub fn table_owner(ns: &NetNs, portid: u32) -> Result<Option<u32>> {
     let Some(inode) = netfilter_socket(ns, portid)? else { return Ok(None) };
-    Ok(all().find(|pid| sockets(*pid).contains(&inode)))
+    Ok(ProcessTable::default().holders(&[inode].into()).next())
 }
 
 /// The inode of the netfilter netlink socket with this port ID, if one is open.

@@ -1,99 +1,131 @@
-//! Finds the processes of a container or a network namespace, and reads how they were started.
+//! The processes of this host. No other code lists `/proc`.
+//!
+//! Like a [snapshot](crate::linux::snapshot), a table reads each part once, when it is first needed. It omits what
+//! playdead may not inspect.
 
-use std::collections::HashMap;
-use std::fs::{self, File};
-use std::os::unix::fs::MetadataExt;
+use std::collections::{HashMap, HashSet};
 use std::path::Path;
+use std::sync::{Arc, Mutex, OnceLock};
 
-use anyhow::Result;
-use nix::unistd::{Gid, Uid, geteuid};
-
-use super::privilege::with_file_ids;
-use super::{Stat, all, read, status_field};
-use crate::linux::file::{find_inside, path_of, read_regular};
+use super::{Stat, ancestors, read, sockets};
 use crate::linux::netns::NetNs;
+use crate::linux::thread::lock;
 
-/// Maximum number of files read from one directory.
-const MAX_FILES: usize = 100;
+/// A lazily filled view of all processes.
+#[derive(Default)]
+pub(crate) struct ProcessTable {
+    pids: OnceLock<Vec<u32>>,
+    children: OnceLock<HashMap<u32, Vec<u32>>>,
+    own_ancestors: OnceLock<Vec<u32>>,
+    sockets: Mutex<HashMap<u32, Arc<HashSet<u32>>>>,
+}
 
-/// The children of all processes at one time. Reading it needs no privileges.
-pub(crate) struct ProcessTree(HashMap<u32, Vec<u32>>);
-
-impl ProcessTree {
-    pub(crate) fn read() -> Self {
-        let mut children: HashMap<_, Vec<_>> = HashMap::new();
-        for (pid, stat) in all().filter_map(|pid| Some((pid, Stat::of(pid)?))) {
-            children.entry(stat.parent).or_default().push(pid);
+impl ProcessTable {
+    /// Processes with these sockets. `parent` has started playdead.
+    #[cfg(test)]
+    pub(crate) fn described(sockets: std::collections::BTreeMap<u32, Vec<u32>>, parent: u32) -> Self {
+        let pids: Vec<_> = sockets.keys().copied().collect();
+        let sockets = sockets.into_iter().map(|(pid, inodes)| (pid, Arc::new(inodes.into_iter().collect())));
+        Self {
+            pids: pids.into(),
+            children: HashMap::new().into(),
+            own_ancestors: vec![parent].into(),
+            sockets: Mutex::new(sockets.collect()),
         }
-        Self(children)
     }
 
-    /// The process and its descendants, parents first.
-    pub(crate) fn below(&self, root: u32) -> Vec<u32> {
-        let (mut found, mut next) = (vec![root], 0);
-        while let Some(parent) = found.get(next) {
-            // A reused ID can form a cycle.
-            found.extend(self.0.get(parent).into_iter().flatten().filter(|child| **child != root));
+    /// The IDs of all processes, the lowest first.
+    pub(crate) fn pids(&self) -> &[u32] {
+        self.pids.get_or_init(|| {
+            let entries = Path::new("/proc").read_dir().into_iter().flatten().flatten();
+            entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
+        })
+    }
+
+    /// The processes that have not exited.
+    pub(crate) fn running(&self) -> impl Iterator<Item = (u32, Stat)> {
+        let all = self.pids().iter().filter_map(|pid| Some((*pid, Stat::of(*pid)?)));
+        all.filter(|(_, stat)| !stat.has_exited())
+    }
+
+    /// The arguments of every process, starting with its program.
+    pub(crate) fn command_lines(&self) -> impl Iterator<Item = (u32, Vec<String>)> {
+        self.pids().iter().filter_map(|pid| {
+            let line = read(*pid, "cmdline")?;
+            Some((*pid, String::from_utf8_lossy(&line).split('\0').map(Into::into).collect()))
+        })
+    }
+
+    /// The processes in the namespace with this [ID](NetNs::id).
+    pub(crate) fn in_netns(&self, id: (u64, u64)) -> Vec<u32> {
+        let is_inside = |pid: &u32| NetNs::id_at(&NetNs::path_of_pid(*pid)).is_ok_and(|own| own == id);
+        self.pids().iter().copied().filter(is_inside).collect()
+    }
+
+    /// `roots`, followed by their running descendants, parents first. A descendant that `is_left_out` selects is omitted
+    /// together with its own descendants.
+    pub(crate) fn with_descendants(&self, roots: &[u32], is_left_out: impl Fn(u32) -> bool) -> Vec<u32> {
+        let mut found = roots.to_vec();
+        // A reused ID can form a cycle.
+        let mut seen: HashSet<_> = roots.iter().copied().collect();
+        let mut next = 0;
+        while let Some(&parent) = found.get(next) {
+            for &child in self.children().get(&parent).into_iter().flatten() {
+                if seen.insert(child) && !is_left_out(child) {
+                    found.push(child);
+                }
+            }
             next += 1;
         }
         found
     }
-}
 
-/// The processes in a network namespace that playdead may inspect.
-pub(crate) fn in_netns(ns: &NetNs) -> Result<Vec<u32>> {
-    let id = ns.id()?;
-    Ok(all().filter(|pid| NetNs::id_at(&NetNs::path_of_pid(*pid)).is_ok_and(|own| own == id)).collect())
-}
+    fn children(&self) -> &HashMap<u32, Vec<u32>> {
+        self.children.get_or_init(|| {
+            let mut children = HashMap::<_, Vec<_>>::new();
+            for (pid, stat) in self.running() {
+                children.entry(stat.parent).or_default().push(pid);
+            }
+            children
+        })
+    }
 
-/// Equal for the processes of one container, including those of `docker exec`.
-pub(crate) fn mount_namespace(pid: u32) -> Option<u64> {
-    fs::metadata(format!("/proc/{pid}/ns/mnt")).ok().map(|namespace| namespace.ino())
-}
+    /// This process, its parent, and so on.
+    pub(crate) fn own_ancestors(&self) -> &[u32] {
+        self.own_ancestors.get_or_init(|| ancestors(std::process::id()).collect())
+    }
 
-/// The program and its arguments. A title that the process has set, as Redis does, is split at its spaces.
-pub(crate) fn arguments(pid: u32) -> Vec<String> {
-    match &strings(pid, "cmdline")[..] {
-        [title] => title.split_whitespace().map(Into::into).collect(),
-        arguments => arguments.to_vec(),
+    /// The inodes of the sockets that a process has open.
+    pub(crate) fn sockets(&self, pid: u32) -> Arc<HashSet<u32>> {
+        let mut known = lock(&self.sockets);
+        Arc::clone(known.entry(pid).or_insert_with(|| Arc::new(sockets(pid).into_iter().collect())))
+    }
+
+    /// The inodes of the sockets that any of these processes has open.
+    pub(crate) fn sockets_of(&self, pids: &[u32]) -> HashSet<u32> {
+        let mut inodes = HashSet::new();
+        for pid in pids {
+            inodes.extend(self.sockets(*pid).iter());
+        }
+        inodes
+    }
+
+    /// The processes that have any of these sockets open.
+    pub(crate) fn holders(&self, inodes: &HashSet<u32>) -> impl Iterator<Item = u32> {
+        self.pids().iter().copied().filter(|pid| !self.sockets(*pid).is_disjoint(inodes))
     }
 }
 
-/// The variables that the process was started with, as `NAME=VALUE`.
-pub(crate) fn environment(pid: u32) -> Vec<String> {
-    strings(pid, "environ")
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-fn strings(pid: u32, file: &str) -> Vec<String> {
-    let bytes = read(pid, file).unwrap_or_default();
-    String::from_utf8_lossy(&bytes).split('\0').filter(|text| !text.is_empty()).map(Into::into).collect()
-}
-
-/// The text of a regular file, or of each one in a directory, at a path as the process sees it. The process chooses the
-/// path, so the files are opened with its IDs. Empty files are omitted, since they may be kernel interfaces that block.
-pub(crate) fn read_files(pid: u32, path: &str) -> Vec<String> {
-    let Ok(root) = File::open(format!("/proc/{pid}/root")) else { return Vec::new() };
-    let path = fs::read_link(format!("/proc/{pid}/cwd")).unwrap_or_default().join(path);
-    let text = |path: &Path| {
-        let file = find_inside(&root, path).filter(|file| file.metadata().is_ok_and(|file| file.len() > 0))?;
-        Some(String::from_utf8_lossy(&read_regular(&file)?).into_owned())
-    };
-    let read = || {
-        let entries = find_inside(&root, &path).and_then(|directory| path_of(&directory).read_dir().ok());
-        let entries = entries.into_iter().flatten().flatten().take(MAX_FILES);
-        text(&path).into_iter().chain(entries.filter_map(|entry| text(&path.join(entry.file_name())))).collect()
-    };
-    as_process(pid, read).unwrap_or_default()
-}
-
-/// Runs `open` with the file permissions of the process.
-fn as_process<T: Send>(pid: u32, open: impl FnOnce() -> T + Send) -> Option<T> {
-    let ids =
-        |field| status_field(pid, field)?.split_whitespace().map(|id| id.parse().ok()).collect::<Option<Vec<_>>>();
-    // The last of the four IDs is the one for file access.
-    let (uid, gid) = (Uid::from_raw(*ids("Uid")?.last()?), Gid::from_raw(*ids("Gid")?.last()?));
-    if uid == geteuid() {
-        return Some(open());
+    #[test]
+    fn descendants_follow_their_parents_once_and_a_subtree_can_be_left_out() {
+        let children = HashMap::from([(1, vec![2, 3]), (2, vec![4]), (3, vec![5]), (5, vec![1])]);
+        let table = ProcessTable { children: children.into(), ..ProcessTable::default() };
+        assert_eq!(table.with_descendants(&[1], |_| false), [1, 2, 3, 4, 5]);
+        assert_eq!(table.with_descendants(&[1], |pid| pid == 2), [1, 3, 5]);
+        assert_eq!(table.with_descendants(&[2, 4], |_| false), [2, 4]);
     }
-    with_file_ids(uid, gid, &ids("Groups")?.into_iter().map(Gid::from_raw).collect::<Vec<_>>(), open).ok()
 }

@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt;
 
 use crate::linux::netns::NetNs;
 use crate::linux::process;
+use crate::linux::process::table::ProcessTable;
 
 /// The users of a program.
 #[derive(Debug, Clone)]
@@ -23,16 +24,21 @@ pub struct Users {
 impl Users {
     /// The users of `pids`, or `None` if rules in `ns` cannot match them. `has_sockets` is as for
     /// [`process::are_one_program`].
-    pub fn of(ns: &NetNs, pids: &[u32], has_sockets: impl Fn(u32) -> bool) -> Option<Self> {
+    pub(in crate::linux) fn of(
+        ns: &NetNs,
+        processes: &ProcessTable,
+        pids: &[u32],
+        has_sockets: impl Fn(u32) -> bool,
+    ) -> Option<Self> {
         // A socket belongs to the file system user ID of its creator.
         let ids: BTreeSet<_> = pids.iter().filter_map(|pid| user_ids(*pid).pop()).collect();
         let ids_in_rules = translate(ns, pids, &ids).filter(|ids| !ids.is_empty())?;
         let has_id = |pid: &u32| user_ids(*pid).iter().any(|id| ids.contains(id));
-        let include_caller = ids.contains(&0) || process::ancestors(std::process::id()).any(|pid| has_id(&pid));
+        let include_caller = ids.contains(&0) || processes.own_ancestors().iter().any(has_id);
         let exclusive_to = if include_caller {
             None
         } else {
-            let members: Vec<_> = process::table::in_netns(ns).ok()?.into_iter().filter(has_id).collect();
+            let members: Vec<_> = processes.in_netns(ns.id().ok()?).into_iter().filter(has_id).collect();
             process::are_one_program(pids, &members, has_sockets).then_some(members)
         };
         Some(Self { ids, ids_in_rules, include_caller, exclusive_to })

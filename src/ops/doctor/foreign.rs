@@ -5,9 +5,9 @@ use anyhow::Result;
 use super::{Finding, Severity};
 use crate::inject::{NetnsTarget, read};
 use crate::linux::netlink::nft::Nft;
-use crate::linux::netlink::route;
 use crate::linux::netlink::route::Interface;
 use crate::linux::process::rights::legacy_tables;
+use crate::linux::snapshot::Snapshot;
 use crate::nft::encode::{ChainInfo, HookInfo, parse_chain, parse_flowtable, request_chains, request_flowtables};
 use crate::nft::{FIRST, OBSERVER_PREFIX};
 use crate::shell;
@@ -99,7 +99,7 @@ pub(super) fn legacy(place: &NetnsTarget) -> Result<Option<Finding>> {
 }
 
 pub(super) fn programs(place: &NetnsTarget) -> Result<Vec<Finding>> {
-    let mut devices = route::interfaces(&place.ns)?;
+    let mut devices = Snapshot::of(&place.ns).interfaces()?.to_vec();
     devices.retain(|device| device.has_xdp);
     if devices.is_empty() {
         return Ok(vec![Finding::ok("XDP", "no programs")]);

@@ -16,6 +16,7 @@ use crate::inject::{
     plan_fault, read_facts, validate,
 };
 use crate::linux::netlink::nft::{Nft, Refused};
+use crate::linux::snapshot::Snapshot;
 use crate::nft::compile;
 use crate::nft::encode::Builder;
 use crate::session::protocol::Request;
@@ -108,7 +109,7 @@ fn look(place: &NetnsTarget) -> Result<Vec<Finding>> {
         return Ok(vec![taken("rules", Some(refused))]);
     }
     let support = detect_kernel(&nft)?;
-    let facts = NetnsFacts { support, ..read_facts(&place.ns, Some(&nft))? };
+    let facts = NetnsFacts { support, ..read_facts(&Snapshot::of(&place.ns), Some(&nft))? };
     let mut findings = vec![taken("rules", None)];
     findings.extend(kernel_level(support));
     for kind in Kind::PLAIN {
@@ -164,7 +165,8 @@ fn try_slow(place: &NetnsTarget, kind: Kind) -> Finding {
             allow_host_network: true,
             ..request
         };
-        let (targets, sockets) = (vec![place.try_clone()?], &mut Sockets::default());
+        let targets = std::slice::from_ref(place);
+        let sockets = &mut Sockets::default();
         validate(&plan_fault(targets, &request, PlanOptions::default(), sockets, &|at, peer| look_up(&at.ns, peer))?)
     };
     match attempt() {

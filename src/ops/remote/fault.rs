@@ -9,6 +9,7 @@ use jiff::Timestamp;
 
 use super::node_fault::RemotePart;
 use crate::error::{ErrorReport, NameTaken, is_of};
+use crate::fault::Note;
 use crate::inject::{
     Backend, CommitResult, Dropped, FaultEvidence, FaultView, HealedFault, HostCommit, Injected, InjectedPart,
 };
@@ -104,14 +105,21 @@ impl Backend for RemoteFault {
         Injected { parts: parts.collect(), partition: None, spread_ms, committed: None, hosts: hosts.collect() }
     }
 
-    fn notes(&self) -> Vec<String> {
-        let of_node = |RemotePart { node, committed, .. }: &RemotePart| match (&node.name, committed) {
-            (node, Some(committed)) => committed.notes.iter().map(|note| format!("{node}: {note}")).collect(),
-            (node, None) => {
-                vec![format!("no reply from {node} after the commit; its fault expires at {}", self.lease_ends)]
+    fn notes(&self) -> Vec<Note> {
+        let mut notes = Vec::new();
+        for RemotePart { node, committed, .. } in &self.parts {
+            let node = &node.name;
+            match committed {
+                Some(reply) => {
+                    notes.extend(reply.notes.iter().map(|text| Note::from_remote(format!("{node}: {text}"))))
+                }
+                None => notes.push(Note::advice(format!(
+                    "no reply from {node} after the commit; its fault expires at {}",
+                    self.lease_ends
+                ))),
             }
-        };
-        self.parts.iter().flat_map(of_node).collect()
+        }
+        notes
     }
 
     fn read(&self) -> Result<FaultEvidence> {

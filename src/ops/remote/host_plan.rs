@@ -32,7 +32,7 @@ pub(super) fn share_as_request(share: &Fault, overrides: Overrides) -> FaultRequ
 pub(crate) fn plan_part(target: NetnsTarget, part: &Part, sockets: &mut Sockets) -> Result<Approved> {
     let Some(request) = &part.fault else {
         let overrides = Overrides { replace: true, ..Overrides::default() };
-        return plan_share(target, block_inbound(Vec::new(), Lifetime::Open), overrides, sockets);
+        return plan_share(&target, block_inbound(Vec::new(), Lifetime::Open), overrides, sockets);
     };
     let request = FaultRequest {
         allow_host_network: part.allow_host_network,
@@ -47,7 +47,7 @@ pub(crate) fn plan_part(target: NetnsTarget, part: &Part, sockets: &mut Sockets)
     let partition = part.partition.filter(|extent| *extent != PartitionExtent::Unknown || resembles_share(&request));
     let (Some(_), Some(name)) = (partition, request.name.clone()) else {
         let resolve = |target: &NetnsTarget, peer: &PeerSpec| resolve_peer(target, peer, request.kind.needs_port());
-        return plan_fault(vec![target], &request, PlanOptions::default(), sockets, &resolve)
+        return plan_fault(&[target], &request, PlanOptions::default(), sockets, &resolve)
             .map(Approved::for_controller);
     };
     let peers = request.peers.iter().map(|peer| look_up(&target.ns, peer)).collect::<Result<Vec<_>>>()?.concat();
@@ -58,7 +58,7 @@ pub(crate) fn plan_part(target: NetnsTarget, part: &Part, sockets: &mut Sockets)
         ignores_health_checks: request.ignores_health_checks,
         ..block_inbound(peers, request.lifetime)
     };
-    let approved = plan_share(target, share, request.overrides(), sockets)?;
+    let approved = plan_share(&target, share, request.overrides(), sockets)?;
     Ok(if part.separate { approved.with_agreed_name() } else { approved })
 }
 

@@ -7,7 +7,7 @@ use anyhow::Result;
 use super::lab_route;
 use crate::cluster::{Cluster, Node, resolve_peer, suggest_nodes};
 use crate::error::Usage;
-use crate::fault::{FaultRequest, PeerSpec};
+use crate::fault::{FaultRequest, Note, PeerSpec};
 use crate::inject::{NetnsTarget, PlanOptions, Sockets, plan_fault};
 use crate::ops::nodes::context_of;
 use crate::ops::prepared::{Plans, Prepared};
@@ -43,9 +43,9 @@ pub(crate) fn prepare_fault(
                 resolve_peer(target, peer, request.kind.needs_port())
                     .map_err(|error| suggest_nodes(error, cluster.nodes()))
             };
-            let approved = plan_fault(targets, &request, options, sockets, &resolve)?;
+            let approved = plan_fault(&targets, &request, options, sockets, &resolve)?;
             for plan in approved.plans() {
-                context.notes.extend(lab_route::note(&plan.place, &plan.fault.peers)?);
+                context.notes.extend(lab_route::note(&plan.place, &plan.fault.peers)?.map(Note::gap));
             }
             Plans::Local(approved)
         }

@@ -8,8 +8,9 @@ use anyhow::Result;
 use crate::fault::{ResolvedPeer, in_place};
 use crate::inject::NetnsTarget;
 use crate::lab;
-use crate::linux::netlink::route::{RouteSocket, Way};
+use crate::linux::netlink::route::Way;
 use crate::linux::netns::NetNs;
+use crate::linux::snapshot::Snapshot;
 
 /// Documentation addresses, to which only a default route leads. No packet is sent to them.
 const ELSEWHERE_V4: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
@@ -39,8 +40,13 @@ pub(crate) fn lacks_lab_route(ns: &NetNs, node: &lab::Node) -> Result<bool> {
     if is_in_lab(ns, &node.lab)? {
         return Ok(false);
     }
-    let routes = RouteSocket::open(ns)?;
-    Ok(!node.addresses.iter().any(|address| has_own_route(&routes, *address)))
+    let snapshot = Snapshot::of(ns);
+    for address in &node.addresses {
+        if has_own_route(&snapshot, *address)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 fn is_in_lab(ns: &NetNs, lab: &str) -> Result<bool> {
@@ -49,8 +55,8 @@ fn is_in_lab(ns: &NetNs, lab: &str) -> Result<bool> {
 }
 
 /// A lab has no link to the outside, so a default route does not lead there.
-fn has_own_route(routes: &RouteSocket, address: IpAddr) -> bool {
+fn has_own_route(snapshot: &Snapshot, address: IpAddr) -> Result<bool> {
     let elsewhere = if address.is_ipv4() { ELSEWHERE_V4.into() } else { ELSEWHERE_V6.into() };
-    let route = |address| (routes.way_to(address), routes.gateway_to(address));
-    routes.way_to(address).is_some_and(|way| way == Way::Here || route(address) != route(elsewhere))
+    let Some(route) = snapshot.route_to(address)? else { return Ok(false) };
+    Ok(route.way == Way::Here || Some(route) != snapshot.route_to(elsewhere)?)
 }

@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 
 use crate::cluster::{Cluster, Evidence, HEALTH_TIMEOUT, Node, Presence, Question, ResolvedNode, check_health};
 use crate::error::Usage;
-use crate::fault::{FlapSchedule, Partition, PartitionExtent, PartitionRequest, Sides, Split};
+use crate::fault::{FlapSchedule, Note, Partition, PartitionExtent, PartitionRequest, Sides, Split};
 use crate::inject::{FaultContext, NetnsTarget, Sockets, plan_partition, read, unblocked_ports_note};
 use crate::linux::netlink::nft::Nft;
 use crate::ops::nodes::context_of;
@@ -33,14 +33,14 @@ pub(in crate::ops) fn prepare_partition(
     let supporting = cluster.supporting_nodes(&resolved);
     let mut candidates = candidates(cluster, &request.sides, &listed.concat(), &supporting, &resolved);
     if !matches!(request.sides, Sides::Split(Split::Ring | Split::Bridge)) {
-        notes.extend(cluster.uncut_support_note(&resolved, &supporting, &candidates));
+        notes.extend(cluster.uncut_support_note(&resolved, &supporting, &candidates).map(Note::gap));
     }
     for node in resolved {
         match node.require_running() {
             Ok(()) => local.push(node),
             Err(error) if is_required(&node, &request.sides, &listed.concat(), &candidates) => return Err(error),
             Err(error) => {
-                notes.push(format!("excluded from the partition: {error:#}"));
+                notes.push(Note::gap(format!("excluded from the partition: {error:#}")));
                 absent.push(node.node.name);
             }
         }
@@ -51,7 +51,7 @@ pub(in crate::ops) fn prepare_partition(
         if let Some(reason) =
             node.lacks_own_network(&local).filter(|_| !is_allowed && candidates.contains(&node.node.name))
         {
-            notes.push(format!("excluded from the partition: {reason}"));
+            notes.push(Note::gap(format!("excluded from the partition: {reason}")));
             candidates.retain(|name| *name != node.node.name);
         }
     }

@@ -5,14 +5,14 @@ use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 
 use super::{Call, FaultCall, Sudo};
-use crate::fault::Lifetime;
+use crate::fault::{Lifetime, Note};
 use crate::inject::{Backend, FaultEvidence, FlapEvent, HealedFault, Injected};
 
 pub(in crate::ops) struct SudoFault {
     sudo: Sudo,
     id: usize,
     injected: Injected<'static>,
-    notes: Vec<String>,
+    notes: Vec<Note>,
     holding: Option<Holding>,
 }
 
@@ -53,7 +53,7 @@ impl Backend for SudoFault {
         self.injected.clone()
     }
 
-    fn notes(&self) -> Vec<String> {
+    fn notes(&self) -> Vec<Note> {
         self.notes.clone()
     }
 

@@ -22,10 +22,10 @@ use crate::fault::{
     Connections, Direction, Fault, Kind, PeerSpec, Ports, Proto, ResolvedPeer, in_place, is_single, named, verb,
 };
 use crate::inject::{
-    ActiveFault, BothHits, NetnsTarget, Surveyed, conflicts, faults_of, not_affected, overlap_note, read,
+    ActiveFault, BothHits, NetnsTarget, Surveyed, conflicts, faults_of, overlap_note, read, unaffected_connections,
     without_idle_localhost,
 };
-use crate::linux::netlink::sockets::connections;
+use crate::linux::snapshot::Snapshot;
 use crate::probe::{Report, source_address};
 
 /// The port to probe when the peer has none and any port will do.
@@ -231,7 +231,7 @@ fn verify_fault(
     report.notes.extend(surveyed.faults.iter().filter(overlaps).map(overlap_note));
     if matches!(definition.kind, Kind::DeadProcess(_) | Kind::HungProcess(_)) {
         let ns = &surveyed.place.ns;
-        report.notes.extend(not_affected(ns, &connections(ns)?, &definition)?);
+        report.notes.extend(unaffected_connections(&Snapshot::of(ns), &definition)?.map(|note| note.text));
     }
     let mut targets = targets(surveyed, fault, &request.peers, &mut report)?;
     if request.peers.is_empty() {
@@ -326,7 +326,7 @@ fn targets(
     let mut peers = if is_named { selected_peers(surveyed, fault, peers)? } else { named(&fault.peers) };
     peers.retain(|peer| !peer.is_published());
     if let Some(Kind::HungProcess(_)) = fault.kind() {
-        peers = without_idle_localhost(&surveyed.place.ns, peers)?;
+        peers = without_idle_localhost(&Snapshot::of(&surveyed.place.ns), peers)?;
     }
     let single = |peer: &&ResolvedPeer| is_single(&peer.net);
     for prefix in peers.iter().filter(|peer| !single(peer)) {

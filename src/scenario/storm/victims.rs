@@ -9,6 +9,7 @@ use crate::fault::Overrides;
 use crate::inject::ports_served_at;
 use crate::lab;
 use crate::linux::netns::NetNs;
+use crate::linux::snapshot::Snapshot;
 use crate::ops::lacks_lab_route;
 
 pub(in crate::scenario) struct Victims {
@@ -105,7 +106,7 @@ fn services(
     for one in all.iter().filter(|one| !is_client(one)) {
         let is_allowed = overrides.allow_host_network && one.is_optional_on_host();
         let port = match one.target().filter(|_| needs_port) {
-            Some(target) => ports_served_at(&target.ns, &one.facts.detected())?.first().copied(),
+            Some(target) => ports_served_at(&Snapshot::of(&target.ns), &one.facts.detected())?.first().copied(),
             None => None,
         };
         let reason = (one.require_running().err().map(|error| format!("{error:#}")))

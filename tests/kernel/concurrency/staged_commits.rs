@@ -6,6 +6,7 @@ use std::process::{Command, Output, Stdio};
 use playdead::fault::{Connections, Device, Direction, Fault, Kind, Lifetime, NetnsFacts, Proto, ResolvedPeer};
 use playdead::linux::netlink::nft::{Nft, Refused};
 use playdead::linux::netlink::route;
+use playdead::linux::snapshot::Snapshot;
 use playdead::nft::encode::{Builder, Finalized};
 use playdead::nft::{Ruleset, compile};
 use testkit::cli::{playdead, timeless, words};
@@ -21,7 +22,7 @@ fn batch(rules: &Ruleset, fill: impl FnOnce(&mut Builder, &Ruleset)) -> Finalize
 
 /// What `dead-host 10.99.0.2 fd99::2 --direction from --name staged` compiles to on the client.
 fn rules(segment: &Segment, lifetime: Lifetime) -> Ruleset {
-    let interfaces = route::interfaces(&segment.netns(At::Client)).unwrap();
+    let interfaces = Snapshot::of(&segment.netns(At::Client)).interfaces().unwrap().to_vec();
     let device = |one: &route::Interface| Device { index: one.index, name: one.name.clone() };
     let devices = interfaces.iter().filter(|one| one.ethernet && !one.loopback).map(device).collect();
     let vantage = NetnsFacts { devices, ..NetnsFacts::default() };

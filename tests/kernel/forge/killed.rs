@@ -7,7 +7,8 @@ use std::thread;
 
 use etherparse::{NetSlice, SlicedPacket, TcpOptionElement, TcpSlice, TransportSlice};
 use playdead::linux::net::tcp_kill::{Ending, as_killed};
-use playdead::linux::netlink::sockets::{connections, listeners};
+use playdead::linux::netlink::sockets;
+use playdead::linux::snapshot::Snapshot;
 use socket2::{Domain, Protocol, Socket, Type};
 use testkit::{DEADLINE, eventually, tcp};
 
@@ -80,7 +81,7 @@ fn capture(net: &Net) -> Socket {
 fn last_segment(peer: &str, reads: bool, death: Death) -> Last {
     let net = Net::wire();
     let mut child = start(&net, at(peer), reads);
-    eventually("the peer listens", || !listeners(&net.peer).unwrap().is_empty());
+    eventually("the peer listens", || !Snapshot::of(&net.peer).listeners(sockets::Protocol::Tcp).unwrap().is_empty());
     let tap = capture(&net);
     let mut client = net.connect(at(peer));
     client.read_exact(&mut [0; 5]).unwrap();
@@ -102,7 +103,7 @@ fn last_segment(peer: &str, reads: bool, death: Death) -> Last {
 
 fn play_dead(net: &Net, client: &TcpStream, death: Death) {
     let (peer, client) = (client.peer_addr().unwrap(), client.local_addr().unwrap());
-    let all = connections(&net.peer).unwrap();
+    let all = tcp::connections(&net.peer);
     let connection = all.iter().find(|c| c.local == peer && c.remote == client).unwrap();
     let how = as_killed(connection).unwrap();
     let ns = if death == Death::ForgedAtClient {

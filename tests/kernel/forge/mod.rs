@@ -12,7 +12,6 @@ use std::time::Duration;
 use playdead::linux::net::tcp_kill;
 use playdead::linux::net::tcp_kill::{CloseResult, Ending, How};
 use playdead::linux::net::veth::Hops;
-use playdead::linux::netlink::sockets::connections;
 use playdead::linux::netns::NetNs;
 use playdead::linux::sysctl;
 use socket2::SockRef;
@@ -32,7 +31,7 @@ fn ending(client: &TcpStream, how: How) -> Ending {
 
 /// Ends them from within `ns`, whose own sockets tell the windows.
 fn end(ns: &NetNs, endings: &[Ending], limit: Duration) -> Vec<(Ending, CloseResult)> {
-    tcp_kill::end(ns, endings, &connections(ns).unwrap(), &Hops::new(), MARK, limit).unwrap()
+    tcp_kill::end(ns, endings, &tcp::connections(ns), &Hops::new(), MARK, limit).unwrap()
 }
 
 /// Reads in the background until EOF or an error.

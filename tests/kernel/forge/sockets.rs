@@ -6,9 +6,11 @@ use std::os::fd::AsRawFd;
 
 use nix::sys::socket::{AddressFamily, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, getsockname, socket};
 use playdead::linux::net::tcp_kill::{How, as_killed};
-use playdead::linux::netlink::sockets::{Connection, Protocol, TcpState, connections, listeners, served};
+use playdead::linux::netlink::sockets::{Connection, Protocol, TcpState};
+use playdead::linux::netns::NetNs;
 use playdead::linux::process::table_owner;
-use testkit::eventually;
+use playdead::linux::snapshot::Snapshot;
+use testkit::{eventually, tcp};
 
 use super::net::{Net, PORT};
 
@@ -24,7 +26,7 @@ fn a_connection_is_listed_with_what_is_unread_and_whether_it_was_accepted() {
     let mut client = net.connect(address);
     let local = client.local_addr().unwrap();
     client.write_all(b"hello").unwrap();
-    let seen = |ns| find(&connections(ns).unwrap(), address, local);
+    let seen = |ns| find(&tcp::connections(ns), address, local);
 
     let waiting = seen(&net.peer);
     assert_eq!((waiting.state, waiting.unread, waiting.accepted), (TcpState::Established, 5, false));
@@ -35,7 +37,7 @@ fn a_connection_is_listed_with_what_is_unread_and_whether_it_was_accepted() {
     server.read_exact(&mut [0; 5]).unwrap();
     let idle = seen(&net.peer);
     assert_eq!((idle.unread, idle.accepted, as_killed(&idle)), (0, true, Some(How::Fin)));
-    let other = find(&connections(&net.client).unwrap(), local, address);
+    let other = find(&tcp::connections(&net.client), local, address);
     assert_eq!(other.heard_window, idle.sent_window);
 
     client.shutdown(Shutdown::Write).unwrap();
@@ -52,7 +54,7 @@ fn after_its_own_fin_a_process_has_nothing_left_to_say() {
     let client = net.connect(address);
     let (server, _) = listener.accept().unwrap();
     server.shutdown(Shutdown::Write).unwrap();
-    let seen = || find(&connections(&net.peer).unwrap(), address, client.local_addr().unwrap());
+    let seen = || find(&tcp::connections(&net.peer), address, client.local_addr().unwrap());
     eventually("the FIN is acknowledged", || seen().state == TcpState::FinWait2);
     assert_eq!(as_killed(&seen()), None);
 }
@@ -64,10 +66,15 @@ fn listeners_are_listed_with_their_wildcards() {
     let _one = net.listen("10.77.0.2:2380".parse().unwrap());
     let _udp = net.peer.run(|| UdpSocket::bind("[fd77::2]:53")).unwrap().unwrap();
     let expected = ["0.0.0.0:2379", "10.77.0.2:2380", "[::]:2379"].map(|a| a.parse().unwrap());
-    assert_eq!(listeners(&net.peer).unwrap(), expected);
-    let udp = served(&net.peer).unwrap().into_iter().filter(|served| served.protocol == Protocol::Udp);
-    assert_eq!(udp.map(|served| served.at).collect::<Vec<_>>(), ["[fd77::2]:53".parse().unwrap()]);
-    assert_eq!(listeners(&net.client).unwrap(), []);
+    assert_eq!(listeners(&net.peer, Protocol::Tcp), expected);
+    assert_eq!(listeners(&net.peer, Protocol::Udp), ["[fd77::2]:53".parse().unwrap()]);
+    assert_eq!(listeners(&net.client, Protocol::Tcp), []);
+}
+
+fn listeners(ns: &NetNs, protocol: Protocol) -> Vec<SocketAddr> {
+    let mut bound: Vec<_> = Snapshot::of(ns).listeners(protocol).unwrap().iter().map(|served| served.at).collect();
+    bound.sort();
+    bound
 }
 
 #[test]

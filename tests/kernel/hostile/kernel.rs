@@ -1,6 +1,6 @@
 //! What others have written into the kernel: tables, comments, names of devices.
 
-use playdead::linux::netlink::route;
+use playdead::linux::snapshot::Snapshot;
 use testkit::cli::stdout_of;
 use testkit::net::{At, Segment, ip};
 
@@ -93,8 +93,8 @@ fn a_device_whose_name_is_no_text_is_covered_or_the_fault_is_refused() {
     );
     super::done("bash", &["-c", &script]);
     // IPv4 addresses have a label, which is the name of the device.
-    let addresses = route::addresses(&segment.netns(At::Client)).unwrap();
-    assert!(addresses.iter().any(|(_, net)| net.to_string() == "10.98.0.1/24"), "{addresses:?}");
+    let addresses = Snapshot::of(&segment.netns(At::Client)).addresses().unwrap().to_vec();
+    assert!(addresses.iter().any(|address| address.net.to_string() == "10.98.0.1/24"), "{addresses:?}");
     for line in ["status", "doctor", "heal"] {
         both(&segment, line);
     }

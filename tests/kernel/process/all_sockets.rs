@@ -6,7 +6,6 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{fs, thread};
 
-use playdead::linux::netlink::sockets::connections;
 use playdead::{Fault, Kind, Netns};
 use testkit::cgroup::Service;
 use testkit::cli::program;
@@ -151,7 +150,7 @@ fn who_asked_a_process_that_hung_and_then_died_is_reset_and_who_did_not_reads_th
             matched_by_fault(&segment.netns(at), ask);
         } else {
             ask();
-            eventually("the request is unread", || connections(&peer).unwrap().iter().any(|socket| socket.unread > 0));
+            eventually("the request is unread", || tcp::connections(&peer).iter().any(|socket| socket.unread > 0));
         }
         let _alive = match at {
             None => {

@@ -3,8 +3,9 @@
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
-use playdead::linux::netlink::sockets::connections;
+use playdead::linux::netlink::sockets::Connection;
 use playdead::linux::netns::NetNs;
+use playdead::linux::snapshot::Snapshot;
 
 use crate::net::run_in;
 use crate::net::view::BRIEF;
@@ -50,5 +51,10 @@ pub fn wait_until_acknowledged(netns: &NetNs) {
 /// Waits until the servers in a namespace have accepted all their connections.
 #[track_caller]
 pub fn wait_until_accepted(netns: &NetNs) {
-    eventually("every connection is accepted", || connections(netns).unwrap().iter().all(|socket| socket.accepted));
+    eventually("every connection is accepted", || connections(netns).iter().all(|socket| socket.accepted));
+}
+
+/// The open TCP connections of the namespace right now.
+pub fn connections(netns: &NetNs) -> Vec<Connection> {
+    Snapshot::of(netns).connections().unwrap().to_vec()
 }

@@ -143,6 +143,44 @@ fn the_encoder_has_no_effects() {
     none(&wrong);
 }
 
+/// Planning may name these types from `linux`, which hold no handle to the system.
+const PLAIN_DATA: [&str; 5] = [
+    "crate::linux::snapshot",
+    "crate::linux::netlink::route",
+    "crate::linux::netlink::sockets",
+    "crate::linux::netlink::conntrack",
+    "crate::linux::net::tcp_kill",
+];
+
+#[test]
+fn planning_learns_about_a_namespace_only_from_its_snapshot() {
+    let is_planning = |source: &&Source| {
+        source.name.starts_with("src/inject/plan/") || source.name == "src/inject/commit/connections/endings.rs"
+    };
+    let sources = sources();
+    assert!(sources.iter().filter(is_planning).count() > 10, "the planning modules have moved");
+
+    let mut wrong = Vec::new();
+    for source in sources.iter().filter(is_planning) {
+        for path in source.paths() {
+            let is_system = path.reaches("crate::linux") && !PLAIN_DATA.iter().any(|data| path.reaches(data));
+            let is_handle = matches!(path.last(), "ns" | "now" | "NetnsTarget" | "RouteSocket" | "end" | "finish");
+            let is_called = source.text.contains(&format!("{}(", path.last())) || path.words.len() > 1;
+            if is_system || (is_handle && is_called) || EFFECTS.iter().any(|effect| path.reaches(effect)) {
+                wrong.push(path.shown(source, "planning must ask the snapshot"));
+            }
+        }
+    }
+    none(&wrong);
+}
+
+#[test]
+fn only_the_process_table_lists_proc() {
+    let lists = |source: &Source| blank(&source.text, false).contains("\"/proc\").read_dir");
+    let found: Vec<_> = sources().into_iter().filter(lists).map(|source| source.name).collect();
+    assert_eq!(found, ["src/linux/process/table.rs"]);
+}
+
 #[test]
 fn namespaces_are_entered_in_one_file() {
     let mut wrong = Vec::new();

@@ -12,6 +12,7 @@ mod view;
 pub(in crate::inject) use self::restart::restarted_containers;
 pub(crate) use self::view::{FaultView, Listing, LocatedNode, Member, Nodes, RemoteView, ShareCount};
 use super::verdict::{Cause, EarlyEnd};
+use crate::fault::Note;
 
 /// `status` reports the first detector that finds something.
 const DETECTORS: &[Detector] = &[
@@ -65,7 +66,7 @@ impl Finding {
 #[derive(Debug, Default)]
 pub(in crate::inject) struct Findings {
     pub(in crate::inject) early_ends: Vec<EarlyEnd>,
-    pub(in crate::inject) notes: Vec<String>,
+    pub(in crate::inject) notes: Vec<Note>,
 }
 
 impl FaultView<'_> {
@@ -76,7 +77,7 @@ impl FaultView<'_> {
             for finding in (detector.run)(self) {
                 match finding {
                     Finding::Escape(end) => findings.early_ends.push(end),
-                    Finding::Harmless(note) => findings.notes.push(note),
+                    Finding::Harmless(note) => findings.notes.push(Note::advice(note)),
                 }
             }
         }

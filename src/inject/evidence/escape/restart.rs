@@ -13,6 +13,7 @@ use crate::linux::netns::NetNs;
 use crate::linux::process::Stat;
 use crate::linux::process::caller::may_change;
 use crate::linux::process::cgroup::{self, Cgroup};
+use crate::linux::snapshot::Snapshot;
 
 fn restarted(text: impl Into<String>) -> Finding {
     Finding::escape(Cause::Restarted, text)
@@ -58,7 +59,7 @@ fn find_departure(target: &NetnsTarget, can_change_host: bool) -> Option<Finding
 pub(super) fn lost_addresses(view: &FaultView) -> Vec<Finding> {
     let mut findings = Vec::new();
     for plan in view.plans().filter(|plan| plan.needs_addresses) {
-        if routable_addresses(&plan.place.ns).is_ok_and(|addresses| addresses.is_empty()) {
+        if routable_addresses(&Snapshot::of(&plan.place.ns)).is_ok_and(|addresses| addresses.is_empty()) {
             let text = "this network namespace lost its addresses, as when its container stops or restarts";
             findings.push(restarted(text));
         }
@@ -101,7 +102,7 @@ fn find_unmatched_process(ns: &NetNs, peers: &[ResolvedPeer], matched: &MatchedC
         return None;
     }
     let root = Cgroup::root()?;
-    let pids = processes::of_peers(ns, peers).ok()?;
+    let pids = processes::of_peers(&Snapshot::of(ns), peers).ok()?;
     let mut unmatched = pids.into_iter().filter(|pid| is_unmatched(*pid, &root, matched));
     unmatched.find_map(Stat::of).map(|stat| stat.name)
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use super::traffic::{Traffic, is_internal};
-use crate::fault::{ResolvedPeer, short_list};
+use crate::fault::{Note, ResolvedPeer, short_list};
 use crate::linux::netlink::sockets::HeldSocket;
 
 const OWN_CGROUP: &str = "run it in its own cgroup (a service, a container or `systemd-run --scope`)";
@@ -54,28 +54,28 @@ fn remote(socket: &HeldSocket) -> SocketAddr {
 }
 
 impl Decision {
-    pub(super) fn notes(&self) -> Vec<String> {
+    pub(super) fn notes(&self) -> Vec<Note> {
         let Self { blocked, reachable, client_facing } = self;
         let mut notes = Vec::new();
         if !blocked.is_empty() {
-            notes.push(format!(
+            notes.push(Note::bystander(format!(
                 "connections to {} are also affected for other programs of the process's user; to avoid that, \
                  {OWN_CGROUP}",
                 short_list(blocked)
-            ));
+            )));
         }
         if !reachable.is_empty() {
-            notes.push(format!(
+            notes.push(Note::gap(format!(
                 "the process can still reconnect to {}; to block that, {OWN_CGROUP}",
                 short_list(reachable)
-            ));
+            )));
         }
         // A process with known endpoints has already shown which ports its cluster uses.
         if !client_facing.is_empty() && blocked.is_empty() {
             let ports = short_list(client_facing);
-            notes.push(format!(
+            notes.push(Note::gap(format!(
                 "the process can still open connections; if its clients are cluster members, add --connects-to {ports}"
-            ));
+            )));
         }
         notes
     }
@@ -99,7 +99,7 @@ mod tests {
         assert_eq!(decided("", "", "10.0.0.1:40000>10.0.0.2:2379"), ["", "", ""]);
         assert_eq!(decided("", "127.0.0.1:2379>127.0.0.1:40000", ""), ["", "", ""]);
         assert_eq!(decided("", "10.0.0.1:2379>10.0.0.2:40000", ""), ["", "", "2379"]);
-        assert_eq!(Decision::default().notes(), [""; 0]);
+        assert_eq!(Decision::default().notes(), []);
     }
 
     #[test]

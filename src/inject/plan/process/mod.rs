@@ -15,72 +15,67 @@ mod nearby;
 mod remote;
 mod traffic;
 
-use std::collections::{BTreeSet, HashSet};
-use std::net::SocketAddr;
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::net::{IpAddr, SocketAddr};
 
 use anyhow::Result;
 
 use self::nearby::Surroundings;
 use self::traffic::Traffic;
+use super::Namespace;
 use crate::fault::{
-    Fault, FaultRequest, IMPLIED, Kind, NetnsFacts, Ports, Proto, ResolvedPeer, SocketOwner, list_peer_names, named,
-    short_list,
+    Fault, FaultRequest, IMPLIED, Kind, NetnsFacts, Note, Ports, Proto, ResolvedPeer, SocketOwner, list_peer_names,
+    named, short_list,
 };
-use crate::inject::netns::processes;
-use crate::inject::netns::processes::{Listener, Processes};
-use crate::inject::read::facts;
-use crate::linux::netlink::nft::Nft;
-use crate::linux::netlink::sockets;
-use crate::linux::netlink::sockets::Connection;
-use crate::linux::netns::NetNs;
+use crate::inject::netns::processes::{self, Listener, Processes};
+use crate::inject::read::nftables::Nftables;
+use crate::linux::netlink::sockets::{Connection, Protocol, TcpState};
+use crate::linux::snapshot::Snapshot;
+use crate::shell;
 
 const STILL_CONNECTS: &str = "the process can still open new connections; add --connects-to PORT to block them";
 const ONLY_NAMED_PORTS: &str = "the process is hidden, as in another PID namespace, so its other ports and outgoing \
      connections can stay up; name each port as a peer or in --connects-to";
 const STILL_EXECUTES: &str =
     "the server still executes requests, and only its replies are dropped; use SIGSTOP to prevent that";
+const NO_LISTENER: &str =
+    "no process is listening on the peer's port, so connections are refused even without this fault";
 
-/// Adds the other ports and the outgoing connections of the peers' processes to the fault. Returns the
-/// inodes of their sockets.
+/// The kernel stores the burst of a per-day limit in nanoseconds, so a larger queue would overflow 64 bits.
+const MAX_QUEUE: u32 = 65_536;
+
+/// Adds the other ports and the outgoing connections of the peers' processes to the fault. Returns the inodes of the
+/// local processes' sockets.
 pub(super) fn include(
-    ns: &NetNs,
-    nft: Option<&Nft>,
+    namespace: Namespace,
     request: &FaultRequest,
     fault: &mut Fault,
     facts: &mut NetnsFacts,
-    notes: &mut Vec<String>,
+    notes: &mut Vec<Note>,
 ) -> Result<HashSet<u32>> {
-    let is_here = !facts.here.is_empty();
-    let mut inodes = HashSet::new();
-    if fault.kind.needs_port() {
-        let open = if fault.proto == Proto::Udp { Vec::new() } else { sockets::connections(ns)? };
-        let processes = processes::find(ns, &fault.peers, &facts.here)?;
-        let mut step = Step { ns, nft, explicit: request.connects_to.as_deref(), open: &open, fault, facts, notes };
-        step.include_listening_ports(&processes);
-        step.include_local(&processes)?;
-        step.include_remote()?;
-        inodes = processes.sockets;
+    if !fault.kind.needs_port() {
+        return Ok(HashSet::new());
     }
-    if let Kind::HungProcess(backlog) = fault.kind {
-        if backlog.is_none() && is_here {
-            facts.accept_queue = facts::accept_queue(ns, &fault.peers)?.unwrap_or(facts.accept_queue);
-        }
-        notes.push(STILL_EXECUTES.into());
-    }
-    Ok(inodes)
+    let Namespace { snapshot, nftables, .. } = namespace;
+    let processes = processes::find(snapshot, &fault.peers, &facts.here)?;
+
+    let mut step = Step { snapshot, nftables, explicit: request.connects_to.as_deref(), fault, facts, notes };
+    step.include_listening_ports(&processes);
+    step.include_local(&processes)?;
+    step.include_remote()?;
+    step.include_hang()?;
+    Ok(processes.sockets)
 }
 
 /// The inputs and results of this step for a process fault.
 struct Step<'a> {
-    ns: &'a NetNs,
-    nft: Option<&'a Nft>,
+    snapshot: &'a Snapshot<'a>,
+    nftables: Nftables<'a>,
     /// The ports of `--connects-to`. They replace every guess about new connections.
     explicit: Option<&'a [Ports]>,
-    /// The connections of the namespace.
-    open: &'a [Connection],
     fault: &'a mut Fault,
     facts: &'a mut NetnsFacts,
-    notes: &'a mut Vec<String>,
+    notes: &'a mut Vec<Note>,
 }
 
 impl Step<'_> {
@@ -88,10 +83,9 @@ impl Step<'_> {
         let is_new = |port: &&ResolvedPeer| !self.fault.peers.iter().any(|peer| peer.covers(port));
         let other_ports: Vec<_> = processes.serve.iter().filter(is_new).cloned().collect();
         self.fault.peers.extend(other_ports);
+
         if processes.listener == Listener::Missing && self.fault.kind != Kind::Hush && !self.facts.translates {
-            self.notes.push(
-                "no process is listening on the peer's port, so connections are refused even without this fault".into(),
-            );
+            self.notes.push(Note::advice(NO_LISTENER));
         }
     }
 
@@ -99,54 +93,81 @@ impl Step<'_> {
     fn include_local(&mut self, processes: &Processes) -> Result<()> {
         let is_local = |peer: &&ResolvedPeer| !peer.is_named() || self.facts.here.contains(&peer.net);
         let peers: Vec<_> = self.fault.peers.iter().filter(is_local).cloned().collect();
+
         self.facts.processes = processes.exclusive_owner();
-        let has_cgroup = matches!(self.facts.processes, Some(SocketOwner::Cgroup(_)));
-        let is_unknown = processes.listener == Listener::Hidden
-            || (processes.listener == Listener::Found && processes.users.is_none());
-        if !has_cgroup && (self.explicit.is_some() || is_unknown) {
-            self.block_by_port(&peers);
+        if processes.group.is_none() {
+            self.include_without_cgroup(processes, &peers);
         }
-        if is_unknown && !has_cgroup {
-            self.note_guess(&peers);
+        if let Some(service) = &processes.service {
+            let peer = shell::quote(format!("unit:{service}"));
+            self.notes.push(Note::gap(format!(
+                "other processes of {service} are not affected; use the peer {peer} to include them"
+            )));
         }
-        self.notes.extend(
-            (processes.listener == Listener::Hidden && self.explicit.is_none()).then(|| ONLY_NAMED_PORTS.into()),
-        );
-        self.notes.extend(processes.service.as_ref().map(|service| {
-            let peer = crate::shell::quote(format!("unit:{service}"));
-            format!("other processes of {service} are not affected; use the peer {peer} to include them")
-        }));
         if self.facts.processes.is_none() && self.fault.proto != Proto::Udp && self.fault.direction.from() {
             self.include_shared_user(processes, &peers)?;
         }
-        // `dead-process` closes these instead. A socket keeps the cgroup and the user that it was opened with.
+
+        // `dead-process` closes these connections instead.
         if matches!(self.fault.kind, Kind::Hush | Kind::HungProcess(_)) {
-            let is_served = |at: &SocketAddr| processes.serve.iter().any(|served| served.names(at.ip(), at.port()));
-            let own_ends = self.open.iter().filter(|one| processes.sockets.contains(&one.inode)).map(|one| one.local);
-            self.fault.peers.extend(own_ends.filter(|end| !is_served(end)).map(implied));
+            self.include_open_connections(processes)?;
         }
         Ok(())
     }
 
+    fn include_without_cgroup(&mut self, processes: &Processes, peers: &[ResolvedPeer]) {
+        let is_hidden = processes.listener == Listener::Hidden;
+        let has_unknown_owner = is_hidden || (processes.listener == Listener::Found && processes.users.is_none());
+        if self.explicit.is_some() || has_unknown_owner {
+            self.block_by_port(peers);
+        }
+        if has_unknown_owner {
+            self.note_guess(peers);
+        }
+        if is_hidden && self.explicit.is_none() {
+            self.notes.push(Note::gap(ONLY_NAMED_PORTS));
+        }
+    }
+
     fn include_shared_user(&mut self, processes: &Processes, peers: &[ResolvedPeer]) -> Result<()> {
         // `hush` acts on the sockets of a process that has exited, and those have no user.
-        let Some(users) = processes.users.as_ref().filter(|_| self.fault.kind != Kind::Hush) else { return Ok(()) };
-        let mut traffic = Traffic::classify(sockets::held(self.ns)?, processes, self.fault);
+        if self.fault.kind == Kind::Hush {
+            return Ok(());
+        }
+        let Some(users) = &processes.users else { return Ok(()) };
+
+        let mut traffic = Traffic::classify(self.snapshot.held_tcp()?, processes, self.fault);
         traffic.others.retain(|socket| users.ids.contains(&socket.uid));
         // The test is likely to use the named ports on other hosts too, but not under a service's account.
         let client_ports = if users.include_caller { named(peers) } else { Vec::new() };
         let decision = match self.explicit {
             Some(_) => local::without_guess(&traffic),
-            None => local::decide(&traffic, &client_ports, earlier::endpoints(self.nft, peers)?),
+            None => local::decide(&traffic, &client_ports, earlier::endpoints(self.nftables, peers)?),
         };
+
         self.notes.extend(decision.notes());
         // An idle process is no evidence that it never connects out.
         let has_remote_clients = named(peers).iter().any(|peer| !peer.net.addr().is_loopback());
         if decision == local::Decision::default() && self.explicit.is_none() && has_remote_clients {
-            self.notes.push(STILL_CONNECTS.into());
+            self.notes.push(Note::gap(STILL_CONNECTS));
         }
         if !decision.blocked.is_empty() {
             self.facts.processes = Some(SocketOwner::SharedUsers(users.ids_in_rules.clone(), decision.blocked));
+        }
+        Ok(())
+    }
+
+    /// Names the local ends of the processes' outgoing connections, because a socket keeps the cgroup and the user that
+    /// it was opened with.
+    fn include_open_connections(&mut self, processes: &Processes) -> Result<()> {
+        if self.fault.proto == Proto::Udp || processes.sockets.is_empty() {
+            return Ok(());
+        }
+        for Connection { local, inode, .. } in self.snapshot.connections()? {
+            let is_served = processes.serve.iter().any(|served| served.names(local.ip(), local.port()));
+            if processes.sockets.contains(inode) && !is_served {
+                self.fault.peers.push(implied(*local));
+            }
         }
         Ok(())
     }
@@ -155,35 +176,40 @@ impl Step<'_> {
     fn include_remote(&mut self) -> Result<()> {
         let is_remote =
             |peer: &&ResolvedPeer| peer.is_named() && !peer.is_every_host() && !self.facts.here.contains(&peer.net);
-        let mut unknown: Vec<_> = self.fault.peers.iter().filter(is_remote).cloned().collect();
-        if unknown.is_empty() {
+        let mut unseen: Vec<_> = self.fault.peers.iter().filter(is_remote).cloned().collect();
+        if unseen.is_empty() {
             return Ok(());
         }
-        let surroundings = Surroundings::read(self.ns, self.facts, self.open)?;
+        let surroundings = Surroundings::read(self.snapshot, self.facts)?;
+
+        // What the user has said, or else what earlier faults have learned.
         let mut earlier = Vec::new();
         if self.explicit.is_some() {
-            self.block_by_port(&unknown);
+            self.block_by_port(&unseen);
         } else if surroundings.is_reachable() {
-            earlier = earlier::connects_to(self.nft, &unknown)?;
+            earlier = earlier::connects_to(self.nftables, &unseen)?;
         }
+
+        // What the processes' own sockets show.
         if self.fault.proto != Proto::Udp {
-            for host in surroundings.take_visible(&mut unknown)? {
-                let ports = earlier.extract_if(.., |target| host.peers.iter().any(|peer| peer.net == target.net));
-                let ports = ports.filter_map(|target| target.ports).flat_map(|ports| ports.first..=ports.last);
-                self.include_visible(&host, &surroundings, ports.collect())?;
+            for host in surroundings.take_visible(&mut unseen)? {
+                let earlier_ports = take_ports_of(&host.peers, &mut earlier);
+                self.include_visible(&host, &surroundings, earlier_ports)?;
             }
         }
+
+        // A guess for the rest. An earlier fault may have closed the connection that led to a process.
         if self.explicit.is_none() {
-            // An earlier fault may have closed the connection that led to the process.
-            unknown.retain(|peer| earlier.iter().all(|target| target.net != peer.net));
+            unseen.retain(|peer| earlier.iter().all(|target| target.net != peer.net));
             self.fault.connects_to.extend(earlier);
-            self.block_by_port(&unknown);
+            self.block_by_port(&unseen);
         }
-        if !unknown.is_empty() && self.fault.kind.properties().disrupts_traffic && self.facts.here.is_empty() {
-            self.notes.extend(processes::not_affected(self.ns, self.open, self.fault)?);
+        let may_miss_connections = self.fault.kind.properties().disrupts_traffic && self.fault.proto != Proto::Udp;
+        if !unseen.is_empty() && may_miss_connections && self.facts.here.is_empty() {
+            self.notes.extend(unaffected_connections(self.snapshot, self.fault)?);
         }
-        unknown.retain(|peer| surroundings.sees_traffic_to(peer.ports));
-        self.note_guess(&unknown);
+        unseen.retain(|peer| surroundings.sees_traffic_to(peer.ports));
+        self.note_guess(&unseen);
         Ok(())
     }
 
@@ -196,50 +222,108 @@ impl Step<'_> {
         if host.processes.listener != Listener::Found {
             return Ok(());
         }
-        let mut traffic = Traffic::classify(host.sockets.clone(), &host.processes, self.fault);
+        let mut traffic = Traffic::classify(&host.sockets, &host.processes, self.fault);
         let is_from_peer = |local: SocketAddr| host.peers.iter().any(|peer| peer.net.contains(&local.ip()));
         traffic.retain(|socket| is_from_peer(socket.local) && surroundings.sees(socket));
         let decision = match self.explicit {
             Some(ports) => remote::without_guess(&traffic, ports),
             None => remote::decide(&traffic, &surroundings.same_port_servers(host)?, earlier),
         };
+
         let name = list_peer_names(&host.peers);
         self.notes.extend(decision.bystander_note(&name));
         // `hush` does not stop the process from connecting or accepting.
         if self.fault.kind.properties().disrupts_traffic {
             self.notes.extend(decision.gap_notes(&name, &host.unnamed_ports()));
         }
+
         for peer in &host.peers {
-            let ports = decision.blocked.iter().map(|port| implied((peer.net.addr(), *port).into()));
-            self.fault.connects_to.extend(ports);
+            for port in &decision.blocked {
+                self.fault.connects_to.push(implied(SocketAddr::new(peer.net.addr(), *port)));
+            }
         }
         self.fault.peers.extend(decision.own_ends.into_iter().map(implied));
+        Ok(())
+    }
+
+    /// The kernel of a hung process accepts connections until its queue is full.
+    fn include_hang(&mut self) -> Result<()> {
+        let Kind::HungProcess(backlog) = self.fault.kind else { return Ok(()) };
+        if backlog.is_none()
+            && !self.facts.here.is_empty()
+            && let Some(room) = queue_room(self.snapshot, &self.fault.peers)?
+        {
+            self.facts.accept_queue = room;
+        }
+        self.notes.push(Note::gap(STILL_EXECUTES));
         Ok(())
     }
 
     /// Blocks connections from these peers' addresses to the `--connects-to` ports, or else to the peers' own ports.
     fn block_by_port(&mut self, peers: &[ResolvedPeer]) {
         for peer in peers {
-            let ports = self.explicit.unwrap_or(peer.ports.as_slice());
-            let targets = ports.iter().map(|ports| ResolvedPeer { net: peer.net, ports: Some(*ports), label: None });
-            self.fault.connects_to.extend(targets);
+            for ports in self.explicit.unwrap_or(peer.ports.as_slice()) {
+                self.fault.connects_to.push(ResolvedPeer { net: peer.net, ports: Some(*ports), label: None });
+            }
         }
     }
 
     /// Reports that connections to the peers' own ports are blocked without evidence.
     fn note_guess(&mut self, peers: &[ResolvedPeer]) {
         let peers = peers.iter().filter(|peer| !peer.net.addr().is_loopback());
-        let mut ports: Vec<_> = peers.filter_map(|peer| peer.ports).collect();
-        ports.sort();
-        ports.dedup();
+        let ports: BTreeSet<_> = peers.filter_map(|peer| peer.ports).collect();
         if !ports.is_empty() && self.explicit.is_none() {
-            self.notes.push(format!(
+            self.notes.push(Note::bystander(format!(
                 "cannot see the peer's process, so all connections from its host to port {} are affected; use \
                  --connects-to to choose other ports",
                 short_list(ports)
-            ));
+            )));
         }
     }
+}
+
+/// Removes the entries of these peers' hosts from `connects_to`, and returns their ports.
+fn take_ports_of(peers: &[ResolvedPeer], connects_to: &mut Vec<ResolvedPeer>) -> BTreeSet<u16> {
+    let taken = connects_to.extract_if(.., |target| peers.iter().any(|peer| peer.net == target.net));
+    taken.filter_map(|target| target.ports).flat_map(|ports| ports.first..=ports.last).collect()
+}
+
+/// How many more connections the local peers can queue without accepting one: the minimum over their listening
+/// addresses. Sockets that share an address (`SO_REUSEPORT`) add up. `None` if no peer listens here.
+fn queue_room(snapshot: &Snapshot, peers: &[ResolvedPeer]) -> Result<Option<u32>> {
+    let mut by_address = HashMap::<_, u32>::new();
+    for listener in snapshot.listeners(Protocol::Tcp)? {
+        if peers.iter().any(|peer| processes::serves(listener.at, peer)) {
+            let room = by_address.entry(listener.at).or_default();
+            *room = room.saturating_add(listener.queue_room).min(MAX_QUEUE);
+        }
+    }
+    Ok(by_address.into_values().min())
+}
+
+/// A note on connections from the peers' hosts to local services that the fault does not affect.
+pub(crate) fn unaffected_connections(snapshot: &Snapshot, fault: &Fault) -> Result<Option<Note>> {
+    let served = snapshot.listening_ports()?;
+    let is_peer = |ip: IpAddr| {
+        !ip.is_loopback() && fault.peers.iter().any(|peer| !peer.is_every_host() && peer.net.contains(&ip))
+    };
+    let mut ports = BTreeSet::new();
+    for Connection { local, remote, state, .. } in snapshot.connections()? {
+        let is_accepted =
+            *state == TcpState::Established && served.contains(&local.port()) && !served.contains(&remote.port());
+        if is_accepted && is_peer(remote.ip()) && local.ip() != remote.ip() && !fault.is_between(*remote, *local) {
+            ports.insert(local.port());
+        }
+    }
+
+    if ports.is_empty() {
+        return Ok(None);
+    }
+    let ports = ports.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+    Ok(Some(Note::gap(format!(
+        "the peer is still connected to local port {ports}; if the target process opened that connection, add \
+         --connects-to {ports}"
+    ))))
 }
 
 fn implied(at: SocketAddr) -> ResolvedPeer {

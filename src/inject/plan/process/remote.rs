@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use super::traffic::Traffic;
-use crate::fault::{Ports, short_list};
+use crate::fault::{Note, Ports, short_list};
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Decision {
@@ -52,29 +52,31 @@ fn own_ends(traffic: &Traffic, is_blocked: impl Fn(u16) -> bool) -> BTreeSet<Soc
 
 impl Decision {
     /// Reports that the fault can affect other programs.
-    pub(super) fn bystander_note(&self, peer: &str) -> Option<String> {
+    pub(super) fn bystander_note(&self, peer: &str) -> Option<Note> {
         let ports = short_list(&self.blocked);
         (!self.blocked.is_empty()).then(|| {
-            format!(
+            Note::bystander(format!(
                 "outgoing connections to port {ports} are also affected for other programs on the host of {peer}; use \
                  --connects-to to choose other ports"
-            )
+            ))
         })
     }
 
     /// Reports what the process can still do. `unnamed` are its listening ports that the fault does not cover.
-    pub(super) fn gap_notes(&self, peer: &str, unnamed: &BTreeSet<u16>) -> Vec<String> {
+    pub(super) fn gap_notes(&self, peer: &str, unnamed: &BTreeSet<u16>) -> Vec<Note> {
         let mut notes = Vec::new();
         if !self.reachable.is_empty() {
             // The option replaces the ports that were detected.
             let (ports, all) = (short_list(&self.reachable), short_list(self.reachable.union(&self.blocked)));
-            notes.push(format!(
+            notes.push(Note::gap(format!(
                 "the process at {peer} can still connect out to port {ports}; add --connects-to {all} to block that"
-            ));
+            )));
         }
         if self.ends_connections && !unnamed.is_empty() {
             let ports = short_list(unnamed);
-            notes.push(format!("{peer} still accepts traffic on port {ports}; name every port to block it completely"));
+            notes.push(Note::gap(format!(
+                "{peer} still accepts traffic on port {ports}; name every port to block it completely"
+            )));
         }
         notes
     }

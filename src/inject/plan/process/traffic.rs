@@ -18,10 +18,10 @@ pub(super) struct Traffic {
 
 impl Traffic {
     /// Omits connections that are outside the fault's scope, and those between the processes themselves.
-    pub(super) fn classify(sockets: Vec<HeldSocket>, processes: &Processes, fault: &Fault) -> Self {
+    pub(super) fn classify(sockets: &[HeldSocket], processes: &Processes, fault: &Fault) -> Self {
         let listening: HashSet<_> = processes.serve.iter().filter_map(|at| Some(at.ports?.first)).collect();
         let mut traffic = Self::default();
-        for socket in sockets.into_iter().filter(|socket| fault.includes(socket.remote)) {
+        for socket in sockets.iter().copied().filter(|socket| fault.includes(socket.remote)) {
             if !processes.sockets.contains(&socket.inode) {
                 traffic.others.push(socket);
             } else if listening.contains(&socket.local.port()) {

@@ -66,7 +66,7 @@ pub struct Interface {
     pub has_xdp: bool,
     /// For a `veth` that leads to another namespace, the index of its other end there.
     pub far_index: Option<u32>,
-    /// The ID of that other namespace in this one ([`RouteSocket::number_of`]).
+    /// The ID of that other namespace in this one .
     pub far_netns: Option<u32>,
 }
 
@@ -81,19 +81,49 @@ pub enum Way {
     Routed,
 }
 
-/// Every interface of the namespace, in the kernel's order.
-pub fn interfaces(ns: &NetNs) -> Result<Vec<Interface>> {
-    let request = RouteNetlinkMessage::GetLink(LinkMessage::default());
-    let answer = RouteSocket::open(ns)?.request(request, NLM_F_DUMP).context("cannot list the interfaces")?;
-    Ok(answer.iter().filter_map(|message| interface(message)).collect())
+/// The result of a route lookup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Route {
+    /// How the address is reached.
+    pub way: Way,
+    /// The next hop, if it is a router of the same address family.
+    pub gateway: Option<IpAddr>,
 }
 
-/// Returns every address of the namespace, with its interface index and prefix length. For a point-to-point interface,
-/// this is the local end.
-pub fn addresses(ns: &NetNs) -> Result<Vec<(u32, IpNet)>> {
-    let request = RouteNetlinkMessage::GetAddress(AddressMessage::default());
-    let answer = RouteSocket::open(ns)?.request(request, NLM_F_DUMP).context("cannot list the addresses")?;
-    Ok(answer.iter().filter_map(|message| address(message)).collect())
+/// An address of a device. For a point-to-point device, this is the local end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Address {
+    /// The index of the device.
+    pub device: u32,
+    /// The address and its prefix length.
+    pub net: IpNet,
+}
+
+impl Address {
+    /// The address without its prefix length.
+    pub fn ip(&self) -> IpAddr {
+        self.net.addr()
+    }
+}
+
+/// A resolved entry of the neighbour cache.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Neighbour {
+    /// The index of the device.
+    pub device: u32,
+    /// The neighbour's address.
+    pub ip: IpAddr,
+    /// Its link-layer address.
+    pub mac: Vec<u8>,
+}
+
+/// The gateway of a route.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct NextHop {
+    /// The index of the device.
+    pub device: u32,
+    /// The gateway's address.
+    pub ip: IpAddr,
 }
 
 /// Whether it is an IPv6 link-local address.
@@ -101,31 +131,8 @@ pub fn is_link_local(address: &IpAddr) -> bool {
     matches!(address, IpAddr::V6(address) if address.is_unicast_link_local())
 }
 
-/// Returns the resolved neighbour entries: interface index, IP address and link-layer address.
-pub fn neighbours(ns: &NetNs) -> Result<Vec<(u32, IpAddr, Vec<u8>)>> {
-    let request = RouteNetlinkMessage::GetNeighbour(NeighbourMessage::default());
-    let answer = RouteSocket::open(ns)?.request(request, NLM_F_DUMP).context("cannot list the neighbours")?;
-    Ok(answer.iter().filter_map(|message| neighbour(message)).collect())
-}
-
-/// The next hops of all routes in all tables, each with the index of its interface.
-pub fn gateways(ns: &NetNs) -> Result<Vec<(u32, IpAddr)>> {
-    let request = RouteNetlinkMessage::GetRoute(RouteMessage::default());
-    let answer = RouteSocket::open(ns)?.request(request, NLM_F_DUMP).context("cannot list the routes")?;
-    let mut found = BTreeSet::new();
-    for message in &answer {
-        let Some(RouteNetlinkMessage::NewRoute(route)) = decode(message) else { continue };
-        for attribute in &route.attributes {
-            match attribute {
-                RouteAttribute::Oif(index) => found.extend(gateway(&route.attributes).map(|ip| (*index, ip))),
-                RouteAttribute::MultiPath(hops) => {
-                    found.extend(hops.iter().filter_map(|hop| Some((hop.interface_index, gateway(&hop.attributes)?))));
-                }
-                _ => {}
-            }
-        }
-    }
-    Ok(found.into_iter().collect())
+fn next_hop(device: u32, attributes: &[RouteAttribute]) -> Option<NextHop> {
+    Some(NextHop { device, ip: gateway(attributes)? })
 }
 
 fn gateway(attributes: &[RouteAttribute]) -> Option<IpAddr> {
@@ -138,7 +145,7 @@ fn gateway(attributes: &[RouteAttribute]) -> Option<IpAddr> {
 
 /// The interfaces and addresses in a datagram.
 #[doc(hidden)] // For the fuzzer, which has no kernel to ask.
-pub fn read_datagram(datagram: &[u8]) -> (Vec<Interface>, Vec<(u32, IpNet)>) {
+pub fn read_datagram(datagram: &[u8]) -> (Vec<Interface>, Vec<Address>) {
     (messages(datagram).filter_map(interface).collect(), messages(datagram).filter_map(address).collect())
 }
 
@@ -155,25 +162,57 @@ impl RouteSocket {
         self.0.request(&encode(message, flags))
     }
 
-    /// Looks up how the namespace reaches the address. Returns `None` if there is no route.
-    pub fn way_to(&self, address: IpAddr) -> Option<Way> {
-        let route = self.route_to(address)?;
+    pub(in crate::linux) fn interfaces(&self) -> Result<Vec<Interface>> {
+        let request = RouteNetlinkMessage::GetLink(LinkMessage::default());
+        let answer = self.request(request, NLM_F_DUMP).context("cannot list the interfaces")?;
+        Ok(answer.iter().filter_map(|message| interface(message)).collect())
+    }
+
+    pub(in crate::linux) fn addresses(&self) -> Result<Vec<Address>> {
+        let request = RouteNetlinkMessage::GetAddress(AddressMessage::default());
+        let answer = self.request(request, NLM_F_DUMP).context("cannot list the addresses")?;
+        Ok(answer.iter().filter_map(|message| address(message)).collect())
+    }
+
+    pub(in crate::linux) fn neighbours(&self) -> Result<Vec<Neighbour>> {
+        let request = RouteNetlinkMessage::GetNeighbour(NeighbourMessage::default());
+        let answer = self.request(request, NLM_F_DUMP).context("cannot list the neighbours")?;
+        Ok(answer.iter().filter_map(|message| neighbour(message)).collect())
+    }
+
+    pub(in crate::linux) fn next_hops(&self) -> Result<Vec<NextHop>> {
+        let request = RouteNetlinkMessage::GetRoute(RouteMessage::default());
+        let answer = self.request(request, NLM_F_DUMP).context("cannot list the routes")?;
+        let mut found = BTreeSet::new();
+        for message in &answer {
+            let Some(RouteNetlinkMessage::NewRoute(route)) = decode(message) else { continue };
+            for attribute in &route.attributes {
+                match attribute {
+                    RouteAttribute::Oif(device) => found.extend(next_hop(*device, &route.attributes)),
+                    RouteAttribute::MultiPath(hops) => {
+                        found.extend(hops.iter().filter_map(|hop| next_hop(hop.interface_index, &hop.attributes)));
+                    }
+                    _ => {}
+                }
+            }
+        }
+        Ok(found.into_iter().collect())
+    }
+
+    pub(in crate::linux) fn route_to(&self, address: IpAddr) -> Option<Route> {
+        let route = self.look_up(address)?;
         let is_router =
             |attribute: &RouteAttribute| matches!(attribute, RouteAttribute::Gateway(_) | RouteAttribute::Via(_));
-        Some(match route.header.kind {
+        let way = match route.header.kind {
             RouteType::Local => Way::Here,
             _ if route.attributes.iter().any(is_router) => Way::Routed,
             _ => Way::OnLink,
-        })
-    }
-
-    /// Returns the gateway for the address. `None` if it is reached directly or there is no route.
-    pub fn gateway_to(&self, address: IpAddr) -> Option<IpAddr> {
-        gateway(&self.route_to(address)?.attributes)
+        };
+        Some(Route { way, gateway: gateway(&route.attributes) })
     }
 
     /// Returns the ID that this namespace has assigned to another one, if any.
-    pub fn number_of(&self, other: &NetNs) -> Option<u32> {
+    pub(in crate::linux) fn number_of(&self, other: &NetNs) -> Option<u32> {
         let mut message = NsidMessage::default();
         message.attributes.push(NsidAttribute::Fd(other.as_raw_fd().cast_unsigned()));
         let answer = self.request(RouteNetlinkMessage::GetNsId(message), 0).ok()?;
@@ -184,7 +223,7 @@ impl RouteSocket {
         })
     }
 
-    fn route_to(&self, address: IpAddr) -> Option<RouteMessage> {
+    fn look_up(&self, address: IpAddr) -> Option<RouteMessage> {
         let mut message = RouteMessage::default();
         (message.header.address_family, message.header.destination_prefix_length) = match address {
             IpAddr::V4(_) => (AddressFamily::Inet, 32),
@@ -238,7 +277,7 @@ fn interface(message: &[u8]) -> Option<Interface> {
     Some(interface)
 }
 
-fn neighbour(message: &[u8]) -> Option<(u32, IpAddr, Vec<u8>)> {
+fn neighbour(message: &[u8]) -> Option<Neighbour> {
     let RouteNetlinkMessage::NewNeighbour(neighbour) = decode(message)? else { return None };
     let (mut ip, mut link) = (None, None);
     for attribute in neighbour.attributes {
@@ -249,12 +288,12 @@ fn neighbour(message: &[u8]) -> Option<(u32, IpAddr, Vec<u8>)> {
             _ => {}
         }
     }
-    Some((neighbour.header.ifindex, ip?, link?))
+    Some(Neighbour { device: neighbour.header.ifindex, ip: ip?, mac: link? })
 }
 
 /// `IFA_ADDRESS` is the far end of a point-to-point interface and `IFA_LOCAL` the near one; IPv6 mostly has
 /// no `IFA_LOCAL`.
-fn address(message: &[u8]) -> Option<(u32, IpNet)> {
+fn address(message: &[u8]) -> Option<Address> {
     let value = |wanted: u16| attributes(message.get(HEADER + ADDRESS..)?).find(|(kind, _)| *kind == wanted);
     let (_, bytes) = value(IFA_LOCAL).or_else(|| value(IFA_ADDRESS))?;
     let address: IpAddr = match bytes.len() {
@@ -262,7 +301,7 @@ fn address(message: &[u8]) -> Option<(u32, IpNet)> {
         _ => Ipv6Addr::from(*bytes.first_chunk()?).into(),
     };
     let prefix_length = *message.get(HEADER + 1)?;
-    Some((u32_at(message, HEADER + 4)?, IpNet::new(address, prefix_length).ok()?))
+    Some(Address { device: u32_at(message, HEADER + 4)?, net: IpNet::new(address, prefix_length).ok()? })
 }
 
 /// Reads a NUL-terminated string.
@@ -305,7 +344,7 @@ mod tests {
                 message.attributes.reverse();
             }
             let message = encode(RouteNetlinkMessage::NewAddress(message), 0);
-            assert_eq!(address(&message), Some((7, IpNet::new(near, 32).unwrap())));
+            assert_eq!(address(&message), Some(Address { device: 7, net: IpNet::new(near, 32).unwrap() }));
         }
     }
 
@@ -316,7 +355,7 @@ mod tests {
 
     #[test]
     fn this_namespace_has_a_loopback_interface() {
-        let all = interfaces(&NetNs::current().unwrap()).unwrap();
+        let all = RouteSocket::open(&NetNs::current().unwrap()).unwrap().interfaces().unwrap();
         let lo = all.iter().find(|i| i.loopback).expect("an interface with IFF_LOOPBACK");
         assert_eq!((lo.name.as_str(), lo.ethernet, lo.master_is_bridge), ("lo", false, false));
     }

@@ -11,8 +11,10 @@ use anyhow::{Result, bail};
 pub use self::tree::{Cgroup, is_namespaced, path_of};
 use crate::error::{Missing, Usage};
 use crate::linux::process;
+use crate::linux::process::table::ProcessTable;
 
 /// The cgroup of some processes.
+#[derive(Debug, Clone)]
 pub struct Group {
     /// The inode of its directory.
     pub id: u64,
@@ -63,7 +65,7 @@ pub fn of_unit(root: &Cgroup, unit: &str) -> Result<Cgroup> {
 pub fn processes_of(unit: &str) -> Result<Vec<u32>> {
     let init = path_of(1).unwrap_or_default();
     let is_of_unit = |pid: &u32| path_of(*pid).is_some_and(|path| is_in_system_unit(&path, &init, unit));
-    let processes: Vec<_> = process::all().filter(is_of_unit).collect();
+    let processes: Vec<_> = ProcessTable::default().pids().iter().copied().filter(is_of_unit).collect();
     if processes.is_empty() {
         bail!(Usage(format!("system unit {unit} is not running on this host")));
     }

@@ -1,0 +1,55 @@
+//! What playdead reports about a fault besides its verdict. The kind is chosen where the note is made, so that no later
+//! step has to interpret its text.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// One line for the user. JSON reports and remote protocol 5 contain only its text: see [`Note::texts`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Note {
+    pub(crate) kind: NoteKind,
+    pub(crate) text: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum NoteKind {
+    /// The fault misses traffic, or a client can tell it from the real failure. A test may pass for that reason.
+    Gap,
+    /// The fault affects traffic that the user did not name. A test may fail for that reason.
+    Bystander,
+    /// The fault does what was asked, and there is something useful to know.
+    Advice,
+    /// A remote host has sent only the text.
+    Unknown,
+}
+
+impl Note {
+    pub(crate) fn gap(text: impl Into<String>) -> Self {
+        Self { kind: NoteKind::Gap, text: text.into() }
+    }
+
+    pub(crate) fn bystander(text: impl Into<String>) -> Self {
+        Self { kind: NoteKind::Bystander, text: text.into() }
+    }
+
+    pub(crate) fn advice(text: impl Into<String>) -> Self {
+        Self { kind: NoteKind::Advice, text: text.into() }
+    }
+
+    pub(crate) fn from_remote(text: impl Into<String>) -> Self {
+        Self { kind: NoteKind::Unknown, text: text.into() }
+    }
+
+    /// The form in which notes leave playdead.
+    pub(crate) fn texts(notes: &[Self]) -> Vec<String> {
+        notes.iter().map(|note| note.text.clone()).collect()
+    }
+}
+
+impl fmt::Display for Note {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}

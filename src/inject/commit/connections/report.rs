@@ -1,0 +1,108 @@
+//! What closing the open connections has achieved. The field names are part of remote protocol 5.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::fault::{Fault, HEALTH_CHECK_PORTS, Kind, Note};
+use crate::inject::read::counters::Packets;
+use crate::linux::net::tcp_kill::{CloseResult, Ending};
+
+/// The result of closing the open connections.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Closed {
+    /// The number of closed connections.
+    pub(crate) ended: usize,
+    /// How many of them belong to health checks and are excluded from the hits.
+    #[serde(default)]
+    health_checks: usize,
+    challenged: usize,
+    silent: usize,
+    pub(super) keyed: usize,
+    pub(super) guessed: usize,
+    /// Whether there may be forwarded connections that could not be listed.
+    pub(super) unlisted: bool,
+}
+
+impl Closed {
+    /// The FIN or RST that ended a connection is a hit, because the client received it. `rebooted` sends clients
+    /// nothing.
+    pub(crate) fn hits(&self, kind: Kind) -> Packets {
+        Packets {
+            to: 0,
+            from: if kind == Kind::Rebooted { 0 } else { self.ended.saturating_sub(self.health_checks) as u64 },
+        }
+    }
+
+    pub(super) fn count(&mut self, fault: &Fault, ending: &Ending, result: CloseResult) {
+        match result {
+            CloseResult::AlreadyGone => {}
+            CloseResult::NoAnswer => self.silent += 1,
+            CloseResult::Ended | CloseResult::EndedByChallenge => {
+                let ends = [ending.peer, ending.client];
+                let is_health_check = ends.iter().any(|end| HEALTH_CHECK_PORTS.contains(&end.port()));
+                self.ended += 1;
+                self.health_checks += usize::from(is_health_check && fault.ignores_health_checks);
+                self.challenged += usize::from(result == CloseResult::EndedByChallenge);
+            }
+        }
+    }
+
+    pub(crate) fn add(&mut self, more: &Self) {
+        self.ended += more.ended;
+        self.health_checks += more.health_checks;
+        self.challenged += more.challenged;
+        self.silent += more.silent;
+        self.keyed += more.keyed;
+        self.guessed += more.guessed;
+        self.unlisted |= more.unlisted;
+    }
+
+    /// How the closes differed from those of a killed process.
+    pub(crate) fn gaps(&self) -> Vec<Note> {
+        let mut gaps = Vec::new();
+        if let Some(count) = connections(self.challenged) {
+            gaps.push(Note::gap(format!(
+                "the peer did not respond on {count}; clients received an out-of-window segment before the close"
+            )));
+        }
+        if let Some(count) = connections(self.guessed) {
+            gaps.push(Note::gap(format!(
+                "closed {count} with FIN; a real crash sends RST if data is unread, which is visible only on the \
+                 peer's host"
+            )));
+        }
+        if let Some(count) = connections(self.silent) {
+            gaps.push(Note::gap(format!(
+                "could not close {count} (no response); the next packet will trigger the close"
+            )));
+        }
+        if let Some(count) = connections(self.keyed) {
+            gaps.push(Note::gap(format!(
+                "cannot close {count} using MPTCP or TCP-MD5: only the endpoints have the keys"
+            )));
+        }
+        if self.unlisted {
+            gaps.push(Note::gap("cannot list forwarded connections; each stays open until its client next sends data"));
+        }
+        gaps
+    }
+}
+
+fn connections(count: usize) -> Option<String> {
+    match count {
+        0 => None,
+        1 => Some("1 connection".into()),
+        _ => Some(format!("{count} connections")),
+    }
+}
+
+impl fmt::Display for Closed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.ended {
+            0 => Ok(()),
+            1 => f.write_str(", 1 open connection closed"),
+            ended => write!(f, ", {ended} open connections closed"),
+        }
+    }
+}

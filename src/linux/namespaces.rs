@@ -1,0 +1,60 @@
+//! Lists the network namespaces of this host. They are opened lazily, because there may be more than the limit of open
+//! files.
+
+use std::collections::HashSet;
+use std::iter::{once, once_with};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::Result;
+
+use super::is_out_of_resources;
+use super::netns::NetNs;
+use super::process::table::ProcessTable;
+
+/// An open namespace, and what led to it first.
+pub(crate) struct Found {
+    pub(crate) origin: Origin,
+    pub(crate) ns: NetNs,
+}
+
+pub(crate) enum Origin {
+    Current,
+    Named(String),
+    Process(u32),
+}
+
+impl Origin {
+    fn path(&self) -> Option<PathBuf> {
+        match self {
+            Self::Current => None,
+            Self::Named(name) => NetNs::path_of_name(name).ok(),
+            Self::Process(pid) => Some(NetNs::path_of_pid(*pid)),
+        }
+    }
+}
+
+/// The current namespace, the named ones, and those of all processes, each once.
+pub(crate) fn all(processes: Arc<ProcessTable>) -> Result<impl Iterator<Item = Result<Found>>> {
+    let current = Found { origin: Origin::Current, ns: NetNs::current()? };
+    let mut seen = HashSet::from([current.ns.id()?]);
+
+    let named = once_with(NetNs::names).flatten().map(Origin::Named);
+    let of_processes = once_with(move || processes.pids().to_vec()).flatten().map(Origin::Process);
+    let others = named.chain(of_processes).filter_map(move |origin| open_if_new(origin, &mut seen));
+    Ok(once(Ok(current)).chain(others))
+}
+
+fn open_if_new(origin: Origin, seen: &mut HashSet<(u64, u64)>) -> Option<Result<Found>> {
+    let path = origin.path()?;
+    if !seen.insert(NetNs::id_at(&path).ok()?) {
+        return None;
+    }
+    match NetNs::open(&path) {
+        Ok(ns) => Some(Ok(Found { origin, ns })),
+        // Skipping this namespace would leave its faults unhealed.
+        Err(error) if is_out_of_resources(&error) => Some(Err(error)),
+        // The process has exited, or belongs to another user.
+        Err(_) => None,
+    }
+}

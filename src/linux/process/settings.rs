@@ -1,0 +1,66 @@
+//! Reads how a process was started, and the files that it sees.
+
+use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use nix::unistd::{Gid, Uid, geteuid};
+
+use super::privilege::with_file_ids;
+use super::{read, status_field};
+use crate::linux::file::{find_inside, path_of, read_regular};
+
+/// Maximum number of files read from one directory.
+const MAX_FILES: usize = 100;
+
+/// Equal for the processes of one container, including those of `docker exec`.
+pub(crate) fn mount_namespace(pid: u32) -> Option<u64> {
+    fs::metadata(format!("/proc/{pid}/ns/mnt")).ok().map(|namespace| namespace.ino())
+}
+
+/// The program and its arguments. A title that the process has set, as Redis does, is split at its spaces.
+pub(crate) fn arguments(pid: u32) -> Vec<String> {
+    match &strings(pid, "cmdline")[..] {
+        [title] => title.split_whitespace().map(Into::into).collect(),
+        arguments => arguments.to_vec(),
+    }
+}
+
+/// The variables that the process was started with, as `NAME=VALUE`.
+pub(crate) fn environment(pid: u32) -> Vec<String> {
+    strings(pid, "environ")
+}
+
+fn strings(pid: u32, file: &str) -> Vec<String> {
+    let bytes = read(pid, file).unwrap_or_default();
+    String::from_utf8_lossy(&bytes).split('\0').filter(|text| !text.is_empty()).map(Into::into).collect()
+}
+
+/// The text of a regular file, or of each one in a directory, at a path as the process sees it. The process chooses the
+/// path, so the files are opened with its IDs. Empty files are omitted, since they may be kernel interfaces that block.
+pub(crate) fn read_files(pid: u32, path: &str) -> Vec<String> {
+    let Ok(root) = File::open(format!("/proc/{pid}/root")) else { return Vec::new() };
+    let path = fs::read_link(format!("/proc/{pid}/cwd")).unwrap_or_default().join(path);
+    let text = |path: &Path| {
+        let file = find_inside(&root, path).filter(|file| file.metadata().is_ok_and(|file| file.len() > 0))?;
+        Some(String::from_utf8_lossy(&read_regular(&file)?).into_owned())
+    };
+    let read = || {
+        let entries = find_inside(&root, &path).and_then(|directory| path_of(&directory).read_dir().ok());
+        let entries = entries.into_iter().flatten().flatten().take(MAX_FILES);
+        text(&path).into_iter().chain(entries.filter_map(|entry| text(&path.join(entry.file_name())))).collect()
+    };
+    as_process(pid, read).unwrap_or_default()
+}
+
+/// Runs `open` with the file permissions of the process.
+fn as_process<T: Send>(pid: u32, open: impl FnOnce() -> T + Send) -> Option<T> {
+    let ids =
+        |field| status_field(pid, field)?.split_whitespace().map(|id| id.parse().ok()).collect::<Option<Vec<_>>>();
+    // The last of the four IDs is the one for file access.
+    let (uid, gid) = (Uid::from_raw(*ids("Uid")?.last()?), Gid::from_raw(*ids("Gid")?.last()?));
+    if uid == geteuid() {
+        return Some(open());
+    }
+    with_file_ids(uid, gid, &ids("Groups")?.into_iter().map(Gid::from_raw).collect::<Vec<_>>(), open).ok()
+}

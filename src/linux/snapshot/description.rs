@@ -1,0 +1,254 @@
+//! Describes a namespace for a test, which then needs neither a kernel nor privileges.
+
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use ipnet::IpNet;
+
+use super::source::{Namespaces, Source};
+use super::{Identity, Snapshot};
+use crate::linux::net::distance::HopCounts;
+use crate::linux::netlink::conntrack::TrackedConnection;
+use crate::linux::netlink::route::{Address, Interface, Neighbour, NextHop, Route, Way};
+use crate::linux::netlink::sockets::{Connection, Ends, HeldSocket, Protocol, Served, TcpSockets, TcpState};
+use crate::linux::netns::NetNs;
+use crate::linux::process::cgroup::Group;
+use crate::linux::process::table::ProcessTable;
+use crate::linux::process::users::Users;
+
+/// The test itself, which is an ancestor of playdead.
+pub(crate) const TEST_PROCESS: u32 = 2;
+/// The holder of a socket that `/proc` does not show.
+pub(crate) const HIDDEN_PROCESS: u32 = 0;
+
+const LOOPBACK: u32 = 1;
+const ETHERNET: u32 = 2;
+/// The user of all processes.
+const ROOT: u32 = 0;
+
+/// A namespace. Process IDs must be unique among it and the other namespaces of its host.
+#[derive(Clone, Default)]
+pub(crate) struct Description {
+    interfaces: Vec<Interface>,
+    addresses: Vec<Address>,
+    neighbours: Vec<Neighbour>,
+    default_gateway: Option<IpAddr>,
+    forwards: bool,
+    listeners: Vec<Served>,
+    tcp: TcpSockets,
+    /// The inodes of each process's sockets.
+    sockets: BTreeMap<u32, Vec<u32>>,
+    cgroups: HashMap<u32, Group>,
+    others: Vec<Description>,
+}
+
+/// Parses `LOCAL>REMOTE`.
+pub(crate) fn ends(text: &str) -> Ends {
+    let (local, remote) = text.split_once('>').unwrap();
+    (local.parse().unwrap(), remote.parse().unwrap())
+}
+
+impl Description {
+    /// A host with a loopback device, and an Ethernet device that has these addresses.
+    pub(crate) fn host(addresses: &str) -> Self {
+        let mut host = Self::default();
+        host.interfaces.push(Interface { loopback: true, ethernet: false, ..interface(LOOPBACK, "lo") });
+        host.interfaces.push(interface(ETHERNET, "eth0"));
+        for (device, addresses) in [(LOOPBACK, "127.0.0.1/8 ::1/128"), (ETHERNET, addresses)] {
+            let nets = addresses.split_whitespace().map(|net| net.parse().unwrap());
+            host.addresses.extend(nets.map(|net| Address { device, net }));
+        }
+        host
+    }
+
+    pub(crate) fn without_loopback(mut self) -> Self {
+        self.interfaces[0].up = false;
+        self
+    }
+
+    pub(crate) fn forwarding(self) -> Self {
+        Self { forwards: true, ..self }
+    }
+
+    pub(crate) fn default_route(self, gateway: &str) -> Self {
+        Self { default_gateway: Some(gateway.parse().unwrap()), ..self }
+    }
+
+    /// Adds a machine with these addresses to the neighbour cache.
+    pub(crate) fn neighbour(mut self, addresses: &str) -> Self {
+        let mac = vec![u8::try_from(self.neighbours.len()).unwrap(); 6];
+        for ip in addresses.split_whitespace() {
+            self.neighbours.push(Neighbour { device: ETHERNET, ip: ip.parse().unwrap(), mac: mac.clone() });
+        }
+        self
+    }
+
+    pub(crate) fn listener(mut self, pid: u32, at: &str) -> Self {
+        let inode = self.open_socket(pid);
+        self.listeners.push(Served { at: at.parse().unwrap(), protocol: Protocol::Tcp, inode, queue_room: 129 });
+        self
+    }
+
+    /// Adds an established connection, given as `LOCAL>REMOTE`.
+    pub(crate) fn connection(mut self, pid: u32, text: &str) -> Self {
+        let (local, remote) = ends(text);
+        let inode = self.open_socket(pid);
+        self.tcp.ends.push((local, remote));
+        self.tcp.held.push(HeldSocket { local, remote, inode, uid: ROOT });
+        self.tcp.open.push(Connection {
+            local,
+            remote,
+            state: TcpState::Established,
+            unread: 0,
+            unsent: 0,
+            accepted: true,
+            inode,
+            keyed: false,
+            sent_window: 0,
+            heard_window: 0,
+        });
+        self
+    }
+
+    /// Gives all connections so far this many unread and unacknowledged bytes.
+    pub(crate) fn with_queues(mut self, unread: u32, unsent: u32) -> Self {
+        for connection in &mut self.tcp.open {
+            connection.unread = unread;
+            connection.unsent = unsent;
+        }
+        self
+    }
+
+    /// Puts the process alone into a cgroup.
+    pub(crate) fn own_cgroup(mut self, pid: u32, path: &str) -> Self {
+        self.cgroups
+            .insert(pid, Group { id: pid.into(), level: 1, path: path.into(), members: vec![pid], is_own: true });
+        self
+    }
+
+    /// Adds another namespace of the same host.
+    pub(crate) fn unlinked(mut self, other: Self) -> Self {
+        self.others.push(other);
+        self
+    }
+
+    /// Adds another namespace of the same host, and a veth device that leads to it.
+    pub(crate) fn linked(mut self, mut other: Self) -> Self {
+        let index = u32::try_from(self.interfaces.len()).unwrap() + 1;
+        self.interfaces.push(Interface { far_netns: Some(index), ..interface(index, &format!("veth{index}")) });
+        other.interfaces[1].far_index = Some(index);
+        self.unlinked(other)
+    }
+
+    pub(crate) fn snapshot(&self) -> Snapshot<'static> {
+        let namespaces = std::iter::once(self).chain(&self.others);
+        let mut sockets: BTreeMap<_, _> = namespaces.flat_map(|namespace| namespace.sockets.clone()).collect();
+        sockets.remove(&HIDDEN_PROCESS);
+        Snapshot::new(Box::new(self.clone()), Arc::new(ProcessTable::described(sockets, TEST_PROCESS)))
+    }
+
+    fn open_socket(&mut self, pid: u32) -> u32 {
+        let inodes = self.sockets.entry(pid).or_default();
+        let inode = 1000 * pid + u32::try_from(inodes.len()).unwrap() + 1;
+        inodes.push(inode);
+        inode
+    }
+}
+
+fn interface(index: u32, name: &str) -> Interface {
+    Interface {
+        index,
+        name: name.into(),
+        loopback: false,
+        is_dummy: false,
+        ethernet: true,
+        master_is_bridge: false,
+        master: None,
+        sends_for_master: false,
+        up: true,
+        has_xdp: false,
+        far_index: None,
+        far_netns: None,
+    }
+}
+
+impl Source for Description {
+    fn ns(&self) -> Result<&NetNs> {
+        bail!("a described namespace does not exist")
+    }
+
+    fn interfaces(&self) -> Result<Vec<Interface>> {
+        Ok(self.interfaces.clone())
+    }
+
+    fn addresses(&self) -> Result<Vec<Address>> {
+        Ok(self.addresses.clone())
+    }
+
+    fn neighbours(&self) -> Result<Vec<Neighbour>> {
+        Ok(self.neighbours.clone())
+    }
+
+    fn next_hops(&self) -> Result<Vec<NextHop>> {
+        Ok(self.default_gateway.into_iter().map(|ip| NextHop { device: ETHERNET, ip }).collect())
+    }
+
+    fn route_to(&self, address: IpAddr) -> Result<Option<Route>> {
+        let nets: Vec<IpNet> = self.addresses.iter().map(|own| own.net).collect();
+        if address.is_loopback() || nets.iter().any(|net| net.addr() == address) {
+            return Ok(Some(Route { way: Way::Here, gateway: None }));
+        }
+        if nets.iter().any(|net| net.contains(&address)) {
+            return Ok(Some(Route { way: Way::OnLink, gateway: None }));
+        }
+        Ok(self.default_gateway.map(|gateway| Route { way: Way::Routed, gateway: Some(gateway) }))
+    }
+
+    fn hop_counts(&self, _: &[IpAddr], _: Duration) -> Result<HopCounts> {
+        Ok(HopCounts::new())
+    }
+
+    fn sysctl(&self, key: &str) -> Result<Option<String>> {
+        Ok((key == "ipv4/ip_forward").then(|| u8::from(self.forwards).to_string()))
+    }
+
+    fn listeners(&self, protocol: Protocol) -> Result<Vec<Served>> {
+        Ok(self.listeners.iter().copied().filter(|listener| listener.protocol == protocol).collect())
+    }
+
+    fn tcp_sockets(&self) -> Result<TcpSockets> {
+        Ok(self.tcp.clone())
+    }
+
+    fn look_up(&self, wanted: &[Ends]) -> Result<Vec<Connection>> {
+        Ok(self.tcp.open.iter().filter(|connection| wanted.contains(&connection.ends())).cloned().collect())
+    }
+
+    fn connected_udp(&self) -> Result<Vec<HeldSocket>> {
+        Ok(Vec::new())
+    }
+
+    fn tracked(&self) -> Result<Vec<TrackedConnection>> {
+        Ok(Vec::new())
+    }
+
+    fn identify(&self, _: &Snapshot, pids: &[u32]) -> Result<Identity> {
+        let users = Users { ids: [ROOT].into(), ids_in_rules: vec![ROOT], include_caller: true, exclusive_to: None };
+        let own_cgroup = pids.first().and_then(|pid| self.cgroups.get(pid)).cloned();
+        Ok(Identity { pids: pids.to_vec(), own_cgroup, users: Some(users), shared_service: None })
+    }
+
+    fn namespaces(&self, processes: &Arc<ProcessTable>) -> Result<Namespaces> {
+        let all = std::iter::once(self).chain(&self.others);
+        let all: Vec<_> = all.map(|one| Snapshot::new(Box::new(one.clone()), Arc::clone(processes))).collect();
+        Ok(Box::new(all.into_iter()))
+    }
+
+    /// A veth device has the same number as the namespace at its far end.
+    fn number_of(&self, other: &Snapshot) -> Option<u32> {
+        other.interfaces().ok()?.iter().find_map(|device| device.far_index)
+    }
+}

@@ -1,0 +1,60 @@
+//! Identifies a program. Packets carry no process ID, so rules can recognize its sockets only by their cgroup or user.
+
+use anyhow::Result;
+
+use super::Snapshot;
+use crate::linux::netlink::sockets::Protocol;
+use crate::linux::process;
+use crate::linux::process::cgroup::{self, Group};
+use crate::linux::process::users::Users;
+
+/// What distinguishes the sockets of a program from those of all others.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Identity {
+    /// All processes of the program: those that were asked about, and those that only its cgroup or user reveals.
+    pub(crate) pids: Vec<u32>,
+    /// Its cgroup, if that contains no other program.
+    pub(crate) own_cgroup: Option<Group>,
+    /// `None` if rules cannot match its users.
+    pub(crate) users: Option<Users>,
+    /// The systemd service that it shares with other processes.
+    pub(crate) shared_service: Option<String>,
+}
+
+impl Identity {
+    pub(super) fn read(snapshot: &Snapshot, pids: &[u32]) -> Result<Self> {
+        let has_sockets = |pid| has_ip_sockets(snapshot, pid);
+        let users = Users::of(snapshot.ns()?, snapshot.processes(), pids, has_sockets);
+        let group = cgroup::of_processes(pids, has_sockets);
+        if let Some(own) = group.as_ref().filter(|group| group.is_own) {
+            return Ok(Self { pids: own.members.clone(), own_cgroup: group, users, shared_service: None });
+        }
+
+        let shared_service = group.and_then(|shared| service_of(snapshot, &shared, pids));
+        let mut pids = pids.to_vec();
+        if let Some(of_same_user) = users.as_ref().and_then(|users| users.exclusive_to.as_ref()) {
+            pids.extend(of_same_user);
+        }
+        Ok(Self { pids, own_cgroup: None, users, shared_service })
+    }
+}
+
+/// The name of a shared cgroup if it is a service. The other processes of a launcher such as dockerd serve other
+/// purposes, so its service does not count.
+fn service_of(snapshot: &Snapshot, shared: &Group, pids: &[u32]) -> Option<String> {
+    let name = shared.path.rsplit('/').next()?;
+    if !name.ends_with(".service") {
+        return None;
+    }
+    let is_launcher =
+        |pid: &u32| process::has_unix_listener(*pid) && !pids.contains(pid) && !has_ip_sockets(snapshot, *pid);
+    if shared.members.iter().any(is_launcher) { None } else { Some(name.to_owned()) }
+}
+
+/// Unix sockets do not count, because every service has one to the journal.
+fn has_ip_sockets(snapshot: &Snapshot, pid: u32) -> bool {
+    let own = snapshot.processes().sockets(pid);
+    let mut listeners = Protocol::ALL.into_iter().flat_map(|protocol| snapshot.listeners(protocol).unwrap_or_default());
+    listeners.any(|listener| own.contains(&listener.inode))
+        || snapshot.connections().unwrap_or_default().iter().any(|connection| own.contains(&connection.inode))
+}

@@ -1,0 +1,184 @@
+//! Finds the namespace of a peer on this host.
+//!
+//! An address alone does not identify a namespace, because separate networks reuse addresses. The namespace must also
+//! be at the far end of a veth device, or hold the peer's end of most of the known connections.
+
+use std::collections::HashSet;
+use std::hash::Hash;
+
+use anyhow::Result;
+use ipnet::IpNet;
+
+use super::Snapshot;
+use super::source::Namespaces;
+use crate::linux::netlink::route::Interface;
+use crate::linux::netlink::sockets::{Connection, Ends};
+
+/// Maximum number of connections that are looked up to identify the namespace of a peer.
+const MAX_SAMPLED_CONNECTIONS: usize = 3;
+
+/// A peer's end of a connection, as far as the caller knows it.
+pub(crate) trait Clue: Clone + Eq + Hash {
+    /// Those of the `clues` that are sockets of the namespace.
+    fn found_in(namespace: &Snapshot, clues: &[Self]) -> Result<HashSet<Self>>;
+}
+
+/// The peer's address comes first.
+impl Clue for Ends {
+    fn found_in(namespace: &Snapshot, clues: &[Self]) -> Result<HashSet<Self>> {
+        Ok(namespace.look_up(clues)?.iter().map(Connection::ends).collect())
+    }
+}
+
+/// A peer to look for. A prefix can be in several namespaces.
+pub(crate) struct WantedPeer<C = Ends> {
+    net: IpNet,
+    sample: Vec<C>,
+}
+
+impl WantedPeer {
+    /// Finds the peer only behind a veth device.
+    pub(crate) fn by_address(net: IpNet) -> Self {
+        Self { net, sample: Vec::new() }
+    }
+}
+
+impl<C: Clue> WantedPeer<C> {
+    pub(crate) fn new(net: IpNet, connections: impl IntoIterator<Item = C>) -> Self {
+        Self { net, sample: connections.into_iter().take(MAX_SAMPLED_CONNECTIONS).collect() }
+    }
+
+    /// An unrelated network can have one identical connection, and the peer can have closed one since the listing.
+    fn has_most_connections_among(&self, found: &HashSet<C>) -> bool {
+        let count = self.sample.iter().filter(|connection| found.contains(connection)).count();
+        2 * count > self.sample.len()
+    }
+
+    fn is_single(&self) -> bool {
+        self.net.prefix_len() == self.net.max_prefix_len()
+    }
+}
+
+/// The namespace of some wanted peers.
+pub(crate) struct Located {
+    pub(crate) snapshot: Snapshot<'static>,
+    pub(crate) peers: Vec<IpNet>,
+}
+
+impl Snapshot<'_> {
+    /// Yields the namespaces of the peers, and stops searching once all are found. A namespace that cannot be entered
+    /// has no peers.
+    pub(crate) fn locate<C: Clue>(&self, mut wanted: Vec<WantedPeer<C>>) -> Result<impl Iterator<Item = Located>> {
+        if !wanted.is_empty() && !self.has_veth()? {
+            wanted.retain(|peer| !peer.sample.is_empty());
+        }
+        let mut candidates = self.namespaces_if(!wanted.is_empty())?;
+        Ok(std::iter::from_fn(move || {
+            while !wanted.is_empty() {
+                let candidate = candidates.next()?;
+                let peers = self.take_peers_in(&candidate, &mut wanted).unwrap_or_default();
+                if !peers.is_empty() {
+                    return Some(Located { snapshot: candidate, peers });
+                }
+            }
+            None
+        }))
+    }
+
+    /// Returns the wanted peers that are in `candidate`, and stops looking for those that cannot be elsewhere too.
+    fn take_peers_in<C: Clue>(&self, candidate: &Snapshot, wanted: &mut Vec<WantedPeer<C>>) -> Result<Vec<IpNet>> {
+        let mut found = HashSet::new();
+        if self.devices_to(candidate)?.is_empty() {
+            let clues: Vec<_> = wanted.iter().flat_map(|peer| peer.sample.clone()).collect();
+            found = C::found_in(candidate, &clues)?;
+            if !wanted.iter().any(|peer| peer.has_most_connections_among(&found)) {
+                return Ok(Vec::new());
+            }
+        }
+
+        // Every namespace has the loopback addresses.
+        let mut ips = candidate.ips()?;
+        ips.retain(|ip| !ip.is_loopback());
+        let mut peers = Vec::new();
+        wanted.retain(|peer| {
+            let is_there = peer.has_most_connections_among(&found) || ips.iter().any(|ip| peer.net.contains(ip));
+            if is_there {
+                peers.push(peer.net);
+            }
+            !(is_there && peer.is_single())
+        });
+        Ok(peers)
+    }
+
+    /// The namespaces at the far ends of the veth devices, except for those that cannot be opened.
+    pub(crate) fn linked(&self) -> Result<impl Iterator<Item = Snapshot<'static>>> {
+        let candidates = self.namespaces_if(self.has_veth()?)?;
+        Ok(candidates.filter(|other| self.devices_to(other).is_ok_and(|devices| !devices.is_empty())))
+    }
+
+    /// The veth devices whose far end is in the other namespace.
+    pub(crate) fn devices_to(&self, other: &Snapshot) -> Result<Vec<&Interface>> {
+        if !self.has_veth()? {
+            return Ok(Vec::new());
+        }
+        let Some(number) = self.source.number_of(other) else { return Ok(Vec::new()) };
+        Ok(self.interfaces()?.iter().filter(|device| device.far_netns == Some(number)).collect())
+    }
+
+    fn has_veth(&self) -> Result<bool> {
+        Ok(self.interfaces()?.iter().any(|device| device.far_netns.is_some()))
+    }
+
+    fn namespaces_if(&self, is_needed: bool) -> Result<Namespaces> {
+        if is_needed { self.source.namespaces(&self.processes) } else { Ok(Box::new(std::iter::empty())) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::description::{Description, ends};
+    use super::*;
+
+    const CONNECTIONS: [&str; 3] =
+        ["10.0.0.2:80>10.0.0.1:40001", "10.0.0.2:80>10.0.0.1:40002", "10.0.0.2:80>10.0.0.1:40003"];
+
+    /// A namespace with the peer's address and some of its connections. Its listener names it.
+    fn server(name: u16, connections: &[&str]) -> Description {
+        let server = Description::host("10.0.0.2/24").listener(7, &format!("0.0.0.0:{name}"));
+        connections.iter().fold(server, |server, connection| server.connection(7, connection))
+    }
+
+    fn locate(client: &Description, peer: &str, known: &[&str]) -> Vec<u16> {
+        let wanted = vec![WantedPeer::new(peer.parse().unwrap(), known.iter().copied().map(ends))];
+        let snapshot = client.snapshot();
+        let found = snapshot.locate(wanted).unwrap();
+        found.flat_map(|located| located.snapshot.listening_ports().unwrap()).collect()
+    }
+
+    #[test]
+    fn a_namespace_needs_a_veth_or_most_connections_besides_the_address() {
+        let client = Description::host("10.0.0.1/24");
+        for (case, client, known, expected) in [
+            ("address only", client.clone().unlinked(server(1, &[])), &CONNECTIONS[..0], vec![]),
+            ("veth", client.clone().unlinked(server(1, &[])).linked(server(2, &[])), &[], vec![2]),
+            ("one of three", client.clone().unlinked(server(1, &CONNECTIONS[..1])), &CONNECTIONS, vec![]),
+            ("two of three", client.clone().unlinked(server(1, &CONNECTIONS[1..])), &CONNECTIONS, vec![1]),
+            (
+                "behind an unrelated network",
+                client.clone().unlinked(server(1, &CONNECTIONS[..1])).unlinked(server(2, &CONNECTIONS)),
+                &CONNECTIONS[..2],
+                vec![2],
+            ),
+        ] {
+            assert_eq!(locate(&client, "10.0.0.2/32", known), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn an_address_is_in_one_namespace_a_prefix_in_many_and_loopback_in_none() {
+        let router = Description::host("10.0.0.1/24").linked(server(1, &[])).linked(server(2, &[]));
+        for (peer, expected) in [("10.0.0.2/32", vec![1]), ("10.0.0.0/24", vec![1, 2]), ("127.0.0.1/32", vec![])] {
+            assert_eq!(locate(&router, peer, &[]), expected, "{peer}");
+        }
+    }
+}

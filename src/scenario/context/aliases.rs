@@ -114,7 +114,7 @@ impl ScenarioContext {
                     let mut injection = self.injection(inject)?;
                     match &mut injection {
                         StepRequest::Fault(step) => {
-                            ops::expand_aliases(aliases, &mut step.request, &mut step.selectors)
+                            ops::expand_aliases(aliases, &mut step.request, &mut step.selectors);
                         }
                         StepRequest::Partition(request) => request.sides = aliases.expand_sides(&request.sides),
                     }

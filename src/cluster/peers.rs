@@ -59,7 +59,7 @@ pub(crate) fn suggest_container(mut error: Error, request: &FaultRequest) -> Err
     let Some(peer) = request.peers.iter().find(|peer| peer.name() == Some(&unknown.name)) else { return error };
     // The engines are slow to query.
     let running = if ProcessTable::default().pids().iter().copied().any(process::has_own_root) {
-        container::running()
+        container::running().unwrap_or_default()
     } else {
         Vec::new()
     };

@@ -13,6 +13,7 @@ use super::nodes::Node;
 use super::process::{DYING, Process, wait_until};
 use crate::linux::process::output::last_line;
 use crate::linux::process::privilege::in_own_session;
+use crate::linux::process::tool::{STARTUP_TIMEOUT, Tool};
 use crate::linux::snapshot::Snapshot;
 
 const PEER_PORT: u16 = 2380;
@@ -45,8 +46,9 @@ pub(super) fn find(program: Option<&Path>) -> Result<PathBuf> {
 /// When it cannot be run, or does not know one of the flags.
 pub(super) fn check_flags(program: &Path, flags: &[String]) -> Result<()> {
     let mut etcd = Command::new(program);
-    etcd.arg(NO_FSYNC).args(flags).arg("--version").env_clear().envs(environment()).stdin(Stdio::null());
-    let output = etcd.output().with_context(|| format!("cannot run {}", program.display()))?;
+    etcd.arg(NO_FSYNC).args(flags).arg("--version").env_clear().envs(environment());
+    let output =
+        Tool::new(&mut etcd, STARTUP_TIMEOUT).run().with_context(|| format!("cannot run {}", program.display()))?;
     let said = String::from_utf8_lossy(&output.stderr);
     let why = said.lines().next().unwrap_or("no error message");
     ensure!(output.status.success(), "etcd rejected the flags: {why}");

@@ -8,6 +8,7 @@ use crate::error::{Missing, NotRunning, Usage, all_of, is_of};
 use crate::inject::{NetnsSelector, NetnsTarget, Survey, deduplicate, everywhere};
 use crate::lab;
 use crate::linux::process::rights::allow_more_files;
+use crate::linux::process::tool::is_timeout;
 
 /// A namespace as the user named it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -177,7 +178,10 @@ fn running_nodes(cluster: &Cluster, source: &str) -> Result<(SearchTargets, Skip
             Ok(()) if optional.iter().any(|one| one.node.name == *name && one.is_optional_on_host()) => {
                 skipped.notes.push(format!("skipped: node {name} uses the host network; select it with --node {name}"));
             }
-            Err(error) if node.via().is_none() && is_of::<Missing>(&error) => skipped.errors.push(error),
+            // The node may be running.
+            Err(error) if node.via().is_none() && (is_of::<Missing>(&error) || is_timeout(&error)) => {
+                skipped.errors.push(error)
+            }
             Err(error) if node.via().is_none() || is_of::<NotRunning>(&error) => {
                 skipped.notes.push(format!("skipped: {error:#}"));
             }

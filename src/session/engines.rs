@@ -2,11 +2,13 @@
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;
-use std::process::{Command, ExitStatus, Output, Stdio};
+use std::process::{Command, ExitStatus, Output};
 
 use serde::{Deserialize, Serialize};
 
 use crate::linux::container::EngineEnvironment;
+use crate::linux::container::engine_proxy::{self, QUERY_TIMEOUT};
+use crate::linux::process::tool::ToolError;
 
 /// The client sends an [`EngineAnswer`] back.
 #[derive(Serialize, Deserialize)]
@@ -18,19 +20,34 @@ pub(crate) struct EngineCall {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum EngineAnswer {
-    Exited { wait_status: i32, stdout: String, stderr: String },
-    NotStarted { errno: i32 },
+    Exited {
+        wait_status: i32,
+        stdout: String,
+        stderr: String,
+    },
+    /// `ETIMEDOUT` means that the engine hung. A root session of an earlier release would not see a new variant as an
+    /// answer, and would wait for ever.
+    NotStarted {
+        errno: i32,
+    },
 }
 
 impl EngineCall {
     pub(crate) fn run(&self) -> EngineAnswer {
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         // The root session looks for English error messages.
-        match Command::new(&self.engine).args(&self.arguments).env("LC_ALL", "C").stdin(Stdio::null()).output() {
+        engine_proxy::query(Command::new(&self.engine).args(&self.arguments).env("LC_ALL", "C")).into()
+    }
+}
+
+impl From<Result<Output, ToolError>> for EngineAnswer {
+    fn from(result: Result<Output, ToolError>) -> Self {
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        match result {
             Ok(Output { status, stdout, stderr }) => {
-                EngineAnswer::Exited { wait_status: status.into_raw(), stdout: text(&stdout), stderr: text(&stderr) }
+                Self::Exited { wait_status: status.into_raw(), stdout: text(&stdout), stderr: text(&stderr) }
             }
-            Err(error) => EngineAnswer::NotStarted { errno: error.raw_os_error().unwrap_or(libc::EINVAL) },
+            Err(ToolError::TimedOut(_)) => Self::NotStarted { errno: libc::ETIMEDOUT },
+            Err(ToolError::Io(error)) => Self::NotStarted { errno: error.raw_os_error().unwrap_or(libc::EINVAL) },
         }
     }
 }
@@ -43,12 +60,14 @@ impl From<&Command> for EngineCall {
 }
 
 impl EngineAnswer {
-    pub(crate) fn into_output(self) -> io::Result<Output> {
+    /// The result of `command`, as if it had run in this process.
+    pub(crate) fn into_output(self, command: &Command) -> Result<Output, ToolError> {
         match self {
             Self::Exited { wait_status, stdout, stderr } => {
                 Ok(Output { status: ExitStatus::from_raw(wait_status), stdout: stdout.into(), stderr: stderr.into() })
             }
-            Self::NotStarted { errno } => Err(io::Error::from_raw_os_error(errno)),
+            Self::NotStarted { errno: libc::ETIMEDOUT } => Err(ToolError::timed_out(command, QUERY_TIMEOUT)),
+            Self::NotStarted { errno } => Err(io::Error::from_raw_os_error(errno).into()),
         }
     }
 }

@@ -25,6 +25,7 @@ use crate::linux::container::EngineEnvironment;
 use crate::linux::process::privilege::has_no_new_privs;
 use crate::linux::process::rights::{Capability, Rights};
 use crate::linux::process::signals::{WAKE, signal_own_process};
+use crate::linux::process::tool::{STARTUP_TIMEOUT, Tool};
 use crate::linux::thread::lock;
 use crate::mask::mask;
 use crate::shell;
@@ -175,7 +176,9 @@ fn try_subcommand(program: &Path, subcommand: &str) -> Result<Command, String> {
         sudo.arg("-n").arg(program).arg(subcommand);
         sudo
     };
-    let output = command().process_group(0).output().map_err(|error| format!("playdead cannot run sudo: {error}"))?;
+    let output = Tool::new(&mut command(), STARTUP_TIMEOUT)
+        .run()
+        .map_err(|error| format!("playdead cannot run sudo: {error}"))?;
     if output.status.success() {
         return Ok(command());
     }

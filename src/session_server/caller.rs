@@ -41,7 +41,9 @@ fn advice() -> String {
 pub(super) fn restrict_engines(environment: EngineEnvironment) {
     match sudo_user() {
         Ok(Some(caller)) => container::query_only_as(caller, environment),
-        _ => engine_proxy::set(|_| Err(io::Error::other(format!("the calling user is unknown; {WITHOUT_SUDO}")))),
+        _ => {
+            engine_proxy::set(|_| Err(io::Error::other(format!("the calling user is unknown; {WITHOUT_SUDO}")).into()))
+        }
     }
 }
 

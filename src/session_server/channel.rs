@@ -141,7 +141,8 @@ impl Channel {
             shared.awaits_answer.store(true, Ordering::SeqCst);
             print(&EngineCall::from(command)).map_err(io::Error::other)?;
             let answer = lines.recv().map_err(|_| io::Error::other("the caller has exited"))?;
-            serde_json::from_slice::<EngineAnswer>(&answer.map_err(io::Error::other)?)?.into_output()
+            let answer = serde_json::from_slice::<EngineAnswer>(&answer.map_err(io::Error::other)?);
+            answer.map_err(io::Error::from)?.into_output(command)
         });
     }
 

@@ -1,10 +1,8 @@
 //! The quorum answer of `check = { command = ... }`.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::Write;
-use std::process::{Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, ExitStatus};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
@@ -12,9 +10,8 @@ use crate::cluster::check::{Evidence, QueryError, Quorum};
 use crate::cluster::node::Node;
 use crate::cluster::via::{Via, script};
 use crate::error::{NOT_EXECUTABLE, NOT_FOUND, shell_code};
-use crate::linux::process::child::{kill_group, wait};
-use crate::linux::process::output::{contains, unnamed_file};
 use crate::linux::process::privilege::in_own_session;
+use crate::linux::process::tool::{TimedOut, Tool, ToolError};
 
 /// A remote shell prints this before the command. Without it, the failure is that of the login.
 const STARTED: &str = "playdead-check-started";
@@ -50,22 +47,22 @@ fn run(node: &Node, command: &str, timeout: Duration) -> Result<Option<ExitStatu
     if node.via().is_none() {
         in_own_session(shell.args(["-c", command]).envs(&env).current_dir(&node.directory));
     }
-    let login_output = node.via().map(|_| unnamed_file()).transpose()?;
-    let stdout = login_output.as_ref().map(File::try_clone).transpose()?.map_or_else(Stdio::null, Stdio::from);
-    node.privilege()?.apply(shell.stdin(Stdio::piped()).stdout(stdout).stderr(Stdio::null()));
-    let mut child = shell.spawn().context("cannot run sh")?;
-    // A remote command is killed when its stdin closes.
-    let mut stdin = child.stdin.take().filter(|_| node.via().is_some());
-    if let Some(stdin) = &mut stdin {
-        let script = format!("echo {STARTED}; exec >/dev/null; {}", script(command, &env));
-        stdin.write_all(script.as_bytes()).context("cannot send the command to sh")?;
-    }
-    let status = wait(&mut child, Instant::now() + timeout)?;
-    if status.is_none() {
-        kill_group(&mut child);
-    }
-    if let Some((via, login_output)) = node.via().zip(login_output) {
-        ensure!(contains(&login_output, STARTED)?, "{via} did not start the check command");
+    node.privilege()?.apply(&mut shell);
+
+    let tool = Tool::new(&mut shell, timeout);
+    let tool = match node.via() {
+        // A remote command is killed when its stdin closes.
+        Some(_) => tool.with_input(format!("echo {STARTED}; exec >/dev/null 2>&1; {}", script(command, &env))),
+        None => tool.without_output(),
+    };
+    let (status, stdout) = match tool.run() {
+        Ok(output) => (Some(output.status), output.stdout),
+        Err(ToolError::TimedOut(TimedOut { stdout, .. })) => (None, stdout),
+        Err(ToolError::Io(error)) => return Err(error).context("cannot run sh"),
+    };
+
+    if let Some(via) = node.via() {
+        ensure!(String::from_utf8_lossy(&stdout).contains(STARTED), "{via} did not start the check command");
     }
     Ok(status)
 }

@@ -3,8 +3,8 @@
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use serde::de::DeserializeOwned;
@@ -13,11 +13,9 @@ use serde_json::Value;
 
 use super::objects::List;
 use crate::cluster::via::Via;
-use crate::error::{Missing, Usage, is_of, last_line};
-use crate::linux::file::reopen;
-use crate::linux::process::child::{kill_group, spawn_for_life, wait};
-use crate::linux::process::output::unnamed_file;
+use crate::error::{Missing, Usage, last_line};
 use crate::linux::process::privilege::{Privilege, as_caller, in_own_session, sudo_user};
+use crate::linux::process::tool::{Tool, ToolError};
 
 /// `--request-timeout` cannot set this, because it turns off the in-cluster configuration.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -108,30 +106,24 @@ impl Kubectl {
     /// Returns what kubectl prints.
     pub(super) fn run(&self, arguments: &[&str]) -> Result<String> {
         log::debug!("running kubectl {}", arguments.join(" "));
-        let (stdout, stderr) = (unnamed_file()?, unnamed_file()?);
         let mut command = Command::new("kubectl");
         command.args(&self.options).args(arguments).envs([NO_PREFERENCES]);
-        command.stdin(Stdio::null()).stdout(stdout.try_clone()?).stderr(stderr.try_clone()?);
-        // Ctrl-C must not end a lookup that is needed to heal.
+        // Without a terminal, a credential plugin fails instead of prompting.
         Privilege::of_caller_if(self.as_caller)?.apply(in_own_session(&mut command));
-        let mut child = match spawn_for_life(command) {
-            Err(error) if is_of::<io::Error>(&error) => bail!(cannot_run(&error)),
-            child => child?,
+
+        let output = match Tool::new(&mut command, TIMEOUT).run() {
+            Err(ToolError::Io(error)) => bail!(cannot_run(&error)),
+            result => result?,
         };
-        let Some(status) = wait(&mut child, Instant::now() + TIMEOUT)? else {
-            kill_group(&mut child);
-            bail!("kubectl did not respond within {} s", TIMEOUT.as_secs());
-        };
-        let read = |file: &File| -> Result<String> { Ok(io::read_to_string(reopen(file)?)?) };
-        if !status.success() {
-            bail!("kubectl: {}", last_line(&read(&stderr)?).trim_start_matches("error: "));
+        if !output.status.success() {
+            bail!("kubectl: {}", last_line(&String::from_utf8_lossy(&output.stderr)).trim_start_matches("error: "));
         }
-        read(&stdout)
+        String::from_utf8(output.stdout).context("unexpected output from kubectl")
     }
 }
 
-fn cannot_run(error: &anyhow::Error) -> Missing {
-    let is_absent = error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == ErrorKind::NotFound);
+fn cannot_run(error: &io::Error) -> Missing {
+    let is_absent = error.kind() == ErrorKind::NotFound;
     Missing::new(match sudo_user() {
         _ if !is_absent => format!("cannot run kubectl: {error}"),
         Ok(Some(_)) => "kubectl is not on sudo's PATH; install it, or use `sudo env PATH=\"$PATH\" playdead`".into(),

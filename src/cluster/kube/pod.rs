@@ -8,6 +8,7 @@ use super::objects::Pod;
 use crate::cluster::via::Via;
 use crate::error::{Missing, NotRunning};
 use crate::linux::container::pod;
+use crate::linux::process::tool::is_timeout;
 
 /// The label of the pods in docs/daemonset.yaml, and their namespace.
 const AGENT_LABEL: &str = "app=playdead";
@@ -100,6 +101,7 @@ impl KubePod {
             match self.kubectl.list(namespace, "pods", AGENT_LABEL).map(|pods| pods.into_iter().find(is_agent)) {
                 Ok(Some(agent)) => return Ok(self.kubectl.exec(namespace, &agent.metadata.name)),
                 Ok(None) => {}
+                Err(error) if is_timeout(&error) => return Err(error),
                 Err(error) => failure = format!(" ({error:#})"),
             }
         }

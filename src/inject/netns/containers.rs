@@ -27,7 +27,7 @@ pub(crate) fn owners<'a>(labels: impl IntoIterator<Item = &'a str>) -> HashMap<S
         owners.extend(unnamed.remove(&id).map(|label| (label, NetnsSelector::Pod(name))));
     }
     if may_have_container(&unnamed.keys().copied().collect()) {
-        let mut containers = container::running();
+        let mut containers = container::running().unwrap_or_default();
         containers.sort_by_key(|one| one.network_owner().is_some());
         for container in containers {
             let label = container.pid().and_then(namespace).and_then(|id| unnamed.remove(&id));
@@ -48,7 +48,7 @@ pub(in crate::inject) fn in_targets<'a>(
     }
     let mut found = HashMap::<_, Vec<_>>::new();
     if has_container || may_have_container(&wanted) {
-        for container in container::running() {
+        for container in container::running()? {
             if let Some(id) = container.pid().and_then(namespace).filter(|id| wanted.contains(id)) {
                 found.entry(id).or_default().push(container);
             }

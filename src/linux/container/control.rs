@@ -1,19 +1,17 @@
 //! Kills, stops, starts, pauses and resumes containers through their engine, and confirms the effect.
 
-use std::os::unix::process::CommandExt;
-use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 use super::inspect::Details;
-use super::{engine, find, reason};
+use super::{engine, engine_proxy, find, reason};
 use crate::error::NotRunning;
 use crate::linux::process;
-use crate::linux::process::child::{kill_group, wait};
+use crate::linux::process::tool::Tool;
 
-/// Must exceed a container's `stop_grace_period`.
+/// The time limit of a command, in addition to the container's own `stop_grace_period`.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long the engine may take to report the new state after its command has returned.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,6 +29,8 @@ pub(crate) enum Control {
 /// Returns once the container is in the new state. The engines do not apply a restart policy after their own `kill` and
 /// `stop`. Starting and resuming do nothing if they are not needed, so that a clean-up can always call them.
 pub(crate) fn control(name: &str, control: Control) -> Result<()> {
+    // A clean-up gets its own attempt, even right after the timeout that made it necessary.
+    engine_proxy::forget_timeouts();
     let (owner, id) = find(name)?.running_or_stopped(name)?;
     let container = owner.inspect(&[&id])?.pop().with_context(|| format!("container {name:?} was removed"))?;
     let (is_running, is_paused) = (container.is_running(), container.state.paused);
@@ -112,13 +112,12 @@ fn change(
 
 fn run(container: &Details, arguments: &[&str], shown: &str) -> Result<()> {
     let mut command = engine(container.engine.program, container.engine.user.as_ref());
-    // In its own process group, Ctrl-C cannot leave the container in an unknown state.
-    command.args(arguments).arg(&container.id).process_group(0).stdout(Stdio::null()).stderr(Stdio::piped());
-    let mut child = command.spawn().with_context(|| format!("cannot run {shown}"))?;
-    let Some(status) = wait(&mut child, Instant::now() + COMMAND_TIMEOUT)? else {
-        kill_group(&mut child);
-        bail!("{shown} timed out after {} s", COMMAND_TIMEOUT.as_secs());
-    };
-    ensure!(status.success(), "{shown} failed: {}", reason(&child.wait_with_output()?.stderr));
+    command.args(arguments).arg(&container.id);
+    let timeout = COMMAND_TIMEOUT + container.stop_grace_period().unwrap_or_default();
+
+    // An interrupted command would leave the container in an unknown state.
+    let output =
+        Tool::new(&mut command, timeout).uninterrupted().run().with_context(|| format!("cannot run {shown}"))?;
+    ensure!(output.status.success(), "{shown} failed: {}", reason(&output.stderr));
     Ok(())
 }

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fs;
 use std::io;
 use std::process::Output;
+use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use nix::unistd::User;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
@@ -13,6 +14,7 @@ use serde_json::Value;
 use super::engine_proxy;
 use super::{DOCKER_DNS, ENGINES, ONLY_USER, engine, is_here, is_not_found, reason, rootless};
 use crate::linux::process::privilege::{is_started_for_other_user, sudo_user};
+use crate::linux::process::tool::{ToolError, is_timeout};
 
 const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/snap/bin";
 
@@ -27,15 +29,15 @@ pub(super) struct Engine {
 }
 
 impl Engine {
-    fn output(&self, arguments: &[&str]) -> io::Result<Output> {
-        engine_proxy::output(
+    fn query(&self, arguments: &[&str]) -> Result<Output, ToolError> {
+        engine_proxy::query(
             engine(self.program, self.user.as_ref()).envs(self.path.map(|path| ("PATH", path))).args(arguments),
         )
     }
 
     /// The containers that `ps` prints with these options, or the engine's error message.
-    pub(super) fn list(&self, options: &[&str]) -> io::Result<Result<Vec<Details>, String>> {
-        let listed = self.output(&[&["ps", "-q", "--no-trunc"], options].concat())?;
+    pub(super) fn list(&self, options: &[&str]) -> Result<Result<Vec<Details>, String>, ToolError> {
+        let listed = self.query(&[&["ps", "-q", "--no-trunc"], options].concat())?;
         if !listed.status.success() {
             return Ok(Err(format!("{}: {}", self.program, reason(&listed.stderr))));
         }
@@ -43,16 +45,19 @@ impl Engine {
     }
 
     /// Omits containers that have been removed.
-    pub(super) fn inspect(&self, names: &[&str]) -> io::Result<Vec<Details>> {
+    pub(super) fn inspect(&self, names: &[&str]) -> Result<Vec<Details>, ToolError> {
         if names.is_empty() {
             return Ok(Vec::new());
         }
-        let output = self.output(&[&["inspect", "--type", "container", "--"], names].concat())?;
+        let output = self.query(&[&["inspect", "--type", "container", "--"], names].concat())?;
         if !output.status.success() && !is_not_found(&reason(&output.stderr)) {
-            return Err(io::Error::other(reason(&output.stderr)));
+            return Err(io::Error::other(reason(&output.stderr)).into());
         }
-        let found: Vec<Details> =
-            if output.stdout.is_empty() { Vec::new() } else { serde_json::from_slice(&output.stdout)? };
+        let found: Vec<Details> = if output.stdout.is_empty() {
+            Vec::new()
+        } else {
+            serde_json::from_slice(&output.stdout).map_err(io::Error::from)?
+        };
         Ok(found.into_iter().map(|details| Details { engine: self.clone(), ..details }).collect())
     }
 }
@@ -95,6 +100,8 @@ struct Config {
     labels: BTreeMap<String, String>,
     #[serde(deserialize_with = "nullable")]
     exposed_ports: BTreeMap<String, Value>,
+    /// In seconds. Negative for no limit.
+    stop_timeout: Option<i64>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -158,6 +165,12 @@ impl Details {
         self.state.pid != 0
     }
 
+    /// How long `stop` waits before it kills, if the container sets a limit.
+    pub(super) fn stop_grace_period(&self) -> Option<Duration> {
+        let seconds = u32::try_from(self.config.stop_timeout?).ok()?;
+        Some(Duration::from_secs(seconds.into()))
+    }
+
     /// Whether it has exited with code 0.
     pub(crate) fn has_succeeded(&self) -> bool {
         !self.is_running() && self.state.exit_code == 0
@@ -205,14 +218,16 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    /// Runs `ps` with these options. Includes a rootless engine of the user who called sudo.
+    /// Runs `ps` with these options. Includes a rootless engine of the user who called sudo. Fails if an engine hangs,
+    /// because it is likely to have containers.
     pub(super) fn read(options: &[&str], path: Option<&'static str>) -> Result<Self> {
         let (mut listing, mut ids) = (Self::default(), HashSet::new());
         let caller = if ONLY_USER.get().is_none() { sudo_user()? } else { None };
         for user in std::iter::once(None).chain(caller.map(Some)) {
             for program in if user.is_some() { listing.engines.clone() } else { ENGINES.to_vec() } {
                 let listed = match (Engine { program, user: user.clone(), path }).list(options) {
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                    Err(error) if error.is_not_installed() => continue,
+                    Err(hung @ ToolError::TimedOut(_)) => return Err(hung).context("cannot list containers"),
                     listed => listed.unwrap_or_else(|error| Err(format!("{program}: {error}"))),
                 };
                 listing.engines.extend(user.is_none().then_some(program));
@@ -231,14 +246,15 @@ impl Listing {
     }
 }
 
-/// The running containers of the engines that can be queried. A sudoers rule for `status` or `heal` must not let its
-/// user choose the program through PATH.
-pub(crate) fn running() -> Vec<Details> {
+/// The running containers of the engines that can be queried. Fails only if an engine hangs.
+pub(crate) fn running() -> Result<Vec<Details>> {
     // By default, Podman omits paused containers.
-    Listing::read(
-        &["--filter", "status=running", "--filter", "status=paused"],
-        is_started_for_other_user().then_some(SYSTEM_PATH),
-    )
-    .map(|listing| listing.containers)
-    .unwrap_or_default()
+    let options = ["--filter", "status=running", "--filter", "status=paused"];
+    // A sudoers rule for `status` or `heal` must not let its user choose the program through PATH.
+    let path = is_started_for_other_user().then_some(SYSTEM_PATH);
+    match Listing::read(&options, path) {
+        Ok(listing) => Ok(listing.containers),
+        Err(error) if is_timeout(&error) => Err(error),
+        Err(_) => Ok(Vec::new()),
+    }
 }

@@ -12,9 +12,8 @@ mod rootless;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io::ErrorKind;
 use std::net::Ipv4Addr;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::{Mutex, OnceLock};
 
 use anyhow::{Context, Error, Result, anyhow, bail};
@@ -31,6 +30,7 @@ pub(crate) use self::ports::PublishedPort;
 use super::netns::NetNs;
 
 use super::process::privilege::{Privilege, sudo_user};
+use super::process::tool::ToolError;
 use super::thread::lock;
 use crate::error::{Missing, NotRunning, last_line};
 
@@ -68,7 +68,7 @@ pub fn query_only_as(user: User, mut environment: EngineEnvironment) {
 /// queries as the calling user, because only that user's rootless engine knows their containers.
 ///
 /// # Errors
-/// Fails if no engine is installed or accessible, the name matches no running container or several, the engine is on
+/// Fails if no engine is installed or accessible, one hangs, the name matches no running container or several, the engine is on
 /// another host, or the namespace cannot be opened.
 pub fn namespace(name: &str) -> Result<NetNs> {
     let container = find(name)?.only_one(name)?;
@@ -142,9 +142,12 @@ impl Found {
         // For the user, a missing program can look like a forbidden one, if PATH has a directory of root.
         for program in if user.is_some() { self.engines.clone() } else { ENGINES.to_vec() } {
             let engine = user.map_or(program.to_owned(), |user| format!("{program} as user {}", user.name));
-            let output = match engine_proxy::output(inspect(program, user).args(["--", name])) {
+            let output = match engine_proxy::query(inspect(program, user).args(["--", name])) {
                 Ok(output) => output,
-                Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                Err(error) if error.is_not_installed() => continue,
+                Err(hung @ ToolError::TimedOut(_)) => {
+                    return Err(hung).with_context(|| format!("cannot look up container {name:?}"));
+                }
                 Err(error) => return Err(error).with_context(|| format!("cannot run {engine}")),
             };
             self.engines.extend(user.is_none().then_some(program));
@@ -271,7 +274,6 @@ fn parse_inspect(output: &str) -> Option<(u32, &str, &str)> {
 
 fn engine(program: &str, user: Option<&User>) -> Command {
     let mut command = Command::new(program);
-    command.stdin(Stdio::null());
     // Error messages are matched in English (`permission denied`).
     command.env("LC_ALL", "C");
     let only_user = ONLY_USER.get().map(|(user, environment)| {

@@ -57,10 +57,16 @@ pub fn spawn_for_life(mut command: Command) -> Result<Child> {
         let pid = child.as_ref().ok().map(|child| Pid::from_raw(child.id().cast_signed()));
         let _ = started.send(child);
         // The signal is sent when the spawning thread exits, so this thread must outlive the program.
-        let has_ended = |pid| waitid(Id::Pid(pid), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT) != Err(Errno::EINTR);
-        while pid.is_some_and(|pid| !has_ended(pid)) {}
+        if let Some(pid) = pid {
+            wait_without_reaping(pid);
+        }
     })?;
     Ok(child.recv().context("process spawner thread panicked")??)
+}
+
+/// Blocks until the child has exited. Its PID stays reserved until its owner waits for it.
+pub(super) fn wait_without_reaping(pid: Pid) {
+    while waitid(Id::Pid(pid), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT) == Err(Errno::EINTR) {}
 }
 
 /// Starts a program, but calls `prepare` with its PID before it executes. If that fails, the program never runs.
@@ -100,8 +106,8 @@ pub(crate) fn wait_before_exec(command: &mut Command, stream: UnixStream) {
     });
 }
 
-/// `PR_SET_PDEATHSIG`.
-fn end_with_parent(command: &mut Command) -> &mut Command {
+/// `PR_SET_PDEATHSIG`. The signal is also sent when the spawning thread exits.
+pub(super) fn end_with_parent(command: &mut Command) -> &mut Command {
     let parent = getpid();
     before_exec(command, move || {
         // Until exec, the child has this process's SIGTERM handler, which would not terminate it.

@@ -11,6 +11,7 @@ pub(crate) mod settings;
 pub(crate) mod signals;
 pub(crate) mod socket_tags;
 pub(crate) mod table;
+pub(crate) mod tool;
 pub mod users;
 
 use std::collections::{BTreeMap, BTreeSet};

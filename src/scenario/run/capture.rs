@@ -15,6 +15,7 @@ use crate::linux::file::open_unlinked;
 use crate::linux::process::child::poll_until;
 use crate::linux::process::output::{contains, last_line};
 use crate::linux::process::rights::Rights;
+use crate::linux::process::tool::{STARTUP_TIMEOUT, Tool};
 use crate::record::{Event, Record};
 use crate::scenario::context::ScenarioContext;
 
@@ -23,9 +24,9 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Checks that tcpdump is installed.
 pub(crate) fn check() -> Result<()> {
-    match Command::new("tcpdump").arg("--version").output() {
+    match Tool::new(Command::new("tcpdump").arg("--version"), STARTUP_TIMEOUT).run() {
         Ok(_) => Ok(()),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+        Err(error) if error.is_not_installed() => {
             Err(Missing::new("--pcap needs tcpdump; install the tcpdump package").into())
         }
         Err(error) => Err(error).context("cannot run tcpdump"),

@@ -255,6 +255,24 @@ fn no_thread_is_made_in_a_way_that_panics() {
     none(&wrong);
 }
 
+/// `Command::output` and `Child::wait_with_output` have no time limit, and wait for every process that has the pipes.
+#[test]
+fn the_output_of_a_tool_is_collected_only_with_a_time_limit() {
+    let mut wrong = Vec::new();
+    for source in sources() {
+        let text = blank(&source.text, true);
+        let own = text.split("#[cfg(test)]").next().unwrap_or_default();
+        for (line, text) in own.lines().enumerate() {
+            // ureq's buffers have a method of the same name.
+            let text = text.replace("buffers.output()", "");
+            if [".output()", "Command::output", "wait_with_output"].iter().any(|call| text.contains(call)) {
+                wrong.push(format!("{}:{}: use linux::process::tool", source.name, line + 1));
+            }
+        }
+    }
+    none(&wrong);
+}
+
 fn none(wrong: &[String]) {
     assert!(wrong.is_empty(), "\n{}\n", wrong.join("\n"));
 }

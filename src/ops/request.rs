@@ -203,8 +203,10 @@ impl PrepareOptions {
 
 impl Injection {
     pub(crate) fn selectors(&self) -> &[TargetSelector] {
-        match &self.subject {
-            Subject::Fault { selectors, .. } => selectors,
+        // No `..`, for the reason given at `Call::selectors`.
+        let Self { subject, flap: _ } = self;
+        match subject {
+            Subject::Fault { selectors, request: _, seed: _ } => selectors,
             Subject::Partition(_) => &[],
         }
     }

@@ -1,4 +1,6 @@
 //! What a session may do if it has more privileges than the user who sends its requests.
+//!
+//! The matches here name every variant, so that a new way to select a namespace cannot reach root unchecked.
 
 use std::io;
 
@@ -56,15 +58,23 @@ pub(super) fn restrict_scopes() {
 
 /// Opening a path as root would reveal whether it exists.
 pub(super) fn reject_paths(selectors: &[TargetSelector]) -> Result<()> {
-    selectors.iter().try_for_each(|place| {
-        if let TargetSelector::Namespace(selector) = place { reject_path(selector) } else { Ok(()) }
-    })
+    for selector in selectors {
+        match selector {
+            TargetSelector::Namespace(selector) => reject_path(selector)?,
+            TargetSelector::Node(_) => {}
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn reject_node_paths(cluster: &Cluster) -> Result<()> {
     for node in cluster.nodes() {
-        if let Some(NodeLocation::Local(selector)) = &node.location {
-            reject_path(selector).with_context(|| format!("node {}", node.name))?;
+        match &node.location {
+            Some(NodeLocation::Local(selector)) => {
+                reject_path(selector).with_context(|| format!("node {}", node.name))?;
+            }
+            // `ExportedCluster::import` has dropped `via`.
+            Some(NodeLocation::Lab(_) | NodeLocation::Via(_)) | None => {}
         }
     }
     Ok(())
@@ -76,6 +86,10 @@ fn reject_path(selector: &NetnsSelector) -> Result<()> {
             let problem = format!("opening the namespace path {path} needs root");
             bail!(Missing::new(problem).use_sudo_with(", or give a name or a pid"))
         }
-        _ => Ok(()),
+        NetnsSelector::Here
+        | NetnsSelector::NetNs(_)
+        | NetnsSelector::Pid(_)
+        | NetnsSelector::Container(_)
+        | NetnsSelector::Pod(_) => Ok(()),
     }
 }

@@ -110,29 +110,35 @@ impl PrepareCall {
 }
 
 impl Call {
-    /// Every namespace that the call names, apart from the nodes of [`Open`](Self::Open).
+    /// Every namespace that the call names, apart from the nodes of [`Open`](Self::Open). The root session refuses
+    /// paths among them, so the patterns name every field: a new one must not compile until it is considered here.
     pub(crate) fn selectors(&self) -> Vec<TargetSelector> {
         let with_origins = |selectors: &[TargetSelector], probe: &ProbeCall| {
-            let from = probe.from.iter().map(|name| TargetSelector::Namespace(NetnsSelector::NetNs(name.clone())));
+            let ProbeCall { from, request: _, of_all_faults: _ } = probe;
+            let from = from.iter().map(|name| TargetSelector::Namespace(NetnsSelector::NetNs(name.clone())));
             selectors.iter().cloned().chain(from).collect()
         };
         match self {
-            Self::Prepare(call) => call.injection.selectors().to_vec(),
+            Self::Prepare(call) => {
+                let PrepareCall { injection, options: _, allow_host_network: _, lasts_until_healed: _ } = &**call;
+                injection.selectors().to_vec()
+            }
             Self::Status(search) | Self::Heal(search, _) | Self::Renew(search, _) => search.selectors().to_vec(),
             Self::Probe(selectors, probe) => with_origins(selectors, probe),
             Self::Verify(search, probe) => with_origins(search.selectors(), probe),
-            Self::ResolveRoles(Subjects { selectors, .. })
-            | Self::Observe(ObserveRequest { selectors, .. })
+            Self::ResolveRoles(Subjects { selectors, peers: _ })
+            | Self::Observe(ObserveRequest { selectors, commands: _, faults: _ })
             | Self::Doctor(selectors)
-            | Self::WatchHealth(HealthRequest { selectors, .. }) => selectors.clone(),
+            // `from` has names of nodes.
+| Self::WatchHealth(HealthRequest { selectors, from: _, needs_quorum: _, timeout: _, etcd: _ }) => selectors.clone(),
             Self::FindInside(place) => vec![place.clone()],
-            Self::Open { .. }
+            Self::Open { cluster: _, etcd_access: _, verbose: _ }
             | Self::Describe
             | Self::Validate
-            | Self::Commit { .. }
-            | Self::Fault { .. }
-            | Self::AddToScope { .. }
-            | Self::Observer { .. }
+            | Self::Commit { at: _ }
+            | Self::Fault { id: _, call: _ }
+            | Self::AddToScope { scope: _, pid: _ }
+            | Self::Observer { id: _, call: _ }
             | Self::CheckHealth => Vec::new(),
         }
     }

@@ -134,3 +134,39 @@ fn needed_for_kind(kind: Kind) -> Option<Capability> {
         Kind::Slow(_) => Some(Capability::Slow),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn a_newer_host_may_announce_unknown_names() {
+        let reply = json!({"version": "9.0.0", "capabilities": ["teleport", "slow"]});
+        let announced: Capabilities = from_value(reply).unwrap();
+        let known: Vec<_> = Capability::ALL.into_iter().filter(|capability| announced.has(*capability)).collect();
+        assert_eq!(known, [Capability::Slow]);
+    }
+
+    #[test]
+    fn a_fault_needs_the_newest_capability_that_it_uses() {
+        let keep = Kind::DeadProcess(OpenConnections::Keep);
+        let slow = json!("slow:delay=1ms");
+        for (fault, expected) in [
+            (json!({"kind": "dead-host", "peers": ["10.0.0.1"]}), None),
+            (json!({"kind": "dead-host", "peers": ["0.0.0.0/0:53"]}), Some(Capability::Selectors)),
+            (
+                json!({"kind": "dead-host", "peers": ["10.0.0.0/8"], "except": ["10.0.0.1"]}),
+                Some(Capability::Selectors),
+            ),
+            (json!({"kind": keep, "peers": ["10.0.0.1:80"]}), Some(Capability::KeepConnections)),
+            (json!({"kind": keep, "peers": ["0.0.0.0/0:80"]}), Some(Capability::Selectors)),
+            (json!({"kind": slow, "peers": ["0.0.0.0/0:53"]}), Some(Capability::Slow)),
+            (json!(null), None),
+        ] {
+            let request = from_value(json!({"do": "prepare", "fault": fault, "gone": []})).unwrap();
+            assert_eq!(needed_for(&request), expected, "{fault}");
+        }
+    }
+}

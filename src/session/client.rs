@@ -234,3 +234,94 @@ fn read_replies(mut stdout: impl BufRead, send: SyncSender<Vec<u8>>, handle_othe
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::channel;
+
+    use super::*;
+    use crate::error::exit_code;
+
+    const GENEROUS: Duration = Duration::from_secs(60);
+
+    fn shell(script: &str) -> Command {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", script]);
+        shell
+    }
+
+    fn session(script: &str) -> Client {
+        Client::start(shell(script), |status, stderr| anyhow!("{status}: {stderr}")).unwrap()
+    }
+
+    #[test]
+    fn a_login_banner_is_not_a_reply() {
+        let mut client = session(r#"echo Welcome; echo '{"motd": 1}'; read -r line; echo "{\"ok\": $line}""#);
+        let echoed: Value = client.call(&Request::Clock, GENEROUS).unwrap();
+        assert_eq!(echoed, serde_json::json!({"do": "clock"}));
+    }
+
+    #[test]
+    fn a_late_reply_is_not_taken_for_the_next_one() {
+        let mut client = session(r#"read -r _; read -r _; echo '{"ok": 1}'; echo '{"ok": 2}'; read -r _"#);
+        let error = client.call::<u8>(&Request::Clock, Duration::ZERO).unwrap_err();
+        assert_eq!(error.to_string(), "no response within 0 s");
+        assert!(client.is_unresponsive());
+
+        assert_eq!(client.call::<u8>(&Request::Clock, GENEROUS).unwrap(), 2);
+        assert!(!client.is_unresponsive());
+    }
+
+    #[test]
+    fn an_exit_is_explained_with_its_status() {
+        let error = session("read -r _; exit 4").call::<u8>(&Request::Clock, GENEROUS).unwrap_err();
+        assert_eq!(error.to_string(), "exit status: 4: ");
+    }
+
+    #[test]
+    fn endless_noise_ends_the_session() {
+        let (send, replies) = sync_channel(1);
+        let output = "noise\n".repeat(MAX_NOISE_BYTES / 6 + 1) + "{\"ok\": 1}\n";
+        read_replies(output.as_bytes(), send, |_| false);
+        assert!(replies.recv().is_err());
+    }
+
+    #[test]
+    fn a_host_without_capabilities_is_asked_once_and_gets_no_newer_request() {
+        let script = r#"read -r _; echo '{"error": "unknown", "code": 2}'; while read -r _; do echo '{"ok": 1}'; done"#;
+        let mut client = session(script);
+        for _ in 0..2 {
+            let error = client.request::<u8>(&Request::Doctor, GENEROUS).unwrap_err();
+            assert!(error.to_string().starts_with("remote playdead is too old for remote `doctor`"), "{error}");
+            assert_eq!(exit_code(&error), 4);
+        }
+        assert_eq!(client.request::<u8>(&Request::Clock, GENEROUS).unwrap(), 1);
+    }
+
+    /// Asks for an engine call, and replies with the next line that it receives.
+    const ASKS_FOR_ENGINE: &str = r#"read -r _; echo '{"engine": "echo", "arguments": ["ran"]}'
+        echo '{"notice": "woken"}'; read -r line; printf '{"ok": %s}\n' "$line""#;
+
+    #[test]
+    fn the_root_session_gets_its_engine_calls_and_notices_handled() {
+        let (send, notices) = channel();
+        let on_notice = move |notice| send.send(notice).unwrap();
+        let mut client = Client::start_root(shell(ASKS_FOR_ENGINE), on_notice).unwrap();
+        let answer: Value = client.call(&Request::Clock, GENEROUS).unwrap();
+        assert_eq!(answer["exited"]["stdout"], "ran\n");
+
+        let notices: Vec<_> = notices.iter().collect();
+        assert!(matches!(notices[..], [Notice::Woken, Notice::Closed]), "{notices:?}");
+    }
+
+    #[test]
+    fn a_remote_session_cannot_make_this_process_run_anything() {
+        let mut client = session(ASKS_FOR_ENGINE);
+        client.send(&Request::Clock).unwrap();
+        assert_eq!(client.receive::<Value>(Duration::from_millis(500)).unwrap(), None);
+
+        // The script still waits for a line, so it has received no answer.
+        write_line(&client.stdin, &"no answer").unwrap();
+        assert_eq!(client.receive::<String>(GENEROUS).unwrap().unwrap(), "no answer");
+    }
+}

@@ -79,3 +79,46 @@ pub(crate) struct RelayRequest {
     /// For error messages.
     pub(crate) engines: EngineEnvironment,
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    /// Sends the call and its answer through JSON, as between a root session and its client.
+    fn relay(command: &Command) -> Result<Output, ToolError> {
+        let call: EngineCall = from_value(json!(EngineCall::from(command))).unwrap();
+        from_value::<EngineAnswer>(json!(call.run())).unwrap().into_output(command)
+    }
+
+    #[test]
+    fn the_client_runs_the_engine_in_english_and_returns_its_result() {
+        let script = r#"echo "$0 $LC_ALL"; echo denied >&2; exit 125"#;
+        let output = relay(Command::new("sh").args(["-c", script, "two words"])).unwrap();
+        assert_eq!(output.status.code(), Some(125));
+        assert_eq!(output.stdout, b"two words C\n");
+        assert_eq!(output.stderr, b"denied\n");
+    }
+
+    #[test]
+    fn a_killed_engine_has_not_succeeded() {
+        let output = relay(Command::new("sh").args(["-c", "kill -KILL $$"])).unwrap();
+        assert_eq!(output.status.signal(), Some(libc::SIGKILL));
+    }
+
+    #[test]
+    fn a_missing_engine_is_reported_as_not_installed() {
+        assert!(relay(&Command::new("/nonexistent/docker")).unwrap_err().is_not_installed());
+    }
+
+    #[test]
+    fn a_timeout_crosses_in_a_form_that_earlier_releases_know() {
+        let docker = Command::new("docker");
+        let answer = json!(EngineAnswer::from(Err(ToolError::timed_out(&docker, QUERY_TIMEOUT))));
+        assert_eq!(answer, json!({"not-started": {"errno": libc::ETIMEDOUT}}));
+
+        let error = from_value::<EngineAnswer>(answer).unwrap().into_output(&docker).unwrap_err();
+        assert!(matches!(error, ToolError::TimedOut(_)), "{error:?}");
+    }
+}

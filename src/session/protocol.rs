@@ -166,3 +166,61 @@ impl<T> Reply<T> {
 pub(crate) fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, from_value, json};
+
+    use super::*;
+    use crate::error::exit_code;
+
+    fn request(message: Value) -> Request {
+        from_value(message).unwrap()
+    }
+
+    #[test]
+    fn an_error_is_not_read_as_an_empty_result() {
+        let read = |reply| from_value::<Reply<Option<u8>>>(reply).unwrap().into_result();
+        assert_eq!(read(json!({"ok": null})).unwrap(), None);
+        assert_eq!(read(json!({"ok": 7, "id": 1})).unwrap(), Some(7));
+        for code in [1, 2, 4] {
+            let error = read(json!({"error": "no", "code": code})).unwrap_err();
+            assert_eq!(error.to_string(), "no");
+            assert_eq!(exit_code(&error), code);
+        }
+    }
+
+    #[test]
+    fn only_a_scheduled_commit_and_its_steps_outlive_the_caller() {
+        for name in ["inject", "a-later-request", "quorum", "delegate"] {
+            assert!(request(json!({"do": name, "peers": []})).ends_with_caller(), "{name}");
+        }
+        for message in [
+            json!({"do": "hello", "name": "a"}),
+            json!({"do": "clock"}),
+            json!({"do": "prepare", "fault": null, "gone": []}),
+            json!({"do": "commit", "at-ns": 1}),
+        ] {
+            assert!(!request(message.clone()).ends_with_caller(), "{message}");
+        }
+    }
+
+    #[test]
+    fn a_part_from_an_older_controller_may_be_a_share() {
+        let partition = |part| from_value::<Part>(part).unwrap().partition;
+        assert!(matches!(partition(json!({"fault": null, "gone": []})), Some(PartitionExtent::Unknown)));
+        assert!(partition(json!({"fault": null, "gone": [], "partition": null})).is_none());
+    }
+
+    #[test]
+    fn the_addresses_of_an_older_host_count_as_one_device() {
+        let addresses = ["10.0.0.1", "10.0.1.1"];
+        let mut hello =
+            json!({"protocol": 5, "version": "0.1.0", "addresses": addresses, "namespace": "n", "partitions": []});
+        let devices = |hello: &Value| json!(Hello::deserialize(hello).unwrap().facts().devices);
+        assert_eq!(devices(&hello), json!([addresses]));
+
+        hello["devices"] = json!([["10.0.0.1"], ["10.0.1.1"]]);
+        assert_eq!(devices(&hello), hello["devices"]);
+    }
+}

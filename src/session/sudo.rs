@@ -33,6 +33,9 @@ use crate::shell;
 /// The user chooses how long an operation takes.
 const NO_TIMEOUT: Duration = Duration::MAX;
 const PASSWORD_PROMPT: &str = "playdead needs root to write nftables rules. [sudo] password for %p: ";
+/// The characters that sudoers(5) needs escaped.
+const SPECIAL_IN_USER: &str = "\\,:= !()";
+const SPECIAL_IN_COMMAND: &str = "\\,:= #";
 
 /// The `sudo playdead session` of an unprivileged process. It ends when this is dropped, or when the process dies.
 pub(crate) struct RootSession {
@@ -176,11 +179,15 @@ fn try_subcommand(program: &Path, subcommand: &str) -> Result<Command, String> {
         sudo.arg("-n").arg(program).arg(subcommand);
         sudo
     };
-    let output = Tool::new(&mut command(), STARTUP_TIMEOUT)
-        .run()
-        .map_err(|error| format!("playdead cannot run sudo: {error}"))?;
+    try_once(command()).map(|()| command())
+}
+
+/// Returns why sudo refuses the command.
+fn try_once(mut sudo: Command) -> Result<(), String> {
+    let output = Tool::new(&mut sudo, STARTUP_TIMEOUT).run();
+    let output = output.map_err(|error| format!("playdead cannot run sudo: {error}"))?;
     if output.status.success() {
-        return Ok(command());
+        return Ok(());
     }
     let stderr = String::from_utf8_lossy(&output.stderr);
     Err(format!("sudo -n failed ({})", last_line(&stderr).trim_start_matches("sudo: ")))
@@ -191,8 +198,13 @@ fn own_path() -> PathBuf {
 }
 
 pub(crate) fn sudoers_advice() -> String {
-    let (program, user) = (own_path(), User::from_uid(geteuid()).ok().flatten());
-    let user = user.map_or_else(|| format!("#{}", geteuid()), |user| escape(&user.name, "\\,:= !()"));
+    let user = User::from_uid(geteuid()).ok().flatten();
+    let user = user.map_or_else(|| format!("#{}", geteuid()), |user| escape(&user.name, SPECIAL_IN_USER));
+    sudoers_advice_for(&user, &own_path())
+}
+
+/// `user` is in the syntax of sudoers.
+fn sudoers_advice_for(user: &str, program: &Path) -> String {
     let others_can_write = |file: std::fs::Metadata| file.uid() != 0 || file.mode() & 0o022 != 0;
     let is_replaceable = program.ancestors().any(|path| path.metadata().is_ok_and(others_can_write));
     let warning = if is_replaceable {
@@ -200,7 +212,7 @@ pub(crate) fn sudoers_advice() -> String {
     } else {
         ""
     };
-    let program = escape(&program.to_string_lossy(), "\\,:= #");
+    let program = escape(&program.to_string_lossy(), SPECIAL_IN_COMMAND);
     format!("add this line to /etc/sudoers.d/playdead{warning}: {user} ALL=(root) NOPASSWD: {program} session")
 }
 
@@ -208,4 +220,71 @@ fn escape(word: &str, special: &str) -> String {
     word.chars()
         .flat_map(|character| special.contains(character).then_some('\\').into_iter().chain([character]))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::exit_code;
+
+    fn shell(script: &str) -> Command {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", script]);
+        shell
+    }
+
+    /// Rejects `relay`, as an older playdead does, and gives `reply` to the next request.
+    fn root_session(reply: &str) -> Arc<RootSession> {
+        let script = format!(r#"read -r _; echo '{{"error": "unknown", "code": 2}}'; read -r _; echo '{reply}'"#);
+        RootSession::spawn(shell(&script), || {}).unwrap()
+    }
+
+    #[test]
+    fn a_denial_quotes_the_last_line_of_sudo() {
+        let denied = shell("echo 'sudo: unable to resolve host' >&2; echo 'sudo: a password is required' >&2; exit 1");
+        assert_eq!(try_once(denied).unwrap_err(), "sudo -n failed (a password is required)");
+
+        let missing = try_once(Command::new("/nonexistent/sudo")).unwrap_err();
+        assert!(missing.starts_with("playdead cannot run sudo: No such file"), "{missing}");
+    }
+
+    #[test]
+    fn the_trial_session_ends_at_once_because_it_has_no_input() {
+        assert_eq!(try_once(shell("cat; echo 'sudo: a warning' >&2")), Ok(()));
+    }
+
+    #[test]
+    fn only_the_same_version_gets_delegated_calls() {
+        let announcing = |version: &str| format!(r#"{{"ok": {{"version": "{version}", "capabilities": []}}}}"#);
+        root_session(&announcing(env!("CARGO_PKG_VERSION"))).require_same_version().unwrap();
+
+        let oldest = r#"{"error": "unknown", "code": 2}"#.to_owned();
+        for (reply, version) in [(announcing("0.2.0"), "(0.2.0)"), (oldest, "(0.1.0)")] {
+            let error = root_session(&reply).require_same_version().unwrap_err();
+            assert!(error.to_string().contains(version), "{error}");
+            assert_eq!(exit_code(&error), 4);
+        }
+    }
+
+    #[test]
+    fn the_exit_of_the_root_session_is_an_error() {
+        let error = root_session("").call::<Value>(&"request").unwrap_err();
+        assert_eq!(error.to_string(), "`sudo playdead session` exited unexpectedly; its held faults have ended");
+    }
+
+    #[test]
+    fn a_suggested_command_line_is_quoted_and_has_no_credentials() {
+        let words = ["playdead", "--then", "kill $(pidof db)", "", "redis://app:hunter2@db"].map(OsString::from);
+        let line = command_line(&words);
+        let parsed = shlex::split(&line).unwrap();
+        assert_eq!(parsed[..4], ["playdead", "--then", "kill $(pidof db)", ""]);
+        assert!(parsed[4].ends_with("@db") && !line.contains("hunter2"), "{line}");
+    }
+
+    #[test]
+    fn the_sudoers_line_is_escaped_and_warns_of_a_replaceable_binary() {
+        let advice = sudoers_advice_for(&escape(r"AD\a b", SPECIAL_IN_USER), Path::new("/tmp/my tools,v=1/playdead"));
+        assert!(advice.ends_with(r": AD\\a\ b ALL=(root) NOPASSWD: /tmp/my\ tools\,v\=1/playdead session"), "{advice}");
+        assert!(advice.contains("any user who can replace this binary"), "{advice}");
+    }
 }

@@ -2,6 +2,7 @@
 //!
 //! The matches here name every variant, so that a new way to select a namespace cannot reach root unchecked.
 
+use std::ffi::OsStr;
 use std::io;
 
 use anyhow::{Context, Result, bail};
@@ -22,8 +23,11 @@ const WITHOUT_SUDO: &str = "start `playdead session` without sudo";
 /// Whether requests may name files to read and programs to run. A wrapper such as an SSH forced command can hide the
 /// caller, so root needs an explicit sign that the client is root too.
 pub(super) fn is_trusted() -> bool {
-    !is_started_for_other_user()
-        && (!geteuid().is_root() || std::env::var_os(TRUST_VARIABLE).is_some_and(|value| value == "1"))
+    trusts(is_started_for_other_user(), geteuid().is_root(), std::env::var_os(TRUST_VARIABLE).as_deref())
+}
+
+fn trusts(is_for_other_user: bool, is_root: bool, trust_variable: Option<&OsStr>) -> bool {
+    !is_for_other_user && (!is_root || trust_variable.is_some_and(|value| value == "1"))
 }
 
 /// The error for a request that [`is_trusted`] rules out.
@@ -91,5 +95,58 @@ fn reject_path(selector: &NetnsSelector) -> Result<()> {
         | NetnsSelector::Pid(_)
         | NetnsSelector::Container(_)
         | NetnsSelector::Pod(_) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::{Node, OtherNames};
+    use crate::error::{exit_code, needs_sudo};
+
+    fn netns(name: &str) -> NetnsSelector {
+        NetnsSelector::NetNs(name.into())
+    }
+
+    #[test]
+    fn root_trusts_a_client_only_on_request_and_never_under_sudo() {
+        // Started for another user, root, the variable, and whether the client is trusted.
+        for case @ (is_for_other_user, is_root, variable, expected) in [
+            (false, false, None, true),
+            (false, true, None, false),
+            (false, true, Some("1"), true),
+            (false, true, Some("0"), false),
+            (false, true, Some(""), false),
+            (true, true, Some("1"), false),
+            (true, false, None, false),
+        ] {
+            assert_eq!(trusts(is_for_other_user, is_root, variable.map(OsStr::new)), expected, "{case:?}");
+        }
+    }
+
+    #[test]
+    fn a_path_is_rejected_among_any_other_targets() {
+        let allowed = [NetnsSelector::Here, netns("n1"), NetnsSelector::Pid(1), NetnsSelector::Container("/db".into())];
+        let mut selectors = Vec::from(allowed.map(TargetSelector::Namespace));
+        selectors.push(TargetSelector::Node("db".into()));
+        reject_paths(&selectors).unwrap();
+
+        selectors.push(TargetSelector::Namespace(netns("/run/netns/n1")));
+        let error = reject_paths(&selectors).unwrap_err();
+        let expected = "opening the namespace path /run/netns/n1 needs root; use sudo, or give a name or a pid";
+        assert_eq!(error.to_string(), expected);
+        assert_eq!(exit_code(&error), 4);
+        assert!(needs_sudo(&error));
+    }
+
+    #[test]
+    fn the_node_with_a_path_is_named() {
+        let node = |name: &str, selector| Node::new(name.into(), Some(NodeLocation::Local(selector)), None);
+        let mut nodes = vec![node("a", netns("n1")), Node::new("b".into(), None, None)];
+        reject_node_paths(&Cluster::new(nodes.clone(), OtherNames::Rejected)).unwrap();
+
+        nodes.push(node("c", netns("/run/netns/n3")));
+        let error = reject_node_paths(&Cluster::new(nodes, OtherNames::Rejected)).unwrap_err();
+        assert!(format!("{error:#}").starts_with("node c: opening the namespace path /run/netns/n3"), "{error:#}");
     }
 }

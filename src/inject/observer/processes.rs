@@ -123,7 +123,7 @@ impl Part {
 
 fn check_kernel() -> Result<()> {
     if cgroup::Cgroup::root().is_none() {
-        return Err(Missing::new("cgroup v2 is not mounted").into());
+        return Err(Missing::new(format!("cgroup v2 is not mounted; {}", cgroup::NOT_MOUNTED_REMEDY)).into());
     }
     ensure!(
         kernel::offers(&Snapshot::of(&NetNs::current()?), Feature::Cgroup),

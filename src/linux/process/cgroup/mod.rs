@@ -13,6 +13,10 @@ use crate::error::{Missing, Usage};
 use crate::linux::process;
 use crate::linux::process::table::ProcessTable;
 
+/// What to do if [`Cgroup::root`] finds no hierarchy. `ip netns exec` mounts a new `/sys`, without the mounts below it.
+pub(crate) const NOT_MOUNTED_REMEDY: &str =
+    "if `ip netns exec NAME` hides it, use `--netns NAME --inside` instead, otherwise mount it at /sys/fs/cgroup";
+
 /// The cgroup of some processes.
 #[derive(Debug, Clone)]
 pub struct Group {

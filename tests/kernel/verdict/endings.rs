@@ -1,5 +1,5 @@
-//! Every entry point gives the same verdict for every ending of a fault. The table is in `endings/table.sh`, and
-//! `services` runs its Go column.
+//! Every backend gives the same verdict for every ending of a fault, and every entry point reports each verdict. The
+//! tables are in `endings/table.sh`, and `services` runs their Go column.
 
 use std::env;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Every entry point gives the same verdict for every ending of a fault. The table is in `endings/table.sh`, and
-# `services` runs its Go column.
+# Every backend gives the same verdict for every ending of a fault, and every entry point reports each verdict. The
+# tables are in `endings/table.sh`, and `services` runs their Go column.
 
 source "$TESTS/kit/src/cluster.sh"
 source "$TESTS/kit/src/sudo.sh"

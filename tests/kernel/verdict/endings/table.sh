@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Sends every ending of a fault through one entry point. Needs the helpers of tests/kit/src/sudo.sh.
+# Sends the endings of a fault through one entry point. Needs the helpers of tests/kit/src/sudo.sh.
 #
 # Each row injects KIND with a lease of LEASE seconds (0 for a held fault), sends traffic and then runs `end_ENDING`.
 # Hits are required unless STRICT is false. A cell is the expected exit code, and the output must match REASON.
@@ -7,36 +7,54 @@
 #   a  drill injects no partitions, chooses its own leases and always requires hits
 #   b  the fault has no lease that `renew` can change
 #   c  playdead never signals a program that uses the library, so `heal` and `--replace` refuse (see replacing.sh)
-# With the code 1, `heal` has terminated the session or run, so there is an error instead of a verdict. The Python
-# and Go entry points exit with 3 for both.
-table() {
+
+# Every ending, for each backend: local, the root session and remote. The library is local too, but its faults can be
+# renewed and cannot be interrupted. A new way for a fault to end needs a row here.
+backends() {
   cat <<'END'
-ENDING   KIND      LEASE STRICT command sudo via scenario drill drill_sudo session library python go REASON
-lasted   dead-host 0     true   0       0    0   0        0     0          0       0       0      0  .
-lasted   dead-host 60    true   0       0    0   0        0     0          0       0       0      0  .
-lasted   partition 60    true   0       0    0   0        a     a          0       0       0      0  .
-lasted   slow      0     true   0       0    0   0        0     0          0       0       0      0  .
-expired  dead-host 3     true   0       0    0   0        a     a          0       0       0      0  .
-swept    dead-host 3     true   0       0    0   0        a     a          0       0       0      0  .
-no_hits  dead-host 0     true   3       3    3   3        3     3          3       3       3      3  matched no (packets|traffic)
-no_hits  dead-host 0     false  0       0    0   0        a     a          0       0       0      0  .
-healed   dead-host 0     true   3       3    3   1        1     1          1       c       3      3  healed by a signal|removed the rules|interrupted|session (has )?(ended|exited)
-healed   dead-host 60    true   3       3    3   3        1     1          3       3       3      3  ended early: .*(removed the rules|healed by a signal)|interrupted|was removed by
-table    dead-host 60    true   3       3    3   3        3     3          3       3       3      3  ended early: .*removed some of the rules
-chain    dead-host 60    true   3       3    3   3        3     3          3       3       3      3  ended early: .*removed some of the rules
-set      dead-host 60    true   3       3    3   3        3     3          3       3       3      3  ended early: .*removed some of the rules
-gate     dead-host 60    true   3       3    3   3        3     3          3       3       3      3  ended early: .*(cut short|renewed|removed some)
-cut      dead-host 60    true   b       b    b   3        b     b          3       3       3      3  ended early: .*cut short
-outlived dead-host 8     true   b       b    b   3        a     a          3       3       3      3  ended early: .*cut short
-share    partition 60    true   3       3    3   3        a     a          3       3       3      3  ended early: .*(removed the rules|healed by a signal)
-restart  dead-host 0     true   3       3    3   3        3     3          3       3       3      3  ended early: .*restarted
-restart  partition 0     true   3       3    3   3        a     a          3       3       3      3  ended early: .*restarted
-lapsed   slow      0     true   3       3    3   3        3     3          3       3       3      3  ended early: .*(stalled|stopped|in time)
-lapsed   slow      0     false  3       3    3   3        a     a          3       3       3      3  ended early: .*(stalled|stopped|in time)
-replaced dead-host 0     true   3       3    3   3        3     3          3       c       3      3  ended early: .*replaced
-replaced dead-host 60    true   3       3    3   3        3     3          3       3       3      3  ended early: .*replaced|was removed by
-moved    dead-host 0     true   3       3    3   3        3     3          3       3       3      3  ended early: .*db moved from 10.0.0.2 to 10.0.0.3
-address  partition 0     true   3       3    3   3        a     a          3       3       3      3  ended early: .*moved from 10.0.0.2 to 10.0.0.3
+ENDING   KIND      LEASE STRICT command sudo via library REASON
+lasted   dead-host 0     true   0       0    0   0       .
+lasted   dead-host 60    true   0       0    0   0       .
+lasted   partition 60    true   0       0    0   0       .
+lasted   slow      0     true   0       0    0   0       .
+expired  dead-host 3     true   0       0    0   0       .
+swept    dead-host 3     true   0       0    0   0       .
+no_hits  dead-host 0     true   3       3    3   3       matched no (packets|traffic)
+no_hits  dead-host 0     false  0       0    0   0       .
+healed   dead-host 0     true   3       3    3   c       healed by a signal|removed the rules|interrupted|session (has )?(ended|exited)
+healed   dead-host 60    true   3       3    3   3       ended early: .*(removed the rules|healed by a signal)|interrupted|was removed by
+table    dead-host 60    true   3       3    3   3       ended early: .*removed some of the rules
+chain    dead-host 60    true   3       3    3   3       ended early: .*removed some of the rules
+set      dead-host 60    true   3       3    3   3       ended early: .*removed some of the rules
+gate     dead-host 60    true   3       3    3   3       ended early: .*(cut short|renewed|removed some)
+cut      dead-host 60    true   b       b    b   3       ended early: .*cut short
+outlived dead-host 8     true   b       b    b   3       ended early: .*cut short
+share    partition 60    true   3       3    3   3       ended early: .*(removed the rules|healed by a signal)
+restart  dead-host 0     true   3       3    3   3       ended early: .*restarted
+restart  partition 0     true   3       3    3   3       ended early: .*restarted
+lapsed   slow      0     true   3       3    3   3       ended early: .*(stalled|stopped|in time)
+lapsed   slow      0     false  3       3    3   3       ended early: .*(stalled|stopped|in time)
+replaced dead-host 0     true   3       3    3   c       ended early: .*replaced
+replaced dead-host 60    true   3       3    3   3       ended early: .*replaced|was removed by
+moved    dead-host 0     true   3       3    3   3       ended early: .*db moved from 10.0.0.2 to 10.0.0.3
+address  partition 0     true   3       3    3   3       ended early: .*moved from 10.0.0.2 to 10.0.0.3
+END
+}
+
+# The other entry points use those backends and only report the verdict, so they get a row for each verdict: tested,
+# untested, ended early and lost. With the code 1, `heal` has terminated the session or run, so there is an error instead
+# of a verdict. The Python and Go entry points exit with 3 for both.
+other_entry_points() {
+  cat <<'END'
+ENDING  KIND      LEASE STRICT scenario drill drill_sudo session python go REASON
+lasted  dead-host 0     true   0        0     0          0       0      0  .
+lasted  partition 60    true   0        a     a          0       0      0  .
+no_hits dead-host 0     true   3        3     3          3       3      3  matched no (packets|traffic)
+no_hits dead-host 0     false  0        a     a          0       0      0  .
+healed  dead-host 0     true   1        1     1          1       3      3  healed by a signal|removed the rules|interrupted|session (has )?(ended|exited)
+table   dead-host 60    true   3        3     3          3       3      3  ended early: .*removed some of the rules
+lapsed  slow      0     true   3        3     3          3       3      3  ended early: .*(stalled|stopped|in time)
+lapsed  slow      0     false  3        a     a          3       3      3  ended early: .*(stalled|stopped|in time)
 END
 }
 
@@ -123,7 +141,7 @@ enter_scenario() {
 enter_session() {
   local verdict=ended-early
   case $ENDING in
-    lasted | expired | swept) verdict=tested ;;
+    lasted) verdict=tested ;;
     no_hits) verdict=untested ;;
     lapsed) verdict=lost ;;
   esac
@@ -138,9 +156,7 @@ enter_session() {
   cat replies
   [ "$(wc -l <replies)" = 2 ] || { echo "the session has ended"; return 1; }
   jq -se --arg verdict "$verdict" '.[1].ok | .verdict == $verdict and (.problems == []) == ($verdict == "tested")
-    and (.early_ends | map(.cause) | index({restart: "restarted", cut: "expired", gate: "expired", outlived: "expired",
-      address: "moved", healed: "removed", share: "removed", table: "damaged", chain: "damaged", set: "damaged"}[env.ENDING]
-      // env.ENDING) != null) == ($verdict | IN("ended-early", "lost"))' replies || return 9
+    and (.early_ends | map(.cause) | index({table: "damaged"}[env.ENDING] // env.ENDING) != null) == ($verdict | IN("ended-early", "lost"))' replies || return 9
   jq -se '.[1].ok.fails == false' replies || return 3
 }
 
@@ -196,12 +212,14 @@ column() {
     mkdir -m 777 "$directory"
     (cd "$directory" && cell "$1" "$code" "$reason") </dev/null >"$directory/steps" 2>&1 &
     [ "$row" -lt 7 ] || wait -n || true
-  done < <(table | awk -v entry="$1" '
-    NR == 1 { for (i = 1; i <= NF; i++) at[$i] = i; next }
+  done < <({ backends; other_entry_points; } | awk -v entry="$1" '
+    $1 == "ENDING" { split("", at); for (i = 1; i <= NF; i++) at[$i] = i; next }
+    !(entry in at) { next }
     { printf "%s %s %s %s %s", $1, $2, $3, $4, $at[entry]; for (i = at["REASON"]; i <= NF; i++) printf " %s", $i; print "" }')
   wait
   for directory in cell-*; do
     [ -e "$directory/passed" ] || { failed=1; tail -n 20 "$directory"/{steps,log}; }
   done
+  [ "$row" -gt 0 ]
   [ "$failed" = 0 ]
 }

@@ -171,7 +171,7 @@ test_session_runs_nothing_as_root_for_its_caller() {
 
 test_session_does_not_follow_a_path_given_as_a_lab_name() {
   jq -cn '{open: {"etcd-access": {}, verbose: false, cluster: {"other-names": {"in-lab": "/run/secret"}, nodes: []}}},
-            {prepare: {injection: {subject: {fault: {request: {kind: "dead-host", peers: ["10.0.0.1"]}, places: [{node: "etcd1"}]}}}}}
+            {prepare: {injection: {subject: {fault: {request: {kind: "dead-host", peers: ["10.0.0.1"]}, selectors: [{node: "etcd1"}]}}}}}
             | {do: "delegate", call: .}' >request
   SUDO_UID=$(id -u tester) strace -fo trace -e trace=%file playdead session <request | jq -es '.[1].code == 1'
   grep -q /etc/netns trace

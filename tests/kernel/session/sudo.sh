@@ -113,7 +113,7 @@ test_root_runs_no_program_and_reads_no_file_of_the_caller() {
   node='{"name":"n1","addresses":[],"client_port":2379,"check":{"command":"id -un >>/run/work/ran"}}'
   cluster='{"nodes":[{"node":'$node',"location":{"local":{"netns":"n1"}}}],"other-names":"rejected"}'
   ask '{"do":"delegate","call":{"open":{"cluster":'"$cluster"',"etcd-access":{},"verbose":false}}}' 'has("ok")'
-  watch='"from":[],"places":[],"needs-quorum":true,"timeout":{"secs":1,"nanos":0}'
+  watch='"from":[],"selectors":[],"needs-quorum":true,"timeout":{"secs":1,"nanos":0}'
   refuses '{"do":"delegate","call":{"watch-health":{'"$watch"'}}}' 2 'cannot detect a quorum'
   close
   printf '%s tester \n' docker podman | diff - <(sort -u ran)

@@ -180,7 +180,7 @@ fn running_nodes(cluster: &Cluster, source: &str) -> Result<(SearchTargets, Skip
             }
             // The node may be running.
             Err(error) if node.via().is_none() && (is_of::<Missing>(&error) || is_timeout(&error)) => {
-                skipped.errors.push(error)
+                skipped.errors.push(error);
             }
             Err(error) if node.via().is_none() || is_of::<NotRunning>(&error) => {
                 skipped.notes.push(format!("skipped: {error:#}"));

@@ -48,7 +48,7 @@ pub(super) fn restrict_engines(environment: EngineEnvironment) {
     match sudo_user() {
         Ok(Some(caller)) => container::query_only_as(caller, environment),
         _ => {
-            engine_proxy::set(|_| Err(io::Error::other(format!("the calling user is unknown; {WITHOUT_SUDO}")).into()))
+            engine_proxy::set(|_| Err(io::Error::other(format!("the calling user is unknown; {WITHOUT_SUDO}")).into()));
         }
     }
 }

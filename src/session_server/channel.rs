@@ -42,6 +42,13 @@ pub(super) enum Input<Request = Result<Map<String, Value>, Usage>> {
     Closed,
 }
 
+#[derive(PartialEq, Eq)]
+enum ErrorFormat {
+    /// The frozen fields of docs/session.md and protocol 5.
+    Released,
+    WithRemedy,
+}
+
 pub(super) struct Channel {
     inputs: Receiver<Input<Line>>,
     sender: SyncSender<Input<Line>>,
@@ -50,7 +57,7 @@ pub(super) struct Channel {
     /// The `id` of the last request, which its reply repeats.
     id: Option<Value>,
     exits_with_reader: bool,
-    sends_remedies: bool,
+    error_format: ErrorFormat,
     catches_terminating_signals: bool,
 }
 
@@ -92,7 +99,7 @@ impl Channel {
             is_closed: false,
             id: None,
             exits_with_reader: false,
-            sends_remedies: false,
+            error_format: ErrorFormat::Released,
             catches_terminating_signals: false,
         })
     }
@@ -183,7 +190,7 @@ impl Channel {
 
     /// From now on, errors include their remedy as a value. Only for a client of this version, as other replies are frozen.
     pub(super) fn send_remedies(&mut self) {
-        self.sends_remedies = true;
+        self.error_format = ErrorFormat::WithRemedy;
     }
 
     /// Returns whether the client still reads.
@@ -191,7 +198,7 @@ impl Channel {
         let mut reply = Reply::new(result);
         if let Reply::Failed(report) = &mut reply {
             report.edit_text(record::line);
-            if !self.sends_remedies {
+            if self.error_format == ErrorFormat::Released {
                 report.flatten();
             }
         }

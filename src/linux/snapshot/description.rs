@@ -8,9 +8,9 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use ipnet::IpNet;
 
+use super::ping::HopCounts;
 use super::source::{Namespaces, Source};
 use super::{Identity, Snapshot};
-use crate::linux::net::distance::HopCounts;
 use crate::linux::netlink::conntrack::TrackedConnection;
 use crate::linux::netlink::route::{Address, Interface, Neighbour, NextHop, Route, Way};
 use crate::linux::netlink::sockets::{Connection, Ends, HeldSocket, Protocol, Served, TcpSockets, TcpState};

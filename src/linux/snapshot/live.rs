@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 
+use super::ping::{self, HopCounts};
 use super::source::{Namespaces, Source};
 use super::{Identity, Snapshot, fill};
-use crate::linux::net::distance::{self, HopCounts};
 use crate::linux::netlink::conntrack::{self, TrackedConnection};
 use crate::linux::netlink::route::{Address, Interface, Neighbour, NextHop, Route, RouteSocket};
 use crate::linux::netlink::sockets::{Connection, DiagSocket, Ends, HeldSocket, Protocol, Served, TcpSockets};
@@ -64,7 +64,7 @@ impl<N: Borrow<NetNs> + Send + Sync> Source for Live<N> {
     }
 
     fn hop_counts(&self, hosts: &[IpAddr], timeout: Duration) -> Result<HopCounts> {
-        distance::hops(self.ns.borrow(), hosts, timeout)
+        ping::hops(self.ns.borrow(), hosts, timeout)
     }
 
     fn sysctl(&self, key: &str) -> Result<Option<String>> {

@@ -9,6 +9,7 @@ pub(crate) mod description;
 mod identity;
 mod live;
 mod locate;
+mod ping;
 mod source;
 
 use std::collections::HashSet;
@@ -22,13 +23,13 @@ use ipnet::IpNet;
 pub(crate) use self::identity::Identity;
 use self::live::Live;
 pub(crate) use self::locate::{Clue, Located, WantedPeer};
+use self::ping::HopCounts;
 use self::source::Source;
 use super::netlink::conntrack::TrackedConnection;
 use super::netlink::route::{Address, Interface, Neighbour, NextHop, Route};
 use super::netlink::sockets::{Connection, Ends, HeldSocket, Protocol, Served, TcpActivity, TcpSockets};
 use super::netns::NetNs;
 use super::process::table::ProcessTable;
-use crate::linux::net::distance::HopCounts;
 
 /// Debian's `/etc/hosts` maps the host name to this address, which no device has.
 const HOST_NAME_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 
+use super::ping::HopCounts;
 use super::{Identity, Snapshot};
-use crate::linux::net::distance::HopCounts;
 use crate::linux::netlink::conntrack::TrackedConnection;
 use crate::linux::netlink::route::{Address, Interface, Neighbour, NextHop, Route};
 use crate::linux::netlink::sockets::{Connection, Ends, HeldSocket, Protocol, Served, TcpSockets};

@@ -143,7 +143,7 @@ fn the_encoder_has_no_effects() {
     none(&wrong);
 }
 
-/// Planning may name these types from `linux`, which hold no handle to the system.
+/// The modules of `linux` from which planning may take types.
 const PLAIN_DATA: [&str; 5] = [
     "crate::linux::snapshot",
     "crate::linux::netlink::route",
@@ -164,9 +164,8 @@ fn planning_learns_about_a_namespace_only_from_its_snapshot() {
     for source in sources.iter().filter(is_planning) {
         for path in source.paths() {
             let is_system = path.reaches("crate::linux") && !PLAIN_DATA.iter().any(|data| path.reaches(data));
-            let is_handle = matches!(path.last(), "ns" | "now" | "NetnsTarget" | "RouteSocket" | "end" | "finish");
-            let is_called = source.text.contains(&format!("{}(", path.last())) || path.words.len() > 1;
-            if is_system || (is_handle && is_called) || EFFECTS.iter().any(|effect| path.reaches(effect)) {
+            let is_handle = matches!(path.last(), "ns" | "now" | "NetnsTarget" | "RouteSocket");
+            if is_system || is_handle || EFFECTS.iter().any(|effect| path.reaches(effect)) {
                 wrong.push(path.shown(source, "planning must ask the snapshot"));
             }
         }

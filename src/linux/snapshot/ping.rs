@@ -15,7 +15,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use crate::linux::netns::NetNs;
 
 /// The number of routers on the way to each host.
-pub type HopCounts = HashMap<IpAddr, u8>;
+pub(super) type HopCounts = HashMap<IpAddr, u8>;
 
 /// The initial TTLs that operating systems use.
 const INITIAL: [u8; 3] = [64, 128, 255];
@@ -25,7 +25,7 @@ const INITIAL: [u8; 3] = [64, 128, 255];
 ///
 /// # Errors
 /// When the namespace cannot be entered, or the sockets cannot be waited for.
-pub fn hops(ns: &NetNs, hosts: &[IpAddr], timeout: Duration) -> Result<HopCounts> {
+pub(super) fn hops(ns: &NetNs, hosts: &[IpAddr], timeout: Duration) -> Result<HopCounts> {
     if hosts.is_empty() {
         return Ok(HashMap::new());
     }

@@ -140,8 +140,8 @@ postgresql:
   pgpass: /tmp/pgpass
   authentication: { superuser: { username: postgres }, replication: { username: replicator } }
   pg_hba: [local all all trust, host all all all trust, host replication all all trust]
-  basebackup: { checkpoint: fast }
-  parameters: { unix_socket_directories: /tmp, shared_buffers: 16MB }
+  basebackup: [no-sync, { checkpoint: fast }]
+  parameters: { unix_socket_directories: /tmp, shared_buffers: 16MB, fsync: "off" }
 END
   {
     for name in etcd1 etcd2 etcd3; do echo "$name: { <<: *base, command: /bin/sh entrypoint.sh etcd --name $name }"; done
@@ -151,7 +151,8 @@ END
     done
   } | project patroni
   has_replica() { inside haproxy curl -s "$(address_of pg1):8009/cluster" | jq -en 'any(input.members[]; .lag == 0)'; }
-  eventually has_replica
+  # This waits for three etcd members, initdb and a base backup, one after the other.
+  DEADLINE=$((4 * DEADLINE)) eventually has_replica
   becomes "^etcd1:yes/yes etcd2:yes/yes etcd3:yes/yes leader:etcd" --compose . --check etcd
   becomes "^pg1:yes/yes pg2:yes/yes leader:pg" --compose . --check patroni
   becomes "^pg1:yes/yes pg2:yes/yes leader:pg" --compose .

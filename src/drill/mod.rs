@@ -115,7 +115,7 @@ impl Rounds<'_> {
 
         let step = round.number.to_string();
         let record = &self.record.for_step(&step);
-        let run_context = RunContext::of_drill(&setup.executor.cluster);
+        let run_context = RunContext::new(&setup.executor.cluster).without_problem_notes().without_replacement_notes();
         let faults = &Faults::new(&run_context, record, cancel)?;
         let context = RoundContext { setup, record, cancel, faults, guard, step };
 

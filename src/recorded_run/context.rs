@@ -15,17 +15,26 @@ use crate::record::{Event, Record};
 /// What recording a fault needs to know about its run.
 pub(crate) struct RunContext {
     cluster: Arc<Cluster>,
-    /// A drill reports the problems of a fault in its round, and replaces only the phases of that round.
-    pub(super) is_drill: bool,
+    /// Whether the record gets the problems in a fault's evidence when it is healed.
+    pub(super) records_problems: bool,
+    /// Whether the record gets the notes from the commit of a fault that follows another active fault of the run, such
+    /// as what it replaced. The notes from its plan are recorded in any case.
+    pub(super) records_replacements: bool,
 }
 
 impl RunContext {
-    pub(crate) fn of_scenario(cluster: &Arc<Cluster>) -> Self {
-        Self { cluster: Arc::clone(cluster), is_drill: false }
+    pub(crate) fn new(cluster: &Arc<Cluster>) -> Self {
+        Self { cluster: Arc::clone(cluster), records_problems: true, records_replacements: true }
     }
 
-    pub(crate) fn of_drill(cluster: &Arc<Cluster>) -> Self {
-        Self { cluster: Arc::clone(cluster), is_drill: true }
+    /// For a caller that reports the problems of its faults itself.
+    pub(crate) fn without_problem_notes(self) -> Self {
+        Self { records_problems: false, ..self }
+    }
+
+    /// For a caller whose faults replace each other by design, so that the replacement does not concern the user.
+    pub(crate) fn without_replacement_notes(self) -> Self {
+        Self { records_replacements: false, ..self }
     }
 
     /// Writes the rules into the record, and returns the events to add after the commit. The timeline shows a fault on
@@ -42,22 +51,26 @@ impl RunContext {
         for PlannedPart { place, namespace, fault, rules, .. } in &planned.parts {
             let file = format!("rules/{step}.{}.{}.nft", fault.name, place.replace(['/', ' '], "-"));
             let file = record.file(file, rules.as_bytes());
+
             let mut document = json!(FaultDocument::new(place, fault));
             // A flap ends with this process, and its lease covers only one cycle.
             let lifetime = if planned.flap.is_some() { Lifetime::Held } else { fault.lifetime };
             document["lease_ms"] = lifetime.lease_ms().into();
             document["held"] = (lifetime == Lifetime::Held).into();
+
             let peers = self.nodes_among(&fault.peers).unwrap_or_else(|| vec![place.to_owned()]);
-            let (text, nodes) = if planned.partition.is_some() {
+            let text;
+            let nodes;
+            if planned.partition.is_some() {
                 let receiver =
                     local_nodes.iter().find(|node| namespace.is_some() && node.facts.namespace == *namespace);
-                (
-                    format!("drops packets from {}", peers.join(", ")),
-                    vec![receiver.map_or(place, |node| &node.node.name).to_owned()],
-                )
+                text = format!("drops packets from {}", peers.join(", "));
+                nodes = vec![receiver.map_or(place, |node| &node.node.name).to_owned()];
             } else {
-                (title.to_owned(), peers)
-            };
+                text = title.to_owned();
+                nodes = peers;
+            }
+
             match events.last_mut() {
                 Some(Event::Fault { text: last_text, nodes: last_nodes, rules, faults, .. })
                     if *last_text == text && *last_nodes == nodes =>
@@ -85,7 +98,7 @@ impl RunContext {
             })
         };
         let names: Vec<_> = self.cluster.nodes().iter().filter(is_peer).map(|node| node.name.clone()).collect();
-        (!names.is_empty()).then_some(names)
+        if names.is_empty() { None } else { Some(names) }
     }
 }
 
@@ -96,9 +109,11 @@ pub(super) fn add_commit_results(events: &mut [Event], injected: &Injected) {
         let Event::Fault { name, faults, .. } = event else { continue };
         for document in faults {
             let Some(part) = document["place"].as_str().and_then(|place| parts.get(place)) else { continue };
+
             // The commit may have added a suffix.
             *name = part.fault.name.to_string();
             document["name"] = json!(name);
+
             let commit = part.commit.as_ref();
             document["took_ms"] = json!(commit.map(|commit| commit.took.as_secs_f64() * 1e3));
             document["connections_ended"] = json!(commit.map(|commit| commit.closed.ended));

@@ -82,8 +82,7 @@ impl<'a> Faults<'a> {
             step: step.to_owned(),
         };
 
-        // A drill replaces only the phases of its own round, so the notes on that replacement do not concern the user.
-        let is_next_phase = self.context.is_drill && !state.active.is_empty();
+        let records_commit_notes = self.context.records_replacements || state.active.is_empty();
         state.active.insert(key.clone(), handle);
         let replaced = self.heal_locked(&mut state, |older, handle| *older != key && handle.has_ended());
         for event in events {
@@ -92,7 +91,7 @@ impl<'a> Faults<'a> {
 
         let handle = state.active.get_mut(&key).context("internal error: the new fault is gone")?;
         let started = handle.start_flapping(self.flap_recorder(step, &key.name));
-        let notes = if is_next_phase { planned.notes } else { handle.notes() };
+        let notes = if records_commit_notes { handle.notes() } else { planned.notes };
         drop(state);
         for text in Note::texts(&notes).into_iter().chain(partition_note) {
             self.record.add(Event::Note { text });
@@ -165,8 +164,7 @@ impl<'a> Faults<'a> {
             let packets = healed.evidence.packets.map(Into::into);
             self.record.add(Event::Healed { name: key.name.clone(), packets });
 
-            // A drill reports the verdict in its rounds.
-            let problems = if self.context.is_drill { Vec::new() } else { healed.evidence.problems(&key.name) };
+            let problems = if self.context.records_problems { healed.evidence.problems(&key.name) } else { Vec::new() };
             for text in Note::texts(&healed.notes).into_iter().chain(problems) {
                 self.record.add(Event::Note { text });
             }

@@ -35,7 +35,7 @@ pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel
     let watch = is_watched.then(|| Watch::begin(context, telemetry, record, cancel)).transpose()?;
     let logs = Logs::mark(context);
     let finished = CancelToken::new();
-    let run_context = RunContext::of_scenario(&context.cluster);
+    let run_context = RunContext::new(&context.cluster);
     let faults = &Faults::new(&run_context, record, cancel)?;
 
     record.zero();

@@ -111,6 +111,7 @@ pub fn end(
         wire.close_in_background();
         outcomes
     };
+
     // In another user namespace, the capture buffer is too small for the replies to a second thread.
     let threads = if ns.is_of_first_user_namespace() { MAX_THREADS } else { 1 };
     let per_thread = endings.len().div_ceil(threads).max(BATCH);
@@ -145,20 +146,28 @@ struct Driver<'a> {
 impl<'a> Driver<'a> {
     fn new(wire: &'a Wire, endings: &[Ending], windows: &HashMap<Ends, u16>) -> Self {
         let now = Instant::now();
-        let (mut killers, mut by_ends) = (Vec::with_capacity(endings.len()), HashMap::with_capacity(endings.len()));
+        let mut killers = Vec::with_capacity(endings.len());
+        let mut by_ends = HashMap::with_capacity(endings.len());
         for (index, ending) in endings.iter().enumerate() {
             let (visible_peer, visible_client) = ending.translated.unwrap_or((ending.peer, ending.client));
             by_ends.insert(ends(ending.peer, visible_client), index);
             by_ends.insert(ends(visible_peer, ending.client), index);
-            killers.push(ConnectionKiller::new(*ending, windows.get(&ends(ending.peer, ending.client)).copied(), now));
+
+            let window = windows.get(&ends(ending.peer, ending.client)).copied();
+            killers.push(ConnectionKiller::new(*ending, window, now));
         }
-        Self { wire, killers, by_ends, timers: (0..endings.len()).map(|index| (now, index)).collect() }
+
+        let timers = (0..endings.len()).map(|index| (now, index)).collect();
+        Self { wire, killers, by_ends, timers }
     }
 
     fn run(mut self, deadline: Instant) -> Result<Vec<(Ending, CloseResult)>> {
         let served = self.serve(deadline);
         // Even after an error, the peers of closed connections must be reset.
-        served.and((0..self.killers.len()).try_for_each(|index| self.update(index, ConnectionKiller::give_up)))?;
+        let settled = (0..self.killers.len()).try_for_each(|index| self.update(index, ConnectionKiller::give_up));
+        served?;
+        settled?;
+
         Ok(self.killers.iter().map(|killer| (*killer.ending(), killer.outcome())).collect())
     }
 
@@ -189,7 +198,10 @@ impl<'a> Driver<'a> {
 
     fn fire_timers(&mut self, expired_by: Instant) -> Result<()> {
         let expired: Vec<_> = self.timers.range(..=(expired_by, usize::MAX)).take(BATCH).copied().collect();
-        expired.into_iter().try_for_each(|(_, index)| self.update(index, |killer| killer.on_timer(Instant::now())))
+        for (_, index) in expired {
+            self.update(index, |killer| killer.on_timer(Instant::now()))?;
+        }
+        Ok(())
     }
 
     /// Applies an event to one killer, reschedules it and sends its packets.
@@ -197,8 +209,12 @@ impl<'a> Driver<'a> {
         let killer = &mut self.killers[index];
         let Some(due) = killer.due() else { return Ok(()) };
         let packets = event(killer)?;
+
         self.timers.remove(&(due, index));
-        self.timers.extend(killer.due().map(|due| (due, index)));
+        if let Some(next_due) = killer.due() {
+            self.timers.insert((next_due, index));
+        }
+
         packets.iter().try_for_each(|packet| self.wire.send(packet, killer.ending()))
     }
 }

@@ -62,7 +62,8 @@ struct ClientProbes {
 impl ConnectionKiller {
     /// `window` is the peer's window field, if it is known.
     pub(super) fn new(ending: Ending, window: Option<u16>, now: Instant) -> Self {
-        let (forger, state) = (Forger::new(&ending, window), Phase::ProbingPeer { probes: 0 });
+        let forger = Forger::new(&ending, window);
+        let state = Phase::ProbingPeer { probes: 0 };
         Self { ending, forger, state, due: now, probed_at: now }
     }
 
@@ -72,7 +73,7 @@ impl ConnectionKiller {
 
     /// When to call [`on_timer`](Self::on_timer). `None` once the outcome is known.
     pub(super) fn due(&self) -> Option<Instant> {
-        (!matches!(self.state, Phase::Done(_))).then_some(self.due)
+        if let Phase::Done(_) = self.state { None } else { Some(self.due) }
     }
 
     pub(super) fn outcome(&self) -> CloseResult {
@@ -84,7 +85,8 @@ impl ConnectionKiller {
         match self.state {
             Phase::ProbingPeer { probes } if probes < MAX_PEER_PROBES => {
                 self.state = Phase::ProbingPeer { probes: probes + 1 };
-                (self.probed_at, self.due) = (now, now + probe_timeout(probes));
+                self.probed_at = now;
+                self.due = now + probe_timeout(probes);
                 self.forger.probe_peer(probes > 0)
             }
             Phase::ProbingPeer { .. } => self.fall_back_to_client(now),
@@ -141,7 +143,8 @@ impl ConnectionKiller {
         match self.state {
             Phase::ProbingPeer { .. } if segment.is_reset => self.state = Phase::Done(CloseResult::AlreadyGone),
             Phase::Closing { sent, .. } if self.confirms_close(segment, sent.seq) => {
-                (self.state, self.due) = (Phase::Closed { sent }, now);
+                self.state = Phase::Closed { sent };
+                self.due = now;
             }
             // The segment may have crossed the FIN or RST, so a confirmation can still follow.
             Phase::Closing { sent, .. } if segment.ack != sent.seq => {

@@ -18,7 +18,7 @@ use crate::inject::preflight::fallback;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::complete;
 use crate::inject::read::tables::{Tables, outline, search};
-use crate::inject::transaction::{HeldByOther, RACE_TIMEOUT, conflicts, retry_on_race};
+use crate::inject::transaction::{HeldByOther, RACE_TIMEOUT, conflicts, delete_tables, retry_on_race};
 use crate::linux::netlink::nft::Nft;
 use crate::linux::process::child::poll_until;
 use crate::nft::compile;
@@ -31,10 +31,21 @@ const RETRY_DELAY: Duration = Duration::from_millis(5);
 /// The successors that this process has committed. Dropping this removes those that the real commit has not replaced.
 #[derive(Default)]
 pub(super) struct Takeover {
-    successors: Vec<(Arc<Nft>, Name)>,
-    /// The faults that their holders have healed, each with the index of its plan.
-    released: Vec<(usize, ActiveFault)>,
+    successors: Vec<Successor>,
+    /// The faults that their holders have healed.
+    released: Vec<HeldFault>,
     deadline: Option<Instant>,
+}
+
+struct Successor {
+    nft: Arc<Nft>,
+    name: Name,
+}
+
+/// A fault of another socket that a plan replaces.
+struct HeldFault {
+    plan_index: usize,
+    fault: ActiveFault,
 }
 
 impl Takeover {
@@ -43,6 +54,7 @@ impl Takeover {
         if !is_of::<HeldByOther>(error) {
             return Ok(false);
         }
+
         let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + RELEASE_TIMEOUT);
         let held = find_held(planned)?;
         if held.is_empty() {
@@ -50,20 +62,25 @@ impl Takeover {
             std::thread::sleep(RETRY_DELAY);
             return Ok(Instant::now() < deadline);
         }
+
         fallback::detect(planned)?;
         for (index, (plan, nft)) in planned.iter().enumerate() {
-            if held.iter().any(|(at, _)| *at == index) {
+            if held.iter().any(|one| one.plan_index == index) {
                 self.commit_successor(plan, nft).with_context(|| in_place(&plan.place.label))?;
             }
         }
-        for (index, fault) in &held {
-            wakeable_holder(&planned[*index].0.place, fault)?.map(wake).transpose()?;
+
+        for HeldFault { plan_index, fault } in &held {
+            let (plan, _) = &planned[*plan_index];
+            if let Some(holder) = wakeable_holder(&plan.place, fault)? {
+                wake(holder)?;
+            }
         }
-        for (index, fault) in &held {
-            let is_same = |found: &ActiveFault| found.since() == fault.since();
-            let tables = || Tables::named(&planned[*index].1, &fault.name);
+
+        for HeldFault { plan_index, fault } in &held {
+            let (_, nft) = &planned[*plan_index];
             ensure!(
-                poll_until(deadline, || tables().is_ok_and(|tables| !tables.outline().iter().any(is_same))),
+                poll_until(deadline, || is_released(nft, fault)),
                 "cannot replace {}: the process that holds it is stopped or busy",
                 fault.name
             );
@@ -74,17 +91,21 @@ impl Takeover {
 
     fn commit_successor(&mut self, plan: &FaultPlan, nft: &Arc<Nft>) -> Result<()> {
         let name = plan.fault.name.successor();
-        if self.successors.iter().any(|(own, own_name)| Arc::ptr_eq(own, nft) && *own_name == name) {
+        if self.successors.iter().any(|successor| Arc::ptr_eq(&successor.nft, nft) && successor.name == name) {
             return Ok(());
         }
-        let rules = compile(&Fault { name: name.clone(), lifetime: Lifetime::Held, ..plan.fault.clone() }, &plan.facts);
+
+        let fault = Fault { name: name.clone(), lifetime: Lifetime::Held, ..plan.fault.clone() };
+        let rules = compile(&fault, &plan.facts);
+
         // Another process may be taking over the same name.
         retry_on_race(RACE_TIMEOUT, || {
             let mut batch = Builder::new(plan.facts.loopback);
             batch.add(&rules);
             nft.commit(&batch.finalize())
         })?;
-        self.successors.push((Arc::clone(nft), name));
+
+        self.successors.push(Successor { nft: Arc::clone(nft), name });
         Ok(())
     }
 
@@ -93,26 +114,35 @@ impl Takeover {
         if self.released.is_empty() {
             return error;
         }
-        error.context(format!("the commit failed{}", describe_released(self.released.iter().map(|(_, fault)| fault))))
+        let released = describe_released(self.released.iter().map(|held| &held.fault));
+        error.context(format!("the commit failed{released}"))
     }
 
     /// Corrects the list of what a plan has replaced, in which the kernel shows the successor instead.
     pub(super) fn list_released(&self, index: usize, replaced: &mut Vec<ActiveFault>) {
         replaced.retain(|fault| !fault.name.is_successor());
-        replaced.extend(self.released.iter().filter(|(at, _)| *at == index).map(|(_, fault)| fault.clone()));
+        replaced.extend(self.released.iter().filter(|held| held.plan_index == index).map(|held| held.fault.clone()));
     }
 }
 
 impl Drop for Takeover {
     fn drop(&mut self) {
-        for (nft, name) in &self.successors {
-            let Ok(Some(left)) = Tables::named(nft, name).map(|tables| tables.outline().pop()) else { continue };
+        for Successor { nft, name } in &self.successors {
+            let Ok(tables) = Tables::named(nft, name) else { continue };
+            let Some(left) = tables.outline().pop() else { continue };
+
             let mut batch = Builder::new(0);
-            left.families.iter().for_each(|family| batch.delete_table(*family, &name.table()));
+            delete_tables(&mut batch, &left);
             // If this fails, the tables end with their socket.
             let _ = nft.commit(&batch.finalize());
         }
     }
+}
+
+/// Whether the fault's tables are gone. A later fault of the same name has another start time.
+fn is_released(nft: &Nft, fault: &ActiveFault) -> bool {
+    let Ok(tables) = Tables::named(nft, &fault.name) else { return false };
+    !tables.outline().iter().any(|found| found.since() == fault.since())
 }
 
 /// The end of a sentence about a rollback, which cannot restore what other holders have healed.
@@ -123,23 +153,28 @@ pub(super) fn describe_released<'a>(released: impl Iterator<Item = &'a ActiveFau
 
 /// Whether `error` says that the plans replace held faults. Fails if [`Takeover::run`] could not free them.
 pub(super) fn needs_takeover(planned: &FaultPlans, error: &Error) -> Result<bool> {
-    Ok(is_of::<HeldByOther>(error) && find_held(planned).map(|_| true)?)
+    if !is_of::<HeldByOther>(error) {
+        return Ok(false);
+    }
+    find_held(planned)?;
+    Ok(true)
 }
 
-/// The faults that the plans replace and other sockets hold, each with the index of its plan. Fails if a holder cannot
-/// be asked to heal its fault.
-fn find_held(planned: &FaultPlans) -> Result<Vec<(usize, ActiveFault)>> {
+/// The faults that the plans replace and other sockets hold. Fails if a holder cannot be asked to heal its fault.
+fn find_held(planned: &FaultPlans) -> Result<Vec<HeldFault>> {
     let mut held = Vec::new();
     for (index, (plan, nft)) in planned.iter().enumerate() {
-        let (port, mut others) = (nft.port()?, outline(nft)?);
+        let port = nft.port()?;
+        let mut others = outline(nft)?;
         others.retain(|other| other.owner.is_some_and(|owner| owner != port));
         others.retain(|other| !other.name.is_companion() && !other.name.is_successor());
+
         for other in complete(nft, others)?.into_iter().filter(|other| conflicts(other, &plan.fault)) {
             if !plan.has_rules() {
                 bail!("cannot replace {} {}: use another --name", other.name, in_place(&plan.place.label));
             }
             wakeable_holder(&plan.place, &other)?;
-            held.push((index, other));
+            held.push(HeldFault { plan_index: index, fault: other });
         }
     }
     Ok(held)

@@ -1,4 +1,7 @@
 //! Deletes faults from one or more namespaces at the same time.
+//!
+//! Healing takes two transactions per namespace. The first lets packets pass, and runs in all namespaces before any
+//! second one. The counters are read in between, because the second deletes them with the tables.
 
 use std::collections::HashMap;
 use std::time::Instant;
@@ -10,7 +13,7 @@ use crate::inject::fault_plan::FaultPlan;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::survey::{READ_TIMEOUT, counted, expired};
 use crate::inject::read::tables::{named_chains, outline};
-use crate::inject::transaction::{RACE_TIMEOUT, own};
+use crate::inject::transaction::{RACE_TIMEOUT, delete_tables, own};
 use crate::linux::netlink::nft::{Nft, Unanswered, is_race};
 use crate::linux::netns::NetNs;
 use crate::linux::thread::{at_most, threads_for};
@@ -44,6 +47,7 @@ impl Selection<'_> {
         let Self::Planned(plan) = self else {
             return Ok(nft.dump(&request_chains())?.iter().filter_map(|message| parse_chain(message)).collect());
         };
+
         let mut found = Vec::new();
         for table in &plan.rules.tables {
             let base_chains = table.chains.iter().filter(|chain| chain.hook.is_some());
@@ -71,37 +75,48 @@ pub(crate) fn remove(sites: &[Site]) -> Vec<Removed> {
     let mut left: Vec<_> = (0..sites.len()).collect();
     while !left.is_empty() {
         let prepared = at_most(threads, left.iter().map(|index| || Round::prepare(&sites[*index])).collect());
+        let mut indices = Vec::new();
         let mut rounds = Vec::new();
         for (index, prepared) in left.drain(..).zip(prepared) {
             match prepared {
-                Ok(round) => rounds.extend(round.map(|round| (index, round))),
+                Ok(Some(round)) => {
+                    indices.push(index);
+                    rounds.push(round);
+                }
+                Ok(None) => {}
                 Err(error) => removed[index].failed = Some(error),
             }
         }
-        let passed = at_most(threads, rounds.iter().map(|(_, round)| || round.nft.commit(&round.pass)).collect());
-        let indices: Vec<_> = rounds.iter().map(|(index, _)| *index).collect();
-        let delete =
-            rounds.into_iter().zip(passed).map(|((_, round), passed)| move || passed.and_then(|()| round.delete()));
-        for (index, deleted) in indices.into_iter().zip(at_most(threads, delete.collect())) {
+
+        for (index, deleted) in indices.into_iter().zip(run_rounds(rounds, threads)) {
             match deleted {
                 Ok(faults) => {
                     removed[index].faults.extend(faults);
                     // Only a predicate can match further faults that were injected meanwhile.
-                    if matches!(sites[index].selection, Selection::Planned(_)) {
-                        continue;
+                    if matches!(sites[index].selection, Selection::Matching(_)) {
+                        left.push(index);
                     }
                 }
                 // Another process changed the tables, or the reply was lost; read them again.
-                Err(error) if (is_race(&error) || error.is::<Unanswered>()) && Instant::now() < until => {}
-                Err(error) => {
-                    removed[index].failed = Some(error);
-                    continue;
+                Err(error) if (is_race(&error) || error.is::<Unanswered>()) && Instant::now() < until => {
+                    left.push(index);
                 }
+                Err(error) => removed[index].failed = Some(error),
             }
-            left.push(index);
         }
     }
     removed
+}
+
+/// Deactivates the faults of all rounds, then deletes them. Returns each round's deleted faults, in order.
+fn run_rounds(rounds: Vec<Round>, threads: usize) -> Vec<Result<Vec<ActiveFault>>> {
+    let passed = at_most(threads, rounds.iter().map(|round| || round.nft.commit(&round.pass)).collect());
+
+    let mut deletions = Vec::new();
+    for (round, passed) in rounds.into_iter().zip(passed) {
+        deletions.push(move || passed.and_then(|()| round.delete()));
+    }
+    at_most(threads, deletions)
 }
 
 /// One attempt to delete faults from a namespace: the faults found, and the transactions that deactivate and delete
@@ -120,25 +135,32 @@ impl<'a> Round<'a> {
         let nft = site.nft;
         let port = nft.port()?;
         nft.read_until(Some(Instant::now() + READ_TIMEOUT));
+
         let mut faults = site.selection.faults(nft)?;
         faults.retain(|fault| fault.owner.is_none_or(|owner| owner == port));
         if faults.is_empty() {
             nft.read_until(None);
             return Ok(None);
         }
+
         let mut hooked: HashMap<(String, Option<Family>), Vec<String>> = HashMap::new();
         for chain in site.selection.chains(nft)? {
             if chain.hook.is_some() {
                 hooked.entry((chain.table, family(chain.family))).or_default().push(chain.name);
             }
         }
-        let (mut pass, mut delete) = (Builder::new(0), Builder::new(0));
-        for (fault, family) in faults.iter().flat_map(|fault| fault.families.iter().map(move |family| (fault, *family)))
-        {
-            let table = (fault.name.table(), Some(family));
-            pass.let_pass(family, &table.0, hooked.get(&table).into_iter().flatten());
-            delete.delete_table(family, &table.0);
+
+        let mut pass = Builder::new(0);
+        let mut delete = Builder::new(0);
+        for fault in &faults {
+            let table = fault.name.table();
+            for &family in &fault.families {
+                let base_chains = hooked.get(&(table.clone(), Some(family)));
+                pass.let_pass(family, &table, base_chains.into_iter().flatten());
+            }
+            delete_tables(&mut delete, fault);
         }
+
         nft.read_until(None);
         Ok(Some(Self { ns: site.ns, nft, faults, pass: pass.finalize(), delete: delete.finalize() }))
     }
@@ -147,9 +169,11 @@ impl<'a> Round<'a> {
         let faults = counted(self.nft, self.faults)?;
         // If this fails, the dropped replies are only retransmitted later.
         let _ = send_answers(self.ns, self.nft, &faults);
+
         let names = || faults.iter().map(|fault| fault.name.to_string()).collect::<Vec<_>>().join(", ");
         self.nft.commit(&self.delete).with_context(|| format!("cannot heal {}", names()))?;
         log::debug!("deleted the tables of {}", names());
+
         // Removing expired faults is optional.
         let _ = sweep(self.nft);
         Ok(faults)
@@ -165,8 +189,9 @@ pub(crate) fn sweep(nft: &Nft) -> Result<()> {
     if expired.is_empty() {
         return Ok(());
     }
+
     for fault in expired {
-        fault.families.iter().for_each(|family| batch.delete_table(*family, &fault.name.table()));
+        delete_tables(&mut batch, &fault);
     }
     nft.commit(&batch.finalize())
 }

@@ -1,4 +1,7 @@
 //! Recompiles plans for a kernel that lacks optional features, and describes what that costs.
+//!
+//! A plan can be adapted twice: to the assumed features, and then to the detected ones. The second pass must replace
+//! the rules and the note of the first.
 
 use std::sync::Arc;
 
@@ -30,13 +33,16 @@ fn adapt(plans: &mut [(FaultPlan, Arc<Nft>)], support: KernelSupport) -> Result<
     for (plan, _) in plans.iter_mut() {
         has_changed |= adapt(&mut plan.companions, support)?;
     }
+
     for (plan, nft) in plans.iter_mut().filter(|(plan, _)| plan.facts.support != support) {
         let outdated_note = note(plan);
         plan.facts.support = support;
-        plan.facts.holder = Some(nft.socket_id().map(|(port, inode)| Holder { port, inode })?);
+        let (port, inode) = nft.socket_id()?;
+        plan.facts.holder = Some(Holder { port, inode });
         if !support.has(Feature::Fib) {
             plan.facts.addresses = Snapshot::of(&plan.place.ns).local_prefixes(plan.facts.loopback)?;
         }
+
         if plan.has_rules() {
             check_required(plan)?;
             check_loopback(plan)?;
@@ -76,27 +82,54 @@ fn drops_outgoing(FaultPlan { fault, facts, .. }: &FaultPlan) -> bool {
 /// Without the egress hook, outgoing packets are discarded by routing them to the loopback device.
 fn check_loopback(plan: &FaultPlan) -> Result<()> {
     if !plan.facts.support.has(Feature::Egress) && !plan.facts.loopback_is_up && drops_outgoing(plan) {
-        let (verb, place) = (plan.fault.kind.verb(), in_place(&plan.place.label));
+        let verb = plan.fault.kind.verb();
+        let place = in_place(&plan.place.label);
         bail!("on this kernel {verb} needs the loopback device, which is down {place}; run `ip link set lo up`");
     }
     Ok(())
 }
 
+/// Something that the kernel lacks, and how the fault differs without it. Sorted by feature.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Limit {
+    feature: String,
+    cost: String,
+}
+
 /// One line about the missing features that matter for this plan.
 fn note(plan: &FaultPlan) -> Option<Note> {
-    let relevant = plan.facts.support.missing().filter(|feature| matters(*feature, plan));
-    let mut limits: Vec<_> = relevant.filter_map(|feature| Some((feature.to_string(), cost(feature)?))).collect();
-    if !plan.facts.support.has(Feature::Egress) && !plan.facts.rewrites && drops_outgoing(plan) {
-        limits.push(("packet rewriting in user namespaces".into(), "local senders get EPERM".into()));
-    }
-    if !plan.facts.support.has(Feature::Egress) && plan.fault.kind == Kind::DeadHost && plan.facts.is_nat_router() {
-        let cost = "a retransmitted SYN to a NATed address can reach another backend";
-        limits.push((Feature::Egress.to_string(), cost.into()));
+    let mut limits = limits(plan);
+    if limits.is_empty() {
+        return None;
     }
     limits.sort();
-    let (mut features, costs): (Vec<_>, Vec<_>) = limits.into_iter().unzip();
+
+    let mut features: Vec<_> = limits.iter().map(|limit| limit.feature.as_str()).collect();
     features.dedup();
-    (!costs.is_empty()).then(|| Note::gap(format!("this kernel lacks {}: {}", features.join(", "), costs.join("; "))))
+    let costs: Vec<_> = limits.iter().map(|limit| limit.cost.as_str()).collect();
+    Some(Note::gap(format!("this kernel lacks {}: {}", features.join(", "), costs.join("; "))))
+}
+
+fn limits(plan: &FaultPlan) -> Vec<Limit> {
+    let mut limits = Vec::new();
+    for feature in plan.facts.support.missing() {
+        if matters(feature, plan)
+            && let Some(cost) = cost(feature)
+        {
+            limits.push(Limit { feature: feature.to_string(), cost });
+        }
+    }
+
+    let lacks_egress = !plan.facts.support.has(Feature::Egress);
+    if lacks_egress && !plan.facts.rewrites && drops_outgoing(plan) {
+        let feature = "packet rewriting in user namespaces".into();
+        limits.push(Limit { feature, cost: "local senders get EPERM".into() });
+    }
+    if lacks_egress && plan.fault.kind == Kind::DeadHost && plan.facts.is_nat_router() {
+        let cost = "a retransmitted SYN to a NATed address can reach another backend".into();
+        limits.push(Limit { feature: Feature::Egress.to_string(), cost });
+    }
+    limits
 }
 
 fn matters(feature: Feature, FaultPlan { fault, facts, .. }: &FaultPlan) -> bool {
@@ -105,6 +138,7 @@ fn matters(feature: Feature, FaultPlan { fault, facts, .. }: &FaultPlan) -> bool
     let is_local_process = fault.kind.needs_port() && !facts.here.is_empty();
     let is_routed = |peer: &ResolvedPeer| facts.hops.iter().any(|(net, hops)| *hops > 0 && *net == peer.whole().net);
     let is_served_locally = |net: &IpNet| !facts.peers_on_links.contains(&net.addr());
+
     match feature {
         Feature::Egress => is_whole_host && fault.direction.to() && !fault.peers.iter().all(is_routed),
         Feature::Owner => fault.lifetime == Lifetime::Held,

@@ -75,15 +75,18 @@ impl Approved {
 pub(in crate::inject) fn preflight(mut plans: FaultPlans, overrides: Overrides) -> Result<Approved> {
     fallback::assume(&mut plans)?;
     plans.iter().try_for_each(|(plan, _)| check_explicit_target(&plan.place))?;
+
     for plan in plans.iter().flat_map(|(plan, _)| plan.with_companions()).filter(|plan| plan.has_rules()) {
         if !overrides.allow_host_network {
             check_host_network(&plan.place)?;
         }
+
         let snapshot = Snapshot::of(&plan.place.ns);
-        match &plan.program {
-            _ if overrides.allow_lockout => {}
-            Some(program) => check_own_logins(&snapshot, &plan.fault, program)?,
-            None => check_lockout(&snapshot, &plan.fault)?,
+        if !overrides.allow_lockout {
+            match &plan.program {
+                Some(program) => check_own_logins(&snapshot, &plan.fault, program)?,
+                None => check_lockout(&snapshot, &plan.fault)?,
+            }
         }
         log::debug!("{} {} passed the safety checks", plan.fault.name, in_place(&plan.place.label));
     }
@@ -97,6 +100,7 @@ pub(crate) fn check_remote_lockout(node: &NodeFacts, fault: &Fault) -> Result<()
     if node.namespace == Some(here.global_id()?) {
         return check_lockout(&Snapshot::of(&here), fault);
     }
+
     let mut logins = ssh_logins::connections(&Snapshot::of(&here))?;
     logins.retain(|login| !login.remote.ip().is_loopback() && node.has_address(&login.remote.ip()));
     check_logins(&logins, fault)
@@ -137,6 +141,7 @@ fn check_lockout(snapshot: &Snapshot, fault: &Fault) -> Result<()> {
         return Ok(());
     }
     check_logins(&logins, fault)?;
+
     // A companion affects only the NATed connections of another namespace.
     if fault.name.is_companion() {
         return Ok(());
@@ -146,15 +151,31 @@ fn check_lockout(snapshot: &Snapshot, fault: &Fault) -> Result<()> {
             return Err(login_lockout(login, fault, &format!(", which is routed through {gateway}")));
         }
     }
-    let gateways = BEHIND_DEFAULT_ROUTE.iter().filter_map(|address| snapshot.gateway_to(address.parse().ok()?).ok()?);
-    // Only an exception without ports spares port 0, and only such an exception keeps a gateway routing.
-    let gateways = gateways.map(|address| ("default gateway", SocketAddr::new(address, 0)));
-    let servers = name_servers().into_iter().map(|address| ("name server", SocketAddr::new(address, DNS_PORT)));
-    let is_cut = |at: SocketAddr| !fault.excepts(at) && fault.peers.iter().any(|peer| is_in_prefix(peer, at.ip()));
-    match gateways.chain(servers).find(|(_, at)| is_cut(*at)) {
-        Some((role, at)) => Err(lockout(fault, &format!("the {role} {}", at.ip()), at.ip())),
-        None => Ok(()),
+    check_prefixes(snapshot, fault)
+}
+
+/// Refuses a prefix that contains a default gateway or a name server.
+fn check_prefixes(snapshot: &Snapshot, fault: &Fault) -> Result<()> {
+    let servers = name_servers();
+
+    for address in BEHIND_DEFAULT_ROUTE.iter().filter_map(|address| address.parse().ok()) {
+        let Ok(Some(gateway)) = snapshot.gateway_to(address) else { continue };
+        // Only an exception without ports spares port 0, and only such an exception keeps a gateway routing.
+        if is_cut_by_prefix(fault, SocketAddr::new(gateway, 0)) {
+            return Err(lockout(fault, &format!("the default gateway {gateway}"), gateway));
+        }
     }
+
+    for server in servers {
+        if is_cut_by_prefix(fault, SocketAddr::new(server, DNS_PORT)) {
+            return Err(lockout(fault, &format!("the name server {server}"), server));
+        }
+    }
+    Ok(())
+}
+
+fn is_cut_by_prefix(fault: &Fault, endpoint: SocketAddr) -> bool {
+    !fault.excepts(endpoint) && fault.peers.iter().any(|peer| is_in_prefix(peer, endpoint.ip()))
 }
 
 /// A scoped fault can cut only the SSH connections of its own program.
@@ -163,6 +184,7 @@ fn check_own_logins(snapshot: &Snapshot, fault: &Fault, program: &Program) -> Re
     if logins.is_empty() {
         return Ok(());
     }
+
     let inodes = program.socket_inodes();
     // A login leaves the unit of its SSH server, but its socket stays in that unit's cgroup.
     let is_unit = matches!(program.scope.program, ProgramScope::Unit(_));
@@ -175,10 +197,11 @@ fn check_own_logins(snapshot: &Snapshot, fault: &Fault, program: &Program) -> Re
 
 fn check_logins(logins: &[Connection], fault: &Fault) -> Result<()> {
     // `hush` drops only packets that end a connection.
-    match logins
-        .iter()
-        .find(|login| fault.kind.properties().disrupts_traffic && fault.is_about(login.local, login.remote))
-    {
+    if !fault.kind.properties().disrupts_traffic {
+        return Ok(());
+    }
+
+    match logins.iter().find(|login| fault.is_about(login.local, login.remote)) {
         Some(login) => Err(login_lockout(login, fault, "")),
         None => Ok(()),
     }
@@ -190,14 +213,19 @@ fn cut_gateway(snapshot: &Snapshot, fault: &Fault, login: &Connection) -> Result
     if !fault.includes(login.local) || fault.excepts(login.remote) {
         return Ok(None);
     }
+
     let next_hop = snapshot.gateway_to(login.remote.ip())?.unwrap_or(login.remote.ip());
     let mac =
         snapshot.neighbours()?.iter().find(|neighbour| neighbour.ip == next_hop).map(|neighbour| &neighbour.mac[..]);
-    let has_mac = |gateway: &Gateway| gateway.mac.is_some_and(|own| mac == Some(&own[..]));
-    let carries = |gateway: &Gateway| {
-        gateway.address == next_hop || (gateway.address.is_ipv4() == next_hop.is_ipv4() && has_mac(gateway))
-    };
-    Ok(routing::gateways(snapshot, fault, false)?.into_iter().find(carries).map(|gateway| gateway.address))
+
+    let gateways = routing::gateways(snapshot, fault, false)?;
+    Ok(gateways.iter().find(|gateway| is_next_hop(gateway, next_hop, mac)).map(|gateway| gateway.address))
+}
+
+fn is_next_hop(gateway: &Gateway, next_hop: IpAddr, next_hop_mac: Option<&[u8]>) -> bool {
+    let is_same_family = gateway.address.is_ipv4() == next_hop.is_ipv4();
+    let is_same_mac = gateway.mac.is_some_and(|mac| next_hop_mac == Some(&mac[..]));
+    gateway.address == next_hop || (is_same_family && is_same_mac)
 }
 
 fn login_lockout(Connection { local, remote, .. }: &Connection, fault: &Fault, detail: &str) -> Error {

@@ -1,4 +1,7 @@
 //! Reads the peers, counters and leases of the faults in one or many namespaces.
+//!
+//! A fault is read with several requests, not atomically. A caller that changes the ruleset because of what it has read
+//! must expect that another process has changed it meanwhile.
 
 use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
@@ -18,7 +21,7 @@ use crate::inject::netns::target::{NetnsSelector, NetnsTarget};
 use crate::linux::netlink::nft::Nft;
 use crate::linux::snapshot::Snapshot;
 use crate::nft::encode::{
-    ElementInfo, HEALING, family, parse_chain, parse_counter, parse_elements, parse_set, request_chains,
+    ChainInfo, ElementInfo, HEALING, family, parse_chain, parse_counter, parse_elements, parse_set, request_chains,
     request_counters, request_counters_in, request_elements, request_sets,
 };
 use crate::nft::index::FaultSummary;
@@ -42,69 +45,94 @@ pub(crate) fn complete(nft: &Nft, mut faults: Vec<ActiveFault>) -> Result<Vec<Ac
     if faults.is_empty() {
         return Ok(faults);
     }
-    let known: HashMap<String, usize> = faults.iter().map(|fault| fault.name.table()).zip(0..).collect();
+
+    let known = index_by_table(&faults);
     read_chains(nft, &mut faults, &known)?;
-    let mut sets: Vec<HashMap<String, Family>> = faults.iter().map(|_| HashMap::new()).collect();
-    for set in nft.dump(&request_sets())?.iter().filter_map(|message| parse_set(message)) {
-        if let (Some(fault), Some(family)) = (known.get(&set.table), family(set.family)) {
-            sets[*fault].entry(set.name).or_insert(family);
-        }
-    }
+
+    let sets = list_sets(nft, faults.len(), &known)?;
     for (fault, sets) in faults.iter_mut().zip(&sets) {
         read_sets(nft, fault, sets)?;
     }
+
     count(nft, &mut faults, &known)?;
     Ok(faults)
 }
 
+/// Maps the name of each fault's tables to its index in `faults`.
+fn index_by_table(faults: &[ActiveFault]) -> HashMap<String, usize> {
+    faults.iter().map(|fault| fault.name.table()).zip(0..).collect()
+}
+
+/// For each fault, the names of its sets, each with the first family that has the set.
+fn list_sets(nft: &Nft, fault_count: usize, known: &HashMap<String, usize>) -> Result<Vec<HashMap<String, Family>>> {
+    let mut sets = vec![HashMap::new(); fault_count];
+    for set in nft.dump(&request_sets())?.iter().filter_map(|message| parse_set(message)) {
+        let Some(&index) = known.get(&set.table) else { continue };
+        let Some(family) = family(set.family) else { continue };
+        sets[index].entry(set.name).or_insert(family);
+    }
+    Ok(sets)
+}
+
 /// Counts each fault's tables that still have rules, and reads its fields.
 fn read_chains(nft: &Nft, faults: &mut [ActiveFault], known: &HashMap<String, usize>) -> Result<()> {
-    let (mut with_rules, mut healing) = (vec![HashSet::new(); faults.len()], HashSet::new());
+    let mut with_rules = vec![HashSet::new(); faults.len()];
+    let mut healing = HashSet::new();
     for chain in nft.dump(&request_chains())?.iter().filter_map(|message| parse_chain(message)) {
-        let Some(fault) = known.get(&chain.table) else { continue };
+        let Some(&index) = known.get(&chain.table) else { continue };
         if chain.uses > 0 {
-            with_rules[*fault].insert(chain.family);
+            with_rules[index].insert(chain.family);
         }
         if chain.name == HEALING {
-            healing.insert(*fault);
-        } else if chain.name == Field::Version.chain() {
-            faults[*fault].version = chain.comment;
-        } else if chain.name == Field::Scope.chain() {
-            let fault = &mut faults[*fault];
-            fault.scope = chain.comment.and_then(|text| text.parse().ok());
-            // A later release's scope must not pass for the whole namespace.
-            fault.meta.take_if(|_| fault.scope.is_none());
-        } else if chain.name == Field::Cgroups.chain() {
-            faults[*fault].cgroups = MatchedCgroups::from_field(&chain.comment.unwrap_or_default());
-        } else if chain.name == Field::Companion.chain() {
-            faults[*fault].has_companion = true;
-        } else if chain.name == Field::Shape.chain()
-            && let Some(Meta { kind: Kind::Slow(shape), .. }) = &mut faults[*fault].meta
-        {
-            *shape = chain.comment.and_then(|text| text.parse().ok()).unwrap_or_default();
+            healing.insert(index);
+        } else {
+            read_field(&mut faults[index], chain);
         }
     }
+
     for (index, fault) in faults.iter_mut().enumerate() {
         fault.with_rules = if healing.contains(&index) { 0 } else { with_rules[index].len() };
     }
     Ok(())
 }
 
+/// Copies the field that the chain stores, if any, into the fault.
+fn read_field(fault: &mut ActiveFault, chain: ChainInfo) {
+    if chain.name == Field::Version.chain() {
+        fault.version = chain.comment;
+    } else if chain.name == Field::Scope.chain() {
+        fault.scope = chain.comment.and_then(|text| text.parse().ok());
+        // A later release's scope must not pass for the whole namespace.
+        if fault.scope.is_none() {
+            fault.meta = None;
+        }
+    } else if chain.name == Field::Cgroups.chain() {
+        fault.cgroups = MatchedCgroups::from_field(&chain.comment.unwrap_or_default());
+    } else if chain.name == Field::Companion.chain() {
+        fault.has_companion = true;
+    } else if chain.name == Field::Shape.chain()
+        && let Some(Meta { kind: Kind::Slow(shape), .. }) = &mut fault.meta
+    {
+        *shape = chain.comment.and_then(|text| text.parse().ok()).unwrap_or_default();
+    }
+}
+
 /// Adds only the hit counters to `faults`, without reading their peers or leases.
 pub(crate) fn counted(nft: &Nft, mut faults: Vec<ActiveFault>) -> Result<Vec<ActiveFault>> {
-    let known = faults.iter().map(|fault| fault.name.table()).zip(0..).collect();
+    let known = index_by_table(&faults);
     count(nft, &mut faults, &known)?;
     Ok(faults)
 }
 
 /// Adds up the hits of all tables.
 fn count(nft: &Nft, faults: &mut [ActiveFault], known: &HashMap<String, usize>) -> Result<()> {
-    let mut attempts = Vec::new();
     let requests = match &*faults {
         [only] => only.families.iter().map(|family| request_counters_in(*family, &only.name.table())).collect(),
         _ => vec![request_counters()],
     };
     let replies = requests.iter().map(|request| nft.dump(request)).collect::<Result<Vec<_>>>()?;
+
+    let mut attempts = Vec::new();
     for counter in replies.iter().flatten().filter_map(|message| parse_counter(message)) {
         let Some(fault) = known.get(&counter.table) else { continue };
         let hits = match counter.name.as_str() {
@@ -119,6 +147,7 @@ fn count(nft: &Nft, faults: &mut [ActiveFault], known: &HashMap<String, usize>) 
         hits.packets += counter.packets;
         hits.bytes += counter.bytes;
     }
+
     // An attempt that was sent, or its reply, is already counted, so only the excess is added.
     for (index, hits) in attempts {
         let fault = &mut faults[index];
@@ -135,23 +164,25 @@ fn read_sets(nft: &Nft, fault: &mut ActiveFault, sets: &HashMap<String, Family>)
     for &set in READ_BACK.iter().chain(&ENDPOINT_SETS) {
         let Some(family) = sets.get(set) else { continue };
         let targets = ranges(&elements(nft, *family, &table, set)?);
-        match set {
-            _ if set.starts_with("with") => fault.with.extend(targets.iter().map(|target| target.net)),
-            _ if set.starts_with("except") => fault.except.extend(targets),
-            _ if ENDPOINT_SETS.contains(&set) => {
-                fault
-                    .endpoints
-                    .extend(targets.iter().filter_map(|one| Some(SocketAddr::new(one.net.addr(), one.ports?.first))));
-            }
-            _ if set.starts_with("outgoing") => fault.connects_to.extend(targets),
-            _ => fault.peers.extend(targets),
+        if set.starts_with("with") {
+            fault.with.extend(targets.iter().map(|target| target.net));
+        } else if set.starts_with("except") {
+            fault.except.extend(targets);
+        } else if ENDPOINT_SETS.contains(&set) {
+            fault.endpoints.extend(targets.iter().filter_map(endpoint));
+        } else if set.starts_with("outgoing") {
+            fault.connects_to.extend(targets);
+        } else {
+            fault.peers.extend(targets);
         }
     }
+
     // A peer with a port has one element per protocol, and a short port range has one per port, so merge them.
     for peers in [&mut fault.peers, &mut fault.connects_to, &mut fault.except] {
         let (named, others): (Vec<_>, Vec<_>) = peers.iter().partition(|peer| peer.is_named());
         *peers = [disjoint(named.into_iter()), disjoint(others.into_iter())].concat();
     }
+
     read_gate(nft, fault)?;
     if let Some(family) = sets.get(RUNNING_SET) {
         fault.is_shut = elements(nft, *family, &table, RUNNING_SET)?.is_empty();
@@ -159,17 +190,24 @@ fn read_sets(nft: &Nft, fault: &mut ActiveFault, sets: &HashMap<String, Family>)
     Ok(())
 }
 
+fn endpoint(peer: &ResolvedPeer) -> Option<SocketAddr> {
+    Some(SocketAddr::new(peer.net.addr(), peer.ports?.first))
+}
+
 fn read_gate(nft: &Nft, fault: &mut ActiveFault) -> Result<()> {
     if !fault.meta.as_ref().is_some_and(|meta| meta.lease.is_some() || meta.is_inbound_block()) {
         return Ok(());
     }
+
     let mut gate = Vec::new();
     for family in &fault.families {
         gate.extend(elements(nft, *family, &fault.name.table(), GATE_SET)?);
     }
+
     let left = gate.iter().filter_map(|element| element.expires_ms).max();
-    fault.left = fault.lease().map(|_| Duration::from_millis(left.unwrap_or(0)));
-    fault.is_shut = fault.lease().is_none() && gate.is_empty();
+    let has_lease = fault.lease().is_some();
+    fault.left = if has_lease { Some(Duration::from_millis(left.unwrap_or(0))) } else { None };
+    fault.is_shut = !has_lease && gate.is_empty();
     Ok(())
 }
 
@@ -194,18 +232,21 @@ pub(in crate::inject) fn elements(nft: &Nft, family: Family, table: &str, set: &
 fn ranges(elements: &[ElementInfo]) -> Vec<ResolvedPeer> {
     let mut ends: Vec<_> = elements.iter().filter(|element| element.ends_interval).map(|end| &end.key).collect();
     ends.sort();
-    let last_of = |element: &ElementInfo| {
-        if !element.key_end.is_empty() {
-            return element.key_end.clone();
-        }
-        match ends.get(ends.partition_point(|end| **end <= element.key)) {
-            Some(end) => predecessor(end),
-            None if ends.is_empty() => element.key.clone(),
-            None => vec![0xff; element.key.len()],
-        }
-    };
+
     let starts = elements.iter().filter(|element| !element.ends_interval);
-    starts.filter_map(|start| read_back(&start.key, &last_of(start), start.comment.clone())).collect()
+    starts.filter_map(|start| read_back(&start.key, &last_value(start, &ends), start.comment.clone())).collect()
+}
+
+/// The last value of the range that begins at `start`. `ends` are the sorted keys that end the set's plain intervals.
+fn last_value(start: &ElementInfo, ends: &[&Vec<u8>]) -> Vec<u8> {
+    if !start.key_end.is_empty() {
+        return start.key_end.clone();
+    }
+    match ends.get(ends.partition_point(|end| **end <= start.key)) {
+        Some(end) => predecessor(end),
+        None if ends.is_empty() => start.key.clone(),
+        None => vec![0xff; start.key.len()],
+    }
 }
 
 fn predecessor(bytes: &[u8]) -> Vec<u8> {
@@ -264,19 +305,21 @@ impl Survey {
                     continue;
                 }
             };
+
             let read_place = || {
                 let nft = Nft::open_until(&place.ns, deadline())?;
                 let faults = read(&place, &nft)?;
                 nft.read_until(None);
                 Ok((nft, faults))
             };
-            let (start, worked) = (Instant::now(), processor_time());
+
+            let start = Instant::now();
+            let processor_start = processor_time();
             let mut found = read_place();
-            // Retry if the read used almost no CPU time, because the machine was paused, e.g. for a snapshot.
-            if found.is_err() && start.elapsed() > 10 * processor_time().saturating_sub(worked) + Duration::from_secs(1)
-            {
+            if found.is_err() && was_paused(start, processor_start) {
                 found = read_place();
             }
+
             match found {
                 Ok((_, faults)) if faults.is_empty() => {}
                 Ok((nft, faults)) => survey.found.push(Surveyed { place, nft, faults }),
@@ -293,6 +336,13 @@ impl Survey {
         let Self { found, failed } = self;
         all_of(failed).map(|()| found)
     }
+}
+
+/// Whether this thread has used almost no CPU time since `start`, because the machine was paused, e.g. for a snapshot.
+fn was_paused(start: Instant, processor_start: Duration) -> bool {
+    let elapsed = start.elapsed();
+    let worked = processor_time().saturating_sub(processor_start);
+    elapsed > 10 * worked + Duration::from_secs(1)
 }
 
 /// The CPU time of this thread, including system time.
@@ -315,8 +365,10 @@ fn find_late(place: &NetnsTarget, nft: &Nft, faults: &mut [ActiveFault]) -> Resu
     if faults.is_empty() {
         return Ok(());
     }
+
     let refuses = faults.iter().filter_map(ActiveFault::kind).any(Kind::refuses);
     let present = facts::devices(&Snapshot::of(&place.ns), Some(nft), refuses)?;
+
     for fault in faults.iter_mut().filter(|fault| fault.families.contains(&Family::Inet)) {
         let Some(kind) = fault.kind() else { continue };
         let covered = elements(nft, Family::Inet, &fault.name.table(), COVERED_SET)?;

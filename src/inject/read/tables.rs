@@ -49,30 +49,10 @@ impl Tables {
     pub(crate) fn outline(&self) -> Vec<ActiveFault> {
         let mut faults: BTreeMap<Name, ActiveFault> = BTreeMap::new();
         for table in &self.0 {
-            let (Some((name, comment)), Some(family)) = (marked(table), family(table.family)) else { continue };
-            let fault = faults.entry(name).or_insert_with_key(|name| ActiveFault {
-                name: name.clone(),
-                comment: comment.to_owned(),
-                meta: parse_meta(name, comment),
-                version: None,
-                bounds: None,
-                families: Vec::new(),
-                is_shut: false,
-                with_rules: 0,
-                owner: table.owner,
-                peers: Vec::new(),
-                connects_to: Vec::new(),
-                endpoints: [].into(),
-                has_companion: false,
-                with: Vec::new(),
-                except: Vec::new(),
-                scope: None,
-                cgroups: MatchedCgroups::default(),
-                to: Hits::default(),
-                from: Hits::default(),
-                left: None,
-                late: Vec::new(),
-            });
+            let Some((name, comment)) = marked(table) else { continue };
+            let Some(family) = family(table.family) else { continue };
+
+            let fault = faults.entry(name).or_insert_with_key(|name| empty_fault(name, comment, table));
             if let Some(bounds) = &table.bounds {
                 fault.bounds = bounds.parse().ok();
             }
@@ -83,13 +63,41 @@ impl Tables {
     }
 }
 
+/// A fault with only what the comment and the owner of its first table show.
+fn empty_fault(name: &Name, comment: &str, table: &TableInfo) -> ActiveFault {
+    ActiveFault {
+        name: name.clone(),
+        comment: comment.to_owned(),
+        meta: parse_meta(name, comment),
+        version: None,
+        bounds: None,
+        families: Vec::new(),
+        is_shut: false,
+        with_rules: 0,
+        owner: table.owner,
+        peers: Vec::new(),
+        connects_to: Vec::new(),
+        endpoints: [].into(),
+        has_companion: false,
+        with: Vec::new(),
+        except: Vec::new(),
+        scope: None,
+        cgroups: MatchedCgroups::default(),
+        to: Hits::default(),
+        from: Hits::default(),
+        left: None,
+        late: Vec::new(),
+    }
+}
+
 /// On a kernel without owner tables, a table counts as owned while the socket that holds it is open.
 fn find_owners(nft: &Nft, tables: &mut [TableInfo]) -> Result<()> {
     let holders: BTreeSet<_> = tables.iter().filter_map(|table| table.holder).collect();
     for holder in holders {
         if nft.has_sibling((holder.port, holder.inode))? {
-            let held = tables.iter_mut().filter(|table| table.holder == Some(holder));
-            held.for_each(|table| table.owner = Some(holder.port));
+            for table in tables.iter_mut().filter(|table| table.holder == Some(holder)) {
+                table.owner = Some(holder.port);
+            }
         }
     }
     Ok(())
@@ -126,10 +134,12 @@ pub(in crate::inject) fn named_chains<'a>(
 ) -> Result<Vec<ChainInfo>> {
     let hooks = table.chains.iter().filter_map(|chain| chain.hook.as_ref());
     if hooks.map(Hook::parts).any(|(.., devices)| devices.len() > MAX_DEVICES_PER_REPLY) {
-        let (names, all): (Vec<_>, _) = (names.collect(), nft.dump(&request_chains_in(table.family))?);
+        let names: Vec<_> = names.collect();
+        let all = nft.dump(&request_chains_in(table.family))?;
         let is_named = |chain: &ChainInfo| chain.table == table.name && names.contains(&chain.name.as_str());
         return Ok(all.iter().filter_map(|message| parse_chain(message)).filter(is_named).collect());
     }
+
     let mut found = Vec::new();
     for name in names {
         let reply = nft.dump(&request_chain(table.family, &table.name, name))?;

@@ -1,4 +1,7 @@
 //! Builds the transactions that inject a fault into one namespace and roll it back.
+//!
+//! Tables are deleted by name, and another process can reuse a name at any time. If these transactions delete tables,
+//! they must therefore be tied to the ruleset generation from before they were read.
 
 pub(super) mod naming;
 pub(super) mod restore;
@@ -61,6 +64,7 @@ pub(crate) fn make(
     let fault = &plan.fault;
     let mut batch = Builder::new(plan.facts.loopback);
     let generation = nft.generation()?;
+
     let tables = if replace { Tables::read(nft)? } else { Tables::named(nft, &fault.name)? };
     if tables.is_foreign(&fault.name) {
         let table = fault.name.table();
@@ -69,57 +73,88 @@ pub(crate) fn make(
             in_place(&plan.place.label)
         );
     }
-    let is_obsolete = |other: &ActiveFault| obsolete.contains(&other.name) && other.is_share();
-    let mut existing = tables.outline();
-    existing.retain(|other| other.name == fault.name || is_obsolete(other) || other.may_overlap(&fault.peers));
-    // A companion is replaced only together with its fault.
-    existing.retain(|other| !other.name.is_companion());
-    let mut existing = complete(nft, existing)?;
-    existing.retain(|other| conflicts(other, fault) || is_obsolete(other));
+
+    let existing = find_replaced(nft, &tables, fault, obsolete)?;
     for other in &existing {
         naming::check_free(plan, nft, other, || check_replaceable(plan, nft, other, replace).is_ok())?;
         check_replaceable(plan, nft, other, replace)?;
     }
+
     let mut expired = expired(nft)?;
     expired.retain(|other| existing.iter().all(|replaced| replaced.name != other.name));
+
     if replace || !existing.is_empty() || !expired.is_empty() {
         // Since the ruleset was read, a fault may have been added, replaced or renewed.
         batch.only_in(generation);
     }
     for other in existing.iter().chain(&expired) {
-        other.families.iter().for_each(|family| batch.delete_table(*family, &other.name.table()));
+        delete_tables(&mut batch, other);
     }
     Ok((batch, existing))
 }
 
+/// Reads the faults among `tables` that conflict with `fault` or are shares of the `obsolete` partitions.
+fn find_replaced(nft: &Nft, tables: &Tables, fault: &Fault, obsolete: &BTreeSet<Name>) -> Result<Vec<ActiveFault>> {
+    let is_obsolete = |other: &ActiveFault| obsolete.contains(&other.name) && other.is_share();
+    let mut candidates = tables.outline();
+    candidates.retain(|other| other.name == fault.name || is_obsolete(other) || other.may_overlap(&fault.peers));
+    // A companion is replaced only together with its fault.
+    candidates.retain(|other| !other.name.is_companion());
+
+    let mut replaced = complete(nft, candidates)?;
+    replaced.retain(|other| conflicts(other, fault) || is_obsolete(other));
+    Ok(replaced)
+}
+
+/// Adds the deletion of all of the fault's tables to `batch`.
+pub(super) fn delete_tables(batch: &mut Builder, fault: &ActiveFault) {
+    for family in &fault.families {
+        batch.delete_table(*family, &fault.name.table());
+    }
+}
+
 /// Whether the faults conflict: they have the same name or match some of the same packets.
 pub(crate) fn conflicts(other: &ActiveFault, fault: &Fault) -> bool {
-    let disjoint = |one: &IpNet| fault.with.iter().all(|with| !with.contains(one) && !one.contains(with));
-    let endpoints_overlap = other.with.is_empty() || fault.with.is_empty() || !other.with.iter().all(disjoint);
-    let protocols_overlap = other.meta.as_ref().is_none_or(|meta| meta.proto.meets(fault.proto));
-    let is_separate = || {
-        excepts_all(&fault.except, &other.peers, &other.with) || excepts_all(&other.except, &fault.peers, &fault.with)
-    };
+    if other.name == fault.name {
+        return true;
+    }
+
     let programs_overlap = other.scope.as_ref().zip(fault.scope.as_ref()).is_none_or(|(one, other)| one == other);
-    other.name == fault.name
-        || (programs_overlap
-            && protocols_overlap
-            && endpoints_overlap
-            && meet(&other.peers, &fault.peers)
-            && !is_separate())
+    let protocols_overlap = other.meta.as_ref().is_none_or(|meta| meta.proto.meets(fault.proto));
+    programs_overlap
+        && protocols_overlap
+        && endpoints_overlap(&other.with, &fault.with)
+        && meet(&other.peers, &fault.peers)
+        && !excepts_all(&fault.except, &other.peers, &other.with)
+        && !excepts_all(&other.except, &fault.peers, &fault.with)
+}
+
+/// Whether two `--with` lists have an address in common. An empty list stands for every address.
+fn endpoints_overlap(first: &[IpNet], second: &[IpNet]) -> bool {
+    if first.is_empty() || second.is_empty() {
+        return true;
+    }
+    first.iter().any(|one| second.iter().any(|other| one.contains(other) || other.contains(one)))
 }
 
 /// Whether one fault's exceptions cover all peers of another fault, or all of its `--with` addresses.
 fn excepts_all(except: &[ResolvedPeer], peers: &[ResolvedPeer], with: &[IpNet]) -> bool {
-    let is_excepted = |target: &ResolvedPeer| except.iter().any(|exception| exception.covers(target));
-    let is_host_excepted = |net: &IpNet| is_excepted(&ResolvedPeer { net: *net, ports: None, label: None });
-    peers.iter().all(is_excepted) || (!with.is_empty() && with.iter().all(is_host_excepted))
+    if peers.iter().all(|peer| is_excepted(except, peer)) {
+        return true;
+    }
+    !with.is_empty()
+        && with.iter().all(|net| is_excepted(except, &ResolvedPeer { net: *net, ports: None, label: None }))
+}
+
+fn is_excepted(except: &[ResolvedPeer], peer: &ResolvedPeer) -> bool {
+    except.iter().any(|exception| exception.covers(peer))
 }
 
 /// Injecting an identical fault again restarts it. The type of lifetime must match, so that a temporary request cannot
 /// end a fault that was intended to stay.
 fn check_replaceable(plan: &FaultPlan, nft: &Nft, other: &ActiveFault, replace: bool) -> Result<()> {
-    let (name, place) = (&other.name, in_place(&plan.place.label));
+    let name = &other.name;
+    let place = in_place(&plan.place.label);
     if let Some(portid) = other.owner
         && portid != nft.port()?
     {
@@ -131,6 +166,7 @@ fn check_replaceable(plan: &FaultPlan, nft: &Nft, other: &ActiveFault, replace: 
         }
         bail!("{message}; use another --name, or --replace to take its place while its command keeps running");
     }
+
     // A rollback could not restore an unrecognized fault.
     let meta = other.require_meta().with_context(|| format!("cannot replace {name} {place}"))?;
     if replace || plan.replace_by_name || !other.is_active() {
@@ -139,8 +175,10 @@ fn check_replaceable(plan: &FaultPlan, nft: &Nft, other: &ActiveFault, replace: 
     if meta.digest != plan.fault.digest() {
         bail!("a different fault named {name} is active {place}; use --replace or another --name");
     }
+
     // Without owner tables, a held fault also has a lease.
-    let ends = match (meta.lease.filter(|_| other.owner.is_none()), plan.fault.lifetime) {
+    let lease = if other.owner.is_some() { None } else { meta.lease };
+    let ends = match (lease, plan.fault.lifetime) {
         (Some(_), Lifetime::Lease(_)) | (None, Lifetime::Open) => return Ok(()),
         // The owner check above has established that this socket holds the fault.
         (None, Lifetime::Held) if other.owner.is_some() => return Ok(()),
@@ -167,13 +205,19 @@ pub(crate) fn undo(plan: &FaultPlan, nft: &Nft, replaced: &[ActiveFault]) -> Res
         let mut batch = Builder::new(plan.facts.loopback);
         batch.only_in(nft.generation()?);
         let Some(existing) = own(plan, nft)? else { return Ok(()) };
-        existing.families.iter().for_each(|family| batch.delete_table(*family, &existing.name.table()));
+        delete_tables(&mut batch, &existing);
+
         let ns = &plan.place.ns;
-        let restored = replaced.iter().filter_map(|old| restore::restored(ns, old, &plan.facts).transpose());
-        let restored = restored.collect::<Result<Vec<_>>>()?;
+        let mut restored = Vec::new();
+        for old in replaced {
+            if let Some(old) = restore::restored(ns, old, &plan.facts)? {
+                restored.push(old);
+            }
+        }
         for old in &restored {
             batch.add(&old.rules);
         }
+
         match nft.commit(&batch.finalize()) {
             Err(error) if is_race(&error) && Instant::now() < deadline => continue,
             done => done.with_context(|| in_place(&plan.place.label))?,

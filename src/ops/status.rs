@@ -124,12 +124,12 @@ pub(super) fn describe(cluster: &Cluster, surveyed: &[Surveyed]) -> Vec<FaultSta
 /// Reports missing shares only if all nodes were queried.
 pub(super) fn remote_status(nodes: &[Node], is_whole_cluster: bool) -> StatusReport {
     let (replies, errors) = call_all::<StatusReport>(nodes, &Operation::Status {}, LOGIN_TIMEOUT);
-    let notes = replies.iter().flat_map(|reply| reply.notes.clone()).collect();
+    let caveats = replies.iter().flat_map(|reply| reply.notes.clone()).collect();
     let mut faults: Vec<_> = replies.into_iter().flat_map(|reply| reply.document.faults).collect();
     if is_whole_cluster && errors.is_empty() {
         check_remote_shares(&mut faults);
     }
-    StatusReport { faults, notes, errors }
+    StatusReport { faults, notes: caveats, errors }
 }
 
 /// A single host cannot see that a share is missing on another.

@@ -204,8 +204,9 @@ mod tests {
 
     #[test]
     fn the_result_has_what_happened_until_the_planned_end() {
+        type Row = (&'static str, Vec<Event>, Option<u64>, &'static [Cause]);
         let on_remote_nodes = || Event::RanOut { reading: None };
-        let rows: [(&str, Vec<Event>, Option<u64>, &[Cause]); 11] = [
+        let rows: [Row; 11] = [
             ("lasted", vec![removed(Some(2), &[]), checked(&[])], Some(2), &[]),
             ("found at the end", vec![removed(Some(2), &[Damaged]), checked(&[Moved])], Some(2), &[Damaged, Moved]),
             ("found earlier", vec![recorded(None, &[Restarted]), removed(Some(2), &[])], Some(2), &[Restarted]),

@@ -111,7 +111,7 @@ impl Backend for RemoteFault {
             let node = &node.name;
             match committed {
                 Some(reply) => {
-                    notes.extend(reply.notes.iter().map(|text| Note::from_remote(format!("{node}: {text}"))))
+                    notes.extend(reply.notes.iter().map(|text| Note::from_remote(format!("{node}: {text}"))));
                 }
                 None => notes.push(Note::advice(format!(
                     "no reply from {node} after the commit; its fault expires at {}",

@@ -10,27 +10,7 @@
 //! The default feature `cli` builds the command line tool. Test suites can set `default-features = false`, and add
 //! the feature `quorum` for `Quorum`, which waits until a cluster has recovered.
 //!
-//! # Layers
-//!
-//! Each layer depends only on those listed before it. `tests/unprivileged/layers` enforces this.
-//!
-//! - `error`: error categories
-//! - `mask`: replaces credentials in text (pure)
-//! - `fault`: the fault model and the symptoms that clients must observe (pure)
-//! - `nft`: compiles faults to rulesets and netlink messages (pure)
-//! - `linux`: all side effects (namespaces, netlink, sockets, processes), independent of the fault model
-//! - `inject`: plans, commits, lists, renews, heals and flaps faults and partitions
-//! - `probe`: tests connectivity to a peer
-//! - `lab`: simulated hosts in namespaces, running real etcd
-//! - `session`: the privilege boundary, with its protocol, client and use of sudo
-//! - `cluster`: named nodes with their locations, addresses, health and leader
-//! - `quorum`: the public API for health checks
-//! - `ops`: operations in this process, on remote hosts or through sudo
-//! - `render`, `session_server`: reports as text and JSON; the requests of a session
-//! - `cleanup`: cancellation, and ending commands and undoing real failures even after a crash
-//! - `record`, `recorded_run`: the record of a run; its start, faults and outcome, for both scenarios and drills
-//! - `scenario`, `drill`: parsing, validating and running scenarios; testing one client against each failure
-//! - `cli`: argument parsing and printing
+//! `ARCHITECTURE.md` in the repository describes the internal modules and their layers.
 #![cfg_attr(not(feature = "cli"), allow(dead_code, unused_imports, reason = "some of it is only for the command line"))]
 
 mod api;

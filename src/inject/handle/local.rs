@@ -43,7 +43,7 @@ impl LocalBackend {
     }
 
     pub(crate) fn steady(fault: LocalFault) -> Self {
-        let lease = fault.lease_end().map(Lease::until);
+        let lease = fault.lease_end().map(|end| Lease::new(Instant::now(), end));
         Self { mode: Mode::Steady(fault), lease: Mutex::new(lease) }
     }
 
@@ -84,7 +84,7 @@ impl LocalBackend {
         };
         let start = Instant::now();
         fault.renew(lease)?;
-        *lock(&self.lease) = Some(Lease::until(start + lease));
+        *lock(&self.lease) = Some(Lease::new(start, start + lease));
         Ok(())
     }
 

@@ -11,7 +11,7 @@ use super::Result;
 use super::lease_watcher::LeaseWatcher;
 use crate::fault::{FlapSchedule, Note, Proto};
 use crate::inject::{
-    Approved, BothHits, Cause, Dropped, FaultContext, FaultEvidence, FaultHandle, Hits, LocalBackend, Member, Packets,
+    Approved, BothHits, Cause, Dropped, FaultContext, FaultEvidence, FaultHandle, Hits, LocalBackend, PartitionNamespace, Packets,
 };
 use crate::linux::thread::lock;
 
@@ -42,7 +42,7 @@ pub struct Traffic {
 }
 
 impl InjectedFault {
-    pub(super) fn commit(approved: Approved, flap: Option<FlapSchedule>, members: Vec<Member>) -> Result<Self> {
+    pub(super) fn commit(approved: Approved, flap: Option<FlapSchedule>, members: Vec<PartitionNamespace>) -> Result<Self> {
         let backend = Box::new(LocalBackend::commit(approved, flap)?);
         let mut fault = FaultHandle::new(backend, FaultContext { members, ..FaultContext::default() });
         if let Err(error) = fault.start_flapping(|_| {}) {

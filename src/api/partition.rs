@@ -9,7 +9,7 @@ use super::netns::Netns;
 use crate::error::Usage;
 use crate::fault::partition::shares::NodeFacts;
 use crate::fault::{Lifetime, Overrides, PartitionRequest};
-use crate::inject::{self, Approved, Member, Sockets};
+use crate::inject::{self, Approved, PartitionNamespace, Sockets};
 
 /// A builder for a network partition between two or more groups of namespaces. Each namespace drops packets from the
 /// other groups. Namespaces in no group keep full connectivity.
@@ -116,7 +116,7 @@ impl<'a> Partition<'a> {
         InjectedFault::commit(approved, flap, members)
     }
 
-    fn plan(&self, lifetime: Lifetime) -> anyhow::Result<(Approved, Vec<Member>)> {
+    fn plan(&self, lifetime: Lifetime) -> anyhow::Result<(Approved, Vec<PartitionNamespace>)> {
         let (mut nodes, mut targets, mut groups) = (Vec::<NodeFacts>::new(), Vec::new(), Vec::new());
         for group in &self.groups {
             let mut names = Vec::new();
@@ -148,6 +148,6 @@ impl<'a> Partition<'a> {
         };
         let located: Vec<_> = targets.iter().map(Some).collect();
         let approved = inject::plan_partition(&request, &partition, &nodes, &located, &mut Sockets::default())?;
-        Ok((approved, targets.into_iter().zip(nodes).map(|(target, facts)| Member { target, facts }).collect()))
+        Ok((approved, targets.into_iter().zip(nodes).map(|(target, facts)| PartitionNamespace { target, facts }).collect()))
     }
 }

@@ -172,7 +172,7 @@ pub(super) fn check_scope_target(
     Ok(())
 }
 
-/// The only one of `places`, for `--inside`.
+/// The only one of `selectors`, for `--inside`.
 pub(super) fn inside_target(cluster: &Cluster, selectors: &[TargetSelector]) -> Result<TargetSelector> {
     let [place] = selectors else { bail!(Usage(Inside::NEEDS_ONE_TARGET.into())) };
     // The fault looks up a role when it is injected, and could then choose another node than the command.

@@ -9,7 +9,7 @@ use crate::cluster::{Aliases, Cluster, Evidence, HEALTH_TIMEOUT, Role, check_hea
 use crate::fault::{FaultRequest, PeerSpec, Sides};
 use crate::inject::NetnsSelector;
 
-/// The nodes that have the roles among these peers and places now.
+/// The nodes that have the roles among these peers and selectors now.
 pub(super) fn resolve_roles<'a>(
     cluster: &Cluster,
     peers: impl IntoIterator<Item = &'a PeerSpec>,
@@ -17,11 +17,11 @@ pub(super) fn resolve_roles<'a>(
     seed: u64,
 ) -> Result<Aliases> {
     let mut roles = peer_roles(cluster, peers, selectors);
-    roles.extend(selectors.iter().filter_map(|place| cluster.role(place.node()?)));
+    roles.extend(selectors.iter().filter_map(|selector| cluster.role(selector.node()?)));
     holders(cluster, &roles, seed)
 }
 
-/// Replaces the roles among peers that are used in `places` by their nodes.
+/// Replaces the roles among peers that are used in the targets of `selectors` by their nodes.
 pub(super) fn with_role_holders(
     cluster: &Cluster,
     peers: &[PeerSpec],
@@ -31,7 +31,7 @@ pub(super) fn with_role_holders(
     Ok(holders(cluster, &peer_roles(cluster, peers, selectors), seed)?.expand_peers(peers))
 }
 
-/// The roles among peers that are used in `places`. A host named `followers` is no role.
+/// The roles among peers that are used in the targets of `selectors`. A host named `followers` is no role.
 pub(crate) fn peer_roles<'a>(
     cluster: &Cluster,
     peers: impl IntoIterator<Item = &'a PeerSpec>,
@@ -44,21 +44,21 @@ pub(crate) fn peer_roles<'a>(
         .collect()
 }
 
-/// Whether the name resolves in the first of the places that is on this host, or else in the current namespace. Any
-/// member stands in for a place that names no node, such as a role.
+/// Whether the name resolves in the first target that is on this host, or else in the current namespace. Any
+/// member stands in for a selector that names no node, such as a role.
 pub(crate) fn is_host_name(cluster: &Cluster, name: &str, selectors: &[TargetSelector]) -> bool {
-    let open = |place: &TargetSelector| match place.node() {
+    let open = |selector: &TargetSelector| match selector.node() {
         Some(node) if cluster.has_name(node) => cluster.named(node).find_map(|node| cluster.target(&node.name).ok()),
         Some(_) => {
-            place.open(cluster).ok().or_else(|| cluster.members().find_map(|one| cluster.target(&one.name).ok()))
+            selector.open(cluster).ok().or_else(|| cluster.members().find_map(|one| cluster.target(&one.name).ok()))
         }
-        None => place.open(cluster).ok(),
+        None => selector.open(cluster).ok(),
     };
     let target = selectors.iter().find_map(open).or_else(|| NetnsSelector::Here.open().ok());
     target.is_some_and(|target| resolve_peer(&target, &PeerSpec::named(name, None), false).is_ok())
 }
 
-/// The names among the peers and places of a fault that may be roles. Looks up nothing.
+/// The names among the peers and selectors of a fault that may be roles. Looks up nothing.
 pub(crate) fn roles(cluster: &Cluster, request: &FaultRequest, selectors: &[TargetSelector]) -> Vec<Role> {
     let peers = request.peers_and_filters().filter_map(PeerSpec::name);
     peers.chain(selectors.iter().filter_map(TargetSelector::node)).filter_map(|name| cluster.role(name)).collect()

@@ -144,7 +144,7 @@ impl<'a> Faults<'a> {
     }
 
     /// The evidence of the healed faults, in order.
-    pub(crate) fn outcomes(&self) -> Vec<FaultEvidence> {
+    pub(crate) fn healed_evidence(&self) -> Vec<FaultEvidence> {
         lock(&self.state).healed.iter().map(|healed| healed.evidence.clone()).collect()
     }
 

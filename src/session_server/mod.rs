@@ -37,7 +37,7 @@ use crate::session::engines::RelayRequest;
 use crate::session::protocol::{Notice, Request, nanos};
 use crate::session::{Capabilities, sudo};
 
-/// Serves requests until stdin closes. Those without a target act on `places`.
+/// Serves requests until stdin closes. Those without a target act on `selectors`.
 pub(crate) fn run(cluster: &Cluster, selectors: &[TargetSelector], enable_logging: fn()) -> Result<ExitCode> {
     let sudo_denial = match (selectors.is_empty() && sudo::is_needed()?).then(sudo::session) {
         Some(Ok(sudo)) => return relay::run(sudo),

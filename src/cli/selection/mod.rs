@@ -67,8 +67,8 @@ impl Selection {
         self.file.as_ref().filter(|file| !file.is_found && self.selectors.is_empty())
     }
 
-    /// With `--nodes` and no place, a fault is injected on the nodes that are its peers.
-    pub(super) fn fault_places(&self, peers: &[PeerSpec]) -> Result<Vec<TargetSelector>> {
+    /// With `--nodes` and no target, a fault is injected on the nodes that are its peers.
+    pub(super) fn fault_selectors(&self, peers: &[PeerSpec]) -> Result<Vec<TargetSelector>> {
         if self.implied_by_file().is_none() {
             return Ok(self.selectors.clone());
         }

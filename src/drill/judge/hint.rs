@@ -45,7 +45,7 @@ impl Evidence<'_> {
 
     pub(super) fn untested_hint(&self, doubt: Option<Doubt>) -> Option<&'static str> {
         let fault = self.fault;
-        fault.outcome.early_ends.is_empty().then_some(match (doubt, fault.kind) {
+        fault.evidence.early_ends.is_empty().then_some(match (doubt, fault.kind) {
             _ if fault.missed_error.is_some() => "match errors with --error, or this line with --ok if it is a success",
             (Some(Doubt::NoSource), _) => "if the client prints errors or its status on stdout, use --ok and --error",
             (Some(Doubt::NoEvidence), _) => "run `playdead doctor` to check this host's support for scopes",
@@ -53,7 +53,7 @@ impl Evidence<'_> {
                 "name the server that the client uses, or increase --settle if it uses this one rarely"
             }
             (_, DrillKind::Forgotten) => "if the client connects for each operation, leave forgotten out of --kinds",
-            _ if fault.outcome.contacted.is_some() => "check the peer's address and port",
+            _ if fault.evidence.contacted.is_some() => "check the peer's address and port",
             _ => "check the peer's address and port, and that the client's traffic passes the target (see --inside)",
         })
     }

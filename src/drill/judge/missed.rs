@@ -13,7 +13,7 @@ pub(in crate::drill) const RELIABLY_INTERRUPTIBLE: Duration = Duration::from_mil
 impl Evidence<'_> {
     /// Whether the fault matched nothing because the client had no connection, and not because of a pause.
     pub(in crate::drill) fn has_found_no_connection(&self) -> bool {
-        self.fault.outcome.verdict() == Verdict::Untested && !self.may_have_missed_connection()
+        self.fault.evidence.verdict() == Verdict::Untested && !self.may_have_missed_connection()
     }
 
     /// Whether a pause may have kept the fault from interrupting an open connection.

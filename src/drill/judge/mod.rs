@@ -79,7 +79,7 @@ pub(super) struct FaultHistory {
     pub(super) heal_completed: Option<Duration>,
     /// The current time, and finally the end of the round.
     pub(super) end: Duration,
-    pub(super) outcome: FaultEvidence,
+    pub(super) evidence: FaultEvidence,
     /// A line under the fault that looks like an error, but was not counted as one.
     pub(super) missed_error: Option<String>,
 }
@@ -198,7 +198,7 @@ impl<'a> Evidence<'a> {
         let is_stuck = !hung_stalls.is_empty() || !past_recovery_limit.is_empty();
         // A stuck connection shows that the fault has affected the client.
         let doubt = self.doubt(&measured).filter(|_| past_notice_limit.is_empty() && past_recovery_limit.is_empty());
-        let doubt = if fault.outcome.verdict() == Verdict::Untested { Some(Doubt::NoTraffic) } else { doubt };
+        let doubt = if fault.evidence.verdict() == Verdict::Untested { Some(Doubt::NoTraffic) } else { doubt };
 
         let exited = trace.since(fault.requested).iter().find(|sample| matches!(sample.observed, Observed::Exit(_)));
         let mut failures = Vec::from_iter(self.late_notice(&measured, describe(&past_notice_limit)));
@@ -253,11 +253,11 @@ impl<'a> Evidence<'a> {
             exited: exited.and_then(|sample| sample.error()).map(str::to_owned),
             successes,
             errors,
-            packets: Some(fault.outcome.packets.unwrap_or_default().into()),
+            packets: Some(fault.evidence.packets.unwrap_or_default().into()),
             evidence: Some(if missing.is_some() { EvidenceKind::Output } else { EvidenceKind::Sockets }),
             missing_evidence: missing,
             followed: self.sockets.followed.clone(),
-            contacted: fault.outcome.contacted.as_ref().map(|contacts| serde_json::json!(contacts)),
+            contacted: fault.evidence.contacted.as_ref().map(|contacts| serde_json::json!(contacts)),
         }
     }
 
@@ -283,7 +283,7 @@ impl<'a> Evidence<'a> {
         }
         // Closing a connection is a hit, even if the client does not react.
         let has_only_closed =
-            self.fault.kind == DrillKind::DeadProcess && self.fault.outcome.packets.is_some_and(|hits| hits.to == 0);
+            self.fault.kind == DrillKind::DeadProcess && self.fault.evidence.packets.is_some_and(|hits| hits.to == 0);
         let has_sent = !has_only_closed && self.has_sent_to_peer_during_fault();
         let has_source = self.limits.allows_offline || self.source_during_fault().is_some();
         let doubts = [

@@ -10,14 +10,14 @@ use crate::inject::describe_contacts;
 impl Evidence<'_> {
     /// The reasons why the round proves nothing.
     pub(super) fn untested(&self, doubt: Option<Doubt>, missed_error: Option<&String>) -> Vec<String> {
-        let outcome = &self.fault.outcome;
-        let ended = outcome.early_ends.iter().map(|reason| format!("the fault ended early: {reason}"));
+        let evidence = &self.fault.evidence;
+        let ended = evidence.early_ends.iter().map(|reason| format!("the fault ended early: {reason}"));
         let missed = missed_error.iter().map(|line| format!("a line on stdout looks like an error: {line}"));
         let doubts = match doubt {
             None => Vec::new(),
             Some(Doubt::NoSource) if missed_error.is_some() => Vec::new(),
             Some(Doubt::NoTraffic) => {
-                let mut contacts = outcome.contacted.clone();
+                let mut contacts = evidence.contacted.clone();
                 if contacts.is_none() && self.sockets.blind_spot.is_none() && !self.sockets.has_contacted_peer() {
                     contacts = Some(self.sockets.other_contacts(self.fault.working_since));
                 }

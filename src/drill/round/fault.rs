@@ -65,7 +65,7 @@ impl Execution<'_> {
         };
         // Healing comes first, because the packets of an exiting client are not hits.
         self.heal()?;
-        fault.outcome = combine(self.context.faults.outcomes(), counted_faults);
+        fault.evidence = combine(self.context.faults.healed_evidence(), counted_faults);
         let limits = self.drill.limits;
         let evidence = Evidence { trace: &trace, sockets: &sockets, fault: &fault, pace, limits, assume: Assume::Best };
         let report = evidence.judge();
@@ -138,7 +138,7 @@ impl Execution<'_> {
             healed: None,
             heal_completed: None,
             end: active,
-            outcome: FaultEvidence::default(),
+            evidence: FaultEvidence::default(),
             missed_error: None,
         };
         Ok((fault, 1 + usize::from(prelude.is_some())))
@@ -245,13 +245,13 @@ fn is_settled(evidence: Evidence) -> bool {
 
 /// Only the packets of the first `counted` faults are hits, because a client need not use its old connections after a
 /// reboot.
-fn combine(outcomes: Vec<FaultEvidence>, counted: usize) -> FaultEvidence {
+fn combine(faults: Vec<FaultEvidence>, counted: usize) -> FaultEvidence {
     let mut combined = FaultEvidence::default();
-    for (index, outcome) in outcomes.into_iter().enumerate() {
+    for (index, evidence) in faults.into_iter().enumerate() {
         combined.add(if index < counted {
-            outcome
+            evidence
         } else {
-            FaultEvidence { early_ends: outcome.early_ends, ..FaultEvidence::default() }
+            FaultEvidence { early_ends: evidence.early_ends, ..FaultEvidence::default() }
         });
     }
     combined

@@ -64,7 +64,7 @@ pub(crate) trait Backend: Send {
     }
 
     /// Whether the fault ends with this process.
-    fn is_held(&self) -> bool {
+    fn is_held_locally(&self) -> bool {
         false
     }
 

@@ -46,7 +46,7 @@ pub(crate) struct FakeBackend {
     pub(crate) name: &'static str,
     pub(crate) replaces: Option<&'static str>,
     pub(crate) is_remote: bool,
-    pub(crate) is_held: bool,
+    pub(crate) is_held_locally: bool,
     pub(crate) due: Option<Instant>,
     pub(crate) calls: Calls,
     pub(crate) kernel: Arc<Mutex<Kernel>>,
@@ -119,8 +119,8 @@ impl Backend for FakeBackend {
         lock(&self.kernel).has_successor
     }
 
-    fn is_held(&self) -> bool {
-        self.is_held
+    fn is_held_locally(&self) -> bool {
+        self.is_held_locally
     }
 
     fn is_remote(&self) -> bool {

@@ -211,7 +211,7 @@ impl Backend for LocalBackend {
         self.fault().active_parts().any(|part| has_successor(&part.plan).unwrap_or(false))
     }
 
-    fn is_held(&self) -> bool {
+    fn is_held_locally(&self) -> bool {
         let fault = self.fault();
         let has_no_lease = fault.active_parts().any(|part| part.plan.fault.lifetime == Lifetime::Held);
         has_no_lease || fault.needs_holder() || self.is_flapping()

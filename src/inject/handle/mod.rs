@@ -18,7 +18,7 @@ use self::backend::Backend;
 use self::commit_report::Injected;
 use self::local::LocalBackend;
 use self::state::{Event, HealedFault, State};
-use super::evidence::escape::{Findings, Member, Nodes, Stage};
+use super::evidence::escape::{Findings, PartitionNamespace, Nodes, Stage};
 use super::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
 use super::flap::FlapEvent;
 use crate::fault::{Note, Partition};
@@ -41,7 +41,7 @@ pub(crate) struct FaultContext {
     /// Nodes that the partition would include if they were running.
     pub(crate) left_out: Vec<String>,
     /// The namespaces of a partition without `nodes`.
-    pub(crate) members: Vec<Member>,
+    pub(crate) members: Vec<PartitionNamespace>,
     pub(crate) notes: Vec<Note>,
 }
 

@@ -159,7 +159,7 @@ impl<K: Ord, B: Backend + ?Sized> Index<&K> for FaultSet<K, B> {
 
 impl<K, B: Backend + ?Sized> Drop for FaultSet<K, B> {
     fn drop(&mut self) {
-        for fault in self.faults.values_mut().filter(|fault| fault.backend().is_held()) {
+        for fault in self.faults.values_mut().filter(|fault| fault.backend().is_held_locally()) {
             fault.remove_rules();
         }
     }

@@ -124,6 +124,6 @@ fn the_next_check_is_that_of_the_first_lease_that_still_runs() {
 #[test]
 fn dropping_the_set_removes_only_held_faults() {
     let calls = Calls::default();
-    drop(set_of([calls.backend("leased"), FakeBackend { is_held: true, ..calls.backend("held") }]));
+    drop(set_of([calls.backend("leased"), FakeBackend { is_held_locally: true, ..calls.backend("held") }]));
     assert_eq!(calls.take(), "remove held");
 }

@@ -100,7 +100,7 @@ fn drill(selection: &Selection, args: &DrillArgs) -> Result<Drill> {
         is_inside: args.inside,
         judge: args.request.as_ref().map_or(args.judge, |_| Some(Judge::Requests)),
         patterns: Patterns { ok: args.ok.clone(), error: args.error.clone() },
-        selectors: selection.fault_places(&request.peers)?,
+        selectors: selection.fault_selectors(&request.peers)?,
         request,
         kinds: args.kinds.clone(),
         down: args.down,

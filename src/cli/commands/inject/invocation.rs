@@ -172,7 +172,7 @@ impl<'a> Invocation<'a> {
 
         match healed.check() {
             // Such a fault ends with this process anyway.
-            Err(error) if fault.handle.backend().is_held() && self.injection.flap.is_none() => {
+            Err(error) if fault.handle.backend().is_held_locally() && self.injection.flap.is_none() => {
                 out::warnings(&[format!("{error:#}")]);
             }
             checked => checked?,

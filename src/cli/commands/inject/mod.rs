@@ -33,7 +33,7 @@ pub(in crate::cli) fn fault(
 
     // A usage error takes precedence over a namespace that cannot be opened.
     cluster.check_request(&request).map_err(Usage)?;
-    let selectors = selection.fault_places(&request.peers)?;
+    let selectors = selection.fault_selectors(&request.peers)?;
     if selectors.is_empty() && request.peers.is_empty() {
         bail!(Usage(FaultRequest::NO_PEER.into()));
     }

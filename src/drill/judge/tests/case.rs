@@ -63,7 +63,7 @@ impl Case {
             healed: kind.is_healed().then_some(ms(12_000)),
             heal_completed: kind.is_healed().then_some(ms(12_000)),
             end: ms(END),
-            outcome: FaultEvidence { packets: Some([3, 1].into()), ..FaultEvidence::default() },
+            evidence: FaultEvidence { packets: Some([3, 1].into()), ..FaultEvidence::default() },
             missed_error: None,
         };
         let limits =

@@ -113,7 +113,7 @@ fn an_exit_fails_the_round_unless_restarts_are_allowed() {
 #[test]
 fn a_fault_without_traffic_or_with_an_early_end_tests_nothing() {
     let result = |case: Case, packets: [u64; 2]| {
-        case.with(|case| case.fault.outcome.packets = Some(packets.into())).judge().result
+        case.with(|case| case.fault.evidence.packets = Some(packets.into())).judge().result
     };
     assert_eq!(result(Case::new(DeadHost).ok(2000..END), [0, 0]), Untested);
     // The only hit is the close of a connection that the client does not use.
@@ -122,7 +122,7 @@ fn a_fault_without_traffic_or_with_an_early_end_tests_nothing() {
     assert_eq!(result(Case::new(DeadProcess).error(2100).ok(2200..END), [0, 1]), Passed);
     let early = Case::new(DeadHost)
         .ok(2000..END)
-        .with(|case| case.fault.outcome.early_ends.extend([Cause::Removed.with("removed")]))
+        .with(|case| case.fault.evidence.early_ends.extend([Cause::Removed.with("removed")]))
         .judge();
     assert_eq!(
         (early.result, early.failed_over, early.reasons),

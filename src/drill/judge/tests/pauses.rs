@@ -111,7 +111,7 @@ fn forgotten_is_not_skipped_if_a_pause_made_it_miss_its_run() {
     let missed = || {
         let mut case = Case::empty(Forgotten).ok(0..END).connection(&[(1200, Request), (1600, Close)]);
         case.fault.mid_run = Some(ms(1400));
-        case.fault.outcome.packets = Some([0, 0].into());
+        case.fault.evidence.packets = Some([0, 0].into());
         case
     };
     assert!(missed().has_found_no_connection());

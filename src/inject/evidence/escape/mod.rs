@@ -10,7 +10,7 @@ mod restart;
 mod view;
 
 pub(in crate::inject) use self::restart::restarted_containers;
-pub(crate) use self::view::{FaultView, Listing, LocatedNode, Member, Nodes, RemoteView, ShareCount};
+pub(crate) use self::view::{FaultView, Listing, LocatedNode, PartitionNamespace, Nodes, RemoteView, ShareCount};
 use super::verdict::{Cause, EarlyEnd};
 use crate::fault::Note;
 

@@ -26,7 +26,7 @@ pub(crate) struct FaultView<'a> {
     pub(in crate::inject) nodes: Option<&'a dyn Nodes>,
     /// Nodes that the partition would include if they had been running.
     pub(in crate::inject) left_out: &'a [String],
-    pub(in crate::inject) members: &'a [Member],
+    pub(in crate::inject) members: &'a [PartitionNamespace],
 }
 
 impl<'a> FaultView<'a> {
@@ -165,7 +165,7 @@ pub(crate) struct ShareCount {
 }
 
 /// A namespace of a partition that has no [`Nodes`] to look it up again.
-pub(crate) struct Member {
+pub(crate) struct PartitionNamespace {
     pub(crate) target: NetnsTarget,
     /// From the time when the partition was planned.
     pub(crate) facts: NodeFacts,

@@ -58,7 +58,7 @@ pub(crate) enum Cause {
     Unrenewable,
     /// playdead did not keep the fault active, because it stalled or lost its connection.
     Lapsed,
-    /// There is no evidence that the fault lasted, because its rules could not be read back.
+    /// There is no evidence that the fault lasted, because its rules could not be read back or a lookup timed out.
     Unverified,
     /// A cause that only a later release knows.
     #[serde(other)]

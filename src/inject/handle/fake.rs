@@ -141,9 +141,9 @@ impl Nodes for FakeBackend {
         Vec::new()
     }
 
-    fn is_running(&self, _: &str) -> bool {
+    fn is_running(&self, _: &str) -> Result<bool> {
         self.log("check");
-        lock(&self.kernel).has_new_node
+        Ok(lock(&self.kernel).has_new_node)
     }
 
     fn can_change_host(&self) -> bool {

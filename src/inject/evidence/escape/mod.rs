@@ -9,6 +9,8 @@ mod remote;
 mod restart;
 mod view;
 
+use anyhow::Error;
+
 pub(in crate::inject) use self::restart::restarted_containers;
 pub(crate) use self::view::{FaultView, Listing, LocatedNode, PartitionNamespace, Nodes, RemoteView, ShareCount};
 use super::verdict::{Cause, EarlyEnd};
@@ -59,6 +61,11 @@ enum Finding {
 impl Finding {
     fn escape(cause: Cause, text: impl Into<String>) -> Self {
         Self::Escape(cause.with(text))
+    }
+
+    /// A lookup that was inconclusive does not show that nothing has escaped.
+    fn unverified(question: &str, error: &Error) -> Self {
+        Self::escape(Cause::Unverified, format!("cannot check whether {question}: {}", error.root_cause()))
     }
 }
 

@@ -30,9 +30,14 @@ pub(super) fn nodes(view: &FaultView) -> Vec<Finding> {
 }
 
 fn find_node_move(node: &LocatedNode, peers: &[ResolvedPeer]) -> Option<Finding> {
+    let addresses = match &node.addresses {
+        Ok(addresses) => addresses,
+        Err(error) => return Some(Finding::unverified(&format!("node {} has moved", node.name), error)),
+    };
+
     let own_peers = peers.iter().filter(|peer| peer.label.as_ref() == Some(&node.name));
     let old = own_peers.map(|peer| peer.net.addr()).find(|address| !node.facts.has_address(address))?;
-    let new = node.addresses.iter().find(|address| !peers.iter().any(|peer| peer.net.contains(*address)))?;
+    let new = addresses.iter().find(|address| !peers.iter().any(|peer| peer.net.contains(*address)))?;
     Some(Finding::escape(Cause::Moved, format!("node {} moved from {old} to {new}", node.name)))
 }
 

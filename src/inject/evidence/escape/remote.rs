@@ -6,6 +6,7 @@ use super::Finding;
 use super::view::{FaultView, RemoteView};
 use crate::error::{NotRunning, is_of};
 use crate::inject::evidence::verdict::Cause;
+use crate::linux::process::tool::is_timeout;
 use crate::linux::thread::at_once;
 
 /// Nodes whose `via` now leads to a namespace without the rules, or to another address. One login answers both.
@@ -29,6 +30,10 @@ fn find_change(node: &RemoteView, can_move: bool) -> Option<Finding> {
     let current = (node.log_in)();
     let has_restarted = match &current {
         Ok(current) => current.namespace != node.facts.namespace,
+        // Only a tool of this host, such as kubectl, times out in this way. A node that is cut off does not.
+        Err(error) if is_timeout(error) => {
+            return Some(Finding::unverified(&format!("node {} has restarted or moved", node.facts.name), error));
+        }
         Err(error) => is_of::<NotRunning>(error),
     };
     if has_restarted && node.has_rules {

@@ -13,6 +13,7 @@ use crate::linux::netns::NetNs;
 use crate::linux::process::Stat;
 use crate::linux::process::caller::may_change;
 use crate::linux::process::cgroup::{self, Cgroup};
+use crate::linux::process::tool::is_timeout;
 use crate::linux::snapshot::Snapshot;
 
 fn restarted(text: impl Into<String>) -> Finding {
@@ -45,6 +46,7 @@ fn find_departure(target: &NetnsTarget, can_change_host: bool) -> Option<Finding
     match target.is_replaced() {
         Ok(true) => Some(restarted(format!("{origin} restarted with a new network namespace"))),
         Ok(false) => None,
+        Err(error) if is_timeout(&error) => Some(Finding::unverified(&format!("{origin} has restarted"), &error)),
         Err(_) if !origin.is_container() => None,
         Err(error) if error.is::<NotRunning>() => {
             let text = format!("{origin} has stopped");
@@ -159,6 +161,13 @@ fn find_scope_exit(scope: &ResolvedScope) -> Option<Finding> {
 /// Nodes that run now, but that a partition has left out because they were stopped.
 pub(super) fn started_nodes(view: &FaultView) -> Vec<Finding> {
     let Some(nodes) = view.nodes else { return Vec::new() };
-    let started = view.left_out.iter().filter(|name| nodes.is_running(name));
-    started.map(|name| restarted(format!("node {name} started after the partition and is not part of it"))).collect()
+    let mut findings = Vec::new();
+    for name in view.left_out {
+        match nodes.is_running(name) {
+            Ok(true) => findings.push(restarted(format!("node {name} started after the partition and is not part of it"))),
+            Ok(false) => {}
+            Err(error) => findings.push(Finding::unverified(&format!("node {name} has started"), &error)),
+        }
+    }
+    findings
 }

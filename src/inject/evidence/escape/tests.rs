@@ -1,4 +1,6 @@
 use std::net::IpAddr;
+use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 
@@ -6,6 +8,7 @@ use super::*;
 use crate::error::NotRunning;
 use crate::fault::ResolvedPeer;
 use crate::fault::partition::shares::NodeFacts;
+use crate::linux::process::tool::ToolError;
 
 const OLD: &str = "10.0.0.2";
 const NEW: &str = "10.0.0.3";
@@ -33,16 +36,54 @@ struct DbAt(&'static str);
 
 impl Nodes for DbAt {
     fn locate(&self, _: &[ResolvedPeer]) -> Vec<LocatedNode> {
-        vec![LocatedNode { name: "db".into(), facts: db("1", self.0), addresses: vec![self.0.parse().unwrap()] }]
+        vec![LocatedNode { name: "db".into(), facts: db("1", self.0), addresses: Ok(vec![self.0.parse().unwrap()]) }]
     }
 
-    fn is_running(&self, name: &str) -> bool {
-        name == "db"
+    fn is_running(&self, name: &str) -> Result<bool> {
+        Ok(name == "db")
     }
 
     fn can_change_host(&self) -> bool {
         false
     }
+}
+
+fn timeout() -> Error {
+    Error::new(ToolError::timed_out(&Command::new("docker"), Duration::from_secs(45))).context("node db")
+}
+
+/// A cluster whose container engine hangs.
+struct HungEngine;
+
+impl Nodes for HungEngine {
+    fn locate(&self, _: &[ResolvedPeer]) -> Vec<LocatedNode> {
+        vec![LocatedNode { name: "db".into(), facts: NodeFacts::default(), addresses: Err(timeout()) }]
+    }
+
+    fn is_running(&self, _: &str) -> Result<bool> {
+        Err(timeout())
+    }
+
+    fn can_change_host(&self) -> bool {
+        false
+    }
+}
+
+#[test]
+fn a_peer_whose_lookup_times_out_leaves_the_fault_unverified() {
+    let facts = db("1", OLD);
+    let peers = [peer("db", OLD)];
+    let view = FaultView { nodes: Some(&HungEngine), ..FaultView::of_remote_nodes(vec![remote(&facts, &peers)]) };
+    let text = "cannot check whether node db has moved: docker did not respond within 45 s";
+    assert_eq!(view.detect(&[Stage::Nodes]).early_ends, [Cause::Unverified.with(text)]);
+}
+
+#[test]
+fn a_left_out_node_whose_lookup_times_out_leaves_the_fault_unverified() {
+    let left_out = ["db".to_owned()];
+    let view = FaultView { nodes: Some(&HungEngine), left_out: &left_out, ..FaultView::default() };
+    let text = "cannot check whether node db has started: docker did not respond within 45 s";
+    assert_eq!(view.detect(&[Stage::Nodes]).early_ends, [Cause::Unverified.with(text)]);
 }
 
 #[test]
@@ -92,11 +133,13 @@ fn a_new_login_reveals_a_restart_or_a_move() {
     let restarted: Login = || Ok(db("2", NEW));
     let stopped: Login = || Err(NotRunning { text: "stopped".into(), exists: true }.into());
     let cut_off: Login = || Err(anyhow!("timed out"));
+    let hung_tool: Login = || Err(timeout());
 
     let facts = db("1", OLD);
     for (case, log_in, label, has_rules, has_declared_addresses, expected) in [
         ("unchanged", unchanged, "db", true, false, None),
         ("cut off", cut_off, "db", true, false, None),
+        ("hung tool", hung_tool, "db", true, false, Some(Cause::Unverified)),
         ("restarted", restarted, "other", true, false, Some(Cause::Restarted)),
         ("stopped", stopped, "other", true, false, Some(Cause::Restarted)),
         ("stopped without rules", stopped, "db", false, false, None),

@@ -176,7 +176,8 @@ pub(crate) trait Nodes: Send + Sync {
     /// Looks up the nodes among `peers` whose addresses were detected and can therefore change.
     fn locate(&self, peers: &[ResolvedPeer]) -> Vec<LocatedNode>;
 
-    fn is_running(&self, name: &str) -> bool;
+    /// Fails if the lookup was inconclusive, e.g. because the container engine hangs.
+    fn is_running(&self, name: &str) -> Result<bool>;
 
     /// Whether a node that has stopped here may run on another host by now.
     fn can_change_host(&self) -> bool;
@@ -186,6 +187,6 @@ pub(crate) trait Nodes: Send + Sync {
 pub(crate) struct LocatedNode {
     pub(crate) name: String,
     pub(crate) facts: NodeFacts,
-    /// The addresses that identify it.
-    pub(crate) addresses: Vec<IpAddr>,
+    /// The addresses that identify it. An error if the lookup was inconclusive, but not if the node has stopped.
+    pub(crate) addresses: Result<Vec<IpAddr>>,
 }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::{ErrorReport, all_of};
 use crate::fault::Note;
 use crate::inject::evidence::escape::Findings;
-use crate::inject::evidence::verdict::{EarlyEnd, FaultEvidence};
+use crate::inject::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
 use crate::inject::flap::FlapReport;
 
 /// The result of healing a fault.
@@ -137,14 +137,18 @@ impl State {
 fn prefer_last_reading(evidence: &mut FaultEvidence, last_reading: FaultEvidence) {
     let counts = [last_reading.packets, evidence.packets].into_iter().flatten();
     evidence.packets = counts.max_by_key(|packets| packets.total());
-    evidence.early_ends = last_reading.early_ends;
     evidence.contacted = last_reading.contacted;
+
+    // A reading that has failed could not report a lapse, so only the removal knows of it.
+    let is_unverified = last_reading.early_ends.iter().any(|end| end.cause == Cause::Unverified);
+    evidence.early_ends.retain(|end| is_unverified && end.cause == Cause::Lapsed);
+    evidence.early_ends.extend(last_reading.early_ends);
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::inject::evidence::verdict::Cause::{self, Damaged, Interrupted, Moved, Removed, Restarted};
+    use crate::inject::evidence::verdict::Cause::{Damaged, Interrupted, Lapsed, Moved, Removed, Restarted, Unverified};
     use crate::inject::read::counters::Packets;
 
     fn evidence(packets: Option<u64>, causes: &[Cause]) -> FaultEvidence {
@@ -206,12 +210,19 @@ mod tests {
     fn the_result_has_what_happened_until_the_planned_end() {
         type Row = (&'static str, Vec<Event>, Option<u64>, &'static [Cause]);
         let on_remote_nodes = || Event::RanOut { reading: None };
-        let rows: [Row; 11] = [
+        let rows: [Row; 13] = [
             ("lasted", vec![removed(Some(2), &[]), checked(&[])], Some(2), &[]),
             ("found at the end", vec![removed(Some(2), &[Damaged]), checked(&[Moved])], Some(2), &[Damaged, Moved]),
             ("found earlier", vec![recorded(None, &[Restarted]), removed(Some(2), &[])], Some(2), &[Restarted]),
             ("partly replaced", vec![recorded(Some(5), &[]), removed(Some(2), &[])], Some(7), &[]),
             ("swept after the end", vec![ran_out(3, &[]), removed(None, &[Removed]), checked(&[Moved])], Some(3), &[]),
+            ("lapsed after the end", vec![ran_out(3, &[]), removed(None, &[Lapsed])], Some(3), &[]),
+            (
+                "lapsed, and unreadable at the end",
+                vec![ran_out(0, &[Unverified]), removed(Some(3), &[Removed, Lapsed])],
+                Some(3),
+                &[Lapsed, Unverified],
+            ),
             ("counted after the end", vec![ran_out(3, &[]), removed(Some(4), &[])], Some(4), &[]),
             (
                 "replaced after the end",

@@ -1,7 +1,8 @@
 //! Detects traffic that escapes a fault whose own rules are intact, e.g. because a peer has restarted.
 //!
-//! `status` and the verdict run the same [`DETECTORS`]. They differ only in the [`FaultView`] that they pass: the holder
-//! has the plan, and `status` has what the kernel lists. A detector finds nothing if the view lacks what it needs.
+//! Each row of [`DETECTORS`] states whether it serves `status`, the verdict or both. They pass different [`FaultView`]s:
+//! the holder has the plan, and `status` has what the kernel lists. A detector finds nothing if the view lacks what it
+//! needs, so one that serves the verdict must not depend on the listing.
 
 mod missing;
 mod moved;
@@ -18,23 +19,44 @@ use crate::fault::Note;
 
 /// `status` reports the first detector that finds something.
 const DETECTORS: &[Detector] = &[
-    Detector { stage: Stage::Targets, run: missing::shares },
-    Detector { stage: Stage::Targets, run: missing::companions },
-    Detector { stage: Stage::Targets, run: restart::replaced_namespaces },
-    Detector { stage: Stage::Targets, run: restart::lost_addresses },
-    Detector { stage: Stage::Targets, run: restart::restarted_processes },
-    Detector { stage: Stage::Rules, run: restart::left_scope },
-    Detector { stage: Stage::Targets, run: restart::exited_scope },
-    Detector { stage: Stage::Nodes, run: moved::nodes },
-    Detector { stage: Stage::Nodes, run: restart::started_nodes },
-    Detector { stage: Stage::Lookups, run: moved::host_names },
-    Detector { stage: Stage::Lookups, run: moved::members },
-    Detector { stage: Stage::Lookups, run: remote::changed_nodes },
+    Detector { serves: Serves::StatusOnly, run: missing::shares },
+    Detector { serves: Serves::StatusOnly, run: missing::companions },
+    Detector { serves: Serves::VerdictOnly(Stage::Targets), run: restart::replaced_namespaces },
+    Detector { serves: Serves::VerdictOnly(Stage::Targets), run: restart::lost_addresses },
+    Detector { serves: Serves::Both(Stage::Targets), run: restart::restarted_processes },
+    Detector { serves: Serves::Both(Stage::Rules), run: restart::left_scope },
+    Detector { serves: Serves::StatusOnly, run: restart::exited_scope },
+    Detector { serves: Serves::Both(Stage::Nodes), run: moved::nodes },
+    Detector { serves: Serves::VerdictOnly(Stage::Nodes), run: restart::started_nodes },
+    Detector { serves: Serves::VerdictOnly(Stage::Lookups), run: moved::host_names },
+    Detector { serves: Serves::VerdictOnly(Stage::Lookups), run: moved::members },
+    Detector { serves: Serves::VerdictOnly(Stage::Lookups), run: remote::changed_nodes },
 ];
 
 struct Detector {
-    stage: Stage,
+    serves: Serves,
     run: fn(&FaultView) -> Vec<Finding>,
+}
+
+/// Where the findings of a detector appear.
+enum Serves {
+    /// No holder runs the detector, so it cannot prevent a false pass.
+    StatusOnly,
+    VerdictOnly(Stage),
+    Both(Stage),
+}
+
+impl Detector {
+    fn runs_in(&self, stages: &[Stage]) -> bool {
+        match &self.serves {
+            Serves::StatusOnly => false,
+            Serves::VerdictOnly(stage) | Serves::Both(stage) => stages.contains(stage),
+        }
+    }
+
+    fn serves_status(&self) -> bool {
+        matches!(self.serves, Serves::StatusOnly | Serves::Both(_))
+    }
 }
 
 /// When a holder runs a detector. Each stage runs for every verdict.
@@ -80,7 +102,7 @@ impl FaultView<'_> {
     /// Runs the detectors of these stages.
     pub(in crate::inject) fn detect(&self, stages: &[Stage]) -> Findings {
         let mut findings = Findings::default();
-        for detector in DETECTORS.iter().filter(|detector| stages.contains(&detector.stage)) {
+        for detector in DETECTORS.iter().filter(|detector| detector.runs_in(stages)) {
             for finding in (detector.run)(self) {
                 match finding {
                     Finding::Escape(end) => findings.early_ends.push(end),
@@ -93,7 +115,8 @@ impl FaultView<'_> {
 
     /// Why the fault must be injected again, for `status`.
     pub(crate) fn stale_reason(&self) -> Option<String> {
-        match DETECTORS.iter().find_map(|detector| (detector.run)(self).pop())? {
+        let mut detectors = DETECTORS.iter().filter(|detector| detector.serves_status());
+        match detectors.find_map(|detector| (detector.run)(self).pop())? {
             Finding::Escape(end) => Some(end.text),
             Finding::Harmless(note) => Some(note),
         }

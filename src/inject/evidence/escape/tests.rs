@@ -119,9 +119,10 @@ fn a_partition_is_stale_if_a_share_is_missing() {
 
 #[test]
 fn status_reports_the_first_detector_that_finds_something() {
-    let left_out = ["db".to_owned()];
+    let facts = db("1", OLD);
+    let peers = [peer("db", OLD)];
     let shares = FaultView::of_remote_shares(ShareCount { found: 1, expected: 2 });
-    let view = FaultView { nodes: Some(&DbAt(OLD)), left_out: &left_out, ..shares };
+    let view = FaultView { nodes: Some(&DbAt(NEW)), remote: vec![remote(&facts, &peers)], ..shares };
     assert!(view.stale_reason().unwrap().starts_with("only 1 of its 2 namespaces"));
 }
 

@@ -11,7 +11,8 @@ use super::Result;
 use super::lease_watcher::LeaseWatcher;
 use crate::fault::{FlapSchedule, Note, Proto};
 use crate::inject::{
-    Approved, BothHits, Cause, Dropped, FaultContext, FaultEvidence, FaultHandle, Hits, LocalBackend, PartitionNamespace, Packets,
+    Approved, BothHits, Cause, Dropped, FaultContext, FaultEvidence, FaultHandle, Hits, LocalBackend, Packets,
+    PartitionNamespace,
 };
 use crate::linux::thread::lock;
 
@@ -42,7 +43,11 @@ pub struct Traffic {
 }
 
 impl InjectedFault {
-    pub(super) fn commit(approved: Approved, flap: Option<FlapSchedule>, members: Vec<PartitionNamespace>) -> Result<Self> {
+    pub(super) fn commit(
+        approved: Approved,
+        flap: Option<FlapSchedule>,
+        members: Vec<PartitionNamespace>,
+    ) -> Result<Self> {
         let backend = Box::new(LocalBackend::commit(approved, flap)?);
         let mut fault = FaultHandle::new(backend, FaultContext { members, ..FaultContext::default() });
         if let Err(error) = fault.start_flapping(|_| {}) {
@@ -112,8 +117,10 @@ impl InjectedFault {
         let mut fault = lock(&self.fault);
         let healed = fault.remove_rules().clone();
         healed.check()?;
+
         let lapses = healed.evidence.early_ends.into_iter().filter(|end| end.cause == Cause::Lapsed);
-        Ok(fault.backend().require_no_restart(lapses.collect())?)
+        let early_ends: Vec<_> = lapses.chain(fault.backend().restarts()).collect();
+        Ok(fault.backend().fail_on(&early_ends)?)
     }
 
     /// Heals the fault, and returns the evidence that `--require-hits` judges.

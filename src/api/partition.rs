@@ -148,6 +148,9 @@ impl<'a> Partition<'a> {
         };
         let located: Vec<_> = targets.iter().map(Some).collect();
         let approved = inject::plan_partition(&request, &partition, &nodes, &located, &mut Sockets::default())?;
-        Ok((approved, targets.into_iter().zip(nodes).map(|(target, facts)| PartitionNamespace { target, facts }).collect()))
+        Ok((
+            approved,
+            targets.into_iter().zip(nodes).map(|(target, facts)| PartitionNamespace { target, facts }).collect(),
+        ))
     }
 }

@@ -19,7 +19,9 @@ impl Nodes for Cluster {
         }
         match self.resolve(is_wanted) {
             Ok(resolved) => resolved.into_iter().map(located).collect(),
-            Err(error) => self.nodes().iter().filter(|node| is_wanted(node)).map(|node| unlocated(node, &error)).collect(),
+            Err(error) => {
+                self.nodes().iter().filter(|node| is_wanted(node)).map(|node| unlocated(node, &error)).collect()
+            }
         }
     }
 

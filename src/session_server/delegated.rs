@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use anyhow::{Context, Error, Result};
+use anyhow::{Context, Error, Result, bail};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -81,8 +81,10 @@ impl Delegated {
     }
 
     fn commit(&mut self, at: Option<Timestamp>, channel: &mut Channel) -> Result<Value> {
-        let prepared = self.prepared.take().filter(|_| !self.is_dry_run);
-        let prepared = prepared.context("no fault has been prepared for a commit")?;
+        let prepared = match self.prepared.take() {
+            Some(prepared) if !self.is_dry_run => prepared,
+            _ => bail!("no fault has been prepared for a commit"),
+        };
         self.faults.inspect(&prepared.replacement());
 
         // A cancelled `--at` must not inject a fault later.

@@ -20,12 +20,25 @@ pub(super) type SessionFault = FaultHandle<LocalBackend>;
 
 #[derive(Default)]
 pub(super) struct Faults {
-    pub(super) owned: FaultSet<Slot, LocalBackend>,
+    /// Private, because healing a fault must also record the result in `keys`.
+    owned: FaultSet<Slot, LocalBackend>,
     keys: Keys,
     pub(super) sockets: Sockets,
 }
 
 impl Faults {
+    pub(super) fn owned(&self) -> &FaultSet<Slot, LocalBackend> {
+        &self.owned
+    }
+
+    pub(super) fn check_planned_ends(&mut self) {
+        self.owned.check_planned_ends();
+    }
+
+    pub(super) fn poll(&mut self) {
+        self.owned.poll();
+    }
+
     pub(super) fn commit(
         &mut self,
         namespace: Option<(u64, u64)>,

@@ -53,7 +53,7 @@ impl Healing<'_> {
     fn heal_partitions(&mut self) -> Result<()> {
         for name in self.names.iter().filter_map(|text| text.parse().ok()) {
             let slot = Slot { namespace: None, name };
-            if let Some(partition) = self.faults.owned.get(&slot) {
+            if let Some(partition) = self.faults.owned().get(&slot) {
                 self.heal_own(&slot, None, active_labels(partition))?;
             }
         }
@@ -64,7 +64,7 @@ impl Healing<'_> {
     fn heal_unlisted(&mut self, target: &RequestTarget) -> Result<()> {
         let namespace = target.namespace();
         let mut selected = Vec::new();
-        for (slot, fault) in self.faults.owned.iter() {
+        for (slot, fault) in self.faults.owned().iter() {
             let Some(own) = unlisted_target(slot, fault, target, namespace) else { continue };
             let listed = inject::read(&Nft::open(&own.ns)?)?.into_iter().find(|listed| listed.name == slot.name);
             if self.selects(&slot.name, listed.as_ref()) {
@@ -113,16 +113,16 @@ impl Healing<'_> {
     /// The active fault in the target that has the name `text`, unless `text` may also select faults by their peers.
     fn active_slot(&self, text: &str, target: &RequestTarget) -> Option<Slot> {
         let slot = Slot { namespace: Some(target.namespace()?), name: text.parse().ok()? };
-        if !self.faults.owned.get(&slot)?.is_certainly_active() {
+        if !self.faults.owned().get(&slot)?.is_certainly_active() {
             return None;
         }
-        let mut parts = self.faults.owned.iter().flat_map(|(_, fault)| &fault.backend().fault().parts);
+        let mut parts = self.faults.owned().iter().flat_map(|(_, fault)| &fault.backend().fault().parts);
         if parts.any(|part| may_be_peer(text, &part.plan.fault.peers)) { None } else { Some(slot) }
     }
 
     fn heal_own(&mut self, slot: &Slot, listed: Option<&ActiveFault>, labels: Vec<String>) -> Result<()> {
         // Another fault may have its name by now.
-        let was_gone = self.faults.owned.get(slot).is_none_or(|fault| {
+        let was_gone = self.faults.owned().get(slot).is_none_or(|fault| {
             is_replaced(fault) || listed.is_some_and(|listed| !fault.backend().fault().is_listed_as(listed))
         });
         let evidence = self.faults.heal(slot)?.evidence;

@@ -95,12 +95,12 @@ impl Session {
         loop {
             self.faults.sockets.close_idle();
             let input = self.channel.next(self.faults.next_check());
-            self.faults.owned.check_planned_ends();
+            self.faults.check_planned_ends();
             let notice = match input {
                 Input::Request(request) => return Ok(Some(request)),
                 Input::TimedOut => continue,
                 Input::Woken => {
-                    self.faults.owned.poll();
+                    self.faults.poll();
                     self.delegated.faults.poll();
                     Notice::Woken
                 }

@@ -40,6 +40,9 @@ pub(super) fn hello(ns: &NetNs) -> Result<Hello> {
 }
 
 /// Replies to `prepare` once the kernel has validated the part, and returns the reply to `commit`.
+///
+/// This needs no [`FaultSet::inspect`](ops::FaultSet::inspect): a controller starts a new session for each fault, so the
+/// session has no older fault whose evidence the commit could delete.
 pub(super) fn prepare_and_commit(
     part: &Part,
     target: NetnsTarget,
@@ -62,7 +65,7 @@ pub(super) fn prepare_and_commit(
         committed.closed = part.closed.clone();
         committed.replaced = part.replaced_counts();
     }
-    // The controller asks for the outcome by this key, which still works if the target has left the namespace.
+    // The controller asks for the evidence by this key, which still works if the target has left the namespace.
     let key = fault.name().map(ToString::to_string);
     let handle = FaultHandle::new(Box::new(LocalBackend::steady(fault)), FaultContext::default());
     faults.keep(Some(namespace), handle, key)?;

@@ -56,8 +56,13 @@ impl<'a> Client<'a> {
         judge: Option<Judge>,
         observer: ObserverHandle,
     ) -> Result<Self> {
-        let open = |place| Inside::find(&context.setup.executor.cluster, place)?.open();
-        let namespace = drill.selectors.first().filter(|_| drill.is_inside).map(open).transpose()?.map(Arc::new);
+        let namespace = match drill.selectors.first() {
+            Some(selector) if drill.is_inside => {
+                let inside = Inside::find(&context.setup.executor.cluster, selector)?;
+                Some(Arc::new(inside.open()?))
+            }
+            _ => None,
+        };
         let launcher = Launcher { context, patterns: &drill.patterns, namespace, observer };
         let start = Instant::now();
         Ok(Self {

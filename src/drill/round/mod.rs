@@ -180,7 +180,8 @@ impl Execution<'_> {
     }
 
     fn record(&self, trace: &Trace) {
-        let (RoundContext { record, step, .. }, log) = (self.context, self.client.log());
+        let RoundContext { record, step, .. } = self.context;
+        let log = self.client.log();
         let ms = |at| record.ms(log.start + at);
         let spans = |of_errors| trace.spans(of_errors, TIMELINE_GAP).into_iter().map(|span| span.map(ms)).collect();
         let marks = self.marks.iter().map(|&(at, text)| Mark { ms: ms(at), text }).collect();

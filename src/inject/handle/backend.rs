@@ -13,8 +13,8 @@ use crate::inject::flap::FlapEvent;
 
 /// This process, sessions on remote nodes, or the root session.
 ///
-/// A backend keeps no state about the fault's life. The handle calls [`remove`](Self::remove) at most once, and neither
-/// reads nor polls afterwards.
+/// A backend tracks its own lease or flap, but the handle decides which evidence counts. The handle calls
+/// [`remove`](Self::remove) at most once, and neither reads nor polls afterwards.
 pub(crate) trait Backend: Send {
     fn injected(&self) -> Injected<'_>;
 
@@ -63,7 +63,10 @@ pub(crate) trait Backend: Send {
         false
     }
 
-    /// Whether the fault ends with this process.
+    /// Whether this process has committed the rules itself, and they end with it.
+    ///
+    /// False for other held faults. A remote one expires once this process stops renewing its lease, and the root
+    /// session removes its own when this process closes the session.
     fn is_held_locally(&self) -> bool {
         false
     }

@@ -78,7 +78,7 @@ impl LocalBackend {
 
     /// Sets the remaining lease.
     pub(crate) fn renew(&self, lease: Duration) -> Result<()> {
-        self.require_no_restart(Vec::new())?;
+        self.fail_on(&self.restarts())?;
         let Mode::Steady(fault) = &self.mode else {
             bail!(Usage("a flapping fault follows its schedule and cannot be renewed".into()));
         };
@@ -88,13 +88,17 @@ impl LocalBackend {
         Ok(())
     }
 
-    /// Fails if a container or pod has restarted without the fault, or if there are other `early_ends`.
-    pub(crate) fn require_no_restart(&self, mut early_ends: Vec<EarlyEnd>) -> Result<()> {
-        early_ends.extend(restarted_containers(&self.view()));
+    /// The containers and pods that have restarted without the fault.
+    pub(crate) fn restarts(&self) -> Vec<EarlyEnd> {
+        restarted_containers(&self.view())
+    }
+
+    /// Turns `early_ends` into an error that names the fault. Succeeds if there are none.
+    pub(crate) fn fail_on(&self, early_ends: &[EarlyEnd]) -> Result<()> {
         if let Some(name) = self.fault().name()
             && !early_ends.is_empty()
         {
-            let reasons: Vec<_> = early_ends.into_iter().map(|end| end.text).collect();
+            let reasons: Vec<_> = early_ends.iter().map(ToString::to_string).collect();
             bail!("{name} ended early: {}", reasons.join("; "));
         }
         Ok(())

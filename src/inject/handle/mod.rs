@@ -18,7 +18,7 @@ use self::backend::Backend;
 use self::commit_report::Injected;
 use self::local::LocalBackend;
 use self::state::{Event, HealedFault, State};
-use super::evidence::escape::{Findings, PartitionNamespace, Nodes, Stage};
+use super::evidence::escape::{Findings, Nodes, PartitionNamespace, Stage};
 use super::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
 use super::flap::FlapEvent;
 use crate::fault::{Note, Partition};
@@ -157,7 +157,7 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
     /// Removes the rules without the slow checks of [`heal`](Self::heal). Returns the result so far.
     pub(crate) fn remove_rules(&mut self) -> &HealedFault {
         self.remove(None);
-        self.state.removal().expect("every state that has rules accepts their removal")
+        self.removal()
     }
 
     /// Heals the fault in every namespace that can be reached. Later calls return the same result.
@@ -167,7 +167,7 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
             let findings = self.detect(FINAL_STAGES);
             self.state.apply(Event::Checked(findings));
         }
-        self.remove_rules().clone()
+        self.removal().clone()
     }
 
     /// Undoes a commit that could not be reported or completed. Returns `cause` with the result added.
@@ -180,6 +180,11 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
             let removal = self.backend.remove();
             self.state.apply(Event::Removed { removal, reason });
         }
+    }
+
+    /// The result so far. Call this only after [`remove`](Self::remove).
+    fn removal(&self) -> &HealedFault {
+        self.state.removal().expect("every state that has rules accepts their removal")
     }
 
     /// A failure to read is evidence too: the fault is not known to have lasted.

@@ -148,7 +148,9 @@ fn prefer_last_reading(evidence: &mut FaultEvidence, last_reading: FaultEvidence
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::inject::evidence::verdict::Cause::{Damaged, Interrupted, Lapsed, Moved, Removed, Restarted, Unverified};
+    use crate::inject::evidence::verdict::Cause::{
+        Damaged, Interrupted, Lapsed, Moved, Removed, Restarted, Unverified,
+    };
     use crate::inject::read::counters::Packets;
 
     fn evidence(packets: Option<u64>, causes: &[Cause]) -> FaultEvidence {

@@ -1,8 +1,8 @@
 //! The faults of one holder: a session, a root session, or a scenario or drill.
 //!
-//! A commit may delete the tables of older faults, and their evidence with them. So every commit takes three steps:
-//! [`FaultSet::inspect`], the commit itself, and [`FaultSet::insert`]. They are separate calls, so that a holder can
-//! release its lock during a slow commit.
+//! A commit may delete the tables of older faults, and their evidence with them. So a holder that may have older faults
+//! commits in three steps: [`FaultSet::inspect`], the commit itself, and [`FaultSet::insert`]. They are separate calls, so
+//! that a holder can release its lock during a slow commit.
 
 use std::collections::BTreeMap;
 use std::ops::Index;
@@ -11,7 +11,8 @@ use std::time::Instant;
 use crate::fault::Name;
 use crate::inject::{Backend, EarlyEnd, FaultHandle, HealedFault};
 
-/// Dropping the set removes the held faults. One with a lease stays, because it may be the reason why its holder ends.
+/// Dropping the set removes the faults that are [held locally](Backend::is_held_locally). One with a lease stays,
+/// because it may be the reason why its holder ends.
 pub(crate) struct FaultSet<K, B: Backend + ?Sized = dyn Backend> {
     faults: BTreeMap<K, FaultHandle<B>>,
 }

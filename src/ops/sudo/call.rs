@@ -128,9 +128,12 @@ impl Call {
             Self::Verify(search, probe) => with_origins(search.selectors(), probe),
             Self::ResolveRoles(Subjects { selectors, peers: _ })
             | Self::Observe(ObserveRequest { selectors, commands: _, faults: _ })
-            | Self::Doctor(selectors)
-            // `from` has names of nodes.
-| Self::WatchHealth(HealthRequest { selectors, from: _, needs_quorum: _, timeout: _, etcd: _ }) => selectors.clone(),
+            | Self::Doctor(selectors) => selectors.clone(),
+            Self::WatchHealth(request) => {
+                // `from` has names of nodes.
+                let HealthRequest { selectors, from: _, needs_quorum: _, timeout: _, etcd: _ } = request;
+                selectors.clone()
+            }
             Self::FindInside(place) => vec![place.clone()],
             Self::Open { cluster: _, etcd_access: _, verbose: _ }
             | Self::Describe

@@ -1,5 +1,7 @@
 //! A fault that the root session holds for this process. A held one ends when either process does.
 
+use std::sync::Arc;
+
 use anyhow::{Error, Result};
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;
@@ -7,6 +9,7 @@ use serde::de::DeserializeOwned;
 use super::{Call, FaultCall, Sudo};
 use crate::fault::{Lifetime, Note};
 use crate::inject::{Backend, FaultEvidence, FlapEvent, HealedFault, Injected};
+use crate::session::sudo::RootSession;
 
 pub(in crate::ops) struct SudoFault {
     sudo: Sudo,
@@ -17,18 +20,21 @@ pub(in crate::ops) struct SudoFault {
 }
 
 /// While this exists, the client of the root session counts a fault as held.
-struct Holding(Sudo);
+struct Holding {
+    session: Arc<RootSession>,
+}
 
 impl Holding {
     fn begin(sudo: &Sudo) -> Self {
-        sudo.0.begin_holding();
-        Self(sudo.clone())
+        let session = Arc::clone(&sudo.0);
+        session.begin_holding();
+        Self { session }
     }
 }
 
 impl Drop for Holding {
     fn drop(&mut self) {
-        self.0.0.end_holding();
+        self.session.end_holding();
     }
 }
 

@@ -164,7 +164,9 @@ pub(super) fn started_nodes(view: &FaultView) -> Vec<Finding> {
     let mut findings = Vec::new();
     for name in view.left_out {
         match nodes.is_running(name) {
-            Ok(true) => findings.push(restarted(format!("node {name} started after the partition and is not part of it"))),
+            Ok(true) => {
+                findings.push(restarted(format!("node {name} started after the partition and is not part of it")));
+            }
             Ok(false) => {}
             Err(error) => findings.push(Finding::unverified(&format!("node {name} has started"), &error)),
         }

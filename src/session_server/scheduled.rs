@@ -41,8 +41,8 @@ pub(super) fn hello(ns: &NetNs) -> Result<Hello> {
 
 /// Replies to `prepare` once the kernel has validated the part, and returns the reply to `commit`.
 ///
-/// This needs no [`FaultSet::inspect`](ops::FaultSet::inspect): a controller starts a new session for each fault, so the
-/// session has no older fault whose evidence the commit could delete.
+/// This needs no [`FaultSet::inspect`](ops::FaultSet::inspect): a controller starts a new session for each fault, so
+/// the session has no older fault whose evidence the commit could delete.
 pub(super) fn prepare_and_commit(
     part: &Part,
     target: NetnsTarget,

@@ -1,8 +1,8 @@
 //! The faults of one holder: a session, a root session, or a scenario or drill.
 //!
 //! A commit may delete the tables of older faults, and their evidence with them. So a holder that may have older faults
-//! commits in three steps: [`FaultSet::inspect`], the commit itself, and [`FaultSet::insert`]. They are separate calls, so
-//! that a holder can release its lock during a slow commit.
+//! commits in three steps: [`FaultSet::inspect`], the commit itself, and [`FaultSet::insert`]. They are separate
+//! calls, so that a holder can release its lock during a slow commit.
 
 use std::collections::BTreeMap;
 use std::ops::Index;

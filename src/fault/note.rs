@@ -1,5 +1,5 @@
-//! What playdead reports about a fault besides its verdict. The kind is chosen where the note is made, so that no later
-//! step has to interpret its text.
+//! What playdead reports about a fault besides its verdict. The kind is chosen where the note is made, and reaches
+//! the fault's handle together with the text. Output shows all kinds alike, and none changes the verdict.
 
 use std::fmt;
 

@@ -55,7 +55,7 @@ impl LinkFinder {
         // Scanning the host is deferred until the known namespaces have been tried.
         let scan = std::iter::once_with(everywhere).flatten().flatten().flatten().map(Rc::new);
         for other in self.0.clone().into_iter().chain(scan) {
-            let number = snapshot.devices_to(&Snapshot::of(&other.ns))?.first().and_then(|device| device.far_netns);
+            let number = snapshot.number_of(&Snapshot::of(&other.ns));
             let Some(devices) = number.and_then(|number| missing.remove(&number)) else { continue };
             if !self.0.iter().any(|known| Rc::ptr_eq(known, &other)) {
                 self.0.push(Rc::clone(&other));

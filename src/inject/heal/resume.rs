@@ -16,7 +16,7 @@ use crate::linux::net::tcp_resend::{Unheard, resend};
 use crate::linux::netlink::nft::Nft;
 use crate::linux::netlink::sockets::Ends;
 use crate::linux::netns::NetNs;
-use crate::linux::snapshot::{Clue, Located, Snapshot, WantedPeer};
+use crate::linux::snapshot::{KnownConnection, Located, Snapshot, WantedPeer};
 use crate::nft::SAID;
 
 /// Makes the processes of these faults retransmit their replies. The tables must still exist, but already accept all
@@ -59,10 +59,10 @@ pub(super) fn send_answers(ns: &NetNs, nft: &Nft, faults: &[ActiveFault]) -> Res
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct ShortKey(Vec<u8>);
 
-impl Clue for ShortKey {
-    fn found_in(namespace: &Snapshot, clues: &[Self]) -> Result<HashSet<Self>> {
+impl KnownConnection for ShortKey {
+    fn found_in(namespace: &Snapshot, keys: &[Self]) -> Result<HashSet<Self>> {
         let sockets: HashSet<_> = namespace.all_ends()?.iter().copied().map(key).collect();
-        Ok(clues.iter().filter(|clue| sockets.contains(&clue.0)).cloned().collect())
+        Ok(keys.iter().filter(|short| sockets.contains(&short.0)).cloned().collect())
     }
 }
 

@@ -37,7 +37,7 @@ pub(crate) fn without_idle_localhost(snapshot: &Snapshot, mut peers: Vec<Resolve
     if !peers.iter().any(is_localhost) {
         return Ok(peers);
     }
-    let served = snapshot.endpoints(&Protocol::ALL)?;
+    let served = snapshot.endpoints(&Protocol::ALL, |_| true)?;
     let is_served =
         |peer: &ResolvedPeer| served.iter().any(|endpoint| peer.names(endpoint.at.ip(), endpoint.at.port()));
     peers.retain(|peer| !is_localhost(peer) || is_served(peer));

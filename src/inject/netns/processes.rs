@@ -157,7 +157,7 @@ pub(in crate::inject) fn listening_at(
     protocols: &[Protocol],
     is_selected: impl Fn(SocketAddr) -> bool,
 ) -> Result<Vec<u32>> {
-    let selected = snapshot.endpoints(protocols)?.into_iter().filter(|endpoint| is_selected(endpoint.at));
+    let selected = snapshot.endpoints(protocols, |_| true)?.into_iter().filter(|endpoint| is_selected(endpoint.at));
     let inodes = selected.map(|endpoint| endpoint.inode).collect();
     Ok(Holders::of(snapshot, &inodes).affected)
 }
@@ -211,9 +211,9 @@ pub(crate) fn ports_served_at(snapshot: &Snapshot, addresses: &[IpAddr]) -> Resu
 fn served_peers(snapshot: &Snapshot, is_selected: impl Fn(u32) -> bool, label: &str) -> Result<Vec<ResolvedPeer>> {
     let ephemeral = ephemeral_ports(snapshot)?;
     let mut peers = Vec::new();
-    for Served { at, protocol, inode, .. } in snapshot.endpoints(&Protocol::ALL)? {
+    for Served { at, protocol, .. } in snapshot.endpoints(&Protocol::ALL, |listener| is_selected(listener.inode))? {
         let is_client = protocol == Protocol::Udp && ephemeral.contains(at.port());
-        if is_selected(inode) && !is_client && !is_link_local(&at.ip()) {
+        if !is_client && !is_link_local(&at.ip()) {
             peers.push(target(at.ip(), at.port(), label));
         }
     }

@@ -220,8 +220,8 @@ impl ClientObserver {
 impl Namespace {
     /// The endpoints at which the client listens.
     fn served(&self, owners: &HashMap<u32, u32>) -> Result<HashSet<SocketAddr>> {
-        let mut served = Snapshot::of(&self.ns).endpoints(&[Protocol::Tcp])?;
-        served.retain(|endpoint| self.is_whole || owners.contains_key(&endpoint.inode));
+        let served = Snapshot::of(&self.ns)
+            .endpoints(&[Protocol::Tcp], |listener| self.is_whole || owners.contains_key(&listener.inode))?;
         Ok(served.iter().map(|endpoint| endpoint.at).collect())
     }
 

@@ -9,7 +9,7 @@ use crate::fault::partition::shares::is_routable;
 use crate::fault::{Fault, NetnsFacts, Note, Proto, ResolvedPeer, is_single, short_list};
 use crate::inject::netns::localhost::LOOPBACK;
 use crate::inject::netns::target::routable_addresses;
-use crate::linux::netlink::sockets::Protocol;
+use crate::linux::netlink::sockets::{Protocol, Served};
 use crate::linux::snapshot::{Snapshot, WantedPeer};
 
 /// Maximum number of peers that are checked for a second address.
@@ -54,7 +54,10 @@ fn open_in_other_family(snapshot: &Snapshot, fault: &Fault, peers: &[&ResolvedPe
     if peers.is_empty() {
         return Ok(BTreeSet::new());
     }
-    let mut served: Vec<_> = snapshot.endpoints(&protocols(fault.proto))?.iter().map(|endpoint| endpoint.at).collect();
+    let has_peers_port =
+        |listener: &Served| peers.iter().any(|peer| peer.ports.is_none_or(|ports| ports.contains(listener.at.port())));
+    let endpoints = snapshot.endpoints(&protocols(fault.proto), has_peers_port)?;
+    let mut served: Vec<_> = endpoints.iter().map(|endpoint| endpoint.at).collect();
     // 127.0.1.1 is only another name for 127.0.0.1.
     served.retain(|at| LOOPBACK.contains(&at.ip()) || is_routable(&at.ip()));
 

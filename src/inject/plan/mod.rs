@@ -1,8 +1,8 @@
 //! Decides what a fault's rules are in one namespace, and what the user must know about them.
 //!
-//! Planning changes nothing and has no inputs but its arguments. It learns about the namespace only from a [`Snapshot`]
-//! and [`Nftables`], so a test can describe a namespace instead of building one. `tests/unprivileged/layers` enforces
-//! this.
+//! Planning changes nothing. It learns about the namespace from a [`Snapshot`] and [`Nftables`], so a test can describe
+//! a namespace instead of building one. `tests/unprivileged/layers` keeps system calls out of these files. The one
+//! other source is `netns::processes`, which also looks up systemd units and whether rules can match cgroups.
 
 pub(super) mod bad_link;
 mod except;

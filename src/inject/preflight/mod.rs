@@ -159,7 +159,7 @@ fn check_prefixes(snapshot: &Snapshot, fault: &Fault) -> Result<()> {
     let servers = name_servers();
 
     for address in BEHIND_DEFAULT_ROUTE.iter().filter_map(|address| address.parse().ok()) {
-        let Ok(Some(gateway)) = snapshot.gateway_to(address) else { continue };
+        let Some(gateway) = snapshot.gateway_to(address)? else { continue };
         // Only an exception without ports spares port 0, and only such an exception keeps a gateway routing.
         if is_cut_by_prefix(fault, SocketAddr::new(gateway, 0)) {
             return Err(lockout(fault, &format!("the default gateway {gateway}"), gateway));

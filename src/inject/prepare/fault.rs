@@ -49,8 +49,11 @@ pub(crate) fn plan_fault(
 
     let mut plans = FaultPlans::new();
     let mut companions = Companions::default();
-    for mut part in parts {
-        let mut plan = part.plan(program.clone(), options)?;
+    for part in parts {
+        // Name lookups and earlier targets take time, so this is not the snapshot that resolved the peers.
+        let snapshot = Snapshot::of(&part.target.ns);
+        let nft = Arc::clone(&part.nft);
+        let mut plan = part.plan(&snapshot, program.clone(), options)?;
         if let Some((first, _)) = plans.first()
             && request.is_about_target()
         {
@@ -60,8 +63,8 @@ pub(crate) fn plan_fault(
         if !options.dry_run {
             plan.start_line()?;
         }
-        companions.attach(&mut plan, &part.snapshot, &part.nft, sockets)?;
-        plans.push((plan, part.nft));
+        companions.attach(&mut plan, &snapshot, &nft, sockets)?;
+        plans.push((plan, nft));
     }
 
     preflight(plans, request.overrides())
@@ -76,9 +79,9 @@ fn open_program(request: &FaultRequest, options: PlanOptions) -> Result<Option<A
 
 /// A packet between two targets must be delayed or lost only once.
 fn divide_traffic(request: &FaultRequest, parts: &mut [Part]) -> Result<()> {
-    let snapshots: Vec<_> = parts.iter().map(|part| &part.snapshot).collect();
+    let snapshots: Vec<_> = parts.iter().map(|part| Snapshot::of(&part.target.ns)).collect();
     let peers: Vec<_> = parts.iter().map(|part| part.resolved.peers.as_slice()).collect();
-    let divided = bad_link::divide(request, &snapshots, &peers)?;
+    let divided = bad_link::divide(request, snapshots, &peers)?;
     for (part, left_to_others) in parts.iter_mut().zip(divided) {
         part.request.left_to_others = left_to_others;
     }
@@ -88,7 +91,6 @@ fn divide_traffic(request: &FaultRequest, parts: &mut [Part]) -> Result<()> {
 /// A request as one target sees it.
 struct Part<'a> {
     target: &'a NetnsTarget,
-    snapshot: Snapshot<'a>,
     nft: Arc<Nft>,
     request: FaultRequest,
     resolved: Resolved,
@@ -131,33 +133,30 @@ impl<'a> Part<'a> {
         for exception in &request.except {
             resolved.except.extend(addresses_of(exception)?);
         }
-        Ok(Self { target, snapshot, nft, request, resolved, host_names })
+        Ok(Self { target, nft, request, resolved, host_names })
     }
 
-    /// Consumes the resolved peers, of which there can be hundreds of thousands.
-    fn plan(&mut self, program: Option<Arc<Program>>, options: PlanOptions) -> Result<FaultPlan> {
-        let mut resolved = std::mem::take(&mut self.resolved);
+    fn plan(self, snapshot: &Snapshot, program: Option<Arc<Program>>, options: PlanOptions) -> Result<FaultPlan> {
+        let Self { target, nft, request, mut resolved, host_names } = self;
         let mut scope_notes = Vec::new();
         if let Some(program) = &program {
             resolved.scope = Some(program.scope.clone());
             resolved.program = program.sockets_in_rules();
             scope_notes.clone_from(&program.notes);
-            scope_notes.extend(program.check_namespace(self.target)?);
+            scope_notes.extend(program.check_namespace(target)?);
         }
 
-        let nftables = Nftables(if options.dry_run { readable(&self.nft) } else { Some(&self.nft) });
-        let namespace = Namespace { label: &self.target.label, snapshot: &self.snapshot, nftables };
-        let draft = plan::plan(&self.request, resolved, now(), namespace)?;
+        let nftables = Nftables(if options.dry_run { readable(&nft) } else { Some(&nft) });
+        let draft = plan::plan(&request, resolved, now(), Namespace { label: &target.label, snapshot, nftables })?;
 
-        let request = &self.request;
         let mut plan = FaultPlan {
-            host_names: std::mem::take(&mut self.host_names),
-            needs_addresses: self.needs_addresses(&draft.fault.peers)?,
+            host_names,
+            needs_addresses: needs_addresses(target, snapshot, &draft.fault.peers)?,
             program,
             replace_by_name: request.replace_by_name,
             naming: Naming::of(request.name.as_ref(), request.replace || request.replace_by_name),
             separate: request.separate,
-            ..FaultPlan::new(self.target.try_clone()?, draft)
+            ..FaultPlan::new(target.try_clone()?, draft)
         };
         // The same fault may also be active without flapping.
         if options.flap.is_some() && request.name.is_none() {
@@ -165,16 +164,16 @@ impl<'a> Part<'a> {
         }
 
         // These notes query container engines, so they are not part of planning.
-        plan.notes.extend(forwarded::note(&plan, &self.snapshot)?);
-        plan.notes.extend(published::proxy_note(&plan, &self.snapshot)?);
+        plan.notes.extend(forwarded::note(&plan, snapshot)?);
+        plan.notes.extend(published::proxy_note(&plan, snapshot)?);
         plan.notes.splice(0..0, scope_notes);
         Ok(plan)
     }
+}
 
-    /// See [`FaultPlan::needs_addresses`].
-    fn needs_addresses(&self, peers: &[ResolvedPeer]) -> Result<bool> {
-        let is_own_namespace = self.target.origin == NetnsSelector::Here;
-        let has_outside_peer = peers.iter().any(|peer| !peer.net.addr().is_loopback());
-        Ok(is_own_namespace && has_outside_peer && !routable_addresses(&self.snapshot)?.is_empty())
-    }
+/// See [`FaultPlan::needs_addresses`].
+fn needs_addresses(target: &NetnsTarget, snapshot: &Snapshot, peers: &[ResolvedPeer]) -> Result<bool> {
+    let is_own_namespace = target.origin == NetnsSelector::Here;
+    let has_outside_peer = peers.iter().any(|peer| !peer.net.addr().is_loopback());
+    Ok(is_own_namespace && has_outside_peer && !routable_addresses(snapshot)?.is_empty())
 }

@@ -84,9 +84,9 @@ fn substitute_servers(target: &NetnsTarget, snapshot: &Snapshot, request: &Fault
 /// The addresses at which the target listens on any of these ports. If it has none, the likely cause is an empty
 /// variable in `$HOST:PORT` or a sidecar in the wrong namespace.
 pub(crate) fn server_addresses(label: &str, snapshot: &Snapshot, ports: Ports) -> Result<Vec<IpAddr>> {
-    let served = snapshot.endpoints(&Protocol::ALL)?.into_iter().map(|endpoint| endpoint.at);
-    let served = served.filter(|at| ports.contains(at.port()) && !is_link_local(&at.ip()));
-    let addresses: BTreeSet<_> = served.map(|at| at.ip()).collect();
+    let served = snapshot.endpoints(&Protocol::ALL, |listener| ports.contains(listener.at.port()))?;
+    let addresses: BTreeSet<_> =
+        served.iter().map(|endpoint| endpoint.at.ip()).filter(|ip| !is_link_local(ip)).collect();
     if addresses.is_empty() {
         bail!(Usage(format!(
             "nothing listens on :{ports} {}; start the server first, write HOST:{ports}, or select its namespace with \

@@ -44,7 +44,7 @@ fn list(snapshot: &Snapshot, program: &Program, fault: &Fault) -> Result<Vec<Ope
     let is_unit = matches!(program.scope.program, ProgramScope::Unit(_));
     let protocols: &[_] = if is_unit { &Protocol::ALL } else { &[Protocol::Udp] };
     let mut open = Vec::new();
-    for listener in snapshot.endpoints(protocols)?.iter().filter(|listener| inodes.contains(&listener.inode)) {
+    for listener in snapshot.endpoints(protocols, |listener| inodes.contains(&listener.inode))? {
         let proto = if listener.protocol == Protocol::Tcp { Proto::Tcp } else { Proto::Udp };
         open.push(OpenSocket { proto, local: listener.at, remote: None });
     }

@@ -20,6 +20,8 @@ use crate::linux::process::{self, Stat};
 
 /// Limits the search for descendants of a program that keeps forking.
 const MAX_ROUNDS: usize = 100;
+const HIDDEN_LIMITS: &str = "the cgroup's memory and CPU limits still apply, but a runtime that starts under the \
+     scope, such as a JVM, may not detect them";
 
 /// A scope's program. Dropping it puts the processes back, unless another fault still needs their cgroups.
 pub(crate) struct Program {
@@ -174,8 +176,5 @@ impl Program {
 fn limits_note(pid: u32) -> Option<Note> {
     let current = Cgroup::root()?.descendant(&cgroup::path_of(pid)?)?;
     let is_set = |file| fs::read_to_string(current.directory().join(file)).is_ok_and(|limit| !limit.starts_with("max"));
-    ["memory.max", "cpu.max"].into_iter().any(is_set).then(|| {
-        Note::advice("the cgroup's memory and CPU limits still apply, but a runtime that starts under the scope, such as a JVM, may \
-         not detect them")
-    })
+    ["memory.max", "cpu.max"].into_iter().any(is_set).then(|| Note::advice(HIDDEN_LIMITS))
 }

@@ -42,6 +42,13 @@ impl<'a> Links<'a> {
         Ok(Some(Self { snapshot, is_router, addresses: link_addresses(snapshot.ns()?)? }))
     }
 
+    /// The devices through which the traffic of `other` may be forwarded.
+    pub(crate) fn devices_to(&self, other: &Snapshot) -> Result<Vec<&Interface>> {
+        let mut devices = self.snapshot.devices_to(other)?;
+        devices.retain(|device| forwards(device, self.is_router));
+        Ok(devices)
+    }
+
     /// Returns the connections of `other` that match `is_meant` and leave it through one of these devices. For bridged
     /// connections, adds the hops to both ends.
     pub(crate) fn passing(
@@ -50,8 +57,7 @@ impl<'a> Links<'a> {
         is_meant: impl Fn(&Connection) -> bool,
         hops: &mut Hops,
     ) -> Result<Vec<Connection>> {
-        let mut devices = self.snapshot.devices_to(other)?;
-        devices.retain(|device| forwards(device, self.is_router));
+        let devices = self.devices_to(other)?;
         if devices.is_empty() {
             return Ok(Vec::new());
         }
@@ -66,7 +72,9 @@ impl<'a> Links<'a> {
             passing.push(connection.clone());
 
             let own_mac = far_addresses.get(&next.device).and_then(LinkAddr::addr);
-            if let (Some(bridge), Some(own_mac), Some(next_mac)) = (self.bridge_of(device), own_mac, next.mac.first_chunk())
+            if let Some(bridge) = self.bridge_of(device)
+                && let Some(own_mac) = own_mac
+                && let Some(next_mac) = next.mac.first_chunk()
                 // A frame that is addressed to the bridge itself is routed.
                 && bridge.addr() != Some(*next_mac)
             {

@@ -261,6 +261,25 @@ pub(in crate::linux) struct TcpSockets {
     pub(in crate::linux) activity: Vec<TcpActivity>,
 }
 
+/// One socket's entries in [`TcpSockets`].
+struct TcpSocket {
+    ends: Ends,
+    open: Option<Connection>,
+    held: Option<HeldSocket>,
+    activity: Option<TcpActivity>,
+}
+
+impl TcpSocket {
+    fn from_socket(socket: &ListedSocket) -> Self {
+        Self {
+            ends: (local_address(socket), remote_address(socket)),
+            open: Connection::from_socket(socket),
+            held: HeldSocket::from_socket(socket),
+            activity: TcpActivity::from_socket(socket),
+        }
+    }
+}
+
 /// The local and remote address of a socket.
 pub type Ends = (SocketAddr, SocketAddr);
 
@@ -349,26 +368,20 @@ impl DiagSocket {
             // The kernel counts an unconnected UDP socket as closed.
             Protocol::Udp => self.list_udp(&StateFlags::CLOSE, convert)?,
         };
-        Ok(listed.concat())
+        // Callers take the first address that fits, and the kernel's order is that of its hash table.
+        let mut listeners = listed.concat();
+        listeners.sort_by_key(|listener| (listener.at, listener.inode));
+        Ok(listeners)
     }
 
     pub(in crate::linux) fn tcp_sockets(&self) -> Result<TcpSockets> {
         let states = StateFlags::all() & !(StateFlags::LISTEN | StateFlags::CLOSE | StateFlags::TIME_WAIT);
-        let views = |socket: &ListedSocket| {
-            let ends = (local_address(socket), remote_address(socket));
-            Some((
-                ends,
-                Connection::from_socket(socket),
-                HeldSocket::from_socket(socket),
-                TcpActivity::from_socket(socket),
-            ))
-        };
         let mut sockets = TcpSockets::default();
-        for (ends, open, held, activity) in self.list(&list_tcp_request(&states), views)? {
-            sockets.ends.push(ends);
-            sockets.open.extend(open);
-            sockets.held.extend(held);
-            sockets.activity.extend(activity);
+        for socket in self.list(&list_tcp_request(&states), |socket| Some(TcpSocket::from_socket(socket)))? {
+            sockets.ends.push(socket.ends);
+            sockets.open.extend(socket.open);
+            sockets.held.extend(socket.held);
+            sockets.activity.extend(socket.activity);
         }
         Ok(sockets)
     }

@@ -17,7 +17,7 @@ use crate::linux::netns::NetNs;
 use crate::linux::process::table::ProcessTable;
 use crate::linux::{namespaces, sysctl};
 
-/// A namespace, owned or borrowed. Its netlink sockets stay open, because opening one in another namespace takes a thread.
+/// A namespace, owned or borrowed. Its netlink sockets stay open, because entering a namespace takes a thread.
 pub(super) struct Live<N> {
     ns: N,
     route_socket: OnceLock<RouteSocket>,

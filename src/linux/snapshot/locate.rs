@@ -1,10 +1,12 @@
 //! Finds the namespace of a peer on this host.
 //!
 //! An address alone does not identify a namespace, because separate networks reuse addresses. The namespace must also
-//! be at the far end of a veth device, or hold the peer's end of most of the known connections.
+//! be at the far end of a veth device, or hold the peer's end of most of the known connections. Once a namespace is
+//! identified for one peer, it counts for every peer whose address it has.
 
 use std::collections::HashSet;
 use std::hash::Hash;
+use std::net::IpAddr;
 
 use anyhow::Result;
 use ipnet::IpNet;
@@ -18,34 +20,37 @@ use crate::linux::netlink::sockets::{Connection, Ends};
 const MAX_SAMPLED_CONNECTIONS: usize = 3;
 
 /// A peer's end of a connection, as far as the caller knows it.
-pub(crate) trait Clue: Clone + Eq + Hash {
-    /// Those of the `clues` that are sockets of the namespace.
-    fn found_in(namespace: &Snapshot, clues: &[Self]) -> Result<HashSet<Self>>;
+pub(crate) trait KnownConnection: Clone + Eq + Hash {
+    /// Those of the `connections` that are sockets of the namespace.
+    fn found_in(namespace: &Snapshot, connections: &[Self]) -> Result<HashSet<Self>>;
 }
 
 /// The peer's address comes first.
-impl Clue for Ends {
-    fn found_in(namespace: &Snapshot, clues: &[Self]) -> Result<HashSet<Self>> {
-        Ok(namespace.look_up(clues)?.iter().map(Connection::ends).collect())
+impl KnownConnection for Ends {
+    fn found_in(namespace: &Snapshot, connections: &[Self]) -> Result<HashSet<Self>> {
+        Ok(namespace.look_up(connections)?.iter().map(Connection::ends).collect())
     }
 }
 
-/// A peer to look for. A prefix can be in several namespaces.
+/// A peer to look for.
 pub(crate) struct WantedPeer<C = Ends> {
     net: IpNet,
     sample: Vec<C>,
+    may_be_in_several: bool,
 }
 
 impl WantedPeer {
-    /// Finds the peer only behind a veth device.
+    /// Finds every namespace behind a veth device that has the address. Several backends can share a virtual one.
     pub(crate) fn by_address(net: IpNet) -> Self {
-        Self { net, sample: Vec::new() }
+        Self { net, sample: Vec::new(), may_be_in_several: true }
     }
 }
 
-impl<C: Clue> WantedPeer<C> {
+impl<C: KnownConnection> WantedPeer<C> {
+    /// Finds the first namespace of a single address, and all namespaces of a prefix.
     pub(crate) fn new(net: IpNet, connections: impl IntoIterator<Item = C>) -> Self {
-        Self { net, sample: connections.into_iter().take(MAX_SAMPLED_CONNECTIONS).collect() }
+        let sample = connections.into_iter().take(MAX_SAMPLED_CONNECTIONS).collect();
+        Self { net, sample, may_be_in_several: net.prefix_len() < net.max_prefix_len() }
     }
 
     /// An unrelated network can have one identical connection, and the peer can have closed one since the listing.
@@ -54,9 +59,16 @@ impl<C: Clue> WantedPeer<C> {
         2 * count > self.sample.len()
     }
 
-    fn is_single(&self) -> bool {
-        self.net.prefix_len() == self.net.max_prefix_len()
+    fn has_address_among(&self, ips: &[IpAddr]) -> bool {
+        ips.iter().any(|ip| self.net.contains(ip))
     }
+}
+
+/// Every namespace has the loopback addresses.
+fn distinctive_ips(namespace: &Snapshot) -> Result<Vec<IpAddr>> {
+    let mut ips = namespace.ips()?;
+    ips.retain(|ip| !ip.is_loopback());
+    Ok(ips)
 }
 
 /// The namespace of some wanted peers.
@@ -68,7 +80,10 @@ pub(crate) struct Located {
 impl Snapshot<'_> {
     /// Yields the namespaces of the peers, and stops searching once all are found. A namespace that cannot be entered
     /// has no peers.
-    pub(crate) fn locate<C: Clue>(&self, mut wanted: Vec<WantedPeer<C>>) -> Result<impl Iterator<Item = Located>> {
+    pub(crate) fn locate<C: KnownConnection>(
+        &self,
+        mut wanted: Vec<WantedPeer<C>>,
+    ) -> Result<impl Iterator<Item = Located>> {
         if !wanted.is_empty() && !self.has_veth()? {
             wanted.retain(|peer| !peer.sample.is_empty());
         }
@@ -86,26 +101,32 @@ impl Snapshot<'_> {
     }
 
     /// Returns the wanted peers that are in `candidate`, and stops looking for those that cannot be elsewhere too.
-    fn take_peers_in<C: Clue>(&self, candidate: &Snapshot, wanted: &mut Vec<WantedPeer<C>>) -> Result<Vec<IpNet>> {
+    fn take_peers_in<C: KnownConnection>(
+        &self,
+        candidate: &Snapshot,
+        wanted: &mut Vec<WantedPeer<C>>,
+    ) -> Result<Vec<IpNet>> {
+        let is_linked = !self.devices_to(candidate)?.is_empty();
+        let mut ips = if is_linked { distinctive_ips(candidate)? } else { Vec::new() };
+
+        // Connections also reveal an address that no device has, such as that of a local route.
         let mut found = HashSet::new();
-        if self.devices_to(candidate)?.is_empty() {
-            let clues: Vec<_> = wanted.iter().flat_map(|peer| peer.sample.clone()).collect();
-            found = C::found_in(candidate, &clues)?;
+        if !wanted.iter().any(|peer| peer.has_address_among(&ips)) {
+            let samples: Vec<_> = wanted.iter().flat_map(|peer| peer.sample.clone()).collect();
+            found = C::found_in(candidate, &samples)?;
             if !wanted.iter().any(|peer| peer.has_most_connections_among(&found)) {
                 return Ok(Vec::new());
             }
+            ips = distinctive_ips(candidate)?;
         }
 
-        // Every namespace has the loopback addresses.
-        let mut ips = candidate.ips()?;
-        ips.retain(|ip| !ip.is_loopback());
         let mut peers = Vec::new();
         wanted.retain(|peer| {
-            let is_there = peer.has_most_connections_among(&found) || ips.iter().any(|ip| peer.net.contains(ip));
+            let is_there = peer.has_most_connections_among(&found) || peer.has_address_among(&ips);
             if is_there {
                 peers.push(peer.net);
             }
-            !(is_there && peer.is_single())
+            !is_there || peer.may_be_in_several
         });
         Ok(peers)
     }
@@ -121,8 +142,13 @@ impl Snapshot<'_> {
         if !self.has_veth()? {
             return Ok(Vec::new());
         }
-        let Some(number) = self.source.number_of(other) else { return Ok(Vec::new()) };
+        let Some(number) = self.number_of(other) else { return Ok(Vec::new()) };
         Ok(self.interfaces()?.iter().filter(|device| device.far_netns == Some(number)).collect())
+    }
+
+    /// The ID of the other namespace, as in [`Interface::far_netns`].
+    pub(crate) fn number_of(&self, other: &Snapshot) -> Option<u32> {
+        self.source.number_of(other)
     }
 
     fn has_veth(&self) -> Result<bool> {
@@ -158,9 +184,11 @@ mod tests {
     #[test]
     fn a_namespace_needs_a_veth_or_most_connections_besides_the_address() {
         let client = Description::host("10.0.0.1/24");
+        let with_local_route = Description::host("10.0.0.9/24").listener(7, "0.0.0.0:3").connection(7, CONNECTIONS[0]);
         for (case, client, known, expected) in [
             ("address only", client.clone().unlinked(server(1, &[])), &CONNECTIONS[..0], vec![]),
             ("veth", client.clone().unlinked(server(1, &[])).linked(server(2, &[])), &[], vec![2]),
+            ("veth without the address", client.clone().linked(with_local_route), &CONNECTIONS[..1], vec![3]),
             ("one of three", client.clone().unlinked(server(1, &CONNECTIONS[..1])), &CONNECTIONS, vec![]),
             ("two of three", client.clone().unlinked(server(1, &CONNECTIONS[1..])), &CONNECTIONS, vec![1]),
             (
@@ -180,5 +208,8 @@ mod tests {
         for (peer, expected) in [("10.0.0.2/32", vec![1]), ("10.0.0.0/24", vec![1, 2]), ("127.0.0.1/32", vec![])] {
             assert_eq!(locate(&router, peer, &[]), expected, "{peer}");
         }
+
+        let virtual_address = WantedPeer::by_address("10.0.0.2/32".parse().unwrap());
+        assert_eq!(router.snapshot().locate(vec![virtual_address]).unwrap().count(), 2);
     }
 }

@@ -1,8 +1,8 @@
 //! One view of a network namespace: its devices, addresses, routes, sockets and processes.
 //!
-//! Each part is read when it is first needed, and never again. Decisions that share a snapshot therefore agree with each
-//! other, and pay only for the parts that they use. A snapshot does not notice changes, so take a new one after a commit
-//! and for each poll.
+//! Each list is read when it is first needed, and never again. Decisions that share a snapshot therefore agree with
+//! each other, and pay only for the lists that they use. Take a new snapshot after a commit and for each poll. Single
+//! lookups, such as a route or a sysctl, are not stored.
 
 #[cfg(test)]
 pub(crate) mod description;
@@ -22,7 +22,7 @@ use ipnet::IpNet;
 
 pub(crate) use self::identity::Identity;
 use self::live::Live;
-pub(crate) use self::locate::{Clue, Located, WantedPeer};
+pub(crate) use self::locate::{KnownConnection, Located, WantedPeer};
 use self::ping::HopCounts;
 use self::source::Source;
 use super::netlink::conntrack::TrackedConnection;
@@ -147,8 +147,8 @@ impl<'a> Snapshot<'a> {
         self.source.sysctl(key)
     }
 
-    /// The listening TCP sockets or the unconnected UDP sockets, as they are bound. A socket on `[::]` that accepts IPv4
-    /// too is listed with both wildcards.
+    /// The listening TCP sockets or the unconnected UDP sockets, as they are bound, IPv4 first. A socket on `[::]`
+    /// that accepts IPv4 too is listed with both wildcards.
     pub fn listeners(&self, protocol: Protocol) -> Result<&[Served]> {
         let cell = match protocol {
             Protocol::Tcp => &self.tcp_listeners,
@@ -162,11 +162,16 @@ impl<'a> Snapshot<'a> {
         Ok(self.listeners(Protocol::Tcp)?.iter().map(|listener| listener.at.port()).collect())
     }
 
-    /// The [`listeners`](Self::listeners), with each wildcard replaced by the namespace's addresses of its family.
-    pub(crate) fn endpoints(&self, protocols: &[Protocol]) -> Result<Vec<Served>> {
+    /// The selected [`listeners`](Self::listeners), with each wildcard replaced by the namespace's addresses of its
+    /// family. Select few, because a Kubernetes node can have thousands of addresses.
+    pub(crate) fn endpoints(
+        &self,
+        protocols: &[Protocol],
+        is_selected: impl Fn(&Served) -> bool,
+    ) -> Result<Vec<Served>> {
         let mut endpoints = Vec::new();
         for protocol in protocols {
-            for listener in self.listeners(*protocol)? {
+            for listener in self.listeners(*protocol)?.iter().filter(|listener| is_selected(listener)) {
                 for ip in self.reachable_at(listener.at.ip())? {
                     endpoints.push(Served { at: SocketAddr::new(ip, listener.at.port()), ..*listener });
                 }
@@ -275,7 +280,7 @@ mod tests {
             ("127.0.0.9:80", "127.0.0.9:80"),
         ] {
             let host = Description::host("10.0.0.1/24 fd00::1/64").listener(7, bound);
-            let endpoints = host.snapshot().endpoints(&[Protocol::Tcp]).unwrap();
+            let endpoints = host.snapshot().endpoints(&[Protocol::Tcp], |_| true).unwrap();
             let endpoints: Vec<_> = endpoints.iter().map(|endpoint| endpoint.at.to_string()).collect();
             assert_eq!(endpoints.join(" "), expected);
         }

@@ -17,7 +17,7 @@ use crate::linux::process::table::ProcessTable;
 /// Other namespaces, which are opened one at a time because there may be more than the limit of open files.
 pub(super) type Namespaces = Box<dyn Iterator<Item = Snapshot<'static>>>;
 
-/// Answers each query anew. [`Snapshot`] documents the queries.
+/// Stores no answers. [`Snapshot`] documents the queries.
 pub(super) trait Source: Send + Sync {
     fn ns(&self) -> Result<&NetNs>;
     fn interfaces(&self) -> Result<Vec<Interface>>;

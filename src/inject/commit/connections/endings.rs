@@ -11,16 +11,16 @@ use crate::linux::netlink::conntrack::TrackedConnection;
 use crate::linux::netlink::sockets::{Connection, Ends, TcpState};
 use crate::linux::snapshot::{Snapshot, WantedPeer};
 
-/// How the peer dies.
+/// Chooses how the peer's connections end.
 #[derive(Clone, Copy)]
-pub(super) struct Death {
+pub(super) struct CloseMode {
     /// Set if all connections end alike. Otherwise each ends as that of a killed process.
     pub(super) forced: Option<How>,
     /// Whether the fault replaces `hung-process`.
     pub(super) was_hung: bool,
 }
 
-impl Death {
+impl CloseMode {
     /// How the connection of one of the peer's sockets ends. `None` if it has ended already.
     fn of_socket(self, socket: &Connection) -> Option<How> {
         let how = match tcp_kill::as_killed(socket)? {
@@ -46,13 +46,13 @@ type Endings = BTreeMap<Ends, Ending>;
 pub(super) fn select(
     snapshot: &Snapshot,
     fault: &Fault,
-    death: Death,
+    mode: CloseMode,
     peer_sockets: &HashSet<u32>,
     connections: &[Connection],
 ) -> Result<Vec<Ending>> {
-    let mut endings = at_named_ports(fault, death, connections);
-    add_outgoing(&mut endings, fault, death, peer_sockets, connections);
-    add_tracked(&mut endings, fault, death, snapshot)?;
+    let mut endings = at_named_ports(fault, mode, connections);
+    add_outgoing(&mut endings, fault, mode, peer_sockets, connections);
+    add_tracked(&mut endings, fault, mode, snapshot)?;
     Ok(endings.into_values().collect())
 }
 
@@ -60,7 +60,7 @@ fn direct(peer: SocketAddr, client: SocketAddr, how: How) -> Ending {
     Ending { peer, client, how, translated: None }
 }
 
-fn at_named_ports(fault: &Fault, death: Death, connections: &[Connection]) -> Endings {
+fn at_named_ports(fault: &Fault, mode: CloseMode, connections: &[Connection]) -> Endings {
     let mut endings = Endings::new();
     for socket in connections {
         let Connection { local, remote, state, .. } = *socket;
@@ -68,11 +68,11 @@ fn at_named_ports(fault: &Fault, death: Death, connections: &[Connection]) -> En
         let is_open_client = || fault.is_between(remote, local) && state != TcpState::CloseWait;
         if fault.is_between(local, remote) {
             // The peer's own socket shows what its kernel would send, so it wins if both ends are local.
-            if let Some(how) = death.of_socket(socket) {
+            if let Some(how) = mode.of_socket(socket) {
                 endings.insert((local, remote), direct(local, remote, how));
             }
         } else if is_open_client() {
-            endings.entry((remote, local)).or_insert(direct(remote, local, death.seen_by_client(socket)));
+            endings.entry((remote, local)).or_insert(direct(remote, local, mode.seen_by_client(socket)));
         }
     }
     endings
@@ -82,7 +82,7 @@ fn at_named_ports(fault: &Fault, death: Death, connections: &[Connection]) -> En
 fn add_outgoing(
     endings: &mut Endings,
     fault: &Fault,
-    death: Death,
+    mode: CloseMode,
     peer_sockets: &HashSet<u32>,
     connections: &[Connection],
 ) {
@@ -93,16 +93,16 @@ fn add_outgoing(
         let is_known = endings.contains_key(&(local, remote)) || endings.contains_key(&(remote, local));
         if is_affected
             && !is_known
-            && let Some(how) = death.of_socket(socket)
+            && let Some(how) = mode.of_socket(socket)
         {
             endings.insert((local, remote), direct(local, remote, how));
         }
     }
 }
 
-fn add_tracked(endings: &mut Endings, fault: &Fault, death: Death, snapshot: &Snapshot) -> Result<()> {
+fn add_tracked(endings: &mut Endings, fault: &Fault, mode: CloseMode, snapshot: &Snapshot) -> Result<()> {
     // Only the peer's own socket shows whether it has unread data.
-    let without_socket = death.forced.unwrap_or(How::Fin);
+    let without_socket = mode.forced.unwrap_or(How::Fin);
     for mut ending in tracked_either_way(snapshot, without_socket)? {
         let (peer_as_dialled, client_as_accepted) = ending.translated.unwrap_or((ending.peer, ending.client));
         if !fault.is_between(ending.peer, ending.client) && !fault.is_between(peer_as_dialled, ending.client) {
@@ -150,12 +150,12 @@ pub(super) fn clients_ends(ending: &Ending) -> Ends {
     (ending.client, ending.translated.map_or(ending.peer, |(peer_as_dialled, _)| peer_as_dialled))
 }
 
-/// Corrects FIN and RST from the peers' own sockets in other namespaces, because only those show unread data. Returns the
-/// number of connections whose peer was not found.
+/// Corrects FIN and RST from the peers' own sockets in other namespaces, because only those show unread data. Returns
+/// the number of connections whose peer was not found.
 pub(super) fn correct_by_peer_sockets(
     endings: &mut [Ending],
     snapshot: &Snapshot,
-    death: Death,
+    mode: CloseMode,
     known: &[Connection],
 ) -> Result<usize> {
     let known: HashSet<_> = known.iter().map(Connection::ends).collect();
@@ -167,18 +167,16 @@ pub(super) fn correct_by_peer_sockets(
     let wanted = missing.iter().map(|(ip, ends)| WantedPeer::new((*ip).into(), ends.iter().copied())).collect();
     let mut found = HashMap::new();
     for located in snapshot.locate(wanted)? {
-        for peer in located.peers {
-            let ends = missing.get(&peer.addr()).map(Vec::as_slice).unwrap_or_default();
-            let sockets = located.snapshot.look_up(ends).unwrap_or_default();
-            if !sockets.is_empty() {
-                missing.remove(&peer.addr());
-            }
-            found.extend(sockets.into_iter().map(|socket| (socket.ends(), socket)));
+        let ends: Vec<_> =
+            located.peers.iter().filter_map(|peer| missing.get(&peer.addr())).flatten().copied().collect();
+        for socket in located.snapshot.look_up(&ends).unwrap_or_default() {
+            missing.remove(&socket.local.ip());
+            found.insert(socket.ends(), socket);
         }
     }
 
     for ending in endings {
-        if let Some(how) = found.get(&peers_ends(ending)).and_then(|socket| death.of_socket(socket)) {
+        if let Some(how) = found.get(&peers_ends(ending)).and_then(|socket| mode.of_socket(socket)) {
             ending.how = how;
         }
     }
@@ -193,19 +191,19 @@ mod tests {
     use crate::inject::netns::processes::target;
     use crate::linux::snapshot::description::Description;
 
-    const KILLED: Death = Death { forced: None, was_hung: false };
+    const KILLED: CloseMode = CloseMode { forced: None, was_hung: false };
     const SERVER: u32 = 7;
     const CLIENT: u32 = 8;
 
     /// The endings for `dead-process 10.0.0.2:80`, and how many of them are guesses.
-    fn endings(host: &Description, death: Death) -> (Vec<String>, usize) {
+    fn endings(host: &Description, mode: CloseMode) -> (Vec<String>, usize) {
         let peers = vec![target([10, 0, 0, 2].into(), 80, "db")];
         let fault = Fault { kind: Kind::DeadProcess(OpenConnections::Fin), ..block_inbound(peers, Lifetime::Open) };
         let snapshot = host.snapshot();
         let connections = snapshot.connections().unwrap();
         let peer_sockets = snapshot.processes().sockets_of(&[SERVER]);
-        let mut endings = select(&snapshot, &fault, death, &peer_sockets, connections).unwrap();
-        let guessed = correct_by_peer_sockets(&mut endings, &snapshot, death, connections).unwrap();
+        let mut endings = select(&snapshot, &fault, mode, &peer_sockets, connections).unwrap();
+        let guessed = correct_by_peer_sockets(&mut endings, &snapshot, mode, connections).unwrap();
         (endings.iter().map(|one| format!("{}>{} {:?}", one.peer, one.client, one.how)).collect(), guessed)
     }
 
@@ -224,9 +222,9 @@ mod tests {
     fn the_peers_socket_decides_between_fin_and_rst_if_it_can_be_found() {
         let client = Description::host("10.0.0.1/24").connection(CLIENT, "10.0.0.1:40000>10.0.0.2:80");
         let server = Description::host("10.0.0.2/24").connection(SERVER, "10.0.0.2:80>10.0.0.1:40000");
-        let after_hang = Death { was_hung: true, ..KILLED };
-        let forgotten = Death { forced: Some(How::Forget), ..KILLED };
-        for (case, host, death, how, guessed) in [
+        let after_hang = CloseMode { was_hung: true, ..KILLED };
+        let forgotten = CloseMode { forced: Some(How::Forget), ..KILLED };
+        for (case, host, mode, how, guessed) in [
             ("other machine", client.clone(), KILLED, "Fin", 1),
             ("other machine, unacknowledged request", client.clone().with_queues(0, 5), KILLED, "Reset", 1),
             ("idle", client.clone().unlinked(server.clone()), KILLED, "Fin", 0),
@@ -235,7 +233,7 @@ mod tests {
             ("dropped reply", client.clone().linked(server.clone().with_queues(0, 5)), after_hang, "Reset", 0),
             ("reboot", client.clone().linked(server.clone().with_queues(5, 0)), forgotten, "Forget", 0),
         ] {
-            assert_eq!(endings(&host, death), (vec![format!("10.0.0.2:80>10.0.0.1:40000 {how}")], guessed), "{case}");
+            assert_eq!(endings(&host, mode), (vec![format!("10.0.0.2:80>10.0.0.1:40000 {how}")], guessed), "{case}");
         }
     }
 }

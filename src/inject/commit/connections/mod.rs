@@ -3,24 +3,26 @@
 //! The rules are committed first, so that no data changes the state of a socket between its inspection and its close.
 
 mod endings;
+mod forwarded;
 mod report;
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use anyhow::Result;
 
-use self::endings::{Death, clients_ends, peers_ends};
+use self::endings::{CloseMode, clients_ends, peers_ends};
+use self::forwarded::Forwarded;
 pub(crate) use self::report::Closed;
-use crate::fault::{Connections, Fault, Feature, Kind, NetnsFacts, OpenConnections, Proto, is_single};
+use crate::fault::{Connections, Fault, Feature, Kind, OpenConnections, Proto};
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::netns::localhost::LOOPBACK;
 use crate::inject::netns::processes;
 use crate::inject::read::active::ActiveFault;
 use crate::linux::net::tcp_kill::{self, CloseResult, Ending, How};
-use crate::linux::net::veth::{Hops, Links};
+use crate::linux::net::veth::Hops;
 use crate::linux::netlink::sockets::{self, Connection, Ends};
-use crate::linux::snapshot::{Snapshot, WantedPeer};
+use crate::linux::snapshot::Snapshot;
 use crate::nft::FORGED_MARK;
 
 /// A kernel replies to a sequence number probe at once, so this only has to cover the round trip on a slow path.
@@ -30,9 +32,13 @@ const MAX_ROUNDS: usize = 4;
 
 /// Closes the open connections as the fault's kind requires. Most kinds close none.
 pub(crate) fn close(plan: &FaultPlan, replaced: &[ActiveFault]) -> Result<Closed> {
-    let Some(death) = death_of(&plan.fault, replaced) else { return Ok(Closed::default()) };
-    let mut closer =
-        Closer { plan, death, seen: HashSet::new(), hops: Hops::new(), has_unlisted: false, closed: Closed::default() };
+    let Some(mode) = close_mode(&plan.fault, replaced) else { return Ok(Closed::default()) };
+    let snapshot = Snapshot::of(&plan.place.ns);
+    let forwarded = Forwarded::find(plan, &snapshot)?;
+    let mut closed = Closed::default();
+    closed.unlisted = plan.fault.kind != Kind::Rebooted && forwarded.as_ref().is_some_and(|found| !found.is_complete);
+
+    let mut closer = Closer { plan, mode, forwarded, seen: HashSet::new(), hops: Hops::new(), closed };
     for round in 0..MAX_ROUNDS {
         let is_first = round == 0;
         let has_found_any = closer.run_round(is_first)?;
@@ -45,7 +51,7 @@ pub(crate) fn close(plan: &FaultPlan, replaced: &[ActiveFault]) -> Result<Closed
 }
 
 /// `None` if the fault leaves open connections alone.
-fn death_of(fault: &Fault, replaced: &[ActiveFault]) -> Option<Death> {
+fn close_mode(fault: &Fault, replaced: &[ActiveFault]) -> Option<CloseMode> {
     let forced = match fault.kind {
         Kind::DeadProcess(OpenConnections::Fin) => None,
         Kind::DeadProcess(OpenConnections::Reset) => Some(How::Reset),
@@ -62,18 +68,17 @@ fn death_of(fault: &Fault, replaced: &[ActiveFault]) -> Option<Death> {
         return None;
     }
     let was_hung = replaced.iter().any(|old| matches!(old.kind(), Some(Kind::HungProcess(_))));
-    Some(Death { forced, was_hung })
+    Some(CloseMode { forced, was_hung })
 }
 
 /// The state between rounds.
 struct Closer<'a> {
     plan: &'a FaultPlan,
-    death: Death,
+    mode: CloseMode,
     /// The peer's end and the client's end of each connection that an earlier round has handled.
     seen: HashSet<Ends>,
     hops: Hops,
-    /// Whether neither the peers' namespaces nor conntrack list all forwarded connections.
-    has_unlisted: bool,
+    forwarded: Option<Forwarded<'a>>,
     closed: Closed,
 }
 
@@ -85,9 +90,11 @@ impl Closer<'_> {
 
         let mut connections = snapshot.connections()?.to_vec();
         let peer_sockets = self.peer_sockets(&snapshot, is_first)?;
-        connections.extend(self.forwarded_connections(&snapshot, is_first)?);
+        if let Some(forwarded) = &self.forwarded {
+            connections.extend(forwarded.connections(fault, &mut self.hops)?);
+        }
 
-        let mut endings = endings::select(&snapshot, fault, self.death, &peer_sockets, &connections)?;
+        let mut endings = endings::select(&snapshot, fault, self.mode, &peer_sockets, &connections)?;
         self.remove_spared(&mut endings, &connections);
         self.remove_seen(&mut endings);
         self.remove_keyed(&mut endings, &connections);
@@ -95,8 +102,8 @@ impl Closer<'_> {
             return Ok(false);
         }
 
-        if self.death.forced.is_none() {
-            self.closed.guessed += endings::correct_by_peer_sockets(&mut endings, &snapshot, self.death, &connections)?;
+        if self.mode.forced.is_none() {
+            self.closed.guessed += endings::correct_by_peer_sockets(&mut endings, &snapshot, self.mode, &connections)?;
         }
         if facts.has_sockets() && facts.support.has(Feature::Socket) {
             for ending in finish_unsent(&mut endings, &peer_sockets, &connections) {
@@ -122,41 +129,6 @@ impl Closer<'_> {
             return Ok(planned.clone());
         }
         Ok(processes::find(snapshot, &fault.peers, &facts.here)?.sockets)
-    }
-
-    /// The sockets in linked namespaces whose connections this one bridges or routes.
-    fn forwarded_connections(&mut self, snapshot: &Snapshot, is_first: bool) -> Result<Vec<Connection>> {
-        let FaultPlan { fault, facts, program, .. } = self.plan;
-        if !facts.passes_traffic() || program.is_some() {
-            return Ok(Vec::new());
-        }
-        let links = Links::find(snapshot, facts.forwards)?;
-        let is_affected = |connection: &Connection| fault.is_about(connection.local, connection.remote);
-        let mut connections = Vec::new();
-
-        // The peers' own namespaces list all of their connections.
-        let mut missing: BTreeSet<_> = fault.peers.iter().map(|peer| peer.net).collect();
-        if let Some(links) = &links {
-            for located in snapshot.locate(missing.iter().copied().map(WantedPeer::by_address).collect())? {
-                connections.extend(links.passing(&located.snapshot, is_affected, &mut self.hops).unwrap_or_default());
-                missing.retain(|net| !is_single(net) || !located.peers.contains(net));
-            }
-        }
-        // After the first round, conntrack may be empty because all connections have been closed.
-        if is_first {
-            self.has_unlisted = !missing.is_empty() && !tracks_forwarded(snapshot, facts)?;
-            self.closed.unlisted = self.has_unlisted && fault.kind != Kind::Rebooted;
-        }
-
-        // Querying the clients' namespaces takes milliseconds each, so it is the last resort.
-        if let Some(links) = &links
-            && self.has_unlisted
-        {
-            for client in snapshot.linked()? {
-                connections.extend(links.passing(&client, is_affected, &mut self.hops).unwrap_or_default());
-            }
-        }
-        Ok(connections)
     }
 
     fn remove_spared(&self, endings: &mut Vec<Ending>, connections: &[Connection]) {
@@ -190,16 +162,6 @@ impl Closer<'_> {
 fn is_redirected(ending: &Ending) -> bool {
     let is_proxy = LOOPBACK.contains(&ending.peer.ip());
     is_proxy && ending.translated.is_some_and(|(dialled, _)| dialled != ending.peer)
-}
-
-/// Whether conntrack tracks forwarded connections.
-fn tracks_forwarded(snapshot: &Snapshot, facts: &NetnsFacts) -> Result<bool> {
-    // Bridged packets are tracked only if they also pass the IP hooks.
-    let is_bridge = facts.ports.len() > 1;
-    if is_bridge && snapshot.sysctl("bridge/bridge-nf-call-iptables")?.as_deref() != Some("1") {
-        return Ok(false);
-    }
-    Ok(!snapshot.tracked()?.is_empty())
 }
 
 /// Shuts down the peer's own sockets that have unsent data, so that its kernel sends the data and then FIN. Removes

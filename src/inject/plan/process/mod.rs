@@ -164,8 +164,8 @@ impl Step<'_> {
             return Ok(());
         }
         for Connection { local, inode, .. } in self.snapshot.connections()? {
-            let is_served = processes.serve.iter().any(|served| served.names(local.ip(), local.port()));
-            if processes.sockets.contains(inode) && !is_served {
+            let is_served = || processes.serve.iter().any(|served| served.names(local.ip(), local.port()));
+            if processes.sockets.contains(inode) && !is_served() {
                 self.fault.peers.push(implied(*local));
             }
         }

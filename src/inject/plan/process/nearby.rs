@@ -1,6 +1,6 @@
 //! Finds the processes of remote peers in other namespaces of this machine, if the rules can see their connections.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::{IpAddr, SocketAddr};
 
 use anyhow::Result;
@@ -54,7 +54,7 @@ pub(super) struct Surroundings<'a> {
 
 impl<'a> Surroundings<'a> {
     pub(super) fn read(snapshot: &'a Snapshot<'a>, facts: &NetnsFacts) -> Result<Self> {
-        let listeners = public_listeners(snapshot)?;
+        let listeners = public_listeners(snapshot, |_| true)?;
         let mut addresses: BTreeSet<_> = listeners.iter().map(SocketAddr::ip).collect();
         addresses.extend(snapshot.connections()?.iter().map(|connection| connection.local.ip()));
         Ok(Self { snapshot, listeners, addresses, passes_traffic: facts.passes_traffic() })
@@ -98,8 +98,8 @@ impl<'a> Surroundings<'a> {
         for peer in peers.iter().filter(|peer| is_single(&peer.net)) {
             let known = connections.get(&peer.net.addr()).map(Vec::as_slice).unwrap_or_default();
             // The process may have opened any connection that does not lead to a named port.
-            let may_connect_out = known.iter().any(|(peers_end, _)| !is_named(peers_end));
-            if may_connect_out || self.sees_traffic_to(peer.ports) {
+            let may_connect_out = || known.iter().any(|(peers_end, _)| !is_named(peers_end));
+            if self.sees_traffic_to(peer.ports) || may_connect_out() {
                 wanted.insert(peer.net, WantedPeer::new(peer.net, known.iter().copied()));
             }
         }
@@ -121,8 +121,8 @@ impl<'a> Surroundings<'a> {
         }
 
         let mut by_address = BTreeMap::<_, Vec<_>>::new();
-        for (near, far) in all {
-            by_address.entry(near.ip()).or_default().push((near, far));
+        for (hosts_end, other_end) in all {
+            by_address.entry(hosts_end.ip()).or_default().push((hosts_end, other_end));
         }
         Ok(by_address)
     }
@@ -132,7 +132,7 @@ impl<'a> Surroundings<'a> {
         let mut servers = self.listeners.clone();
         if self.passes_traffic {
             for other in self.snapshot.linked()? {
-                servers.extend(public_listeners(&other).unwrap_or_default());
+                servers.extend(public_listeners(&other, |port| host.is_named(port)).unwrap_or_default());
             }
         }
         let is_own = |at: &SocketAddr| host.processes.serve.iter().any(|own| own.names(at.ip(), at.port()));
@@ -141,8 +141,13 @@ impl<'a> Surroundings<'a> {
     }
 }
 
-/// The endpoints at which other hosts can reach a TCP listener.
-fn public_listeners(snapshot: &Snapshot) -> Result<BTreeSet<SocketAddr>> {
-    let endpoints = snapshot.endpoints(&[Protocol::Tcp])?.into_iter().map(|endpoint| endpoint.at);
-    Ok(endpoints.filter(|at| !at.ip().is_loopback() && !is_link_local(&at.ip())).collect())
+/// The endpoints at which other hosts can reach a TCP listener on a wanted port. A standby server can be bound to a
+/// virtual address that the namespace does not have.
+fn public_listeners(snapshot: &Snapshot, is_wanted: impl Fn(u16) -> bool) -> Result<BTreeSet<SocketAddr>> {
+    let endpoints = snapshot.endpoints(&[Protocol::Tcp], |listener| is_wanted(listener.at.port()))?;
+    if endpoints.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let public: HashSet<_> = snapshot.ips()?.into_iter().filter(|ip| !ip.is_loopback() && !is_link_local(ip)).collect();
+    Ok(endpoints.iter().map(|endpoint| endpoint.at).filter(|at| public.contains(&at.ip())).collect())
 }

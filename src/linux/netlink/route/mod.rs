@@ -66,7 +66,7 @@ pub struct Interface {
     pub has_xdp: bool,
     /// For a `veth` that leads to another namespace, the index of its other end there.
     pub far_index: Option<u32>,
-    /// The ID of that other namespace in this one .
+    /// The ID of that other namespace in this one.
     pub far_netns: Option<u32>,
 }
 

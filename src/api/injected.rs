@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::anyhow;
 
 use super::Result;
-use super::lease_watcher::LeaseWatcher;
+use super::watcher::Watcher;
 use crate::fault::{FlapSchedule, Note, Proto};
 use crate::inject::{
     Approved, BothHits, Cause, Dropped, FaultContext, FaultEvidence, FaultHandle, Hits, LocalBackend, Packets,
@@ -20,7 +20,7 @@ use crate::linux::thread::lock;
 #[must_use = "the fault is healed when this is dropped"]
 pub struct InjectedFault {
     fault: Arc<Mutex<FaultHandle<LocalBackend>>>,
-    watcher: Option<LeaseWatcher>,
+    watcher: Option<Watcher>,
     notes: Vec<String>,
 }
 
@@ -55,7 +55,7 @@ impl InjectedFault {
         }
         let mut injected =
             Self { notes: Note::texts(&fault.notes()), fault: Arc::new(Mutex::new(fault)), watcher: None };
-        injected.watcher = LeaseWatcher::start(&injected.fault)?;
+        injected.watcher = Watcher::start(&injected.fault)?;
         Ok(injected)
     }
 
@@ -102,7 +102,7 @@ impl InjectedFault {
     /// [`ErrorKind::Usage`](super::ErrorKind::Usage) error.
     pub fn renew(&self, lease: Duration) -> Result<()> {
         lock(&self.fault).backend().renew(lease)?;
-        self.watcher.iter().for_each(LeaseWatcher::reschedule);
+        self.watcher.iter().for_each(Watcher::reschedule);
         Ok(())
     }
 

@@ -3,11 +3,11 @@
 mod flap;
 mod injected;
 mod kind;
-mod lease_watcher;
 mod netns;
 mod partition;
 mod scope;
 mod slow;
+mod watcher;
 
 use std::fmt::{self, Display};
 use std::time::Duration;

@@ -176,7 +176,7 @@ impl<'a> Faults<'a> {
     }
 
     /// Heals everything as soon as the run is cancelled or `finished`, whatever the current step is waiting for.
-    /// Until then, it watches for leases that end in the middle of a step, and for replacements by other processes.
+    /// Until then, it watches for restarts and ending leases within a step, and for replacements by other processes.
     pub(crate) fn heal_on_cancel(&self, finished: &CancelToken) -> Result<()> {
         while !self.cancel.is_cancelled() && finished.sleep(POLL_INTERVAL) {
             let is_woken = !lock(&self.wake_signals).drain().is_empty();
@@ -184,7 +184,7 @@ impl<'a> Faults<'a> {
             if is_woken {
                 state.active.poll();
             } else {
-                state.active.check_planned_ends();
+                state.active.check_if_due();
             }
         }
         self.heal(|_| true)

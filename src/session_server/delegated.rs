@@ -111,6 +111,7 @@ impl Delegated {
             FaultCall::StartFlapping => json!(fault.start_flapping(FlapEvent::wake_at_end)?),
             FaultCall::Evidence => json!(fault.evidence()?),
             FaultCall::HasEnded => json!(fault.has_ended()),
+            FaultCall::CheckIfDue => json!(fault.check_if_due()),
             FaultCall::Heal => json!(self.faults.heal(&id)),
             FaultCall::RollBack { cause } => match self.faults.take(&id) {
                 Some(fault) => return Err(fault.roll_back(Error::msg(cause))),

@@ -31,8 +31,8 @@ impl Faults {
         &self.owned
     }
 
-    pub(super) fn check_planned_ends(&mut self) {
-        self.owned.check_planned_ends();
+    pub(super) fn check_if_due(&mut self) {
+        self.owned.check_if_due();
     }
 
     pub(super) fn poll(&mut self) {

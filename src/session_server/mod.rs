@@ -95,7 +95,7 @@ impl Session {
         loop {
             self.faults.sockets.close_idle();
             let input = self.channel.next(self.faults.next_check());
-            self.faults.check_planned_ends();
+            self.faults.check_if_due();
             let notice = match input {
                 Input::Request(request) => return Ok(Some(request)),
                 Input::TimedOut => continue,

@@ -8,7 +8,7 @@ use super::commit_report::Injected;
 use super::state::HealedFault;
 use crate::fault::{Name, Note};
 use crate::inject::evidence::escape::FaultView;
-use crate::inject::evidence::verdict::FaultEvidence;
+use crate::inject::evidence::verdict::{EarlyEnd, FaultEvidence};
 use crate::inject::flap::FlapEvent;
 
 /// This process, sessions on remote nodes, or the root session.
@@ -56,6 +56,16 @@ pub(crate) trait Backend: Send {
     /// When [`has_run_out`](Self::has_run_out) must be called next.
     fn next_check(&self) -> Option<Instant> {
         None
+    }
+
+    /// Whether a target has a name that can lead to a new namespace.
+    fn can_restart(&self) -> bool {
+        false
+    }
+
+    /// Reports the targets that have a new namespace right now.
+    fn watch_targets(&self) -> Vec<EarlyEnd> {
+        Vec::new()
     }
 
     /// Whether another process is waiting to replace the fault.

@@ -11,7 +11,7 @@ use super::state::HealedFault;
 use super::{FaultContext, FaultHandle};
 use crate::fault::{Name, Note, ResolvedPeer};
 use crate::inject::evidence::escape::{LocatedNode, Nodes};
-use crate::inject::evidence::verdict::{Cause, FaultEvidence};
+use crate::inject::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
 use crate::linux::thread::lock;
 
 /// The calls of several backends, in order.
@@ -37,6 +37,7 @@ pub(crate) struct Kernel {
     pub(crate) is_unreadable: bool,
     pub(crate) has_run_out: bool,
     pub(crate) has_successor: bool,
+    pub(crate) has_new_namespace: bool,
     /// Whether the node that the fault has left out is running.
     pub(crate) has_new_node: bool,
 }
@@ -113,6 +114,11 @@ impl Backend for FakeBackend {
 
     fn next_check(&self) -> Option<Instant> {
         self.due
+    }
+
+    fn watch_targets(&self) -> Vec<EarlyEnd> {
+        self.log("watch");
+        lock(&self.kernel).has_new_namespace.then(|| Cause::Restarted.with("")).into_iter().collect()
     }
 
     fn has_successor(&self) -> bool {

@@ -9,8 +9,9 @@ mod lease;
 pub(super) mod local;
 pub(super) mod state;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Error, Result};
 
@@ -26,11 +27,17 @@ use crate::fault::{Note, Partition};
 /// The backend runs [`Stage::Rules`] itself, because a flap removes its rules on its own thread.
 const FINAL_STAGES: &[Stage] = &[Stage::Targets, Stage::Nodes, Stage::Lookups];
 
+/// How often the targets are checked for a restart. A test can restart a container and then remove it, which leaves no
+/// evidence for the final check.
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+
 /// Dropping the handle leaves the fault to its lifetime.
 pub(crate) struct FaultHandle<B: Backend + ?Sized = dyn Backend> {
     backend: Box<B>,
     context: FaultContext,
     state: State,
+    /// `None` if no target can restart, or one has.
+    next_watch: Option<Instant>,
 }
 
 /// What was known about a fault when it was planned.
@@ -47,7 +54,8 @@ pub(crate) struct FaultContext {
 
 impl<B: Backend + ?Sized> FaultHandle<B> {
     pub(crate) fn new(backend: Box<B>, context: FaultContext) -> Self {
-        Self { backend, context, state: State::default() }
+        let next_watch = backend.can_restart().then(|| Instant::now() + WATCH_INTERVAL);
+        Self { backend, context, state: State::default(), next_watch }
     }
 
     pub(crate) fn backend(&self) -> &B {
@@ -99,9 +107,26 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
         }
     }
 
-    /// When [`check_planned_end`](Self::check_planned_end) is next due for a lease.
+    /// When [`check_if_due`](Self::check_if_due) must be called next.
     pub(crate) fn next_check(&self) -> Option<Instant> {
-        if self.state.is_active() { self.backend.next_check() } else { None }
+        if !self.state.is_active() {
+            return None;
+        }
+        [self.backend.next_check(), self.next_watch].into_iter().flatten().min()
+    }
+
+    /// Takes the evidence that would be gone by the time the fault is healed. Cheap enough to poll.
+    pub(crate) fn check_if_due(&mut self) {
+        self.check_planned_end();
+        if self.state.is_active() && self.next_watch.is_some_and(|due| due <= Instant::now()) {
+            self.watch_targets();
+        }
+    }
+
+    fn watch_targets(&mut self) {
+        let early_ends: BTreeSet<_> = self.backend.watch_targets().into_iter().collect();
+        self.next_watch = early_ends.is_empty().then(|| Instant::now() + WATCH_INTERVAL);
+        self.state.apply(Event::Recorded(FaultEvidence { early_ends, ..FaultEvidence::default() }));
     }
 
     /// Takes the final evidence if the lease or flap has just ended. Cheap enough to poll.

@@ -1,3 +1,5 @@
+use std::time::Instant;
+
 use super::fake::{Calls, FakeBackend};
 use crate::inject::{Cause, EarlyEnd, Verdict};
 
@@ -38,6 +40,21 @@ fn a_recorded_escape_counts_after_its_evidence_is_gone() {
     let evidence = fault.heal().evidence;
     assert!(evidence.has(Cause::Restarted));
     assert_eq!(evidence.packets, Some([1, 0].into()));
+}
+
+#[test]
+fn a_restart_counts_if_it_is_seen_before_the_planned_end() {
+    for (has_run_out, verdict) in [(false, Verdict::EndedEarly), (true, Verdict::Tested)] {
+        let mut fault = Calls::default().backend("a").into_handle();
+        fault.next_watch = Some(Instant::now());
+        fault.backend().change(|kernel| kernel.has_run_out = has_run_out);
+        fault.backend().change(|kernel| kernel.has_new_namespace = true);
+        fault.check_if_due();
+        assert_eq!(fault.next_check(), None);
+
+        fault.backend().change(|kernel| kernel.has_new_namespace = false);
+        assert_eq!(fault.heal().evidence.verdict(), verdict);
+    }
 }
 
 #[test]

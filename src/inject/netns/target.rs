@@ -56,6 +56,11 @@ impl NetnsSelector {
         self.is_container() || matches!(self, Self::Pid(_))
     }
 
+    /// Whether a new namespace can take over the name. A restarted process has a new ID.
+    pub(crate) fn can_restart(&self) -> bool {
+        self.is_container() || matches!(self, Self::NetNs(_))
+    }
+
     /// Whether this is a container or a pod.
     pub(crate) fn is_container(&self) -> bool {
         matches!(self, Self::Container(_) | Self::Pod(_))

@@ -89,14 +89,14 @@ impl<K: Ord + Clone, B: Backend + ?Sized> FaultSet<K, B> {
         self.faults.remove(key)
     }
 
-    /// When [`check_planned_ends`](Self::check_planned_ends) is next due for a lease.
+    /// When [`check_if_due`](Self::check_if_due) must be called next.
     pub(crate) fn next_check(&self) -> Option<Instant> {
         self.faults.values().filter_map(FaultHandle::next_check).min()
     }
 
-    /// Takes the final evidence of the leases and flaps that have just ended. Cheap enough to poll.
-    pub(crate) fn check_planned_ends(&mut self) {
-        self.faults.values_mut().for_each(FaultHandle::check_planned_end);
+    /// Takes the evidence that would be gone by the time the faults are healed. Cheap enough to poll.
+    pub(crate) fn check_if_due(&mut self) {
+        self.faults.values_mut().for_each(FaultHandle::check_if_due);
     }
 
     /// Call this on a wake signal. Removes the rules of the faults that another process is waiting to replace.

@@ -117,7 +117,7 @@ fn the_next_check_is_that_of_the_first_lease_that_still_runs() {
     let mut set = set_of([None, Some(later), Some(soon)].map(|due| FakeBackend { due, ..calls.backend("a") }));
     assert_eq!(set.next_check(), Some(soon));
     set[&2].backend().change(|kernel| kernel.has_run_out = true);
-    set.check_planned_ends();
+    set.check_if_due();
     assert_eq!(set.next_check(), Some(later));
 }
 

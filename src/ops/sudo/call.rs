@@ -62,6 +62,7 @@ pub(crate) enum FaultCall {
     StartFlapping,
     Evidence,
     HasEnded,
+    CheckIfDue,
     Heal,
     RollBack { cause: String },
 }

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use super::{Call, FaultCall, Sudo};
 use crate::fault::{Lifetime, Note};
-use crate::inject::{Backend, FaultEvidence, FlapEvent, HealedFault, Injected};
+use crate::inject::{Backend, EarlyEnd, FaultEvidence, FlapEvent, HealedFault, Injected};
 use crate::session::sudo::RootSession;
 
 pub(in crate::ops) struct SudoFault {
@@ -74,6 +74,17 @@ impl Backend for SudoFault {
 
     fn has_ended(&self) -> bool {
         self.call(FaultCall::HasEnded).unwrap_or(true)
+    }
+
+    fn can_restart(&self) -> bool {
+        true
+    }
+
+    /// The root session records what it finds. It can query the container engines only during a call.
+    fn watch_targets(&self) -> Vec<EarlyEnd> {
+        // The heal reports a session that has failed.
+        let _ = self.call::<()>(FaultCall::CheckIfDue);
+        Vec::new()
     }
 
     fn remove(&mut self) -> HealedFault {

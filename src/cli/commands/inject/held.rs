@@ -41,10 +41,21 @@ impl HeldFault {
             if pending.iter().any(is_wake) && self.poll() {
                 return;
             }
-            if !signals.sleep(self.planned_end) {
+            if self.is_due_to_end() {
                 return;
             }
+            self.handle.check_if_due();
+            signals.sleep(self.next_wake());
         }
+    }
+
+    /// When the fault next needs attention, unless a signal arrives first.
+    pub(super) fn next_wake(&self) -> Option<Instant> {
+        [self.planned_end, self.handle.next_check()].into_iter().flatten().min()
+    }
+
+    pub(super) fn is_due_to_end(&self) -> bool {
+        self.planned_end.is_some_and(|end| end <= Instant::now())
     }
 
     /// Handles a wake signal. Returns whether the fault has ended.

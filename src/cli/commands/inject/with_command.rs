@@ -68,9 +68,15 @@ impl Invocation<'_> {
     /// Heals at the planned end, when the command exits, at the first terminating signal, or for a replacement.
     fn finish_command(&self, mut running: Running, mut fault: HeldFault, mut signals: Signals) -> Result<ExitCode> {
         let mut is_reported = false;
-        let exit = running.wait_until(&mut signals, fault.planned_end, |origin| {
-            is_reported = is_reported || end_on_signal(&mut fault, origin);
-        })?;
+        let exit = loop {
+            let exit = running.wait_until(&mut signals, fault.next_wake(), |origin| {
+                is_reported = is_reported || end_on_signal(&mut fault, origin);
+            })?;
+            if exit.is_some() || fault.is_due_to_end() {
+                break exit;
+            }
+            fault.handle.check_if_due();
+        };
 
         let healed = fault.handle.heal();
         if healed.errors.is_empty() && exit.is_none() && !is_reported {

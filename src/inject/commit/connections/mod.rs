@@ -35,10 +35,10 @@ pub(crate) fn close(plan: &FaultPlan, replaced: &[ActiveFault]) -> Result<Closed
     let Some(mode) = close_mode(&plan.fault, replaced) else { return Ok(Closed::default()) };
     let snapshot = Snapshot::of(&plan.place.ns);
     let forwarded = Forwarded::find(plan, &snapshot)?;
-    let mut closed = Closed::default();
-    closed.unlisted = plan.fault.kind != Kind::Rebooted && forwarded.as_ref().is_some_and(|found| !found.is_complete);
+    let mut report = Closed::default();
+    report.unlisted = plan.fault.kind != Kind::Rebooted && forwarded.as_ref().is_some_and(|found| !found.is_complete);
 
-    let mut closer = Closer { plan, mode, forwarded, seen: HashSet::new(), hops: Hops::new(), closed };
+    let mut closer = Closer { plan, mode, forwarded, seen: HashSet::new(), hops: Hops::new(), closed: report };
     for round in 0..MAX_ROUNDS {
         let is_first = round == 0;
         let has_found_any = closer.run_round(is_first)?;

@@ -7,6 +7,7 @@
 #   a  drill injects no partitions, chooses its own leases and always requires hits
 #   b  the fault has no lease that `renew` can change
 #   c  playdead never signals a program that uses the library, so `heal` and `--replace` refuse (see replacing.sh)
+#   d  a remote node is not watched, because the restart of a real host also ends its session
 
 # Every ending, for each backend: local, the root session and remote. The library is local too, but its faults can be
 # renewed and cannot be interrupted. A new way for a fault to end needs a row here.
@@ -32,6 +33,7 @@ outlived dead-host 8     true   b       b    b   3       ended early: .*cut shor
 share    partition 60    true   3       3    3   3       ended early: .*(removed the rules|healed by a signal)
 restart  dead-host 0     true   3       3    3   3       ended early: .*restarted
 restart  partition 0     true   3       3    3   3       ended early: .*restarted
+vanished dead-host 0     true   3       3    d   3       ended early: .*restarted
 lapsed   slow      0     true   3       3    3   3       ended early: .*(stalled|stopped|in time)
 lapsed   slow      0     false  3       3    3   3       ended early: .*(stalled|stopped|in time)
 replaced dead-host 0     true   3       3    3   c       ended early: .*replaced
@@ -88,6 +90,9 @@ end_swept() {
 
 # After the planned end, the kernel no longer shows that the lease was cut short.
 end_outlived() { end_cut; sleep "$LEASE"; }
+
+# A test can tear a restarted node down before the heal. The holder needs time to see the new namespace.
+end_vanished() { end_restart; sleep 5; ip netns del "$CLIENT"; }
 
 end_lapsed() { stall "$entry_pid" "$CLIENT"; }
 

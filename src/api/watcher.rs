@@ -1,4 +1,4 @@
-//! Takes the evidence of a leased fault when its lease ends, which may be long before the caller heals it.
+//! Takes the evidence of a restart or of the end of a lease, which may be gone by the time the caller heals the fault.
 
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex};
@@ -10,14 +10,14 @@ use anyhow::Result;
 use crate::inject::{FaultHandle, LocalBackend};
 use crate::linux::thread::{lock, start};
 
-/// A thread that ends with the lease, or when this is dropped.
-pub(super) struct LeaseWatcher {
+/// A thread that ends when nothing is left to watch, or when this is dropped.
+pub(super) struct Watcher {
     /// Locked only so that [`InjectedFault`](super::InjectedFault) is unwind safe.
     running: Mutex<Option<(Sender<()>, JoinHandle<()>)>>,
 }
 
-impl LeaseWatcher {
-    /// `None` if the fault has no lease.
+impl Watcher {
+    /// `None` if the fault has no lease and no target that can restart.
     pub(super) fn start(fault: &Arc<Mutex<FaultHandle<LocalBackend>>>) -> Result<Option<Self>> {
         if lock(fault).next_check().is_none() {
             return Ok(None);
@@ -30,7 +30,7 @@ impl LeaseWatcher {
                 && renewed.recv_timeout(due.saturating_duration_since(Instant::now()))
                     != Err(RecvTimeoutError::Disconnected)
             {
-                lock(&fault).check_planned_end();
+                lock(&fault).check_if_due();
             }
         })?;
         Ok(Some(Self { running: Mutex::new(Some((renewals, thread))) }))
@@ -44,7 +44,7 @@ impl LeaseWatcher {
     }
 }
 
-impl Drop for LeaseWatcher {
+impl Drop for Watcher {
     /// Waits for the thread, so that the fault's sockets are closed afterwards.
     fn drop(&mut self) {
         if let Some((renewals, thread)) = lock(&self.running).take() {

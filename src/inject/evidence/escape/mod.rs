@@ -12,7 +12,7 @@ mod view;
 
 use anyhow::Error;
 
-pub(in crate::inject) use self::restart::{restarted_containers, running_replacements};
+pub(in crate::inject) use self::restart::restarted_containers;
 pub(crate) use self::view::{FaultView, Listing, LocatedNode, Nodes, PartitionNamespace, RemoteView, ShareCount};
 use super::verdict::{Cause, EarlyEnd};
 use crate::fault::Note;
@@ -22,6 +22,7 @@ const DETECTORS: &[Detector] = &[
     Detector { serves: Serves::StatusOnly, run: missing::shares },
     Detector { serves: Serves::StatusOnly, run: missing::companions },
     Detector { serves: Serves::VerdictOnly(Stage::Targets), run: restart::replaced_namespaces },
+    Detector { serves: Serves::VerdictOnly(Stage::Watch), run: restart::running_replacements },
     Detector { serves: Serves::VerdictOnly(Stage::Targets), run: restart::lost_addresses },
     Detector { serves: Serves::Both(Stage::Targets), run: restart::restarted_processes },
     Detector { serves: Serves::Both(Stage::Rules), run: restart::left_scope },
@@ -59,7 +60,7 @@ impl Detector {
     }
 }
 
-/// When a holder runs a detector. Each stage runs for every verdict.
+/// When a holder runs a detector. Each stage but `Watch` runs for every verdict.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::inject) enum Stage {
     /// Whenever the rules are read back, and last just before their removal. It delays the heal, so it must be fast.
@@ -67,6 +68,9 @@ pub(in crate::inject) enum Stage {
     Rules,
     /// Whenever the evidence is read, and last after the removal of the rules.
     Targets,
+    /// Periodically while the fault is active, for evidence that may be gone at its end. A finding is final, so it must
+    /// be certain.
+    Watch,
     /// After each step of a scenario, and after the removal of the rules. It may query container engines.
     Nodes,
     /// Only once the counters are final, because it sends traffic that may match the rules or time out.

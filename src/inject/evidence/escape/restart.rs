@@ -38,13 +38,13 @@ pub(in crate::inject) fn restarted_containers(view: &FaultView) -> Vec<EarlyEnd>
 }
 
 /// The part of [`replaced_namespaces`] that is certain. While a target is restarting, its lookup can fail in any way.
-pub(in crate::inject) fn running_replacements(view: &FaultView) -> Vec<EarlyEnd> {
+pub(super) fn running_replacements(view: &FaultView) -> Vec<Finding> {
     let targets = view.plans().map(|plan| &plan.place).filter(|target| target.origin.can_restart());
     targets.filter(|target| matches!(target.is_replaced(), Ok(true))).map(replacement_of).collect()
 }
 
-fn replacement_of(target: &NetnsTarget) -> EarlyEnd {
-    Cause::Restarted.with(format!("{} restarted with a new network namespace", target.origin))
+fn replacement_of(target: &NetnsTarget) -> Finding {
+    restarted(format!("{} restarted with a new network namespace", target.origin))
 }
 
 fn find_departure(target: &NetnsTarget, can_change_host: bool) -> Option<Finding> {
@@ -54,7 +54,7 @@ fn find_departure(target: &NetnsTarget, can_change_host: bool) -> Option<Finding
         return None;
     }
     match target.is_replaced() {
-        Ok(true) => Some(Finding::Escape(replacement_of(target))),
+        Ok(true) => Some(replacement_of(target)),
         Ok(false) => None,
         Err(error) if is_timeout(&error) => Some(Finding::unverified(&format!("{origin} has restarted"), &error)),
         Err(_) if !origin.is_container() => None,

@@ -186,7 +186,7 @@ impl<'a> NamespaceListeners<'a> {
             Some(NodeLocation::Local(NetnsSelector::Container(_) | NetnsSelector::Pid(2..))) => ns.pid(),
             _ => None,
         };
-        let mounts = root.filter(|_| node.container().is_some()).and_then(settings::mount_namespace);
+        let mounts = if node.container().is_some() { root.and_then(settings::mount_namespace) } else { None };
         let is_own = |pid| {
             (!is_exclusive && !is_on_host && !has_neighbours)
                 || (mounts.is_some() && settings::mount_namespace(pid) == mounts)

@@ -103,7 +103,8 @@ pub(crate) fn heal(scope: SearchTargets, request: &HealRequest) -> Result<HealRe
 
 fn heal_local(scope: SearchTargets, request: &HealRequest) -> Result<HealReport> {
     let names = &request.names;
-    let (lenient, is_default_scope) = (scope.is_lenient(), matches!(scope, SearchTargets::Nearby));
+    let lenient = scope.is_lenient();
+    let is_default_scope = matches!(scope, SearchTargets::Nearby);
     let local = inject::heal(scope.namespaces()?, names, lenient, request.wait);
     inject::sweep_scopes();
     let socket = <[Nft; 1]>::try_from(local.sockets).ok().map(|[only]| only);

@@ -54,7 +54,8 @@ pub(super) fn resolve_probe(
 }
 
 fn origins(cluster: &Cluster, selectors: &[TargetSelector], call: &mut ProbeCall) -> Result<Targets> {
-    let (from, targets) = (resolve_probe(cluster, selectors, call)?, Targets::open(cluster, selectors)?);
+    let from = resolve_probe(cluster, selectors, call)?;
+    let targets = Targets::open(cluster, selectors)?;
     if from.is_empty() {
         return Ok(targets);
     }

@@ -18,7 +18,8 @@ pub(crate) fn resolve_subjects(
     selectors: &[TargetSelector],
     aliases: &Aliases,
 ) -> Result<(FaultRequest, Vec<TargetSelector>)> {
-    let (mut request, mut selectors) = (request.clone(), selectors.to_vec());
+    let mut request = request.clone();
+    let mut selectors = selectors.to_vec();
     expand_aliases(aliases, &mut request, &mut selectors);
     if !selectors.is_empty() {
         let needs_port = request.kind.needs_port();

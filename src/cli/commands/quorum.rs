@@ -23,7 +23,8 @@ pub(in crate::cli) fn run(selection: Selection, args: &QuorumArgs, json: bool) -
         ));
     }
     let from = selection.cluster.expand_groups(&args.from);
-    let (selectors, cluster) = (selection.selectors.clone(), selection.into_cluster(args.lab.as_deref())?);
+    let selectors = selection.selectors.clone();
+    let cluster = selection.into_cluster(args.lab.as_deref())?;
     let observers = from.iter().cloned().map(TargetSelector::Node).collect();
     let entered = [selectors.clone(), observers, privileges::local_nodes(&cluster, Node::is_member)].concat();
     let executor = privileges::for_entering(&cluster, &entered, Credentials { of_nodes: true, of_etcd_urls: false })?;

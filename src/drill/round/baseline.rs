@@ -27,7 +27,8 @@ impl Execution<'_> {
     pub(super) fn without_fault(&mut self) -> Result<(Baseline, RoundReport)> {
         let Drill { down, settle, limits: Limits { timeout, .. }, .. } = *self.drill;
         let unknown = Pace { period: timeout, slowest_reply: Duration::ZERO, settle };
-        let (record, mut has_advised) = (self.context.record, false);
+        let record = self.context.record;
+        let mut has_advised = false;
         let has_exited = |log: &Log| log.last_exit.is_some();
         let advise_or_give_up = |log: &Log| {
             if let Some(text) = advice(log).filter(|_| !has_advised) {

@@ -62,7 +62,8 @@ fn a_local_process_is_recognized_by_the_best_evidence() {
         let listening = host.clone().listener(pid, "10.0.0.1:2379").listener(pid, "10.0.0.1:2380");
         listening.connection(pid, "10.0.0.1:40000>10.0.0.2:2380")
     };
-    let (one_port, both_ports) = ("10.0.0.1:2379", "10.0.0.1:2379 10.0.0.1:2380");
+    let one_port = "10.0.0.1:2379";
+    let both_ports = "10.0.0.1:2379 10.0.0.1:2380";
     for (case, host, expected) in [
         (
             "own cgroup",

@@ -58,7 +58,8 @@ fn as_process<T: Send>(pid: u32, open: impl FnOnce() -> T + Send) -> Option<T> {
     let ids =
         |field| status_field(pid, field)?.split_whitespace().map(|id| id.parse().ok()).collect::<Option<Vec<_>>>();
     // The last of the four IDs is the one for file access.
-    let (uid, gid) = (Uid::from_raw(*ids("Uid")?.last()?), Gid::from_raw(*ids("Gid")?.last()?));
+    let uid = Uid::from_raw(*ids("Uid")?.last()?);
+    let gid = Gid::from_raw(*ids("Gid")?.last()?);
     if uid == geteuid() {
         return Some(open());
     }

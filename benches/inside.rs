@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use ipnet::IpNet;
 use playdead::fault::{
-    Connections, Device, Direction, Fault, Kind, Lifetime, NetnsFacts, PeerSpec, Proto, ResolvedPeer,
+    Connections, Device, Direction, Fault, Kind, Lifetime, MacAddresses, NetnsFacts, PeerSpec, Proto, ResolvedPeer,
 };
 use playdead::nft::compile;
 use playdead::nft::encode::Builder;
@@ -34,6 +34,7 @@ fn fault(count: u32) -> Fault {
         scope: None,
         ignores_health_checks: false,
         members: Vec::new(),
+        macs: MacAddresses::default(),
         partition: None,
     }
 }

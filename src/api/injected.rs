@@ -162,6 +162,11 @@ impl FaultOutcome {
         self.evidence.early_ends.iter().map(ToString::to_string).collect()
     }
 
+    /// Describes each known way in which the fault may have missed traffic or differed from the real failure.
+    pub fn gaps(&self) -> Vec<String> {
+        self.evidence.gaps.iter().cloned().collect()
+    }
+
     /// Returns the addresses and ports to which the program of a [scoped](super::Fault::scope) fault sent TCP or UDP
     /// packets, or `None` without a scope.
     pub fn contacted(&self) -> Option<Vec<(SocketAddr, Proto)>> {

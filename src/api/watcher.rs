@@ -1,4 +1,5 @@
-//! Takes the evidence of a restart or of the end of a lease, which may be gone by the time the caller heals the fault.
+//! Takes the evidence of a restart, a leak or the end of a lease, which may be gone by the time the caller heals the
+//! fault.
 
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex};
@@ -17,7 +18,7 @@ pub(super) struct Watcher {
 }
 
 impl Watcher {
-    /// `None` if the fault has no lease and no target that can restart.
+    /// `None` if there is nothing to watch.
     pub(super) fn start(fault: &Arc<Mutex<FaultHandle<LocalBackend>>>) -> Result<Option<Self>> {
         if lock(fault).next_check().is_none() {
             return Ok(None);

@@ -3,6 +3,7 @@
 mod bounds;
 mod flap;
 mod kind;
+mod macs;
 mod meta;
 mod names;
 mod netns;
@@ -23,16 +24,16 @@ pub use flap::{Edge, FlapSchedule, LatencyStats};
 pub use kind::code::Code;
 pub use kind::shape::{Percent, Shape, parse_mtu, parse_rate};
 pub use kind::{Connections, Direction, Kind, Loss, LossScope, OpenConnections, Proto};
+pub use macs::{Mac, MacAddresses};
 pub use meta::{Field, Meta, marked_kind};
+pub use netns::dead_devices::DeadDevices;
 pub use netns::delay_line::{DelayLine, Diversion, Link, LinkKind};
 pub use netns::device::Device;
 pub use netns::facts::{BridgeReject, Gateway, NetnsFacts, Routing};
 pub use netns::other_targets::LeftToOtherTargets;
 pub use netns::socket_owner::{ControlGroup, MatchedCgroups, ProgramSockets, SocketOwner};
 pub use netns::support::{Feature, Holder, KernelSupport};
-pub(crate) use note::Note;
-#[cfg(test)]
-pub(crate) use note::NoteKind;
+pub(crate) use note::{Note, NoteKind};
 pub use partition::{Partition, Split};
 pub use peer::{
     Host, IMPLIED, Members, PeerSpec, Ports, ResolvedPeer, checked, is_single, list_peer_names, list_peers, meet,

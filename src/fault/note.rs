@@ -1,6 +1,7 @@
 //! What playdead reports about a fault besides its verdict. The kind is chosen where the note is made, and reaches
-//! the fault's handle together with the text. Output shows all kinds alike, and none changes the verdict.
+//! the fault's handle together with the text. No kind changes the verdict, but gaps are repeated beside it.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -40,6 +41,11 @@ impl Note {
 
     pub(crate) fn from_remote(text: impl Into<String>) -> Self {
         Self { kind: NoteKind::Unknown, text: text.into() }
+    }
+
+    /// The texts of the gaps among the notes.
+    pub(crate) fn gaps(notes: &[Self]) -> BTreeSet<String> {
+        notes.iter().filter(|note| note.kind == NoteKind::Gap).map(|note| note.text.clone()).collect()
     }
 
     /// The form in which notes leave playdead.

@@ -11,6 +11,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::kind::{Connections, Direction, Kind, Loss, LossScope, Proto};
+use super::macs::MacAddresses;
 use super::netns::socket_owner::ControlGroup;
 use super::peer::{ResolvedPeer, named, named_iter};
 use super::scope::ResolvedScope;
@@ -137,6 +138,8 @@ pub struct Member {
     pub name: String,
     /// The cgroup that distinguishes its packets from those of the other members.
     pub group: ControlGroup,
+    /// Its processes at the injection.
+    pub pids: Vec<u32>,
     /// Where it accepts connections.
     pub serves: Vec<SocketAddr>,
     /// The indices of the members whose packets it blocks.
@@ -195,6 +198,9 @@ pub struct Fault {
     /// The partition's members, if they are processes in this namespace. They are not read back from the kernel.
     #[serde(skip)]
     pub members: Vec<Member>,
+    /// Recognizes the peers at addresses that they get later.
+    #[serde(skip)]
+    pub macs: MacAddresses,
     /// Set if the fault is a share of a partition.
     #[serde(default)]
     pub partition: Option<PartitionExtent>,

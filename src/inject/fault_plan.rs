@@ -20,7 +20,9 @@ pub(crate) struct FaultPlan {
     pub(crate) fault: Fault,
     pub(crate) facts: NetnsFacts,
     pub(crate) rules: Ruleset,
-    /// The sockets of the peers' local processes, by inode.
+    /// The peers' local processes.
+    pub(super) peer_pids: Vec<u32>,
+    /// Their sockets, by inode.
     pub(super) peer_sockets: HashSet<u32>,
     /// The addresses that each host name among the peers had.
     pub(super) host_names: Vec<Vec<ResolvedPeer>>,
@@ -42,13 +44,14 @@ pub(crate) struct FaultPlan {
 
 impl FaultPlan {
     /// A plan without companions or helpers.
-    pub(super) fn new(place: NetnsTarget, Draft { fault, facts, rules, peer_sockets, notes }: Draft) -> Self {
+    pub(super) fn new(place: NetnsTarget, Draft { fault, facts, rules, processes, notes }: Draft) -> Self {
         Self {
             place,
             fault,
             facts,
             rules,
-            peer_sockets,
+            peer_pids: processes.pids,
+            peer_sockets: processes.sockets,
             host_names: Vec::new(),
             needs_addresses: false,
             notes,

@@ -12,7 +12,7 @@ use crate::api::Counters;
 use crate::error::Usage;
 use crate::fault::{Name, Note, in_place};
 use crate::inject::{
-    Backend, FaultHandle, FlapEvent, HealedFault, LocalBackend, NetnsSelector, NetnsTarget, Packets, Sockets,
+    Backend, Cause, FaultHandle, FlapEvent, HealedFault, LocalBackend, NetnsSelector, NetnsTarget, Packets, Sockets,
 };
 use crate::ops::{self, DropReport, FaultSet, Prepared, RenewReport, RenewRequest, SearchTargets, Targets};
 
@@ -168,7 +168,9 @@ impl Faults {
         let slot = self.slot(name, target)?;
         let is_replaced = is_replaced(&self.owned[&slot]);
         let evidence = if heal { self.heal(&slot)?.evidence } else { self.owned[&slot].evidence()? };
-        if is_replaced || !evidence.early_ends.is_empty() {
+        // Clients also count to learn whether a fault is still active, which one that leaks is.
+        let has_ended = evidence.early_ends.iter().any(|end| heal || end.cause != Cause::Leaked);
+        if is_replaced || has_ended {
             return Ok(None);
         }
         Ok(evidence.packets)

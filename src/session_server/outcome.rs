@@ -56,6 +56,7 @@ mod tests {
             "active": true,
             "packets": [2, 1],
             "early_ends": [{ "cause": "moved", "text": "why" }],
+            "gaps": [],
             "verdict": "ended-early",
             "fails": true,
             "problems": ["db ended early: why"],

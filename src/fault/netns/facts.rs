@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
+use super::dead_devices::DeadDevices;
 use super::delay_line::DelayLine;
 use super::device::Device;
 use super::other_targets::LeftToOtherTargets;
@@ -48,6 +49,8 @@ pub struct NetnsFacts {
     pub icmp6_errors: u64,
     /// The devices of this host that have a peer's address.
     pub devices_of_peers: Vec<String>,
+    /// The devices of this host that have only the peers' addresses.
+    pub dead_devices: DeadDevices,
     /// The peers that are addresses of this host.
     pub here: Vec<IpNet>,
     /// All addresses of this host. Only read for slow and lossy faults, and on a kernel without route lookups.
@@ -92,6 +95,7 @@ impl Default for NetnsFacts {
             accept_queue: 1,
             icmp6_errors: 4,
             devices_of_peers: Vec::new(),
+            dead_devices: DeadDevices::default(),
             here: Vec::new(),
             addresses: Vec::new(),
             peers_on_links: Vec::new(),

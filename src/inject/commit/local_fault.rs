@@ -17,6 +17,7 @@ use super::takeover::describe_released;
 use crate::fault::{Fault, Lifetime, Name, Note, ResolvedPeer, in_place, list_peers};
 use crate::inject::companion;
 use crate::inject::evidence::escape::{FaultView, Stage};
+use crate::inject::evidence::leak::LeakWatch;
 use crate::inject::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
 use crate::inject::evidence::{read_back, scope};
 use crate::inject::fault_plan::FaultPlan;
@@ -57,6 +58,7 @@ pub(crate) struct LocalPart {
     pub(in crate::inject) companions: Vec<LocalPart>,
     /// Set for a held fault on a kernel without owner tables.
     pub(in crate::inject) keepalive: Option<Keepalive>,
+    pub(in crate::inject) leaks: LeakWatch,
 }
 
 /// The result of removing a fault's rules.
@@ -161,13 +163,15 @@ impl LocalFault {
         Ok(left.collect::<Result<Vec<_>>>()?.into_iter().flatten().min())
     }
 
-    /// Whether the kernel has all rules as they were committed.
-    pub(in crate::inject) fn is_undamaged(&self) -> bool {
-        self.active_parts().all(|part| matches!(part.find_defect(), Ok(None)))
+    /// Checks a steady fault for leaks now. Returns the first leak that any check has found.
+    pub(in crate::inject) fn find_leak(&self) -> Option<EarlyEnd> {
+        self.active_parts().find_map(LocalPart::find_leak)
     }
 
     pub(in crate::inject) fn view(&self) -> FaultView<'_> {
-        FaultView::of_plans(self.active_parts().map(|part| &part.plan))
+        let mut view = FaultView::of_plans(self.active_parts().map(|part| &part.plan));
+        view.committed = Some(self);
+        view
     }
 
     /// Reads the rules back. `packets` are the counts so far.
@@ -211,13 +215,14 @@ impl LocalFault {
         })
     }
 
-    /// Ends the open connections that the kind of fault ends. Rolls the fault back if that fails.
-    pub(super) fn end_connections(self) -> Result<Self> {
+    /// Ends the open connections that a steady fault ends, and starts its leak check. Rolls the fault back on an error.
+    pub(super) fn take_effect(self) -> Result<Self> {
         self.or_roll_back(|fault| {
             for part in &mut fault.parts {
                 let closed = part.close_connections(&part.replaced);
                 part.closed = closed.with_context(|| in_place(&part.plan.place.label))?;
             }
+            fault.active_parts().for_each(LocalPart::start_leak_watch);
             Ok(())
         })
     }
@@ -313,6 +318,7 @@ impl LocalPart {
                 closed: Closed::default(),
                 companions: Vec::new(),
                 keepalive: None,
+                leaks: LeakWatch::default(),
             });
         }
         Ok(())
@@ -369,6 +375,15 @@ impl LocalPart {
 
     pub(in crate::inject) fn dropped(&self) -> Option<Dropped> {
         self.plan.line.as_ref().map(RunningLine::dropped)
+    }
+
+    /// Whether the kernel has the rules as they were committed, and their lease has time left.
+    pub(in crate::inject) fn is_certainly_active(&self) -> bool {
+        if !matches!(self.find_defect(), Ok(None)) || self.lapse().is_some() {
+            return false;
+        }
+        let has_lease = matches!(self.plan.fault.lifetime, Lifetime::Lease(_));
+        !has_lease || matches!(read_back::lease_left(&self.plan, &self.nft), Ok(Some(left)) if !left.is_zero())
     }
 
     fn find_defect(&self) -> Result<Option<EarlyEnd>> {

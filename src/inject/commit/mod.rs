@@ -18,6 +18,7 @@ use self::committer::{Committer, NetnsTransaction};
 use self::connections::Closed;
 use self::local_fault::{LocalFault, LocalPart};
 use self::takeover::{Takeover, needs_takeover};
+use super::evidence::leak::LeakWatch;
 use super::fault_plan::{FaultPlan, FaultPlans};
 use super::preflight::Approved;
 use super::preflight::fallback;
@@ -35,7 +36,7 @@ const SCHEDULED_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Activates the fault in all namespaces at the same time and ends the affected connections, or changes nothing.
 pub(crate) fn commit(approved: Approved) -> Result<LocalFault> {
-    commit_rules(approved, |_| {})?.end_connections()
+    commit_rules(approved, |_| {})?.take_effect()
 }
 
 /// Has the kernel validate every namespace's transaction, then commits them in parallel with one thread per CPU. A plan
@@ -139,7 +140,7 @@ pub(crate) fn commit_when(
             return Err(takeover.explain(error));
         }
     };
-    into_local_fault(planned, transactions, &takeover).complete()?.end_connections()
+    into_local_fault(planned, transactions, &takeover).complete()?.take_effect()
 }
 
 /// Builds and validates the transactions of a scheduled commit. Returns `None` if that needs a takeover, because the
@@ -206,6 +207,7 @@ fn into_local_fault(plans: FaultPlans, transactions: Vec<Option<NetnsTransaction
             took,
             closed: Closed::default(),
             keepalive: None,
+            leaks: LeakWatch::default(),
             companions: Vec::new(),
         });
         times.push(committed.at);

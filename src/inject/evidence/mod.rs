@@ -1,8 +1,10 @@
 //! Collects what a verdict rests on. Without evidence a fault is never "tested".
 //!
-//! `read_back` checks that the rules lasted, `escape` that no traffic gets past intact rules, and `verdict` judges.
+//! `read_back` checks that the rules lasted, `leak` that they had their effect, and `escape` that the peers are still
+//! where the rules expect them. `verdict` judges.
 
 pub(super) mod escape;
+pub(super) mod leak;
 pub(super) mod read_back;
 pub(super) mod scope;
 pub(super) mod verdict;

@@ -20,6 +20,9 @@ pub(crate) struct FaultEvidence {
     /// `None` if no counter could be read.
     pub(crate) packets: Option<Packets>,
     pub(crate) early_ends: BTreeSet<EarlyEnd>,
+    /// The known ways in which the fault may miss traffic or differ from the real failure.
+    #[serde(default)]
+    pub(crate) gaps: BTreeSet<String>,
     /// What the queue of a slow fault has dropped.
     #[serde(default, rename = "drop_causes", skip_serializing_if = "Option::is_none")]
     pub(crate) dropped: Option<Dropped>,
@@ -54,6 +57,8 @@ pub(crate) enum Cause {
     Restarted,
     /// A peer has an address that the rules do not match.
     Moved,
+    /// The kernel's own counts show traffic that the fault should have stopped.
+    Leaked,
     /// playdead could no longer renew the fault on a remote node, because it was gone.
     Unrenewable,
     /// playdead did not keep the fault active, because it stalled or lost its connection.
@@ -115,6 +120,11 @@ impl FaultEvidence {
         problems.iter().map(|problem| format!("{problem}, so nothing was tested; {advice}")).collect()
     }
 
+    /// One line for each known gap, to be shown beside the verdict.
+    pub(crate) fn describe_gaps(&self, name: &str) -> Vec<String> {
+        self.gaps.iter().map(|gap| format!("known gap of {name}: {gap}")).collect()
+    }
+
     pub(crate) fn has(&self, cause: Cause) -> bool {
         self.early_ends.iter().any(|end| end.cause == cause)
     }
@@ -128,6 +138,7 @@ impl FaultEvidence {
     pub(crate) fn add(&mut self, part: Self) {
         self.packets = Packets::sum([self.packets, part.packets]);
         self.early_ends.extend(part.early_ends);
+        self.gaps.extend(part.gaps);
         self.dropped = self.dropped.into_iter().chain(part.dropped).reduce(|sum, part| sum + part);
         if let Some(contacts) = part.contacted {
             self.contacted.get_or_insert_default().extend(contacts);

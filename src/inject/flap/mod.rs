@@ -31,6 +31,10 @@ use crate::nft::{GATE_SET, HOLD_LEASE, is_scope_set, renewed};
 const LEASE_MARGIN: Duration = Duration::from_secs(1);
 /// Delays the first transition, so that it does not start late.
 const START_DELAY: Duration = Duration::from_millis(10);
+/// A leak check could delay the end of a shorter active phase.
+const MIN_CHECKED_PHASE: Duration = Duration::from_millis(150);
+/// The minimum time between the start of a leak check and the end of its phase.
+const LEAK_CHECK_MARGIN: Duration = Duration::from_millis(40);
 
 /// A lease that outlasts every active phase.
 pub(crate) fn lease(schedule: &FlapSchedule) -> Lifetime {
@@ -140,6 +144,12 @@ impl Flapping {
                         }
                     }
                 }
+                drop(waiter);
+                if edge.down
+                    && let Some(end) = edges.peek()
+                {
+                    self.check_phase_for_leaks(timer, start + end.at)?;
+                }
             }
             report.is_complete = true;
             Ok(())
@@ -157,6 +167,28 @@ impl Flapping {
             report.notes.push(Note::gap(format!("flapping fell behind schedule; cycles skipped: {}", report.missed)));
         }
         Ok(report)
+    }
+
+    /// Checks the active phase that has just begun, and returns in time for its `end`.
+    fn check_phase_for_leaks(&self, timer: &Timer, end: Duration) -> Result<()> {
+        let start = timer::now()?;
+        if start + MIN_CHECKED_PHASE > end {
+            return Ok(());
+        }
+        let baselines: Vec<_> = self.fault.active_parts().map(LocalPart::leak_baseline).collect();
+
+        // The second reading does more than the first.
+        let margin = LEAK_CHECK_MARGIN + 4 * timer::now()?.saturating_sub(start);
+        let is_stopped = !timer.wait_until(end.saturating_sub(margin))?;
+        if !is_stopped && timer::now()? + margin / 2 > end {
+            return Ok(());
+        }
+        for (part, baseline) in self.fault.active_parts().zip(&baselines) {
+            if let Some(baseline) = baseline {
+                part.check_for_leaks_since(baseline);
+            }
+        }
+        Ok(())
     }
 
     fn set_active(&self, active: bool) -> Result<()> {

@@ -58,12 +58,12 @@ pub(crate) trait Backend: Send {
         None
     }
 
-    /// Whether a target has a name that can lead to a new namespace.
-    fn can_restart(&self) -> bool {
+    /// Whether [`watch_targets`](Self::watch_targets) can find anything.
+    fn needs_watch(&self) -> bool {
         false
     }
 
-    /// Reports the targets that have a new namespace right now.
+    /// Reports the targets that have a new namespace right now, and leaks.
     fn watch_targets(&self) -> Vec<EarlyEnd> {
         Vec::new()
     }

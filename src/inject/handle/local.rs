@@ -62,10 +62,7 @@ impl LocalBackend {
     /// Whether the fault is steady, its rules are undamaged and its lease has time left.
     pub(super) fn is_certainly_active(&self) -> bool {
         let Mode::Steady(fault) = &self.mode else { return false };
-        if self.has_ended() || !fault.is_undamaged() {
-            return false;
-        }
-        lock(&self.lease).is_none() || matches!(fault.lease_left(), Ok(Some(left)) if !left.is_zero())
+        !self.has_ended() && fault.active_parts().all(LocalPart::is_certainly_active)
     }
 
     /// The sum over all namespaces. Fails if the fault is gone from any of them.
@@ -202,6 +199,8 @@ impl Backend for LocalBackend {
     fn has_run_out(&self) -> bool {
         if self.next_check().is_some_and(|due| due <= Instant::now()) {
             self.check_lease();
+            // After the end of the lease, traffic proves nothing.
+            self.fault().find_leak();
         }
         let has_expired = lock(&self.lease).is_some_and(|lease| lease.end <= Instant::now());
         has_expired || self.has_finished_flapping()
@@ -211,8 +210,8 @@ impl Backend for LocalBackend {
         lock(&self.lease).map(Lease::next_check)
     }
 
-    fn can_restart(&self) -> bool {
-        self.fault().active_parts().any(|part| part.plan.place.origin.can_restart())
+    fn needs_watch(&self) -> bool {
+        self.fault().active_parts().any(|part| part.plan.place.origin.can_restart() || part.has_leak_watch())
     }
 
     fn watch_targets(&self) -> Vec<EarlyEnd> {

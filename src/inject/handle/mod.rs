@@ -10,7 +10,7 @@ pub(super) mod local;
 pub(super) mod state;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::{Error, Result};
@@ -27,8 +27,8 @@ use crate::fault::{Note, Partition};
 /// The backend runs [`Stage::Rules`] itself, because a flap removes its rules on its own thread.
 const FINAL_STAGES: &[Stage] = &[Stage::Targets, Stage::Nodes, Stage::Lookups];
 
-/// How often the targets are checked for a restart. A test can restart a container and then remove it, which leaves no
-/// evidence for the final check.
+/// How often [`Stage::Watch`] runs. A test can restart a container and then remove it, or close a connection that has
+/// leaked, which leaves no evidence for the final check.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Dropping the handle leaves the fault to its lifetime.
@@ -36,8 +36,10 @@ pub(crate) struct FaultHandle<B: Backend + ?Sized = dyn Backend> {
     backend: Box<B>,
     context: FaultContext,
     state: State,
-    /// `None` if no target can restart, or one has.
+    /// `None` if there is nothing to watch, or something was found.
     next_watch: Option<Instant>,
+    /// The gaps among the notes of the injection.
+    gaps: OnceLock<BTreeSet<String>>,
 }
 
 /// What was known about a fault when it was planned.
@@ -54,8 +56,8 @@ pub(crate) struct FaultContext {
 
 impl<B: Backend + ?Sized> FaultHandle<B> {
     pub(crate) fn new(backend: Box<B>, context: FaultContext) -> Self {
-        let next_watch = backend.can_restart().then(|| Instant::now() + WATCH_INTERVAL);
-        Self { backend, context, state: State::default(), next_watch }
+        let next_watch = backend.needs_watch().then(|| Instant::now() + WATCH_INTERVAL);
+        Self { backend, context, state: State::default(), next_watch, gaps: OnceLock::new() }
     }
 
     pub(crate) fn backend(&self) -> &B {
@@ -68,7 +70,13 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
     }
 
     pub(crate) fn notes(&self) -> Vec<Note> {
-        [self.context.notes.clone(), self.backend.notes()].concat()
+        let notes = [self.context.notes.clone(), self.backend.notes()].concat();
+        self.gaps.get_or_init(|| Note::gaps(&notes));
+        notes
+    }
+
+    fn gaps(&self) -> BTreeSet<String> {
+        self.gaps.get().cloned().unwrap_or_else(|| Note::gaps(&self.notes()))
     }
 
     /// Starts the schedule of a flapping fault. Does nothing for other faults.
@@ -97,12 +105,17 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
             State::Active { recorded } | State::RanOut { recorded, last_reading: None } => {
                 let mut evidence = self.backend.read()?;
                 evidence.add(recorded.clone());
+                evidence.gaps.extend(self.gaps());
                 if self.state.is_active() {
                     evidence.early_ends.extend(self.detect(&[Stage::Targets]).early_ends);
                 }
                 Ok(evidence)
             }
-            State::RanOut { last_reading: Some(evidence), .. } => Ok(evidence.clone()),
+            State::RanOut { last_reading: Some(evidence), .. } => {
+                let mut evidence = evidence.clone();
+                evidence.gaps.extend(self.gaps());
+                Ok(evidence)
+            }
             State::Removed(healed) | State::Healed(healed) => Ok(healed.evidence.clone()),
         }
     }
@@ -202,7 +215,9 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
 
     fn remove(&mut self, reason: Option<EarlyEnd>) {
         if self.has_rules() {
-            let removal = self.backend.remove();
+            let mut removal = self.backend.remove();
+            removal.evidence.gaps.extend(self.gaps());
+            removal.evidence.gaps.extend(Note::gaps(&removal.notes));
             self.state.apply(Event::Removed { removal, reason });
         }
     }

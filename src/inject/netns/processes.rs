@@ -39,6 +39,7 @@ pub(crate) enum Listener {
 #[derive(Debug, Default)]
 pub(crate) struct Processes {
     pub(crate) listener: Listener,
+    pub(crate) pids: Vec<u32>,
     /// The inodes of their sockets.
     pub(crate) sockets: HashSet<u32>,
     /// Every address and port on which they listen.
@@ -87,14 +88,7 @@ pub(crate) fn find(snapshot: &Snapshot, peers: &[ResolvedPeer], here: &[IpNet]) 
         return Ok(Processes::default());
     }
 
-    let mut listening = HashSet::new();
-    for protocol in Protocol::ALL {
-        for listener in snapshot.listeners(protocol)? {
-            if peers.iter().any(|peer| serves(listener.at, peer)) {
-                listening.insert(listener.inode);
-            }
-        }
-    }
+    let listening = listeners_of(snapshot, &peers)?;
     if listening.is_empty() {
         return Ok(Processes { listener: Listener::Missing, ..Processes::default() });
     }
@@ -110,7 +104,37 @@ pub(crate) fn find(snapshot: &Snapshot, peers: &[ResolvedPeer], here: &[IpNet]) 
     let sockets = snapshot.processes().sockets_of(&pids);
     let serve = served_peers(snapshot, |inode| sockets.contains(&inode), IMPLIED)?;
     let group = own_cgroup.and_then(|group| in_rules(snapshot, group));
-    Ok(Processes { listener: Listener::Found, sockets, serve, group, users, service: shared_service })
+    Ok(Processes { listener: Listener::Found, pids, sockets, serve, group, users, service: shared_service })
+}
+
+/// The inodes of the sockets that the peers' processes have now. The `known` processes are searched for again only if
+/// they have lost the peers' ports, because that reads the descriptors of all processes.
+pub(in crate::inject) fn current_sockets(
+    snapshot: &Snapshot,
+    peers: &[ResolvedPeer],
+    here: &[IpNet],
+    known: &[u32],
+) -> Result<HashSet<u32>> {
+    let local_peers: Vec<_> = peers.iter().filter(|peer| here.contains(&peer.net)).collect();
+    let listening = listeners_of(snapshot, &local_peers)?;
+    let sockets = snapshot.processes().sockets_of(known);
+    if !listening.is_empty() && listening.is_subset(&sockets) {
+        return Ok(sockets);
+    }
+    Ok(find(snapshot, peers, here)?.sockets)
+}
+
+/// The inodes of the sockets that listen on the peers' ports.
+fn listeners_of(snapshot: &Snapshot, peers: &[&ResolvedPeer]) -> Result<HashSet<u32>> {
+    let mut inodes = HashSet::new();
+    for protocol in Protocol::ALL {
+        for listener in snapshot.listeners(protocol)? {
+            if peers.iter().any(|peer| serves(listener.at, peer)) {
+                inodes.insert(listener.inode);
+            }
+        }
+    }
+    Ok(inodes)
 }
 
 /// `None` if the kernel's rules cannot match cgroups.
@@ -234,6 +258,11 @@ fn parse_port_range(text: &str) -> Option<Ports> {
 
 pub(in crate::inject) fn target(ip: IpAddr, port: u16, label: &str) -> ResolvedPeer {
     ResolvedPeer { net: ip.into(), ports: Some(Ports { first: port, last: port }), label: Some(label.to_owned()) }
+}
+
+/// A peer that the user did not name.
+pub(in crate::inject) fn implied(at: SocketAddr) -> ResolvedPeer {
+    target(at.ip(), at.port(), IMPLIED)
 }
 
 /// Whether a socket bound to `at` receives the peer's traffic. A wildcard also receives it at local addresses that no

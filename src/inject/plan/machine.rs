@@ -1,16 +1,20 @@
 //! Planning step: extends a `dead-host` fault from the named addresses to the machines that have them.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use anyhow::Result;
 
 use super::routing;
-use crate::fault::{Fault, NetnsFacts, Note, ResolvedPeer, has_host};
-use crate::linux::netlink::route::{Address, Neighbour, is_link_local};
-use crate::linux::snapshot::Snapshot;
+use crate::fault::partition::shares::is_routable;
+use crate::fault::{DeadDevices, Fault, NetnsFacts, Note, ResolvedPeer, has_host, is_single};
+use crate::linux::netlink::route::{Address, Interface, Neighbour, Way, is_link_local};
+use crate::linux::snapshot::{Snapshot, WantedPeer};
 
 /// Maximum number of extra addresses listed in a note.
 const MAX_LISTED: usize = 4;
+/// The namespaces of more peers are not searched for, because each would have to stay open.
+const MAX_LINKED_PEERS: usize = 64;
 
 /// Adds the machines' link-local addresses to the peers, and their devices and routes to the facts.
 pub(super) fn include(
@@ -45,13 +49,77 @@ pub(super) fn include(
 pub(super) fn read_facts(snapshot: &Snapshot, fault: &Fault, facts: &mut NetnsFacts, may_ping: bool) -> Result<()> {
     facts.routing = routing::read(snapshot, fault, facts, may_ping)?;
     facts.devices_of_peers.clear();
+    facts.dead_devices = DeadDevices::default();
     // The devices stop receiving broadcasts, which `--with` cannot limit to some senders.
     if fault.stops_machines() && fault.with.is_empty() && !facts.here.is_empty() {
         let indexes = devices_with(&fault.peers, snapshot.addresses()?);
         let devices = snapshot.interfaces()?.iter().filter(|one| !one.loopback && indexes.contains(&one.index));
         facts.devices_of_peers = devices.map(|device| device.name.clone()).collect();
+        if fault.scope.is_none() {
+            facts.dead_devices = dead_devices(snapshot, &fault.peers)?;
+        }
     }
     Ok(())
+}
+
+/// An address that stands beside others is only an alias, and so is one on a loopback or dummy device.
+fn dead_devices(snapshot: &Snapshot, peers: &[ResolvedPeer]) -> Result<DeadDevices> {
+    let mut dead = Vec::new();
+    let mut has_live_device = false;
+    for device in snapshot.interfaces()?.iter().filter(|device| !device.loopback) {
+        let addresses = routable_addresses_of(snapshot, device)?;
+        if !addresses.iter().all(|address| has_host(peers, *address)) {
+            has_live_device = true;
+        } else if !addresses.is_empty() && !device.is_dummy {
+            dead.push(device.index);
+        }
+    }
+    Ok(if has_live_device || dead.is_empty() { DeadDevices::Listed(dead) } else { DeadDevices::All })
+}
+
+fn routable_addresses_of(snapshot: &Snapshot, device: &Interface) -> Result<Vec<IpAddr>> {
+    let addresses = snapshot.addresses()?.iter().filter(|address| address.device == device.index);
+    Ok(addresses.map(Address::ip).filter(is_routable).collect())
+}
+
+/// The peers' namespaces whose whole traffic passes through this router or bridge, as that of a container does.
+pub(in crate::inject) fn linked_peers(
+    snapshot: &Snapshot,
+    fault: &Fault,
+    facts: &NetnsFacts,
+) -> Result<Vec<Snapshot<'static>>> {
+    let sees_forwarded_traffic = facts.joins_devices() && fault.scope.is_none() && !fault.is_share();
+    if !sees_forwarded_traffic || fault.peers.len() > MAX_LINKED_PEERS {
+        return Ok(Vec::new());
+    }
+
+    let named = fault.peers.iter().filter(|peer| peer.is_named() && is_single(&peer.net));
+    let mut wanted: Vec<WantedPeer> = Vec::new();
+    for net in named.map(|peer| peer.net).collect::<BTreeSet<_>>() {
+        // A bridge needs no route to its hosts.
+        if snapshot.route_to(net.addr())?.is_none_or(|route| route.way == Way::OnLink) {
+            wanted.push(WantedPeer::new(net, []));
+        }
+    }
+
+    let mut linked = Vec::new();
+    for located in snapshot.locate(wanted)? {
+        // The namespace may be disappearing.
+        if has_no_other_link(snapshot, &located.snapshot).unwrap_or(false) {
+            linked.push(located.snapshot);
+        }
+    }
+    Ok(linked)
+}
+
+fn has_no_other_link(target: &Snapshot, peer: &Snapshot) -> Result<bool> {
+    let to_target = target.far_ends_in(peer)?;
+    for device in peer.interfaces()?.iter().filter(|device| !device.loopback && !device.is_dummy) {
+        if !to_target.contains(&device) && !routable_addresses_of(peer, device)?.is_empty() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// The devices that have a peer's address. A loopback address does not stand for the machine.

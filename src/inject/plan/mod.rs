@@ -8,7 +8,7 @@ pub(super) mod bad_link;
 mod except;
 mod families;
 pub(super) mod limits;
-mod machine;
+pub(super) mod machine;
 mod peers;
 pub(super) mod process;
 mod routes;
@@ -16,19 +16,16 @@ pub(super) mod routing;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeSet, HashSet};
-use std::net::SocketAddr;
-
 use anyhow::{Context, Result, bail};
 use ipnet::IpNet;
 
 use self::routes::Routes;
-use super::netns::processes;
+use super::netns::processes::Processes;
 use super::read::nftables::Nftables;
 use super::slow;
 use crate::fault::{
-    Connections, Fault, FaultRequest, Kind, LeftToOtherTargets, Name, NetnsFacts, Note, PeerSpec, ProgramSockets,
-    Proto, ResolvedPeer, ResolvedScope, in_place,
+    Connections, Fault, FaultRequest, Kind, LeftToOtherTargets, MacAddresses, Name, NetnsFacts, Note, PeerSpec,
+    ProgramSockets, Proto, ResolvedPeer, ResolvedScope, in_place,
 };
 use crate::linux::snapshot::Snapshot;
 use crate::nft::{Ruleset, compile, compile_with_digest};
@@ -58,15 +55,15 @@ pub(super) struct Draft {
     pub(super) fault: Fault,
     pub(super) facts: NetnsFacts,
     pub(super) rules: Ruleset,
-    /// The sockets of the peers' local processes, by inode.
-    pub(super) peer_sockets: HashSet<u32>,
+    /// The peers' local processes.
+    pub(super) processes: Processes,
     pub(super) notes: Vec<Note>,
 }
 
 impl Draft {
     /// A draft without processes or notes.
     pub(super) fn new(fault: Fault, facts: NetnsFacts, rules: Ruleset) -> Self {
-        Self { fault, facts, rules, peer_sockets: HashSet::new(), notes: Vec::new() }
+        Self { fault, facts, rules, processes: Processes::default(), notes: Vec::new() }
     }
 }
 
@@ -93,7 +90,7 @@ pub(super) fn plan(request: &FaultRequest, resolved: Resolved, since: String, na
     check_loopback(label, &fault, &facts)?;
 
     // What else fails together with the named ports or addresses.
-    let peer_sockets = process::include(namespace, request, &mut fault, &mut facts, &mut notes)?;
+    let processes = process::include(namespace, request, &mut fault, &mut facts, &mut notes)?;
     notes.extend(machine::include(snapshot, &mut fault, &mut facts, nftables.is_readable())?);
 
     // What the rules must spare.
@@ -119,7 +116,7 @@ pub(super) fn plan(request: &FaultRequest, resolved: Resolved, since: String, na
     let digest = fault.digest();
     fault.name = request.name.clone().unwrap_or_else(|| default_name(request, digest));
     let rules = compile_with_digest(&fault, digest, &facts);
-    Ok(Draft { fault, facts, rules, peer_sockets, notes })
+    Ok(Draft { fault, facts, rules, processes, notes })
 }
 
 /// Plans one namespace's share of a partition. An empty share has no rules.
@@ -155,20 +152,14 @@ pub(super) fn is_empty_share(share: &Fault) -> bool {
     share.peers.is_empty() && share.connects_to.is_empty()
 }
 
-/// The facts for a replaced fault that a rollback restores. It had blocked `endpoints` for the user of its process.
-/// `other_facts` may be those of any fault in the namespace.
-pub(super) fn facts_to_restore(
-    snapshot: &Snapshot,
-    fault: &Fault,
-    endpoints: &BTreeSet<SocketAddr>,
-    other_facts: &NetnsFacts,
-) -> Result<NetnsFacts> {
+/// The facts for a fault that was read from the kernel, except for how its processes are recognized. `other_facts` may
+/// be those of any fault in the namespace.
+pub(super) fn facts_of_listed(snapshot: &Snapshot, fault: &Fault, other_facts: &NetnsFacts) -> Result<NetnsFacts> {
     let mut facts = other_facts.clone();
     facts.here = Routes::look_up(snapshot, &fault.peers, facts.forwards)?.here;
-    facts.processes = processes::restored_owner(snapshot, fault, &facts.here, endpoints)?;
     machine::read_facts(snapshot, fault, &mut facts, false)?;
     bad_link::read_facts(snapshot, fault, &mut facts)?;
-    // The other targets of the replaced fault are not known.
+    // The other targets of the fault are not known.
     facts.left_to_others = LeftToOtherTargets::default();
     facts.spared_neighbours = except::spared_neighbours(snapshot, fault, &facts)?;
     Ok(facts)
@@ -192,6 +183,7 @@ fn unnamed_fault(request: &FaultRequest, peers: Vec<ResolvedPeer>, since: String
         lifetime: request.lifetime,
         since,
         members: Vec::new(),
+        macs: MacAddresses::default(),
         partition: None,
     }
 }

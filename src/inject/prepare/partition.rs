@@ -9,8 +9,8 @@ use super::{forwarded, published};
 use crate::error::{Missing, Usage};
 use crate::fault::partition::shares::{Blocked, NodeFacts, Process, plan_shares};
 use crate::fault::{
-    Connections, ControlGroup, Direction, Fault, Feature, Kind, Lifetime, Member, Name, Overrides, Partition,
-    PartitionExtent, PartitionRequest, Proto, ResolvedPeer,
+    Connections, ControlGroup, Direction, Fault, Feature, Kind, Lifetime, MacAddresses, Member, Name, Overrides,
+    Partition, PartitionExtent, PartitionRequest, Proto, ResolvedPeer,
 };
 use crate::inject::companion::Companions;
 use crate::inject::fault_plan::{FaultPlan, Naming, now};
@@ -138,6 +138,7 @@ pub(crate) fn block_inbound(mut peers: Vec<ResolvedPeer>, lifetime: Lifetime) ->
         lifetime,
         since: now(),
         members: Vec::new(),
+        macs: MacAddresses::default(),
         partition: None,
     }
 }
@@ -154,17 +155,17 @@ fn find_cgroups(target: Option<&NetnsTarget>, processes: Vec<Process>) -> Result
     }
     let mut members: Vec<Member> = Vec::new();
     for Process { name, listens_at, blocked } in processes {
-        let group = cgroup_of(&snapshot, &name, &listens_at)?;
+        let (group, pids) = cgroup_of(&snapshot, &name, &listens_at)?;
         if let Some(same) = members.iter().find(|other| other.group == group) {
             bail!(Usage(format!("{} and {name} are the same process; check their ports", same.name)));
         }
-        members.push(Member { name, group, serves: listens_at, unheard: blocked });
+        members.push(Member { name, group, pids, serves: listens_at, unheard: blocked });
     }
     Ok(members)
 }
 
 /// The cgroup of the process that listens at these addresses. Fails unless the process is alone in it.
-fn cgroup_of(snapshot: &Snapshot, name: &str, listens_at: &[SocketAddr]) -> Result<ControlGroup> {
+fn cgroup_of(snapshot: &Snapshot, name: &str, listens_at: &[SocketAddr]) -> Result<(ControlGroup, Vec<u32>)> {
     let refusal =
         |reason: String| Usage(format!("node {name} shares a network namespace with other nodes, and {reason}"));
     let mut cgroup = None;
@@ -174,10 +175,10 @@ fn cgroup_of(snapshot: &Snapshot, name: &str, listens_at: &[SocketAddr]) -> Resu
         if found.sockets.is_empty() {
             bail!(refusal(format!("no process is listening on {address}; start the node or check its ports")));
         }
-        let Some(group) = found.group.filter(|group| cgroup.as_ref().is_none_or(|known| known == group)) else {
+        let Some(group) = found.group.filter(|group| cgroup.as_ref().is_none_or(|(known, _)| known == group)) else {
             bail!(refusal(format!("the process at {address} shares its cgroup; start it with `systemd-run --scope`")));
         };
-        cgroup = Some(group);
+        cgroup = Some((group, found.pids));
     }
     Ok(cgroup.ok_or_else(|| refusal("has no client-port or peer-port to identify its process".into()))?)
 }

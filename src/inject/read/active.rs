@@ -9,8 +9,8 @@ use ipnet::IpNet;
 
 use super::counters::{BothHits, Hits};
 use crate::fault::{
-    Bounds, Fault, Kind, Lifetime, MatchedCgroups, Meta, Name, PartitionExtent, ResolvedPeer, ResolvedScope,
-    list_peers, marked_kind,
+    Bounds, Fault, Kind, Lifetime, MacAddresses, MatchedCgroups, Meta, Name, PartitionExtent, ResolvedPeer,
+    ResolvedScope, list_peers, marked_kind,
 };
 use crate::nft::Family;
 
@@ -40,6 +40,7 @@ pub(crate) struct ActiveFault {
     pub(in crate::inject) has_companion: bool,
     pub(crate) with: Vec<IpNet>,
     pub(crate) except: Vec<ResolvedPeer>,
+    pub(in crate::inject) macs: MacAddresses,
     pub(crate) scope: Option<ResolvedScope>,
     pub(crate) cgroups: MatchedCgroups,
     pub(crate) to: Hits,
@@ -120,6 +121,11 @@ impl ActiveFault {
             && self.peers.iter().all(|peer| peer.ports.is_some())
     }
 
+    /// Whether its peers stand for the processes that listen on their ports.
+    pub(in crate::inject) fn is_about_processes(&self) -> bool {
+        self.kind().is_some_and(Kind::needs_port) || !self.cgroups.0.is_empty()
+    }
+
     /// Describes the problem if the fault is incomplete or switched off.
     pub(crate) fn damage(&self) -> Option<String> {
         let (left, all) = (self.families.len(), self.meta.as_ref()?.tables);
@@ -162,6 +168,7 @@ impl ActiveFault {
             lifetime,
             since: meta.since.clone(),
             members: Vec::new(),
+            macs: self.macs.clone(),
             partition: meta.partition,
         })
     }

@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::active::ActiveFault;
 use super::counters::Hits;
-use crate::fault::{MatchedCgroups, Meta, Name, PartitionExtent};
+use crate::fault::{MacAddresses, MatchedCgroups, Meta, Name, PartitionExtent};
 use crate::linux::netlink::nft::Nft;
 use crate::nft::encode::{
     ChainInfo, TableInfo, family, parse_chain, parse_table, request_chain, request_chains_in, request_table,
@@ -81,6 +81,7 @@ fn empty_fault(name: &Name, comment: &str, table: &TableInfo) -> ActiveFault {
         has_companion: false,
         with: Vec::new(),
         except: Vec::new(),
+        macs: MacAddresses::default(),
         scope: None,
         cgroups: MatchedCgroups::default(),
         to: Hits::default(),

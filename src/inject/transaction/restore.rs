@@ -3,7 +3,8 @@
 use anyhow::Result;
 
 use crate::fault::{Fault, NetnsFacts};
-use crate::inject::plan::facts_to_restore;
+use crate::inject::netns::processes;
+use crate::inject::plan::facts_of_listed;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::scope::{Program, record_open_sockets};
 use crate::linux::netlink::nft::Nft;
@@ -37,7 +38,9 @@ pub(in crate::inject) fn restored(ns: &NetNs, old: &ActiveFault, facts: &NetnsFa
         return Ok(None);
     }
 
-    let mut facts = facts_to_restore(&Snapshot::of(ns), &fault, &old.endpoints, facts)?;
+    let snapshot = Snapshot::of(ns);
+    let mut facts = facts_of_listed(&snapshot, &fault, facts)?;
+    facts.processes = processes::restored_owner(&snapshot, &fault, &facts.here, &old.endpoints)?;
     facts.has_companion = old.has_companion;
     facts.program = program.as_ref().map(Program::sockets_in_rules).unwrap_or_default();
     Ok(Some(Restored { rules: compile(&fault, &facts), fault, program }))

@@ -214,6 +214,8 @@ pub struct TcpActivity {
     pub acknowledged: u64,
     /// Bytes that have arrived.
     pub received: u64,
+    /// The time since data last arrived, or else since the socket was created.
+    pub ms_since_received: u32,
     /// Segments without data that this end has sent. Most of them are ACKs.
     pub bare_acks: u32,
     /// Whether data was sent or acknowledged after the last data arrived. `None` if both happened within one tick of the
@@ -246,6 +248,7 @@ impl TcpActivity {
             // The kernel counts a SYN or a FIN as one byte.
             acknowledged: bytes(BYTES_ACKNOWLEDGED)?.saturating_sub(1),
             received: bytes(BYTES_RECEIVED)?.saturating_sub((state == TCP_CLOSE_WAIT).into()),
+            ms_since_received,
             bare_acks: u32_at(info, SEGMENTS_SENT)?.wrapping_sub(u32_at(info, DATA_SEGMENTS_SENT)?),
             has_sent_last: (ms_since_sent != ms_since_received).then_some(ms_since_sent < ms_since_received),
         })

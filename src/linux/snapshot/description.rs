@@ -172,6 +172,8 @@ fn interface(index: u32, name: &str) -> Interface {
         has_xdp: false,
         far_index: None,
         far_netns: None,
+        mac: None,
+        sent_frames: None,
     }
 }
 

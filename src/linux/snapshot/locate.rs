@@ -146,6 +146,17 @@ impl Snapshot<'_> {
         Ok(self.interfaces()?.iter().filter(|device| device.far_netns == Some(number)).collect())
     }
 
+    /// The devices of the other namespace that are the far ends of this one's veth devices.
+    pub(crate) fn far_ends_in<'o>(&self, other: &'o Snapshot) -> Result<Vec<&'o Interface>> {
+        let near_ends = self.devices_to(other)?;
+        // A macvlan device also names its parent, but the parent does not name it.
+        let is_far_end = |far: &&Interface| {
+            let is_pair = |near: &&Interface| near.far_index == Some(far.index) && far.far_index == Some(near.index);
+            far.far_netns.is_some() && near_ends.iter().any(is_pair)
+        };
+        Ok(other.interfaces()?.iter().filter(is_far_end).collect())
+    }
+
     /// The ID of the other namespace, as in [`Interface::far_netns`].
     pub(crate) fn number_of(&self, other: &Snapshot) -> Option<u32> {
         self.source.number_of(other)

@@ -140,7 +140,7 @@ impl RemotePart {
         let removed =
             packets.is_none().then(|| Cause::Removed.with(format!("the rules on {} were removed", self.node.name)));
         let dropped = counters.flatten().map(|counters| counters.dropped.causes);
-        Ok(FaultEvidence { packets, early_ends: removed.into_iter().collect(), dropped, contacted: None })
+        Ok(FaultEvidence { packets, early_ends: removed.into_iter().collect(), dropped, ..FaultEvidence::default() })
     }
 
     /// Fails if the fault may still be active. `lease_ends` is for that message.

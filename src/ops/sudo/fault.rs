@@ -76,7 +76,7 @@ impl Backend for SudoFault {
         self.call(FaultCall::HasEnded).unwrap_or(true)
     }
 
-    fn can_restart(&self) -> bool {
+    fn needs_watch(&self) -> bool {
         true
     }
 

@@ -22,8 +22,8 @@ use crate::fault::{
     Connections, Direction, Fault, Kind, PeerSpec, Ports, Proto, ResolvedPeer, in_place, is_single, named, verb,
 };
 use crate::inject::{
-    ActiveFault, BothHits, NetnsTarget, Surveyed, conflicts, faults_of, overlap_note, read, unaffected_connections,
-    without_idle_localhost,
+    ActiveFault, BothHits, LeakProbe, NetnsTarget, Surveyed, conflicts, faults_of, overlap_note, read,
+    unaffected_connections, without_idle_localhost,
 };
 use crate::linux::snapshot::Snapshot;
 use crate::probe::{Report, source_address};
@@ -155,13 +155,23 @@ fn verify_local(
         bail!("no active faults to verify; specify a PEER to test connectivity");
     }
     let before = describe(cluster, all);
+    let mut selected: Vec<_> = faults_of(all).zip(&before).collect();
+    selected.retain(|((_, fault), _)| request.fault.is_empty() || request.fault.contains(&fault.name));
+
+    // The leak checks of all faults run during the probes, so that they wait only once.
+    let leak_probes = selected.iter().map(|((surveyed, fault), _)| LeakProbe::start(surveyed, fault));
+    let leak_probes = leak_probes.collect::<Result<Vec<_>>>()?;
     let mut reports = Vec::new();
-    for ((surveyed, fault), status) in faults_of(all).zip(&before) {
-        if request.fault.is_empty() || request.fault.contains(&fault.name) {
-            let verdict = verify_fault(surveyed, fault, status, from, request);
-            reports.push(verdict.map_err(|error| suggest_nodes(error, cluster.nodes()))?);
+    for ((surveyed, fault), status) in selected {
+        let verdict = verify_fault(surveyed, fault, status, from, request);
+        reports.push(verdict.map_err(|error| suggest_nodes(error, cluster.nodes()))?);
+    }
+    for (report, leak_probe) in reports.iter_mut().zip(leak_probes) {
+        if let Some(leak_probe) = leak_probe {
+            report.differs.extend(leak_probe.finish()?);
         }
     }
+
     let mut after = Vec::new();
     for Surveyed { place, nft, .. } in all {
         after.extend(read(nft)?.iter().map(|fault| FaultStatus::new(&place.label, fault)));

@@ -89,6 +89,10 @@ impl HeldFault {
                 document["contacted"] = json!(contacted);
             }
         }
+        if let Some(document) = &mut document {
+            document["verdict"] = json!(healed.evidence.verdict());
+            document["gaps"] = json!(healed.evidence.gaps);
+        }
         document.as_ref().map(render::json).unwrap_or_default()
     }
 }

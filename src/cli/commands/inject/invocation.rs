@@ -15,7 +15,7 @@ use crate::cli::args::CommitArgs;
 use crate::cli::child::Command;
 use crate::cli::{out, privileges, start_time};
 use crate::cluster::Cluster;
-use crate::fault::time;
+use crate::fault::{Note, NoteKind, time};
 use crate::inject::{Cause, FaultEvidence, FaultHandle, FlapEvent, Injected, Sockets};
 use crate::linux::process::signals::{Signals, WAKE, is_terminating, signal_own_process};
 use crate::ops::{Credentials, Executor, Injection, PrepareOptions, Prepared, Subject, TargetSelector};
@@ -137,8 +137,9 @@ impl<'a> Invocation<'a> {
     fn start(&self, handle: &mut FaultHandle, end: HeldUntil, signals: &mut Signals) -> Result<()> {
         handle.start_flapping(FlapEvent::wake_at_end)?;
 
-        self.print(&self.announcement(&handle.injected(), end))?;
-        out::notes(&handle.notes());
+        let notes = handle.notes();
+        self.print(&self.announcement(&handle.injected(), &notes, end))?;
+        out::notes(&notes);
 
         match self.then {
             Some(then) => run_then(then, &self.executor, signals),
@@ -146,12 +147,16 @@ impl<'a> Invocation<'a> {
         }
     }
 
-    fn announcement(&self, injected: &Injected, end: HeldUntil) -> String {
+    fn announcement(&self, injected: &Injected, notes: &[Note], end: HeldUntil) -> String {
         let held_for = self.args.held_for();
         match &self.injection.flap {
             Some(_) if self.json => String::new(),
             Some(schedule) => flap::announcement(injected, schedule, end),
-            None if self.json => render::json(&render::fault::injected_document(injected, held_for)),
+            None if self.json => {
+                let mut document = render::fault::injected_document(injected, held_for);
+                document["gaps"] = serde_json::json!(Note::gaps(notes));
+                render::json(&document)
+            }
             None => render::fault::injected_text(injected, end, held_for),
         }
     }
@@ -164,7 +169,9 @@ impl<'a> Invocation<'a> {
     pub(super) fn report_end(&self, fault: &mut HeldFault) -> Result<FaultEvidence> {
         let healed = fault.handle.heal();
 
-        out::notes(&healed.notes);
+        let other_notes: Vec<_> = healed.notes.iter().filter(|note| note.kind != NoteKind::Gap).cloned().collect();
+        out::notes(&other_notes);
+        out::notes(&healed.evidence.describe_gaps(&fault.name));
         self.print(&fault.final_report(&healed, self.injection.flap, self.json))?;
         if !healed.evidence.early_ends.is_empty() {
             out::warnings(&healed.evidence.problems(&fault.name));

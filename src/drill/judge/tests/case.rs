@@ -222,6 +222,7 @@ fn state(port: u16, steps: &[(u64, Tcp)], now: u64) -> Option<PeerConnection> {
         written: 0,
         acknowledged: 0,
         received: 0,
+        ms_since_received: 0,
         bare_acks: 2,
         has_sent_last: None,
     };

@@ -4,6 +4,7 @@
 //! the holder has the plan, and `status` has what the kernel lists. A detector finds nothing if the view lacks what it
 //! needs, so one that serves the verdict must not depend on the listing.
 
+mod leaked;
 mod missing;
 mod moved;
 mod remote;
@@ -27,6 +28,8 @@ const DETECTORS: &[Detector] = &[
     Detector { serves: Serves::Both(Stage::Targets), run: restart::restarted_processes },
     Detector { serves: Serves::Both(Stage::Rules), run: restart::left_scope },
     Detector { serves: Serves::StatusOnly, run: restart::exited_scope },
+    Detector { serves: Serves::VerdictOnly(Stage::Rules), run: leaked::traffic },
+    Detector { serves: Serves::VerdictOnly(Stage::Watch), run: leaked::traffic_if_due },
     Detector { serves: Serves::Both(Stage::Nodes), run: moved::nodes },
     Detector { serves: Serves::VerdictOnly(Stage::Nodes), run: restart::started_nodes },
     Detector { serves: Serves::VerdictOnly(Stage::Lookups), run: moved::host_names },
@@ -64,7 +67,7 @@ impl Detector {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::inject) enum Stage {
     /// Whenever the rules are read back, and last just before their removal. It delays the heal, so it must be fast.
-    /// It runs on the host that has the rules, and its view has only the plans.
+    /// It runs on the host that has the rules, and its view has no nodes.
     Rules,
     /// Whenever the evidence is read, and last after the removal of the rules.
     Targets,

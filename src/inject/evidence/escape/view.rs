@@ -8,6 +8,7 @@ use anyhow::Result;
 
 use crate::fault::partition::shares::NodeFacts;
 use crate::fault::{MatchedCgroups, ResolvedPeer, ResolvedScope};
+use crate::inject::commit::local_fault::LocalFault;
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::heal::outlines;
 use crate::inject::netns::target::{NetnsTarget, everywhere};
@@ -20,6 +21,8 @@ const HOST_SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct FaultView<'a> {
     /// The namespaces of this host in which the fault has rules.
     pub(super) local: Vec<LocalView<'a>>,
+    /// Only the process that has committed the rules has the counts from their start.
+    pub(in crate::inject) committed: Option<&'a LocalFault>,
     pub(super) remote: Vec<RemoteView<'a>>,
     /// Known only after querying all remote nodes.
     pub(super) remote_shares: Option<ShareCount>,

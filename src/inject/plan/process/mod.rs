@@ -15,7 +15,7 @@ mod nearby;
 mod remote;
 mod traffic;
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, SocketAddr};
 
 use anyhow::Result;
@@ -24,10 +24,10 @@ use self::nearby::Surroundings;
 use self::traffic::Traffic;
 use super::Namespace;
 use crate::fault::{
-    Fault, FaultRequest, IMPLIED, Kind, NetnsFacts, Note, Ports, Proto, ResolvedPeer, SocketOwner, list_peer_names,
-    named, short_list,
+    Fault, FaultRequest, Kind, NetnsFacts, Note, Ports, Proto, ResolvedPeer, SocketOwner, list_peer_names, named,
+    short_list,
 };
-use crate::inject::netns::processes::{self, Listener, Processes};
+use crate::inject::netns::processes::{self, Listener, Processes, implied};
 use crate::inject::read::nftables::Nftables;
 use crate::linux::netlink::sockets::{Connection, Protocol, TcpState};
 use crate::linux::snapshot::Snapshot;
@@ -44,17 +44,17 @@ const NO_LISTENER: &str =
 /// The kernel stores the burst of a per-day limit in nanoseconds, so a larger queue would overflow 64 bits.
 const MAX_QUEUE: u32 = 65_536;
 
-/// Adds the other ports and the outgoing connections of the peers' processes to the fault. Returns the inodes of the
-/// local processes' sockets.
+/// Adds the other ports and the outgoing connections of the peers' processes to the fault. Returns the local
+/// processes.
 pub(super) fn include(
     namespace: Namespace,
     request: &FaultRequest,
     fault: &mut Fault,
     facts: &mut NetnsFacts,
     notes: &mut Vec<Note>,
-) -> Result<HashSet<u32>> {
+) -> Result<Processes> {
     if !fault.kind.needs_port() {
-        return Ok(HashSet::new());
+        return Ok(Processes::default());
     }
     let Namespace { snapshot, nftables, .. } = namespace;
     let processes = processes::find(snapshot, &fault.peers, &facts.here)?;
@@ -64,7 +64,7 @@ pub(super) fn include(
     step.include_local(&processes)?;
     step.include_remote()?;
     step.include_hang()?;
-    Ok(processes.sockets)
+    Ok(processes)
 }
 
 /// The inputs and results of this step for a process fault.
@@ -324,8 +324,4 @@ pub(crate) fn unaffected_connections(snapshot: &Snapshot, fault: &Fault) -> Resu
         "the peer is still connected to local port {ports}; if the target process opened that connection, add \
          --connects-to {ports}"
     ))))
-}
-
-fn implied(at: SocketAddr) -> ResolvedPeer {
-    processes::target(at.ip(), at.port(), IMPLIED)
 }

@@ -21,18 +21,24 @@ use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage,
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
 
 use super::{Message, NetlinkSocket, decode, encode};
+use crate::fault::Mac;
 use crate::linux::netns::NetNs;
 use crate::nft::encode::netlink::{HEADER, attributes, messages, u16_at, u32_at};
 
 /// `struct ifinfomsg` and `struct ifaddrmsg`, in bytes.
 const LINK: usize = 16;
 const ADDRESS: usize = 8;
+const IFLA_ADDRESS: u16 = 1;
 const IFLA_IFNAME: u16 = 3;
 const IFLA_LINK: u16 = 5;
+const IFLA_QDISC: u16 = 6;
 const IFLA_MASTER: u16 = 10;
 const IFLA_LINKINFO: u16 = 18;
 const IFLA_INFO_KIND: u16 = 1;
 const IFLA_INFO_SLAVE_KIND: u16 = 4;
+const IFLA_STATS64: u16 = 23;
+/// The offset of `tx_packets` in `struct rtnl_link_stats64`.
+const SENT_PACKETS: usize = 8;
 const IFLA_LINK_NETNSID: u16 = 37;
 const IFLA_XDP: u16 = 43;
 const IFLA_XDP_ATTACHED: u16 = 2;
@@ -68,6 +74,10 @@ pub struct Interface {
     pub far_index: Option<u32>,
     /// The ID of that other namespace in this one.
     pub far_netns: Option<u32>,
+    /// Its Ethernet address.
+    pub mac: Option<Mac>,
+    /// How many frames it has sent. `None` if it has a queue, because it then sends and counts them later.
+    pub sent_frames: Option<u64>,
 }
 
 /// How an address is reached.
@@ -253,10 +263,19 @@ fn interface(message: &[u8]) -> Option<Interface> {
         has_xdp: false,
         far_index: None,
         far_netns: None,
+        mac: None,
+        sent_frames: None,
     };
+    let mut has_queue = true;
     for (kind, value) in attributes(message.get(HEADER + LINK..)?) {
         match kind {
             IFLA_IFNAME => interface.name = text(value),
+            IFLA_ADDRESS if interface.ethernet => interface.mac = value.try_into().ok(),
+            IFLA_QDISC => has_queue = text(value) != "noqueue",
+            IFLA_STATS64 => {
+                let bytes = value.get(SENT_PACKETS..).and_then(<[u8]>::first_chunk);
+                interface.sent_frames = bytes.copied().map(u64::from_ne_bytes);
+            }
             IFLA_MASTER => interface.master = u32_at(value, 0),
             IFLA_LINK => interface.far_index = u32_at(value, 0),
             IFLA_LINK_NETNSID => interface.far_netns = u32_at(value, 0),
@@ -273,6 +292,9 @@ fn interface(message: &[u8]) -> Option<Interface> {
             }
             _ => {}
         }
+    }
+    if has_queue {
+        interface.sent_frames = None;
     }
     Some(interface)
 }

@@ -1,0 +1,130 @@
+//! Checks a fault's effect with counts that its rules do not produce. A *leak* is traffic that passed although the fault
+//! promised to stop it.
+//!
+//! A false alarm fails a sound test, so every step claims nothing where it cannot tell. The caller must make sure that
+//! the fault was active from the [`Baseline`] until the end of the check.
+
+mod compare;
+mod counts;
+mod listed;
+mod stopped;
+#[cfg(test)]
+mod tests;
+mod watch;
+
+use std::collections::HashSet;
+use std::time::Instant;
+
+use anyhow::Result;
+
+use self::compare::{Leak, find_leaks};
+use self::counts::Counts;
+pub(crate) use self::listed::LeakProbe;
+use self::stopped::{StoppedTraffic, has_promise};
+pub(in crate::inject) use self::watch::LeakWatch;
+use crate::fault::{Fault, NetnsFacts};
+use crate::inject::fault_plan::FaultPlan;
+use crate::inject::plan::machine::linked_peers;
+use crate::inject::scope::Program;
+use crate::linux::netns::NetNs;
+use crate::linux::process::Stat;
+use crate::linux::snapshot::Snapshot;
+
+/// A fault in the namespace that has its rules.
+#[derive(Clone, Copy)]
+struct CheckedFault<'a> {
+    ns: &'a NetNs,
+    fault: &'a Fault,
+    facts: &'a NetnsFacts,
+    /// The peers' local processes at the injection. Empty unless the fault is about processes.
+    peer_pids: &'a [u32],
+    program: Option<&'a Program>,
+}
+
+/// The counts at a time when the fault was already active.
+pub(in crate::inject) struct Baseline {
+    taken: Instant,
+    own: Counts,
+    /// Those of the peers' namespaces behind a router or bridge, by ID. Keeping such a namespace open would keep it alive.
+    linked: Vec<((u64, u64), Counts)>,
+}
+
+impl<'a> CheckedFault<'a> {
+    fn of_plan(plan: &'a FaultPlan) -> Self {
+        Self {
+            ns: &plan.place.ns,
+            fault: &plan.fault,
+            facts: &plan.facts,
+            peer_pids: &plan.peer_pids,
+            program: plan.program.as_deref(),
+        }
+    }
+
+    /// `None` if the fault promises nothing that can be checked, or if the counts cannot be read.
+    fn baseline(self) -> Option<Baseline> {
+        if !has_promise(self.fault, self.facts) {
+            return None;
+        }
+        self.read_baseline().inspect_err(|error| self.log(error)).ok()
+    }
+
+    fn read_baseline(self) -> Result<Baseline> {
+        let snapshot = Snapshot::of(self.ns);
+        let own = snapshot.batch(|| Counts::read(&snapshot, &self.silent_devices(&snapshot)?))?;
+
+        let mut linked = Vec::new();
+        for peer in linked_peers(&snapshot, self.fault, self.facts)? {
+            linked.push((peer.ns()?.id()?, Counts::read(&peer, &[])?));
+        }
+        Ok(Baseline { taken: Instant::now(), own, linked })
+    }
+
+    /// Describes the leaks since the baseline in one line.
+    fn describe_leaks(self, baseline: &Baseline) -> Option<String> {
+        let snapshot = Snapshot::of(self.ns);
+        let leaks = snapshot.batch(|| self.leaks_since(baseline, &snapshot));
+        let leaks = leaks.inspect_err(|error| self.log(error)).ok()?;
+
+        let worst = leaks.iter().max_by_key(|leak| leak.bytes())?;
+        let text = worst.describe(&|inode| describe_holder(&snapshot, inode));
+        Some(if leaks.len() > 1 { format!("{text} (and {} more)", leaks.len() - 1) } else { text })
+    }
+
+    fn leaks_since(self, baseline: &Baseline, snapshot: &Snapshot) -> Result<Vec<Leak>> {
+        let elapsed = baseline.taken.elapsed();
+        let own = Counts::read(snapshot, &self.silent_devices(snapshot)?)?;
+        let mut leaks = find_leaks(&self.stopped_traffic(snapshot)?, &baseline.own, &own, elapsed);
+        if baseline.linked.is_empty() {
+            return Ok(leaks);
+        }
+
+        for peer in linked_peers(snapshot, self.fault, self.facts)? {
+            let id = peer.ns()?.id()?;
+            let Some((_, before)) = baseline.linked.iter().find(|(known, _)| *known == id) else { continue };
+            let stopped = StoppedTraffic::behind(snapshot, &peer, self.fault)?;
+            leaks.extend(find_leaks(&stopped, before, &Counts::read(&peer, &[])?, elapsed));
+        }
+        Ok(leaks)
+    }
+
+    fn stopped_traffic(self, snapshot: &Snapshot) -> Result<StoppedTraffic<'a>> {
+        let mut stopped = StoppedTraffic::here(snapshot, self.fault, self.facts, self.peer_pids)?;
+        stopped.program_sockets = self.program.map(Program::socket_inodes).unwrap_or_default();
+        Ok(stopped)
+    }
+
+    fn silent_devices(self, snapshot: &Snapshot) -> Result<Vec<u32>> {
+        stopped::silent_devices(snapshot, self.fault, self.facts)
+    }
+
+    fn log(self, error: &anyhow::Error) {
+        log::debug!("cannot check {} for leaks: {error:#}", self.fault.name);
+    }
+}
+
+/// Names the process that has this socket open.
+fn describe_holder(snapshot: &Snapshot, inode: u32) -> String {
+    let inodes = HashSet::from([inode]);
+    let holder = snapshot.processes().holders(&inodes).find_map(|pid| Some((pid, Stat::of(pid)?.name)));
+    holder.map_or("an unknown process".into(), |(pid, name)| format!("process {pid} ({name:?})"))
+}

@@ -22,4 +22,4 @@ mod shipped;
 mod sidecar;
 mod zookeeper;
 
-testkit::shell_modules!(evidence, examples, kubernetes, lost_reply, pods, systems);
+testkit::shell_modules!(evidence, examples, kubernetes, lost_reply, pods, survivors, systems);

@@ -1,6 +1,6 @@
 //! Resolves PEER arguments to addresses, inside the namespace that uses them.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::{fmt, io};
 
 use anyhow::{Error, Result, bail};
@@ -76,7 +76,7 @@ pub(crate) fn suggest_container(mut error: Error, request: &FaultRequest) -> Err
     error
 }
 
-/// `as_process` makes an `etcd://` peer mean the ports of the members instead of their hosts.
+/// An `etcd://` peer means the ports of the members if `as_process` is set or they share a host, and else their hosts.
 pub(crate) fn resolve_peer(target: &NetnsTarget, peer: &PeerSpec, as_process: bool) -> Result<Vec<ResolvedPeer>> {
     let found = match &peer.host {
         Host::Etcd { endpoint, which } => etcd_members(target, endpoint, *which, as_process),
@@ -156,24 +156,26 @@ fn etcd_members(target: &NetnsTarget, contact: &str, which: Members, as_process:
             bail!("member {} advertises an unusable URL: {error}", node.name);
         }
     }
-    let ports = selected.iter().flat_map(port_targets);
-    if as_process {
-        return Ok(ports.collect());
-    }
-    let mut hosts = Vec::new();
+    let own_addresses = node_facts("", &target.ns)?.detected();
+    let is_here = |node: &Node| node.addresses.iter().any(|address| own_addresses.contains(address));
+
+    let mut peers = Vec::new();
     for node in &selected {
-        for address in &node.addresses {
-            if let Some(other) = others.iter().find(|other| other.addresses.contains(address)) {
-                let ports = ports.map(|port| shell::quote(port.to_string())).collect::<Vec<_>>().join(" ");
-                bail!(Usage(format!(
-                    "blocking {address} would also block member {}; specify ports instead: {ports}",
-                    other.name
-                )));
-            }
-            hosts.push(ResolvedPeer { net: (*address).into(), ports: None, label: Some(node.name.clone()) });
+        let is_beside = |other: &Node| {
+            (is_here(node) && is_here(other)) || other.addresses.iter().any(|address| node.addresses.contains(address))
+        };
+        if as_process || node.addresses.iter().any(IpAddr::is_loopback) || others.iter().any(is_beside) {
+            peers.extend(port_targets(node));
+        } else {
+            peers.extend(host_targets(node));
         }
     }
-    Ok(hosts)
+    Ok(peers)
+}
+
+fn host_targets(node: &Node) -> impl Iterator<Item = ResolvedPeer> {
+    let label = Some(node.name.clone());
+    node.addresses.iter().map(move |address| ResolvedPeer { net: (*address).into(), ports: None, label: label.clone() })
 }
 
 fn port_targets(node: &Node) -> impl Iterator<Item = ResolvedPeer> {

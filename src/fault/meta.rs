@@ -38,6 +38,8 @@ pub enum Field {
     Scope,
     /// The [`MatchedCgroups`](super::MatchedCgroups).
     Cgroups,
+    /// The [`MovedCgroups`](super::MovedCgroups).
+    Moved,
 }
 
 impl Field {
@@ -49,6 +51,7 @@ impl Field {
             Self::Shape => "meta_shape",
             Self::Scope => "meta_scope",
             Self::Cgroups => "meta_cgroups",
+            Self::Moved => "meta_moved",
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Fault and partition requests, shared by the command line, scenarios, sessions and the library.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ipnet::IpNet;
@@ -80,6 +81,12 @@ pub struct FaultRequest {
     /// Whether health check packets are excluded from the hits. It is also sent beside the request.
     #[serde(skip)]
     pub ignores_health_checks: bool,
+    /// The nodes among the peers that stand for the devices with their addresses. It is also sent beside the request.
+    #[serde(skip)]
+    pub machines: BTreeSet<String>,
+    /// Whether the peers' ports stand for their processes, although the kind is about hosts or links.
+    #[serde(skip)]
+    pub names_processes: bool,
 }
 
 // `remote = "Self"` derives inherent functions instead of these traits, so that deserializing can add a step.
@@ -189,7 +196,14 @@ impl FaultRequest {
             allow_host_network: false,
             left_to_others: LeftToOtherTargets::default(),
             ignores_health_checks: false,
+            machines: BTreeSet::new(),
+            names_processes: false,
         }
+    }
+
+    /// Whether the peers' ports stand for the processes that listen on them.
+    pub(crate) fn is_about_processes(&self) -> bool {
+        self.kind.needs_port() || self.names_processes
     }
 
     /// Completes the peers of a process fault with [`PeerSpec::with_default_port`].

@@ -132,18 +132,31 @@ impl<'de> Deserialize<'de> for Lifetime {
 }
 
 /// A process of a partition whose members share their addresses.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Member {
     /// The node's name.
     pub name: String,
-    /// The cgroup that distinguishes its packets from those of the other members.
-    pub group: ControlGroup,
     /// Its processes at the injection.
     pub pids: Vec<u32>,
-    /// Where it accepts connections.
+    /// The cgroups that distinguish its packets from those of the other members.
+    pub cgroups: Vec<ControlGroup>,
+    /// Whether playdead has created them.
+    pub is_moved: bool,
+    /// The node's addresses with its ports.
     pub serves: Vec<SocketAddr>,
+    /// The local addresses of its listening TCP sockets and of its UDP sockets, at the injection.
+    pub bound: Vec<(Proto, SocketAddr)>,
     /// The indices of the members whose packets it blocks.
     pub unheard: Vec<u32>,
+    /// Its TCP connections with those members at the injection, each with their end first.
+    pub blocked_connections: BTreeSet<(SocketAddr, SocketAddr)>,
+}
+
+impl Member {
+    /// The [`SocketOwner::key`](super::SocketOwner::key) that a fault on this process has.
+    pub fn owner_key(&self) -> u64 {
+        self.cgroups.first().map_or(0, |cgroup| cgroup.id)
+    }
 }
 
 /// The number of namespaces in which a partition has rules. Each of them stores it, so `status` notices a missing one.

@@ -8,7 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::netns::target::NetnsTarget;
 use super::plan::Draft;
-use super::scope::Program;
+use super::scope::{MovedServers, Program, preload_open_sockets};
 use super::slow::RunningLine;
 use crate::fault::{Fault, Kind, Name, NetnsFacts, Note, ResolvedPeer, in_place};
 use crate::linux::netlink::nft::Nft;
@@ -33,6 +33,8 @@ pub(crate) struct FaultPlan {
     pub(super) companions: FaultPlans,
     /// The program of a scoped fault. The plans for all targets share it.
     pub(super) program: Option<Arc<Program>>,
+    /// Keeps the peers' processes in the cgroups that the rules match.
+    pub(super) moved_servers: Option<Arc<MovedServers>>,
     /// The queue of a slow fault. `None` in a dry run.
     pub(super) line: Option<RunningLine>,
     /// See [`FaultRequest::replace_by_name`](crate::fault::FaultRequest::replace_by_name).
@@ -57,6 +59,7 @@ impl FaultPlan {
             notes,
             companions: Vec::new(),
             program: None,
+            moved_servers: None,
             line: None,
             replace_by_name: false,
             naming: Naming::Fixed,
@@ -81,6 +84,13 @@ impl FaultPlan {
         self.line = Some(line.with_context(|| format!("cannot use slow {}", in_place(&self.place.label)))?);
         self.rules = compile(&self.fault, &self.facts);
         Ok(())
+    }
+
+    /// See [`preload_open_sockets`]. Does nothing without a scope.
+    pub(super) fn preload_open_sockets(&mut self) -> Result<()> {
+        let Some(program) = &self.program else { return Ok(()) };
+        preload_open_sockets(&self.place.ns, program, &self.fault, &mut self.rules)
+            .with_context(|| in_place(&self.place.label))
     }
 
     pub(super) fn rename(&mut self, name: Name) {

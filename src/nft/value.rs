@@ -85,6 +85,14 @@ pub struct Set {
 }
 
 impl Set {
+    /// A set of single values that never changes. `None` if it would be empty.
+    pub fn fixed(name: &'static str, key: Vec<Key>, elements: Vec<Element>) -> Option<Self> {
+        if elements.is_empty() {
+            return None;
+        }
+        Some(Self { name, key, data: None, interval: false, timeout: false, dynamic: None, elements: elements.into() })
+    }
+
     /// The declared capacity, if any. Without one, the hash table (`rhashtable`) grows only after elements are added.
     /// Its chains are then long while a transaction fills it, which took a third of the time for 100,000 elements.
     pub fn size(&self) -> Option<u32> {

@@ -3,6 +3,7 @@
 //! Release cef9f62 requires this exact protocol number, so it never changes. That release ignores unknown fields in these
 //! types: a new field needs a default, and a `Capability` if ignoring it would change a result.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::ErrorReport;
 use crate::fault::partition::shares::NodeFacts;
-use crate::fault::{Fault, FaultRequest, LeftToOtherTargets, Name, PartitionExtent};
+use crate::fault::{Fault, FaultRequest, LeftToOtherTargets, Mac, MacAddresses, Name, PartitionExtent};
 use crate::inject::{Closed, Packets};
 
 pub(crate) const PROTOCOL: u32 = 5;
@@ -87,6 +88,12 @@ pub(crate) struct Part {
     /// An older host ignores this. Its reply then lacks [`Fault::ignores_health_checks`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) ignores_health_checks: bool,
+    /// See [`FaultRequest::machines`]. An older host ignores this, and blocks only the nodes' addresses.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) machines: BTreeSet<String>,
+    /// Those of a share. An older host ignores this, and blocks only the addresses that the nodes have now.
+    #[serde(default, skip_serializing_if = "MacAddresses::is_empty")]
+    pub(crate) macs: MacAddresses,
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "serde needs the type of the field")]
@@ -104,6 +111,9 @@ pub(crate) struct Hello {
     /// All addresses, grouped by device. Older hosts omit the field.
     #[serde(default)]
     pub(crate) devices: Option<Vec<Vec<IpAddr>>>,
+    /// See [`NodeFacts::macs`]. Older hosts omit the field.
+    #[serde(default)]
+    pub(crate) macs: BTreeMap<IpAddr, Mac>,
     pub(crate) namespace: String,
     /// The active shares of partitions, with the addresses that each blocks.
     pub(crate) partitions: Vec<(Name, Vec<IpAddr>)>,
@@ -112,7 +122,7 @@ pub(crate) struct Hello {
 impl Hello {
     pub(crate) fn facts(&self) -> NodeFacts {
         let devices = self.devices.clone().unwrap_or_else(|| vec![self.addresses.clone()]);
-        NodeFacts { namespace: Some(self.namespace.clone()), devices, ..NodeFacts::default() }
+        NodeFacts { namespace: Some(self.namespace.clone()), devices, macs: self.macs.clone(), ..NodeFacts::default() }
     }
 }
 

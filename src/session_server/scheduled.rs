@@ -32,6 +32,7 @@ pub(super) fn hello(ns: &NetNs) -> Result<Hello> {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         addresses: facts.detected(),
         devices: Some(facts.devices),
+        macs: facts.macs,
         namespace: ns.global_id()?,
         partitions: shares
             .map(|share| (share.name, share.peers.iter().map(|peer| peer.net.addr()).collect()))

@@ -59,10 +59,19 @@ fn nodes(lab: &Lab) -> String {
 }
 
 #[test]
-fn an_isolated_leader_on_localhost_is_replaced_and_comes_back() {
+fn an_isolated_leader_with_its_own_cgroup_is_replaced_and_comes_back() {
+    isolate_the_leader(true);
+}
+
+#[test]
+fn an_isolated_leader_that_shares_its_cgroup_is_replaced_and_comes_back() {
+    isolate_the_leader(false);
+}
+
+fn isolate_the_leader(is_service: bool) {
     let lab = Lab::up(1);
     let file = nodes(&lab);
-    let _members = ALL.map(|name| Member::start(&lab, name, true));
+    let _members = ALL.map(|name| Member::start(&lab, name, is_service));
     let quorum = format!("quorum --nodes {file}");
     let before = lab.until(&quorum, "a quorum of all", |seen| seen.through() == ALL);
     let old = before.leader().unwrap();
@@ -85,17 +94,5 @@ fn an_isolated_leader_on_localhost_is_replaced_and_comes_back() {
 
     lab.done(&format!("--nodes {file} heal split"));
     lab.until(&quorum, "whole again", |seen| seen.through() == ALL);
-    assert_eq!(lab.listed("agent"), "");
-}
-
-#[test]
-fn members_that_share_a_control_group_cannot_be_parted() {
-    let lab = Lab::up(1);
-    let file = nodes(&lab);
-    let _members = ALL.map(|name| Member::start(&lab, name, false));
-    lab.until(&format!("quorum --nodes {file}"), "a quorum of all", |seen| seen.through() == ALL);
-    let refused = lab.run(&format!("partition --nodes {file} e1 e2,e3"));
-    let said = String::from_utf8_lossy(&refused.stderr);
-    assert!(refused.status.code() == Some(2) && said.contains("shares its cgroup"), "{said}");
     assert_eq!(lab.listed("agent"), "");
 }

@@ -162,8 +162,8 @@ const REQUESTS_ARRIVE: &str = r#"outcome: the server received ["TCP", "UDP"] ins
 /// What most people write first.
 fn drop_in_output(rules: &str) -> String {
     let rules = without_lines(&without_table(rules, "netdev"), "@covered accept");
-    let rules = rules.replace("meta mark set 0x64656164 ip daddr set 127.0.0.1 accept", "drop");
-    rules.replace("meta mark set 0x64656164 ip6 daddr set ::1 accept", "drop")
+    let rules = rules.replace("meta priority set 0x71000020 ip daddr set 127.0.0.1 accept", "drop");
+    rules.replace("meta priority set 0x71000020 ip6 daddr set ::1 accept", "drop")
 }
 
 fn without_table(rules: &str, family: &str) -> String {

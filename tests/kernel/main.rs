@@ -4,6 +4,7 @@ mod api;
 mod bad_links;
 mod concurrency;
 mod drill;
+mod effect;
 mod fallback;
 mod filters;
 mod forge;

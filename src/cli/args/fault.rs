@@ -180,6 +180,8 @@ impl FaultArgs {
             allow_host_network: self.commit.allow_host_network,
             left_to_others: LeftToOtherTargets::default(),
             ignores_health_checks: false,
+            machines: std::collections::BTreeSet::new(),
+            names_processes: false,
         }
         .with_default_ports()
     }

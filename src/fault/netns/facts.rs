@@ -51,6 +51,8 @@ pub struct NetnsFacts {
     pub devices_of_peers: Vec<String>,
     /// The devices of this host that have only the peers' addresses.
     pub dead_devices: DeadDevices,
+    /// The blocked addresses that another node on this side of a partition may take over.
+    pub movable: Vec<IpNet>,
     /// The peers that are addresses of this host.
     pub here: Vec<IpNet>,
     /// All addresses of this host. Only read for slow and lossy faults, and on a kernel without route lookups.
@@ -96,6 +98,7 @@ impl Default for NetnsFacts {
             icmp6_errors: 4,
             devices_of_peers: Vec::new(),
             dead_devices: DeadDevices::default(),
+            movable: Vec::new(),
             here: Vec::new(),
             addresses: Vec::new(),
             peers_on_links: Vec::new(),

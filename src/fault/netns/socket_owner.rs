@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use crate::fault::spec::fnv1a;
 use crate::fault::{Fault, NetnsFacts};
 
 /// Identifies the sockets that a process opens.
@@ -10,10 +11,28 @@ use crate::fault::{Fault, NetnsFacts};
 pub enum SocketOwner {
     /// A cgroup that contains no other program.
     Cgroup(ControlGroup),
+    /// The cgroups to which playdead has moved the processes, and the tags of their older sockets.
+    Moved(ProgramSockets),
     /// User IDs that no other program in the namespace has.
     Users(Vec<u32>),
     /// User IDs that other programs have too. Only their TCP connections to these endpoints count as the process's.
     SharedUsers(Vec<u32>, BTreeSet<SocketAddr>),
+}
+
+impl SocketOwner {
+    /// Empty if the sockets are recognized by their user.
+    pub fn cgroups(&self) -> &[ControlGroup] {
+        match self {
+            Self::Cgroup(cgroup) => std::slice::from_ref(cgroup),
+            Self::Moved(program) => &program.cgroups,
+            Self::Users(_) | Self::SharedUsers(..) => &[],
+        }
+    }
+
+    /// A number that is the same in all faults on this owner.
+    pub fn key(&self) -> u64 {
+        self.cgroups().first().map_or_else(|| fnv1a(&format!("{self:?}")).into(), |cgroup| cgroup.id)
+    }
 }
 
 /// A cgroup (version 2) as rules name it.
@@ -36,13 +55,21 @@ impl MatchedCgroups {
     /// The size of a [`Field`](crate::fault::Field).
     const MAX_BYTES: usize = 126;
 
-    /// `hush` has none, because it expects its process to stop.
+    /// `hush` has none, because it expects its process to stop. A moved process has none either, because a restart
+    /// always leaves its cgroup, and only the leak check shows whether that matters.
     pub fn of(fault: &Fault, facts: &NetnsFacts) -> Self {
         let process = match &facts.processes {
             Some(SocketOwner::Cgroup(cgroup)) if fault.kind.properties().disrupts_traffic => Some(cgroup),
             _ => None,
         };
-        Self(fault.members.iter().map(|member| &member.group).chain(process).map(|cgroup| cgroup.id).collect())
+        Self::of_cgroups(fault.members.iter().flat_map(|member| &member.cgroups).chain(process))
+    }
+
+    fn of_cgroups<'a>(cgroups: impl Iterator<Item = &'a ControlGroup>) -> Self {
+        let mut ids: Vec<_> = cgroups.map(|cgroup| cgroup.id).collect();
+        // A cgroup is listed once for each level at which rules look for it.
+        ids.dedup();
+        Self(ids)
     }
 
     /// `None` if there are no IDs, or too many to store.
@@ -57,7 +84,43 @@ impl MatchedCgroups {
     }
 }
 
-/// How rules recognize the sockets of a scope's program. The default matches no socket.
+/// The cgroups that playdead has created for the peers' processes, which must last as long as the fault.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MovedCgroups(MatchedCgroups);
+
+impl MovedCgroups {
+    /// Stored if the IDs do not fit into the field.
+    const TOO_MANY: &str = "any";
+
+    /// `None` if no process was moved.
+    pub fn of(fault: &Fault, facts: &NetnsFacts) -> Option<Self> {
+        let members = fault.members.iter().filter(|member| member.is_moved).flat_map(|member| &member.cgroups);
+        let peers = match &facts.processes {
+            Some(SocketOwner::Moved(program)) => program.cgroups.as_slice(),
+            _ => &[],
+        };
+        let moved = MatchedCgroups::of_cgroups(members.chain(peers));
+        if moved.0.is_empty() { None } else { Some(Self(moved)) }
+    }
+
+    /// Whether the fault may need the cgroup with this ID.
+    pub fn may_include(&self, id: u64) -> bool {
+        let Self(MatchedCgroups(ids)) = self;
+        ids.is_empty() || ids.contains(&id)
+    }
+
+    /// The value of [`Field::Moved`](crate::fault::Field::Moved).
+    pub fn to_field(&self) -> String {
+        self.0.to_field().unwrap_or_else(|| Self::TOO_MANY.into())
+    }
+
+    /// The inverse of [`to_field`](Self::to_field).
+    pub fn from_field(text: &str) -> Self {
+        Self(MatchedCgroups::from_field(text))
+    }
+}
+
+/// How rules recognize the sockets of a scope's program or a moved server. The default matches no socket.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ProgramSockets {
     /// A socket belongs to the cgroup in which it was opened.

@@ -3,11 +3,12 @@
 //! A namespace's part of a partition is its *share*. Packets are dropped where they arrive, so a sender sees only what
 //! it would see with a broken link.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 
 use super::Partition;
-use crate::fault::peer::ResolvedPeer;
+use crate::fault::macs::{Mac, MacAddresses};
+use crate::fault::peer::{ResolvedPeer, has_host};
 
 /// What the planner knows about a node.
 #[derive(Debug, Clone, Default)]
@@ -17,6 +18,8 @@ pub(crate) struct NodeFacts {
     pub(crate) namespace: Option<String>,
     /// The addresses of the namespace, grouped by device.
     pub(crate) devices: Vec<Vec<IpAddr>>,
+    /// The MAC address of the device that has each routable address.
+    pub(crate) macs: BTreeMap<IpAddr, Mac>,
     /// The addresses that the user gave. If empty, those of the devices are used.
     pub(crate) declared: Vec<IpAddr>,
     /// The file that `declared` comes from. Only addresses from a file are verified.
@@ -39,7 +42,7 @@ pub(crate) struct Share {
 pub(crate) enum Blocked {
     /// Packets from some addresses, and to some published ports. An empty share writes no rules, but can replace an
     /// older partition.
-    Addresses { from: Vec<ResolvedPeer>, to: Vec<ResolvedPeer> },
+    Addresses { from: Vec<ResolvedPeer>, to: Vec<ResolvedPeer>, macs: MacAddresses },
     /// Packets between processes of the namespace.
     Processes(Vec<Process>),
 }
@@ -172,7 +175,9 @@ pub(crate) fn plan_shares(partition: &Partition, nodes: &[NodeFacts]) -> Result<
             Some(_) => {}
         }
     }
-    shares.sort_by_key(|share| matches!(&share.blocked, Blocked::Addresses { from, to } if from.len() + to.len() == 0));
+    shares.sort_by_key(
+        |share| matches!(&share.blocked, Blocked::Addresses { from, to, .. } if from.len() + to.len() == 0),
+    );
     Ok(shares)
 }
 
@@ -212,7 +217,31 @@ impl Planner<'_> {
         let mut from = self.targets(senders)?;
         from.extend(published(&|sender| self.is_cut(sender, node)));
         let to = published(&|receiver| neighbours.iter().any(|sender| self.is_cut(sender, receiver)));
-        Ok(Blocked::Addresses { from, to: to.collect() })
+        let macs = self.macs_at(node, senders, &from);
+        Ok(Blocked::Addresses { from, to: to.collect(), macs })
+    }
+
+    /// The MAC addresses that tell the two sides apart. Both sides can have the same one, as with ipvlan.
+    fn macs_at(&self, node: &NodeFacts, senders: &[usize], blocked_addresses: &[ResolvedPeer]) -> MacAddresses {
+        let mut macs = MacAddresses::default();
+        if senders.is_empty() {
+            return macs;
+        }
+        let is_sender =
+            |other: &&NodeFacts| senders.iter().any(|index| self.nodes[*index].namespace == other.namespace);
+        let (blocked, connected): (Vec<_>, Vec<_>) = self.nodes.iter().partition(is_sender);
+        let of_blocked: BTreeMap<_, _> = blocked.iter().flat_map(|other| &other.macs).collect();
+        let of_connected: BTreeSet<_> = connected.iter().flat_map(|other| other.macs.values()).collect();
+
+        for (address, mac) in &of_blocked {
+            if has_host(blocked_addresses, **address) && !of_connected.contains(mac) {
+                macs.blocked.insert(**mac);
+            }
+        }
+        for other in connected.iter().filter(|other| other.namespace != node.namespace) {
+            macs.connected.extend(other.macs.values().filter(|mac| !of_blocked.values().any(|blocked| blocked == mac)));
+        }
+        macs
     }
 
     fn targets(&self, senders: &[usize]) -> Result<Vec<ResolvedPeer>, String> {
@@ -271,7 +300,7 @@ mod tests {
         let groups: Vec<_> = groups.split(' ').map(|group| group.split(',').map(Into::into).collect()).collect();
         let describe = |share: Share| {
             let blocked: Vec<_> = match share.blocked {
-                Blocked::Addresses { from, to } => {
+                Blocked::Addresses { from, to, .. } => {
                     from.iter().map(ToString::to_string).chain(to.iter().map(|port| format!(">{port}"))).collect()
                 }
                 Blocked::Processes(all) => {

@@ -57,6 +57,7 @@ pub(super) fn commit_rules(approved: Approved, adjust: impl Fn(&mut FaultPlan)) 
     loop {
         for (plan, _) in &mut planned {
             adjust(plan);
+            plan.preload_open_sockets()?;
         }
 
         let obsolete = BTreeSet::new();

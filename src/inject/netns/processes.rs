@@ -8,9 +8,7 @@ use ipnet::IpNet;
 
 use super::kernel;
 use crate::error::Usage;
-use crate::fault::{
-    ControlGroup, Fault, Feature, Host, IMPLIED, PeerSpec, Ports, ResolvedPeer, SocketOwner, is_single,
-};
+use crate::fault::{ControlGroup, Feature, Host, IMPLIED, PeerSpec, Ports, ResolvedPeer, SocketOwner, is_single};
 use crate::linux::netlink::route::is_link_local;
 use crate::linux::netlink::sockets::{Protocol, Served};
 use crate::linux::netns::NetNs;
@@ -53,6 +51,11 @@ pub(crate) struct Processes {
 }
 
 impl Processes {
+    /// Whether they share their cgroup with other programs.
+    pub(in crate::inject) fn lack_own_cgroup(&self) -> bool {
+        self.listener == Listener::Found && self.group.is_none()
+    }
+
     /// An owner that matches all their sockets and no others.
     pub(in crate::inject) fn exclusive_owner(&self) -> Option<SocketOwner> {
         if let Some(group) = &self.group {
@@ -64,21 +67,12 @@ impl Processes {
 }
 
 /// The socket owner for a fault that a rollback restores, and that had blocked these endpoints.
-pub(in crate::inject) fn restored_owner(
-    snapshot: &Snapshot,
-    fault: &Fault,
-    here: &[IpNet],
-    endpoints: &BTreeSet<SocketAddr>,
-) -> Result<Option<SocketOwner>> {
-    if !fault.kind.needs_port() {
-        return Ok(None);
-    }
-    let processes = find(snapshot, &fault.peers, here)?;
+pub(in crate::inject) fn restored_owner(processes: Processes, endpoints: &BTreeSet<SocketAddr>) -> Option<SocketOwner> {
     let exclusive = processes.exclusive_owner();
     if exclusive.is_some() || endpoints.is_empty() {
-        return Ok(exclusive);
+        return exclusive;
     }
-    Ok(processes.users.map(|users| SocketOwner::SharedUsers(users.ids_in_rules, endpoints.clone())))
+    processes.users.map(|users| SocketOwner::SharedUsers(users.ids_in_rules, endpoints.clone()))
 }
 
 /// Finds the processes behind those peers that are among the namespace's addresses `here`.
@@ -125,7 +119,7 @@ pub(in crate::inject) fn current_sockets(
 }
 
 /// The inodes of the sockets that listen on the peers' ports.
-fn listeners_of(snapshot: &Snapshot, peers: &[&ResolvedPeer]) -> Result<HashSet<u32>> {
+pub(in crate::inject) fn listeners_of(snapshot: &Snapshot, peers: &[&ResolvedPeer]) -> Result<HashSet<u32>> {
     let mut inodes = HashSet::new();
     for protocol in Protocol::ALL {
         for listener in snapshot.listeners(protocol)? {

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use anyhow::Result;
+use ipnet::IpNet;
 
 use super::routing;
 use crate::fault::partition::shares::is_routable;
-use crate::fault::{DeadDevices, Fault, NetnsFacts, Note, ResolvedPeer, has_host, is_single};
+use crate::fault::{DeadDevices, Fault, Mac, NetnsFacts, Note, ResolvedPeer, has_host, is_single};
 use crate::linux::netlink::route::{Address, Interface, Neighbour, Way, is_link_local};
 use crate::linux::snapshot::{Snapshot, WantedPeer};
 
@@ -16,9 +17,11 @@ const MAX_LISTED: usize = 4;
 /// The namespaces of more peers are not searched for, because each would have to stay open.
 const MAX_LINKED_PEERS: usize = 64;
 
-/// Adds the machines' link-local addresses to the peers, and their devices and routes to the facts.
+/// Adds the machines' other addresses to the peers, and their devices and routes to the facts. `nodes` are the names of
+/// the peers that stand for their devices.
 pub(super) fn include(
     snapshot: &Snapshot,
+    nodes: &BTreeSet<String>,
     fault: &mut Fault,
     facts: &mut NetnsFacts,
     may_ping: bool,
@@ -28,6 +31,9 @@ pub(super) fn include(
     }
     let mut others = Vec::new();
     if !facts.here.is_empty() {
+        let aliases = aliases_of_nodes(&fault.peers, nodes, snapshot.addresses()?);
+        facts.here.extend(aliases.iter().map(|alias| IpNet::from(*alias)));
+        fault.peers.extend(aliases.into_iter().map(ResolvedPeer::implied));
         others = other_local_addresses(&fault.peers, snapshot.addresses()?);
     }
     others.extend(neighbour_addresses(&fault.peers, snapshot.neighbours()?));
@@ -38,6 +44,7 @@ pub(super) fn include(
         fault.peers.extend(link_local.into_iter().map(ResolvedPeer::implied));
     }
     read_facts(snapshot, fault, facts, may_ping)?;
+    fault.macs.blocked = macs_of_linked_peers(snapshot, fault, facts)?;
 
     // The rules for a gateway match its MAC address, which covers its other addresses of the same family.
     let gateways = &facts.routing.gateways;
@@ -60,6 +67,28 @@ pub(super) fn read_facts(snapshot: &Snapshot, fault: &Fault, facts: &mut NetnsFa
         }
     }
     Ok(())
+}
+
+/// The unnamed addresses on the devices of these nodes, such as a virtual one.
+fn aliases_of_nodes(peers: &[ResolvedPeer], nodes: &BTreeSet<String>, addresses: &[Address]) -> Vec<IpAddr> {
+    let of_nodes = peers.iter().filter(|peer| peer.label.as_ref().is_some_and(|name| nodes.contains(name)));
+    let devices = devices_with(&of_nodes.cloned().collect::<Vec<_>>(), addresses);
+    let on_devices = addresses.iter().filter(|address| devices.contains(&address.device)).map(Address::ip);
+    on_devices.filter(|ip| is_routable(ip) && is_other(peers, *ip)).collect()
+}
+
+/// The MAC addresses of the dead devices behind this router or bridge.
+fn macs_of_linked_peers(snapshot: &Snapshot, fault: &Fault, facts: &NetnsFacts) -> Result<BTreeSet<Mac>> {
+    let mut macs = BTreeSet::new();
+    if !fault.with.is_empty() || !fault.direction.from() {
+        return Ok(macs);
+    }
+    for peer in linked_peers(snapshot, fault, facts)? {
+        // The namespace may be disappearing.
+        let Ok(DeadDevices::All) = dead_devices(&peer, &fault.peers) else { continue };
+        macs.extend(snapshot.far_ends_in(&peer).unwrap_or_default().iter().filter_map(|device| device.mac));
+    }
+    Ok(macs)
 }
 
 /// An address that stands beside others is only an alias, and so is one on a loopback or dummy device.

@@ -13,6 +13,7 @@ mod peers;
 pub(super) mod process;
 mod routes;
 pub(super) mod routing;
+pub(super) mod takeover;
 #[cfg(test)]
 mod tests;
 
@@ -40,7 +41,7 @@ pub(super) struct Namespace<'a> {
 }
 
 /// What a request's names mean in the target namespace.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Resolved {
     pub(super) peers: Vec<ResolvedPeer>,
     pub(super) with: Vec<IpNet>,
@@ -48,6 +49,8 @@ pub(super) struct Resolved {
     pub(super) scope: Option<ResolvedScope>,
     /// Identifies the sockets of the scope's program.
     pub(super) program: ProgramSockets,
+    /// Identifies the sockets of the peers' processes, once they have been moved to their own cgroups.
+    pub(super) moved_servers: Option<ProgramSockets>,
 }
 
 /// The result of planning.
@@ -90,8 +93,8 @@ pub(super) fn plan(request: &FaultRequest, resolved: Resolved, since: String, na
     check_loopback(label, &fault, &facts)?;
 
     // What else fails together with the named ports or addresses.
-    let processes = process::include(namespace, request, &mut fault, &mut facts, &mut notes)?;
-    notes.extend(machine::include(snapshot, &mut fault, &mut facts, nftables.is_readable())?);
+    let processes = process::include(namespace, request, resolved.moved_servers, &mut fault, &mut facts, &mut notes)?;
+    notes.extend(machine::include(snapshot, &request.machines, &mut fault, &mut facts, nftables.is_readable())?);
 
     // What the rules must spare.
     facts.spared_neighbours = except::spared_neighbours(snapshot, &fault, &facts)?;
@@ -120,10 +123,12 @@ pub(super) fn plan(request: &FaultRequest, resolved: Resolved, since: String, na
 }
 
 /// Plans one namespace's share of a partition. An empty share has no rules.
-pub(super) fn plan_share(share: Fault, namespace: Namespace) -> Result<Draft> {
+pub(super) fn plan_share(mut share: Fault, namespace: Namespace) -> Result<Draft> {
     let Namespace { label, snapshot, nftables } = namespace;
     let mut facts = nftables.facts(snapshot).with_context(|| in_place(label))?;
     facts.routing = routing::read(snapshot, &share, &facts, true)?;
+    facts.movable = takeover::movable_addresses(snapshot, &share)?;
+    takeover::exclude_proxies(snapshot, &mut share)?;
 
     let mut notes = routing::notes(&share, &facts);
     let blocks_hosts = share.peers.iter().any(|peer| peer.ports.is_none());
@@ -158,6 +163,7 @@ pub(super) fn facts_of_listed(snapshot: &Snapshot, fault: &Fault, other_facts: &
     let mut facts = other_facts.clone();
     facts.here = Routes::look_up(snapshot, &fault.peers, facts.forwards)?.here;
     machine::read_facts(snapshot, fault, &mut facts, false)?;
+    facts.movable = takeover::movable_addresses(snapshot, fault)?;
     bad_link::read_facts(snapshot, fault, &mut facts)?;
     // The other targets of the fault are not known.
     facts.left_to_others = LeftToOtherTargets::default();

@@ -9,8 +9,8 @@ use crate::fault::{Fault, Gateway, NetnsFacts, Note, Routing, has_host};
 use crate::linux::netlink::route::{Neighbour, NextHop};
 use crate::linux::snapshot::Snapshot;
 
-/// How long to wait for a gateway that is not in the neighbour cache.
-const RESOLVE_TIMEOUT: Duration = Duration::from_millis(150);
+/// How long to wait for a host that is not in the neighbour cache.
+pub(super) const RESOLVE_TIMEOUT: Duration = Duration::from_millis(150);
 
 pub(super) fn read(snapshot: &Snapshot, fault: &Fault, facts: &NetnsFacts, may_ping: bool) -> Result<Routing> {
     let may_be_router = fault.stops_machines() && !facts.here.is_empty() && (facts.ports.len() > 1 || facts.forwards);

@@ -6,17 +6,18 @@ use anyhow::Result;
 
 use super::{forwarded, itself, published};
 use crate::error::Usage;
-use crate::fault::{FaultRequest, FlapSchedule, Host, PeerSpec, ResolvedPeer};
+use crate::fault::{FaultRequest, Feature, FlapSchedule, Host, Kind, PeerSpec, ResolvedPeer};
 use crate::inject::companion::Companions;
 use crate::inject::fault_plan::{FaultPlan, FaultPlans, Naming, now};
+use crate::inject::netns::kernel;
 use crate::inject::netns::localhost::missing_localhost;
 use crate::inject::netns::sockets::Sockets;
 use crate::inject::netns::target::{NetnsSelector, NetnsTarget, routable_addresses};
-use crate::inject::plan::{self, Namespace, Resolved, bad_link};
+use crate::inject::plan::{self, Draft, Namespace, Resolved, bad_link};
 use crate::inject::preflight::{Approved, preflight};
 use crate::inject::read::nftables::Nftables;
 use crate::inject::read::survey::readable;
-use crate::inject::scope::Program;
+use crate::inject::scope::{MovedServers, Program};
 use crate::linux::netlink::nft::Nft;
 use crate::linux::snapshot::Snapshot;
 
@@ -106,7 +107,7 @@ impl<'a> Part<'a> {
         resolve_peer: ResolvePeer,
     ) -> Result<Self> {
         let snapshot = Snapshot::of(&target.ns);
-        let request = itself::substitute(target, &snapshot, request)?;
+        let mut request = itself::substitute(target, &snapshot, request)?;
         let nft = sockets.open(target)?;
         let addresses_of = |peer: &PeerSpec| -> Result<_> {
             let mut addresses = resolve_peer(target, peer)?;
@@ -120,6 +121,10 @@ impl<'a> Part<'a> {
             let addresses = addresses_of(peer)?;
             if let Host::Name(_) = peer.host {
                 host_names.push(addresses.clone());
+            }
+            // etcd members that are not whole hosts resolve to their ports.
+            if let Host::Etcd { .. } = peer.host {
+                request.names_processes |= addresses.iter().any(|address| address.ports.is_some());
             }
             resolved.peers.extend(addresses);
         }
@@ -147,12 +152,14 @@ impl<'a> Part<'a> {
         }
 
         let nftables = Nftables(if options.dry_run { readable(&nft) } else { Some(&nft) });
-        let draft = plan::plan(&request, resolved, now(), Namespace { label: &target.label, snapshot, nftables })?;
+        let namespace = Namespace { label: &target.label, snapshot, nftables };
+        let (draft, moved_servers) = plan_with_cgroups(&request, resolved, namespace, options)?;
 
         let mut plan = FaultPlan {
             host_names,
             needs_addresses: needs_addresses(target, snapshot, &draft.fault.peers)?,
             program,
+            moved_servers: moved_servers.map(Arc::new),
             replace_by_name: request.replace_by_name,
             naming: Naming::of(request.name.as_ref(), request.replace || request.replace_by_name),
             separate: request.separate,
@@ -169,6 +176,38 @@ impl<'a> Part<'a> {
         plan.notes.splice(0..0, scope_notes);
         Ok(plan)
     }
+}
+
+/// Plans the fault. If that finds local processes that share their cgroup, moves them to their own and plans again.
+fn plan_with_cgroups(
+    request: &FaultRequest,
+    mut resolved: Resolved,
+    namespace: Namespace,
+    options: PlanOptions,
+) -> Result<(Draft, Option<MovedServers>)> {
+    // The rules of a slow fault cannot see a socket's cgroup.
+    if !request.is_about_processes() || matches!(request.kind, Kind::Slow(_)) {
+        return Ok((plan::plan(request, resolved, now(), namespace)?, None));
+    }
+    let guessed = plan::plan(request, resolved.clone(), now(), namespace)?;
+    if !guessed.processes.lack_own_cgroup() || !kernel::offers(namespace.snapshot, Feature::Cgroup) {
+        return Ok((guessed, None));
+    }
+
+    let moved = match MovedServers::of(&guessed.processes.pids, options.dry_run) {
+        Ok(moved) => moved,
+        Err(error) => {
+            log::debug!("cannot give the peer's process its own cgroup: {error:#}");
+            return Ok((guessed, None));
+        }
+    };
+
+    // Every socket that this snapshot lacks is newer than the cgroups.
+    let snapshot = Snapshot::of(namespace.snapshot.ns()?);
+    resolved.moved_servers = Some(moved.sockets_in_rules());
+    let mut draft = plan::plan(request, resolved, now(), Namespace { snapshot: &snapshot, ..namespace })?;
+    draft.notes.extend(moved.notes());
+    Ok((draft, Some(moved)))
 }
 
 /// See [`FaultPlan::needs_addresses`].

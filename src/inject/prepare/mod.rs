@@ -6,5 +6,6 @@
 pub(super) mod fault;
 mod forwarded;
 pub(super) mod itself;
+pub(super) mod members;
 pub(super) mod partition;
 pub(super) mod published;

@@ -9,8 +9,8 @@ use ipnet::IpNet;
 
 use super::counters::{BothHits, Hits};
 use crate::fault::{
-    Bounds, Fault, Kind, Lifetime, MacAddresses, MatchedCgroups, Meta, Name, PartitionExtent, ResolvedPeer,
-    ResolvedScope, list_peers, marked_kind,
+    Bounds, Fault, Kind, Lifetime, MacAddresses, MatchedCgroups, Meta, MovedCgroups, Name, PartitionExtent,
+    ResolvedPeer, ResolvedScope, list_peers, marked_kind,
 };
 use crate::nft::Family;
 
@@ -43,6 +43,7 @@ pub(crate) struct ActiveFault {
     pub(in crate::inject) macs: MacAddresses,
     pub(crate) scope: Option<ResolvedScope>,
     pub(crate) cgroups: MatchedCgroups,
+    pub(in crate::inject) moved: Option<MovedCgroups>,
     pub(crate) to: Hits,
     pub(crate) from: Hits,
     /// What is left of a lease; zero once it has expired.
@@ -123,7 +124,7 @@ impl ActiveFault {
 
     /// Whether its peers stand for the processes that listen on their ports.
     pub(in crate::inject) fn is_about_processes(&self) -> bool {
-        self.kind().is_some_and(Kind::needs_port) || !self.cgroups.0.is_empty()
+        self.kind().is_some_and(Kind::needs_port) || !self.cgroups.0.is_empty() || self.moved.is_some()
     }
 
     /// Describes the problem if the fault is incomplete or switched off.

@@ -16,7 +16,7 @@ use super::counters::Hits;
 use super::facts;
 use super::tables::{outline, search};
 use crate::error::{Missing, all_of, is_of};
-use crate::fault::{Field, Kind, MatchedCgroups, Meta, ResolvedPeer, in_place};
+use crate::fault::{Field, Kind, MatchedCgroups, Meta, MovedCgroups, ResolvedPeer, in_place};
 use crate::inject::netns::target::{NetnsSelector, NetnsTarget};
 use crate::linux::netlink::nft::Nft;
 use crate::linux::snapshot::Snapshot;
@@ -26,8 +26,8 @@ use crate::nft::encode::{
 };
 use crate::nft::index::FaultSummary;
 use crate::nft::{
-    ATTEMPTS_COUNTER, COVERED_SET, ENDPOINT_SETS, Family, GATE_SET, READ_BACK, RUNNING_SET, disjoint, read_back,
-    uncovered,
+    ATTEMPTS_COUNTER, BLOCKED_MACS, CONNECTED_MACS, COVERED_SET, ENDPOINT_SETS, Family, GATE_SET, READ_BACK,
+    RUNNING_SET, disjoint, read_back, uncovered,
 };
 
 /// Returns `None` if the ruleset cannot be read. A dry run then assumes that the kernel supports every feature.
@@ -108,6 +108,8 @@ fn read_field(fault: &mut ActiveFault, chain: ChainInfo) {
         }
     } else if chain.name == Field::Cgroups.chain() {
         fault.cgroups = MatchedCgroups::from_field(&chain.comment.unwrap_or_default());
+    } else if chain.name == Field::Moved.chain() {
+        fault.moved = Some(MovedCgroups::from_field(&chain.comment.unwrap_or_default()));
     } else if chain.name == Field::Companion.chain() {
         fault.has_companion = true;
     } else if chain.name == Field::Shape.chain()
@@ -181,6 +183,11 @@ fn read_sets(nft: &Nft, fault: &mut ActiveFault, sets: &HashMap<String, Family>)
     for peers in [&mut fault.peers, &mut fault.connects_to, &mut fault.except] {
         let (named, others): (Vec<_>, Vec<_>) = peers.iter().partition(|peer| peer.is_named());
         *peers = [disjoint(named.into_iter()), disjoint(others.into_iter())].concat();
+    }
+
+    for (set, macs) in [(BLOCKED_MACS, &mut fault.macs.blocked), (CONNECTED_MACS, &mut fault.macs.connected)] {
+        let Some(family) = sets.get(set) else { continue };
+        macs.extend(elements(nft, *family, &table, set)?.iter().filter_map(|element| element.key.first_chunk()));
     }
 
     read_gate(nft, fault)?;

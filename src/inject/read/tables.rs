@@ -82,6 +82,7 @@ fn empty_fault(name: &Name, comment: &str, table: &TableInfo) -> ActiveFault {
         with: Vec::new(),
         except: Vec::new(),
         macs: MacAddresses::default(),
+        moved: None,
         scope: None,
         cgroups: MatchedCgroups::default(),
         to: Hits::default(),

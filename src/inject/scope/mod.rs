@@ -1,4 +1,5 @@
-//! Limits a fault to one program: gives it a cgroup, finds its sockets, and puts it back afterwards.
+//! Limits a fault to one program: gives it a cgroup, finds its sockets, and puts it back afterwards. A failed server
+//! gets its cgroup in the same way.
 //!
 //! `nft::compile::scope` has the rules.
 
@@ -7,10 +8,12 @@ mod descendants;
 mod identity;
 mod open_sockets;
 mod program;
+mod servers;
 mod sweep;
 
 pub(super) use self::descendants::with_descendants;
 pub(super) use self::identity::{cgroup_name, unique_process_key};
-pub(super) use self::open_sockets::record as record_open_sockets;
+pub(super) use self::open_sockets::{preload as preload_open_sockets, record as record_open_sockets};
 pub(crate) use self::program::Program;
+pub(super) use self::servers::MovedServers;
 pub(crate) use self::sweep::sweep;

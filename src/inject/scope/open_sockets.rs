@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use anyhow::Result;
 
@@ -14,7 +15,18 @@ use crate::linux::snapshot::Snapshot;
 use crate::nft::encode::Builder;
 use crate::nft::{OpenSocket, Ruleset, open_socket_sets};
 
-/// Call this after committing `rules`, which record all later flows themselves.
+/// Puts the program's flows into the sets of `rules`, so that they match from the commit on. Otherwise the peers' packets
+/// would pass for a moment when the rules replace others.
+pub(in crate::inject) fn preload(ns: &NetNs, program: &Program, fault: &Fault, rules: &mut Ruleset) -> Result<()> {
+    for open in open_socket_sets(&list(&Snapshot::of(ns), program, fault)?) {
+        for set in rules.tables.iter_mut().flat_map(|table| &mut table.sets).filter(|set| set.name == open.name) {
+            set.elements = Arc::clone(&open.elements);
+        }
+    }
+    Ok(())
+}
+
+/// Adds the flows that began since [`preload`]. Call this after committing `rules`, which record all later ones.
 pub(in crate::inject) fn record(
     ns: &NetNs,
     nft: &Nft,

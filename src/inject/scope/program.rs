@@ -16,6 +16,7 @@ use crate::linux::netns::NetNs;
 use crate::linux::process::caller::{check_may_change, may_change};
 use crate::linux::process::cgroup::{self, Cgroup};
 use crate::linux::process::socket_tags::{self, Tagged};
+use crate::linux::process::table::ProcessTable;
 use crate::linux::process::{self, Stat};
 
 /// Limits the search for descendants of a program that keeps forking.
@@ -69,8 +70,23 @@ impl Program {
         }
         sweep();
         if let ProgramScope::Pid(pid) = scope {
-            program.add_with_descendants(*pid)?;
+            program.add_all(*pid, || with_descendants(&[*pid]))?;
             program.tag_sockets()?;
+        }
+        Ok(program)
+    }
+
+    /// Gives a running server the cgroup of its `pid:` scope. Descendants that have left its cgroup stay where they are.
+    pub(super) fn isolate(pid: u32) -> Result<Self> {
+        let mut program = Self::find(&ProgramScope::Pid(pid))?;
+        program.cgroups.create()?;
+        program.add_all(pid, || cgroup::with_descendants_inside(&ProcessTable::default(), &[pid]))?;
+
+        // The cgroup alone is better than a guess, because the open TCP connections are also known by their ports.
+        if let Err(error) = program.tag_sockets() {
+            program
+                .notes
+                .push(Note::gap(format!("{error}; the UDP sockets that it has opened as a client may escape")));
         }
         Ok(program)
     }
@@ -92,12 +108,13 @@ impl Program {
         self.cgroups.add(pid)
     }
 
-    /// Repeats the search, because a process can fork until it has been moved.
-    fn add_with_descendants(&mut self, pid: u32) -> Result<()> {
+    /// Adds the processes of the program that `pid` has started. Repeats the `search`, because a process can fork until it
+    /// has been moved.
+    fn add_all(&mut self, pid: u32, search: impl Fn() -> Vec<u32>) -> Result<()> {
         let mut seen = HashSet::new();
         for _ in 0..MAX_ROUNDS {
             let inside: HashSet<_> = self.cgroups.processes().collect();
-            let mut found = with_descendants(&[pid]);
+            let mut found = search();
             found.retain(|pid| !inside.contains(pid) && seen.insert(*pid));
             if found.is_empty() {
                 return Ok(());

@@ -2,11 +2,11 @@
 
 use anyhow::Result;
 
-use crate::fault::{Fault, NetnsFacts};
+use crate::fault::{Fault, NetnsFacts, SocketOwner};
 use crate::inject::netns::processes;
 use crate::inject::plan::facts_of_listed;
 use crate::inject::read::active::ActiveFault;
-use crate::inject::scope::{Program, record_open_sockets};
+use crate::inject::scope::{MovedServers, Program, record_open_sockets};
 use crate::linux::netlink::nft::Nft;
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::Snapshot;
@@ -17,6 +17,8 @@ pub(in crate::inject) struct Restored {
     fault: Fault,
     pub(in crate::inject) rules: Ruleset,
     program: Option<Program>,
+    /// Locks their cgroups until the rules are committed.
+    _moved_servers: Option<MovedServers>,
 }
 
 impl Restored {
@@ -40,8 +42,19 @@ pub(in crate::inject) fn restored(ns: &NetNs, old: &ActiveFault, facts: &NetnsFa
 
     let snapshot = Snapshot::of(ns);
     let mut facts = facts_of_listed(&snapshot, &fault, facts)?;
-    facts.processes = processes::restored_owner(&snapshot, &fault, &facts.here, &old.endpoints)?;
+    facts.processes = None;
+    let mut moved_servers = None;
+    if old.is_about_processes() && !old.is_share() {
+        let processes = processes::find(&snapshot, &fault.peers, &facts.here)?;
+        if old.moved.is_some() {
+            moved_servers = MovedServers::of(&processes.pids, false).ok();
+        }
+        facts.processes = match &moved_servers {
+            Some(moved) => Some(SocketOwner::Moved(moved.sockets_in_rules())),
+            None => processes::restored_owner(processes, &old.endpoints),
+        };
+    }
     facts.has_companion = old.has_companion;
     facts.program = program.as_ref().map(Program::sockets_in_rules).unwrap_or_default();
-    Ok(Some(Restored { rules: compile(&fault, &facts), fault, program }))
+    Ok(Some(Restored { rules: compile(&fault, &facts), fault, program, _moved_servers: moved_servers }))
 }

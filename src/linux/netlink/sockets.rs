@@ -15,11 +15,11 @@ use netlink_packet_sock_diag::{
 use nix::sys::socket::SockProtocol;
 use rtnetlink::packet_core::{NLM_F_DUMP, NLM_F_REQUEST, Parseable};
 use serde::{Deserialize, Serialize};
-use socket2::Socket;
 
 use super::{NetlinkSocket, encode};
 use crate::linux::netns::NetNs;
 use crate::linux::process;
+use crate::linux::process::socket_tags::send_as_forged;
 use crate::nft::encode::Attributes;
 use crate::nft::encode::netlink::{HEADER, messages, u32_at};
 
@@ -160,16 +160,18 @@ fn window(info: &[u8], at: usize, shift: u8) -> u16 {
     u16::try_from(window).unwrap_or(u16::MAX)
 }
 
-/// Shuts down sockets as if their processes were killed: the kernel sends the pending data and then FIN, all with
-/// `mark`. Skips sockets that cannot be duplicated, and those with their own mark, on which routing may depend. Returns
+/// Shuts down sockets as if their processes were killed: the kernel sends the pending data and then FIN, all tagged as
+/// forged. Skips sockets that cannot be duplicated, and those with their own mark, on which routing may depend. Returns
 /// the inodes of the others.
-pub fn finish(inodes: &BTreeSet<u32>, mark: u32) -> BTreeSet<u32> {
-    let finish = |(inode, socket): (u32, Socket)| {
+pub fn finish(inodes: &BTreeSet<u32>) -> BTreeSet<u32> {
+    let mut finished = BTreeSet::new();
+    for (inode, socket) in process::copies(inodes) {
         let is_unmarked = socket.mark().is_ok_and(|own| own == 0);
-        let end = || socket.set_mark(mark).and_then(|()| socket.shutdown(Shutdown::Both));
-        (is_unmarked && end().is_ok()).then_some(inode)
-    };
-    process::copies(inodes).into_iter().filter_map(finish).collect()
+        if is_unmarked && send_as_forged(&socket).and_then(|()| socket.shutdown(Shutdown::Both)).is_ok() {
+            finished.insert(inode);
+        }
+    }
+    finished
 }
 
 /// A socket that a process holds and that is connected or connecting.

@@ -14,7 +14,7 @@ pub(crate) mod table;
 pub(crate) mod tool;
 pub mod users;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::iter::successors;
@@ -199,19 +199,20 @@ fn descriptors(pid: u32) -> impl Iterator<Item = (u32, i32)> {
 }
 
 /// Duplicates the descriptors of these sockets from the processes that playdead may trace. Needs Linux 5.6.
-pub fn copies(inodes: &BTreeSet<u32>) -> Vec<(u32, Socket)> {
-    let mut copies = BTreeMap::new();
-    if inodes.is_empty() {
-        return Vec::new();
-    }
-    for &pid in ProcessTable::default().pids() {
-        for (inode, descriptor) in descriptors(pid).filter(|(inode, _)| inodes.contains(inode)) {
-            if !copies.contains_key(&inode) {
-                copies.extend(copy(pid, descriptor).ok().map(|socket| (inode, socket)));
-            }
+/// Each is duplicated only when it is needed, because there may be more than the limit of open files.
+pub fn copies(inodes: &BTreeSet<u32>) -> impl Iterator<Item = (u32, Socket)> {
+    let pids = if inodes.is_empty() { Vec::new() } else { ProcessTable::default().pids().to_vec() };
+    let mut missing = inodes.clone();
+    let all =
+        pids.into_iter().flat_map(|pid| descriptors(pid).map(move |(inode, descriptor)| (pid, inode, descriptor)));
+    all.filter_map(move |(pid, inode, descriptor)| {
+        if !missing.contains(&inode) {
+            return None;
         }
-    }
-    copies.into_iter().collect()
+        let socket = copy(pid, descriptor).ok()?;
+        missing.remove(&inode);
+        Some((inode, socket))
+    })
 }
 
 #[expect(unsafe_code, reason = "the calls have no safe wrapper")]

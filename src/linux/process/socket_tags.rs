@@ -13,6 +13,7 @@ use socket2::{Domain, Socket};
 
 use super::caller::may_act_for;
 use super::{copy, descriptors};
+use crate::nft::{FORGED_MARK, FORGED_TAG};
 
 const TAG_MASK: u32 = 0xf000_0000;
 const TAG: u32 = 0x5000_0000;
@@ -30,7 +31,8 @@ pub(crate) struct Tagged {
 /// Tags the IP sockets of a process, unless they have a tag. Fails if this process may not trace the other one.
 pub(crate) fn add(pid: u32) -> io::Result<Tagged> {
     let mut tagged = Tagged::default();
-    for (inode, socket) in ip_sockets(pid)? {
+    for socket in ip_sockets(pid) {
+        let (inode, socket) = socket?;
         match priority(&socket)? {
             tag if tag & TAG_MASK == TAG => tagged.tags.push(tag),
             own if own > OWN_PRIORITY || !is_callers(&socket) => tagged.skipped += 1,
@@ -46,7 +48,7 @@ pub(crate) fn add(pid: u32) -> io::Result<Tagged> {
 
 /// Restores the priorities of a process's sockets, as far as possible.
 pub(crate) fn remove(pid: u32) {
-    for (_, socket) in ip_sockets(pid).unwrap_or_default() {
+    for (_, socket) in ip_sockets(pid).map_while(Result::ok) {
         if let Some(tag) = priority(&socket).ok().filter(|tag| tag & TAG_MASK == TAG && is_callers(&socket)) {
             let _ = set_priority(&socket, tag & OWN_PRIORITY);
         }
@@ -58,17 +60,20 @@ fn is_callers(socket: &Socket) -> bool {
     fstat(socket).is_ok_and(|file| may_act_for(Uid::from_raw(file.st_uid)))
 }
 
-fn ip_sockets(pid: u32) -> io::Result<Vec<(u32, Socket)>> {
-    let mut sockets = Vec::new();
-    for (inode, descriptor) in descriptors(pid) {
-        match copy(pid, descriptor) {
-            Ok(socket) if matches!(socket.domain(), Ok(Domain::IPV4 | Domain::IPV6)) => sockets.push((inode, socket)),
-            // The socket may have been closed, or the process may have exited.
-            Err(error) if !matches!(error.raw_os_error(), Some(libc::EBADF | libc::ESRCH)) => return Err(error),
-            _ => {}
-        }
-    }
-    Ok(sockets)
+/// Duplicates one socket at a time, because a process may have more than playdead's limit of open files.
+fn ip_sockets(pid: u32) -> impl Iterator<Item = io::Result<(u32, Socket)>> {
+    descriptors(pid).filter_map(move |(inode, descriptor)| match copy(pid, descriptor) {
+        Ok(socket) if matches!(socket.domain(), Ok(Domain::IPV4 | Domain::IPV6)) => Some(Ok((inode, socket))),
+        // The socket may have been closed, or the process may have exited.
+        Err(error) if !matches!(error.raw_os_error(), Some(libc::EBADF | libc::ESRCH)) => Some(Err(error)),
+        _ => None,
+    })
+}
+
+/// Makes the rules recognize all that the socket sends as playdead's own.
+pub(in crate::linux) fn send_as_forged(socket: &Socket) -> io::Result<()> {
+    socket.set_mark(FORGED_MARK)?;
+    set_priority(socket, FORGED_TAG)
 }
 
 fn priority(socket: &Socket) -> io::Result<u32> {

@@ -11,7 +11,8 @@ use crate::linux::process::users::Users;
 /// What distinguishes the sockets of a program from those of all others.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Identity {
-    /// All processes of the program: those that were asked about, and those that only its cgroup or user reveals.
+    /// All processes of the program: those that were asked about, their descendants, and those that only its cgroup
+    /// or user reveals.
     pub(crate) pids: Vec<u32>,
     /// Its cgroup, if that contains no other program.
     pub(crate) own_cgroup: Option<Group>,
@@ -31,9 +32,11 @@ impl Identity {
         }
 
         let shared_service = group.and_then(|shared| service_of(snapshot, &shared, pids));
-        let mut pids = pids.to_vec();
-        if let Some(of_same_user) = users.as_ref().and_then(|users| users.exclusive_to.as_ref()) {
-            pids.extend(of_same_user);
+        let mut pids = cgroup::with_descendants_inside(snapshot.processes(), pids);
+        for of_same_user in users.iter().flat_map(|users| &users.exclusive_to).flatten() {
+            if !pids.contains(of_same_user) {
+                pids.push(*of_same_user);
+            }
         }
         Ok(Self { pids, own_cgroup: None, users, shared_service })
     }

@@ -1,12 +1,12 @@
 //! `--except`: rules at the head of every base chain accept excepted traffic before the fault's rules see it.
 
 use super::nat::is_dnat;
-use super::statements::{accept, is_neighbour_discovery};
-use super::{Chain, Compiler, DOOMED_MARK, Family, Hook, Ip, Key, Order, Set, Stmt, rule, sets};
+use super::statements::{accept, is_arp, is_neighbour_discovery};
+use super::tags::{self, lacks_tag};
+use super::{Chain, Compiler, Family, Hook, Ip, Key, Order, Set, Stmt, rule, sets};
 
 /// The ICMPv6 types of neighbour solicitations and advertisements, which have a target address.
 const HAS_TARGET: [u8; 2] = [135, 136];
-const ARP_ETHER_TYPE: [u8; 2] = [0x08, 0x06];
 
 /// The conditions of one rule.
 type Match = Vec<Stmt>;
@@ -20,7 +20,7 @@ impl Compiler<'_> {
             Family::Inet => [by_endpoint(), self.by_original_destination(), ndp()].concat(),
             Family::Netdev | Family::Bridge => [by_endpoint(), ndp(), arp(family)].concat(),
             Family::Arp => arp(family),
-            // These tables see only packets that the inet table has marked.
+            // These tables see only packets that the inet table has tagged.
             Family::Ip | Family::Ip6 => Vec::new(),
         };
         let has_set = |stmt: &Stmt| matches!(stmt, Stmt::In(_, name) if sets.iter().any(|set| set.name == *name));
@@ -29,7 +29,7 @@ impl Compiler<'_> {
         for chain in chains.iter_mut().filter(|chain| chain.hook.is_some()) {
             // A packet that was rerouted to lo to be dropped has a loopback address now, which may be excepted.
             let sees_doomed = family == Family::Inet && matches!(chain.hook, Some(Hook::Prerouting(_)));
-            let not_doomed = sees_doomed.then(|| Stmt::Is(Key::Mark, Order::Ne, DOOMED_MARK.to_ne_bytes().to_vec()));
+            let not_doomed = sees_doomed.then(|| lacks_tag(tags::DOOMED));
             let accepting = |conditions: &Match| rule(not_doomed.iter().chain(conditions).cloned().chain([accept()]));
             chain.rules.splice(0..0, matches.iter().map(accepting));
         }
@@ -77,7 +77,7 @@ fn ndp() -> Vec<Match> {
 
 /// Matches ARP from or to a spared neighbour.
 fn arp(family: Family) -> Vec<Match> {
-    let is_arp = (family != Family::Arp).then(|| Stmt::Is(Key::Protocol, Order::Eq, ARP_ETHER_TYPE.to_vec()));
+    let is_arp = (family != Family::Arp).then(is_arp);
     let by_address = |key| is_arp.iter().cloned().chain([Stmt::In(vec![key], Ip::V4.name(sets::SPARED))]).collect();
     vec![by_address(Key::ArpSaddr), by_address(Key::ArpDaddr)]
 }

@@ -2,8 +2,8 @@
 
 use super::super::key::{FIN, RST, SYN};
 use super::statements::{
-    carries_data, goto, has_flags, is_destination_unreachable, is_neighbour_discovery, is_not_tcp, is_tcp, jump,
-    opens_connection,
+    carries_data, goto, has_flags, is_arp, is_destination_unreachable, is_neighbour_discovery, is_not_tcp, is_tcp,
+    jump, opens_connection,
 };
 use super::{
     Base, Chain, Compiler, FIRST, FROM, Failure, Family, Hook, Ip, Key, Order, Rule, Stmt, TO, Table, Verdict, Way,
@@ -14,8 +14,6 @@ use crate::fault::HEALTH_CHECK_PORTS;
 /// The counter of the packets that local programs tried to send to a dead host. Those that wait for an ARP reply never
 /// reach the other counters.
 pub const ATTEMPTS_COUNTER: &str = "attempts";
-
-const ARP: [u8; 2] = [0x08, 0x06];
 
 impl Compiler<'_> {
     pub(super) fn restrict_hits(&self, table: &mut Table) {
@@ -91,7 +89,7 @@ fn all_but_health_checks(family: Family, count: &Stmt) -> Vec<Rule> {
     }
     ignored.push(vec![is_neighbour_discovery()]);
     if family != Family::Inet {
-        ignored.push(vec![Stmt::Is(Key::Protocol, Order::Eq, ARP.to_vec())]);
+        ignored.push(vec![is_arp()]);
     }
     when(&ignored, &Stmt::Do(Verdict::Return)).into_iter().chain([rule([count.clone()])]).collect()
 }

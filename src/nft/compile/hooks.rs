@@ -2,14 +2,13 @@
 
 use super::super::element::Element;
 use super::neighbours::asks;
-use super::statements::{
-    accept, goto, has_vlan_tag, is_destination_unreachable, is_for_many_hosts, is_mark, is_neighbour_discovery, is_udp,
-};
+use super::statements::{accept, goto, has_vlan_tag, is_destination_unreachable, is_udp};
+use super::tags::{self, has_tag};
 use super::verdict_chains::{FROM_PEER, REFUSE, TO_PEER, count_and_drop_of};
 use super::{
-    ABSORB, COPY_MARK, COVERED_SET, Chain, Compiler, DOOMED_MARK, DropMethod, FIN_WAIT, FIRST, FORGED_MARK, Failure,
-    Family, Hook, Ip, Key, LAST, Order, PACED, PACED_LIFE, Per, Rate, Rule, Set, Stmt, TO, Table, Update, Verdict, Way,
-    chain, rule, sets, when, with_extra,
+    ABSORB, COVERED_SET, Chain, Compiler, DropMethod, FIN_WAIT, FIRST, FORGED_MARK, Failure, Family, Hook, Ip, Key,
+    LAST, Order, PACED, PACED_LIFE, Per, Rate, Rule, Set, Stmt, TO, Table, Update, Verdict, Way, chain, rule, sets,
+    when, with_extra,
 };
 use crate::fault::{BridgeReject, Connections, Device, NetnsFacts, Proto};
 
@@ -62,7 +61,7 @@ impl Compiler<'_> {
 
     /// Handles incoming packets before they are routed.
     fn prerouting(&self, to: bool, from: bool, refuses: bool) -> Vec<Rule> {
-        let mut rules = vec![rule([is_mark(DOOMED_MARK), Stmt::Do(Verdict::Drop)])];
+        let mut rules = vec![rule([has_tag(tags::DOOMED), Stmt::Do(Verdict::Drop)])];
         rules.extend(self.untracked());
         if self.is_lossy() {
             // The bridge table has already applied the loss to bridged and locally delivered frames. With
@@ -72,6 +71,7 @@ impl Compiler<'_> {
         rules.extend(self.local_is_spared(&[on_lo(), fib(Order::Eq, LOCAL)]));
         rules.extend(self.errors(DropMethod::Drop));
         if from {
+            rules.extend(self.by_sender(Family::Inet));
             // The loss is applied to a forwarded packet when it leaves.
             let here = self.is_lossy().then(|| fib(Order::Ne, UNICAST));
             rules.extend(when(&with_extra(self.matches_here(Way::From), here.as_ref()), &goto(FROM_PEER)));
@@ -81,13 +81,9 @@ impl Compiler<'_> {
         if to {
             rules.extend(self.sought(goto(TO_PEER)));
             rules.extend(when(&with_extra(self.matches_here(Way::To), Some(&fib(Order::Eq, LOCAL))), &goto(TO_PEER)));
+            rules.extend(self.arrived_on_devices());
         }
-        if to {
-            rules.extend(self.sent_to_all());
-        }
-        // Without the egress hook only copies come back on lo, and the input chain rejects those. On Linux 5.10,
-        // rejecting them here leaks a route, which keeps the namespace from ever being freed.
-        if refuses && self.uses_egress() {
+        if refuses && self.rejects_on_arrival() {
             // Packets that the egress hook redirected arrive on lo as if they were for this host. So do copies.
             let stolen = [on_lo(), fib(Order::Ne, LOCAL)];
             rules.extend(self.after_the_way(&stolen));
@@ -96,16 +92,17 @@ impl Compiler<'_> {
         rules
     }
 
-    /// Drops broadcasts and multicasts on the devices of a dead host. Neighbour discovery is exempt, because the host's
-    /// other addresses still need it.
-    fn sent_to_all(&self) -> Vec<Rule> {
-        let of = |device: &String| {
-            let came = || Stmt::Is(Key::IifName, Order::Eq, sixteen_bytes(device));
-            is_for_many_hosts().map(|is_for_many| rule([came(), is_for_many, goto(TO_PEER)]))
-        };
-        let rules: Vec<_> = self.facts.devices_of_peers.iter().flat_map(of).collect();
-        let discovery = (!rules.is_empty()).then(|| rule([is_neighbour_discovery(), accept()]));
-        discovery.into_iter().chain(rules).collect()
+    /// Whether the packets that come back on lo are rejected in the prerouting hook. Without the egress hook they are
+    /// only copies, which can wait for the input hook, unless a container engine drops them first. On Linux 5.10,
+    /// rejecting them earlier leaks a route, which keeps the namespace from ever being freed.
+    fn rejects_on_arrival(&self) -> bool {
+        self.uses_egress() || self.facts.translates
+    }
+
+    /// Whether packets from the peers' addresses are filtered when they leave this host. A share has filtered them on
+    /// arrival, and its host may take over such an address.
+    pub(super) fn filters_own_packets(&self) -> bool {
+        !self.fault.is_share()
     }
 
     /// Rejects matching packets, and limits ICMP errors to the rate of a real peer or router. The kernel limits the
@@ -153,10 +150,13 @@ impl Compiler<'_> {
             if !self.uses_egress() {
                 // `matches_here` skips lo for the connections that the peer opened.
                 let copies = Ip::BOTH.into_iter().filter_map(|ip| self.matches_outgoing(Way::To, ip)).collect();
-                judged.extend(when(&with_extra(copies, Some(&is_mark(COPY_MARK))), &goto(REFUSE)));
+                judged.extend(when(&with_extra(copies, Some(&has_tag(tags::COPY))), &goto(REFUSE)));
             }
         }
         judged.extend(self.translated(to, from, refuses));
+        if to {
+            judged.extend(self.received_on_opened());
+        }
         let spared = self.local_is_spared(&[on_lo()]).filter(|_| !judged.is_empty());
         spared.into_iter().chain(judged).collect()
     }
@@ -175,7 +175,7 @@ impl Compiler<'_> {
         rules.extend(self.translated(to, from, refuses));
         rules.extend(self.dnat_within_bridge(to));
         let mut own = Vec::new();
-        if from && (!refuses || self.matches_before_snat()) {
+        if from && self.filters_own_packets() && (!refuses || self.matches_before_snat()) {
             own.extend(when(&self.matches(Way::From), &goto(FROM_PEER)));
         }
         if to {
@@ -204,8 +204,9 @@ impl Compiler<'_> {
     fn output(&self, to: bool, from: bool) -> Vec<Rule> {
         let mut rules = self.errors(DropMethod::Reroute);
         rules.extend(self.sent_to_published_ports(DropMethod::Reroute));
-        if from {
+        if from && self.filters_own_packets() {
             rules.extend(when(&self.matches(Way::From), &goto(rerouting(Way::From))));
+            rules.extend(self.sent_on_dead_devices(rerouting(Way::From)));
         }
         if to {
             if !self.filters_after_dnat() {
@@ -216,13 +217,13 @@ impl Compiler<'_> {
         if !rules.is_empty() {
             rules.insert(0, self.is_covered());
         }
-        rules.extend(self.opened().filter(|_| from).map(|opened| rule([opened, goto(rerouting(Way::From))])));
-        let mut marked = if from { self.mark_opened() } else { Vec::new() };
-        if !marked.is_empty() {
-            marked.insert(0, rule([is_mark(FORGED_MARK), accept()]));
+        let mut tagging = Vec::new();
+        if from && let Some(opened) = self.opened() {
+            tagging = self.tag_opened();
+            rules.push(rule([opened, goto(rerouting(Way::From))]));
         }
         let untracked = self.untracked().into_iter().collect();
-        [untracked, self.signed_by_peer(), self.in_their_name(), self.whole(), marked, rules].concat()
+        [untracked, self.signed_by_peer(), self.in_their_name(), self.whole(), tagging, rules].concat()
     }
 
     /// Sets the source of ICMP errors to the peer's address, which is the destination of the quoted packet. The kernel
@@ -338,13 +339,14 @@ impl Compiler<'_> {
     fn egress(&self, to: bool, from: bool) -> Vec<Rule> {
         let mut rules = self.errors(DropMethod::RedirectToLo);
         rules.extend(self.sent_to_published_ports(DropMethod::RedirectToLo));
-        if from {
+        if from && self.filters_own_packets() {
             if !self.facts.devices_of_peers.is_empty() && self.silences_neighbours() {
                 // The kernel's own ARP is already dropped. ARP that programs send passes no other hook.
                 rules.extend(self.arp_rules(Family::Bridge, false, true));
             }
             rules.extend(when(&self.matches(Way::From), &goto(FROM_PEER)));
             rules.extend(self.opened().map(|opened| rule([opened, goto(FROM_PEER)])));
+            rules.extend(self.frames_on_dead_devices());
         }
         if to {
             // Neighbour solicitations are still sent, as they would be to a host that does not reply.
@@ -365,6 +367,9 @@ impl Compiler<'_> {
         let [to, from] = [0, 1].map(|i| !fates[i].rules.is_empty());
         let mut rules = self.errors(DropMethod::Drop);
         let mut refuse = self.refuse();
+        if from {
+            rules.extend(self.by_sender(Family::Bridge));
+        }
         if self.silences_neighbours() {
             rules.extend(self.arp_rules(Family::Bridge, to, from));
         }

@@ -19,12 +19,14 @@
 
 mod bad_link;
 mod companion;
+mod devices;
 mod distance;
 mod except;
 mod fallback;
 mod first_packet;
 mod hits;
 mod hooks;
+mod macs;
 mod nat;
 mod neighbours;
 mod observer;
@@ -36,6 +38,7 @@ mod routing;
 mod scope;
 mod slow;
 mod statements;
+mod tags;
 mod tcp_seq;
 mod twin;
 mod verdict_chains;
@@ -47,10 +50,12 @@ use std::time::Duration;
 
 pub use fallback::HOLD_LEASE;
 pub use hits::ATTEMPTS_COUNTER;
+pub use macs::{BLOCKED_MACS, CONNECTED_MACS};
 pub use observer::{DELIVERED_SETS, OBSERVER_PREFIX, RECEIVED_SETS, SENT_SETS, observer_rules};
 pub use owner::ENDPOINT_SETS;
 pub use scope::{CONTACT_SETS, OpenSocket, UNTRACKED_COUNTER, is_scope_set, open_socket_sets, read_contact};
 pub use slow::RUNNING_SET;
+pub use tags::{FORGED_MARK, FORGED_TAG};
 pub use tcp_seq::SAID;
 
 use super::key::{Base, Ip, Key};
@@ -60,15 +65,8 @@ use super::value::{
 };
 use crate::fault::{
     Bounds, BridgeReject, Connections, Device, Fault, Feature, Field, Kind as Failure, Lifetime, LossScope,
-    MatchedCgroups, Meta, NetnsFacts, OpenConnections, Proto,
+    MatchedCgroups, Meta, MovedCgroups, NetnsFacts, OpenConnections, Proto,
 };
-
-/// The mark of the segments that playdead forges on behalf of a dead process ("play").
-pub const FORGED_MARK: u32 = 0x706c_6179;
-/// The mark of packets that were rerouted to lo to be dropped there ("dead").
-const DOOMED_MARK: u32 = 0x6465_6164;
-/// The mark of the copies of packets that are to be rejected ("copy").
-const COPY_MARK: u32 = 0x636f_7079;
 
 /// While this set contains a packet's protocol, bare ACKs are dropped silently instead of rejected.
 const ABSORB: &str = "absorb";
@@ -112,7 +110,7 @@ pub fn compile(fault: &Fault, facts: &NetnsFacts) -> Ruleset {
 /// Like [`compile`], for a caller that already has the [`Fault::digest`], which is slow for many peers.
 pub(crate) fn compile_with_digest(fault: &Fault, digest: u32, facts: &NetnsFacts) -> Ruleset {
     let (requested, fault) = (fault, &*fallback::with_lease(fault, facts));
-    let sets = [peer_sets(fault), owner::endpoint_sets(facts), sets::own(facts)].concat();
+    let sets = [peer_sets(fault), owner::sets(facts), macs::sets(fault, facts), sets::own(facts)].concat();
     let compiler = Compiler { fault, facts, sets };
     let mut tables: Vec<_> = if fault.name.is_companion() {
         compiler.companion()
@@ -138,6 +136,7 @@ pub(crate) fn compile_with_digest(fault: &Fault, digest: u32, facts: &NetnsFacts
         table.fields = vec![(Field::Version, env!("CARGO_PKG_VERSION").into())];
         table.fields.extend(facts.has_companion.then(|| (Field::Companion, "yes".into())));
         table.fields.extend(MatchedCgroups::of(fault, facts).to_field().map(|ids| (Field::Cgroups, ids)));
+        table.fields.extend(MovedCgroups::of(fault, facts).map(|moved| (Field::Moved, moved.to_field())));
         if let Failure::Slow(shape) = fault.kind {
             table.fields.push((Field::Shape, shape.to_string()));
         }
@@ -201,7 +200,7 @@ impl Compiler<'_> {
             chains.iter_mut().for_each(without_writes::remove_from);
         }
         if self.facts.translates {
-            chains.iter_mut().for_each(nat::untrack_doomed);
+            chains.iter_mut().for_each(nat::hide_doomed);
         }
         chains.retain(|chain| !chain.rules.is_empty());
         chains.iter().any(|chain| chain.hook.is_some()).then(|| self.gated_table(family, sets, chains))

@@ -7,11 +7,10 @@
 
 use super::super::key::{FIN, RST};
 use super::hooks::{LOCAL, by_bridge, fib, rerouting, sixteen_bytes};
-use super::statements::{accept, goto, is_ip, is_mark, is_tcp, is_udp, mark};
+use super::statements::{accept, goto, is_ip, is_tcp, is_udp};
+use super::tags::{self, has_tag, tag};
 use super::verdict_chains::{FROM_PEER, REFUSE, TO_PEER};
-use super::{
-    Chain, Compiler, DOOMED_MARK, FORGED_MARK, Failure, Fault, Ip, Key, Order, Rule, Stmt, Way, rule, when, with_extra,
-};
+use super::{Chain, Compiler, Failure, Fault, Ip, Key, Order, Rule, Stmt, Way, rule, when, with_extra};
 use crate::fault::{NetnsFacts, Proto};
 
 /// The values of `ct direction`.
@@ -147,7 +146,7 @@ impl Compiler<'_> {
     pub(super) fn untracked(&self) -> Option<Rule> {
         let is_probe = Stmt::Is(Key::TcpFlags(FIN | RST), Order::Eq, vec![0]);
         (self.facts.translates && self.speaks_for_others())
-            .then(|| rule([is_mark(FORGED_MARK), is_probe, Stmt::NoTrack]))
+            .then(|| rule([has_tag(tags::FORGED_TAG), is_probe, Stmt::NoTrack]))
     }
 
     fn has_nat_and_bridge(&self) -> bool {
@@ -175,11 +174,16 @@ impl Compiler<'_> {
 }
 
 /// Keeps DNAT from acting on the loopback address that a packet gets when it is rerouted to be dropped. Podman, for
-/// example, would send it to the container that publishes its port.
-pub(super) fn untrack_doomed(chain: &mut Chain) {
+/// example, would send it to the container that publishes its port. The source becomes a loopback address too, because
+/// Kubernetes drops other packets to 127.0.0.0/8 in the output hook, and their senders would get EPERM.
+pub(super) fn hide_doomed(chain: &mut Chain) {
     for Rule(statements) in &mut chain.rules {
-        if let Some(doomed) = statements.iter().position(|stmt| *stmt == mark(DOOMED_MARK)) {
+        if let Some(doomed) = statements.iter().position(|stmt| *stmt == tag(tags::DOOMED)) {
             statements.insert(doomed, Stmt::NoTrack);
+        }
+        let loopback = Ip::V4.loopback();
+        if let Some(rerouted) = statements.iter().position(|stmt| *stmt == Stmt::Write(Key::Daddr4, loopback.clone())) {
+            statements.insert(rerouted, Stmt::Write(Key::Saddr4, loopback));
         }
     }
 }

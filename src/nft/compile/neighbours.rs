@@ -1,6 +1,6 @@
 //! Rules for ARP and neighbour discovery. A dead host answers neither.
 
-use super::statements::goto;
+use super::statements::{goto, is_arp};
 use super::verdict_chains::{FROM_PEER, TO_PEER};
 use super::{
     Compiler, DropMethod, FIRST, Failure, Family, Hook, Ip, Key, Order, Rule, Stmt, Table, Way, chain, rule, sets,
@@ -35,8 +35,13 @@ impl Compiler<'_> {
         }
         let fates = [Way::To, Way::From].map(|way| self.chain_for_any_frame(way, DropMethod::Drop));
         let [to, from] = [0, 1].map(|i| !fates[i].rules.is_empty());
-        let inward = self.arp_rules(Family::Arp, to, from);
-        let outward = self.arp_rules(Family::Arp, to && !self.sends_neighbour_requests(), from);
+        let mut inward = self.arp_rules(Family::Arp, to, from);
+        let mut outward =
+            self.arp_rules(Family::Arp, to && !self.sends_neighbour_requests(), from && self.filters_own_packets());
+        if from {
+            inward.splice(0..0, self.by_sender(Family::Arp));
+            outward.extend(self.sent_on_dead_devices(FROM_PEER));
+        }
         let [to_peer, from_peer] = fates;
         let chains = vec![
             to_peer,
@@ -52,7 +57,7 @@ impl Compiler<'_> {
         let ends = [(from, Key::ArpSaddr, Key::ArpDaddr, FROM_PEER), (to, Key::ArpDaddr, Key::ArpSaddr, TO_PEER)];
         let of = |(_, peer, other, fate): (bool, Key, Key, &'static str)| {
             let scope = self.scope(Ip::V4, other)?;
-            let is_arp = (family == Family::Bridge).then(|| Stmt::Is(Key::Protocol, Order::Eq, vec![0x08, 0x06]));
+            let is_arp = (family == Family::Bridge).then(is_arp);
             let stmts = is_arp.into_iter().chain([Stmt::In(vec![peer], hosts.name)]).chain(scope);
             Some(rule(stmts.chain([goto(fate)])))
         };

@@ -1,60 +1,109 @@
 //! Recognizes the outgoing connections of a local process by the owner of their sockets.
 
-use std::net::SocketAddr;
-
 use super::super::element::Element;
-use super::statements::{is_mark, mark};
+use super::statements::{accept, goto};
+use super::tags::{self, has_tag, tag};
+use super::verdict_chains::TO_PEER;
 use super::{Compiler, Ip, Key, Order, Rule, Set, Stmt, rule, sets};
 use crate::fault::{NetnsFacts, Proto, SocketOwner};
 
-/// Marks packets from sockets that a peer's process opened ("open").
-pub(super) const OPENED_MARK: u32 = 0x6f70_656e;
 /// The sets that hold the endpoints of [`SocketOwner::SharedUsers`], as address, protocol and port.
 pub const ENDPOINT_SETS: [&str; 2] = ["endpoints4", "endpoints6"];
+/// The set that holds the tags of the sockets that a moved process already had.
+const OLDER_SOCKETS: &str = "older_sockets";
 
 impl Compiler<'_> {
-    /// Marks the packets of the processes' outgoing connections. The owner of a socket is known in the output hook, but
+    /// Tags the packets of the processes' outgoing connections. The owner of a socket is known in the output hook, but
     /// no longer when a packet comes back in on the loopback device.
-    pub(super) fn mark_opened(&self) -> Vec<Rule> {
-        Ip::BOTH.into_iter().filter_map(|ip| self.mark_opened_of(ip)).flatten().collect()
-    }
-
-    fn mark_opened_of(&self, ip: Ip) -> Option<Vec<Rule>> {
-        let is_user = |id: &u32| Stmt::Is(Key::SocketUid, Order::Eq, id.to_ne_bytes().to_vec());
-        let (owners, endpoints) = match self.facts.processes.as_ref()? {
-            SocketOwner::Cgroup(group) => (vec![Stmt::Opened(group.clone())], None),
-            SocketOwner::Users(ids) => (ids.iter().map(is_user).collect(), None),
-            SocketOwner::SharedUsers(ids, _) => {
-                (ids.iter().map(is_user).collect(), Some(self.set(ip.name(ENDPOINT_SETS))?))
+    pub(super) fn tag_opened(&self) -> Vec<Rule> {
+        let Some(owner) = &self.facts.processes else { return Vec::new() };
+        let mut rules = Vec::new();
+        for ip in Ip::BOTH {
+            let Some(mut rest) = self.is_outgoing_connection(ip, [ip.saddr(), Key::Sport, ip.daddr()]) else {
+                continue;
+            };
+            if let SocketOwner::SharedUsers(..) = owner {
+                let Some(endpoints) = self.set(ip.name(ENDPOINT_SETS)) else { continue };
+                rest.push(Stmt::In(endpoints.key.clone(), endpoints.name));
             }
-        };
-        let served = self.set(ip.name(sets::PORTS))?;
-        let mut rest = vec![Stmt::NotIn(vec![ip.saddr(), Key::L4proto, Key::Sport], served.name)];
-        rest.extend(endpoints.map(|set| Stmt::In(set.key.clone(), set.name)));
-        rest.extend(self.scope(ip, ip.daddr())?);
-        rest.push(mark(OPENED_MARK));
-        Some(
-            owners.into_iter().map(|owner| rule(self.proto().into_iter().chain([owner]).chain(rest.clone()))).collect(),
-        )
+            rest.push(tag(tags::opened_by(owner.key())));
+            for is_owner in self.matches_sender(owner) {
+                rules.push(rule(self.proto().into_iter().chain([is_owner]).chain(rest.clone())));
+            }
+        }
+
+        if !rules.is_empty() {
+            rules.splice(0..0, [tags::FORGED_TAG, tags::DOOMED].map(|kept| rule([has_tag(kept), accept()])));
+        }
+        rules
     }
 
-    /// Matches the marked packets. `None` if the rules cannot identify the processes.
+    /// Matches the tagged packets. `None` if the rules cannot identify the processes.
     pub(super) fn opened(&self) -> Option<Stmt> {
-        self.facts.processes.as_ref().map(|_| is_mark(OPENED_MARK))
+        self.facts.processes.as_ref().map(|owner| has_tag(tags::opened_by(owner.key())))
+    }
+
+    /// Handles what arrives on the processes' outgoing connections. A process fault needs only the other direction,
+    /// because the kernel of a hung process still receives, and a dead one has no connections.
+    pub(super) fn received_on_opened(&self) -> Vec<Rule> {
+        let Some(owner) = self.facts.processes.as_ref() else { return Vec::new() };
+        if self.fault.kind.needs_port() {
+            return Vec::new();
+        }
+        let mut rules = Vec::new();
+        for ip in Ip::BOTH {
+            let Some(rest) = self.is_outgoing_connection(ip, [ip.daddr(), Key::Dport, ip.saddr()]) else { continue };
+            for cgroup in owner.cgroups() {
+                let conditions = self.proto().into_iter().chain([Stmt::Opened(cgroup.clone())]).chain(rest.clone());
+                rules.push(rule(conditions.chain([goto(TO_PEER)])));
+            }
+        }
+        rules
+    }
+
+    /// The conditions for a connection that no other rule matches, from the keys for the process's address, its port and
+    /// the other end's address. `None` if the fault excludes this IP version.
+    fn is_outgoing_connection(&self, ip: Ip, [address, port, other]: [Key; 3]) -> Option<Vec<Stmt>> {
+        // A process that listens only on IPv4 can still connect over IPv6.
+        let is_unnamed = match self.set(ip.name(sets::PORTS)) {
+            Some(served) => Stmt::NotIn(vec![address, Key::L4proto, port], served.name),
+            None => super::statements::is_ip(ip),
+        };
+        Some([is_unnamed].into_iter().chain(self.scope(ip, other)?).collect())
+    }
+
+    /// The alternative conditions that match a packet from one of the owner's sockets.
+    fn matches_sender(&self, owner: &SocketOwner) -> Vec<Stmt> {
+        let mut alternatives: Vec<_> = owner.cgroups().iter().cloned().map(Stmt::Opened).collect();
+        alternatives.extend(self.set(OLDER_SOCKETS).map(|set| Stmt::In(set.key.clone(), set.name)));
+        if let SocketOwner::Users(ids) | SocketOwner::SharedUsers(ids, _) = owner {
+            alternatives.extend(ids.iter().map(|id| Stmt::Is(Key::SocketUid, Order::Eq, id.to_ne_bytes().to_vec())));
+        }
+        alternatives
     }
 }
 
-/// Those of the [`ENDPOINT_SETS`] that have elements.
-pub(super) fn endpoint_sets(facts: &NetnsFacts) -> Vec<Set> {
-    let Some(SocketOwner::SharedUsers(_, endpoints)) = &facts.processes else { return Vec::new() };
-    let of = |ip: Ip| {
-        let element = |endpoint: &SocketAddr| {
-            let (version, address) = Ip::encode(endpoint.ip());
-            (version == ip).then(|| Element::one(&[&address, Proto::Tcp.numbers(), &endpoint.port().to_be_bytes()]))
-        };
-        let (name, key) = (ip.name(ENDPOINT_SETS), vec![ip.daddr(), Key::L4proto, Key::Dport]);
-        let elements = endpoints.iter().filter_map(element).collect::<Vec<_>>().into();
-        Set { name, key, data: None, interval: false, timeout: false, dynamic: None, elements }
-    };
-    Ip::BOTH.into_iter().map(of).filter(|set| !set.elements.is_empty()).collect()
+/// The sets that identify the sockets of the peers' processes. Empty ones are left out.
+pub(super) fn sets(facts: &NetnsFacts) -> Vec<Set> {
+    match &facts.processes {
+        Some(SocketOwner::Moved(program)) => {
+            let elements = program.tags.iter().map(|tag| Element::one(&[&tag.to_ne_bytes()])).collect();
+            Vec::from_iter(Set::fixed(OLDER_SOCKETS, vec![Key::Priority], elements))
+        }
+        Some(SocketOwner::SharedUsers(_, endpoints)) => {
+            let mut sets = Vec::new();
+            for ip in Ip::BOTH {
+                let mut elements = Vec::new();
+                for endpoint in endpoints {
+                    let (version, address) = Ip::encode(endpoint.ip());
+                    if version == ip {
+                        elements.push(Element::one(&[&address, Proto::Tcp.numbers(), &endpoint.port().to_be_bytes()]));
+                    }
+                }
+                sets.extend(Set::fixed(ip.name(ENDPOINT_SETS), vec![ip.daddr(), Key::L4proto, Key::Dport], elements));
+            }
+            sets
+        }
+        Some(SocketOwner::Cgroup(_) | SocketOwner::Users(_)) | None => Vec::new(),
+    }
 }

@@ -5,17 +5,14 @@
 //! fragmented, since fragments cannot be rejected. On a kernel without `dup`, the original is rejected.
 
 use super::hooks::rerouting;
-use super::statements::{accept, goto, is_mark, is_not_tcp, is_tcp, mark};
-use super::verdict_chains::{ANSWER_MARK, REFUSE, doomed};
+use super::statements::{accept, goto, is_not_tcp, is_tcp};
+use super::tags::{self, has_tag, tag};
+use super::verdict_chains::{REFUSE, doomed};
 use super::{
-    Base, COPY_MARK, Chain, Compiler, DOOMED_MARK, FIRST, Failure, Family, Feature, Hook, Ip, Key, Order, Rule, Stmt,
-    Table, Way, chain, rule, when, with_extra,
+    Base, Chain, Compiler, FIRST, Failure, Family, Feature, Hook, Ip, Key, Order, Rule, Stmt, Table, Way, chain, rule,
+    when, with_extra,
 };
 
-/// The mark of packets that are to be rejected as by a closed port ("refu").
-const REFUSED_MARK: u32 = 0x7265_6675;
-/// The mark of packets that are to be rejected by ICMP even if they are TCP ("unre").
-const UNREACHABLE_MARK: u32 = 0x756e_7265;
 const ANSWER: &str = "answer";
 /// The minimum MTU of IPv6. Longer packets may be fragmented.
 const MIN_MTU: u16 = 1280;
@@ -29,8 +26,8 @@ impl Compiler<'_> {
             return None;
         }
         let aside = |conditions: Option<Stmt>, copy: Stmt| {
-            let refused = [is_mark(self.refusal_mark())].into_iter().chain(conditions);
-            rule(refused.chain([mark(COPY_MARK), copy]).chain(doomed(ip)))
+            let refused = [has_tag(self.refusal_tag())].into_iter().chain(conditions);
+            rule(refused.chain([tag(tags::COPY), copy]).chain(doomed(ip)))
         };
         // Copy to lo, where the code that closes open connections captures the client's segments.
         let by_tcp = self.resets().then(|| aside(Some(is_tcp()), Stmt::CopyTo(ip.loopback())));
@@ -39,7 +36,7 @@ impl Compiler<'_> {
         let by_icmp = aside(None, Stmt::CopyOnward(ip.daddr()));
         let family = if ip == Ip::V4 { Family::Ip } else { Family::Ip6 };
         let answers = self.copies_answers().then(|| {
-            rule([is_mark(ANSWER_MARK), mark(DOOMED_MARK), Stmt::CopyTo(ip.loopback())].into_iter().chain(doomed(ip)))
+            rule([has_tag(tags::ANSWER), tag(tags::DOOMED), Stmt::CopyTo(ip.loopback())].into_iter().chain(doomed(ip)))
         });
         let rules = by_tcp.into_iter().chain([by_icmp]).chain(answers).collect();
         self.table(family, Vec::new(), vec![chain("copy", Some(Hook::Reroute(FIRST + 2)), rules)])
@@ -51,10 +48,10 @@ impl Compiler<'_> {
         if self.rejects_copies() {
             rules.extend(self.resets().then(|| rule([is_tcp(), accept()])));
             // The kernel does not limit the errors that it sends to itself.
-            let local = with_extra(self.local_datagrams_before_dnat(), Some(&is_mark(COPY_MARK)));
+            let local = with_extra(self.local_datagrams_before_dnat(), Some(&has_tag(tags::COPY)));
             rules.extend(when(&local, &goto(REFUSE)));
-            rules.extend(self.after_the_way(&[is_mark(COPY_MARK)]));
-            rules.extend(self.refused_unlimited(&[is_mark(COPY_MARK)]));
+            rules.extend(self.after_the_way(&[has_tag(tags::COPY)]));
+            rules.extend(self.refused_unlimited(&[has_tag(tags::COPY)]));
         }
         // A base chain would cost every other program time, so a scoped fault's output chain continues here.
         chain(ANSWER, self.fault.scope.is_none().then_some(Hook::Output(FIRST + 1)), rules)
@@ -74,7 +71,7 @@ impl Compiler<'_> {
         // If rules cannot reroute the datagrams, their senders would get EPERM instead.
         let refused_whole = self.fault.kind != Failure::Rebooted && self.facts.rewrites;
         let datagrams = refused_whole.then(|| Ip::BOTH.into_iter().flat_map(of));
-        let copies = rule([is_mark(COPY_MARK), if self.fault.scope.is_some() { goto(ANSWER) } else { accept() }]);
+        let copies = rule([has_tag(tags::COPY), if self.fault.scope.is_some() { goto(ANSWER) } else { accept() }]);
         let local = when(&self.local_datagrams_before_dnat(), &goto(rerouting(Way::To)));
         [copies].into_iter().chain(datagrams.into_iter().flatten()).chain(local).collect()
     }
@@ -86,9 +83,9 @@ impl Compiler<'_> {
     }
 
     /// Selects a packet for [`copies`](Self::copies). Any fault's table may make the copy, so faults that send it to
-    /// different places need different marks.
-    pub(super) fn refusal_mark(&self) -> u32 {
-        if self.resets() { REFUSED_MARK } else { UNREACHABLE_MARK }
+    /// different places need different tags.
+    pub(super) fn refusal_tag(&self) -> u32 {
+        if self.resets() { tags::REFUSED } else { tags::UNREACHABLE }
     }
 
     pub(super) fn can_copy(&self) -> bool {

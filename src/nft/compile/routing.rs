@@ -5,7 +5,7 @@ use super::{Base, Compiler, Ip, Key, Order, Rule, Stmt, Way, rule};
 use crate::fault::Gateway;
 
 const ETHER_DADDR: Key = Key::Raw(Base::Link, 0, 48);
-const ETHER_SADDR: Key = Key::Raw(Base::Link, 48, 48);
+pub(super) const ETHER_SADDR: Key = Key::Raw(Base::Link, 48, 48);
 
 impl Compiler<'_> {
     /// Matches the frames sent to or received from a peer that is a gateway of this host. Unlike a list of routes,

@@ -18,10 +18,6 @@ pub(super) fn jump(chain: &str) -> Stmt {
     Stmt::Do(Verdict::Jump(chain.into()))
 }
 
-pub(super) fn mark(mark: u32) -> Stmt {
-    Stmt::Write(Key::Mark, mark.to_ne_bytes().to_vec())
-}
-
 pub(super) fn is_neighbour_discovery() -> Stmt {
     Stmt::Is(Key::Icmp6Type, Order::Within, NEIGHBOUR_DISCOVERY.to_vec())
 }
@@ -58,8 +54,8 @@ pub(super) fn is_ip(ip: Ip) -> Stmt {
     Stmt::Is(Key::Protocol, Order::Eq, ip.ether_type().to_vec())
 }
 
-pub(super) fn is_mark(mark: u32) -> Stmt {
-    Stmt::Is(Key::Mark, Order::Eq, mark.to_ne_bytes().to_vec())
+pub(super) fn is_arp() -> Stmt {
+    Stmt::Is(Key::Protocol, Order::Eq, vec![0x08, 0x06])
 }
 
 /// Matches a broadcast, and a multicast.

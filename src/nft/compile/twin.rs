@@ -4,8 +4,8 @@
 //! a copy that only counts runs before the fault without a suffix, and one that only acts runs after it.
 
 use super::first_packet::is_tagged;
-use super::owner::OPENED_MARK;
-use super::statements::{accept, goto, jump, mark};
+use super::statements::{accept, goto, jump};
+use super::tags;
 use super::{Chain, Failure, Fault, Hook, LossScope, Rule, Set, Stmt, Table, Update, Verdict, rule};
 
 /// Does nothing unless the fault is a twin.
@@ -71,8 +71,8 @@ fn counting_statement(stmt: &Stmt) -> Option<Stmt> {
         Stmt::Update(update) if update.over.is_some() => {
             Some(Stmt::Update(Update { set: copy_name(update.set), ..update.clone() }))
         }
-        // A later rule of the same chain matches this mark.
-        Stmt::Write(..) if *stmt == mark(OPENED_MARK) => Some(stmt.clone()),
+        // A later rule of the same chain matches this tag.
+        Stmt::Write(..) if tags::sets_opened(stmt) => Some(stmt.clone()),
         Stmt::Write(..)
         | Stmt::Copy(..)
         | Stmt::Flip(..)

@@ -3,13 +3,13 @@
 use super::super::key::{ACK, FIN, RST, SYN};
 use super::super::value::{IcmpCode, Reject};
 use super::statements::{
-    accept, announcements, carries_data, goto, has_flags, has_payload, is_destination_unreachable, is_ip, is_mark,
-    is_neighbour_discovery, is_tcp, is_udp, mark, opens_connection,
+    accept, announcements, carries_data, goto, has_flags, has_payload, is_destination_unreachable, is_ip,
+    is_neighbour_discovery, is_tcp, is_udp, opens_connection,
 };
+use super::tags::{self, has_tag, tag};
 use super::{
-    ABSORB, Base, Chain, Compiler, Connections, DOOMED_MARK, DropMethod, FORGED_MARK, FRESH, FRESH_LIFE, FROM, Failure,
-    Ip, Key, LossScope, Order, Per, QUEUED, QUEUED_LIFE, Rate, Rule, Stmt, TO, Update, Verdict, Way, chain, rule,
-    tcp_seq,
+    ABSORB, Base, Chain, Compiler, Connections, DropMethod, FRESH, FRESH_LIFE, FROM, Failure, Ip, Key, LossScope,
+    Order, Per, QUEUED, QUEUED_LIFE, Rate, Rule, Stmt, TO, Update, Verdict, Way, chain, rule, tcp_seq,
 };
 use crate::fault::{Code, Loss, Proto};
 
@@ -19,8 +19,6 @@ pub(super) const TO_PEER: &str = "to_peer";
 pub(super) const FROM_PEER: &str = "from_peer";
 /// The chain that rejects packets on the peer's behalf.
 pub(super) const REFUSE: &str = "refuse";
-/// The mark of a local peer's bare ACKs that are to be copied to lo ("answ").
-pub(super) const ANSWER_MARK: u32 = 0x616e_7377;
 
 impl Compiler<'_> {
     /// The chain for packets in this direction. It is empty if they are not affected.
@@ -36,8 +34,9 @@ impl Compiler<'_> {
     /// Kernels solicit routers and report multicast groups on their own, so those packets are no hits. They match a
     /// dead host by its link-local addresses or its devices.
     fn drop_announcements(&self, drop: DropMethod) -> Vec<Rule> {
+        let has_devices = !self.facts.devices_of_peers.is_empty() || !self.fault.macs.blocked.is_empty();
         let has_link_local = || self.fault.peers.iter().any(|peer| !peer.is_named());
-        if !self.fault.stops_machines() || (self.facts.devices_of_peers.is_empty() && !has_link_local()) {
+        if !self.fault.stops_machines() || (!has_devices && !has_link_local()) {
             return Vec::new();
         }
         announcements().into_iter().flat_map(|(ip, is_one)| drop_unnoticed(drop, &[ip], &[is_one])).collect()
@@ -114,7 +113,7 @@ impl Compiler<'_> {
             DropMethod::Drop => Vec::new(),
             DropMethod::RedirectToLo => vec![rule(conditions.into_iter().chain([Stmt::RedirectToLo]))],
             DropMethod::Reroute if self.can_copy() => {
-                vec![rule(conditions.into_iter().chain([mark(self.refusal_mark()), accept()]))]
+                vec![rule(conditions.into_iter().chain([tag(self.refusal_tag()), accept()]))]
             }
             DropMethod::Reroute => vec![rule(conditions.into_iter().chain([goto(REFUSE)]))],
         }
@@ -158,7 +157,7 @@ impl Compiler<'_> {
             Failure::DeadProcess(_) => {
                 // The rejections on the process's behalf also pass this chain, and so do the FINs that close its
                 // connections.
-                let mut rules = vec![rule([is_mark(FORGED_MARK), accept()]), rule([has_flags(RST), accept()])];
+                let mut rules = vec![rule([has_tag(tags::FORGED_TAG), accept()]), rule([has_flags(RST), accept()])];
                 if self.fault.direction.to() {
                     // A client that was connecting when the fault began receives the peer's SYN-ACK as a refusal.
                     rules.push(syn_ack_to_reset());
@@ -208,7 +207,7 @@ impl Compiler<'_> {
 
     /// Accepts the probes that query the peer for a connection's sequence numbers (`linux::net::tcp_kill`).
     fn accept_probes(&self) -> Option<Rule> {
-        self.speaks_for_others().then(|| rule([is_mark(FORGED_MARK), accept()]))
+        self.speaks_for_others().then(|| rule([has_tag(tags::FORGED_TAG), accept()]))
     }
 
     /// Rejects packets as the kernel does for a closed port.
@@ -240,7 +239,7 @@ impl Compiler<'_> {
         let data = count_and_drop(Way::From, drop, carries_data());
         let syn_or_fin = count_and_drop(Way::From, drop, vec![has_flags(SYN | FIN)]);
         let acks = if drop == DropMethod::Reroute && self.copies_answers() {
-            vec![rule([is_tcp(), mark(ANSWER_MARK), accept()])]
+            vec![rule([is_tcp(), tag(tags::ANSWER), accept()])]
         } else {
             drop_unnoticed(drop, &Ip::BOTH, &[is_tcp()])
         };
@@ -322,9 +321,9 @@ fn rerouted(ip: Ip, conditions: &[Stmt]) -> Rule {
     rule([is_ip(ip)].into_iter().chain(conditions.iter().cloned()).chain(doomed(ip)))
 }
 
-/// Reroutes a packet to a loopback address, and marks it so that it is dropped before delivery.
+/// Reroutes a packet to a loopback address, and tags it so that it is dropped before delivery.
 pub(super) fn doomed(ip: Ip) -> [Stmt; 3] {
-    [mark(DOOMED_MARK), Stmt::Write(ip.daddr(), ip.loopback()), accept()]
+    [tag(tags::DOOMED), Stmt::Write(ip.daddr(), ip.loopback()), accept()]
 }
 
 /// Drops packets at random. A surviving packet is accepted, so that the loss is not applied twice if both ends are

@@ -1,6 +1,7 @@
 //! Adapts rules to a namespace in which the kernel forbids packet rewriting.
 
-use super::{Chain, DOOMED_MARK, Key, Rule, Stmt, Verdict, statements};
+use super::tags::{self, tag};
+use super::{Chain, Key, Rule, Stmt, Verdict};
 
 /// Drops local packets instead of rerouting them to lo, so their senders get EPERM. Removes the rules that only make a
 /// packet look more realistic.
@@ -10,7 +11,7 @@ pub(super) fn remove_from(chain: &mut Chain) {
 }
 
 fn drop_instead_of_reroute(rule: &mut Rule) {
-    if let Some(doomed) = rule.0.iter().position(|stmt| *stmt == statements::mark(DOOMED_MARK)) {
+    if let Some(doomed) = rule.0.iter().position(|stmt| *stmt == tag(tags::DOOMED)) {
         rule.0.truncate(doomed);
         rule.0.push(Stmt::Do(Verdict::Drop));
     }

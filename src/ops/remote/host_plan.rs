@@ -39,6 +39,7 @@ pub(crate) fn plan_part(target: NetnsTarget, part: &Part, sockets: &mut Sockets)
         separate: part.separate,
         left_to_others: part.left_to_others.clone(),
         ignores_health_checks: part.ignores_health_checks,
+        machines: part.machines.clone(),
         ..request.clone()
     };
     if !matches!(request.lifetime, Lifetime::Lease(_)) {
@@ -55,6 +56,7 @@ pub(crate) fn plan_part(target: NetnsTarget, part: &Part, sockets: &mut Sockets)
         name,
         partition,
         proto: request.proto,
+        macs: part.macs.clone(),
         ignores_health_checks: request.ignores_health_checks,
         ..block_inbound(peers, request.lifetime)
     };

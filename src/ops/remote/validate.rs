@@ -1,6 +1,6 @@
 //! Lets remote hosts compile and validate their parts of a fault.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -13,8 +13,8 @@ use super::node_fault::{HELD_LEASE, RemotePart};
 use crate::cluster::Node;
 use crate::error::Usage;
 use crate::fault::partition::shares::is_routable;
-use crate::fault::{FaultRequest, LeftToOtherTargets, Lifetime, Partition, PartitionRequest, PeerSpec};
-use crate::inject::{check_remote_lockout, partition_faults};
+use crate::fault::{FaultRequest, LeftToOtherTargets, Lifetime, MacAddresses, Partition, PartitionRequest, PeerSpec};
+use crate::inject::{MemberFinder, check_remote_lockout, partition_faults};
 use crate::session::protocol::{Part, PrepareReply, Request};
 
 /// Includes the time for name lookups.
@@ -66,6 +66,8 @@ fn fault_parts(nodes: &[Node], request: &FaultRequest, lease: Duration) -> Resul
         separate,
         left_to_others,
         ignores_health_checks: request.ignores_health_checks,
+        machines: request.machines.clone(),
+        macs: MacAddresses::default(),
     };
     let parts = divide(request, &hosts).into_iter().map(part);
     prepare_all(hosts.into_iter().zip(parts).collect(), request.lifetime, lease)
@@ -107,7 +109,8 @@ fn partition_parts(
     let mut hosts = Host::connect_all(&nodes.iter().filter(needs_login).cloned().collect::<Vec<_>>())?;
     let found = |node: &Node| hosts.iter().find(|host| host.node == *node).map(|host| host.hello.facts());
     let facts: Vec<_> = nodes.iter().map(|node| node.facts(found(node).unwrap_or_default())).collect();
-    let mut faults = partition_faults(request, partition, &facts, &vec![None; nodes.len()])?;
+    let mut faults =
+        partition_faults(request, partition, &facts, &vec![None; nodes.len()], &mut MemberFinder::default())?;
     let separate = request.lifetime == Lifetime::Held && request.name.is_none() && !overrides.replace;
     for (_, share) in faults.iter_mut().filter(|_| separate) {
         share.name = free_name(&share.name, &hosts)?;
@@ -144,6 +147,8 @@ fn partition_parts(
                     separate,
                     left_to_others,
                     ignores_health_checks: request.ignores_health_checks,
+                    machines: BTreeSet::new(),
+                    macs: share.macs,
                 },
             ));
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 
-use super::lab_route;
+use super::{extent, lab_route};
 use crate::cluster::{Cluster, Node, resolve_peer, suggest_nodes};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, Note, PeerSpec};
@@ -31,9 +31,11 @@ pub(crate) fn prepare_fault(
     }
 
     let remote_nodes = if let Targets::Remote(nodes) = &targets { &nodes[..] } else { &[] };
-    let request = substitute_nodes(cluster, request, remote_nodes)?;
-
+    let mut request = request.clone();
     let mut context = context_of(cluster);
+    context.notes.extend(extent::resolve(cluster, &mut request)?);
+    let request = substitute_nodes(cluster, &request, remote_nodes)?;
+
     let plans = match targets {
         Targets::Remote(nodes) => Plans::Remote(remote::prepare_fault(&nodes, &request)?),
         Targets::Local(targets) => {

@@ -1,5 +1,6 @@
 //! Resolves the nodes and roles of a fault or a partition, and prepares it.
 
+mod extent;
 pub(super) mod fault;
 pub(super) mod lab_route;
 pub(super) mod partition;

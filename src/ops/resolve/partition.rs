@@ -75,7 +75,7 @@ pub(in crate::ops) fn prepare_partition(
         let targets: Vec<_> = local.iter().map(ResolvedNode::target).collect();
         // A flap runs on its own thread, and two threads cannot share a netlink socket.
         let sockets = if flap.is_some() { &mut Sockets::default() } else { sockets };
-        Plans::Local(plan_partition(request, &partition, &facts, &targets, sockets)?)
+        Plans::Local(plan_partition(request, &partition, &facts, &targets, options.dry_run, sockets)?)
     };
     let context = FaultContext { partition: Some(partition), left_out, notes, ..context_of(cluster) };
     Ok(Prepared { plans, flap, replaces: request.overrides.replace, context })

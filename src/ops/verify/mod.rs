@@ -22,7 +22,7 @@ use crate::fault::{
     Connections, Direction, Fault, Kind, PeerSpec, Ports, Proto, ResolvedPeer, in_place, is_single, named, verb,
 };
 use crate::inject::{
-    ActiveFault, BothHits, LeakProbe, NetnsTarget, Surveyed, conflicts, faults_of, overlap_note, read,
+    ActiveFault, BothHits, LeakProbe, NetnsTarget, Surveyed, conflicts, faults_of, overlap_note, read, taken_over,
     unaffected_connections, without_idle_localhost,
 };
 use crate::linux::snapshot::Snapshot;
@@ -244,6 +244,9 @@ fn verify_fault(
         report.notes.extend(unaffected_connections(&Snapshot::of(ns), &definition)?.map(|note| note.text));
     }
     let mut targets = targets(surveyed, fault, &request.peers, &mut report)?;
+    if fault.is_share() {
+        skip_taken_over(&surveyed.place, &definition, &mut targets, &mut report)?;
+    }
     if request.peers.is_empty() {
         targets.extend(published::targets(&surveyed.place, fault, &mut report)?);
     }
@@ -352,6 +355,21 @@ fn targets(
         targets.truncate(MAX_ADDRESSES);
     }
     Ok(targets)
+}
+
+/// Removes the blocked addresses that have moved to this side of the partition.
+fn skip_taken_over(
+    place: &NetnsTarget,
+    share: &Fault,
+    targets: &mut Vec<SocketAddr>,
+    report: &mut FaultVerdict,
+) -> Result<()> {
+    let addresses: Vec<_> = targets.iter().map(SocketAddr::ip).collect();
+    for address in taken_over(&Snapshot::of(&place.ns), share, &addresses)? {
+        report.notes.push(format!("{address} has moved to this side of the partition, and was not probed"));
+        targets.retain(|target| target.ip() != address);
+    }
+    Ok(())
 }
 
 /// The peer's address with the first of its ports that `--except` does not spare.

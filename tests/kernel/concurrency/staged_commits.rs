@@ -42,6 +42,7 @@ fn rules(segment: &Segment, lifetime: Lifetime) -> Ruleset {
         scope: None,
         ignores_health_checks: false,
         members: Vec::new(),
+        macs: playdead::fault::MacAddresses::default(),
         partition: None,
     };
     compile(&fault, &vantage)

@@ -17,7 +17,7 @@ use playdead::linux::sysctl;
 use socket2::SockRef;
 use testkit::{DEADLINE, tcp};
 
-use self::net::{MARK, Net, PORT};
+use self::net::{Net, PORT};
 
 const PEERS: [&str; 2] = ["10.77.0.2", "fd77::2"];
 
@@ -31,7 +31,7 @@ fn ending(client: &TcpStream, how: How) -> Ending {
 
 /// Ends them from within `ns`, whose own sockets tell the windows.
 fn end(ns: &NetNs, endings: &[Ending], limit: Duration) -> Vec<(Ending, CloseResult)> {
-    tcp_kill::end(ns, endings, &tcp::connections(ns), &Hops::new(), MARK, limit).unwrap()
+    tcp_kill::end(ns, endings, &tcp::connections(ns), &Hops::new(), limit).unwrap()
 }
 
 /// Reads in the background until EOF or an error.

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use playdead::linux::netns::NetNs;
 
 /// The mark of forged packets in these tests.
-pub(crate) const MARK: u32 = 0x00de_ad01;
+const MARK: u32 = playdead::nft::FORGED_MARK;
 /// The port of the peer.
 pub(crate) const PORT: u16 = 2379;
 

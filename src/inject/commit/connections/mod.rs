@@ -21,9 +21,8 @@ use crate::inject::netns::processes;
 use crate::inject::read::active::ActiveFault;
 use crate::linux::net::tcp_kill::{self, CloseResult, Ending, How};
 use crate::linux::net::veth::Hops;
-use crate::linux::netlink::sockets::{self, Connection, Ends};
+use crate::linux::netlink::sockets::{self, Connection, Ends, TcpState};
 use crate::linux::snapshot::Snapshot;
-use crate::nft::FORGED_MARK;
 
 /// A kernel replies to a sequence number probe at once, so this only has to cover the round trip on a slow path.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -38,7 +37,15 @@ pub(crate) fn close(plan: &FaultPlan, replaced: &[ActiveFault]) -> Result<Closed
     let mut report = Closed::default();
     report.unlisted = plan.fault.kind != Kind::Rebooted && forwarded.as_ref().is_some_and(|found| !found.is_complete);
 
-    let mut closer = Closer { plan, mode, forwarded, seen: HashSet::new(), hops: Hops::new(), closed: report };
+    let mut closer = Closer {
+        plan,
+        mode,
+        forwarded,
+        seen: HashSet::new(),
+        ended: HashSet::new(),
+        hops: Hops::new(),
+        closed: report,
+    };
     for round in 0..MAX_ROUNDS {
         let is_first = round == 0;
         let has_found_any = closer.run_round(is_first)?;
@@ -77,6 +84,8 @@ struct Closer<'a> {
     mode: CloseMode,
     /// The peer's end and the client's end of each connection that an earlier round has handled.
     seen: HashSet<Ends>,
+    /// Those of them whose peer was sent a reset.
+    ended: HashSet<Ends>,
     hops: Hops,
     forwarded: Option<Forwarded<'a>>,
     closed: Closed,
@@ -96,10 +105,11 @@ impl Closer<'_> {
 
         let mut endings = endings::select(&snapshot, fault, self.mode, &peer_sockets, &connections)?;
         self.remove_spared(&mut endings, &connections);
+        let has_reset_any = self.repeat_missed_resets(&endings, &connections)?;
         self.remove_seen(&mut endings);
         self.remove_keyed(&mut endings, &connections);
         if endings.is_empty() {
-            return Ok(false);
+            return Ok(has_reset_any);
         }
 
         if self.mode.forced.is_none() {
@@ -110,12 +120,30 @@ impl Closer<'_> {
                 self.closed.count(fault, &ending, CloseResult::Ended);
             }
         }
-        for (ending, result) in
-            tcp_kill::end(&place.ns, &endings, &connections, &self.hops, FORGED_MARK, CLOSE_TIMEOUT)?
-        {
+        for (ending, result) in tcp_kill::end(&place.ns, &endings, &connections, &self.hops, CLOSE_TIMEOUT)? {
             self.closed.count(fault, &ending, result);
+            if result == CloseResult::Ended {
+                self.ended.insert((ending.peer, ending.client));
+            }
         }
         Ok(true)
+    }
+
+    /// A process still receives on the connections that it has opened. If data arrives just before the reset of its end,
+    /// the reset has the wrong sequence number, and the client would never be refused. Returns whether that happened.
+    fn repeat_missed_resets(&self, endings: &[Ending], connections: &[Connection]) -> Result<bool> {
+        let mut missed: Vec<_> =
+            endings.iter().filter(|one| self.ended.contains(&(one.peer, one.client))).copied().collect();
+        if missed.is_empty() {
+            return Ok(false);
+        }
+        let open = connections.iter().filter(|socket| socket.state == TcpState::Established);
+        let open: HashSet<_> = open.map(Connection::ends).collect();
+        missed.retain(|ending| open.contains(&peers_ends(ending)));
+
+        let resets: Vec<_> = missed.into_iter().map(|ending| Ending { how: How::Forget, ..ending }).collect();
+        tcp_kill::end(&self.plan.place.ns, &resets, connections, &self.hops, CLOSE_TIMEOUT)?;
+        Ok(!resets.is_empty())
     }
 
     /// The inodes of the sockets of the peers' local processes. Finding the processes again takes milliseconds, so the
@@ -167,7 +195,7 @@ fn is_redirected(ending: &Ending) -> bool {
 /// Shuts down the peer's own sockets that have unsent data, so that its kernel sends the data and then FIN. Removes
 /// their connections from `endings`, and returns them.
 fn finish_unsent(endings: &mut Vec<Ending>, peer_sockets: &HashSet<u32>, connections: &[Connection]) -> Vec<Ending> {
-    // Data segments with the mark of forged packets bypass NAT, and these sockets would send theirs with that mark.
+    // Data segments with the tag of forged packets bypass NAT, and these sockets would send theirs with that tag.
     let plain = endings.iter().filter(|ending| ending.how == How::Fin && ending.translated.is_none());
     let plain: HashSet<_> = plain.map(peers_ends).collect();
 
@@ -178,7 +206,7 @@ fn finish_unsent(endings: &mut Vec<Ending>, peer_sockets: &HashSet<u32>, connect
         }
     }
 
-    let finished = sockets::finish(&unsent.keys().copied().collect(), FORGED_MARK);
+    let finished = sockets::finish(&unsent.keys().copied().collect());
     let finished: HashSet<_> = finished.iter().map(|inode| unsent[inode]).collect();
     endings.extract_if(.., |ending| finished.contains(&(ending.peer, ending.client))).collect()
 }

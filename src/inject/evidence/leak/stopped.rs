@@ -94,11 +94,11 @@ impl<'a> StoppedTraffic<'a> {
                 stopped.peer_addresses.insert(address.ip());
             }
         }
-        if !fault.macs.is_empty() {
-            stopped.read_neighbours(snapshot)?;
-        }
         if fault.is_share() {
             stopped.taken_over.extend(&stopped.own_addresses);
+            let on_this_side =
+                snapshot.neighbours()?.iter().filter(|neighbour| fault.macs.is_connected(&neighbour.mac));
+            stopped.taken_over.extend(on_this_side.map(|neighbour| neighbour.ip));
         }
 
         if !peer_pids.is_empty() {
@@ -127,17 +127,6 @@ impl<'a> StoppedTraffic<'a> {
         }
         stopped.linked_addresses = Some(linked_addresses);
         Ok(stopped)
-    }
-
-    /// Finds out which side has each address now.
-    fn read_neighbours(&mut self, snapshot: &Snapshot) -> Result<()> {
-        let macs = &self.fault.macs;
-        for neighbour in snapshot.neighbours()? {
-            if macs.connected.iter().any(|mac| neighbour.mac == mac) {
-                self.taken_over.insert(neighbour.ip);
-            }
-        }
-        Ok(())
     }
 
     pub(super) fn spares_older_connections(&self) -> bool {

@@ -1,4 +1,5 @@
-//! Decides which endpoints to block for a local process that shares its cgroup and its user with other programs.
+//! Decides which endpoints to block for a local process that shares its cgroup and its user with other programs,
+//! and that playdead cannot move.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -7,7 +8,8 @@ use super::traffic::{Traffic, is_internal};
 use crate::fault::{Note, ResolvedPeer, short_list};
 use crate::linux::netlink::sockets::HeldSocket;
 
-const OWN_CGROUP: &str = "run it in its own cgroup (a service, a container or `systemd-run --scope`)";
+const OWN_CGROUP: &str = "run it in its own cgroup (a service, a container or `systemd-run --scope`); -v shows why \
+     playdead could not move it";
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Decision {

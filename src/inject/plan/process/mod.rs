@@ -4,8 +4,9 @@
 //!
 //! | The process is | Its connections are recognized by |
 //! | --- | --- |
-//! | local, with its own cgroup or user | the owner of the socket |
-//! | local, with a shared user | that user and the endpoints that the process connects to |
+//! | local | its cgroup, which `prepare` creates if the process shares its own |
+//! | local and not movable, with its own user | that user |
+//! | local and not movable, with a shared user | that user and the endpoints that the process connects to |
 //! | in another namespace of this machine | its address and the ports that it connects to |
 //! | not visible, as in another PID namespace | its address and its own ports, which cluster members usually share |
 
@@ -24,8 +25,8 @@ use self::nearby::Surroundings;
 use self::traffic::Traffic;
 use super::Namespace;
 use crate::fault::{
-    Fault, FaultRequest, Kind, NetnsFacts, Note, Ports, Proto, ResolvedPeer, SocketOwner, list_peer_names, named,
-    short_list,
+    Fault, FaultRequest, Kind, NetnsFacts, Note, Ports, ProgramSockets, Proto, ResolvedPeer, SocketOwner,
+    list_peer_names, named, short_list,
 };
 use crate::inject::netns::processes::{self, Listener, Processes, implied};
 use crate::inject::read::nftables::Nftables;
@@ -38,6 +39,7 @@ const ONLY_NAMED_PORTS: &str = "the process is hidden, as in another PID namespa
      connections can stay up; name each port as a peer or in --connects-to";
 const STILL_EXECUTES: &str =
     "the server still executes requests, and only its replies are dropped; use SIGSTOP to prevent that";
+const NOT_SLOWED: &str = "connections that the process opens during the fault are not slowed";
 const NO_LISTENER: &str =
     "no process is listening on the peer's port, so connections are refused even without this fault";
 
@@ -49,11 +51,12 @@ const MAX_QUEUE: u32 = 65_536;
 pub(super) fn include(
     namespace: Namespace,
     request: &FaultRequest,
+    moved: Option<ProgramSockets>,
     fault: &mut Fault,
     facts: &mut NetnsFacts,
     notes: &mut Vec<Note>,
 ) -> Result<Processes> {
-    if !fault.kind.needs_port() {
+    if !request.is_about_processes() {
         return Ok(Processes::default());
     }
     let Namespace { snapshot, nftables, .. } = namespace;
@@ -61,7 +64,7 @@ pub(super) fn include(
 
     let mut step = Step { snapshot, nftables, explicit: request.connects_to.as_deref(), fault, facts, notes };
     step.include_listening_ports(&processes);
-    step.include_local(&processes)?;
+    step.include_local(&processes, moved)?;
     step.include_remote()?;
     step.include_hang()?;
     Ok(processes)
@@ -90,7 +93,29 @@ impl Step<'_> {
     }
 
     /// Covers the outgoing connections of the processes in this namespace.
-    fn include_local(&mut self, processes: &Processes) -> Result<()> {
+    fn include_local(&mut self, processes: &Processes, moved: Option<ProgramSockets>) -> Result<()> {
+        if matches!(self.fault.kind, Kind::Slow(_)) {
+            self.notes.push(Note::gap(NOT_SLOWED));
+        } else if let Some(moved) = moved {
+            self.facts.processes = Some(SocketOwner::Moved(moved));
+        } else {
+            self.include_unmoved(processes)?;
+        }
+
+        if let Some(service) = &processes.service {
+            let peer = shell::quote(format!("unit:{service}"));
+            self.notes.push(Note::gap(format!(
+                "other processes of {service} are not affected; use the peer {peer} to include them"
+            )));
+        }
+        // These kinds close the connections instead.
+        if !matches!(self.fault.kind, Kind::DeadProcess(_) | Kind::Rebooted) {
+            self.include_open_connections(processes)?;
+        }
+        Ok(())
+    }
+
+    fn include_unmoved(&mut self, processes: &Processes) -> Result<()> {
         let is_local = |peer: &&ResolvedPeer| !peer.is_named() || self.facts.here.contains(&peer.net);
         let peers: Vec<_> = self.fault.peers.iter().filter(is_local).cloned().collect();
 
@@ -98,19 +123,8 @@ impl Step<'_> {
         if processes.group.is_none() {
             self.include_without_cgroup(processes, &peers);
         }
-        if let Some(service) = &processes.service {
-            let peer = shell::quote(format!("unit:{service}"));
-            self.notes.push(Note::gap(format!(
-                "other processes of {service} are not affected; use the peer {peer} to include them"
-            )));
-        }
         if self.facts.processes.is_none() && self.fault.proto != Proto::Udp && self.fault.direction.from() {
             self.include_shared_user(processes, &peers)?;
-        }
-
-        // `dead-process` closes these connections instead.
-        if matches!(self.fault.kind, Kind::Hush | Kind::HungProcess(_)) {
-            self.include_open_connections(processes)?;
         }
         Ok(())
     }

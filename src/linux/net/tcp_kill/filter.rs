@@ -4,6 +4,8 @@ use std::ops::RangeInclusive;
 
 use socket2::SockFilter;
 
+use crate::nft::FORGED_MARK;
+
 /// Bytes kept of a captured packet: the longest IPv4 and TCP headers.
 pub(super) const SNAP_LENGTH: u16 = 120;
 /// With more ports than this, all ports are captured.
@@ -18,6 +20,7 @@ const LOAD_LENGTH: u16 = 0x80;
 const SUBTRACT_INDEX: u16 = 0x1c;
 const SET_INDEX: u16 = 0x01;
 const SET_INDEX_TO_IPV4_LENGTH: u16 = 0xb1;
+const AND: u16 = 0x54;
 const SHIFT_RIGHT: u16 = 0x74;
 const IF_EQUAL: u16 = 0x15;
 const IF_GREATER: u16 = 0x25;
@@ -32,9 +35,9 @@ const ACCEPT: SockFilter = step(RETURN, SNAP_LENGTH as u32);
 const SOURCE_PORT: u32 = 0;
 const DESTINATION_PORT: u32 = 2;
 
-/// Accepts TCP between `peer_ports` and `client_ports`, except for playdead's own packets, which have `mark`.
-pub(super) fn program(peer_ports: &[u16], client_ports: &RangeInclusive<u16>, mark: u32) -> Vec<SockFilter> {
-    let checks = require_tcp().into_iter().chain(require_port_in(client_ports)).chain(drop_forged(mark));
+/// Accepts TCP between `peer_ports` and `client_ports`, except for playdead's own packets.
+pub(super) fn program(peer_ports: &[u16], client_ports: &RangeInclusive<u16>) -> Vec<SockFilter> {
+    let checks = require_tcp().into_iter().chain(require_port_in(client_ports)).chain(drop_forged());
     checks.chain(accept_ports(peer_ports)).collect()
 }
 
@@ -72,7 +75,9 @@ fn require_port_in(ports: &RangeInclusive<u16>) -> [SockFilter; 7] {
 }
 
 /// Drops only marked FINs and probes. A real ACK or RST can inherit the mark, through `fwmark_reflect` or conntrack.
-fn drop_forged(mark: u32) -> [SockFilter; 8] {
+fn drop_forged() -> [SockFilter; 9] {
+    /// Other programs may have changed the remaining bits.
+    const OWN_BITS: u32 = 0x7f;
     const MARK: u32 = (libc::SKF_AD_OFF + libc::SKF_AD_MARK).cast_unsigned();
     const FLAGS: u32 = 13;
     const FIN: u32 = 1;
@@ -80,7 +85,8 @@ fn drop_forged(mark: u32) -> [SockFilter; 8] {
     const PROBE_LENGTH: u32 = 21;
     [
         step(LOAD_WORD, MARK),
-        branch(IF_EQUAL, mark, 0, 6),
+        step(AND, OWN_BITS),
+        branch(IF_EQUAL, FORGED_MARK, 0, 6),
         step(LOAD_TCP_BYTE, FLAGS),
         branch(IF_BITS_SET, FIN, 3, 0),
         step(LOAD_LENGTH, 0),

@@ -91,8 +91,8 @@ pub enum CloseResult {
 /// Ends distinct connections from within `ns`, which is the namespace of the client, of the peer, or of a router or
 /// bridge between them. Returns the outcomes in the given order. Gives up on a connection after `timeout`.
 ///
-/// Rules must already block the peer's traffic. They can recognize the forged packets by `mark`. A packet takes its
-/// hop if `hops` has one, and is routed otherwise.
+/// Rules must already block the peer's traffic. They can recognize the forged packets by their
+/// [`FORGED_TAG`](crate::nft::FORGED_TAG). A packet takes its hop if `hops` has one, and is routed otherwise.
 ///
 /// # Errors
 /// Fails if the sockets cannot be opened, which needs `CAP_NET_RAW` and `CAP_NET_ADMIN`, or if capturing fails.
@@ -101,12 +101,11 @@ pub fn end(
     endings: &[Ending],
     connections: &[Connection],
     hops: &Hops,
-    mark: u32,
     timeout: Duration,
 ) -> Result<Vec<(Ending, CloseResult)>> {
     let windows = windows(connections);
     let end_all = |endings: &[Ending]| {
-        let wire = ns.run(|| Wire::open(endings, hops, mark))??;
+        let wire = ns.run(|| Wire::open(endings, hops))??;
         let outcomes = Driver::new(&wire, endings, &windows).run(Instant::now() + timeout);
         wire.close_in_background();
         outcomes

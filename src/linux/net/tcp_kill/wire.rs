@@ -20,6 +20,7 @@ use super::segment;
 use super::segment::Segment;
 use crate::linux::net::veth::Hops;
 use crate::linux::netlink::close::close_in_background;
+use crate::linux::process::socket_tags::send_as_forged;
 use crate::linux::set_receive_buffer;
 
 /// The size of the capture buffer. A small packet takes about 1 KiB, and can be captured up to four times.
@@ -37,13 +38,12 @@ pub(super) struct Wire<'a> {
 
 impl<'a> Wire<'a> {
     /// Opens the sockets in the calling thread's namespace. The capture is open before anything is sent.
-    pub(super) fn open(endings: &[Ending], hops: &'a Hops, mark: u32) -> Result<Self> {
+    pub(super) fn open(endings: &[Ending], hops: &'a Hops) -> Result<Self> {
         let any = |v4: bool| endings.iter().any(|ending| ending.client.ip().to_canonical().is_ipv4() == v4);
-        let raw = |domain| {
-            raw(domain, mark).context("cannot open a raw socket (needs CAP_NET_RAW and CAP_NET_ADMIN; use sudo)")
-        };
+        let raw =
+            |domain| raw(domain).context("cannot open a raw socket (needs CAP_NET_RAW and CAP_NET_ADMIN; use sudo)");
         Ok(Self {
-            capture: capture(endings, mark)
+            capture: capture(endings)
                 .context("cannot capture packets (needs CAP_NET_RAW and CAP_NET_ADMIN; use sudo)")?,
             v4: any(true).then(|| raw(Domain::IPV4)).transpose()?,
             v6: any(false).then(|| raw(Domain::IPV6)).transpose()?,
@@ -110,17 +110,17 @@ impl<'a> Wire<'a> {
     }
 }
 
-fn raw(domain: Domain, mark: u32) -> io::Result<Socket> {
+fn raw(domain: Domain) -> io::Result<Socket> {
     // With these protocols, the caller writes the headers and the socket receives nothing.
     let protocol = (domain != Domain::PACKET).then(|| Protocol::from(libc::IPPROTO_RAW));
     let socket = Socket::new(domain, Type::RAW, protocol)?;
-    socket.set_mark(mark)?;
+    send_as_forged(&socket)?;
     socket.set_nonblocking(true)?;
     Ok(socket)
 }
 
 /// Captures on all interfaces, in both directions and without link headers.
-fn capture(endings: &[Ending], mark: u32) -> io::Result<Socket> {
+fn capture(endings: &[Ending]) -> io::Result<Socket> {
     let all = Protocol::from(i32::from(ALL_PROTOCOLS.to_be()));
     let socket = Socket::new(Domain::PACKET, Type::DGRAM, Some(all))?;
     socket.set_nonblocking(true)?;
@@ -131,7 +131,7 @@ fn capture(endings: &[Ending], mark: u32) -> io::Result<Socket> {
         .collect();
     ports.sort_unstable();
     ports.dedup();
-    socket.attach_filter(&filter::program(&ports, &client_ports(endings), mark))?;
+    socket.attach_filter(&filter::program(&ports, &client_ports(endings)))?;
     set_receive_buffer(&socket, CAPTURE_BYTES)?;
     Ok(socket)
 }

@@ -37,9 +37,7 @@ pub struct Group {
 /// [`process::are_one_program`].
 pub fn of_processes(pids: &[u32], has_sockets: impl Fn(u32) -> bool) -> Option<Group> {
     let root = Cgroup::root()?;
-    // The cgroup of a scope ends with its fault, and the sockets may be older.
-    let own = |pid: &u32| root.descendant(&path_of(*pid)?)?.ancestors().find(|cgroup| !scope::is_scope(cgroup));
-    let cgroups: Vec<_> = pids.iter().filter_map(own).collect();
+    let cgroups: Vec<_> = pids.iter().filter_map(|pid| lasting_cgroup(&root, *pid)).collect();
     let contains_all =
         |common: &Cgroup| cgroups.iter().all(|cgroup| cgroup.directory().starts_with(common.directory()));
     let cgroup = cgroups.first()?.ancestors().find(contains_all)?;
@@ -50,6 +48,20 @@ pub fn of_processes(pids: &[u32], has_sockets: impl Fn(u32) -> bool) -> Option<G
     (!members.contains(&std::process::id())).then_some(())?;
     let is_own = process::are_one_program(pids, &members, has_sockets);
     Some(Group { id: cgroup.id()?, level: cgroup.level(), path: cgroup.nft_path(), members, is_own })
+}
+
+/// The cgroup of a process, apart from those of scopes. Each of those ends with its fault, and the sockets may be older.
+fn lasting_cgroup(root: &Cgroup, pid: u32) -> Option<Cgroup> {
+    root.descendant(&path_of(pid)?)?.ancestors().find(|cgroup| !scope::is_scope(cgroup))
+}
+
+/// `pids`, followed by their descendants that have stayed in their cgroups. A login or a container has left, and is
+/// another program.
+pub(crate) fn with_descendants_inside(table: &ProcessTable, pids: &[u32]) -> Vec<u32> {
+    let root = Cgroup::root();
+    let cgroup_of = |pid: u32| lasting_cgroup(root.as_ref()?, pid);
+    let cgroups: Vec<_> = pids.iter().map(|pid| cgroup_of(*pid)).collect();
+    table.with_descendants(pids, |pid| !cgroups.contains(&cgroup_of(pid)))
 }
 
 /// The cgroup of a systemd system unit.

@@ -18,18 +18,18 @@ pub(super) use self::flows::{destination, dynamic_set};
 pub use self::open_sockets::{OpenSocket, open_socket_sets};
 use super::super::element::Element;
 use super::hooks::on_lo;
-use super::statements::{accept, goto, is_mark, is_udp, jump, opens_connection};
+use super::statements::{accept, goto, is_udp, jump, opens_connection};
+use super::tags::{self, has_tag};
 use super::twin::counting_name;
 use super::{
-    Chain, Compiler, DOOMED_MARK, FIRST, Family, Hook, Ip, Key, LAST, Order, Rule, Set, Stmt, Table, Verdict, Way,
-    chain, in_ip_stack, mentions, rule, sets, when,
+    Chain, Compiler, FIRST, Family, Hook, Ip, Key, LAST, Order, Rule, Set, Stmt, Table, Verdict, Way, chain,
+    in_ip_stack, mentions, rule, sets, when,
 };
 use crate::fault::ResolvedScope;
 
 /// The set of [`ProgramSockets::tags`](crate::fault::ProgramSockets::tags).
 const TAGS: &str = "scope_tags";
-/// With a hash of the scope, the priority that carries a packet's owner to the netdev table. Its first four bits differ
-/// from those of the other priorities that playdead sets, in `first_packet` and `linux::process::socket_tags`.
+/// With a hash of the scope, the [tag](tags) that carries a packet's owner to the netdev table.
 const EGRESS_TAG: u32 = 0x4000_0000;
 
 const SENT: &str = "scope_sent";
@@ -41,7 +41,7 @@ const RECORD_RECEIVED: &str = "scope_record_received";
 const FORGET: &str = "scope_forget";
 
 impl Compiler<'_> {
-    /// Limits the `inet` table of any kind but `slow`. The other tables act only on packets that it has marked.
+    /// Limits the `inet` table of any kind but `slow`. The other tables act only on packets that it has tagged.
     pub(super) fn limit_to_program(&self, table: &mut Table) {
         let chains = &mut table.chains;
         // A forwarded packet belongs to no local program.
@@ -111,7 +111,9 @@ impl Compiler<'_> {
         let to_peers = [self.matches(Way::To), self.matches_translated(Way::To)].concat();
         let tagging = when(&to_peers, &Stmt::Write(Key::Priority, egress_tag(scope)));
         // After the other faults, which may need the socket's own tag.
-        let output = chain("output", Some(Hook::Output(LAST + 2)), self.for_own_packets(&goto(SENT)));
+        let mut rules = Vec::from([tags::FORGED_TAG, tags::DOOMED].map(|kept| rule([has_tag(kept), accept()])));
+        rules.extend(self.for_own_packets(&goto(SENT)));
+        let output = chain("output", Some(Hook::Output(LAST + 2)), rules);
         inet.chains.splice(0..0, [chain(SENT, None, [contacts::record(), tagging].concat()), output]);
         self.declare_scope_sets(inet);
     }
@@ -189,7 +191,7 @@ pub(super) fn guard_base_chains(chains: &mut Vec<Chain>, mut tracking: Vec<Chain
         base.rules = tracker.map_or_else(|| vec![skip_other_segments()], |tracker| tracker.rules);
         if matches!(base.hook, Some(Hook::Prerouting(_))) {
             // A packet that was rerouted to lo to be dropped no longer has the addresses of its flow.
-            base.rules.push(rule([is_mark(DOOMED_MARK), goto(&body.name)]));
+            base.rules.push(rule([has_tag(tags::DOOMED), goto(&body.name)]));
         }
         base.rules.extend(flows::select(&body.name));
         bodies.push(body);

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use super::super::statements::{accept, goto, is_mark, mark};
+use super::super::statements::{accept, goto};
 use super::super::{
     Chain, Compiler, Hook, Ip, Key, LAST, Order, Rule, Set, Stmt, Update, Way, chain, filled, rule, when,
 };
-use super::{Side, divert_chain};
+use super::{Side, divert_chain, is_mark, mark};
 
 /// The DNATed connections to the peers, with the addresses and ports that their replies arrive with.
 const FLOWS: [&str; 2] = ["flows4", "flows6"];

@@ -7,12 +7,11 @@
 mod dnat;
 
 use super::scope::guard_base_chains;
-use super::statements::{
-    accept, goto, has_vlan_tag, is_destination_unreachable, is_ip, is_mark, is_neighbour_discovery, mark,
-};
+use super::statements::{accept, goto, has_vlan_tag, is_destination_unreachable, is_ip, is_neighbour_discovery};
+use super::tags::{self, has_tag, lacks_tag};
 use super::{
-    Chain, Compiler, FORGED_MARK, FROM, Family, Hook, Ip, Key, Order, Rule, Set, Stmt, TO, Table, Update, Verdict, Way,
-    chain, chains, filled, rule, sets, when, with_extra,
+    Chain, Compiler, FROM, Family, Hook, Ip, Key, Order, Rule, Set, Stmt, TO, Table, Update, Verdict, Way, chain,
+    chains, filled, rule, sets, when, with_extra,
 };
 use crate::fault::{DelayLine, Device, Diversion, Link, LinkKind};
 
@@ -53,7 +52,7 @@ impl Compiler<'_> {
         let mut inet = self.gated_table(Family::Inet, self.slow_sets(), self.mark_dnat().into_iter().collect());
         inet.sets.push(self.covered());
         let untrack = rule([is_mark(UNROUTED_MARK), is_ip(Ip::V6), mark(0), Stmt::NoTrack]);
-        let mut clear_marks = loopback_return(vec![untrack, rule([is_mark(REROUTED_MARK), mark(0)])]);
+        let mut clear_marks = loopback_return(vec![untrack, rule([has_waited(), mark(0)])]);
         // A hook would cost every packet time. The chain stays, because a table without rules counts as damaged.
         let uses_loopback = !self.devices(true).is_empty();
         clear_marks.hook.take_if(|_| !uses_loopback);
@@ -63,9 +62,8 @@ impl Compiler<'_> {
         if self.fault.scope.is_some() {
             guard_base_chains(&mut netdev.chains, Vec::new());
         }
-        let has_waited = |verdict| rule([has_mark_bits(DelayLine::TAG_MASK, DelayLine::TAG), verdict]);
         for chain in netdev.chains.iter_mut().filter(|chain| chain.hook.is_some()) {
-            chain.rules.insert(0, has_waited(goto(RETURNED)));
+            chain.rules.insert(0, rule([has_waited(), goto(RETURNED)]));
         }
         if let Some(scope) = &self.fault.scope {
             self.tag_for_egress(scope, &mut inet);
@@ -73,7 +71,7 @@ impl Compiler<'_> {
             let egress = |_, devices| Hook::Egress(PRIORITY - 1, devices);
             let devices: Vec<_> = self.line().links.iter().map(|link| link.device.clone()).collect();
             self.track_at_egress(scope, &mut netdev, |rules| {
-                chains("scope_egress", egress, &devices, &[vec![has_waited(accept())], rules].concat())
+                chains("scope_egress", egress, &devices, &[vec![rule([has_waited(), accept()])], rules].concat())
             });
         }
         netdev.chains.insert(0, self.returned());
@@ -118,11 +116,9 @@ impl Compiler<'_> {
 
     /// Another fault may redirect the packet to the loopback device before it reaches the port. It then waits there.
     fn mark_pending(&self) -> Vec<Rule> {
-        let of = |ip: Ip| {
-            let own = with_extra(self.diverted(Way::To, ip), Some(&Stmt::In(vec![ip.saddr()], ip.name(sets::OWN))));
-            with_extra(own, Some(&is_mark(0)))
-        };
-        when(&Ip::BOTH.map(of).concat(), &mark(PENDING_MARK))
+        let of = |ip: Ip| with_extra(self.diverted(Way::To, ip), Some(&Stmt::In(vec![ip.saddr()], ip.name(sets::OWN))));
+        // A forged segment does not wait, and needs its own mark.
+        when(&with_extra(Ip::BOTH.map(of).concat(), Some(&lacks_tag(tags::FORGED_TAG))), &mark(PENDING_MARK))
     }
 
     fn affects(&self, way: Way) -> bool {
@@ -189,9 +185,10 @@ impl Compiler<'_> {
             let waited = [self.diverted(Way::To, ip), self.diverted(Way::From, ip)].concat();
             let waited = with_extra(waited, Some(&is_foreign(ip, ip.daddr())));
             let waited = with_extra(waited, Some(&Stmt::Is(Key::Mark, Order::Ne, PENDING_MARK.to_ne_bytes().to_vec())));
-            // A copy has its own mark and a route.
-            let unmarked = with_extra(waited.clone(), Some(&is_mark(0))).into_iter().filter(|_| ip == Ip::V4);
-            [when(&unmarked.collect::<Vec<_>>(), &mark(UNROUTED_MARK)), when(&waited, &accept())].concat()
+            // A copy has a route.
+            let unrouted =
+                if ip == Ip::V4 { with_extra(waited.clone(), Some(&lacks_tag(tags::COPY))) } else { Vec::new() };
+            [when(&unrouted, &mark(UNROUTED_MARK)), when(&waited, &accept())].concat()
         };
         Ip::BOTH.map(of).concat()
     }
@@ -224,9 +221,9 @@ impl Compiler<'_> {
             rule([is_link].into_iter().chain(is_for_host).chain(actions))
         };
         // Like ARP, neighbour discovery is not delayed. A tagged frame is diverted at the VLAN's own device.
-        // A segment that playdead has forged would lose its mark.
+        // A segment that playdead has forged would lose its tag.
         let is_stopped = Stmt::NotIn(vec![Key::Protocol], RUNNING_SET);
-        let spared = [is_stopped, is_neighbour_discovery(), has_vlan_tag(), is_mark(FORGED_MARK)];
+        let spared = [is_stopped, is_neighbour_discovery(), has_vlan_tag(), has_tag(tags::FORGED_TAG)];
         let spared = spared.map(|condition| rule([condition, accept()]));
         let diversions = line.diversions(side == Side::Ingress, way == Way::From);
         chain(divert_chain(side, way), None, spared.into_iter().chain(diversions.map(forward)).collect())
@@ -264,6 +261,20 @@ fn is_foreign(ip: Ip, address: Key) -> Stmt {
 
 fn loopback_return(rules: Vec<Rule>) -> Chain {
     chain("loopback_return", Some(Hook::Prerouting(PRIORITY)), rules)
+}
+
+/// Other programs may change the low bits of a copy's mark while it is routed.
+fn has_waited() -> Stmt {
+    has_mark_bits(DelayLine::TAG_MASK, DelayLine::TAG)
+}
+
+/// A delay line needs marks, because only those reach the process that reads the TAP device.
+fn mark(mark: u32) -> Stmt {
+    Stmt::Write(Key::Mark, mark.to_ne_bytes().to_vec())
+}
+
+fn is_mark(mark: u32) -> Stmt {
+    Stmt::Is(Key::Mark, Order::Eq, mark.to_ne_bytes().to_vec())
 }
 
 fn has_mark_bits(mask: u32, bits: u32) -> Stmt {

@@ -40,6 +40,9 @@ replaced dead-host 0     true   3       3    3   c       ended early: .*replaced
 replaced dead-host 60    true   3       3    3   3       ended early: .*replaced|was removed by
 moved    dead-host 0     true   3       3    3   3       ended early: .*db moved from 10.0.0.2 to 10.0.0.3
 address  partition 0     true   3       3    3   3       ended early: .*moved from 10.0.0.2 to 10.0.0.3
+leaked   dead-host 0     true   3       3    3   3       ended early: .*from 10.0.0.2:7000 at 10.0.0.1:[0-9]+ despite the fault
+leaked   dead-host 0     false  0       0    0   0       .
+leaked   partition 60    true   3       3    3   3       ended early: .*10.0.0.2:7000 .*despite the fault
 END
 }
 
@@ -95,6 +98,27 @@ end_outlived() { end_cut; sleep "$LEASE"; }
 end_vanished() { end_restart; sleep 5; ip netns del "$CLIENT"; }
 
 end_lapsed() { stall "$entry_pid" "$CLIENT"; }
+
+# Another program's rules rewrite the server's address around playdead's hooks. The connection outlasts the fault.
+end_leaked() {
+  ip -n "$SERVER" addr add 10.0.0.7/24 dev eth0
+  ip -n "$CLIENT" addr add 10.0.0.8/24 dev eth0
+  in_client nft 'table ip other {
+    chain out { type route hook output priority -400; tcp dport 7000 ip saddr set 10.0.0.8 ip daddr set 10.0.0.7; }
+    chain in { type filter hook prerouting priority -200; tcp sport 7000 ip saddr set 10.0.0.2 ip daddr set 10.0.0.1; }
+  }'
+  # A partition also blocks the MAC addresses.
+  ip -n "$SERVER" link set eth0 address 02:00:00:00:00:07
+  ip -n "$CLIENT" link set eth0 address 02:00:00:00:00:08
+  ip netns exec "$SERVER" python3 -I "$TESTS/kernel/effect/member.py" server 10.0.0.7:7000 &
+  members=($!)
+  ip netns exec "$CLIENT" python3 -I "$TESTS/kernel/effect/member.py" client 10.0.0.1:7000 10.0.0.2:7000 &
+  members+=($!)
+  trap 'kill "${members[@]}"; wait' EXIT
+  eventually has_ten_replies
+}
+
+has_ten_replies() { [ "$(grep -c 'server reply' client.heard)" -ge 10 ]; }
 
 # The entry points. Each injects the fault, runs `pause` and exits with its verdict.
 

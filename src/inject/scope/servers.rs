@@ -1,0 +1,55 @@
+//! Gives a failed server a cgroup of its own, so that rules can tell its outgoing connections from those of other
+//! programs.
+//!
+//! Each server gets the cgroup that `--scope pid:` would give it. All faults on one server therefore share it, and the
+//! same sweep puts the server back.
+
+use anyhow::Result;
+
+use super::program::Program;
+use crate::fault::{Note, ProgramScope, ProgramSockets};
+use crate::linux::process::Stat;
+use crate::linux::process::caller::check_may_change;
+
+/// Dropping it puts the processes back, unless a fault still needs their cgroups.
+#[derive(Default)]
+pub(in crate::inject) struct MovedServers {
+    programs: Vec<Program>,
+}
+
+impl MovedServers {
+    /// Moves the programs that consist of these processes. A dry run only finds out which cgroups they would get.
+    ///
+    /// # Errors
+    /// Fails if a process may not be moved, or if cgroup v2 is not writable.
+    pub(in crate::inject) fn of(pids: &[u32], dry_run: bool) -> Result<Self> {
+        let mut programs = Vec::new();
+        for &pid in pids {
+            let is_root = Stat::of(pid).is_some_and(|stat| !pids.contains(&stat.parent));
+            if is_root {
+                check_may_change(pid)?;
+                programs.push(if dry_run { Program::find(&ProgramScope::Pid(pid))? } else { Program::isolate(pid)? });
+            }
+        }
+        anyhow::ensure!(!programs.is_empty(), "the process has exited");
+        Ok(Self { programs })
+    }
+
+    pub(in crate::inject) fn extend(&mut self, other: Self) {
+        self.programs.extend(other.programs);
+    }
+
+    pub(in crate::inject) fn sockets_in_rules(&self) -> ProgramSockets {
+        let mut all = ProgramSockets::default();
+        for program in &self.programs {
+            let sockets = program.sockets_in_rules();
+            all.cgroups.extend(sockets.cgroups);
+            all.tags.extend(sockets.tags);
+        }
+        all
+    }
+
+    pub(in crate::inject) fn notes(&self) -> Vec<Note> {
+        self.programs.iter().flat_map(|program| program.notes.clone()).collect()
+    }
+}

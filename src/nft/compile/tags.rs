@@ -1,0 +1,69 @@
+//! Tags carry a decision about a packet from one hook to a later one.
+//!
+//! A tag is the packet's priority, not its mark. VPNs, CNIs and container engines change the mark between our hooks,
+//! and route, masquerade or drop by it. The first four bits tell playdead's priorities apart:
+//!
+//! | Bits | Meaning |
+//! | --- | --- |
+//! | 2, 3 | the process that sent the packet |
+//! | 4 | the scope of a slow fault (`scope`) |
+//! | 5 | a socket that is older than its cgroup (`linux::process::socket_tags`) |
+//! | 6, 7 | what happens to the packet (here and in `first_packet`) |
+//!
+//! The last four bits select the queue of a device, and stay 0.
+
+use super::{Key, Order, Stmt};
+
+const MEANING_BITS: u32 = 0xf000_0000;
+const OPENED: u32 = 0x2000_0000;
+const MEMBER: u32 = 0x3000_0000;
+
+/// A segment that playdead has forged on behalf of a dead process.
+pub const FORGED_TAG: u32 = 0x7100_0010;
+/// Forged segments also need a mark, which is all that a capture filter or a `socket` expression can read. No common
+/// program uses these bits.
+pub const FORGED_MARK: u32 = 0x60;
+
+/// Rerouted to lo, to be dropped there.
+pub(super) const DOOMED: u32 = 0x7100_0020;
+/// The copy of a packet that is to be rejected.
+pub(super) const COPY: u32 = 0x7100_0030;
+/// To be rejected as by a closed port.
+pub(super) const REFUSED: u32 = 0x7100_0040;
+/// To be rejected by ICMP, even if it is TCP.
+pub(super) const UNREACHABLE: u32 = 0x7100_0050;
+/// A local peer's bare ACK that is to be copied to lo.
+pub(super) const ANSWER: u32 = 0x7100_0060;
+
+/// Sent on a connection that a failed process has opened. All faults derive the same `owner` for one process, so they
+/// neither overwrite each other's tags nor act on another process's packets.
+pub(super) fn opened_by(owner: u64) -> u32 {
+    OPENED | owner_bits(owner)
+}
+
+/// Whether the statement sets a tag of [`opened_by`].
+pub(super) fn sets_opened(stmt: &Stmt) -> bool {
+    let Stmt::Write(Key::Priority, value) = stmt else { return false };
+    value.first_chunk().is_some_and(|tag| u32::from_ne_bytes(*tag) & MEANING_BITS == OPENED)
+}
+
+/// Sent by a process of a partition.
+pub(super) fn sent_by_member(owner: u64) -> u32 {
+    MEMBER | owner_bits(owner)
+}
+
+fn owner_bits(owner: u64) -> u32 {
+    ((owner & 0xff_ffff) as u32) << 4
+}
+
+pub(super) fn tag(tag: u32) -> Stmt {
+    Stmt::Write(Key::Priority, tag.to_ne_bytes().to_vec())
+}
+
+pub(super) fn has_tag(tag: u32) -> Stmt {
+    Stmt::Is(Key::Priority, Order::Eq, tag.to_ne_bytes().to_vec())
+}
+
+pub(super) fn lacks_tag(tag: u32) -> Stmt {
+    Stmt::Is(Key::Priority, Order::Ne, tag.to_ne_bytes().to_vec())
+}

@@ -1,0 +1,225 @@
+#!/usr/bin/env bash
+# Servers that were started from one shell share their cgroup and their user. Each can still fail alone.
+
+source "$TESTS/kit/src/cluster.sh"
+source "$TESTS/kernel/effect/helpers.sh"
+
+fails_alone() {
+  local before
+  before=$(cgroup_of a)
+  hold "$@"
+  hears_nothing b a
+  hears b c stream reply dial udp
+  release 0
+  [[ $said != *'can still'* && $said != *'also affected'* ]] || fail "$said"
+  [ "$(cgroup_of a)" = "$before" ]
+  # The tags of its older sockets are gone too.
+  ss -Htuanp --tos | grep "pid=${pids[a]}," | not grep 'class_id:0x5'
+  all_hear_each_other
+}
+
+test_a_process_on_ipv4_loopback_fails_alone() {
+  three_on_loopback 127.0.0.1
+  fails_alone dead-process 127.0.0.1:7010
+  fails_alone dead-process 127.0.0.1:7010 --open-connections keep
+  fails_alone hung-process :7010
+}
+
+test_a_process_on_ipv6_loopback_fails_alone() {
+  three_on_loopback '[::1]'
+  fails_alone dead-process '[::1]:7010'
+  fails_alone hung-process a --nodes nodes.toml
+}
+
+test_a_process_cannot_escape_through_the_other_ip_family() {
+  member b '[::1]:7020'
+  member a 127.0.0.1:7010 '[::1]:7020'
+  hears b a stream dial udp
+  hold dead-process 127.0.0.1:7010
+  hears_nothing b a
+  release 0
+}
+
+test_a_node_that_shares_its_address_means_its_process() {
+  three_on_loopback 127.0.0.1
+  fails_alone dead-host a --nodes nodes.toml
+  fails_alone lossy a --percent 100 --nodes nodes.toml
+
+  # Its new connections get no replies.
+  hold dead-host a --nodes nodes.toml --direction to
+  hears_nothing a b
+  hears c b stream reply dial udp
+  release 0
+}
+
+test_a_node_with_its_own_loopback_address_loses_that_and_its_connections() {
+  member a 127.0.0.2:7010 127.0.0.3:7010
+  member b 127.0.0.3:7010 127.0.0.2:7010
+  nodes_on_loopback a=127.0.0.2:7010 b=127.0.0.3:7010
+  hears b a stream reply dial udp
+  hold dead-host a --nodes nodes.toml
+  hears_nothing b a
+  not ping -qc1 -W0.3 127.0.0.2
+  ping -qc1 127.0.0.3
+  release 0
+}
+
+test_different_servers_on_one_host_fail_together_with_a_note() {
+  hosts 1
+  echo 'nodes.db = { netns = "n1", check = "patroni" }
+    nodes.store = { netns = "n1", check = "etcd" }' >nodes.toml
+  ends 0 playdead dead-host db --nodes nodes.toml --for 1m
+  says 'node db shares its address with store'
+  not ping -qc1 -W0.3 10.0.0.1
+  playdead heal --netns n1
+}
+
+test_a_partition_separates_older_and_later_sockets() {
+  three_on_loopback 127.0.0.1
+  member client 127.0.0.1:7040 127.0.0.1:7010 127.0.0.1:7020
+  before=$(cgroup_of a)
+  hold partition --isolate a --nodes nodes.toml
+  hears_nothing b a
+  hears_nothing a c
+  hears b c stream reply dial udp
+  hears client a reply
+  release 0
+  [ "$(cgroup_of a)" = "$before" ]
+  all_hear_each_other
+
+  hold partition a b --one-way --nodes nodes.toml
+  hears_nothing a b
+  hears b a udp
+  release 0
+}
+
+# A ZooKeeper server opens its quorum port only when it becomes the leader.
+test_a_partition_covers_a_port_that_a_member_opens_later() {
+  member a 127.0.0.1:7010
+  member b 127.0.0.1:7020 127.0.0.1:7011
+  member c 127.0.0.1:7030 127.0.0.1:7011
+  nodes_on_loopback a=127.0.0.1:7010 b=127.0.0.1:7020 c=127.0.0.1:7030
+  hold partition a,c b --nodes nodes.toml
+  kill -USR1 "${pids[a]}"
+  hears a c stream dial
+  hears_nothing a b
+  release 0
+}
+
+test_overlapping_faults_on_different_processes_all_hold() {
+  three_on_loopback 127.0.0.1
+  playdead partition a b --nodes nodes.toml --name first
+  playdead partition c b --nodes nodes.toml --name second
+  playdead hush 127.0.0.1:7010 --name third
+  hears_nothing b a
+  hears_nothing b c
+  hears c a udp dial
+  playdead heal
+
+  playdead hung-process 127.0.0.1:7010 --name first
+  playdead hush 127.0.0.1:7020 --name second
+  hears_nothing c a
+  hears c b stream reply dial udp
+  playdead heal
+}
+
+test_a_fault_without_a_holder_keeps_its_cgroup_until_it_is_healed() {
+  three_on_loopback 127.0.0.1
+  before=$(cgroup_of a)
+  playdead dead-process 127.0.0.1:7010 --name first
+  playdead dead-process 127.0.0.1:7030 --name second
+  playdead heal second
+  [ "$(cgroup_of c)" = "$before" ]
+  hears_nothing b a
+  ends 0 playdead probe
+  playdead heal first
+  [ "$(cgroup_of a)" = "$before" ]
+}
+
+test_a_dry_run_and_a_refused_fault_move_nothing() {
+  three_on_loopback 127.0.0.1
+  before=$(cgroup_of a)
+  ends 0 playdead dead-process 127.0.0.1:7010 --dry-run
+  says "playdead-scope-pid-${pids[a]}-"
+  ends 0 playdead partition --isolate a --nodes nodes.toml --dry-run
+  playdead dead-host 10.9.9.9 --name taken
+  ends 1 playdead dead-process 127.0.0.1:7010 --name taken
+  [ "$(cgroup_of a)" = "$before" ]
+  playdead heal
+}
+
+test_the_sudoers_rule_moves_only_the_callers_own_processes() {
+  source "$TESTS/kit/src/sudo.sh"
+  member b 127.0.0.1:7020
+  as=as_tester member a 127.0.0.1:7010 127.0.0.1:7020
+  member c 127.0.0.1:7030 127.0.0.1:7020
+  before=$(cgroup_of c)
+  hears b a stream dial udp
+  as=as_tester hold dead-process 127.0.0.1:7010
+  hears_nothing b a
+  release 0
+
+  as=as_tester hold dead-process 127.0.0.1:7030
+  [ "$(cgroup_of c)" = "$before" ]
+  hears b c stream
+  release 3
+  says 'despite the fault'
+
+  nodes_on_loopback a=127.0.0.1:7010 c=127.0.0.1:7030
+  ends 2 as_tester playdead partition a c --nodes nodes.toml -- true
+  says "process ${pids[c]} belongs to another user"
+  [ "$(cgroup_of a)" = "$before" ]
+}
+
+test_a_process_with_more_sockets_than_playdead_may_open() {
+  python3 -c '
+import pathlib, socket, time
+listener = socket.create_server(("127.0.0.1", 7010))
+sockets = [socket.socket(type=socket.SOCK_DGRAM) for _ in range(1500)]
+pathlib.Path("ready").touch()
+time.sleep(600)' &
+  eventually test -e ready
+  ends 0 prlimit --nofile=256 "$PLAYDEAD" dead-host 10.9.9.9 --scope pid:$! -- true
+  ends 0 prlimit --nofile=256 "$PLAYDEAD" dead-process 127.0.0.1:7010 -- true
+  [[ $said != *'known gap'* ]] || fail "$said"
+  kill $!
+}
+
+test_replacing_a_scoped_fault_lets_no_reply_through() {
+  hosts 1
+  spawn 1 server python3 -c '
+import socket, time
+listener = socket.create_server(("", 7000), backlog=300)
+clients = [listener.accept()[0] for _ in range(200)]
+datagram = socket.socket(type=socket.SOCK_DGRAM)
+datagram.bind(("", 7000))
+_, client = datagram.recvfrom(1)
+while True:
+    datagram.sendto(b"x", client)
+    time.sleep(0.0002)'
+  eventually ip netns exec n1 grep -qi ':1b58 ' /proc/net/tcp
+  python3 -c '
+import os, pathlib, select, socket, sys, time
+clients = [socket.create_connection(("10.0.0.1", 7000)) for _ in range(200)]
+datagram = socket.socket(type=socket.SOCK_DGRAM)
+datagram.connect(("10.0.0.1", 7000))
+while not select.select([datagram], [], [], 0.1)[0] or datagram.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+    datagram.send(b"x")
+pathlib.Path("ready").touch()
+while not os.path.exists("injected"): time.sleep(0.05)
+while select.select([datagram], [], [], 0.1)[0]: datagram.recv(1)
+pathlib.Path("drained").touch()
+while not os.path.exists("replaced"): time.sleep(0.05)
+sys.exit("a reply has passed" if select.select([datagram], [], [], 0)[0] else 0)' &
+  client=$!
+  eventually test -e ready
+  playdead dead-host 10.0.0.1:7000 --scope pid:$client
+  touch injected
+  eventually test -e drained
+  for kind in hung-process dead-host hung-process dead-host; do
+    playdead $kind 10.0.0.1:7000 --scope pid:$client --replace
+  done
+  touch replaced
+  wait $client
+  playdead heal
+}

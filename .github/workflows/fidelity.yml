@@ -23,5 +23,6 @@ jobs:
           path: |
             target/fidelity/
             target/fidelity-fallback/
+            target/fidelity-survivors/
             docs/fidelity.svg
             docs/fidelity-fallback.svg

@@ -17,7 +17,7 @@ use crate::places::{Places, wait_for_cleanup};
 use crate::process::{self, PLAYDEAD};
 use crate::report::Row;
 
-const SERVER: &str = "10.99.0.2:2379";
+pub(crate) const SERVER: &str = "10.99.0.2:2379";
 /// Lets the server process finish starting.
 const STARTUP: Duration = Duration::from_millis(30);
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
@@ -67,7 +67,7 @@ fn time_to_last_eof(server: &NetNs, count: usize, death: Death) -> Result<f64> {
 
 /// The server is a `sleep` that has inherited the sockets. A larger process would die more slowly, because the kernel
 /// frees its memory before it closes its sockets.
-fn start_server(server: &NetNs, count: usize) -> Result<(Child, Vec<TcpStream>)> {
+pub(crate) fn start_server(server: &NetNs, count: usize) -> Result<(Child, Vec<TcpStream>)> {
     let listener = server.run(|| TcpListener::bind(SERVER))??;
     let (mut clients, mut sockets) = (Vec::new(), Vec::new());
     for _ in 0..count {

@@ -10,6 +10,7 @@ mod edges;
 mod growth;
 mod held;
 mod inside;
+mod leaks;
 mod many;
 mod one;
 mod peers;
@@ -50,10 +51,11 @@ impl Extent {
 
 type Part = fn(Extent) -> Result<Vec<Row>>;
 
-const PARTS: [(&str, Part); 14] = [
+const PARTS: [(&str, Part); 15] = [
     ("connections", connections::rows),
     ("one fault", one::rows),
     ("session", session::rows),
+    ("leaks", leaks::rows),
     ("inside", inside::rows),
     ("peers", peers::rows),
     ("namespaces", many::rows),

@@ -7,6 +7,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
+use playdead::linux::netns::NetNs;
 use serde_json::{Value, json};
 
 use crate::Extent;
@@ -36,7 +37,7 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
 
 /// The user and system time of a session that injects `count` faults, and then heals them one by one.
 fn cpu_ms_for_faults(places: &Places, count: u8) -> Result<f64> {
-    let (before, mut session) = (cpu_ms_of_children()?, Session::start(places, PLAYDEAD)?);
+    let (before, mut session) = (cpu_ms_of_children()?, Session::start(&places.open(0)?, PLAYDEAD)?);
     for number in 1..=count {
         session.inject("dead-host", &format!("10.100.0.{number}"), &format!("fault{number}"))?;
     }
@@ -47,7 +48,7 @@ fn cpu_ms_for_faults(places: &Places, count: u8) -> Result<f64> {
 
 /// The mean, so that a wait counts even if it occurs only in some cycles.
 fn ms_per_cycle(places: &Places, program: &str, kind: &str) -> Result<f64> {
-    let mut session = Session::start(places, program)?;
+    let mut session = Session::start(&places.open(0)?, program)?;
     session.request(&json!({ "do": "capabilities" }))?;
     let start = Instant::now();
     for _ in 0..CYCLES {
@@ -63,17 +64,17 @@ fn cpu_ms_of_children() -> Result<f64> {
     Ok(f64::from(u32::try_from((usage.user_time() + usage.system_time()).num_milliseconds())?))
 }
 
-/// A session in the client's namespace.
-struct Session {
+/// A running `playdead session`.
+pub(crate) struct Session {
     child: Child,
     replies: BufReader<ChildStdout>,
 }
 
 impl Session {
-    fn start(places: &Places, program: &str) -> Result<Self> {
+    pub(crate) fn start(ns: &NetNs, program: &str) -> Result<Self> {
         let mut command = Command::new(program);
         command.arg("session").stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = places.open(0)?.run(|| command.spawn())?.with_context(|| format!("cannot run {program}"))?;
+        let mut child = ns.run(|| command.spawn())?.with_context(|| format!("cannot run {program}"))?;
         let replies = BufReader::new(child.stdout.take().context("no pipe from the session")?);
         Ok(Self { child, replies })
     }
@@ -82,13 +83,13 @@ impl Session {
         self.request(&json!({ "do": "inject", "kind": kind, "peers": [peer], "name": name })).map(drop)
     }
 
-    fn heal(&mut self, name: &str) -> Result<()> {
+    pub(crate) fn heal(&mut self, name: &str) -> Result<()> {
         let reply = self.request(&json!({ "do": "heal", "names": [name] }))?;
         ensure!(reply["document"]["healed"][0]["name"] == name, "{name} was not healed: {reply}");
         Ok(())
     }
 
-    fn request(&mut self, request: &Value) -> Result<Value> {
+    pub(crate) fn request(&mut self, request: &Value) -> Result<Value> {
         self.child.stdin.as_mut().context("no pipe to the session")?.write_all(format!("{request}\n").as_bytes())?;
         let mut line = String::new();
         self.replies.read_line(&mut line)?;
@@ -96,7 +97,7 @@ impl Session {
     }
 
     /// `wait` closes the session's input.
-    fn end(mut self) -> Result<()> {
+    pub(crate) fn end(mut self) -> Result<()> {
         ensure!(self.child.wait()?.success(), "the session failed");
         Ok(())
     }

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use crate::report::{Row, number};
 
 /// The task and baseline in the table, followed by their names in the full results.
-const ROWS: [[&str; 4]; 20] = [
+const ROWS: [[&str; 4]; 22] = [
     ["`dead-process`, 1 connection", "`kill -9`", "dead-process, until the last EOF of 1", "kill -9"],
     ["`dead-process`, 100 connections", "`kill -9`", "dead-process, until the last EOF of 100", "kill -9"],
     ["`dead-process`, 2,000 connections", "`kill -9`", "dead-process, until the last EOF of 2000", "kill -9"],
@@ -18,6 +18,8 @@ const ROWS: [[&str; 4]; 20] = [
     ["Session inject/heal, `dead-host`", "0.2.0", "session, inject and heal dead-host", "0.2.0"],
     ["Session inject/heal, `slow`", "0.2.0", "session, inject and heal slow:delay=10ms", "0.2.0"],
     ["Session CPU time, 250 faults", "25 faults", "session, CPU time for 250 faults", "25 faults"],
+    ["Leak check, 100 sockets, on the client", "", "leak check, 100 sockets, on the client, added time", ""],
+    ["Leak check, 100 sockets, on the server", "", "leak check, 100 sockets, on the server, added time", ""],
     ["Inject/heal, 10,000 peers", "nft", "10000 addresses, applied and healed", NFT],
     ["Inject/heal, 100,000 peers", "nft", "100000 addresses, applied and healed", NFT],
     ["The same, until freed", "nft", "100000 addresses, applied, healed and freed", NFT],

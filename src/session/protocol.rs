@@ -91,7 +91,7 @@ pub(crate) struct Part {
     /// See [`FaultRequest::machines`]. An older host ignores this, and blocks only the nodes' addresses.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) machines: BTreeSet<String>,
-    /// Those of a share. An older host ignores this, and blocks only the addresses that the nodes have now.
+    /// The MAC addresses of a share. An older host ignores this, and blocks only the addresses that the nodes have now.
     #[serde(default, skip_serializing_if = "MacAddresses::is_empty")]
     pub(crate) macs: MacAddresses,
 }

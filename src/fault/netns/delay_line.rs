@@ -67,10 +67,10 @@ impl DelayLine {
     pub const MAX_LINKS: usize = 0x800;
 
     /// The first byte of the mark of a diverted packet.
-    pub const TAG: u32 = 0x5d00_0000;
-    /// Selects [`TAG`](Self::TAG).
-    pub const TAG_MASK: u32 = 0xff00_0000;
-    /// Selects the tag and the line number.
+    pub const PREFIX: u32 = 0x5d00_0000;
+    /// Selects [`PREFIX`](Self::PREFIX).
+    pub const PREFIX_MASK: u32 = 0xff00_0000;
+    /// Selects the prefix and the line number.
     pub const LINE_MASK: u32 = 0xffff_0000;
     /// Added to the mark of a packet that has waited.
     pub const DUE: u32 = 0x2000;
@@ -91,7 +91,7 @@ impl DelayLine {
 
     /// The bits in [`LINE_MASK`](Self::LINE_MASK) of this line's marks.
     pub fn line_mark(&self) -> u32 {
-        Self::TAG | u32::from(self.number) << 16
+        Self::PREFIX | u32::from(self.number) << 16
     }
 
     /// The mark of the packets that are diverted there.

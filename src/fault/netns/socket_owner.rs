@@ -11,8 +11,13 @@ use crate::fault::{Fault, NetnsFacts};
 pub enum SocketOwner {
     /// A cgroup that contains no other program.
     Cgroup(ControlGroup),
-    /// The cgroups to which playdead has moved the processes, and the tags of their older sockets.
-    Moved(ProgramSockets),
+    /// Processes that playdead has moved to cgroups of their own.
+    Moved {
+        /// Those cgroups, and the tags of the older sockets.
+        program: ProgramSockets,
+        /// Whether they had outgoing connections or UDP sockets at the injection.
+        connects_out: bool,
+    },
     /// User IDs that no other program in the namespace has.
     Users(Vec<u32>),
     /// User IDs that other programs have too. Only their TCP connections to these endpoints count as the process's.
@@ -24,7 +29,7 @@ impl SocketOwner {
     pub fn cgroups(&self) -> &[ControlGroup] {
         match self {
             Self::Cgroup(cgroup) => std::slice::from_ref(cgroup),
-            Self::Moved(program) => &program.cgroups,
+            Self::Moved { program, .. } => &program.cgroups,
             Self::Users(_) | Self::SharedUsers(..) => &[],
         }
     }
@@ -55,14 +60,15 @@ impl MatchedCgroups {
     /// The size of a [`Field`](crate::fault::Field).
     const MAX_BYTES: usize = 126;
 
-    /// `hush` has none, because it expects its process to stop. A moved process has none either, because a restart
-    /// always leaves its cgroup, and only the leak check shows whether that matters.
+    /// `hush` has none, because it expects its process to stop. Nor has a moved server that only accepts connections,
+    /// because its ports stay blocked after a restart.
     pub fn of(fault: &Fault, facts: &NetnsFacts) -> Self {
-        let process = match &facts.processes {
-            Some(SocketOwner::Cgroup(cgroup)) if fault.kind.properties().disrupts_traffic => Some(cgroup),
-            _ => None,
+        let peers = match &facts.processes {
+            _ if !fault.kind.properties().disrupts_traffic => &[],
+            Some(SocketOwner::Moved { connects_out: false, .. }) | None => &[],
+            Some(owner) => owner.cgroups(),
         };
-        Self::of_cgroups(fault.members.iter().flat_map(|member| &member.cgroups).chain(process))
+        Self::of_cgroups(fault.members.iter().flat_map(|member| &member.cgroups).chain(peers))
     }
 
     fn of_cgroups<'a>(cgroups: impl Iterator<Item = &'a ControlGroup>) -> Self {
@@ -96,7 +102,7 @@ impl MovedCgroups {
     pub fn of(fault: &Fault, facts: &NetnsFacts) -> Option<Self> {
         let members = fault.members.iter().filter(|member| member.is_moved).flat_map(|member| &member.cgroups);
         let peers = match &facts.processes {
-            Some(SocketOwner::Moved(program)) => program.cgroups.as_slice(),
+            Some(SocketOwner::Moved { program, .. }) => program.cgroups.as_slice(),
             _ => &[],
         };
         let moved = MatchedCgroups::of_cgroups(members.chain(peers));

@@ -29,7 +29,7 @@ use crate::inject::read::active::{ActiveFault, overlap_note};
 use crate::inject::read::counters::{BothHits, Packets};
 use crate::inject::read::survey::{Survey, complete, counted};
 use crate::inject::read::tables::search;
-use crate::inject::scope::record_open_sockets;
+use crate::inject::scope::{record_open_sockets, sweep};
 use crate::inject::slow::{Dropped, RunningLine, late_devices};
 use crate::inject::transaction::{conflicts, own, undo};
 use crate::linux::netlink::nft::Nft;
@@ -191,6 +191,7 @@ impl LocalFault {
             evidence.add(scope::read(&part.plan));
         }
         evidence.early_ends.extend(self.view().detect(&[Stage::Rules]).early_ends);
+        evidence.gaps.extend(self.active_parts().filter_map(|part| part.leaks.gap()));
         evidence
     }
 
@@ -223,6 +224,11 @@ impl LocalFault {
                 part.closed = closed.with_context(|| in_place(&part.plan.place.label))?;
             }
             fault.active_parts().for_each(LocalPart::start_leak_watch);
+
+            // Nothing else would put back a server that only a replaced fault had moved.
+            if fault.parts.iter().flat_map(|part| &part.replaced).any(|old| old.moved.is_some()) {
+                sweep();
+            }
             Ok(())
         })
     }

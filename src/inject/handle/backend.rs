@@ -58,13 +58,13 @@ pub(crate) trait Backend: Send {
         None
     }
 
-    /// Whether [`watch_targets`](Self::watch_targets) can find anything.
+    /// Whether [`watch`](Self::watch) can find anything.
     fn needs_watch(&self) -> bool {
         false
     }
 
     /// Reports the targets that have a new namespace right now, and leaks.
-    fn watch_targets(&self) -> Vec<EarlyEnd> {
+    fn watch(&self) -> Vec<EarlyEnd> {
         Vec::new()
     }
 

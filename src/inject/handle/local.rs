@@ -110,6 +110,13 @@ impl LocalBackend {
         lease.was_cut_short.then(EarlyEnd::cut_short)
     }
 
+    /// After the end of a lease, the kernel shows neither that it was cut short nor what leaked before. Both checks keep
+    /// their findings for the next reading.
+    fn check_before_lease_ends(&self) {
+        self.check_lease();
+        self.fault().find_leak();
+    }
+
     fn has_finished_flapping(&self) -> bool {
         matches!(&self.mode, Mode::Flapping(runner) if runner.has_finished())
     }
@@ -198,9 +205,7 @@ impl Backend for LocalBackend {
 
     fn has_run_out(&self) -> bool {
         if self.next_check().is_some_and(|due| due <= Instant::now()) {
-            self.check_lease();
-            // After the end of the lease, traffic proves nothing.
-            self.fault().find_leak();
+            self.check_before_lease_ends();
         }
         let has_expired = lock(&self.lease).is_some_and(|lease| lease.end <= Instant::now());
         has_expired || self.has_finished_flapping()
@@ -214,7 +219,7 @@ impl Backend for LocalBackend {
         self.fault().active_parts().any(|part| part.plan.place.origin.can_restart() || part.has_leak_watch())
     }
 
-    fn watch_targets(&self) -> Vec<EarlyEnd> {
+    fn watch(&self) -> Vec<EarlyEnd> {
         self.view().detect(&[Stage::Watch]).early_ends
     }
 

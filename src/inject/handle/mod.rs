@@ -132,12 +132,12 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
     pub(crate) fn check_if_due(&mut self) {
         self.check_planned_end();
         if self.state.is_active() && self.next_watch.is_some_and(|due| due <= Instant::now()) {
-            self.watch_targets();
+            self.watch();
         }
     }
 
-    fn watch_targets(&mut self) {
-        let early_ends: BTreeSet<_> = self.backend.watch_targets().into_iter().collect();
+    fn watch(&mut self) {
+        let early_ends: BTreeSet<_> = self.backend.watch().into_iter().collect();
         self.next_watch = early_ends.is_empty().then(|| Instant::now() + WATCH_INTERVAL);
         self.state.apply(Event::Recorded(FaultEvidence { early_ends, ..FaultEvidence::default() }));
     }

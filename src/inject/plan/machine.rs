@@ -6,16 +6,14 @@ use std::net::IpAddr;
 use anyhow::Result;
 use ipnet::IpNet;
 
-use super::routing;
+use super::{linked, routing};
 use crate::fault::partition::shares::is_routable;
-use crate::fault::{DeadDevices, Fault, Mac, NetnsFacts, Note, ResolvedPeer, has_host, is_single};
-use crate::linux::netlink::route::{Address, Interface, Neighbour, Way, is_link_local};
-use crate::linux::snapshot::{Snapshot, WantedPeer};
+use crate::fault::{DeadDevices, Fault, NetnsFacts, Note, ResolvedPeer, has_host};
+use crate::linux::netlink::route::{Address, Interface, Neighbour, is_link_local};
+use crate::linux::snapshot::Snapshot;
 
 /// Maximum number of extra addresses listed in a note.
 const MAX_LISTED: usize = 4;
-/// The namespaces of more peers are not searched for, because each would have to stay open.
-const MAX_LINKED_PEERS: usize = 64;
 
 /// Adds the machines' other addresses to the peers, and their devices and routes to the facts. `nodes` are the names of
 /// the peers that stand for their devices.
@@ -44,7 +42,7 @@ pub(super) fn include(
         fault.peers.extend(link_local.into_iter().map(ResolvedPeer::implied));
     }
     read_facts(snapshot, fault, facts, may_ping)?;
-    fault.macs.blocked = macs_of_linked_peers(snapshot, fault, facts)?;
+    fault.macs.blocked = linked::dead_macs(snapshot, fault, facts)?;
 
     // The rules for a gateway match its MAC address, which covers its other addresses of the same family.
     let gateways = &facts.routing.gateways;
@@ -77,22 +75,8 @@ fn aliases_of_nodes(peers: &[ResolvedPeer], nodes: &BTreeSet<String>, addresses:
     on_devices.filter(|ip| is_routable(ip) && is_other(peers, *ip)).collect()
 }
 
-/// The MAC addresses of the dead devices behind this router or bridge.
-fn macs_of_linked_peers(snapshot: &Snapshot, fault: &Fault, facts: &NetnsFacts) -> Result<BTreeSet<Mac>> {
-    let mut macs = BTreeSet::new();
-    if !fault.with.is_empty() || !fault.direction.from() {
-        return Ok(macs);
-    }
-    for peer in linked_peers(snapshot, fault, facts)? {
-        // The namespace may be disappearing.
-        let Ok(DeadDevices::All) = dead_devices(&peer, &fault.peers) else { continue };
-        macs.extend(snapshot.far_ends_in(&peer).unwrap_or_default().iter().filter_map(|device| device.mac));
-    }
-    Ok(macs)
-}
-
 /// An address that stands beside others is only an alias, and so is one on a loopback or dummy device.
-fn dead_devices(snapshot: &Snapshot, peers: &[ResolvedPeer]) -> Result<DeadDevices> {
+pub(super) fn dead_devices(snapshot: &Snapshot, peers: &[ResolvedPeer]) -> Result<DeadDevices> {
     let mut dead = Vec::new();
     let mut has_live_device = false;
     for device in snapshot.interfaces()?.iter().filter(|device| !device.loopback) {
@@ -106,49 +90,9 @@ fn dead_devices(snapshot: &Snapshot, peers: &[ResolvedPeer]) -> Result<DeadDevic
     Ok(if has_live_device || dead.is_empty() { DeadDevices::Listed(dead) } else { DeadDevices::All })
 }
 
-fn routable_addresses_of(snapshot: &Snapshot, device: &Interface) -> Result<Vec<IpAddr>> {
+pub(super) fn routable_addresses_of(snapshot: &Snapshot, device: &Interface) -> Result<Vec<IpAddr>> {
     let addresses = snapshot.addresses()?.iter().filter(|address| address.device == device.index);
     Ok(addresses.map(Address::ip).filter(is_routable).collect())
-}
-
-/// The peers' namespaces whose whole traffic passes through this router or bridge, as that of a container does.
-pub(in crate::inject) fn linked_peers(
-    snapshot: &Snapshot,
-    fault: &Fault,
-    facts: &NetnsFacts,
-) -> Result<Vec<Snapshot<'static>>> {
-    let sees_forwarded_traffic = facts.joins_devices() && fault.scope.is_none() && !fault.is_share();
-    if !sees_forwarded_traffic || fault.peers.len() > MAX_LINKED_PEERS {
-        return Ok(Vec::new());
-    }
-
-    let named = fault.peers.iter().filter(|peer| peer.is_named() && is_single(&peer.net));
-    let mut wanted: Vec<WantedPeer> = Vec::new();
-    for net in named.map(|peer| peer.net).collect::<BTreeSet<_>>() {
-        // A bridge needs no route to its hosts.
-        if snapshot.route_to(net.addr())?.is_none_or(|route| route.way == Way::OnLink) {
-            wanted.push(WantedPeer::new(net, []));
-        }
-    }
-
-    let mut linked = Vec::new();
-    for located in snapshot.locate(wanted)? {
-        // The namespace may be disappearing.
-        if has_no_other_link(snapshot, &located.snapshot).unwrap_or(false) {
-            linked.push(located.snapshot);
-        }
-    }
-    Ok(linked)
-}
-
-fn has_no_other_link(target: &Snapshot, peer: &Snapshot) -> Result<bool> {
-    let to_target = target.far_ends_in(peer)?;
-    for device in peer.interfaces()?.iter().filter(|device| !device.loopback && !device.is_dummy) {
-        if !to_target.contains(&device) && !routable_addresses_of(peer, device)?.is_empty() {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }
 
 /// The devices that have a peer's address. A loopback address does not stand for the machine.

@@ -8,12 +8,13 @@ pub(super) mod bad_link;
 mod except;
 mod families;
 pub(super) mod limits;
-pub(super) mod machine;
+pub(super) mod linked;
+mod machine;
+pub(super) mod moving_addresses;
 mod peers;
 pub(super) mod process;
 mod routes;
 pub(super) mod routing;
-pub(super) mod takeover;
 #[cfg(test)]
 mod tests;
 
@@ -127,8 +128,8 @@ pub(super) fn plan_share(mut share: Fault, namespace: Namespace) -> Result<Draft
     let Namespace { label, snapshot, nftables } = namespace;
     let mut facts = nftables.facts(snapshot).with_context(|| in_place(label))?;
     facts.routing = routing::read(snapshot, &share, &facts, true)?;
-    facts.movable = takeover::movable_addresses(snapshot, &share)?;
-    takeover::exclude_proxies(snapshot, &mut share)?;
+    facts.movable = moving_addresses::movable_addresses(snapshot, &share)?;
+    moving_addresses::exclude_proxies(snapshot, &mut share)?;
 
     let mut notes = routing::notes(&share, &facts);
     let blocks_hosts = share.peers.iter().any(|peer| peer.ports.is_none());
@@ -163,7 +164,7 @@ pub(super) fn facts_of_listed(snapshot: &Snapshot, fault: &Fault, other_facts: &
     let mut facts = other_facts.clone();
     facts.here = Routes::look_up(snapshot, &fault.peers, facts.forwards)?.here;
     machine::read_facts(snapshot, fault, &mut facts, false)?;
-    facts.movable = takeover::movable_addresses(snapshot, fault)?;
+    facts.movable = moving_addresses::movable_addresses(snapshot, fault)?;
     bad_link::read_facts(snapshot, fault, &mut facts)?;
     // The other targets of the fault are not known.
     facts.left_to_others = LeftToOtherTargets::default();

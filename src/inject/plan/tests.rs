@@ -43,7 +43,7 @@ fn check(case: &str, host: &Description, kind: Kind, peers: &str, expected: &Exp
         None => String::new(),
         Some(SocketOwner::Cgroup(cgroup)) => cgroup.path,
         Some(SocketOwner::Users(_)) => "user".into(),
-        Some(SocketOwner::Moved(program)) => format!("moved to {}", program.cgroups[0].path),
+        Some(SocketOwner::Moved { program, .. }) => format!("moved to {}", program.cgroups[0].path),
         Some(SocketOwner::SharedUsers(_, endpoints)) => format!("user to {}", short_list(endpoints)),
     };
     assert_eq!(without_labels(&fault.peers), expected.peers, "{case}: peers");

@@ -132,10 +132,10 @@ fn limits(plan: &FaultPlan) -> Vec<Limit> {
     limits
 }
 
-fn matters(feature: Feature, FaultPlan { fault, facts, .. }: &FaultPlan) -> bool {
+fn matters(feature: Feature, FaultPlan { fault, facts, peer_pids, .. }: &FaultPlan) -> bool {
     let has_host = fault.peers.iter().any(|peer| peer.ports.is_none());
     let is_whole_host = fault.kind == Kind::DeadHost && has_host && fault.scope.is_none();
-    let is_local_process = fault.kind.needs_port() && !facts.here.is_empty();
+    let is_local_process = (fault.kind.needs_port() && !facts.here.is_empty()) || !peer_pids.is_empty();
     let is_routed = |peer: &ResolvedPeer| facts.hops.iter().any(|(net, hops)| *hops > 0 && *net == peer.whole().net);
     let is_served_locally = |net: &IpNet| !facts.peers_on_links.contains(&net.addr());
 

@@ -194,13 +194,17 @@ fn plan_with_cgroups(
         return Ok((guessed, None));
     }
 
-    let moved = match MovedServers::of(&guessed.processes.pids, options.dry_run) {
+    let mut moved = match MovedServers::move_to_own_cgroups(&guessed.processes.pids, options.dry_run) {
         Ok(moved) => moved,
         Err(error) => {
             log::debug!("cannot give the peer's process its own cgroup: {error:#}");
             return Ok((guessed, None));
         }
     };
+
+    if !options.dry_run {
+        moved.tag_sockets();
+    }
 
     // Every socket that this snapshot lacks is newer than the cgroups.
     let snapshot = Snapshot::of(namespace.snapshot.ns()?);

@@ -22,7 +22,7 @@ pub(crate) struct MemberFinder {
 }
 
 impl MemberFinder {
-    pub(super) fn find(&mut self, target: Option<&NetnsTarget>, nodes: Vec<Process>) -> Result<Vec<Member>> {
+    pub(super) fn find_and_move(&mut self, target: Option<&NetnsTarget>, nodes: Vec<Process>) -> Result<Vec<Member>> {
         let Some(target) = target else {
             let names = nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ");
             bail!(Usage(format!("{names} share a network namespace; run the partition on their host, without via")));
@@ -53,7 +53,7 @@ impl MemberFinder {
         if let Some(own) = found.group {
             member.cgroups = vec![own];
         } else {
-            let moved = MovedServers::of(&found.pids, self.dry_run).map_err(|error| {
+            let moved = MovedServers::move_to_own_cgroups(&found.pids, self.dry_run).map_err(|error| {
                 let reason = format!("its process cannot get its own cgroup: {error:#}");
                 refusal(&member.name, &format!("{reason}; use sudo, or start it with `systemd-run --scope`"))
             })?;

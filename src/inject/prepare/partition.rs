@@ -71,7 +71,7 @@ pub(crate) fn partition_faults(
         let fault = match share.blocked {
             Blocked::Addresses { from, to, macs } => Fault { peers: from, connects_to: to, macs, ..empty.clone() },
             Blocked::Processes(processes) => {
-                let members = members.find(targets[share.node], processes)?;
+                let members = members.find_and_move(targets[share.node], processes)?;
                 Fault { peers: blocked_ports(&members), members, ..empty.clone() }
             }
         };
@@ -102,6 +102,7 @@ pub(crate) fn plan_partition(
 
     let mut members = MemberFinder { dry_run, ..MemberFinder::default() };
     let shares = partition_faults(request, partition, &nodes, targets, &mut members)?;
+    warnings.extend(members.moved.notes());
     let moved_servers = Arc::new(members.moved);
 
     let mut plans = Vec::new();

@@ -77,17 +77,10 @@ impl Program {
     }
 
     /// Gives a running server the cgroup of its `pid:` scope. Descendants that have left its cgroup stay where they are.
-    pub(super) fn isolate(pid: u32) -> Result<Self> {
+    pub(super) fn of_server(pid: u32) -> Result<Self> {
         let mut program = Self::find(&ProgramScope::Pid(pid))?;
         program.cgroups.create()?;
         program.add_all(pid, || cgroup::with_descendants_inside(&ProcessTable::default(), &[pid]))?;
-
-        // The cgroup alone is better than a guess, because the open TCP connections are also known by their ports.
-        if let Err(error) = program.tag_sockets() {
-            program
-                .notes
-                .push(Note::gap(format!("{error}; the UDP sockets that it has opened as a client may escape")));
-        }
         Ok(program)
     }
 
@@ -134,7 +127,7 @@ impl Program {
         Ok(())
     }
 
-    fn tag_sockets(&mut self) -> Result<()> {
+    pub(super) fn tag_sockets(&mut self) -> Result<()> {
         for pid in self.cgroups.processes().filter(|pid| may_change(*pid)) {
             let explain = |error| {
                 Missing::new(format!("cannot access the sockets of process {pid} (needs CAP_SYS_PTRACE): {error}"))

@@ -22,17 +22,27 @@ impl MovedServers {
     ///
     /// # Errors
     /// Fails if a process may not be moved, or if cgroup v2 is not writable.
-    pub(in crate::inject) fn of(pids: &[u32], dry_run: bool) -> Result<Self> {
+    pub(in crate::inject) fn move_to_own_cgroups(pids: &[u32], dry_run: bool) -> Result<Self> {
         let mut programs = Vec::new();
         for &pid in pids {
-            let is_root = Stat::of(pid).is_some_and(|stat| !pids.contains(&stat.parent));
-            if is_root {
+            let is_top_of_tree = Stat::of(pid).is_some_and(|stat| !pids.contains(&stat.parent));
+            if is_top_of_tree {
                 check_may_change(pid)?;
-                programs.push(if dry_run { Program::find(&ProgramScope::Pid(pid))? } else { Program::isolate(pid)? });
+                programs.push(if dry_run { Program::find(&ProgramScope::Pid(pid))? } else { Program::of_server(pid)? });
             }
         }
         anyhow::ensure!(!programs.is_empty(), "the process has exited");
         Ok(Self { programs })
+    }
+
+    /// Tags the sockets that are older than the cgroups.
+    pub(in crate::inject) fn tag_sockets(&mut self) {
+        for program in &mut self.programs {
+            // The cgroup alone is better than a guess, because the open TCP connections are also known by their ports.
+            if let Err(error) = program.tag_sockets() {
+                program.notes.push(Note::gap(format!("{error}; its open UDP client sockets are not affected")));
+            }
+        }
     }
 
     pub(in crate::inject) fn extend(&mut self, other: Self) {

@@ -47,10 +47,13 @@ pub(in crate::inject) fn restored(ns: &NetNs, old: &ActiveFault, facts: &NetnsFa
     if old.is_about_processes() && !old.is_share() {
         let processes = processes::find(&snapshot, &fault.peers, &facts.here)?;
         if old.moved.is_some() {
-            moved_servers = MovedServers::of(&processes.pids, false).ok();
+            moved_servers = MovedServers::move_to_own_cgroups(&processes.pids, false).ok();
+            moved_servers.iter_mut().for_each(MovedServers::tag_sockets);
         }
         facts.processes = match &moved_servers {
-            Some(moved) => Some(SocketOwner::Moved(moved.sockets_in_rules())),
+            Some(moved) => {
+                Some(SocketOwner::Moved { program: moved.sockets_in_rules(), connects_out: !old.cgroups.0.is_empty() })
+            }
             None => processes::restored_owner(processes, &old.endpoints),
         };
     }

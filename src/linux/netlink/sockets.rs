@@ -3,8 +3,7 @@
 //! Each listing of TCP connections walks a hash table that all namespaces share, however few sockets it finds. So one
 //! listing covers both address families and every use.
 
-use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, SocketAddrV6};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6};
 
 use anyhow::{Context, Result};
 use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, InetResponseHeader, SocketId, StateFlags};
@@ -18,8 +17,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{NetlinkSocket, encode};
 use crate::linux::netns::NetNs;
-use crate::linux::process;
-use crate::linux::process::socket_tags::send_as_forged;
 use crate::nft::encode::Attributes;
 use crate::nft::encode::netlink::{HEADER, messages, u32_at};
 
@@ -158,20 +155,6 @@ fn has_keys(attributes: Attributes) -> bool {
 fn window(info: &[u8], at: usize, shift: u8) -> u16 {
     let window = u32_at(info, at).unwrap_or(0) >> shift;
     u16::try_from(window).unwrap_or(u16::MAX)
-}
-
-/// Shuts down sockets as if their processes were killed: the kernel sends the pending data and then FIN, all tagged as
-/// forged. Skips sockets that cannot be duplicated, and those with their own mark, on which routing may depend. Returns
-/// the inodes of the others.
-pub fn finish(inodes: &BTreeSet<u32>) -> BTreeSet<u32> {
-    let mut finished = BTreeSet::new();
-    for (inode, socket) in process::copies(inodes) {
-        let is_unmarked = socket.mark().is_ok_and(|own| own == 0);
-        if is_unmarked && send_as_forged(&socket).and_then(|()| socket.shutdown(Shutdown::Both)).is_ok() {
-            finished.insert(inode);
-        }
-    }
-    finished
 }
 
 /// A socket that a process holds and that is connected or connecting.

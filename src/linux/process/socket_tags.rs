@@ -13,7 +13,6 @@ use socket2::{Domain, Socket};
 
 use super::caller::may_act_for;
 use super::{copy, descriptors};
-use crate::nft::{FORGED_MARK, FORGED_TAG};
 
 const TAG_MASK: u32 = 0xf000_0000;
 const TAG: u32 = 0x5000_0000;
@@ -68,12 +67,6 @@ fn ip_sockets(pid: u32) -> impl Iterator<Item = io::Result<(u32, Socket)>> {
         Err(error) if !matches!(error.raw_os_error(), Some(libc::EBADF | libc::ESRCH)) => Some(Err(error)),
         _ => None,
     })
-}
-
-/// Makes the rules recognize all that the socket sends as playdead's own.
-pub(in crate::linux) fn send_as_forged(socket: &Socket) -> io::Result<()> {
-    socket.set_mark(FORGED_MARK)?;
-    set_priority(socket, FORGED_TAG)
 }
 
 fn priority(socket: &Socket) -> io::Result<u32> {

@@ -3,20 +3,14 @@
 //! Conntrack stores a connection only after its first packet has passed every `inet` hook. If that packet were dropped
 //! in the forward hook, NAT would choose again for the retransmission, and the client would reach another backend. So
 //! the packet is only tagged there, and dropped at the egress hook.
-//!
-//! The tag is the packet's priority, because NAT rules that run later depend on its mark.
 
 use super::hooks::{by_bridge, covered_key};
 use super::nat::is_dnat;
 use super::statements::accept;
+use super::tags::{self, has_tag, lacks_tag, tag};
 use super::{
     COVERED_SET, Chain, Compiler, Failure, Hook, Key, LAST, Order, Rule, Stmt, Verdict, Way, chain, chains, rule,
 };
-
-/// ASCII "dead".
-const TAG: [u8; 4] = 0x6465_6164_u32.to_ne_bytes();
-/// ASCII "pass".
-const DETOUR_TAG: [u8; 4] = 0x7061_7373_u32.to_ne_bytes();
 
 impl Compiler<'_> {
     /// Changes the final rule of a `dead-host` verdict chain so that it tags a first packet instead of dropping it.
@@ -24,8 +18,8 @@ impl Compiler<'_> {
         let Some(drop) = chain.rules.pop_if(|_| self.defers_first_packet()) else { return };
         let is_first = [is_dnat(), is_first_packet(), Stmt::In(covered_key(), COVERED_SET)];
         let count = drop.0.iter().filter(|stmt| matches!(stmt, Stmt::Count(_))).cloned();
-        let tag = rule(is_first.into_iter().chain(count).chain([Stmt::Write(Key::Priority, TAG.to_vec()), accept()]));
-        chain.rules.extend([tag, drop]);
+        let defer = rule(is_first.into_iter().chain(count).chain([tag(tags::DROP_AT_EGRESS), accept()]));
+        chain.rules.extend([defer, drop]);
     }
 
     /// Drops the tagged packets. A bridged packet leaves by a port without passing the bridge device.
@@ -42,9 +36,8 @@ impl Compiler<'_> {
     /// If the peer's neighbour entry is stale, `br_netfilter` sends a DNATed packet through the bridge device before
     /// the forward hook. This chain tags such a packet for [`allow_detour`](Self::allow_detour).
     pub(super) fn tag_detour(&self) -> Chain {
-        let tag = Stmt::Write(Key::Priority, DETOUR_TAG.to_vec());
         let of = |ends: Vec<Stmt>| {
-            rule([by_bridge(), is_dnat(), is_first_packet()].into_iter().chain(ends).chain([tag.clone()]))
+            rule([by_bridge(), is_dnat(), is_first_packet()].into_iter().chain(ends).chain([tag(tags::DETOUR)]))
         };
         let rules = self.matches(Way::To).into_iter().filter(|_| self.has_detour()).map(of).collect();
         chain("prerouting_translated", Some(Hook::Prerouting(LAST)), rules)
@@ -52,7 +45,7 @@ impl Compiler<'_> {
 
     /// Lets the packet pass the egress hook of the bridge device. The forward hook still handles it.
     pub(super) fn allow_detour(&self) -> Option<Rule> {
-        self.has_detour().then(|| rule([Stmt::Is(Key::Priority, Order::Eq, DETOUR_TAG.to_vec()), accept()]))
+        self.has_detour().then(|| rule([has_tag(tags::DETOUR), accept()]))
     }
 
     fn has_detour(&self) -> bool {
@@ -69,9 +62,9 @@ pub(super) fn is_first_packet() -> Stmt {
 }
 
 pub(super) fn is_tagged() -> Stmt {
-    Stmt::Is(Key::Priority, Order::Eq, TAG.to_vec())
+    has_tag(tags::DROP_AT_EGRESS)
 }
 
 pub(super) fn is_untagged() -> Stmt {
-    Stmt::Is(Key::Priority, Order::Ne, TAG.to_vec())
+    lacks_tag(tags::DROP_AT_EGRESS)
 }

@@ -55,7 +55,7 @@ pub use observer::{DELIVERED_SETS, OBSERVER_PREFIX, RECEIVED_SETS, SENT_SETS, ob
 pub use owner::ENDPOINT_SETS;
 pub use scope::{CONTACT_SETS, OpenSocket, UNTRACKED_COUNTER, is_scope_set, open_socket_sets, read_contact};
 pub use slow::RUNNING_SET;
-pub use tags::{FORGED_MARK, FORGED_TAG};
+pub use tags::{FORGED_MARK, FORGED_MARK_BITS, FORGED_TAG};
 pub use tcp_seq::SAID;
 
 use super::key::{Base, Ip, Key};

@@ -86,7 +86,7 @@ impl Compiler<'_> {
 /// The sets that identify the sockets of the peers' processes. Empty ones are left out.
 pub(super) fn sets(facts: &NetnsFacts) -> Vec<Set> {
     match &facts.processes {
-        Some(SocketOwner::Moved(program)) => {
+        Some(SocketOwner::Moved { program, .. }) => {
             let elements = program.tags.iter().map(|tag| Element::one(&[&tag.to_ne_bytes()])).collect();
             Vec::from_iter(Set::fixed(OLDER_SOCKETS, vec![Key::Priority], elements))
         }

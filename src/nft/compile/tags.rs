@@ -6,23 +6,27 @@
 //! | Bits | Meaning |
 //! | --- | --- |
 //! | 2, 3 | the process that sent the packet |
-//! | 4 | the scope of a slow fault (`scope`) |
+//! | 4 | the scope of a slow fault |
 //! | 5 | a socket that is older than its cgroup (`linux::process::socket_tags`) |
-//! | 6, 7 | what happens to the packet (here and in `first_packet`) |
+//! | 7 | what happens to the packet |
 //!
-//! The last four bits select the queue of a device, and stay 0.
+//! The last four bits select the queue of a device. Only a socket's tag keeps them, and they are 0 in all others.
 
 use super::{Key, Order, Stmt};
+use crate::fault::ResolvedScope;
 
 const MEANING_BITS: u32 = 0xf000_0000;
 const OPENED: u32 = 0x2000_0000;
 const MEMBER: u32 = 0x3000_0000;
+const SCOPE: u32 = 0x4000_0000;
 
 /// A segment that playdead has forged on behalf of a dead process.
 pub const FORGED_TAG: u32 = 0x7100_0010;
 /// Forged segments also need a mark, which is all that a capture filter or a `socket` expression can read. No common
 /// program uses these bits.
 pub const FORGED_MARK: u32 = 0x60;
+/// The bits in which to look for [`FORGED_MARK`]. Other programs may have changed the rest.
+pub const FORGED_MARK_BITS: u32 = 0x7f;
 
 /// Rerouted to lo, to be dropped there.
 pub(super) const DOOMED: u32 = 0x7100_0020;
@@ -34,6 +38,10 @@ pub(super) const REFUSED: u32 = 0x7100_0040;
 pub(super) const UNREACHABLE: u32 = 0x7100_0050;
 /// A local peer's bare ACK that is to be copied to lo.
 pub(super) const ANSWER: u32 = 0x7100_0060;
+/// The first packet of a NATed connection, to be dropped once conntrack has stored it.
+pub(super) const DROP_AT_EGRESS: u32 = 0x7100_0070;
+/// A packet that `br_netfilter` sends through the bridge device before the forward hook.
+pub(super) const DETOUR: u32 = 0x7100_0080;
 
 /// Sent on a connection that a failed process has opened. All faults derive the same `owner` for one process, so they
 /// neither overwrite each other's tags nor act on another process's packets.
@@ -50,6 +58,11 @@ pub(super) fn sets_opened(stmt: &Stmt) -> bool {
 /// Sent by a process of a partition.
 pub(super) fn sent_by_member(owner: u64) -> u32 {
     MEMBER | owner_bits(owner)
+}
+
+/// Sent by the program of a slow fault's scope. The netdev table cannot see a packet's socket.
+pub(super) fn sent_in_scope(scope: &ResolvedScope) -> u32 {
+    SCOPE | owner_bits(scope.digest().into())
 }
 
 fn owner_bits(owner: u64) -> u32 {

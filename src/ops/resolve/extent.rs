@@ -12,13 +12,14 @@ use anyhow::Result;
 
 use crate::cluster::{Cluster, Node, ResolvedNode};
 use crate::fault::{FaultRequest, Host, Note, PeerSpec, Ports};
+use crate::ops::targets::Targets;
 
 /// Every local program uses these addresses.
 const LOCALHOST: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 
 /// Adds the ports of the nodes that stand for processes, and lists those that stand for machines. Returns notes on the
 /// other nodes that fail too.
-pub(super) fn resolve(cluster: &Cluster, request: &mut FaultRequest) -> Result<Vec<Note>> {
+pub(super) fn resolve(cluster: &Cluster, targets: &Targets, request: &mut FaultRequest) -> Result<Vec<Note>> {
     let is_whole_node =
         |peer: &PeerSpec| peer.ports.is_none() && peer.name().is_some_and(|name| cluster.has_name(name));
     if request.kind.needs_port() || !request.peers.iter().any(is_whole_node) {
@@ -37,7 +38,8 @@ pub(super) fn resolve(cluster: &Cluster, request: &mut FaultRequest) -> Result<V
         };
         let layout = Layout::of(node, cluster, &resolved);
 
-        if layout.is_process() {
+        // Protocol 5 cannot tell a remote host that ports stand for a process.
+        if layout.is_process() && matches!(targets, Targets::Local(_)) {
             request.names_processes = true;
             peers.extend(cluster.with_current_ports(node)?.ports().into_iter().map(|port| at_port(&peer, port)));
             if layout.has_own_addresses() {
@@ -79,7 +81,7 @@ fn may_share_namespace(node: &Node, other: &Node) -> bool {
 /// A node and the other nodes on its host.
 struct Layout<'a> {
     node: &'a Node,
-    neighbours: Vec<&'a Node>,
+    colocated: Vec<&'a Node>,
 }
 
 impl<'a> Layout<'a> {
@@ -87,7 +89,7 @@ impl<'a> Layout<'a> {
         let namespace_of = |name: &str| resolved.iter().find(|one| one.node.name == name)?.facts.namespace.clone();
         let namespace = namespace_of(&node.name);
 
-        let mut neighbours = Vec::new();
+        let mut colocated = Vec::new();
         for other in cluster.nodes().iter().filter(|other| other.name != node.name) {
             let is_beside = match (&node.location, &other.location) {
                 (Some(own), Some(others)) => {
@@ -96,30 +98,29 @@ impl<'a> Layout<'a> {
                 _ => other.addresses.iter().any(|address| node.addresses.contains(address)),
             };
             if is_beside {
-                neighbours.push(other);
+                colocated.push(other);
             }
         }
-        Self { node, neighbours }
+        Self { node, colocated }
     }
 
     /// Different servers on one host, such as Patroni and its etcd, fail together as they do on a real one.
     fn is_process(&self) -> bool {
-        let Self { node, neighbours } = self;
+        let Self { node, colocated } = self;
         let is_on_loopback = !node.addresses.is_empty() && node.addresses.iter().all(IpAddr::is_loopback);
-        let has_sibling = neighbours.iter().any(|other| other.check == node.check && !other.ports().is_empty());
-        // Protocol 5 cannot tell a remote host that ports stand for a process.
-        (is_on_loopback || has_sibling) && !node.ports().is_empty() && node.via().is_none()
+        let has_sibling = colocated.iter().any(|other| other.check == node.check && !other.ports().is_empty());
+        (is_on_loopback || has_sibling) && !node.ports().is_empty()
     }
 
     fn is_machine(&self) -> bool {
-        self.neighbours.iter().all(|other| self.shares_address_with(other))
+        self.colocated.iter().all(|other| self.shares_address_with(other))
     }
 
     fn has_own_addresses(&self) -> bool {
         let is_localhost = self.node.addresses.iter().any(|address| LOCALHOST.contains(address));
         !self.node.addresses.is_empty()
             && !is_localhost
-            && !self.neighbours.iter().any(|other| self.shares_address_with(other))
+            && !self.colocated.iter().any(|other| self.shares_address_with(other))
     }
 
     /// A node without declared addresses has all those of its namespace.
@@ -129,7 +130,7 @@ impl<'a> Layout<'a> {
     }
 
     fn bystander_note(&self, named: &[&Node]) -> Option<Note> {
-        let affected = self.neighbours.iter().filter(|other| self.shares_address_with(other) && !named.contains(other));
+        let affected = self.colocated.iter().filter(|other| self.shares_address_with(other) && !named.contains(other));
         let affected: Vec<_> = affected.map(|other| other.name.as_str()).collect();
         if affected.is_empty() {
             return None;

@@ -81,7 +81,7 @@ impl Backend for SudoFault {
     }
 
     /// The root session records what it finds. It can query the container engines only during a call.
-    fn watch_targets(&self) -> Vec<EarlyEnd> {
+    fn watch(&self) -> Vec<EarlyEnd> {
         // The heal reports a session that has failed.
         let _ = self.call::<()>(FaultCall::CheckIfDue);
         Vec::new()

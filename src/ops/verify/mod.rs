@@ -160,15 +160,16 @@ fn verify_local(
 
     // The leak checks of all faults run during the probes, so that they wait only once.
     let leak_probes = selected.iter().map(|((surveyed, fault), _)| LeakProbe::start(surveyed, fault));
-    let leak_probes = leak_probes.collect::<Result<Vec<_>>>()?;
+    let leak_probes: Vec<_> = leak_probes.collect();
     let mut reports = Vec::new();
     for ((surveyed, fault), status) in selected {
         let verdict = verify_fault(surveyed, fault, status, from, request);
         reports.push(verdict.map_err(|error| suggest_nodes(error, cluster.nodes()))?);
     }
     for (report, leak_probe) in reports.iter_mut().zip(leak_probes) {
-        if let Some(leak_probe) = leak_probe {
-            report.differs.extend(leak_probe.finish()?);
+        match leak_probe.and_then(|started| started.map_or(Ok(None), LeakProbe::finish)) {
+            Ok(leak) => report.differs.extend(leak),
+            Err(error) => report.notes.push(format!("cannot check whether traffic passes the fault: {error:#}")),
         }
     }
 

@@ -21,7 +21,7 @@ use crate::inject::netns::processes;
 use crate::inject::read::active::ActiveFault;
 use crate::linux::net::tcp_kill::{self, CloseResult, Ending, How};
 use crate::linux::net::veth::Hops;
-use crate::linux::netlink::sockets::{self, Connection, Ends, TcpState};
+use crate::linux::netlink::sockets::{Connection, Ends, TcpState};
 use crate::linux::snapshot::Snapshot;
 
 /// A kernel replies to a sequence number probe at once, so this only has to cover the round trip on a slow path.
@@ -84,7 +84,7 @@ struct Closer<'a> {
     mode: CloseMode,
     /// The peer's end and the client's end of each connection that an earlier round has handled.
     seen: HashSet<Ends>,
-    /// Those of them whose peer was sent a reset.
+    /// The connections among `seen` whose peer was sent a reset.
     ended: HashSet<Ends>,
     hops: Hops,
     forwarded: Option<Forwarded<'a>>,
@@ -206,7 +206,7 @@ fn finish_unsent(endings: &mut Vec<Ending>, peer_sockets: &HashSet<u32>, connect
         }
     }
 
-    let finished = sockets::finish(&unsent.keys().copied().collect());
+    let finished = tcp_kill::finish(&unsent.keys().copied().collect());
     let finished: HashSet<_> = finished.iter().map(|inode| unsent[inode]).collect();
     endings.extract_if(.., |ending| finished.contains(&(ending.peer, ending.client))).collect()
 }

@@ -21,7 +21,7 @@ const HOST_SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct FaultView<'a> {
     /// The namespaces of this host in which the fault has rules.
     pub(super) local: Vec<LocalView<'a>>,
-    /// Only the process that has committed the rules has the counts from their start.
+    /// The fault with the baselines of its leak check. Only the process that has committed it has them.
     pub(in crate::inject) committed: Option<&'a LocalFault>,
     pub(super) remote: Vec<RemoteView<'a>>,
     /// Known only after querying all remote nodes.

@@ -68,6 +68,7 @@ pub(super) fn find_leaks(stopped: &StoppedTraffic, before: &Counts, after: &Coun
     leaks
 }
 
+/// An acknowledged FIN would count as a byte, but [`Counts::sockets`] has no socket that has sent one.
 fn newly_acknowledged(earlier: Option<&TcpActivity>, socket: &TcpActivity) -> u64 {
     socket.acknowledged.saturating_sub(earlier.map_or(0, |earlier| earlier.written))
 }

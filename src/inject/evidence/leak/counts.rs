@@ -9,7 +9,7 @@ use crate::linux::snapshot::Snapshot;
 
 #[derive(Debug, Default)]
 pub(super) struct Counts {
-    /// The TCP sockets that a process holds.
+    /// The TCP sockets that a process holds and can still write to.
     pub(super) sockets: BTreeMap<Ends, TcpActivity>,
     /// All TCP sockets, including those that are closing or wait for `accept`.
     pub(super) ends: HashSet<Ends>,

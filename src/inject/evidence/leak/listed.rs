@@ -23,6 +23,7 @@ pub(crate) struct LeakProbe<'a> {
     fault: Fault,
     facts: NetnsFacts,
     peer_pids: Vec<u32>,
+    /// `None` if there is nothing to check.
     baseline: Option<Baseline>,
 }
 
@@ -44,7 +45,7 @@ impl<'a> LeakProbe<'a> {
         }
 
         let mut probe = Self { namespace, fault, facts, peer_pids, baseline: None };
-        probe.baseline = probe.checked().baseline();
+        probe.baseline = probe.checked().baseline()?;
         Ok(Some(probe))
     }
 
@@ -55,7 +56,7 @@ impl<'a> LeakProbe<'a> {
             std::thread::sleep((baseline.taken + MIN_DURATION).saturating_duration_since(Instant::now()));
         }
 
-        let Some(text) = self.checked().describe_leaks(baseline) else { return Ok(None) };
+        let Some(text) = self.checked().describe_leaks(baseline)? else { return Ok(None) };
         let has_lasted = read(&self.namespace.nft)?.iter().any(|listed| listed.is(&self.fault) && listed.is_active());
         Ok(has_lasted.then_some(text))
     }

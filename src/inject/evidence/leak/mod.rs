@@ -20,11 +20,11 @@ use anyhow::Result;
 use self::compare::{Leak, find_leaks};
 use self::counts::Counts;
 pub(crate) use self::listed::LeakProbe;
-use self::stopped::{StoppedTraffic, has_promise};
+use self::stopped::{StoppedTraffic, has_promise, silent_devices};
 pub(in crate::inject) use self::watch::LeakWatch;
 use crate::fault::{Fault, NetnsFacts};
 use crate::inject::fault_plan::FaultPlan;
-use crate::inject::plan::machine::linked_peers;
+use crate::inject::plan::linked::linked_peers;
 use crate::inject::scope::Program;
 use crate::linux::netns::NetNs;
 use crate::linux::process::Stat;
@@ -45,7 +45,7 @@ struct CheckedFault<'a> {
 pub(in crate::inject) struct Baseline {
     taken: Instant,
     own: Counts,
-    /// Those of the peers' namespaces behind a router or bridge, by ID. Keeping such a namespace open would keep it alive.
+    /// The counts of each peer behind a router or bridge, by the ID of its namespace. An open namespace would stay alive.
     linked: Vec<((u64, u64), Counts)>,
 }
 
@@ -60,39 +60,37 @@ impl<'a> CheckedFault<'a> {
         }
     }
 
-    /// `None` if the fault promises nothing that can be checked, or if the counts cannot be read.
-    fn baseline(self) -> Option<Baseline> {
+    /// `None` if the fault promises nothing that can be checked.
+    fn baseline(self) -> Result<Option<Baseline>> {
         if !has_promise(self.fault, self.facts) {
-            return None;
+            return Ok(None);
         }
-        self.read_baseline().inspect_err(|error| self.log(error)).ok()
-    }
-
-    fn read_baseline(self) -> Result<Baseline> {
         let snapshot = Snapshot::of(self.ns);
-        let own = snapshot.batch(|| Counts::read(&snapshot, &self.silent_devices(&snapshot)?))?;
+        let own = snapshot.batch(|| self.own_counts(&snapshot))?;
 
         let mut linked = Vec::new();
         for peer in linked_peers(&snapshot, self.fault, self.facts)? {
-            linked.push((peer.ns()?.id()?, Counts::read(&peer, &[])?));
+            // The peer's namespace may be disappearing.
+            if let Ok(counts) = Counts::read(&peer, &[]) {
+                linked.push((peer.ns()?.id()?, counts));
+            }
         }
-        Ok(Baseline { taken: Instant::now(), own, linked })
+        Ok(Some(Baseline { taken: Instant::now(), own, linked }))
     }
 
-    /// Describes the leaks since the baseline in one line.
-    fn describe_leaks(self, baseline: &Baseline) -> Option<String> {
+    /// Describes the leaks since the baseline in one line. `None` if there are none.
+    fn describe_leaks(self, baseline: &Baseline) -> Result<Option<String>> {
         let snapshot = Snapshot::of(self.ns);
-        let leaks = snapshot.batch(|| self.leaks_since(baseline, &snapshot));
-        let leaks = leaks.inspect_err(|error| self.log(error)).ok()?;
+        let leaks = snapshot.batch(|| self.leaks_since(baseline, &snapshot))?;
 
-        let worst = leaks.iter().max_by_key(|leak| leak.bytes())?;
+        let Some(worst) = leaks.iter().max_by_key(|leak| leak.bytes()) else { return Ok(None) };
         let text = worst.describe(&|inode| describe_holder(&snapshot, inode));
-        Some(if leaks.len() > 1 { format!("{text} (and {} more)", leaks.len() - 1) } else { text })
+        Ok(Some(if leaks.len() > 1 { format!("{text} (and {} more)", leaks.len() - 1) } else { text }))
     }
 
     fn leaks_since(self, baseline: &Baseline, snapshot: &Snapshot) -> Result<Vec<Leak>> {
         let elapsed = baseline.taken.elapsed();
-        let own = Counts::read(snapshot, &self.silent_devices(snapshot)?)?;
+        let own = self.own_counts(snapshot)?;
         let mut leaks = find_leaks(&self.stopped_traffic(snapshot)?, &baseline.own, &own, elapsed);
         if baseline.linked.is_empty() {
             return Ok(leaks);
@@ -100,25 +98,25 @@ impl<'a> CheckedFault<'a> {
 
         for peer in linked_peers(snapshot, self.fault, self.facts)? {
             let id = peer.ns()?.id()?;
-            let Some((_, before)) = baseline.linked.iter().find(|(known, _)| *known == id) else { continue };
-            let stopped = StoppedTraffic::behind(snapshot, &peer, self.fault)?;
-            leaks.extend(find_leaks(&stopped, before, &Counts::read(&peer, &[])?, elapsed));
+            // The peer's namespace may be new or disappearing.
+            if let Some((_, before)) = baseline.linked.iter().find(|(known, _)| *known == id)
+                && let Ok(stopped) = StoppedTraffic::behind(snapshot, &peer, self.fault)
+                && let Ok(after) = Counts::read(&peer, &[])
+            {
+                leaks.extend(find_leaks(&stopped, before, &after, elapsed));
+            }
         }
         Ok(leaks)
+    }
+
+    fn own_counts(self, snapshot: &Snapshot) -> Result<Counts> {
+        Counts::read(snapshot, &silent_devices(snapshot, self.fault, self.facts)?)
     }
 
     fn stopped_traffic(self, snapshot: &Snapshot) -> Result<StoppedTraffic<'a>> {
         let mut stopped = StoppedTraffic::here(snapshot, self.fault, self.facts, self.peer_pids)?;
         stopped.program_sockets = self.program.map(Program::socket_inodes).unwrap_or_default();
         Ok(stopped)
-    }
-
-    fn silent_devices(self, snapshot: &Snapshot) -> Result<Vec<u32>> {
-        stopped::silent_devices(snapshot, self.fault, self.facts)
-    }
-
-    fn log(self, error: &anyhow::Error) {
-        log::debug!("cannot check {} for leaks: {error:#}", self.fault.name);
     }
 }
 
@@ -127,4 +125,9 @@ fn describe_holder(snapshot: &Snapshot, inode: u32) -> String {
     let inodes = HashSet::from([inode]);
     let holder = snapshot.processes().holders(&inodes).find_map(|pid| Some((pid, Stat::of(pid)?.name)));
     holder.map_or("an unknown process".into(), |(pid, name)| format!("process {pid} ({name:?})"))
+}
+
+/// The gap that a failed check leaves.
+fn describe_failure(error: &anyhow::Error) -> String {
+    format!("cannot check whether traffic passes the fault: {error:#}")
 }

@@ -6,7 +6,9 @@
 use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
-use super::{Baseline, CheckedFault};
+use anyhow::Result;
+
+use super::{Baseline, CheckedFault, describe_failure};
 use crate::inject::commit::local_fault::LocalPart;
 use crate::inject::evidence::verdict::{Cause, EarlyEnd};
 use crate::linux::thread::lock;
@@ -21,12 +23,27 @@ pub(in crate::inject) struct LeakWatch {
     /// The age of the baseline at the last check.
     last_check: Mutex<Duration>,
     found: OnceLock<EarlyEnd>,
+    /// Set if a check has failed.
+    gap: OnceLock<String>,
+}
+
+impl LeakWatch {
+    pub(in crate::inject) fn gap(&self) -> Option<String> {
+        self.gap.get().cloned()
+    }
+
+    fn or_gap<T>(&self, result: Result<Option<T>>) -> Option<T> {
+        result.unwrap_or_else(|error| {
+            self.gap.get_or_init(|| describe_failure(&error));
+            None
+        })
+    }
 }
 
 impl LocalPart {
     /// Call this while the rules are active. `None` if there is nothing to check.
     pub(in crate::inject) fn leak_baseline(&self) -> Option<Baseline> {
-        CheckedFault::of_plan(&self.plan).baseline()
+        self.leaks.or_gap(CheckedFault::of_plan(&self.plan).baseline())
     }
 
     /// Call this once a steady fault has closed its connections.
@@ -46,7 +63,7 @@ impl LocalPart {
             return;
         }
         // Traffic after the end of the rules is no leak. That end is final, so it can be ruled out afterwards.
-        if let Some(text) = CheckedFault::of_plan(&self.plan).describe_leaks(baseline)
+        if let Some(text) = self.leaks.or_gap(CheckedFault::of_plan(&self.plan).describe_leaks(baseline))
             && self.is_certainly_active()
         {
             self.leaks.found.get_or_init(|| Cause::Leaked.with(text));

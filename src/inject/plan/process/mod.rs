@@ -96,8 +96,8 @@ impl Step<'_> {
     fn include_local(&mut self, processes: &Processes, moved: Option<ProgramSockets>) -> Result<()> {
         if matches!(self.fault.kind, Kind::Slow(_)) {
             self.notes.push(Note::gap(NOT_SLOWED));
-        } else if let Some(moved) = moved {
-            self.facts.processes = Some(SocketOwner::Moved(moved));
+        } else if let Some(program) = moved {
+            self.facts.processes = Some(SocketOwner::Moved { program, connects_out: self.connects_out(processes)? });
         } else {
             self.include_unmoved(processes)?;
         }
@@ -113,6 +113,14 @@ impl Step<'_> {
             self.include_open_connections(processes)?;
         }
         Ok(())
+    }
+
+    /// Whether the processes have a connection that they have opened, or a UDP socket.
+    fn connects_out(&self, processes: &Processes) -> Result<bool> {
+        let traffic = Traffic::classify(self.snapshot.held_tcp()?, processes, self.fault);
+        let unconnected = self.snapshot.listeners(Protocol::Udp)?.iter().map(|socket| socket.inode);
+        let mut udp = self.snapshot.connected_udp()?.iter().map(|socket| socket.inode).chain(unconnected);
+        Ok(!traffic.opened.is_empty() || udp.any(|inode| processes.sockets.contains(&inode)))
     }
 
     fn include_unmoved(&mut self, processes: &Processes) -> Result<()> {

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use socket2::SockFilter;
 
-use crate::nft::FORGED_MARK;
+use crate::nft::{FORGED_MARK, FORGED_MARK_BITS};
 
 /// Bytes kept of a captured packet: the longest IPv4 and TCP headers.
 pub(super) const SNAP_LENGTH: u16 = 120;
@@ -76,8 +76,6 @@ fn require_port_in(ports: &RangeInclusive<u16>) -> [SockFilter; 7] {
 
 /// Drops only marked FINs and probes. A real ACK or RST can inherit the mark, through `fwmark_reflect` or conntrack.
 fn drop_forged() -> [SockFilter; 9] {
-    /// Other programs may have changed the remaining bits.
-    const OWN_BITS: u32 = 0x7f;
     const MARK: u32 = (libc::SKF_AD_OFF + libc::SKF_AD_MARK).cast_unsigned();
     const FLAGS: u32 = 13;
     const FIN: u32 = 1;
@@ -85,7 +83,7 @@ fn drop_forged() -> [SockFilter; 9] {
     const PROBE_LENGTH: u32 = 21;
     [
         step(LOAD_WORD, MARK),
-        step(AND, OWN_BITS),
+        step(AND, FORGED_MARK_BITS),
         branch(IF_EQUAL, FORGED_MARK, 0, 6),
         step(LOAD_TCP_BYTE, FLAGS),
         branch(IF_BITS_SET, FIN, 3, 0),

@@ -14,6 +14,7 @@ mod filter;
 mod forge;
 mod killer;
 pub(in crate::linux) mod segment;
+mod unsent;
 mod wire;
 
 use std::collections::{BTreeSet, HashMap};
@@ -24,6 +25,7 @@ use anyhow::Result;
 
 use self::forge::Packet;
 use self::killer::ConnectionKiller;
+pub use self::unsent::finish;
 use self::wire::Wire;
 use super::veth::Hops;
 use crate::linux::netlink::sockets::{Connection, TcpState};

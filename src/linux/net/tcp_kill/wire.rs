@@ -9,7 +9,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::socket::{MsgFlags, sendto};
+use nix::sys::socket::sockopt::Priority;
+use nix::sys::socket::{MsgFlags, sendto, setsockopt};
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::Ending;
@@ -20,8 +21,8 @@ use super::segment;
 use super::segment::Segment;
 use crate::linux::net::veth::Hops;
 use crate::linux::netlink::close::close_in_background;
-use crate::linux::process::socket_tags::send_as_forged;
 use crate::linux::set_receive_buffer;
+use crate::nft::{FORGED_MARK, FORGED_TAG};
 
 /// The size of the capture buffer. A small packet takes about 1 KiB, and can be captured up to four times.
 const CAPTURE_BYTES: usize = 32 << 20;
@@ -117,6 +118,12 @@ fn raw(domain: Domain) -> io::Result<Socket> {
     send_as_forged(&socket)?;
     socket.set_nonblocking(true)?;
     Ok(socket)
+}
+
+/// Makes the rules and the capture recognize all that the socket sends as playdead's own.
+pub(super) fn send_as_forged(socket: &Socket) -> io::Result<()> {
+    socket.set_mark(FORGED_MARK)?;
+    Ok(setsockopt(socket, Priority, &FORGED_TAG.cast_signed())?)
 }
 
 /// Captures on all interfaces, in both directions and without link headers.

@@ -19,7 +19,7 @@ pub use self::open_sockets::{OpenSocket, open_socket_sets};
 use super::super::element::Element;
 use super::hooks::on_lo;
 use super::statements::{accept, goto, is_udp, jump, opens_connection};
-use super::tags::{self, has_tag};
+use super::tags::{self, has_tag, lacks_tag, tag};
 use super::twin::counting_name;
 use super::{
     Chain, Compiler, FIRST, Family, Hook, Ip, Key, LAST, Order, Rule, Set, Stmt, Table, Verdict, Way, chain,
@@ -29,8 +29,6 @@ use crate::fault::ResolvedScope;
 
 /// The set of [`ProgramSockets::tags`](crate::fault::ProgramSockets::tags).
 const TAGS: &str = "scope_tags";
-/// With a hash of the scope, the [tag](tags) that carries a packet's owner to the netdev table.
-const EGRESS_TAG: u32 = 0x4000_0000;
 
 const SENT: &str = "scope_sent";
 const SENT_NATED: &str = "scope_sent_translated";
@@ -104,12 +102,12 @@ impl Compiler<'_> {
 
     /// Tags the program's packets to the peers in the `inet` table of a slow fault.
     pub(super) fn tag_for_egress(&self, scope: &ResolvedScope, inet: &mut Table) {
-        let is_foreign = Stmt::Is(Key::Priority, Order::Ne, egress_tag(scope));
+        let is_foreign = lacks_tag(tags::sent_in_scope(scope));
         for chain in inet.chains.iter_mut().filter(|chain| matches!(chain.hook, Some(Hook::Postrouting(_)))) {
             chain.rules.insert(0, rule([is_foreign.clone(), accept()]));
         }
         let to_peers = [self.matches(Way::To), self.matches_translated(Way::To)].concat();
-        let tagging = when(&to_peers, &Stmt::Write(Key::Priority, egress_tag(scope)));
+        let tagging = when(&to_peers, &tag(tags::sent_in_scope(scope)));
         // After the other faults, which may need the socket's own tag.
         let mut rules = Vec::from([tags::FORGED_TAG, tags::DOOMED].map(|kept| rule([has_tag(kept), accept()])));
         rules.extend(self.for_own_packets(&goto(SENT)));
@@ -125,7 +123,7 @@ impl Compiler<'_> {
         netdev: &mut Table,
         egress: impl FnOnce(Vec<Rule>) -> Vec<Chain>,
     ) {
-        let own = rule([Stmt::Is(Key::Priority, Order::Eq, egress_tag(scope)), goto(RECORD_SENT)]);
+        let own = rule([has_tag(tags::sent_in_scope(scope)), goto(RECORD_SENT)]);
         let tracking = [chain(RECORD_SENT, None, flows::record(Sender::Program)), chain(FORGET, None, flows::forget())];
         netdev.chains.splice(0..0, tracking);
         netdev.chains.extend(egress(vec![own, skip_other_segments(), rule([jump(FORGET)])]));
@@ -162,11 +160,6 @@ impl Compiler<'_> {
             rules.flat_map(|rule| &mut rule.0).for_each(in_ip_stack);
         }
     }
-}
-
-/// The low four bits of a priority select the queue of a device, and stay 0.
-fn egress_tag(scope: &ResolvedScope) -> Vec<u8> {
-    (EGRESS_TAG | (scope.digest() & 0xff_ffff) << 4).to_ne_bytes().to_vec()
 }
 
 /// Whether the set describes a scope's program. Such a set must keep its elements while the fault flaps.

@@ -23,8 +23,8 @@ const RETURNED: &str = "returned";
 const PRIORITY: i32 = -100_000;
 /// Marks a loopback packet that has lost its route in a delay line.
 const UNROUTED_MARK: u32 = 0x5cff_0000;
-/// Marks the routed copy of such a packet. Its tag keeps it out of all lines.
-const REROUTED_MARK: u32 = DelayLine::TAG | 0xff_0000;
+/// Marks the routed copy of such a packet. Its prefix keeps it out of all lines.
+const REROUTED_MARK: u32 = DelayLine::PREFIX | 0xff_0000;
 /// Marks a packet of this host that is on its way from a bridge to the port where it will wait.
 const PENDING_MARK: u32 = 0x5cff_0001;
 /// `PACKET_OTHERHOST`.
@@ -265,7 +265,7 @@ fn loopback_return(rules: Vec<Rule>) -> Chain {
 
 /// Other programs may change the low bits of a copy's mark while it is routed.
 fn has_waited() -> Stmt {
-    has_mark_bits(DelayLine::TAG_MASK, DelayLine::TAG)
+    has_mark_bits(DelayLine::PREFIX_MASK, DelayLine::PREFIX)
 }
 
 /// A delay line needs marks, because only those reach the process that reads the TAP device.

@@ -1,0 +1,55 @@
+//! What the leak check adds to a fault. The same fault for UDP has the same rules, and nothing to check.
+
+use std::time::Instant;
+
+use anyhow::Result;
+use playdead::linux::netns::NetNs;
+use serde_json::json;
+
+use crate::Extent;
+use crate::connections::{SERVER, start_server};
+use crate::contest::{Contest, Turn};
+use crate::places::Places;
+use crate::process::PLAYDEAD;
+use crate::report::Row;
+use crate::session::Session;
+
+const SOCKETS: usize = 100;
+const CYCLES: u32 = 10;
+
+pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
+    let places = Places::pair("leaks")?;
+    let client = places.open(0)?;
+    let server = places.open(1)?;
+    let (mut process, _connections) = client.run(|| start_server(&server, SOCKETS))??;
+
+    let rows = [(&client, "client"), (&server, "server")].map(|(ns, place)| compare(ns, place, extent));
+    process.kill()?;
+    process.wait()?;
+    Ok(rows.into_iter().collect::<Result<Vec<_>>>()?.into_iter().flatten().collect())
+}
+
+fn compare(ns: &NetNs, place: &str, extent: Extent) -> Result<[Row; 2]> {
+    let mut turns = ["tcp", "udp"].map(|proto| -> Turn { Box::new(move || Ok(vec![ms_per_cycle(ns, proto)?])) });
+    let contest = Contest::hold(extent.rounds(30), &mut turns)?;
+    let what = format!("leak check, {SOCKETS} sockets, on the {place}");
+    Ok([
+        Row::of(&contest, &format!("{what}, inject and heal"), 0, 0, ("without the check", 1)),
+        Row::alone(&format!("{what}, added time"), contest.difference(0, 1, 0), "ms"),
+    ])
+}
+
+fn ms_per_cycle(ns: &NetNs, proto: &str) -> Result<f64> {
+    let mut session = Session::start(ns, PLAYDEAD)?;
+    // Another fault keeps the server in its cgroup, because the time for moving it varies more than the check takes.
+    session.request(&json!({ "do": "inject", "kind": "hush", "peers": [SERVER], "name": "other" }))?;
+
+    let inject = json!({ "do": "inject", "kind": "hung-process", "peers": [SERVER], "proto": proto, "name": "cycle" });
+    let start = Instant::now();
+    for _ in 0..CYCLES {
+        session.request(&inject)?;
+        session.heal("cycle")?;
+    }
+    let ms = (start.elapsed() / CYCLES).as_secs_f64() * 1e3;
+    session.end().map(|()| ms)
+}

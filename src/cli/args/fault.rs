@@ -44,13 +44,13 @@ const PEER_HELP: &str = "Hosts or processes that appear to fail, separated by sp
   etcd://HOST:PORT          members of a running etcd cluster; append ?leader,
                             ?followers or ?others to select some of them
 
-dead-process, hung-process and hush need a port. A node or role without a port
-means its client and peer ports. For other kinds, an http:// or https:// URL
-without a port means the whole host.
+dead-process, hung-process and hush need a port; a node or role implies its own.
+For other kinds, an http(s) URL without a port means the whole host. A node on
+loopback, or in one namespace with nodes of its kind, means only its process.
 
-Without a peer, a container, pod, PID or node itself fails for all its clients,
-as in `dead-host --container db`. A process fault then affects its listening
-ports.";
+Without a peer, the target itself fails, as in `dead-host --container db`. A
+dead host is then silent at any address of its devices, and a process fault
+affects the target's listening ports.";
 
 // Arguments shared by all fault kinds.
 #[derive(Debug, Clone, Args)]
@@ -116,12 +116,11 @@ pub(crate) struct FaultArgs {
     pub(crate) connections: Connections,
     /// Destination ports of the process's outgoing connections.
     ///
-    /// The fault also affects connections that the process opens to these ports, e.g. 2379 for Patroni's connections to
-    /// etcd. This option replaces the default guess.
+    /// playdead identifies a server in the target by its cgroup, and moves it to its own for the fault if needed. This
+    /// option matters only for a server that playdead cannot move or that is outside the target.
     ///
-    /// By default, playdead identifies the process's outgoing TCP connections once, at injection, by its cgroup, user
-    /// or open connections. If the process is not visible (on another machine or behind NAT), the fault affects all
-    /// connections from its host to the ports given in PEER. See docs/faults.md.
+    /// The ports replace the default guess, e.g. 2379 for Patroni's connections to etcd. The guess uses the server's
+    /// user or open connections, or the ports in PEER if the server is not visible. See docs/faults.md.
     #[arg(long, value_name = "PORT", num_args = 1.., value_parser = ListParser(parse_list::<Ports>))]
     #[arg(help_heading = FILTERS, hide_short_help = true)]
     pub(crate) connects_to: Option<Vec<List<Ports>>>,
@@ -380,14 +379,13 @@ pub(crate) struct CommandArgs {
     /// Start playdead with sudo to use this option. To run COMMAND in the target, use --inside instead.
     #[arg(long, requires = "command", conflicts_with = "user", help_heading = ADVANCED, hide_short_help = true)]
     pub(crate) privileged: bool,
-    /// Exit with 3 if no packet matched the fault during COMMAND.
+    /// Exit with 3 if the fault matched no packet or leaked.
     ///
     /// This catches tests that pass without contacting the peer. Other programs' packets count too, unless you add
-    /// --scope.
+    /// --scope. A leak is traffic that passed despite the fault.
     ///
-    /// playdead also exits with 3 if the fault ended early, e.g. because a node restarted or another process replaced
-    /// the fault. If playdead itself failed to keep the fault active, it exits with 3 even without this option. If
-    /// COMMAND fails, its exit code takes precedence.
+    /// A fault that ended early, e.g. because a node restarted, also fails. If playdead itself failed to keep the fault
+    /// active, it exits with 3 even without this option. If COMMAND fails, its exit code takes precedence.
     #[arg(long, requires = "command")]
     pub(crate) require_hits: bool,
     /// Run COMMAND in the target's network namespace.

@@ -245,9 +245,9 @@ Examples:
     ///
     /// With a peer, probe tries TCP, UDP and ping and prints each outcome. Add --expect to assert a kind of failure.
     ///
-    /// Without a peer, probe compares each active fault with its expected behavior. It exits with 3 if something
-    /// differs or a fault has expired, and with 1 if a check is inconclusive. For lossy faults and some --direction
-    /// faults, it only prints the packet counters. For slow faults, it checks only the minimum round-trip time.
+    /// Without a peer, probe checks each active fault. It exits with 3 if a fault behaves unexpectedly, is leaking
+    /// traffic or has expired, and with 1 if a check is inconclusive. For lossy faults and some --direction faults, it
+    /// only prints the packet counters. For slow faults, it checks only the minimum round-trip time.
     ///
     /// The kernel rate-limits ICMP errors, so a probe that misses an expected error is retried after 6 seconds.
     #[command(alias = "verify")]

@@ -44,10 +44,10 @@ pub(crate) struct StormArgs {
     /// storm fails.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
     pub(crate) quiet_end: Duration,
-    /// Exit with 3 if a network fault matched no packet.
+    /// Exit with 3 if a network fault matched no packet or leaked.
     ///
-    /// playdead also exits with 3 if a fault ended early, e.g. because a node restarted. The kinds kill and pause are
-    /// not checked. If COMMAND fails, its exit code takes precedence.
+    /// A leak is traffic that passed despite the fault. A fault that ended early also fails. The kinds kill and pause
+    /// are not checked. If COMMAND fails, its exit code takes precedence.
     #[arg(long)]
     pub(crate) require_hits: bool,
     /// Run COMMAND in this node's network namespace.

@@ -40,7 +40,7 @@ impl MovedServers {
         for program in &mut self.programs {
             // The cgroup alone is better than a guess, because the open TCP connections are also known by their ports.
             if let Err(error) = program.tag_sockets() {
-                program.notes.push(Note::gap(format!("{error}; its open UDP client sockets are not affected")));
+                program.notes.push(Note::gap(format!("{error}; the fault misses its open UDP client sockets")));
             }
         }
     }

@@ -367,7 +367,7 @@ fn skip_taken_over(
 ) -> Result<()> {
     let addresses: Vec<_> = targets.iter().map(SocketAddr::ip).collect();
     for address in taken_over(&Snapshot::of(&place.ns), share, &addresses)? {
-        report.notes.push(format!("{address} has moved to this side of the partition, and was not probed"));
+        report.notes.push(format!("{address} has moved to this side of the partition, so it was not probed"));
         targets.retain(|target| target.ip() != address);
     }
     Ok(())

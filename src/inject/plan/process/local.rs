@@ -9,7 +9,7 @@ use crate::fault::{Note, ResolvedPeer, short_list};
 use crate::linux::netlink::sockets::HeldSocket;
 
 const OWN_CGROUP: &str = "run it in its own cgroup (a service, a container or `systemd-run --scope`); -v shows why \
-     playdead could not move it";
+     playdead could not move it to one";
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Decision {

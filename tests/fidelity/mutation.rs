@@ -61,7 +61,7 @@ pub(crate) const ALL: &[Mutation] = &[
         failure: "killed",
         vantage: Vantage::Peer,
         arguments: "--proto tcp",
-        change: |rules| rules.replace("reject with tcp reset", "reject with icmpx port-unreachable"),
+        change: icmp_instead_of_rst,
         red: &[
             (Family::V4, Check::Probe(Probe::Connect), "heard"),
             (Family::V6, Check::Probe(Probe::Connect), "heard"),
@@ -164,6 +164,11 @@ fn drop_in_output(rules: &str) -> String {
     let rules = without_lines(&without_table(rules, "netdev"), "@covered accept");
     let rules = rules.replace("meta priority set 0x71000020 ip daddr set 127.0.0.1 accept", "drop");
     rules.replace("meta priority set 0x71000020 ip6 daddr set ::1 accept", "drop")
+}
+
+fn icmp_instead_of_rst(rules: &str) -> String {
+    // A dry run does not create the cgroup that it names for the server.
+    without_lines(rules, "playdead-scope-pid-").replace("reject with tcp reset", "reject with icmpx port-unreachable")
 }
 
 fn without_table(rules: &str, family: &str) -> String {

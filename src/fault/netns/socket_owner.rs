@@ -1,9 +1,9 @@
 //! How rules tell the sockets of a local process from those of other programs.
 
 use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::SocketAddr;
 
-use crate::fault::spec::fnv1a;
 use crate::fault::{Fault, NetnsFacts};
 
 /// Identifies the sockets that a process opens.
@@ -36,7 +36,12 @@ impl SocketOwner {
 
     /// A number that is the same in all faults on this owner.
     pub fn key(&self) -> u64 {
-        self.cgroups().first().map_or_else(|| fnv1a(&format!("{self:?}")).into(), |cgroup| cgroup.id)
+        if let Some(cgroup) = self.cgroups().first() {
+            return cgroup.id;
+        }
+        let mut hasher = DefaultHasher::new();
+        format!("{self:?}").hash(&mut hasher);
+        hasher.finish()
     }
 }
 

@@ -238,7 +238,7 @@ impl Planner<'_> {
                 macs.blocked.insert(**mac);
             }
         }
-        for other in connected.iter().filter(|other| other.namespace != node.namespace) {
+        for other in connected.iter().filter(|other| self.is_affected(other) && other.namespace != node.namespace) {
             macs.connected.extend(other.macs.values().filter(|mac| !of_blocked.values().any(|blocked| blocked == mac)));
         }
         macs

@@ -13,11 +13,11 @@ use ipnet::IpNet;
 use super::connections;
 use super::connections::Closed;
 use super::keepalive::Keepalive;
+use super::leak_watch::LeakWatch;
 use super::takeover::describe_released;
 use crate::fault::{Fault, Lifetime, Name, Note, ResolvedPeer, in_place, list_peers};
 use crate::inject::companion;
 use crate::inject::evidence::escape::{FaultView, Stage};
-use crate::inject::evidence::leak::LeakWatch;
 use crate::inject::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
 use crate::inject::evidence::{read_back, scope};
 use crate::inject::fault_plan::FaultPlan;
@@ -58,7 +58,7 @@ pub(crate) struct LocalPart {
     pub(in crate::inject) companions: Vec<LocalPart>,
     /// Set for a held fault on a kernel without owner tables.
     pub(in crate::inject) keepalive: Option<Keepalive>,
-    pub(in crate::inject) leaks: LeakWatch,
+    pub(super) leaks: LeakWatch,
 }
 
 /// The result of removing a fault's rules.
@@ -163,14 +163,9 @@ impl LocalFault {
         Ok(left.collect::<Result<Vec<_>>>()?.into_iter().flatten().min())
     }
 
-    /// Checks a steady fault for leaks now. Returns the first leak that any check has found.
-    pub(in crate::inject) fn find_leak(&self) -> Option<EarlyEnd> {
-        self.active_parts().find_map(LocalPart::find_leak)
-    }
-
     pub(in crate::inject) fn view(&self) -> FaultView<'_> {
         let mut view = FaultView::of_plans(self.active_parts().map(|part| &part.plan));
-        view.committed = Some(self);
+        view.leak_checks = Some(self);
         view
     }
 

@@ -16,7 +16,7 @@ use crate::fault::{FlapSchedule, Lifetime, Name, Note};
 use crate::inject::commit::commit;
 use crate::inject::commit::local_fault::{LocalFault, LocalPart, Removal};
 use crate::inject::commit::takeover::has_successor;
-use crate::inject::evidence::escape::{FaultView, Stage, restarted_containers};
+use crate::inject::evidence::escape::{FaultView, LeakChecks, Stage, restarted_containers};
 use crate::inject::evidence::verdict::{EarlyEnd, FaultEvidence};
 use crate::inject::flap::{FlapEvent, FlapReport, FlapRunner, Flapping};
 use crate::inject::preflight::Approved;

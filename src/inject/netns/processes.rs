@@ -12,9 +12,10 @@ use crate::fault::{ControlGroup, Feature, Host, IMPLIED, PeerSpec, Ports, Resolv
 use crate::linux::netlink::route::is_link_local;
 use crate::linux::netlink::sockets::{Protocol, Served};
 use crate::linux::netns::NetNs;
-use crate::linux::process::Stat;
 use crate::linux::process::cgroup::{self, Group};
+use crate::linux::process::table::ProcessTable;
 use crate::linux::process::users::Users;
+use crate::linux::process::{Stat, is_session};
 use crate::linux::snapshot::{Identity, Snapshot};
 
 /// What listens on the peers' ports.
@@ -27,7 +28,7 @@ pub(crate) enum Listener {
     Missing,
     /// A process that playdead cannot inspect, such as one in another PID namespace.
     Hidden,
-    /// systemd or an ancestor of playdead. Only their named ports are affected.
+    /// systemd or a [test](is_test). Only their named ports are affected.
     Exempt,
     /// Processes that the fault applies to.
     Found,
@@ -152,8 +153,7 @@ impl Holders {
         for pid in snapshot.processes().holders(inodes) {
             // systemd holds the sockets of socket-activated services.
             let is_systemd = pid == 1 && Stat::of(pid).is_some_and(|stat| stat.name == "systemd");
-            // A test that listens on the port itself must be able to continue.
-            if is_systemd || snapshot.processes().own_ancestors().contains(&pid) {
+            if is_systemd || is_test(snapshot.processes(), pid) {
                 holders.has_exempt = true;
             } else {
                 holders.affected.push(pid);
@@ -161,6 +161,12 @@ impl Holders {
         }
         holders
     }
+}
+
+/// Whether the process has started this playdead, or a session as the workers of a parallel test run do. A test that
+/// listens on the port itself must be able to continue.
+fn is_test(processes: &ProcessTable, pid: u32) -> bool {
+    processes.own_ancestors().contains(&pid) || processes.children_of(pid).iter().copied().any(is_session)
 }
 
 /// The processes that listen on the peers' ports or belong to their units.

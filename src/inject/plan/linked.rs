@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 
-use super::machine::{dead_devices, routable_addresses_of};
+use super::devices::{dead_devices, routable_addresses_of};
 use crate::fault::{DeadDevices, Fault, Mac, NetnsFacts, is_single};
 use crate::linux::netlink::route::Way;
 use crate::linux::snapshot::{Snapshot, WantedPeer};

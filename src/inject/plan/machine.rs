@@ -6,10 +6,11 @@ use std::net::IpAddr;
 use anyhow::Result;
 use ipnet::IpNet;
 
+use super::devices::dead_devices;
 use super::{linked, routing};
 use crate::fault::partition::shares::is_routable;
 use crate::fault::{DeadDevices, Fault, NetnsFacts, Note, ResolvedPeer, has_host};
-use crate::linux::netlink::route::{Address, Interface, Neighbour, is_link_local};
+use crate::linux::netlink::route::{Address, Neighbour, is_link_local};
 use crate::linux::snapshot::Snapshot;
 
 /// Maximum number of extra addresses listed in a note.
@@ -73,26 +74,6 @@ fn aliases_of_nodes(peers: &[ResolvedPeer], nodes: &BTreeSet<String>, addresses:
     let devices = devices_with(&of_nodes.cloned().collect::<Vec<_>>(), addresses);
     let on_devices = addresses.iter().filter(|address| devices.contains(&address.device)).map(Address::ip);
     on_devices.filter(|ip| is_routable(ip) && is_other(peers, *ip)).collect()
-}
-
-/// An address that stands beside others is only an alias, and so is one on a loopback or dummy device.
-pub(super) fn dead_devices(snapshot: &Snapshot, peers: &[ResolvedPeer]) -> Result<DeadDevices> {
-    let mut dead = Vec::new();
-    let mut has_live_device = false;
-    for device in snapshot.interfaces()?.iter().filter(|device| !device.loopback) {
-        let addresses = routable_addresses_of(snapshot, device)?;
-        if !addresses.iter().all(|address| has_host(peers, *address)) {
-            has_live_device = true;
-        } else if !addresses.is_empty() && !device.is_dummy {
-            dead.push(device.index);
-        }
-    }
-    Ok(if has_live_device || dead.is_empty() { DeadDevices::Listed(dead) } else { DeadDevices::All })
-}
-
-pub(super) fn routable_addresses_of(snapshot: &Snapshot, device: &Interface) -> Result<Vec<IpAddr>> {
-    let addresses = snapshot.addresses()?.iter().filter(|address| address.device == device.index);
-    Ok(addresses.map(Address::ip).filter(is_routable).collect())
 }
 
 /// The devices that have a peer's address. A loopback address does not stand for the machine.

@@ -5,6 +5,7 @@
 //! other source is `netns::processes`, which also looks up systemd units and whether rules can match cgroups.
 
 pub(super) mod bad_link;
+mod devices;
 mod except;
 mod families;
 pub(super) mod limits;

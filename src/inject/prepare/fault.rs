@@ -190,7 +190,11 @@ fn plan_with_cgroups(
         return Ok((plan::plan(request, resolved, now(), namespace)?, None));
     }
     let guessed = plan::plan(request, resolved.clone(), now(), namespace)?;
-    if !guessed.processes.lack_own_cgroup() || !kernel::offers(namespace.snapshot, Feature::Cgroup) {
+    if !guessed.processes.lack_own_cgroup() {
+        return Ok((guessed, None));
+    }
+    if !kernel::offers(namespace.snapshot, Feature::Cgroup) {
+        log::debug!("cannot match the peer's process by a cgroup: that needs {}", Feature::Cgroup.requirement());
         return Ok((guessed, None));
     }
 

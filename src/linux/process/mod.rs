@@ -68,6 +68,17 @@ pub fn program(pid: u32) -> Option<PathBuf> {
     fs::read_link(format!("/proc/{pid}/exe")).ok()
 }
 
+/// Whether the process is `playdead session`, or the sudo that has started it.
+pub(crate) fn is_session(pid: u32) -> bool {
+    let has_name = Stat::of(pid).is_some_and(|stat| ["playdead", "sudo"].contains(&stat.name.as_str()));
+    let is_playdead = has_name || program(pid).is_some_and(|file| std::env::current_exe().is_ok_and(|own| own == file));
+    if !is_playdead {
+        return false;
+    }
+    let line = read(pid, "cmdline").unwrap_or_default();
+    line.split(|byte| *byte == 0).take_while(|argument| *argument != b"--").any(|argument| argument == b"session")
+}
+
 /// Whether the process was started with this `NAME=VALUE` in its environment, and has not overwritten it.
 pub fn has_variable(pid: u32, variable: &str) -> bool {
     let mut environment = read(pid, "environ");

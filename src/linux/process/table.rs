@@ -70,7 +70,7 @@ impl ProcessTable {
         let mut seen: HashSet<_> = roots.iter().copied().collect();
         let mut next = 0;
         while let Some(&parent) = found.get(next) {
-            for &child in self.children().get(&parent).into_iter().flatten() {
+            for &child in self.children_of(parent) {
                 if seen.insert(child) && !is_left_out(child) {
                     found.push(child);
                 }
@@ -78,6 +78,11 @@ impl ProcessTable {
             next += 1;
         }
         found
+    }
+
+    /// The running children of a process.
+    pub(crate) fn children_of(&self, pid: u32) -> &[u32] {
+        self.children().get(&pid).map_or(&[], Vec::as_slice)
     }
 
     fn children(&self) -> &HashMap<u32, Vec<u32>> {

@@ -153,12 +153,20 @@ test_each_twin_counts_each_packet_once_wherever_it_is_with_the_fallback() {
 each_twin_counts_what_a_local_process_sends() {
   eventually reachable
   as_server="setpriv --reuid 4242 --regid 4242 --clear-groups"
-  spawn 1 server $as_server /usr/bin/python3 -Ic 'import socket, time; s = socket.create_server(("", 7000)); time.sleep(999)'
+  mkfifo -m 666 hosts
+  spawn 1 server $as_server /usr/bin/python3 -Ic 'if True:
+          import socket
+          listener = socket.create_server(("", 7000))
+          while True:
+              for host in open("hosts").read().split():
+                  socket.socket(type=socket.SOCK_DGRAM).sendto(b"?", (host, 9))
+              open("hosts", "w").close()'
   eventually ip netns exec n1 grep -qi ':1b58 ' /proc/net/tcp
   for id in a b c; do hold $id dead-process 127.0.0.1:7000 --netns n1; done
   sent=0
   for id in a c b; do
-    for host in 10.0.0.2 127.0.0.1; do ip netns exec n1 $as_server bash -c "echo >/dev/udp/$host/9"; done
+    echo 10.0.0.2 127.0.0.1 >hosts
+    cat hosts
     finish $id
     ends 0 hits $id
     says "matched 0 packets to the peer and $((sent += 2)) from it"

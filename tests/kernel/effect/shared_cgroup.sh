@@ -223,3 +223,41 @@ sys.exit("a reply has passed" if select.select([datagram], [], [], 0)[0] else 0)
   wait $client
   playdead heal
 }
+
+test_a_restart_ends_the_fault_early_only_for_a_server_that_connects_out() {
+  member b 127.0.0.1:7020
+  member a 127.0.0.1:7010 127.0.0.1:7020
+  hears b a stream
+  hold dead-process 127.0.0.1:7010
+  kill -9 "${pids[a]}"
+  eventually prints_nothing ss -Hltun sport = :7010
+  rm a.heard
+  member a 127.0.0.1:7010
+  eventually sh -c 'ss -Hltn sport = :7010 | grep .'
+  release 3
+  says 'restarted in a new cgroup'
+
+  serve_files() {
+    python3 -m http.server --bind 127.0.0.1 7030 >/dev/null 2>&1 &
+    eventually sh -c "ss -Hltnp sport = :7030 | grep pid=$!,"
+  }
+  serve_files
+  server=$!
+  hold dead-process 127.0.0.1:7030
+  kill -9 $server
+  wait $server || true
+  serve_files
+  not curl -s 127.0.0.1:7030
+  release 0
+}
+
+test_replacing_a_fault_puts_back_a_server_that_only_it_had_moved() {
+  member a 127.0.0.1:7010
+  eventually sh -c 'ss -Hltn sport = :7010 | grep .'
+  before=$(cgroup_of a)
+  playdead dead-process 127.0.0.1:7010 --name db
+  [ "$(cgroup_of a)" != "$before" ]
+  playdead dead-host 10.9.9.9 --name db --replace
+  [ "$(cgroup_of a)" = "$before" ]
+  playdead heal
+}

@@ -315,8 +315,7 @@ fn hung_process_prints_only_its_main_caveat_and_explain_has_the_others() {
         assert!(output.status.success() && notes.contains("still executes requests"), "{at:?}: {output:?}");
         let about_outgoing = match at {
             At::Router => Some("cannot see the peer's process"),
-            At::Peer => Some("can still open new connections"),
-            At::Client | At::Switch => None,
+            At::Client | At::Switch | At::Peer => None,
         };
         assert!(about_outgoing.is_none_or(|note| notes.contains(note)), "{at:?}: {output:?}");
         let lines = [1, 1 + usize::from(about_outgoing.is_some())];

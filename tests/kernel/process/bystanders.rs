@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
 use playdead::{Fault, Netns};
-use testkit::cgroup::Service;
+use testkit::cgroup::{Service, forbid_moves};
 use testkit::counters::matched_by_fault;
 use testkit::net::{At, PORT, Segment, port_fault};
 use testkit::{DEADLINE, tcp};
@@ -45,6 +45,7 @@ fn other_programs_reach_the_same_port_on_another_host() {
 
 #[test]
 fn without_evidence_no_outgoing_connection_is_blocked() {
+    forbid_moves();
     for at in [At::Switch, At::Peer] {
         let segment = Segment::new();
         let _server = segment.serve();
@@ -57,6 +58,7 @@ fn without_evidence_no_outgoing_connection_is_blocked() {
 
 #[test]
 fn a_server_that_the_process_and_another_program_use_stays_reachable() {
+    forbid_moves();
     for at in PLACES {
         let segment = Segment::new();
         let mut server = segment.serve();
@@ -77,6 +79,7 @@ fn a_server_that_the_process_and_another_program_use_stays_reachable() {
 
 #[test]
 fn a_shared_user_loses_only_the_endpoints_of_the_process_and_a_note_lists_them() {
+    forbid_moves();
     let segment = Segment::new();
     let mut server = segment.serve();
     let [(_used, used), (_unused, unused)] = ["[fd99::1]:5432", "10.99.0.1:5432"].map(|at| listen(&segment, at));
@@ -89,6 +92,16 @@ fn a_shared_user_loses_only_the_endpoints_of_the_process_and_a_note_lists_them()
 
 #[test]
 fn a_rollback_restores_the_endpoints_of_a_shared_user() {
+    forbid_moves();
+    a_rollback_keeps_the_process_from_connecting();
+}
+
+#[test]
+fn a_rollback_restores_the_cgroup_of_a_moved_process() {
+    a_rollback_keeps_the_process_from_connecting();
+}
+
+fn a_rollback_keeps_the_process_from_connecting() {
     let segment = Segment::new();
     let mut server = segment.serve();
     let (_listener, used) = listen(&segment, "10.99.0.1:5432");
@@ -101,9 +114,19 @@ fn a_rollback_restores_the_endpoints_of_a_shared_user() {
 
 #[test]
 fn a_process_with_its_own_user_cannot_connect_anywhere_while_others_can() {
+    forbid_moves();
+    only_the_process_cannot_connect(54321);
+}
+
+#[test]
+fn a_moved_process_cannot_connect_anywhere_while_others_of_its_user_can() {
+    only_the_process_cannot_connect(0);
+}
+
+fn only_the_process_cannot_connect(user: u32) {
     let segment = Segment::new();
     let mut server = segment.serve();
-    assert_eq!(server.tell("setuid 54321"), "Ok(0)");
+    assert_eq!(server.tell(&format!("setuid {user}")), "Ok(0)");
     let fault = segment.inject(At::Peer, &port_fault(PORT, Fault::dead_process));
     assert!(!fault.notes().concat().contains("connect"), "{:?}", fault.notes());
     for address in ["10.99.0.1:2379", "[fd99::1]:5432"] {

@@ -3,6 +3,8 @@
 
 # As in a rootless container, where rules see other user IDs than `/proc` shows.
 test_a_user_is_recognized_in_a_user_namespace() {
+  # playdead matches the user only if it cannot move the server to a cgroup.
+  mount -o remount,bind,ro "$(findmnt --first-only -nt cgroup2 -o TARGET)"
   unshare --user --net sleep infinity &
   holder=$!
   eventually grep -qx sleep /proc/$holder/comm

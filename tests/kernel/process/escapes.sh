@@ -159,7 +159,7 @@ test_a_start_script_belongs_to_its_process_but_a_parent_that_does_more_than_wait
     python3 -Ic 'import pty; pty.spawn(["in_unit", "bash", "--norc", "-i"])' >/dev/null &
   eventually curl -sf 127.0.0.1:8001
   ends 0 playdead dead-process 127.0.0.1:8001 --dry-run
-  [[ $said != *cgroupv2* ]]
+  says "$unit/playdead-scope-pid-"
   echo 1 >"$cgroup/cgroup.kill"
 
   in_unit python3 -Ic 'if True:
@@ -168,5 +168,5 @@ test_a_start_script_belongs_to_its_process_but_a_parent_that_does_more_than_wait
           time.sleep(600)' >/dev/null 2>&1 &
   eventually curl -sf 127.0.0.1:8002
   ends 0 playdead dead-process 127.0.0.1:8002 --dry-run
-  [[ $said != *cgroupv2* ]]
+  says "$unit/playdead-scope-pid-"
 }

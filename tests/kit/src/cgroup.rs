@@ -3,15 +3,30 @@
 use std::fs;
 use std::path::PathBuf;
 
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
+
+fn mount_point() -> PathBuf {
+    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap();
+    let mount = mounts.lines().find(|line| line.contains(" - cgroup2 ")).expect("cgroup v2 is mounted");
+    PathBuf::from(mount.split(' ').nth(4).unwrap())
+}
+
+/// Makes the cgroups read-only for this thread and what it starts, as in a container. playdead then cannot move a
+/// server, and recognizes its connections by its user.
+pub fn forbid_moves() {
+    unshare(CloneFlags::CLONE_NEWNS).unwrap();
+    let read_only = MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY;
+    mount(None::<&str>, &mount_point(), None::<&str>, read_only, None::<&str>).unwrap();
+}
+
 /// A control group of its own for a process. Gone when dropped.
 pub struct Service(pub PathBuf);
 
 impl Service {
     /// Its sockets belong to the group in which they were opened.
     pub fn of(process: u32) -> Self {
-        let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap();
-        let mount = mounts.lines().find(|line| line.contains(" - cgroup2 ")).expect("control groups of version 2");
-        let slice = PathBuf::from(mount.split(' ').nth(4).unwrap()).join("system.slice");
+        let slice = mount_point().join("system.slice");
         let group = slice.join(format!("playdead-test-{process}-{:x}.service", fastrand::u32(..)));
         fs::create_dir_all(&group).unwrap();
         fs::write(group.join("cgroup.procs"), process.to_string()).unwrap();

@@ -14,6 +14,7 @@ mod view;
 use anyhow::Error;
 
 pub(in crate::inject) use self::restart::restarted_containers;
+pub(in crate::inject) use self::view::LeakChecks;
 pub(crate) use self::view::{FaultView, Listing, LocatedNode, Nodes, PartitionNamespace, RemoteView, ShareCount};
 use super::verdict::{Cause, EarlyEnd};
 use crate::fault::Note;

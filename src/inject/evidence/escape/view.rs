@@ -8,7 +8,7 @@ use anyhow::Result;
 
 use crate::fault::partition::shares::NodeFacts;
 use crate::fault::{MatchedCgroups, ResolvedPeer, ResolvedScope};
-use crate::inject::commit::local_fault::LocalFault;
+use crate::inject::evidence::verdict::EarlyEnd;
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::heal::outlines;
 use crate::inject::netns::target::{NetnsTarget, everywhere};
@@ -21,8 +21,7 @@ const HOST_SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct FaultView<'a> {
     /// The namespaces of this host in which the fault has rules.
     pub(super) local: Vec<LocalView<'a>>,
-    /// The fault with the baselines of its leak check. Only the process that has committed it has them.
-    pub(in crate::inject) committed: Option<&'a LocalFault>,
+    pub(in crate::inject) leak_checks: Option<&'a dyn LeakChecks>,
     pub(super) remote: Vec<RemoteView<'a>>,
     /// Known only after querying all remote nodes.
     pub(super) remote_shares: Option<ShareCount>,
@@ -172,6 +171,15 @@ pub(crate) struct PartitionNamespace {
     pub(crate) target: NetnsTarget,
     /// From the time when the partition was planned.
     pub(crate) facts: NodeFacts,
+}
+
+/// A fault with the baselines of its leak check. Only the process that has committed it has them.
+pub(in crate::inject) trait LeakChecks {
+    /// Checks a steady fault now. Returns the first leak that any check has found.
+    fn find_leak(&self) -> Option<EarlyEnd>;
+
+    /// Like [`find_leak`](Self::find_leak), unless the last check is recent.
+    fn find_leak_if_due(&self) -> Option<EarlyEnd>;
 }
 
 /// The cluster, which this layer cannot import.

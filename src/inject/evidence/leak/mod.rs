@@ -10,7 +10,6 @@ mod listed;
 mod stopped;
 #[cfg(test)]
 mod tests;
-mod watch;
 
 use std::collections::HashSet;
 use std::time::Instant;
@@ -21,7 +20,6 @@ use self::compare::{Leak, find_leaks};
 use self::counts::Counts;
 pub(crate) use self::listed::LeakProbe;
 use self::stopped::{StoppedTraffic, has_promise, silent_devices};
-pub(in crate::inject) use self::watch::LeakWatch;
 use crate::fault::{Fault, NetnsFacts};
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::plan::linked::linked_peers;
@@ -32,7 +30,7 @@ use crate::linux::snapshot::Snapshot;
 
 /// A fault in the namespace that has its rules.
 #[derive(Clone, Copy)]
-struct CheckedFault<'a> {
+pub(in crate::inject) struct CheckedFault<'a> {
     ns: &'a NetNs,
     fault: &'a Fault,
     facts: &'a NetnsFacts,
@@ -43,14 +41,14 @@ struct CheckedFault<'a> {
 
 /// The counts at a time when the fault was already active.
 pub(in crate::inject) struct Baseline {
-    taken: Instant,
+    pub(in crate::inject) taken: Instant,
     own: Counts,
     /// The counts of each peer behind a router or bridge, by the ID of its namespace. An open namespace would stay alive.
     linked: Vec<((u64, u64), Counts)>,
 }
 
 impl<'a> CheckedFault<'a> {
-    fn of_plan(plan: &'a FaultPlan) -> Self {
+    pub(in crate::inject) fn of_plan(plan: &'a FaultPlan) -> Self {
         Self {
             ns: &plan.place.ns,
             fault: &plan.fault,
@@ -61,7 +59,7 @@ impl<'a> CheckedFault<'a> {
     }
 
     /// `None` if the fault promises nothing that can be checked.
-    fn baseline(self) -> Result<Option<Baseline>> {
+    pub(in crate::inject) fn baseline(self) -> Result<Option<Baseline>> {
         if !has_promise(self.fault, self.facts) {
             return Ok(None);
         }
@@ -79,7 +77,7 @@ impl<'a> CheckedFault<'a> {
     }
 
     /// Describes the leaks since the baseline in one line. `None` if there are none.
-    fn describe_leaks(self, baseline: &Baseline) -> Result<Option<String>> {
+    pub(in crate::inject) fn describe_leaks(self, baseline: &Baseline) -> Result<Option<String>> {
         let snapshot = Snapshot::of(self.ns);
         let leaks = snapshot.batch(|| self.leaks_since(baseline, &snapshot))?;
 
@@ -128,6 +126,6 @@ fn describe_holder(snapshot: &Snapshot, inode: u32) -> String {
 }
 
 /// The gap that a failed check leaves.
-fn describe_failure(error: &anyhow::Error) -> String {
+pub(in crate::inject) fn describe_failure(error: &anyhow::Error) -> String {
     format!("cannot check whether traffic passes the fault: {error:#}")
 }

@@ -21,7 +21,6 @@ use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage,
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
 
 use super::{Message, NetlinkSocket, decode, encode};
-use crate::fault::Mac;
 use crate::linux::netns::NetNs;
 use crate::nft::encode::netlink::{HEADER, attributes, messages, u16_at, u32_at};
 
@@ -75,7 +74,7 @@ pub struct Interface {
     /// The ID of that other namespace in this one.
     pub far_netns: Option<u32>,
     /// Its Ethernet address.
-    pub mac: Option<Mac>,
+    pub mac: Option<[u8; 6]>,
     /// How many frames it has sent. `None` if it has a queue, because it then sends and counts them later.
     pub sent_frames: Option<u64>,
 }

@@ -40,7 +40,7 @@ replaced dead-host 0     true   3       3    3   c       ended early: .*replaced
 replaced dead-host 60    true   3       3    3   3       ended early: .*replaced|was removed by
 moved    dead-host 0     true   3       3    3   3       ended early: .*db moved from 10.0.0.2 to 10.0.0.3
 address  partition 0     true   3       3    3   3       ended early: .*moved from 10.0.0.2 to 10.0.0.3
-leaked   dead-host 0     true   3       3    3   3       ended early: .*from 10.0.0.2:7000 at 10.0.0.1:[0-9]+ despite the fault
+leaked   dead-host 0     true   3       3    3   3       ended early: .*10.0.0.2:7000 .*despite the fault
 leaked   dead-host 0     false  0       0    0   0       .
 leaked   partition 60    true   3       3    3   3       ended early: .*10.0.0.2:7000 .*despite the fault
 END

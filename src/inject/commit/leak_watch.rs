@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::{Baseline, CheckedFault, describe_failure};
-use crate::inject::commit::local_fault::LocalPart;
+use super::local_fault::{LocalFault, LocalPart};
+use crate::inject::evidence::escape::LeakChecks;
+use crate::inject::evidence::leak::{Baseline, CheckedFault, describe_failure};
 use crate::inject::evidence::verdict::{Cause, EarlyEnd};
 use crate::linux::thread::lock;
 
@@ -28,7 +29,7 @@ pub(in crate::inject) struct LeakWatch {
 }
 
 impl LeakWatch {
-    pub(in crate::inject) fn gap(&self) -> Option<String> {
+    pub(super) fn gap(&self) -> Option<String> {
         self.gap.get().cloned()
     }
 
@@ -47,7 +48,7 @@ impl LocalPart {
     }
 
     /// Call this once a steady fault has closed its connections.
-    pub(in crate::inject) fn start_leak_watch(&self) {
+    pub(super) fn start_leak_watch(&self) {
         if let Some(baseline) = self.leak_baseline() {
             self.leaks.steady.get_or_init(|| baseline);
         }
@@ -70,8 +71,7 @@ impl LocalPart {
         }
     }
 
-    /// Checks a steady fault now. Returns the first leak that any check has found.
-    pub(in crate::inject) fn find_leak(&self) -> Option<EarlyEnd> {
+    fn find_leak(&self) -> Option<EarlyEnd> {
         if let Some(baseline) = self.leaks.steady.get() {
             *lock(&self.leaks.last_check) = baseline.taken.elapsed();
             self.check_for_leaks_since(baseline);
@@ -79,10 +79,19 @@ impl LocalPart {
         self.leaks.found.get().cloned()
     }
 
-    /// Like [`find_leak`](Self::find_leak), unless the last check is recent.
-    pub(in crate::inject) fn find_leak_if_due(&self) -> Option<EarlyEnd> {
+    fn find_leak_if_due(&self) -> Option<EarlyEnd> {
         let last_check = *lock(&self.leaks.last_check);
         let due = self.leaks.steady.get()?.taken + last_check + (last_check / 2).min(MAX_INTERVAL);
         if due <= Instant::now() { self.find_leak() } else { None }
+    }
+}
+
+impl LeakChecks for LocalFault {
+    fn find_leak(&self) -> Option<EarlyEnd> {
+        self.active_parts().find_map(LocalPart::find_leak)
+    }
+
+    fn find_leak_if_due(&self) -> Option<EarlyEnd> {
+        self.active_parts().find_map(LocalPart::find_leak_if_due)
     }
 }

@@ -48,6 +48,7 @@ fn fault(lifetime: Lifetime) -> Result<Fault> {
         scope: None,
         ignores_health_checks: false,
         members: Vec::new(),
+        macs: playdead::fault::MacAddresses::default(),
         partition: None,
     })
 }

@@ -13,11 +13,11 @@ use ipnet::IpNet;
 use super::connections;
 use super::connections::Closed;
 use super::keepalive::Keepalive;
-use super::leak_watch::LeakWatch;
 use super::takeover::describe_released;
 use crate::fault::{Fault, Lifetime, Name, Note, ResolvedPeer, in_place, list_peers};
 use crate::inject::companion;
-use crate::inject::evidence::escape::{FaultView, Stage};
+use crate::inject::evidence::escape::{FaultView, LeakChecks, Stage};
+use crate::inject::evidence::leak::LeakWatch;
 use crate::inject::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
 use crate::inject::evidence::{read_back, scope};
 use crate::inject::fault_plan::FaultPlan;
@@ -58,7 +58,7 @@ pub(crate) struct LocalPart {
     pub(in crate::inject) companions: Vec<LocalPart>,
     /// Set for a held fault on a kernel without owner tables.
     pub(in crate::inject) keepalive: Option<Keepalive>,
-    pub(super) leaks: LeakWatch,
+    pub(in crate::inject) leaks: LeakWatch,
 }
 
 /// The result of removing a fault's rules.
@@ -218,7 +218,7 @@ impl LocalFault {
                 let closed = part.close_connections(&part.replaced);
                 part.closed = closed.with_context(|| in_place(&part.plan.place.label))?;
             }
-            fault.active_parts().for_each(LocalPart::start_leak_watch);
+            fault.active_parts().for_each(|part| part.leaks.start(&part.plan));
 
             // Nothing else would put back a server that only a replaced fault had moved.
             if fault.parts.iter().flat_map(|part| &part.replaced).any(|old| old.moved.is_some()) {
@@ -290,7 +290,21 @@ fn remove_parts(parts: &[&LocalPart], removal: &mut Removal) {
     }
 }
 
+impl LeakChecks for LocalFault {
+    fn find_leak(&self) -> Option<EarlyEnd> {
+        self.active_parts().find_map(LocalPart::find_leak)
+    }
+
+    fn find_leak_if_due(&self) -> Option<EarlyEnd> {
+        self.active_parts().filter(|part| part.leaks.is_due()).find_map(LocalPart::find_leak)
+    }
+}
+
 impl LocalPart {
+    fn find_leak(&self) -> Option<EarlyEnd> {
+        self.leaks.check(&self.plan, || self.is_certainly_active())
+    }
+
     /// This part and its companions that have rules.
     pub(in crate::inject) fn with_companions(&self) -> impl Iterator<Item = &Self> {
         std::iter::once(self).chain(self.companions.iter().filter(|companion| companion.plan.has_rules()))

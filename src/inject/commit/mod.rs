@@ -6,7 +6,6 @@
 mod committer;
 pub(super) mod connections;
 mod keepalive;
-mod leak_watch;
 pub(super) mod local_fault;
 pub(super) mod takeover;
 
@@ -17,9 +16,9 @@ use anyhow::{Error, Result};
 
 use self::committer::{Committer, NetnsTransaction};
 use self::connections::Closed;
-use self::leak_watch::LeakWatch;
 use self::local_fault::{LocalFault, LocalPart};
 use self::takeover::{Takeover, needs_takeover};
+use super::evidence::leak::LeakWatch;
 use super::fault_plan::{FaultPlan, FaultPlans};
 use super::preflight::Approved;
 use super::preflight::fallback;

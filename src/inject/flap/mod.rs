@@ -175,7 +175,7 @@ impl Flapping {
         if start + MIN_CHECKED_PHASE > end {
             return Ok(());
         }
-        let baselines: Vec<_> = self.fault.active_parts().map(LocalPart::leak_baseline).collect();
+        let baselines: Vec<_> = self.fault.active_parts().map(|part| part.leaks.baseline(&part.plan)).collect();
 
         // The second reading does more than the first.
         let margin = LEAK_CHECK_MARGIN + 4 * timer::now()?.saturating_sub(start);
@@ -185,7 +185,7 @@ impl Flapping {
         }
         for (part, baseline) in self.fault.active_parts().zip(&baselines) {
             if let Some(baseline) = baseline {
-                part.check_for_leaks_since(baseline);
+                part.leaks.check_since(baseline, &part.plan, || part.is_certainly_active());
             }
         }
         Ok(())

@@ -116,7 +116,7 @@ impl Backend for FakeBackend {
         self.due
     }
 
-    fn watch_targets(&self) -> Vec<EarlyEnd> {
+    fn watch(&self) -> Vec<EarlyEnd> {
         self.log("watch");
         lock(&self.kernel).has_new_namespace.then(|| Cause::Restarted.with("")).into_iter().collect()
     }

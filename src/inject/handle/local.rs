@@ -216,7 +216,7 @@ impl Backend for LocalBackend {
     }
 
     fn needs_watch(&self) -> bool {
-        self.fault().active_parts().any(|part| part.plan.place.origin.can_restart() || part.has_leak_watch())
+        self.fault().active_parts().any(|part| part.plan.place.origin.can_restart() || part.leaks.is_started())
     }
 
     fn watch(&self) -> Vec<EarlyEnd> {

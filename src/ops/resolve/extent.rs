@@ -26,8 +26,8 @@ pub(super) fn resolve(cluster: &Cluster, targets: &Targets, request: &mut FaultR
         return Ok(Vec::new());
     }
     let named = cluster.expand_peers(&request.peers)?;
-    let nodes: Vec<_> = named.iter().filter_map(|peer| whole_node(cluster, peer)).collect();
-    let resolved = cluster.resolve(|other| nodes.iter().any(|node| may_share_namespace(node, other)))?;
+    let whole_nodes: Vec<_> = named.iter().filter_map(|peer| whole_node(cluster, peer)).collect();
+    let resolved = cluster.resolve(|other| whole_nodes.iter().any(|node| may_share_namespace(node, other)))?;
 
     let mut peers = Vec::new();
     let mut notes = Vec::new();
@@ -50,7 +50,7 @@ pub(super) fn resolve(cluster: &Cluster, targets: &Targets, request: &mut FaultR
         if layout.is_machine() {
             request.machines.insert(node.name.clone());
         }
-        notes.extend(layout.bystander_note(&nodes));
+        notes.extend(layout.bystander_note(&whole_nodes));
         peers.push(peer);
     }
     request.peers = peers.into();

@@ -10,6 +10,7 @@ mod listed;
 mod stopped;
 #[cfg(test)]
 mod tests;
+mod watch;
 
 use std::collections::HashSet;
 use std::time::Instant;
@@ -20,6 +21,7 @@ use self::compare::{Leak, find_leaks};
 use self::counts::Counts;
 pub(crate) use self::listed::LeakProbe;
 use self::stopped::{StoppedTraffic, has_promise, silent_devices};
+pub(in crate::inject) use self::watch::LeakWatch;
 use crate::fault::{Fault, NetnsFacts};
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::plan::linked::linked_peers;
@@ -30,7 +32,7 @@ use crate::linux::snapshot::Snapshot;
 
 /// A fault in the namespace that has its rules.
 #[derive(Clone, Copy)]
-pub(in crate::inject) struct CheckedFault<'a> {
+struct CheckedFault<'a> {
     ns: &'a NetNs,
     fault: &'a Fault,
     facts: &'a NetnsFacts,
@@ -41,14 +43,14 @@ pub(in crate::inject) struct CheckedFault<'a> {
 
 /// The counts at a time when the fault was already active.
 pub(in crate::inject) struct Baseline {
-    pub(in crate::inject) taken: Instant,
+    taken: Instant,
     own: Counts,
     /// The counts of each peer behind a router or bridge, by the ID of its namespace. An open namespace would stay alive.
     linked: Vec<((u64, u64), Counts)>,
 }
 
 impl<'a> CheckedFault<'a> {
-    pub(in crate::inject) fn of_plan(plan: &'a FaultPlan) -> Self {
+    fn of_plan(plan: &'a FaultPlan) -> Self {
         Self {
             ns: &plan.place.ns,
             fault: &plan.fault,
@@ -59,7 +61,7 @@ impl<'a> CheckedFault<'a> {
     }
 
     /// `None` if the fault promises nothing that can be checked.
-    pub(in crate::inject) fn baseline(self) -> Result<Option<Baseline>> {
+    fn baseline(self) -> Result<Option<Baseline>> {
         if !has_promise(self.fault, self.facts) {
             return Ok(None);
         }
@@ -77,7 +79,7 @@ impl<'a> CheckedFault<'a> {
     }
 
     /// Describes the leaks since the baseline in one line. `None` if there are none.
-    pub(in crate::inject) fn describe_leaks(self, baseline: &Baseline) -> Result<Option<String>> {
+    fn describe_leaks(self, baseline: &Baseline) -> Result<Option<String>> {
         let snapshot = Snapshot::of(self.ns);
         let leaks = snapshot.batch(|| self.leaks_since(baseline, &snapshot))?;
 
@@ -126,6 +128,6 @@ fn describe_holder(snapshot: &Snapshot, inode: u32) -> String {
 }
 
 /// The gap that a failed check leaves.
-pub(in crate::inject) fn describe_failure(error: &anyhow::Error) -> String {
+fn describe_failure(error: &anyhow::Error) -> String {
     format!("cannot check whether traffic passes the fault: {error:#}")
 }

@@ -8,6 +8,7 @@ use anyhow::Result;
 
 use crate::fault::{Connections, Fault, Kind, NetnsFacts, Proto, ResolvedPeer};
 use crate::inject::netns::processes;
+use crate::linux::netlink::route::Address;
 use crate::linux::snapshot::Snapshot;
 
 /// One end of a TCP connection.
@@ -43,8 +44,8 @@ pub(super) fn has_promise(fault: &Fault, facts: &NetnsFacts) -> bool {
     let can_tell_age = fault.connections != Connections::Open;
     // Behind NAT, a socket has other addresses than those which the filters match.
     let has_filters = !fault.with.is_empty() || !fault.except.is_empty();
-    let can_tell_ends = !(facts.translates && has_filters) && !facts.spares_proxy() && !fault.name.is_companion();
-    stops_data && can_tell_age && can_tell_ends && fault.proto != Proto::Udp
+    let has_hidden_ends = (facts.translates && has_filters) || facts.spares_proxy() || fault.name.is_companion();
+    stops_data && can_tell_age && !has_hidden_ends && fault.proto != Proto::Udp
 }
 
 fn stops_data_from_peers(fault: &Fault) -> bool {
@@ -119,7 +120,7 @@ impl<'a> StoppedTraffic<'a> {
         let mut linked_addresses = HashSet::new();
         for device in target.far_ends_in(peer)? {
             let addresses = peer.addresses()?.iter().filter(|address| address.device == device.index);
-            let addresses: Vec<_> = addresses.map(|address| address.ip()).collect();
+            let addresses: Vec<_> = addresses.map(Address::ip).collect();
             if device.mac.is_some_and(|mac| fault.macs.blocked.contains(&mac)) {
                 stopped.peer_addresses.extend(&addresses);
             }

@@ -6,6 +6,7 @@ use testkit::net::{At, ip};
 
 use crate::bystanders::{Bystander, Host};
 use crate::cell::Check;
+use crate::holder::Holder;
 use crate::level::Level;
 use crate::peer::BACKLOG;
 use crate::places::{Family, Location, Rig, Vantage};
@@ -100,7 +101,8 @@ impl Failure {
     pub(crate) fn simulate(&self, rig: &mut Rig, vantage: Vantage, level: Level) {
         let elsewhere = if vantage.at() == rig.peer_at() { "" } else { self.elsewhere };
         let scope = rig.clients.as_ref().map(|clients| format!(" --scope pid:{}", clients.first.pid()));
-        level.playdead(rig, vantage, &(self.line(rig.location, vantage) + elsewhere + &scope.unwrap_or_default()));
+        let line = self.line(rig.location, vantage) + elsewhere + &scope.unwrap_or_default();
+        rig.holder = Some(Holder::start(level.command(rig, vantage, &line)));
         (self.beside)(rig);
     }
 }

@@ -1,5 +1,7 @@
 //! Which kernel features playdead may use.
 
+use std::process::Command;
+
 use testkit::cli::{playdead, stdout_of, words};
 
 use crate::places::{Rig, Vantage};
@@ -20,13 +22,19 @@ impl Level {
         if std::env::var_os(KERNEL_LACKS).is_some() { Self::Fallback } else { Self::Full }
     }
 
-    /// Runs playdead at this level and asserts success.
-    #[track_caller]
-    pub(crate) fn playdead(self, rig: &Rig, vantage: Vantage, line: &str) {
+    /// The playdead command for this level.
+    pub(crate) fn command(self, rig: &Rig, vantage: Vantage, line: &str) -> Command {
         let mut command = playdead();
         if self == Self::Fallback && Self::from_environment() == Self::Full {
             command.env(KERNEL_LACKS, "all");
         }
-        stdout_of(&command.args(["--netns", &rig.segment.name(vantage.at())]).args(words(line)).output().unwrap());
+        command.args(["--netns", &rig.segment.name(vantage.at())]).args(words(line));
+        command
+    }
+
+    /// Runs playdead at this level and asserts success.
+    #[track_caller]
+    pub(crate) fn playdead(self, rig: &Rig, vantage: Vantage, line: &str) {
+        stdout_of(&self.command(rig, vantage, line).output().unwrap());
     }
 }

@@ -11,6 +11,7 @@ mod delivery;
 mod draw;
 mod etcd;
 mod failures;
+mod holder;
 mod known;
 mod level;
 mod log;

@@ -9,6 +9,7 @@ use testkit::tcp;
 
 use crate::bystanders::Bystanders;
 use crate::failures::Failure;
+use crate::holder::Holder;
 use crate::peer::{Process, Role};
 use crate::probes::Probe;
 use crate::scoped::Clients;
@@ -169,6 +170,8 @@ pub(crate) struct Rig {
     pub(crate) bystanders: Option<Bystanders>,
     /// Connections that stand until the end.
     pub(crate) kept: Vec<TcpStream>,
+    /// Only in a simulated run.
+    pub(crate) holder: Option<Holder>,
 }
 
 impl Rig {
@@ -186,8 +189,16 @@ impl Rig {
             translate(&segment);
         }
         segment.syn_retries(1);
-        let mut rig =
-            Self { clients: None, segment, location, server: None, etcd: None, bystanders: None, kept: Vec::new() };
+        let mut rig = Self {
+            clients: None,
+            segment,
+            location,
+            server: None,
+            etcd: None,
+            bystanders: None,
+            kept: Vec::new(),
+            holder: None,
+        };
         rig.start(failure.needs_etcd());
         rig.bystanders = failure.host.map(|_| Bystanders::start(&rig));
         rig.clients = failure.is_scoped.then(|| Clients::start(&rig));

@@ -83,6 +83,7 @@ pub(crate) fn record(
     let (zero, began) = (Instant::now(), since_1970());
     event(rig);
     let (happened, clock) = (Instant::now(), since_1970());
+    let holder = rig.holder.take();
     let rig = &*rig;
     let seen: Vec<_> = thread::scope(|scope| {
         thread::sleep(SETTLE);
@@ -102,6 +103,10 @@ pub(crate) fn record(
     let wire = taps.read([began, clock], timeout + SETTLE, later.map(|(after, _)| after));
     let mut record = rig.bystanders.as_ref().map(|bystanders| bystanders.observe(rig)).unwrap_or_default();
     record.extend(rig.clients.iter().flat_map(Clients::observe_second));
+    if let Some(holder) = holder {
+        holder.assert_no_leak();
+    }
+
     for (probe, seen) in seen {
         for (family, mut seen) in seen {
             if let Some((sent, heard)) = wire.get(&(family, probe)) {

@@ -51,6 +51,8 @@ pub struct NetnsFacts {
     pub devices_of_peers: Vec<String>,
     /// The devices of this host that have only the peers' addresses.
     pub dead_devices: DeadDevices,
+    /// Whether this host is among the `--with` hosts of a dead host, and so must not receive its multicasts.
+    pub is_with_host: bool,
     /// The blocked addresses that another node on this side of a partition may take over.
     pub movable: Vec<IpNet>,
     /// The peers that are addresses of this host.
@@ -98,6 +100,7 @@ impl Default for NetnsFacts {
             icmp6_errors: 4,
             devices_of_peers: Vec::new(),
             dead_devices: DeadDevices::default(),
+            is_with_host: false,
             movable: Vec::new(),
             here: Vec::new(),
             addresses: Vec::new(),

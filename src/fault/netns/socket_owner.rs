@@ -17,6 +17,9 @@ pub enum SocketOwner {
         program: ProgramSockets,
         /// Whether they had outgoing connections or UDP sockets at the injection.
         connects_out: bool,
+        /// Their TCP listeners on a wildcard address. A connection that an older listener accepts has neither the new
+        /// cgroup nor the listener's tag, and can have an address that the fault does not list.
+        wildcards: Vec<SocketAddr>,
     },
     /// User IDs that no other program in the namespace has.
     Users(Vec<u32>),

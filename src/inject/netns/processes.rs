@@ -43,6 +43,8 @@ pub(crate) struct Processes {
     pub(crate) sockets: HashSet<u32>,
     /// Every address and port on which they listen.
     pub(crate) serve: Vec<ResolvedPeer>,
+    /// Those of their TCP listeners that accept connections at any address.
+    pub(crate) wildcards: Vec<SocketAddr>,
     /// Their cgroup, if it contains no other program.
     pub(crate) group: Option<ControlGroup>,
     /// The users that they run as.
@@ -98,8 +100,10 @@ pub(crate) fn find(snapshot: &Snapshot, peers: &[ResolvedPeer], here: &[IpNet]) 
     let Identity { pids, own_cgroup, users, shared_service } = snapshot.identify(&pids)?;
     let sockets = snapshot.processes().sockets_of(&pids);
     let serve = served_peers(snapshot, |inode| sockets.contains(&inode), IMPLIED)?;
+    let listeners = snapshot.listeners(Protocol::Tcp)?.iter().filter(|listener| sockets.contains(&listener.inode));
+    let wildcards = listeners.map(|listener| listener.at).filter(|at| at.ip().is_unspecified()).collect();
     let group = own_cgroup.and_then(|group| in_rules(snapshot, group));
-    Ok(Processes { listener: Listener::Found, pids, sockets, serve, group, users, service: shared_service })
+    Ok(Processes { listener: Listener::Found, pids, sockets, serve, wildcards, group, users, service: shared_service })
 }
 
 /// The inodes of the sockets that the peers' processes have now. The `known` processes are searched for again only if

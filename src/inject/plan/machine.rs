@@ -7,7 +7,7 @@ use anyhow::Result;
 use ipnet::IpNet;
 
 use super::devices::dead_devices;
-use super::{linked, routing};
+use super::{linked, moving_addresses, multicast, routing};
 use crate::fault::partition::shares::is_routable;
 use crate::fault::{DeadDevices, Fault, NetnsFacts, Note, ResolvedPeer, has_host};
 use crate::linux::netlink::route::{Address, Neighbour, is_link_local};
@@ -48,7 +48,12 @@ pub(super) fn include(
     // The rules for a gateway match its MAC address, which covers its other addresses of the same family.
     let gateways = &facts.routing.gateways;
     others.retain(|ip| !gateways.iter().any(|one| one.mac.is_some() && one.address.is_ipv4() == ip.is_ipv4()));
-    Ok(still_reachable(&others).into_iter().chain(routing::notes(fault, facts)).collect())
+
+    let mut notes = Vec::from_iter(still_reachable(&others));
+    notes.extend(routing::notes(fault, facts));
+    notes.extend(multicast::note(snapshot, fault, facts)?);
+    notes.extend(moving_addresses::stays_blocked_note(snapshot, nodes, fault, facts)?);
+    Ok(notes)
 }
 
 /// Sets the facts that depend on which machines the fault stops.
@@ -56,12 +61,12 @@ pub(super) fn read_facts(snapshot: &Snapshot, fault: &Fault, facts: &mut NetnsFa
     facts.routing = routing::read(snapshot, fault, facts, may_ping)?;
     facts.devices_of_peers.clear();
     facts.dead_devices = DeadDevices::default();
-    // The devices stop receiving broadcasts, which `--with` cannot limit to some senders.
-    if fault.stops_machines() && fault.with.is_empty() && !facts.here.is_empty() {
+    facts.is_with_host = multicast::is_with_host(snapshot, fault, facts)?;
+    if fault.stops_machines() && !facts.here.is_empty() {
         let indexes = devices_with(&fault.peers, snapshot.addresses()?);
         let devices = snapshot.interfaces()?.iter().filter(|one| !one.loopback && indexes.contains(&one.index));
         facts.devices_of_peers = devices.map(|device| device.name.clone()).collect();
-        if fault.scope.is_none() {
+        if fault.scope.is_none() && fault.with.is_empty() {
             facts.dead_devices = dead_devices(snapshot, &fault.peers)?;
         }
     }

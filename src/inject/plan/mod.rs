@@ -12,6 +12,7 @@ pub(super) mod limits;
 pub(super) mod linked;
 mod machine;
 pub(super) mod moving_addresses;
+mod multicast;
 mod peers;
 pub(super) mod process;
 mod routes;
@@ -133,6 +134,7 @@ pub(super) fn plan_share(mut share: Fault, namespace: Namespace) -> Result<Draft
     moving_addresses::exclude_proxies(snapshot, &mut share)?;
 
     let mut notes = routing::notes(&share, &facts);
+    notes.extend(moving_addresses::virtual_mac_note(&share));
     let blocks_hosts = share.peers.iter().any(|peer| peer.ports.is_none());
     if blocks_hosts && (!facts.ports.is_empty() || facts.forwards) {
         notes.push(Note::bystander(format!(

@@ -51,9 +51,11 @@ pub(in crate::inject) fn restored(ns: &NetNs, old: &ActiveFault, facts: &NetnsFa
             moved_servers.iter_mut().for_each(MovedServers::tag_sockets);
         }
         facts.processes = match &moved_servers {
-            Some(moved) => {
-                Some(SocketOwner::Moved { program: moved.sockets_in_rules(), connects_out: !old.cgroups.0.is_empty() })
-            }
+            Some(moved) => Some(SocketOwner::Moved {
+                program: moved.sockets_in_rules(),
+                connects_out: !old.cgroups.0.is_empty(),
+                wildcards: processes.wildcards,
+            }),
             None => processes::restored_owner(processes, &old.endpoints),
         };
     }

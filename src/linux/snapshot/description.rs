@@ -1,6 +1,6 @@
 //! Describes a namespace for a test, which then needs neither a kernel nor privileges.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -215,6 +215,10 @@ impl Source for Description {
 
     fn sysctl(&self, key: &str) -> Result<Option<String>> {
         Ok((key == "ipv4/ip_forward").then(|| u8::from(self.forwards).to_string()))
+    }
+
+    fn multicast_groups(&self) -> Result<BTreeSet<IpAddr>> {
+        Ok(BTreeSet::new())
     }
 
     fn listeners(&self, protocol: Protocol) -> Result<Vec<Served>> {

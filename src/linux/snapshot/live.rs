@@ -1,6 +1,7 @@
 //! Answers the queries of a snapshot from the kernel. No other code lists a namespace's addresses or sockets.
 
 use std::borrow::Borrow;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -10,6 +11,7 @@ use anyhow::Result;
 use super::ping::{self, HopCounts};
 use super::source::{Namespaces, Source};
 use super::{Identity, Snapshot, fill};
+use crate::linux::net::multicast;
 use crate::linux::netlink::conntrack::{self, TrackedConnection};
 use crate::linux::netlink::route::{Address, Interface, Neighbour, NextHop, Route, RouteSocket};
 use crate::linux::netlink::sockets::{Connection, DiagSocket, Ends, HeldSocket, Protocol, Served, TcpSockets};
@@ -69,6 +71,10 @@ impl<N: Borrow<NetNs> + Send + Sync> Source for Live<N> {
 
     fn sysctl(&self, key: &str) -> Result<Option<String>> {
         sysctl::get(self.ns.borrow(), key)
+    }
+
+    fn multicast_groups(&self) -> Result<BTreeSet<IpAddr>> {
+        multicast::joined_groups(self.ns.borrow())
     }
 
     fn listeners(&self, protocol: Protocol) -> Result<Vec<Served>> {

@@ -12,7 +12,7 @@ mod locate;
 mod ping;
 mod source;
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -145,6 +145,11 @@ impl<'a> Snapshot<'a> {
     /// A setting below `/proc/sys/net`. `None` if the kernel lacks it or does not show it.
     pub(crate) fn sysctl(&self, key: &str) -> Result<Option<String>> {
         self.source.sysctl(key)
+    }
+
+    /// The multicast groups that programs have joined.
+    pub(crate) fn multicast_groups(&self) -> Result<BTreeSet<IpAddr>> {
+        self.source.multicast_groups()
     }
 
     /// The listening TCP sockets or the unconnected UDP sockets, as they are bound, IPv4 first. A socket on `[::]`

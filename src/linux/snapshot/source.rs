@@ -1,5 +1,6 @@
 //! The only way in which a snapshot learns anything. A test replaces the kernel here.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +28,7 @@ pub(super) trait Source: Send + Sync {
     fn route_to(&self, address: IpAddr) -> Result<Option<Route>>;
     fn hop_counts(&self, hosts: &[IpAddr], timeout: Duration) -> Result<HopCounts>;
     fn sysctl(&self, key: &str) -> Result<Option<String>>;
+    fn multicast_groups(&self) -> Result<BTreeSet<IpAddr>>;
     fn listeners(&self, protocol: Protocol) -> Result<Vec<Served>>;
     fn tcp_sockets(&self) -> Result<TcpSockets>;
     fn look_up(&self, wanted: &[Ends]) -> Result<Vec<Connection>>;

@@ -77,6 +77,7 @@ impl Compiler<'_> {
             rules.extend(when(&with_extra(self.matches_here(Way::From), here.as_ref()), &goto(FROM_PEER)));
             rules.extend(self.opened().map(|opened| rule([opened, goto(FROM_PEER)])));
             rules.extend(self.gateway_frames(Way::From, FROM_PEER));
+            rules.extend(self.arrived_from_peers());
         }
         if to {
             rules.extend(self.sought(goto(TO_PEER)));

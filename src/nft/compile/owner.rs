@@ -1,7 +1,7 @@
 //! Recognizes the outgoing connections of a local process by the owner of their sockets.
 
 use super::super::element::Element;
-use super::statements::{accept, goto};
+use super::statements::{accept, goto, is_tcp};
 use super::tags::{self, has_tag, tag};
 use super::verdict_chains::TO_PEER;
 use super::{Compiler, Ip, Key, Order, Rule, Set, Stmt, rule, sets};
@@ -29,6 +29,9 @@ impl Compiler<'_> {
             rest.push(tag(tags::opened_by(owner.key())));
             for is_owner in self.matches_sender(owner) {
                 rules.push(rule(self.proto().into_iter().chain([is_owner]).chain(rest.clone())));
+            }
+            for is_accepted in self.matches_wildcard_listeners(owner, ip) {
+                rules.push(rule([is_tcp(), is_accepted].into_iter().chain(rest.clone())));
             }
         }
 
@@ -80,6 +83,16 @@ impl Compiler<'_> {
             alternatives.extend(ids.iter().map(|id| Stmt::Is(Key::SocketUid, Order::Eq, id.to_ne_bytes().to_vec())));
         }
         alternatives
+    }
+
+    /// The alternative conditions for the source port of a TCP connection that the owner has accepted at any address.
+    fn matches_wildcard_listeners(&self, owner: &SocketOwner, ip: Ip) -> Vec<Stmt> {
+        let SocketOwner::Moved { wildcards, .. } = owner else { return Vec::new() };
+        if self.fault.proto == Proto::Udp {
+            return Vec::new();
+        }
+        let of_version = wildcards.iter().filter(|at| at.is_ipv4() == (ip == Ip::V4));
+        of_version.map(|at| Stmt::Is(Key::Sport, Order::Eq, at.port().to_be_bytes().to_vec())).collect()
     }
 }
 

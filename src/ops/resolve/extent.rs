@@ -8,9 +8,10 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 
 use crate::cluster::{Cluster, Node, ResolvedNode};
+use crate::error::Usage;
 use crate::fault::{FaultRequest, Host, Note, PeerSpec, Ports};
 use crate::ops::targets::Targets;
 
@@ -20,6 +21,8 @@ const LOCALHOST: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6
 /// Adds the ports of the nodes that stand for processes, and lists those that stand for machines. Returns notes on the
 /// other nodes that fail too.
 pub(super) fn resolve(cluster: &Cluster, targets: &Targets, request: &mut FaultRequest) -> Result<Vec<Note>> {
+    refuse_processes_in_with(cluster, request)?;
+
     let is_whole_node =
         |peer: &PeerSpec| peer.ports.is_none() && peer.name().is_some_and(|name| cluster.has_name(name));
     if request.kind.needs_port() || !request.peers.iter().any(is_whole_node) {
@@ -55,6 +58,27 @@ pub(super) fn resolve(cluster: &Cluster, targets: &Targets, request: &mut FaultR
     }
     request.peers = peers.into();
     Ok(notes)
+}
+
+/// `--with` matches addresses, and every local program connects from 127.0.0.1 or ::1, whatever address it listens on.
+fn refuse_processes_in_with(cluster: &Cluster, request: &FaultRequest) -> Result<()> {
+    for peer in cluster.expand_peers(&request.with)? {
+        if let Some(node) = whole_node(cluster, &peer)
+            && is_on_loopback(node)
+            && !node.ports().is_empty()
+        {
+            bail!(Usage(format!(
+                "--with cannot tell node {} from other programs on loopback; use `playdead partition` to separate \
+                 two nodes",
+                node.name
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn is_on_loopback(node: &Node) -> bool {
+    !node.addresses.is_empty() && node.addresses.iter().all(IpAddr::is_loopback)
 }
 
 fn whole_node<'a>(cluster: &'a Cluster, peer: &PeerSpec) -> Option<&'a Node> {
@@ -107,9 +131,8 @@ impl<'a> Layout<'a> {
     /// Different servers on one host, such as Patroni and its etcd, fail together as they do on a real one.
     fn is_process(&self) -> bool {
         let Self { node, colocated } = self;
-        let is_on_loopback = !node.addresses.is_empty() && node.addresses.iter().all(IpAddr::is_loopback);
         let has_sibling = colocated.iter().any(|other| other.check == node.check && !other.ports().is_empty());
-        (is_on_loopback || has_sibling) && !node.ports().is_empty()
+        (is_on_loopback(node) || has_sibling) && !node.ports().is_empty()
     }
 
     fn is_machine(&self) -> bool {

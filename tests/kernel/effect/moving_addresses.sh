@@ -144,3 +144,20 @@ test_a_router_on_this_side_does_not_carry_the_other_sides_packets() {
   not ip netns exec n3 curl -sf -m 1 10.1.0.1
   release 0
 }
+
+test_a_note_says_where_a_virtual_address_stays_blocked() {
+  ends 0 playdead dead-host n1 --nodes nodes.toml --node n3 --dry-run
+  [[ $said != *'stay blocked'* ]]
+  take_address n1
+  ends 0 playdead dead-host n1 --nodes nodes.toml --node n3 --dry-run
+  says '10.0.0.1,10.0.0.100 stay blocked even if another host takes one over'
+  for fault in 'dead-host n1' 'partition --isolate n1'; do
+    ends 0 playdead $fault --nodes nodes.toml --dry-run
+    [[ ! $said =~ stays?\ blocked ]]
+  done
+
+  ip -n n1 link add vrrp up link eth0 address 00:00:5e:00:01:05 type macvlan
+  ip -n n1 addr add 10.0.0.101/32 dev vrrp
+  ends 0 playdead partition --isolate n1 --nodes nodes.toml --dry-run
+  says "virtual MAC address stays blocked"
+}

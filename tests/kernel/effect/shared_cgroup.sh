@@ -261,3 +261,31 @@ test_replacing_a_fault_puts_back_a_server_that_only_it_had_moved() {
   [ "$(cgroup_of a)" = "$before" ]
   playdead heal
 }
+
+test_a_server_on_a_wildcard_is_silent_at_every_address() {
+  local fault url
+  hosts 1
+  python3 -m http.server --bind :: 7010 >/dev/null 2>&1 &
+  eventually curl -sf 127.0.0.2:7010
+  nodes_on_loopback a=127.0.0.1:7010
+  for fault in 'hung-process :7010' 'dead-process :7010' 'dead-host a --nodes nodes.toml'; do
+    hold $fault
+    ip addr add 10.0.0.100/24 dev br0
+    ip addr add fd00::100/64 dev br0 nodad
+    for url in 127.0.0.2:7010 '[fd00::100]:7010'; do not curl -s -m 0.5 "$url"; done
+    not ip netns exec n1 curl -s -m 0.5 10.0.0.100:7010
+    release 0
+    for url in 127.0.0.2:7010 '[fd00::100]:7010'; do eventually curl -sf "$url"; done
+    eventually ip netns exec n1 curl -sf 10.0.0.100:7010
+    ip addr del 10.0.0.100/24 dev br0
+    ip addr del fd00::100/64 dev br0
+  done
+}
+
+test_with_refuses_a_node_on_loopback() {
+  nodes_on_loopback a=127.0.0.1:7010 b=127.0.0.1:7020 c=127.0.0.3:7030
+  for fault in 'dead-process a --with b' 'dead-host a --with c'; do
+    ends 2 playdead $fault --nodes nodes.toml
+    says 'from other programs on loopback; use `playdead partition`'
+  done
+}

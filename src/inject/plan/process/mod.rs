@@ -97,7 +97,9 @@ impl Step<'_> {
         if matches!(self.fault.kind, Kind::Slow(_)) {
             self.notes.push(Note::gap(NOT_SLOWED));
         } else if let Some(program) = moved {
-            self.facts.processes = Some(SocketOwner::Moved { program, connects_out: self.connects_out(processes)? });
+            let connects_out = self.connects_out(processes)?;
+            let wildcards = processes.wildcards.clone();
+            self.facts.processes = Some(SocketOwner::Moved { program, connects_out, wildcards });
         } else {
             self.include_unmoved(processes)?;
         }

@@ -16,11 +16,11 @@ use crate::linux::snapshot::Snapshot;
 /// Maximum number of extra addresses listed in a note.
 const MAX_LISTED: usize = 4;
 
-/// Adds the machines' other addresses to the peers, and their devices and routes to the facts. `nodes` are the names of
-/// the peers that stand for their devices.
+/// Adds the machines' other addresses to the peers, and their devices and routes to the facts. `machines` are the
+/// names of the peers that stand for their devices.
 pub(super) fn include(
     snapshot: &Snapshot,
-    nodes: &BTreeSet<String>,
+    machines: &BTreeSet<String>,
     fault: &mut Fault,
     facts: &mut NetnsFacts,
     may_ping: bool,
@@ -30,7 +30,7 @@ pub(super) fn include(
     }
     let mut others = Vec::new();
     if !facts.here.is_empty() {
-        let aliases = aliases_of_nodes(&fault.peers, nodes, snapshot.addresses()?);
+        let aliases = aliases_of_nodes(&fault.peers, machines, snapshot.addresses()?);
         facts.here.extend(aliases.iter().map(|alias| IpNet::from(*alias)));
         fault.peers.extend(aliases.into_iter().map(ResolvedPeer::implied));
         others = other_local_addresses(&fault.peers, snapshot.addresses()?);
@@ -52,7 +52,7 @@ pub(super) fn include(
     let mut notes = Vec::from_iter(still_reachable(&others));
     notes.extend(routing::notes(fault, facts));
     notes.extend(multicast::note(snapshot, fault, facts)?);
-    notes.extend(moving_addresses::stays_blocked_note(snapshot, nodes, fault, facts)?);
+    notes.extend(moving_addresses::stays_blocked_note(snapshot, machines, fault, facts)?);
     Ok(notes)
 }
 

@@ -60,7 +60,7 @@ pub(super) fn resolve(cluster: &Cluster, targets: &Targets, request: &mut FaultR
     Ok(notes)
 }
 
-/// `--with` matches addresses, and every local program connects from 127.0.0.1 or ::1, whatever address it listens on.
+/// `--with` matches addresses, and every local program connects from localhost, whatever address it listens on.
 fn refuse_processes_in_with(cluster: &Cluster, request: &FaultRequest) -> Result<()> {
     for peer in cluster.expand_peers(&request.with)? {
         if let Some(node) = whole_node(cluster, &peer)

@@ -1,6 +1,6 @@
 //! What the leak check adds to a fault. The same fault for UDP has the same rules, and nothing to check.
-
-use std::time::Instant;
+//!
+//! This measures CPU time, because the check can overlap with a wait for the kernel and so vanish from the elapsed time.
 
 use anyhow::Result;
 use playdead::linux::netns::NetNs;
@@ -12,7 +12,7 @@ use crate::contest::{Contest, Turn};
 use crate::places::Places;
 use crate::process::PLAYDEAD;
 use crate::report::Row;
-use crate::session::Session;
+use crate::session::{Session, cpu_ms_of_children};
 
 const SOCKETS: usize = 100;
 const CYCLES: u32 = 10;
@@ -30,26 +30,26 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
 }
 
 fn compare(ns: &NetNs, place: &str, extent: Extent) -> Result<[Row; 2]> {
-    let mut turns = ["tcp", "udp"].map(|proto| -> Turn { Box::new(move || Ok(vec![ms_per_cycle(ns, proto)?])) });
+    let mut turns = ["tcp", "udp"].map(|proto| -> Turn { Box::new(move || Ok(vec![cpu_ms_per_cycle(ns, proto)?])) });
     let contest = Contest::hold(extent.rounds(30), &mut turns)?;
     let what = format!("leak check, {SOCKETS} sockets, on the {place}");
     Ok([
-        Row::of(&contest, &format!("{what}, inject and heal"), 0, 0, ("without the check", 1)),
-        Row::alone(&format!("{what}, added time"), contest.difference(0, 1, 0), "ms"),
+        Row::of(&contest, &format!("{what}, CPU time"), 0, 0, ("without the check", 1)),
+        Row::alone(&format!("{what}, added CPU time"), contest.difference(0, 1, 0), "ms"),
     ])
 }
 
-fn ms_per_cycle(ns: &NetNs, proto: &str) -> Result<f64> {
+fn cpu_ms_per_cycle(ns: &NetNs, proto: &str) -> Result<f64> {
+    let before = cpu_ms_of_children()?;
     let mut session = Session::start(ns, PLAYDEAD)?;
     // Another fault keeps the server in its cgroup, because the time for moving it varies more than the check takes.
     session.request(&json!({ "do": "inject", "kind": "hush", "peers": [SERVER], "name": "other" }))?;
 
     let inject = json!({ "do": "inject", "kind": "hung-process", "peers": [SERVER], "proto": proto, "name": "cycle" });
-    let start = Instant::now();
     for _ in 0..CYCLES {
         session.request(&inject)?;
         session.heal("cycle")?;
     }
-    let ms = (start.elapsed() / CYCLES).as_secs_f64() * 1e3;
-    session.end().map(|()| ms)
+    session.end()?;
+    Ok((cpu_ms_of_children()? - before) / f64::from(CYCLES))
 }

@@ -59,7 +59,7 @@ fn ms_per_cycle(places: &Places, program: &str, kind: &str) -> Result<f64> {
     session.end().map(|()| ms)
 }
 
-fn cpu_ms_of_children() -> Result<f64> {
+pub(crate) fn cpu_ms_of_children() -> Result<f64> {
     let usage = getrusage(UsageWho::RUSAGE_CHILDREN)?;
     Ok(f64::from(u32::try_from((usage.user_time() + usage.system_time()).num_milliseconds())?))
 }

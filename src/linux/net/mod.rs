@@ -1,6 +1,5 @@
 //! Sockets and devices that carry packets, and lookups of names and logins.
 
-pub(crate) mod multicast;
 pub mod resolve;
 pub mod ssh_logins;
 pub mod tap;

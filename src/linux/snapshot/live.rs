@@ -10,8 +10,7 @@ use anyhow::Result;
 
 use super::ping::{self, HopCounts};
 use super::source::{Namespaces, Source};
-use super::{Identity, Snapshot, fill};
-use crate::linux::net::multicast;
+use super::{Identity, Snapshot, fill, multicast};
 use crate::linux::netlink::conntrack::{self, TrackedConnection};
 use crate::linux::netlink::route::{Address, Interface, Neighbour, NextHop, Route, RouteSocket};
 use crate::linux::netlink::sockets::{Connection, DiagSocket, Ends, HeldSocket, Protocol, Served, TcpSockets};

@@ -9,6 +9,7 @@ pub(crate) mod description;
 mod identity;
 mod live;
 mod locate;
+mod multicast;
 mod ping;
 mod source;
 

@@ -276,7 +276,7 @@ fn help_that_cannot_be_written_is_a_failure() {
 
 #[test]
 fn help_says_with_which_codes_a_verb_ends() {
-    for (verb, says) in [("flap", "Exits with 0 after a signal"), ("probe", "with 3 if something differs")] {
+    for (verb, says) in [("flap", "Exits with 0 after a signal"), ("probe", "with 3 if a fault behaves unexpectedly")] {
         let output = playdead().args([verb, "--help"]).output().unwrap();
         let text = String::from_utf8_lossy(&output.stdout).split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(text.contains(says), "{text}");

@@ -9,7 +9,7 @@ use anyhow::Result;
 use crate::linux::netns::NetNs;
 
 /// The groups on any device, except for those that the kernel joins by itself.
-pub(crate) fn joined_groups(ns: &NetNs) -> Result<BTreeSet<IpAddr>> {
+pub(super) fn joined_groups(ns: &NetNs) -> Result<BTreeSet<IpAddr>> {
     // A kernel without IPv6 lacks the second file.
     let read = |file: &str| fs::read_to_string(format!("/proc/thread-self/net/{file}")).unwrap_or_default();
     ns.run(|| parse(&read("igmp"), &read("igmp6")))

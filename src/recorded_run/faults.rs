@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use super::context::{RunContext, add_commit_results};
 use crate::cleanup::cancel::CancelToken;
 use crate::error::all_of;
-use crate::fault::{Note, NoteKind, Partition};
+use crate::fault::{Note, Partition};
 use crate::inject::{FaultEvidence, FaultHandle, FlapEvent, Injected, Packets, Transition};
 use crate::linux::process::signals::Signals;
 use crate::linux::thread::lock;
@@ -165,8 +165,7 @@ impl<'a> Faults<'a> {
             self.record.add(Event::Healed { name: key.name.clone(), packets });
 
             let problems = if self.context.records_problems { healed.evidence.problems(&key.name) } else { Vec::new() };
-            let other_notes = healed.notes.iter().filter(|note| note.kind != NoteKind::Gap).map(Note::to_string);
-            for text in other_notes.chain(healed.evidence.describe_gaps(&key.name)).chain(problems) {
+            for text in healed.final_notes(&key.name).into_iter().chain(problems) {
                 self.record.add(Event::Note { text });
             }
 

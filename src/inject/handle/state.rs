@@ -13,7 +13,7 @@ use anyhow::{Error, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{ErrorReport, all_of};
-use crate::fault::Note;
+use crate::fault::{Note, NoteKind};
 use crate::inject::evidence::escape::Findings;
 use crate::inject::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
 use crate::inject::flap::FlapReport;
@@ -29,6 +29,12 @@ pub(crate) struct HealedFault {
 }
 
 impl HealedFault {
+    /// The notes to show beside the verdict. The known gaps come last, and include those of the injection.
+    pub(crate) fn final_notes(&self, name: &str) -> Vec<String> {
+        let others = self.notes.iter().filter(|note| note.kind != NoteKind::Gap).map(Note::to_string);
+        others.chain(self.evidence.describe_gaps(name)).collect()
+    }
+
     /// For a removal that has failed before it produced any evidence.
     pub(crate) fn failed(error: &Error) -> Self {
         Self { errors: vec![ErrorReport::from(error)], ..Self::default() }

@@ -22,8 +22,8 @@ use crate::fault::{
     Connections, Direction, Fault, Kind, PeerSpec, Ports, Proto, ResolvedPeer, in_place, is_single, named, verb,
 };
 use crate::inject::{
-    ActiveFault, BothHits, LeakProbe, NetnsTarget, Surveyed, conflicts, faults_of, overlap_note, read, taken_over,
-    unaffected_connections, without_idle_localhost,
+    ActiveFault, BothHits, LeakProbe, NetnsTarget, Surveyed, conflicts, describe_failed_leak_check, faults_of,
+    overlap_note, read, taken_over, unaffected_connections, without_idle_localhost,
 };
 use crate::linux::snapshot::Snapshot;
 use crate::probe::{Report, source_address};
@@ -169,7 +169,7 @@ fn verify_local(
     for (report, leak_probe) in reports.iter_mut().zip(leak_probes) {
         match leak_probe.and_then(|started| started.map_or(Ok(None), LeakProbe::finish)) {
             Ok(leak) => report.differs.extend(leak),
-            Err(error) => report.notes.push(format!("cannot check whether traffic passes the fault: {error:#}")),
+            Err(error) => report.notes.push(describe_failed_leak_check(&error)),
         }
     }
 

@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # Members that keep talking to each other. Needs cluster.sh.
 
+source "$TESTS/kit/src/hold.sh"
+
 declare -A pids
 MEMBER=$(cat "$TESTS/kernel/effect/member.py")
 chmod 777 .
@@ -29,26 +31,7 @@ hears_nothing() {
   : >"$1.heard"
   sleep 1
   kill -0 "${pids[$2]}"
-  if grep -q "^$2 " "$1.heard"; then fail "${context:-}: $1 hears $(grep "^$2 " "$1.heard" | sort -u)"; fi
-}
-
-# hold ARGUMENT...: injects a fault with --require-hits, until `release`.
-hold() {
-  context="$*"
-  rm -f fault.*
-  mkfifo fault.end
-  ${as:-} "$PLAYDEAD" "$@" --require-hits -- sh -c ': >fault.active; read _ <fault.end' >fault.log 2>&1 &
-  holder=$!
-  (eventually test -e fault.active) || fail "$(cat fault.log)"
-}
-
-# release CODE: ends the fault. Sets $said to its output.
-release() {
-  local code=0
-  echo >fault.end
-  wait "$holder" || code=$?
-  said=$(cat fault.log)
-  [ $code = "$1" ] || fail "$context exits with $code instead of $1: $said"
+  if grep -q "^$2 " "$1.heard"; then fail "${held:-}: $1 hears $(grep "^$2 " "$1.heard" | sort -u)"; fi
 }
 
 cgroup_of() { sed -n 's/^0:://p' "/proc/${pids[$1]}/cgroup"; }

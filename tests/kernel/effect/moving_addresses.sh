@@ -31,14 +31,14 @@ is_served_by() {
   local address
   for address in "${VIRTUAL[@]}"; do
     eventually ip netns exec "$1" curl -sf -m 5 -o served "$(url "$address")"
-    [ "$(cat served)" = "$2" ] || fail "$context: $(cat served) serves $1 at $address instead of $2"
+    [ "$(cat served)" = "$2" ] || fail "${held:-}: $(cat served) serves $1 at $address instead of $2"
   done
 }
 
 is_not_served() {
   local address
   for address in "${VIRTUAL[@]}"; do
-    if ip netns exec "$1" curl -sf -m 1 "$(url "$address")"; then fail "$context: $1 is served at $address"; fi
+    if ip netns exec "$1" curl -sf -m 1 "$(url "$address")"; then fail "${held:-}: $1 is served at $address"; fi
   done
 }
 

@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # Helpers for the tests of --scope. Needs those of echo.sh. Clients run in the script's own namespace.
 
+source "$TESTS/kit/src/hold.sh"
+
 declare -A pids
 CLIENT=$(cat "$TESTS/kernel/scope/client.py")
 # The unprivileged user may be unable to search the caller's PATH.
@@ -38,24 +40,6 @@ reports() {
     [ "$(cat "$1.out")" = "$2" ] || fail "${context:-}: $1 sees \"$(cat "$1.out")\" instead of \"$2\""
     shift 2
   done
-}
-
-# hold ARGUMENT...: injects a fault until `release [CODE]`. It must match packets.
-hold() {
-  rm -f fault.*
-  mkfifo -m 666 fault.end
-  ${as:-} "$PLAYDEAD" "$@" --require-hits -- sh -c ': >fault.active; read _ <fault.end' >fault.log 2>&1 &
-  holder=$!
-  (eventually test -e fault.active) || fail "$(cat fault.log)"
-}
-
-# shellcheck disable=SC2120 # The tests pass a code.
-release() {
-  local code=0
-  echo >fault.end
-  wait $holder || code=$?
-  said=$(cat fault.log)
-  [ $code = "${1:-0}" ] || fail "${context:-} exits with $code: $said"
 }
 
 # only_the_program_sees EXPECTED "HOST..." KIND ARGUMENT...

@@ -15,7 +15,7 @@ use crate::cli::args::CommitArgs;
 use crate::cli::child::Command;
 use crate::cli::{out, privileges, start_time};
 use crate::cluster::Cluster;
-use crate::fault::{Note, NoteKind, time};
+use crate::fault::{Note, time};
 use crate::inject::{Cause, FaultEvidence, FaultHandle, FlapEvent, Injected, Sockets};
 use crate::linux::process::signals::{Signals, WAKE, is_terminating, signal_own_process};
 use crate::ops::{Credentials, Executor, Injection, PrepareOptions, Prepared, Subject, TargetSelector};
@@ -169,9 +169,7 @@ impl<'a> Invocation<'a> {
     pub(super) fn report_end(&self, fault: &mut HeldFault) -> Result<FaultEvidence> {
         let healed = fault.handle.heal();
 
-        let other_notes: Vec<_> = healed.notes.iter().filter(|note| note.kind != NoteKind::Gap).cloned().collect();
-        out::notes(&other_notes);
-        out::notes(&healed.evidence.describe_gaps(&fault.name));
+        out::notes(&healed.final_notes(&fault.name));
         self.print(&fault.final_report(&healed, self.injection.flap, self.json))?;
         if !healed.evidence.early_ends.is_empty() {
             out::warnings(&healed.evidence.problems(&fault.name));

@@ -128,6 +128,6 @@ fn describe_holder(snapshot: &Snapshot, inode: u32) -> String {
 }
 
 /// The gap that a failed check leaves.
-fn describe_failure(error: &anyhow::Error) -> String {
+pub(crate) fn describe_failed_leak_check(error: &anyhow::Error) -> String {
     format!("cannot check whether traffic passes the fault: {error:#}")
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use super::{Baseline, CheckedFault, describe_failure};
+use super::{Baseline, CheckedFault, describe_failed_leak_check};
 use crate::inject::evidence::verdict::{Cause, EarlyEnd};
 use crate::inject::fault_plan::FaultPlan;
 use crate::linux::thread::lock;
@@ -84,7 +84,7 @@ impl LeakWatch {
 
     fn or_gap<T>(&self, result: Result<Option<T>>) -> Option<T> {
         result.unwrap_or_else(|error| {
-            self.gap.get_or_init(|| describe_failure(&error));
+            self.gap.get_or_init(|| describe_failed_leak_check(&error));
             None
         })
     }

@@ -37,7 +37,7 @@ pub(crate) use heal::{concerns, find_active, heal, is_about, may_be_peer};
 pub(crate) use netns::containers::owners;
 pub(crate) use netns::kernel::detect as detect_kernel;
 pub(crate) use netns::localhost::{served_missing_localhost, without_idle_localhost};
-pub(crate) use netns::processes::ports_served_at;
+pub(crate) use netns::processes::{connects_from_other_address, ports_served_at};
 pub(crate) use netns::sockets::Sockets;
 pub(crate) use netns::target::{NetnsSelector, NetnsTarget, deduplicate, everywhere, look_up};
 pub(crate) use observer::{ClientObserver, Exchange, Flow, PeerConnection, Sample};

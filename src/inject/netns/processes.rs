@@ -227,6 +227,22 @@ fn explain_no_listener(ns: &NetNs, pids: &[u32]) -> Result<String> {
     Ok("no such process".into())
 }
 
+/// Whether the process that listens at these addresses has opened a loopback connection from any other address.
+pub(crate) fn connects_from_other_address(snapshot: &Snapshot, listens_at: &[SocketAddr]) -> Result<bool> {
+    let peers: Vec<_> = listens_at.iter().copied().map(implied).collect();
+    let here: Vec<_> = peers.iter().map(|peer| peer.net).collect();
+    let found = find(snapshot, &peers, &here)?;
+
+    for socket in snapshot.held_tcp()?.iter().filter(|socket| found.sockets.contains(&socket.inode)) {
+        let source = socket.local.ip();
+        let is_accepted = found.serve.iter().any(|served| served.names(source, socket.local.port()));
+        if source.is_loopback() && !is_accepted && !here.contains(&source.into()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// The ports on which any process listens at one of these addresses.
 pub(crate) fn ports_served_at(snapshot: &Snapshot, addresses: &[IpAddr]) -> Result<BTreeSet<u16>> {
     let mut served = served_peers(snapshot, |_| true, IMPLIED)?;

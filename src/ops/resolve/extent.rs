@@ -6,13 +6,15 @@
 //! | shares its namespace with a node that declares other addresses | its addresses |
 //! | has any other layout | the devices that have its addresses |
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use anyhow::{Result, bail};
 
 use crate::cluster::{Cluster, Node, ResolvedNode};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, Host, Note, PeerSpec, Ports};
+use crate::inject::connects_from_other_address;
+use crate::linux::snapshot::Snapshot;
 use crate::ops::targets::Targets;
 
 /// Every local program uses these addresses.
@@ -21,8 +23,6 @@ const LOCALHOST: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6
 /// Adds the ports of the nodes that stand for processes, and lists those that stand for machines. Returns notes on the
 /// other nodes that fail too.
 pub(super) fn resolve(cluster: &Cluster, targets: &Targets, request: &mut FaultRequest) -> Result<Vec<Note>> {
-    refuse_processes_in_with(cluster, request)?;
-
     let is_whole_node =
         |peer: &PeerSpec| peer.ports.is_none() && peer.name().is_some_and(|name| cluster.has_name(name));
     if request.kind.needs_port() || !request.peers.iter().any(is_whole_node) {
@@ -60,21 +60,49 @@ pub(super) fn resolve(cluster: &Cluster, targets: &Targets, request: &mut FaultR
     Ok(notes)
 }
 
-/// `--with` matches addresses, and every local program connects from localhost, whatever address it listens on.
-fn refuse_processes_in_with(cluster: &Cluster, request: &FaultRequest) -> Result<()> {
+/// `--with` matches addresses, so it selects a server on loopback only if that has its own address and connects from it.
+/// Refuses a node that is known not to, and returns notes on the others.
+pub(super) fn check_with(cluster: &Cluster, targets: &Targets, request: &FaultRequest) -> Result<Vec<Note>> {
+    let mut notes = Vec::new();
     for peer in cluster.expand_peers(&request.with)? {
-        if let Some(node) = whole_node(cluster, &peer)
-            && is_on_loopback(node)
-            && !node.ports().is_empty()
-        {
+        let Some(node) = whole_node(cluster, &peer) else { continue };
+        if !is_on_loopback(node) || node.ports().is_empty() {
+            continue;
+        }
+
+        let name = &node.name;
+        if has_shared_address(cluster, node) || has_other_source(node, targets)? {
             bail!(Usage(format!(
-                "--with cannot tell node {} from other programs on loopback; use `playdead partition` to separate \
-                 two nodes",
-                node.name
+                "--with cannot tell node {name} from other programs on loopback; use `playdead partition` to separate \
+                 two nodes"
             )));
         }
+        notes.push(Note::gap(format!(
+            "--with matches only the address of node {name}, and misses connections that it opens from another; use \
+             `playdead partition` to separate two nodes"
+        )));
     }
-    Ok(())
+    Ok(notes)
+}
+
+fn has_shared_address(cluster: &Cluster, node: &Node) -> bool {
+    let mut others = cluster.nodes().iter().filter(|other| other.name != node.name);
+    others.any(|other| other.addresses.iter().any(|address| node.addresses.contains(address)))
+}
+
+/// A program connects from localhost unless it chooses its source address.
+fn has_other_source(node: &Node, targets: &Targets) -> Result<bool> {
+    let Targets::Local(targets) = targets else { return Ok(false) };
+    let mut listens_at = Vec::new();
+    for port in node.ports() {
+        listens_at.extend(node.addresses.iter().map(|address| SocketAddr::new(*address, port)));
+    }
+    for target in targets {
+        if connects_from_other_address(&Snapshot::of(&target.ns), &listens_at)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn is_on_loopback(node: &Node) -> bool {

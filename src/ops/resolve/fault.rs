@@ -33,6 +33,7 @@ pub(crate) fn prepare_fault(
     let remote_nodes = if let Targets::Remote(nodes) = &targets { &nodes[..] } else { &[] };
     let mut request = request.clone();
     let mut context = context_of(cluster);
+    context.notes.extend(extent::check_with(cluster, &targets, &request)?);
     context.notes.extend(extent::resolve(cluster, &targets, &mut request)?);
     let request = substitute_nodes(cluster, &request, remote_nodes)?;
 

@@ -283,9 +283,32 @@ test_a_server_on_a_wildcard_is_silent_at_every_address() {
 }
 
 test_with_refuses_a_node_on_loopback() {
+  member a 127.0.0.1:7010
+  member c 127.0.0.3:7030 127.0.0.1:7010
+  hears a c stream
   nodes_on_loopback a=127.0.0.1:7010 b=127.0.0.1:7020 c=127.0.0.3:7030
   for fault in 'dead-process a --with b' 'dead-host a --with c'; do
     ends 2 playdead $fault --nodes nodes.toml
     says 'from other programs on loopback; use `playdead partition`'
   done
+}
+
+test_with_selects_a_loopback_node_that_connects_from_its_own_address() {
+  member a 127.0.0.2:7010
+  member b 127.0.0.1:7020 127.0.0.2:7010
+  python3 -Ic 'if True:
+        import socket, time
+        listener = socket.create_server(("127.0.0.3", 7030))
+        connection = socket.create_connection(("127.0.0.2", 7010), source_address=("127.0.0.3", 0))
+        while True:
+            connection.sendall(b"c stream\n")
+            time.sleep(0.05)' &
+  pids[c]=$!
+  hears a c stream
+  nodes_on_loopback a=127.0.0.2:7010 b=127.0.0.1:7020 c=127.0.0.3:7030
+  hold dead-host a --with c --nodes nodes.toml
+  hears_nothing a c
+  hears a b stream dial udp
+  release 0
+  says 'misses connections that it opens from another'
 }

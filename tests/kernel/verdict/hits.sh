@@ -19,3 +19,12 @@ test_router_solicitations_and_multicast_reports_are_no_hits() {
           done'
   says 'matched no packets'
 }
+
+test_duplicate_address_detection_is_no_hit() {
+  hosts 2
+  nodes 2
+  ends 3 playdead --nodes nodes.toml dead-host n1 --require-hits --privileged -- sh -ec '
+          ip -n n1 addr add fd00::1/64 dev eth0
+          while ip -n n1 addr show eth0 tentative | grep -q inet6; do sleep 0.05; done'
+  says 'matched no packets'
+}

@@ -99,10 +99,7 @@ impl Compiler<'_> {
 /// The sets that identify the sockets of the peers' processes. Empty ones are left out.
 pub(super) fn sets(facts: &NetnsFacts) -> Vec<Set> {
     match &facts.processes {
-        Some(SocketOwner::Moved { program, .. }) => {
-            let elements = program.tags.iter().map(|tag| Element::one(&[&tag.to_ne_bytes()])).collect();
-            Vec::from_iter(Set::fixed(OLDER_SOCKETS, vec![Key::Priority], elements))
-        }
+        Some(SocketOwner::Moved { program, .. }) => Vec::from_iter(tags::of_older_sockets(OLDER_SOCKETS, program)),
         Some(SocketOwner::SharedUsers(_, endpoints)) => {
             let mut sets = Vec::new();
             for ip in Ip::BOTH {

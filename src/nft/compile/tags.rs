@@ -12,8 +12,9 @@
 //!
 //! The last four bits select the queue of a device. Only a socket's tag keeps them, and they are 0 in all others.
 
-use super::{Key, Order, Stmt};
-use crate::fault::ResolvedScope;
+use super::super::element::Element;
+use super::{Key, Order, Set, Stmt};
+use crate::fault::{ProgramSockets, ResolvedScope};
 
 const MEANING_BITS: u32 = 0xf000_0000;
 const OPENED: u32 = 0x2000_0000;
@@ -79,4 +80,10 @@ pub(super) fn has_tag(tag: u32) -> Stmt {
 
 pub(super) fn lacks_tag(tag: u32) -> Stmt {
     Stmt::Is(Key::Priority, Order::Ne, tag.to_ne_bytes().to_vec())
+}
+
+/// The set of the tags of a program's older sockets. `None` if it has none.
+pub(super) fn of_older_sockets(name: &'static str, program: &ProgramSockets) -> Option<Set> {
+    let elements = program.tags.iter().map(|tag| Element::one(&[&tag.to_ne_bytes()])).collect();
+    Set::fixed(name, vec![Key::Priority], elements)
 }

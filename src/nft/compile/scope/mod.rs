@@ -16,7 +16,6 @@ pub use self::flows::UNTRACKED_COUNTER;
 use self::flows::{Sender, skip_other_segments, skip_other_segments_without_syn};
 pub(super) use self::flows::{destination, dynamic_set};
 pub use self::open_sockets::{OpenSocket, open_socket_sets};
-use super::super::element::Element;
 use super::hooks::on_lo;
 use super::statements::{accept, goto, is_udp, jump, opens_connection};
 use super::tags::{self, has_tag, lacks_tag, tag};
@@ -142,11 +141,8 @@ impl Compiler<'_> {
 
     /// Adds the sets and the counter that the rules of this module use.
     fn declare_scope_sets(&self, table: &mut Table) {
-        let elements =
-            self.facts.program.tags.iter().map(|tag| Element::one(&[&tag.to_ne_bytes()])).collect::<Vec<_>>();
-        let (key, elements) = (vec![Key::Priority], elements.into());
-        let tags = Set { name: TAGS, key, data: None, interval: false, timeout: false, dynamic: None, elements };
-        for set in self.sets.iter().cloned().chain(flows::sets()).chain(contacts::sets()).chain([tags]) {
+        let tags = tags::of_older_sockets(TAGS, &self.facts.program);
+        for set in self.sets.iter().cloned().chain(flows::sets()).chain(contacts::sets()).chain(tags) {
             let is_declared = table.sets.iter().any(|declared| declared.name == set.name);
             if !is_declared && table.chains.iter().any(|chain| mentions(chain, set.name)) {
                 table.sets.push(set);

@@ -9,7 +9,7 @@ import tempfile
 import threading
 import warnings
 from collections.abc import Iterable, Sequence
-from contextlib import ExitStack
+from functools import partial
 from ipaddress import ip_network
 from typing import TYPE_CHECKING, Any, Literal, Union
 
@@ -19,6 +19,7 @@ from ._requests import Flapping, encode, needed_capabilities, nest_flapping
 from ._scope import Contact, Scope, check_scope, runs_in_own_namespace, scope_field, selects_target
 from ._targets import ContainerObject, Member, Target, group_members, member_target, split_container, target_of
 from ._values import Duration, Peers, duration_text, flatten, flatten_peers, has_port, peer_text
+from ._verdict import Verdict, aborting_error, check_ending, describe_problems, give_all, unless_success, unwind
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -59,7 +60,7 @@ class Options(Target, Flapping, total=False):
     allow_host_network: bool
     """Allow a container or pod that uses the host network as the target."""
     require_hits: bool
-    """Raise AssertionError if the fault ended early, or has no hits when its `with` ends. Default: the session's."""
+    """Raise AssertionError if the fault ended early, or has no hits when it is healed. Default: the session's."""
 
 
 class Fault:
@@ -70,79 +71,56 @@ class Fault:
         self.notes: list[str] = answer["notes"]
         """Differences from the real failure, and other warnings."""
         self._session = session
-        self._key: str = request["key"]
         self._target = target_of(request)
-        self._require_hits = require_hits
         self._is_in_with = False
-        self._final_outcome: dict[str, Any] | None = None
+        self._verdict = Verdict(session, request["key"], require_hits)
         session._faults.append(self)
 
     @property
     def hits(self) -> int:
         """Number of packets that matched the fault, to the peers and from them."""
-        outcome = self._check(self._outcome())
+        outcome = check_ending(self._verdict.outcome())
         if outcome["packets"] is None:
-            raise Error(_problems(outcome))
+            raise Error(describe_problems(outcome))
         return sum(outcome["packets"])
 
     @property
     def dropped(self) -> int:
         """Number of packets that a slow fault has dropped, e.g. because its queue was full. 0 for other kinds."""
-        outcome = self._outcome()
-        packets: int = self._check(outcome)["dropped"]["packets"] if "dropped" in outcome else 0
+        outcome = self._verdict.outcome()
+        packets: int = check_ending(outcome)["dropped"]["packets"] if "dropped" in outcome else 0
         return packets
 
     @property
     def contacted(self) -> list[Contact] | None:
         """Where the program of a scoped fault has sent packets, whether or not they matched. None without a scope."""
-        contacts = self._check(self._outcome()).get("contacted")
+        contacts = check_ending(self._verdict.outcome()).get("contacted")
         return None if contacts is None else [Contact(contact["endpoint"], contact["proto"]) for contact in contacts]
 
     def heal(self) -> None:
-        """Removes the fault, unless that was done before."""
+        """Removes the fault and gives its verdict as the end of its `with` does, unless that was done before."""
         self._session._check_owner()
-        if self in self._session._faults:
-            self._session._faults.remove(self)
-            outcome = self._final_outcome = self._outcome(heal=True)
-            self._check(outcome)
-            if outcome["verdict"] not in ("tested", "untested"):
-                _fail_if_required(outcome)
-                warnings.warn(_problems(outcome), stacklevel=2)
+        self._end(aborting_error())
 
     def renew(self, for_: Duration) -> None:
         """Lets a fault that was made with `for_` last for this time from now on."""
         # The request selects by name, which a successor may have by now.
-        if not self._check(self._outcome())["active"]:
+        if not check_ending(self._verdict.outcome())["active"]:
             raise Error(f"cannot renew {self.name}: it has ended")
         self._session.request("renew", name=self.name, for_=for_, **self._target)
 
-    def _outcome(self, heal: bool = False) -> dict[str, Any]:
-        """The session's verdict so far, or the final one. See `outcome` in docs/session.md."""
-        return self._final_outcome or self._session.request(
-            "outcome", key=self._key, heal=heal, require_hits=bool(self._require_hits)
-        )
-
-    def _check(self, outcome: dict[str, Any]) -> dict[str, Any]:
-        """Raises Error for the endings that `require_hits=False` does not allow."""
-        if outcome["verdict"] == "lost":
-            raise Error(_problems(outcome))
-        if outcome["packets"] is None and any(end["cause"] in ("removed", "replaced") for end in outcome["early_ends"]):
-            raise Error(f"{self.name} was removed by another process")
-        return outcome
+    def _end(self, error: BaseException | None) -> None:
+        if self in self._session._faults:
+            self._session._faults.remove(self)
+        self._verdict.end(unless_success(error))
 
     def __enter__(self) -> Self:
         self._is_in_with = True
         return self
 
-    def __exit__(self, exc_type: type[BaseException] | None, *_: object) -> None:
-        if self._session._is_inherited():
-            return
-        self.heal()
-        if exc_type is None and self._require_hits:
-            outcome = self._outcome()
-            # `heal` has already reported an early end.
-            if not any(outcome["packets"] or ()):
-                _fail_if_required(outcome)
+    def __exit__(self, exc_type: type[BaseException] | None, error: BaseException | None = None, *_: object) -> None:
+        if not self._session._is_inherited():
+            self._end(error)
 
 
 class Session:
@@ -170,6 +148,8 @@ class Session:
         # pytest's `playdead_scope`, which applies unless the session has its own.
         self._suite_scope: Scope | None = None
         self._faults: list[Fault] = []
+        self._deferred: list[Verdict] = []
+        self._is_in_with = False
         self._lock = threading.Lock()
         self._last_id = 0
         self._keys = itertools.count(1)
@@ -342,9 +322,11 @@ class Session:
 
     def heal(self) -> None:
         """Heals all faults of this session, as the end of their `with` does."""
-        with ExitStack() as stack:
-            for fault in self._faults:
-                stack.push(fault)
+        if self._is_inherited():
+            return
+        # The program can still read a pending close afterwards.
+        due = [verdict for verdict in self._deferred if not verdict.is_pending]
+        unwind([partial(give_all, due), *(fault._end for fault in self._faults)], unless_success(aborting_error()))
 
     def request(self, do: str, **fields: Any) -> Any:
         """Sends a request of docs/session.md, and returns the `ok` of its answer. `for_` stands for `for`.
@@ -386,7 +368,7 @@ class Session:
         if self._is_inherited():
             raise Error(f"this session belongs to process {self._owner}; a forked child must start its own Session")
 
-    def _require(self, capability: str, feature: str) -> None:
+    def _has_capability(self, capability: str) -> bool:
         if self._capabilities is None:
             try:
                 self._capabilities = self.request("capabilities")["capabilities"]
@@ -394,7 +376,10 @@ class Session:
                 if self._process.returncode is not None:
                     raise
                 self._capabilities = []  # Release cef9f62 does not know the request.
-        if capability not in self._capabilities:
+        return capability in self._capabilities
+
+    def _require(self, capability: str, feature: str) -> None:
+        if not self._has_capability(capability):
             raise Error(f"the playdead binary is too old for {feature} in a session; upgrade it")
 
     def _commit(self, do: str, fields: dict[str, Any], require_hits: bool) -> Fault:
@@ -404,6 +389,9 @@ class Session:
         may_restart = fields.get("for_") is not None and not any(fault._is_in_with for fault in self._faults)
         if not may_restart and not fields.get("replace"):
             request["separate"] = True
+        # The session then does not wait for a pending ACK.
+        if not require_hits and self._has_capability("later"):
+            request["require_hits"] = False
         return Fault(self, self.request(do, **request), request, require_hits)
 
     def _inject(self, kind: str, peers: tuple[_Subject, ...], options: Options) -> Fault:
@@ -441,25 +429,17 @@ class Session:
         return self._suite_scope
 
     def __enter__(self) -> Self:
+        self._is_in_with = True
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, exc_type: object = None, error: BaseException | None = None, *_: object) -> None:
         if self._is_inherited():
             return
         try:
-            self.heal()
+            unwind([partial(give_all, self._deferred), *(fault._end for fault in self._faults)], unless_success(error))
         finally:
             self._process.communicate()
             self._stderr.close()
-
-
-def _problems(outcome: dict[str, Any]) -> str:
-    return "; ".join(outcome["problems"])
-
-
-def _fail_if_required(outcome: dict[str, Any]) -> None:
-    if outcome["fails"]:
-        raise AssertionError(f"{_problems(outcome)} (pass require_hits=False to allow that)")
 
 
 def _to_prefix(address: object) -> str:

@@ -101,13 +101,6 @@ def test_a_removed_fault_has_no_hits_and_leaves_its_successor_alone(playdead, li
     assert successor["left_ms"] <= 60_000
 
 
-def test_heal_alone_accepts_a_fault_without_hits(playdead, link):
-    playdead.dead_host(PEER, netns=link.client).heal()
-    playdead.heal()
-    with pytest.raises(AssertionError, match="matched no packet"), playdead.dead_host(PEER, netns=link.client) as fault:
-        fault.heal()
-
-
 FIXED_SESSION = """
 import json, sys
 for line in sys.stdin:

@@ -42,7 +42,7 @@ def test_a_failed_assertion_heals_and_a_fault_without_hits_fails(pytester, playd
         """
     )
     result = pytester.runpytest_subprocess()
-    result.assert_outcomes(failed=2, passed=3, errors=1)
+    result.assert_outcomes(failed=3, passed=2)
     result.stdout.fnmatch_lines(
         ["E*'the client' == 'fails over'*", "E*matched no packet*check the peer's address and port*"]
     )

@@ -83,7 +83,7 @@ def test_removal_by_another_process_is_still_reported(playdead, link):
     removed = playdead.dead_host(PEER, for_="10m", netns=link.client, require_hits=False)
     with Session() as other:
         other.request("heal", netns=link.client)
-    playdead.dead_host("10.99.0.3", netns=link.client, replace=True).heal()
+    playdead.dead_host("10.99.0.3", netns=link.client, replace=True, require_hits=False).heal()
     with pytest.raises(Error, match="removed by another process"):
         removed.heal()
 

@@ -2,6 +2,9 @@ package playdead
 
 import "fmt"
 
+// laterCapability covers "later" in an outcome request and "require-hits" in an injection.
+const laterCapability = "later"
+
 // neededCapabilities maps each capability that a request needs to its description.
 func neededCapabilities(fields map[string]any) map[string]string {
 	needed := map[string]string{}
@@ -37,6 +40,13 @@ func (s *Session) checkCapabilities(fields map[string]any) error {
 	return nil
 }
 
+// hasCapability is false for a session that has ended, which the next request reports.
+func (s *Session) hasCapability(name string) bool {
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	return s.loadCapabilities() == nil && s.capabilities[name]
+}
+
 // loadCapabilities queries the session once. The caller holds s.lock, or has not yet shared s.
 func (s *Session) loadCapabilities() error {
 	if s.capabilities != nil {
@@ -44,7 +54,7 @@ func (s *Session) loadCapabilities() error {
 	}
 	var reply struct{ Capabilities []string }
 	// Release cef9f62 replies with an error, and has none.
-	if err := s.exchange(map[string]any{"do": "capabilities"}, &reply); s.process.ProcessState != nil {
+	if err := s.exchange(map[string]any{"do": "capabilities"}, &reply); s.process.hasStopped {
 		return err
 	}
 	s.capabilities = map[string]bool{}

@@ -6,19 +6,20 @@ import (
 	"strings"
 )
 
-// requireHitsField is sent with the outcome request instead of the injection.
 const requireHitsField = "require-hits"
 
 // RequireHits fails the test if the fault matched no packets by the time it is healed, or if it ended early. Without it,
-// the test only logs a warning. Outside tests, it makes Fault.Heal return the error.
+// the test only logs a warning. Outside tests, it makes Fault.Heal or Session.Close return the error.
 func RequireHits() Option { return Field(requireHitsField, true) }
 
 // outcome is the session's verdict on a fault. See docs/session.md.
 type outcome struct {
-	Name      string
-	Active    bool
-	Verdict   string
-	Fails     bool
+	Name    string
+	Active  bool
+	Verdict string
+	Fails   bool
+	// Pending means that the fault is untested unless the program reads the close of a connection.
+	Pending   bool
 	Problems  []string
 	Packets   *[2]int
 	Dropped   struct{ Packets int }
@@ -54,39 +55,24 @@ func (o outcome) problem() error {
 	return errors.New(strings.Join(o.Problems, "; "))
 }
 
-func (f *Fault) requestOutcome(heal bool) (result outcome, err error) {
+func (f *Fault) requestOutcome(heal, later bool) (result outcome, err error) {
 	fields := map[string]any{"do": "outcome", "key": f.key, "heal": heal, requireHitsField: f.requiresHits}
+	if later && f.session.hasCapability(laterCapability) {
+		fields["later"] = true
+	}
 	err = f.session.Request(fields, &result)
 	return result, err
 }
 
-// read returns the final outcome of a healed fault. Otherwise it returns the outcome so far, and fails if the counters
+// read returns the final outcome if there is one. Otherwise it returns the outcome so far, and fails if the counters
 // are incomplete. The caller holds faultsLock.
 func (f *Fault) read() (outcome, error) {
-	if f.final != nil {
-		return *f.final, nil
+	if f.healed != nil && !f.healed.Pending {
+		return *f.healed, nil
 	}
-	result, err := f.requestOutcome(false)
+	result, err := f.requestOutcome(false, false)
 	if err == nil && (result.Packets == nil || result.isRemoved() || result.Verdict == "lost") {
 		err = result.problem()
 	}
 	return result, err
-}
-
-// end removes the fault. Only the first call returns a warning, or a failure that must fail the test.
-func (f *Fault) end() (warning, failure, err error) {
-	f.session.faultsLock.Lock()
-	defer f.session.faultsLock.Unlock()
-	if f.final != nil {
-		return nil, nil, nil
-	}
-	result, err := f.requestOutcome(true)
-	if err != nil {
-		return nil, nil, err
-	}
-	f.final = &result
-	if result.Fails {
-		return nil, result.problem(), nil
-	}
-	return result.problem(), nil, nil
 }

@@ -5,14 +5,10 @@
 package playdead
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"os/exec"
-	"strings"
 	"sync"
 	"time"
 )
@@ -20,15 +16,15 @@ import (
 // Session is a `playdead session` child process. It closes when the calling process exits or is killed.
 type Session struct {
 	lock    sync.Mutex
-	process *exec.Cmd
-	input   io.WriteCloser
+	process *process
 	output  *json.Decoder
-	stderr  bytes.Buffer
 	// capabilities is nil until a request needs one.
 	capabilities map[string]bool
-	// faultsLock guards lastKey and the state of the faults. Take it before lock.
+	// faultsLock guards lastKey, faults and the state of each fault. Take it before lock.
 	faultsLock sync.Mutex
 	lastKey    int
+	// faults holds those without a final outcome, oldest first.
+	faults []*Fault
 }
 
 // Fault is an active fault or partition.
@@ -41,8 +37,12 @@ type Fault struct {
 	key          string
 	target       []Option
 	requiresHits bool
-	// final is nil until the fault is healed.
-	final *outcome
+	hasLease     bool
+	// belongsToTest is set if a test's cleanup reports the verdict.
+	belongsToTest bool
+	// healed is nil until the fault is healed. It is final unless it is pending.
+	healed     *outcome
+	isReported bool
 }
 
 // Start starts a session.
@@ -62,7 +62,7 @@ func StartCommand(program string, arguments ...string) (*Session, error) {
 		return nil, err
 	}
 	if err := s.loadCapabilities(); err != nil {
-		if s.process.ProcessState.Success() {
+		if s.process.exitErr == nil {
 			err = fmt.Errorf("%w; the command must pass its stdin to the session, as `docker run -i` does", err)
 		}
 		return nil, err
@@ -71,42 +71,24 @@ func StartCommand(program string, arguments ...string) (*Session, error) {
 }
 
 func launch(program string, arguments ...string) (*Session, error) {
-	s := &Session{process: exec.Command(program, arguments...)}
-	s.process.Env = environment()
-	s.process.Stderr = &s.stderr
-	input, err := s.process.StdinPipe()
+	process, err := startProcess(program, arguments...)
 	if err != nil {
 		return nil, err
 	}
-	output, err := s.process.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	s.input, s.output = input, json.NewDecoder(output)
-	return s, s.process.Start()
+	return &Session{process: process, output: json.NewDecoder(process.output)}, nil
 }
 
-// environment tells a root session that its client is root too, also under `sudo go test`.
-func environment() []string {
-	if os.Geteuid() != 0 {
-		return os.Environ()
-	}
-	variables := []string{"PLAYDEAD_TRUST_CLIENT=1"}
-	for _, variable := range os.Environ() {
-		name, _, _ := strings.Cut(variable, "=")
-		if name != "SUDO_UID" && name != "DOAS_USER" && name != "PKEXEC_UID" {
-			variables = append(variables, variable)
-		}
-	}
-	return variables
-}
-
-// Close stops the session and heals its faults, except those injected with For.
+// Close stops the session and heals its faults, except those injected with For. It returns the errors that Heal would
+// have returned. A fault with For is judged by what it has matched so far.
 func (s *Session) Close() error {
+	failure := s.endFaults()
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	s.input.Close()
-	return s.process.Wait()
+	err := s.process.stop()
+	if failure != nil {
+		return failure
+	}
+	return err
 }
 
 // Inject injects a fault such as "dead-host" or "unreachable:net"; docs/session.md lists the kinds. Peers use the
@@ -139,9 +121,20 @@ func (s *Session) inject(fields map[string]any, options []Option) (*Fault, error
 	defer s.faultsLock.Unlock()
 	s.lastKey++
 	key := fmt.Sprint("go-", s.lastKey)
-	fault := &Fault{session: s, key: key, target: targetOf(fields), requiresHits: fields[requireHitsField] == true}
+	fault := &Fault{session: s, key: key, target: targetOf(fields)}
+	fault.requiresHits = fields[requireHitsField] == true
+	fault.hasLease = fields["for"] != nil
 	delete(fields, requireHitsField)
-	return fault, s.Request(fields, fault, Field("key", key))
+	// The session then does not wait for a pending ACK.
+	if !fault.requiresHits && s.hasCapability(laterCapability) {
+		fields[requireHitsField] = false
+	}
+
+	if err := s.Request(fields, fault, Field("key", key)); err != nil {
+		return fault, err
+	}
+	s.faults = append(s.faults, fault)
+	return fault, nil
 }
 
 // Probe tests connectivity to a peer ("10.0.0.12:2379"). It returns an error with the probe results if they do not
@@ -209,11 +202,12 @@ func (f *Fault) Renew(limit time.Duration) error {
 // Heal removes the fault. It does nothing if the fault is already gone. It returns an error if playdead failed to keep
 // the fault active. See also RequireHits.
 func (f *Fault) Heal() error {
-	_, failure, err := f.end()
-	if err != nil {
+	f.session.faultsLock.Lock()
+	defer f.session.faultsLock.Unlock()
+	if err := f.finish(false); err != nil {
 		return err
 	}
-	return failure
+	return f.takeVerdict().failure
 }
 
 // Request sends a raw request (see docs/session.md) and decodes the response's "ok" field into result.
@@ -243,18 +237,17 @@ func (s *Session) exchange(fields map[string]any, result any) error {
 		OK    any
 		Error string
 	}{OK: result}
-	err := json.NewEncoder(s.input).Encode(fields)
+	err := json.NewEncoder(s.process.input).Encode(fields)
 	if err == nil {
 		err = s.output.Decode(&answer)
 	}
 	if err != nil {
-		s.input.Close()
-		s.process.Wait()
+		s.process.stop()
 		var syntax *json.SyntaxError
 		if errors.As(err, &syntax) {
-			return fmt.Errorf("the output of %s is not a reply of playdead session: %w", s.process.Args[0], err)
+			return fmt.Errorf("the output of %s is not a reply of playdead session: %w", s.process.command.Args[0], err)
 		}
-		return fmt.Errorf("playdead session has ended (%v): %s", s.process.ProcessState, bytes.TrimSpace(s.stderr.Bytes()))
+		return fmt.Errorf("playdead session has ended (%v): %s", s.process.command.ProcessState, s.process.stderr)
 	}
 	if answer.Error != "" {
 		return errors.New(answer.Error)

@@ -118,11 +118,12 @@ func healAtEnd(t testing.TB, fault *Fault, err error) *TestFault {
 	for _, note := range fault.Notes {
 		t.Logf("playdead: %s", note)
 	}
+	fault.session.faultsLock.Lock()
+	fault.belongsToTest = true
+	fault.session.faultsLock.Unlock()
+
 	testFault := &TestFault{fault, t}
-	t.Cleanup(func() {
-		t.Helper()
-		testFault.Heal()
-	})
+	t.Cleanup(testFault.finishAndReport)
 	return testFault
 }
 
@@ -158,14 +159,40 @@ func (f *TestFault) Renew(limit time.Duration) {
 
 // Heal removes the fault without waiting for test cleanup. If it matched no packets or ended early, Heal logs a
 // warning, or with RequireHits fails the test. The test always fails if playdead failed to keep the fault active.
+//
+// If the fault has only closed connections that the test has not read yet, it is judged when the test ends. A skipped
+// test never fails.
 func (f *TestFault) Heal() {
 	f.t.Helper()
-	warning, failure, err := f.end()
-	check(f.t, err)
-	if failure != nil {
-		f.t.Error(failure)
-	} else if warning != nil {
-		f.t.Log("warning:", warning)
+	f.session.faultsLock.Lock()
+	err := f.heal(true)
+	isPending := err == nil && f.healed.Pending
+	f.session.faultsLock.Unlock()
+	f.checkUnlessSkipped(err)
+
+	if isPending {
+		// The last cleanup runs first, and another one may close the connection, which counts as a hit.
+		f.t.Cleanup(f.finishAndReport)
+	} else if err == nil {
+		f.finishAndReport()
+	}
+}
+
+func (f *TestFault) finishAndReport() {
+	f.t.Helper()
+	f.session.faultsLock.Lock()
+	defer f.session.faultsLock.Unlock()
+	err := f.finish(true)
+	f.checkUnlessSkipped(err)
+	if err == nil {
+		f.takeVerdict().report(f.t)
+	}
+}
+
+func (f *TestFault) checkUnlessSkipped(err error) {
+	f.t.Helper()
+	if !f.t.Skipped() {
+		check(f.t, err)
 	}
 }
 

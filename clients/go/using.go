@@ -10,7 +10,11 @@ func Connect(t testing.TB, program string, arguments ...string) *Session {
 	t.Helper()
 	session, err := StartCommand(program, arguments...)
 	check(t, err)
-	t.Cleanup(func() { session.Close() })
+	t.Cleanup(func() {
+		t.Helper()
+		verdict{failure: session.endFaults()}.report(t)
+		session.Close()
+	})
 	return session
 }
 
@@ -41,5 +45,5 @@ func startLike(other *Session) (*Session, error) {
 	if other == nil {
 		return Start()
 	}
-	return StartCommand(other.process.Args[0], other.process.Args[1:]...)
+	return StartCommand(other.process.command.Args[0], other.process.command.Args[1:]...)
 }

@@ -10,8 +10,8 @@ CLONE_NEWNET = 0x40000000
 PEER = "10.99.0.2"
 
 pytest_plugins = ["pytester"]
-# A suite with its own pytest.ini, which tests/services/python.rs runs.
-collect_ignore = ["shared_redis"]
+# Suites that need Redis, which tests/services/python.sh runs.
+collect_ignore = ["redis_pool", "shared_redis"]
 
 
 @contextmanager

@@ -109,6 +109,11 @@ impl Job {
         Ok(Self { child, _stdin: stdin, guard, cleanup, started, exit: None, exit_noticed: None, watchdog: None })
     }
 
+    /// The ID of a local command's session, which its shell leads.
+    pub(crate) fn session(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Kills the job once it has run for `timeout`, even if nothing waits for it.
     pub(crate) fn kill_after(&mut self, timeout: Duration) -> Result<()> {
         self.watchdog = Some(Watchdog::start(&self.child, self.started + timeout)?);

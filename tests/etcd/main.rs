@@ -22,6 +22,7 @@ testkit::shell_modules!(
     known_bugs,
     pasted_input,
     slow,
+    storm_evidence,
     telemetry,
     through_sudo,
     tls

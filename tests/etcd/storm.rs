@@ -10,6 +10,10 @@ echo the storm is over
 exit 7
 ";
 
+/// The first step that ends is the one that starts this command. `$1` is the record.
+const UNTIL_FIRST_FAULT_ENDS: &str =
+    r#"until [ "$(grep -c '"event":"end"' "$1/events.jsonl")" -ge 2 ]; do sleep 0.05; done"#;
+
 #[test]
 fn a_storm_has_the_faults_of_its_seed_and_a_quiet_end() {
     let lab = Lab::up(3);
@@ -43,7 +47,11 @@ fn a_storm_has_the_faults_of_its_seed_and_a_quiet_end() {
 #[test]
 fn a_storm_ends_with_its_command() {
     let lab = Lab::up(3);
-    let output = lab.run("storm --lab LAB --every 500ms --for 10m --quiet-end 10m -- sleep 2");
+    let command = lab.file("command", UNTIL_FIRST_FAULT_ENDS);
+    let record = lab.file("record", "");
+    std::fs::remove_file(&record).unwrap();
+    let options = format!("--lab LAB --every 500ms --for 10m --quiet-end 10m --out {record}");
+    let output = lab.run(&format!("storm {options} -- sh {command} {record}"));
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && said.contains("seed"), "{said}");
     // A storm for nobody is refused in one line.

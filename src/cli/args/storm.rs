@@ -13,7 +13,8 @@ use crate::scenario::StormKind;
 pub(crate) struct StormArgs {
     /// Command to run during the storm (after --).
     ///
-    /// If COMMAND fails, playdead passes on its exit code. If it succeeds before the first fault, playdead exits with 3.
+    /// If COMMAND fails, playdead passes on its exit code. If it succeeds before one fault has lasted as planned,
+    /// playdead exits with 3.
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
     /// How long to inject faults.
@@ -47,7 +48,8 @@ pub(crate) struct StormArgs {
     /// Exit with 3 if a network fault matched no packet or leaked.
     ///
     /// A leak is traffic that passed despite the fault. A fault that ended early also fails. The kinds kill and pause
-    /// are not checked. If COMMAND fails, its exit code takes precedence.
+    /// are not checked. In a lab, COMMAND must also have a route to the members. If COMMAND fails,
+    /// its exit code takes precedence.
     #[arg(long)]
     pub(crate) require_hits: bool,
     /// Run COMMAND in this node's network namespace.

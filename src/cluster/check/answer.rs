@@ -53,6 +53,9 @@ pub(crate) struct Answer {
     /// Its quorum answer may come from a cache, and counts only while the member reaches the leader.
     #[serde(default)]
     pub(crate) must_reach_leader: bool,
+    /// The alarms that make the member reject writes although it has a quorum. An older host reports none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) alarms: Vec<String>,
     /// An older host always checks actively.
     #[serde(default, skip_serializing_if = "Evidence::is_active")]
     pub(crate) evidence: Evidence,
@@ -71,6 +74,7 @@ impl Answer {
             voter: None,
             non_voters: Vec::new(),
             must_reach_leader: false,
+            alarms: Vec::new(),
             evidence: Evidence::Passive,
         }
     }

@@ -6,7 +6,7 @@
 //!
 //! A passive check only asks whether the member knows a leader. It does not log in, because that is a Raft proposal.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -50,6 +50,9 @@ impl Driver for Etcd {
             // The read may have waited for an election.
             if quorum == Quorum::Yes {
                 status = client.status()?;
+                if !client.has_gateway {
+                    status.alarms = client.health_alarms()?;
+                }
             }
             quorum
         };
@@ -60,6 +63,7 @@ impl Driver for Etcd {
             term: status.term,
             voter: Some(!status.is_learner),
             non_voters: members.iter().filter(|member| member.is_learner).flat_map(Member::references).collect(),
+            alarms: status.alarms,
             ..Answer::new(Live::Yes, quorum)
         })
     }
@@ -107,6 +111,8 @@ pub(crate) struct Status {
     has_leader: bool,
     term: Option<u64>,
     is_learner: bool,
+    /// Only the gateway reports these.
+    alarms: Vec<String>,
 }
 
 /// An entry of the member list, from the gateway or from the peer port.
@@ -146,6 +152,13 @@ fn hex_id(value: &Value) -> Option<String> {
     number(value).map(|id| format!("{id:x}"))
 }
 
+/// A status lists an alarm among its errors, as `memberID:1 alarm:NOSPACE`.
+fn alarm_names(errors: &Value) -> Vec<String> {
+    let errors = errors.as_array().into_iter().flatten().filter_map(Value::as_str);
+    let names = errors.filter_map(|error| error.split_once("alarm:")).map(|(_, name)| name.trim().to_owned());
+    names.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
 fn deserialize_id<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     hex_id(&Value::deserialize(deserializer)?).ok_or_else(|| serde::de::Error::custom("invalid member id"))
 }
@@ -183,6 +196,7 @@ impl<'a> Client<'a> {
             has_leader: number(&status["leader"]).is_some(),
             term: number(&status["raftTerm"]),
             is_learner: status["isLearner"] == true,
+            alarms: alarm_names(&status["errors"]),
         })
     }
 
@@ -221,6 +235,12 @@ impl<'a> Client<'a> {
             Some("false") => Ok(Quorum::No(format!("/health returned {}", response.status))),
             _ => Err(QueryError::Unexpected(response.summary())),
         }
+    }
+
+    /// The alarms of a member that has a quorum, without the gateway. Before etcd 3.5, `/health` does not name them.
+    fn health_alarms(&self) -> Result<Vec<String>, QueryError> {
+        let is_healthy = get(self.endpoint, "/health")?.json::<Value>()?["health"] == "true";
+        Ok(if is_healthy { Vec::new() } else { vec!["NOSPACE or CORRUPT".into()] })
     }
 
     /// Reads the key `"\0"`, which does not exist. Retries until the timeout, because an election interrupts reads.
@@ -293,5 +313,13 @@ fn parse_metrics(metrics: &str) -> Option<Status> {
     let id = after("etcd_server_id{server_id=\"")?.split('"').next()?.to_owned();
     let [is_leader, has_leader, is_learner] =
         ["is_leader", "has_leader", "is_learner"].map(|gauge| after(&format!("etcd_server_{gauge} ")) == Some("1"));
-    Some(Status { leader: is_leader.then(|| id.clone()), id, cluster_id: None, has_leader, term: None, is_learner })
+    Some(Status {
+        leader: is_leader.then(|| id.clone()),
+        id,
+        cluster_id: None,
+        has_leader,
+        term: None,
+        is_learner,
+        alarms: Vec::new(),
+    })
 }

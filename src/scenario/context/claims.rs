@@ -119,14 +119,23 @@ pub(in crate::scenario) fn unmet(
     unmet
 }
 
-/// A member has recovered if it has a quorum. If it has no vote or its check cannot tell, it must be live.
+/// A member has recovered if it has a quorum. If it has no vote or its check cannot tell, it must be live. It
+/// must have no alarm.
 pub(in crate::scenario) fn unrecovered(cluster: &Cluster, snapshot: &Snapshot) -> Vec<String> {
     let judge_member = |view: &View| {
         let node = cluster.node(&view.node).ok()?;
         let needs_quorum = node.can_answer(Question::Quorum) && (view.is_voter() || node.client_port.is_none());
-        judge(if needs_quorum { Claim::Quorum } else { Claim::Live }, view)
+        judge(if needs_quorum { Claim::Quorum } else { Claim::Live }, view).or_else(|| describe_alarms(view))
     };
     snapshot.views.iter().filter_map(judge_member).chain(missing_leader(cluster, snapshot)).collect()
+}
+
+fn describe_alarms(view: &View) -> Option<String> {
+    let alarms = &view.answer.alarms;
+    if alarms.is_empty() {
+        return None;
+    }
+    Some(format!("{} rejects writes (alarm {})", view.node, alarms.join(", ")))
 }
 
 /// In etcd and ZooKeeper a quorum implies a single leader, even if it is none of the nodes. Other checks must name it.

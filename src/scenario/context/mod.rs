@@ -25,6 +25,7 @@ use crate::cleanup::work::WorkDirectory;
 use super::file::expand::{Plan, PlannedStep, plan, plan_for_cluster};
 use super::request::StepParser;
 use super::storm::Storm;
+use super::storm::lab_route::LabVictims;
 use super::storm::victims::Victims;
 use crate::cluster::{
     self, Cluster, Evidence, Lines, Node, NodeLocation, NodesFile, Observer, OtherNames, Presence, ResolvedNode,
@@ -67,6 +68,8 @@ pub(crate) struct ScenarioContext {
     pub(crate) plan: Plan,
     /// What a storm leaves out or cannot verify.
     pub(crate) notes: Vec<String>,
+    /// The lab nodes that a storm's COMMAND must be able to reach.
+    pub(super) required_route: Option<LabVictims>,
     /// For a storm, the shell command that repeats it.
     pub(crate) replay: Option<String>,
     pub(super) parser: StepParser,
@@ -142,6 +145,7 @@ impl ScenarioContext {
             scenario,
             plan,
             notes: Vec::new(),
+            required_route: None,
             replay: None,
             parser,
             overrides,
@@ -157,10 +161,11 @@ impl ScenarioContext {
         if let Some(storm) = storm {
             let can_kill =
                 |node: &Node| [Verb::Kill, Verb::Start].iter().all(|verb| context.action(&node.name, *verb).is_ok());
-            let Victims { nodes, supporting, default_kinds, notes } =
+            let Victims { nodes, supporting, default_kinds, notes, required_route } =
                 Victims::choose(&context.cluster, storm, overrides, can_kill)?;
             context.plan = storm.plan(&Vec::from_iter(&nodes), &supporting, &default_kinds, seed).map_err(Usage)?;
             context.notes = notes;
+            context.required_route = required_route;
         }
         Ok(context)
     }

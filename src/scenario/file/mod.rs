@@ -197,7 +197,8 @@ pub(crate) struct Run {
     pub(crate) any_exit: bool,
     /// What its output must contain.
     pub(crate) output: Option<String>,
-    /// The command runs alongside the later steps, and is stopped when the scenario ends.
+    /// The command runs alongside the later steps, and is stopped when the scenario ends. With `exit`, it must exit
+    /// by itself.
     #[serde(default)]
     pub(crate) background: bool,
     /// The command inherits playdead's output, which is not recorded.

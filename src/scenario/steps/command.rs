@@ -12,7 +12,7 @@ use crate::linux::file::reopen;
 use crate::linux::process::output;
 use crate::linux::process::output::unnamed_file;
 use crate::mask::mask;
-use crate::record::{Event, Record, background_failure, cut, plain};
+use crate::record::{Event, Record, cut, plain};
 use crate::recorded_run::Failure;
 use crate::scenario::context::ScenarioContext;
 use crate::scenario::file::Run;
@@ -27,12 +27,12 @@ const MAX_SHOWN_CHARS: usize = 600;
 pub(super) struct StepCommand {
     command: String,
     node: Option<String>,
-    job: Job,
+    pub(super) job: Job,
     output: File,
 }
 
 impl StepCommand {
-    fn start(
+    pub(super) fn start(
         context: &ScenarioContext,
         guard: &Guard,
         command: &str,
@@ -90,10 +90,18 @@ impl StepCommand {
 
     /// Checks the exit code and output against the expectations in `run`.
     pub(in crate::scenario) fn judge(&self, run: &Run) -> Verdict {
+        if let (None, Some(expected)) = (self.job.exit, run.exit) {
+            return Err(self.with_output(format!("{}, expected exit code {expected}", self.still_running())));
+        }
         let seen = self.judge_exit((!run.any_exit).then(|| run.exit.unwrap_or(0)))?;
-        let Some(wanted) = &run.output else { return Ok(seen) };
+        self.judge_output(run)?;
+        Ok(seen)
+    }
+
+    pub(super) fn judge_output(&self, run: &Run) -> Result<(), String> {
+        let Some(wanted) = &run.output else { return Ok(()) };
         match output::contains(&self.output, wanted) {
-            Ok(true) => Ok(seen),
+            Ok(true) => Ok(()),
             Ok(false) => Err(self.with_output(format!("output does not contain {wanted:?}"))),
             Err(error) => Err(format!("cannot read the command's output: {error}")),
         }
@@ -102,11 +110,15 @@ impl StepCommand {
     /// Checks that the command has exited, with the `expected` code if there is one.
     pub(super) fn judge_exit(&self, expected: Option<u8>) -> Verdict {
         let verdict = match (self.job.exit, expected) {
-            (None, _) => Err(format!("still running after {:.1} s", self.job.run_time().as_secs_f64())),
+            (None, _) => Err(self.still_running()),
             (Some(code), Some(expected)) if code != expected => Err(format!("exit code {code}, expected {expected}")),
             (Some(code), _) => Ok(format!("exit code {code}")),
         };
         verdict.map(|text| self.with_output(text)).map_err(|text| self.with_output(text))
+    }
+
+    fn still_running(&self) -> String {
+        format!("still running after {:.1} s", self.job.run_time().as_secs_f64())
     }
 
     fn with_output(&self, text: String) -> String {
@@ -116,7 +128,7 @@ impl StepCommand {
 }
 
 impl Runner<'_> {
-    fn end_step_processes(&self) -> Result<()> {
+    pub(super) fn end_step_processes(&self) -> Result<()> {
         let mut actions = self.guard.pending();
         actions.retain(|action| matches!(action, CleanupAction::EndSteps(_)));
         let Errors { local, remote } = step_processes::end(&actions, &self.cancel.second());
@@ -142,44 +154,5 @@ impl Runner<'_> {
             self.run_command(&run.command, node, run.within.as_ref().map_or(DEFAULT_TIMEOUT, |time| time.0))?;
         command.record(&self.step, self.record);
         command.judge(run).map(drop).map_err(Failure::Unmet)
-    }
-}
-
-/// The commands that run in the background, each with the number of its step.
-#[derive(Default)]
-pub(super) struct Background(Vec<(String, StepCommand, Run)>);
-
-impl Background {
-    pub(in crate::scenario) fn start(&mut self, runner: &Runner, run: &Run) -> Result<()> {
-        let mut command =
-            StepCommand::start(runner.context, runner.guard, &run.command, run.node.as_deref(), run.is_shown)?;
-        run.within.as_ref().map(|time| command.job.kill_after(time.0)).transpose()?;
-        self.0.push((runner.step.clone(), command, run.clone()));
-        Ok(())
-    }
-
-    /// Whether there are commands, and all have exited.
-    pub(in crate::scenario) fn has_ended(&mut self) -> bool {
-        !self.0.is_empty() && self.0.iter_mut().all(|(_, command, _)| command.has_ended())
-    }
-
-    /// Stops the commands and all other processes of the steps. Adds a line to `failures` for each command that failed.
-    pub(in crate::scenario) fn end(&mut self, runner: &Runner, failures: &mut Vec<String>) -> Result<()> {
-        // Only an exit before the signal counts.
-        self.0.iter_mut().try_for_each(|(_, command, _)| command.job.has_ended().map(drop))?;
-        let (ended, record) = (runner.end_step_processes(), runner.record);
-        for (step, mut command, run) in std::mem::take(&mut self.0) {
-            command.job.end()?;
-            record.set_step(Some(&step));
-            command.record(&step, record);
-            if command.job.exit.is_none() && !run.is_shown && !command.job.has_timed_out() {
-                // playdead stopped the command, so only its output counts.
-                command.job.exit = run.exit.or(Some(0));
-            }
-            if let Err(reason) = command.judge(&run) {
-                failures.push(background_failure(&step, &run.command, &reason));
-            }
-        }
-        ended
     }
 }

@@ -1,20 +1,23 @@
 //! Executes the steps of a plan in order.
 
 mod aliases;
+mod background;
 mod command;
 mod condition;
 mod pick;
 mod restart;
+mod storm_evidence;
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 
 use self::aliases::{Resolved, Resolver};
-use self::command::Background;
+use self::background::Background;
+use self::storm_evidence::{Miss, StormEvidence};
 use super::file::describe;
 use super::file::expand::PlannedStep;
-use super::file::{Action, Condition, Inject, Names, Step};
+use super::file::{Action, Condition, Inject, Names, Step, Test};
 use super::request::Then;
 use super::state::Runner;
 use crate::cleanup::verb::Verb;
@@ -27,13 +30,22 @@ use crate::recorded_run::Failure;
 const DEFAULT_WAIT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// How the wait for a step's `for` has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Hold {
+    /// The step has no `for`, or a signal has arrived. A later step or the clean-up undoes the step.
+    Kept,
+    /// A storm's COMMAND has exited.
+    CutShort,
+    Complete,
+}
+
 pub(super) struct Steps<'a> {
     runner: Runner<'a>,
     sockets: Sockets,
     background: Background,
     resolver: Resolver,
-    /// Why a storm first skipped a step.
-    skip_reason: Option<&'static str>,
+    storm: StormEvidence<'a>,
     /// One line per failed step.
     pub(super) failures: Vec<String>,
 }
@@ -41,17 +53,18 @@ pub(super) struct Steps<'a> {
 impl<'a> Steps<'a> {
     pub(super) fn new(runner: Runner<'a>) -> Self {
         Self {
+            storm: StormEvidence::new(runner.context.required_route.as_ref()),
             runner,
             sockets: Sockets::default(),
             background: Background::default(),
             resolver: Resolver::default(),
-            skip_reason: None,
             failures: Vec::new(),
         }
     }
 
     pub(super) fn run_all(&mut self) -> Result<(), Failure> {
         let start = Instant::now();
+        let mut early_recovery = None;
         for planned in &self.runner.context.plan.steps {
             let step = &planned.step;
             let late = step.at.map(|at| {
@@ -59,21 +72,38 @@ impl<'a> Steps<'a> {
                 start.elapsed().saturating_sub(at)
             });
             if self.runner.cancel.is_cancelled() {
-                break;
+                return Ok(());
+            }
+            if let Some(condition) = recovery_condition(step)
+                && !self.background.has_ended()
+            {
+                early_recovery = Some(condition);
             }
             if self.is_obsolete(step) {
-                self.skip_reason.get_or_insert("COMMAND exited before the first fault; try a shorter --every");
+                self.storm.add_miss(Miss::CommandExitedBefore);
             } else if step.is_storm_fault() && late > step.lasts {
                 // A storm skips faults that are overdue, so that it ends on time.
-                self.skip_reason.get_or_insert("the faults were overdue; try a longer --every");
+                self.storm.add_miss(Miss::Overdue);
             } else {
                 self.run_step(planned, late.map(|late| late.as_secs_f64() * 1e3))?;
             }
         }
-        if let Some(reason) = self.skip_reason
-            && !self.runner.record.events().iter().any(|stamped| stamped.event.is_disruption())
+
+        self.background.wait_for_exits(&self.runner)?;
+        self.failures.extend(self.storm.failure());
+        if let Some(condition) = early_recovery
+            && self.background.has_ended()
         {
-            self.failures.push(format!("no fault was injected, so nothing was tested: {reason}"));
+            self.confirm_recovery(condition)?;
+        }
+        Ok(())
+    }
+
+    /// Repeats a storm's recovery check, because COMMAND may have broken the cluster during the quiet period.
+    fn confirm_recovery(&mut self, condition: &Condition) -> Result<()> {
+        let within = condition.within.unwrap_or(DEFAULT_WAIT);
+        if let Err(reason) = self.runner.wait_for(&condition.test, Instant::now(), within)? {
+            self.failures.push(format!("after COMMAND exited: {reason}"));
         }
         Ok(())
     }
@@ -90,17 +120,37 @@ impl<'a> Steps<'a> {
         step.while_running && self.background.has_ended()
     }
 
-    /// Wakes early if the step becomes obsolete. Returns false after a signal.
-    fn sleep(&mut self, step: &Step, duration: Duration) -> bool {
-        let (deadline, cancel) = (Instant::now() + duration, self.runner.cancel);
-        let left = || deadline.saturating_duration_since(Instant::now());
-        while !left().is_zero() && !self.is_obsolete(step) && cancel.sleep(left().min(POLL_INTERVAL)) {}
-        !cancel.is_cancelled()
+    /// Wakes early after a signal, or if the step becomes obsolete.
+    fn sleep(&mut self, step: &Step, duration: Duration) {
+        let deadline = Instant::now() + duration;
+        while self.pause(step, deadline) {}
     }
 
-    /// Waits for the step's `for`, and returns whether to undo the step now. After a signal, the clean-up undoes it.
-    fn wait_for_duration(&mut self, step: &Step) -> bool {
-        step.lasts.is_some_and(|duration| self.sleep(step, duration))
+    /// Sleeps for one poll interval. Returns false once the wait for `deadline` is over.
+    fn pause(&mut self, step: &Step, deadline: Instant) -> bool {
+        let left = deadline.saturating_duration_since(Instant::now());
+        !left.is_zero() && !self.is_obsolete(step) && self.runner.cancel.sleep(left.min(POLL_INTERVAL))
+    }
+
+    /// Waits for the step's `for`.
+    fn hold(&mut self, step: &Step) -> Result<Hold> {
+        let Some(duration) = step.lasts else { return Ok(Hold::Kept) };
+        let deadline = Instant::now() + duration;
+        loop {
+            self.storm.check_route(&self.background.sessions())?;
+            if !self.pause(step, deadline) {
+                break;
+            }
+        }
+
+        if self.runner.cancel.is_cancelled() {
+            Ok(Hold::Kept)
+        } else if self.is_obsolete(step) {
+            self.storm.add_miss(Miss::CommandExitedDuring);
+            Ok(Hold::CutShort)
+        } else {
+            Ok(Hold::Complete)
+        }
     }
 
     /// An unmet expectation is recorded, and the run continues.
@@ -118,7 +168,7 @@ impl<'a> Steps<'a> {
                 if step.while_running && is_of::<NotRunning>(&error) && self.has_no_members() =>
             {
                 record.add(Event::Note { text: format!("skipped: {error:#}") });
-                self.skip_reason.get_or_insert("a service was not running");
+                self.storm.add_miss(Miss::ServiceNotRunning);
                 Ok(())
             }
             result => result,
@@ -185,8 +235,12 @@ impl<'a> Steps<'a> {
                     let text = "Kubernetes replaces a killed pod at once; use `stop` to keep it down".into();
                     self.runner.record.add(Event::Note { text });
                 }
+                let hold = self.hold(step)?;
+                if hold == Hold::Complete {
+                    self.storm.add_complete_fault();
+                }
                 if let Some(undo) = verb.undone_by()
-                    && self.wait_for_duration(step)
+                    && hold != Hold::Kept
                 {
                     self.runner.act_on_nodes(&nodes, undo)?;
                 }
@@ -221,11 +275,21 @@ impl<'a> Steps<'a> {
             None => {}
         }
         self.runner.act_on_nodes(&killed, Verb::Kill)?;
-        if self.wait_for_duration(step) {
-            faults.heal(|fault| fault.step == self.runner.step)?;
-            self.runner.act_on_nodes(&killed, Verb::Start)?;
+
+        let hold = self.hold(step)?;
+        if hold == Hold::Kept {
+            return Ok(());
         }
-        Ok(())
+        faults.heal(|fault| fault.step == self.runner.step)?;
+        if hold == Hold::Complete && step.is_storm_fault() && !self.storm.has_complete_fault() {
+            // A killed node has failed even if its rules went with its namespace.
+            if killed.is_empty() && faults.healed_evidence().last().is_none_or(|last| !last.early_ends.is_empty()) {
+                self.storm.add_miss(Miss::EndedEarly);
+            } else {
+                self.storm.add_complete_fault();
+            }
+        }
+        self.runner.act_on_nodes(&killed, Verb::Start)
     }
 
     fn heal(&self, names: &Names) -> Result<()> {
@@ -234,5 +298,13 @@ impl<'a> Steps<'a> {
             record.add(Event::Note { text: format!("no active fault named {name}") });
         }
         faults.heal(|fault| names.is_all() || names.0.contains(&fault.name))
+    }
+}
+
+/// The condition of the step, if it is a storm's recovery check.
+fn recovery_condition(step: &Step) -> Option<&Condition> {
+    match &step.action {
+        Action::Wait(condition) if matches!(condition.test, Test::Recovered(_) | Test::Running(_)) => Some(condition),
+        _ => None,
     }
 }

@@ -1,5 +1,6 @@
 //! Generates a scenario of random faults from a seed.
 
+pub(super) mod lab_route;
 pub(super) mod victims;
 
 use std::time::Duration;

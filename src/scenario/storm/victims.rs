@@ -2,15 +2,14 @@
 
 use anyhow::{Result, bail};
 
+use super::lab_route::LabVictims;
 use super::{Storm, StormKind};
-use crate::cluster::{Cluster, Node, NodeLocation, ResolvedNode};
+use crate::cluster::{Cluster, Node, ResolvedNode};
 use crate::error::Usage;
 use crate::fault::Overrides;
 use crate::inject::ports_served_at;
-use crate::lab;
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::Snapshot;
-use crate::ops::lacks_lab_route;
 
 pub(in crate::scenario) struct Victims {
     pub(in crate::scenario) nodes: Vec<Node>,
@@ -20,6 +19,8 @@ pub(in crate::scenario) struct Victims {
     pub(in crate::scenario) default_kinds: Vec<StormKind>,
     /// What the storm leaves out or cannot verify.
     pub(in crate::scenario) notes: Vec<String>,
+    /// The lab nodes that COMMAND must be able to reach.
+    pub(in crate::scenario) required_route: Option<LabVictims>,
 }
 
 impl Victims {
@@ -47,9 +48,17 @@ impl Victims {
                 format!("left out of the storm: {} (no health check); add one with --check", others.join(", "))
             }));
         }
-        if storm.command.is_some() && storm.node.is_none() {
-            notes.extend(lab_route_note(&chosen)?);
+
+        let mut required_route = None;
+        if storm.command.is_some()
+            && let Some(in_lab) = LabVictims::of(&chosen)?
+        {
+            if storm.node.is_none() && !in_lab.is_reachable_from(&NetNs::current()?)? {
+                notes.push(in_lab.no_route_note());
+            }
+            required_route = storm.require_hits.then_some(in_lab);
         }
+
         let in_project = |node: &Node| node.group.is_some() && node.container().is_some();
         // The containers of a nodes file are killed only on request, so that a seed keeps the plan of earlier releases.
         let has_commands = |node: &Node| node.commands.kill.is_some() && node.commands.start.is_some();
@@ -62,25 +71,8 @@ impl Victims {
             (StormKind::Pause, chosen.iter().all(in_project)),
         ];
         let default_kinds = kinds.into_iter().filter_map(|(kind, is_possible)| is_possible.then_some(kind)).collect();
-        Ok(Self { nodes: chosen, supporting, default_kinds, notes })
+        Ok(Self { nodes: chosen, supporting, default_kinds, notes, required_route })
     }
-}
-
-/// Notes that a command on this host can reach none of the victims, because they are in a lab.
-fn lab_route_note(victims: &[Node]) -> Result<Option<String>> {
-    let here = NetNs::current()?;
-    for victim in victims {
-        let Some(NodeLocation::Lab(name)) = &victim.location else { return Ok(None) };
-        if !lacks_lab_route(&here, &lab::node(None, name)?)? {
-            return Ok(None);
-        }
-    }
-    let names: Vec<_> = victims.iter().map(|victim| &*victim.name).collect();
-    Ok(Some(format!(
-        "there is no route to {} on this host, so the faults do not affect COMMAND; run it in the lab, e.g. with \
-         --node agent",
-        names.join(", ")
-    )))
 }
 
 /// The services that the storm can affect, and whether they have their own networks.

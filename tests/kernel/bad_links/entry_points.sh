@@ -129,8 +129,8 @@ test_scenarios_and_storms_inject_it() {
     "flap = \"$slow --node n1 --down 1h --up 1s\"" 'run.command = "takes 100"'
   says "1 exceeded --mtu"
   nodes 1 'check = "tcp", client-port = 80'
-  ends 0 playdead storm --nodes nodes.toml --kinds slow --every 1s --for 1h -- \
-    sh -c 'until takes 400; do sleep 0.05; done'
+  ends 0 playdead storm --nodes nodes.toml --kinds slow --every 1s --for 1h --out storm -- \
+    sh -c 'until takes 400; do sleep 0.05; done; until grep -q \"event\":\"healed\" storm/events.jsonl; do sleep 0.05; done'
   says "slow n1"
   has_no_rules
 }

@@ -25,6 +25,38 @@ test_a_command_that_exits_before_the_first_fault_fails_the_storm() {
   says "$reason" "exit code 7"
 }
 
+test_a_storm_fails_if_its_command_exits_during_the_only_fault() {
+  nodes 2 'check.command = "true", commands = { kill = "true", start = "true", pause = "true", resume = "true" }'
+  reason="no fault lasted as planned, so nothing was tested: COMMAND exited during the first fault"
+  # The fault is planned to last at least 2 s.
+  cut_short() {
+    playdead storm --nodes nodes.toml --seed 1 --privileged --every 8s --kinds "$1" --out "$1$2" -- \
+      sh -c "until grep -Eq 'event.:.(fault|node)' $1$2/events.jsonl; do sleep 0.05; done; exit $2"
+  }
+  for kind in dead-host kill; do
+    ends 3 cut_short $kind 0
+    says "FAILED $reason"
+  done
+  ends 7 cut_short pause 7
+  says "FAILED $reason"
+  grep -q "<failure message=\"$reason" dead-host0/junit.xml
+}
+
+test_a_storm_fails_if_its_only_fault_ended_early() {
+  restart_nodes='until grep -q \"event\":\"fault\" o/events.jsonl; do sleep 0.05; done
+    for ns in n1 n2; do ip netns delete $ns; ip netns add $ns; done
+    until [ -e "$PLAYDEAD_WORK/quiet" ]; do sleep 0.05; done'
+  ends 3 storm --every 6s --for 7s -- sh -c "$restart_nodes"
+  says "FAILED no fault lasted as planned, so nothing was tested: the faults ended early"
+}
+
+test_a_storm_fails_if_its_command_breaks_the_cluster_after_the_recovery() {
+  nodes 2 'check.command = "[ ! -e /run/work/broken ]"'
+  ends 3 playdead storm --nodes nodes.toml --privileged --every 2s --for 3s --quiet-end 10s --out o -- \
+    sh -c 'until grep -q \"event\":\"expect\" o/events.jsonl; do sleep 0.05; done; touch broken'
+  says "FAILED after COMMAND exited: n1 has no quorum"
+}
+
 test_a_storm_without_a_command_fails_if_every_fault_was_overdue() {
   nodes 2 'check.http = "/", client-port = 80'
   for i in 1 2; do

@@ -1,0 +1,125 @@
+//! Commands that run alongside the later steps.
+//!
+//! A command that playdead stops has no exit code to judge. It must therefore not be stopped before it has had time to
+//! fail, and it never satisfies an explicit `exit`.
+
+use std::time::Duration;
+
+use anyhow::Result;
+
+use super::POLL_INTERVAL;
+use super::command::StepCommand;
+use crate::record::background_failure;
+use crate::scenario::file::expand::PlannedStep;
+use crate::scenario::file::{Action, Run};
+use crate::scenario::state::Runner;
+
+/// How long the end of a scenario waits for a command that has `exit` or that no foreground step follows.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Minimum run time before playdead stops a command, so that a failure at start-up is noticed.
+const MIN_RUN_TIME: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(super) struct Background(Vec<BackgroundStep>);
+
+struct BackgroundStep {
+    id: String,
+    command: StepCommand,
+    run: Run,
+}
+
+impl Background {
+    pub(super) fn start(&mut self, runner: &Runner, run: &Run) -> Result<()> {
+        let mut command =
+            StepCommand::start(runner.context, runner.guard, &run.command, run.node.as_deref(), run.is_shown)?;
+        if let Some(time) = run.within {
+            command.job.kill_after(time.0)?;
+        }
+        self.0.push(BackgroundStep { id: runner.step.clone(), command, run: run.clone() });
+        Ok(())
+    }
+
+    /// Whether there are commands, and all have exited.
+    pub(super) fn has_ended(&mut self) -> bool {
+        !self.0.is_empty() && self.0.iter_mut().all(|step| step.command.has_ended())
+    }
+
+    /// The session IDs of the commands.
+    pub(super) fn sessions(&self) -> Vec<u32> {
+        self.0.iter().map(|step| step.command.job.session()).collect()
+    }
+
+    /// Gives the commands time to exit after the last step. The faults must still be active, because a command could
+    /// otherwise succeed only thanks to the clean-up.
+    pub(super) fn wait_for_exits(&mut self, runner: &Runner) -> Result<()> {
+        let plan = &runner.context.plan.steps;
+        let last_steps: Vec<_> = plan.iter().rev().take_while(|planned| is_background(planned)).collect();
+
+        let mut awaited = Vec::new();
+        for step in &mut self.0 {
+            let is_last = last_steps.iter().any(|planned| planned.id == step.id);
+            let run_time = step.prepare_wait(is_last)?;
+            awaited.push((&mut step.command, run_time));
+        }
+
+        for (command, run_time) in awaited {
+            while !command.job.has_ended()? && command.job.run_time() < run_time && runner.cancel.sleep(POLL_INTERVAL) {
+            }
+        }
+        Ok(())
+    }
+
+    /// Stops the commands and all other processes of the steps. Adds a line to `failures` for each command that failed.
+    pub(super) fn end(&mut self, runner: &Runner, failures: &mut Vec<String>) -> Result<()> {
+        // Only an exit before the signal counts.
+        for step in &mut self.0 {
+            step.command.job.has_ended()?;
+        }
+        let ended = runner.end_step_processes();
+
+        for mut step in std::mem::take(&mut self.0) {
+            step.command.job.end()?;
+            runner.record.set_step(Some(&step.id));
+            step.command.record(&step.id, runner.record);
+            if let Some(reason) = step.failure() {
+                failures.push(background_failure(&step.id, &step.run.command, &reason));
+            }
+        }
+        ended
+    }
+}
+
+impl BackgroundStep {
+    /// Returns the run time up to which to wait for the exit. A command that must exit gets a time limit instead.
+    fn prepare_wait(&mut self, is_last: bool) -> Result<Duration> {
+        let job = &mut self.command.job;
+        let is_unchecked = self.run.any_exit && self.run.output.is_none();
+        // A storm's COMMAND has had the quiet period.
+        if self.run.is_shown || is_unchecked || job.has_ended()? {
+            return Ok(Duration::ZERO);
+        }
+
+        let timeout = job.run_time() + EXIT_TIMEOUT;
+        if self.run.exit.is_none() {
+            return Ok(if is_last { timeout } else { MIN_RUN_TIME });
+        }
+        if self.run.within.is_none() {
+            job.kill_after(timeout)?;
+        }
+        Ok(Duration::MAX)
+    }
+
+    /// Why the command, which has ended, does not meet its expectations.
+    fn failure(&self) -> Option<String> {
+        let job = &self.command.job;
+        let was_stopped = job.exit.is_none() && !job.has_timed_out();
+        if was_stopped && !self.run.is_shown {
+            return self.command.judge_output(&self.run).err();
+        }
+        self.command.judge(&self.run).err()
+    }
+}
+
+fn is_background(planned: &PlannedStep) -> bool {
+    matches!(&planned.step.action, Action::Run(run) if run.background)
+}

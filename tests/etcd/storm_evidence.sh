@@ -1,0 +1,53 @@
+#!/usr/bin/env bash
+# A storm on etcd fails if its COMMAND cannot reach the cluster, or if the cluster is unusable at the end.
+
+source "$TESTS/kit/src/cluster.sh"
+
+until_healed='until grep -q \"event\":\"healed\" o/events.jsonl; do sleep 0.05; done'
+storm() {
+  rm -rf o
+  playdead storm --kinds dead-host --every 2s --seed 1 --privileged --out o "$@"
+}
+
+test_require_hits_needs_a_route_from_the_command_to_the_lab() {
+  mount -t tmpfs tmpfs /etc/netns
+  mount -t tmpfs tmpfs /var/lib/playdead
+  hosts 1
+  ip route add default via 10.0.0.1
+  playdead lab up
+  options="--quiet-end 60s --require-hits"
+  no_route="FAILED COMMAND had no route to etcd1, etcd2, etcd3 during the faults, so it was not tested"
+
+  ends 3 storm $options -- sh -c "$until_healed"
+  says "$no_route" "--node agent"
+  [[ $said != *"matched no packets"* ]]
+  ends 7 storm $options -- sh -c "playdead lab exec agent -- true; $until_healed; exit 7"
+  says "$no_route"
+
+  ends 0 storm $options --node agent -- sh -c "$until_healed"
+  ends 0 storm $options -- sh -c "playdead lab exec agent -- sh -c '$until_healed'; true"
+  ends 0 storm --quiet-end 60s -- sh -c "$until_healed"
+}
+
+# runs_out_of_space ALARM [ETCD FLAG...]
+runs_out_of_space() {
+  hosts 3
+  nodes 3 'check = "etcd"'
+  for i in 1 2 3; do start_etcd $i 3 --quota-backend-bytes 1000000 "${@:2}"; done
+  becomes "n1:yes/yes n2:yes/yes n3:yes/yes"
+  ends 0 storm --nodes nodes.toml --quiet-end 60s -- sh -c "$until_healed"
+
+  fill='until head -c 300000 /dev/zero | etcdctl --endpoints 10.0.0.1:2379 put k 2>&1 | grep -q "space exceeded"; do :; done'
+  ends 3 storm --nodes nodes.toml --quiet-end 5s -- sh -c "$until_healed; $fill"
+  says "FAILED step" "n1 rejects writes (alarm $1)"
+  # An alarm does not affect the quorum.
+  becomes "n1:yes/yes n2:yes/yes n3:yes/yes"
+}
+
+test_a_storm_fails_if_etcd_is_out_of_space() {
+  runs_out_of_space NOSPACE
+}
+
+test_a_storm_fails_if_etcd_without_the_gateway_is_out_of_space() {
+  runs_out_of_space "NOSPACE or CORRUPT" --enable-grpc-gateway=false
+}

@@ -1,0 +1,49 @@
+#!/usr/bin/env bash
+# A background command is judged even if the scenario has no steps left.
+
+source "$TESTS/kit/src/cluster.sh"
+
+hosts 1
+nodes 1
+background() { echo "run = { background = true, command = '$1'${2:+, $2} }"; }
+
+test_a_command_with_an_expected_exit_code_must_exit() {
+  ends 3 scenario "$(background 'sleep 987' 'exit = 7')" "$(background 'sleep 987' 'exit = 0, node = "n1"')" \
+    "$(background 'sleep 987' 'exit = 137')" "$(background 'sleep 987' 'exit = 143, within = "2s"')" 'sleep = "0s"'
+  for step in 1:7 2:0 3:137 4:143; do
+    grep -E "^FAILED step ${step%:*}, sleep 987: still running after [0-9.]+ s, expected exit code ${step#*:}$" <<<"$said"
+  done
+  not pgrep -fx 'sleep 987'
+}
+
+test_a_command_with_an_expected_exit_code_may_outlast_the_steps() {
+  ends 0 scenario "$(background 'sleep 2; touch done; exit 7' 'exit = 7')" 'sleep = "0s"'
+  [ -e done ]
+  ends 3 scenario "$(background 'sleep 2; exit 6' 'exit = 7')" 'sleep = "0s"'
+  says "exit code 6, expected 7"
+}
+
+test_a_failure_of_the_last_steps_fails_the_scenario() {
+  ends 3 scenario "$(background false)"
+  says "FAILED step 1, false: exit code 1, expected 0"
+  ends 3 scenario "$(background 'sleep 2; exit 5' 'node = "n1"')" "repeat = { times = 1, steps = [{ $(background true) }] }"
+  says "FAILED step 1, sleep 2; exit 5: exit code 5, expected 0"
+  ends 0 scenario "$(background 'sleep 2; echo ready' 'output = "ready"')"
+}
+
+test_a_failure_at_start_up_is_noticed_although_the_later_steps_take_no_time() {
+  ends 3 scenario "$(background 'sleep 0.1; no-such-program')" 'heal = "all"'
+  says "exit code 127, expected 0"
+  ends 0 scenario "$(background 'sleep 987')" 'heal = "all"'
+}
+
+test_the_faults_last_while_the_scenario_waits() {
+  ends 3 scenario 'fault = "dead-host 10.0.0.254 --node n1"' "$(background 'sleep 1; ping -c1 -W1 10.0.0.254' 'node = "n1"')"
+  says "exit code 1, expected 0"
+}
+
+test_a_signal_ends_the_wait() {
+  ends 1 scenario "$(background 'sleep 1; kill -TERM $PPID; sleep 987' 'exit = 0, within = "1h"')"
+  says "interrupted by a signal"
+  not pgrep -fx 'sleep 987'
+}

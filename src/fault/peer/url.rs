@@ -12,6 +12,9 @@ use super::{go_dsn, libpq};
 const AMBIGUOUS_CREDENTIALS: &str = "cannot tell the URL's credentials from its host; percent-encode special \
                                      characters (%2F for '/', %40 for '@', %2C for ',') or omit the credentials";
 
+const AMBIGUOUS_SEPARATOR: &str = "a space or ';' in the URL may start another peer; separate peers with commas, and \
+                                   write %20 or %3B within a URL";
+
 /// Parameters that override the host or port, in libpq and JDBC.
 const ADDRESS_PARAMETERS: [&str; 5] = ["host", "hostaddr", "port", "portNumber", "serverName"];
 
@@ -50,11 +53,8 @@ impl<'a> Url<'a> {
         if lists_hosts(credentials) || (!allows_at_sign && has_at_sign_before_parameters(tail)) {
             return Err(AMBIGUOUS_CREDENTIALS.into());
         }
-        let mut words = tail.split(|c: char| c.is_whitespace() || c == ';').skip(1);
-        let is_peer = |word| split_scheme(word).is_some() || is_address(word) || go_dsn::is_dsn(word);
-        let names_host = |word: &str| word.starts_with("host=") || word.starts_with("hostaddr=");
-        if words.any(is_peer) || tail.split_whitespace().any(names_host) {
-            return Err("a URL is followed by another peer; separate peers with commas".into());
+        if may_hide_peer(tail) {
+            return Err(AMBIGUOUS_SEPARATOR.into());
         }
         if !is_http(&scheme) {
             check_hosts(hosts, tail)?;
@@ -116,6 +116,35 @@ fn authority(body: &str) -> &str {
     properties.map_or(authority, |(index, _)| &authority[..index])
 }
 
+/// Whether whitespace or a `;` in the path or parameters is followed by something that could be a peer. Only settings
+/// may follow, as in `?options=-c search_path=app` and `;User Id=sa`.
+fn may_hide_peer(tail: &str) -> bool {
+    let mut properties = tail.split(';');
+    let path_and_query = properties.next().unwrap_or_default();
+    if words_may_hide_peer(path_and_query) {
+        return true;
+    }
+    properties.any(|property| match split_setting(property) {
+        Some((_, value)) => split_scheme(value).is_some() || words_may_hide_peer(value),
+        None => !property.trim().is_empty(),
+    })
+}
+
+/// Examines the words after the first. No peer starts with `-`.
+fn words_may_hide_peer(text: &str) -> bool {
+    let mut words = text.split(char::is_whitespace).skip(1);
+    words.any(|word| match split_setting(word) {
+        Some((key, value)) => ["host", "hostaddr"].contains(&key) || split_scheme(value).is_some(),
+        None => !word.is_empty() && !word.starts_with('-'),
+    })
+}
+
+/// Splits `KEY=VALUE`. A key may contain spaces.
+fn split_setting(text: &str) -> Option<(&str, &str)> {
+    let (key, value) = text.split_once('=')?;
+    key.chars().all(|c| c.is_ascii_alphanumeric() || "-_. ".contains(c)).then_some((key, value))
+}
+
 /// Rejects a database URL whose client would connect to something other than `hosts`.
 fn check_hosts(hosts: &str, tail: &str) -> Result<(), String> {
     let mut names = parameters(tail).filter_map(|parameter| Some(parameter.split_once('=')?.0.trim()));
@@ -139,9 +168,12 @@ fn is_address(text: &str) -> bool {
     is_ip || (is_name && port.is_some_and(|port| port.split('-').all(|number| number.parse::<u32>().is_ok())))
 }
 
-/// Detects `a,user@b` and `user:password@a:1,user:password@b:2`, where the last `@` would hide the first host.
+/// Detects `a,user@b` and `user:password@a:1,user:password@b:2`, where the last `@` would hide the first host. The
+/// same goes for whitespace in place of the comma.
 fn lists_hosts(credentials: &str) -> bool {
-    let Some((before, after)) = credentials.rsplit_once(',') else { return false };
-    let first = before.split(',').next().unwrap_or_default();
-    !first.contains(':') || is_address(first) || (after.contains(':') && before.split([',', '@']).any(is_address))
+    let is_separator = |c: char| c == ',' || c.is_whitespace();
+    let Some((before, after)) = credentials.rsplit_once(is_separator) else { return false };
+    let first = before.split(is_separator).next().unwrap_or_default();
+    let has_address = before.split(|c| is_separator(c) || c == '@').any(is_address);
+    !first.contains(':') || is_address(first) || (after.contains(':') && has_address)
 }

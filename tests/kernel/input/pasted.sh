@@ -200,3 +200,19 @@ test_a_suggested_command_runs_as_printed() {
   says sudo
   [[ $said != *s3cret* ]]
 }
+
+test_a_peer_after_a_url_and_a_space_is_never_dropped() {
+  set_up
+  for list in 'redis://10.0.0.2/0 n3' 'redis://10.0.0.2;n3' 'http://10.0.0.2/health n3'; do
+    echo "$list" >peers.txt
+    ends 2 playdead dead-host "$list" --netns n1 --nodes nodes.toml
+    says "separate peers with commas"
+    ends 2 playdead dead-host --peers-from peers.txt --netns n1
+    says "separate peers with commas"
+    ends 2 scenario "fault = \"dead-host '$list' --node n1\""
+    says "separate peers with commas"
+    playdead session --netns n1 <<<"{\"do\":\"inject\",\"kind\":\"dead-host\",\"peers\":\"$list\"}" >reply
+    grep -q "separate peers with commas" reply
+  done
+  prints_nothing ip netns exec n1 nft list tables
+}

@@ -75,8 +75,14 @@ impl Keepalive {
 
 /// How late a kernel timer may fire before the probe concludes that it did not.
 const TIMER_SLACK: Duration = Duration::from_millis(500);
+/// How long a server may take to greet a new connection.
+const GREETING_WAIT: Duration = Duration::from_millis(250);
 
 impl Options {
+    fn greeting_wait(&self) -> Duration {
+        self.timeout.min(GREETING_WAIT)
+    }
+
     /// How long an open connection is watched after the event: for the timeout, but at least until the kernel's own
     /// timer must have ended it.
     fn watched(&self, probe: Probe) -> Duration {

@@ -36,11 +36,20 @@ pub(super) struct Opened {
 
 /// Opens the connection of one probe.
 pub(super) fn open(target: SocketAddr, probe: Probe, how: &Options) -> Result<Opened> {
+    // Its timer runs from the connect, so it must not age while the sending connections wait for a greeting.
+    if probe == Probe::Keepalive {
+        thread::sleep(how.greeting_wait());
+    }
+
     let mut trace = Trace::begin(target, probe);
     let socket = match dial(target, how.timeout)? {
         Dial::Connected(socket) => {
             trace.note(What::Connected);
             set_timers(&socket, probe, how).context("cannot set TCP timeouts on the probe connection")?;
+            // A greeting that arrived after the first request would count as its response.
+            if matches!(probe, Probe::Writing | Probe::UserTimeout) {
+                thread::sleep(how.greeting_wait());
+            }
             Ok(socket)
         }
         Dial::Failed(errno) => Err(format!("could not connect before the fault ({errno:?})")),

@@ -47,11 +47,21 @@ impl Report {
         Self { format: FORMAT.into(), timeout_ms: timeout.as_secs_f64() * 1e3, command, observations, verdict }
     }
 
+    /// Why the verdict is inconclusive, if it is.
+    pub(crate) fn inconclusive(&self) -> Option<&str> {
+        self.verdict.as_ref()?.inconclusive.as_deref()
+    }
+
+    /// Whether there is a verdict, and it is neither met nor inconclusive.
+    pub(crate) fn is_mismatch(&self) -> bool {
+        self.verdict.as_ref().is_some_and(|verdict| !verdict.met && verdict.inconclusive.is_none())
+    }
+
     /// Returns the delay before a retry, if other clients may have caused the mismatch. A neighbour lookup that another
     /// client started fails early, which looks like a router's rejection. Another client may also have used up the ICMP
     /// rate limit.
     pub(crate) fn look_again_after(&self) -> Option<Duration> {
-        let verdict = self.verdict.as_ref().filter(|verdict| !verdict.met)?;
+        let verdict = self.verdict.as_ref().filter(|verdict| verdict.differing().next().is_some())?;
         if verdict.expect == Expect::DeadHost {
             let is_early = |check: &Check| check.note.is_some() && check.seen.starts_with("EHOSTUNREACH");
             return verdict.differing().any(is_early).then_some(Duration::ZERO);

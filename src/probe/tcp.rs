@@ -40,13 +40,33 @@ pub(super) fn dial(target: SocketAddr, timeout: Duration) -> Result<Dial> {
     })
 }
 
-/// Connects and sends the request.
+/// Connects and sends the request. The first bytes from the peer may be a greeting, which a process can send without
+/// ever reading. Unless they are an HTTP response, a second connection therefore waits for a greeting before it sends.
 pub(super) fn probe(target: SocketAddr, how: &Options) -> Result<Ended> {
+    let start = Instant::now();
+    let first = attempt(target, how, Duration::ZERO)?;
+    if *first.outcome() != Outcome::Answered || first.first_line().is_some_and(|line| line.starts_with("HTTP/")) {
+        return Ok(first);
+    }
+
+    let greeting_wait = how.greeting_wait() + 2 * start.elapsed();
+    let second = attempt(target, how, greeting_wait)?;
+    // Only the first attempt has the times that a client sees.
+    Ok(if *second.outcome() == Outcome::Answered { first } else { second })
+}
+
+fn attempt(target: SocketAddr, how: &Options, greeting_wait: Duration) -> Result<Ended> {
     let mut trace = Trace::begin(target, Probe::Connect);
     match dial(target, how.timeout)? {
         Dial::Connected(socket) => {
             trace.note(What::Connected);
-            send_request(trace, &socket, how)
+            let outcome = match read_greeting(&mut trace, &socket, Instant::now() + greeting_wait)? {
+                Some(ending) => ending,
+                None => send_request(&mut trace, &socket, how)?,
+            };
+            trace.tcp = Some(tcp_info(&socket)?);
+            leave_quietly(&socket, &outcome);
+            Ok(trace.end(outcome))
         }
         Dial::Failed(errno) => {
             let outcome = trace.receive_failed(errno);
@@ -92,40 +112,53 @@ fn connected(trace: &mut Trace) -> Outcome {
     Outcome::Connected
 }
 
-/// Sends the request and waits for the first byte of a reply. Only this step detects a stopped process, because its
-/// kernel still accepts connections and acknowledges data.
-fn send_request(mut trace: Trace, socket: &Socket, how: &Options) -> Result<Ended> {
-    let request = how.request.once();
-    let outcome = if request.is_empty() {
-        Outcome::Connected
-    } else if let Err(errno) = send(socket, request) {
-        trace.send_failed(errno)
-    } else {
-        trace.sent();
-        answer(&mut trace, socket, Instant::now() + how.timeout)?
-    };
-    trace.tcp = Some(tcp_info(socket)?);
-    leave_quietly(socket, &outcome);
-    Ok(trace.end(outcome))
+/// Reads all that the peer sends unasked. Returns an outcome if the connection ends meanwhile.
+fn read_greeting(trace: &mut Trace, socket: &Socket, until: Instant) -> Result<Option<Outcome>> {
+    while Instant::now() < until {
+        match read_once(trace, socket, until)? {
+            Some(Outcome::Answered) | None => {}
+            ending => return Ok(ending),
+        }
+    }
+    Ok(None)
 }
 
-fn answer(trace: &mut Trace, socket: &Socket, until: Instant) -> Result<Outcome> {
+/// Sends the request and waits for the first byte of a reply. Only this step detects a stopped process, because its
+/// kernel still accepts connections and acknowledges data.
+fn send_request(trace: &mut Trace, socket: &Socket, how: &Options) -> Result<Outcome> {
+    let request = how.request.once();
+    if request.is_empty() {
+        return Ok(Outcome::Connected);
+    }
+    if let Err(errno) = send(socket, request) {
+        return Ok(trace.send_failed(errno));
+    }
+    trace.sent();
+
+    match read_once(trace, socket, Instant::now() + how.timeout)? {
+        Some(outcome) => Ok(outcome),
+        None => unanswered(socket),
+    }
+}
+
+/// Waits for data, EOF or an error. Returns `None` on timeout.
+fn read_once(trace: &mut Trace, socket: &Socket, until: Instant) -> Result<Option<Outcome>> {
     let mut buffer = [0; 4096];
     while readable(socket, until)? {
         match receive(socket, &mut buffer) {
             Received::Data(bytes) => {
                 trace.received(&buffer[..bytes]);
-                return Ok(Outcome::Answered);
+                return Ok(Some(Outcome::Answered));
             }
             Received::EndOfFile => {
                 trace.note(What::EndOfFile);
-                return Ok(Outcome::EndOfFile);
+                return Ok(Some(Outcome::EndOfFile));
             }
-            Received::Failed(errno) => return Ok(trace.receive_failed(errno)),
+            Received::Failed(errno) => return Ok(Some(trace.receive_failed(errno))),
             Received::Nothing => {}
         }
     }
-    unanswered(socket)
+    Ok(None)
 }
 
 /// Without a reply, checks whether the peer's kernel has acknowledged the data.

@@ -87,6 +87,14 @@ pub(super) struct Ended {
 }
 
 impl Ended {
+    pub(super) fn outcome(&self) -> &Outcome {
+        &self.outcome
+    }
+
+    pub(super) fn first_line(&self) -> Option<&str> {
+        self.trace.first_line.as_deref()
+    }
+
     pub(super) fn since(self, zero: Instant) -> Observation {
         let Trace { target, probe, started, steps, sent, first_line, tcp, errors, .. } = self.trace;
         let from = if probe.opens_before() { zero } else { started };

@@ -86,9 +86,9 @@ impl FaultVerdict {
     pub(crate) fn as_expected(&self) -> Option<bool> {
         // The probes of a slow fault have no verdict. Their mismatches are in `differs`.
         let is_slow = self.status.fault.kind == verb::SLOW;
-        let is_met = |probed: &Look| probed.report.verdict.as_ref().map_or(is_slow, |verdict| verdict.met);
+        let agrees = |Look { report, .. }: &Look| (is_slow || report.verdict.is_some()) && !report.is_mismatch();
         let is_judged = self.not_judged.is_empty() && !self.looks.is_empty();
-        if self.differs.is_empty() && self.looks.iter().all(is_met) { is_judged.then_some(true) } else { Some(false) }
+        if self.differs.is_empty() && self.looks.iter().all(agrees) { is_judged.then_some(true) } else { Some(false) }
     }
 }
 
@@ -269,6 +269,7 @@ fn verify_fault(
         }
     }
     published::probe(surveyed, fault, &to_published, &probe_request, &mut report)?;
+    report.not_judged.extend(report.looks.iter().filter_map(|look| look.report.inconclusive()).map(str::to_owned));
     Ok(report)
 }
 

@@ -12,9 +12,10 @@ use crate::probe::Report;
 pub(crate) fn render(request: &ProbeRequest, report: &Report) -> Rendered {
     let text = if request.brief { text::brief(&report.observations) } else { text::render(report) };
     // If the command failed, there was no failure to judge.
-    let code = match (&report.command, &report.verdict) {
-        (Some(ran), _) if ran.exit_code != 0 => ran.exit_code,
-        (_, Some(verdict)) if !verdict.met => 3,
+    let code = match &report.command {
+        Some(ran) if ran.exit_code != 0 => ran.exit_code,
+        _ if report.is_mismatch() => 3,
+        _ if report.inconclusive().is_some() => 1,
         _ => 0,
     };
     Rendered { code, ..Rendered::new(text, json!(report)) }

@@ -114,6 +114,10 @@ fn queued(error: &QueuedError) -> String {
 }
 
 fn verdict_text(verdict: &Verdict) -> String {
+    if let Some(reason) = &verdict.inconclusive {
+        return format!("{}: inconclusive: {reason}\n", verdict.expect);
+    }
+
     let mut text = String::new();
     let _ = writeln!(text, "{}: {}", verdict.expect, if verdict.met { "as expected" } else { "NOT as expected" });
     for check in verdict.differing() {

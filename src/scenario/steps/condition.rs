@@ -101,7 +101,10 @@ impl Runner<'_> {
         let peers = request.peers.iter().map(|peer| peer.text.as_str()).collect::<Vec<_>>().join(", ");
         let (from, start) = (target.label.clone(), Instant::now());
         let report = self.cancel.run(move || ops::probe_once(&target, &request, || None))??;
-        let text = format!("{peers}: {}", summarize(&report.observations));
+        let mut text = format!("{peers}: {}", summarize(&report.observations));
+        if let Some(reason) = report.inconclusive() {
+            text = format!("{text}; inconclusive: {reason}");
+        }
         let is_met = report.verdict.as_ref().is_none_or(|verdict| verdict.met);
         let mut report = serde_json::to_value(report)?;
         report["took_ms"] = (start.elapsed().as_secs_f64() * 1e3).into();

@@ -3,4 +3,4 @@
 mod active_faults;
 mod real_failures;
 
-testkit::shell_modules!(slow_link);
+testkit::shell_modules!(evidence, slow_link);

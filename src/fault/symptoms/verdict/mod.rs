@@ -42,8 +42,11 @@ pub struct Alternative {
 pub struct Verdict {
     /// What was expected.
     pub expect: Expect,
-    /// True if at least one probe ran, and all that ran agree.
+    /// True if at least one probe ran, all that ran agree, and the verdict is not inconclusive.
     pub met: bool,
+    /// Which evidence is missing, although all probes that ran agree.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inconclusive: Option<String>,
     /// The other states that would give the same observations.
     pub also_fits: Vec<Alternative>,
     /// One check per observation, in the given order.
@@ -62,7 +65,30 @@ pub fn judge(expect: Expect, seen: &[Observation]) -> Verdict {
     let checks = checked(expect, seen);
     let others = expect.others().into_iter().filter(|other| met(&checked(*other, seen)));
     let also_fits = others.map(|other| Alternative { expect: other, told_by: told_by(expect, other, seen) }).collect();
-    Verdict { expect, met: met(&checks), also_fits, checks }
+
+    let agrees = met(&checks);
+    let mut inconclusive = None;
+    if agrees {
+        inconclusive = seen.chunk_by(|a, b| a.target == b.target).find_map(|seen| missing_evidence(expect, seen));
+    }
+    Verdict { expect, met: agrees && inconclusive.is_none(), inconclusive, also_fits, checks }
+}
+
+/// Explains why the matching observations of one address do not prove the expected state. A probe that the user left
+/// out is not missing.
+fn missing_evidence(expect: Expect, seen: &[Observation]) -> Option<String> {
+    let fits = |other: Expect| met(&checked(other, seen));
+    // No connection can be opened in advance to a peer that has already failed. Only a reboot has no other symptom.
+    let is_needed = |observation: &&Observation| !observation.probe.opens_before() || expect == Expect::Rebooted;
+    for observation in seen.iter().filter(is_needed) {
+        let Observation { outcome: Outcome::Untried { why }, probe, target, .. } = observation else { continue };
+        let mut others = expect.others().into_iter();
+        if let Some(other) = others.find(|other| fits(*other) && distinguishes(*probe, expect, *other, is_v6(*target)))
+        {
+            return Some(format!("the results also match {other}, and the {probe} probe could not run ({why})"));
+        }
+    }
+    None
 }
 
 fn checked(expect: Expect, seen: &[Observation]) -> Vec<Check> {
@@ -78,11 +104,12 @@ fn met(checks: &[Check]) -> bool {
 fn told_by(one: Expect, other: Expect, seen: &[Observation]) -> Vec<Probe> {
     let v6 = seen.first().is_some_and(|observation| is_v6(observation.target));
     let made = |probe: Probe| seen.iter().any(|observation| observation.probe == probe);
-    let apart = |probe: Probe| {
-        let theirs = allowed(other, probe, v6);
-        allowed(one, probe, v6).iter().all(|outcome| !theirs.contains(outcome))
-    };
-    Probe::ALL.into_iter().filter(|probe| !made(*probe) && apart(*probe)).collect()
+    Probe::ALL.into_iter().filter(|probe| !made(*probe) && distinguishes(*probe, one, other, v6)).collect()
+}
+
+fn distinguishes(probe: Probe, one: Expect, other: Expect, v6: bool) -> bool {
+    let theirs = allowed(other, probe, v6);
+    allowed(one, probe, v6).iter().all(|outcome| !theirs.contains(outcome))
 }
 
 fn check(expect: Expect, seen: &Observation) -> Check {
@@ -91,6 +118,7 @@ fn check(expect: Expect, seen: &Observation) -> Check {
         Outcome::Untried { .. } => None,
         // An error on an established connection must not count as a failure to connect.
         Outcome::Errno { .. } if seen.probe == Probe::Connect && seen.connected_ms().is_some() => Some(false),
+        _ if closed_before_request(seen) => Some(false),
         _ => Some(allowed.contains(&seen.outcome) && errors_agree(expect, seen) && is_timely(expect, seen)),
     };
     Check {
@@ -103,9 +131,17 @@ fn check(expect: Expect, seen: &Observation) -> Check {
     }
 }
 
+/// A server that turns clients away sends a greeting and closes the connection without reading.
+fn closed_before_request(seen: &Observation) -> bool {
+    seen.probe == Probe::Connect && seen.outcome == Outcome::EndOfFile && seen.sent == 0
+}
+
 /// Describes the observation, including the timing or ICMP error if that is what differs.
 fn described(expect: Expect, seen: &Observation) -> String {
     let mut text = seen.summary();
+    if closed_before_request(seen) {
+        text.push_str(" before the request");
+    }
     if !is_timely(expect, seen) {
         let _ = write!(text, " after {:.1} ms", seen.took_ms);
     }

@@ -109,6 +109,23 @@ fn what_could_not_be_tried_neither_meets_nor_breaks_an_expectation() {
 }
 
 #[test]
+fn a_probe_that_could_not_run_makes_the_verdict_inconclusive_only_if_it_would_decide() {
+    for (expect, connect, untried, is_inconclusive) in [
+        (Expect::Hush, Outcome::Silence, Probe::Ping, true),
+        (Expect::DeadHost, Outcome::Silence, Probe::RawPing, true),
+        (Expect::Rebooted, Outcome::Answered, Probe::Writing, true),
+        (Expect::DeadHost, Outcome::errno("EHOSTUNREACH"), Probe::Ping, false),
+        (Expect::DeadProcess, Outcome::errno("ECONNREFUSED"), Probe::Ping, false),
+        (Expect::DeadProcess, Outcome::errno("ECONNREFUSED"), Probe::Writing, false),
+        (Expect::Alive, Outcome::Answered, Probe::Writing, false),
+    ] {
+        let untried = seen("10.0.0.2:1", untried, Outcome::Untried { why: "EPERM".into() });
+        let verdict = judge(expect, &[seen("10.0.0.2:1", Probe::Connect, connect), untried]);
+        assert_eq!((verdict.inconclusive.is_some(), verdict.met), (is_inconclusive, !is_inconclusive), "{verdict:#?}");
+    }
+}
+
+#[test]
 fn what_the_probes_cannot_tell_apart_is_named_with_the_probes_that_could() {
     let verdict = judge(Expect::DeadHost, &[seen("10.0.0.2:1", Probe::Connect, Outcome::Silence)]);
     let [hush] = verdict.also_fits.as_slice() else { panic!("{verdict:#?}") };

@@ -56,7 +56,15 @@ struct Cache {
     access: Option<Access>,
     voter: Option<bool>,
     member_id: Option<String>,
+    membership: Membership,
     ports: PortFinder,
+}
+
+/// What the health checks so far have shown about a node's place in its cluster.
+#[derive(Default)]
+pub(super) struct Membership {
+    pub(super) cluster_id: Option<String>,
+    pub(super) is_removed: bool,
 }
 
 /// The current state of a node.
@@ -370,6 +378,11 @@ impl Cluster {
         let mut cache = self.cache(name).ok()?;
         cache.member_id = reported.or(cache.member_id.take());
         cache.member_id.clone()
+    }
+
+    /// Reads or updates what is known about a node's membership.
+    pub(super) fn with_membership<T>(&self, name: &str, access: impl FnOnce(&mut Membership) -> T) -> Result<T> {
+        Ok(access(&mut self.cache(name)?.membership))
     }
 }
 

@@ -57,7 +57,7 @@ fn text(snapshot: &Snapshot) -> String {
 fn row(view: &View) -> [String; 7] {
     let answer = &view.answer;
     [
-        if view.is_voter() { view.node.clone() } else { format!("{} (non-voter)", view.node) },
+        member(view),
         view.from.clone().unwrap_or_else(|| "itself".into()),
         live(&answer.live),
         view.able.as_ref().map(able).unwrap_or_default(),
@@ -65,6 +65,16 @@ fn row(view: &View) -> [String; 7] {
         answer.leader.clone().unwrap_or_default(),
         answer.term.map(|term| term.to_string()).unwrap_or_default(),
     ]
+}
+
+fn member(view: &View) -> String {
+    if view.answer.is_removed {
+        format!("{} (not in the member list)", view.node)
+    } else if view.is_voter() {
+        view.node.clone()
+    } else {
+        format!("{} (non-voter)", view.node)
+    }
 }
 
 fn live(live: &Live) -> String {

@@ -71,6 +71,62 @@ test_a_learner_does_not_count() {
   ends 3 playdead quorum --nodes nodes.toml --wait 1ms
 }
 
+# Prints a command that removes m3, and can be repeated. etcd may apply the request without a reply.
+print_removal_of_m3() {
+  local id
+  id=$(etcdctl --endpoints 10.0.0.1:2379 member list | grep 10.0.0.3: | cut -d, -f1)
+  echo "etcdctl --endpoints 10.0.0.1:2379 member remove $id 2>&1 | grep 'member not found'"
+}
+
+a_removed_member_does_not_count() {
+  hosts 3
+  nodes 3 'check = "etcd"'
+  for i in 1 2 3; do start_etcd $i 3 --strict-reconfig-check=false "$@"; done
+  becomes "n1:yes/yes n2:yes/yes n3:yes/yes"
+  signal KILL 3
+  becomes "n1:yes/yes n2:yes/yes n3:no/no"
+  ends 3 scenario 'wait = { steady = "1ms", within = "1s" }'
+
+  ends 0 scenario "wait.command = \"$(print_removal_of_m3)\"" 'wait = { steady = "100ms", quorum = "all", able = "all" }'
+  ends 0 scenario 'wait.steady = "100ms"'
+  ends 0 playdead quorum --nodes nodes.toml --wait 60s
+  says "n3 (not in the member list)" "reaches 1 of 1"
+}
+
+test_a_removed_member_does_not_count_until_it_is_added_again() {
+  a_removed_member_does_not_count
+  # The new entry has neither the name nor the address of a node.
+  add="etcdctl --endpoints 10.0.0.1:2379 member add m3 --peer-urls http://localhost:12380"
+  ends 3 scenario 'wait.steady = "1ms"' "run.command = '$add'" 'expect.quorum = "all"'
+  says "n3 has no quorum"
+}
+
+test_a_removed_member_does_not_count_without_the_gateway() {
+  a_removed_member_does_not_count --enable-grpc-gateway=false
+}
+
+test_a_running_member_stops_counting_when_it_is_removed() {
+  hosts 3
+  nodes 3 'check = "etcd"'
+  for i in 1 2 3; do start_etcd $i 3 --strict-reconfig-check=false; done
+  becomes "n1:yes/yes n2:yes/yes n3:yes/yes"
+  ends 0 scenario 'wait.steady = "1ms"' 'partition = "--isolate n3"' 'wait.quorum = ["n1", "n2"]' \
+    "wait.command = \"$(print_removal_of_m3)\"" 'wait.steady = "100ms"' 'expect.live = "n3"'
+}
+
+test_a_member_of_another_cluster_is_not_taken_for_a_removed_one() {
+  hosts 3
+  nodes 3 'check = "etcd"'
+  for i in 1 2; do start_etcd $i 2; done
+  start_etcd 3 3 --initial-cluster m3=http://10.0.0.3:2380
+  becomes "n1:yes/yes n2:yes/yes n3:yes/yes"
+  ends 3 scenario 'wait.quorum = "all"' 'fault = "dead-process n3:2379 --node n3"' 'expect.quorum = "all"'
+  says "n3 has no quorum"
+  for i in 1 2; do signal KILL $i; done
+  becomes "n1:no/no n2:no/no n3:yes/yes"
+  ends 3 playdead quorum --nodes nodes.toml --wait 1ms
+}
+
 waiting_ends_when_a_late_member_starts_or_is_removed() {
   start_two_of_three_members
   playdead quorum -v etcd://10.0.0.1:2379 --wait 60s 2>log &

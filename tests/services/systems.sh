@@ -146,6 +146,30 @@ test_the_leader_of_redis_sentinel_is_the_node_of_the_master() {
   grep -q "rejected the password" /run/health.json
 }
 
+test_sentinels_without_a_working_master_have_no_quorum() {
+  start_sentinel
+  nodes 3 'check = "redis-sentinel"'
+  for i in 1 2 3; do eventually knows_both_others $i; done
+  # The sentinels must not be the ones to notice.
+  set_down_after() { for i in 1 2 3; do redis-cli -h 10.0.0.$i -p 26379 sentinel set mymaster down-after-milliseconds "$1"; done; }
+  set_down_after 600000
+  ends 0 playdead quorum --nodes nodes.toml --wait 60s
+  master=$(redis-cli -h 10.0.0.1 info server | sed -n 's/^process_id:\([0-9]*\).*/\1/p')
+  kill -STOP "$master"
+  ends 3 playdead quorum --nodes nodes.toml --wait 1ms
+  kill -CONT "$master"
+  ends 0 playdead quorum --nodes nodes.toml --wait 60s
+
+  for i in 3 2 1; do redis-cli -h 10.0.0.$i shutdown nosave; done
+  ends 3 playdead quorum --nodes nodes.toml --wait 1s
+  ends 3 scenario 'expect.quorum = "n2"'
+  playdead session <<<'{"do":"quorum","members":[{"netns":"n1"}],"check":"redis-sentinel","wait":"1ms"}' >reply
+  jq -e '[.. | .code? | numbers] == [3]' reply
+  set_down_after 100
+  becomes "n1:yes/no n2:yes/no n3:yes/no leader:null"
+  grep -q "the master is down" /run/health.json
+}
+
 test_the_host_name_of_a_redis_master_is_resolved_where_the_sentinel_runs() {
   mount -t tmpfs tmpfs /etc/netns
   # Debian maps a host's own name to 127.0.1.1.
@@ -204,6 +228,51 @@ test_patroni_members_need_the_dcs_and_the_primary() {
   eventually set_failsafe_mode false
   for i in 1 2 3; do eventually reports $i '.cluster_unlocked | not'; done
   isolate leader
+}
+
+test_a_patroni_replica_must_replicate() {
+  start_patroni
+  nodes 3 'check = "patroni"'
+  is_healthy() { ends 0 playdead quorum --nodes nodes.toml --wait "${DEADLINE}s"; }
+  DEADLINE=$((3 * DEADLINE)) is_healthy
+  becomes "n1:yes/yes n2:yes/yes n3:yes/yes leader:n[123]"
+  primary=$(leader)
+  replica=n$((${primary#n} % 3 + 1))
+  sql() { ip netns exec "$1" psql -h 127.0.0.1 -U postgres -Atc "$2"; }
+  fails_with() {
+    playdead quorum --nodes nodes.toml | grep "^$replica .*no: $1" >/dev/null &&
+      ends 3 playdead quorum --nodes nodes.toml --wait 1ms
+  }
+
+  sql "$replica" 'select pg_wal_replay_pause()'
+  eventually fails_with "the replica has paused WAL replay"
+  sql "$replica" 'select pg_wal_replay_resume()'
+  is_healthy
+
+  # Patroni's own port stays reachable.
+  playdead dead-process "$primary:5432" --node "$replica" --nodes nodes.toml --for 1h
+  eventually fails_with "the replica does not stream"
+  playdead heal --nodes nodes.toml
+  is_healthy
+  ends 0 scenario "fault = 'dead-process $primary:5432 --node $replica'" "wait.no-quorum = '$replica'"
+  is_healthy
+
+  # Without a timeout, the primary keeps reporting a stream to a receiver that has stopped.
+  sql "$primary" 'alter system set wal_sender_timeout = 0'
+  sql "$primary" 'select pg_reload_conf()'
+  receiver=$(sql "$replica" 'select pid from pg_stat_wal_receiver')
+  kill -STOP "$receiver"
+  sql "$primary" 'create table written (n int)'
+  eventually fails_with "the replica is behind"
+  kill -CONT "$receiver"
+
+  # Replicas that follow a busy primary are always a little behind.
+  echo 'insert into written values (1)' >insert.sql
+  spawn "${primary#n}" load pgbench -n -h 127.0.0.1 -U postgres -f insert.sql -R 200 -T 600 postgres
+  has_rows() { [ "$(sql "$replica" 'select count(*) > 0 from written')" = t ]; }
+  eventually has_rows
+  is_healthy
+  for _ in 1 2 3 4 5; do ends 0 playdead quorum --nodes nodes.toml --wait 1ms --timeout 30s; done
 }
 
 test_a_read_only_zookeeper_has_no_quorum_and_an_observer_no_vote() {

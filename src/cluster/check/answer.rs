@@ -2,7 +2,8 @@
 //!
 //! "No" needs evidence from the member or the network. A query that could not be made or understood is "unknown".
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
 
@@ -50,6 +51,17 @@ pub(crate) struct Answer {
     /// The members that it knows to have no vote.
     #[serde(default)]
     pub(crate) non_voters: Vec<String>,
+    /// The cluster's member list, with the references of each entry. Empty if the member has none to report.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) members: Vec<Vec<String>>,
+    /// Whether the cluster no longer lists this member. This is concluded from the answers of the others.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub(crate) is_removed: bool,
+    /// Those of the node's ports that are open for UDP, but not for TCP. Only its own namespace shows them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) udp_ports: Vec<u16>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) replication: Option<Replication>,
     /// Its quorum answer may come from a cache, and counts only while the member reaches the leader.
     #[serde(default)]
     pub(crate) must_reach_leader: bool,
@@ -59,6 +71,24 @@ pub(crate) struct Answer {
     /// An older host always checks actively.
     #[serde(default, skip_serializing_if = "Evidence::is_active")]
     pub(crate) evidence: Evidence,
+}
+
+/// The state of a PostgreSQL server's replication.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Replication {
+    /// The end of the write-ahead log that the server has written or received.
+    pub(crate) position: Option<u64>,
+    /// Whether the server itself reports that it streams from another. Patroni before 3.0.4 never does.
+    pub(crate) is_streaming: bool,
+    /// The clients that stream from this server.
+    pub(crate) standbys: Vec<Standby>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Standby {
+    pub(crate) name: String,
+    /// `None` for a Unix socket.
+    pub(crate) address: Option<IpAddr>,
 }
 
 impl Answer {
@@ -73,6 +103,10 @@ impl Answer {
             term: None,
             voter: None,
             non_voters: Vec::new(),
+            members: Vec::new(),
+            is_removed: false,
+            udp_ports: Vec::new(),
+            replication: None,
             must_reach_leader: false,
             alarms: Vec::new(),
             evidence: Evidence::Passive,

@@ -40,7 +40,7 @@ impl Driver for Etcd {
     fn query(&self, endpoint: &Endpoint) -> Result<Answer, QueryError> {
         let mut client = Client::new(endpoint);
         let mut status = client.status()?;
-        let members = client.gateway_members().unwrap_or_default();
+        let mut members = client.gateway_members().unwrap_or_default();
         let quorum = if status.is_learner {
             Quorum::Unknown("learners do not serve linearizable reads".into())
         } else if endpoint.evidence == Evidence::Passive {
@@ -53,6 +53,9 @@ impl Driver for Etcd {
                 if !client.has_gateway {
                     status.alarms = client.health_alarms()?;
                 }
+                if members.is_empty() {
+                    members = client.peer_port_members(&status.id).unwrap_or_default();
+                }
             }
             quorum
         };
@@ -64,6 +67,7 @@ impl Driver for Etcd {
             voter: Some(!status.is_learner),
             non_voters: members.iter().filter(|member| member.is_learner).flat_map(Member::references).collect(),
             alarms: status.alarms,
+            members: members.iter().map(|member| member.references().collect()).collect(),
             ..Answer::new(Live::Yes, quorum)
         })
     }
@@ -200,17 +204,21 @@ impl<'a> Client<'a> {
         })
     }
 
-    /// Without the gateway, only the peer port has the list. That port is guessed, so the list must contain `own_id`.
     pub(crate) fn members(&mut self, own_id: &str) -> Result<Vec<Member>, QueryError> {
-        self.gateway_members().or_else(|error| {
-            let client = self.endpoint.address;
-            let from_port = |port: u16| {
-                let endpoint = Endpoint { address: SocketAddr::new(client.ip(), port), ..*self.endpoint };
-                let members: Vec<Member> = get_from_peer_port(&endpoint, "/members").ok()?.json().ok()?;
-                members.iter().any(|member| member.id == own_id).then_some(members)
-            };
-            [client.port().saturating_add(1), DEFAULT_PEER_PORT].into_iter().find_map(from_port).ok_or(error)
-        })
+        self.gateway_members().or_else(|error| self.peer_port_members(own_id).ok_or(error))
+    }
+
+    /// Without the gateway, only the peer port has the list. That port is guessed, so the list must contain `own_id`.
+    fn peer_port_members(&self, own_id: &str) -> Option<Vec<Member>> {
+        let client = self.endpoint.address;
+        let from_port = |port: u16| {
+            let endpoint = Endpoint { address: SocketAddr::new(client.ip(), port), ..*self.endpoint };
+            let members: Vec<Member> = get_from_peer_port(&endpoint, "/members").ok()?.json().ok()?;
+            members.iter().any(|member| member.id == own_id).then_some(members)
+        };
+        let mut ports = vec![client.port().saturating_add(1), DEFAULT_PEER_PORT];
+        ports.dedup();
+        ports.into_iter().find_map(from_port)
     }
 
     fn gateway_members(&mut self) -> Result<Vec<Member>, QueryError> {

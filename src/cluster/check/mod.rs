@@ -20,7 +20,7 @@ mod zookeeper;
 
 pub(super) mod etcd;
 
-pub(crate) use answer::{Answer, Live, Quorum};
+pub(crate) use answer::{Answer, Live, Quorum, Replication, Standby};
 pub(crate) use driver::Question;
 pub(crate) use endpoint::{Access, Endpoint, QueryError, first_to_accept};
 pub(crate) use evidence::Evidence;

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::answer::{Answer, Quorum};
+use super::answer::{Answer, Quorum, Replication, Standby};
 use super::driver::{DefaultPorts, Question};
 use super::endpoint::QueryError;
 use super::http::{Preset, leader_by_status, live_by_status, quorum_by_status};
@@ -33,10 +33,28 @@ fn patroni_status(response: &Response, answer: &mut Answer) -> Result<(), QueryE
     };
     answer.quorum = patroni_quorum(&status, now.as_second().saturating_sub(seen));
     answer.term = status["timeline"].as_u64();
+    answer.replication = Some(patroni_replication(&status));
     // `dcs_last_seen` stays recent while a replica reaches an etcd member, even one without a quorum. Failsafe mode
     // stays active on a replica for `ttl` seconds after the primary's last call.
     answer.must_reach_leader = true;
     Ok(())
+}
+
+fn patroni_replication(status: &Value) -> Replication {
+    let positions = ["location", "received_location", "replayed_location"].map(|key| status["xlog"][key].as_u64());
+    let mut standbys = Vec::new();
+    for sender in status["replication"].as_array().into_iter().flatten() {
+        if sender["state"] == "streaming" {
+            let name = sender["application_name"].as_str().unwrap_or_default().to_owned();
+            let address = sender["client_addr"].as_str().and_then(|address| address.parse().ok());
+            standbys.push(Standby { name, address });
+        }
+    }
+    Replication {
+        position: positions.into_iter().flatten().max(),
+        is_streaming: status["replication_state"] == "streaming",
+        standbys,
+    }
 }
 
 /// `age` is the number of seconds since the member last reached the DCS.
@@ -52,6 +70,7 @@ fn patroni_quorum(status: &Value, age: i64) -> Quorum {
     let is_primary = status["role"] == "primary" || status["role"] == "master";
     // The state is "unknown" if PostgreSQL runs but Patroni's own query failed. Other clients may still be served.
     match (status["state"].as_str().unwrap_or("unknown"), lost_dcs) {
+        ("running", None) if status["xlog"]["paused"] == true => Quorum::No("the replica has paused WAL replay".into()),
         ("running", None) => Quorum::Yes,
         ("unknown", None) => Quorum::Unknown("Patroni cannot query PostgreSQL".into()),
         // It accepts writes until it is demoted. That never happens in a paused cluster, or if failsafe mode starts.

@@ -41,10 +41,8 @@ impl Check {
     /// The evidence that the check gives if it is asked for `wanted`.
     pub(crate) fn evidence(&self, wanted: Evidence) -> Evidence {
         match self {
-            Self::Etcd | Self::Consul | Self::Command(_) => wanted,
-            Self::Zookeeper | Self::Cockroachdb | Self::Patroni | Self::Nats | Self::RedisSentinel | Self::Tcp => {
-                Evidence::Passive
-            }
+            Self::Etcd | Self::Consul | Self::RedisSentinel | Self::Command(_) => wanted,
+            Self::Zookeeper | Self::Cockroachdb | Self::Patroni | Self::Nats | Self::Tcp => Evidence::Passive,
             // What a request for the user's path does is unknown.
             Self::Http(_) => Evidence::Active,
         }

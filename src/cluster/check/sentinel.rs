@@ -1,12 +1,17 @@
 //! The Redis Sentinel check. The leader is the node that runs the Redis master.
+//!
+//! Sentinels agree with each other even if no Redis server runs, so a quorum also needs a working master. A sentinel
+//! notices a silent master only after its next ping, so an active check connects to the master as well.
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Take};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::mpsc::channel;
+use std::time::Duration;
 
 use super::answer::{Answer, Live, Quorum};
 use super::driver::{DefaultPorts, Driver, Question};
-use super::endpoint::{Credentials, Endpoint, QueryError, Stream};
+use super::endpoint::{Credentials, Endpoint, QueryError, Stream, first_to_accept};
+use super::tcp::Tcp;
 use crate::linux::net::resolve;
 use crate::linux::thread::start;
 
@@ -41,13 +46,23 @@ impl Driver for Sentinel {
         let master = client.call(&["SENTINEL", "MASTER", &name])?.values()?;
         let term = fields(&master, "config-epoch").next().and_then(|epoch| epoch.parse().ok());
         let mut answer = Answer { term, ..Answer::new(Live::Yes, quorum) };
-        if let Some((host, port)) = working_master(&master) {
-            let address = host.parse().map(|ip| SocketAddr::new(ip, port));
-            answer.leader = Some(address.as_ref().map_or_else(|_| host.to_owned(), SocketAddr::to_string));
-            if address.is_err() && answer.quorum == Quorum::Yes {
-                let addresses = look_up(endpoint, host).unwrap_or_default();
-                answer.leader_addresses = addresses.into_iter().map(|ip| SocketAddr::new(ip, port)).collect();
-            }
+        if answer.quorum == Quorum::Yes {
+            answer.quorum = reported_master_state(&master, endpoint.timeout);
+        }
+        let Some((host, port)) = working_master(&master) else { return Ok(answer) };
+        let address = host.parse().map(|ip| SocketAddr::new(ip, port)).ok();
+        answer.leader = Some(address.map_or_else(|| host.to_owned(), |address| address.to_string()));
+        if answer.quorum != Quorum::Yes {
+            return Ok(answer);
+        }
+
+        let mut addresses = Vec::from_iter(address);
+        if address.is_none() {
+            addresses.extend(look_up(endpoint, host).into_iter().flatten().map(|ip| SocketAddr::new(ip, port)));
+            answer.leader_addresses = addresses.iter().map(|address| as_seen_by_others(*address, endpoint)).collect();
+        }
+        if endpoint.evidence.is_active() && !addresses.is_empty() {
+            answer.quorum = check_master(endpoint, &addresses)?;
         }
         Ok(answer)
     }
@@ -82,6 +97,44 @@ fn only_master(masters: &[String]) -> Result<String, QueryError> {
     }
 }
 
+/// What the sentinel knows about the master. It declares a master down only after `down-after-milliseconds`.
+fn reported_master_state(master: &[String], timeout: Duration) -> Quorum {
+    let field = |key: &str| fields(master, key).next().unwrap_or_default();
+    let flags = field("flags");
+    let unanswered_for = Duration::from_millis(field("last-ping-sent").parse().unwrap_or(0));
+    if flags.split(',').any(|flag| flag == "s_down" || flag == "o_down") {
+        Quorum::No("the sentinel reports that the master is down".into())
+    } else if flags != "master" {
+        Quorum::Unknown(format!("the sentinel reports the master as {flags}"))
+    } else if field("role-reported") == "slave" {
+        Quorum::Unknown("the master reports that it is a replica".into())
+    } else if unanswered_for > timeout {
+        Quorum::Unknown("the master has not answered the sentinel's last ping".into())
+    } else {
+        Quorum::Yes
+    }
+}
+
+/// Tests the master's liveness, which needs neither its password nor its certificate. Its address may be valid only in
+/// the sentinel's namespace. If that is on another host, the sentinel's report stands.
+fn check_master(sentinel: &Endpoint, addresses: &[SocketAddr]) -> Result<Quorum, QueryError> {
+    let Some(ns) = sentinel.server_ns else { return Ok(Quorum::Yes) };
+    let query = || {
+        let address = first_to_accept(addresses, sentinel.timeout)?;
+        Tcp.query(&Endpoint { address, server_ns: None, ..*sentinel })
+    };
+    let live = match ns.run(query).map_err(|error| QueryError::Local(format!("{error:#}")))? {
+        Ok(answer) => answer.live,
+        Err(error @ QueryError::Local(_)) => return Err(error),
+        Err(error) => Answer::from_error(&error).live,
+    };
+    Ok(match live {
+        Live::Yes | Live::PeerPort => Quorum::Yes,
+        Live::No(reason) => Quorum::No(format!("master {}: {reason}", addresses[0])),
+        Live::Unknown(reason) => Quorum::Unknown(format!("master {}: {reason}", addresses[0])),
+    })
+}
+
 /// A sentinel keeps reporting a master that is down until the failover has finished.
 fn working_master(master: &[String]) -> Option<(&str, u16)> {
     let field = |key: &str| fields(master, key).next();
@@ -94,10 +147,13 @@ fn look_up(endpoint: &Endpoint, host: &str) -> Option<Vec<IpAddr>> {
     let (ns, host, (send, result)) = (endpoint.server_ns?.try_clone().ok()?, host.to_owned(), channel());
     start(move || send.send(resolve::addresses(&ns, &host))).ok()?;
     let found = result.recv_timeout(endpoint.timeout).ok()?;
-    let addresses = found.inspect_err(|error| log::debug!("{}: {error:#}", endpoint.name)).ok()?;
-    // A host's own name often resolves to a loopback address.
-    let own = endpoint.address.ip();
-    Some(addresses.into_iter().map(|ip| if ip.is_loopback() && !own.is_loopback() { own } else { ip }).collect())
+    found.inspect_err(|error| log::debug!("{}: {error:#}", endpoint.name)).ok()
+}
+
+/// A host's own name often resolves to a loopback address.
+fn as_seen_by_others(address: SocketAddr, sentinel: &Endpoint) -> SocketAddr {
+    let own = sentinel.address.ip();
+    if address.ip().is_loopback() && !own.is_loopback() { SocketAddr::new(own, address.port()) } else { address }
 }
 
 /// A RESP2 reply, with arrays flattened.

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use serde::{Deserialize, Serialize};
 
 use super::command;
+use super::udp::udp_only_ports;
 use crate::cluster::check::{
     Access, Answer, Check, Endpoint, Evidence, HttpPaths, Live, QueryError, Question, Quorum, first_to_accept,
 };
@@ -18,6 +19,7 @@ use crate::error::Usage;
 use crate::fault::partition::shares::{NodeFacts, is_routable};
 use crate::inject::node_facts;
 use crate::linux::netns::NetNs;
+use crate::linux::snapshot::Snapshot;
 use crate::linux::thread::{at_once, start_in};
 use crate::session::Capability;
 
@@ -88,7 +90,11 @@ pub(super) fn own_view(
     let (answer, able) = both(|| query.run_in(ns), || ns.run(|| reach(&others, timeout))?)?;
 
     let is_down = matches!(answer.live, Live::No(_));
-    let answer = distrust_old_addresses(answer, &node, facts);
+    let mut answer = distrust_old_addresses(answer, &node, facts);
+    match udp_only_ports(&node, &others, &Snapshot::of(ns)) {
+        Ok(ports) => answer.udp_ports = ports,
+        Err(error) => log::debug!("cannot list the UDP ports of node {}: {error:#}", node.name),
+    }
     let able = able.map(|able| PeerReachability { serves: !is_down, needs: members.len() / 2 + 1, ..able });
     Ok(View { node: node.name, from: None, answer, able })
 }

@@ -8,9 +8,12 @@ mod command;
 mod cross_check;
 mod deadlock;
 mod member;
+mod membership;
 mod monitor;
+mod replication;
 mod role;
 mod snapshot;
+mod udp;
 
 pub(crate) use deadlock::stateful_set_deadlock;
 pub(crate) use member::{HealthQuery, answer_query};

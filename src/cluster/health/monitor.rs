@@ -7,8 +7,9 @@ use anyhow::{Result, bail};
 
 use super::cross_check::discard_forwarded_answers;
 use super::member::HealthQuery;
+use super::replication::{discard_disconnected_replicas, is_stalled};
 use super::snapshot::Snapshot;
-use super::{command, member};
+use super::{command, member, udp};
 use crate::cluster::check::{Access, Answer, Check, Evidence, Live, Question, Quorum};
 use crate::cluster::node::Node;
 use crate::cluster::resolve::{Cluster, Presence, ResolvedNode};
@@ -74,6 +75,24 @@ pub(crate) fn check_health(
     timeout: Duration,
 ) -> Result<Snapshot> {
     let start = Instant::now();
+    let check = || check_once(evidence, cluster, observers, timeout);
+    let first = check()?;
+    let has_stalled_replica = |later: &Snapshot| later.views.iter().any(|view| is_stalled(&first, view));
+    if evidence == Evidence::Passive || !has_stalled_replica(&first) {
+        return Ok(first);
+    }
+
+    // Under load, a working replica is also behind its leader. It differs from a stalled one only by its progress.
+    let mut last = poll_health(timeout, check, |later| !has_stalled_replica(later))?;
+    for view in last.views.iter_mut().filter(|view| is_stalled(&first, view)) {
+        let seconds = timeout.as_secs_f64();
+        view.answer.quorum = Quorum::No(format!("the replica is behind, and received no WAL within {seconds:.1} s"));
+    }
+    Ok(Snapshot { took: start.elapsed(), ..last })
+}
+
+fn check_once(evidence: Evidence, cluster: &Cluster, observers: &[Observer], timeout: Duration) -> Result<Snapshot> {
+    let start = Instant::now();
     if observers.is_empty() && !cluster.has_located_member() {
         bail!("no members to check; set `check` and one of netns, pid, container, pod, node or via on each member");
     }
@@ -115,6 +134,8 @@ pub(crate) fn check_health(
     });
     let mut views = at_once(tasks.collect()).into_iter().collect::<Result<Vec<_>>>()?;
     discard_forwarded_answers(&mut views, &nodes);
+    udp::discard_tcp_failures(&mut views, &nodes);
+    mark_removed_members(&mut views, &nodes, cluster)?;
     for view in &mut views {
         let id = cluster.remember_id(&view.node, view.answer.id.clone());
         // Until the next election, passive answers still name a leader that is down or died during its check.
@@ -123,16 +144,32 @@ pub(crate) fn check_health(
         }
     }
     let mut snapshot = Snapshot::new(views, &nodes, start.elapsed(), |name, voter| cluster.remember_voter(name, voter));
+    discard_disconnected_replicas(&mut snapshot, &nodes);
 
     let is_unlocated = |one: &ResolvedNode| matches!(one.state, Presence::Unknown(_)) && one.node.addresses.is_empty();
-    let has_guessed_port =
-        nodes.iter().any(|node| node.port_evidence.is_peer_port_guessed && snapshot.is_voter(&node.name));
+    let has_doubtful_port = nodes
+        .iter()
+        .filter(|node| snapshot.is_voter(&node.name))
+        .any(|node| node.port_evidence.is_peer_port_guessed || udp::is_udp_only(node, node.peer_port, &snapshot.views));
     for view in &mut snapshot.views {
         // A member whose address or port is unknown may be the one that is missing for a quorum.
-        view.able.take_if(|able| !able.is_enough() && (has_guessed_port || resolved.iter().any(is_unlocated)));
+        view.able.take_if(|able| !able.is_enough() && (has_doubtful_port || resolved.iter().any(is_unlocated)));
         log::debug!("{}", describe(view));
     }
     Ok(snapshot)
+}
+
+fn mark_removed_members(views: &mut [View], nodes: &[Node], cluster: &Cluster) -> Result<()> {
+    for node in nodes {
+        let is_removed = cluster.with_membership(&node.name, |membership| {
+            membership.update(node, views, nodes);
+            membership.is_removed
+        })?;
+        for view in views.iter_mut().filter(|view| view.node == node.name) {
+            view.answer.is_removed = is_removed;
+        }
+    }
+    Ok(())
 }
 
 /// Repeats `check` until `is_done` or until `limit` has passed, and returns the last snapshot.

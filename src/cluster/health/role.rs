@@ -31,6 +31,9 @@ impl Cluster {
 
     /// Whether a member votes, by its definition or the last health check that could tell.
     pub(crate) fn last_known_vote(&self, name: &str) -> Option<bool> {
+        if self.with_membership(name, |membership| membership.is_removed).ok()? {
+            return Some(false);
+        }
         self.node(name).ok()?.voter.or_else(|| self.remember_voter(name, None))
     }
 }

@@ -35,7 +35,10 @@ impl Snapshot {
         for node in nodes.iter().filter(|node| node.is_member()) {
             let own = reported.iter().filter(|view| view.node == node.name).find_map(|view| view.answer.voter);
             let by_others = listed_non_voters.contains(&node.name.as_str()).then_some(false);
-            let voter = remember_voter(&node.name, node.voter.or(own).or(by_others));
+            let mut voter = remember_voter(&node.name, node.voter.or(own).or(by_others));
+            if reported.iter().any(|view| view.node == node.name && view.answer.is_removed) {
+                voter = Some(false);
+            }
             views.iter_mut().filter(|view| view.node == node.name).for_each(|view| view.answer.voter = voter);
             voters.extend((voter != Some(false)).then_some(&node.name));
         }
@@ -138,7 +141,7 @@ fn leader_node<'a>(answer: &Answer, views: &'a [View], nodes: &'a [Node]) -> Opt
 }
 
 /// The node that a member refers to by id, by peer address, or by the name of a node that reported no id.
-fn identify<'a>(reference: &str, views: &'a [View], nodes: &'a [Node]) -> Option<&'a str> {
+pub(super) fn identify<'a>(reference: &str, views: &'a [View], nodes: &'a [Node]) -> Option<&'a str> {
     if let Some(view) = views.iter().find(|view| view.answer.id.as_deref() == Some(reference)) {
         return Some(&view.node);
     }

@@ -120,14 +120,15 @@ pub(in crate::scenario) fn unmet(
 }
 
 /// A member has recovered if it has a quorum. If it has no vote or its check cannot tell, it must be live. It
-/// must have no alarm.
+/// must have no alarm. A removed member is exempt.
 pub(in crate::scenario) fn unrecovered(cluster: &Cluster, snapshot: &Snapshot) -> Vec<String> {
     let judge_member = |view: &View| {
         let node = cluster.node(&view.node).ok()?;
         let needs_quorum = node.can_answer(Question::Quorum) && (view.is_voter() || node.client_port.is_none());
         judge(if needs_quorum { Claim::Quorum } else { Claim::Live }, view).or_else(|| describe_alarms(view))
     };
-    snapshot.views.iter().filter_map(judge_member).chain(missing_leader(cluster, snapshot)).collect()
+    let views = snapshot.views.iter().filter(|view| !view.answer.is_removed);
+    views.filter_map(judge_member).chain(missing_leader(cluster, snapshot)).collect()
 }
 
 fn describe_alarms(view: &View) -> Option<String> {

@@ -83,6 +83,30 @@ test_a_stopped_or_hung_process_is_not_live() {
   becomes "n1:yes/unknown"
 }
 
+test_a_udp_server_is_not_known_to_be_down_until_its_port_is_closed() {
+  hosts 2
+  for i in 1 2; do
+    spawn $i udp python3 -c 'import socket, time; s = socket.socket(type=socket.SOCK_DGRAM); s.bind(("", 5405)); time.sleep(600)'
+    eventually ip netns exec n$i grep -qi ':151d ' /proc/net/udp
+  done
+  for check in 'check.command = "true"' 'check = "tcp"'; do
+    nodes 2 "$check, client-port = 5405, peer-port = 5405"
+    ends 3 scenario 'expect.not-live = "n1"' 'expect = { not-live = "n1", from = "n2" }' 'expect.not-able = "n1"'
+    [ "$(grep -c "^FAILED step.*cannot tell whether" <<<"$said")" = 3 ] || fail "$said"
+    says "open only for UDP"
+  done
+  sed '1s/netns = "n1"/via = "ip netns exec n1", addresses = ["10.0.0.1"]/' nodes.toml >remote.toml
+  becomes "^n1:unknown/unknown n1:unknown/unknown " --nodes remote.toml --from n2
+  signal KILL 1
+  ends 0 scenario 'wait.not-live = "n1"'
+
+  # The TCP port decides if there is one.
+  spawn 2 http python3 -m http.server 5405
+  becomes "n2:yes/"
+  playdead dead-process 10.0.0.2:5405 --proto tcp --netns n2
+  becomes "n2:no/"
+}
+
 test_an_http_check_has_separate_questions() {
   source "$TESTS/kernel/scenario/helpers.sh"
   nodes 2 'check.http = { live = "/live", quorum = "/ready", leader = "/leader" }, client-port = 8080'

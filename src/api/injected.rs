@@ -137,8 +137,9 @@ impl InjectedFault {
     /// # Errors
     /// Fails if the kernel rejects the removal, or if flapping has failed.
     pub fn finish(self) -> Result<FaultOutcome> {
-        let healed = lock(&self.fault).heal();
+        let mut healed = lock(&self.fault).heal();
         healed.check()?;
+        healed.evidence.assume_closes_are_read();
         Ok(FaultOutcome { name: self.name(), evidence: healed.evidence })
     }
 }
@@ -153,8 +154,15 @@ pub struct FaultOutcome {
 
 impl FaultOutcome {
     /// Returns the number of packets that matched the fault in both directions, or `None` if its counters were gone.
+    /// It is 0 if no program met the fault. A connection of this process that the fault has closed counts even if it is
+    /// unread.
     pub fn hits(&self) -> Option<u64> {
-        self.evidence.packets.map(Packets::total)
+        self.evidence.hits().map(Packets::total)
+    }
+
+    /// Names the programs that met the fault, as far as they are known, e.g. `redis-cli (pid 4711)`.
+    pub fn met_by(&self) -> Vec<String> {
+        self.evidence.witness_names()
     }
 
     /// Describes each way in which the fault ended before it was healed. A lease that ran out as planned is not listed.
@@ -176,7 +184,7 @@ impl FaultOutcome {
     /// Checks that the fault tested something.
     ///
     /// # Errors
-    /// Fails if the fault ended early or matched no packets.
+    /// Fails if the fault ended early or no program met it.
     pub fn require_hits(&self) -> Result<()> {
         if self.evidence.verdict().fails(true) {
             return Err(anyhow!(self.evidence.explain(&self.name).join("; ")).into());

@@ -9,7 +9,7 @@ use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::{Guard, Script};
 use crate::cleanup::work::WorkDirectory;
 use crate::drill::spec::Drill;
-use crate::fault::FaultRequest;
+use crate::fault::{FaultRequest, HitCheck};
 use crate::inject::Sockets;
 use crate::linux::process::privilege::Privilege;
 use crate::ops::{Executor, Injection, PrepareOptions, Prepared, Subject};
@@ -48,7 +48,8 @@ impl Setup {
     /// Prepares a fault on the targets of the drill.
     pub(super) fn prepare(&self, request: FaultRequest, dry_run: bool, sockets: &mut Sockets) -> Result<Prepared> {
         let subject = Subject::Fault { request, selectors: self.drill.selectors.clone(), seed: 0 };
-        let options = PrepareOptions { dry_run, is_step: true, ..PrepareOptions::default() };
+        let options =
+            PrepareOptions { dry_run, is_step: true, hit_check: HitCheck::Reported, ..PrepareOptions::default() };
         self.executor.prepare(&Injection { subject, flap: None }, options, sockets)
     }
 

@@ -12,7 +12,7 @@ use super::netns::other_targets::LeftToOtherTargets;
 use super::partition::Split;
 use super::peer::{Host, PeerSpec, Ports, deserialize_peers, parse_peers, parse_peers_or};
 use super::scope::ProgramScope;
-use super::spec::{Lifetime, Name};
+use super::spec::{HitCheck, Lifetime, Name};
 use super::text::list::{deserialize_list, parse_list};
 
 /// A request to inject a fault into one or more network namespaces.
@@ -78,9 +78,9 @@ pub struct FaultRequest {
     /// hosts reject unknown fields here.
     #[serde(skip)]
     pub left_to_others: LeftToOtherTargets,
-    /// Whether health check packets are excluded from the hits. It is also sent beside the request.
+    /// Whether the fault gets a verdict. A remote host assumes that hits are required.
     #[serde(skip)]
-    pub ignores_health_checks: bool,
+    pub hit_check: HitCheck,
     /// The nodes among the peers that stand for the devices with their addresses. It is also sent beside the request.
     #[serde(skip)]
     pub machines: BTreeSet<String>,
@@ -195,7 +195,7 @@ impl FaultRequest {
             allow_lockout: false,
             allow_host_network: false,
             left_to_others: LeftToOtherTargets::default(),
-            ignores_health_checks: false,
+            hit_check: HitCheck::default(),
             machines: BTreeSet::new(),
             names_processes: false,
         }
@@ -328,9 +328,9 @@ pub struct PartitionRequest {
     /// See [`FaultRequest::separate`].
     #[serde(default)]
     pub separate: bool,
-    /// See [`FaultRequest::ignores_health_checks`].
+    /// See [`FaultRequest::hit_check`].
     #[serde(skip)]
-    pub ignores_health_checks: bool,
+    pub hit_check: HitCheck,
 }
 
 impl PartitionRequest {
@@ -345,7 +345,7 @@ impl PartitionRequest {
             lifetime: Lifetime::Held,
             overrides,
             separate: false,
-            ignores_health_checks: false,
+            hit_check: HitCheck::default(),
         }
     }
 }

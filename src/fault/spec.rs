@@ -175,6 +175,28 @@ pub enum PartitionExtent {
 /// They are above the kernel's default range of ephemeral ports.
 pub const HEALTH_CHECK_PORTS: RangeInclusive<u16> = 62_500..=62_999;
 
+/// The sequence number of the pings that playdead sends while it plans a fault. They are no hits of an older fault.
+pub const OWN_PING_SEQUENCE: u16 = 0xdead;
+
+/// How much a fault's holder needs to know about the programs that meet it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HitCheck {
+    /// No process judges the fault, so its rules record nothing.
+    Off,
+    /// The verdict is only reported. Where an ACK was pending at the commit, repeated data proves nothing.
+    Reported,
+    /// A test may fail on the verdict, so the commit waits for pending ACKs.
+    #[default]
+    Required,
+}
+
+impl HitCheck {
+    /// The check for a fault that gets a verdict.
+    pub fn of_holder(requires_hits: bool) -> Self {
+        if requires_hits { Self::Required } else { Self::Reported }
+    }
+}
+
 /// A fault with resolved peers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
@@ -201,9 +223,9 @@ pub struct Fault {
     /// The only program that is affected. `None` means the whole namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scope: Option<ResolvedScope>,
-    /// Whether health check packets are excluded from the hits. It is not read back from the kernel.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub ignores_health_checks: bool,
+    /// Whether the rules record evidence for a verdict.
+    #[serde(default, rename = "ignores_health_checks", with = "as_protocol_5")]
+    pub hit_check: HitCheck,
     /// When the fault ends.
     pub lifetime: Lifetime,
     /// The injection time, in RFC 3339 format and UTC.
@@ -219,7 +241,33 @@ pub struct Fault {
     pub partition: Option<PartitionExtent>,
 }
 
+/// Remote protocol 5 says only whether health checks are excluded from the hits, as they are in every verdict.
+mod as_protocol_5 {
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    use super::HitCheck;
+
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+    pub(super) fn serialize<S: Serializer>(check: &HitCheck, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bool(*check != HitCheck::Off)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<HitCheck, D::Error> {
+        Ok(if bool::deserialize(deserializer)? { HitCheck::Required } else { HitCheck::Off })
+    }
+}
+
 impl Fault {
+    /// False if a peer serves a port that health checks connect from.
+    pub(crate) fn can_tell_health_checks(&self) -> bool {
+        !self.peers.iter().any(|peer| peer.ports.is_some_and(|ports| HEALTH_CHECK_PORTS.contains(&ports.first)))
+    }
+
+    /// Whether this end of a connection is a health check of playdead.
+    pub(crate) fn is_health_check(&self, end: SocketAddr) -> bool {
+        HEALTH_CHECK_PORTS.contains(&end.port()) && self.can_tell_health_checks()
+    }
+
     /// Whether it is one namespace's share of a partition.
     pub fn is_share(&self) -> bool {
         self.partition.is_some()

@@ -9,7 +9,7 @@ use super::targets::TargetSelector;
 use crate::fault::symptoms::observation::Probe;
 use crate::fault::symptoms::signature::Expect;
 use crate::fault::{
-    Fault, FaultRequest, FlapSchedule, Lifetime, Members, Name, PartitionRequest, PeerSpec, ProgramScope,
+    Fault, FaultRequest, FlapSchedule, HitCheck, Lifetime, Members, Name, PartitionRequest, PeerSpec, ProgramScope,
     deserialize_list, deserialize_peers, parse_list, parse_names_or_peers, time,
 };
 use crate::probe::{Keepalive, Options, Request};
@@ -186,8 +186,7 @@ pub(crate) struct PrepareOptions {
     pub(crate) dry_run: bool,
     /// Labels namespaces with node names, and omits command-line hints from errors. A step has resolved its roles.
     pub(crate) is_step: bool,
-    /// See [`FaultRequest::ignores_health_checks`].
-    pub(crate) ignores_health_checks: bool,
+    pub(crate) hit_check: HitCheck,
     /// A feature that rules out remote nodes.
     #[serde(skip)]
     pub(crate) local_only: Option<&'static str>,

@@ -135,10 +135,10 @@ impl<'a> Faults<'a> {
     pub(crate) fn packets(&self, name: &str) -> Result<Packets> {
         let state = lock(&self.state);
         let packets = if let Some((_, handle)) = state.active.iter().find(|(key, _)| key.name == name) {
-            handle.evidence()?.packets
+            handle.evidence()?.hits()
         } else {
             let healed = state.healed.iter().rfind(|healed| healed.key.name == name);
-            healed.with_context(|| format!("no fault named {name} has been injected"))?.evidence.packets
+            healed.with_context(|| format!("no fault named {name} has been injected"))?.evidence.hits()
         };
         packets.with_context(|| format!("cannot read the packet counters of {name}: the fault was removed"))
     }
@@ -161,7 +161,7 @@ impl<'a> Faults<'a> {
     fn heal_locked(&self, state: &mut FaultList, is_selected: impl Fn(&FaultKey, &FaultHandle) -> bool) -> Result<()> {
         let mut errors = Vec::new();
         state.active.heal_selected(is_selected, |key, healed| {
-            let packets = healed.evidence.packets.map(Into::into);
+            let packets = healed.evidence.hits().map(Into::into);
             self.record.add(Event::Healed { name: key.name.clone(), packets });
 
             let problems = if self.context.records_problems { healed.evidence.problems(&key.name) } else { Vec::new() };

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use crate::fault::{FaultRequest, FlapSchedule, Kind, Name, PartitionRequest};
+use crate::fault::{FaultRequest, FlapSchedule, Name, PartitionRequest};
 use crate::ops::{ProbeRequest, TargetSelector};
 
 /// Parses the command-line syntax of scenario files. The `cli` module provides the functions.
@@ -45,10 +45,6 @@ pub(crate) struct ProbeStep {
 }
 
 impl StepRequest {
-    pub(super) fn is_hung_process(&self) -> bool {
-        matches!(self, Self::Fault(step) if matches!(step.request.kind, Kind::HungProcess(_)))
-    }
-
     pub(super) fn name(&self) -> Option<&Name> {
         match self {
             Self::Fault(step) => step.request.name.as_ref(),

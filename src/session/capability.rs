@@ -12,6 +12,8 @@ pub(crate) enum Capability {
     ExtendedChecks,
     Flap,
     KeepConnections,
+    /// `later` in an `outcome` request, and `require-hits` in an injection.
+    Later,
     /// The `outcome` request, and `key` and `separate` in requests.
     Outcomes,
     Quorum,
@@ -27,11 +29,12 @@ pub(crate) enum Capability {
 }
 
 impl Capability {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::Doctor,
         Self::ExtendedChecks,
         Self::Flap,
         Self::KeepConnections,
+        Self::Later,
         Self::Outcomes,
         Self::Quorum,
         Self::Scope,
@@ -47,6 +50,7 @@ impl Capability {
             Self::ExtendedChecks => "extended-checks",
             Self::Flap => "flap",
             Self::KeepConnections => "keep-connections",
+            Self::Later => "later",
             Self::Outcomes => "outcomes",
             Self::Quorum => "quorum",
             Self::Scope => "scope",
@@ -64,6 +68,7 @@ impl Capability {
             Self::ExtendedChecks => "this node's health check settings (check type, credentials or server-name)",
             Self::Flap => "flapping in a session",
             Self::KeepConnections => "--open-connections keep",
+            Self::Later => "a pending outcome",
             Self::Outcomes => "the outcome of a fault",
             Self::Quorum => "`quorum` in a session",
             Self::Scope => "--scope",

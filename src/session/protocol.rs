@@ -85,7 +85,7 @@ pub(crate) struct Part {
     /// An older host ignores this, and then affects these packets a second time.
     #[serde(default, skip_serializing_if = "LeftToOtherTargets::is_empty")]
     pub(crate) left_to_others: LeftToOtherTargets,
-    /// An older host ignores this. Its reply then lacks [`Fault::ignores_health_checks`].
+    /// Always set. Release 0.3.0 counts health checks as hits without it, and other releases ignore it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) ignores_health_checks: bool,
     /// See [`FaultRequest::machines`]. An older host ignores this, and blocks only the nodes' addresses.

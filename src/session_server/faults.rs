@@ -167,28 +167,34 @@ impl Faults {
     pub(super) fn count(&mut self, name: &Name, target: RequestTarget, heal: bool) -> Result<Option<Packets>> {
         let slot = self.slot(name, target)?;
         let is_replaced = is_replaced(&self.owned[&slot]);
-        let evidence = if heal { self.heal(&slot)?.evidence } else { self.owned[&slot].evidence()? };
+        let mut evidence = if heal { self.heal(&slot)?.evidence } else { self.owned[&slot].evidence()? };
+        if heal {
+            evidence.assume_closes_are_read();
+        }
         // Clients also count to learn whether a fault is still active, which one that leaks is.
         let has_ended = evidence.early_ends.iter().any(|end| heal || end.cause != Cause::Leaked);
         if is_replaced || has_ended {
             return Ok(None);
         }
-        Ok(evidence.packets)
+        Ok(evidence.hits())
     }
 
     pub(super) fn outcome(&mut self, request: &OutcomeRequest, target: RequestTarget) -> Result<Value> {
-        let Keyed { slot, healed } = match (&request.name, &request.key) {
-            (Some(name), None) => Keyed { slot: self.slot(name, target)?, healed: None },
+        let Keyed { slot, healed, is_pending } = match (&request.name, &request.key) {
+            (Some(name), None) => Keyed::new(self.slot(name, target)?),
             (None, Some(key)) => self.keys.get(key)?.clone(),
             _ => bail!(Usage("outcome needs exactly one of name and key".into())),
         };
+        if request.later && (request.key.is_none() || !request.heal) {
+            bail!(Usage("an outcome request with later needs key and heal".into()));
+        }
         if let Some(key) = &request.key
             && request.heal
         {
             self.keys.remove(key);
         }
 
-        let healed = match healed {
+        let mut healed = match healed {
             Some(healed) => healed,
             None if request.heal => self.heal(&slot)?,
             None => {
@@ -197,7 +203,21 @@ impl Faults {
                 return Ok(request.reply(&slot.name, &fault.evidence()?, &[], is_active));
             }
         };
-        Ok(request.reply(&slot.name, &healed.evidence, &healed.notes, false))
+        if request.later || is_pending {
+            healed.evidence.check_unread_closes();
+        } else {
+            healed.evidence.assume_closes_are_read();
+        }
+
+        let mut reply = request.reply(&slot.name, &healed.evidence, &healed.notes, false);
+        if let Some(key) = &request.key
+            && !is_pending
+            && healed.evidence.awaits_reader()
+        {
+            reply["pending"] = true.into();
+            self.keys.add_pending(key.clone(), slot, healed);
+        }
+        Ok(reply)
     }
 
     pub(super) fn renew(&self, request: &RenewRequest, target: RequestTarget) -> Result<RenewReport> {

@@ -25,6 +25,14 @@ pub(super) struct Keyed {
     pub(super) slot: Slot,
     /// Set once the fault has left its slot.
     pub(super) healed: Option<HealedFault>,
+    /// Whether the client has had a pending outcome, so that the next one is final.
+    pub(super) is_pending: bool,
+}
+
+impl Keyed {
+    pub(super) fn new(slot: Slot) -> Self {
+        Self { slot, healed: None, is_pending: false }
+    }
 }
 
 impl Keys {
@@ -38,7 +46,11 @@ impl Keys {
     }
 
     pub(super) fn add(&mut self, key: String, slot: Slot) {
-        self.0.insert(key, Keyed { slot, healed: None });
+        self.0.insert(key, Keyed::new(slot));
+    }
+
+    pub(super) fn add_pending(&mut self, key: String, slot: Slot, healed: HealedFault) {
+        self.0.insert(key, Keyed { slot, healed: Some(healed), is_pending: true });
     }
 
     pub(super) fn get(&self, key: &str) -> Result<&Keyed> {

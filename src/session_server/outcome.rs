@@ -17,6 +17,9 @@ pub(super) struct OutcomeRequest {
     pub(super) heal: bool,
     #[serde(default, rename = "require-hits")]
     pub(super) require_hits: bool,
+    /// The client can ask again when its test ends.
+    #[serde(default)]
+    pub(super) later: bool,
 }
 
 impl OutcomeRequest {
@@ -25,6 +28,8 @@ impl OutcomeRequest {
         let verdict = evidence.verdict();
         let mut reply = json!(evidence);
         reply["name"] = json!(name);
+        reply["packets"] = json!(evidence.hits());
+        reply["matched"] = json!(evidence.packets);
         reply["active"] = is_active.into();
         reply["verdict"] = json!(verdict);
         reply["fails"] = verdict.fails(self.require_hits).into();
@@ -45,7 +50,7 @@ mod tests {
     fn reply(require_hits: bool, packets: [u64; 2], cause: Option<Cause>) -> Value {
         let request: OutcomeRequest = serde_json::from_value(json!({ "require-hits": require_hits })).unwrap();
         let early_ends = cause.map(|cause| cause.with("why")).into_iter().collect();
-        let evidence = FaultEvidence { packets: Some(packets.into()), early_ends, ..FaultEvidence::default() };
+        let evidence = FaultEvidence { early_ends, ..FaultEvidence::met(Some(packets)) };
         request.reply(&"db".parse().unwrap(), &evidence, &[], true)
     }
 
@@ -55,6 +60,8 @@ mod tests {
             "name": "db",
             "active": true,
             "packets": [2, 1],
+            "matched": [2, 1],
+            "met_by": [{ "address": null, "program": null, "pid": null }],
             "early_ends": [{ "cause": "moved", "text": "why" }],
             "gaps": [],
             "verdict": "ended-early",

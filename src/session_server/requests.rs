@@ -10,7 +10,9 @@ use serde_json::{Map, Value};
 use super::target::parse_node;
 use crate::cluster::{Cluster, OtherNames, add_node};
 use crate::error::Usage;
-use crate::fault::{FaultRequest, FlapSchedule, Lifetime, Name, Overrides, PartitionRequest, ProgramScope, time};
+use crate::fault::{
+    FaultRequest, FlapSchedule, HitCheck, Lifetime, Name, Overrides, PartitionRequest, ProgramScope, time,
+};
 use crate::inject::{NetnsTarget, PlanOptions, Sockets, apply_flap};
 use crate::linux::process;
 use crate::ops::{self, Executor, Injection, PrepareOptions, Prepared, Subject, Targets};
@@ -31,8 +33,15 @@ impl TryFrom<Map<String, Value>> for Inject {
         fields.entry("peers").or_insert_with(|| Value::Array(Vec::new()));
         let scope = serde_json::from_value::<Option<String>>(fields.remove("scope").unwrap_or_default())?;
         let scope = scope.as_deref().map(parse_scope).transpose().map_err(serde::de::Error::custom)?;
-        Ok(Self { request: FaultRequest { scope, ..serde_json::from_value(fields.into())? }, flap })
+        let requires_hits = serde_json::from_value::<Option<bool>>(fields.remove("require-hits").unwrap_or_default())?;
+        let hit_check = hit_check(requires_hits);
+        Ok(Self { request: FaultRequest { scope, hit_check, ..serde_json::from_value(fields.into())? }, flap })
     }
+}
+
+/// A client that does not say may require hits when it asks for the outcome.
+fn hit_check(requires_hits: Option<bool>) -> HitCheck {
+    HitCheck::of_holder(requires_hits.unwrap_or(true))
 }
 
 /// `process:PID` is the client itself. If it has not started the session, its PID may mean another process here.
@@ -69,6 +78,7 @@ pub(super) struct Partition {
     #[serde(rename = "for")]
     lifetime: Option<Lifetime>,
     flap: Option<Flap>,
+    require_hits: Option<bool>,
     #[serde(default)]
     one_way: bool,
     #[serde(default)]
@@ -83,7 +93,10 @@ pub(super) struct Partition {
 
 impl Partition {
     pub(super) fn prepare(self, sockets: &mut Sockets) -> Result<Prepared> {
-        let Self { groups, name, lifetime, flap, one_way, replace, separate, allow_lockout, allow_host_network } = self;
+        let options = PrepareOptions { hit_check: hit_check(self.require_hits), ..PrepareOptions::default() };
+        let Self {
+            groups, name, lifetime, flap, one_way, replace, separate, allow_lockout, allow_host_network, ..
+        } = self;
         let mut nodes = Vec::new();
         let mut add = |node| Ok(add_node(&mut nodes, parse_node(node)?, None));
         let groups =
@@ -94,7 +107,7 @@ impl Partition {
         let request =
             PartitionRequest { one_way, name, lifetime, overrides, separate, ..PartitionRequest::of_groups(groups) };
         let executor = Executor::direct(Arc::new(Cluster::new(nodes, OtherNames::Rejected)));
-        executor.prepare(&Injection { subject: Subject::Partition(request), flap }, PrepareOptions::default(), sockets)
+        executor.prepare(&Injection { subject: Subject::Partition(request), flap }, options, sockets)
     }
 }
 

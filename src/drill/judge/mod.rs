@@ -253,7 +253,7 @@ impl<'a> Evidence<'a> {
             exited: exited.and_then(|sample| sample.error()).map(str::to_owned),
             successes,
             errors,
-            packets: Some(fault.evidence.packets.unwrap_or_default().into()),
+            packets: Some(fault.evidence.hits().unwrap_or_default().into()),
             evidence: Some(if missing.is_some() { EvidenceKind::Output } else { EvidenceKind::Sockets }),
             missing_evidence: missing,
             followed: self.sockets.followed.clone(),
@@ -281,10 +281,7 @@ impl<'a> Evidence<'a> {
         if !measured.works_without_error() {
             return None;
         }
-        // Closing a connection is a hit, even if the client does not react.
-        let has_only_closed =
-            self.fault.kind == DrillKind::DeadProcess && self.fault.evidence.packets.is_some_and(|hits| hits.to == 0);
-        let has_sent = !has_only_closed && self.has_sent_to_peer_during_fault();
+        let has_sent = self.has_sent_to_peer_during_fault();
         let has_source = self.limits.allows_offline || self.source_during_fault().is_some();
         let doubts = [
             (!has_sent, Doubt::NoTraffic),

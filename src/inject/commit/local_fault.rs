@@ -19,6 +19,7 @@ use crate::inject::companion;
 use crate::inject::evidence::escape::{FaultView, LeakChecks, Stage};
 use crate::inject::evidence::leak::LeakWatch;
 use crate::inject::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
+use crate::inject::evidence::witness::{Recording, WitnessSearch};
 use crate::inject::evidence::{read_back, scope};
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::heal::delete::{Removed, Selection, Site, remove};
@@ -59,6 +60,8 @@ pub(crate) struct LocalPart {
     /// Set for a held fault on a kernel without owner tables.
     pub(in crate::inject) keepalive: Option<Keepalive>,
     pub(in crate::inject) leaks: LeakWatch,
+    /// Also covers the companions.
+    pub(in crate::inject) witnesses: WitnessSearch,
 }
 
 /// The result of removing a fault's rules.
@@ -112,7 +115,7 @@ impl LocalFault {
 
     /// The sum over the namespaces that still have the fault.
     pub(crate) fn packets(&self) -> Result<Option<Packets>> {
-        let counts = self.active_parts().map(|part| Ok(part.hits()?.map(BothHits::packets)));
+        let counts = self.active_parts().map(|part| Ok(part.hits()?.map(BothHits::without_checks)));
         Ok(Packets::sum(counts.collect::<Result<Vec<_>>>()?))
     }
 
@@ -172,6 +175,10 @@ impl LocalFault {
     /// Reads the rules back. `packets` are the counts so far.
     pub(in crate::inject) fn evidence(&self, packets: Option<Packets>) -> Result<FaultEvidence> {
         let mut evidence = FaultEvidence { packets, ..self.traffic_evidence() };
+        for part in self.active_parts() {
+            evidence.packets = evidence.packets.map(|packets| packets + part.forged_closes());
+            evidence.add(part.witnesses_so_far()?);
+        }
         for part in self.active_parts().flat_map(LocalPart::with_companions) {
             evidence.early_ends.extend(part.find_defect()?);
             evidence.early_ends.extend(part.lapse());
@@ -194,11 +201,19 @@ impl LocalFault {
     pub(in crate::inject) fn heal(&self) -> Removal {
         self.lines().for_each(RunningLine::release);
         let mut removal = Removal { evidence: self.traffic_evidence(), errors: Vec::new() };
+        let recordings: Vec<_> = self.active_parts().map(|part| part.read_recording(&part.nft)).collect();
 
         // Companions go first, so that killing playdead cannot orphan them.
         let companions: Vec<_> = self.active_parts().flat_map(|part| part.with_companions().skip(1)).collect();
         remove_parts(&companions, &mut removal);
         remove_parts(&self.active_parts().collect::<Vec<_>>(), &mut removal);
+
+        for (part, recording) in self.active_parts().zip(recordings) {
+            removal.evidence.add(match recording {
+                Ok(recording) => part.witnesses.judge(&part.plan, &recording),
+                Err(error) => FaultEvidence::unverified(&error),
+            });
+        }
         removal
     }
 
@@ -211,14 +226,23 @@ impl LocalFault {
         })
     }
 
-    /// Ends the open connections that a steady fault ends, and starts its leak check. Rolls the fault back on an error.
+    /// Ends the open connections that a steady fault ends, and starts its checks. Rolls the fault back on an error.
     pub(super) fn take_effect(self) -> Result<Self> {
         self.or_roll_back(|fault| {
+            for part in fault.active_parts() {
+                let surroundings = part.plan.surroundings();
+                part.witnesses.start(&part.plan, &surroundings, true);
+                if !connections::closes_any(&part.plan.fault) {
+                    part.leaks.start(&part.plan, &surroundings);
+                }
+            }
             for part in &mut fault.parts {
                 let closed = part.close_connections(&part.replaced);
                 part.closed = closed.with_context(|| in_place(&part.plan.place.label))?;
             }
-            fault.active_parts().for_each(|part| part.leaks.start(&part.plan));
+            for part in fault.active_parts().filter(|part| connections::closes_any(&part.plan.fault)) {
+                part.leaks.start(&part.plan, &part.plan.surroundings());
+            }
 
             // Nothing else would put back a server that only a replaced fault had moved.
             if fault.parts.iter().flat_map(|part| &part.replaced).any(|old| old.moved.is_some()) {
@@ -334,6 +358,7 @@ impl LocalPart {
                 companions: Vec::new(),
                 keepalive: None,
                 leaks: LeakWatch::default(),
+                witnesses: WitnessSearch::default(),
             });
         }
         Ok(())
@@ -357,6 +382,7 @@ impl LocalPart {
         for part in self.with_companions() {
             closed.add(&connections::close(&part.plan, replaced)?);
         }
+        self.witnesses.add_closed(closed.of_programs);
         Ok(closed)
     }
 
@@ -366,7 +392,30 @@ impl LocalPart {
     }
 
     fn final_count(&self, healed: &ActiveFault) -> Packets {
-        healed.hits().packets() + self.closed.hits(self.plan.fault.kind)
+        healed.hits().without_checks() + self.forged_closes()
+    }
+
+    /// The FINs and RSTs with which playdead has closed the connections of programs.
+    pub(in crate::inject) fn forged_closes(&self) -> Packets {
+        Packets { to: 0, from: self.witnesses.closed() }
+    }
+
+    fn witnesses_so_far(&self) -> Result<FaultEvidence> {
+        if let Some(known) = self.witnesses.known() {
+            return Ok(known);
+        }
+        // The thread of a flap may be using the fault's own socket.
+        let recording = self.read_recording(&Nft::open(&self.plan.place.ns)?)?;
+        Ok(self.witnesses.judge(&self.plan, &recording))
+    }
+
+    fn read_recording(&self, nft: &Nft) -> Result<Recording> {
+        let mut recording = Recording::default();
+        recording.read(&self.plan, nft)?;
+        for companion in self.with_companions().skip(1) {
+            recording.read(&companion.plan, &Nft::open(&companion.plan.place.ns)?)?;
+        }
+        Ok(recording)
     }
 
     fn start_keepalive(&mut self, first_commit: Option<Instant>) -> Result<()> {
@@ -434,7 +483,7 @@ impl LocalPart {
                     hits = hits + companion.hits();
                 }
             }
-            counts.push((old.name.clone(), hits.packets()));
+            counts.push((old.name.clone(), hits.without_checks()));
         }
         counts
     }

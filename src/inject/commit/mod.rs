@@ -19,6 +19,7 @@ use self::connections::Closed;
 use self::local_fault::{LocalFault, LocalPart};
 use self::takeover::{Takeover, needs_takeover};
 use super::evidence::leak::LeakWatch;
+use super::evidence::witness::{WitnessSearch, wait_for_pending_acks};
 use super::fault_plan::{FaultPlan, FaultPlans};
 use super::preflight::Approved;
 use super::preflight::fallback;
@@ -51,6 +52,7 @@ pub(crate) fn commit(approved: Approved) -> Result<LocalFault> {
 /// # Errors
 /// Returns the first error, after rolling back.
 pub(super) fn commit_rules(approved: Approved, adjust: impl Fn(&mut FaultPlan)) -> Result<LocalFault> {
+    wait_for_pending_acks(approved.plans());
     let replace = approved.replaces();
     let mut planned = approved.into_plans();
     let mut takeover = Takeover::default();
@@ -114,6 +116,7 @@ pub(crate) fn commit_when(
     obsolete: &BTreeSet<Name>,
     ready: impl FnOnce(&FaultPlans) -> Result<()>,
 ) -> Result<LocalFault> {
+    wait_for_pending_acks(approved.plans());
     let replace = approved.replaces();
     let mut planned = approved.into_plans();
     let mut prepared = prepare_in_advance(&mut planned, replace, obsolete)?;
@@ -209,6 +212,7 @@ fn into_local_fault(plans: FaultPlans, transactions: Vec<Option<NetnsTransaction
             closed: Closed::default(),
             keepalive: None,
             leaks: LeakWatch::default(),
+            witnesses: WitnessSearch::default(),
             companions: Vec::new(),
         });
         times.push(committed.at);

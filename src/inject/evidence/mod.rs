@@ -8,3 +8,4 @@ pub(super) mod leak;
 pub(super) mod read_back;
 pub(super) mod scope;
 pub(super) mod verdict;
+pub(super) mod witness;

@@ -1,24 +1,32 @@
-//! What is known about a fault's effect, and the verdict that every entry point derives from it. Pure.
+//! What is known about a fault's effect, and the verdict that every entry point derives from it.
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use super::witness::UnreadCloses;
 use crate::fault::{Contact, Ports};
 use crate::inject::read::counters::Packets;
 use crate::inject::slow::Dropped;
 
 const NO_HITS_ADVICE: &str = "check the peer's address and port, and that the traffic passes through the target \
                               namespace; a fault with --scope lists what the program contacted instead";
-/// Maximum number of contacts in a message.
+/// Maximum number of contacts or witnesses in a message.
 const MAX_LISTED: usize = 8;
 
 /// The evidence about one fault.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct FaultEvidence {
-    /// `None` if no counter could be read.
+    /// What the rules have matched, except for health checks. `None` if no counter could be read. Users see
+    /// [`hits`](Self::hits) instead.
     pub(crate) packets: Option<Packets>,
+    #[serde(default)]
+    pub(crate) met_by: BTreeSet<Witness>,
+    /// The connections of playdead's callers that the fault has ended, and that they have not noticed yet.
+    #[serde(skip)]
+    pub(crate) unread_closes: UnreadCloses,
     pub(crate) early_ends: BTreeSet<EarlyEnd>,
     /// The known ways in which the fault may miss traffic or differ from the real failure.
     #[serde(default)]
@@ -29,6 +37,16 @@ pub(crate) struct FaultEvidence {
     /// Where the program of a scoped fault has sent packets. `None` without a scope.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) contacted: Option<BTreeSet<Contact>>,
+}
+
+/// A program that has met a fault. The fields are part of the session protocol. None is set for a program in the target
+/// that has exited.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Witness {
+    /// Its host, if its process is unknown.
+    address: Option<IpAddr>,
+    program: Option<String>,
+    pid: Option<u32>,
 }
 
 /// One way in which a fault, or a part of it, stopped applying before its planned end.
@@ -74,9 +92,9 @@ pub(crate) enum Cause {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Verdict {
-    /// The fault lasted and matched traffic.
+    /// The fault lasted, matched a packet, and a program has met it.
     Tested,
-    /// The fault lasted, but there is no evidence that it matched traffic.
+    /// The fault lasted, but there is no evidence that a program has met it.
     Untested,
     /// Something outside playdead ended the fault, which a test may have intended.
     EndedEarly,
@@ -90,17 +108,59 @@ impl FaultEvidence {
             Verdict::Lost
         } else if !self.early_ends.is_empty() {
             Verdict::EndedEarly
-        } else if self.packets.is_some_and(|packets| packets.total() > 0) {
+        } else if self.hits().is_some_and(|packets| packets.total() > 0) {
             Verdict::Tested
         } else {
             Verdict::Untested
         }
     }
 
+    /// The matched packets, which are zero unless a program has met the fault. Released clients judge by these counts.
+    pub(crate) fn hits(&self) -> Option<Packets> {
+        self.packets.map(|packets| if self.met_by.is_empty() { Packets::default() } else { packets })
+    }
+
+    /// For a host whose release knows only the counts.
+    pub(crate) fn assume_witness(&mut self) {
+        if self.packets.is_some_and(|packets| packets.total() > 0) {
+            self.met_by.insert(Witness::default());
+        }
+    }
+
+    /// Counts the unread closes as hits. For a caller that cannot ask again after its test has used the connections.
+    pub(crate) fn assume_closes_are_read(&mut self) {
+        self.met_by.extend(self.unread_closes.take_all());
+    }
+
+    /// Counts the closes that the callers have noticed since the heal.
+    pub(crate) fn check_unread_closes(&mut self) {
+        self.met_by.extend(self.unread_closes.take_noticed());
+    }
+
+    /// Whether reading a close would still make the fault tested.
+    pub(crate) fn awaits_reader(&self) -> bool {
+        self.verdict() == Verdict::Untested && !self.unread_closes.is_empty()
+    }
+
+    /// The witnesses that can be named.
+    pub(crate) fn witness_names(&self) -> Vec<String> {
+        self.met_by.iter().filter_map(Witness::name).collect()
+    }
+
+    /// Names the witnesses of a tested fault, so that the user notices a bystander.
+    pub(crate) fn describe_witnesses(&self, name: &str) -> Option<String> {
+        let names = self.witness_names();
+        let is_worth_saying = self.verdict() == Verdict::Tested && !names.is_empty();
+        is_worth_saying.then(|| format!("{name} was met by {}", list_some(&names)))
+    }
+
     /// One line for each reason why the verdict is not [`Verdict::Tested`].
     pub(crate) fn problems(&self, name: &str) -> Vec<String> {
         match (self.verdict(), self.packets) {
             (Verdict::Tested, _) => Vec::new(),
+            (Verdict::Untested, Some(packets)) if packets.total() > 0 => {
+                vec![format!("{name} matched no packets of a program (only leftovers, housekeeping or unread closes)")]
+            }
             (Verdict::Untested, Some(_)) => vec![format!("{name} matched no packets")],
             (Verdict::Untested, None) => vec![format!("cannot read the packet counters of {name}")],
             (Verdict::EndedEarly | Verdict::Lost, _) => {
@@ -137,12 +197,22 @@ impl FaultEvidence {
     /// Adds the evidence of another part of the same fault.
     pub(crate) fn add(&mut self, part: Self) {
         self.packets = Packets::sum([self.packets, part.packets]);
+        self.met_by.extend(part.met_by);
+        self.unread_closes.extend(part.unread_closes);
         self.early_ends.extend(part.early_ends);
         self.gaps.extend(part.gaps);
         self.dropped = self.dropped.into_iter().chain(part.dropped).reduce(|sum, part| sum + part);
         if let Some(contacts) = part.contacted {
             self.contacted.get_or_insert_default().extend(contacts);
         }
+    }
+}
+
+#[cfg(test)]
+impl FaultEvidence {
+    /// A fault with these counts that a program has met.
+    pub(crate) fn met(packets: Option<[u64; 2]>) -> Self {
+        Self { packets: packets.map(Into::into), met_by: [Witness::default()].into(), ..Self::default() }
     }
 }
 
@@ -156,10 +226,32 @@ pub(crate) fn describe_contacts(contacts: &BTreeSet<Contact>) -> String {
     // Ephemeral ports are more likely those of the program's own clients.
     let mut sorted: Vec<_> = contacts.iter().collect();
     sorted.sort_by_key(|contact| Ports::EPHEMERAL.contains(contact.endpoint.port()));
-    let listed: Vec<_> = sorted.iter().take(MAX_LISTED).map(ToString::to_string).collect();
-    let more =
-        if sorted.len() > MAX_LISTED { format!(" and {} more", sorted.len() - MAX_LISTED) } else { String::new() };
-    format!("the program contacted {}{more}", listed.join(", "))
+    let contacts: Vec<_> = sorted.iter().map(ToString::to_string).collect();
+    format!("the program contacted {}", list_some(&contacts))
+}
+
+fn list_some(items: &[String]) -> String {
+    match items.split_at_checked(MAX_LISTED) {
+        Some((listed, rest)) if !rest.is_empty() => format!("{} and {} more", listed.join(", "), rest.len()),
+        _ => items.join(", "),
+    }
+}
+
+impl Witness {
+    pub(super) fn process(pid: u32, name: &str) -> Self {
+        Self { address: None, program: Some(name.to_owned()), pid: Some(pid) }
+    }
+
+    pub(super) fn at(address: IpAddr) -> Self {
+        Self { address: Some(address), ..Self::default() }
+    }
+
+    fn name(&self) -> Option<String> {
+        match (&self.program, self.pid) {
+            (Some(program), Some(pid)) => Some(format!("{} (pid {pid})", program.escape_debug())),
+            _ => self.address.map(|address| format!("a program at {address}")),
+        }
+    }
 }
 
 impl Verdict {
@@ -201,7 +293,7 @@ mod tests {
 
     fn evidence(packets: Option<[u64; 2]>, causes: &[Cause]) -> FaultEvidence {
         let early_ends = causes.iter().map(|cause| cause.with("")).collect();
-        FaultEvidence { packets: packets.map(Into::into), early_ends, ..FaultEvidence::default() }
+        FaultEvidence { early_ends, ..FaultEvidence::met(packets) }
     }
 
     #[test]

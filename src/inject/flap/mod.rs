@@ -26,7 +26,7 @@ use crate::linux::netlink::nft::Nft;
 use crate::linux::thread::start_in;
 use crate::linux::timer::{self, Timer};
 use crate::nft::encode::{Builder, Finalized};
-use crate::nft::{GATE_SET, HOLD_LEASE, is_scope_set, renewed};
+use crate::nft::{GATE_SET, HOLD_LEASE, Trace, is_scope_set, renewed};
 
 const LEASE_MARGIN: Duration = Duration::from_secs(1);
 /// Delays the first transition, so that it does not start late.
@@ -64,7 +64,7 @@ struct Batches {
 }
 
 impl Batches {
-    /// Activation resets the sets with a timeout, since they count from the start of the failure.
+    /// Activation resets the sets with a timeout, since they count from the start of the failure. Evidence stays.
     fn new(LocalPart { plan, keepalive, .. }: &LocalPart) -> Self {
         let gate = match (plan.fault.lifetime, keepalive) {
             (Lifetime::Lease(lease), None) => renewed(lease),
@@ -72,7 +72,8 @@ impl Batches {
         };
         let [mut activate, mut deactivate] = [(); 2].map(|()| Builder::new(plan.facts.loopback));
         for table in &plan.rules.tables {
-            for set in table.sets.iter().filter(|set| set.timeout && !is_scope_set(set)) {
+            for set in table.sets.iter().filter(|set| set.timeout && !is_scope_set(set) && Trace::of_set(set).is_none())
+            {
                 activate.renew(table.family, &table.name, if set.name == GATE_SET { &gate } else { set });
             }
             deactivate.empty(table.family, &table.name, GATE_SET);
@@ -84,6 +85,9 @@ impl Batches {
 impl Flapping {
     pub(crate) fn commit(approved: Approved) -> Result<Self> {
         let fault = commit::commit_rules(approved, hold_inactive)?;
+        for part in fault.active_parts() {
+            part.witnesses.start(&part.plan, &part.plan.surroundings(), false);
+        }
         let batches = fault.active_parts().flat_map(LocalPart::with_companions).map(Batches::new).collect();
         Ok(Self { fault, batches })
     }
@@ -175,7 +179,8 @@ impl Flapping {
         if start + MIN_CHECKED_PHASE > end {
             return Ok(());
         }
-        let baselines: Vec<_> = self.fault.active_parts().map(|part| part.leaks.baseline(&part.plan)).collect();
+        let baselines: Vec<_> =
+            self.fault.active_parts().map(|part| part.leaks.baseline(&part.plan, &part.plan.surroundings())).collect();
 
         // The second reading does more than the first.
         let margin = LEAK_CHECK_MARGIN + 4 * timer::now()?.saturating_sub(start);
@@ -250,7 +255,7 @@ pub(crate) struct FlapReport {
 
 impl FlapReport {
     pub(crate) fn packets(&self) -> Option<Packets> {
-        Packets::sum(self.hits.iter().map(|(_, hits)| Some(hits.packets())))
+        Packets::sum(self.hits.iter().map(|(_, hits)| Some(hits.without_checks())))
     }
 
     pub(crate) fn late(&self) -> LatencyStats {

@@ -109,7 +109,7 @@ impl FlapRunner {
 
     /// The evidence so far, or at the end of flapping.
     pub(crate) fn evidence(&self) -> Result<FaultEvidence> {
-        let packets = Packets::sum(self.counters()?.into_iter().map(|hits| Some(hits.packets())));
+        let packets = Packets::sum(self.counters()?.into_iter().map(|hits| Some(hits.without_checks())));
         let current = self.fault().evidence(packets);
         self.last_reading.get().map_or(current, |last| Ok(last.evidence.clone()))
     }

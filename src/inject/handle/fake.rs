@@ -71,7 +71,7 @@ impl FakeBackend {
 
     fn evidence(&self) -> FaultEvidence {
         let early_ends = lock(&self.kernel).defect.iter().map(|cause| cause.with("")).collect();
-        FaultEvidence { packets: Some([1, 0].into()), early_ends, ..FaultEvidence::default() }
+        FaultEvidence { early_ends, ..FaultEvidence::met(Some([1, 0])) }
     }
 }
 

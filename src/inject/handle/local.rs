@@ -195,7 +195,8 @@ impl Backend for LocalBackend {
             let Some(packets) = newer.final_count_of(&plan.fault.name, || plan.place.ns.global_id().ok()) else {
                 return true;
             };
-            evidence.add(FaultEvidence { packets: Some(packets), dropped: part.dropped(), ..FaultEvidence::default() });
+            let packets = Some(packets + part.forged_closes());
+            evidence.add(FaultEvidence { packets, dropped: part.dropped(), ..FaultEvidence::default() });
             // The other stages have run before the commit, but lookups need final counters.
             evidence.early_ends.extend(FaultView::of_plans([plan]).detect(&[Stage::Lookups]).early_ends);
             false

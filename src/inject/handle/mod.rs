@@ -160,7 +160,7 @@ impl<B: Backend + ?Sized> FaultHandle<B> {
         }
     }
 
-    /// Records the early ends and contacts so far, whose evidence may be gone by the time the fault is healed.
+    /// Records the early ends, contacts and witnesses so far, whose evidence may be gone by the time the fault is healed.
     pub(crate) fn record_early_ends(&mut self) {
         self.check_planned_end();
         if self.state.is_active() {

@@ -32,7 +32,7 @@ impl HealedFault {
     /// The notes to show beside the verdict. The known gaps come last, and include those of the injection.
     pub(crate) fn final_notes(&self, name: &str) -> Vec<String> {
         let others = self.notes.iter().filter(|note| note.kind != NoteKind::Gap).map(Note::to_string);
-        others.chain(self.evidence.describe_gaps(name)).collect()
+        others.chain(self.evidence.describe_witnesses(name)).chain(self.evidence.describe_gaps(name)).collect()
     }
 
     /// For a removal that has failed before it produced any evidence.
@@ -144,6 +144,7 @@ fn prefer_last_reading(evidence: &mut FaultEvidence, last_reading: FaultEvidence
     let counts = [last_reading.packets, evidence.packets].into_iter().flatten();
     evidence.packets = counts.max_by_key(|packets| packets.total());
     evidence.contacted = last_reading.contacted;
+    evidence.met_by.extend(last_reading.met_by);
 
     // A reading that has failed could not report a lapse, so only the removal knows of it.
     let is_unverified = last_reading.early_ends.iter().any(|end| end.cause == Cause::Unverified);

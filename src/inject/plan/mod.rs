@@ -189,7 +189,7 @@ fn unnamed_fault(request: &FaultRequest, peers: Vec<ResolvedPeer>, since: String
         proto: if request.connections == Connections::All { request.proto } else { Proto::Tcp },
         connections: request.connections,
         scope: None,
-        ignores_health_checks: request.ignores_health_checks,
+        hit_check: request.hit_check,
         lifetime: request.lifetime,
         since,
         members: Vec::new(),

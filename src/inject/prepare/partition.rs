@@ -11,7 +11,7 @@ use super::{forwarded, published};
 use crate::error::Usage;
 use crate::fault::partition::shares::{Blocked, NodeFacts, is_routable, plan_shares};
 use crate::fault::{
-    Connections, Direction, Fault, Kind, Lifetime, MacAddresses, Name, Overrides, Partition, PartitionExtent,
+    Connections, Direction, Fault, HitCheck, Kind, Lifetime, MacAddresses, Name, Overrides, Partition, PartitionExtent,
     PartitionRequest, Proto, ResolvedPeer,
 };
 use crate::inject::companion::Companions;
@@ -61,11 +61,8 @@ pub(crate) fn partition_faults(
     members: &mut MemberFinder,
 ) -> Result<Vec<(usize, Fault)>> {
     request.lifetime.check().map_err(Usage)?;
-    let empty = Fault {
-        proto: partition.proto(),
-        ignores_health_checks: request.ignores_health_checks,
-        ..block_inbound(Vec::new(), request.lifetime)
-    };
+    let empty =
+        Fault { proto: partition.proto(), hit_check: request.hit_check, ..block_inbound(Vec::new(), request.lifetime) };
     let mut faults = Vec::new();
     for share in plan_shares(partition, nodes).map_err(Usage)? {
         let fault = match share.blocked {
@@ -158,7 +155,7 @@ pub(crate) fn block_inbound(mut peers: Vec<ResolvedPeer>, lifetime: Lifetime) ->
         proto: Proto::All,
         connections: Connections::All,
         scope: None,
-        ignores_health_checks: false,
+        hit_check: HitCheck::default(),
         lifetime,
         since: now(),
         members: Vec::new(),

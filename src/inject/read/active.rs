@@ -7,9 +7,9 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use ipnet::IpNet;
 
-use super::counters::{BothHits, Hits};
+use super::counters::{BothHits, Hits, Packets};
 use crate::fault::{
-    Bounds, Fault, Kind, Lifetime, MacAddresses, MatchedCgroups, Meta, MovedCgroups, Name, PartitionExtent,
+    Bounds, Fault, HitCheck, Kind, Lifetime, MacAddresses, MatchedCgroups, Meta, MovedCgroups, Name, PartitionExtent,
     ResolvedPeer, ResolvedScope, list_peers, marked_kind,
 };
 use crate::nft::Family;
@@ -46,6 +46,8 @@ pub(crate) struct ActiveFault {
     pub(in crate::inject) moved: Option<MovedCgroups>,
     pub(crate) to: Hits,
     pub(crate) from: Hits,
+    /// The packets of health checks among `to` and `from`. `None` if the rules record nothing for a verdict.
+    pub(in crate::inject) checks: Option<Packets>,
     /// What is left of a lease; zero once it has expired.
     pub(crate) left: Option<Duration>,
     /// Devices that were added or renamed after the injection. Only a survey fills this in.
@@ -54,7 +56,7 @@ pub(crate) struct ActiveFault {
 
 impl ActiveFault {
     pub(crate) fn hits(&self) -> BothHits {
-        BothHits { to: self.to, from: self.from }
+        BothHits { to: self.to, from: self.from, checks: self.checks.unwrap_or_default() }
     }
 
     pub(crate) fn kind(&self) -> Option<Kind> {
@@ -165,7 +167,7 @@ impl ActiveFault {
             proto: meta.proto,
             connections: meta.connections,
             scope: self.scope.clone(),
-            ignores_health_checks: false,
+            hit_check: if self.checks.is_some() { HitCheck::Reported } else { HitCheck::Off },
             lifetime,
             since: meta.since.clone(),
             members: Vec::new(),

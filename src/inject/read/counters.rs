@@ -19,16 +19,34 @@ impl Hits {
     }
 }
 
+impl Add for Hits {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self { packets: self.packets + other.packets, bytes: self.bytes + other.bytes }
+    }
+}
+
 /// The counters for traffic to the peers and from them.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct BothHits {
     pub(crate) to: Hits,
     pub(crate) from: Hits,
+    /// The packets of health checks among them.
+    #[serde(skip)]
+    pub(crate) checks: Packets,
 }
 
 impl BothHits {
     pub(crate) fn packets(self) -> Packets {
         Packets { to: self.to.packets, from: self.from.packets }
+    }
+
+    pub(crate) fn without_checks(self) -> Packets {
+        Packets {
+            to: self.to.packets.saturating_sub(self.checks.to),
+            from: self.from.packets.saturating_sub(self.checks.from),
+        }
     }
 }
 
@@ -36,8 +54,7 @@ impl Add for BothHits {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
-        let sum = |a: Hits, b: Hits| Hits { packets: a.packets + b.packets, bytes: a.bytes + b.bytes };
-        Self { to: sum(self.to, other.to), from: sum(self.from, other.from) }
+        Self { to: self.to + other.to, from: self.from + other.from, checks: self.checks + other.checks }
     }
 }
 

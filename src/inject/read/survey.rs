@@ -26,7 +26,7 @@ use crate::nft::encode::{
 };
 use crate::nft::index::FaultSummary;
 use crate::nft::{
-    ATTEMPTS_COUNTER, BLOCKED_MACS, CONNECTED_MACS, COVERED_SET, ENDPOINT_SETS, Family, GATE_SET, READ_BACK,
+    BLOCKED_MACS, CHECKS_FROM, CHECKS_TO, CONNECTED_MACS, COVERED_SET, ENDPOINT_SETS, Family, GATE_SET, READ_BACK,
     RUNNING_SET, disjoint, read_back, uncovered,
 };
 
@@ -134,28 +134,16 @@ fn count(nft: &Nft, faults: &mut [ActiveFault], known: &HashMap<String, usize>) 
     };
     let replies = requests.iter().map(|request| nft.dump(request)).collect::<Result<Vec<_>>>()?;
 
-    let mut attempts = Vec::new();
     for counter in replies.iter().flatten().filter_map(|message| parse_counter(message)) {
-        let Some(fault) = known.get(&counter.table) else { continue };
-        let hits = match counter.name.as_str() {
-            "to" => &mut faults[*fault].to,
-            "from" => &mut faults[*fault].from,
-            ATTEMPTS_COUNTER => {
-                attempts.push((*fault, Hits { packets: counter.packets, bytes: counter.bytes }));
-                continue;
-            }
-            _ => continue,
-        };
-        hits.packets += counter.packets;
-        hits.bytes += counter.bytes;
-    }
-
-    // An attempt that was sent, or its reply, is already counted, so only the excess is added.
-    for (index, hits) in attempts {
+        let Some(&index) = known.get(&counter.table) else { continue };
         let fault = &mut faults[index];
-        let unsent = hits.since(fault.from);
-        if unsent.packets > fault.to.packets {
-            fault.to = unsent;
+        let hits = Hits { packets: counter.packets, bytes: counter.bytes };
+        match counter.name.as_str() {
+            "to" => fault.to = fault.to + hits,
+            "from" => fault.from = fault.from + hits,
+            CHECKS_TO => fault.checks.get_or_insert_default().to += hits.packets,
+            CHECKS_FROM => fault.checks.get_or_insert_default().from += hits.packets,
+            _ => {}
         }
     }
     Ok(())

@@ -86,6 +86,7 @@ fn empty_fault(name: &Name, comment: &str, table: &TableInfo) -> ActiveFault {
         scope: None,
         cgroups: MatchedCgroups::default(),
         to: Hits::default(),
+        checks: None,
         from: Hits::default(),
         left: None,
         late: Vec::new(),

@@ -20,6 +20,8 @@ use crate::linux::netns::NetNs;
 use crate::nft::encode::Attributes;
 use crate::nft::encode::netlink::{HEADER, messages, u32_at};
 
+/// The offset in `struct tcp_info` of the number of timeouts since the last ACK.
+const RETRANSMISSIONS: usize = 2;
 /// Offsets in `struct tcp_info` of both window scales, the peer's window (Linux 5.4) and the local window (Linux 6.2).
 const WINDOW_SHIFTS: usize = 6;
 const RECEIVED_WINDOW: usize = 228;
@@ -95,6 +97,7 @@ impl TcpState {
 
 /// One end of a TCP connection.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a separate fact")]
 pub struct Connection {
     /// The address of this end; IPv4 mapped into IPv6 is given as IPv4.
     pub local: SocketAddr,
@@ -104,8 +107,12 @@ pub struct Connection {
     pub state: TcpState,
     /// Bytes that arrived and that the process has not read yet.
     pub unread: u32,
+    /// Whether the other end's FIN has arrived, and the process has not read EOF yet.
+    pub has_unread_fin: bool,
     /// Bytes that the process has written, and that the other end has not acknowledged.
     pub unsent: u32,
+    /// Whether an ACK is overdue, so that this end repeats its data.
+    pub is_retransmitting: bool,
     /// Whether a process has it: false while it waits for `accept`, and after the process closed it.
     pub accepted: bool,
     /// The inode of the socket, as in `/proc/PID/fd`; 0 if no process has it.
@@ -137,7 +144,9 @@ impl Connection {
             remote: remote_address(socket),
             state,
             unread: header.recv_queue.saturating_sub(fin),
+            has_unread_fin: state == TcpState::CloseWait && header.recv_queue > 0,
             unsent: header.send_queue,
+            is_retransmitting: info.get(RETRANSMISSIONS).is_some_and(|count| *count > 0),
             accepted: header.inode != 0,
             inode: header.inode,
             keyed: has_keys(socket.attributes),

@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::iter::successors;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
@@ -27,6 +27,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use socket2::Socket;
 
 use self::child::poll_until;
@@ -213,6 +214,11 @@ fn descriptors(pid: u32) -> impl Iterator<Item = (u32, i32)> {
 /// Each is duplicated only when it is needed, because there may be more than the limit of open files.
 pub fn copies(inodes: &BTreeSet<u32>) -> impl Iterator<Item = (u32, Socket)> {
     let pids = if inodes.is_empty() { Vec::new() } else { ProcessTable::default().pids().to_vec() };
+    copies_from(pids, inodes)
+}
+
+/// Like [`copies`], from these processes only.
+pub(crate) fn copies_from(pids: Vec<u32>, inodes: &BTreeSet<u32>) -> impl Iterator<Item = (u32, Socket)> + use<> {
     let mut missing = inodes.clone();
     let all =
         pids.into_iter().flat_map(|pid| descriptors(pid).map(move |(inode, descriptor)| (pid, inode, descriptor)));
@@ -224,6 +230,12 @@ pub fn copies(inodes: &BTreeSet<u32>) -> impl Iterator<Item = (u32, Socket)> {
         missing.remove(&inode);
         Some((inode, socket))
     })
+}
+
+/// Whether the connection is over, and its process has already received the error. Reading the error would clear it.
+pub(crate) fn has_delivered_end(socket: &Socket) -> bool {
+    let mut polled = [PollFd::new(socket.as_fd(), PollFlags::empty())];
+    poll(&mut polled, PollTimeout::ZERO).is_ok() && polled[0].revents() == Some(PollFlags::POLLHUP)
 }
 
 #[expect(unsafe_code, reason = "the calls have no safe wrapper")]

@@ -12,6 +12,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, setsockopt, sockopt};
 use socket2::{Domain, Protocol, Socket, Type};
 
+use crate::fault::OWN_PING_SEQUENCE;
 use crate::linux::netns::NetNs;
 
 /// The number of routers on the way to each host.
@@ -70,7 +71,7 @@ impl Pinger {
     }
 
     fn ping(&self, host: IpAddr) -> io::Result<usize> {
-        let echo = IcmpEchoHeader { id: id(), seq: 1 };
+        let echo = IcmpEchoHeader { id: id(), seq: OWN_PING_SEQUENCE };
         let packet = if self.v6 {
             // The kernel fills in the checksum.
             Icmpv6Header::new(Icmpv6Type::EchoRequest(echo)).to_bytes().to_vec()

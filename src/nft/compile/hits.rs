@@ -1,97 +1,331 @@
-//! Keeps packets that prove nothing about the test out of a fault's hits. The fault still acts on them.
+//! Records the flows of the packets that a fault counts, as evidence for its verdict. No rule here changes a packet's
+//! fate.
+//!
+//! The rules leave out what a single packet shows to be no program's work. Whether a flow is left over from before the
+//! fault depends on its sockets, so the fault's holder decides that.
 
-use super::super::key::{FIN, RST, SYN};
+use super::super::key::{ACK, FIN, RST, SYN};
+use super::neighbours::asks;
+use super::scope::dynamic_set;
 use super::statements::{
-    carries_data, goto, has_flags, is_arp, is_destination_unreachable, is_neighbour_discovery, is_not_tcp, is_tcp,
+    carries_data, goto, has_flags, is_arp, is_destination_unreachable, is_for_many_hosts, is_not_tcp, is_tcp, is_udp,
     jump, opens_connection,
 };
 use super::{
-    Base, Chain, Compiler, FIRST, FROM, Failure, Family, Hook, Ip, Key, Order, Rule, Stmt, TO, Table, Verdict, Way,
-    chain, rule, when, with_extra,
+    Base, Chain, Compiler, FIRST, FROM, Failure, Family, Hook, Ip, Key, Order, Rule, Set, Stmt, TO, Table, Verdict,
+    Way, chain, mentions, rule, scope, sets, when, with_extra,
 };
-use crate::fault::HEALTH_CHECK_PORTS;
+use crate::fault::{Direction, HEALTH_CHECK_PORTS, HitCheck, OWN_PING_SEQUENCE, Proto, SocketOwner};
 
-/// The counter of the packets that local programs tried to send to a dead host. Those that wait for an ARP reply never
-/// reach the other counters.
-pub const ATTEMPTS_COUNTER: &str = "attempts";
+/// Counts the packets of health checks among those of the `to` counter.
+pub const CHECKS_TO: &str = "checks_to";
+/// The same for the `from` counter.
+pub const CHECKS_FROM: &str = "checks_from";
+
+const RECORD: &str = "record";
+/// The capacity of each set. The holder lists the sets before it heals, so larger ones would delay the heal.
+const MAX_RECORDED: u32 = 1024;
+
+/// What an element of a recording set shows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Trace {
+    /// A SYN, a packet other than TCP, or a refusal that `hush` has dropped.
+    Opened,
+    /// Data, a SYN-ACK, a FIN or an RST.
+    Continued,
+    /// A bare ACK, if the fault may pass the data that it acknowledges.
+    Acknowledged,
+    /// A host that has asked everyone for a peer's MAC address.
+    Lookup,
+    /// A host that has sent a health check.
+    Check,
+}
+
+impl Trace {
+    const ALL: [Self; 5] = [Self::Opened, Self::Continued, Self::Acknowledged, Self::Lookup, Self::Check];
+
+    /// `None` if the set records nothing.
+    pub fn of_set(set: &Set) -> Option<Self> {
+        Self::ALL.into_iter().find(|trace| trace.set_names().contains(&set.name))
+    }
+
+    fn set_names(self) -> [&'static str; 2] {
+        match self {
+            Self::Opened => ["hit_opened4", "hit_opened6"],
+            Self::Continued => ["hit_continued4", "hit_continued6"],
+            Self::Acknowledged => ["hit_acknowledged4", "hit_acknowledged6"],
+            Self::Lookup => ["hit_lookups4", "hit_lookups6"],
+            Self::Check => ["hit_checks4", "hit_checks6"],
+        }
+    }
+
+    fn key(self, ip: Ip) -> Vec<Key> {
+        match self {
+            Self::Opened | Self::Continued | Self::Acknowledged => vec![ip.saddr(), Key::Sport, ip.daddr(), Key::Dport],
+            Self::Lookup | Self::Check => vec![ip.saddr()],
+        }
+    }
+
+    fn set(self, ip: Ip) -> Set {
+        dynamic_set(ip.name(self.set_names()), self.key(ip), MAX_RECORDED)
+    }
+
+    fn update(self, ip: Ip) -> Stmt {
+        scope::update(ip.name(self.set_names()), self.key(ip))
+    }
+}
 
 impl Compiler<'_> {
-    pub(super) fn restrict_hits(&self, table: &mut Table) {
-        let family = table.family;
-        if self.fault.scope.is_some() {
-            count_through_chains(table, all_but_bare_acks);
-        } else if self.fault.ignores_health_checks {
-            count_through_chains(table, |count| all_but_health_checks(family, count));
+    /// Adds the recording to a table that counts packets.
+    pub(super) fn record_hits(&self, table: &mut Table) {
+        if self.fault.hit_check == HitCheck::Off {
+            return;
+        }
+        let mut added = Vec::new();
+        if table.family == Family::Arp {
+            self.record_arp_lookups(table);
+        } else {
+            added = self.recording_chains(table);
+        }
+        table.chains.splice(0..0, added);
+
+        for trace in Trace::ALL {
+            let is_used = |set: &Set| table.chains.iter().any(|chain| mentions(chain, set.name));
+            let used: Vec<_> = Ip::BOTH.into_iter().map(|ip| trace.set(ip)).filter(is_used).collect();
+            table.sets.extend(used);
         }
     }
 
     /// Matches what health checks send, so that they use up no limit that the fault applies to the test's packets.
     pub(super) fn sent_by_health_check(&self) -> Option<Vec<Stmt>> {
-        self.fault.ignores_health_checks.then(|| vec![is_tcp(), is_health_check(Key::Sport)])
+        self.recognizes_health_checks().then(|| vec![is_tcp(), is_health_check(Key::Sport)])
     }
 
-    /// If ARP does not count, a client that has never resolved the dead host would leave no other trace.
-    pub(super) fn count_attempts(&self) -> Option<Chain> {
-        let is_needed =
-            self.fault.ignores_health_checks && self.fault.kind == Failure::DeadHost && self.silences_neighbours();
-        // If only replies are dropped, other packets may not need one.
-        let needs_reply = (!self.fault.direction.to()).then(opens_connection);
-        let to_other_host = with_extra(self.matches(Way::To), Some(&self.oif_is_lo(Order::Ne)));
-        let rules = when(&with_extra(to_other_host, needs_reply.as_ref()), &Stmt::Count(ATTEMPTS_COUNTER));
-        is_needed.then(|| chain("output_attempts", Some(Hook::Output(FIRST - 1)), rules))
+    /// Records the packets that may wait for a peer's MAC address, and then never reach a rule that counts.
+    pub(super) fn record_attempts(&self) -> Option<Chain> {
+        if self.fault.hit_check == HitCheck::Off || !self.silences_neighbours() {
+            return None;
+        }
+        let to_peers = with_extra(self.matches(Way::To), Some(&self.oif_is_lo(Order::Ne)));
+        Some(chain("attempts", Some(Hook::Postrouting(FIRST)), when(&to_peers, &goto(RECORD))))
+    }
+
+    fn recognizes_health_checks(&self) -> bool {
+        self.fault.hit_check != HitCheck::Off && self.fault.can_tell_health_checks()
+    }
+
+    /// Makes each rule that counts jump to the recording. Returns the chains that this needs, in the order of their use.
+    fn recording_chains(&self, table: &mut Table) -> Vec<Chain> {
+        let has_attempts = table.chains.iter().any(|chain| has_statement(chain, &goto(RECORD)));
+        let mut entries = Vec::new();
+        for way in [Way::To, Way::From] {
+            if table.chains.iter().any(|chain| has_statement(chain, &count(way))) {
+                entries.push(chain(entry_name(way), None, self.entry_rules(way, table.family)));
+            }
+        }
+        if entries.is_empty() && !has_attempts {
+            return Vec::new();
+        }
+
+        table.counters.extend([CHECKS_TO, CHECKS_FROM]);
+        let mut endings = Vec::new();
+        for chain in &mut table.chains {
+            chain.rules = chain.rules.drain(..).flat_map(|original| with_recording(original, &mut endings)).collect();
+        }
+        [vec![chain(RECORD, None, self.record_rules(table))], entries, endings].concat()
+    }
+
+    fn entry_rules(&self, way: Way, family: Family) -> Vec<Rule> {
+        let mut rules = Vec::new();
+        if self.recognizes_health_checks() {
+            let counter = if way == Way::To { CHECKS_TO } else { CHECKS_FROM };
+            rules.extend(when(&self.health_check_packets(), &Stmt::Count(counter)));
+        }
+
+        if way == Way::To && self.sees_lookups(family) {
+            let [is_broadcast, is_multicast] = is_for_many_hosts();
+            if family == Family::Bridge {
+                rules.push(rule([is_arp(), is_broadcast, arp_lookup()]));
+            }
+            if self.set(sets::SOUGHT).is_some() {
+                rules.push(rule([is_multicast, asks(), Trace::Lookup.update(Ip::V6)]));
+            }
+        }
+        if way == Way::To && family == Family::Inet && !self.facts.devices_of_peers.is_empty() {
+            // These arrive at every host of the link.
+            rules.extend(is_for_many_hosts().map(|for_many| rule([for_many, Stmt::Do(Verdict::Return)])));
+        }
+        rules.push(rule([goto(RECORD)]));
+        rules
+    }
+
+    /// Whether a request for a peer's MAC address ends in this table. Other hosts of the link receive it too.
+    fn sees_lookups(&self, family: Family) -> bool {
+        let is_for_this_host = family != Family::Netdev && !self.facts.here.is_empty();
+        self.silences_neighbours() && (family == Family::Bridge || is_for_this_host)
+    }
+
+    fn record_arp_lookups(&self, table: &mut Table) {
+        if !self.sees_lookups(Family::Arp) {
+            return;
+        }
+        let [is_broadcast, _] = is_for_many_hosts();
+        for chain in table.chains.iter_mut().filter(|chain| has_statement(chain, &count(Way::To))) {
+            let Some(position) = chain.rules.iter().position(|rule| rule.0.contains(&count(Way::To))) else { continue };
+            chain.rules.insert(position, rule([is_broadcast.clone(), arp_lookup()]));
+        }
+    }
+
+    fn record_rules(&self, table: &Table) -> Vec<Rule> {
+        let ips = self.matched_ips();
+        let mut rules = Vec::new();
+        if let Some(is_check) = self.sent_by_health_check() {
+            if self.sees_lookups(table.family) {
+                rules.extend(ips.iter().map(|ip| rule(is_check.iter().cloned().chain([Trace::Check.update(*ip)]))));
+            }
+            rules.extend(when(&self.health_check_packets(), &Stmt::Do(Verdict::Return)));
+        }
+        rules.extend(when(&self.sent_to_itself(table), &Stmt::Do(Verdict::Return)));
+
+        for ip in ips {
+            for (trace, conditions) in self.traces(ip) {
+                rules.push(rule(conditions.into_iter().chain([trace.update(ip), Stmt::Do(Verdict::Return)])));
+            }
+        }
+        rules
+    }
+
+    /// The conditions for each trace. The first that matches applies.
+    fn traces(&self, ip: Ip) -> Vec<(Trace, Vec<Stmt>)> {
+        let mut traces = Vec::new();
+        if self.fault.kind == Failure::Hush {
+            // A live server sends neither the RST that refuses a SYN nor the one for an unknown connection.
+            let refuses_syn = Stmt::Is(Key::TcpSequence, Order::Eq, vec![0; 4]);
+            traces.push((Trace::Opened, vec![has_flags(RST), refuses_syn]));
+            traces.push((Trace::Opened, vec![Stmt::Is(Key::TcpFlags(RST | ACK), Order::Eq, vec![RST])]));
+            traces.push((Trace::Opened, vec![is_destination_unreachable(ip)]));
+            traces.push((Trace::Continued, vec![is_tcp()]));
+            return traces;
+        }
+
+        if self.fault.proto != Proto::Udp {
+            traces.push((Trace::Opened, vec![opens_connection()]));
+            traces.push((Trace::Continued, vec![has_flags(SYN | FIN | RST)]));
+            traces.push((Trace::Continued, carries_data()));
+            if self.fault.direction != Direction::Both || self.is_lossy() {
+                traces.push((Trace::Acknowledged, vec![is_tcp()]));
+            }
+        }
+        traces.extend(self.other_protocols(ip).into_iter().map(|conditions| (Trace::Opened, conditions)));
+        traces
+    }
+
+    /// Matches what programs send besides TCP. Of ICMP and IGMP, that is only ping: the rest is the kernel's own.
+    fn other_protocols(&self, ip: Ip) -> Vec<Vec<Stmt>> {
+        if self.fault.proto == Proto::Tcp {
+            return Vec::new();
+        }
+        if self.fault.peers.iter().all(|peer| peer.ports.is_some()) {
+            return vec![vec![is_udp()]];
+        }
+
+        let sequence = Key::Raw(Base::Transport, 48, 16);
+        let is_foreign = Stmt::Is(sequence, Order::Ne, OWN_PING_SEQUENCE.to_be_bytes().to_vec());
+        let is_not = |protocol: u8| Stmt::Is(Key::L4proto, Order::Ne, vec![protocol]);
+        match ip {
+            Ip::V4 => vec![
+                vec![Stmt::Is(Key::IcmpType, Order::Eq, vec![8]), is_foreign.clone()],
+                vec![Stmt::Is(Key::IcmpType, Order::Eq, vec![0]), is_foreign],
+                vec![is_not_tcp(), is_not(ICMP), is_not(IGMP)],
+            ],
+            Ip::V6 => vec![
+                vec![Stmt::Is(Key::Icmp6Type, Order::Within, vec![128, 129]), is_foreign],
+                vec![is_not_tcp(), is_not(ICMP6)],
+            ],
+        }
+    }
+
+    /// The IP versions of the packets that the fault can match.
+    fn matched_ips(&self) -> Vec<Ip> {
+        let facts = self.facts;
+        let matches_more_than_addresses = facts.processes.is_some()
+            || !facts.devices_of_peers.is_empty()
+            || !facts.routing.gateways.is_empty()
+            || !self.fault.macs.blocked.is_empty()
+            || !self.fault.members.is_empty();
+        let is_matched = |ip: &Ip| matches_more_than_addresses || !self.matches_of(Way::To, *ip).is_empty();
+        Ip::BOTH.into_iter().filter(is_matched).collect()
+    }
+
+    /// The alternative conditions for a packet of a health check, or an error about one.
+    fn health_check_packets(&self) -> Vec<Vec<Stmt>> {
+        let mut packets = Vec::from([Key::Sport, Key::Dport].map(|port| vec![is_tcp(), is_health_check(port)]));
+        if self.fault.kind == Failure::Hush {
+            // An ICMP error has 8 bytes of its own, and then quotes the IP header and the source port.
+            for (ip, header_bytes) in [(Ip::V4, 20), (Ip::V6, 40)] {
+                let quoted_port = Key::Raw(Base::Transport, (8 + header_bytes) * 8, 16);
+                packets.push(vec![is_destination_unreachable(ip), is_health_check(quoted_port)]);
+            }
+        }
+        packets
+    }
+
+    /// The alternative conditions for a packet from a local peer's process to its own port. The socket of a refused
+    /// connection is gone before anyone can look at it.
+    fn sent_to_itself(&self, table: &Table) -> Vec<Vec<Stmt>> {
+        let may_be_client =
+            self.fault.scope.is_some() || matches!(self.facts.processes, Some(SocketOwner::SharedUsers(..)));
+        let mut packets = Vec::new();
+        if let Some(is_own) = self.opened()
+            && !may_be_client
+        {
+            for served in table.sets.iter().filter(|set| sets::PORTS.contains(&set.name)) {
+                packets.push(vec![is_own.clone(), Stmt::In(served.key.clone(), served.name)]);
+            }
+        }
+        packets
     }
 }
 
-/// Moves the end of each rule that counts a hit into its own chain, because a statement cannot be conditional.
-/// `counting_rules` decide whether to run the statement that counts.
-fn count_through_chains(table: &mut Table, counting_rules: impl Fn(&Stmt) -> Vec<Rule>) {
-    let (mut endings, mut counters) = (Vec::<Vec<Rule>>::new(), Vec::new());
-    for Rule(statements) in table.chains.iter_mut().flat_map(|chain| &mut chain.rules) {
-        let counts = |counter| Some((counter, statements.iter().position(|stmt| *stmt == Stmt::Count(counter))?));
-        let Some((counter, position)) = [TO, FROM, ATTEMPTS_COUNTER].into_iter().find_map(counts) else { continue };
-        counters.extend((!counters.contains(&counter)).then_some(counter));
-        let rules = [rule([jump(&counting_chain_name(counter))]), rule(statements.drain(position..).skip(1))];
-        let ending: Vec<_> = rules.into_iter().filter(|rule| !rule.0.is_empty()).collect();
-        let number = endings.iter().position(|known| *known == ending).unwrap_or(endings.len());
-        endings.extend((number == endings.len()).then_some(ending));
-        statements.push(goto(&ending_name(number)));
+const ICMP: u8 = 1;
+const IGMP: u8 = 2;
+const ICMP6: u8 = 58;
+
+/// Makes a rule record the packets that it counts. A jump ends a rule, so the statements from the counter on move into
+/// a chain among `endings`, unless the rule has no conditions.
+fn with_recording(mut original: Rule, endings: &mut Vec<Chain>) -> Vec<Rule> {
+    for way in [Way::To, Way::From] {
+        let Some(position) = original.0.iter().position(|stmt| *stmt == count(way)) else { continue };
+        let rules = vec![rule([jump(entry_name(way))]), Rule(original.0.split_off(position))];
+        if position == 0 {
+            return rules;
+        }
+
+        let number = endings.iter().position(|known| known.rules == rules).unwrap_or(endings.len());
+        let name = format!("hit{number}");
+        if number == endings.len() {
+            endings.push(chain(&name, None, rules));
+        }
+        original.0.push(goto(&name));
+        break;
     }
-    table.counters.extend(counters.iter().filter(|counter| **counter == ATTEMPTS_COUNTER));
-    let counting = |counter| chain(&counting_chain_name(counter), None, counting_rules(&Stmt::Count(counter)));
-    let endings = endings.into_iter().enumerate().map(|(number, rules)| chain(&ending_name(number), None, rules));
-    table.chains.splice(0..0, counters.into_iter().map(counting).chain(endings).collect::<Vec<_>>());
+    vec![original]
 }
 
-fn ending_name(number: usize) -> String {
-    format!("hit{number}")
+fn count(way: Way) -> Stmt {
+    Stmt::Count(if way == Way::To { TO } else { FROM })
 }
 
-fn counting_chain_name(counter: &str) -> String {
-    format!("hit_{counter}")
+fn entry_name(way: Way) -> &'static str {
+    if way == Way::To { "hit_to" } else { "hit_from" }
 }
 
-/// The kernel delays bare ACKs, so one may belong to an exchange that was complete before the fault.
-fn all_but_bare_acks(count: &Stmt) -> Vec<Rule> {
-    let hits = [vec![is_not_tcp()], vec![has_flags(SYN | FIN | RST)], carries_data()];
-    when(&with_extra(hits.into(), Some(count)), &Stmt::Do(Verdict::Return))
+fn has_statement(chain: &Chain, stmt: &Stmt) -> bool {
+    chain.rules.iter().any(|rule| rule.0.contains(stmt))
 }
 
-/// ARP and neighbour discovery do not count either, because a check may have caused them.
-fn all_but_health_checks(family: Family, count: &Stmt) -> Vec<Rule> {
-    if family == Family::Arp {
-        return vec![rule([Stmt::Do(Verdict::Return)])];
-    }
-    let mut ignored = Vec::from([Key::Sport, Key::Dport].map(|port| vec![is_tcp(), is_health_check(port)]));
-    // An ICMP error has 8 bytes of its own, and then quotes the IP header and the source port.
-    for (ip, header_bytes) in [(Ip::V4, 20), (Ip::V6, 40)] {
-        let quoted_port = Key::Raw(Base::Transport, (8 + header_bytes) * 8, 16);
-        ignored.push(vec![is_destination_unreachable(ip), is_health_check(quoted_port)]);
-    }
-    ignored.push(vec![is_neighbour_discovery()]);
-    if family != Family::Inet {
-        ignored.push(vec![is_arp()]);
-    }
-    when(&ignored, &Stmt::Do(Verdict::Return)).into_iter().chain([rule([count.clone()])]).collect()
+fn arp_lookup() -> Stmt {
+    scope::update(Ip::V4.name(Trace::Lookup.set_names()), vec![Key::ArpSaddr])
 }
 
 fn is_health_check(port: Key) -> Stmt {

@@ -52,7 +52,7 @@ impl Compiler<'_> {
             self.spare_proxy(chain);
         }
         chains.extend(base_chains);
-        chains.extend(self.count_attempts());
+        chains.extend(self.record_attempts());
         let mut sets = self.sets.clone();
         sets.extend(self.absorb());
         sets.push(self.covered());

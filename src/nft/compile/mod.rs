@@ -49,7 +49,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use fallback::HOLD_LEASE;
-pub use hits::ATTEMPTS_COUNTER;
+pub use hits::{CHECKS_FROM, CHECKS_TO, Trace};
 pub use macs::{BLOCKED_MACS, CONNECTED_MACS};
 pub use observer::{DELIVERED_SETS, OBSERVER_PREFIX, RECEIVED_SETS, SENT_SETS, observer_rules};
 pub use owner::ENDPOINT_SETS;
@@ -124,7 +124,7 @@ pub(crate) fn compile_with_digest(fault: &Fault, digest: u32, facts: &NetnsFacts
         compiler.between_processes().into_iter().collect()
     };
     for table in &mut tables {
-        compiler.restrict_hits(table);
+        compiler.record_hits(table);
     }
     fallback::adapt(&mut tables, requested, facts);
     twin::adapt(&mut tables, fault);

@@ -22,17 +22,6 @@ pub(super) fn is_neighbour_discovery() -> Stmt {
     Stmt::Is(Key::Icmp6Type, Order::Within, NEIGHBOUR_DISCOVERY.to_vec())
 }
 
-/// Matches IGMP, MLD with router discovery (ICMPv6 types 130 to 134), MLD version 2 reports, and duplicate address
-/// detection, which has no source address.
-pub(super) fn announcements() -> [(Ip, Stmt); 4] {
-    [
-        (Ip::V4, Stmt::Is(Key::L4proto, Order::Eq, vec![2])),
-        (Ip::V6, Stmt::Is(Key::Icmp6Type, Order::Within, vec![130, 134])),
-        (Ip::V6, Stmt::Is(Key::Icmp6Type, Order::Eq, vec![143])),
-        (Ip::V6, Stmt::Is(Key::Saddr6, Order::Eq, vec![0; 16])),
-    ]
-}
-
 pub(super) fn is_destination_unreachable(ip: Ip) -> Stmt {
     match ip {
         Ip::V4 => Stmt::Is(Key::IcmpType, Order::Eq, vec![3]),

@@ -3,8 +3,8 @@
 use super::super::key::{ACK, FIN, RST, SYN};
 use super::super::value::{IcmpCode, Reject};
 use super::statements::{
-    accept, announcements, carries_data, goto, has_flags, has_payload, is_destination_unreachable, is_ip,
-    is_neighbour_discovery, is_tcp, is_udp, opens_connection,
+    accept, carries_data, goto, has_flags, has_payload, is_destination_unreachable, is_ip, is_neighbour_discovery,
+    is_tcp, is_udp, opens_connection,
 };
 use super::tags::{self, has_tag, tag};
 use super::{
@@ -24,22 +24,10 @@ impl Compiler<'_> {
     /// The chain for packets in this direction. It is empty if they are not affected.
     pub(super) fn peer_chain(&self, way: Way, drop: DropMethod) -> Chain {
         let mut chain = self.chain_for_any_frame(way, drop);
-        if !chain.rules.is_empty() {
-            let expiring = if way == Way::To { self.before_the_peer() } else { Vec::new() };
-            chain.rules.splice(0..0, [expiring, self.drop_announcements(drop)].concat());
+        if way == Way::To && !chain.rules.is_empty() {
+            chain.rules.splice(0..0, self.before_the_peer());
         }
         chain
-    }
-
-    /// Kernels solicit routers and report multicast groups on their own, so those packets are no hits. They match a
-    /// dead host by its link-local addresses or its devices.
-    fn drop_announcements(&self, drop: DropMethod) -> Vec<Rule> {
-        let has_devices = !self.facts.devices_of_peers.is_empty() || !self.fault.macs.blocked.is_empty();
-        let has_link_local = || self.fault.peers.iter().any(|peer| !peer.is_named());
-        if !self.fault.stops_machines() || (!has_devices && !has_link_local()) {
-            return Vec::new();
-        }
-        announcements().into_iter().flat_map(|(ip, is_one)| drop_unnoticed(drop, &[ip], &[is_one])).collect()
     }
 
     /// Like [`peer_chain`](Self::peer_chain), but without the rules that read IP headers, so that ARP can use it.
@@ -130,7 +118,7 @@ impl Compiler<'_> {
             let conditions = [is_ip(ip), has_flags(SYN)].into_iter().chain((places > 0).then_some(queue));
             count_and_drop_of(Way::To, drop, &[ip], conditions.collect())
         };
-        // The process would act on a check's request, and etcd does that through a connection whose packets are hits.
+        // The process would act on a check's request, and its traffic on behalf of the check would count as hits.
         let of_checks = self.sent_by_health_check().into_iter().flat_map(|is_check| {
             let unread = drop_unnoticed(drop, &Ip::BOTH, &[is_check.clone(), vec![has_payload()]].concat());
             unread.into_iter().chain([rule(is_check.into_iter().chain([accept()]))])

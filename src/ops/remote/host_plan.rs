@@ -38,7 +38,6 @@ pub(crate) fn plan_part(target: NetnsTarget, part: &Part, sockets: &mut Sockets)
         allow_host_network: part.allow_host_network,
         separate: part.separate,
         left_to_others: part.left_to_others.clone(),
-        ignores_health_checks: part.ignores_health_checks,
         machines: part.machines.clone(),
         ..request.clone()
     };
@@ -57,7 +56,7 @@ pub(crate) fn plan_part(target: NetnsTarget, part: &Part, sockets: &mut Sockets)
         partition,
         proto: request.proto,
         macs: part.macs.clone(),
-        ignores_health_checks: request.ignores_health_checks,
+        hit_check: request.hit_check,
         ..block_inbound(peers, request.lifetime)
     };
     let approved = plan_share(&target, share, request.overrides(), sockets)?;

@@ -131,7 +131,8 @@ impl RemotePart {
         }
         let (name, mut session) = (&self.plan.fault.name, lock(&self.session));
         if session.capabilities(REPLY_TIMEOUT)?.has(Capability::Outcomes) {
-            return session.call(&Operation::Outcome { key: name, heal }, REPLY_TIMEOUT);
+            let outcome: Outcome = session.call(&Operation::Outcome { key: name, heal }, REPLY_TIMEOUT)?;
+            return Ok(outcome.into_evidence());
         }
         // An older host reports only counts, which are null after an early end.
         let has_queue = self.plan.fault.kind.needs_holder();
@@ -140,7 +141,10 @@ impl RemotePart {
         let removed =
             packets.is_none().then(|| Cause::Removed.with(format!("the rules on {} were removed", self.node.name)));
         let dropped = counters.flatten().map(|counters| counters.dropped.causes);
-        Ok(FaultEvidence { packets, early_ends: removed.into_iter().collect(), dropped, ..FaultEvidence::default() })
+        let early_ends = removed.into_iter().collect();
+        let mut evidence = FaultEvidence { packets, early_ends, dropped, ..FaultEvidence::default() };
+        evidence.assume_witness();
+        Ok(evidence)
     }
 
     /// Fails if the fault may still be active. `lease_ends` is for that message.
@@ -185,6 +189,25 @@ impl RemotePart {
         ensure!(!self.is_unresponsive(), "{} does not reply", self.node.name);
         let (_, hello) = self.node.open_session(REPLY_TIMEOUT)?;
         Ok(hello.facts())
+    }
+}
+
+/// A host's reply to `outcome`.
+#[derive(Deserialize)]
+struct Outcome {
+    #[serde(flatten)]
+    evidence: FaultEvidence,
+    /// The counts even without a witness, which another host may have. Releases up to 0.3.0 do not send them.
+    matched: Option<Packets>,
+}
+
+impl Outcome {
+    fn into_evidence(mut self) -> FaultEvidence {
+        match self.matched {
+            Some(matched) => self.evidence.packets = Some(matched),
+            None => self.evidence.assume_witness(),
+        }
+        self.evidence
     }
 }
 

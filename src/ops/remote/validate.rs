@@ -65,7 +65,7 @@ fn fault_parts(nodes: &[Node], request: &FaultRequest, lease: Duration) -> Resul
         allow_host_network,
         separate,
         left_to_others,
-        ignores_health_checks: request.ignores_health_checks,
+        ignores_health_checks: true,
         machines: request.machines.clone(),
         macs: MacAddresses::default(),
     };
@@ -146,7 +146,7 @@ fn partition_parts(
                     allow_host_network,
                     separate,
                     left_to_others,
-                    ignores_health_checks: request.ignores_health_checks,
+                    ignores_health_checks: true,
                     machines: BTreeSet::new(),
                     macs: share.macs,
                 },
@@ -179,12 +179,8 @@ fn prepare(mut host: Host, mut part: Part, lifetime: Lifetime, lease: Duration) 
         // The host's own guard protects the connection of `via`. Only a held fault needs that, for its renewals.
         request.allow_lockout |= host.node.via().is_some() && lifetime != Lifetime::Held;
     }
-    let ignores_health_checks = part.ignores_health_checks && part.fault.is_some();
     let mut plan: PrepareReply = host.session.request(&Request::Prepare(Box::new(part)), PREPARE_TIMEOUT)?;
     plan.fault.lifetime = lifetime;
-    if ignores_health_checks && !plan.fault.ignores_health_checks {
-        plan.notes.push("this host's playdead counts the packets of health checks as hits; upgrade it".into());
-    }
     if guards_caller {
         check_remote_lockout(&host.hello.facts(), &plan.fault)?;
     }

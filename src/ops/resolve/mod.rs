@@ -65,8 +65,7 @@ impl Injection {
             }
             Subject::Partition(request) => {
                 let sides = resolve_sides(cluster, request)?;
-                let ignores_health_checks = options.ignores_health_checks;
-                let request = PartitionRequest { sides, ignores_health_checks, ..request.clone() };
+                let request = PartitionRequest { sides, hit_check: options.hit_check, ..request.clone() };
                 prepare_partition(cluster, &request, self.flap, options, sockets)
             }
         }
@@ -83,7 +82,7 @@ impl Injection {
         let targets =
             if options.is_step { Targets::of_step(cluster, selectors)? } else { Targets::open(cluster, selectors)? };
 
-        request.ignores_health_checks = options.ignores_health_checks;
+        request.hit_check = options.hit_check;
         if let Targets::Remote(_) = targets {
             if let Some(feature) = options.local_only {
                 targets.require_local(feature)?;

@@ -462,6 +462,6 @@ fn count_hits(surveyed: &Surveyed, fault: &ActiveFault, direction: Direction, re
             _ => report.differs.push("no probe packet matched the fault's rules".into()),
         }
     }
-    report.hits_of_look = Some(BothHits { to, from });
+    report.hits_of_look = Some(BothHits { to, from, ..BothHits::default() });
     Ok(())
 }

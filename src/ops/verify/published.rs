@@ -64,6 +64,7 @@ pub(super) fn probe(
     if after.packets().total() <= before.packets().total() {
         report.differs.push("no probe of a published port matched the fault's rules".into());
     }
-    report.hits_of_look = Some(BothHits { to: after.to.since(fault.to), from: after.from.since(fault.from) });
+    report.hits_of_look =
+        Some(BothHits { to: after.to.since(fault.to), from: after.from.since(fault.from), ..BothHits::default() });
     Ok(())
 }

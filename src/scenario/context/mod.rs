@@ -3,7 +3,6 @@
 mod actions;
 pub(super) mod aliases;
 pub(super) mod check;
-mod check_gate;
 pub(super) mod claims;
 mod operation;
 pub(super) mod sides;
@@ -16,7 +15,6 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use self::aliases::HostNames;
-use self::check_gate::CheckGate;
 use super::file::{Names, Scenario, parse};
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::verb::Verb;
@@ -83,7 +81,6 @@ pub(crate) struct ScenarioContext {
     pub(super) privilege: Privilege,
     pub(super) executor: Executor,
     host_names: HostNames,
-    pub(super) check_gate: CheckGate,
 }
 
 impl ScenarioContext {
@@ -156,7 +153,6 @@ impl ScenarioContext {
             directory,
             privilege,
             host_names: HostNames::default(),
-            check_gate: CheckGate::default(),
         };
         if let Some(storm) = storm {
             let can_kill =

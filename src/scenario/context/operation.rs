@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 
 use super::ScenarioContext;
 use crate::error::Usage;
-use crate::fault::PartitionRequest;
+use crate::fault::{HitCheck, PartitionRequest};
 use crate::inject::{NetnsTarget, Sockets};
 use crate::ops::{self, PrepareOptions, Prepared, ProbeRequest, Subject, TargetSelector, Targets};
 use crate::scenario::file::{Inject, Probe};
@@ -52,8 +52,8 @@ impl ScenarioContext {
         };
         let local_only = matches!(injection.then(), Some(Then::Run(_))).then_some("--then");
         let remote_lease = lasts.map(|lasts| lasts + LEASE_MARGIN);
-        let ignores_health_checks = self.cluster.members().next().is_some();
-        let options = PrepareOptions { dry_run, is_step: true, ignores_health_checks, local_only, remote_lease };
+        let hit_check = HitCheck::of_holder(self.scenario.require_hits);
+        let options = PrepareOptions { dry_run, is_step: true, hit_check, local_only, remote_lease };
         self.executor.prepare(&ops::Injection { subject, flap }, options, sockets)
     }
 

@@ -33,7 +33,7 @@ impl<'a> Watch<'a> {
     ) -> Result<Self> {
         let (last_poll, members) = (Instant::now(), HashMap::new());
         let mut watch = Self { context, config, record, cancel, last_poll, members, leader: None };
-        context.check_gate.pass(|| watch.poll())?;
+        watch.poll()?;
         Ok(watch)
     }
 
@@ -41,7 +41,7 @@ impl<'a> Watch<'a> {
     pub(in crate::scenario) fn run(mut self, stop: &CancelToken) -> Result<()> {
         let every = self.config.every.0.max(Duration::from_millis(10));
         while stop.sleep(every.saturating_sub(self.last_poll.elapsed())) {
-            self.context.check_gate.pass(|| self.poll())?;
+            self.poll()?;
         }
         Ok(())
     }

@@ -265,9 +265,7 @@ impl<'a> Steps<'a> {
         let Runner { context, cancel, faults, guard, .. } = self.runner;
         let injection = context.injection(inject)?;
         let prepared = context.prepare(&injection, step.lasts, false, &mut self.sockets)?;
-        let closed_gate = injection.is_hung_process().then(|| context.check_gate.close());
         faults.commit(&self.runner.step, title, prepared)?;
-        drop(closed_gate);
         let mut killed = Vec::new();
         match injection.then() {
             Some(Then::Run(command)) => context.script(command, None)?.run(Some(guard), cancel)?,

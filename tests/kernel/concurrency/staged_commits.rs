@@ -40,7 +40,7 @@ fn rules(segment: &Segment, lifetime: Lifetime) -> Ruleset {
         lifetime,
         since: "2026-11-30T00:00:00Z".into(),
         scope: None,
-        ignores_health_checks: false,
+        hit_check: playdead::fault::HitCheck::Off,
         members: Vec::new(),
         macs: playdead::fault::MacAddresses::default(),
         partition: None,

@@ -102,8 +102,9 @@ test_they_do_not_count_on_a_bridge_and_nft_accepts_the_rules() {
   done
 }
 
-test_outside_a_scenario_they_count() {
+test_they_do_not_count_outside_a_scenario_either() {
   use_prefix 10.0.0.
-  ends 0 playdead dead-process n2:80 --node n1 --nodes nodes.toml --require-hits --privileged -- \
+  ends 3 playdead dead-process n2:80 --node n1 --nodes nodes.toml --require-hits --privileged -- \
     playdead quorum --nodes nodes.toml --from n1
+  says 'matched no packets'
 }

@@ -3,4 +3,4 @@
 mod endings;
 mod hits;
 
-testkit::shell_modules!(evidence, health_check_hits);
+testkit::shell_modules!(evidence, health_check_hits, leftovers, witnesses);

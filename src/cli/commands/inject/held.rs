@@ -66,7 +66,7 @@ impl HeldFault {
 
     pub(super) fn counts(&self, evidence: &FaultEvidence) -> String {
         let dropped = evidence.dropped.map(|dropped| format!(", and dropped {}", dropped.total())).unwrap_or_default();
-        format!("{} matched {}{dropped}", self.name, evidence.packets.unwrap_or_default())
+        format!("{} matched {}{dropped}", self.name, evidence.hits().unwrap_or_default())
     }
 
     /// The report of a flap, or the final JSON document of a slow or scoped fault. Empty for other faults.
@@ -78,7 +78,8 @@ impl HeldFault {
                 .unwrap_or_default();
         }
         let mut document = flapping.map(|(report, schedule)| flap::document(&self.name, report, &schedule));
-        let FaultEvidence { packets, dropped, contacted, .. } = &healed.evidence;
+        let FaultEvidence { dropped, contacted, .. } = &healed.evidence;
+        let packets = healed.evidence.hits();
         if self.has_queue || contacted.is_some() {
             let document = document.get_or_insert_with(|| json!({ "format": FORMAT, "name": self.name }));
             document["matched"] = json!(packets.map(|Packets { to, from }| json!({ "to": to, "from": from })));
@@ -91,6 +92,7 @@ impl HeldFault {
         }
         if let Some(document) = &mut document {
             document["verdict"] = json!(healed.evidence.verdict());
+            document["met_by"] = json!(healed.evidence.met_by);
             document["gaps"] = json!(healed.evidence.gaps);
         }
         document.as_ref().map(render::json).unwrap_or_default()

@@ -15,7 +15,7 @@ use crate::cli::args::CommitArgs;
 use crate::cli::child::Command;
 use crate::cli::{out, privileges, start_time};
 use crate::cluster::Cluster;
-use crate::fault::{Note, time};
+use crate::fault::{HitCheck, Note, time};
 use crate::inject::{Cause, FaultEvidence, FaultHandle, FlapEvent, Injected, Sockets};
 use crate::linux::process::signals::{Signals, WAKE, is_terminating, signal_own_process};
 use crate::ops::{Credentials, Executor, Injection, PrepareOptions, Prepared, Subject, TargetSelector};
@@ -91,8 +91,13 @@ impl<'a> Invocation<'a> {
     }
 
     fn plan(&self) -> Result<Prepared> {
-        let options =
-            PrepareOptions { dry_run: self.args.dry_run, local_only: self.local_only, ..PrepareOptions::default() };
+        let has_holder = self.command.is_some() || self.args.hold || self.injection.flap.is_some();
+        let options = PrepareOptions {
+            dry_run: self.args.dry_run,
+            hit_check: if has_holder { HitCheck::of_holder(self.command.is_some()) } else { HitCheck::Off },
+            local_only: self.local_only,
+            ..PrepareOptions::default()
+        };
         self.executor.prepare(&self.injection, options, &mut Sockets::default())
     }
 

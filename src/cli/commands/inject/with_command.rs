@@ -22,7 +22,6 @@ impl Invocation<'_> {
             return self.inject_after(after, command);
         }
         let (fault, signals) = self.inject(HeldUntil::CommandExits)?;
-        self.note_foreign_hits(&fault);
         match self.start_command(command) {
             Ok(running) => self.finish_command(running, fault, signals),
             Err(error) => Err(fault.handle.roll_back(error)),
@@ -57,14 +56,6 @@ impl Invocation<'_> {
         command.start(&self.executor, self.injection.scope())
     }
 
-    /// The command has not started yet, so the connections that the fault has closed are not its own.
-    fn note_foreign_hits(&self, fault: &HeldFault) {
-        let has_closed = fault.handle.injected().commits().any(|(_, commit)| commit.closed.ended > 0);
-        if has_closed && self.args.run.require_hits && self.injection.scope().is_none() {
-            out::note("the closed connections of other programs count as hits; use --scope command to spare them");
-        }
-    }
-
     /// Heals at the planned end, when the command exits, at the first terminating signal, or for a replacement.
     fn finish_command(&self, mut running: Running, mut fault: HeldFault, mut signals: Signals) -> Result<ExitCode> {
         let mut is_reported = false;
@@ -85,7 +76,7 @@ impl Invocation<'_> {
         let code = running.wait(&mut signals, |_| {})?;
 
         let evidence = self.report_end(&mut fault)?;
-        if evidence.packets.is_some_and(|packets| packets.total() > 0) {
+        if evidence.hits().is_some_and(|packets| packets.total() > 0) {
             out::error(&fault.counts(&evidence));
         }
         // A command that could not be started explains the missing hits.

@@ -57,6 +57,10 @@ pub(crate) fn close(plan: &FaultPlan, replaced: &[ActiveFault]) -> Result<Closed
     Ok(closer.closed)
 }
 
+pub(super) fn closes_any(fault: &Fault) -> bool {
+    close_mode(fault, &[]).is_some()
+}
+
 /// `None` if the fault leaves open connections alone.
 fn close_mode(fault: &Fault, replaced: &[ActiveFault]) -> Option<CloseMode> {
     let forced = match fault.kind {

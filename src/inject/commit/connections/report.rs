@@ -4,8 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::fault::{Fault, HEALTH_CHECK_PORTS, Kind, Note};
-use crate::inject::read::counters::Packets;
+use crate::fault::{Fault, Kind, Note};
 use crate::linux::net::tcp_kill::{CloseResult, Ending};
 
 /// The result of closing the open connections.
@@ -13,9 +12,9 @@ use crate::linux::net::tcp_kill::{CloseResult, Ending};
 pub(crate) struct Closed {
     /// The number of closed connections.
     pub(crate) ended: usize,
-    /// How many of them belong to health checks and are excluded from the hits.
-    #[serde(default)]
-    health_checks: usize,
+    /// How many of them have sent a program a FIN or RST. `rebooted` sends clients nothing.
+    #[serde(skip)]
+    pub(in crate::inject) of_programs: u64,
     challenged: usize,
     silent: usize,
     pub(super) keyed: usize,
@@ -25,24 +24,14 @@ pub(crate) struct Closed {
 }
 
 impl Closed {
-    /// The FIN or RST that ended a connection is a hit, because the client received it. `rebooted` sends clients
-    /// nothing.
-    pub(crate) fn hits(&self, kind: Kind) -> Packets {
-        Packets {
-            to: 0,
-            from: if kind == Kind::Rebooted { 0 } else { self.ended.saturating_sub(self.health_checks) as u64 },
-        }
-    }
-
     pub(super) fn count(&mut self, fault: &Fault, ending: &Ending, result: CloseResult) {
         match result {
             CloseResult::AlreadyGone => {}
             CloseResult::NoAnswer => self.silent += 1,
             CloseResult::Ended | CloseResult::EndedByChallenge => {
-                let ends = [ending.peer, ending.client];
-                let is_health_check = ends.iter().any(|end| HEALTH_CHECK_PORTS.contains(&end.port()));
+                let is_health_check = fault.is_health_check(ending.peer) || fault.is_health_check(ending.client);
                 self.ended += 1;
-                self.health_checks += usize::from(is_health_check && fault.ignores_health_checks);
+                self.of_programs += u64::from(!is_health_check && fault.kind != Kind::Rebooted);
                 self.challenged += usize::from(result == CloseResult::EndedByChallenge);
             }
         }
@@ -50,7 +39,7 @@ impl Closed {
 
     pub(crate) fn add(&mut self, more: &Self) {
         self.ended += more.ended;
-        self.health_checks += more.health_checks;
+        self.of_programs += more.of_programs;
         self.challenged += more.challenged;
         self.silent += more.silent;
         self.keyed += more.keyed;

@@ -9,6 +9,7 @@ use super::{Baseline, CheckedFault};
 use crate::fault::{Fault, NetnsFacts};
 use crate::inject::netns::processes;
 use crate::inject::plan::facts_of_listed;
+use crate::inject::plan::linked::Surroundings;
 use crate::inject::read::active::ActiveFault;
 use crate::inject::read::facts;
 use crate::inject::read::survey::{Surveyed, read};
@@ -45,7 +46,8 @@ impl<'a> LeakProbe<'a> {
         }
 
         let mut probe = Self { namespace, fault, facts, peer_pids, baseline: None };
-        probe.baseline = probe.checked().baseline()?;
+        probe.baseline =
+            probe.checked().baseline(&Surroundings::new(&namespace.place.ns, &probe.fault, &probe.facts))?;
         Ok(Some(probe))
     }
 

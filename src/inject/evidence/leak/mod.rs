@@ -24,7 +24,7 @@ use self::stopped::{StoppedTraffic, has_promise, silent_devices};
 pub(in crate::inject) use self::watch::LeakWatch;
 use crate::fault::{Fault, NetnsFacts};
 use crate::inject::fault_plan::FaultPlan;
-use crate::inject::plan::linked::linked_peers;
+use crate::inject::plan::linked::{Surroundings, linked_peers};
 use crate::inject::scope::Program;
 use crate::linux::netns::NetNs;
 use crate::linux::process::Stat;
@@ -61,17 +61,17 @@ impl<'a> CheckedFault<'a> {
     }
 
     /// `None` if the fault promises nothing that can be checked.
-    fn baseline(self) -> Result<Option<Baseline>> {
+    fn baseline(self, surroundings: &Surroundings) -> Result<Option<Baseline>> {
         if !has_promise(self.fault, self.facts) {
             return Ok(None);
         }
-        let snapshot = Snapshot::of(self.ns);
-        let own = snapshot.batch(|| self.own_counts(&snapshot))?;
+        let snapshot = &surroundings.target;
+        let own = snapshot.batch(|| self.own_counts(snapshot))?;
 
         let mut linked = Vec::new();
-        for peer in linked_peers(&snapshot, self.fault, self.facts)? {
+        for peer in surroundings.linked_peers()? {
             // The peer's namespace may be disappearing.
-            if let Ok(counts) = Counts::read(&peer, &[]) {
+            if let Ok(counts) = Counts::read(peer, &[]) {
                 linked.push((peer.ns()?.id()?, counts));
             }
         }

@@ -11,6 +11,7 @@ use anyhow::Result;
 use super::{Baseline, CheckedFault, describe_failed_leak_check};
 use crate::inject::evidence::verdict::{Cause, EarlyEnd};
 use crate::inject::fault_plan::FaultPlan;
+use crate::inject::plan::linked::Surroundings;
 use crate::linux::thread::lock;
 
 const MAX_INTERVAL: Duration = Duration::from_secs(10);
@@ -29,13 +30,13 @@ pub(in crate::inject) struct LeakWatch {
 
 impl LeakWatch {
     /// Call this while the rules are active. `None` if there is nothing to check.
-    pub(in crate::inject) fn baseline(&self, plan: &FaultPlan) -> Option<Baseline> {
-        self.or_gap(CheckedFault::of_plan(plan).baseline())
+    pub(in crate::inject) fn baseline(&self, plan: &FaultPlan, surroundings: &Surroundings) -> Option<Baseline> {
+        self.or_gap(CheckedFault::of_plan(plan).baseline(surroundings))
     }
 
     /// Call this once a steady fault has closed its connections.
-    pub(in crate::inject) fn start(&self, plan: &FaultPlan) {
-        if let Some(baseline) = self.baseline(plan) {
+    pub(in crate::inject) fn start(&self, plan: &FaultPlan, surroundings: &Surroundings) {
+        if let Some(baseline) = self.baseline(plan, surroundings) {
             self.steady.get_or_init(|| baseline);
         }
     }

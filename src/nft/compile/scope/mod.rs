@@ -14,7 +14,7 @@ use std::mem::take;
 pub use self::contacts::{CONTACT_SETS, read_contact};
 pub use self::flows::UNTRACKED_COUNTER;
 use self::flows::{Sender, skip_other_segments, skip_other_segments_without_syn};
-pub(super) use self::flows::{destination, dynamic_set};
+pub(super) use self::flows::{destination, dynamic_set, update};
 pub use self::open_sockets::{OpenSocket, open_socket_sets};
 use super::hooks::on_lo;
 use super::statements::{accept, goto, is_udp, jump, opens_connection};

@@ -1,0 +1,152 @@
+//! The TCP sockets that can be seen around a fault at one time. An end on another machine has none.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::net::{IpAddr, SocketAddr};
+
+use anyhow::Result;
+
+use super::recording::Flow;
+use crate::fault::{Fault, HitCheck};
+use crate::inject::plan::linked::Surroundings;
+use crate::linux::netlink::sockets::{Connection, Ends, TcpActivity, TcpState};
+use crate::linux::netns::NetNs;
+use crate::linux::snapshot::{Snapshot, WantedPeer};
+
+/// How far one end of a connection has closed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Phase {
+    /// Connecting or established.
+    Open,
+    /// The other end has sent its FIN.
+    ReceivedFin,
+    /// The program has shut down its sending side, and can still read.
+    SentFin,
+    /// Only the kernel is left to finish the connection.
+    #[default]
+    Closed,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Socket {
+    pub(super) phase: Phase,
+    /// 0 if no process holds the socket.
+    pub(super) inode: u32,
+    pub(super) is_unacknowledged: bool,
+    pub(super) is_retransmitting: bool,
+    /// `None` unless a process can write to the socket.
+    pub(super) progress: Option<Progress>,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Progress {
+    pub(super) written: u64,
+    pub(super) received: u64,
+    pub(super) ms_since_received: u32,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct SocketTable {
+    /// By the flow that each socket sends.
+    pub(super) sockets: HashMap<Flow, Socket>,
+}
+
+impl SocketTable {
+    /// Reads the target and its linked peers.
+    pub(super) fn read(surroundings: &Surroundings) -> Result<Self> {
+        let mut table = Self { sockets: list(&surroundings.target)? };
+        for peer in surroundings.linked_peers()? {
+            table.add(peer, |_, _| true);
+        }
+        Ok(table)
+    }
+
+    /// Also reads the other ends of the peers' sockets. A test's client is usually in playdead's own namespace.
+    /// Searching the others takes milliseconds each, which is worth it only if hits are required.
+    pub(super) fn read_with_clients(fault: &Fault, surroundings: &Surroundings) -> Result<Self> {
+        let is_other_end = |table: &Self, flow: Flow| table.get(flow.reversed()).is_some();
+        let mut table = Self::read(surroundings)?;
+        if !table.missing_clients(fault).is_empty() {
+            table.add(&Snapshot::of(&NetNs::current()?), is_other_end);
+        }
+
+        if fault.hit_check == HitCheck::Required {
+            let missing = table.missing_clients(fault).into_iter();
+            let wanted = missing.map(|(host, ends)| WantedPeer::new(host.into(), ends)).collect();
+            for located in surroundings.target.locate(wanted)? {
+                table.add(&located.snapshot, is_other_end);
+            }
+        }
+        Ok(table)
+    }
+
+    /// The unseen ends of the connections that the peers' sockets have, by their hosts.
+    fn missing_clients(&self, fault: &Fault) -> BTreeMap<IpAddr, Vec<Ends>> {
+        let mut missing = BTreeMap::<_, Vec<_>>::new();
+        for (flow, socket) in &self.sockets {
+            let Flow { source: peer, destination: client } = *flow;
+            let is_in_use = socket.phase != Phase::Closed && !fault.is_health_check(client);
+            if is_in_use && fault.is_between(peer, client) && self.get(flow.reversed()).is_none() {
+                missing.entry(client.ip()).or_default().push((client, peer));
+            }
+        }
+        missing
+    }
+
+    /// The socket that sends the flow.
+    pub(super) fn get(&self, flow: Flow) -> Option<Socket> {
+        self.sockets.get(&flow).copied()
+    }
+
+    /// The hosts at both ends of all connections.
+    pub(super) fn hosts(&self) -> HashSet<IpAddr> {
+        self.sockets.keys().flat_map(|flow| [flow.source.ip(), flow.destination.ip()]).collect()
+    }
+
+    /// Adds sockets of a namespace other than the target. It may be disappearing, and has its own loopback addresses.
+    fn add(&mut self, snapshot: &Snapshot, is_wanted: impl Fn(&Self, Flow) -> bool) {
+        for (flow, socket) in list(snapshot).unwrap_or_default() {
+            if !flow.source.ip().is_loopback() && is_wanted(self, flow) {
+                self.sockets.entry(flow).or_insert(socket);
+            }
+        }
+    }
+}
+
+fn list(snapshot: &Snapshot) -> Result<HashMap<Flow, Socket>> {
+    let mut sockets: HashMap<_, _> = snapshot.all_ends()?.iter().map(|ends| (flow(*ends), Socket::default())).collect();
+    for connection in snapshot.connections()? {
+        sockets.insert(flow(connection.ends()), connected(connection));
+    }
+    for activity in snapshot.activity()? {
+        let TcpActivity { local, remote, inode, written, received, ms_since_received, .. } = *activity;
+        let socket = sockets.entry(flow((local, remote))).or_default();
+        socket.inode = inode;
+        socket.progress = Some(Progress { written, received, ms_since_received });
+        if activity.is_connecting {
+            socket.phase = Phase::Open;
+        }
+    }
+    Ok(sockets)
+}
+
+fn connected(connection: &Connection) -> Socket {
+    let phase = match connection.state {
+        TcpState::Established | TcpState::SynReceived => Phase::Open,
+        TcpState::CloseWait => Phase::ReceivedFin,
+        TcpState::FinWait1 | TcpState::FinWait2 if connection.accepted => Phase::SentFin,
+        TcpState::FinWait1 | TcpState::FinWait2 => Phase::Closed,
+    };
+    Socket {
+        phase,
+        inode: connection.inode,
+        is_unacknowledged: connection.unsent > 0,
+        is_retransmitting: connection.is_retransmitting,
+        ..Socket::default()
+    }
+}
+
+/// A packet does not have the zone of a link-local address.
+fn flow((local, remote): Ends) -> Flow {
+    let without_zone = |end: SocketAddr| SocketAddr::new(end.ip(), end.port());
+    Flow { source: without_zone(local), destination: without_zone(remote) }
+}

@@ -1,0 +1,106 @@
+//! What must be known about the start of a fault to recognize leftovers from before it.
+
+use std::collections::HashSet;
+use std::net::IpAddr;
+
+use anyhow::Result;
+
+use super::recording::Flow;
+use super::sockets::{Phase, SocketTable};
+use crate::fault::{Connections, Fault, HitCheck, Kind, Proto, is_single};
+use crate::inject::fault_plan::FaultPlan;
+use crate::inject::plan::linked::Surroundings;
+use crate::inject::scope::Program;
+use crate::linux::netlink::sockets::Protocol;
+use crate::linux::snapshot::{Snapshot, WantedPeer};
+
+#[derive(Debug, Default)]
+pub(super) struct Start {
+    pub(super) sockets: SocketTable,
+    /// The open connections of programs to the peers, from the program's end.
+    pub(super) clients: Vec<Flow>,
+    /// The target's addresses.
+    pub(super) addresses: HashSet<IpAddr>,
+    /// Whether playdead has waited for the pending ACKs.
+    pub(super) is_settled: bool,
+    /// Whether every new connection leaves a trace of its SYN, with the addresses that its socket has.
+    pub(super) records_connects: bool,
+    /// The inodes of the sockets of the peers' local processes, unless one of them has started playdead.
+    pub(super) server_sockets: HashSet<u32>,
+    /// The inodes of the peers' listening sockets, as far as they can be found. Only for `hush`.
+    pub(super) listeners: Vec<u32>,
+}
+
+impl Start {
+    pub(super) fn read(plan: &FaultPlan, surroundings: &Surroundings, is_steady: bool) -> Result<Self> {
+        let fault = &plan.fault;
+        let target = &surroundings.target;
+        let sockets = SocketTable::read_with_clients(fault, surroundings)?;
+
+        let mut start = Self {
+            clients: clients(plan, &sockets),
+            addresses: target.ips()?.into_iter().collect(),
+            is_settled: fault.hit_check == HitCheck::Required,
+            records_connects: is_steady && blocks_connects(fault) && !plan.facts.translates,
+            sockets,
+            ..Self::default()
+        };
+        let callers = if plan.peer_pids.is_empty() { &[] } else { target.processes().own_ancestors() };
+        if !plan.peer_pids.iter().any(|pid| callers.contains(pid)) {
+            start.server_sockets.clone_from(&plan.peer_sockets);
+        }
+        if fault.kind == Kind::Hush {
+            start.listeners = listeners(fault, target, &start)?;
+        }
+        Ok(start)
+    }
+}
+
+fn blocks_connects(fault: &Fault) -> bool {
+    let is_blocking = matches!(fault.kind, Kind::DeadHost | Kind::DeadProcess(_) | Kind::Unreachable(_));
+    is_blocking && fault.direction.to() && fault.connections != Connections::Open
+}
+
+fn clients(plan: &FaultPlan, table: &SocketTable) -> Vec<Flow> {
+    let fault = &plan.fault;
+    let mut clients = Vec::new();
+    if fault.proto == Proto::Udp || fault.connections == Connections::New {
+        return clients;
+    }
+    for (flow, socket) in &table.sockets {
+        let is_held = socket.phase == Phase::Open && socket.inode != 0;
+        if is_held && fault.is_between(flow.destination, flow.source) && !fault.is_health_check(flow.source) {
+            clients.push(*flow);
+        }
+    }
+
+    if let Some(program) = plan.program.as_deref().filter(|_| !clients.is_empty()) {
+        let inodes = Program::socket_inodes(program);
+        clients.retain(|flow| table.get(*flow).is_some_and(|socket| inodes.contains(&socket.inode)));
+    }
+    clients
+}
+
+fn listeners(fault: &Fault, target: &Snapshot, start: &Start) -> Result<Vec<u32>> {
+    let mut wanted = Vec::new();
+    for peer in fault.peers.iter().filter(|peer| peer.is_named() && is_single(&peer.net)) {
+        let address = peer.net.addr();
+        if !address.is_loopback() && !start.addresses.contains(&address) {
+            let clients = start.clients.iter().filter(|flow| flow.destination.ip() == address);
+            wanted.push(WantedPeer::new(peer.net, clients.map(|flow| (flow.destination, flow.source))));
+        }
+    }
+
+    let mut inodes = listeners_in(target, fault)?;
+    for located in target.locate(wanted)? {
+        // The peer's namespace may be disappearing.
+        inodes.extend(listeners_in(&located.snapshot, fault).unwrap_or_default());
+    }
+    Ok(inodes)
+}
+
+fn listeners_in(snapshot: &Snapshot, fault: &Fault) -> Result<Vec<u32>> {
+    let mut endpoints = snapshot.endpoints(&[Protocol::Tcp], |_| true)?;
+    endpoints.retain(|served| fault.peers.iter().any(|peer| peer.names(served.at.ip(), served.at.port())));
+    Ok(endpoints.iter().map(|served| served.inode).collect())
+}

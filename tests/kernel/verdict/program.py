@@ -1,0 +1,112 @@
+"""A program that runs the statements that a test writes to the FIFO NAME.in, and confirms each on NAME.out."""
+
+import contextlib
+import json
+import os
+import socket
+import struct
+import subprocess
+import sys
+import threading
+import time
+import traceback
+from pathlib import Path
+
+accepted = []
+
+
+def echo(connection):
+    with connection, contextlib.suppress(OSError):
+        while data := connection.recv(100):
+            connection.sendall(data)
+
+
+def relay(connection, host):
+    with connection, socket.create_connection((host, 80)) as server, contextlib.suppress(OSError):
+        while data := connection.recv(100):
+            server.sendall(data)
+            connection.sendall(server.recv(100))
+
+
+def serve(port, handle=echo):
+    listener = socket.create_server(("", port), family=socket.AF_INET6, dualstack_ipv6=True)
+    threading.Thread(target=accept, args=[listener, handle], daemon=True).start()
+
+
+def accept(listener, handle):
+    while True:
+        connection, _ = listener.accept()
+        accepted.append(connection)
+        threading.Thread(target=handle, args=[connection], daemon=True).start()
+
+
+def connect(host, port=80):
+    """Two exchanges make the kernel delay its ACKs."""
+    connection = socket.create_connection((host, port), timeout=10)
+    for _ in range(2):
+        connection.sendall(b"ping")
+        assert connection.recv(100) == b"ping"
+    return connection
+
+
+def try_to_connect(host, port=80):
+    with contextlib.suppress(OSError):
+        socket.create_connection((host, port), timeout=0.3).close()
+
+
+def abort(connection):
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    connection.close()
+
+
+def read_end(connection):
+    with contextlib.suppress(ConnectionResetError):
+        assert connection.recv(100) == b""
+
+
+def wait(seconds=0.5):
+    """Long enough for a retransmission."""
+    time.sleep(seconds)
+
+
+class Session:
+    def __init__(self):
+        command = [os.environ["PLAYDEAD"], "session"]
+        environment = {**os.environ, "PLAYDEAD_TRUST_CLIENT": "1"}
+        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment)
+        self.ask("capabilities")
+
+    def reply(self, do, **fields):
+        request = {"do": do, **{name.replace("_", "-"): value for name, value in fields.items()}}
+        self.process.stdin.write(json.dumps(request).encode() + b"\n")
+        self.process.stdin.flush()
+        return json.loads(self.process.stdout.readline())
+
+    def ask(self, do, **fields):
+        reply = self.reply(do, **fields)
+        assert "ok" in reply, reply
+        return reply["ok"]
+
+    def inject(self, kind, peer, **fields):
+        self.ask("inject", kind=kind, peers=[peer], name="f", key="k", **fields)
+
+    def end(self, verdict, **fields):
+        outcome = self.ask("outcome", key="k", heal=True, require_hits=True, **fields)
+        assert (outcome["verdict"], outcome["fails"]) == (verdict, verdict != "tested"), outcome
+        assert (outcome["packets"] == [0, 0]) == (verdict == "untested"), outcome
+        return outcome
+
+
+def main(name):
+    variables = dict(globals())
+    while True:
+        statements = Path(f"{name}.in").read_text()
+        try:
+            exec(statements, variables)
+            result = "done"
+        except Exception:
+            result = traceback.format_exc()
+        Path(f"{name}.out").write_text(result)
+
+
+main(sys.argv[1])

@@ -1,0 +1,210 @@
+#!/usr/bin/env bash
+# The ways in which a program meets a fault.
+
+source "$TESTS/kit/src/cluster.sh"
+source "$TESTS/kernel/verdict/programs.sh"
+
+is_tested_by_client() {
+  release
+  says "was met by python3 (pid ${pids[client]})"
+}
+
+test_a_watcher_that_loses_data_counts() {
+  client_and_server
+  watcher() {
+    for fault in "dead-host $peer:80" "hung-process $peer:80"; do
+      tell client "c = connect('$host')"
+      # shellcheck disable=SC2086 # A kind and a peer.
+      hold_here $fault
+      tell server 'accepted[-1].sendall(b"event"); wait(0.05)'
+      is_tested_by_client
+      tell client 'abort(c)'
+    done
+  }
+  each_view watcher
+}
+
+test_a_sender_whose_acks_are_dropped_counts() {
+  client_and_server
+  one_way() {
+    tell client "c = connect('$host')"
+    hold_here dead-host "$peer:80" --direction to
+    tell server 'accepted[-1].sendall(b"event"); wait(0.3)'
+    is_tested_by_client
+    tell client 'abort(c)'
+  }
+  each_view one_way
+}
+
+test_a_request_on_an_open_connection_counts_for_every_kind() {
+  client_and_server
+  request() {
+    for fault in "dead-process $peer:80" "rebooted $host" "lossy $host --percent 100" "unreachable $host"; do
+      [[ $fault != unreachable* || $where != *n2 ]] || continue
+      tell client "c = connect('$host')"
+      # shellcheck disable=SC2086 # A kind, a peer and flags.
+      hold_here $fault
+      tell client 'with contextlib.suppress(OSError): c.sendall(b"request"); wait(0.05)'
+      release
+      tell client 'abort(c)'
+    done
+  }
+  each_view request
+}
+
+test_a_close_counts_once_the_program_has_read_it() {
+  client_and_server
+  subscriber() {
+    for how in fin reset; do
+      tell client "c = connect('$host')"
+      hold_here dead-process "$peer:80" --open-connections $how
+      tell client 'read_end(c)'
+      is_tested_by_client
+      tell client 'abort(c)'
+    done
+  }
+  each_view subscriber
+}
+
+test_a_close_is_seen_in_playdeads_own_namespace() {
+  client_and_server
+  program '' outside
+  tell outside "c = connect('10.0.0.2')"
+  hold dead-process 10.0.0.2:80 --netns n2
+  tell outside 'read_end(c)'
+  release
+  says "was met by python3 (pid ${pids[outside]})"
+}
+
+test_a_first_connect_that_gets_no_further_than_arp_counts() {
+  client_and_server
+  first_contact() {
+    for n in 1 2; do ip -n n$n neigh flush all; done
+    hold_here dead-host "$host"
+    tell client "try_to_connect('$host')"
+    release
+  }
+  each_view first_contact
+}
+
+test_a_session_judges_an_unread_close_when_the_test_ends() {
+  client_and_server
+  tell client 's = Session()'
+  for fields in '' "scope='process:${pids[client]}'" 'open_connections="reset"'; do
+    local close="c = connect('10.0.0.2'); s.inject('dead-process', '10.0.0.2:80', $fields)"
+    tell client "$close; assert s.end('untested', later=True)['pending']"
+    tell client "assert 'pending' not in s.end('untested', later=True); abort(c)"
+    tell client "assert 'ok' not in s.reply('outcome', key='k')"
+
+    for reaction in 'read_end(c)' 'c.close()'; do
+      tell client "$close; assert s.end('untested', later=True)['pending']; $reaction"
+      tell client "assert s.end('tested', later=True)['met_by'][0]['pid'] == os.getpid()"
+    done
+
+    # A released client cannot ask again.
+    tell client "$close; assert 'pending' not in s.end('tested'); abort(c)"
+    tell client "$close; assert s.ask('count', name='f', heal=True) == [0, 1]; s.end('tested'); abort(c)"
+  done
+  tell client "assert 'later needs key and heal' in str(s.reply('outcome', name='f', later=True))"
+}
+
+test_another_programs_unread_close_is_never_pending_or_counted() {
+  client_and_server
+  program 1 bystander
+  tell client 's = Session()'
+  tell bystander "c = connect('10.0.0.2')"
+  tell client "s.inject('dead-process', '10.0.0.2:80'); assert s.ask('count', name='f', heal=True) == [0, 0]"
+  tell client "outcome = s.end('untested', later=True); assert outcome['matched'] == [0, 1] and 'pending' not in outcome"
+}
+
+test_a_server_in_the_tests_own_process_counts() {
+  ip link set lo up
+  program '' test
+  tell test 'serve(80); s = Session()'
+  for kind in dead-host dead-process hung-process; do
+    for fields in '' "scope='process:${pids[test]}'"; do
+      tell test "c = connect('127.0.0.1'); s.inject('$kind', '127.0.0.1:80', $fields)"
+      tell test "c.sendall(b'request'); wait(0.1); s.end('tested', later=True); abort(c)"
+    done
+  done
+  tell test "s.inject('dead-process', '127.0.0.1:80'); try_to_connect('127.0.0.1'); s.end('tested')"
+}
+
+test_a_client_behind_a_proxy_counts_and_the_proxy_is_named() {
+  client_and_server
+  program 3 proxy
+  tell proxy "serve(80, lambda client: relay(client, '10.0.0.2'))"
+  tell client "c = connect('10.0.0.3')"
+  hold dead-host 10.0.0.2 --netns n3
+  tell client 'c.sendall(b"request"); wait(0.1)'
+  release
+  says "was met by python3 (pid ${pids[proxy]})"
+}
+
+test_heartbeats_count() {
+  hosts 3
+  nodes 3 'check = "etcd"'
+  for n in 1 2 3; do start_etcd $n 3; done
+  becomes 'leader:n'
+  for fault in 'dead-host n1' 'hung-process n2:2380 --node n2' 'partition n1 n2,n3'; do
+    # shellcheck disable=SC2086 # A subcommand and its arguments.
+    ends 0 playdead $fault --nodes nodes.toml --require-hits -- sleep 2
+    says 'was met by'
+  done
+}
+
+test_a_probe_counts() {
+  client_and_server
+  probe() {
+    [[ $where != *scope* ]] || return 0
+    hold_here dead-host "$peer:80"
+    playdead probe "$peer:80" --netns n1 --timeout 300ms >/dev/null || true
+    release
+  }
+  each_view probe
+}
+
+test_a_flap_keeps_the_evidence_of_its_first_phase() {
+  client_and_server
+  hold flap dead-host 10.0.0.2:80 --netns n1 --down 1s --up 100ms
+  tell client "try_to_connect('10.0.0.2'); wait(1.5)"
+  release
+}
+
+test_hush_counts_only_if_the_server_has_stopped() {
+  ip link set lo up
+  redis-server --port 6379 --save '' >/dev/null &
+  local server=$!
+  disown
+  eventually redis-cli ping
+  for scope in '' '--scope command'; do
+    # shellcheck disable=SC2086 # A flag and its value.
+    ends 3 playdead hush localhost:6379 --require-hits $scope -- sh -c 'redis-cli ping; sleep 0.3'
+    says PONG 'matched no packets'
+  done
+
+  program '' watcher
+  tell watcher "c = socket.create_connection(('127.0.0.1', 6379)); c.sendall(b'PING\r\n'); c.recv(100)"
+  hold hush localhost:6379
+  kill -KILL $server
+  eventually not test -e /proc/$server
+  release
+  says "was met by python3 (pid ${pids[watcher]})"
+
+  for scope in '' '--scope command'; do
+    # shellcheck disable=SC2086 # A flag and its value.
+    ends 0 playdead hush localhost:6379 --require-hits $scope -- sh -c '! timeout 0.5 redis-cli ping'
+  done
+}
+
+test_hush_sees_a_stopped_server_in_another_namespace() {
+  client_and_server
+  tell client "c = connect('10.0.0.2'); idle = connect('10.0.0.2')"
+  hold hush 10.0.0.2:80 --netns n1
+  tell server 'accepted[-1].shutdown(socket.SHUT_RDWR); wait(0.1)'
+  is_untested
+  hold hush 10.0.0.2:80 --netns n1
+  kill -KILL "${pids[server]}"
+  eventually has_no_listener 2
+  release
+}

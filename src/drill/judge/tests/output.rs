@@ -116,8 +116,9 @@ fn a_fault_without_traffic_or_with_an_early_end_tests_nothing() {
         case.with(|case| case.fault.evidence.packets = Some(packets.into())).judge().result
     };
     assert_eq!(result(Case::new(DeadHost).ok(2000..END), [0, 0]), Untested);
-    // The only hit is the close of a connection that the client does not use.
-    assert_eq!(result(Case::new(DeadProcess).ok(2000..END), [0, 1]), Untested);
+    // The only packet is the close of a connection that the client does not use.
+    let unread = Case::new(DeadProcess).ok(2000..END).with(|case| case.fault.evidence.met_by.clear());
+    assert_eq!(result(unread, [0, 1]), Untested);
     assert_eq!(result(Case::new(DeadProcess).ok(2000..END), [1, 1]), Passed);
     assert_eq!(result(Case::new(DeadProcess).error(2100).ok(2200..END), [0, 1]), Passed);
     let early = Case::new(DeadHost)

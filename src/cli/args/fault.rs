@@ -380,10 +380,11 @@ pub(crate) struct CommandArgs {
     /// Start playdead with sudo to use this option. To run COMMAND in the target, use --inside instead.
     #[arg(long, requires = "command", conflicts_with = "user", help_heading = ADVANCED, hide_short_help = true)]
     pub(crate) privileged: bool,
-    /// Exit with 3 if the fault matched no packet or leaked.
+    /// Exit with 3 if the fault had no hits or leaked.
     ///
-    /// This catches tests that pass without contacting the peer. Other programs' packets count too, unless you add
-    /// --scope. A leak is traffic that passed despite the fault.
+    /// This catches tests that pass without contacting the peer. Matched packets are hits only if a program caused or
+    /// noticed them (see docs/faults.md). Other programs count too, unless you add --scope. A leak is traffic that
+    /// passed despite the fault.
     ///
     /// A fault that ended early, e.g. because a node restarted, also fails. If playdead itself failed to keep the fault
     /// active, it exits with 3 even without this option. If COMMAND fails, its exit code takes precedence.

@@ -8,7 +8,7 @@ import (
 
 const requireHitsField = "require-hits"
 
-// RequireHits fails the test if the fault matched no packets by the time it is healed, or if it ended early. Without it,
+// RequireHits fails the test if no program has hit the fault by its end, or if it ended early. Without it,
 // the test only logs a warning. Outside tests, it makes Fault.Heal or Session.Close return the error.
 func RequireHits() Option { return Field(requireHitsField, true) }
 

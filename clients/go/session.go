@@ -40,7 +40,7 @@ type Fault struct {
 	hasLease     bool
 	// belongsToTest is set if a test's cleanup reports the verdict.
 	belongsToTest bool
-	// healed is nil until the fault is healed. It is final unless it is pending.
+	// healed is nil until the fault is healed, or its session ends and leaves it to its lease. It is final unless it is pending.
 	healed     *outcome
 	isReported bool
 }
@@ -159,8 +159,8 @@ func (s *Session) Status(options ...Option) (string, error) {
 	return report.Text, err
 }
 
-// Hits returns the number of packets that matched the fault, in both directions. After the fault is healed or
-// replaced, it returns the final count.
+// Hits returns the number of packets that matched the fault, in both directions. It is 0 until a program has hit it.
+// After the fault is healed or replaced, it returns the final count.
 func (f *Fault) Hits() (int, error) {
 	f.session.faultsLock.Lock()
 	defer f.session.faultsLock.Unlock()

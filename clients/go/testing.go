@@ -127,7 +127,7 @@ func healAtEnd(t testing.TB, fault *Fault, err error) *TestFault {
 	return testFault
 }
 
-// Hits returns the number of packets that matched the fault, in both directions.
+// Hits returns the number of packets that matched the fault, in both directions. It is 0 until a program has hit it.
 func (f *TestFault) Hits() int {
 	f.t.Helper()
 	hits, err := f.Fault.Hits()
@@ -157,7 +157,7 @@ func (f *TestFault) Renew(limit time.Duration) {
 	check(f.t, f.Fault.Renew(limit))
 }
 
-// Heal removes the fault without waiting for test cleanup. If it matched no packets or ended early, Heal logs a
+// Heal removes the fault without waiting for test cleanup. If it had no hits or ended early, Heal logs a
 // warning, or with RequireHits fails the test. The test always fails if playdead failed to keep the fault active.
 //
 // If the fault has only closed connections that the test has not read yet, it is judged when the test ends. A skipped

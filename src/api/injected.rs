@@ -161,7 +161,7 @@ impl FaultOutcome {
     }
 
     /// Names the programs that met the fault, as far as they are known, e.g. `redis-cli (pid 4711)`.
-    pub fn met_by(&self) -> Vec<String> {
+    pub fn hit_by(&self) -> Vec<String> {
         self.evidence.witness_names()
     }
 

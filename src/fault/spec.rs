@@ -191,8 +191,8 @@ pub enum HitCheck {
 }
 
 impl HitCheck {
-    /// The check for a fault that gets a verdict.
-    pub fn of_holder(requires_hits: bool) -> Self {
+    /// [`Required`](Self::Required), or else [`Reported`](Self::Reported).
+    pub fn required_if(requires_hits: bool) -> Self {
         if requires_hits { Self::Required } else { Self::Reported }
     }
 }
@@ -242,6 +242,7 @@ pub struct Fault {
 }
 
 /// Remote protocol 5 says only whether health checks are excluded from the hits, as they are in every verdict.
+/// The field does not survive a round trip, and only the process that commits the fault may rely on it.
 mod as_protocol_5 {
     use serde::{Deserialize, Deserializer, Serializer};
 
@@ -258,14 +259,15 @@ mod as_protocol_5 {
 }
 
 impl Fault {
-    /// False if a peer serves a port that health checks connect from.
-    pub(crate) fn can_tell_health_checks(&self) -> bool {
+    /// False if a peer's ports begin among those that health checks connect from, because its traffic would look like
+    /// theirs.
+    pub(crate) fn can_recognize_health_checks(&self) -> bool {
         !self.peers.iter().any(|peer| peer.ports.is_some_and(|ports| HEALTH_CHECK_PORTS.contains(&ports.first)))
     }
 
     /// Whether this end of a connection is a health check of playdead.
     pub(crate) fn is_health_check(&self, end: SocketAddr) -> bool {
-        HEALTH_CHECK_PORTS.contains(&end.port()) && self.can_tell_health_checks()
+        HEALTH_CHECK_PORTS.contains(&end.port()) && self.can_recognize_health_checks()
     }
 
     /// Whether it is one namespace's share of a partition.

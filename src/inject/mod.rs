@@ -26,6 +26,7 @@ pub(crate) use evidence::escape::{FaultView, Listing, LocatedNode, Nodes, Partit
 pub(crate) use evidence::leak::{LeakProbe, describe_failed_leak_check};
 pub(crate) use evidence::scope::contacts;
 pub(crate) use evidence::verdict::{Cause, EarlyEnd, FaultEvidence, Verdict, describe_contacts};
+pub(crate) use evidence::witness::UnreadCloses;
 pub(crate) use flap::{FlapEvent, FlapReport, Transition, apply as apply_flap, lease as flap_lease};
 pub(crate) use handle::backend::Backend;
 pub(crate) use handle::commit_report::{CommitResult, HostCommit, Injected, InjectedPart};

@@ -36,7 +36,7 @@ pub(super) struct Opened {
 
 /// Opens the connection of one probe.
 pub(super) fn open(target: SocketAddr, probe: Probe, how: &Options) -> Result<Opened> {
-    // Its timer runs from the connect, so it must not age while the sending connections wait for a greeting.
+    // The keepalive timer starts at the connect, so connect only after the other probes' wait for a greeting.
     if probe == Probe::Keepalive {
         thread::sleep(how.greeting_wait());
     }

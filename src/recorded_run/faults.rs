@@ -131,8 +131,8 @@ impl<'a> Faults<'a> {
         steps
     }
 
-    /// The packets that the latest fault of this name has matched.
-    pub(crate) fn packets(&self, name: &str) -> Result<Packets> {
+    /// The hits of the latest fault of this name.
+    pub(crate) fn hits(&self, name: &str) -> Result<Packets> {
         let state = lock(&self.state);
         let packets = if let Some((_, handle)) = state.active.iter().find(|(key, _)| key.name == name) {
             handle.evidence()?.hits()
@@ -148,9 +148,17 @@ impl<'a> Faults<'a> {
         lock(&self.state).healed.iter().map(|healed| healed.evidence.clone()).collect()
     }
 
-    /// Called after each step, because a node may have stopped again by the time the fault is healed.
-    pub(crate) fn check_restarts(&self) {
-        lock(&self.state).active.record_early_ends();
+    /// Called after each step. By the end of the run, a node may have stopped again, and a client that has read a close
+    /// may have exited.
+    pub(crate) fn check_after_step(&self) {
+        let mut state = lock(&self.state);
+        state.active.record_early_ends();
+        for Healed { key, evidence } in state.healed.iter_mut().filter(|healed| healed.evidence.awaits_reader()) {
+            evidence.count_noticed_closes();
+            if let Some(text) = evidence.describe_witnesses(&key.name) {
+                self.record.add(Event::Note { text: format!("{text} after its heal") });
+            }
+        }
     }
 
     /// Heals the selected faults, and continues after an error.

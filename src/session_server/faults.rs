@@ -180,7 +180,7 @@ impl Faults {
     }
 
     pub(super) fn outcome(&mut self, request: &OutcomeRequest, target: RequestTarget) -> Result<Value> {
-        let Keyed { slot, healed, is_pending } = match (&request.name, &request.key) {
+        let Keyed { slot, healed, was_reported_pending } = match (&request.name, &request.key) {
             (Some(name), None) => Keyed::new(self.slot(name, target)?),
             (None, Some(key)) => self.keys.get(key)?.clone(),
             _ => bail!(Usage("outcome needs exactly one of name and key".into())),
@@ -203,15 +203,16 @@ impl Faults {
                 return Ok(request.reply(&slot.name, &fault.evidence()?, &[], is_active));
             }
         };
-        if request.later || is_pending {
-            healed.evidence.check_unread_closes();
+        if request.later || was_reported_pending {
+            healed.evidence.count_noticed_closes();
         } else {
             healed.evidence.assume_closes_are_read();
         }
 
         let mut reply = request.reply(&slot.name, &healed.evidence, &healed.notes, false);
+        let may_defer = request.later && !was_reported_pending;
         if let Some(key) = &request.key
-            && !is_pending
+            && may_defer
             && healed.evidence.awaits_reader()
         {
             reply["pending"] = true.into();

@@ -26,12 +26,12 @@ pub(super) struct Keyed {
     /// Set once the fault has left its slot.
     pub(super) healed: Option<HealedFault>,
     /// Whether the client has had a pending outcome, so that the next one is final.
-    pub(super) is_pending: bool,
+    pub(super) was_reported_pending: bool,
 }
 
 impl Keyed {
     pub(super) fn new(slot: Slot) -> Self {
-        Self { slot, healed: None, is_pending: false }
+        Self { slot, healed: None, was_reported_pending: false }
     }
 }
 
@@ -50,7 +50,7 @@ impl Keys {
     }
 
     pub(super) fn add_pending(&mut self, key: String, slot: Slot, healed: HealedFault) {
-        self.0.insert(key, Keyed { slot, healed: Some(healed), is_pending: true });
+        self.0.insert(key, Keyed { slot, healed: Some(healed), was_reported_pending: true });
     }
 
     pub(super) fn get(&self, key: &str) -> Result<&Keyed> {

@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::fault::{Name, Note};
-use crate::inject::FaultEvidence;
+use crate::inject::{FaultEvidence, UnreadCloses};
 use crate::ops::DropReport;
 
 #[derive(Deserialize)]
@@ -26,10 +26,10 @@ impl OutcomeRequest {
     /// The fields are documented in docs/session.md.
     pub(super) fn reply(&self, name: &Name, evidence: &FaultEvidence, notes: &[Note], is_active: bool) -> Value {
         let verdict = evidence.verdict();
-        let mut reply = json!(evidence);
+        let mut reply = json!(FaultEvidence { unread_closes: UnreadCloses::default(), ..evidence.clone() });
         reply["name"] = json!(name);
         reply["packets"] = json!(evidence.hits());
-        reply["matched"] = json!(evidence.packets);
+        reply["raw_packets"] = json!(evidence.packets);
         reply["active"] = is_active.into();
         reply["verdict"] = json!(verdict);
         reply["fails"] = verdict.fails(self.require_hits).into();
@@ -50,7 +50,7 @@ mod tests {
     fn reply(require_hits: bool, packets: [u64; 2], cause: Option<Cause>) -> Value {
         let request: OutcomeRequest = serde_json::from_value(json!({ "require-hits": require_hits })).unwrap();
         let early_ends = cause.map(|cause| cause.with("why")).into_iter().collect();
-        let evidence = FaultEvidence { early_ends, ..FaultEvidence::met(Some(packets)) };
+        let evidence = FaultEvidence { early_ends, ..FaultEvidence::with_witness(Some(packets)) };
         request.reply(&"db".parse().unwrap(), &evidence, &[], true)
     }
 
@@ -60,8 +60,8 @@ mod tests {
             "name": "db",
             "active": true,
             "packets": [2, 1],
-            "matched": [2, 1],
-            "met_by": [{ "address": null, "program": null, "pid": null }],
+            "raw_packets": [2, 1],
+            "hit_by": [{ "address": null, "program": null, "pid": null }],
             "early_ends": [{ "cause": "moved", "text": "why" }],
             "gaps": [],
             "verdict": "ended-early",

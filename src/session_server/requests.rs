@@ -39,9 +39,9 @@ impl TryFrom<Map<String, Value>> for Inject {
     }
 }
 
-/// A client that does not say may require hits when it asks for the outcome.
+/// Without `require-hits`, the client can still set it in `outcome`.
 fn hit_check(requires_hits: Option<bool>) -> HitCheck {
-    HitCheck::of_holder(requires_hits.unwrap_or(true))
+    HitCheck::required_if(requires_hits.unwrap_or(true))
 }
 
 /// `process:PID` is the client itself. If it has not started the session, its PID may mean another process here.

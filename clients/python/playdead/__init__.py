@@ -78,7 +78,7 @@ class Fault:
 
     @property
     def hits(self) -> int:
-        """Number of packets that matched the fault, to the peers and from them."""
+        """Number of packets that matched the fault, to the peers and from them. 0 until a program has hit it."""
         outcome = check_ending(self._verdict.outcome())
         if outcome["packets"] is None:
             raise Error(describe_problems(outcome))

@@ -63,6 +63,8 @@ impl Driver for Sentinel {
         }
         if endpoint.evidence.is_active() && !addresses.is_empty() {
             answer.quorum = check_master(endpoint, &addresses)?;
+        } else if endpoint.evidence.is_active() && endpoint.server_ns.is_some() {
+            answer.quorum = Quorum::Unknown(format!("cannot resolve the master {host}"));
         }
         Ok(answer)
     }

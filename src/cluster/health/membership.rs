@@ -21,17 +21,17 @@ impl Membership {
         }
 
         let has_list = |view: &&View| view.quorum() == Some(true) && !view.answer.members.is_empty();
-        let witnesses: Vec<_> = views.iter().filter(has_list).collect();
+        let reporters: Vec<_> = views.iter().filter(has_list).collect();
         if own_views.any(|view| view.quorum() == Some(true)) {
             self.is_removed = false;
-        } else if !witnesses.is_empty() {
-            self.is_removed = witnesses.iter().all(|witness| self.is_omitted_by(witness, node, views, nodes));
+        } else if !reporters.is_empty() {
+            self.is_removed = reporters.iter().all(|reporter| self.is_omitted_by(reporter, node, views, nodes));
         }
     }
 
     /// An entry that matches no node may be this one, under another name or address.
-    fn is_omitted_by(&self, witness: &View, node: &Node, views: &[View], nodes: &[Node]) -> bool {
-        let list = &witness.answer.members;
+    fn is_omitted_by(&self, reporter: &View, node: &Node, views: &[View], nodes: &[Node]) -> bool {
+        let list = &reporter.answer.members;
         for references in list {
             let listed = references.iter().find_map(|reference| identify(reference, views, nodes));
             if listed.is_none_or(|name| name == node.name) {
@@ -39,8 +39,8 @@ impl Membership {
             }
         }
 
-        // The witness may have lost its data and started a cluster of its own.
-        match (&self.cluster_id, &witness.answer.cluster_id) {
+        // The reporter may have lost its data and started a cluster of its own.
+        match (&self.cluster_id, &reporter.answer.cluster_id) {
             (Some(own), Some(theirs)) => own == theirs,
             _ => 2 * list.len() > nodes.iter().filter(|other| other.check == node.check).count(),
         }

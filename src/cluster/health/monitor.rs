@@ -78,7 +78,9 @@ pub(crate) fn check_health(
     let check = || check_once(evidence, cluster, observers, timeout);
     let first = check()?;
     let has_stalled_replica = |later: &Snapshot| later.views.iter().any(|view| is_stalled(&first, view));
-    if evidence == Evidence::Passive || !has_stalled_replica(&first) {
+    // Compared with itself, every replica that is behind has made no progress.
+    let has_lagging_replica = has_stalled_replica(&first);
+    if evidence == Evidence::Passive || !has_lagging_replica {
         return Ok(first);
     }
 

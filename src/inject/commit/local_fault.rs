@@ -5,6 +5,7 @@
 
 use std::ops::Add;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, bail};
@@ -19,7 +20,7 @@ use crate::inject::companion;
 use crate::inject::evidence::escape::{FaultView, LeakChecks, Stage};
 use crate::inject::evidence::leak::LeakWatch;
 use crate::inject::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
-use crate::inject::evidence::witness::{Recording, WitnessSearch};
+use crate::inject::evidence::witness::{Activity, Recording, WitnessSearch};
 use crate::inject::evidence::{read_back, scope};
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::heal::delete::{Removed, Selection, Site, remove};
@@ -55,6 +56,8 @@ pub(crate) struct LocalPart {
     /// The time to build and commit the transaction.
     pub(crate) took: Duration,
     pub(crate) closed: Closed,
+    /// The sum of [`Closed::forged_closes`], also over the phases of a flap.
+    pub(super) forged_closes: AtomicU64,
     /// The committed companions of the plan. Their closed connections count as this part's.
     pub(in crate::inject) companions: Vec<LocalPart>,
     /// Set for a held fault on a kernel without owner tables.
@@ -172,7 +175,7 @@ impl LocalFault {
         view
     }
 
-    /// Reads the rules back. `packets` are the counts so far.
+    /// Reads the rules back. `packets` are the counters so far.
     pub(in crate::inject) fn evidence(&self, packets: Option<Packets>) -> Result<FaultEvidence> {
         let mut evidence = FaultEvidence { packets, ..self.traffic_evidence() };
         for part in self.active_parts() {
@@ -231,7 +234,8 @@ impl LocalFault {
         self.or_roll_back(|fault| {
             for part in fault.active_parts() {
                 let surroundings = part.plan.surroundings();
-                part.witnesses.start(&part.plan, &surroundings, true);
+                part.witnesses.start(&part.plan, &surroundings, Activity::Steady);
+                // The leak baseline must follow the closes. Without any, it can share the list of sockets.
                 if !connections::closes_any(&part.plan.fault) {
                     part.leaks.start(&part.plan, &surroundings);
                 }
@@ -355,6 +359,7 @@ impl LocalPart {
                 replaced,
                 took: start.elapsed(),
                 closed: Closed::default(),
+                forged_closes: AtomicU64::default(),
                 companions: Vec::new(),
                 keepalive: None,
                 leaks: LeakWatch::default(),
@@ -382,7 +387,7 @@ impl LocalPart {
         for part in self.with_companions() {
             closed.add(&connections::close(&part.plan, replaced)?);
         }
-        self.witnesses.add_closed(closed.of_programs);
+        self.forged_closes.fetch_add(closed.forged_closes, Ordering::Relaxed);
         Ok(closed)
     }
 
@@ -395,9 +400,9 @@ impl LocalPart {
         healed.hits().without_checks() + self.forged_closes()
     }
 
-    /// The FINs and RSTs with which playdead has closed the connections of programs.
+    /// The FINs and RSTs with which playdead has closed the connections of programs. No counter has them.
     pub(in crate::inject) fn forged_closes(&self) -> Packets {
-        Packets { to: 0, from: self.witnesses.closed() }
+        Packets { to: 0, from: self.forged_closes.load(Ordering::Relaxed) }
     }
 
     fn witnesses_so_far(&self) -> Result<FaultEvidence> {

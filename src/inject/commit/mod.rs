@@ -10,6 +10,7 @@ pub(super) mod local_fault;
 pub(super) mod takeover;
 
 use std::collections::BTreeSet;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use anyhow::{Error, Result};
@@ -210,6 +211,7 @@ fn into_local_fault(plans: FaultPlans, transactions: Vec<Option<NetnsTransaction
             replaced,
             took,
             closed: Closed::default(),
+            forged_closes: AtomicU64::default(),
             keepalive: None,
             leaks: LeakWatch::default(),
             witnesses: WitnessSearch::default(),

@@ -13,6 +13,8 @@ use crate::inject::slow::Dropped;
 
 const NO_HITS_ADVICE: &str = "check the peer's address and port, and that the traffic passes through the target \
                               namespace; a fault with --scope lists what the program contacted instead";
+const NO_WITNESS_ADVICE: &str = "background traffic such as ACKs and ARP does not count, nor does a close that no program \
+                                 reads; make the client use the peer during the fault";
 /// Maximum number of contacts or witnesses in a message.
 const MAX_LISTED: usize = 8;
 
@@ -23,9 +25,9 @@ pub(crate) struct FaultEvidence {
     /// [`hits`](Self::hits) instead.
     pub(crate) packets: Option<Packets>,
     #[serde(default)]
-    pub(crate) met_by: BTreeSet<Witness>,
-    /// The connections of playdead's callers that the fault has ended, and that they have not noticed yet.
-    #[serde(skip)]
+    pub(crate) hit_by: BTreeSet<Witness>,
+    /// The connections that the fault has ended, and that their programs have not noticed yet.
+    #[serde(default, skip_serializing_if = "UnreadCloses::is_empty")]
     pub(crate) unread_closes: UnreadCloses,
     pub(crate) early_ends: BTreeSet<EarlyEnd>,
     /// The known ways in which the fault may miss traffic or differ from the real failure.
@@ -40,7 +42,7 @@ pub(crate) struct FaultEvidence {
 }
 
 /// A program that has met a fault. The fields are part of the session protocol. None is set for a program in the target
-/// that has exited.
+/// whose socket is gone.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Witness {
     /// Its host, if its process is unknown.
@@ -117,24 +119,27 @@ impl FaultEvidence {
 
     /// The matched packets, which are zero unless a program has met the fault. Released clients judge by these counts.
     pub(crate) fn hits(&self) -> Option<Packets> {
-        self.packets.map(|packets| if self.met_by.is_empty() { Packets::default() } else { packets })
+        self.packets.map(|packets| if self.hit_by.is_empty() { Packets::default() } else { packets })
     }
 
     /// For a host whose release knows only the counts.
     pub(crate) fn assume_witness(&mut self) {
         if self.packets.is_some_and(|packets| packets.total() > 0) {
-            self.met_by.insert(Witness::default());
+            self.hit_by.insert(Witness::default());
+            self.gaps.insert("a host's playdead is older than 0.4.0, so every matched packet counts as a hit".into());
         }
     }
 
-    /// Counts the unread closes as hits. For a caller that cannot ask again after its test has used the connections.
+    /// Counts the unread closes of playdead's callers as hits. For a caller that cannot ask again after its test has used the connections.
     pub(crate) fn assume_closes_are_read(&mut self) {
-        self.met_by.extend(self.unread_closes.take_all());
+        self.hit_by.extend(self.unread_closes.take_callers());
     }
 
-    /// Counts the closes that the callers have noticed since the heal.
-    pub(crate) fn check_unread_closes(&mut self) {
-        self.met_by.extend(self.unread_closes.take_noticed());
+    /// Counts the closes that programs have noticed since the heal.
+    pub(crate) fn count_noticed_closes(&mut self) {
+        if self.awaits_reader() {
+            self.hit_by.extend(self.unread_closes.take_noticed());
+        }
     }
 
     /// Whether reading a close would still make the fault tested.
@@ -144,14 +149,14 @@ impl FaultEvidence {
 
     /// The witnesses that can be named.
     pub(crate) fn witness_names(&self) -> Vec<String> {
-        self.met_by.iter().filter_map(Witness::name).collect()
+        self.hit_by.iter().filter_map(Witness::name).collect()
     }
 
     /// Names the witnesses of a tested fault, so that the user notices a bystander.
     pub(crate) fn describe_witnesses(&self, name: &str) -> Option<String> {
         let names = self.witness_names();
         let is_worth_saying = self.verdict() == Verdict::Tested && !names.is_empty();
-        is_worth_saying.then(|| format!("{name} was met by {}", list_some(&names)))
+        is_worth_saying.then(|| format!("{name} was hit by {}", list_some(&names)))
     }
 
     /// One line for each reason why the verdict is not [`Verdict::Tested`].
@@ -159,7 +164,7 @@ impl FaultEvidence {
         match (self.verdict(), self.packets) {
             (Verdict::Tested, _) => Vec::new(),
             (Verdict::Untested, Some(packets)) if packets.total() > 0 => {
-                vec![format!("{name} matched no packets of a program (only leftovers, housekeeping or unread closes)")]
+                vec![format!("{name} matched no packets that a program caused or noticed")]
             }
             (Verdict::Untested, Some(_)) => vec![format!("{name} matched no packets")],
             (Verdict::Untested, None) => vec![format!("cannot read the packet counters of {name}")],
@@ -172,11 +177,12 @@ impl FaultEvidence {
     /// The [`problems`](Self::problems), with advice for a test that has missed the fault.
     pub(crate) fn explain(&self, name: &str) -> Vec<String> {
         let problems = self.problems(name);
-        let has_no_hits = self.verdict() == Verdict::Untested && self.packets.is_some();
-        if !has_no_hits {
-            return problems;
-        }
-        let advice = self.contacted.as_ref().map_or(NO_HITS_ADVICE.into(), describe_contacts);
+        let (Verdict::Untested, Some(packets)) = (self.verdict(), self.packets) else { return problems };
+        let advice = match &self.contacted {
+            _ if packets.total() > 0 => NO_WITNESS_ADVICE.into(),
+            Some(contacts) => describe_contacts(contacts),
+            None => NO_HITS_ADVICE.into(),
+        };
         problems.iter().map(|problem| format!("{problem}, so nothing was tested; {advice}")).collect()
     }
 
@@ -197,7 +203,7 @@ impl FaultEvidence {
     /// Adds the evidence of another part of the same fault.
     pub(crate) fn add(&mut self, part: Self) {
         self.packets = Packets::sum([self.packets, part.packets]);
-        self.met_by.extend(part.met_by);
+        self.hit_by.extend(part.hit_by);
         self.unread_closes.extend(part.unread_closes);
         self.early_ends.extend(part.early_ends);
         self.gaps.extend(part.gaps);
@@ -211,8 +217,8 @@ impl FaultEvidence {
 #[cfg(test)]
 impl FaultEvidence {
     /// A fault with these counts that a program has met.
-    pub(crate) fn met(packets: Option<[u64; 2]>) -> Self {
-        Self { packets: packets.map(Into::into), met_by: [Witness::default()].into(), ..Self::default() }
+    pub(crate) fn with_witness(packets: Option<[u64; 2]>) -> Self {
+        Self { packets: packets.map(Into::into), hit_by: [Witness::default()].into(), ..Self::default() }
     }
 }
 
@@ -293,7 +299,7 @@ mod tests {
 
     fn evidence(packets: Option<[u64; 2]>, causes: &[Cause]) -> FaultEvidence {
         let early_ends = causes.iter().map(|cause| cause.with("")).collect();
-        FaultEvidence { early_ends, ..FaultEvidence::met(packets) }
+        FaultEvidence { early_ends, ..FaultEvidence::with_witness(packets) }
     }
 
     #[test]

@@ -17,6 +17,7 @@ pub(crate) use self::runner::{FlapEvent, FlapRunner};
 use super::commit;
 use super::commit::connections::Closed;
 use super::commit::local_fault::{LocalFault, LocalPart};
+use super::evidence::witness::Activity;
 use super::fault_plan::FaultPlan;
 use super::preflight::Approved;
 use super::read::counters::{BothHits, Packets};
@@ -26,7 +27,7 @@ use crate::linux::netlink::nft::Nft;
 use crate::linux::thread::start_in;
 use crate::linux::timer::{self, Timer};
 use crate::nft::encode::{Builder, Finalized};
-use crate::nft::{GATE_SET, HOLD_LEASE, Trace, is_scope_set, renewed};
+use crate::nft::{GATE_SET, HOLD_LEASE, Recorded, is_scope_set, renewed};
 
 const LEASE_MARGIN: Duration = Duration::from_secs(1);
 /// Delays the first transition, so that it does not start late.
@@ -72,7 +73,8 @@ impl Batches {
         };
         let [mut activate, mut deactivate] = [(); 2].map(|()| Builder::new(plan.facts.loopback));
         for table in &plan.rules.tables {
-            for set in table.sets.iter().filter(|set| set.timeout && !is_scope_set(set) && Trace::of_set(set).is_none())
+            for set in
+                table.sets.iter().filter(|set| set.timeout && !is_scope_set(set) && Recorded::of_set(set).is_none())
             {
                 activate.renew(table.family, &table.name, if set.name == GATE_SET { &gate } else { set });
             }
@@ -86,7 +88,7 @@ impl Flapping {
     pub(crate) fn commit(approved: Approved) -> Result<Self> {
         let fault = commit::commit_rules(approved, hold_inactive)?;
         for part in fault.active_parts() {
-            part.witnesses.start(&part.plan, &part.plan.surroundings(), false);
+            part.witnesses.start(&part.plan, &part.plan.surroundings(), Activity::Flapping);
         }
         let batches = fault.active_parts().flat_map(LocalPart::with_companions).map(Batches::new).collect();
         Ok(Self { fault, batches })

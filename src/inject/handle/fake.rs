@@ -71,7 +71,7 @@ impl FakeBackend {
 
     fn evidence(&self) -> FaultEvidence {
         let early_ends = lock(&self.kernel).defect.iter().map(|cause| cause.with("")).collect();
-        FaultEvidence { early_ends, ..FaultEvidence::met(Some([1, 0])) }
+        FaultEvidence { early_ends, ..FaultEvidence::with_witness(Some([1, 0])) }
     }
 }
 

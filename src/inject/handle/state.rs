@@ -144,7 +144,7 @@ fn prefer_last_reading(evidence: &mut FaultEvidence, last_reading: FaultEvidence
     let counts = [last_reading.packets, evidence.packets].into_iter().flatten();
     evidence.packets = counts.max_by_key(|packets| packets.total());
     evidence.contacted = last_reading.contacted;
-    evidence.met_by.extend(last_reading.met_by);
+    evidence.hit_by.extend(last_reading.hit_by);
 
     // A reading that has failed could not report a lapse, so only the removal knows of it.
     let is_unverified = last_reading.early_ends.iter().any(|end| end.cause == Cause::Unverified);

@@ -113,6 +113,8 @@ pub struct Connection {
     pub unsent: u32,
     /// Whether an ACK is overdue, so that this end repeats its data.
     pub is_retransmitting: bool,
+    /// Whether the kernel will send something by itself, such as a keepalive or a retransmission.
+    pub has_timer: bool,
     /// Whether a process has it: false while it waits for `accept`, and after the process closed it.
     pub accepted: bool,
     /// The inode of the socket, as in `/proc/PID/fd`; 0 if no process has it.
@@ -147,6 +149,7 @@ impl Connection {
             has_unread_fin: state == TcpState::CloseWait && header.recv_queue > 0,
             unsent: header.send_queue,
             is_retransmitting: info.get(RETRANSMISSIONS).is_some_and(|count| *count > 0),
+            has_timer: header.timer.is_some(),
             accepted: header.inode != 0,
             inode: header.inode,
             keyed: has_keys(socket.attributes),
@@ -381,6 +384,13 @@ impl DiagSocket {
             sockets.activity.extend(socket.activity);
         }
         Ok(sockets)
+    }
+
+    pub(in crate::linux) fn recent_ends(&self) -> Result<Vec<(Ends, u32)>> {
+        let states = StateFlags::all() & !(StateFlags::LISTEN | StateFlags::CLOSE);
+        let convert =
+            |socket: &ListedSocket| Some(((local_address(socket), remote_address(socket)), socket.header.inode));
+        self.list(&list_tcp_request(&states), convert)
     }
 
     pub(in crate::linux) fn connected_udp(&self) -> Result<Vec<HeldSocket>> {

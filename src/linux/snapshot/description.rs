@@ -106,6 +106,7 @@ impl Description {
             has_unread_fin: false,
             unsent: 0,
             is_retransmitting: false,
+            has_timer: false,
             accepted: true,
             inode,
             keyed: false,
@@ -229,6 +230,10 @@ impl Source for Description {
 
     fn tcp_sockets(&self) -> Result<TcpSockets> {
         Ok(self.tcp.clone())
+    }
+
+    fn recent_ends(&self) -> Result<Vec<(Ends, u32)>> {
+        Ok(self.tcp.open.iter().map(|connection| (connection.ends(), connection.inode)).collect())
     }
 
     fn look_up(&self, wanted: &[Ends]) -> Result<Vec<Connection>> {

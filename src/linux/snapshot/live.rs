@@ -84,6 +84,10 @@ impl<N: Borrow<NetNs> + Send + Sync> Source for Live<N> {
         self.sockets()?.tcp_sockets()
     }
 
+    fn recent_ends(&self) -> Result<Vec<(Ends, u32)>> {
+        self.sockets()?.recent_ends()
+    }
+
     fn look_up(&self, wanted: &[Ends]) -> Result<Vec<Connection>> {
         Ok(self.sockets()?.look_up(wanted))
     }

@@ -222,6 +222,12 @@ impl<'a> Snapshot<'a> {
         Ok(&self.tcp()?.ends)
     }
 
+    /// [`all_ends`](Self::all_ends) and those in TIME-WAIT, each with its inode or 0. The list is not stored, and can be
+    /// long.
+    pub(crate) fn recent_ends(&self) -> Result<Vec<(Ends, u32)>> {
+        self.source.recent_ends()
+    }
+
     /// Those of the `wanted` [`connections`](Self::connections) that exist. A few lookups are faster than a listing,
     /// which walks the kernel's whole hash table.
     pub(crate) fn look_up(&self, wanted: &[Ends]) -> Result<Vec<Connection>> {

@@ -31,6 +31,7 @@ pub(super) trait Source: Send + Sync {
     fn multicast_groups(&self) -> Result<BTreeSet<IpAddr>>;
     fn listeners(&self, protocol: Protocol) -> Result<Vec<Served>>;
     fn tcp_sockets(&self) -> Result<TcpSockets>;
+    fn recent_ends(&self) -> Result<Vec<(Ends, u32)>>;
     fn look_up(&self, wanted: &[Ends]) -> Result<Vec<Connection>>;
     fn connected_udp(&self) -> Result<Vec<HeldSocket>>;
     fn tracked(&self) -> Result<Vec<TrackedConnection>>;

@@ -4,6 +4,8 @@
 //! The rules leave out what a single packet shows to be no program's work. Whether a flow is left over from before the
 //! fault depends on its sockets, so the fault's holder decides that.
 
+use etherparse::{icmpv4, icmpv6};
+
 use super::super::key::{ACK, FIN, RST, SYN};
 use super::neighbours::asks;
 use super::scope::dynamic_set;
@@ -26,43 +28,55 @@ const RECORD: &str = "record";
 /// The capacity of each set. The holder lists the sets before it heals, so larger ones would delay the heal.
 const MAX_RECORDED: u32 = 1024;
 
+const ICMP: u8 = 1;
+const IGMP: u8 = 2;
+const ICMP6: u8 = 58;
+/// The sequence number of a ping, in both IP versions.
+const ECHO_SEQUENCE: Key = Key::Raw(Base::Transport, 48, 16);
+
 /// What an element of a recording set shows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Trace {
-    /// A SYN, a packet other than TCP, or a refusal that `hush` has dropped.
-    Opened,
-    /// Data, a SYN-ACK, a FIN or an RST.
-    Continued,
+pub enum Recorded {
+    /// A SYN, a packet other than TCP, or a refusal.
+    NewFlow,
+    /// Data or a SYN-ACK.
+    Data,
+    /// A FIN or an RST without data.
+    Close,
     /// A bare ACK, if the fault may pass the data that it acknowledges.
-    Acknowledged,
-    /// A host that has asked everyone for a peer's MAC address.
-    Lookup,
+    BareAck,
+    /// A host that has broadcast an ARP or NDP request for a peer.
+    NeighbourRequest,
     /// A host that has sent a health check.
-    Check,
+    HealthCheck,
 }
 
-impl Trace {
-    const ALL: [Self; 5] = [Self::Opened, Self::Continued, Self::Acknowledged, Self::Lookup, Self::Check];
+impl Recorded {
+    const ALL: [Self; 6] =
+        [Self::NewFlow, Self::Data, Self::Close, Self::BareAck, Self::NeighbourRequest, Self::HealthCheck];
 
     /// `None` if the set records nothing.
     pub fn of_set(set: &Set) -> Option<Self> {
-        Self::ALL.into_iter().find(|trace| trace.set_names().contains(&set.name))
+        Self::ALL.into_iter().find(|event| event.set_names().contains(&set.name))
     }
 
     fn set_names(self) -> [&'static str; 2] {
         match self {
-            Self::Opened => ["hit_opened4", "hit_opened6"],
-            Self::Continued => ["hit_continued4", "hit_continued6"],
-            Self::Acknowledged => ["hit_acknowledged4", "hit_acknowledged6"],
-            Self::Lookup => ["hit_lookups4", "hit_lookups6"],
-            Self::Check => ["hit_checks4", "hit_checks6"],
+            Self::NewFlow => ["hit_new4", "hit_new6"],
+            Self::Data => ["hit_data4", "hit_data6"],
+            Self::Close => ["hit_closes4", "hit_closes6"],
+            Self::BareAck => ["hit_acks4", "hit_acks6"],
+            Self::NeighbourRequest => ["hit_neighbours4", "hit_neighbours6"],
+            Self::HealthCheck => ["hit_checks4", "hit_checks6"],
         }
     }
 
     fn key(self, ip: Ip) -> Vec<Key> {
         match self {
-            Self::Opened | Self::Continued | Self::Acknowledged => vec![ip.saddr(), Key::Sport, ip.daddr(), Key::Dport],
-            Self::Lookup | Self::Check => vec![ip.saddr()],
+            Self::NewFlow | Self::Data | Self::Close | Self::BareAck => {
+                vec![ip.saddr(), Key::Sport, ip.daddr(), Key::Dport]
+            }
+            Self::NeighbourRequest | Self::HealthCheck => vec![ip.saddr()],
         }
     }
 
@@ -83,15 +97,15 @@ impl Compiler<'_> {
         }
         let mut added = Vec::new();
         if table.family == Family::Arp {
-            self.record_arp_lookups(table);
+            self.record_arp_requests(table);
         } else {
             added = self.recording_chains(table);
         }
         table.chains.splice(0..0, added);
 
-        for trace in Trace::ALL {
+        for event in Recorded::ALL {
             let is_used = |set: &Set| table.chains.iter().any(|chain| mentions(chain, set.name));
-            let used: Vec<_> = Ip::BOTH.into_iter().map(|ip| trace.set(ip)).filter(is_used).collect();
+            let used: Vec<_> = Ip::BOTH.into_iter().map(|ip| event.set(ip)).filter(is_used).collect();
             table.sets.extend(used);
         }
     }
@@ -111,7 +125,7 @@ impl Compiler<'_> {
     }
 
     fn recognizes_health_checks(&self) -> bool {
-        self.fault.hit_check != HitCheck::Off && self.fault.can_tell_health_checks()
+        self.fault.hit_check != HitCheck::Off && self.fault.can_recognize_health_checks()
     }
 
     /// Makes each rule that counts jump to the recording. Returns the chains that this needs, in the order of their use.
@@ -142,13 +156,13 @@ impl Compiler<'_> {
             rules.extend(when(&self.health_check_packets(), &Stmt::Count(counter)));
         }
 
-        if way == Way::To && self.sees_lookups(family) {
+        if way == Way::To && self.sees_neighbour_requests(family) {
             let [is_broadcast, is_multicast] = is_for_many_hosts();
             if family == Family::Bridge {
-                rules.push(rule([is_arp(), is_broadcast, arp_lookup()]));
+                rules.push(rule([is_arp(), is_broadcast, record_arp_sender()]));
             }
             if self.set(sets::SOUGHT).is_some() {
-                rules.push(rule([is_multicast, asks(), Trace::Lookup.update(Ip::V6)]));
+                rules.push(rule([is_multicast, asks(), Recorded::NeighbourRequest.update(Ip::V6)]));
             }
         }
         if way == Way::To && family == Family::Inet && !self.facts.devices_of_peers.is_empty() {
@@ -160,19 +174,19 @@ impl Compiler<'_> {
     }
 
     /// Whether a request for a peer's MAC address ends in this table. Other hosts of the link receive it too.
-    fn sees_lookups(&self, family: Family) -> bool {
+    fn sees_neighbour_requests(&self, family: Family) -> bool {
         let is_for_this_host = family != Family::Netdev && !self.facts.here.is_empty();
         self.silences_neighbours() && (family == Family::Bridge || is_for_this_host)
     }
 
-    fn record_arp_lookups(&self, table: &mut Table) {
-        if !self.sees_lookups(Family::Arp) {
+    fn record_arp_requests(&self, table: &mut Table) {
+        if !self.sees_neighbour_requests(Family::Arp) {
             return;
         }
         let [is_broadcast, _] = is_for_many_hosts();
         for chain in table.chains.iter_mut().filter(|chain| has_statement(chain, &count(Way::To))) {
             let Some(position) = chain.rules.iter().position(|rule| rule.0.contains(&count(Way::To))) else { continue };
-            chain.rules.insert(position, rule([is_broadcast.clone(), arp_lookup()]));
+            chain.rules.insert(position, rule([is_broadcast.clone(), record_arp_sender()]));
         }
     }
 
@@ -180,44 +194,51 @@ impl Compiler<'_> {
         let ips = self.matched_ips();
         let mut rules = Vec::new();
         if let Some(is_check) = self.sent_by_health_check() {
-            if self.sees_lookups(table.family) {
-                rules.extend(ips.iter().map(|ip| rule(is_check.iter().cloned().chain([Trace::Check.update(*ip)]))));
+            if self.sees_neighbour_requests(table.family) {
+                rules.extend(
+                    ips.iter().map(|ip| rule(is_check.iter().cloned().chain([Recorded::HealthCheck.update(*ip)]))),
+                );
             }
             rules.extend(when(&self.health_check_packets(), &Stmt::Do(Verdict::Return)));
         }
         rules.extend(when(&self.sent_to_itself(table), &Stmt::Do(Verdict::Return)));
 
         for ip in ips {
-            for (trace, conditions) in self.traces(ip) {
-                rules.push(rule(conditions.into_iter().chain([trace.update(ip), Stmt::Do(Verdict::Return)])));
+            for (event, conditions) in self.events(ip) {
+                rules.push(rule(conditions.into_iter().chain([event.update(ip), Stmt::Do(Verdict::Return)])));
             }
         }
         rules
     }
 
-    /// The conditions for each trace. The first that matches applies.
-    fn traces(&self, ip: Ip) -> Vec<(Trace, Vec<Stmt>)> {
-        let mut traces = Vec::new();
+    /// The conditions for each event. The first that matches applies.
+    fn events(&self, ip: Ip) -> Vec<(Recorded, Vec<Stmt>)> {
+        let mut events = Vec::new();
+        let refuses_syn = vec![has_flags(RST), Stmt::Is(Key::TcpSequence, Order::Eq, vec![0; 4])];
         if self.fault.kind == Failure::Hush {
             // A live server sends neither the RST that refuses a SYN nor the one for an unknown connection.
-            let refuses_syn = Stmt::Is(Key::TcpSequence, Order::Eq, vec![0; 4]);
-            traces.push((Trace::Opened, vec![has_flags(RST), refuses_syn]));
-            traces.push((Trace::Opened, vec![Stmt::Is(Key::TcpFlags(RST | ACK), Order::Eq, vec![RST])]));
-            traces.push((Trace::Opened, vec![is_destination_unreachable(ip)]));
-            traces.push((Trace::Continued, vec![is_tcp()]));
-            return traces;
+            events.push((Recorded::NewFlow, refuses_syn));
+            events.push((Recorded::NewFlow, vec![Stmt::Is(Key::TcpFlags(RST | ACK), Order::Eq, vec![RST])]));
+            events.push((Recorded::NewFlow, vec![is_destination_unreachable(ip)]));
+            events.push((Recorded::Close, vec![is_tcp()]));
+            return events;
         }
 
         if self.fault.proto != Proto::Udp {
-            traces.push((Trace::Opened, vec![opens_connection()]));
-            traces.push((Trace::Continued, vec![has_flags(SYN | FIN | RST)]));
-            traces.push((Trace::Continued, carries_data()));
-            if self.fault.direction != Direction::Both || self.is_lossy() {
-                traces.push((Trace::Acknowledged, vec![is_tcp()]));
+            let may_match_only_replies = self.fault.direction != Direction::Both || self.is_lossy();
+            events.push((Recorded::NewFlow, vec![opens_connection()]));
+            events.push((Recorded::Data, carries_data()));
+            if may_match_only_replies {
+                events.push((Recorded::NewFlow, refuses_syn));
+                events.push((Recorded::Data, vec![has_flags(SYN)]));
+            }
+            events.push((Recorded::Close, vec![has_flags(FIN | RST)]));
+            if may_match_only_replies {
+                events.push((Recorded::BareAck, vec![is_tcp()]));
             }
         }
-        traces.extend(self.other_protocols(ip).into_iter().map(|conditions| (Trace::Opened, conditions)));
-        traces
+        events.extend(self.other_protocols(ip).into_iter().map(|conditions| (Recorded::NewFlow, conditions)));
+        events
     }
 
     /// Matches what programs send besides TCP. Of ICMP and IGMP, that is only ping: the rest is the kernel's own.
@@ -229,17 +250,19 @@ impl Compiler<'_> {
             return vec![vec![is_udp()]];
         }
 
-        let sequence = Key::Raw(Base::Transport, 48, 16);
-        let is_foreign = Stmt::Is(sequence, Order::Ne, OWN_PING_SEQUENCE.to_be_bytes().to_vec());
+        let is_foreign = Stmt::Is(ECHO_SEQUENCE, Order::Ne, OWN_PING_SEQUENCE.to_be_bytes().to_vec());
         let is_not = |protocol: u8| Stmt::Is(Key::L4proto, Order::Ne, vec![protocol]);
         match ip {
             Ip::V4 => vec![
-                vec![Stmt::Is(Key::IcmpType, Order::Eq, vec![8]), is_foreign.clone()],
-                vec![Stmt::Is(Key::IcmpType, Order::Eq, vec![0]), is_foreign],
+                vec![Stmt::Is(Key::IcmpType, Order::Eq, vec![icmpv4::TYPE_ECHO_REQUEST]), is_foreign.clone()],
+                vec![Stmt::Is(Key::IcmpType, Order::Eq, vec![icmpv4::TYPE_ECHO_REPLY]), is_foreign],
                 vec![is_not_tcp(), is_not(ICMP), is_not(IGMP)],
             ],
             Ip::V6 => vec![
-                vec![Stmt::Is(Key::Icmp6Type, Order::Within, vec![128, 129]), is_foreign],
+                vec![
+                    Stmt::Is(Key::Icmp6Type, Order::Within, vec![icmpv6::TYPE_ECHO_REQUEST, icmpv6::TYPE_ECHO_REPLY]),
+                    is_foreign,
+                ],
                 vec![is_not_tcp(), is_not(ICMP6)],
             ],
         }
@@ -271,7 +294,7 @@ impl Compiler<'_> {
     }
 
     /// The alternative conditions for a packet from a local peer's process to its own port. The socket of a refused
-    /// connection is gone before anyone can look at it.
+    /// connection is gone before playdead can list it.
     fn sent_to_itself(&self, table: &Table) -> Vec<Vec<Stmt>> {
         let may_be_client =
             self.fault.scope.is_some() || matches!(self.facts.processes, Some(SocketOwner::SharedUsers(..)));
@@ -286,10 +309,6 @@ impl Compiler<'_> {
         packets
     }
 }
-
-const ICMP: u8 = 1;
-const IGMP: u8 = 2;
-const ICMP6: u8 = 58;
 
 /// Makes a rule record the packets that it counts. A jump ends a rule, so the statements from the counter on move into
 /// a chain among `endings`, unless the rule has no conditions.
@@ -324,8 +343,8 @@ fn has_statement(chain: &Chain, stmt: &Stmt) -> bool {
     chain.rules.iter().any(|rule| rule.0.contains(stmt))
 }
 
-fn arp_lookup() -> Stmt {
-    scope::update(Ip::V4.name(Trace::Lookup.set_names()), vec![Key::ArpSaddr])
+fn record_arp_sender() -> Stmt {
+    scope::update(Ip::V4.name(Recorded::NeighbourRequest.set_names()), vec![Key::ArpSaddr])
 }
 
 fn is_health_check(port: Key) -> Stmt {

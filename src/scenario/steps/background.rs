@@ -1,7 +1,7 @@
 //! Commands that run alongside the later steps.
 //!
 //! A command that playdead stops has no exit code to judge. It must therefore not be stopped before it has had time to
-//! fail, and it never satisfies an explicit `exit`.
+//! fail. One with an explicit `exit` is stopped only by its time limit, or if the run has already failed.
 
 use std::time::Duration;
 
@@ -63,7 +63,10 @@ impl Background {
         }
 
         for (command, run_time) in awaited {
-            while !command.job.has_ended()? && command.job.run_time() < run_time && runner.cancel.sleep(POLL_INTERVAL) {
+            while !command.job.has_ended()? && command.job.run_time() < run_time {
+                if !runner.cancel.sleep(POLL_INTERVAL) {
+                    return Ok(());
+                }
             }
         }
         Ok(())

@@ -87,7 +87,7 @@ impl Runner<'_> {
                 Ok(command.judge(run).map_err(|reason| format!("`{}`: {reason}", first_line(&run.command))))
             }
             Test::Hits { fault, at_least, at_most } => {
-                let packets = self.faults.packets(fault)?;
+                let packets = self.faults.hits(fault)?;
                 let counts = packets.to_string();
                 let is_met = (*at_least..=at_most.unwrap_or(u64::MAX)).contains(&packets.total());
                 Ok(if is_met { Ok(counts) } else { Err(counts) })

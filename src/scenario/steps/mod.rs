@@ -34,7 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Hold {
     /// The step has no `for`, or a signal has arrived. A later step or the clean-up undoes the step.
-    Kept,
+    UndoneLater,
     /// A storm's COMMAND has exited.
     CutShort,
     Complete,
@@ -134,7 +134,7 @@ impl<'a> Steps<'a> {
 
     /// Waits for the step's `for`.
     fn hold(&mut self, step: &Step) -> Result<Hold> {
-        let Some(duration) = step.lasts else { return Ok(Hold::Kept) };
+        let Some(duration) = step.lasts else { return Ok(Hold::UndoneLater) };
         let deadline = Instant::now() + duration;
         loop {
             self.storm.check_route(&self.background.sessions())?;
@@ -144,7 +144,7 @@ impl<'a> Steps<'a> {
         }
 
         if self.runner.cancel.is_cancelled() {
-            Ok(Hold::Kept)
+            Ok(Hold::UndoneLater)
         } else if self.is_obsolete(step) {
             self.storm.add_miss(Miss::CommandExitedDuring);
             Ok(Hold::CutShort)
@@ -177,7 +177,7 @@ impl<'a> Steps<'a> {
         record.add(Event::End { took_ms: start.elapsed().as_secs_f64() * 1e3, failed: failed.clone() });
         let line = if planned.line == 0 { String::new() } else { format!(" (line {})", planned.line) };
         self.failures.extend(failed.map(|reason| format!("step {}{line}, {text}: {reason}", planned.id)));
-        self.runner.faults.check_restarts();
+        self.runner.faults.check_after_step();
         self.sockets.close_unused();
 
         let is_expectation = match &step.action {
@@ -236,11 +236,11 @@ impl<'a> Steps<'a> {
                     self.runner.record.add(Event::Note { text });
                 }
                 let hold = self.hold(step)?;
-                if hold == Hold::Complete {
+                if hold == Hold::Complete && step.is_storm_fault() {
                     self.storm.add_complete_fault();
                 }
                 if let Some(undo) = verb.undone_by()
-                    && hold != Hold::Kept
+                    && hold != Hold::UndoneLater
                 {
                     self.runner.act_on_nodes(&nodes, undo)?;
                 }
@@ -275,7 +275,7 @@ impl<'a> Steps<'a> {
         self.runner.act_on_nodes(&killed, Verb::Kill)?;
 
         let hold = self.hold(step)?;
-        if hold == Hold::Kept {
+        if hold == Hold::UndoneLater {
             return Ok(());
         }
         faults.heal(|fault| fault.step == self.runner.step)?;

@@ -81,6 +81,35 @@ test_a_close_that_no_program_reads_is_no_hit() {
   each_view idle_pool
 }
 
+test_a_servers_idle_timeout_is_no_hit() {
+  client_and_server
+  idle_timeout() {
+    for fault in "dead-host $host" "hung-process $peer:80" "slow $peer:80 --delay 1ms"; do
+      tell client "c = connect('$host')"
+      # shellcheck disable=SC2086 # A kind, a peer and flags.
+      hold_here $fault
+      tell server 'accepted[-1].shutdown(socket.SHUT_RDWR); wait(0.05)'
+      is_untested
+      says 'that a program caused or noticed'
+      tell client 'abort(c)'
+    done
+  }
+  each_view idle_timeout
+}
+
+test_closing_a_connection_that_an_earlier_fault_has_ended_is_no_hit() {
+  client_and_server
+  ended_before() {
+    tell client "c = connect('$host')"
+    hold_here dead-process "$peer:80"
+    is_untested
+    hold_here dead-process "$peer:80"
+    tell client 'c.close(); wait(0.05)'
+    is_untested
+  }
+  each_view ended_before
+}
+
 test_the_arp_of_a_command_that_reaches_the_healthy_server_is_no_hit() {
   client_and_server
   ip addr add fd00::254/64 dev br0 nodad

@@ -6,7 +6,7 @@ source "$TESTS/kernel/verdict/programs.sh"
 
 is_tested_by_client() {
   release
-  says "was met by python3 (pid ${pids[client]})"
+  says "was hit by python3 (pid ${pids[client]})"
 }
 
 test_a_watcher_that_loses_data_counts() {
@@ -73,7 +73,7 @@ test_a_close_is_seen_in_playdeads_own_namespace() {
   hold dead-process 10.0.0.2:80 --netns n2
   tell outside 'read_end(c)'
   release
-  says "was met by python3 (pid ${pids[outside]})"
+  says "was hit by python3 (pid ${pids[outside]})"
 }
 
 test_a_first_connect_that_gets_no_further_than_arp_counts() {
@@ -84,6 +84,8 @@ test_a_first_connect_that_gets_no_further_than_arp_counts() {
     tell client "try_to_connect('$host')"
     release
   }
+  each_view first_contact
+  tell client "idle = [connect('10.0.0.2'), connect('fd00::2')]"
   each_view first_contact
 }
 
@@ -96,10 +98,12 @@ test_a_session_judges_an_unread_close_when_the_test_ends() {
     tell client "assert 'pending' not in s.end('untested', later=True); abort(c)"
     tell client "assert 'ok' not in s.reply('outcome', key='k')"
 
-    for reaction in 'read_end(c)' 'c.close()'; do
+    for reaction in 'read_end(c)' 'c.close(); c = connect("10.0.0.2")' 'c.close(); connect("10.0.0.2").close()'; do
       tell client "$close; assert s.end('untested', later=True)['pending']; $reaction"
-      tell client "assert s.end('tested', later=True)['met_by'][0]['pid'] == os.getpid()"
+      tell client "assert s.end('tested', later=True)['hit_by'][0]['pid'] == os.getpid()"
     done
+
+    tell client "$close; assert s.end('untested', later=True)['pending']; c.close(); s.end('untested', later=True)"
 
     # A released client cannot ask again.
     tell client "$close; assert 'pending' not in s.end('tested'); abort(c)"
@@ -108,13 +112,36 @@ test_a_session_judges_an_unread_close_when_the_test_ends() {
   tell client "assert 'later needs key and heal' in str(s.reply('outcome', name='f', later=True))"
 }
 
-test_another_programs_unread_close_is_never_pending_or_counted() {
+test_another_programs_close_counts_only_once_it_is_read() {
   client_and_server
-  program 1 bystander
+  program 1 other
   tell client 's = Session()'
-  tell bystander "c = connect('10.0.0.2')"
+  tell other "c = connect('10.0.0.2')"
   tell client "s.inject('dead-process', '10.0.0.2:80'); assert s.ask('count', name='f', heal=True) == [0, 0]"
-  tell client "outcome = s.end('untested', later=True); assert outcome['matched'] == [0, 1] and 'pending' not in outcome"
+  tell client "assert s.end('untested', later=True)['raw_packets'] == [0, 1]"
+  tell other 'read_end(c)'
+  tell client "assert s.end('tested', later=True)['hit_by'][0]['pid'] == ${pids[other]}"
+}
+
+test_a_command_or_a_scenario_can_reconnect_after_the_heal() {
+  client_and_server
+  nodes 2
+  for reaction in 'c.close(); connect("10.0.0.2").close()|0' 'c.close()|3'; do
+    echo "${reaction%|*}" >reaction.py
+    tell client "c = connect('10.0.0.2')"
+    ends "${reaction#*|}" playdead dead-process 10.0.0.2:80 --netns n1 --for 100ms --require-hits --privileged -- sh -c \
+      "while $PLAYDEAD status --netns n1 | grep -q dead-process; do sleep 0.05; done
+       sleep 1; cat reaction.py >client.in; cat client.out"
+
+    tell client "c = connect('10.0.0.2')"
+    {
+      echo 'require-hits = true'
+      echo 'steps = [{ fault = "dead-process 10.0.0.2:80 --node n1", for = "50ms" },'
+      echo '         { run = "cat reaction.py >client.in; cat client.out" }]'
+      cat nodes.toml
+    } >scenario.toml
+    ends "${reaction#*|}" playdead run scenario.toml --privileged
+  done
 }
 
 test_a_server_in_the_tests_own_process_counts() {
@@ -138,7 +165,7 @@ test_a_client_behind_a_proxy_counts_and_the_proxy_is_named() {
   hold dead-host 10.0.0.2 --netns n3
   tell client 'c.sendall(b"request"); wait(0.1)'
   release
-  says "was met by python3 (pid ${pids[proxy]})"
+  says "was hit by python3 (pid ${pids[proxy]})"
 }
 
 test_heartbeats_count() {
@@ -149,7 +176,7 @@ test_heartbeats_count() {
   for fault in 'dead-host n1' 'hung-process n2:2380 --node n2' 'partition n1 n2,n3'; do
     # shellcheck disable=SC2086 # A subcommand and its arguments.
     ends 0 playdead $fault --nodes nodes.toml --require-hits -- sleep 2
-    says 'was met by'
+    says 'was hit by'
   done
 }
 
@@ -189,7 +216,7 @@ test_hush_counts_only_if_the_server_has_stopped() {
   kill -KILL $server
   eventually not test -e /proc/$server
   release
-  says "was met by python3 (pid ${pids[watcher]})"
+  says "was hit by python3 (pid ${pids[watcher]})"
 
   for scope in '' '--scope command'; do
     # shellcheck disable=SC2086 # A flag and its value.

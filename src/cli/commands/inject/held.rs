@@ -92,7 +92,7 @@ impl HeldFault {
         }
         if let Some(document) = &mut document {
             document["verdict"] = json!(healed.evidence.verdict());
-            document["met_by"] = json!(healed.evidence.met_by);
+            document["hit_by"] = json!(healed.evidence.hit_by);
             document["gaps"] = json!(healed.evidence.gaps);
         }
         document.as_ref().map(render::json).unwrap_or_default()

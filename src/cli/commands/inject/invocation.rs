@@ -91,14 +91,24 @@ impl<'a> Invocation<'a> {
     }
 
     fn plan(&self) -> Result<Prepared> {
-        let has_holder = self.command.is_some() || self.args.hold || self.injection.flap.is_some();
         let options = PrepareOptions {
             dry_run: self.args.dry_run,
-            hit_check: if has_holder { HitCheck::of_holder(self.command.is_some()) } else { HitCheck::Off },
+            hit_check: self.hit_check(),
             local_only: self.local_only,
             ..PrepareOptions::default()
         };
         self.executor.prepare(&self.injection, options, &mut Sockets::default())
+    }
+
+    /// COMMAND gets the same verdict with and without `--require-hits`. The commit cannot wait for ACKs with `--at`.
+    fn hit_check(&self) -> HitCheck {
+        if self.command.is_some() && self.args.at.is_none() {
+            HitCheck::Required
+        } else if self.command.is_some() || self.args.hold || self.injection.flap.is_some() {
+            HitCheck::Reported
+        } else {
+            HitCheck::Off
+        }
     }
 
     fn prepare(&self) -> Result<Prepared> {
@@ -172,7 +182,9 @@ impl<'a> Invocation<'a> {
 
     /// Heals the fault if that is still to do, and prints its report. Fails if it could not be healed.
     pub(super) fn report_end(&self, fault: &mut HeldFault) -> Result<FaultEvidence> {
-        let healed = fault.handle.heal();
+        let mut healed = fault.handle.heal();
+        // COMMAND may have outlasted the fault.
+        healed.evidence.count_noticed_closes();
 
         out::notes(&healed.final_notes(&fault.name));
         self.print(&fault.final_report(&healed, self.injection.flap, self.json))?;

@@ -63,7 +63,7 @@ impl Case {
             healed: kind.is_healed().then_some(ms(12_000)),
             heal_completed: kind.is_healed().then_some(ms(12_000)),
             end: ms(END),
-            evidence: FaultEvidence::met(Some([3, 1])),
+            evidence: FaultEvidence::with_witness(Some([3, 1])),
             missed_error: None,
         };
         let limits =

@@ -117,7 +117,7 @@ fn a_fault_without_traffic_or_with_an_early_end_tests_nothing() {
     };
     assert_eq!(result(Case::new(DeadHost).ok(2000..END), [0, 0]), Untested);
     // The only packet is the close of a connection that the client does not use.
-    let unread = Case::new(DeadProcess).ok(2000..END).with(|case| case.fault.evidence.met_by.clear());
+    let unread = Case::new(DeadProcess).ok(2000..END).with(|case| case.fault.evidence.hit_by.clear());
     assert_eq!(result(unread, [0, 1]), Untested);
     assert_eq!(result(Case::new(DeadProcess).ok(2000..END), [1, 1]), Passed);
     assert_eq!(result(Case::new(DeadProcess).error(2100).ok(2200..END), [0, 1]), Passed);

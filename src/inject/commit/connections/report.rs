@@ -14,7 +14,7 @@ pub(crate) struct Closed {
     pub(crate) ended: usize,
     /// How many of them have sent a program a FIN or RST. `rebooted` sends clients nothing.
     #[serde(skip)]
-    pub(in crate::inject) of_programs: u64,
+    pub(in crate::inject) forged_closes: u64,
     challenged: usize,
     silent: usize,
     pub(super) keyed: usize,
@@ -31,7 +31,7 @@ impl Closed {
             CloseResult::Ended | CloseResult::EndedByChallenge => {
                 let is_health_check = fault.is_health_check(ending.peer) || fault.is_health_check(ending.client);
                 self.ended += 1;
-                self.of_programs += u64::from(!is_health_check && fault.kind != Kind::Rebooted);
+                self.forged_closes += u64::from(!is_health_check && fault.kind != Kind::Rebooted);
                 self.challenged += usize::from(result == CloseResult::EndedByChallenge);
             }
         }
@@ -39,7 +39,7 @@ impl Closed {
 
     pub(crate) fn add(&mut self, more: &Self) {
         self.ended += more.ended;
-        self.of_programs += more.of_programs;
+        self.forged_closes += more.forged_closes;
         self.challenged += more.challenged;
         self.silent += more.silent;
         self.keyed += more.keyed;

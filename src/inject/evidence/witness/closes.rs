@@ -1,87 +1,157 @@
-//! A connection that a fault has ended is a hit only once its program has noticed: by reading the FIN, by receiving the
-//! error, or by closing the socket. That may happen after the heal.
+//! A connection that a fault has ended is a hit only once its program has noticed, which may happen after the heal.
+//!
+//! Reading the FIN or the error always shows that. So does closing the socket during the fault. After the heal, a close
+//! may be a test's clean-up, so it counts only together with a new connection.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+use serde::{Deserialize, Serialize};
 
-use super::holders::Holder;
-use super::judge::Case;
+use super::judge::Traffic;
+use super::processes::SocketProcess;
 use super::recording::Flow;
+use crate::fault::HEALTH_CHECK_PORTS;
 use crate::inject::evidence::verdict::{FaultEvidence, Witness};
-use crate::linux::netlink::sockets::{Connection, TcpState};
+use crate::linux::netlink::sockets::TcpState;
 use crate::linux::netns::NetNs;
-use crate::linux::process;
 use crate::linux::snapshot::Snapshot;
+use crate::linux::{namespaces, process};
 
-/// Ended connections that their programs have not noticed yet: for each process, its sockets by inode.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct UnreadCloses(BTreeMap<Holder, BTreeMap<u32, Flow>>);
+/// Ended connections that their programs have not noticed yet, by PID.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct UnreadCloses(BTreeMap<u32, Reader>);
+
+/// A process with ended connections.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Reader {
+    process: SocketProcess,
+    /// By inode.
+    sockets: BTreeMap<u32, Flow>,
+    /// The ID of its network namespace. An open namespace would stay alive.
+    namespace: Option<(u64, u64)>,
+    /// The connections to the same servers that its namespace had at the heal.
+    known: BTreeSet<Flow>,
+}
 
 impl UnreadCloses {
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
+    /// Keeps its own entry for a process that both have, because earlier readings are added to the last one.
     pub(in crate::inject::evidence) fn extend(&mut self, more: Self) {
-        for (holder, sockets) in more.0 {
-            self.0.entry(holder).or_default().extend(sockets);
+        for (pid, reader) in more.0 {
+            self.0.entry(pid).or_insert(reader);
         }
     }
 
-    /// Removes and returns all programs, whether they have noticed or not.
-    pub(in crate::inject::evidence) fn take_all(&mut self) -> Vec<Witness> {
-        std::mem::take(&mut self.0).keys().map(|holder| Witness::process(holder.pid, &holder.name)).collect()
+    /// Removes and returns playdead's callers, whether they have noticed or not.
+    pub(in crate::inject::evidence) fn take_callers(&mut self) -> Vec<Witness> {
+        self.take(|reader| reader.process.is_caller)
     }
 
-    /// Removes and returns the programs that have noticed by now.
+    /// Removes and returns the programs that have noticed since the heal.
     pub(in crate::inject::evidence) fn take_noticed(&mut self) -> Vec<Witness> {
-        let noticed = self.0.extract_if(.., |holder, sockets| has_noticed_any(holder.pid, sockets));
-        noticed.map(|(holder, _)| Witness::process(holder.pid, &holder.name)).collect()
+        self.take(|reader| reader.has_read_any() || reader.has_reconnected().unwrap_or(false))
+    }
+
+    fn take(&mut self, is_selected: impl Fn(&Reader) -> bool) -> Vec<Witness> {
+        let selected = self.0.extract_if(.., |_, reader| is_selected(reader));
+        selected.map(|(pid, reader)| Witness::process(pid, &reader.process.name)).collect()
     }
 }
 
-/// The programs that have noticed an ended connection, and the connections that playdead's callers may yet notice.
-pub(super) fn judge(case: &Case) -> FaultEvidence {
+/// The programs that have noticed an ended connection, and the connections that others may yet notice.
+pub(super) fn judge(traffic: &Traffic) -> FaultEvidence {
     let mut evidence = FaultEvidence::default();
     let mut unread = UnreadCloses::default();
-    for flow in case.ended_clients() {
-        if case.was_closed_before(flow) || case.is_to_itself(flow) {
+    for flow in traffic.ended_clients() {
+        if traffic.was_closed_before(flow) || traffic.is_server_to_itself(flow) {
             continue;
         }
-        if let Some((holder, inode)) = case.holder(flow).zip(case.inode(flow)) {
-            unread.0.entry(holder.clone()).or_default().insert(inode, flow);
-        } else {
-            evidence.met_by.insert(case.witness(flow));
+        if let Some((process, inode)) = traffic.process(flow).zip(traffic.inode(flow)) {
+            unread.0.entry(process.pid).or_insert_with(|| Reader::new(process)).sockets.insert(inode, flow);
+        } else if traffic.end.get(flow).is_some_and(|socket| !socket.has_unread_fin) {
+            evidence.hit_by.insert(traffic.witness(flow));
         }
     }
+    evidence.hit_by.extend(unread.take(|reader| reader.has_closed_any() || reader.has_read_any()));
 
-    evidence.met_by.extend(unread.take_noticed());
-    unread.0.retain(|holder, _| holder.is_caller);
+    // Without the known connections, none could be recognized as new.
+    unread.0.retain(|_, reader| reader.remember_connections().is_ok());
     evidence.unread_closes = unread;
     evidence
 }
 
-fn has_noticed_any(pid: u32, sockets: &BTreeMap<u32, Flow>) -> bool {
-    let held: BTreeSet<_> = process::sockets(pid).into_iter().collect();
-    if sockets.keys().any(|inode| !held.contains(inode)) {
-        return true;
+impl Reader {
+    fn new(process: &SocketProcess) -> Self {
+        let namespace = NetNs::id_at(&NetNs::path_of_pid(process.pid)).ok();
+        Self { process: process.clone(), sockets: BTreeMap::new(), namespace, known: BTreeSet::new() }
     }
 
-    let listed = look_up(pid, sockets).unwrap_or_default();
-    if listed.values().any(|socket| socket.state != TcpState::Established && !socket.has_unread_fin) {
-        return true;
+    fn remember_connections(&mut self) -> Result<()> {
+        self.known = self.connections_to_servers()?.into_keys().collect();
+        Ok(())
     }
 
-    // The kernel does not list a connection that was reset or has timed out.
-    let unlisted = sockets.keys().copied().filter(|inode| !listed.contains_key(inode)).collect();
-    process::copies_from(vec![pid], &unlisted).any(|(_, socket)| process::has_delivered_end(&socket))
-}
+    fn has_closed_any(&self) -> bool {
+        let held: BTreeSet<_> = process::sockets(self.process.pid).into_iter().collect();
+        self.sockets.keys().any(|inode| !held.contains(inode))
+    }
 
-/// By inode.
-fn look_up(pid: u32, sockets: &BTreeMap<u32, Flow>) -> Result<HashMap<u32, Connection>> {
-    let ns = NetNs::of_pid(pid)?;
-    let ends: Vec<_> = sockets.values().map(|flow| (flow.source, flow.destination)).collect();
-    let found = Snapshot::of(&ns).look_up(&ends)?;
-    Ok(found.into_iter().filter(|one| sockets.contains_key(&one.inode)).map(|one| (one.inode, one)).collect())
+    /// Whether it has read the end of a connection whose socket it still holds.
+    fn has_read_any(&self) -> bool {
+        let Ok(ns) = NetNs::of_pid(self.process.pid) else { return false };
+        let ends: Vec<_> = self.sockets.values().map(|flow| (flow.source, flow.destination)).collect();
+        let mut unlisted: BTreeSet<_> = self.sockets.keys().copied().collect();
+        for socket in Snapshot::of(&ns).look_up(&ends).unwrap_or_default() {
+            if unlisted.remove(&socket.inode) && socket.state == TcpState::CloseWait && !socket.has_unread_fin {
+                return true;
+            }
+        }
+
+        // The kernel does not list a connection that was reset or has timed out.
+        process::copies_from(vec![self.process.pid], &unlisted).any(|(_, socket)| process::has_delivered_end(&socket))
+    }
+
+    /// A new connection that is already closed has no owner, so the process must have given up an old one too.
+    fn has_reconnected(&self) -> Result<bool> {
+        if !self.has_closed_any() {
+            return Ok(false);
+        }
+        let held = process::sockets(self.process.pid);
+        let is_own = |inode: &u32| *inode == 0 || held.contains(inode);
+        Ok(self.connections_to_servers()?.iter().any(|(flow, inode)| !self.known.contains(flow) && is_own(inode)))
+    }
+
+    /// The open and the recently closed ones in its namespace, with the inodes of their clients' sockets, or else 0.
+    fn connections_to_servers(&self) -> Result<HashMap<Flow, u32>> {
+        let servers: BTreeSet<_> = self.sockets.values().map(|flow| flow.destination).collect();
+        let ns = self.open_namespace()?;
+
+        let mut connections = HashMap::new();
+        for (ends, inode) in Snapshot::of(&ns).recent_ends()? {
+            let flow = Flow::of_socket(ends);
+            if servers.contains(&flow.destination) {
+                connections.insert(flow, inode);
+            } else if servers.contains(&flow.source) {
+                // Only the end that closes first stays in TIME-WAIT.
+                connections.entry(flow.reversed()).or_insert(0);
+            }
+        }
+        connections.retain(|flow, _| !HEALTH_CHECK_PORTS.contains(&flow.source.port()));
+        Ok(connections)
+    }
+
+    /// The process may have exited.
+    fn open_namespace(&self) -> Result<NetNs> {
+        let is_own = |ns: &NetNs| ns.id().ok() == self.namespace;
+        if let Some(ns) = [NetNs::of_pid(self.process.pid), NetNs::current()].into_iter().flatten().find(is_own) {
+            return Ok(ns);
+        }
+        let mut all = namespaces::all(Arc::default())?.flatten().map(|found| found.ns);
+        all.find(is_own).context("the namespace is gone")
+    }
 }

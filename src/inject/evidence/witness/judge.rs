@@ -3,26 +3,26 @@
 use std::collections::{BTreeSet, HashSet};
 use std::net::IpAddr;
 
-use super::holders::{Holder, Holders};
 use super::pending_acks::may_owe_ack;
+use super::processes::{SocketProcess, SocketProcesses};
 use super::recording::{Flow, Recording};
 use super::sockets::{Phase, SocketTable};
 use super::start::Start;
-use crate::fault::{Fault, Kind};
+use crate::fault::{Fault, Kind, Ports};
 use crate::inject::evidence::verdict::Witness;
 
 /// All that is known about a fault's traffic in one namespace.
-pub(super) struct Case<'a> {
+pub(super) struct Traffic<'a> {
     pub(super) fault: &'a Fault,
     pub(super) start: &'a Start,
     pub(super) end: &'a SocketTable,
     pub(super) recording: &'a Recording,
-    /// The holders of the [`inodes`](Self::inodes) at the end.
-    pub(super) holders: Holders,
+    /// The processes of the [`inodes`](Self::inodes) at the end.
+    pub(super) processes: SocketProcesses,
 }
 
-impl Case<'_> {
-    /// The sockets whose holders matter.
+impl Traffic<'_> {
+    /// The sockets whose processes matter.
     pub(super) fn inodes(&self) -> HashSet<u32> {
         let mut inodes = HashSet::new();
         for flow in self.recording.flows().chain(self.ended_clients()) {
@@ -31,7 +31,7 @@ impl Case<'_> {
                 inodes.extend(self.inode(flow.reversed()));
             }
         }
-        if !self.recording.continued.is_empty() {
+        if !self.recording.closes.is_empty() {
             inodes.extend(&self.start.listeners);
         }
         inodes
@@ -40,13 +40,14 @@ impl Case<'_> {
     /// The programs that have connected, sent, been sent data or closed.
     pub(super) fn witnesses(&self) -> BTreeSet<Witness> {
         let recording = self.recording;
-        let continued = recording.continued.iter().filter(|flow| self.is_new_activity(**flow));
-        let acknowledged = recording.acknowledged.iter().filter(|flow| self.has_carried_data(**flow));
+        let data = recording.data.iter().filter(|flow| self.is_new_data(**flow));
+        let closes = recording.closes.iter().filter(|flow| self.is_relevant_close(**flow));
+        let bare_acks = recording.bare_acks.iter().filter(|flow| self.has_carried_data(**flow));
 
         let mut witnesses = BTreeSet::new();
-        for &flow in recording.opened.iter().chain(continued).chain(acknowledged) {
-            if !self.was_closed_before(flow) && !self.is_to_itself(flow) {
-                witnesses.insert(self.witness(self.from_client(flow)));
+        for &flow in recording.new_flows.iter().chain(data).chain(closes).chain(bare_acks) {
+            if !self.was_closed_before(flow) && !self.is_server_to_itself(flow) {
+                witnesses.insert(self.witness(self.towards_peer(flow)));
             }
         }
         witnesses.extend(self.first_contacts().into_iter().map(|host| self.unnamed(host)));
@@ -62,16 +63,17 @@ impl Case<'_> {
         self.start.clients.iter().copied().filter(has_ended).collect()
     }
 
-    /// Whether one program holds both ends. A test that runs its server in its own process is a client too.
-    pub(super) fn is_to_itself(&self, flow: Flow) -> bool {
-        let Some((one, other)) = self.inode(flow).zip(self.inode(flow.reversed())) else { return false };
+    /// Whether the server holds both ends. A test or a scope's program that runs its own server is a client too.
+    pub(super) fn is_server_to_itself(&self, flow: Flow) -> bool {
         if self.fault.scope.is_some() {
             return false;
         }
+        let Some((one, other)) = self.inode(flow).zip(self.inode(flow.reversed())) else { return false };
         let server = &self.start.server_sockets;
-        let is_one_process = self.holders.get(&one).is_some_and(|holder| !holder.is_caller)
-            && self.holders.get(&one) == self.holders.get(&other);
-        is_one_process || (server.contains(&one) && server.contains(&other))
+        if server.contains(&one) && server.contains(&other) {
+            return true;
+        }
+        self.process(flow).is_some_and(|process| !process.is_caller && self.process(flow.reversed()) == Some(process))
     }
 
     /// The inode of the socket that sends the flow.
@@ -80,14 +82,15 @@ impl Case<'_> {
         sockets.into_iter().flatten().map(|socket| socket.inode).find(|inode| *inode != 0)
     }
 
-    pub(super) fn holder(&self, flow: Flow) -> Option<&Holder> {
-        self.holders.get(&self.inode(flow)?)
+    pub(super) fn process(&self, flow: Flow) -> Option<&SocketProcess> {
+        let inode = self.inode(flow)?;
+        self.processes.get(&inode).or_else(|| self.start.processes.get(&inode))
     }
 
     /// The program that sends the flow.
     pub(super) fn witness(&self, flow: Flow) -> Witness {
-        match self.holder(flow) {
-            Some(holder) => Witness::process(holder.pid, &holder.name),
+        match self.process(flow) {
+            Some(process) => Witness::process(process.pid, &process.name),
             None => self.unnamed(flow.source.ip()),
         }
     }
@@ -101,30 +104,37 @@ impl Case<'_> {
     }
 
     /// The direction of the flow's connection that leads to the peer.
-    fn from_client(&self, flow: Flow) -> Flow {
-        let is_peer = |host: IpAddr| self.fault.peers.iter().any(|peer| peer.net.contains(&host));
-        let is_to_peer = self.fault.is_between(flow.destination, flow.source);
-        let is_from_peer = is_peer(flow.source.ip()) && !is_to_peer;
+    fn towards_peer(&self, flow: Flow) -> Flow {
         // A multicast has no single receiver.
-        if is_from_peer && !flow.destination.ip().is_multicast() { flow.reversed() } else { flow }
+        if self.is_from_peer(flow) && !flow.destination.ip().is_multicast() { flow.reversed() } else { flow }
     }
 
-    /// Whether either end had closed the connection. One that has only stopped sending still waits for a reply.
+    fn is_from_peer(&self, flow: Flow) -> bool {
+        let Flow { source, destination } = flow;
+        if !self.fault.is_between(destination, source) {
+            return self.fault.peers.iter().any(|peer| peer.net.contains(&source.ip()));
+        }
+        // If both ends are peers, as on a dead host's loopback, the client is the one with the ephemeral port.
+        self.fault.is_between(source, destination) && !Ports::EPHEMERAL.contains(source.port())
+    }
+
+    /// Whether either end had closed the connection. A half-closed one, whose program can still read, counts as open.
     pub(super) fn was_closed_before(&self, flow: Flow) -> bool {
         let phases = [flow, flow.reversed()].map(|end| self.start.sockets.get(end).map(|socket| socket.phase));
         let is_half_closed = phases.contains(&Some(Phase::SentFin));
         phases.contains(&Some(Phase::Closed)) || (phases.contains(&Some(Phase::ReceivedFin)) && !is_half_closed)
     }
 
-    /// Whether the data, FIN or RST on the flow is not left over from before the fault.
-    fn is_new_activity(&self, flow: Flow) -> bool {
+    fn is_new_data(&self, flow: Flow) -> bool {
+        !self.had_no_socket(flow) && (!self.may_repeat_old_data(flow) || self.has_written(flow))
+    }
+
+    /// A server closes idle connections by itself. That matters only if the client reads the close.
+    fn is_relevant_close(&self, flow: Flow) -> bool {
         if self.fault.kind == Kind::Hush {
             return self.is_from_stopped_server(flow);
         }
-        if self.had_no_socket(flow) {
-            return false;
-        }
-        !self.may_repeat_old_data(flow) || self.has_written(flow)
+        !self.is_from_peer(flow) && !self.had_no_socket(flow)
     }
 
     /// A live server also closes connections, and `hush` is not about those.
@@ -134,12 +144,13 @@ impl Case<'_> {
             // Without a view of the server, the only evidence is a client that is left waiting.
             return self.end.get(flow.reversed()).is_some_and(|client| client.phase == Phase::Open);
         }
-        listeners.iter().any(|listener| !self.holders.contains_key(listener))
+        listeners.iter().any(|listener| !self.processes.contains_key(listener))
     }
 
-    /// Whether the flow's local end was gone before the fault. The other end may not have learned of that.
+    /// Whether an end that playdead could see was gone before the fault. The other end may not have learned of that.
     fn had_no_socket(&self, flow: Flow) -> bool {
-        let is_missing = |end: Flow| self.is_local(end.source.ip()) && self.start.sockets.get(end).is_none();
+        let is_visible = |host: IpAddr| self.is_local(host) || self.start.linked_addresses.contains(&host);
+        let is_missing = |end: Flow| is_visible(end.source.ip()) && self.start.sockets.get(end).is_none();
         self.start.records_connects && (is_missing(flow) || is_missing(flow.reversed()))
     }
 
@@ -147,8 +158,8 @@ impl Case<'_> {
     fn may_repeat_old_data(&self, flow: Flow) -> bool {
         let start = self.start;
         match start.sockets.get(flow) {
-            Some(sender) => sender.is_retransmitting || (sender.is_unacknowledged && !start.is_settled),
-            None => !start.is_settled && start.sockets.get(flow.reversed()).is_some_and(may_owe_ack),
+            Some(sender) => sender.is_retransmitting || (sender.is_unacknowledged && !start.has_waited_for_acks),
+            None => !start.has_waited_for_acks && start.sockets.get(flow.reversed()).is_some_and(may_owe_ack),
         }
     }
 
@@ -164,21 +175,21 @@ impl Case<'_> {
         after.is_some_and(|after| after.received > before.received) || self.has_written(flow.reversed())
     }
 
-    /// The hosts that got no further than asking for a peer's MAC address. A host with any other trace knew the address,
-    /// and its kernel asks again on behalf of that traffic.
+    /// The hosts that got no further than asking for a peer's MAC address. A kernel also asks on behalf of
+    /// traffic that is no hit, so a host that may have such traffic does not count.
     fn first_contacts(&self) -> Vec<IpAddr> {
-        if self.recording.lookups.is_empty() {
+        if self.recording.neighbour_requests.is_empty() {
             return Vec::new();
         }
-        let mut known = self.start.sockets.hosts();
+        let mut known = self.start.sockets.restless_hosts();
         known.extend(self.recording.flows().map(|flow| flow.source.ip()));
-        known.extend(&self.recording.checks);
+        known.extend(&self.recording.health_checks);
         let is_first = |host: &IpAddr| !host.is_unspecified() && !known.contains(host);
-        self.recording.lookups.iter().copied().filter(is_first).collect()
+        self.recording.neighbour_requests.iter().copied().filter(is_first).collect()
     }
 }
 
 /// The witnesses that need no socket as evidence.
 pub(super) fn without_sockets(recording: &Recording) -> BTreeSet<Witness> {
-    recording.opened.iter().map(|flow| Witness::at(flow.source.ip())).collect()
+    recording.new_flows.iter().map(|flow| Witness::at(flow.source.ip())).collect()
 }

@@ -4,33 +4,42 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use anyhow::Result;
+use serde::{Deserialize, Serialize};
 
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::read::survey::elements;
 use crate::linux::netlink::nft::Nft;
-use crate::nft::Trace;
+use crate::linux::netlink::sockets::Ends;
+use crate::nft::Recorded;
 
 /// One direction of a connection. For a protocol without ports, the ports are meaningless.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Flow {
     pub(super) source: SocketAddr,
     pub(super) destination: SocketAddr,
 }
 
 impl Flow {
+    /// What a socket sends. A packet does not have the zone of a link-local address.
+    pub(super) fn of_socket((local, remote): Ends) -> Self {
+        let without_zone = |end: SocketAddr| SocketAddr::new(end.ip(), end.port());
+        Self { source: without_zone(local), destination: without_zone(remote) }
+    }
+
     pub(super) fn reversed(self) -> Self {
         Self { source: self.destination, destination: self.source }
     }
 }
 
-/// The flows and hosts of each [`Trace`].
+/// The flows and hosts of each [`Recorded`].
 #[derive(Debug, Default)]
 pub(in crate::inject) struct Recording {
-    pub(super) opened: BTreeSet<Flow>,
-    pub(super) continued: BTreeSet<Flow>,
-    pub(super) acknowledged: BTreeSet<Flow>,
-    pub(super) lookups: BTreeSet<IpAddr>,
-    pub(super) checks: BTreeSet<IpAddr>,
+    pub(super) new_flows: BTreeSet<Flow>,
+    pub(super) data: BTreeSet<Flow>,
+    pub(super) closes: BTreeSet<Flow>,
+    pub(super) bare_acks: BTreeSet<Flow>,
+    pub(super) neighbour_requests: BTreeSet<IpAddr>,
+    pub(super) health_checks: BTreeSet<IpAddr>,
 }
 
 impl Recording {
@@ -38,31 +47,32 @@ impl Recording {
     pub(in crate::inject) fn read(&mut self, plan: &FaultPlan, nft: &Nft) -> Result<()> {
         for table in &plan.rules.tables {
             for set in &table.sets {
-                let Some(trace) = Trace::of_set(set) else { continue };
+                let Some(event) = Recorded::of_set(set) else { continue };
                 for element in elements(nft, table.family, &table.name, set.name)? {
-                    self.add(trace, &element.key);
+                    self.add(event, &element.key);
                 }
             }
         }
         Ok(())
     }
 
-    fn add(&mut self, trace: Trace, key: &[u8]) {
-        match trace {
-            Trace::Opened => self.opened.extend(parse_flow(key)),
-            Trace::Continued => self.continued.extend(parse_flow(key)),
-            Trace::Acknowledged => self.acknowledged.extend(parse_flow(key)),
-            Trace::Lookup => self.lookups.extend(parse_address(key)),
-            Trace::Check => self.checks.extend(parse_address(key)),
+    fn add(&mut self, event: Recorded, key: &[u8]) {
+        match event {
+            Recorded::NewFlow => self.new_flows.extend(parse_flow(key)),
+            Recorded::Data => self.data.extend(parse_flow(key)),
+            Recorded::Close => self.closes.extend(parse_flow(key)),
+            Recorded::BareAck => self.bare_acks.extend(parse_flow(key)),
+            Recorded::NeighbourRequest => self.neighbour_requests.extend(parse_address(key)),
+            Recorded::HealthCheck => self.health_checks.extend(parse_address(key)),
         }
     }
 
     pub(super) fn flows(&self) -> impl Iterator<Item = Flow> {
-        self.opened.iter().chain(&self.continued).chain(&self.acknowledged).copied()
+        self.new_flows.iter().chain(&self.data).chain(&self.closes).chain(&self.bare_acks).copied()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.flows().next().is_none() && self.lookups.is_empty()
+        self.flows().next().is_none() && self.neighbour_requests.is_empty()
     }
 }
 

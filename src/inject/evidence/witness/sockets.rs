@@ -1,7 +1,7 @@
 //! The TCP sockets that can be seen around a fault at one time. An end on another machine has none.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use anyhow::Result;
 
@@ -27,12 +27,15 @@ pub(super) enum Phase {
 }
 
 #[derive(Debug, Clone, Copy, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a separate fact")]
 pub(super) struct Socket {
     pub(super) phase: Phase,
     /// 0 if no process holds the socket.
     pub(super) inode: u32,
+    pub(super) has_unread_fin: bool,
     pub(super) is_unacknowledged: bool,
     pub(super) is_retransmitting: bool,
+    pub(super) has_timer: bool,
     /// `None` unless a process can write to the socket.
     pub(super) progress: Option<Progress>,
 }
@@ -97,9 +100,18 @@ impl SocketTable {
         self.sockets.get(&flow).copied()
     }
 
-    /// The hosts at both ends of all connections.
-    pub(super) fn hosts(&self) -> HashSet<IpAddr> {
-        self.sockets.keys().flat_map(|flow| [flow.source.ip(), flow.destination.ip()]).collect()
+    /// The hosts whose kernels may send on an old connection by themselves, for all that is known.
+    pub(super) fn restless_hosts(&self) -> HashSet<IpAddr> {
+        let mut hosts = HashSet::new();
+        for (flow, socket) in &self.sockets {
+            if socket.has_timer || socket.phase == Phase::Closed {
+                hosts.insert(flow.source.ip());
+            }
+            if self.get(flow.reversed()).is_none() {
+                hosts.insert(flow.destination.ip());
+            }
+        }
+        hosts
     }
 
     /// Adds sockets of a namespace other than the target. It may be disappearing, and has its own loopback addresses.
@@ -113,13 +125,14 @@ impl SocketTable {
 }
 
 fn list(snapshot: &Snapshot) -> Result<HashMap<Flow, Socket>> {
-    let mut sockets: HashMap<_, _> = snapshot.all_ends()?.iter().map(|ends| (flow(*ends), Socket::default())).collect();
+    let mut sockets: HashMap<_, _> =
+        snapshot.all_ends()?.iter().map(|ends| (Flow::of_socket(*ends), Socket::default())).collect();
     for connection in snapshot.connections()? {
-        sockets.insert(flow(connection.ends()), connected(connection));
+        sockets.insert(Flow::of_socket(connection.ends()), connected(connection));
     }
     for activity in snapshot.activity()? {
         let TcpActivity { local, remote, inode, written, received, ms_since_received, .. } = *activity;
-        let socket = sockets.entry(flow((local, remote))).or_default();
+        let socket = sockets.entry(Flow::of_socket((local, remote))).or_default();
         socket.inode = inode;
         socket.progress = Some(Progress { written, received, ms_since_received });
         if activity.is_connecting {
@@ -139,14 +152,10 @@ fn connected(connection: &Connection) -> Socket {
     Socket {
         phase,
         inode: connection.inode,
+        has_unread_fin: connection.has_unread_fin,
         is_unacknowledged: connection.unsent > 0,
+        has_timer: connection.has_timer,
         is_retransmitting: connection.is_retransmitting,
         ..Socket::default()
     }
-}
-
-/// A packet does not have the zone of a link-local address.
-fn flow((local, remote): Ends) -> Flow {
-    let without_zone = |end: SocketAddr| SocketAddr::new(end.ip(), end.port());
-    Flow { source: without_zone(local), destination: without_zone(remote) }
 }

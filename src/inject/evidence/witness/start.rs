@@ -5,14 +5,21 @@ use std::net::IpAddr;
 
 use anyhow::Result;
 
+use super::processes::{SocketProcesses, find_processes};
 use super::recording::Flow;
 use super::sockets::{Phase, SocketTable};
 use crate::fault::{Connections, Fault, HitCheck, Kind, Proto, is_single};
 use crate::inject::fault_plan::FaultPlan;
 use crate::inject::plan::linked::Surroundings;
-use crate::inject::scope::Program;
 use crate::linux::netlink::sockets::Protocol;
 use crate::linux::snapshot::{Snapshot, WantedPeer};
+
+/// Whether a fault is active for the whole time.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::inject) enum Activity {
+    Steady,
+    Flapping,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Start {
@@ -21,18 +28,23 @@ pub(super) struct Start {
     pub(super) clients: Vec<Flow>,
     /// The target's addresses.
     pub(super) addresses: HashSet<IpAddr>,
+    /// The addresses of the linked peers.
+    pub(super) linked_addresses: HashSet<IpAddr>,
     /// Whether playdead has waited for the pending ACKs.
-    pub(super) is_settled: bool,
+    pub(super) has_waited_for_acks: bool,
     /// Whether every new connection leaves a trace of its SYN, with the addresses that its socket has.
     pub(super) records_connects: bool,
     /// The inodes of the sockets of the peers' local processes, unless one of them has started playdead.
     pub(super) server_sockets: HashSet<u32>,
-    /// The inodes of the peers' listening sockets, as far as they can be found. Only for `hush`.
+    /// The inodes of the peers' listening sockets whose processes can be seen. Only for `hush`.
     pub(super) listeners: Vec<u32>,
+    /// The processes of the listeners, and of the clients if hits are required. Only for these does it mean anything
+    /// that a socket can no longer be found.
+    pub(super) processes: SocketProcesses,
 }
 
 impl Start {
-    pub(super) fn read(plan: &FaultPlan, surroundings: &Surroundings, is_steady: bool) -> Result<Self> {
+    pub(super) fn read(plan: &FaultPlan, surroundings: &Surroundings, activity: Activity) -> Result<Self> {
         let fault = &plan.fault;
         let target = &surroundings.target;
         let sockets = SocketTable::read_with_clients(fault, surroundings)?;
@@ -40,11 +52,16 @@ impl Start {
         let mut start = Self {
             clients: clients(plan, &sockets),
             addresses: target.ips()?.into_iter().collect(),
-            is_settled: fault.hit_check == HitCheck::Required,
-            records_connects: is_steady && blocks_connects(fault) && !plan.facts.translates,
+            has_waited_for_acks: fault.hit_check == HitCheck::Required,
+            records_connects: activity == Activity::Steady && blocks_connects(fault) && !plan.facts.translates,
             sockets,
             ..Self::default()
         };
+        for peer in surroundings.linked_peers()? {
+            // The peer's namespace may be disappearing.
+            start.linked_addresses.extend(peer.ips().unwrap_or_default());
+        }
+
         let callers = if plan.peer_pids.is_empty() { &[] } else { target.processes().own_ancestors() };
         if !plan.peer_pids.iter().any(|pid| callers.contains(pid)) {
             start.server_sockets.clone_from(&plan.peer_sockets);
@@ -52,6 +69,13 @@ impl Start {
         if fault.kind == Kind::Hush {
             start.listeners = listeners(fault, target, &start)?;
         }
+
+        let mut inodes: HashSet<_> = start.listeners.iter().copied().collect();
+        if fault.hit_check == HitCheck::Required {
+            inodes.extend(start.clients.iter().filter_map(|flow| start.sockets.get(*flow)).map(|socket| socket.inode));
+        }
+        start.processes = find_processes(target.processes(), inodes, &plan.peer_pids);
+        start.listeners.retain(|inode| start.processes.contains_key(inode));
         Ok(start)
     }
 }
@@ -74,8 +98,10 @@ fn clients(plan: &FaultPlan, table: &SocketTable) -> Vec<Flow> {
         }
     }
 
-    if let Some(program) = plan.program.as_deref().filter(|_| !clients.is_empty()) {
-        let inodes = Program::socket_inodes(program);
+    if !clients.is_empty()
+        && let Some(program) = &plan.program
+    {
+        let inodes = program.socket_inodes();
         clients.retain(|flow| table.get(*flow).is_some_and(|socket| inodes.contains(&socket.inode)));
     }
     clients

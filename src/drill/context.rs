@@ -49,7 +49,7 @@ impl Setup {
     pub(super) fn prepare(&self, request: FaultRequest, dry_run: bool, sockets: &mut Sockets) -> Result<Prepared> {
         let subject = Subject::Fault { request, selectors: self.drill.selectors.clone(), seed: 0 };
         let options =
-            PrepareOptions { dry_run, is_step: true, hit_check: HitCheck::Reported, ..PrepareOptions::default() };
+            PrepareOptions { dry_run, is_step: true, hit_check: HitCheck::Observed, ..PrepareOptions::default() };
         self.executor.prepare(&Injection { subject, flap: None }, options, sockets)
     }
 

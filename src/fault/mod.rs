@@ -42,6 +42,6 @@ pub use peer::{
 pub(crate) use peer::{deserialize_peers, has_host, parse_endpoint};
 pub use request::{FaultRequest, Overrides, PartitionRequest, Sides, parse_hosts, parse_names_or_peers, same_family};
 pub use scope::{Contact, ProgramScope, ResolvedScope};
-pub use spec::{Fault, HEALTH_CHECK_PORTS, HitCheck, Lifetime, Member, Name, OWN_PING_SEQUENCE, PartitionExtent};
+pub use spec::{Fault, HEALTH_CHECK_PORTS, HitCheck, Lifetime, Member, Name, PartitionExtent};
 pub(crate) use text::list::{EMPTY_ENTRY, deserialize_list, parse_list, short_list};
 pub use text::place::in_place;

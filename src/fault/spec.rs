@@ -175,16 +175,15 @@ pub enum PartitionExtent {
 /// They are above the kernel's default range of ephemeral ports.
 pub const HEALTH_CHECK_PORTS: RangeInclusive<u16> = 62_500..=62_999;
 
-/// The sequence number of the pings that playdead sends while it plans a fault. They are no hits of an older fault.
-pub const OWN_PING_SEQUENCE: u16 = 0xdead;
-
 /// How much a fault's holder needs to know about the programs that meet it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HitCheck {
-    /// No process judges the fault, so its rules record nothing.
+    /// The fault lasts until it is healed and no process judges it, so its rules record nothing.
     Off,
     /// The verdict is only reported. Where an ACK was pending at the commit, repeated data proves nothing.
     Reported,
+    /// The holder has its own evidence that the client uses the peer, and must not delay the commit.
+    Observed,
     /// A test may fail on the verdict, so the commit waits for pending ACKs.
     #[default]
     Required,

@@ -8,7 +8,6 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::netns::target::NetnsTarget;
 use super::plan::Draft;
-use super::plan::linked::Surroundings;
 use super::scope::{MovedServers, Program, preload_open_sockets};
 use super::slow::RunningLine;
 use crate::fault::{Fault, Kind, Name, NetnsFacts, Note, ResolvedPeer, in_place};
@@ -71,11 +70,6 @@ impl FaultPlan {
     /// False for an empty share of a partition.
     pub(crate) fn has_rules(&self) -> bool {
         !self.rules.tables.is_empty()
-    }
-
-    /// A new view of the target and its linked peers.
-    pub(super) fn surroundings(&self) -> Surroundings<'_> {
-        Surroundings::new(&self.place.ns, &self.fault, &self.facts)
     }
 
     /// This plan and its companions.

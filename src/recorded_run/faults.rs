@@ -172,8 +172,12 @@ impl<'a> Faults<'a> {
             let packets = healed.evidence.hits().map(Into::into);
             self.record.add(Event::Healed { name: key.name.clone(), packets });
 
-            let problems = if self.context.records_problems { healed.evidence.problems(&key.name) } else { Vec::new() };
-            for text in healed.final_notes(&key.name).into_iter().chain(problems) {
+            let mut notes = healed.final_notes(&key.name);
+            if self.context.records_problems {
+                notes.extend(healed.evidence.describe_witnesses(&key.name));
+                notes.extend(healed.evidence.problems(&key.name));
+            }
+            for text in notes {
                 self.record.add(Event::Note { text });
             }
 

@@ -45,7 +45,7 @@ END
   grep -x 'n[345]' picked
   event() { jq -r --arg step "$1" "select(.step == \$step) | $2" o/events.jsonl | xargs; }
   [ "$(event 7 '.faults[]?.place')/$(event 8 '.nodes[]?')" = "n3 n4 n5/n1 n2 n6" ]
-  [ "$(event 11 'select(.event == "note").text')" = "minority = n1, n2, n6" ]
+  [ "$(event 11 'select(.event == "note").text | select(contains(" was hit by ") | not)')" = "minority = n1, n2, n6" ]
 
   cut='partition = "n1,n2 n3,n4,n5"'
   ends 3 scenario "$cut" 'expect.quorum = "minority"'

@@ -19,6 +19,7 @@ use crate::fault::{Fault, Lifetime, Name, Note, ResolvedPeer, in_place, list_pee
 use crate::inject::companion;
 use crate::inject::evidence::escape::{FaultView, LeakChecks, Stage};
 use crate::inject::evidence::leak::LeakWatch;
+use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::evidence::verdict::{Cause, EarlyEnd, FaultEvidence};
 use crate::inject::evidence::witness::{Activity, Recording, WitnessSearch};
 use crate::inject::evidence::{read_back, scope};
@@ -213,7 +214,7 @@ impl LocalFault {
 
         for (part, recording) in self.active_parts().zip(recordings) {
             removal.evidence.add(match recording {
-                Ok(recording) => part.witnesses.judge(&part.plan, &recording),
+                Ok(recording) => part.witnesses.judge(&part.plan, &recording).into(),
                 Err(error) => FaultEvidence::unverified(&error),
             });
         }
@@ -233,7 +234,7 @@ impl LocalFault {
     pub(super) fn take_effect(self) -> Result<Self> {
         self.or_roll_back(|fault| {
             for part in fault.active_parts() {
-                let surroundings = part.plan.surroundings();
+                let surroundings = Surroundings::of(&part.plan);
                 part.witnesses.start(&part.plan, &surroundings, Activity::Steady);
                 // The leak baseline must follow the closes. Without any, it can share the list of sockets.
                 if !connections::closes_any(&part.plan.fault) {
@@ -245,7 +246,7 @@ impl LocalFault {
                 part.closed = closed.with_context(|| in_place(&part.plan.place.label))?;
             }
             for part in fault.active_parts().filter(|part| connections::closes_any(&part.plan.fault)) {
-                part.leaks.start(&part.plan, &part.plan.surroundings());
+                part.leaks.start(&part.plan, &Surroundings::of(&part.plan));
             }
 
             // Nothing else would put back a server that only a replaced fault had moved.
@@ -387,7 +388,7 @@ impl LocalPart {
         for part in self.with_companions() {
             closed.add(&connections::close(&part.plan, replaced)?);
         }
-        self.forged_closes.fetch_add(closed.forged_closes, Ordering::Relaxed);
+        self.forged_closes.fetch_add(closed.forged_closes(self.plan.fault.kind), Ordering::Relaxed);
         Ok(closed)
     }
 
@@ -407,11 +408,11 @@ impl LocalPart {
 
     fn witnesses_so_far(&self) -> Result<FaultEvidence> {
         if let Some(known) = self.witnesses.known() {
-            return Ok(known);
+            return Ok(known.into());
         }
         // The thread of a flap may be using the fault's own socket.
         let recording = self.read_recording(&Nft::open(&self.plan.place.ns)?)?;
-        Ok(self.witnesses.judge(&self.plan, &recording))
+        Ok(self.witnesses.judge(&self.plan, &recording).into())
     }
 
     fn read_recording(&self, nft: &Nft) -> Result<Recording> {

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::witness::UnreadCloses;
+use super::witness::{UnreadCloses, Witness, Witnesses};
 use crate::fault::{Contact, Ports};
 use crate::inject::read::counters::Packets;
 use crate::inject::slow::Dropped;
@@ -39,16 +38,6 @@ pub(crate) struct FaultEvidence {
     /// Where the program of a scoped fault has sent packets. `None` without a scope.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) contacted: Option<BTreeSet<Contact>>,
-}
-
-/// A program that has met a fault. The fields are part of the session protocol. None is set for a program in the target
-/// whose socket is gone.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Witness {
-    /// Its host, if its process is unknown.
-    address: Option<IpAddr>,
-    program: Option<String>,
-    pid: Option<u32>,
 }
 
 /// One way in which a fault, or a part of it, stopped applying before its planned end.
@@ -243,20 +232,9 @@ fn list_some(items: &[String]) -> String {
     }
 }
 
-impl Witness {
-    pub(super) fn process(pid: u32, name: &str) -> Self {
-        Self { address: None, program: Some(name.to_owned()), pid: Some(pid) }
-    }
-
-    pub(super) fn at(address: IpAddr) -> Self {
-        Self { address: Some(address), ..Self::default() }
-    }
-
-    fn name(&self) -> Option<String> {
-        match (&self.program, self.pid) {
-            (Some(program), Some(pid)) => Some(format!("{} (pid {pid})", program.escape_debug())),
-            _ => self.address.map(|address| format!("a program at {address}")),
-        }
+impl From<Witnesses> for FaultEvidence {
+    fn from(Witnesses { hit_by, unread_closes, gap }: Witnesses) -> Self {
+        Self { hit_by, unread_closes, gaps: gap.into_iter().collect(), ..Self::default() }
     }
 }
 

@@ -17,6 +17,7 @@ pub(crate) use self::runner::{FlapEvent, FlapRunner};
 use super::commit;
 use super::commit::connections::Closed;
 use super::commit::local_fault::{LocalFault, LocalPart};
+use super::evidence::surroundings::Surroundings;
 use super::evidence::witness::Activity;
 use super::fault_plan::FaultPlan;
 use super::preflight::Approved;
@@ -88,7 +89,7 @@ impl Flapping {
     pub(crate) fn commit(approved: Approved) -> Result<Self> {
         let fault = commit::commit_rules(approved, hold_inactive)?;
         for part in fault.active_parts() {
-            part.witnesses.start(&part.plan, &part.plan.surroundings(), Activity::Flapping);
+            part.witnesses.start(&part.plan, &Surroundings::of(&part.plan), Activity::Flapping);
         }
         let batches = fault.active_parts().flat_map(LocalPart::with_companions).map(Batches::new).collect();
         Ok(Self { fault, batches })
@@ -181,8 +182,11 @@ impl Flapping {
         if start + MIN_CHECKED_PHASE > end {
             return Ok(());
         }
-        let baselines: Vec<_> =
-            self.fault.active_parts().map(|part| part.leaks.baseline(&part.plan, &part.plan.surroundings())).collect();
+        let baselines: Vec<_> = self
+            .fault
+            .active_parts()
+            .map(|part| part.leaks.baseline(&part.plan, &Surroundings::of(&part.plan)))
+            .collect();
 
         // The second reading does more than the first.
         let margin = LEAK_CHECK_MARGIN + 4 * timer::now()?.saturating_sub(start);

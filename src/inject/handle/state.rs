@@ -32,7 +32,7 @@ impl HealedFault {
     /// The notes to show beside the verdict. The known gaps come last, and include those of the injection.
     pub(crate) fn final_notes(&self, name: &str) -> Vec<String> {
         let others = self.notes.iter().filter(|note| note.kind != NoteKind::Gap).map(Note::to_string);
-        others.chain(self.evidence.describe_witnesses(name)).chain(self.evidence.describe_gaps(name)).collect()
+        others.chain(self.evidence.describe_gaps(name)).collect()
     }
 
     /// For a removal that has failed before it produced any evidence.

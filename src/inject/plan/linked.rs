@@ -1,41 +1,16 @@
 //! Finds the peers that sit behind a router or bridge on the same machine, as containers do behind their host.
 
 use std::collections::BTreeSet;
-use std::sync::OnceLock;
 
 use anyhow::Result;
 
 use super::devices::{dead_devices, routable_addresses_of};
 use crate::fault::{DeadDevices, Fault, Mac, NetnsFacts, is_single};
 use crate::linux::netlink::route::Way;
-use crate::linux::netns::NetNs;
 use crate::linux::snapshot::{Snapshot, WantedPeer};
 
 /// The namespaces of more peers are not searched for, because each would have to stay open.
 const MAX_LINKED_PEERS: usize = 64;
-
-/// A fault's target and its [`linked_peers`] at one time. Checks that share it list each namespace only once.
-pub(in crate::inject) struct Surroundings<'a> {
-    pub(in crate::inject) target: Snapshot<'a>,
-    fault: &'a Fault,
-    facts: &'a NetnsFacts,
-    linked_peers: OnceLock<Vec<Snapshot<'static>>>,
-}
-
-impl<'a> Surroundings<'a> {
-    /// Reads nothing yet.
-    pub(in crate::inject) fn new(ns: &'a NetNs, fault: &'a Fault, facts: &'a NetnsFacts) -> Self {
-        Self { target: Snapshot::of(ns), fault, facts, linked_peers: OnceLock::new() }
-    }
-
-    pub(in crate::inject) fn linked_peers(&self) -> Result<&[Snapshot<'static>]> {
-        if let Some(peers) = self.linked_peers.get() {
-            return Ok(peers);
-        }
-        let peers = linked_peers(&self.target, self.fault, self.facts)?;
-        Ok(self.linked_peers.get_or_init(|| peers))
-    }
-}
 
 /// The peers' namespaces whose whole traffic passes through this router or bridge, as that of a container does.
 pub(in crate::inject) fn linked_peers(

@@ -1,5 +1,6 @@
 //! Sockets and devices that carry packets, and lookups of names and logins.
 
+pub(crate) mod ended_socket;
 pub mod resolve;
 pub mod ssh_logins;
 pub mod tap;

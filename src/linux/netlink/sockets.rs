@@ -230,9 +230,7 @@ impl TcpActivity {
         let HeldSocket { local, remote, inode, .. } = HeldSocket::from_socket(socket)?;
         let state = socket.header.state;
         let info = socket.attributes.get(TCP_INFO)?;
-        let bytes = |at: usize| Some(u64::from_ne_bytes(*info.get(at..)?.first_chunk()?));
 
-        let not_sent = u64::from(u32_at(info, BYTES_NOT_SENT)?);
         let ms_since_sent = u32_at(info, MS_SINCE_DATA_SENT)?.min(u32_at(info, MS_SINCE_ACK_RECEIVED)?);
         let ms_since_received = u32_at(info, MS_SINCE_DATA_RECEIVED)?;
         Some(Self {
@@ -241,15 +239,30 @@ impl TcpActivity {
             inode,
             is_connecting: state == TCP_SYN_SENT,
             is_established: state == TCP_ESTABLISHED,
-            written: bytes(BYTES_SENT)?.saturating_sub(bytes(BYTES_RETRANSMITTED)?) + not_sent,
+            written: bytes_written(info)?,
             // The kernel counts a SYN or a FIN as one byte.
-            acknowledged: bytes(BYTES_ACKNOWLEDGED)?.saturating_sub(1),
-            received: bytes(BYTES_RECEIVED)?.saturating_sub((state == TCP_CLOSE_WAIT).into()),
+            acknowledged: u64_at(info, BYTES_ACKNOWLEDGED)?.saturating_sub(1),
+            received: bytes_received(info)?.saturating_sub((state == TCP_CLOSE_WAIT).into()),
             ms_since_received,
             bare_acks: u32_at(info, SEGMENTS_SENT)?.wrapping_sub(u32_at(info, DATA_SEGMENTS_SENT)?),
             has_sent_last: (ms_since_sent != ms_since_received).then_some(ms_since_sent < ms_since_received),
         })
     }
+}
+
+/// Reads a `struct tcp_info`.
+pub(in crate::linux) fn bytes_written(info: &[u8]) -> Option<u64> {
+    let not_sent = u64::from(u32_at(info, BYTES_NOT_SENT)?);
+    Some(u64_at(info, BYTES_SENT)?.saturating_sub(u64_at(info, BYTES_RETRANSMITTED)?) + not_sent)
+}
+
+/// Reads a `struct tcp_info`. A FIN counts as one byte.
+pub(in crate::linux) fn bytes_received(info: &[u8]) -> Option<u64> {
+    u64_at(info, BYTES_RECEIVED)
+}
+
+fn u64_at(bytes: &[u8], at: usize) -> Option<u64> {
+    Some(u64::from_ne_bytes(*bytes.get(at..)?.first_chunk()?))
 }
 
 /// The views of one listing of the TCP sockets that do not listen.

@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::iter::successors;
-use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
@@ -27,7 +27,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use nix::errno::Errno;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use socket2::Socket;
 
 use self::child::poll_until;
@@ -230,12 +229,6 @@ pub(crate) fn copies_from(pids: Vec<u32>, inodes: &BTreeSet<u32>) -> impl Iterat
         missing.remove(&inode);
         Some((inode, socket))
     })
-}
-
-/// Whether the connection is over, and its process has already received the error. Reading the error would clear it.
-pub(crate) fn has_delivered_end(socket: &Socket) -> bool {
-    let mut polled = [PollFd::new(socket.as_fd(), PollFlags::empty())];
-    poll(&mut polled, PollTimeout::ZERO).is_ok() && polled[0].revents() == Some(PollFlags::POLLHUP)
 }
 
 #[expect(unsafe_code, reason = "the calls have no safe wrapper")]

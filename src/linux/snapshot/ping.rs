@@ -12,8 +12,8 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, setsockopt, sockopt};
 use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::fault::OWN_PING_SEQUENCE;
 use crate::linux::netns::NetNs;
+use crate::nft::OWN_PING_SEQUENCE;
 
 /// The number of routers on the way to each host.
 pub(super) type HopCounts = HashMap<IpAddr, u8>;

@@ -7,6 +7,7 @@
 use etherparse::{icmpv4, icmpv6};
 
 use super::super::key::{ACK, FIN, RST, SYN};
+use super::super::value::Reject;
 use super::neighbours::asks;
 use super::scope::dynamic_set;
 use super::statements::{
@@ -17,12 +18,15 @@ use super::{
     Base, Chain, Compiler, FIRST, FROM, Failure, Family, Hook, Ip, Key, Order, Rule, Set, Stmt, TO, Table, Verdict,
     Way, chain, mentions, rule, scope, sets, when, with_extra,
 };
-use crate::fault::{Direction, HEALTH_CHECK_PORTS, HitCheck, OWN_PING_SEQUENCE, Proto, SocketOwner};
+use crate::fault::{Direction, HEALTH_CHECK_PORTS, HitCheck, Proto, SocketOwner};
 
 /// Counts the packets of health checks among those of the `to` counter.
 pub const CHECKS_TO: &str = "checks_to";
 /// The same for the `from` counter.
 pub const CHECKS_FROM: &str = "checks_from";
+
+/// The sequence number of the pings that playdead sends while it plans a fault. They are no hits of an older fault.
+pub const OWN_PING_SEQUENCE: u16 = 0xdead;
 
 const RECORD: &str = "record";
 /// The capacity of each set. The holder lists the sets before it heals, so larger ones would delay the heal.
@@ -166,8 +170,9 @@ impl Compiler<'_> {
             }
         }
         if way == Way::To && family == Family::Inet && !self.facts.devices_of_peers.is_empty() {
-            // These arrive at every host of the link.
-            rules.extend(is_for_many_hosts().map(|for_many| rule([for_many, Stmt::Do(Verdict::Return)])));
+            // It arrives at every host of the link.
+            let [is_broadcast, _] = is_for_many_hosts();
+            rules.push(rule([is_broadcast, Stmt::Do(Verdict::Return)]));
         }
         rules.push(rule([goto(RECORD)]));
         rules
@@ -226,7 +231,9 @@ impl Compiler<'_> {
 
         if self.fault.proto != Proto::Udp {
             let may_match_only_replies = self.fault.direction != Direction::Both || self.is_lossy();
-            events.push((Recorded::NewFlow, vec![opens_connection()]));
+            // At an address that the fault does not name, a local process is matched only by its SYN-ACK.
+            let begins = if self.facts.processes.is_some() { has_flags(SYN) } else { opens_connection() };
+            events.push((Recorded::NewFlow, vec![begins]));
             events.push((Recorded::Data, carries_data()));
             if may_match_only_replies {
                 events.push((Recorded::NewFlow, refuses_syn));
@@ -315,11 +322,13 @@ impl Compiler<'_> {
 fn with_recording(mut original: Rule, endings: &mut Vec<Chain>) -> Vec<Rule> {
     for way in [Way::To, Way::From] {
         let Some(position) = original.0.iter().position(|stmt| *stmt == count(way)) else { continue };
-        let rules = vec![rule([jump(entry_name(way))]), Rule(original.0.split_off(position))];
+        let record = rule([jump(entry_name(way))]);
         if position == 0 {
-            return rules;
+            return vec![record, original];
         }
 
+        let rest = original.0.split_off(position);
+        let rules = vec![record, rule(reject_condition(&original.0, &rest).into_iter().chain(rest))];
         let number = endings.iter().position(|known| known.rules == rules).unwrap_or(endings.len());
         let name = format!("hit{number}");
         if number == endings.len() {
@@ -329,6 +338,16 @@ fn with_recording(mut original: Rule, endings: &mut Vec<Chain>) -> Vec<Rule> {
         break;
     }
     vec![original]
+}
+
+/// The condition that nft requires in the same rule as a rejection.
+fn reject_condition(conditions: &[Stmt], rest: &[Stmt]) -> Option<Stmt> {
+    let is_ip_version = |stmt: &&Stmt| matches!(stmt, Stmt::Is(Key::Protocol | Key::Nfproto, ..));
+    match rest.last()? {
+        Stmt::Reject(Reject::TcpReset) => Some(is_tcp()),
+        Stmt::Reject(Reject::Icmp(_) | Reject::Icmp6(_)) => conditions.iter().find(is_ip_version).cloned(),
+        _ => None,
+    }
 }
 
 fn count(way: Way) -> Stmt {

@@ -49,7 +49,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use fallback::HOLD_LEASE;
-pub use hits::{CHECKS_FROM, CHECKS_TO, Recorded};
+pub use hits::{CHECKS_FROM, CHECKS_TO, OWN_PING_SEQUENCE, Recorded};
 pub use macs::{BLOCKED_MACS, CONNECTED_MACS};
 pub use observer::{DELIVERED_SETS, OBSERVER_PREFIX, RECEIVED_SETS, SENT_SETS, observer_rules};
 pub use owner::ENDPOINT_SETS;

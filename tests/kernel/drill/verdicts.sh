@@ -96,7 +96,7 @@ test_a_fault_that_misses_the_client_fails_even_if_it_closes_another_connection()
   exec 3<>/dev/tcp/10.0.0.1/7000
   drill 3 --down 2s --kinds dead-process,dead-host -- client 10.0.0.2 3<&-
   each_fault '.result == "untested" and (.reasons[0] | test("matched no traffic")) and (.failed_over | not)'
-  holds '.rounds[1].packets == [0, 1]'
+  holds '.rounds[1].packets == [0, 0]'
 }
 
 test_slow_delays_the_client_and_can_exceed_its_timeout() {

@@ -102,6 +102,9 @@ test_frames_of_a_dead_host_are_a_leak() {
 for _ in range(5): s.send(b"\xff" * 6 + b"\x02" * 6 + b"\x08\x06" + bytes(46))'
   PLAYDEAD_KERNEL_LACKS=egress ends 3 playdead dead-host n2 --nodes nodes.toml --inside --privileged --require-hits -- python3 -c "$send"
   says 'sent 5 frames on eth0'
+  # ARP is no hit.
+  send+='
+socket.socket(type=socket.SOCK_DGRAM).sendto(b"hit", ("10.0.0.2", 9))'
   ends 0 playdead dead-host n2 --nodes nodes.toml --inside --privileged --require-hits -- python3 -c "$send"
 }
 

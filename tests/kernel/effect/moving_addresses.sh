@@ -79,6 +79,7 @@ test_a_dead_host_is_silent_on_a_device_that_it_gets_later() {
   ip -n n2 addr add 10.1.0.2/24 dev eth1
   printf 'link set eth1 up\naddr add 10.1.0.3/24 dev eth1\n' | ip -n n3 -batch -
   not ip netns exec n3 curl -sf -m 1 10.1.0.2
+  not ip netns exec n3 ping -qc1 -W0.2 10.0.0.2
   release 0
   eventually ip netns exec n3 curl -sf -m 5 10.1.0.2
 }
@@ -107,6 +108,7 @@ follows_its_holder() {
   hold partition --isolate n2 "$@"
   take_address n2
   is_not_served n3
+  not ip netns exec n3 ping -qc1 -W0.2 10.0.0.2
   release 0
   drop_address n2
 }

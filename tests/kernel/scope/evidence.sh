@@ -26,8 +26,9 @@ test_only_the_packets_of_the_program_are_hits() {
   release 3
 
   client bystander 10.0.0.2
-  ends 0 playdead dead-process 10.0.0.2:7000 --require-hits -- true
-  says 'use --scope command'
+  hold dead-host 10.0.0.2
+  reports bystander 'silence silence silence silence silence silence'
+  release
 }
 
 test_a_fault_without_hits_lists_what_the_program_contacted() {

@@ -169,14 +169,11 @@ test_the_delayed_ack_of_an_earlier_exchange_is_not_a_hit() {
   write_prelude
   serve
   script <<'END'
-import json, struct, time
-for kind in "dead-host", "unreachable", "lossy --percent 100", "slow --delay 1ms":
+import itertools, struct, time
+for kind, sends in itertools.product(["dead-host", "unreachable", "lossy --percent 100", "slow --delay 1ms"], [False, True]):
     client = socket.create_connection(("10.0.0.2", 7000))
-    def hits():
-        status = json.loads(subprocess.check_output(["playdead", "status", "--json"]))
-        return status["faults"][0]["hits"]["to"]["packets"]
-    arguments = ["playdead", *kind.split(), "10.0.0.2", "--scope", f"pid:{os.getpid()}", "--hold"]
-    holder = subprocess.Popen(arguments, stdout=subprocess.PIPE)
+    arguments = ["playdead", *kind.split(), "10.0.0.2", "--scope", f"pid:{os.getpid()}", "--require-hits", "--", "sh", "-c", "echo; cat"]
+    holder = subprocess.Popen(arguments, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     holder.stdout.readline()
     # Linux delays an ACK for too short a time to test, so a keepalive stands in for it.
     segments_sent = lambda: client.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 140)[136:]
@@ -184,10 +181,9 @@ for kind in "dead-host", "unreachable", "lossy --percent 100", "slow --delay 1ms
     client.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)
     client.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     while segments_sent() == before: time.sleep(0.05)
-    assert hits() == 0, kind
-    client.send(b"x")
-    assert hits() > 0, kind
-    holder.terminate(); holder.wait()
+    if sends: client.send(b"x")
+    holder.stdin.close()
+    assert holder.wait() == (0 if sends else 3), kind
     client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0)); client.close()
 END
 }

@@ -46,10 +46,11 @@ only_the_client_counts() {
 
 test_no_kind_counts_them_on_the_client() {
   use_prefix 10.0.0.
-  for fault in 'dead-host n2' 'dead-process n2:80' 'hung-process n2:80' 'hush n2' 'unreachable n2' 'slow n2 --delay 5ms' \
+  for fault in 'dead-host n2' 'dead-process n2:80' 'hung-process n2:80' 'unreachable n2' 'slow n2 --delay 5ms' \
     'lossy n2 --percent 100' 'dead-host n2 --direction from'; do
     only_the_client_counts 10.0.0.2 "fault = \"$fault --node n1\""
   done
+  only_the_client_counts 10.0.0.2:81 'fault = "hush n2:80-81 --node n1"'
 }
 
 test_they_do_not_count_on_the_member_or_in_a_partition_or_over_ipv6() {

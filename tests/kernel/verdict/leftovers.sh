@@ -48,7 +48,7 @@ test_a_socket_that_was_closed_before_is_no_hit() {
 
 test_data_for_a_socket_that_is_gone_is_no_hit() {
   client_and_server
-  tell client "c = connect('10.0.0.2')"
+  tell client "c = connect('10.0.0.2'); wait(0.1)"
   playdead dead-host 10.0.0.2:80 --netns n1 --name earlier
   tell client 'abort(c)'
   tell server 'accepted[-1].sendall(b"late")'
@@ -59,7 +59,7 @@ test_data_for_a_socket_that_is_gone_is_no_hit() {
 
 test_a_request_that_was_stuck_before_is_no_hit() {
   client_and_server
-  tell client "c = connect('10.0.0.2')"
+  tell client "c = connect('10.0.0.2'); wait(0.1)"
   playdead dead-host 10.0.0.2:80 --netns n1 --name earlier
   tell client 'c.sendall(b"stuck"); wait()'
   hold dead-host 10.0.0.2:80 --netns n1 --name later --replace

@@ -92,8 +92,8 @@ test_a_first_connect_that_gets_no_further_than_arp_counts() {
 test_a_session_judges_an_unread_close_when_the_test_ends() {
   client_and_server
   tell client 's = Session()'
-  for fields in '' "scope='process:${pids[client]}'" 'open_connections="reset"'; do
-    local close="c = connect('10.0.0.2'); s.inject('dead-process', '10.0.0.2:80', $fields)"
+  for fault in "'dead-process', peer" "'dead-process', peer, scope='process:${pids[client]}'" "'dead-process:reset', peer"; do
+    local close="peer = '10.0.0.2:80'; c = connect('10.0.0.2'); s.inject($fault)"
     tell client "$close; assert s.end('untested', later=True)['pending']"
     tell client "assert 'pending' not in s.end('untested', later=True); abort(c)"
     tell client "assert 'ok' not in s.reply('outcome', key='k')"
@@ -137,7 +137,7 @@ test_a_command_or_a_scenario_can_reconnect_after_the_heal() {
     {
       echo 'require-hits = true'
       echo 'steps = [{ fault = "dead-process 10.0.0.2:80 --node n1", for = "50ms" },'
-      echo '         { run = "cat reaction.py >client.in; cat client.out" }]'
+      echo '         { run = { command = "cat reaction.py >client.in; cat client.out" } }]'
       cat nodes.toml
     } >scenario.toml
     ends "${reaction#*|}" playdead run scenario.toml --privileged

@@ -15,7 +15,7 @@ use crate::cli::args::CommitArgs;
 use crate::cli::child::Command;
 use crate::cli::{out, privileges, start_time};
 use crate::cluster::Cluster;
-use crate::fault::{HitCheck, Note, time};
+use crate::fault::{HitCheck, Lifetime, Note, time};
 use crate::inject::{Cause, FaultEvidence, FaultHandle, FlapEvent, Injected, Sockets};
 use crate::linux::process::signals::{Signals, WAKE, is_terminating, signal_own_process};
 use crate::ops::{Credentials, Executor, Injection, PrepareOptions, Prepared, Subject, TargetSelector};
@@ -104,7 +104,7 @@ impl<'a> Invocation<'a> {
     fn hit_check(&self) -> HitCheck {
         if self.command.is_some() && self.args.at.is_none() {
             HitCheck::Required
-        } else if self.command.is_some() || self.args.hold || self.injection.flap.is_some() {
+        } else if self.args.lifetime() != Lifetime::Open {
             HitCheck::Reported
         } else {
             HitCheck::Off
@@ -186,6 +186,7 @@ impl<'a> Invocation<'a> {
         // COMMAND may have outlasted the fault.
         healed.evidence.count_noticed_closes();
 
+        out::notes(&Vec::from_iter(healed.evidence.describe_witnesses(&fault.name)));
         out::notes(&healed.final_notes(&fault.name));
         self.print(&fault.final_report(&healed, self.injection.flap, self.json))?;
         if !healed.evidence.early_ends.is_empty() {

@@ -12,9 +12,9 @@ use crate::linux::net::tcp_kill::{CloseResult, Ending};
 pub(crate) struct Closed {
     /// The number of closed connections.
     pub(crate) ended: usize,
-    /// How many of them have sent a program a FIN or RST. `rebooted` sends clients nothing.
-    #[serde(skip)]
-    pub(in crate::inject) forged_closes: u64,
+    /// How many of them belong to health checks.
+    #[serde(default)]
+    health_checks: usize,
     challenged: usize,
     silent: usize,
     pub(super) keyed: usize,
@@ -24,6 +24,11 @@ pub(crate) struct Closed {
 }
 
 impl Closed {
+    /// The number of FINs and RSTs that were sent to programs. `rebooted` sends clients nothing.
+    pub(in crate::inject) fn forged_closes(&self, kind: Kind) -> u64 {
+        if kind == Kind::Rebooted { 0 } else { self.ended.saturating_sub(self.health_checks) as u64 }
+    }
+
     pub(super) fn count(&mut self, fault: &Fault, ending: &Ending, result: CloseResult) {
         match result {
             CloseResult::AlreadyGone => {}
@@ -31,7 +36,7 @@ impl Closed {
             CloseResult::Ended | CloseResult::EndedByChallenge => {
                 let is_health_check = fault.is_health_check(ending.peer) || fault.is_health_check(ending.client);
                 self.ended += 1;
-                self.forged_closes += u64::from(!is_health_check && fault.kind != Kind::Rebooted);
+                self.health_checks += usize::from(is_health_check);
                 self.challenged += usize::from(result == CloseResult::EndedByChallenge);
             }
         }
@@ -39,7 +44,7 @@ impl Closed {
 
     pub(crate) fn add(&mut self, more: &Self) {
         self.ended += more.ended;
-        self.forged_closes += more.forged_closes;
+        self.health_checks += more.health_checks;
         self.challenged += more.challenged;
         self.silent += more.silent;
         self.keyed += more.keyed;

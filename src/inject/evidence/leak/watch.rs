@@ -9,9 +9,9 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::{Baseline, CheckedFault, describe_failed_leak_check};
+use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::evidence::verdict::{Cause, EarlyEnd};
 use crate::inject::fault_plan::FaultPlan;
-use crate::inject::plan::linked::Surroundings;
 use crate::linux::thread::lock;
 
 const MAX_INTERVAL: Duration = Duration::from_secs(10);

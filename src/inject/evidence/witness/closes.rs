@@ -1,6 +1,6 @@
 //! A connection that a fault has ended is a hit only once its program has noticed, which may happen after the heal.
 //!
-//! Reading the FIN or the error always shows that. So does closing the socket during the fault. After the heal, a close
+//! Reading the FIN or the error, or writing, always shows that. So does closing the socket during the fault. After the heal, a close
 //! may be a test's clean-up, so it counts only together with a new connection.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -10,10 +10,12 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
 use super::judge::Traffic;
+use super::name::Witness;
 use super::processes::SocketProcess;
 use super::recording::Flow;
+use super::sockets::Progress;
 use crate::fault::HEALTH_CHECK_PORTS;
-use crate::inject::evidence::verdict::{FaultEvidence, Witness};
+use crate::linux::net::ended_socket::EndedSocket;
 use crate::linux::netlink::sockets::TcpState;
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::Snapshot;
@@ -28,11 +30,17 @@ pub(crate) struct UnreadCloses(BTreeMap<u32, Reader>);
 struct Reader {
     process: SocketProcess,
     /// By inode.
-    sockets: BTreeMap<u32, Flow>,
+    sockets: BTreeMap<u32, ClientSocket>,
     /// The ID of its network namespace. An open namespace would stay alive.
     namespace: Option<(u64, u64)>,
     /// The connections to the same servers that its namespace had at the heal.
     known: BTreeSet<Flow>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct ClientSocket {
+    flow: Flow,
+    at_start: Progress,
 }
 
 impl UnreadCloses {
@@ -54,7 +62,7 @@ impl UnreadCloses {
 
     /// Removes and returns the programs that have noticed since the heal.
     pub(in crate::inject::evidence) fn take_noticed(&mut self) -> Vec<Witness> {
-        self.take(|reader| reader.has_read_any() || reader.has_reconnected().unwrap_or(false))
+        self.take(|reader| reader.has_used_any() || reader.has_reconnected().unwrap_or(false))
     }
 
     fn take(&mut self, is_selected: impl Fn(&Reader) -> bool) -> Vec<Witness> {
@@ -63,26 +71,25 @@ impl UnreadCloses {
     }
 }
 
-/// The programs that have noticed an ended connection, and the connections that others may yet notice.
-pub(super) fn judge(traffic: &Traffic) -> FaultEvidence {
-    let mut evidence = FaultEvidence::default();
+/// Adds the programs that have noticed an ended connection to `witnesses`. Returns the connections of the others.
+pub(super) fn judge(traffic: &Traffic, witnesses: &mut BTreeSet<Witness>) -> UnreadCloses {
     let mut unread = UnreadCloses::default();
     for flow in traffic.ended_clients() {
         if traffic.was_closed_before(flow) || traffic.is_server_to_itself(flow) {
             continue;
         }
         if let Some((process, inode)) = traffic.process(flow).zip(traffic.inode(flow)) {
-            unread.0.entry(process.pid).or_insert_with(|| Reader::new(process)).sockets.insert(inode, flow);
+            let socket = ClientSocket { flow, at_start: traffic.start.sockets.progress(flow).unwrap_or_default() };
+            unread.0.entry(process.pid).or_insert_with(|| Reader::new(process)).sockets.insert(inode, socket);
         } else if traffic.end.get(flow).is_some_and(|socket| !socket.has_unread_fin) {
-            evidence.hit_by.insert(traffic.witness(flow));
+            witnesses.insert(traffic.witness(flow));
         }
     }
-    evidence.hit_by.extend(unread.take(|reader| reader.has_closed_any() || reader.has_read_any()));
+    witnesses.extend(unread.take(|reader| reader.has_closed_any() || reader.has_used_any()));
 
     // Without the known connections, none could be recognized as new.
     unread.0.retain(|_, reader| reader.remember_connections().is_ok());
-    evidence.unread_closes = unread;
-    evidence
+    unread
 }
 
 impl Reader {
@@ -101,10 +108,10 @@ impl Reader {
         self.sockets.keys().any(|inode| !held.contains(inode))
     }
 
-    /// Whether it has read the end of a connection whose socket it still holds.
-    fn has_read_any(&self) -> bool {
+    /// Whether it has read from or written to an ended connection whose socket it still holds.
+    fn has_used_any(&self) -> bool {
         let Ok(ns) = NetNs::of_pid(self.process.pid) else { return false };
-        let ends: Vec<_> = self.sockets.values().map(|flow| (flow.source, flow.destination)).collect();
+        let ends: Vec<_> = self.sockets.values().map(|one| (one.flow.source, one.flow.destination)).collect();
         let mut unlisted: BTreeSet<_> = self.sockets.keys().copied().collect();
         for socket in Snapshot::of(&ns).look_up(&ends).unwrap_or_default() {
             if unlisted.remove(&socket.inode) && socket.state == TcpState::CloseWait && !socket.has_unread_fin {
@@ -112,8 +119,16 @@ impl Reader {
             }
         }
 
-        // The kernel does not list a connection that was reset or has timed out.
-        process::copies_from(vec![self.process.pid], &unlisted).any(|(_, socket)| process::has_delivered_end(&socket))
+        for (inode, copy) in process::copies_from(vec![self.process.pid], &unlisted) {
+            let Some(ended) = EndedSocket::examine(&copy) else { continue };
+            let at_start = self.sockets[&inode].at_start;
+            // A reset can follow the FIN, and its error then stays although the program has read EOF.
+            let has_read_fin = ended.received > at_start.received && !ended.has_unread;
+            if !ended.has_error || has_read_fin || ended.written > at_start.written {
+                return true;
+            }
+        }
+        false
     }
 
     /// A new connection that is already closed has no owner, so the process must have given up an old one too.
@@ -128,7 +143,7 @@ impl Reader {
 
     /// The open and the recently closed ones in its namespace, with the inodes of their clients' sockets, or else 0.
     fn connections_to_servers(&self) -> Result<HashMap<Flow, u32>> {
-        let servers: BTreeSet<_> = self.sockets.values().map(|flow| flow.destination).collect();
+        let servers: BTreeSet<_> = self.sockets.values().map(|one| one.flow.destination).collect();
         let ns = self.open_namespace()?;
 
         let mut connections = HashMap::new();

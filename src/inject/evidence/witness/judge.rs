@@ -3,13 +3,13 @@
 use std::collections::{BTreeSet, HashSet};
 use std::net::IpAddr;
 
+use super::name::Witness;
 use super::pending_acks::may_owe_ack;
 use super::processes::{SocketProcess, SocketProcesses};
 use super::recording::{Flow, Recording};
 use super::sockets::{Phase, SocketTable};
 use super::start::Start;
-use crate::fault::{Fault, Kind, Ports};
-use crate::inject::evidence::verdict::Witness;
+use crate::fault::{Fault, HitCheck, Kind, Ports};
 
 /// All that is known about a fault's traffic in one namespace.
 pub(super) struct Traffic<'a> {
@@ -17,6 +17,8 @@ pub(super) struct Traffic<'a> {
     pub(super) start: &'a Start,
     pub(super) end: &'a SocketTable,
     pub(super) recording: &'a Recording,
+    /// The multicast groups that programs in the target have joined.
+    pub(super) groups: BTreeSet<IpAddr>,
     /// The processes of the [`inodes`](Self::inodes) at the end.
     pub(super) processes: SocketProcesses,
 }
@@ -40,12 +42,16 @@ impl Traffic<'_> {
     /// The programs that have connected, sent, been sent data or closed.
     pub(super) fn witnesses(&self) -> BTreeSet<Witness> {
         let recording = self.recording;
+        let new_flows = recording
+            .new_flows
+            .iter()
+            .filter(|flow| !self.is_unwanted_multicast(**flow) && !self.was_half_open(**flow));
         let data = recording.data.iter().filter(|flow| self.is_new_data(**flow));
         let closes = recording.closes.iter().filter(|flow| self.is_relevant_close(**flow));
         let bare_acks = recording.bare_acks.iter().filter(|flow| self.has_carried_data(**flow));
 
         let mut witnesses = BTreeSet::new();
-        for &flow in recording.new_flows.iter().chain(data).chain(closes).chain(bare_acks) {
+        for &flow in new_flows.chain(data).chain(closes).chain(bare_acks) {
             if !self.was_closed_before(flow) && !self.is_server_to_itself(flow) {
                 witnesses.insert(self.witness(self.towards_peer(flow)));
             }
@@ -125,6 +131,19 @@ impl Traffic<'_> {
         phases.contains(&Some(Phase::Closed)) || (phases.contains(&Some(Phase::ReceivedFin)) && !is_half_closed)
     }
 
+    fn is_unwanted_multicast(&self, flow: Flow) -> bool {
+        let group = flow.destination.ip();
+        group.is_multicast()
+            && !self.is_local(flow.source.ip())
+            && !self.is_from_peer(flow)
+            && !self.groups.contains(&group)
+    }
+
+    /// A server repeats its SYN-ACK long after the client has given up.
+    fn was_half_open(&self, flow: Flow) -> bool {
+        self.start.sockets.get(flow).is_some_and(|sender| sender.inode == 0)
+    }
+
     fn is_new_data(&self, flow: Flow) -> bool {
         !self.had_no_socket(flow) && (!self.may_repeat_old_data(flow) || self.has_written(flow))
     }
@@ -156,22 +175,29 @@ impl Traffic<'_> {
 
     /// A sender repeats data until it receives the ACK, which the fault may have dropped.
     fn may_repeat_old_data(&self, flow: Flow) -> bool {
-        let start = self.start;
-        match start.sockets.get(flow) {
-            Some(sender) => sender.is_retransmitting || (sender.is_unacknowledged && !start.has_waited_for_acks),
-            None => !start.has_waited_for_acks && start.sockets.get(flow.reversed()).is_some_and(may_owe_ack),
+        let sender = self.start.sockets.get(flow);
+        if sender.is_some_and(|sender| sender.is_retransmitting) {
+            return true;
+        }
+        let passes_acks = matches!(self.fault.kind, Kind::HungProcess(_));
+        if self.fault.hit_check != HitCheck::Reported || passes_acks {
+            return false;
+        }
+        match sender {
+            Some(sender) => sender.is_unacknowledged,
+            None => self.start.sockets.get(flow.reversed()).is_some_and(may_owe_ack),
         }
     }
 
     fn has_written(&self, flow: Flow) -> bool {
-        let before = self.start.sockets.get(flow).and_then(|socket| socket.progress).unwrap_or_default();
-        self.end.get(flow).and_then(|socket| socket.progress).is_some_and(|after| after.written > before.written)
+        let before = self.start.sockets.progress(flow).unwrap_or_default();
+        self.end.progress(flow).is_some_and(|after| after.written > before.written)
     }
 
     /// Whether the flow's ACKs are for data that was sent during the fault.
     fn has_carried_data(&self, flow: Flow) -> bool {
-        let before = self.start.sockets.get(flow).and_then(|socket| socket.progress).unwrap_or_default();
-        let after = self.end.get(flow).and_then(|socket| socket.progress);
+        let before = self.start.sockets.progress(flow).unwrap_or_default();
+        let after = self.end.progress(flow);
         after.is_some_and(|after| after.received > before.received) || self.has_written(flow.reversed())
     }
 

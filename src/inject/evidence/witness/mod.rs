@@ -5,6 +5,7 @@
 
 mod closes;
 mod judge;
+mod name;
 mod pending_acks;
 mod processes;
 mod recording;
@@ -18,17 +19,26 @@ use anyhow::Result;
 
 pub(crate) use self::closes::UnreadCloses;
 use self::judge::Traffic;
+pub(crate) use self::name::Witness;
 pub(in crate::inject) use self::pending_acks::wait_for_pending_acks;
 use self::processes::{SocketProcesses, find_processes};
 pub(in crate::inject) use self::recording::Recording;
 use self::sockets::SocketTable;
 pub(in crate::inject) use self::start::Activity;
 use self::start::Start;
-use super::verdict::{FaultEvidence, Witness};
 use crate::fault::HitCheck;
+use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::FaultPlan;
-use crate::inject::plan::linked::Surroundings;
 use crate::linux::thread::lock;
+
+/// The result of a search.
+#[derive(Default)]
+pub(in crate::inject) struct Witnesses {
+    pub(super) hit_by: BTreeSet<Witness>,
+    pub(super) unread_closes: UnreadCloses,
+    /// Set if the sockets could not be listed.
+    pub(super) gap: Option<String>,
+}
 
 /// The search for witnesses of a fault in one namespace.
 #[derive(Default)]
@@ -49,44 +59,50 @@ impl WitnessSearch {
     }
 
     /// The witnesses so far, if there are any. Searching again could only add names.
-    pub(in crate::inject) fn known(&self) -> Option<FaultEvidence> {
+    pub(in crate::inject) fn known(&self) -> Option<Witnesses> {
         let hit_by = lock(&self.found).clone();
-        (!hit_by.is_empty()).then(|| FaultEvidence { hit_by, ..FaultEvidence::default() })
+        (!hit_by.is_empty()).then(|| Witnesses { hit_by, ..Witnesses::default() })
     }
 
     /// Finds the witnesses. This may read the descriptors of all processes, so a heal removes the rules first.
-    pub(in crate::inject) fn judge(&self, plan: &FaultPlan, recording: &Recording) -> FaultEvidence {
+    pub(in crate::inject) fn judge(&self, plan: &FaultPlan, recording: &Recording) -> Witnesses {
         let judged = match self.start.get() {
-            None => return FaultEvidence::default(),
+            None => return Witnesses::default(),
             Some(Ok(start)) => judge_with_sockets(plan, start, recording).map_err(|error| describe_failure(&error)),
             Some(Err(gap)) => Err(gap.clone()),
         };
-        let mut evidence = judged.unwrap_or_else(|gap| FaultEvidence {
+        let mut witnesses = judged.unwrap_or_else(|gap| Witnesses {
             hit_by: judge::without_sockets(recording),
-            gaps: [gap].into(),
-            ..FaultEvidence::default()
+            gap: Some(gap),
+            ..Witnesses::default()
         });
 
         let mut found = lock(&self.found);
-        found.append(&mut evidence.hit_by);
-        evidence.hit_by.clone_from(&found);
-        evidence
+        found.append(&mut witnesses.hit_by);
+        witnesses.hit_by.clone_from(&found);
+        witnesses
     }
 }
 
-fn judge_with_sockets(plan: &FaultPlan, start: &Start, recording: &Recording) -> Result<FaultEvidence> {
+fn judge_with_sockets(plan: &FaultPlan, start: &Start, recording: &Recording) -> Result<Witnesses> {
     if recording.is_empty() && start.clients.is_empty() {
-        return Ok(FaultEvidence::default());
+        return Ok(Witnesses::default());
     }
-    let surroundings = plan.surroundings();
+    let surroundings = Surroundings::of(plan);
     let end = SocketTable::read_with_clients(&plan.fault, &surroundings)?;
 
-    let mut traffic = Traffic { fault: &plan.fault, start, end: &end, recording, processes: SocketProcesses::new() };
+    let mut groups = BTreeSet::new();
+    if recording.new_flows.iter().any(|flow| flow.destination.ip().is_multicast()) {
+        groups = surroundings.target.multicast_groups()?;
+    }
+
+    let mut traffic =
+        Traffic { fault: &plan.fault, start, end: &end, recording, groups, processes: SocketProcesses::new() };
     traffic.processes = find_processes(surroundings.target.processes(), traffic.inodes(), &plan.peer_pids);
 
-    let mut evidence = closes::judge(&traffic);
-    evidence.hit_by.extend(traffic.witnesses());
-    Ok(evidence)
+    let mut hit_by = traffic.witnesses();
+    let unread_closes = closes::judge(&traffic, &mut hit_by);
+    Ok(Witnesses { hit_by, unread_closes, gap: None })
 }
 
 fn describe_failure(error: &anyhow::Error) -> String {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::recording::Flow;
 use super::sockets::{Socket, SocketTable};
 use crate::fault::{Fault, HitCheck};
+use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::FaultPlan;
 
 /// Linux delays an ACK by 40 ms on a fast link, plus a tick of its clock.
@@ -15,7 +16,7 @@ pub(in crate::inject) fn wait_for_pending_acks<'a>(plans: impl Iterator<Item = &
     let mut longest = 0;
     for plan in plans.filter(|plan| plan.has_rules() && plan.fault.hit_check == HitCheck::Required) {
         // The search for witnesses reports sockets that cannot be listed.
-        let Ok(table) = SocketTable::read(&plan.surroundings()) else { continue };
+        let Ok(table) = SocketTable::read(&Surroundings::of(plan)) else { continue };
         longest = longest.max(pending_ms(&plan.fault, &table));
         if longest == ACK_DELAY_MS {
             break;

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::IpAddr;
 
 use anyhow::Result;
+use serde::{Deserialize, Serialize};
 
 use super::recording::Flow;
 use crate::fault::{Fault, HitCheck};
-use crate::inject::plan::linked::Surroundings;
+use crate::inject::evidence::surroundings::Surroundings;
 use crate::linux::netlink::sockets::{Connection, Ends, TcpActivity, TcpState};
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::{Snapshot, WantedPeer};
@@ -40,7 +41,7 @@ pub(super) struct Socket {
     pub(super) progress: Option<Progress>,
 }
 
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Progress {
     pub(super) written: u64,
     pub(super) received: u64,
@@ -98,6 +99,10 @@ impl SocketTable {
     /// The socket that sends the flow.
     pub(super) fn get(&self, flow: Flow) -> Option<Socket> {
         self.sockets.get(&flow).copied()
+    }
+
+    pub(super) fn progress(&self, flow: Flow) -> Option<Progress> {
+        self.get(flow)?.progress
     }
 
     /// The hosts whose kernels may send on an old connection by themselves, for all that is known.

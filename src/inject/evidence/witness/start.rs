@@ -9,8 +9,8 @@ use super::processes::{SocketProcesses, find_processes};
 use super::recording::Flow;
 use super::sockets::{Phase, SocketTable};
 use crate::fault::{Connections, Fault, HitCheck, Kind, Proto, is_single};
+use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::FaultPlan;
-use crate::inject::plan::linked::Surroundings;
 use crate::linux::netlink::sockets::Protocol;
 use crate::linux::snapshot::{Snapshot, WantedPeer};
 
@@ -30,8 +30,6 @@ pub(super) struct Start {
     pub(super) addresses: HashSet<IpAddr>,
     /// The addresses of the linked peers.
     pub(super) linked_addresses: HashSet<IpAddr>,
-    /// Whether playdead has waited for the pending ACKs.
-    pub(super) has_waited_for_acks: bool,
     /// Whether every new connection leaves a trace of its SYN, with the addresses that its socket has.
     pub(super) records_connects: bool,
     /// The inodes of the sockets of the peers' local processes, unless one of them has started playdead.
@@ -52,7 +50,6 @@ impl Start {
         let mut start = Self {
             clients: clients(plan, &sockets),
             addresses: target.ips()?.into_iter().collect(),
-            has_waited_for_acks: fault.hit_check == HitCheck::Required,
             records_connects: activity == Activity::Steady && blocks_connects(fault) && !plan.facts.translates,
             sockets,
             ..Self::default()

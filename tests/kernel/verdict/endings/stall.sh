@@ -9,9 +9,8 @@ process_tree() {
 
 # A fault that has ended has no sets, and has not lapsed.
 has_lapsed() {
-  local sets
-  sets=$(ip netns exec "$1" nft list sets netdev)
-  [[ $sets = *"set running"* && $sets != *expires* ]]
+  ip netns exec "$1" nft -j list sets netdev |
+    jq -e '[.nftables[].set? | select(.name == "running")] | length > 0 and all(.elem == null)'
 }
 
 # stall PID NAMESPACE: stops the process at or below PID that forwards the packets, until they bypass it.

@@ -46,7 +46,7 @@ fn fault(lifetime: Lifetime) -> Result<Fault> {
         lifetime,
         since,
         scope: None,
-        ignores_health_checks: false,
+        hit_check: playdead::fault::HitCheck::Off,
         members: Vec::new(),
         macs: playdead::fault::MacAddresses::default(),
         partition: None,

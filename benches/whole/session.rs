@@ -1,4 +1,4 @@
-//! Faults in one `playdead session`: many at once, and one after another beside release 0.2.0.
+//! Faults in one `playdead session`: many at once, and one after another beside release 0.3.0.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};
@@ -16,7 +16,7 @@ use crate::places::Places;
 use crate::process::PLAYDEAD;
 use crate::report::Row;
 
-/// The path of 0.2.0's binary, which `scripts/bench` builds.
+/// The path of 0.3.0's binary, which `scripts/bench` builds.
 const BASELINE: &str = "PLAYDEAD_BENCH_BASELINE";
 const CYCLES: u32 = 30;
 
@@ -27,10 +27,16 @@ pub(crate) fn rows(extent: Extent) -> Result<Vec<Row>> {
     let contest = Contest::hold(extent.rounds(15), &mut turns)?;
     let mut rows = vec![Row::of(&contest, "session, CPU time for 250 faults", 0, 0, ("25 faults", 1)).goal(12.0)];
     for kind in ["dead-host", "slow:delay=10ms"] {
-        let mut turns = [PLAYDEAD, &baseline]
-            .map(|program| -> Turn { Box::new(move || Ok(vec![ms_per_cycle(places, program, kind)?])) });
+        let inject = json!({ "do": "inject", "kind": kind, "peers": ["10.99.0.2"], "name": "cycle" });
+        let mut optional = inject.clone();
+        optional["require-hits"] = false.into();
+        let mut turns = [(PLAYDEAD, &inject), (PLAYDEAD, &optional), (baseline.as_str(), &inject)]
+            .map(|(program, inject)| -> Turn { Box::new(move || Ok(vec![ms_per_cycle(places, program, inject)?])) });
         let contest = Contest::hold(extent.rounds(15), &mut turns)?;
-        rows.push(Row::of(&contest, &format!("session, inject and heal {kind}"), 0, 0, ("0.2.0", 1)).goal(0.33));
+
+        let title = format!("session, inject and heal {kind}");
+        rows.push(Row::of(&contest, &title, 0, 0, ("0.3.0", 2)).goal(2.0));
+        rows.push(Row::of(&contest, &format!("{title}, hits optional"), 0, 1, ("0.3.0", 2)));
     }
     Ok(rows)
 }
@@ -47,12 +53,12 @@ fn cpu_ms_for_faults(places: &Places, count: u8) -> Result<f64> {
 }
 
 /// The mean, so that a wait counts even if it occurs only in some cycles.
-fn ms_per_cycle(places: &Places, program: &str, kind: &str) -> Result<f64> {
+fn ms_per_cycle(places: &Places, program: &str, inject: &Value) -> Result<f64> {
     let mut session = Session::start(&places.open(0)?, program)?;
     session.request(&json!({ "do": "capabilities" }))?;
     let start = Instant::now();
     for _ in 0..CYCLES {
-        session.inject(kind, "10.99.0.2", "cycle")?;
+        session.request(inject)?;
         session.heal("cycle")?;
     }
     let ms = (start.elapsed() / CYCLES).as_secs_f64() * 1e3;

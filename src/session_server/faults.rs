@@ -180,14 +180,14 @@ impl Faults {
     }
 
     pub(super) fn outcome(&mut self, request: &OutcomeRequest, target: RequestTarget) -> Result<Value> {
+        if request.later && (request.key.is_none() || !request.heal) {
+            bail!(Usage("an outcome request with later needs key and heal".into()));
+        }
         let Keyed { slot, healed, was_reported_pending } = match (&request.name, &request.key) {
             (Some(name), None) => Keyed::new(self.slot(name, target)?),
             (None, Some(key)) => self.keys.get(key)?.clone(),
             _ => bail!(Usage("outcome needs exactly one of name and key".into())),
         };
-        if request.later && (request.key.is_none() || !request.heal) {
-            bail!(Usage("an outcome request with later needs key and heal".into()));
-        }
         if let Some(key) = &request.key
             && request.heal
         {

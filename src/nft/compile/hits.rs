@@ -7,7 +7,6 @@
 use etherparse::{icmpv4, icmpv6};
 
 use super::super::key::{ACK, FIN, RST, SYN};
-use super::super::value::Reject;
 use super::neighbours::asks;
 use super::scope::dynamic_set;
 use super::statements::{
@@ -96,7 +95,10 @@ impl Recorded {
 impl Compiler<'_> {
     /// Adds the recording to a table that counts packets.
     pub(super) fn record_hits(&self, table: &mut Table) {
-        if self.fault.hit_check == HitCheck::Off {
+        // Each table that records slows down the commit. Container engines turn on forwarding before they
+        // add a bridge.
+        let may_bridge = !self.facts.ports.is_empty() || self.facts.forwards;
+        if self.fault.hit_check == HitCheck::Off || (table.family == Family::Bridge && !may_bridge) {
             return;
         }
         let mut added = Vec::new();
@@ -317,18 +319,18 @@ impl Compiler<'_> {
     }
 }
 
-/// Makes a rule record the packets that it counts. A jump ends a rule, so the statements from the counter on move into
-/// a chain among `endings`, unless the rule has no conditions.
+/// Makes a rule record the packets that it counts. A jump ends a rule, so it needs a rule of its own with the same
+/// conditions. If those cannot be tested twice, the statements from the counter on move into a chain among `endings`.
 fn with_recording(mut original: Rule, endings: &mut Vec<Chain>) -> Vec<Rule> {
     for way in [Way::To, Way::From] {
         let Some(position) = original.0.iter().position(|stmt| *stmt == count(way)) else { continue };
-        let record = rule([jump(entry_name(way))]);
-        if position == 0 {
-            return vec![record, original];
+        let record = jump(entry_name(way));
+        let conditions = &original.0[..position];
+        if conditions.iter().all(is_repeatable) {
+            return vec![rule(conditions.iter().cloned().chain([record])), original];
         }
 
-        let rest = original.0.split_off(position);
-        let rules = vec![record, rule(reject_condition(&original.0, &rest).into_iter().chain(rest))];
+        let rules = vec![rule([record]), Rule(original.0.split_off(position))];
         let number = endings.iter().position(|known| known.rules == rules).unwrap_or(endings.len());
         let name = format!("hit{number}");
         if number == endings.len() {
@@ -340,13 +342,12 @@ fn with_recording(mut original: Rule, endings: &mut Vec<Chain>) -> Vec<Rule> {
     vec![original]
 }
 
-/// The condition that nft requires in the same rule as a rejection.
-fn reject_condition(conditions: &[Stmt], rest: &[Stmt]) -> Option<Stmt> {
-    let is_ip_version = |stmt: &&Stmt| matches!(stmt, Stmt::Is(Key::Protocol | Key::Nfproto, ..));
-    match rest.last()? {
-        Stmt::Reject(Reject::TcpReset) => Some(is_tcp()),
-        Stmt::Reject(Reject::Icmp(_) | Reject::Icmp6(_)) => conditions.iter().find(is_ip_version).cloned(),
-        _ => None,
+/// False for a random choice and a rate limit.
+fn is_repeatable(condition: &Stmt) -> bool {
+    match condition {
+        Stmt::Is(key, ..) => !matches!(key, Key::Random(_)),
+        Stmt::In(..) | Stmt::NotIn(..) => true,
+        _ => false,
     }
 }
 

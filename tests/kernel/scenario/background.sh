@@ -18,7 +18,7 @@ test_a_command_with_an_expected_exit_code_must_exit() {
 
 test_a_command_with_an_expected_exit_code_may_outlast_the_steps() {
   ends 0 scenario "$(background 'sleep 2; touch done; exit 7' 'exit = 7')" 'sleep = "0s"'
-  [ -e done ]
+  [ -e 'done' ]
   ends 3 scenario "$(background 'sleep 2; exit 6' 'exit = 7')" 'sleep = "0s"'
   says "exit code 6, expected 7"
 }

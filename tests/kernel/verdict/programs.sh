@@ -33,6 +33,7 @@ client_and_server() {
 
 # each_view FUNCTION: calls it for each IP version and each namespace that can hold the fault, and with a scope. Sets
 # $host and $peer to the server's address, and $where to the flags.
+# shellcheck disable=SC2034 # The function reads $peer.
 each_view() {
   for host in 10.0.0.2 fd00::2; do
     peer=$host

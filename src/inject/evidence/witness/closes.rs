@@ -66,8 +66,15 @@ impl UnreadCloses {
     }
 
     fn take(&mut self, is_selected: impl Fn(&Reader) -> bool) -> Vec<Witness> {
-        let selected = self.0.extract_if(.., |_, reader| is_selected(reader));
-        selected.map(|(pid, reader)| Witness::process(pid, &reader.process.name)).collect()
+        let mut witnesses = Vec::new();
+        for (pid, reader) in std::mem::take(&mut self.0) {
+            if is_selected(&reader) {
+                witnesses.push(Witness::process(pid, &reader.process.name));
+            } else {
+                self.0.insert(pid, reader);
+            }
+        }
+        witnesses
     }
 }
 

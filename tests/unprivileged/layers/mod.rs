@@ -193,8 +193,17 @@ fn namespaces_are_entered_in_one_file() {
 
 #[test]
 fn unsafe_code_stands_in_exactly_these_files() {
-    let linux = ["net/tap", "netlink/nat/mod", "netns", "process/mod", "process/privilege", "thread", "timer"]
-        .map(|name| format!("src/linux/{name}.rs"));
+    let linux = [
+        "net/ended_socket",
+        "net/tap",
+        "netlink/nat/mod",
+        "netns",
+        "process/mod",
+        "process/privilege",
+        "thread",
+        "timer",
+    ]
+    .map(|name| format!("src/linux/{name}.rs"));
     let expected = [&linux[..], &["src/nft/encode/object.rs".to_owned()]].concat();
     let has_unsafe = |source: &Source| source.paths().iter().any(|path| path.words == ["unsafe"]);
     let found: Vec<_> = sources().into_iter().filter(has_unsafe).map(|source| source.name).collect();

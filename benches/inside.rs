@@ -32,7 +32,7 @@ fn fault(count: u32) -> Fault {
         lifetime: Lifetime::Open,
         since: "2026-11-30T00:00:00Z".into(),
         scope: None,
-        ignores_health_checks: false,
+        hit_check: playdead::fault::HitCheck::Off,
         members: Vec::new(),
         macs: MacAddresses::default(),
         partition: None,

@@ -102,9 +102,9 @@ def main(name):
     while True:
         statements = Path(f"{name}.in").read_text()
         try:
-            exec(statements, variables)
+            exec(statements, variables)  # noqa: S102 - Only the test writes to the FIFO.
             result = "done"
-        except Exception:
+        except Exception:  # noqa: BLE001 - The test prints every error.
             result = traceback.format_exc()
         Path(f"{name}.out").write_text(result)
 

@@ -198,13 +198,13 @@ struct Outcome {
     #[serde(flatten)]
     evidence: FaultEvidence,
     /// The counts even without a witness, which another host may have. Releases up to 0.3.0 do not send them.
-    matched: Option<Packets>,
+    raw_packets: Option<Packets>,
 }
 
 impl Outcome {
     fn into_evidence(mut self) -> FaultEvidence {
-        match self.matched {
-            Some(matched) => self.evidence.packets = Some(matched),
+        match self.raw_packets {
+            Some(packets) => self.evidence.packets = Some(packets),
             None => self.evidence.assume_witness(),
         }
         self.evidence

@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
-use playdead::fault::{Connections, Device, Direction, Fault, Kind, Lifetime, NetnsFacts, Proto, ResolvedPeer};
+use playdead::fault::{
+    Connections, Device, Direction, Fault, HitCheck, Kind, Lifetime, NetnsFacts, Proto, ResolvedPeer,
+};
 use playdead::linux::netlink::nft::{Nft, Refused};
 use playdead::linux::netlink::route;
 use playdead::linux::snapshot::Snapshot;
@@ -40,7 +42,7 @@ fn rules(segment: &Segment, lifetime: Lifetime) -> Ruleset {
         lifetime,
         since: "2026-11-30T00:00:00Z".into(),
         scope: None,
-        hit_check: playdead::fault::HitCheck::Off,
+        hit_check: if lifetime == Lifetime::Open { HitCheck::Off } else { HitCheck::Reported },
         members: Vec::new(),
         macs: playdead::fault::MacAddresses::default(),
         partition: None,

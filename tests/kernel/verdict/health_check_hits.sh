@@ -67,6 +67,7 @@ test_they_do_not_count_on_a_remote_host() {
   use_prefix 10.0.0. 'via = "ip netns exec n2"'
   only_the_client_counts 10.0.0.2 'partition = "n1,n3 n2"'
   only_the_client_counts 10.0.0.2 'fault = "dead-host n1 --node n2"'
+  [[ $said != *'older than'* ]]
 }
 
 # Until a neighbour replies, no IP packet is sent to it.

@@ -21,7 +21,7 @@ pub use compile::{
     open_socket_sets, read_contact, uncovered,
 };
 pub use element::{Element, ElementKey};
-pub use key::Key;
+pub use key::{Key, read_address};
 pub use sets::{READ_BACK, disjoint, read_back, renewed};
 pub use trial::{feature_trial, reject_trial, write_trial};
 pub use value::{

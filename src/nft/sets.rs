@@ -6,7 +6,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 
 use super::element::Element;
-use super::key::{Base, Ip, Key};
+use super::key::{Base, Ip, Key, read_address};
 use super::value::{GATE_SET, Set};
 use crate::fault::{Fault, Lifetime, NetnsFacts, Ports, ResolvedPeer};
 
@@ -244,11 +244,7 @@ pub fn read_back(first: &[u8], last: &[u8], label: Option<String>) -> Option<Res
         _ => return None,
     };
     let (from, to) = (first.get(..address_len)?, last.get(..address_len)?);
-    let address = match <[u8; 4]>::try_from(from) {
-        Ok(v4) => IpAddr::from(v4),
-        Err(_) => IpAddr::from(<[u8; 16]>::try_from(from).ok()?),
-    };
-    let net = IpNet::new(address, u8::try_from(common_bits(from, to)).ok()?).ok()?;
+    let net = IpNet::new(read_address(from)?, u8::try_from(common_bits(from, to)).ok()?).ok()?;
     // The port follows the address and the protocol.
     let port = |key: &[u8]| Some(u16::from_be_bytes(*key.get(address_len + 4..)?.first_chunk()?));
     let ports = port(first).zip(port(last)).map(|(first, last)| Ports { first, last });

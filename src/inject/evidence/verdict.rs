@@ -119,7 +119,7 @@ impl FaultEvidence {
         }
     }
 
-    /// Counts the unread closes of playdead's callers as hits. For a caller that cannot ask again after its test has used the connections.
+    /// Counts the unread closes of playdead's callers as hits. For a caller that cannot ask again when its test ends.
     pub(crate) fn assume_closes_are_read(&mut self) {
         self.hit_by.extend(self.unread_closes.take_callers());
     }

@@ -13,9 +13,10 @@ use super::statements::{
     carries_data, goto, has_flags, is_arp, is_destination_unreachable, is_for_many_hosts, is_not_tcp, is_tcp, is_udp,
     jump, opens_connection,
 };
+use super::verdict_chains::count;
 use super::{
-    Base, Chain, Compiler, FIRST, FROM, Failure, Family, Hook, Ip, Key, Order, Rule, Set, Stmt, TO, Table, Verdict,
-    Way, chain, mentions, rule, scope, sets, when, with_extra,
+    Base, Chain, Compiler, FIRST, Failure, Family, Hook, Ip, Key, Order, Rule, Set, Stmt, Table, Verdict, Way, chain,
+    mentions, rule, scope, sets, when, with_extra,
 };
 use crate::fault::{Direction, HEALTH_CHECK_PORTS, HitCheck, Proto, SocketOwner};
 
@@ -191,7 +192,7 @@ impl Compiler<'_> {
             return;
         }
         let [is_broadcast, _] = is_for_many_hosts();
-        for chain in table.chains.iter_mut().filter(|chain| has_statement(chain, &count(Way::To))) {
+        for chain in &mut table.chains {
             let Some(position) = chain.rules.iter().position(|rule| rule.0.contains(&count(Way::To))) else { continue };
             chain.rules.insert(position, rule([is_broadcast.clone(), record_arp_sender()]));
         }
@@ -349,10 +350,6 @@ fn is_repeatable(condition: &Stmt) -> bool {
         Stmt::In(..) | Stmt::NotIn(..) => true,
         _ => false,
     }
-}
-
-fn count(way: Way) -> Stmt {
-    Stmt::Count(if way == Way::To { TO } else { FROM })
 }
 
 fn entry_name(way: Way) -> &'static str {

@@ -284,6 +284,10 @@ fn icmp6(code: Code) -> IcmpCode {
     }
 }
 
+pub(super) fn count(way: Way) -> Stmt {
+    Stmt::Count(if way == Way::To { TO } else { FROM })
+}
+
 /// Counts and drops the packets that match the conditions.
 fn count_and_drop(way: Way, drop: DropMethod, conditions: Vec<Stmt>) -> Vec<Rule> {
     count_and_drop_of(way, drop, &Ip::BOTH, conditions)
@@ -291,8 +295,7 @@ fn count_and_drop(way: Way, drop: DropMethod, conditions: Vec<Stmt>) -> Vec<Rule
 
 /// Like [`count_and_drop`], for conditions that only these IP versions can match.
 pub(super) fn count_and_drop_of(way: Way, drop: DropMethod, ips: &[Ip], conditions: Vec<Stmt>) -> Vec<Rule> {
-    let count = Stmt::Count(if way == Way::To { TO } else { FROM });
-    drop_unnoticed(drop, ips, &conditions.into_iter().chain([count]).collect::<Vec<_>>())
+    drop_unnoticed(drop, ips, &conditions.into_iter().chain([count(way)]).collect::<Vec<_>>())
 }
 
 /// Drops packets without counting them.

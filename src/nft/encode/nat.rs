@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use super::parse::{Attributes, family, object};
 use crate::nft::Family;
+use crate::nft::read_address;
 
 /// `enum nft_nat_types`.
 const SNAT: u32 = 0;
@@ -22,13 +23,6 @@ pub enum Dnat {
     },
 }
 
-impl Dnat {
-    /// Converts 4 or 16 bytes.
-    pub fn address(bytes: &[u8]) -> Option<IpAddr> {
-        <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
-    }
-}
-
 /// Recognizes the `dnat` statement and the `DNAT` target of iptables-nft.
 pub fn parse_dnat(message: &[u8]) -> Option<Dnat> {
     let (number, rule) = object(message)?;
@@ -40,7 +34,7 @@ pub fn parse_dnat(message: &[u8]) -> Option<Dnat> {
     let (register, address_size) = (nat.u32(3)?, if nat.u32(2)? == Family::Ip as u32 { 4 } else { 16 });
     // The last expression that loads the address register is the one that the statement uses.
     let loads = expressions(rule).filter_map(|(name, data)| match name.as_str() {
-        "immediate" if data.u32(1) == Some(register) => Dnat::address(data.inside(2).get(1)?).map(Dnat::Address),
+        "immediate" if data.u32(1) == Some(register) => read_address(data.inside(2).get(1)?).map(Dnat::Address),
         "lookup" if data.u32(3) == Some(register) => {
             Some(Dnat::Map { family: family(number)?, table: rule.text(1)?, name: data.text(1)?, address_size })
         }
@@ -58,11 +52,11 @@ pub fn has_snat(message: &[u8]) -> bool {
 pub fn xt_dnat_address(revision: u32, data: &[u8]) -> Option<IpAddr> {
     // Revision 0 is `struct nf_nat_ipv4_multi_range_compat`.
     if revision == 0 {
-        return Dnat::address(data.get(8..12)?);
+        return read_address(data.get(8..12)?);
     }
     // In `struct nf_nat_range`, an IPv4 address is padded with zeros to 16 bytes.
     let address = data.get(4..20)?;
-    Dnat::address(if address[4..] == [0; 12] { &address[..4] } else { address })
+    read_address(if address[4..] == [0; 12] { &address[..4] } else { address })
 }
 
 fn nat_statement(rule: Attributes<'_>, kind: u32) -> Option<Attributes<'_>> {

@@ -1,7 +1,7 @@
 //! A connection that a fault has ended is a hit only once its program has noticed, which may happen after the heal.
 //!
-//! Reading the FIN or the error, or writing, always shows that. So does closing the socket during the fault. After the heal, a close
-//! may be a test's clean-up, so it counts only together with a new connection.
+//! Reading the FIN or the error, or writing, always shows that. So does closing the socket during the fault. After the
+//! heal, a close may be a test's clean-up, so it counts only together with a new connection.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;

@@ -25,7 +25,7 @@ pub(in crate::inject) fn wait_for_pending_acks<'a>(plans: impl Iterator<Item = &
     std::thread::sleep(Duration::from_millis(longest.into()));
 }
 
-pub(super) fn pending_ms(fault: &Fault, table: &SocketTable) -> u32 {
+fn pending_ms(fault: &Fault, table: &SocketTable) -> u32 {
     let is_affected = |flow: Flow| {
         let is_own = fault.is_health_check(flow.source) || fault.is_health_check(flow.destination);
         fault.is_about(flow.source, flow.destination) && !is_own

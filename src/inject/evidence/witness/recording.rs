@@ -10,7 +10,7 @@ use crate::inject::fault_plan::FaultPlan;
 use crate::inject::read::survey::elements;
 use crate::linux::netlink::nft::Nft;
 use crate::linux::netlink::sockets::Ends;
-use crate::nft::Recorded;
+use crate::nft::{Recorded, read_address};
 
 /// One direction of a connection. For a protocol without ports, the ports are meaningless.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -62,8 +62,8 @@ impl Recording {
             Recorded::Data => self.data.extend(parse_flow(key)),
             Recorded::Close => self.closes.extend(parse_flow(key)),
             Recorded::BareAck => self.bare_acks.extend(parse_flow(key)),
-            Recorded::NeighbourRequest => self.neighbour_requests.extend(parse_address(key)),
-            Recorded::HealthCheck => self.health_checks.extend(parse_address(key)),
+            Recorded::NeighbourRequest => self.neighbour_requests.extend(read_address(key)),
+            Recorded::HealthCheck => self.health_checks.extend(read_address(key)),
         }
     }
 
@@ -84,12 +84,5 @@ fn parse_flow(key: &[u8]) -> Option<Flow> {
 /// The port is padded to four bytes.
 fn parse_end(bytes: &[u8]) -> Option<SocketAddr> {
     let (address, [high, low, _, _]) = bytes.split_last_chunk()?;
-    Some(SocketAddr::new(parse_address(address)?, u16::from_be_bytes([*high, *low])))
-}
-
-fn parse_address(bytes: &[u8]) -> Option<IpAddr> {
-    match <[u8; 4]>::try_from(bytes) {
-        Ok(v4) => Some(v4.into()),
-        Err(_) => <[u8; 16]>::try_from(bytes).ok().map(IpAddr::from),
-    }
+    Some(SocketAddr::new(read_address(address)?, u16::from_be_bytes([*high, *low])))
 }

@@ -8,6 +8,7 @@ use anyhow::Result;
 use super::NatRules;
 use crate::linux::netlink::nft::Nft;
 use crate::nft::encode::{Dnat, has_snat, parse_dnat, parse_elements, request_elements, xt_dnat_address};
+use crate::nft::read_address;
 
 /// The name of the iptables target, and the distance from it to the target's data (`struct xt_entry_target`).
 const XT_NAME: &[u8] = b"DNAT\0";
@@ -26,7 +27,7 @@ impl NatRules {
                 Some(Dnat::Map { family, table, name, address_size }) => {
                     let messages = nft.dump(&request_elements(family, &table, &name))?;
                     let elements = messages.iter().flat_map(|message| parse_elements(message));
-                    found.extend(elements.filter_map(|element| Dnat::address(element.data.get(..address_size)?)));
+                    found.extend(elements.filter_map(|element| read_address(element.data.get(..address_size)?)));
                 }
                 None if rule.starts_with(b"nat\0") => found.extend(legacy_destinations(rule)),
                 None => {}

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use super::super::super::key::read_address;
 use super::super::statements::{is_ip, is_tcp, is_udp};
 use super::super::{Ip, Rule, Set, rule};
 use super::flows::{destination, dynamic_set, update};
@@ -26,8 +27,9 @@ pub(super) fn record() -> Vec<Rule> {
 /// Decodes an element of the [`CONTACT_SETS`], whose fields are padded to four bytes.
 pub fn read_contact(key: &[u8]) -> Option<Contact> {
     let (address, [number, _, _, _, port_high, port_low, _, _]) = key.split_last_chunk::<8>()?;
-    let address =
-        <[u8; 4]>::try_from(address).map(Into::into).or_else(|_| <[u8; 16]>::try_from(address).map(Into::into));
     let proto = [Proto::Tcp, Proto::Udp].into_iter().find(|proto| proto.numbers() == [*number])?;
-    Some(Contact { endpoint: SocketAddr::new(address.ok()?, u16::from_be_bytes([*port_high, *port_low])), proto })
+    Some(Contact {
+        endpoint: SocketAddr::new(read_address(address)?, u16::from_be_bytes([*port_high, *port_low])),
+        proto,
+    })
 }

@@ -9,9 +9,10 @@ mod dnat;
 use super::scope::guard_base_chains;
 use super::statements::{accept, goto, has_vlan_tag, is_destination_unreachable, is_ip, is_neighbour_discovery};
 use super::tags::{self, has_tag, lacks_tag};
+use super::verdict_chains::count;
 use super::{
-    Chain, Compiler, FROM, Family, Hook, Ip, Key, Order, Rule, Set, Stmt, TO, Table, Update, Verdict, Way, chain,
-    chains, filled, rule, sets, when, with_extra,
+    Chain, Compiler, Family, Hook, Ip, Key, Order, Rule, Set, Stmt, Table, Update, Verdict, Way, chain, chains, filled,
+    rule, sets, when, with_extra,
 };
 use crate::fault::{DelayLine, Device, Diversion, Link, LinkKind};
 
@@ -216,8 +217,7 @@ impl Compiler<'_> {
             // The kernel would treat a returning frame as addressed to this host.
             let is_for_host = (side == Side::Ingress && link.kind == LinkKind::Ethernet)
                 .then(|| Stmt::Is(Key::PktType, Order::Ne, vec![FOR_OTHER_HOST]));
-            let count = Stmt::Count(if way == Way::To { TO } else { FROM });
-            let actions = [count, mark(line.mark(diversion)), Stmt::Forward(tap.clone())];
+            let actions = [count(way), mark(line.mark(diversion)), Stmt::Forward(tap.clone())];
             rule([is_link].into_iter().chain(is_for_host).chain(actions))
         };
         // Like ARP, neighbour discovery is not delayed. A tagged frame is diverted at the VLAN's own device.

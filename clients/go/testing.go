@@ -171,7 +171,7 @@ func (f *TestFault) Heal() {
 	f.checkUnlessSkipped(err)
 
 	if isPending {
-		// The last cleanup runs first, and another one may close the connection, which counts as a hit.
+		// The last cleanup runs first, and another one may close the connection, which hides that the test has read it.
 		f.t.Cleanup(f.finishAndReport)
 	} else if err == nil {
 		f.finishAndReport()

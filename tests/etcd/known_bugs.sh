@@ -95,6 +95,45 @@ test_a_shared_symptom_is_not_reported_as_the_published_bug() {
   ends 1 grep -E 'REPRODUCED|Published' <<<"$said"
 }
 
+test_a_bug_without_a_link_says_that_no_report_was_found() {
+  echo 'link= control_runs=1' >>toy/bug.sh
+  plan bad good
+  ends 0 known_bug ./toy
+  says 'We found no report of this bug.' 'REPRODUCED on bash'
+  ends 1 grep Published <<<"$said"
+
+  echo 'difference=Trigger' >>toy/bug.sh
+  ends 2 known_bug ./toy
+  says 'sets difference without link'
+}
+
+test_a_client_is_named_and_its_libraries_are_installed_once_for_each_definition() {
+  cat >>toy/bug.sh <<'END'
+client='library 1.0' control_client=tool control_runs=1
+install_libraries() { echo "$1" >>installations && echo pinned >>"$1/library" && test ! -e offline; }
+END
+  sed -i 's|echo $SERVER|cat $LIBRARIES/library|' toy/scenario.toml
+  ends 0 known_bug ./toy --check
+  test ! -e installations
+
+  touch offline
+  ends 3 known_bug ./toy
+  says 'cannot install the libraries of toy'
+
+  rm offline
+  plan 'bad bad bad' 'good good good'
+  ends 0 known_bug ./toy --out records
+  says 'REPRODUCED on library 1.0 with bash' 'control 1, tool with bash'
+  [ "$(grep -cx pinned records/toy-*/bug-1/output/5.txt)" = 1 ]
+  ends 0 known_bug ./toy
+  [ "$(wc -l <installations)" = 2 ]
+
+  echo 'control_client=' >>toy/bug.sh
+  ends 0 known_bug ./toy
+  says 'control 1, library 1.0 with bash'
+  [ "$(wc -l <installations)" = 3 ]
+}
+
 test_a_release_build_is_reused_only_through_cargo() {
   cp "$REPOSITORY/Cargo.toml" .
   unset CARGO_TARGET_DIR

@@ -1,0 +1,24 @@
+# shellcheck shell=bash disable=SC2034
+title="A watcher of Node's etcd3 silently loses events when it is disconnected twice"
+cause="When etcd confirms a resumed watch, the library moves its start revision past the server's current one, before
+  the missed events have arrived. After a second disconnect at that moment, the watch resumes after those events. The
+  cause was found by reading the library."
+fault="The watcher's member looks dead to it for 200 ms of every 500 ms, until the watcher has reconnected 8 times.
+  Another client keeps writing through another member."
+control="etcdctl watches under the same fault, and reconnects as often."
+observation="the watcher missed"
+buggy="[1-9][0-9]* of [1-9][0-9]* acknowledged writes"
+correct="0 of [1-9][0-9]* acknowledged writes"
+
+program=etcd
+etcd3_version=1.1.2
+client="Node's etcd3 $etcd3_version"
+control_client=etcdctl
+needs=(run deb:curl deb:nodejs deb:ca-certificates)
+# NodeSource's nodejs includes npm, and conflicts with Debian's npm.
+command -v npm >/dev/null || needs+=(deb:npm)
+# cockatiel decides when the watcher reconnects.
+install_libraries() {
+  npm install --prefix "$1" --loglevel=error --ignore-scripts --no-audit --no-fund --no-package-lock \
+    "etcd3@$etcd3_version" @grpc/grpc-js@1.14.7 @grpc/proto-loader@0.7.15 cockatiel@3.2.1
+}

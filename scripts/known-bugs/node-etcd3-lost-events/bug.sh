@@ -14,6 +14,7 @@ program=etcd
 etcd3_version=1.1.2
 client="Node's etcd3 $etcd3_version"
 control_client=etcdctl
+attempts=5
 needs=(run deb:curl deb:nodejs deb:ca-certificates)
 # NodeSource's nodejs includes npm, and conflicts with Debian's npm.
 command -v npm >/dev/null || needs+=(deb:npm)

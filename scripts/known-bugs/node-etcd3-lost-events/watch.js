@@ -1,7 +1,6 @@
 // Prints each value that is written to a key: node watch.js ENDPOINT KEY
 // There is no listener for "error", so an error that the watcher reports ends the process and fails the run.
 // @ts-check
-"use strict";
 
 const { Etcd3 } = require("etcd3");
 

@@ -12,6 +12,7 @@ use super::scope::{MovedServers, Program, preload_open_sockets};
 use super::slow::RunningLine;
 use crate::fault::{Fault, Kind, Name, NetnsFacts, Note, ResolvedPeer, in_place};
 use crate::linux::netlink::nft::Nft;
+use crate::linux::netlink::sockets::Ends;
 use crate::nft::{Ruleset, compile};
 
 /// The ruleset for one namespace, and what it was compiled from.
@@ -24,6 +25,8 @@ pub(crate) struct FaultPlan {
     pub(super) peer_pids: Vec<u32>,
     /// Their sockets, by inode.
     pub(super) peer_sockets: HashSet<u32>,
+    /// The ends of the open sockets that had nothing to repeat just before the commit, if the fault can reset them.
+    pub(super) live_senders: HashSet<Ends>,
     /// The addresses that each host name among the peers had.
     pub(super) host_names: Vec<Vec<ResolvedPeer>>,
     /// Whether the target is playdead's own namespace, and its routable addresses carry the traffic with a peer.
@@ -54,6 +57,7 @@ impl FaultPlan {
             rules,
             peer_pids: processes.pids,
             peer_sockets: processes.sockets,
+            live_senders: HashSet::new(),
             host_names: Vec::new(),
             needs_addresses: false,
             notes,

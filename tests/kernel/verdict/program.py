@@ -49,6 +49,18 @@ def connect(host, port=80):
     return connection
 
 
+def in_background(function, *arguments):
+    thread = threading.Thread(target=function, args=arguments, daemon=True)
+    thread.start()
+    return thread
+
+
+def query_until_error(connection):
+    with connection, contextlib.suppress(OSError):
+        while connection.send(b"ping") and connection.recv(100):
+            time.sleep(0.0005)
+
+
 def try_to_connect(host, port=80):
     with contextlib.suppress(OSError):
         socket.create_connection((host, port), timeout=0.3).close()

@@ -235,3 +235,18 @@ test_hush_sees_a_stopped_server_in_another_namespace() {
   eventually has_no_listener 2
   release
 }
+
+# It writes again within microseconds of the commit, gets a reset, and never returns.
+test_a_busy_client_that_is_reset_at_once_counts() {
+  client_and_server
+  busy() {
+    for fault in "dead-process $peer:80" "rebooted $host"; do
+      tell client "thread = in_background(query_until_error, connect('$host'))"
+      # shellcheck disable=SC2086 # A kind and a peer.
+      hold_here $fault
+      tell client 'thread.join()'
+      release
+    done
+  }
+  each_view busy
+}

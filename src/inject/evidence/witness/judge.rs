@@ -3,8 +3,8 @@
 use std::collections::{BTreeSet, HashSet};
 use std::net::IpAddr;
 
+use super::before_commit::may_owe_ack;
 use super::name::Witness;
-use super::pending_acks::may_owe_ack;
 use super::processes::{SocketProcess, SocketProcesses};
 use super::recording::{Flow, Recording};
 use super::sockets::{Phase, SocketTable};
@@ -145,6 +145,9 @@ impl Traffic<'_> {
     }
 
     fn is_new_data(&self, flow: Flow) -> bool {
+        if self.start.reset_at_once.contains(&flow) {
+            return true;
+        }
         !self.had_no_socket(flow) && (!self.may_repeat_old_data(flow) || self.has_written(flow))
     }
 

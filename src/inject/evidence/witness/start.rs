@@ -26,6 +26,8 @@ pub(super) struct Start {
     pub(super) sockets: SocketTable,
     /// The open connections of programs to the peers, from the program's end.
     pub(super) clients: Vec<Flow>,
+    /// The flows whose sockets were live before the commit, and are already gone.
+    pub(super) reset_at_once: HashSet<Flow>,
     /// The target's addresses.
     pub(super) addresses: HashSet<IpAddr>,
     /// The addresses of the linked peers.
@@ -46,9 +48,11 @@ impl Start {
         let fault = &plan.fault;
         let target = &surroundings.target;
         let sockets = SocketTable::read_with_clients(fault, surroundings)?;
+        let live_senders = plan.live_senders.iter().map(|ends| Flow::of_socket(*ends));
 
         let mut start = Self {
             clients: clients(plan, &sockets),
+            reset_at_once: live_senders.filter(|flow| sockets.get(*flow).is_none()).collect(),
             addresses: target.ips()?.into_iter().collect(),
             records_connects: activity == Activity::Steady && blocks_connects(fault) && !plan.facts.translates,
             sockets,

@@ -13,7 +13,8 @@ use crate::recorded_run::{DryRun, DryRunStep, Writes};
 pub(crate) fn check(setup: &Setup, dry_run: bool) -> Result<DryRun> {
     let mut listing = DryRun::default();
     let mut earliest = Duration::ZERO;
-    for round in setup.drill.rounds() {
+    let resolved = setup.resolve_roles()?;
+    for round in resolved.drill.rounds() {
         let writes = check_round(setup, &round, dry_run)?;
         if dry_run {
             listing.add(DryRunStep {
@@ -34,7 +35,7 @@ pub(crate) fn check(setup: &Setup, dry_run: bool) -> Result<DryRun> {
 fn check_round(setup: &Setup, round: &Round, dry_run: bool) -> Result<Writes> {
     let mut parts = Vec::new();
     for fault in round.faults() {
-        let mut prepared = setup.prepare(fault, dry_run, &mut Sockets::default())?;
+        let mut prepared = setup.prepare(round.drill, fault, dry_run, &mut Sockets::default())?;
         if !dry_run {
             prepared.validate()?;
         }

@@ -8,16 +8,18 @@ use anyhow::{Context, Result};
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::guard::{Guard, Script};
 use crate::cleanup::work::WorkDirectory;
+use crate::cluster::Aliases;
 use crate::drill::spec::Drill;
 use crate::fault::{FaultRequest, HitCheck};
 use crate::inject::Sockets;
 use crate::linux::process::privilege::Privilege;
-use crate::ops::{Executor, Injection, PrepareOptions, Prepared, Subject};
+use crate::ops::{self, Executor, Injection, PrepareOptions, Prepared, Subject, Subjects, Targets};
 use crate::record::Record;
 use crate::recorded_run::faults::Faults;
 
-/// A drill whose roles are resolved, and which has at least one target.
+/// A drill that has at least one target.
 pub(crate) struct Setup {
+    /// Its peers and targets may be roles.
     pub(super) drill: Drill,
     pub(super) executor: Executor,
     /// The privileges that the client and the request commands run with.
@@ -25,6 +27,12 @@ pub(crate) struct Setup {
     pub(super) work: WorkDirectory,
     /// The working directory of those commands.
     directory: PathBuf,
+}
+
+/// A drill with nodes in place of its roles.
+pub(super) struct Resolved {
+    pub(super) drill: Drill,
+    pub(super) roles: Aliases,
 }
 
 /// What one round works with. Rounds can run at the same time, so each has its own faults and its own step.
@@ -45,9 +53,33 @@ impl Setup {
         Ok(Self { drill, executor, privilege, work: WorkDirectory::choose(), directory })
     }
 
-    /// Prepares a fault on the targets of the drill.
-    pub(super) fn prepare(&self, request: FaultRequest, dry_run: bool, sockets: &mut Sockets) -> Result<Prepared> {
-        let subject = Subject::Fault { request, selectors: self.drill.selectors.clone(), seed: 0 };
+    /// Looks up which nodes have the drill's roles now.
+    pub(super) fn resolve_roles(&self) -> Result<Resolved> {
+        let cluster = &self.executor.cluster;
+        let mut drill = self.drill.clone();
+        let mut roles = Aliases::default();
+        if !ops::roles(cluster, &drill.request, &drill.selectors).is_empty() {
+            let peers = drill.request.peers_and_filters().cloned().collect();
+            roles = self.executor.resolve_roles(Subjects { peers, selectors: drill.selectors.clone() })?;
+            ops::expand_aliases(&roles, &mut drill.request, &mut drill.selectors);
+        }
+
+        if drill.selectors.iter().any(|selector| selector.is_remote(cluster)) {
+            // A remote commit is scheduled ahead, which would distort the times.
+            Targets::open(cluster, &drill.selectors)?.require_local("drill")?;
+        }
+        Ok(Resolved { drill, roles })
+    }
+
+    /// Prepares a fault on the targets of a resolved drill.
+    pub(super) fn prepare(
+        &self,
+        drill: &Drill,
+        request: FaultRequest,
+        dry_run: bool,
+        sockets: &mut Sockets,
+    ) -> Result<Prepared> {
+        let subject = Subject::Fault { request, selectors: drill.selectors.clone(), seed: 0 };
         let options =
             PrepareOptions { dry_run, is_step: true, hit_check: HitCheck::Observed, ..PrepareOptions::default() };
         self.executor.prepare(&Injection { subject, flap: None }, options, sockets)

@@ -62,6 +62,10 @@ impl ObserverHandle {
         })
     }
 
+    pub(crate) fn is_peer_absent(&mut self) -> Result<bool> {
+        self.call(ObserverCall::IsPeerAbsent, |observer| observer.is_peer_absent())
+    }
+
     pub(crate) fn sample(&mut self) -> Result<Sample> {
         self.call(ObserverCall::Sample, ClientObserver::sample)
     }

@@ -1,5 +1,6 @@
 //! The result of one round of a drill. Its fields are documented in `docs/json.md`.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 
@@ -15,6 +16,8 @@ const NOTABLE_PAUSE_MS: f64 = 500.0;
 pub(crate) struct RoundReport {
     /// A name from `--kinds`, or `no-fault`.
     pub(crate) kind: &'static str,
+    /// The nodes that the drill's roles stood for in this round.
+    pub(crate) roles: BTreeMap<String, Vec<String>>,
     pub(crate) result: RoundResult,
     /// Why the round did not pass.
     pub(crate) reasons: Vec<String>,
@@ -26,6 +29,8 @@ pub(crate) struct RoundReport {
     pub(crate) closed_ms: Option<f64>,
     /// If the client did not recover, this includes the time from its last success to the end of the round.
     pub(crate) longest_gap_ms: f64,
+    /// Whether the client had no success for as long as the fault lasted.
+    pub(crate) down_throughout: bool,
     /// For how long drill itself did not observe the client. The other times may be off by this much.
     pub(crate) paused_ms: f64,
     /// From the heal, or from the injection of a fault that is never healed. `None` if the client did not recover.
@@ -44,6 +49,8 @@ pub(crate) struct RoundReport {
     pub(crate) failover_to: Option<SocketAddr>,
     /// Whether it did so without any server.
     pub(crate) offline: bool,
+    /// The other server with which the client worked steadily at the end of the fault, with or without earlier errors.
+    pub(crate) moved_to: Option<SocketAddr>,
     /// The last line that counted as a success under the fault, so that the user can check the failover.
     pub(crate) failover_line: Option<String>,
     /// How a long-running client first exited.
@@ -92,6 +99,22 @@ pub(crate) struct StuckConnection {
     pub(crate) pid: Option<u32>,
     pub(crate) process: Option<String>,
     pub(crate) waited_ms: f64,
+    /// What the kernel was going to send by itself at the end of that wait.
+    pub(crate) timer: Option<&'static str>,
+    /// The time that was left until then.
+    pub(crate) timer_ms: Option<f64>,
+}
+
+impl StuckConnection {
+    pub(crate) fn describe_timer(&self) -> String {
+        let Some((timer, ms)) = self.timer.zip(self.timer_ms) else { return "no timer".into() };
+        let seconds = ms / 1e3;
+        if seconds < 120.0 {
+            format!("{timer} in {seconds:.1} s")
+        } else {
+            format!("{timer} in {:.0} min", seconds / 60.0)
+        }
+    }
 }
 
 impl fmt::Display for StuckConnection {
@@ -105,13 +128,16 @@ impl RoundReport {
     /// What the times do not show, one sentence each.
     pub(crate) fn remarks(&self) -> Vec<String> {
         let is_passed = self.result == RoundResult::Passed;
-        let hung = self.stuck.first().map_or("the client".into(), ToString::to_string);
+        let with_timer = |stuck: &StuckConnection| format!("{stuck} ({})", stuck.describe_timer());
+        let hung = self.stuck.first().map_or("the client".into(), with_timer);
+        let source = self.failover_to.or(self.moved_to);
+        let roles = self.roles.iter().map(|(role, nodes)| format!("{role} = {}", nodes.join(", ")));
         let (idle, line) = (self.idle_connections, self.failover_line.as_ref());
         let remarks = [
             (is_passed && self.hung)
                 .then(|| format!("{hung} hung until the heal; --notice-within would fail this round")),
             self.exited.as_ref().map(|exited| format!("drill restarted the client, which {exited}")),
-            self.failover_to.map(|endpoint| format!("under the fault, the client exchanged data with {endpoint}")),
+            source.map(|endpoint| format!("under the fault, the client exchanged data with {endpoint}")),
             line.map(|line| format!("counted as a success under the fault: {line}")),
             (idle > 0)
                 .then(|| format!("dead idle connections, which the client will notice only when it uses them: {idle}")),
@@ -121,7 +147,7 @@ impl RoundReport {
             }),
             self.hint.map(|hint| format!("hint: {hint}")),
         ];
-        remarks.into_iter().flatten().collect()
+        roles.chain(remarks.into_iter().flatten()).collect()
     }
 
     pub(super) fn texts(&mut self) -> Vec<&mut String> {

@@ -127,6 +127,7 @@ fn call_observer(slot: &mut Option<ObserverHandle>, call: ObserverCall) -> Resul
         ObserverCall::Add(pid) => json!(observer.add(pid)?),
         ObserverCall::Follow(endpoints) => json!(observer.follow(&endpoints)?),
         ObserverCall::Unfollow => json!(observer.unfollow()?),
+        ObserverCall::IsPeerAbsent => json!(observer.is_peer_absent()?),
         ObserverCall::Sample => json!(observer.sample()?),
         ObserverCall::End => json!(slot.take().map(drop)),
     })

@@ -18,6 +18,7 @@ mod victims;
 testkit::shell_modules!(
     aliases,
     configurations,
+    drill,
     follower,
     known_bugs,
     pasted_input,

@@ -84,6 +84,12 @@ pub(crate) struct DrillArgs {
     /// It also applies to each stuck run, request or connection. Without this option, the limit is --timeout.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) recover_within: Option<Duration>,
+    /// Limit for the time between two successes, to require a failover.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub(crate) max_gap: Option<Duration>,
+    /// Separate limit for stuck connections.
+    #[arg(long, value_name = "DURATION", value_parser = duration, hide_short_help = true)]
+    pub(crate) stuck_within: Option<Duration>,
     /// Delay of slow in each direction [default: 500ms].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) delay: Option<Duration>,

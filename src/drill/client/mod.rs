@@ -160,6 +160,10 @@ impl<'a> Client<'a> {
         if followed.is_empty() { Ok(()) } else { self.launcher.observer.unfollow() }
     }
 
+    pub(super) fn is_peer_absent(&mut self) -> Result<bool> {
+        self.launcher.observer.is_peer_absent()
+    }
+
     pub(super) fn last_line(&self) -> Option<String> {
         self.run.as_ref().map_or_else(|| self.last_line.as_deref().map(message), |(process, _)| process.last_line())
     }

@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use crate::fault::Contact;
 use crate::inject::{Exchange, Flow, PeerConnection, Sample};
-use crate::linux::netlink::sockets::TcpActivity;
+use crate::linux::netlink::sockets::{TcpActivity, TcpTimer};
 
 /// The longest time for which Linux delays an ACK.
 const MAX_ACK_DELAY: Duration = Duration::from_millis(200);
+/// Two samples of one timer can disagree by this much about when it expires.
+const TIMER_JITTER: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone, Default)]
 pub(in crate::drill) struct Activity {
@@ -20,6 +22,10 @@ pub(in crate::drill) struct Activity {
     sample_times: Vec<Duration>,
     /// See [`Sample::blind_spot`].
     pub(super) blind_spot: Option<String>,
+    /// The first [`Sample::outside_scope`].
+    pub(super) outside_scope: Option<String>,
+    /// The latest [`Sample::listening_port`].
+    pub(in crate::drill) listening_port: Option<u16>,
     /// The other programs that count as part of the client.
     pub(in crate::drill) followed: Vec<String>,
 }
@@ -38,17 +44,33 @@ pub(super) struct Connection {
     pub(super) last: PeerConnection,
     pub(super) first_seen: Duration,
     pub(super) last_seen: Duration,
-    /// The last sample in which it was connecting or established, and had never received data.
-    pub(super) last_without_data: Option<Duration>,
     /// The last sample in which neither end had closed or reset it.
     pub(super) last_established: Duration,
     /// The first sample after the client closed it.
     pub(super) closed: Option<Duration>,
     /// The samples that showed new data from the peer.
     pub(super) receipts: Vec<Duration>,
-    /// The samples that showed new data from the client.
-    pub(super) writes: Vec<Duration>,
+    pub(super) transfers: Vec<Transfer>,
     pub(super) waits: Vec<Wait>,
+    /// The samples in which its timer changed.
+    timers: Vec<TimerChange>,
+}
+
+/// The new data that one sample has shown on a connection.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Transfer {
+    pub(super) at: Duration,
+    pub(super) bytes_written: u64,
+    pub(super) segments_sent: u64,
+    /// A message that fills several segments counts once.
+    pub(super) messages_received: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct TimerChange {
+    at: Duration,
+    timer: Option<TcpTimer>,
+    expiry: Duration,
 }
 
 /// The samples in which the client's last write had no reply. The next write begins a new wait.
@@ -77,6 +99,9 @@ impl Activity {
             exchange,
         }));
         self.blind_spot = sample.blind_spot;
+        self.outside_scope = self.outside_scope.take().or(sample.outside_scope);
+        self.listening_port = sample.listening_port.or(self.listening_port);
+
         let mut previous = std::mem::take(&mut self.open);
         for seen in sample.connections {
             let inode = seen.tcp.inode;
@@ -128,6 +153,18 @@ impl Activity {
         self.exchanges.iter().any(|timed| timed.exchange.is_peer)
     }
 
+    pub(in crate::drill) fn has_peer_answered(&self) -> bool {
+        self.exchanges(Flow::Received).any(|timed| timed.exchange.is_peer)
+            || self.connections.iter().any(|connection| connection.last.tcp.is_established)
+    }
+
+    /// The open connections that the client has written to or read from after `since`.
+    pub(super) fn connections_used_since(&self, since: Duration) -> impl Iterator<Item = &Connection> {
+        self.open_connections().filter(move |connection| {
+            connection.current_wait().is_some_and(|wait| wait.from > since) || connection.receipts.last() > Some(&since)
+        })
+    }
+
     fn open_connections(&self) -> impl Iterator<Item = &Connection> {
         self.open.values().map(|position| &self.connections[*position])
     }
@@ -160,30 +197,42 @@ impl Activity {
     /// Whether there is a connection that the client has written to or read from after `since`, and each of those waits
     /// for the reply to a request that the peer has acknowledged.
     pub(in crate::drill) fn are_requests_acknowledged(&self, since: Duration) -> bool {
-        let wait = |connection: &Connection| connection.current_wait().filter(|wait| wait.from > since);
-        let is_used =
-            |connection: &&Connection| wait(connection).is_some() || connection.receipts.last() > Some(&since);
-        let mut used = self.open_connections().filter(is_used).peekable();
-        used.peek().is_some() && used.all(|one| wait(one).is_some() && !one.last.tcp.is_unacknowledged())
+        let is_acknowledged = |connection: &Connection| {
+            connection.current_wait().is_some_and(|wait| wait.from > since) && !connection.last.tcp.is_unacknowledged()
+        };
+        let mut used = self.connections_used_since(since).peekable();
+        used.peek().is_some() && used.all(is_acknowledged)
     }
 }
 
 impl Connection {
     fn new(at: Duration, seen: &PeerConnection) -> Self {
-        let tcp = TcpActivity { written: 0, acknowledged: 0, received: 0, bare_acks: 0, ..seen.tcp };
-        let last = PeerConnection { tcp, ..seen.clone() };
-        let (receipts, writes, waits) = Default::default();
+        let tcp = TcpActivity {
+            written: 0,
+            acknowledged: 0,
+            received: 0,
+            bare_acks: 0,
+            segments_sent: 0,
+            segments_received: 0,
+            ..seen.tcp
+        };
         Self {
-            last,
+            last: PeerConnection { tcp, ..seen.clone() },
             first_seen: at,
             last_seen: at,
-            last_without_data: None,
             last_established: at,
             closed: None,
-            receipts,
-            writes,
-            waits,
+            receipts: Vec::new(),
+            transfers: Vec::new(),
+            waits: Vec::new(),
+            timers: Vec::new(),
         }
+    }
+
+    /// The timer that was pending at this time, and how long it still had to run.
+    pub(super) fn timer_at(&self, at: Duration) -> Option<(TcpTimer, Duration)> {
+        let change = self.timers.iter().rfind(|change| change.at <= at)?;
+        Some((change.timer?, change.expiry.saturating_sub(at)))
     }
 
     pub(super) fn lifetime(&self) -> Duration {
@@ -214,14 +263,37 @@ impl Connection {
             self.waits.push(Wait { from: continued.map_or(at, |wait| wait.from), until: at, unacknowledged });
         }
         self.receipts.extend(has_received.then_some(at));
-        self.writes.extend(has_written.then_some(at));
-        if (now.is_connecting || now.is_established) && now.received == 0 {
-            self.last_without_data = Some(at);
+        if has_written || has_received {
+            self.transfers.push(Transfer::between(at, &before, &now));
         }
+        self.update_timer(at, &now);
         if now.is_established {
             self.last_established = at;
         }
         (self.last, self.last_seen) = (seen, at);
+    }
+
+    fn update_timer(&mut self, at: Duration, now: &TcpActivity) {
+        let (timer, left) = now.timer.unzip();
+        let expiry = left.map(|left| at + left).unwrap_or_default();
+        let is_same = |last: &TimerChange| last.timer == timer && last.expiry.abs_diff(expiry) <= TIMER_JITTER;
+        if !self.timers.last().is_some_and(is_same) {
+            self.timers.push(TimerChange { at, timer, expiry });
+        }
+    }
+}
+
+impl Transfer {
+    fn between(at: Duration, before: &TcpActivity, now: &TcpActivity) -> Self {
+        let bytes_received = now.received.saturating_sub(before.received);
+        let segments_received = u64::from(now.segments_received.wrapping_sub(before.segments_received));
+        let full_segments = bytes_received / u64::from(now.segment_size.max(1));
+        Self {
+            at,
+            bytes_written: now.written.saturating_sub(before.written),
+            segments_sent: now.segments_sent.wrapping_sub(before.segments_sent).into(),
+            messages_received: segments_received.saturating_sub(full_segments).max(bytes_received.min(1)),
+        }
     }
 }
 

@@ -109,10 +109,12 @@ fn undecided(report: RoundReport, trace: &Trace) -> RoundReport {
         paused_ms,
         partial_recovery: false,
         hung: false,
+        down_throughout: false,
         stuck: Vec::new(),
         failed_over: false,
         failover_to: None,
         offline: false,
+        moved_to: None,
         ..report
     }
 }

@@ -1,51 +1,147 @@
-//! Advice for the user on a round.
+//! Advice for the user on a round. drill cannot know the client's settings, so each hint starts from what it has seen.
 
+use super::activity::Connection;
 use super::measured::Measured;
-use super::stalls::Stall;
+use super::stalls::{Stall, Stalled};
 use super::{Doubt, Evidence, MARGIN};
 use crate::drill::spec::DrillKind;
+use crate::inject::Flow;
 
 impl Evidence<'_> {
-    /// `stall` is an operation or a connection that has stalled for too long.
+    /// `stall` is the first one that has lasted too long.
     pub(super) fn hint(&self, measured: &Measured, stall: Option<&Stall>) -> Option<&'static str> {
-        let (kind, hangs) = (self.fault.kind, measured.hangs());
         let is_late = self.late_notice(measured, None).is_some();
+        let has_excessive_gap = self.excessive_gap().is_some();
         let recovers_late = self.late_recovery(measured, None).is_some();
-        let drops_packets = kind == DrillKind::DeadHost || kind.loses_connections();
-        Some(match kind {
-            _ if measured.works_without_error() && is_late && self.pace.period + MARGIN >= measured.silence => {
-                "the client's operations are too far apart for this limit"
-            }
-            DrillKind::HungProcess if hangs => "set a request timeout; TCP settings cannot detect a hung process",
-            DrillKind::PowerCycle if hangs && measured.first_error.is_none() && measured.recovery.is_none() => {
-                "enable TCP keepalive or heartbeats; a client that waits for data never learns of a reboot"
-            }
-            _ if hangs && drops_packets => {
-                "set a request timeout, or TCP_USER_TIMEOUT, keepalive and a connect timeout"
-            }
-            DrillKind::DeadProcess if hangs => "the client may be ignoring the closed connection",
-            _ if stall.is_some_and(|stall| stall.is_of_connection_opened_after(self.fault.injected)) => {
-                "set a connect timeout that also covers the handshake"
-            }
-            _ if stall.is_some() && !hangs && !is_late && measured.recovery.is_some() => {
-                "set a timeout on every operation, including pooled ones, and close the connection when it expires"
-            }
-            _ if recovers_late && drops_packets => {
-                "close a connection after a timeout instead of reusing it, or enable pings (HTTP/2, gRPC)"
-            }
-            _ if recovers_late => "reconnect after an error, and limit the backoff between attempts",
-            _ if is_late => "shorten the client's timeouts, including its retries",
-            DrillKind::HungProcess | DrillKind::DeadHost if self.has_tested_only_connecting() => {
+
+        let is_usual_pace = measured.works_without_error() && self.pace.period + MARGIN >= measured.silence;
+        if is_usual_pace && (is_late || has_excessive_gap) {
+            return Some("the client's operations are too far apart for this limit");
+        }
+        if measured.hangs() {
+            return Some(self.hang_hint(stall));
+        }
+        if (stall.is_some() || recovers_late) && self.sockets.connections.iter().any(|one| self.is_stuck_reconnect(one))
+        {
+            return Some(
+                "a new connection kept waiting for its first reply; set a connect timeout that also covers the handshake",
+            );
+        }
+        if recovers_late {
+            return Some(self.recovery_hint());
+        }
+        if is_late {
+            return Some("the client reacted, but too late; shorten its timeouts, including its retries");
+        }
+        if let Some(stall) = stall {
+            return Some(self.stall_hint(stall));
+        }
+        if has_excessive_gap {
+            return Some(self.gap_hint());
+        }
+        if matches!(self.fault.kind, DrillKind::HungProcess | DrillKind::DeadHost) && self.has_tested_only_connecting()
+        {
+            return Some(
                 "the fault interrupted no open connection, so a connect timeout may be enough to pass; use a slower \
-                 operation, such as a query that sleeps"
+                 operation, such as a query that sleeps",
+            );
+        }
+        None
+    }
+
+    /// For a client that showed no reaction under the fault.
+    fn hang_hint(&self, stall: Option<&Stall>) -> &'static str {
+        let waits_on_stream = stall.and_then(Stall::connection).is_some_and(|connection| self.is_stream(connection));
+        if self.has_retried() {
+            "the client kept retrying without reporting an error; limit its retries, or set an overall deadline"
+        } else if self.fault.kind == DrillKind::DeadProcess {
+            "the client may be ignoring the closed connection"
+        } else if waits_on_stream {
+            "the client waited on a silent stream, which a request timeout does not cover; enable heartbeats or pings \
+             that expect a reply"
+        } else if self.fault.kind == DrillKind::HungProcess {
+            "nothing ended the wait for a reply; that takes a request timeout in the client, because server-side \
+             timeouts and TCP settings cannot detect a hung process"
+        } else {
+            "nothing ended the wait for the peer; that takes a request timeout in the client, or TCP_USER_TIMEOUT, \
+             keepalive and a connect timeout"
+        }
+    }
+
+    /// Whether the client itself gave up a connection under the fault, or connected to the peer again and was refused.
+    fn has_retried(&self) -> bool {
+        let during = self.fault.active + MARGIN..self.fault.ended();
+        if self.fault.kind == DrillKind::DeadProcess {
+            return self
+                .sockets
+                .exchanges(Flow::Sent)
+                .any(|timed| timed.exchange.is_peer && during.contains(&timed.after));
+        }
+        self.sockets.connections.iter().any(|connection| connection.closed.is_some_and(|at| during.contains(&at)))
+    }
+
+    /// Whether the client opened the connection under the fault, and then waited too long for any data on it.
+    fn is_stuck_reconnect(&self, connection: &Connection) -> bool {
+        let limit = self.limits.notice.unwrap_or(self.fault.down / 2);
+        let first_data = connection.receipts.first().copied().unwrap_or(connection.last_seen);
+        connection.first_seen > self.fault.injected && first_data > connection.first_seen + limit
+    }
+
+    fn recovery_hint(&self) -> &'static str {
+        let stalls = self.stalls_after_fault();
+        let is_old = |connection: &Connection| connection.first_seen <= self.fault.injected;
+        let holds_dead_connection = stalls.iter().any(|stall| stall.is_open && stall.connection().is_some_and(is_old));
+        let since = self.fault.earliest_recovery() + MARGIN;
+        if holds_dead_connection {
+            "the client kept a dead connection; close it after a timeout instead of reusing it, or enable pings \
+             (HTTP/2, gRPC)"
+        } else if self.sockets.peer_contacts(since).is_empty() {
+            "the client stopped contacting the peer; reconnect after an error, and limit the backoff between attempts"
+        } else {
+            "the client was slow to use the peer again; shorten its timeouts, and its backoff between attempts"
+        }
+    }
+
+    /// For a client that noticed the fault and recovered in time, apart from this stall.
+    fn stall_hint(&self, stall: &Stall) -> &'static str {
+        match stall.subject {
+            Stalled::Output => {
+                "the client noticed the fault, but its next call blocked or retried silently; set a deadline that \
+                 includes reconnecting, and report each failed call"
             }
-            _ => return None,
-        })
+            Stalled::Connection(connection) if connection.closed.is_some() && !stall.is_open => {
+                "this connection has a longer timeout than the client's other work; shorten it, or allow it with \
+                 --stuck-within"
+            }
+            Stalled::Connection(connection) if self.is_stream(connection) => {
+                "this stream stayed silent, which a request timeout does not cover; enable heartbeats or pings that \
+                 expect a reply, or allow slower ones with --stuck-within"
+            }
+            Stalled::Connection(_) => {
+                "the client's timeouts did not end the wait on this connection; check pooled and background \
+                 operations, and use --stuck-within if it may wait longer, as a monitor does"
+            }
+            Stalled::Operation | Stalled::Unobserved => {
+                "only some operations timed out; the others may have waited for a connect, a pool or a retry"
+            }
+        }
+    }
+
+    fn gap_hint(&self) -> &'static str {
+        let during = self.fault.active..self.fault.ended();
+        let mut sent = self.sockets.exchanges(Flow::Sent).filter(|timed| during.contains(&timed.after));
+        if self.is_down_throughout() && !sent.any(|timed| self.is_with_other_server(timed.exchange)) {
+            "the client noticed the fault, but tried no other server; give it all endpoints, and make it switch after \
+             an error"
+        } else {
+            "the client was slow to work without the peer; shorten its timeouts, and its backoff between attempts"
+        }
     }
 
     pub(super) fn untested_hint(&self, doubt: Option<Doubt>) -> Option<&'static str> {
         let fault = self.fault;
         fault.evidence.early_ends.is_empty().then_some(match (doubt, fault.kind) {
+            _ if self.sockets.outside_scope.is_some() => "run the drill without --jobs and --scope",
             _ if fault.missed_error.is_some() => "match errors with --error, or this line with --ok if it is a success",
             (Some(Doubt::NoSource), _) => "if the client prints errors or its status on stdout, use --ok and --error",
             (Some(Doubt::NoEvidence), _) => "run `playdead doctor` to check this host's support for scopes",

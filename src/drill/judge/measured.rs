@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Assume, Evidence, FaultHistory, MARGIN};
+use super::{Evidence, FaultHistory, MARGIN};
 
 /// Times count from the injection, except for the recovery.
 pub(super) struct Measured<'a> {
@@ -72,13 +72,7 @@ impl<'a> Measured<'a> {
 fn works_at_heal(evidence: &Evidence) -> bool {
     let Evidence { trace, fault, pace, assume, .. } = *evidence;
     let end = fault.ended();
-    let Some(last) = trace.successes().rfind(|at| *at < end) else { return false };
-
-    // An early success may report an operation that was complete before the injection.
-    let delay = if assume == Assume::Worst { trace.pauses.just_before(last) } else { Duration::ZERO };
-    if last < fault.active + pace.period + MARGIN + delay {
-        return false;
-    }
+    let Some(last) = evidence.last_success_during_fault() else { return false };
 
     // Under the fault, each operation may take longer, e.g. because it tries the failed peer first.
     let usual_gap = trace.longest_gap(fault.injected, last, assume.opposite());

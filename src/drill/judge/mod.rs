@@ -3,9 +3,11 @@
 
 mod activity;
 mod bounds;
+mod gaps;
 mod hint;
 mod measured;
 mod missed;
+mod overdue;
 mod pauses;
 mod reasons;
 mod stalls;
@@ -13,7 +15,10 @@ mod stalls;
 mod tests;
 mod trace;
 mod traffic;
+mod usage;
+mod verdict;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 pub(super) use self::activity::Activity;
@@ -21,16 +26,14 @@ pub(super) use self::bounds::unobserved;
 use self::measured::Measured;
 pub(super) use self::missed::RELIABLY_INTERRUPTIBLE;
 pub(super) use self::pauses::Assume;
-use self::stalls::{Stall, describe, longer_than, stuck_connections};
+use self::stalls::{Stall, Stalled};
 pub(super) use self::trace::{Observed, Streak, Trace};
 use crate::drill::spec::{DrillKind, Limits};
-use crate::inject::{FaultEvidence, Verdict};
-use crate::record::{EvidenceKind, RoundReport, RoundResult};
+use crate::inject::FaultEvidence;
+use crate::record::{RoundReport, RoundResult};
 
 /// Allows for scheduling delays when gaps are compared.
 const MARGIN: Duration = Duration::from_millis(250);
-/// Maximum number of stuck connections in a report.
-const MAX_STUCK: usize = 20;
 
 /// How a working client behaves.
 #[derive(Debug, Clone, Copy)]
@@ -82,6 +85,8 @@ pub(super) struct FaultHistory {
     pub(super) evidence: FaultEvidence,
     /// A line under the fault that looks like an error, but was not counted as one.
     pub(super) missed_error: Option<String>,
+    /// The ports on which another host counts as a server like the peer, and not as a proxy in front of it.
+    pub(super) server_ports: BTreeSet<u16>,
 }
 
 impl FaultHistory {
@@ -121,7 +126,7 @@ pub(super) struct Evidence<'a> {
 enum Doubt {
     /// The fault matched no packets, or none of the client.
     NoTraffic,
-    /// The client contacted the peer, but its work did not depend on it.
+    /// The client's work did not depend on the peer.
     PeerUnused,
     /// The client received no data that could have served its successes.
     NoSource,
@@ -142,7 +147,7 @@ pub(super) fn skipped(kind: DrillKind) -> RoundReport {
     RoundReport { kind: kind.name(), result: RoundResult::Skipped, hint, ..RoundReport::default() }
 }
 
-impl<'a> Evidence<'a> {
+impl Evidence<'_> {
     /// Whether the fault has lasted long enough.
     pub(super) fn is_fault_over(&self) -> bool {
         let FaultHistory { kind, active, planned_end, end, .. } = *self.fault;
@@ -150,7 +155,7 @@ impl<'a> Evidence<'a> {
             return false;
         }
         let may_still_react = self.is_within_notice_limit() && Measured::new(self).hangs();
-        !kind.is_healed() || !(may_still_react || self.is_notice_undecided())
+        !kind.is_healed() || !(may_still_react || self.is_stall_undecided() || self.is_gap_undecided())
     }
 
     /// Whether the client has had less time under the fault than it may take. After `--down`, only a pause causes that.
@@ -158,26 +163,33 @@ impl<'a> Evidence<'a> {
         self.limits.notice.is_some_and(|limit| self.since_injection(self.fault.ended()) < limit)
     }
 
-    /// Whether to extend the fault, because a stall is still within the notice limit. This applies to the connections
-    /// from before the fault, to all stalls from its first half, and to the first operation under it.
-    fn is_notice_undecided(&self) -> bool {
-        let (fault, stalls) = (self.fault, self.stalls_during_fault());
-        let first_operation = self.trace.operations().iter().map(|one| one.start).find(|start| *start > fault.active);
-        let early = ((fault.active + fault.planned_end) / 2).max(first_operation.unwrap_or_default());
-        let is_old = |stall: &Stall| stall.connection.is_some_and(|connection| connection.first_seen <= fault.injected);
-        let latest_start = |stall: &Stall| {
-            let planned = if is_old(stall) { fault.planned_end } else { early };
-            planned + self.trace.pauses.paused(fault.active, stall.from)
-        };
-        self.limits.notice.is_some()
-            && longer_than(&stalls, self.limits.notice).is_empty()
-            && stalls.iter().any(|stall| stall.is_open && stall.from <= latest_start(stall))
+    /// Whether to extend the fault, because a stall is still within its limit.
+    fn is_stall_undecided(&self) -> bool {
+        let stalls = self.stalls_during_fault();
+        let limits = self.limits_during_fault();
+        limits.overdue(&stalls).is_empty()
+            && stalls.iter().any(|stall| stall.is_open && limits.of(stall).is_some() && self.must_decide(stall))
     }
 
-    /// Whether something is stalled that may still end within the recovery limit.
+    /// The fault cannot be extended for every stall, or it would never end. It is for the connections from before it,
+    /// for all stalls from its first half, for the first operation under it, and for the silence after the first error.
+    fn must_decide(&self, stall: &Stall) -> bool {
+        let fault = self.fault;
+        let first = match stall.subject {
+            Stalled::Connection(_) => Some(fault.planned_end),
+            Stalled::Output => self.trace.first_error(fault.requested).map(|(at, _)| at),
+            Stalled::Operation | Stalled::Unobserved => {
+                self.trace.operations().iter().map(|operation| operation.start).find(|start| *start > fault.active)
+            }
+        };
+        let middle = (fault.active + fault.planned_end) / 2;
+        stall.from <= middle.max(first.unwrap_or_default()) + self.trace.pauses.paused(fault.active, stall.from)
+    }
+
+    /// Whether something is stalled that may still end within its limit.
     pub(super) fn is_recovery_undecided(&self) -> bool {
-        let (stalls, limit) = (self.stalls_after_fault(), self.limits.for_recovery());
-        longer_than(&stalls, Some(limit)).is_empty() && stalls.iter().any(|stall| stall.is_open)
+        let stalls = self.stalls_after_fault();
+        self.limits_after_fault().overdue(&stalls).is_empty() && stalls.iter().any(|stall| stall.is_open)
     }
 
     /// Whether the client reports successes, but the verdict still needs traffic to confirm them.
@@ -187,93 +199,9 @@ impl<'a> Evidence<'a> {
         measured.recovery.is_none() && self.doubt(&measured).is_none_or(may_be_failover)
     }
 
-    fn judge_case(&self) -> RoundReport {
-        let (Self { trace, fault, limits, .. }, measured) = (*self, Measured::new(self));
-        let during = self.stalls_during_fault();
-        let past_notice_limit = longer_than(&during, limits.notice);
-        let recovery_limit = limits.for_recovery().saturating_sub(self.hidden_recovery_time());
-        let past_recovery_limit = longer_than(&self.stalls_after_fault(), Some(recovery_limit));
-        let hung_stalls =
-            if limits.notice.is_some() { past_notice_limit.clone() } else { self.lasting_until_heal(&during) };
-        let is_stuck = !hung_stalls.is_empty() || !past_recovery_limit.is_empty();
-        // A stuck connection shows that the fault has affected the client.
-        let doubt = self.doubt(&measured).filter(|_| past_notice_limit.is_empty() && past_recovery_limit.is_empty());
-        let doubt = if fault.evidence.verdict() == Verdict::Untested { Some(Doubt::NoTraffic) } else { doubt };
-
-        let exited = trace.since(fault.requested).iter().find(|sample| matches!(sample.observed, Observed::Exit(_)));
-        let mut failures = Vec::from_iter(self.late_notice(&measured, describe(&past_notice_limit)));
-        let was_healed_in_time = !self.is_excused_by_late_heal();
-        let is_beyond_healing = past_recovery_limit.iter().any(|stall| self.is_beyond_healing(stall));
-        if was_healed_in_time || is_beyond_healing {
-            failures.extend(self.late_recovery(&measured, describe(&past_recovery_limit)));
-        }
-        let exit_counts = exited.is_some_and(|exit| was_healed_in_time || self.overrun(exit.at).is_zero());
-        if exit_counts && !limits.allows_restart {
-            failures.push("the client exited; use --allow-restart if a supervisor would restart it".into());
-        }
-        // The final lines of a client that has exited often look like errors.
-        let untested =
-            self.untested(doubt, fault.missed_error.as_ref().filter(|_| exited.is_none() || limits.allows_restart));
-        let (result, reasons) = match failures {
-            _ if !untested.is_empty() => (RoundResult::Untested, untested),
-            failures if failures.is_empty() => (RoundResult::Passed, failures),
-            failures => (RoundResult::Failed, failures),
-        };
-        let is_tested = result != RoundResult::Untested;
-        let is_unaffected = is_tested && measured.works_without_error() && !is_stuck && fault.kind != DrillKind::Slow;
-        let source = self.source_during_fault().filter(|_| is_unaffected);
-        let last_success_before = trace.successes().rfind(|at| *at < fault.injected).unwrap_or(fault.injected);
-        let ((successes, errors), missing) = (trace.counts(), self.missing_evidence());
-        let mut stuck = stuck_connections(&[&past_recovery_limit[..], &hung_stalls].concat());
-        stuck.truncate(MAX_STUCK);
-        RoundReport {
-            kind: fault.kind.name(),
-            result,
-            reasons,
-            hint: if is_tested {
-                self.hint(&measured, hung_stalls.first().or(past_recovery_limit.first()))
-            } else {
-                self.untested_hint(doubt)
-            },
-            first_error_ms: measured.first_error.map(|(after, _)| ms(after)),
-            first_error: measured.first_error.map(|(_, message)| message.to_owned()),
-            closed_ms: measured.closed.map(ms),
-            longest_gap_ms: ms(trace.longest_gap(last_success_before, fault.end, Assume::Worst)),
-            paused_ms: ms(trace.pauses.paused(fault.mid_run.unwrap_or(fault.requested), fault.end)),
-            recovery_ms: measured.recovery.map(ms),
-            recovery_successes: measured.recovery.and_then(|_| self.successes_of_recovery()),
-            partial_recovery: measured.recovery.is_some() && !past_recovery_limit.is_empty(),
-            hung: is_tested && (measured.hangs() || !hung_stalls.is_empty()),
-            stuck,
-            idle_connections: self.idle_lost_connections(),
-            failed_over: source.is_some(),
-            failover_to: source.map(|contact| contact.endpoint),
-            failover_line: None,
-            offline: is_unaffected && source.is_none(),
-            exited: exited.and_then(|sample| sample.error()).map(str::to_owned),
-            successes,
-            errors,
-            packets: Some(fault.evidence.hits().unwrap_or_default().into()),
-            evidence: Some(if missing.is_some() { EvidenceKind::Output } else { EvidenceKind::Sockets }),
-            missing_evidence: missing,
-            followed: self.sockets.followed.clone(),
-            contacted: fault.evidence.contacted.as_ref().map(|contacts| serde_json::json!(contacts)),
-        }
-    }
-
     /// The successes that show a recovery.
     pub(super) fn recovery_streak(&self) -> Option<Streak> {
         self.pace.steady_streak(self.trace, self.fault.earliest_recovery(), self.fault.end, self.assume)
-    }
-
-    fn successes_of_recovery(&self) -> Option<u64> {
-        Some(self.trace.count_successes(self.recovery_streak()?.first))
-    }
-
-    /// The stalls that lasted for more than half of the fault, and that only the heal has ended.
-    fn lasting_until_heal(&self, during: &[Stall<'a>]) -> Vec<Stall<'a>> {
-        let half = self.fault.healed.map(|healed| self.trace.pauses.unpaused(self.fault.injected, healed) / 2);
-        longer_than(during, half).into_iter().filter(|stall| stall.is_open).collect()
     }
 
     /// An error or a hang shows that the fault has affected the client. Successes alone do not.
@@ -289,8 +217,13 @@ impl<'a> Evidence<'a> {
             (!self.limits.allows_offline && !self.has_used_peer(), Doubt::PeerUnused),
         ];
         let (_, doubt) = doubts.into_iter().find(|(applies, _)| *applies)?;
+        Some(self.unless_blind(doubt))
+    }
+
+    /// Traffic that drill cannot see could remove the doubt.
+    fn unless_blind(&self, doubt: Doubt) -> Doubt {
         let is_blind = self.sockets.blind_spot.is_some() && self.missing_evidence().is_some();
-        Some(if is_blind { Doubt::NoEvidence } else { doubt })
+        if is_blind { Doubt::NoEvidence } else { doubt }
     }
 }
 

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use super::measured::Measured;
+use super::overdue::describe;
+use super::stalls::{Stall, Stalled};
 use super::{Doubt, Evidence};
 use crate::fault::time::text;
 use crate::inject::describe_contacts;
@@ -11,6 +13,8 @@ impl Evidence<'_> {
     /// The reasons why the round proves nothing.
     pub(super) fn untested(&self, doubt: Option<Doubt>, missed_error: Option<&String>) -> Vec<String> {
         let evidence = &self.fault.evidence;
+        let outside = self.sockets.outside_scope.iter();
+        let outside = outside.map(|process| format!("{process} left the client's cgroup, so the fault missed it"));
         let ended = evidence.early_ends.iter().map(|reason| format!("the fault ended early: {reason}"));
         let missed = missed_error.iter().map(|line| format!("a line on stdout looks like an error: {line}"));
         let doubts = match doubt {
@@ -27,14 +31,35 @@ impl Evidence<'_> {
             Some(Doubt::NoEvidence) => {
                 vec![format!("cannot confirm the successes: {}", self.missing_evidence().unwrap_or_default())]
             }
-            Some(Doubt::PeerUnused) => vec!["the client did not use the peer before the fault".into()],
+            Some(Doubt::PeerUnused) => {
+                let other = self.server_instead_of_peer().map(|server| format!(", but {server}")).unwrap_or_default();
+                vec![format!("the client did not use the peer before the fault{other}")]
+            }
             Some(Doubt::NoSource) => vec![
                 "the client reported successes under the fault, but received no data from another server; if it \
                  is meant to work without one, e.g. from a cache, use --allow-offline"
                     .into(),
             ],
         };
-        ended.chain(doubts).chain(missed).collect()
+        ended.chain(outside).chain(doubts).chain(missed).collect()
+    }
+
+    /// Describes the overdue stalls, except for those that [`Self::stuck_too_long`] covers.
+    pub(super) fn describe_overdue(&self, overdue: &[Stall]) -> Option<String> {
+        let mut stalls = overdue.to_vec();
+        if self.limits.stuck.is_some() {
+            stalls.retain(|stall| stall.connection().is_none());
+        }
+        describe(&stalls)
+    }
+
+    /// The reason why the round fails `--stuck-within`.
+    pub(super) fn stuck_too_long(&self, overdue: &[Stall]) -> Option<String> {
+        let limit = self.limits.stuck?;
+        let mut stalls = overdue.to_vec();
+        stalls.retain(|stall| matches!(stall.subject, Stalled::Connection(_) | Stalled::Unobserved));
+        stalls.retain(|stall| stall.length() + self.hidden_recovery_time() > limit);
+        Some(format!("{} (--stuck-within {limit:?})", describe(&stalls)?))
     }
 
     pub(super) fn late_notice(&self, measured: &Measured, stall: Option<String>) -> Option<String> {

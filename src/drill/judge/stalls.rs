@@ -1,67 +1,46 @@
-//! Finds the operations and connections that wait for the peer. Other threads of the client may succeed meanwhile.
+//! Finds what waits for the peer: operations, connections and the client's output. Other threads of the client may
+//! succeed meanwhile.
 
-use std::collections::HashSet;
 use std::time::Duration;
 
 use super::activity::{Connection, Span, TimedExchange, Wait};
-use super::{Assume, Evidence, FaultHistory, MARGIN, ms};
+use super::{Assume, Evidence};
 use crate::inject::Flow;
-use crate::record::StuckConnection;
 
-/// A time in which a request, a run of a command or a connection made no progress.
+#[derive(Clone, Copy)]
+pub(super) enum Stalled<'a> {
+    /// A request, or a run of a command.
+    Operation,
+    /// A long-running client that sends requests, but reports neither a success nor an error.
+    Output,
+    Connection(&'a Connection),
+    /// Whatever a pause may have hidden.
+    Unobserved,
+}
+
+/// A time without progress.
 #[derive(Clone, Copy)]
 pub(super) struct Stall<'a> {
-    /// `None` for a request, a run, or whatever a pause may have hidden.
-    pub(super) connection: Option<&'a Connection>,
+    pub(super) subject: Stalled<'a>,
     pub(super) from: Duration,
-    until: Duration,
+    pub(super) until: Duration,
     /// Whether it has not ended yet.
     pub(super) is_open: bool,
 }
 
-impl Stall<'_> {
-    pub(super) fn is_of_connection_opened_after(&self, time: Duration) -> bool {
-        self.connection.is_some_and(|connection| connection.first_seen > time)
+impl<'a> Stall<'a> {
+    pub(super) fn connection(&self) -> Option<&'a Connection> {
+        if let Stalled::Connection(connection) = self.subject { Some(connection) } else { None }
     }
 
     pub(super) fn length(&self) -> Duration {
         self.until.saturating_sub(self.from)
     }
-
-    fn report(&self) -> Option<StuckConnection> {
-        let last = &self.connection?.last;
-        let (pid, process) = last.process.clone().unzip();
-        Some(StuckConnection {
-            local: last.tcp.local,
-            remote: last.tcp.remote,
-            pid,
-            process,
-            waited_ms: ms(self.length()),
-        })
-    }
-}
-
-/// Describes the first of the stalls that [`longer_than`] has returned, and counts the other connections.
-pub(super) fn describe(stalls: &[Stall]) -> Option<String> {
-    let (first, connections) = (stalls.first()?, stuck_connections(stalls));
-    let time = format!("{}{:.2} s", if first.is_open { "at least " } else { "" }, first.length().as_secs_f64());
-    let Some((named, others)) = connections.split_first() else { return Some(format!("an operation hung for {time}")) };
-    let more = if others.is_empty() { String::new() } else { format!(", as did {} more", others.len()) };
-    Some(match first.connection {
-        Some(_) => format!("{named} stayed stuck for {time}{more}"),
-        None => format!("an operation hung for {time}, and {named} stayed stuck{more}"),
-    })
-}
-
-/// Keeps the first stall of each connection.
-pub(super) fn stuck_connections(stalls: &[Stall]) -> Vec<StuckConnection> {
-    let mut seen = HashSet::new();
-    stalls.iter().filter_map(Stall::report).filter(|stuck| seen.insert((stuck.local, stuck.remote))).collect()
 }
 
 impl<'a> Evidence<'a> {
-    /// The stalls under the fault, of operations, reconnects and the connections from before it. A client that writes
-    /// again is not stalled, because each request on a multiplexed connection may have its own timeout.
+    /// The stalls under the fault, of operations, the output and the connections from before it. A connection that the
+    /// client writes to again is not stalled, because each request on a multiplexed one may have its own timeout.
     pub(super) fn stalls_during_fault(&self) -> Vec<Stall<'a>> {
         let of_wait = |connection, wait: &Wait| {
             let until = if self.expects_reply(connection, wait) { wait.until } else { wait.unacknowledged?.until };
@@ -69,29 +48,39 @@ impl<'a> Evidence<'a> {
         };
         let end = self.fault.ended();
         let stalls = self.connection_stalls(self.old_connection_cutoff(), of_wait).chain(self.operation_stalls(end));
-        self.measure(stalls.chain(self.reconnect_stalls()), self.injection(), end)
+        self.measure(stalls.chain(self.output_stalls()), self.injection(), end)
     }
 
-    /// The connections opened under the fault, for as long as a client that has reported an error has been silent. If
-    /// it keeps reporting, or has never reported an error, the connection may not block any operation.
-    fn reconnect_stalls(&self) -> impl Iterator<Item = Stall<'a>> {
-        let (injected, end, last_sample) = (self.fault.injected, self.fault.ended(), self.sockets.last_sample());
-        let (events, has_error) = (self.trace.since(injected), self.trace.first_error(injected).is_some());
-        let new = self.sockets.connections.iter().filter(move |one| has_error && one.first_seen > injected);
-        new.filter_map(move |connection| {
-            let until = connection.last_without_data?;
-            let last_event = events.iter().rfind(|event| event.at < until.min(end))?;
-            let from = connection.first_seen.max(last_event.at);
-            Some(Stall { connection: Some(connection), from, until, is_open: until == last_sample })
-        })
+    /// The silences of a long-running client that sends requests, once it has shown a reaction to the fault. The time
+    /// until its first error is measured separately. A stream has nothing to report while its server is down.
+    fn output_stalls(&self) -> Vec<Stall<'a>> {
+        if !self.trace.operations().is_empty() || !self.sends_requests() {
+            return Vec::new();
+        }
+        let start = match self.trace.first_error(self.fault.requested) {
+            _ if self.closed_during_fault().is_some() => self.fault.injected,
+            Some((first_error, _)) => first_error,
+            None => return Vec::new(),
+        };
+
+        let mut stalls = Vec::new();
+        let mut from = start;
+        for event in self.trace.since(start) {
+            stalls.push(Stall { subject: Stalled::Output, from, until: event.at, is_open: false });
+            from = event.at;
+        }
+        stalls.push(Stall { subject: Stalled::Output, from, until: self.fault.end, is_open: true });
+        stalls
     }
 
     /// The stalls that the fault has left behind, from the heal on. For a fault that is never healed, they count from
     /// the injection.
     pub(super) fn stalls_after_fault(&self) -> Vec<Stall<'a>> {
         let (fault, start) = (self.fault, self.fault.recovery_start());
-        let of_wait = |connection, wait: &Wait| {
-            if !fault.kind.loses_connections() {
+        let of_wait = |connection: &Connection, wait: &Wait| {
+            // A connection that was still connecting has found the peer again. Its last write may need no reply.
+            let is_alive = connection.receipts.last().is_some_and(|at| *at > fault.earliest_recovery());
+            if is_alive || !fault.kind.loses_connections() {
                 // The reply will follow once the request has arrived.
                 return wait.unacknowledged.filter(|span| span.from <= start);
             }
@@ -112,7 +101,7 @@ impl<'a> Evidence<'a> {
     pub(super) fn is_beyond_healing(&self, stall: &Stall) -> bool {
         self.fault.kind.loses_connections()
             && stall.is_open
-            && stall.connection.is_some_and(|connection| !connection.last.tcp.is_unacknowledged())
+            && stall.connection().is_some_and(|connection| !connection.last.tcp.is_unacknowledged())
     }
 
     /// The parts of the stalls between `start` and `end`, as short or as long as drill's pauses allow.
@@ -121,20 +110,20 @@ impl<'a> Evidence<'a> {
             return clip(stalls, start, end).into_iter().map(|stall| self.shortest(stall)).collect();
         }
 
-        // The timestamps of an operation enclose it, but the samples of a connection can miss either end of a stall.
+        // The timestamps of an operation enclose it, but a pause can hide either end of another stall.
         let mut longest = Vec::new();
         for stall in stalls {
-            longest.push(if stall.connection.is_some() { self.longest(stall) } else { stall });
+            longest.push(if matches!(stall.subject, Stalled::Operation) { stall } else { self.longest(stall) });
         }
-        // They can also miss all of it.
+        // It can also hide all of it.
         for &Span { from, until } in &self.trace.pauses.spans {
-            longest.push(self.longest(Stall { connection: None, from, until, is_open: false }));
+            longest.push(self.longest(Stall { subject: Stalled::Unobserved, from, until, is_open: false }));
         }
         clip(longest.into_iter(), start, end)
     }
 
     fn shortest(&self, stall: Stall<'a>) -> Stall<'a> {
-        let length = if stall.connection.is_none() || self.fault.healed == Some(stall.from) {
+        let length = if matches!(stall.subject, Stalled::Operation) || self.fault.healed == Some(stall.from) {
             self.trace.pauses.least_since_action(stall.from, stall.until)
         } else {
             self.trace.pauses.least_since_event(stall.from, stall.until)
@@ -146,16 +135,6 @@ impl<'a> Evidence<'a> {
         let from = stall.from.saturating_sub(self.trace.pauses.just_before(stall.from));
         let until = stall.until + self.trace.pauses.just_after(stall.until);
         Stall { from, until, ..stall }
-    }
-
-    /// The silence that the fault causes on a stream, such as a watch, from which the client only reads.
-    pub(super) fn stream_silence(&self, connection: &Connection) -> Option<Span> {
-        let FaultHistory { working_since, active, .. } = *self.fault;
-        let is_before_fault = |at: &&Duration| working_since < **at && **at <= active;
-        let receipts: Vec<_> = connection.receipts.iter().filter(is_before_fault).collect();
-        let [_, .., last] = receipts[..] else { return None };
-        let until = connection.receipts.iter().copied().find(|at| *at > active).unwrap_or(connection.last_established);
-        connection.writes.iter().find(is_before_fault).is_none().then_some(Span { from: *last, until })
     }
 
     /// A reply is expected only if the peer has ever sent data, and the write came after the warm-up.
@@ -176,7 +155,7 @@ impl<'a> Evidence<'a> {
         old.flat_map(move |connection| {
             let spans = connection.waits.iter().filter_map(move |wait| span_of(connection, wait));
             spans.chain(self.stream_silence(connection)).map(move |Span { from, until }| Stall {
-                connection: Some(connection),
+                subject: Stalled::Connection(connection),
                 from,
                 until,
                 is_open: until == last_sample,
@@ -188,7 +167,7 @@ impl<'a> Evidence<'a> {
         let end = self.fault.end;
         self.trace.operations().iter().filter(move |operation| operation.start <= started_by).map(move |operation| {
             Stall {
-                connection: None,
+                subject: Stalled::Operation,
                 from: operation.start,
                 until: operation.end.unwrap_or(end),
                 is_open: operation.end.is_none(),
@@ -206,18 +185,4 @@ fn clip<'a>(stalls: impl Iterator<Item = Stall<'a>>, start: Duration, end: Durat
         ..stall
     };
     stalls.map(clip).filter(|stall| stall.from <= stall.until).collect()
-}
-
-/// Empty unless a stall exceeds `limit`. Then it also includes the open stalls of connections that nearly do, so that
-/// the report can name them. Those come last. Of the others, connections come first, longest first.
-pub(super) fn longer_than<'a>(stalls: &[Stall<'a>], limit: Option<Duration>) -> Vec<Stall<'a>> {
-    let Some(limit) = limit.filter(|limit| stalls.iter().any(|stall| stall.length() > *limit)) else {
-        return Vec::new();
-    };
-    // Sampling makes the stall of a connection shorter at both ends than that of the operation which waits on it.
-    let margin = |stall: &Stall| if stall.connection.is_some() && stall.is_open { MARGIN * 2 } else { Duration::ZERO };
-    let mut longer: Vec<_> = stalls.iter().copied().filter(|stall| stall.length() + margin(stall) > limit).collect();
-    longer
-        .sort_by_key(|stall| (stall.length() <= limit, stall.connection.is_none(), std::cmp::Reverse(stall.length())));
-    longer
 }

@@ -1,11 +1,11 @@
 //! What the client's traffic proves about the successes that it reports.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::activity::{Connection, TimedExchange};
 use super::{Assume, Evidence, MARGIN};
-use crate::fault::Contact;
 use crate::inject::{Exchange, Flow};
 
 impl Evidence<'_> {
@@ -21,13 +21,31 @@ impl Evidence<'_> {
     }
 
     fn before_fault(&self, flow: Flow) -> impl Iterator<Item = &TimedExchange> {
-        let (from, to) = (self.fault.working_since, self.fault.injected);
+        let (from, to) = (self.fault.working_since, self.fault.requested);
         self.sockets.exchanges(flow).filter(move |timed| timed.after >= from && timed.before <= to)
+    }
+
+    pub(super) fn has_peer_traffic_before_fault(&self, flow: Flow) -> bool {
+        self.before_fault(flow).any(|timed| timed.exchange.is_peer)
     }
 
     /// Whether the client's successes before the fault involved the peer.
     pub(super) fn has_used_peer(&self) -> bool {
-        self.before_fault(Flow::Sent).chain(self.before_fault(Flow::Received)).any(|timed| timed.exchange.is_peer)
+        self.has_peer_traffic_before_fault(Flow::Sent) || self.has_peer_traffic_before_fault(Flow::Received)
+    }
+
+    /// Whether the exchange is with a server that could take the peer's place.
+    pub(super) fn is_with_other_server(&self, exchange: Exchange) -> bool {
+        !exchange.is_peer && self.fault.server_ports.contains(&exchange.contact.endpoint.port())
+    }
+
+    /// The server that provided the client's successes before the fault, if the peer had no part in them.
+    pub(super) fn server_instead_of_peer(&self) -> Option<SocketAddr> {
+        if self.has_used_peer() {
+            return None;
+        }
+        let timed = self.before_fault(Flow::Received).find(|timed| self.is_with_other_server(timed.exchange))?;
+        Some(timed.exchange.contact.endpoint)
     }
 
     pub(super) fn has_sent_to_peer_during_fault(&self) -> bool {
@@ -38,9 +56,7 @@ impl Evidence<'_> {
 
     /// The traffic that a real success causes. A client that only sends, such as a log shipper, receives nothing.
     fn progress(&self) -> impl DoubleEndedIterator<Item = &TimedExchange> {
-        let is_with_peer = |flow| self.before_fault(flow).any(|timed| timed.exchange.is_peer);
-        let only_sends = is_with_peer(Flow::Sent) && !is_with_peer(Flow::Received);
-        self.sockets.exchanges(if only_sends { Flow::Delivered } else { Flow::Received })
+        self.sockets.exchanges(if self.only_sends() { Flow::Delivered } else { Flow::Received })
     }
 
     /// The same without the endpoints that may serve another purpose, such as a metrics server: those that the client
@@ -61,14 +77,21 @@ impl Evidence<'_> {
         self.progress().count() > self.relevant_progress().count()
     }
 
-    /// The endpoint that served the client's last success under the fault.
-    pub(super) fn source_during_fault(&self) -> Option<Contact> {
-        let (fault, end) = (self.fault, self.fault.ended());
-        let last_success = self.trace.successes().rfind(|at| *at < end)?;
-        let since = last_success.saturating_sub(self.pace.stall() + MARGIN).max(fault.active);
-        let can_serve = |timed: &&TimedExchange| !timed.exchange.is_peer || fault.kind.leaves_peer_usable();
-        let latest = self.relevant_progress().filter(can_serve).rfind(|timed| timed.after < end)?;
-        (latest.before > since).then_some(latest.exchange.contact)
+    /// The traffic under the fault that can have provided a success.
+    pub(super) fn progress_during_fault(&self) -> impl DoubleEndedIterator<Item = &TimedExchange> {
+        let fault = self.fault;
+        self.relevant_progress().filter(move |timed| {
+            let can_serve = !timed.exchange.is_peer || fault.kind.leaves_peer_usable();
+            can_serve && timed.before > fault.active && timed.after < fault.ended()
+        })
+    }
+
+    /// The exchange that provided the client's last success under the fault.
+    pub(super) fn source_during_fault(&self) -> Option<Exchange> {
+        let last_success = self.trace.successes().rfind(|at| *at < self.fault.ended())?;
+        let since = last_success.saturating_sub(self.pace.stall() + MARGIN);
+        let latest = self.progress_during_fault().next_back()?;
+        (latest.before > since).then_some(latest.exchange)
     }
 
     /// When the client's traffic resumed after `start`, at the earliest. Traffic that an error follows proves nothing,

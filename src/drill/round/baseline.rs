@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 
-use super::Execution;
+use super::{Execution, advice};
 use crate::drill::client::Log;
-use crate::drill::judge::{self, Assume, Pace};
+use crate::drill::judge::{self, Assume, Pace, Streak};
 use crate::drill::spec::{Drill, Judge, Limits};
 use crate::fault::time::text;
 use crate::record::{Event, RoundReport};
 
-/// After this long with only errors, the user gets advice. The client may still be starting, so the round goes on.
+/// If the client does not work after this long, the user gets advice. It may still be starting, so the round goes on.
 const ADVICE_DELAY: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy)]
@@ -27,17 +27,8 @@ impl Execution<'_> {
     pub(super) fn without_fault(&mut self) -> Result<(Baseline, RoundReport)> {
         let Drill { down, settle, limits: Limits { timeout, .. }, .. } = *self.drill;
         let unknown = Pace { period: timeout, slowest_reply: Duration::ZERO, settle };
-        let record = self.context.record;
-        let mut has_advised = false;
         let has_exited = |log: &Log| log.last_exit.is_some();
-        let advise_or_give_up = |log: &Log| {
-            if let Some(text) = advice(log).filter(|_| !has_advised) {
-                record.add(Event::Note { text });
-                has_advised = true;
-            }
-            has_exited(log)
-        };
-        let Some(warm) = self.wait_until_working(unknown, Duration::ZERO, timeout, advise_or_give_up)? else {
+        let Some(warm) = self.wait_for_first_streak(unknown)? else {
             return Err(self.not_working("does not work without a fault"));
         };
         let warm = warm.last;
@@ -85,14 +76,50 @@ impl Execution<'_> {
             judge::baseline(&log.trace, period),
         ))
     }
+
+    /// Returns `None` if the client exits with an error, or does not work within `--timeout`.
+    fn wait_for_first_streak(&mut self, pace: Pace) -> Result<Option<Streak>> {
+        let timeout = self.drill.limits.timeout;
+        let has_exited = |log: &Log| log.last_exit.is_some();
+        let is_slow = |log: &Log| has_exited(log) || log.start.elapsed() > ADVICE_DELAY;
+        let early = self.wait_until_working(pace, Duration::ZERO, timeout, is_slow)?;
+        self.require_listener()?;
+        if early.is_some() {
+            return Ok(early);
+        }
+
+        let record = self.context.record;
+        let mut has_advised = false;
+        self.wait_until_working(pace, Duration::ZERO, timeout, |log| {
+            if let Some(text) = advice_after_delay(log).filter(|_| !has_advised) {
+                record.add(Event::Note { text });
+                has_advised = true;
+            }
+            has_exited(log)
+        })
+    }
+
+    /// No fault can affect a server that does not exist. The peer is probed only if it has not answered the client.
+    fn require_listener(&mut self) -> Result<()> {
+        self.client.sample()?;
+        let log = self.client.log();
+        // A client that has exited explains its own failure.
+        let is_needless = log.sockets.has_peer_answered() || log.last_exit.is_some();
+        drop(log);
+        if !is_needless && self.client.is_peer_absent()? {
+            bail!("nothing listens at {}; check the port, and that the server is running", self.drill.peers());
+        }
+        Ok(())
+    }
 }
 
-/// Advice for a client whose lines so far all count as errors, as those of most logging libraries do.
-fn advice(log: &Log) -> Option<String> {
-    let ((first, _), is_by_lines) =
-        (log.trace.first_error(Duration::ZERO)?, matches!(log.judge, None | Some(Judge::Lines)));
-    let has_only_errors =
-        is_by_lines && log.start.elapsed() > first + ADVICE_DELAY && log.trace.successes().next().is_none();
-    let line = log.trace.since(first).last().filter(|_| has_only_errors)?.error()?;
-    Some(format!("the client's lines so far all count as errors; if this one is a success, match it with --ok: {line}"))
+/// Advice for a client that has had no success for [`ADVICE_DELAY`].
+fn advice_after_delay(log: &Log) -> Option<String> {
+    let last_success = log.trace.successes().next_back();
+    let first_error = log.trace.first_error(Duration::ZERO).map(|(at, _)| at);
+    if log.start.elapsed() < last_success.or(first_error).unwrap_or_default() + ADVICE_DELAY {
+        return None;
+    }
+    let advice: Vec<_> = advice::for_listening_client(log).into_iter().chain(advice::for_errors_only(log)).collect();
+    (!advice.is_empty()).then(|| advice.join("; "))
 }

@@ -16,6 +16,9 @@ use crate::record::{RoundReport, RoundResult};
 /// The least time that a client gets to have a request acknowledged before a power cycle. It may have to retransmit.
 const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The least time for which the host of a power cycle is dead, unless that exceeds half of `--down`.
+const SHORTEST_POWER_LOSS: Duration = Duration::from_secs(1);
+
 /// A shorter connection would probably end before the fault is committed.
 const SHORTEST_INTERRUPTIBLE: Duration = Duration::from_millis(30);
 
@@ -32,10 +35,23 @@ fn evidence<'a>(log: &'a Log, fault: &'a FaultHistory, pace: Pace, limits: Limit
 }
 
 impl Execution<'_> {
-    pub(super) fn with_fault(&mut self, kind: DrillKind, pace: Pace) -> Result<RoundReport> {
+    /// Returns `None` if a role has moved while the client warmed up.
+    pub(super) fn with_fault(&mut self, kind: DrillKind, pace: Pace) -> Result<Option<RoundReport>> {
         let is_command = self.client.log().judge == Some(Judge::ExitCode);
         self.client.samples_densely = is_command;
-        let Some(working_since) = self.warm_up(pace)? else { return self.report_not_working(kind) };
+        let working_since = self.warm_up(pace)?;
+        if !self.roles.is_empty() && self.context.setup.resolve_roles()?.roles != *self.roles {
+            self.phase("a role has moved to another node; starting again");
+            return Ok(None);
+        }
+        match working_since {
+            Some(working_since) => self.test_working_client(kind, pace, working_since).map(Some),
+            None => self.report_not_working(kind).map(Some),
+        }
+    }
+
+    fn test_working_client(&mut self, kind: DrillKind, pace: Pace, working_since: Duration) -> Result<RoundReport> {
+        let is_command = self.client.log().judge == Some(Judge::ExitCode);
         if is_command && kind.can_hang_client() && !self.measure_connection_lifetime()? {
             return Ok(judge::unobserved(kind, &self.client.log().trace));
         }
@@ -73,7 +89,8 @@ impl Execution<'_> {
             return Ok(judge::skipped(kind));
         }
         self.mark(&fault, &report);
-        Ok(RoundReport { failover_line: last_success.filter(|_| report.failed_over || report.offline), ..report })
+        let has_worked = report.failed_over || report.offline || report.moved_to.is_some();
+        Ok(RoundReport { failover_line: last_success.filter(|_| has_worked), ..report })
     }
 
     /// Waits until drill knows whether a command's connections last long enough to be interrupted, which a pause can
@@ -116,17 +133,7 @@ impl Execution<'_> {
         if let Some((_, error)) = self.client.log().trace.first_error(working_since).filter(|(at, _)| *at < requested) {
             bail!("the client reported an error just before {}: {error}", kind.name());
         }
-        let mut planned_end = active + self.drill.down;
-        if prelude.is_some() {
-            let timeout = pace.stall().max(ACKNOWLEDGEMENT_TIMEOUT);
-            self.wait(|log, now| {
-                log.trace.pauses.unpaused(active, now) >= timeout
-                    || (log.sockets.last_sample() > active && log.sockets.are_requests_acknowledged(working_since))
-            })?;
-            planned_end = planned_end.max(self.inject(&main, kind.name(), None)?.active + self.drill.down / 2);
-        }
-        self.phase("the fault is active");
-        let fault = FaultHistory {
+        let mut fault = FaultHistory {
             kind,
             working_since,
             mid_run,
@@ -134,14 +141,44 @@ impl Execution<'_> {
             injected,
             active,
             down: self.drill.down,
-            planned_end,
+            planned_end: active + self.drill.down,
             healed: None,
             heal_completed: None,
             end: active,
             evidence: FaultEvidence::default(),
             missed_error: None,
+            server_ports: self.server_ports.clone(),
         };
+        if prelude.is_some() {
+            self.hang_then_lose_power(&mut fault, &main, pace)?;
+        }
+        self.phase("the fault is active");
         Ok((fault, 1 + usize::from(prelude.is_some())))
+    }
+
+    /// Holds the hung process of a power cycle, and replaces it by the dead host.
+    fn hang_then_lose_power(&mut self, fault: &mut FaultHistory, dead_host: &FaultRequest, pace: Pace) -> Result<()> {
+        let FaultHistory { working_since, active, down, .. } = *fault;
+        let timeout = pace.stall().max(ACKNOWLEDGEMENT_TIMEOUT);
+        self.phase("the peer hangs");
+        self.wait(|log, now| {
+            log.trace.pauses.unpaused(active, now) >= timeout
+                || (log.sockets.last_sample() > active && log.sockets.are_requests_acknowledged(working_since))
+        })?;
+
+        // A client that gives up its connection opens a new one, whose handshake can then be lost as well.
+        let relies_on_tcp = evidence(&self.client.log(), fault, pace, self.drill.limits).relies_on_tcp_to_notice();
+        if !relies_on_tcp {
+            self.wait(|log, now| log.trace.pauses.unpaused(active, now) >= down)?;
+        }
+
+        let power_loss = SHORTEST_POWER_LOSS.min(down / 2);
+        let died = self.inject(dead_host, fault.kind.name(), None)?.active;
+        fault.planned_end = fault.planned_end.max(died + power_loss);
+        if !relies_on_tcp {
+            fault.down += power_loss;
+        }
+        Ok(())
     }
 
     /// Holds the fault and heals it. Returns the last line that was a success under it.
@@ -183,7 +220,7 @@ impl Execution<'_> {
             injecting = shared.injecting.try_lock().ok();
             injecting.is_some() || shared.injecting.is_poisoned()
         })?;
-        let prepared = context.setup.prepare(fault.clone(), false, &mut self.netlink_sockets)?;
+        let prepared = context.setup.prepare(self.drill, fault.clone(), false, &mut self.netlink_sockets)?;
         // What the client did during the preparation must not count as a reaction to the fault.
         self.catch_up()?;
         let mid_run = match mid_run_pace {

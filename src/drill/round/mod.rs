@@ -1,9 +1,11 @@
 //! Executes one round of a drill: `baseline` the one without a fault, and `warm_up` and `fault` the others.
 
+mod advice;
 mod baseline;
 mod fault;
 mod warm_up;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
@@ -12,14 +14,16 @@ use anyhow::{Result, anyhow, ensure};
 
 use self::baseline::Baseline;
 use super::client::{Client, Log};
-use super::context::RoundContext;
+use super::context::{Resolved, RoundContext};
 use super::judge::{Assume, Pace, Streak, Trace};
-use crate::drill::spec::{Drill, Round, scope_of_current_thread};
+use crate::cluster::{Aliases, Node};
+use crate::drill::spec::{Drill, DrillKind, Round, scope_of_current_thread};
+use crate::fault::Fault;
 use crate::fault::time::text;
 use crate::inject::{NetnsSelector, Sockets};
 use crate::linux::thread::lock;
 use crate::ops::{ObserveRequest, ObserverHandle, TargetSelector};
-use crate::record::{Event, Mark, RoundResult};
+use crate::record::{Event, Mark, RoundReport, RoundResult};
 use crate::recorded_run::Failure;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -28,14 +32,17 @@ const MAX_CATCH_UP_POLLS: usize = 10;
 /// The timeline joins events that are closer than this.
 const TIMELINE_GAP: Duration = Duration::from_millis(150);
 
+/// Maximum number of times that a round starts, if a role moves before its fault.
+const MAX_ATTEMPTS: usize = 4;
+
 /// What the rounds of a drill share.
 #[derive(Default)]
 pub(super) struct Shared {
     baseline: OnceLock<Baseline>,
     /// Held from the preparation of a fault to its commit, because a root session keeps only one prepared fault.
     injecting: Mutex<()>,
-    /// Set once no restart has made the client use the peer.
-    are_restarts_futile: AtomicBool,
+    /// The peers that no restart has made the client use.
+    unused_peers: Mutex<BTreeSet<String>>,
     /// Set once a program that outlives the rounds has counted as part of the client.
     has_followed: AtomicBool,
     has_failed_round: AtomicBool,
@@ -45,6 +52,9 @@ struct Execution<'a> {
     context: &'a RoundContext<'a>,
     drill: &'a Drill,
     round: &'a Round<'a>,
+    roles: &'a Aliases,
+    /// See [`FaultHistory::server_ports`](super::judge::FaultHistory::server_ports).
+    server_ports: BTreeSet<u16>,
     shared: &'a Shared,
     client: Client<'a>,
     netlink_sockets: Sockets,
@@ -55,9 +65,39 @@ struct Execution<'a> {
 impl Round<'_> {
     /// The round without a fault must run first.
     pub(super) fn run(&self, context: &RoundContext, shared: &Shared) -> Result<(), Failure> {
+        let report = self.run_on_current_roles(context, shared)?;
+        shared.has_failed_round.fetch_or(report.result == RoundResult::Failed, Ordering::Relaxed);
+        let reasons = report.reasons.join("; ");
+        context.record.add(Event::Round(Box::new(report)));
+        if reasons.is_empty() { Ok(()) } else { Err(Failure::Unmet(reasons)) }
+    }
+
+    /// An earlier round can move a role, even after its heal: a member that returns may force an election.
+    fn run_on_current_roles(&self, context: &RoundContext, shared: &Shared) -> Result<RoundReport> {
+        for _ in 0..MAX_ATTEMPTS {
+            let Resolved { drill, roles } = context.setup.resolve_roles()?;
+            let round = Round { drill: &drill, ..*self };
+            if let Some(report) = round.attempt(context, shared, &roles)? {
+                let roles = roles.iter().map(|(role, nodes)| (role.to_owned(), nodes.to_vec())).collect();
+                return Ok(RoundReport { roles, ..report });
+            }
+        }
+        Ok(RoundReport {
+            kind: self.kind.map(DrillKind::name).unwrap_or_default(),
+            result: RoundResult::Untested,
+            reasons: vec![format!("a role moved to another node before the fault, {MAX_ATTEMPTS} times in a row")],
+            hint: Some("wait until the cluster keeps its leader, or name a node"),
+            ..RoundReport::default()
+        })
+    }
+
+    /// Returns `None` if `roles` became outdated before the fault.
+    fn attempt(&self, context: &RoundContext, shared: &Shared, roles: &Aliases) -> Result<Option<RoundReport>> {
         let drill = self.drill;
         let baseline = shared.baseline.get();
-        let observer = self.observe(context, shared)?;
+        let faults = self.plan_example(context, shared)?;
+        let server_ports = server_ports(context, &faults);
+        let observer = self.observe(context, faults)?;
         let client =
             Client::new(context, drill, baseline.map_or(drill.judge, |baseline| Some(baseline.judge)), observer)?;
         client.log().accepts_redirects = baseline.is_none_or(|baseline| baseline.has_redirects);
@@ -65,40 +105,44 @@ impl Round<'_> {
             context,
             drill,
             round: self,
+            roles,
+            server_ports,
             shared,
             client,
             netlink_sockets: Sockets::default(),
             marks: Vec::new(),
         };
+
         execution.phase(if drill.command.is_some() { "starting the client" } else { "sending requests" });
         let result = match self.kind.zip(baseline) {
             Some((kind, baseline)) => execution.with_fault(kind, baseline.pace),
             None => execution.without_fault().map(|(found, report)| {
                 shared.baseline.get_or_init(|| found);
-                report
+                Some(report)
             }),
         };
+
         // What the client prints when it is terminated does not count.
         let trace = execution.client.log().trace.clone();
         let ended = execution.heal().and(execution.client.end());
-        execution.record(&trace);
-        let report = result.and_then(|report| ended.map(|()| report))?;
-        shared.has_failed_round.fetch_or(report.result == RoundResult::Failed, Ordering::Relaxed);
-        let reasons = report.reasons.join("; ");
-        context.record.add(Event::Round(Box::new(report)));
-        if reasons.is_empty() { Ok(()) } else { Err(Failure::Unmet(reasons)) }
+        if !matches!(result, Ok(None)) {
+            execution.record(&trace);
+        }
+        result.and_then(|report| ended.map(|()| report))
     }
 
-    /// Prepares the fault only to resolve its peers.
-    fn observe(&self, RoundContext { setup, record, .. }: &RoundContext, shared: &Shared) -> Result<ObserverHandle> {
-        let planned = {
-            let _injecting = lock(&shared.injecting);
-            setup.prepare(self.example_fault(), false, &mut Sockets::default())?.describe()?
-        };
+    /// Prepares a fault only to resolve its peers. Returns it as it would be in each target.
+    fn plan_example(&self, context: &RoundContext, shared: &Shared) -> Result<Vec<Fault>> {
+        let _injecting = lock(&shared.injecting);
+        let mut prepared = context.setup.prepare(self.drill, self.example_fault(), false, &mut Sockets::default())?;
+        Ok(prepared.describe()?.parts.into_iter().map(|part| part.fault).collect())
+    }
+
+    fn observe(&self, RoundContext { setup, record, .. }: &RoundContext, faults: Vec<Fault>) -> Result<ObserverHandle> {
         let own = (!self.drill.is_inside).then_some(TargetSelector::Namespace(NetnsSelector::Here));
         let (observer, notes) = setup.executor.observe(ObserveRequest {
             commands: scope_of_current_thread(),
-            faults: planned.parts.into_iter().map(|part| part.fault).collect(),
+            faults,
             selectors: own.into_iter().chain(self.drill.selectors.clone()).collect(),
         })?;
         for text in notes {
@@ -106,6 +150,17 @@ impl Round<'_> {
         }
         Ok(observer)
     }
+}
+
+/// The ports of the peers, and those of the cluster's members.
+fn server_ports(context: &RoundContext, faults: &[Fault]) -> BTreeSet<u16> {
+    let mut ports: BTreeSet<_> = context.setup.executor.cluster.members().flat_map(Node::ports).collect();
+    for peer in faults.iter().flat_map(|fault| &fault.peers) {
+        if let Some(range) = peer.ports.filter(|_| peer.is_named()) {
+            ports.extend(range.first..=range.last);
+        }
+    }
+    ports
 }
 
 impl Execution<'_> {
@@ -163,9 +218,11 @@ impl Execution<'_> {
         }
         let (steady, timeout) =
             (if successes > 0 { "steady successes" } else { "success" }, text(self.drill.limits.timeout));
+        let request_advice = advice::for_listening_client(&self.client.log());
         let output = match (self.client.last_request_error(), last_line.or_else(|| self.client.last_line())) {
             (Some(error), _) => format!("the last failed request got: {error}"),
             _ if self.drill.service.is_some() => "its requests get no reply".into(),
+            _ if request_advice.is_some() => request_advice.unwrap_or_default(),
             (None, Some(line)) => format!("its last output was: {line}; if that is a success, match it with --ok"),
             (None, None) => {
                 "it printed nothing; if it writes through a pipe, make it flush each line, or use --request".into()

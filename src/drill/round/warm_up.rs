@@ -8,6 +8,8 @@ use anyhow::Result;
 
 use super::Execution;
 use crate::drill::judge::Pace;
+use crate::drill::spec::Judge;
+use crate::linux::thread::lock;
 
 /// Maximum number of client starts per round. With three servers, all of them miss the peer in 0.03% of the rounds.
 const MAX_STARTS: usize = 20;
@@ -27,10 +29,15 @@ impl Execution<'_> {
         if self.drill.request.scope.is_none() {
             since = self.follow_to_peer(pace, since)?;
         }
-        if self.drill.command.is_some() && !self.shared.are_restarts_futile.load(Ordering::Relaxed) {
+        let are_restarts_futile = lock(&self.shared.unused_peers).contains(&self.drill.peers());
+        if self.drill.command.is_some() && !are_restarts_futile {
             since = self.restart_until_peer_is_used(pace, since)?;
         }
         let Some(since) = since else { return Ok(None) };
+        if self.client.log().judge == Some(Judge::Lines) {
+            // Only repeated traffic shows whether a connection carries requests or a stream.
+            self.wait(|log, now| log.trace.pauses.unpaused(since, now) >= pace.period * 5 / 2)?;
+        }
         // A write that is still unanswered after this wait needs no reply, like the end of a TLS handshake.
         let timeout = pace.slowest_reply * 3 / 2;
         self.wait(|log, now| {
@@ -66,8 +73,9 @@ impl Execution<'_> {
             self.client.end()?;
             since = self.wait_for_peer_traffic(pace, self.client.now())?;
         }
-        let is_futile = since.is_some_and(|since| self.server_instead_of_peer(since).is_some());
-        self.shared.are_restarts_futile.fetch_or(is_futile, Ordering::Relaxed);
+        if since.is_some_and(|since| self.server_instead_of_peer(since).is_some()) {
+            lock(&self.shared.unused_peers).insert(self.drill.peers());
+        }
         Ok(since)
     }
 

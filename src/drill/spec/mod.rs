@@ -28,7 +28,7 @@ pub(crate) enum DrillKind {
     /// Drop the packets of open connections for good, as a NAT does that has lost its state.
     #[cfg_attr(feature = "cli", value(alias = "forgotten-connections"))]
     Forgotten,
-    /// Drop all packets, then reset the connections from before.
+    /// Hang, drop all packets, then reset the connections from before.
     PowerCycle,
     /// Delay all packets.
     Slow,
@@ -89,6 +89,10 @@ pub(crate) enum Judge {
 pub(crate) struct Limits {
     pub(crate) notice: Option<Duration>,
     pub(crate) recover: Option<Duration>,
+    /// The limit for the time between two successes.
+    pub(crate) gap: Option<Duration>,
+    /// Replaces `notice` and `recover` for connections.
+    pub(crate) stuck: Option<Duration>,
     /// How long to wait for the client to work, before and after a fault.
     pub(crate) timeout: Duration,
     /// Whether a long-running client may exit under a fault.
@@ -104,14 +108,14 @@ impl Limits {
 }
 
 /// How a drill exercises a service.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Service {
     pub(crate) request: Request,
     /// The interval between requests.
     pub(crate) every: Duration,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Drill {
     /// The client, quoted for the shell. `None` for a service that is already running.
     pub(crate) command: Option<String>,
@@ -158,7 +162,7 @@ impl Drill {
         self.command.is_none().then(|| text.into()).into_iter().collect()
     }
 
-    fn peers(&self) -> String {
+    pub(super) fn peers(&self) -> String {
         self.request.peers.iter().map(|peer| peer.text.as_str()).collect::<Vec<_>>().join(" ")
     }
 
@@ -170,6 +174,11 @@ impl Drill {
     pub(crate) fn check(&self, cluster: &Cluster) -> Result<(), String> {
         if self.limits.notice.is_some_and(|limit| limit > self.down) {
             return Err("--notice-within must not exceed --down, or a client that hangs would pass; \
+                        increase --down"
+                .into());
+        }
+        if self.limits.gap.is_some_and(|limit| limit > self.down) {
+            return Err("--max-gap must not exceed --down, or a client that never fails over would pass; \
                         increase --down"
                 .into());
         }
@@ -245,8 +254,8 @@ impl Round<'_> {
         self.for_this_round(self.drill.fault_requests(self.kind.unwrap_or(self.drill.kinds()[0])).swap_remove(0))
     }
 
-    /// The hung process with which a power cycle begins. It acknowledges a request, so that the client has nothing to
-    /// retransmit and learns nothing of the reboot. Peers without a port are replaced by the `endpoints` in use.
+    /// The hung process with which a power cycle begins. It acknowledges a request or a handshake, so that the client
+    /// has nothing to retransmit and learns nothing of the reboot. Peers without a port are replaced by the `endpoints` in use.
     pub(super) fn prelude(&self, endpoints: &[SocketAddr]) -> Option<FaultRequest> {
         let mut request = self
             .drill

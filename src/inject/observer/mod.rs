@@ -4,6 +4,8 @@
 //! short to be listed, and `processes` knows whose sockets count.
 
 mod counters;
+mod departures;
+mod peers;
 mod processes;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -13,9 +15,10 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use self::counters::Counters;
+use self::peers::Peers;
 use self::processes::Processes;
 use super::netns::processes::listening_at;
-use crate::fault::{Contact, Fault, IMPLIED, ProgramScope, Proto, ResolvedPeer};
+use crate::fault::{Contact, Fault, ProgramScope, Proto};
 use crate::linux::netlink::sockets::{Protocol, TcpActivity};
 use crate::linux::netns::NetNs;
 use crate::linux::process::Stat;
@@ -33,6 +36,10 @@ pub(crate) struct Sample {
     pub(crate) connections: Vec<PeerConnection>,
     /// Why the exchanges lack short connections and UDP, if they do.
     pub(crate) blind_spot: Option<String>,
+    /// A process that is connected to a peer, but that a fault with the client's scope cannot affect.
+    pub(crate) outside_scope: Option<String>,
+    /// The lowest TCP port on which the client listens.
+    pub(crate) listening_port: Option<u16>,
 }
 
 /// Traffic with one endpoint.
@@ -82,27 +89,6 @@ struct Namespace {
     connections: HashMap<u32, TcpActivity>,
 }
 
-struct Peers {
-    named: Vec<ResolvedPeer>,
-    except: Vec<ResolvedPeer>,
-}
-
-impl Peers {
-    /// Leaves out the other ports of a peer's process. The members of its cluster use those, and are not clients.
-    fn of(faults: &[Fault]) -> Self {
-        let all = || faults.iter().flat_map(|fault| &fault.peers);
-        let is_implied = |peer: &ResolvedPeer| peer.label.as_deref() == Some(IMPLIED);
-        let ports: Vec<_> = all().filter(|peer| !is_implied(peer)).map(|peer| peer.ports).collect();
-        let named = all().filter(|peer| !is_implied(peer) || ports.contains(&peer.ports)).cloned().collect();
-        Self { named, except: faults.iter().flat_map(|fault| fault.except.clone()).collect() }
-    }
-
-    fn contains(&self, endpoint: SocketAddr) -> bool {
-        let is_in = |list: &[ResolvedPeer]| list.iter().any(|peer| peer.names(endpoint.ip(), endpoint.port()));
-        is_in(&self.named) && !is_in(&self.except)
-    }
-}
-
 impl ClientObserver {
     /// Observes the processes that will be [added](Self::add) to the scope `commands`, and the program of the faults'
     /// own scope. The first of the labelled `namespaces` is the one in which the client starts.
@@ -138,8 +124,8 @@ impl ClientObserver {
         let mut names = Vec::new();
         for namespace in self.namespaces.iter_mut().skip(1).filter(|one| !one.is_whole && !self.contacted.is_empty()) {
             // The peer's own namespace has its health checks and cluster traffic.
-            let is_peer = |address| self.peers.named.iter().any(|peer| peer.net.addr() == address);
-            if !Snapshot::of(&namespace.ns).ips()?.into_iter().any(|ip| !ip.is_loopback() && is_peer(ip)) {
+            let addresses = Snapshot::of(&namespace.ns).ips()?;
+            if !addresses.into_iter().any(|ip| !ip.is_loopback() && self.peers.has_address(ip)) {
                 namespace.is_whole = true;
                 names.push(format!("all processes in {}", namespace.label));
             }
@@ -171,6 +157,16 @@ impl ClientObserver {
         self.replace_counters();
     }
 
+    /// Whether the peers' ports are closed, as seen from every observed namespace.
+    pub(crate) fn is_peer_absent(&self) -> Result<bool> {
+        for namespace in &self.namespaces {
+            if !namespace.ns.run(|| self.peers.refuse_everything())? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     fn replace_counters(&mut self) {
         let cgroups = self.processes.cgroups();
         self.blind_spot = self.processes.blind_spot();
@@ -185,12 +181,15 @@ impl ClientObserver {
     }
 
     pub(crate) fn sample(&mut self) -> Result<Sample> {
+        self.processes.track_departures();
         // A socket is listed first, so that its owner cannot open it after the descriptors have been read.
         let listed = self.namespaces.iter().map(|namespace| Ok(Snapshot::of(&namespace.ns).activity()?.to_vec()));
         let (listed, owners) = (listed.collect::<Result<Vec<_>>>()?, self.processes.sockets());
         let (mut flows, mut connections, mut own_endpoints) = (BTreeSet::new(), Vec::new(), self.forwarded.clone());
+        let mut listening_ports = BTreeSet::new();
         for (namespace, listed) in self.namespaces.iter_mut().zip(listed) {
             let served = namespace.served(&owners)?;
+            listening_ports.extend(served.iter().map(SocketAddr::port));
             let is_outgoing = |tcp: &TcpActivity| !served.contains(&tcp.local);
             flows.extend(namespace.update(listed.into_iter().filter(is_outgoing), &owners)?);
             connections.extend(namespace.connections.values().filter(|tcp| self.peers.contains(tcp.remote)));
@@ -212,8 +211,20 @@ impl ClientObserver {
         let mut process = |pid: &u32| names.entry(*pid).or_insert_with(|| Some((*pid, Stat::of(*pid)?.name))).clone();
         let with_process =
             |tcp: TcpActivity| PeerConnection { process: owners.get(&tcp.inode).and_then(&mut process), tcp };
-        let connections = connections.into_iter().map(with_process).collect();
-        Ok(Sample { exchanges, connections, blind_spot: self.blind_spot.clone() })
+        let connections: Vec<_> = connections.into_iter().map(with_process).collect();
+        Ok(Sample {
+            exchanges,
+            blind_spot: self.blind_spot.clone().or_else(|| self.processes.first_departure()),
+            outside_scope: self.process_outside_scope(&connections),
+            listening_port: listening_ports.first().copied(),
+            connections,
+        })
+    }
+
+    fn process_outside_scope(&self, connections: &[PeerConnection]) -> Option<String> {
+        let mut processes = connections.iter().filter_map(|connection| connection.process.as_ref());
+        let (pid, name) = processes.find(|(pid, _)| self.processes.has_left_scope(*pid))?;
+        Some(format!("{name} (pid {pid})"))
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use anyhow::{Result, ensure};
 
+use super::departures::Departures;
 use crate::error::Missing;
 use crate::fault::{ControlGroup, Feature, Note, ProgramScope};
 use crate::inject::netns::kernel;
@@ -16,6 +17,9 @@ use crate::linux::snapshot::Snapshot;
 pub(super) struct Processes {
     /// The processes that playdead starts.
     commands: Part,
+    departures: Departures,
+    /// Whether the fault is limited to the cgroups of `commands`.
+    are_commands_scoped: bool,
     /// The running program to which the fault is limited.
     scoped: Option<Part>,
     /// The local processes that carry the client's traffic.
@@ -34,9 +38,10 @@ enum Part {
 impl Processes {
     /// `scope` is that of the fault.
     pub(super) fn new(commands: &ProgramScope, scope: Option<&ProgramScope>) -> Result<Self> {
+        let are_commands_scoped = scope == Some(commands);
         let commands = match check_kernel().and_then(|()| Program::prepare(commands)) {
             Ok(program) => Part::Moved(Box::new(program)),
-            Err(error) if scope == Some(commands) => return Err(error),
+            Err(error) if are_commands_scoped => return Err(error),
             Err(error) => Part::WithoutCgroup { pids: Vec::new(), reason: format!("{error:#}") },
         };
         let scoped = match scope {
@@ -44,7 +49,13 @@ impl Processes {
             Some(ProgramScope::Unit(unit)) => Some(cgroup::processes_of(unit)?),
             Some(ProgramScope::Command(_)) | None => None,
         };
-        Ok(Self { commands, scoped: scoped.map(Part::of_running), followed: Vec::new() })
+        Ok(Self {
+            commands,
+            departures: Departures::default(),
+            are_commands_scoped,
+            scoped: scoped.map(Part::of_running),
+            followed: Vec::new(),
+        })
     }
 
     fn parts(&self) -> impl Iterator<Item = &Part> {
@@ -57,7 +68,10 @@ impl Processes {
 
     pub(super) fn add(&mut self, pid: u32) -> Result<()> {
         match &mut self.commands {
-            Part::Moved(program) => return program.add(pid),
+            Part::Moved(program) => {
+                program.add(pid)?;
+                self.departures.add(pid);
+            }
             Part::InOwnCgroup { pids, .. } | Part::WithoutCgroup { pids, .. } => {
                 pids.retain(|pid| Stat::of(*pid).is_some());
                 pids.push(pid);
@@ -66,9 +80,29 @@ impl Processes {
         Ok(())
     }
 
+    /// Finds the processes of the commands that have left their cgroup. They remain part of the client.
+    pub(super) fn track_departures(&mut self) {
+        if let Part::Moved(program) = &self.commands {
+            self.departures.update(|| program.processes().collect());
+        }
+    }
+
+    /// Why the cgroups no longer cover all of the commands' traffic.
+    pub(super) fn first_departure(&self) -> Option<String> {
+        self.departures.first.as_ref().map(|name| format!("{name} has moved to another cgroup"))
+    }
+
+    pub(super) fn has_left_scope(&self, pid: u32) -> bool {
+        self.are_commands_scoped && self.departures.departed.contains(&pid)
+    }
+
+    fn pids(&self) -> impl Iterator<Item = u32> {
+        self.parts().flat_map(Part::pids).chain(self.departures.departed.iter().copied())
+    }
+
     /// Adds the processes of one running program. Returns its name, unless it is already included.
     pub(super) fn follow(&mut self, pids: &[u32]) -> Option<String> {
-        let known: Vec<_> = self.parts().flat_map(Part::pids).collect();
+        let known: Vec<_> = self.pids().collect();
         let first = pids.iter().find(|pid| !known.contains(pid))?;
         let name = format!("{} (pid {first})", Stat::of(*first)?.name);
         self.followed.push(Part::of_running(pids.to_vec()));
@@ -97,7 +131,7 @@ impl Processes {
     /// The process that holds each socket, by inode.
     pub(super) fn sockets(&self) -> HashMap<u32, u32> {
         let of = |pid| process::sockets(pid).into_iter().map(move |inode| (inode, pid));
-        self.parts().flat_map(Part::pids).flat_map(of).collect()
+        self.pids().flat_map(of).collect()
     }
 }
 

@@ -39,9 +39,18 @@ impl EndedSocket {
             has_error: events.contains(PollFlags::POLLERR),
             has_unread: memory.first_chunk() != Some(&[0; 4]),
             received: bytes_received(&info)?,
-            written: bytes_written(&info)?,
+            written: bytes_written(&info, send_queue(socket)?)?,
         })
     }
+}
+
+/// The bytes that were written and never acknowledged. A reset frees them, but does not change their count.
+#[expect(unsafe_code, reason = "the ioctl has no safe wrapper")]
+fn send_queue(socket: &Socket) -> Option<u32> {
+    let mut bytes: libc::c_int = 0;
+    // SAFETY: the kernel writes one int to the address.
+    let result = unsafe { libc::ioctl(socket.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };
+    (result == 0).then_some(bytes.cast_unsigned())
 }
 
 #[expect(unsafe_code, reason = "these options have no safe wrapper")]

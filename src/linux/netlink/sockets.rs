@@ -4,9 +4,10 @@
 //! listing covers both address families and every use.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
-use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, InetResponseHeader, SocketId, StateFlags};
+use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, InetResponseHeader, SocketId, StateFlags, Timer};
 use netlink_packet_sock_diag::{
     AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP, SockDiagMessage, TCP_CLOSE_WAIT, TCP_ESTABLISHED, TCP_FIN_WAIT1,
     TCP_FIN_WAIT2, TCP_SYN_RECV, TCP_SYN_SENT,
@@ -28,16 +29,15 @@ const RECEIVED_WINDOW: usize = 228;
 const SENT_WINDOW: usize = 232;
 
 /// Offsets in `struct tcp_info` of the counters and times of a [`TcpActivity`] (Linux 4.19).
+const SEGMENT_SIZE: usize = 16;
 const MS_SINCE_DATA_SENT: usize = 44;
 const MS_SINCE_DATA_RECEIVED: usize = 52;
 const MS_SINCE_ACK_RECEIVED: usize = 56;
 const BYTES_ACKNOWLEDGED: usize = 120;
 const BYTES_RECEIVED: usize = 128;
 const SEGMENTS_SENT: usize = 136;
-const BYTES_NOT_SENT: usize = 144;
+const DATA_SEGMENTS_RECEIVED: usize = 152;
 const DATA_SEGMENTS_SENT: usize = 156;
-const BYTES_SENT: usize = 200;
-const BYTES_RETRANSMITTED: usize = 208;
 
 /// The size of `struct inet_diag_msg`.
 const SOCKET_HEADER: usize = 72;
@@ -218,6 +218,36 @@ pub struct TcpActivity {
     /// Whether data was sent or acknowledged after the last data arrived. `None` if both happened within one tick of the
     /// kernel's clock, which lasts up to 10 ms.
     pub has_sent_last: Option<bool>,
+    /// Segments with data that this end has sent.
+    pub segments_sent: u32,
+    /// Segments with data that have arrived.
+    pub segments_received: u32,
+    /// The number of bytes in a full segment.
+    pub segment_size: u32,
+    /// The pending timer, with the time until it expires.
+    pub timer: Option<(TcpTimer, Duration)>,
+}
+
+/// What the kernel will send by itself on a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TcpTimer {
+    /// Data that the other end has not acknowledged.
+    Retransmission,
+    /// A probe of an idle connection.
+    Keepalive,
+    /// A probe of the other end's closed window.
+    WindowProbe,
+}
+
+impl TcpTimer {
+    fn of(socket: &ListedSocket) -> Option<(Self, Duration)> {
+        match *socket.header.timer.as_ref()? {
+            Timer::Retransmit(left, _) => Some((Self::Retransmission, left)),
+            Timer::KeepAlive(left) => Some((Self::Keepalive, left)),
+            Timer::Probe(left) => Some((Self::WindowProbe, left)),
+            Timer::TimeWait => None,
+        }
+    }
 }
 
 impl TcpActivity {
@@ -233,27 +263,38 @@ impl TcpActivity {
 
         let ms_since_sent = u32_at(info, MS_SINCE_DATA_SENT)?.min(u32_at(info, MS_SINCE_ACK_RECEIVED)?);
         let ms_since_received = u32_at(info, MS_SINCE_DATA_RECEIVED)?;
+        let segments_sent = u32_at(info, DATA_SEGMENTS_SENT)?;
+        // The queue of a connecting socket holds its SYN.
+        let send_queue = socket.header.send_queue.saturating_sub((state == TCP_SYN_SENT).into());
         Some(Self {
             local,
             remote,
             inode,
             is_connecting: state == TCP_SYN_SENT,
             is_established: state == TCP_ESTABLISHED,
-            written: bytes_written(info)?,
-            // The kernel counts a SYN or a FIN as one byte.
-            acknowledged: u64_at(info, BYTES_ACKNOWLEDGED)?.saturating_sub(1),
+            written: bytes_written(info, send_queue)?,
+            acknowledged: bytes_acknowledged(info)?,
             received: bytes_received(info)?.saturating_sub((state == TCP_CLOSE_WAIT).into()),
             ms_since_received,
-            bare_acks: u32_at(info, SEGMENTS_SENT)?.wrapping_sub(u32_at(info, DATA_SEGMENTS_SENT)?),
+            bare_acks: u32_at(info, SEGMENTS_SENT)?.wrapping_sub(segments_sent),
             has_sent_last: (ms_since_sent != ms_since_received).then_some(ms_since_sent < ms_since_received),
+            segments_sent,
+            segments_received: u32_at(info, DATA_SEGMENTS_RECEIVED)?,
+            segment_size: u32_at(info, SEGMENT_SIZE)?,
+            timer: TcpTimer::of(socket),
         })
     }
 }
 
-/// Reads a `struct tcp_info`.
-pub(in crate::linux) fn bytes_written(info: &[u8]) -> Option<u64> {
-    let not_sent = u64::from(u32_at(info, BYTES_NOT_SENT)?);
-    Some(u64_at(info, BYTES_SENT)?.saturating_sub(u64_at(info, BYTES_RETRANSMITTED)?) + not_sent)
+/// Adds the send queue to the acknowledged bytes of a `struct tcp_info`. Its count of sent bytes is no substitute, because
+/// that grows again with each attempt that this host drops, as a full qdisc does.
+pub(in crate::linux) fn bytes_written(info: &[u8], send_queue: u32) -> Option<u64> {
+    Some(bytes_acknowledged(info)? + u64::from(send_queue))
+}
+
+/// The kernel counts the SYN of a connection that this end has opened. For an accepted one, the result is one too low.
+fn bytes_acknowledged(info: &[u8]) -> Option<u64> {
+    Some(u64_at(info, BYTES_ACKNOWLEDGED)?.saturating_sub(1))
 }
 
 /// Reads a `struct tcp_info`. A FIN counts as one byte.

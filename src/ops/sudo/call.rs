@@ -74,6 +74,7 @@ pub(crate) enum ObserverCall {
     Add(u32),
     Follow(Vec<SocketAddr>),
     Unfollow,
+    IsPeerAbsent,
     Sample,
     End,
 }

@@ -148,6 +148,103 @@ def reconnects_without_timeout(hosts, _timeout):
             print_line(error, sys.stderr)
 
 
+def blocks_after_error(hosts, _timeout):
+    """kazoo: reports the loss of its connection, and then waits for a new one without a deadline."""
+    while True:
+        with contextlib.suppress(OSError), connect(hosts[0], SHORT) as connection:
+            query(connection)
+            try:
+                while True:
+                    query(connection)
+                    print_line("ok")
+                    time.sleep(0.05)
+            except OSError as error:
+                print_line(error, sys.stderr)
+        time.sleep(0.05)
+
+
+def no_handshake_timeout(hosts, _timeout):
+    """grpc-js: each call has a deadline and pings end a dead connection, but the handshake has no timer."""
+    ready = queue.Queue()
+
+    def dial():
+        while True:
+            with contextlib.suppress(OSError):
+                connection = connect(hosts[0], None)
+                query(connection)
+                connection.settimeout(1.5)
+                return ready.put(connection)
+            time.sleep(0.05)
+
+    in_background(dial)
+    connection = ready.get()
+    while True:
+        try:
+            connection = connection or ready.get(timeout=SHORT)
+            query(connection)
+            print_line("ok")
+        except queue.Empty:
+            print_line("deadline exceeded", sys.stderr)
+        except OSError as error:
+            print_line(error, sys.stderr)
+            connection = connection.close()
+            in_background(dial)
+        time.sleep(0.05)
+
+
+def keepalive_subscriber(hosts, _timeout):
+    """A subscriber whose only protection is TCP keepalive."""
+    while True:
+        try:
+            with connect(hosts[0], None) as connection:
+                connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+                for option in (socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL, socket.TCP_KEEPCNT):
+                    connection.setsockopt(socket.IPPROTO_TCP, option, 1)
+                connection.sendall(b"w")
+                while connection.recv(100):
+                    print_line("message")
+        except OSError as error:
+            print_line(error, sys.stderr)
+        time.sleep(0.05)
+
+
+def with_monitor(hosts, timeout):
+    """PyMongo: the monitor's connection has its own, longer timeout, and the system's keepalive."""
+
+    def monitor():
+        while True:
+            with contextlib.suppress(OSError), connect(hosts[0], timeout) as connection:
+                connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+                while True:
+                    query(connection)
+                    time.sleep(0.2)
+            time.sleep(0.05)
+
+    in_background(monitor)
+    work(hosts[0], SHORT)
+
+
+def idle_after_upload(hosts, _timeout):
+    """Sends a burst on a connection that then lies idle, beside a worker with a timeout."""
+    idle = connect(hosts[0], None)
+    idle.sendall(b"-" * 200_000)
+    query(idle)
+    work(hosts[0], SHORT)
+
+
+def busy(hosts, _timeout):
+    """Sends requests without a pause, and moves to the next server for good after an error."""
+    for host in itertools.cycle(hosts):
+        try:
+            with connect(host, SHORT) as connection:
+                while True:
+                    query(connection)
+                    print_line("ok")
+                    time.sleep(0.001)
+        except OSError as error:
+            print_line(error, sys.stderr)
+
+
 def first_server(hosts, _timeout):
     """psql with several hosts: one query on the first server that answers."""
     for host in hosts:

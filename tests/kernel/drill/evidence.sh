@@ -58,6 +58,58 @@ test_a_reconnect_without_a_timeout_fails_after_the_first_error() {
   each_fault '.result == "failed" and .first_error == "timed out" and (.hint | test("connect timeout"))'
 }
 
+test_a_call_that_blocks_after_the_first_error_fails() {
+  drill 3 --down 3s --notice-within 2s --kinds dead-process,hung-process,dead-host --jobs 3 -- \
+    stand-in blocks_after_error 10.0.0.1
+  each_fault '.result == "failed" and .errors == 1 and (.reasons[0] | test("^reported nothing for"))'
+}
+
+test_a_power_cycle_also_loses_the_handshake_of_a_reconnect() {
+  drill 3 --down 4s --notice-within 4s --timeout 5s --jobs 5 -- stand-in no_handshake_timeout 10.0.0.1
+  holds '[.rounds[1:][].result] == ["passed", "passed", "passed", "passed", "failed"]'
+  holds '.rounds[5] | .recovery_ms == null and .stuck[0].timer == null and (.hint | test("handshake"))'
+}
+
+test_tcp_keepalive_is_enough_to_notice_a_power_cycle() {
+  drill 0 --down 7s --notice-within 6s --kinds power-cycle -- stand-in keepalive_subscriber 10.0.0.1
+  each_fault '.first_error | test("timed out")'
+}
+
+test_a_monitor_connection_can_have_its_own_limit() {
+  options='--down 3s --notice-within 2s --recover-within 3s --jobs 5'
+  drill 3 $options -- stand-in with_monitor 10.0.0.1 --timeout 4
+  holds '.rounds[2:] | all(.result == "failed" and (.hint | test("--stuck-within")))'
+  holds '.rounds[2].reasons[0] | test("with keepalive in 1[12][0-9] min")'
+  holds '.rounds[3].stuck[0].timer == "retransmission"'
+  drill 0 --down 3s --notice-within 3s --stuck-within 7s --jobs 5 -- stand-in with_monitor 10.0.0.1 --timeout 4
+  drill 3 --down 3s --stuck-within 5s --kinds hung-process,forgotten --jobs 2 -- stand-in with_monitor 10.0.0.1
+  each_fault '.result == "failed" and (.reasons[0] | test("--stuck-within 5s"))'
+}
+
+test_an_idle_connection_is_not_stuck_after_this_host_has_dropped_its_packets() {
+  tc -n n3 qdisc add dev eth0 root tbf rate 8mbit burst 4kb limit 4kb
+  drill 0 --down 3s --notice-within 3s --kinds dead-host,forgotten --netns n3 --inside -- \
+    stand-in idle_after_upload 10.0.0.1
+  holds '[.rounds[1:][] | [.stuck, .idle_connections]] == [[[], 0], [[], 1]]'
+  tc -n n3 -s -j qdisc show dev eth0 | jq -e '.[0].drops > 0'
+}
+
+test_a_client_that_moves_to_another_cgroup_is_still_observed() {
+  elsewhere=$(findmnt -nt cgroup2 -o TARGET | sed -n 1p)/playdead-test-$RANDOM$RANDOM.scope
+  echo "$elsewhere" >>"$ISOLATE_CGROUPS"
+  mkdir "$elsewhere"
+  printf '#!/bin/sh\necho $$ >%s/cgroup.procs\nexec stand-in "$@"\n' "$elsewhere" >/run/bin/snap
+  chmod 755 /run/bin/snap
+  options='--down 2s --timeout 5s --kinds forgotten'
+  for command in 'exec snap threads 10.0.0.1' 'snap threads 10.0.0.1; exit'; do
+    drill 3 $options -- sh -c "$command"
+    each_fault '.result == "failed" and .evidence == "sockets" and (.stuck | length) == 1'
+  done
+  drill 0 $options -- snap threads 10.0.0.1 --timeout 0.7
+  drill 3 $options --scope command -- sh -c 'snap threads 10.0.0.1 >/dev/null & client 10.0.0.1 --timeout 0.7'
+  each_fault '.result == "untested" and (.reasons[0] | test("left the client.s cgroup"))'
+}
+
 test_a_command_that_tries_its_servers_in_order_fails_over() {
   drill 0 --down 4s --kinds dead-process,dead-host -- stand-in first_server 10.0.0.1,10.0.0.2
   each_fault '.failed_over and .failover_to == "10.0.0.2:7000"'

@@ -15,6 +15,8 @@ test_bad_input_gets_one_line_before_the_client_starts() {
 2|10.0.0.1:7000 --ok (|unclosed group
 2|10.0.0.1:7000 --error=|the pattern is empty
 2|10.0.0.1:7000 --notice-within 11s|must not exceed --down
+2|10.0.0.1:7000 --max-gap 11s|--max-gap must not exceed --down
+2|10.0.0.1:7000 --stuck-within 0s|too short
 2|10.0.0.1:7000 --down 0s|too short
 2|10.0.0.1:7000 --delay 1s|add slow to --kinds
 2|10.0.0.1:7000 --inside|--inside needs exactly one
@@ -57,6 +59,27 @@ test_a_client_that_does_not_work_gets_an_error_and_no_fault() {
   fails 'increase --down' -- sh -c 'while echo ok; do sleep 2.5; done'
   fails 'stopped working before dead-process: it exited with code 9' --timeout 5s -- \
     sh -c 'mkdir once || exit 9; client 10.0.0.1'
+}
+
+test_a_closed_port_ends_the_drill_before_any_fault() {
+  for peer in 10.0.0.1:7001 localhost:7000; do
+    for command in 'client 10.0.0.1' 'client 10.0.0.3' 'sleep 1000'; do
+      drill 1 --down 1h -- $command
+      says "nothing listens at $peer"
+      holds '.outcome == "broken" and .rounds == []'
+    done
+  done
+
+  # A UDP server refuses TCP.
+  spawn 3 udp /usr/bin/python3 -c 'import socket, time; s = socket.socket(type=socket.SOCK_DGRAM); s.bind(("", 7001)); time.sleep(1000)'
+  has_udp_server() { ip netns exec n3 ss -Huln | grep -q 7001; }
+  eventually has_udp_server
+  peer=10.0.0.3:7001 drill 3 --down 1s --kinds dead-host -- sh -c 'while sleep 0.05; do echo row; done'
+}
+
+test_a_silent_client_that_listens_is_told_about_requests() {
+  drill 1 --timeout 5s -- stand-in web 10.0.0.1
+  [ "$(grep -c 'port 8000.*--request http://localhost:8000/' <<<"$said")" = 2 ]
 }
 
 test_a_flood_of_output_needs_bounded_memory_and_disk_space() {

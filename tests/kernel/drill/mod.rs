@@ -1,3 +1,3 @@
 //! `playdead drill`.
 
-testkit::shell_modules!(evidence, lifecycle, pauses, services, verdicts);
+testkit::shell_modules!(evidence, failover, lifecycle, pauses, services, verdicts);

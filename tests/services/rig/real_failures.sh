@@ -107,9 +107,10 @@ cause() {
     hung-process) signal_all STOP "$2"; sleep "$down"; signal_all CONT "$2" ;;
     dead-host) ip link set "$port" nomaster; sleep "$down"; ip link set "$port" master br0 ;;
     power-cycle)
-      # As in drill, the server hangs first. Its kernel acknowledges a request, which leaves nothing to retransmit.
-      signal_all STOP "$2"; sleep 1
-      ip link set "$port" nomaster; eventually kill_all "$2"; sleep $((down - 1))
+      # As in drill, the server hangs first. Its kernel acknowledges requests and accepts reconnects, which leaves
+      # nothing to retransmit.
+      signal_all STOP "$2"; sleep "$down"
+      ip link set "$port" nomaster; eventually kill_all "$2"; sleep 1
       reboot_host "$2"; start_server "$2" ;;
   esac
   eventually is_ready "$2"

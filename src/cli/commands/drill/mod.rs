@@ -18,7 +18,7 @@ use crate::drill::{self, DRILL_NAME, Drill, DrillKind, Judge, Limits, Patterns, 
 use crate::error::Usage;
 use crate::inject::NetnsSelector;
 use crate::linux::process::privilege::sudo_user;
-use crate::ops::{self, Credentials, Subjects, TargetSelector, Targets};
+use crate::ops::{self, Credentials, TargetSelector};
 use crate::record::{self, Event, Owner, Record, RunResult, Stamped};
 use crate::render;
 use crate::session::sudo;
@@ -50,16 +50,6 @@ pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -
     } else {
         privileges::for_rules(cluster, is_remote, credentials)?
     };
-    if has_roles {
-        // All rounds affect the same nodes, even if their roles change.
-        let peers = drill.request.peers_and_filters().cloned().collect();
-        let aliases = executor.resolve_roles(Subjects { peers, selectors: drill.selectors.clone() })?;
-        ops::expand_aliases(&aliases, &mut drill.request, &mut drill.selectors);
-    }
-    if is_remote {
-        // A remote commit is scheduled ahead, which would distort the times.
-        Targets::open(cluster, &drill.selectors)?.require_local("drill")?;
-    }
     if drill.selectors.is_empty() {
         drill.selectors.push(TargetSelector::Namespace(NetnsSelector::Here));
     }
@@ -109,6 +99,8 @@ fn drill(selection: &Selection, args: &DrillArgs) -> Result<Drill> {
         limits: Limits {
             notice: args.notice_within,
             recover: args.recover_within,
+            gap: args.max_gap,
+            stuck: args.stuck_within,
             timeout: args.timeout.unwrap_or(DEFAULT_TIMEOUT.max(args.down)),
             allows_restart: args.allow_restart,
             allows_offline: args.allow_offline,

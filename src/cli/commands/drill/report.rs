@@ -13,7 +13,7 @@ use crate::render::table;
 
 const COLUMNS: usize = 100;
 /// Width left for the error message column.
-const MESSAGE_CHARS: usize = 33;
+const MESSAGE_CHARS: usize = 29;
 /// An error this soon after the client has closed its connection is the report of that.
 const SAME_EVENT_MS: f64 = 500.0;
 const INDENT: &str = "  ";
@@ -71,6 +71,7 @@ impl Report<'_> {
     fn verdict(&self, rounds: &[&RoundReport]) -> String {
         let faults = rounds.iter().skip(1).filter(|round| round.result != RoundResult::Skipped).count();
         let (failed, hung) = (self.ended.failed.len(), rounds.iter().filter(|round| round.hung).count());
+        let down = rounds.iter().filter(|round| round.down_throughout).count();
         let verdict = match self.ended.outcome {
             RunResult::Unmet => format!("{failed} of {faults} rounds with a fault did not pass"),
             RunResult::Passed if hung > 0 => {
@@ -78,6 +79,9 @@ impl Report<'_> {
             }
             RunResult::Passed if !self.has_notice_limit => {
                 "passed; add --notice-within to fail a client that hangs".into()
+            }
+            RunResult::Passed if down > 0 => {
+                format!("passed, but down throughout {down} of {faults} faults; --max-gap requires a failover")
             }
             outcome => outcome.text().into(),
         };
@@ -107,8 +111,9 @@ pub(super) fn result(round: &RoundReport) -> String {
     let qualifiers = [
         (is_passed && round.missing_evidence.is_some(), "output only"),
         (round.exited.is_some(), "exited"),
-        (is_passed && round.failed_over, "failover"),
+        (is_passed && (round.failed_over || round.moved_to.is_some()), "failover"),
         (is_passed && round.offline, "offline"),
+        (is_passed && round.down_throughout && !round.hung, "down throughout"),
     ];
     qualifiers.into_iter().find(|(applies, _)| *applies).map_or(result.into(), |(_, text)| format!("{result}, {text}"))
 }

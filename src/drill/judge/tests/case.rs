@@ -8,17 +8,21 @@ use crate::drill::judge::{Activity, Assume, Evidence, FaultHistory, Observed, Pa
 use crate::drill::spec::{DrillKind, Limits};
 use crate::fault::{Contact, Proto};
 use crate::inject::{Exchange, FaultEvidence, Flow, PeerConnection, Sample};
-use crate::linux::netlink::sockets::TcpActivity;
+use crate::linux::netlink::sockets::{TcpActivity, TcpTimer};
 use crate::record::{RoundReport, RoundResult};
 
 pub(super) const END: u64 = 42_000;
 pub(super) const PEER: &str = "10.0.0.1:7000";
 pub(super) const OTHER: &str = "10.0.0.2:7000";
 const SAMPLE_INTERVAL: usize = 10;
+const SEGMENT_SIZE: u32 = 1448;
 
 pub(super) fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
+
+/// One event of a gRPC watch: the data, the client's window update and ping, and the reply to that ping.
+pub(super) const HTTP2_EVENT: Tcp = Tcp::Exchange(30, 2);
 
 /// What happens on a lasting connection with the peer.
 #[derive(Clone, Copy)]
@@ -32,7 +36,13 @@ pub(super) enum Tcp {
     Reply,
     /// A request and a reply in one tick, in an unknown order.
     Both,
+    /// The client writes this many bytes and gets this many segments of 100 bytes, all within one sample.
+    Exchange(u64, u32),
+    /// A short request, whose reply has this many full segments before its last one.
+    LongReply(u32),
     BareAck,
+    /// The kernel will send a keepalive probe at this time.
+    Keepalive(u64),
     Close,
 }
 
@@ -43,6 +53,7 @@ pub(super) struct Case {
     operations: Vec<(u64, Option<u64>)>,
     pauses: Vec<Range<u64>>,
     pub(super) blind_spot: Option<String>,
+    pub(super) outside_scope: Option<String>,
     pub(super) fault: FaultHistory,
     pub(super) period: u64,
     pub(super) limits: Limits,
@@ -65,6 +76,7 @@ impl Case {
             end: ms(END),
             evidence: FaultEvidence::with_witness(Some([3, 1])),
             missed_error: None,
+            server_ports: [7000].into(),
         };
         let limits =
             Limits { notice: Some(ms(5000)), recover: Some(ms(5000)), timeout: ms(20_000), ..Limits::default() };
@@ -76,15 +88,21 @@ impl Case {
             operations,
             pauses: Vec::new(),
             blind_spot: None,
+            outside_scope: None,
             fault,
             period: 100,
             limits,
         }
     }
 
-    /// The peer serves the client every 100 ms until the fault, and the client tries it once more.
+    /// The client reads from the peer every 100 ms until the fault, and then tries it once more.
     pub(super) fn new(kind: DrillKind) -> Self {
         Self::empty(kind).ok(0..2000).flow(Flow::Sent, PEER, 2100..2101)
+    }
+
+    /// The same for a client that asks for what it reads.
+    pub(super) fn requesting(kind: DrillKind) -> Self {
+        Self::new(kind).flow(Flow::Sent, PEER, 0..2000)
     }
 
     pub(super) fn ok(self, during: Range<u64>) -> Self {
@@ -97,7 +115,7 @@ impl Case {
         for at in during.step_by(period.try_into().unwrap()) {
             let is_peer_down = (2000..12_000).contains(&at) && !self.fault.kind.leaves_peer_usable();
             let server = if is_peer_down { OTHER } else { PEER };
-            self = self.lines(at..at + 1).flow(Flow::Sent, server, at..at + 1).flow(Flow::Received, server, at..at + 1);
+            self = self.lines(at..at + 1).flow(Flow::Received, server, at..at + 1);
         }
         self
     }
@@ -130,6 +148,11 @@ impl Case {
     pub(super) fn error(mut self, at: u64) -> Self {
         self.events.push((at, Observed::Error(format!("error at {at}"))));
         self
+    }
+
+    /// An error every second.
+    pub(super) fn errors(self, during: Range<u64>) -> Self {
+        during.step_by(1000).fold(self, Self::error)
     }
 
     pub(super) fn with(mut self, change: impl FnOnce(&mut Self)) -> Self {
@@ -199,6 +222,12 @@ impl Case {
         self.evidence(&trace, &sockets).is_fault_over()
     }
 
+    pub(super) fn relies_on_tcp_to_notice(mut self) -> bool {
+        let trace = self.trace();
+        let sockets = self.sockets();
+        self.evidence(&trace, &sockets).relies_on_tcp_to_notice()
+    }
+
     pub(super) fn sockets(&mut self) -> Activity {
         self.exchanges.sort_by_key(|(at, _)| *at);
         let (mut activity, mut pending) = (Activity::default(), self.exchanges.iter().peekable());
@@ -206,7 +235,9 @@ impl Case {
             let exchanges = std::iter::from_fn(|| Some(pending.next_if(|(at, _)| *at <= now)?.1)).collect();
             let connections =
                 (1..).zip(&self.connections).filter_map(|(port, steps)| state(port, steps, now)).collect();
-            activity.add(ms(now), Sample { exchanges, connections, blind_spot: self.blind_spot.clone() });
+            let blind_spot = self.blind_spot.clone();
+            let outside_scope = self.outside_scope.clone();
+            activity.add(ms(now), Sample { exchanges, connections, blind_spot, outside_scope, listening_port: None });
         }
         activity
     }
@@ -225,6 +256,10 @@ fn state(port: u16, steps: &[(u64, Tcp)], now: u64) -> Option<PeerConnection> {
         ms_since_received: 0,
         bare_acks: 2,
         has_sent_last: None,
+        segments_sent: 0,
+        segments_received: 0,
+        segment_size: SEGMENT_SIZE,
+        timer: None,
     };
     if matches!(steps.first(), Some((at, Tcp::Connect)) if *at > now) {
         return None;
@@ -232,18 +267,56 @@ fn state(port: u16, steps: &[(u64, Tcp)], now: u64) -> Option<PeerConnection> {
     for (_, step) in steps.iter().filter(|(at, _)| *at <= now) {
         tcp.is_connecting = matches!(step, Tcp::Connect);
         tcp.is_established = !tcp.is_connecting;
-        let (written, received) = (tcp.written + 1, tcp.received + 1);
-        tcp = match step {
-            Tcp::Connect => tcp,
-            Tcp::Write => TcpActivity { written, has_sent_last: Some(true), ..tcp },
-            Tcp::Request => TcpActivity { written, acknowledged: written, has_sent_last: Some(true), ..tcp },
-            Tcp::Reply => TcpActivity { received, acknowledged: tcp.written, has_sent_last: Some(false), ..tcp },
-            Tcp::Both => TcpActivity { written, acknowledged: written, received, has_sent_last: None, ..tcp },
-            Tcp::BareAck => TcpActivity { bare_acks: tcp.bare_acks + 1, ..tcp },
+        match *step {
+            Tcp::Connect => {}
+            Tcp::Write => write(&mut tcp, 1),
+            Tcp::Request => {
+                write(&mut tcp, 1);
+                tcp.acknowledged = tcp.written;
+            }
+            Tcp::Reply => receive(&mut tcp, 1, 1),
+            Tcp::Both => {
+                write(&mut tcp, 1);
+                receive(&mut tcp, 1, 1);
+                tcp.has_sent_last = None;
+            }
+            Tcp::Exchange(bytes, segments) => {
+                write(&mut tcp, bytes);
+                receive(&mut tcp, segments * 100, segments);
+            }
+            Tcp::LongReply(full_segments) => {
+                write(&mut tcp, 20);
+                receive(&mut tcp, full_segments * SEGMENT_SIZE + 100, full_segments + 1);
+            }
+            Tcp::BareAck => tcp.bare_acks += 1,
+            Tcp::Keepalive(at) => tcp.timer = Some((TcpTimer::Keepalive, ms(at.saturating_sub(now)))),
             Tcp::Close => return None,
-        };
+        }
     }
     Some(PeerConnection { process: Some((7, "app".into())), tcp })
+}
+
+fn write(tcp: &mut TcpActivity, bytes: u64) {
+    tcp.written += bytes;
+    tcp.segments_sent += 1;
+    tcp.has_sent_last = Some(true);
+}
+
+fn receive(tcp: &mut TcpActivity, bytes: u32, segments: u32) {
+    tcp.received += u64::from(bytes);
+    tcp.segments_received += segments;
+    tcp.acknowledged = tcp.written;
+    tcp.has_sent_last = Some(false);
+}
+
+/// The step every 200 ms until the fault.
+pub(super) fn steadily(step: Tcp) -> Vec<(u64, Tcp)> {
+    (100..2000).step_by(200).map(|at| (at, step)).collect()
+}
+
+#[track_caller]
+pub(super) fn assert_hint(report: &RoundReport, hint: &str) {
+    assert!(report.hint.is_some_and(|text| text.contains(hint)), "{report:#?}");
 }
 
 #[track_caller]

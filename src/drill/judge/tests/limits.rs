@@ -1,7 +1,7 @@
 //! A time equal to its limit passes, and the next longer one fails. Sockets are sampled every 10 ms.
 
-use super::case::Tcp::{Close, Connect, Reply, Request, Write};
-use super::case::{Case, END, assert_fails, assert_is};
+use super::case::Tcp::{Close, Reply, Request, Write};
+use super::case::{Case, END, assert_fails, assert_is, ms};
 use crate::drill::spec::DrillKind::{DeadHost, Forgotten, HungProcess};
 use crate::record::RoundResult::Passed;
 
@@ -19,7 +19,8 @@ fn the_notice_limit_is_exact() {
     assert_limit(|at| silent().connection(&[(1900, Reply), (at, Close)]), 7000, 7010, "closed its connection");
     assert_limit(|at| silent().error(3000).operation(4000, Some(at)), 9000, 9001, "an operation hung");
     assert_limit(|at| silent().error(3000).connection(&[(4000, Request), (at, Close)]), 9010, 9020, "stuck");
-    assert_limit(|at| silent().error(3000).connection(&[(4000, Connect), (at, Close)]), 9010, 9020, "stuck");
+    let requesting = || Case::requesting(HungProcess).ok(12_000..END);
+    assert_limit(|at| requesting().error(3000).error(at), 8000, 8001, "reported nothing");
 }
 
 #[test]
@@ -29,4 +30,16 @@ fn the_recovery_limit_is_exact() {
     let recovered = || Case::new(DeadHost).error(3000).ok(12_000..END);
     assert_limit(|at| recovered().operation(11_000, Some(at)), 17_000, 17_001, "did not fully recover");
     assert_limit(|at| recovered().connection(&[(11_000, Write), (at, Reply)]), 17_010, 17_020, "did not fully recover");
+}
+
+#[test]
+fn the_gap_limit_is_exact() {
+    let limited = || Case::new(DeadHost).error(2500).with(|case| case.limits.gap = Some(ms(3000)));
+    assert_limit(|at| limited().ok(at..END), 4900, 4901, "no success for 3.00 s");
+}
+
+#[test]
+fn the_limit_for_connections_is_exact() {
+    let limited = || Case::new(HungProcess).error(3000).ok(12_000..END).with(|case| case.limits.stuck = Some(ms(7000)));
+    assert_limit(|at| limited().connection(&[(4000, Request), (at, Close)]), 11_010, 11_020, "(--stuck-within 7s)");
 }

@@ -1,7 +1,11 @@
 //! Verdicts for scripted clients. Times are in milliseconds; the fault starts at 2 s and is healed at 12 s.
 
 mod case;
+mod failover;
+mod hints;
 mod limits;
 mod output;
 mod pauses;
 mod sockets;
+mod stuck;
+mod usage;

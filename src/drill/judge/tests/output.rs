@@ -85,8 +85,6 @@ fn forgotten_connections_recover_from_the_injection_and_not_by_a_success_in_flig
     assert_eq!(in_flight().error(5000).ok(5100..END).judge().recovery_ms, Some(3100.0));
     let silent = in_flight().ok(5100..END).judge();
     assert_eq!((silent.result, silent.failed_over, silent.recovery_ms), (Passed, true, Some(3100.0)));
-    let reusing = in_flight().error(5000).error(8000).judge();
-    assert!(reusing.hint.unwrap().contains("instead of reusing it"), "{reusing:#?}");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Clients whose sockets show more than their output.
 
-use super::case::Tcp::{BareAck, Both, Close, Connect, Reply, Request, Write};
+use super::case::Tcp::{BareAck, Both, Close, Reply, Request, Write};
 use super::case::{Case, END, OTHER, PEER, Tcp, assert_fails, assert_is, ms};
 use crate::drill::spec::DrillKind::{self, DeadHost, Forgotten, HungProcess, PowerCycle};
 use crate::inject::Flow::{Delivered, Received, Sent};
@@ -44,23 +44,11 @@ fn a_reason_names_a_connection_and_a_time_above_the_limit() {
     let report = pool(Forgotten, &stuck(2100)).connection(&stuck(2200)).without_limits().judge();
     assert_fails(
         &report,
-        "10.0.0.9:1 -> 10.0.0.1:7000 of app (pid 7) stayed stuck for at least 39.90 s, as did 1 more",
+        "10.0.0.9:1 -> 10.0.0.1:7000 of app (pid 7) stayed stuck for at least 39.90 s with no timer, as did 1 more",
     );
     assert!(report.partial_recovery);
     let report = pool(DeadHost, &[&stuck(7100)[..], &[(12_100, Reply)]].concat()).operation(6900, Some(12_100)).judge();
     assert_fails(&report, "an operation hung for at least 5.10 s, and the connection 10.0.0.9:1");
-}
-
-#[test]
-fn a_reconnect_is_stuck_only_if_the_client_falls_silent() {
-    for steps in [&[(3100, Connect), (12_050, Reply)][..], &[(3100, Connect), (3110, Request), (12_050, Reply)]] {
-        let report = pool(DeadHost, steps).judge();
-        assert_fails(&report, "stayed stuck for at least 8.90 s");
-        assert!(report.hint.unwrap().contains("connect timeout"), "{report:#?}");
-        assert_eq!(pool(DeadHost, steps).error(6000).error(9000).judge().result, Passed);
-        assert_eq!(pool(DeadHost, steps).ok(3100..12_100).judge().result, Passed);
-    }
-    assert_eq!(pool(DeadHost, &[(3100, Connect), (5000, Close)]).judge().result, Passed);
 }
 
 #[test]
@@ -74,6 +62,13 @@ fn a_command_whose_connections_are_too_short_to_interrupt_gets_a_hint() {
 fn writing_again_does_not_hide_a_lost_connection() {
     let steps: Vec<_> = (2100..END).step_by(1000).map(|at| (at, Write)).collect();
     assert_fails(&used_pool(Forgotten, &steps).judge(), "did not fully recover");
+}
+
+#[test]
+fn a_handshake_that_completes_after_the_reboot_leaves_an_idle_connection() {
+    let connecting = |steps: &[_]| pool(PowerCycle, &[&[(11_000, Tcp::Connect)], steps].concat()).judge();
+    assert_eq!(connecting(&[(13_000, Request), (13_010, Reply), (13_020, Request)]).result, Passed);
+    assert_fails(&connecting(&[(11_010, Request)]), "did not fully recover");
 }
 
 #[test]
@@ -197,7 +192,8 @@ fn traffic_from_before_the_last_error_is_not_a_recovery() {
 
 #[test]
 fn a_client_that_only_sends_recovers_by_sending() {
-    let shipper = || Case::empty(DeadHost).lines(0..2000).flow(Sent, PEER, 0..3000).error(3000).lines(12_100..END);
+    let shipper =
+        || Case::empty(DeadHost).lines(0..2000).flow(Sent, PEER, 0..3000).errors(3000..12_000).lines(12_100..END);
     assert_eq!(shipper().flow(Delivered, PEER, 12_100..END).judge().result, Passed);
     // Its connections are refused.
     assert_eq!(shipper().flow(Sent, PEER, 3000..END).flow(Sent, OTHER, 3000..END).judge().result, Failed);

@@ -47,6 +47,10 @@ fn counts(host: &Description, connection: &str, [written, acknowledged, received
             ms_since_received: 0,
             bare_acks: 0,
             has_sent_last: None,
+            segments_sent: 0,
+            segments_received: 0,
+            segment_size: 1448,
+            timer: None,
         };
         let key = (socket.local, socket.remote);
         let is_busy = key == ends(connection);

@@ -1,0 +1,75 @@
+//! Whether the client kept working under the fault, which `--max-gap` requires.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::{Assume, Evidence, MARGIN};
+
+impl Evidence<'_> {
+    /// The longest time without a success, from the last one before the fault to the end of the round.
+    pub(super) fn longest_gap(&self) -> Duration {
+        let injected = self.fault.injected;
+        let last_success = self.trace.successes().rfind(|at| *at < injected).unwrap_or(injected);
+        self.trace.longest_gap(last_success, self.fault.end, self.assume)
+    }
+
+    /// An early success does not count, because it may report an operation that was complete before the injection.
+    pub(super) fn last_success_during_fault(&self) -> Option<Duration> {
+        let last = self.trace.successes().rfind(|at| *at < self.fault.ended())?;
+        let delay = if self.assume == Assume::Worst { self.trace.pauses.just_before(last) } else { Duration::ZERO };
+        (last >= self.fault.active + self.pace.period + MARGIN + delay).then_some(last)
+    }
+
+    pub(super) fn is_down_throughout(&self) -> bool {
+        self.last_success_during_fault().is_none()
+    }
+
+    /// The reason why the round fails `--max-gap`.
+    pub(super) fn excessive_gap(&self) -> Option<String> {
+        let limit = self.limits.gap?;
+        let gap = self.longest_gap();
+        // Successes in flight can make the gap a little shorter than the fault, and a pause can hide that it is not.
+        let has_had_its_time = self.since_injection(self.fault.ended()) >= limit;
+        let what = if self.is_down_throughout() && has_had_its_time {
+            "was down throughout the fault".into()
+        } else if gap > limit {
+            format!("had no success for {:.2} s", gap.as_secs_f64())
+        } else {
+            return None;
+        };
+        Some(format!("{what} (--max-gap {limit:?})"))
+    }
+
+    /// Whether to extend the fault, because the heal would cut short a gap that may still exceed the limit.
+    pub(super) fn is_gap_undecided(&self) -> bool {
+        let Some(limit) = self.limits.gap else { return false };
+        let last_success = self.trace.successes().rfind(|at| *at < self.fault.end).unwrap_or_default();
+        last_success <= self.fault.planned_end
+            && self.trace.elapsed(last_success, self.fault.end, self.assume) > self.pace.stall()
+            && self.longest_gap() <= limit
+    }
+
+    /// Whether the client stayed within `--max-gap` only by successes that no server has provided.
+    pub(super) fn has_unserved_successes(&self) -> bool {
+        let Some(limit) = self.limits.gap.filter(|_| !self.limits.allows_offline) else { return false };
+        let end = self.fault.ended();
+
+        let mut is_served = false;
+        let mut last_served = self.fault.active;
+        for timed in self.progress_during_fault() {
+            if self.trace.pauses.unpaused(last_served, timed.after) > limit + MARGIN {
+                return true;
+            }
+            is_served = true;
+            last_served = timed.before;
+        }
+        !is_served || self.trace.pauses.unpaused(last_served, end) > limit + MARGIN
+    }
+
+    /// The other server with which the client worked steadily at the end of the fault.
+    pub(super) fn new_server(&self) -> Option<SocketAddr> {
+        self.pace.steady_streak(self.trace, self.fault.active, self.fault.ended(), self.assume)?;
+        let source = self.source_during_fault()?;
+        (!source.is_peer).then_some(source.contact.endpoint)
+    }
+}

@@ -1,0 +1,125 @@
+//! Compares stalls with their limits, and describes those that exceed them.
+
+use std::cmp::Reverse;
+use std::collections::HashSet;
+use std::time::Duration;
+
+use super::stalls::{Stall, Stalled};
+use super::{Evidence, MARGIN, ms};
+use crate::linux::netlink::sockets::TcpTimer;
+use crate::record::StuckConnection;
+
+/// `None` means no limit.
+#[derive(Clone, Copy)]
+pub(super) struct StallLimits {
+    connections: Option<Duration>,
+    others: Option<Duration>,
+}
+
+impl StallLimits {
+    pub(super) fn of(self, stall: &Stall) -> Option<Duration> {
+        match stall.subject {
+            Stalled::Connection(_) => self.connections,
+            Stalled::Operation | Stalled::Output => self.others,
+            Stalled::Unobserved => self.connections.into_iter().chain(self.others).min(),
+        }
+    }
+
+    fn is_exceeded_by(self, stall: &Stall) -> bool {
+        self.of(stall).is_some_and(|limit| stall.length() > limit)
+    }
+
+    pub(super) fn reduced_by(self, time: Duration) -> Self {
+        Self {
+            connections: self.connections.map(|limit| limit.saturating_sub(time)),
+            others: self.others.map(|limit| limit.saturating_sub(time)),
+        }
+    }
+
+    /// Empty unless a stall exceeds its limit. Then it also includes the open stalls of connections that nearly do, so
+    /// that the report can name them. Those come last. Of the others, connections come first, longest first.
+    pub(super) fn overdue<'a>(self, stalls: &[Stall<'a>]) -> Vec<Stall<'a>> {
+        let mut overdue: Vec<_> = stalls.iter().copied().filter(|stall| self.is_exceeded_by(stall)).collect();
+        overdue.sort_by_key(|stall| (stall.connection().is_none(), Reverse(stall.length())));
+        if overdue.is_empty() {
+            return overdue;
+        }
+
+        // Sampling makes the stall of a connection shorter at both ends than that of the operation which waits on it.
+        let nearly = self.reduced_by(MARGIN * 2);
+        for stall in stalls.iter().filter(|stall| stall.is_open && stall.connection().is_some()) {
+            if nearly.is_exceeded_by(stall) && !self.is_exceeded_by(stall) {
+                overdue.push(*stall);
+            }
+        }
+        overdue
+    }
+}
+
+impl<'a> Evidence<'a> {
+    pub(super) fn limits_during_fault(&self) -> StallLimits {
+        StallLimits { connections: self.limits.stuck.or(self.limits.notice), others: self.limits.notice }
+    }
+
+    pub(super) fn limits_after_fault(&self) -> StallLimits {
+        let recovery = Some(self.limits.for_recovery());
+        StallLimits { connections: self.limits.stuck.or(recovery), others: recovery }
+    }
+
+    /// The stalls without a limit that lasted for more than half of the fault, and that only the heal has ended.
+    pub(super) fn lasting_until_heal(&self, during: &[Stall<'a>]) -> Vec<Stall<'a>> {
+        let limits = self.limits_during_fault();
+        let half = self.fault.healed.map(|healed| self.trace.pauses.unpaused(self.fault.injected, healed) / 2);
+        let mut lasting = StallLimits { connections: half, others: half }.overdue(during);
+        lasting.retain(|stall| stall.is_open && limits.of(stall).is_none());
+        lasting
+    }
+}
+
+/// Describes the first of the [overdue](StallLimits::overdue) stalls, and counts the other connections.
+pub(super) fn describe(stalls: &[Stall]) -> Option<String> {
+    let first = stalls.first()?;
+    let time = format!("{}{:.2} s", if first.is_open { "at least " } else { "" }, first.length().as_secs_f64());
+    let what = match first.subject {
+        Stalled::Output => format!("reported nothing for {time}"),
+        _ => format!("an operation hung for {time}"),
+    };
+
+    let connections = stuck_connections(stalls);
+    let Some((named, others)) = connections.split_first() else { return Some(what) };
+    let timer = named.describe_timer();
+    let more = if others.is_empty() { String::new() } else { format!(", as did {} more", others.len()) };
+    Some(match first.subject {
+        Stalled::Connection(_) => format!("{named} stayed stuck for {time} with {timer}{more}"),
+        _ => format!("{what}, and {named} stayed stuck with {timer}{more}"),
+    })
+}
+
+/// Keeps the first stall of each connection.
+pub(super) fn stuck_connections(stalls: &[Stall]) -> Vec<StuckConnection> {
+    let mut seen = HashSet::new();
+    stalls.iter().filter_map(stuck_connection).filter(|stuck| seen.insert((stuck.local, stuck.remote))).collect()
+}
+
+fn stuck_connection(stall: &Stall) -> Option<StuckConnection> {
+    let connection = stall.connection()?;
+    let (pid, process) = connection.last.process.clone().unzip();
+    let (timer, left) = connection.timer_at(stall.until).unzip();
+    Some(StuckConnection {
+        local: connection.last.tcp.local,
+        remote: connection.last.tcp.remote,
+        pid,
+        process,
+        waited_ms: ms(stall.length()),
+        timer: timer.map(timer_name),
+        timer_ms: left.map(ms),
+    })
+}
+
+fn timer_name(timer: TcpTimer) -> &'static str {
+    match timer {
+        TcpTimer::Retransmission => "retransmission",
+        TcpTimer::Keepalive => "keepalive",
+        TcpTimer::WindowProbe => "window-probe",
+    }
+}

@@ -1,0 +1,158 @@
+//! Combines the measurements of a round into its report, for one assumption about drill's pauses.
+
+use super::measured::Measured;
+use super::overdue::stuck_connections;
+use super::stalls::Stall;
+use super::trace::TraceEvent;
+use super::{Assume, Doubt, Evidence, Observed, ms};
+use crate::drill::spec::DrillKind;
+use crate::inject::Verdict;
+use crate::record::{EvidenceKind, RoundReport, RoundResult};
+
+/// Maximum number of stuck connections in a report.
+const MAX_STUCK: usize = 20;
+
+/// The stalls that the report mentions.
+struct Findings<'a> {
+    /// Those that exceeded their limit under the fault.
+    during: Vec<Stall<'a>>,
+    /// Those that exceeded their limit after it.
+    after: Vec<Stall<'a>>,
+    /// Those that had no limit, and that only the heal has ended.
+    until_heal: Vec<Stall<'a>>,
+}
+
+impl<'a> Findings<'a> {
+    fn of(evidence: &Evidence<'a>) -> Self {
+        let during = evidence.stalls_during_fault();
+        let limits_after = evidence.limits_after_fault().reduced_by(evidence.hidden_recovery_time());
+        Self {
+            during: evidence.limits_during_fault().overdue(&during),
+            after: limits_after.overdue(&evidence.stalls_after_fault()),
+            until_heal: evidence.lasting_until_heal(&during),
+        }
+    }
+
+    fn overdue(&self) -> impl Iterator<Item = &Stall<'a>> {
+        self.during.iter().chain(&self.after)
+    }
+
+    fn has_hang(&self) -> bool {
+        !self.during.is_empty() || !self.until_heal.is_empty()
+    }
+
+    /// The stall that the hint is about.
+    fn first(&self) -> Option<&Stall<'a>> {
+        self.during.first().or(self.until_heal.first()).or(self.after.first())
+    }
+}
+
+impl<'a> Evidence<'a> {
+    pub(super) fn judge_case(&self) -> RoundReport {
+        let measured = Measured::new(self);
+        let findings = Findings::of(self);
+        let failures = self.failures(&measured, &findings);
+        let doubt = self.doubt_about_round(&measured, &findings, failures.is_empty());
+
+        // The final lines of a client that has exited often look like errors.
+        let are_lines_reliable = self.exit().is_none() || self.limits.allows_restart;
+        let untested = self.untested(doubt, self.fault.missed_error.as_ref().filter(|_| are_lines_reliable));
+        let report = self.measurements(&measured, &findings);
+        if !untested.is_empty() {
+            let hint = self.untested_hint(doubt);
+            return RoundReport { result: RoundResult::Untested, reasons: untested, hint, ..report };
+        }
+
+        let is_unaffected =
+            measured.works_without_error() && findings.first().is_none() && self.fault.kind != DrillKind::Slow;
+        let source = self.source_during_fault().filter(|_| is_unaffected);
+        RoundReport {
+            result: if failures.is_empty() { RoundResult::Passed } else { RoundResult::Failed },
+            reasons: failures,
+            hint: self.hint(&measured, findings.first()),
+            down_throughout: self.is_down_throughout(),
+            hung: measured.hangs() || findings.has_hang(),
+            failed_over: source.is_some(),
+            failover_to: source.map(|exchange| exchange.contact.endpoint),
+            offline: is_unaffected && source.is_none(),
+            moved_to: self.new_server(),
+            ..report
+        }
+    }
+
+    /// The first exit of a long-running client under the fault or after it.
+    fn exit(&self) -> Option<&'a TraceEvent> {
+        self.trace.since(self.fault.requested).iter().find(|event| matches!(event.observed, Observed::Exit(_)))
+    }
+
+    fn failures(&self, measured: &Measured, findings: &Findings) -> Vec<String> {
+        let was_healed_in_time = !self.is_excused_by_late_heal();
+        let is_recovery_judged = was_healed_in_time || findings.after.iter().any(|stall| self.is_beyond_healing(stall));
+
+        let mut failures = Vec::new();
+        let mut overdue = findings.during.clone();
+        failures.extend(self.late_notice(measured, self.describe_overdue(&findings.during)));
+        if is_recovery_judged {
+            failures.extend(self.late_recovery(measured, self.describe_overdue(&findings.after)));
+            overdue.extend(&findings.after);
+        }
+        failures.extend(self.stuck_too_long(&overdue));
+        failures.extend(self.excessive_gap());
+
+        let exit_counts = self.exit().is_some_and(|exit| was_healed_in_time || self.overrun(exit.at).is_zero());
+        if exit_counts && !self.limits.allows_restart {
+            failures.push("the client exited; use --allow-restart if a supervisor would restart it".into());
+        }
+        failures
+    }
+
+    fn doubt_about_round(&self, measured: &Measured, findings: &Findings, would_pass: bool) -> Option<Doubt> {
+        if self.fault.evidence.verdict() == Verdict::Untested {
+            return Some(Doubt::NoTraffic);
+        }
+        // Anything that is stuck shows that the client's successes are not all there is to it.
+        if findings.overdue().next().is_none()
+            && let Some(doubt) = self.doubt(measured)
+        {
+            return Some(doubt);
+        }
+        // The failure of a leader also causes errors and delays on the other members.
+        let is_stuck_on_peer = findings.overdue().any(|stall| stall.connection().is_some());
+        if !is_stuck_on_peer && self.server_instead_of_peer().is_some() {
+            return Some(self.unless_blind(Doubt::PeerUnused));
+        }
+        (would_pass && self.has_unserved_successes()).then(|| self.unless_blind(Doubt::NoSource))
+    }
+
+    /// The part of the report that does not depend on the result.
+    fn measurements(&self, measured: &Measured, findings: &Findings) -> RoundReport {
+        let Self { trace, fault, .. } = *self;
+        let (successes, errors) = trace.counts();
+        let missing_evidence = self.missing_evidence();
+        let recovery_streak = measured.recovery.and_then(|_| self.recovery_streak());
+        let mut stuck = stuck_connections(&[&findings.after[..], &findings.during, &findings.until_heal].concat());
+        stuck.truncate(MAX_STUCK);
+        RoundReport {
+            kind: fault.kind.name(),
+            first_error_ms: measured.first_error.map(|(after, _)| ms(after)),
+            first_error: measured.first_error.map(|(_, message)| message.to_owned()),
+            closed_ms: measured.closed.map(ms),
+            longest_gap_ms: ms(self.assuming(Assume::Worst).longest_gap()),
+            paused_ms: ms(trace.pauses.paused(fault.mid_run.unwrap_or(fault.requested), fault.end)),
+            recovery_ms: measured.recovery.map(ms),
+            recovery_successes: recovery_streak.map(|streak| trace.count_successes(streak.first)),
+            partial_recovery: measured.recovery.is_some() && !findings.after.is_empty(),
+            stuck,
+            idle_connections: self.idle_lost_connections(),
+            exited: self.exit().and_then(TraceEvent::error).map(str::to_owned),
+            successes,
+            errors,
+            packets: Some(fault.evidence.hits().unwrap_or_default().into()),
+            evidence: Some(if missing_evidence.is_some() { EvidenceKind::Output } else { EvidenceKind::Sockets }),
+            missing_evidence,
+            followed: self.sockets.followed.clone(),
+            contacted: fault.evidence.contacted.as_ref().map(|contacts| serde_json::json!(contacts)),
+            ..RoundReport::default()
+        }
+    }
+}

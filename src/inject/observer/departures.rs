@@ -1,0 +1,70 @@
+//! Keeps track of the client's processes that move to another cgroup, as a snap does when it starts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use crate::inject::scope::with_descendants;
+use crate::linux::process::Stat;
+
+/// A search for descendants reads the status of every process, which is too slow for each sample.
+const SEARCH_INTERVAL: Duration = Duration::from_millis(200);
+/// With many processes, the pause after a search is this many times as long as the search.
+const SEARCH_PAUSE_FACTOR: u32 = 20;
+
+#[derive(Default)]
+pub(super) struct Departures {
+    /// The client's processes in any cgroup, each with its start time.
+    known: BTreeMap<u32, u64>,
+    /// Those that are outside the client's cgroups.
+    pub(super) departed: BTreeSet<u32>,
+    /// The name of the first one that left.
+    pub(super) first: Option<String>,
+    next_search: Option<Instant>,
+}
+
+impl Departures {
+    pub(super) fn add(&mut self, pid: u32) {
+        if let Some(stat) = Stat::of(pid) {
+            self.known.entry(pid).or_insert(stat.started);
+        }
+    }
+
+    /// `list_members` reads the processes in the client's cgroups.
+    pub(super) fn update(&mut self, list_members: impl Fn() -> BTreeSet<u32>) {
+        let start = Instant::now();
+        if self.next_search.is_none_or(|next| start >= next) {
+            let mut roots = list_members();
+            roots.extend(self.known.keys().filter(|pid| self.running(**pid).is_some()));
+            for pid in with_descendants(&Vec::from_iter(roots)) {
+                self.add(pid);
+            }
+            self.next_search = Some(Instant::now() + SEARCH_INTERVAL.max(start.elapsed() * SEARCH_PAUSE_FACTOR));
+        }
+
+        // The members are read after the search, so that a child which was forked meanwhile is among them.
+        let members = list_members();
+        let missing: Vec<_> = self.known.keys().copied().filter(|pid| !members.contains(pid)).collect();
+        self.departed.clear();
+        for pid in missing {
+            match self.running(pid) {
+                Some(stat) if has_address_space(pid) => {
+                    self.departed.insert(pid);
+                    self.first.get_or_insert(stat.name);
+                }
+                _ => {
+                    self.known.remove(&pid);
+                }
+            }
+        }
+    }
+
+    /// `None` if the process has exited, even if another one now has its ID.
+    fn running(&self, pid: u32) -> Option<Stat> {
+        Stat::of(pid).filter(|stat| !stat.has_exited() && self.known.get(&pid) == Some(&stat.started))
+    }
+}
+
+/// An exiting process leaves the list of its cgroup before it becomes a zombie, but after it has lost its memory.
+fn has_address_space(pid: u32) -> bool {
+    crate::linux::process::status_field(pid, "VmSize").is_some()
+}

@@ -1,0 +1,58 @@
+#!/usr/bin/env bash
+# `playdead drill` on a real etcd cluster, with etcdctl as the client.
+
+source "$TESTS/kit/src/cluster.sh"
+
+hosts 4
+nodes 3 'check = "etcd"'
+echo 'nodes.app.netns = "n4"' >>nodes.toml
+for i in 1 2 3; do start_etcd $i 3; done
+becomes 'n1:yes/yes n2:yes/yes n3:yes/yes leader:n[123]'
+
+# drill CODE ARGUMENT...
+drill() {
+  local code=0
+  playdead drill --nodes nodes.toml --json "${@:2}" >drill.json 2>drill.log || code=$?
+  [ "$code" = "$1" ] || fail "drill exits with $code instead of $1: $(cat drill.log drill.json)"
+}
+
+each_fault() { jq -e ".rounds[1:] | length > 0 and all($1)" drill.json >/dev/null || fail "not true: $1: $(cat drill.json)"; }
+
+# Prints a line for each write that any member has accepted.
+cat >writer <<'END'
+#!/bin/sh
+while sleep 0.1; do
+  for member in "$@"; do
+    etcdctl --endpoints "10.0.0.$member:2379" --dial-timeout 1s --command-timeout 1s put key value
+  done
+done
+END
+chmod 755 writer
+
+test_each_round_hits_the_node_that_is_leader_then() {
+  drill 0 leader --down 6s --kinds dead-process,dead-host -- ./writer 1 2 3
+  each_fault '(.roles.leader | length) == 1 and .errors > 0'
+  jq -e '.rounds[1].roles != .rounds[2].roles' drill.json
+}
+
+test_a_client_of_a_follower_is_untested_although_the_election_disturbs_it() {
+  follower=$(($(leader | tr -d n) % 3 + 1))
+  drill 3 leader --down 4s --settle 200ms --kinds dead-host -- ./writer $follower
+  each_fault '.result == "untested" and .errors > 0 and (.reasons[0] | test("did not use the peer"))'
+}
+
+test_a_watch_without_keepalives_fails_beside_a_working_writer() {
+  watch() { echo "etcdctl --endpoints 10.0.0.1:2379 $* watch key >/dev/null & exec ./writer 1"; }
+  options='n1:2379 --node app --inside --down 3s --settle 2s --kinds forgotten'
+  drill 3 $options --timeout 8s -- sh -c "$(watch --keepalive-time 0)"
+  each_fault '.result == "failed" and .partial_recovery and .stuck[0].process == "etcdctl" and (.hint | test("pings"))'
+  drill 0 $options -- sh -c "$(watch --keepalive-time 10s --keepalive-timeout 2s)"
+}
+
+# The watch writes after each event, but sends no requests. Its member closes the connection and stays down.
+test_a_watch_may_stay_silent_while_its_member_is_down() {
+  ./writer 2 >/dev/null 2>&1 &
+  drill 0 n1:2379 --node app --inside --down 4s --notice-within 3s --kinds dead-process -- \
+    etcdctl --endpoints 10.0.0.1:2379 watch key
+  each_fault '.closed_ms != null and .down_throughout and (.hung | not)'
+}

@@ -19,6 +19,7 @@ const FILTERS: &str = "Traffic filters";
 
 const EXAMPLES: &str = "Examples:
   playdead drill db1:5432 --down 10s --notice-within 5s --recover-within 5s -- ./client
+  playdead drill leader --max-gap 5s -- ./client
   playdead drill db1:5432 --request http://localhost:8000/orders --notice-within 5s -- ./app
   sudo playdead drill db1:5432 --container app --inside --out record -- ./client";
 
@@ -29,6 +30,8 @@ pub(crate) struct DrillArgs {
     /// Server that appears to fail, as HOST:PORT.
     ///
     /// Accepts the same peers as a fault; see `playdead dead-host --help`. dead-process and hung-process need a port.
+    ///
+    /// A role, such as leader, is resolved again for each round.
     #[arg(value_name = "PEER", required = true, value_parser = ListParser(parse_peers))]
     peers: Vec<List<PeerSpec>>,
     /// The client or service (after --). Runs here, unless --inside is given.
@@ -61,20 +64,22 @@ pub(crate) struct DrillArgs {
     /// The default is dead-process, hung-process, dead-host, forgotten and power-cycle. slow is also available.
     ///
     /// forgotten drops the packets of open connections, like a NAT that has lost its state. By default, it is skipped
-    /// if a command or service keeps no connection between operations. power-cycle is a dead host that returns without
-    /// its connections. `playdead explain KIND` describes each failure.
+    /// if a command or service keeps no connection between operations. power-cycle is a host that hangs, dies and
+    /// returns without its connections. `playdead explain KIND` describes each failure.
     #[arg(long, value_enum, ignore_case = true, value_name = "KIND", value_delimiter = ',')]
     #[arg(hide_possible_values = true)]
     pub(crate) kinds: Vec<DrillKind>,
     /// How long each fault lasts.
     ///
-    /// A fault lasts longer if that is needed to check an operation against --notice-within.
+    /// drill extends a fault if it needs more time to check --notice-within, --max-gap or --stuck-within. power-cycle
+    /// adds up to 1s in which the host is dead.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub(crate) down: Duration,
     /// Limit for the time to the first error.
     ///
-    /// A long-running client may close its connections instead of reporting an error. A client that fails over passes
-    /// if it is never silent for longer than this. No run, request or connection may stay stuck for longer.
+    /// A long-running client that sends requests must report a success or an error this often for as long as the fault
+    /// lasts. The reader of a stream, such as a watch, may stay silent once it has reported an error or closed its
+    /// connection. No run, request or connection may stay stuck for longer; see also --stuck-within.
     ///
     /// The limit must not exceed --down. Without it, a round that hangs until the heal shows HUNG, but passes.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
@@ -85,9 +90,21 @@ pub(crate) struct DrillArgs {
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) recover_within: Option<Duration>,
     /// Limit for the time between two successes, to require a failover.
+    ///
+    /// A round fails if its LONGEST GAP exceeds the limit, or if the client has no success under the fault. The client
+    /// must also receive data from another server this often, or the round is UNTESTED. Add --allow-offline for a
+    /// service that must keep answering without any server.
+    ///
+    /// The limit must not exceed --down. Without it, a client that only reports errors until the heal passes as
+    /// "ok, down throughout".
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) max_gap: Option<Duration>,
-    /// Separate limit for stuck connections.
+    /// Limit for a stuck connection [default: --notice-within under the fault, --recover-within after it].
+    ///
+    /// Use this if a connection, such as a driver's monitor, may wait longer than the client's operations.
+    ///
+    /// The limit may exceed --down. The fault then lasts until the client has given up the connections from before it,
+    /// or one of them exceeds the limit.
     #[arg(long, value_name = "DURATION", value_parser = duration, hide_short_help = true)]
     pub(crate) stuck_within: Option<Duration>,
     /// Delay of slow in each direction [default: 500ms].
@@ -100,7 +117,7 @@ pub(crate) struct DrillArgs {
     pub(crate) out: Option<PathBuf>,
     /// Print the rounds and their rules without running them.
     ///
-    /// For power-cycle, this omits the short hung-process fault that comes first.
+    /// For power-cycle, this omits the hung-process fault that comes first. Roles show their current nodes.
     #[arg(long)]
     pub(crate) dry_run: bool,
     /// Lines that are successes [default: stdout].
@@ -159,8 +176,8 @@ pub(crate) struct DrillArgs {
     scope: Option<ProgramScope>,
     /// Only traffic between the peers and these addresses.
     ///
-    /// For example, with `drill db1:5432 --with app1 --node db1`, db1 fails only for app1, while its other clients still
-    /// reach it. Accepts addresses, CIDR prefixes, host names and nodes, without a port.
+    /// For example, with `drill db1:5432 --with app1 --node db1`, db1 fails only for app1, while its other clients
+    /// still reach it. Accepts addresses, CIDR prefixes, host names and nodes, without a port.
     #[arg(long, value_name = "ADDR", num_args = 1.., value_parser = ListParser(parse_hosts))]
     #[arg(help_heading = FILTERS, hide_short_help = true)]
     with: Vec<List<PeerSpec>>,

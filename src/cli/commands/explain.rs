@@ -27,12 +27,16 @@ TCP_USER_TIMEOUT, keepalive or heartbeats.";
 const POWER_CYCLE: &str = "\
 The peer's host loses power and boots again without its connections.
 
-This failure of `playdead drill` is three faults in a row. hung-process lasts until the peer has acknowledged the \
-client's requests, but at most about 1 s, or longer for slow operations. dead-host follows for the rest of --down, and \
-then rebooted resets each old connection when the client next sends on it.
+This failure of `playdead drill` is three faults in a row. hung-process lasts for --down, so the peer acknowledges \
+requests and handshakes without answering them. dead-host follows for 1 s, or half of --down if that is shorter. Then \
+rebooted resets each old connection when the client next sends on it.
 
-A client that waits for the reply to an acknowledged request sends nothing, so it never gets that reset. It recovers \
-only through a request timeout, keepalive or heartbeats.";
+A client that waits for the reply to an acknowledged request or handshake sends nothing, so it never gets that reset. \
+It recovers only through a timeout, keepalive or heartbeats.
+
+TCP cannot detect a hung process. If the client gets no replies, or all its connections in use have a keepalive timer \
+below --notice-within (without that option, --down), the hang therefore ends as soon as its requests are \
+acknowledged. The host is then dead for the rest of --down.";
 
 /// A fault kind, or a failure of a drill.
 struct Topic {

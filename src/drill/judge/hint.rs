@@ -23,15 +23,13 @@ impl Evidence<'_> {
         }
         if (stall.is_some() || recovers_late) && self.sockets.connections.iter().any(|one| self.is_stuck_reconnect(one))
         {
-            return Some(
-                "a new connection kept waiting for its first reply; set a connect timeout that also covers the handshake",
-            );
+            return Some("a new connection got no reply in time; check that the connect timeout covers the handshake");
         }
         if recovers_late {
             return Some(self.recovery_hint());
         }
         if is_late {
-            return Some("the client reacted, but too late; shorten its timeouts, including its retries");
+            return Some("the client reacted, but too late; shorten its timeouts, or retry less");
         }
         if let Some(stall) = stall {
             return Some(self.stall_hint(stall));
@@ -53,18 +51,17 @@ impl Evidence<'_> {
     fn hang_hint(&self, stall: Option<&Stall>) -> &'static str {
         let waits_on_stream = stall.and_then(Stall::connection).is_some_and(|connection| self.is_stream(connection));
         if self.has_retried() {
-            "the client kept retrying without reporting an error; limit its retries, or set an overall deadline"
+            "the client kept retrying without reporting an error; limit the number or total time of its retries"
         } else if self.fault.kind == DrillKind::DeadProcess {
-            "the client may be ignoring the closed connection"
+            "the client reported no error and did not reconnect; it may be ignoring the closed connection"
         } else if waits_on_stream {
-            "the client waited on a silent stream, which a request timeout does not cover; enable heartbeats or pings \
-             that expect a reply"
+            "the client waited on a silent stream; check its pings or heartbeats, since request timeouts do not apply"
         } else if self.fault.kind == DrillKind::HungProcess {
-            "nothing ended the wait for a reply; that takes a request timeout in the client, because server-side \
-             timeouts and TCP settings cannot detect a hung process"
+            "nothing ended the wait for a reply; check the client's request timeout, since server-side timeouts and \
+             TCP settings cannot detect a hung process"
         } else {
-            "nothing ended the wait for the peer; that takes a request timeout in the client, or TCP_USER_TIMEOUT, \
-             keepalive and a connect timeout"
+            "nothing ended the wait for the peer; check the client's request timeout, or its TCP_USER_TIMEOUT, \
+             keepalive and connect timeout"
         }
     }
 
@@ -93,12 +90,12 @@ impl Evidence<'_> {
         let holds_dead_connection = stalls.iter().any(|stall| stall.is_open && stall.connection().is_some_and(is_old));
         let since = self.fault.earliest_recovery() + MARGIN;
         if holds_dead_connection {
-            "the client kept a dead connection; close it after a timeout instead of reusing it, or enable pings \
-             (HTTP/2, gRPC)"
+            "the client kept a dead connection; close it after a timeout instead of reusing it, or check its HTTP/2 \
+             or gRPC pings"
         } else if self.sockets.peer_contacts(since).is_empty() {
-            "the client stopped contacting the peer; reconnect after an error, and limit the backoff between attempts"
+            "the client stopped contacting the peer; check that it reconnects after an error, and how long it backs off"
         } else {
-            "the client was slow to use the peer again; shorten its timeouts, and its backoff between attempts"
+            "the client was slow to use the peer again; check its timeouts and its backoff between attempts"
         }
     }
 
@@ -106,23 +103,22 @@ impl Evidence<'_> {
     fn stall_hint(&self, stall: &Stall) -> &'static str {
         match stall.subject {
             Stalled::Output => {
-                "the client noticed the fault, but its next call blocked or retried silently; set a deadline that \
-                 includes reconnecting, and report each failed call"
+                "the client noticed the fault, but its next call blocked or retried silently; check that each call's \
+                 deadline includes reconnecting"
             }
             Stalled::Connection(connection) if connection.closed.is_some() && !stall.is_open => {
-                "this connection has a longer timeout than the client's other work; shorten it, or allow it with \
-                 --stuck-within"
+                "the client gave up this connection, but too late; shorten its timeout, or allow it with --stuck-within"
             }
             Stalled::Connection(connection) if self.is_stream(connection) => {
-                "this stream stayed silent, which a request timeout does not cover; enable heartbeats or pings that \
-                 expect a reply, or allow slower ones with --stuck-within"
+                "the client kept a silent stream open; check its pings or heartbeats, or allow slow ones with \
+                 --stuck-within"
             }
             Stalled::Connection(_) => {
-                "the client's timeouts did not end the wait on this connection; check pooled and background \
-                 operations, and use --stuck-within if it may wait longer, as a monitor does"
+                "this connection kept waiting; check the timeouts of pooled and background operations, or allow a \
+                 monitor more time with --stuck-within"
             }
             Stalled::Operation | Stalled::Unobserved => {
-                "only some operations timed out; the others may have waited for a connect, a pool or a retry"
+                "some operations hung; check the timeouts for connecting, for the pool and for retries"
             }
         }
     }
@@ -131,10 +127,9 @@ impl Evidence<'_> {
         let during = self.fault.active..self.fault.ended();
         let mut sent = self.sockets.exchanges(Flow::Sent).filter(|timed| during.contains(&timed.after));
         if self.is_down_throughout() && !sent.any(|timed| self.is_with_other_server(timed.exchange)) {
-            "the client noticed the fault, but tried no other server; give it all endpoints, and make it switch after \
-             an error"
+            "the client tried no other server; check that it has all endpoints and switches after an error"
         } else {
-            "the client was slow to work without the peer; shorten its timeouts, and its backoff between attempts"
+            "the client was slow to work without the peer; check its timeouts and its backoff between attempts"
         }
     }
 

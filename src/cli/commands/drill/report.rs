@@ -81,7 +81,7 @@ impl Report<'_> {
                 "passed; add --notice-within to fail a client that hangs".into()
             }
             RunResult::Passed if down > 0 => {
-                format!("passed, but down throughout {down} of {faults} faults; --max-gap requires a failover")
+                format!("passed, but down throughout {down} of {faults} faults; add --max-gap to require a failover")
             }
             outcome => outcome.text().into(),
         };

@@ -17,6 +17,7 @@ mod victims;
 
 testkit::shell_modules!(
     aliases,
+    client_table,
     configurations,
     drill,
     follower,

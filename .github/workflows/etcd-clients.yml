@@ -1,0 +1,31 @@
+# Measures the tables of docs/etcd-clients.md on a fresh runner. scripts/test covers only how they are rendered.
+name: etcd-clients
+on:
+  schedule:
+    - cron: "47 4 * * 1"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  measure:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/setup
+      - name: Drill the clients
+        run: scripts/etcd-clients --runs 3 >>"$GITHUB_STEP_SUMMARY"
+      - name: Repeat with real failures
+        if: ${{ !cancelled() }}
+        run: scripts/etcd-clients --real --runs 3 >>"$GITHUB_STEP_SUMMARY"
+      - name: Lint the Rust example
+        if: ${{ !cancelled() }}
+        working-directory: examples/etcd/etcd-client
+        run: cargo clippy --locked --target-dir ../../../target/etcd-clients/etcd-client/build -- -Dwarnings
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: etcd-clients
+          path: |
+            docs/etcd-clients.md
+            target/etcd-clients/records/

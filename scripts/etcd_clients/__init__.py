@@ -1,0 +1,1 @@
+"""The code of scripts/etcd-clients. `verdict` and `page` are pure, and only `measure` and its imports need the lab."""

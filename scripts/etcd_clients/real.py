@@ -1,0 +1,122 @@
+"""Runs the programs under real failures. These affect every client of the member, so all programs run at once."""
+
+import re
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from . import cluster
+from .catalog import DOWN, ENDPOINTS, FAILING_ENDPOINT, REAL_FAILURES, RECOVERY_TIMEOUT, SUCCESS_PATTERN, Program
+from .process import Running, wait_until
+from .results import Round, read_timeline
+
+MEMBER = "etcd1"
+# A program that chooses among three members misses this one in 0.03% of the rounds.
+MAX_STARTS = 20
+START_TIMEOUT = 60
+
+
+def lab(playdead: str, *arguments: str) -> str:
+    return subprocess.run([playdead, "lab", *arguments], stdout=subprocess.PIPE, text=True, check=True).stdout
+
+
+def members_used(client: Running) -> list[str]:
+    """Each success names its member, by endpoint or by ID."""
+    return [line.text.split()[-1] for line in list(client.lines) if re.match(SUCCESS_PATTERN, line.text)]
+
+
+def start_on_member(program: Program, member_names: set[str]) -> Running | None:
+    for _ in range(MAX_STARTS):
+        client = Running(program, ENDPOINTS)
+        if uses_member(client, member_names):
+            return client
+        client.stop()
+    return None
+
+
+def uses_member(client: Running, member_names: set[str]) -> bool:
+    if not wait_until(lambda: bool(members_used(client)), START_TIMEOUT):
+        return False
+    # Requests may go to each member in turn.
+    return wait_until(lambda: not member_names.isdisjoint(members_used(client)), timeout=2)
+
+
+def cut_power(playdead: str) -> None:
+    """Leaves the member's host without sockets, and tells no client."""
+    lab(playdead, "unplug", MEMBER)
+    # The kernel would otherwise keep retransmitting each FIN until the link is back.
+    lab(playdead, "exec", MEMBER, "--", "sysctl", "--write", "net.ipv4.tcp_orphan_retries=1")
+    lab(playdead, "kill", MEMBER)
+
+
+def restore_power(playdead: str) -> None:
+    sockets = lab(playdead, "exec", MEMBER, "--", "ss", "--no-header", "--tcp", "--numeric", "src", FAILING_ENDPOINT)
+    if sockets:
+        raise RuntimeError(f"{MEMBER} still has connections after its power cut: {sockets.splitlines()[0]}")
+    lab(playdead, "exec", MEMBER, "--", "sysctl", "--write", "net.ipv4.tcp_orphan_retries=0")
+    lab(playdead, "plug", MEMBER)
+    lab(playdead, "start", MEMBER)
+
+
+def begin_failure(playdead: str, failure: str) -> None:
+    actions = {"kill -9": "kill", "SIGSTOP": "pause", "link down": "unplug", "power cycle": "pause"}
+    lab(playdead, actions[failure], MEMBER)
+
+
+def hold_failure(playdead: str, failure: str) -> None:
+    time.sleep(DOWN / 2)
+    if failure == "power cycle":
+        cut_power(playdead)
+    time.sleep(DOWN / 2)
+
+
+def repair(playdead: str, failure: str) -> None:
+    actions = {"kill -9": "start", "SIGSTOP": "resume", "link down": "plug"}
+    if failure == "power cycle":
+        restore_power(playdead)
+    else:
+        lab(playdead, actions[failure], MEMBER)
+
+
+def start_all(programs: list[Program]) -> list[Running]:
+    member_names = {FAILING_ENDPOINT, f"{cluster.member_id(FAILING_ENDPOINT):x}"}
+    with ThreadPoolExecutor(len(programs)) as pool:
+        starts = [pool.submit(start_on_member, program, member_names) for program in programs]
+    clients = [start.result() for start in starts]
+    return [client for client in clients if client is not None]
+
+
+def run_failure(playdead: str, programs: list[Program], failure: str, records: Path) -> list[Round]:
+    cluster.make_failing_member_a_follower()
+    clients = start_all(programs)
+    try:
+        failed = time.monotonic()
+        begin_failure(playdead, failure)
+        hold_failure(playdead, failure)
+        repair(playdead, failure)
+        time.sleep(RECOVERY_TIMEOUT)
+        end = time.monotonic()
+    finally:
+        for client in clients:
+            client.stop()
+
+    records.mkdir()
+    rounds = {program: Round(program, failure, objections=[f"it never used {MEMBER}"]) for program in programs}
+    for client in clients:
+        client.save_output(records, failed)
+        # After an error, the program may have left the member before it failed.
+        if any(line.time < failed and not re.match(SUCCESS_PATTERN, line.text) for line in client.lines):
+            rounds[client.program].objections = ["it reported an error before the failure"]
+        else:
+            rounds[client.program] = Round(client.program, failure, read_timeline(client.lines, failed, end))
+    return list(rounds.values())
+
+
+def run_all(playdead: str, programs: list[Program], records: Path) -> list[Round]:
+    rounds = []
+    for failure in REAL_FAILURES:
+        rounds += run_failure(playdead, programs, failure, records / re.sub(r"\W+", "-", failure))
+        print(f"{failure}: done", file=sys.stderr)
+    return rounds

@@ -1,0 +1,104 @@
+"""Turns observations into a verdict and a few words. A pass needs both drill's verdict and the program's own output."""
+
+from dataclasses import dataclass
+from enum import Enum
+from itertools import pairwise
+
+from .catalog import DOWN, FAILOVER_LIMIT
+from .results import Count, Round, Timeline
+
+# A first error after this time is that of a lease that has already expired.
+EARLY = DOWN / 2
+
+
+class Result(Enum):
+    PASSED = "passed"
+    FAILED = "failed"
+    UNTESTED = "untested"
+
+
+@dataclass(frozen=True)
+class Verdict:
+    result: Result
+    # Contains "{}" if there is a number. Runs with the same words share them, and show the range of their numbers.
+    words: str
+    number: float | None = None
+
+
+UNTESTED = Verdict(Result.UNTESTED, "untested")
+
+
+@dataclass(frozen=True)
+class Gap:
+    """A time without a success."""
+
+    start: float
+    end: float
+
+    @property
+    def length(self) -> float:
+        return self.end - self.start
+
+
+def longest_gap(timeline: Timeline) -> Gap:
+    gaps = [Gap(start, end) for start, end in pairwise([*timeline.successes, timeline.end])]
+    return max(gaps, key=lambda gap: gap.length)
+
+
+def describe_outage(timeline: Timeline, gap: Gap) -> str:
+    """For a program that was not working when the member returned."""
+    errors = [time for time in timeline.errors if gap.start < time < DOWN]
+    if not errors or errors[0] > EARLY:
+        words = "hangs"
+    elif errors[-1] > EARLY:
+        words = "errors, stays pinned"
+    else:
+        words = "error, then hangs"
+
+    if timeline.has_lost_lease:
+        return f"{words}, loses the lease"
+    if gap.end == timeline.end:
+        return f"{words}, never recovers"
+    return words
+
+
+def judge_round(measured: Round) -> Verdict:
+    timeline = measured.timeline
+    if timeline is None or not timeline.successes or timeline.successes[0] > 0:
+        return UNTESTED
+
+    gap = longest_gap(timeline)
+    if gap.length > FAILOVER_LIMIT and gap.end < DOWN:
+        return Verdict(Result.FAILED, "fails over too late, in {} s", gap.length)
+    if gap.length > FAILOVER_LIMIT or timeline.has_lost_lease:
+        return Verdict(Result.FAILED, describe_outage(timeline, gap))
+
+    # Between its successes, a program may keep sending calls to the failed member.
+    errors = [time for time in timeline.errors if time < DOWN]
+    time = max([gap.length, *errors])
+    if time > FAILOVER_LIMIT:
+        return Verdict(Result.FAILED, "some calls keep failing")
+    if measured.has_stuck_connection:
+        return Verdict(Result.FAILED, "fails over in {} s, but a connection stays stuck", time)
+    if measured.objections:
+        return Verdict(Result.FAILED, "fails over in {} s, but drill fails it", time)
+    return Verdict(Result.PASSED, "fails over in {} s", time)
+
+
+def judge_count(count: Count) -> Verdict:
+    if count.closed_connections == 0 or not count.written or not count.received:
+        return UNTESTED
+
+    # A watch delivers in order, so an event is lost, not late, once a later one has arrived.
+    newest = max(count.received)
+    lost = [value for value in count.written if value < newest and value not in count.received]
+    duplicates = len(count.received) - len(set(count.received))
+    if lost and duplicates:
+        return Verdict(Result.FAILED, "loses {} events, and repeats others", len(lost))
+    if lost:
+        return Verdict(Result.FAILED, "loses {} events", len(lost))
+    if duplicates:
+        return Verdict(Result.FAILED, "repeats {} events", duplicates)
+    if newest < count.written[-1]:
+        return Verdict(Result.FAILED, "stops, and never gets the last {} events", count.written[-1] - newest)
+    return Verdict(Result.PASSED, "each event once")

@@ -1,0 +1,34 @@
+#!/usr/bin/env bash
+# The parts of `scripts/etcd-clients` that need no client library. A scheduled workflow runs the measurements.
+
+etcd_clients() { "$REPOSITORY/scripts/etcd-clients" "$@"; }
+
+test_observations_become_the_table() {
+  mkdir /run/pytest
+  TMPDIR=/run/pytest PYTHONPATH=$REPOSITORY/scripts \
+    /usr/bin/python3 -B -m pytest -q -p no:cacheprovider "$REPOSITORY/scripts/etcd_clients/tests"
+}
+
+test_an_untested_round_gives_exit_code_3() {
+  mkdir /run/records
+  jq --null-input '{versions: {}, counts: [], rounds: [
+    {program: {library: "aetcd", operation: "put", variant: "fixed"}, failure: "dead-host", timeline: null}
+  ]}' >/run/records/results.json
+  ends 3 etcd_clients --from /run/records
+  says '| aetcd, fixed † | **untested** |' 'untested: aetcd-put-fixed, dead-host'
+}
+
+test_bad_input_gets_one_line_and_exit_code_2() {
+  refused() {
+    ends 2 etcd_clients "${@:2}"
+    says "$1"
+    [ "$(wc -l <<<"$said")" = 1 ]
+  }
+  refused "invalid choice: 'jetcd'" --library jetcd
+  refused "invalid choice: 'lock'" --operation lock
+  refused '"0" is not a positive number' --runs 0
+  refused 'unrecognized arguments: --fast' --fast
+  refused '/run is not an executable file' --playdead /run
+  refused '/run has no readable results.json' --from /run
+  refused 'cannot write to /dev/null' --out /dev/null
+}

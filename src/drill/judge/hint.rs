@@ -21,8 +21,9 @@ impl Evidence<'_> {
         if measured.hangs() {
             return Some(self.hang_hint(stall));
         }
-        if (stall.is_some() || recovers_late) && self.sockets.connections.iter().any(|one| self.is_stuck_reconnect(one))
-        {
+        // Otherwise a slow reconnect is in the background, and harms nothing.
+        let is_blocked = recovers_late || stall.is_some_and(|stall| stall.connection().is_none());
+        if is_blocked && self.sockets.connections.iter().any(|connection| self.is_stuck_reconnect(connection)) {
             return Some("a new connection got no reply in time; check that the connect timeout covers the handshake");
         }
         if recovers_late {

@@ -1,6 +1,6 @@
 //! `--stuck-within`, and what the report says about a stuck connection.
 
-use super::case::Tcp::{Close, Keepalive, Reply, Request};
+use super::case::Tcp::{Close, Connect, Keepalive, Reply, Request};
 use super::case::{Case, END, Tcp, assert_fails, assert_hint, assert_is, ms};
 use crate::drill::spec::DrillKind::{self, DeadHost, Forgotten, HungProcess};
 use crate::record::RoundResult::{Failed, Passed, Untested};
@@ -23,6 +23,8 @@ fn a_monitor_that_waits_longer_passes_only_with_its_own_limit() {
         let report = monitor().judge();
         assert_eq!(report.result, Failed);
         assert_hint(&report, "--stuck-within");
+
+        assert_hint(&monitor().connection(&[(4000, Connect), (11_000, Close)]).judge(), "--stuck-within");
 
         let report = monitor().with(within(9000)).judge();
         assert_eq!((report.result, report.hung, report.stuck.len()), (Passed, false, 0), "{report:#?}");

@@ -229,6 +229,13 @@ impl Connection {
         }
     }
 
+    /// The longest time for which its keepalive timer was seen to be set, if that timer is pending now.
+    pub(super) fn keepalive_time(&self) -> Option<Duration> {
+        let is_keepalive = |change: &&TimerChange| change.timer == Some(TcpTimer::Keepalive);
+        self.timers.last().filter(is_keepalive)?;
+        self.timers.iter().filter(is_keepalive).map(|change| change.expiry.saturating_sub(change.at)).max()
+    }
+
     /// The timer that was pending at this time, and how long it still had to run.
     pub(super) fn timer_at(&self, at: Duration) -> Option<(TcpTimer, Duration)> {
         let change = self.timers.iter().rfind(|change| change.at <= at)?;

@@ -1,9 +1,12 @@
 //! Whether the client kept working under the fault, which `--max-gap` requires.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::activity::TimedExchange;
 use super::{Assume, Evidence, MARGIN};
+use crate::inject::Flow;
 
 impl Evidence<'_> {
     /// The longest time without a success, from the last one before the fault to the end of the round.
@@ -51,12 +54,15 @@ impl Evidence<'_> {
 
     /// Whether the client stayed within `--max-gap` only by successes that no server has provided.
     pub(super) fn has_unserved_successes(&self) -> bool {
-        let Some(limit) = self.limits.gap.filter(|_| !self.limits.allows_offline) else { return false };
+        let Some(limit) = self.limits.gap else { return false };
+        if self.limits.allows_offline {
+            return false;
+        }
         let end = self.fault.ended();
 
         let mut is_served = false;
         let mut last_served = self.fault.active;
-        for timed in self.progress_during_fault() {
+        for timed in self.replacement_traffic() {
             if self.trace.pauses.unpaused(last_served, timed.after) > limit + MARGIN {
                 return true;
             }
@@ -69,7 +75,20 @@ impl Evidence<'_> {
     /// The other server with which the client worked steadily at the end of the fault.
     pub(super) fn new_server(&self) -> Option<SocketAddr> {
         self.pace.steady_streak(self.trace, self.fault.active, self.fault.ended(), self.assume)?;
-        let source = self.source_during_fault()?;
-        (!source.is_peer).then_some(source.contact.endpoint)
+        let latest = self.replacement_traffic().next_back()?;
+        let is_recent = latest.before + self.pace.stall() + MARGIN > self.fault.ended();
+        (is_recent && !latest.exchange.is_peer).then_some(latest.exchange.contact.endpoint)
+    }
+
+    /// The traffic under the fault that can have taken the place of the peer's. The lines of a long-running client may
+    /// be a status log, so the endpoints that it had already used for something else, such as metrics, do not count.
+    fn replacement_traffic(&self) -> impl DoubleEndedIterator<Item = &TimedExchange> {
+        let mut unrelated = BTreeSet::new();
+        if self.trace.operations().is_empty() {
+            let earlier = self.before_fault(Flow::Received).map(|timed| timed.exchange);
+            unrelated
+                .extend(earlier.filter(|one| !one.is_peer && !self.is_with_other_server(*one)).map(|one| one.contact));
+        }
+        self.progress_during_fault().filter(move |timed| !unrelated.contains(&timed.exchange.contact))
     }
 }

@@ -3,6 +3,7 @@
 
 mod activity;
 mod bounds;
+mod doubt;
 mod gaps;
 mod hint;
 mod measured;
@@ -23,6 +24,7 @@ use std::time::Duration;
 
 pub(super) use self::activity::Activity;
 pub(super) use self::bounds::unobserved;
+use self::doubt::Doubt;
 use self::measured::Measured;
 pub(super) use self::missed::RELIABLY_INTERRUPTIBLE;
 pub(super) use self::pauses::Assume;
@@ -121,19 +123,6 @@ pub(super) struct Evidence<'a> {
     pub(super) assume: Assume,
 }
 
-/// Why the successes that a client reports under the fault prove nothing.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Doubt {
-    /// The fault matched no packets, or none of the client.
-    NoTraffic,
-    /// The client's work did not depend on the peer.
-    PeerUnused,
-    /// The client received no data that could have served its successes.
-    NoSource,
-    /// The client's traffic was not visible.
-    NoEvidence,
-}
-
 /// The report of the round without a fault.
 pub(super) fn baseline(trace: &Trace, period: Duration) -> RoundReport {
     let (successes, errors) = trace.counts();
@@ -171,19 +160,21 @@ impl Evidence<'_> {
             && stalls.iter().any(|stall| stall.is_open && limits.of(stall).is_some() && self.must_decide(stall))
     }
 
-    /// The fault cannot be extended for every stall, or it would never end. It is for the connections from before it,
-    /// for all stalls from its first half, for the first operation under it, and for the silence after the first error.
+    /// Extending the fault for every stall would never end. It is extended for the connections from before it, all
+    /// stalls from its first half, the first operation under it, and the silence after the first errors.
     fn must_decide(&self, stall: &Stall) -> bool {
         let fault = self.fault;
-        let first = match stall.subject {
+        let latest_start = match stall.subject {
             Stalled::Connection(_) => Some(fault.planned_end),
-            Stalled::Output => self.trace.first_error(fault.requested).map(|(at, _)| at),
+            // One error can take several lines.
+            Stalled::Output => self.trace.first_error(fault.requested).map(|(at, _)| at + self.pace.stall()),
             Stalled::Operation | Stalled::Unobserved => {
                 self.trace.operations().iter().map(|operation| operation.start).find(|start| *start > fault.active)
             }
         };
         let middle = (fault.active + fault.planned_end) / 2;
-        stall.from <= middle.max(first.unwrap_or_default()) + self.trace.pauses.paused(fault.active, stall.from)
+        let paused = self.trace.pauses.paused(fault.active, stall.from);
+        stall.from <= middle.max(latest_start.unwrap_or_default()) + paused
     }
 
     /// Whether something is stalled that may still end within its limit.
@@ -196,34 +187,12 @@ impl Evidence<'_> {
     pub(super) fn awaits_traffic(&self) -> bool {
         let measured = Measured::new(self);
         let may_be_failover = |doubt| doubt == Doubt::NoSource && self.has_unconfirmed_source();
-        measured.recovery.is_none() && self.doubt(&measured).is_none_or(may_be_failover)
+        measured.recovery.is_none() && self.doubt_about_successes(&measured).is_none_or(may_be_failover)
     }
 
     /// The successes that show a recovery.
     pub(super) fn recovery_streak(&self) -> Option<Streak> {
         self.pace.steady_streak(self.trace, self.fault.earliest_recovery(), self.fault.end, self.assume)
-    }
-
-    /// An error or a hang shows that the fault has affected the client. Successes alone do not.
-    fn doubt(&self, measured: &Measured) -> Option<Doubt> {
-        if !measured.works_without_error() {
-            return None;
-        }
-        let has_sent = self.has_sent_to_peer_during_fault();
-        let has_source = self.limits.allows_offline || self.source_during_fault().is_some();
-        let doubts = [
-            (!has_sent, Doubt::NoTraffic),
-            (!has_source, Doubt::NoSource),
-            (!self.limits.allows_offline && !self.has_used_peer(), Doubt::PeerUnused),
-        ];
-        let (_, doubt) = doubts.into_iter().find(|(applies, _)| *applies)?;
-        Some(self.unless_blind(doubt))
-    }
-
-    /// Traffic that drill cannot see could remove the doubt.
-    fn unless_blind(&self, doubt: Doubt) -> Doubt {
-        let is_blind = self.sockets.blind_spot.is_some() && self.missing_evidence().is_some();
-        if is_blind { Doubt::NoEvidence } else { doubt }
     }
 }
 

@@ -45,7 +45,7 @@ impl Evidence<'_> {
     }
 
     /// Describes the overdue stalls, except for those that [`Self::stuck_too_long`] covers.
-    pub(super) fn describe_overdue(&self, overdue: &[Stall]) -> Option<String> {
+    pub(super) fn describe_without_own_limit(&self, overdue: &[Stall]) -> Option<String> {
         let mut stalls = overdue.to_vec();
         if self.limits.stuck.is_some() {
             stalls.retain(|stall| stall.connection().is_none());
@@ -58,6 +58,7 @@ impl Evidence<'_> {
         let limit = self.limits.stuck?;
         let mut stalls = overdue.to_vec();
         stalls.retain(|stall| matches!(stall.subject, Stalled::Connection(_) | Stalled::Unobserved));
+        // The list also has the connections that are only nearly overdue.
         stalls.retain(|stall| stall.length() + self.hidden_recovery_time() > limit);
         Some(format!("{} (--stuck-within {limit:?})", describe(&stalls)?))
     }

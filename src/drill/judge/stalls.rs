@@ -76,18 +76,9 @@ impl<'a> Evidence<'a> {
     /// The stalls that the fault has left behind, from the heal on. For a fault that is never healed, they count from
     /// the injection.
     pub(super) fn stalls_after_fault(&self) -> Vec<Stall<'a>> {
-        let (fault, start) = (self.fault, self.fault.recovery_start());
-        let of_wait = |connection: &Connection, wait: &Wait| {
-            // A connection that was still connecting has found the peer again. Its last write may need no reply.
-            let is_alive = connection.receipts.last().is_some_and(|at| *at > fault.earliest_recovery());
-            if is_alive || !fault.kind.loses_connections() {
-                // The reply will follow once the request has arrived.
-                return wait.unacknowledged.filter(|span| span.from <= start);
-            }
-            let unanswered =
-                self.expects_reply(connection, wait).then_some(Span { from: wait.from, until: wait.until });
-            wait.unacknowledged.filter(|span| span.until == wait.until).or(unanswered)
-        };
+        let fault = self.fault;
+        let start = fault.recovery_start();
+        let of_wait = |connection, wait: &Wait| self.stall_left_behind(connection, wait);
         // Some operations may hang while the others show a recovery.
         let settled = self.recovery_streak().map_or(Duration::ZERO, |streak| {
             streak.first + self.pace.settle + self.trace.pauses.paused(streak.first, streak.last)
@@ -95,6 +86,17 @@ impl<'a> Evidence<'a> {
         let operations = self.operation_stalls(fault.healed.unwrap_or(fault.planned_end).max(settled));
         let stalls = self.connection_stalls(start.max(self.old_connection_cutoff()), of_wait).chain(operations);
         self.measure(stalls, fault.healed.unwrap_or(self.injection()), fault.end)
+    }
+
+    fn stall_left_behind(&self, connection: &Connection, wait: &Wait) -> Option<Span> {
+        let fault = self.fault;
+        let has_received_since_fault = connection.receipts.last().is_some_and(|at| *at > fault.earliest_recovery());
+        if has_received_since_fault || !fault.kind.loses_connections() {
+            // The peer knows this connection, so any reply will follow once the request has arrived.
+            return wait.unacknowledged.filter(|span| span.from <= fault.recovery_start());
+        }
+        let unanswered = self.expects_reply(connection, wait).then_some(Span { from: wait.from, until: wait.until });
+        wait.unacknowledged.filter(|span| span.until == wait.until).or(unanswered)
     }
 
     /// Whether the peer has lost a connection that has nothing to retransmit, so that no heal can help it.

@@ -20,7 +20,7 @@ impl Evidence<'_> {
         }
     }
 
-    fn before_fault(&self, flow: Flow) -> impl Iterator<Item = &TimedExchange> {
+    pub(super) fn before_fault(&self, flow: Flow) -> impl Iterator<Item = &TimedExchange> {
         let (from, to) = (self.fault.working_since, self.fault.requested);
         self.sockets.exchanges(flow).filter(move |timed| timed.after >= from && timed.before <= to)
     }

@@ -2,12 +2,11 @@
 //!
 //! Only its normal work before the fault shows this, because a failure changes what it sends.
 
-use std::time::Duration;
+use std::collections::BTreeSet;
 
 use super::activity::{Connection, Span, Transfer};
 use super::{Evidence, FaultHistory};
 use crate::inject::Flow;
-use crate::linux::netlink::sockets::TcpTimer;
 
 /// The most that the reader of a stream writes for each message. An HTTP/2 client answers data with a window update and a
 /// ping, which take 30 bytes, or up to 59 with TLS.
@@ -51,14 +50,23 @@ impl Evidence<'_> {
 
     /// Whether the client's work includes writes to the peer, other than the control traffic of a stream.
     pub(super) fn sends_requests(&self) -> bool {
-        let (streams, others): (Vec<_>, Vec<_>) =
-            self.sockets.connections.iter().partition(|connection| self.is_stream(connection));
-        if streams.is_empty() {
-            // This includes short connections and UDP.
+        let mut stream_writes = BTreeSet::new();
+        let mut other_writes = BTreeSet::new();
+        let mut has_stream = false;
+        for connection in &self.sockets.connections {
+            let is_stream = self.is_stream(connection);
+            let writes = if is_stream { &mut stream_writes } else { &mut other_writes };
+            writes.extend(self.normal_transfers(connection).filter(|one| one.bytes_written > 0).map(|one| one.at));
+            has_stream |= is_stream;
+        }
+        if !has_stream {
             return self.has_peer_traffic_before_fault(Flow::Sent);
         }
-        let transfers = others.into_iter().flat_map(|connection| self.normal_transfers(connection));
-        transfers.filter(|transfer| transfer.bytes_written > 0).count() >= REPEATED
+
+        // Short connections and UDP appear only as exchanges, which a stream's own writes also cause.
+        let sent = self.before_fault(Flow::Sent).filter(|timed| timed.exchange.is_peer).map(|timed| timed.before);
+        other_writes.extend(sent.filter(|at| !stream_writes.contains(at)));
+        other_writes.len() >= REPEATED
     }
 
     /// Whether the client gets no replies, like a log shipper.
@@ -70,10 +78,8 @@ impl Evidence<'_> {
     pub(in crate::drill) fn relies_on_tcp_to_notice(&self) -> bool {
         let limit = self.limits.notice.unwrap_or(self.fault.down);
         let mut used = self.sockets.connections_used_since(self.fault.working_since).peekable();
-        self.only_sends() || (used.peek().is_some() && used.all(|connection| has_keepalive_within(connection, limit)))
+        self.only_sends()
+            || (used.peek().is_some()
+                && used.all(|connection| connection.keepalive_time().is_some_and(|time| time < limit)))
     }
-}
-
-fn has_keepalive_within(connection: &Connection, limit: Duration) -> bool {
-    matches!(connection.last.tcp.timer, Some((TcpTimer::Keepalive, left)) if left < limit)
 }

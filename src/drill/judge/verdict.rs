@@ -4,9 +4,8 @@ use super::measured::Measured;
 use super::overdue::stuck_connections;
 use super::stalls::Stall;
 use super::trace::TraceEvent;
-use super::{Assume, Doubt, Evidence, Observed, ms};
+use super::{Assume, Evidence, Observed, ms};
 use crate::drill::spec::DrillKind;
-use crate::inject::Verdict;
 use crate::record::{EvidenceKind, RoundReport, RoundResult};
 
 /// Maximum number of stuck connections in a report.
@@ -33,10 +32,6 @@ impl<'a> Findings<'a> {
         }
     }
 
-    fn overdue(&self) -> impl Iterator<Item = &Stall<'a>> {
-        self.during.iter().chain(&self.after)
-    }
-
     fn has_hang(&self) -> bool {
         !self.during.is_empty() || !self.until_heal.is_empty()
     }
@@ -52,11 +47,13 @@ impl<'a> Evidence<'a> {
         let measured = Measured::new(self);
         let findings = Findings::of(self);
         let failures = self.failures(&measured, &findings);
-        let doubt = self.doubt_about_round(&measured, &findings, failures.is_empty());
+        let overdue = [&findings.during[..], &findings.after].concat();
+        let doubt = self.doubt(&measured, &overdue, failures.is_empty());
 
         // The final lines of a client that has exited often look like errors.
         let are_lines_reliable = self.exit().is_none() || self.limits.allows_restart;
-        let untested = self.untested(doubt, self.fault.missed_error.as_ref().filter(|_| are_lines_reliable));
+        let missed_error = if are_lines_reliable { self.fault.missed_error.as_ref() } else { None };
+        let untested = self.untested(doubt, missed_error);
         let report = self.measurements(&measured, &findings);
         if !untested.is_empty() {
             let hint = self.untested_hint(doubt);
@@ -65,7 +62,7 @@ impl<'a> Evidence<'a> {
 
         let is_unaffected =
             measured.works_without_error() && findings.first().is_none() && self.fault.kind != DrillKind::Slow;
-        let source = self.source_during_fault().filter(|_| is_unaffected);
+        let source = if is_unaffected { self.source_during_fault() } else { None };
         RoundReport {
             result: if failures.is_empty() { RoundResult::Passed } else { RoundResult::Failed },
             reasons: failures,
@@ -91,9 +88,9 @@ impl<'a> Evidence<'a> {
 
         let mut failures = Vec::new();
         let mut overdue = findings.during.clone();
-        failures.extend(self.late_notice(measured, self.describe_overdue(&findings.during)));
+        failures.extend(self.late_notice(measured, self.describe_without_own_limit(&findings.during)));
         if is_recovery_judged {
-            failures.extend(self.late_recovery(measured, self.describe_overdue(&findings.after)));
+            failures.extend(self.late_recovery(measured, self.describe_without_own_limit(&findings.after)));
             overdue.extend(&findings.after);
         }
         failures.extend(self.stuck_too_long(&overdue));
@@ -104,24 +101,6 @@ impl<'a> Evidence<'a> {
             failures.push("the client exited; use --allow-restart if a supervisor would restart it".into());
         }
         failures
-    }
-
-    fn doubt_about_round(&self, measured: &Measured, findings: &Findings, would_pass: bool) -> Option<Doubt> {
-        if self.fault.evidence.verdict() == Verdict::Untested {
-            return Some(Doubt::NoTraffic);
-        }
-        // Anything that is stuck shows that the client's successes are not all there is to it.
-        if findings.overdue().next().is_none()
-            && let Some(doubt) = self.doubt(measured)
-        {
-            return Some(doubt);
-        }
-        // The failure of a leader also causes errors and delays on the other members.
-        let is_stuck_on_peer = findings.overdue().any(|stall| stall.connection().is_some());
-        if !is_stuck_on_peer && self.server_instead_of_peer().is_some() {
-            return Some(self.unless_blind(Doubt::PeerUnused));
-        }
-        (would_pass && self.has_unserved_successes()).then(|| self.unless_blind(Doubt::NoSource))
     }
 
     /// The part of the report that does not depend on the result.

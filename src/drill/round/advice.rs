@@ -7,7 +7,10 @@ use crate::drill::spec::Judge;
 
 /// For a client that may be a service, because it listens on a port.
 pub(super) fn for_listening_client(log: &Log) -> Option<String> {
-    let port = log.sockets.listening_port.filter(|_| is_judged_by_lines(log))?;
+    if !is_judged_by_lines(log) {
+        return None;
+    }
+    let port = log.sockets.listening_port?;
     Some(format!(
         "the client listens on port {port}; if it is a service, test it with --request http://localhost:{port}/"
     ))

@@ -91,7 +91,7 @@ impl Execution<'_> {
         let record = self.context.record;
         let mut has_advised = false;
         self.wait_until_working(pace, Duration::ZERO, timeout, |log| {
-            if let Some(text) = advice_after_delay(log).filter(|_| !has_advised) {
+            if !has_advised && let Some(text) = advice_after_delay(log) {
                 record.add(Event::Note { text });
                 has_advised = true;
             }
@@ -102,11 +102,12 @@ impl Execution<'_> {
     /// No fault can affect a server that does not exist. The peer is probed only if it has not answered the client.
     fn require_listener(&mut self) -> Result<()> {
         self.client.sample()?;
-        let log = self.client.log();
+        if self.client.log().sockets.has_peer_answered() {
+            return Ok(());
+        }
         // A client that has exited explains its own failure.
-        let is_needless = log.sockets.has_peer_answered() || log.last_exit.is_some();
-        drop(log);
-        if !is_needless && self.client.is_peer_absent()? {
+        let has_exited = self.client.log().last_exit.is_some();
+        if !has_exited && self.client.is_peer_absent()? {
             bail!("nothing listens at {}; check the port, and that the server is running", self.drill.peers());
         }
         Ok(())

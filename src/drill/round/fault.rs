@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 
-use super::{Execution, is_overdue};
+use super::{Attempt, Execution, is_overdue};
 use crate::drill::client::Log;
 use crate::drill::judge::{self, Assume, Evidence, FaultHistory, Pace, RELIABLY_INTERRUPTIBLE};
 use crate::drill::spec::{DrillKind, Judge, Limits};
@@ -16,8 +16,8 @@ use crate::record::{RoundReport, RoundResult};
 /// The least time that a client gets to have a request acknowledged before a power cycle. It may have to retransmit.
 const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The least time for which the host of a power cycle is dead, unless that exceeds half of `--down`.
-const SHORTEST_POWER_LOSS: Duration = Duration::from_secs(1);
+/// For how long the host of a power cycle is dead after a long hang, unless that exceeds half of `--down`.
+const POWER_LOSS: Duration = Duration::from_secs(1);
 
 /// A shorter connection would probably end before the fault is committed.
 const SHORTEST_INTERRUPTIBLE: Duration = Duration::from_millis(30);
@@ -35,19 +35,19 @@ fn evidence<'a>(log: &'a Log, fault: &'a FaultHistory, pace: Pace, limits: Limit
 }
 
 impl Execution<'_> {
-    /// Returns `None` if a role has moved while the client warmed up.
-    pub(super) fn with_fault(&mut self, kind: DrillKind, pace: Pace) -> Result<Option<RoundReport>> {
+    pub(super) fn with_fault(&mut self, kind: DrillKind, pace: Pace) -> Result<Attempt> {
         let is_command = self.client.log().judge == Some(Judge::ExitCode);
         self.client.samples_densely = is_command;
         let working_since = self.warm_up(pace)?;
-        if !self.roles.is_empty() && self.context.setup.resolve_roles()?.roles != *self.roles {
+        if self.has_role_moved()? {
             self.phase("a role has moved to another node; starting again");
-            return Ok(None);
+            return Ok(Attempt::RoleMoved);
         }
-        match working_since {
-            Some(working_since) => self.test_working_client(kind, pace, working_since).map(Some),
-            None => self.report_not_working(kind).map(Some),
-        }
+        let report = match working_since {
+            Some(working_since) => self.test_working_client(kind, pace, working_since)?,
+            None => self.report_not_working(kind)?,
+        };
+        Ok(Attempt::Finished(Box::new(report)))
     }
 
     fn test_working_client(&mut self, kind: DrillKind, pace: Pace, working_since: Duration) -> Result<RoundReport> {
@@ -89,8 +89,10 @@ impl Execution<'_> {
             return Ok(judge::skipped(kind));
         }
         self.mark(&fault, &report);
-        let has_worked = report.failed_over || report.offline || report.moved_to.is_some();
-        Ok(RoundReport { failover_line: last_success.filter(|_| has_worked), ..report })
+        if report.failed_over || report.offline || report.moved_to.is_some() {
+            return Ok(RoundReport { failover_line: last_success, ..report });
+        }
+        Ok(report)
     }
 
     /// Waits until drill knows whether a command's connections last long enough to be interrupted, which a pause can
@@ -166,18 +168,17 @@ impl Execution<'_> {
                 || (log.sockets.last_sample() > active && log.sockets.are_requests_acknowledged(working_since))
         })?;
 
-        // A client that gives up its connection opens a new one, whose handshake can then be lost as well.
+        let power_loss = POWER_LOSS.min(down / 2);
         let relies_on_tcp = evidence(&self.client.log(), fault, pace, self.drill.limits).relies_on_tcp_to_notice();
         if !relies_on_tcp {
+            // A client that gives up its connection opens a new one, whose handshake can then be lost as well.
             self.wait(|log, now| log.trace.pauses.unpaused(active, now) >= down)?;
-        }
-
-        let power_loss = SHORTEST_POWER_LOSS.min(down / 2);
-        let died = self.inject(dead_host, fault.kind.name(), None)?.active;
-        fault.planned_end = fault.planned_end.max(died + power_loss);
-        if !relies_on_tcp {
+            // Otherwise the power loss would look like a late heal.
             fault.down += power_loss;
         }
+
+        let died = self.inject(dead_host, fault.kind.name(), None)?.active;
+        fault.planned_end = fault.planned_end.max(died + power_loss);
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 mod advice;
 mod baseline;
 mod fault;
+mod roles;
 mod warm_up;
 
 use std::collections::BTreeSet;
@@ -13,17 +14,18 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 
 use self::baseline::Baseline;
+use self::roles::Attempt;
 use super::client::{Client, Log};
-use super::context::{Resolved, RoundContext};
+use super::context::RoundContext;
 use super::judge::{Assume, Pace, Streak, Trace};
 use crate::cluster::{Aliases, Node};
-use crate::drill::spec::{Drill, DrillKind, Round, scope_of_current_thread};
+use crate::drill::spec::{Drill, Round, scope_of_current_thread};
 use crate::fault::Fault;
 use crate::fault::time::text;
 use crate::inject::{NetnsSelector, Sockets};
 use crate::linux::thread::lock;
 use crate::ops::{ObserveRequest, ObserverHandle, TargetSelector};
-use crate::record::{Event, Mark, RoundReport, RoundResult};
+use crate::record::{Event, Mark, RoundResult};
 use crate::recorded_run::Failure;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -31,9 +33,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const MAX_CATCH_UP_POLLS: usize = 10;
 /// The timeline joins events that are closer than this.
 const TIMELINE_GAP: Duration = Duration::from_millis(150);
-
-/// Maximum number of times that a round starts, if a role moves before its fault.
-const MAX_ATTEMPTS: usize = 4;
 
 /// What the rounds of a drill share.
 #[derive(Default)]
@@ -72,27 +71,7 @@ impl Round<'_> {
         if reasons.is_empty() { Ok(()) } else { Err(Failure::Unmet(reasons)) }
     }
 
-    /// An earlier round can move a role, even after its heal: a member that returns may force an election.
-    fn run_on_current_roles(&self, context: &RoundContext, shared: &Shared) -> Result<RoundReport> {
-        for _ in 0..MAX_ATTEMPTS {
-            let Resolved { drill, roles } = context.setup.resolve_roles()?;
-            let round = Round { drill: &drill, ..*self };
-            if let Some(report) = round.attempt(context, shared, &roles)? {
-                let roles = roles.iter().map(|(role, nodes)| (role.to_owned(), nodes.to_vec())).collect();
-                return Ok(RoundReport { roles, ..report });
-            }
-        }
-        Ok(RoundReport {
-            kind: self.kind.map(DrillKind::name).unwrap_or_default(),
-            result: RoundResult::Untested,
-            reasons: vec![format!("a role moved to another node before the fault, {MAX_ATTEMPTS} times in a row")],
-            hint: Some("wait until the cluster keeps its leader, or name a node"),
-            ..RoundReport::default()
-        })
-    }
-
-    /// Returns `None` if `roles` became outdated before the fault.
-    fn attempt(&self, context: &RoundContext, shared: &Shared, roles: &Aliases) -> Result<Option<RoundReport>> {
+    fn attempt(&self, context: &RoundContext, shared: &Shared, roles: &Aliases) -> Result<Attempt> {
         let drill = self.drill;
         let baseline = shared.baseline.get();
         let faults = self.plan_example(context, shared)?;
@@ -118,17 +97,17 @@ impl Round<'_> {
             Some((kind, baseline)) => execution.with_fault(kind, baseline.pace),
             None => execution.without_fault().map(|(found, report)| {
                 shared.baseline.get_or_init(|| found);
-                Some(report)
+                Attempt::Finished(Box::new(report))
             }),
         };
 
         // What the client prints when it is terminated does not count.
         let trace = execution.client.log().trace.clone();
         let ended = execution.heal().and(execution.client.end());
-        if !matches!(result, Ok(None)) {
+        if !matches!(result, Ok(Attempt::RoleMoved)) {
             execution.record(&trace);
         }
-        result.and_then(|report| ended.map(|()| report))
+        result.and_then(|attempt| ended.map(|()| attempt))
     }
 
     /// Prepares a fault only to resolve its peers. Returns it as it would be in each target.
@@ -156,7 +135,9 @@ impl Round<'_> {
 fn server_ports(context: &RoundContext, faults: &[Fault]) -> BTreeSet<u16> {
     let mut ports: BTreeSet<_> = context.setup.executor.cluster.members().flat_map(Node::ports).collect();
     for peer in faults.iter().flat_map(|fault| &fault.peers) {
-        if let Some(range) = peer.ports.filter(|_| peer.is_named()) {
+        if peer.is_named()
+            && let Some(range) = peer.ports
+        {
             ports.extend(range.first..=range.last);
         }
     }
@@ -219,14 +200,16 @@ impl Execution<'_> {
         let (steady, timeout) =
             (if successes > 0 { "steady successes" } else { "success" }, text(self.drill.limits.timeout));
         let request_advice = advice::for_listening_client(&self.client.log());
-        let output = match (self.client.last_request_error(), last_line.or_else(|| self.client.last_line())) {
-            (Some(error), _) => format!("the last failed request got: {error}"),
-            _ if self.drill.service.is_some() => "its requests get no reply".into(),
-            _ if request_advice.is_some() => request_advice.unwrap_or_default(),
-            (None, Some(line)) => format!("its last output was: {line}; if that is a success, match it with --ok"),
-            (None, None) => {
-                "it printed nothing; if it writes through a pipe, make it flush each line, or use --request".into()
-            }
+        let output = if let Some(error) = self.client.last_request_error() {
+            format!("the last failed request got: {error}")
+        } else if self.drill.service.is_some() {
+            "its requests get no reply".into()
+        } else if let Some(advice) = request_advice {
+            advice
+        } else if let Some(line) = last_line.or_else(|| self.client.last_line()) {
+            format!("its last output was: {line}; if that is a success, match it with --ok")
+        } else {
+            "it printed nothing; if it writes through a pipe, make it flush each line, or use --request".into()
         };
         anyhow!("the {subject} {what}: no {steady} within {timeout} (--timeout); {output}")
     }

@@ -68,18 +68,19 @@ impl Execution<'_> {
 
     fn restart_until_peer_is_used(&mut self, pace: Pace, mut since: Option<Duration>) -> Result<Option<Duration>> {
         for start in 2..=MAX_STARTS {
-            let Some(other) = since.and_then(|since| self.server_instead_of_peer(since)) else { return Ok(since) };
+            let Some(other) = since.and_then(|since| self.only_other_contact(since)) else { return Ok(since) };
             self.phase(&format!("the client uses {other} instead of the peer; attempt {start} of {MAX_STARTS}"));
             self.client.end()?;
             since = self.wait_for_peer_traffic(pace, self.client.now())?;
         }
-        if since.is_some_and(|since| self.server_instead_of_peer(since).is_some()) {
+        if since.is_some_and(|since| self.only_other_contact(since).is_some()) {
             lock(&self.shared.unused_peers).insert(self.drill.peers());
         }
         Ok(since)
     }
 
-    fn server_instead_of_peer(&self, since: Duration) -> Option<SocketAddr> {
+    /// An endpoint that the client has contacted since then, if it has not contacted the peer.
+    fn only_other_contact(&self, since: Duration) -> Option<SocketAddr> {
         let sockets = &self.client.log().sockets;
         let other = sockets.other_contacts(since).pop_first()?;
         sockets.peer_contacts(since).is_empty().then_some(other.endpoint)

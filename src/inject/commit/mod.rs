@@ -20,7 +20,7 @@ use self::connections::Closed;
 use self::local_fault::{LocalFault, LocalPart};
 use self::takeover::{Takeover, needs_takeover};
 use super::evidence::leak::LeakWatch;
-use super::evidence::witness::{WitnessSearch, prepare_for_witnesses};
+use super::evidence::witness::{WitnessSearch, record_live_senders, wait_for_pending_acks};
 use super::fault_plan::{FaultPlan, FaultPlans};
 use super::preflight::Approved;
 use super::preflight::fallback;
@@ -53,9 +53,12 @@ pub(crate) fn commit(approved: Approved) -> Result<LocalFault> {
 /// # Errors
 /// Returns the first error, after rolling back.
 pub(super) fn commit_rules(approved: Approved, adjust: impl Fn(&mut FaultPlan)) -> Result<LocalFault> {
+    wait_for_pending_acks(approved.plans());
     let replace = approved.replaces();
     let mut planned = approved.into_plans();
-    prepare_for_witnesses(planned.iter_mut().map(|(plan, _)| plan));
+    for (plan, _) in &mut planned {
+        record_live_senders(plan);
+    }
     let mut takeover = Takeover::default();
     loop {
         for (plan, _) in &mut planned {
@@ -117,9 +120,12 @@ pub(crate) fn commit_when(
     obsolete: &BTreeSet<Name>,
     ready: impl FnOnce(&FaultPlans) -> Result<()>,
 ) -> Result<LocalFault> {
+    wait_for_pending_acks(approved.plans());
     let replace = approved.replaces();
     let mut planned = approved.into_plans();
-    prepare_for_witnesses(planned.iter_mut().map(|(plan, _)| plan));
+    for (plan, _) in &mut planned {
+        record_live_senders(plan);
+    }
     let mut prepared = prepare_in_advance(&mut planned, replace, obsolete)?;
 
     if let Err(error) = ready(&planned) {

@@ -31,14 +31,14 @@ impl Departures {
 
     /// `list_members` reads the processes in the client's cgroups.
     pub(super) fn update(&mut self, list_members: impl Fn() -> BTreeSet<u32>) {
-        let start = Instant::now();
-        if self.next_search.is_none_or(|next| start >= next) {
+        let began = Instant::now();
+        if self.next_search.is_none_or(|next| began >= next) {
             let mut roots = list_members();
             roots.extend(self.known.keys().filter(|pid| self.running(**pid).is_some()));
             for pid in with_descendants(&Vec::from_iter(roots)) {
                 self.add(pid);
             }
-            self.next_search = Some(Instant::now() + SEARCH_INTERVAL.max(start.elapsed() * SEARCH_PAUSE_FACTOR));
+            self.next_search = Some(Instant::now() + SEARCH_INTERVAL.max(began.elapsed() * SEARCH_PAUSE_FACTOR));
         }
 
         // The members are read after the search, so that a child which was forked meanwhile is among them.

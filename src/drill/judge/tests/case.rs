@@ -96,13 +96,13 @@ impl Case {
     }
 
     /// The client reads from the peer every 100 ms until the fault, and then tries it once more.
-    pub(super) fn new(kind: DrillKind) -> Self {
+    pub(super) fn reading(kind: DrillKind) -> Self {
         Self::empty(kind).ok(0..2000).flow(Flow::Sent, PEER, 2100..2101)
     }
 
     /// The same for a client that asks for what it reads.
     pub(super) fn requesting(kind: DrillKind) -> Self {
-        Self::new(kind).flow(Flow::Sent, PEER, 0..2000)
+        Self::reading(kind).flow(Flow::Sent, PEER, 0..2000)
     }
 
     pub(super) fn ok(self, during: Range<u64>) -> Self {

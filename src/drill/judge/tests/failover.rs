@@ -63,6 +63,12 @@ fn successes_without_data_do_not_close_a_gap() {
     assert_is(&logging().flow(Received, OTHER, 2600..6000).judge(), Untested, "--allow-offline");
     assert_eq!(logging().flow(Received, OTHER, 4000..12_000).judge().result, Passed);
     assert_eq!(logging().with(|case| case.limits.allows_offline = true).judge().result, Passed);
+
+    let with_metrics = || logging().flow(Received, "10.0.0.2:9090", 0..END);
+    assert_is(&with_metrics().judge(), Untested, "--allow-offline");
+    assert_eq!(with_metrics().with(|case| case.limits.gap = None).judge().moved_to, None);
+    // A service answers each request, here from its database instead of its cache.
+    assert_eq!(with_metrics().operation(1000, Some(1010)).judge().result, Passed);
 }
 
 #[test]

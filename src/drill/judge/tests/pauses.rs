@@ -9,7 +9,7 @@ use crate::record::RoundResult::{Failed, Passed, Untested};
 
 /// A client that notices the fault and recovers at once.
 fn good() -> Case {
-    Case::new(HungProcess).error(2500).ok(12_000..END)
+    Case::reading(HungProcess).error(2500).ok(12_000..END)
 }
 
 #[track_caller]
@@ -41,7 +41,7 @@ fn a_pause_can_delay_the_start_of_an_operation_but_does_not_excuse_its_middle() 
 
 #[test]
 fn a_line_that_is_read_after_a_pause_is_judged_by_both_ends_of_the_pause() {
-    let error_at = |at| Case::new(DeadHost).error(at).ok(12_000..END);
+    let error_at = |at| Case::reading(DeadHost).error(at).ok(12_000..END);
     assert_passes(error_at(6000).pause(5000..7000));
     assert_undecided(error_at(6000).pause(5000..7001));
     assert_undecided(error_at(8000).pause(7000..9000));
@@ -51,7 +51,7 @@ fn a_line_that_is_read_after_a_pause_is_judged_by_both_ends_of_the_pause() {
 
 #[test]
 fn an_earlier_pause_delays_only_a_client_whose_operations_drill_starts() {
-    let error_at = |at| Case::new(DeadHost).error(at).ok(12_000..END).pause(3000..5000);
+    let error_at = |at| Case::reading(DeadHost).error(at).ok(12_000..END).pause(3000..5000);
     assert_fails(&error_at(7001).judge(), "first error after");
     assert_undecided(error_at(9000).operation(8000, Some(9000)));
     assert_fails(&error_at(9001).operation(8000, Some(9001)).judge(), "first error after");
@@ -70,22 +70,22 @@ fn a_pause_does_not_hide_a_stuck_connection() {
 
 #[test]
 fn a_close_in_a_pause_may_have_been_in_time() {
-    let subscriber = || Case::new(DeadHost).ok(12_000..END).connection(&[(1900, Reply), (6000, Close)]);
+    let subscriber = || Case::reading(DeadHost).ok(12_000..END).connection(&[(1900, Reply), (6000, Close)]);
     assert_passes(subscriber().pause(5000..7000));
     assert_undecided(subscriber().pause(5000..7010));
 }
 
 #[test]
 fn a_pause_neither_causes_nor_hides_the_silence_of_a_failover() {
-    assert_passes(Case::new(DeadHost).ok(2000..END).pause(4000..8000));
-    assert_undecided(Case::new(DeadHost).ok(2000..END).pause(4000..10_000));
-    assert_undecided(Case::new(DeadHost).ok(2000..4200).ok(10_000..END).pause(4000..6000));
+    assert_passes(Case::reading(DeadHost).ok(2000..END).pause(4000..8000));
+    assert_undecided(Case::reading(DeadHost).ok(2000..END).pause(4000..10_000));
+    assert_undecided(Case::reading(DeadHost).ok(2000..4200).ok(10_000..END).pause(4000..6000));
 }
 
 #[test]
 fn a_pause_in_the_commit_does_not_shorten_the_times() {
     let error_at = |at| {
-        let mut case = Case::new(DeadHost).error(at).ok(12_000..END).pause(2000..4000);
+        let mut case = Case::reading(DeadHost).error(at).ok(12_000..END).pause(2000..4000);
         case.fault.injected = ms(4000);
         case.fault.active = ms(4010);
         case
@@ -122,7 +122,7 @@ fn forgotten_is_not_skipped_if_a_pause_made_it_miss_its_run() {
 
 #[test]
 fn a_pool_that_expires_in_a_pause_has_tested_only_its_connect_timeout() {
-    let service = |kind| Case::new(kind).operation(1800, Some(1810)).error(4000).ok(12_000..END).without_limits();
+    let service = |kind| Case::reading(kind).operation(1800, Some(1810)).error(4000).ok(12_000..END).without_limits();
     let closed_at = |kind, at| service(kind).connection(&[(1800, Request), (1810, Reply), (at, Close)]);
     for kind in [DeadHost, HungProcess, Forgotten, PowerCycle] {
         assert_passes(closed_at(kind, 3500));
@@ -154,7 +154,7 @@ fn only_a_whole_run_without_a_pause_shows_how_long_its_connection_lasts() {
 
 #[test]
 fn a_recovery_in_a_pause_is_judged_by_both_ends_of_the_pause() {
-    let recovery_at = |at| Case::new(DeadHost).error(3000).ok(at..END);
+    let recovery_at = |at| Case::reading(DeadHost).error(3000).ok(at..END);
     assert_passes(recovery_at(16_000).pause(15_000..17_000));
     assert_undecided(recovery_at(16_000).pause(15_000..17_001));
     assert_undecided(recovery_at(18_000).pause(17_000..19_000));
@@ -166,32 +166,32 @@ fn a_recovery_in_a_pause_is_judged_by_both_ends_of_the_pause() {
 
 #[test]
 fn a_pause_does_not_hide_that_traffic_resumed_late() {
-    let logging = Case::new(DeadHost).error(3000).lines(12_000..END).flow(Received, PEER, 17_200..END);
+    let logging = Case::reading(DeadHost).error(3000).lines(12_000..END).flow(Received, PEER, 17_200..END);
     assert_undecided(logging.pause(16_900..17_300));
 }
 
 #[test]
 fn a_late_sample_of_traffic_from_before_the_last_error_is_not_a_recovery() {
-    let degraded = || Case::new(DeadHost).error(3000).ok(12_100..13_100).error(12_950).lines(13_100..END);
+    let degraded = || Case::reading(DeadHost).error(3000).ok(12_100..13_100).error(12_950).lines(13_100..END);
     assert_fails(&degraded().pause(12_960..13_400).judge(), "received no data");
     assert_passes(degraded().pause(12_960..13_400).flow(Received, PEER, 13_100..END));
 }
 
 #[test]
 fn a_pause_does_not_count_towards_settling() {
-    let lucky = Case::new(DeadHost).error(3000).ok(END - 1200..END).without_limits();
+    let lucky = Case::reading(DeadHost).error(3000).ok(END - 1200..END).without_limits();
     assert_is(&lucky.pause(END - 800..END - 400).judge(), Failed, "did not recover");
 }
 
 #[test]
 fn a_late_heal_excuses_only_what_follows_the_planned_end() {
-    let healed_at = |at| Case::new(DeadHost).pause(11_500..at).healed(at);
+    let healed_at = |at| Case::reading(DeadHost).pause(11_500..at).healed(at);
     assert_fails(&healed_at(13_000).error(3000).ok(25_000..END).judge(), "recovered after");
     assert_undecided(healed_at(13_001).error(3000).ok(25_000..END));
     assert_passes(healed_at(14_000).error(3000).ok(14_500..END));
     assert_fails(&healed_at(14_000).ok(14_500..END).judge(), "neither");
 
-    let rebooted = Case::new(PowerCycle).pause(11_500..14_000).healed(14_000).without_limits();
+    let rebooted = Case::reading(PowerCycle).pause(11_500..14_000).healed(14_000).without_limits();
     assert_fails(&rebooted.connection(&[(2100, Request)]).judge(), "did not recover");
 
     let exit_at = |at| {
@@ -205,7 +205,7 @@ fn a_late_heal_excuses_only_what_follows_the_planned_end() {
 
 #[test]
 fn the_fault_lasts_until_drill_has_seen_enough_of_it() {
-    let noticed = || Case::new(DeadHost).error(2500);
+    let noticed = || Case::reading(DeadHost).error(2500);
     assert!(noticed().pause(3000..7000).would_heal_at(12_000));
     assert!(!noticed().pause(3000..13_000).would_heal_at(17_004));
     assert!(noticed().pause(3000..13_000).would_heal_at(17_005));
@@ -231,14 +231,14 @@ fn a_pause_that_decides_nothing_is_only_reported() {
 
 #[test]
 fn a_pause_right_after_the_injection_may_have_stopped_the_client_too() {
-    let error_at = |at| Case::new(DeadHost).error(at).ok(12_000..END).pause(2100..4100);
+    let error_at = |at| Case::reading(DeadHost).error(at).ok(12_000..END).pause(2100..4100);
     assert_undecided(error_at(9000));
     assert_fails(&error_at(9001).judge(), "first error after");
 }
 
 #[test]
 fn a_late_heal_does_not_hide_a_long_backoff() {
-    let late_heal = || Case::new(DeadHost).error(3000).pause(11_500..12_800).healed(12_800);
+    let late_heal = || Case::reading(DeadHost).error(3000).pause(11_500..12_800).healed(12_800);
     assert_passes(late_heal().ok(16_900..END));
     assert_undecided(late_heal().ok(17_001..END));
     assert_undecided(late_heal().ok(12_800..END).operation(11_000, Some(17_500)));
@@ -247,7 +247,7 @@ fn a_late_heal_does_not_hide_a_long_backoff() {
 #[test]
 fn a_pause_in_the_injection_makes_the_heal_late() {
     let recovery_at = |at| {
-        let mut case = Case::new(DeadHost).error(5000).pause(2000..4000).healed(14_000).ok(at..END);
+        let mut case = Case::reading(DeadHost).error(5000).pause(2000..4000).healed(14_000).ok(at..END);
         case.fault.active = ms(4000);
         case.fault.planned_end = ms(14_000);
         case

@@ -9,7 +9,7 @@ use crate::record::RoundResult::{Failed, Passed, Untested};
 
 /// A thread that notices the fault and recovers, beside a connection with these steps.
 fn pool(kind: DrillKind, steps: &[(u64, Tcp)]) -> Case {
-    Case::new(kind).error(3000).ok(if kind.is_healed() { 12_100..END } else { 3100..END }).connection(steps)
+    Case::reading(kind).error(3000).ok(if kind.is_healed() { 12_100..END } else { 3100..END }).connection(steps)
 }
 
 /// The same, for a connection that has served a request before.
@@ -53,7 +53,7 @@ fn a_reason_names_a_connection_and_a_time_above_the_limit() {
 
 #[test]
 fn a_command_whose_connections_are_too_short_to_interrupt_gets_a_hint() {
-    let command = || Case::new(DeadHost).error(3000).ok(12_100..END).operation(2100, Some(3000));
+    let command = || Case::reading(DeadHost).error(3000).ok(12_100..END).operation(2100, Some(3000));
     assert!(command().judge().hint.unwrap().contains("interrupted no open connection"));
     assert_eq!(command().connection(&[(1900, Request), (3000, Close)]).judge().hint, None);
 }
@@ -107,7 +107,7 @@ fn the_slowest_reply_ignores_a_write_without_one() {
 
 #[test]
 fn a_request_without_a_reply_is_never_noticed() {
-    let service = |end| Case::new(DeadHost).error(3000).ok(12_100..END).operation(2100, end);
+    let service = |end| Case::reading(DeadHost).error(3000).ok(12_100..END).operation(2100, end);
     assert_eq!(service(Some(3000)).judge().result, Passed);
     assert_fails(&service(Some(12_100)).judge(), "an operation hung for at least 9.90 s");
     assert_fails(&service(Some(3000)).operation(12_500, None).judge(), "did not fully recover: an operation hung");
@@ -116,7 +116,8 @@ fn a_request_without_a_reply_is_never_noticed() {
 
 #[test]
 fn closing_the_connection_counts_as_noticing() {
-    let subscriber = |closed| Case::new(DeadHost).ok(12_100..END).connection(&[(1900, Reply), (closed, Close)]).judge();
+    let subscriber =
+        |closed| Case::reading(DeadHost).ok(12_100..END).connection(&[(1900, Reply), (closed, Close)]).judge();
     let report = subscriber(4000);
     assert_eq!((report.result, report.closed_ms, report.hung, report.hint), (Passed, Some(2000.0), false, None));
     assert_fails(&subscriber(8000), "closed its connection after 6.00 s");
@@ -125,7 +126,7 @@ fn closing_the_connection_counts_as_noticing() {
 
 #[test]
 fn a_failover_needs_data_from_another_server() {
-    let logging = || Case::new(DeadHost).lines(2000..END);
+    let logging = || Case::reading(DeadHost).lines(2000..END);
     assert_is(&logging().judge(), Untested, "--allow-offline");
     assert_is(&logging().flow(Sent, OTHER, 2000..END).judge(), Untested, "--allow-offline");
     assert_is(&logging().flow(Received, OTHER, 2000..4000).judge(), Untested, "--allow-offline");
@@ -149,7 +150,7 @@ fn a_failover_needs_the_clients_own_traffic_with_the_peer() {
 
 #[test]
 fn traffic_on_another_port_from_before_the_fault_counts_only_after_a_return_to_the_peer() {
-    let with_metrics = || Case::new(DeadHost).lines(2000..END).flow(Received, "10.0.0.2:9090", 0..END);
+    let with_metrics = || Case::reading(DeadHost).lines(2000..END).flow(Received, "10.0.0.2:9090", 0..END);
     assert_is(&with_metrics().judge(), Untested, "no data from another server");
     assert_fails(&with_metrics().error(3000).judge(), "received no data");
     let replicas = with_metrics().flow(Received, PEER, 20_000..END).judge();
@@ -170,7 +171,7 @@ fn a_silent_stream_is_stuck_beside_a_working_thread() {
 
 #[test]
 fn a_recovery_needs_traffic() {
-    let logging = || Case::new(DeadHost).error(3000).lines(3100..END);
+    let logging = || Case::reading(DeadHost).error(3000).lines(3100..END);
     assert_fails(&logging().judge(), "reported successes, but received no data");
     assert_fails(&logging().flow(Sent, PEER, 3000..END).judge(), "received no data");
     assert_fails(&logging().flow(Received, OTHER, END - 200..END).judge(), "received no data");
@@ -183,7 +184,7 @@ fn traffic_from_before_the_last_error_is_not_a_recovery() {
     for (kind, start) in [(Forgotten, 2200), (DeadHost, 12_100)] {
         // Other threads connect while one waits for its timeout. The last of them ends just after that error.
         let error = start + 850;
-        let degraded = || Case::new(kind).error(2050).ok(start..error + 100).error(error).lines(error + 150..END);
+        let degraded = || Case::reading(kind).error(2050).ok(start..error + 100).error(error).lines(error + 150..END);
         assert_fails(&degraded().judge(), "reported successes, but received no data");
         assert_fails(&degraded().flow(Received, PEER, 30_000..END).judge(), "recovered after");
         assert_eq!(degraded().flow(Received, PEER, error + 150..END).judge().result, Passed);
@@ -208,5 +209,5 @@ fn a_round_without_socket_evidence_says_so() {
         let reason = if blind_spot.is_some() { "cannot confirm the successes" } else { "matched no traffic" };
         assert_is(&unseen().lines(2000..END).judge(), Untested, reason);
     }
-    assert_eq!(Case::new(DeadHost).error(3000).ok(12_100..END).judge().evidence, Some(EvidenceKind::Sockets));
+    assert_eq!(Case::reading(DeadHost).error(3000).ok(12_100..END).judge().evidence, Some(EvidenceKind::Sockets));
 }

@@ -4,7 +4,7 @@ use super::case::Tcp::{Both, Close, Connect, Exchange, Keepalive, LongReply, Rep
 use super::case::{Case, END, HTTP2_EVENT, PEER, Tcp, assert_fails, assert_hint, assert_is, ms, steadily};
 use crate::drill::spec::DrillKind::{self, DeadHost, DeadProcess, Forgotten, HungProcess, PowerCycle};
 use crate::inject::Flow::Sent;
-use crate::record::RoundResult::{Failed, Passed, Untested};
+use crate::record::RoundResult::{Passed, Untested};
 
 /// A connection that has this step until the fault, and that the client closes a second later.
 fn closed_after(step: Tcp) -> Vec<(u64, Tcp)> {
@@ -54,6 +54,7 @@ fn the_heal_waits_for_the_silence_after_a_late_first_error() {
     let late = || Case::requesting(DeadHost).error(9000).with(|case| case.limits.notice = Some(ms(8000)));
     assert!(!late().would_heal_at(17_000));
     assert!(late().would_heal_at(17_001));
+    assert!(!late().error(9100).would_heal_at(17_100));
     assert!(late().error(13_000).would_heal_at(13_100));
 }
 
@@ -69,10 +70,19 @@ fn a_pause_neither_causes_nor_hides_a_silence() {
 fn a_stream_may_stay_silent_while_its_server_is_down() {
     let with_heartbeat = [steadily(Reply), vec![(1950, Exchange(14, 1)), (3000, Close)]].concat();
     for steps in [closed_after(Reply), closed_after(HTTP2_EVENT), closed_after(Exchange(59, 2)), with_heartbeat] {
-        let report = one_error(DeadProcess).connection(&steps).judge();
+        let watcher = || {
+            let mut case = Case::reading(DeadProcess).error(3000).ok(12_100..END).connection(&steps);
+            for (at, _) in steps.iter().filter(|(_, step)| matches!(step, Exchange(..))) {
+                case = case.flow(Sent, PEER, *at..at + 1);
+            }
+            case
+        };
+        let report = watcher().judge();
         assert_eq!((report.result, report.hung), (Passed, false), "{report:#?}");
-        // Another connection carries requests.
-        assert_eq!(one_error(DeadProcess).connection(&steps).connection(&closed_after(Both)).judge().result, Failed);
+
+        // It also sends requests, on a lasting connection or on short ones.
+        assert_fails(&watcher().connection(&closed_after(Both)).judge(), "reported nothing");
+        assert_fails(&watcher().flow(Sent, PEER, 50..2000).judge(), "reported nothing");
     }
 }
 
@@ -102,13 +112,14 @@ fn a_silent_http2_stream_is_stuck_beside_a_working_writer() {
 
 #[test]
 fn a_power_cycle_hangs_only_briefly_for_a_client_that_relies_on_tcp() {
-    // The last sample is at END.
-    let keepalive_in = |left| [steadily(Reply), vec![(1950, Keepalive(END + left))]].concat();
+    let keepalive_in = |left| [steadily(Reply), vec![(END, Keepalive(END + left))]].concat();
     let client = || Case::requesting(PowerCycle);
     assert!(client().connection(&keepalive_in(3000)).relies_on_tcp_to_notice());
     assert!(Case::empty(PowerCycle).flow(Sent, PEER, 0..2000).relies_on_tcp_to_notice());
 
     assert!(!client().relies_on_tcp_to_notice());
     assert!(!client().connection(&keepalive_in(7_200_000)).relies_on_tcp_to_notice());
+    // This timer has nearly expired, but was set for much longer.
+    assert!(!client().connection(&[(1900, Reply), (1950, Keepalive(END + 1000))]).relies_on_tcp_to_notice());
     assert!(!client().connection(&keepalive_in(3000)).connection(&steadily(Both)).relies_on_tcp_to_notice());
 }

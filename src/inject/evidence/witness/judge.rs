@@ -3,8 +3,8 @@
 use std::collections::{BTreeSet, HashSet};
 use std::net::IpAddr;
 
-use super::before_commit::may_owe_ack;
 use super::name::Witness;
+use super::pending_acks::may_owe_ack;
 use super::processes::{SocketProcess, SocketProcesses};
 use super::recording::{Flow, Recording};
 use super::sockets::{Phase, SocketTable};

@@ -3,10 +3,11 @@
 //! The rules record flows, and `judge` weighs them against the sockets at the start and at the end of the fault. Without
 //! evidence, a flow has no witness.
 
-mod before_commit;
 mod closes;
 mod judge;
+mod live_senders;
 mod name;
+mod pending_acks;
 mod processes;
 mod recording;
 mod sockets;
@@ -17,10 +18,11 @@ use std::sync::{Mutex, OnceLock};
 
 use anyhow::Result;
 
-pub(in crate::inject) use self::before_commit::prepare_for_witnesses;
 pub(crate) use self::closes::UnreadCloses;
 use self::judge::Traffic;
+pub(in crate::inject) use self::live_senders::record_live_senders;
 pub(crate) use self::name::Witness;
+pub(in crate::inject) use self::pending_acks::wait_for_pending_acks;
 use self::processes::{SocketProcesses, find_processes};
 pub(in crate::inject) use self::recording::Recording;
 use self::sockets::SocketTable;

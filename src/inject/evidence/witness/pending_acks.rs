@@ -1,51 +1,28 @@
-//! What must happen before the commit, so that the data under the fault can be told from leftovers.
-//!
 //! A receiver delays its ACK. If a fault drops that ACK, the sender repeats its old data, which looks like new data.
-//! And a fault can reset a busy connection before the sockets are listed at its start.
 
-use std::collections::HashSet;
 use std::time::Duration;
 
 use super::recording::Flow;
-use super::sockets::{Phase, Socket, SocketTable};
-use crate::fault::{Fault, HitCheck, Kind};
+use super::sockets::{Socket, SocketTable};
+use crate::fault::{Fault, HitCheck};
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::FaultPlan;
-use crate::linux::netlink::sockets::Ends;
 
 /// Linux delays an ACK by 40 ms on a fast link, plus a tick of its clock.
 const ACK_DELAY_MS: u32 = 50;
 
-/// Sets [`FaultPlan::live_senders`]. If hits are required, it then waits until the pending ACKs have been sent.
-pub(in crate::inject) fn prepare_for_witnesses<'a>(plans: impl Iterator<Item = &'a mut FaultPlan>) {
+/// Waits until the ACKs that are pending on the faults' connections have been sent. Only if hits are required.
+pub(in crate::inject) fn wait_for_pending_acks<'a>(plans: impl Iterator<Item = &'a FaultPlan>) {
     let mut longest = 0;
-    for plan in plans.filter(|plan| plan.has_rules() && plan.fault.hit_check != HitCheck::Off) {
-        let resets = matches!(plan.fault.kind, Kind::DeadProcess(_) | Kind::Rebooted | Kind::Unreachable(_));
-        let may_wait_longer = plan.fault.hit_check == HitCheck::Required && longest < ACK_DELAY_MS;
-        if !resets && !may_wait_longer {
-            continue;
-        }
-
+    for plan in plans.filter(|plan| plan.has_rules() && plan.fault.hit_check == HitCheck::Required) {
         // The search for witnesses reports sockets that cannot be listed.
         let Ok(table) = SocketTable::read(&Surroundings::of(plan)) else { continue };
-        if resets {
-            plan.live_senders = live_senders(&table);
-        }
-        if may_wait_longer {
-            longest = longest.max(pending_ms(&plan.fault, &table));
+        longest = longest.max(pending_ms(&plan.fault, &table));
+        if longest == ACK_DELAY_MS {
+            break;
         }
     }
     std::thread::sleep(Duration::from_millis(longest.into()));
-}
-
-fn live_senders(table: &SocketTable) -> HashSet<Ends> {
-    let mut senders = HashSet::new();
-    for (flow, socket) in &table.sockets {
-        if socket.phase == Phase::Open && socket.inode != 0 && !socket.is_retransmitting {
-            senders.insert((flow.source, flow.destination));
-        }
-    }
-    senders
 }
 
 fn pending_ms(fault: &Fault, table: &SocketTable) -> u32 {

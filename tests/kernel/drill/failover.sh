@@ -20,8 +20,9 @@ test_without_the_limit_the_table_tells_an_outage_from_a_failover() {
   grep -Eq '^dead-process +([0-9.]+ s +){3}ok, down throughout ' table
   grep -q '^drill: passed.*--max-gap' table
   [ "$(wc -L <table)" -le 100 ]
-  playdead drill $options -- stand-in busy 10.0.0.1,10.0.0.2 >table
+  playdead drill ${options/notice-within/max-gap} -- stand-in busy 10.0.0.1,10.0.0.2 >table
   grep -Eq '^dead-process +([0-9.]+ s +){3}ok, failover ' table
+  grep -q '^drill: passed \[' table
 }
 
 test_a_service_must_answer_without_its_optional_cache() {

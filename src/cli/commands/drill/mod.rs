@@ -70,7 +70,7 @@ pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -
         ended: &ended,
         events: &record.events(),
         out: args.out.as_deref(),
-        has_notice_limit: args.notice_within.is_some(),
+        limits_hangs: args.notice_within.is_some() || args.max_gap.is_some(),
     };
     out::print(&if json { render::json(&report.document()) } else { report.text() })?;
     ended.error.map_or(written, Err)?;

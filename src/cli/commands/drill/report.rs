@@ -22,7 +22,8 @@ pub(super) struct Report<'a> {
     pub(super) ended: &'a Ended,
     pub(super) events: &'a [Stamped],
     pub(super) out: Option<&'a Path>,
-    pub(super) has_notice_limit: bool,
+    /// Whether a client that hangs under a fault would have failed.
+    pub(super) limits_hangs: bool,
 }
 
 impl Report<'_> {
@@ -77,9 +78,7 @@ impl Report<'_> {
             RunResult::Passed if hung > 0 => {
                 format!("the client hung in {hung} of {faults} rounds; add --notice-within to fail them")
             }
-            RunResult::Passed if !self.has_notice_limit => {
-                "passed; add --notice-within to fail a client that hangs".into()
-            }
+            RunResult::Passed if !self.limits_hangs => "passed; add --notice-within to fail a client that hangs".into(),
             RunResult::Passed if down > 0 => {
                 format!("passed, but down throughout {down} of {faults} faults; add --max-gap to require a failover")
             }

@@ -8,7 +8,16 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from . import cluster
-from .catalog import DOWN, ENDPOINTS, FAILING_ENDPOINT, REAL_FAILURES, RECOVERY_TIMEOUT, SUCCESS_PATTERN, Program
+from .catalog import (
+    DOWN,
+    ENDPOINTS,
+    FAILING_ENDPOINT,
+    REAL_FAILURES,
+    RECOVERY_TIMEOUT,
+    STUCK_LIMIT,
+    SUCCESS_PATTERN,
+    Program,
+)
 from .process import Running, wait_until
 from .results import Round, read_timeline
 
@@ -80,6 +89,19 @@ def repair(playdead: str, failure: str) -> None:
         lab(playdead, actions[failure], MEMBER)
 
 
+def processes_in_handshake() -> set[int]:
+    """Returns the processes with a connection to the member that has received nothing for too long after opening."""
+    command = ["ss", "--no-header", "--oneline", "--tcp", "--numeric", "--info", "--processes"]
+    sockets = subprocess.check_output([*command, "state", "established", "dst", FAILING_ENDPOINT], text=True)
+    pids = set()
+    for socket in sockets.splitlines():
+        owner = re.search(r"pid=([0-9]+)", socket)
+        silence_ms = re.search(r"lastrcv:([0-9]+)", socket)
+        if owner and silence_ms and "bytes_received:" not in socket and int(silence_ms[1]) > STUCK_LIMIT * 1000:
+            pids.add(int(owner[1]))
+    return pids
+
+
 def start_all(programs: list[Program]) -> list[Running]:
     member_names = {FAILING_ENDPOINT, f"{cluster.member_id(FAILING_ENDPOINT):x}"}
     with ThreadPoolExecutor(len(programs)) as pool:
@@ -98,6 +120,7 @@ def run_failure(playdead: str, programs: list[Program], failure: str, records: P
         repair(playdead, failure)
         time.sleep(RECOVERY_TIMEOUT)
         end = time.monotonic()
+        stuck_pids = processes_in_handshake()
     finally:
         for client in clients:
             client.stop()
@@ -110,7 +133,9 @@ def run_failure(playdead: str, programs: list[Program], failure: str, records: P
         if any(line.time < failed and not re.match(SUCCESS_PATTERN, line.text) for line in client.lines):
             rounds[client.program].objections = ["it reported an error before the failure"]
         else:
-            rounds[client.program] = Round(client.program, failure, read_timeline(client.lines, failed, end))
+            timeline = read_timeline(client.lines, failed, end)
+            is_stuck = client.process.pid in stuck_pids
+            rounds[client.program] = Round(client.program, failure, timeline, has_stuck_connection=is_stuck)
     return list(rounds.values())
 
 

@@ -1,7 +1,8 @@
 // Writes a key, watches a key or keeps a lease alive with Node's etcd3.
 //
 // By default, a request has no deadline and a connection has no keepalive, so nothing notices a silent member. --fixed
-// sets both, avoids a member after its first failure, and keeps the watch from skipping events.
+// sets both, avoids a member after its first failure, and keeps the watch from skipping events. A connection
+// that was opened to a hung member still leaks if that member's host then loses power.
 //
 //   npm ci
 //   node client.js [--fixed] put|watch|lease HOST:PORT...
@@ -20,7 +21,7 @@ const FIXED_OPTIONS = {
     host: () =>
       circuitBreaker(handleWhen(isRecoverableError), { halfOpenAfter: 5000, breaker: new ConsecutiveBreaker(1) }),
     // The default grows to 30 s while every breaker is open.
-    watchBackoff: new ConstantBackoff(INTERVAL_MS),
+    watchBackoff: new ConstantBackoff(300),
   },
 };
 

@@ -13,7 +13,6 @@ from .catalog import (
     ENDPOINTS,
     ERROR_PATTERN,
     FAILING_ENDPOINT,
-    FAILOVER_LIMIT,
     FAILURES,
     SUCCESS_PATTERN,
     Program,
@@ -53,9 +52,9 @@ def timeline_of(record: Path, step: str) -> Timeline:
     # The output's clock starts with the first phase.
     start = next(event for event in events if event["event"] == "phase")["ms"] / 1000
     client = next(event for event in events if event["event"] == "client")
-    # The fault's own event is recorded later than the commit, from which this mark counts.
-    notice_limit = next(mark for mark in client["marks"] if mark["text"] == "notice limit")
-    failed = notice_limit["ms"] / 1000 - FAILOVER_LIMIT
+    # The event is recorded after the injection, to which the program may already have reacted.
+    fault = next(event for event in events if event["event"] == "fault")
+    failed = (fault["ms"] - fault["faults"][0]["took_ms"]) / 1000
 
     lines = read_output(record / client["output"], start)
     return read_timeline(lines, failed, client["ms"] / 1000)
@@ -92,9 +91,10 @@ def drill_program(playdead: str, program: Program, records: Path) -> list[Round]
 def drill_all(playdead: str, programs: list[Program], records: Path) -> list[Round]:
     # Leases take longest, because some libraries renew only every 5 s.
     slowest_first = sorted(programs, key=lambda program: program.operation != "lease")
-    pool = ThreadPoolExecutor(PARALLEL_DRILLS)
-    try:
+    with ThreadPoolExecutor(PARALLEL_DRILLS) as pool:
         drills = [pool.submit(drill_program, playdead, program, records) for program in slowest_first]
-        return [one for drill in drills for one in drill.result()]
-    finally:
-        pool.shutdown(cancel_futures=True)
+
+    rounds = []
+    for drill in drills:
+        rounds += drill.result()
+    return rounds

@@ -3,6 +3,8 @@
 python3 -m etcd_clients.measure PLAYDEAD RECORDS RUN drill|real LIBRARIES OPERATIONS
 """
 
+import os
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -26,14 +28,25 @@ def measure(playdead: str, records: Path, run: str, mode: str, programs: list[ca
     results.save(observed, records)
 
 
+def give_to_owner(records: str) -> None:
+    subprocess.run(["chown", "-hR", f"--reference={records}", records], check=True)
+
+
+def abandon(records: str) -> None:
+    """Exits without waiting for the threads, which would start more drills. Removing the lab ends the programs."""
+    try:
+        give_to_owner(records)
+    finally:
+        os._exit(130)
+
+
 def main() -> None:
     playdead, records, run, mode, libraries, operations = sys.argv[1:]
+    signal.signal(signal.SIGINT, lambda _signal, _frame: abandon(records))
     try:
         measure(playdead, Path(records), run, mode, catalog.programs(libraries.split(","), operations.split(",")))
-    except KeyboardInterrupt:
-        sys.exit(130)
     finally:
-        subprocess.run(["chown", "-hR", f"--reference={records}", records], check=True)
+        give_to_owner(records)
 
 
 if __name__ == "__main__":

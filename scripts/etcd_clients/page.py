@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from . import catalog
 from .catalog import CONTROL, FAILURES, LIBRARIES, OPERATIONS, REAL_FAILURES, Program
 from .results import Results
-from .verdict import EARLY, UNTESTED, Result, Verdict, judge_count, judge_round
+from .verdict import FIRST_HALF, UNTESTED, Result, Verdict, judge_count, judge_round
 
 
 def format_range(numbers: Sequence[float]) -> str:
@@ -145,7 +145,7 @@ def render_drills(results: Results) -> str:
     command = f"```sh\nplaydead drill MEMBER {' '.join(catalog.DRILL_LIMITS)} -- PROGRAM\n```"
     legend = f"""Cells that did not pass in every run are bold. A time is the longest gap between successes, or the
         time until the last error if that is longer. "Hangs" means no success while the member is down, and no error
-        in the first {EARLY:.0f} s. "Never recovers" means no success within {catalog.RECOVERY_TIMEOUT} s of its
+        in the first {FIRST_HALF:.0f} s. "Never recovers" means no success within {catalog.RECOVERY_TIMEOUT} s of its
         return, or within {catalog.DOWN} s under `forgotten`. † marks a program that needs [its own code](#settings)
         as well as settings."""
     blocks = ["## Failover", paragraph(limits), command, paragraph(legend), *failure_tables(results, FAILURES)]
@@ -160,9 +160,9 @@ def render_drills(results: Results) -> str:
 
 
 def render_real(results: Results) -> str:
-    explanation = f"""The same programs and limits, without playdead's rules and judged only by the programs' output,
-        in {count_runs(results)}. A follower really fails for {catalog.DOWN} s. In the power cycle, it is stopped for
-        the first half of that time, and then unplugged and killed. It returns without its connections."""
+    explanation = f"""The same programs and limits without playdead's rules, in {count_runs(results)}. A follower
+        really fails for {catalog.DOWN} s. In the power cycle, it is stopped for that time, then unplugged and killed,
+        and returns without its connections. A connection counts as stuck if it has never received anything."""
     flap = """etcd cannot restart as quickly as the flap does, so the watchers count their sequence through a TCP
         proxy that is killed with SIGKILL and restarted at the same intervals."""
     blocks = ["## Real failures", paragraph(explanation), *failure_tables(results, REAL_FAILURES)]

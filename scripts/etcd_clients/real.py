@@ -25,6 +25,7 @@ MEMBER = "etcd1"
 # A program that chooses among three members misses this one in 0.03% of the rounds.
 MAX_STARTS = 20
 START_TIMEOUT = 60
+POWER_OFF = 1
 
 
 def lab(playdead: str, *arguments: str) -> str:
@@ -52,19 +53,25 @@ def uses_member(client: Running, member_names: set[str]) -> bool:
     return wait_until(lambda: not member_names.isdisjoint(members_used(client)), timeout=2)
 
 
-def cut_power(playdead: str) -> None:
-    """Leaves the member's host without sockets, and tells no client."""
-    lab(playdead, "unplug", MEMBER)
+def member_sockets(playdead: str) -> str:
+    return lab(playdead, "exec", MEMBER, "--", "ss", "--no-header", "--tcp", "--numeric", "src", FAILING_ENDPOINT)
+
+
+def set_orphan_retries(playdead: str, retries: int) -> None:
+    lab(playdead, "exec", MEMBER, "--", "sysctl", "--write", f"net.ipv4.tcp_orphan_retries={retries}")
+
+
+def cycle_power(playdead: str) -> None:
+    """Restarts the member without its connections, and tells no client."""
     # The kernel would otherwise keep retransmitting each FIN until the link is back.
-    lab(playdead, "exec", MEMBER, "--", "sysctl", "--write", "net.ipv4.tcp_orphan_retries=1")
+    set_orphan_retries(playdead, 1)
+    lab(playdead, "unplug", MEMBER)
     lab(playdead, "kill", MEMBER)
+    time.sleep(POWER_OFF)
+    if not wait_until(lambda: not member_sockets(playdead), timeout=10):
+        raise RuntimeError(f"{MEMBER} still has connections after its power cut")
 
-
-def restore_power(playdead: str) -> None:
-    sockets = lab(playdead, "exec", MEMBER, "--", "ss", "--no-header", "--tcp", "--numeric", "src", FAILING_ENDPOINT)
-    if sockets:
-        raise RuntimeError(f"{MEMBER} still has connections after its power cut: {sockets.splitlines()[0]}")
-    lab(playdead, "exec", MEMBER, "--", "sysctl", "--write", "net.ipv4.tcp_orphan_retries=0")
+    set_orphan_retries(playdead, 0)
     lab(playdead, "plug", MEMBER)
     lab(playdead, "start", MEMBER)
 
@@ -74,17 +81,10 @@ def begin_failure(playdead: str, failure: str) -> None:
     lab(playdead, actions[failure], MEMBER)
 
 
-def hold_failure(playdead: str, failure: str) -> None:
-    time.sleep(DOWN / 2)
-    if failure == "power cycle":
-        cut_power(playdead)
-    time.sleep(DOWN / 2)
-
-
-def repair(playdead: str, failure: str) -> None:
+def end_failure(playdead: str, failure: str) -> None:
     actions = {"kill -9": "start", "SIGSTOP": "resume", "link down": "plug"}
     if failure == "power cycle":
-        restore_power(playdead)
+        cycle_power(playdead)
     else:
         lab(playdead, actions[failure], MEMBER)
 
@@ -116,8 +116,8 @@ def run_failure(playdead: str, programs: list[Program], failure: str, records: P
     try:
         failed = time.monotonic()
         begin_failure(playdead, failure)
-        hold_failure(playdead, failure)
-        repair(playdead, failure)
+        time.sleep(DOWN)
+        end_failure(playdead, failure)
         time.sleep(RECOVERY_TIMEOUT)
         end = time.monotonic()
         stuck_pids = processes_in_handshake()

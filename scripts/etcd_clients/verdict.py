@@ -7,8 +7,8 @@ from itertools import pairwise
 from .catalog import DOWN, FAILOVER_LIMIT
 from .results import Count, Round, Timeline
 
-# A first error after this time is that of a lease that has already expired.
-EARLY = DOWN / 2
+# The end of the failure's first half. An error that first appears later only reports that a lease has run out.
+FIRST_HALF = DOWN / 2
 
 
 class Result(Enum):
@@ -48,9 +48,9 @@ def longest_gap(timeline: Timeline) -> Gap:
 def describe_outage(timeline: Timeline, gap: Gap) -> str:
     """For a program that was not working when the member returned."""
     errors = [time for time in timeline.errors if gap.start < time < DOWN]
-    if not errors or errors[0] > EARLY:
+    if not errors or errors[0] > FIRST_HALF:
         words = "hangs"
-    elif errors[-1] > EARLY:
+    elif errors[-1] > FIRST_HALF:
         words = "errors, stays pinned"
     else:
         words = "error, then hangs"

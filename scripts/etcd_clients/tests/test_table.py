@@ -43,6 +43,7 @@ UNTESTED = Round(WATCH, "dead-host", objections=["drill itself was paused"])
         (observed([0.5]), "**hangs, never recovers**"),
         (observed([], errors=[15], has_lost_lease=True), "**hangs, loses the lease**"),
         (observed(seconds(8, 35), objections=["exited"]), "**fails over in 8 s, but drill fails it**"),
+        (observed(seconds(8, 35), has_stuck_connection=True), "**fails over in 8 s, but a connection stays stuck**"),
         (UNTESTED, "**untested**"),
         (Round(WATCH, "dead-host", Timeline(35, seconds(1, 35))), "**untested**"),
     ],
@@ -130,12 +131,12 @@ def test_saved_results_load_unchanged(tmp_path):
 
 
 def test_a_round_is_read_from_the_record_of_drill(tmp_path):
-    marks = [{"ms": 18000, "text": "notice limit"}]
     events = [
         {"step": "2", "event": "phase", "ms": 1000},
+        {"step": "3", "event": "fault", "ms": 2000, "faults": [{"took_ms": 1}]},
+        {"step": "2", "event": "fault", "ms": 3250, "faults": [{"took_ms": 250}]},
         {"step": "2", "event": "phase", "ms": 23000},
-        {"step": "3", "event": "phase", "ms": 24000},
-        {"step": "2", "event": "client", "ms": 25000, "marks": marks, "output": "2.txt"},
+        {"step": "2", "event": "client", "ms": 25000, "output": "2.txt"},
     ]
     (tmp_path / "events.jsonl").write_text("\n".join(json.dumps(event) for event in events))
     (tmp_path / "2.txt").write_text("  1.500 stdout: wrote through a\n  3.000 stderr: error: timeout\n")

@@ -109,7 +109,7 @@ def settings_table(results: Results) -> str:
     return table(["Library", "Settings of `--fixed`", "† The program's own code", "Result"], rows)
 
 
-def sequence_blocks(results: Results, explanation: str) -> list[str]:
+def sequence_blocks(results: Results, heading: str, explanation: str) -> list[str]:
     rows = []
     for program in dict.fromkeys(count.program for count in results.counts):
         counts = [count for count in results.counts if count.program == program]
@@ -120,7 +120,7 @@ def sequence_blocks(results: Results, explanation: str) -> list[str]:
         return []
 
     header = ["Watcher", "Connections closed", "Events written", "Result"]
-    return [paragraph(explanation), table(header, rows)]
+    return [heading, paragraph(explanation), table(header, rows)]
 
 
 def count_runs(results: Results) -> str:
@@ -154,7 +154,7 @@ def render_drills(results: Results) -> str:
         dead-process` with `--down={catalog.FLAP_DOWN_MS}ms`, `--up={catalog.FLAP_UP_MS}ms` and
         `--cycles={catalog.FLAP_CYCLES}`. The closed connections are the watcher's own, and show that the flap hit
         it."""
-    blocks += sequence_blocks(results, flap)
+    blocks += sequence_blocks(results, "## Lost and repeated events", flap)
     blocks += ["## Settings", settings_table(results), "## Versions", versions_table(results)]
     return "\n\n".join(blocks)
 
@@ -162,11 +162,11 @@ def render_drills(results: Results) -> str:
 def render_real(results: Results) -> str:
     explanation = f"""The same programs and limits without playdead's rules, in {count_runs(results)}. A follower
         really fails for {catalog.DOWN} s. In the power cycle, it is stopped for that time, then unplugged and killed,
-        and returns without its connections. A connection counts as stuck if it has never received anything."""
+        and returns without its connections. A connection counts as stuck if it never got a reply."""
     flap = """etcd cannot restart as quickly as the flap does, so the watchers count their sequence through a TCP
         proxy that is killed with SIGKILL and restarted at the same intervals."""
     blocks = ["## Real failures", paragraph(explanation), *failure_tables(results, REAL_FAILURES)]
-    return "\n\n".join([*blocks, *sequence_blocks(results, flap)])
+    return "\n\n".join([*blocks, *sequence_blocks(results, "### Events behind a restarting proxy", flap)])
 
 
 def is_real(results: Results) -> bool:

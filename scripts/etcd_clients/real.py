@@ -90,14 +90,16 @@ def end_failure(playdead: str, failure: str) -> None:
 
 
 def processes_in_handshake() -> set[int]:
-    """Returns the processes with a connection to the member that has received nothing for too long after opening."""
+    """Returns the processes that have waited too long for the first reply on a connection to the member."""
     command = ["ss", "--no-header", "--oneline", "--tcp", "--numeric", "--info", "--processes"]
     sockets = subprocess.check_output([*command, "state", "established", "dst", FAILING_ENDPOINT], text=True)
     pids = set()
     for socket in sockets.splitlines():
         owner = re.search(r"pid=([0-9]+)", socket)
         silence_ms = re.search(r"lastrcv:([0-9]+)", socket)
-        if owner and silence_ms and "bytes_received:" not in socket and int(silence_ms[1]) > STUCK_LIMIT * 1000:
+        # tonic may open a connection that it does not use yet. etcd sends nothing until the client has.
+        is_unanswered = "bytes_sent:" in socket and "bytes_received:" not in socket
+        if owner and silence_ms and is_unanswered and int(silence_ms[1]) > STUCK_LIMIT * 1000:
             pids.add(int(owner[1]))
     return pids
 

@@ -31,6 +31,8 @@ pub(crate) struct RoundReport {
     pub(crate) longest_gap_ms: f64,
     /// Whether the client had no success for as long as the fault lasted.
     pub(crate) down_throughout: bool,
+    /// Whether it had successes, but errors kept interrupting them until the fault ended.
+    pub(crate) partly_down: bool,
     /// For how long drill itself did not observe the client. The other times may be off by this much.
     pub(crate) paused_ms: f64,
     /// From the heal, or from the injection of a fault that is never healed. `None` if the client did not recover.
@@ -137,10 +139,16 @@ impl RoundReport {
             (is_passed && self.hung)
                 .then(|| format!("{hung} hung until the heal; --notice-within would fail this round")),
             self.exited.as_ref().map(|exited| format!("drill restarted the client, which {exited}")),
+            self.partly_down.then(|| {
+                format!("errors continued between the successes for the whole fault; {} in this round", self.errors)
+            }),
             source.map(|endpoint| format!("under the fault, the client exchanged data with {endpoint}")),
             line.map(|line| format!("counted as a success under the fault: {line}")),
-            (idle > 0)
-                .then(|| format!("dead idle connections, which the client will notice only when it uses them: {idle}")),
+            (idle > 0).then(|| {
+                format!(
+                    "dead idle connections: {idle}; the client notices only when it writes, so a quiet watch never does"
+                )
+            }),
             self.missing_evidence.as_ref().map(|reason| format!("judged by output only: {reason}")),
             (self.paused_ms >= NOTABLE_PAUSE_MS && self.result != RoundResult::Untested).then(|| {
                 format!("drill itself was paused for {:.2} s, so the times are less exact", self.paused_ms / 1e3)

@@ -49,6 +49,13 @@ test_a_watch_without_keepalives_fails_beside_a_working_writer() {
   drill 0 $options -- sh -c "$(watch --keepalive-time 10s --keepalive-timeout 2s)"
 }
 
+test_a_watch_is_judged_even_if_it_is_much_slower_than_the_writer() {
+  while sleep 2; do etcdctl --endpoints 10.0.0.2:2379 put rare value >/dev/null; done &
+  drill 3 n1:2379 --node app --inside --down 8s --timeout 8s --kinds forgotten -- \
+    sh -c 'etcdctl --endpoints 10.0.0.1:2379 --keepalive-time 0 watch rare >/dev/null & exec ./writer 1'
+  each_fault '.result == "failed" and .stuck[0].process == "etcdctl"'
+}
+
 # The watch writes after each event, but sends no requests. Its member closes the connection and stays down.
 test_a_watch_may_stay_silent_while_its_member_is_down() {
   ./writer 2 >/dev/null 2>&1 &

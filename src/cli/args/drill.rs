@@ -79,7 +79,8 @@ pub(crate) struct DrillArgs {
     ///
     /// A long-running client that sends requests must report a success or an error this often for as long as the fault
     /// lasts. The reader of a stream, such as a watch, may stay silent once it has reported an error or closed its
-    /// connection. No run, request or connection may stay stuck for longer; see also --stuck-within.
+    /// connection. No run or request may stay stuck for longer, nor a connection from before the fault; see also
+    /// --stuck-within.
     ///
     /// The limit must not exceed --down. Without it, a round that hangs until the heal shows HUNG, but passes.
     #[arg(long, value_name = "DURATION", value_parser = duration)]

@@ -50,7 +50,7 @@ pub(super) struct Connection {
     pub(super) closed: Option<Duration>,
     /// The samples that showed new data from the peer.
     pub(super) receipts: Vec<Duration>,
-    pub(super) transfers: Vec<Transfer>,
+    transfers: Vec<Transfer>,
     pub(super) waits: Vec<Wait>,
     /// The samples in which its timer changed.
     timers: Vec<TimerChange>,
@@ -227,6 +227,12 @@ impl Connection {
             waits: Vec::new(),
             timers: Vec::new(),
         }
+    }
+
+    /// What the samples later than `after` and up to `until` have shown.
+    pub(super) fn transfers(&self, after: Duration, until: Duration) -> &[Transfer] {
+        let later = &self.transfers[self.transfers.partition_point(|transfer| transfer.at <= after)..];
+        &later[..later.partition_point(|transfer| transfer.at <= until)]
     }
 
     /// The longest time for which its keepalive timer was seen to be set, if that timer is pending now.

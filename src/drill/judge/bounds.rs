@@ -110,6 +110,7 @@ fn undecided(report: RoundReport, trace: &Trace) -> RoundReport {
         partial_recovery: false,
         hung: false,
         down_throughout: false,
+        partly_down: false,
         stuck: Vec::new(),
         failed_over: false,
         failover_to: None,

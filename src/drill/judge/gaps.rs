@@ -27,6 +27,16 @@ impl Evidence<'_> {
         self.last_success_during_fault().is_none()
     }
 
+    /// Whether errors kept interrupting the client's successes until the fault ended.
+    pub(super) fn is_partly_down(&self) -> bool {
+        let fault = self.fault;
+        let end = fault.ended();
+        let earliest = fault.active + self.pace.period + MARGIN;
+        let Some(success) = self.trace.successes().find(|at| *at >= earliest) else { return false };
+        let has_failed_again = self.trace.first_error(success).is_some_and(|(at, _)| at < end);
+        has_failed_again && self.pace.steady_streak(self.trace, fault.active, end, self.assume).is_none()
+    }
+
     /// The reason why the round fails `--max-gap`.
     pub(super) fn excessive_gap(&self) -> Option<String> {
         let limit = self.limits.gap?;

@@ -23,7 +23,7 @@ impl Evidence<'_> {
         }
         // Otherwise a slow reconnect is in the background, and harms nothing.
         let is_blocked = recovers_late || stall.is_some_and(|stall| stall.connection().is_none());
-        if is_blocked && self.sockets.connections.iter().any(|connection| self.is_stuck_reconnect(connection)) {
+        if is_blocked && self.has_stuck_reconnect() {
             return Some("a new connection got no reply in time; check that the connect timeout covers the handshake");
         }
         if recovers_late {
@@ -44,6 +44,9 @@ impl Evidence<'_> {
                 "the fault interrupted no open connection, so a connect timeout may be enough to pass; use a slower \
                  operation, such as a query that sleeps",
             );
+        }
+        if self.has_stuck_reconnect() {
+            return Some("a new connection got no reply in time; drill assumes that no operation waited for it");
         }
         None
     }
@@ -78,11 +81,13 @@ impl Evidence<'_> {
         self.sockets.connections.iter().any(|connection| connection.closed.is_some_and(|at| during.contains(&at)))
     }
 
-    /// Whether the client opened the connection under the fault, and then waited too long for any data on it.
-    fn is_stuck_reconnect(&self, connection: &Connection) -> bool {
+    /// Whether the client opened a connection under the fault, and then waited too long for any data on it.
+    fn has_stuck_reconnect(&self) -> bool {
         let limit = self.limits.notice.unwrap_or(self.fault.down / 2);
-        let first_data = connection.receipts.first().copied().unwrap_or(connection.last_seen);
-        connection.first_seen > self.fault.injected && first_data > connection.first_seen + limit
+        self.sockets.connections.iter().any(|connection| {
+            let first_data = connection.receipts.first().copied().unwrap_or(connection.last_seen);
+            connection.first_seen > self.fault.injected && first_data > connection.first_seen + limit
+        })
     }
 
     fn recovery_hint(&self) -> &'static str {
@@ -138,9 +143,17 @@ impl Evidence<'_> {
         let fault = self.fault;
         fault.evidence.early_ends.is_empty().then_some(match (doubt, fault.kind) {
             _ if self.sockets.outside_scope.is_some() => "run the drill without --jobs and --scope",
+            _ if self.server_instead_of_peer().is_some() => {
+                "make the client use the peer first, or name its server; increase --settle if it uses the peer rarely"
+            }
             _ if fault.missed_error.is_some() => "match errors with --error, or this line with --ok if it is a success",
+            (Some(Doubt::NoSource), _) if !self.trace.operations().is_empty() => {
+                "if a successful reply or run can contain an error, match it with --error"
+            }
             (Some(Doubt::NoSource), _) => "if the client prints errors or its status on stdout, use --ok and --error",
-            (Some(Doubt::NoEvidence), _) => "run `playdead doctor` to check this host's support for scopes",
+            (Some(Doubt::NoEvidence), _) => {
+                "the client must stay in drill's cgroup; `playdead doctor` checks that this host can create one"
+            }
             (Some(Doubt::PeerUnused), _) => {
                 "name the server that the client uses, or increase --settle if it uses this one rarely"
             }

@@ -44,6 +44,8 @@ pub(super) struct Pace {
     pub(super) period: Duration,
     /// See [`Activity::slowest_reply`].
     pub(super) slowest_reply: Duration,
+    /// See [`Activity::count_streams`].
+    pub(super) streams: usize,
     pub(super) settle: Duration,
 }
 

@@ -14,7 +14,8 @@ impl Evidence<'_> {
     pub(super) fn untested(&self, doubt: Option<Doubt>, missed_error: Option<&String>) -> Vec<String> {
         let evidence = &self.fault.evidence;
         let outside = self.sockets.outside_scope.iter();
-        let outside = outside.map(|process| format!("{process} left the client's cgroup, so the fault missed it"));
+        let outside =
+            outside.map(|process| format!("{process} left the client's cgroup, so the fault could not affect it"));
         let ended = evidence.early_ends.iter().map(|reason| format!("the fault ended early: {reason}"));
         let missed = missed_error.iter().map(|line| format!("a line on stdout looks like an error: {line}"));
         let doubts = match doubt {
@@ -22,7 +23,8 @@ impl Evidence<'_> {
             Some(Doubt::NoSource) if missed_error.is_some() => Vec::new(),
             Some(Doubt::NoTraffic) => {
                 let mut contacts = evidence.contacted.clone();
-                if contacts.is_none() && self.sockets.blind_spot.is_none() && !self.sockets.has_contacted_peer() {
+                let is_elsewhere = !self.sockets.has_contacted_peer() || self.server_instead_of_peer().is_some();
+                if contacts.is_none() && self.sockets.blind_spot.is_none() && is_elsewhere {
                     contacts = Some(self.sockets.other_contacts(self.fault.working_since));
                 }
                 let contacts = contacts.map(|contacts| describe_contacts(&contacts));

@@ -3,9 +3,10 @@
 //! Only its normal work before the fault shows this, because a failure changes what it sends.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use super::activity::{Connection, Span, Transfer};
-use super::{Evidence, FaultHistory};
+use super::Evidence;
+use super::activity::{Activity, Connection, Span, Transfer};
 use crate::inject::Flow;
 
 /// The most that the reader of a stream writes for each message. An HTTP/2 client answers data with a window update and a
@@ -14,28 +15,33 @@ const MAX_CONTROL_BYTES: u64 = 64;
 /// A single message, write or receipt may be an exception, such as a heartbeat or the end of a long reply.
 const REPEATED: usize = 2;
 
+/// Whether the peer keeps sending messages that the client has not asked for.
+fn is_stream(transfers: &[Transfer]) -> bool {
+    let receipts = transfers.iter().filter(|transfer| transfer.messages_received > 0).count();
+    let messages: u64 = transfers.iter().map(|transfer| transfer.messages_received).sum();
+    let segments_sent: u64 = transfers.iter().map(|transfer| transfer.segments_sent).sum();
+    let bytes_written: u64 = transfers.iter().map(|transfer| transfer.bytes_written).sum();
+
+    // Each segment of the client, such as a request or a ping, explains one message.
+    let unrequested = messages.saturating_sub(segments_sent);
+    receipts >= REPEATED && unrequested >= REPEATED as u64 && bytes_written <= unrequested * MAX_CONTROL_BYTES
+}
+
+impl Activity {
+    /// The open connections whose traffic after `since` shows a stream.
+    pub(in crate::drill) fn count_streams(&self, since: Duration) -> usize {
+        let now = self.last_sample();
+        self.connections_used_since(since).filter(|connection| is_stream(connection.transfers(since, now))).count()
+    }
+}
+
 impl Evidence<'_> {
-    fn normal_transfers<'c>(&self, connection: &'c Connection) -> impl Iterator<Item = &'c Transfer> + use<'c> {
-        let FaultHistory { working_since, requested, .. } = *self.fault;
-        connection.transfers.iter().filter(move |transfer| working_since < transfer.at && transfer.at <= requested)
+    fn normal_transfers<'c>(&self, connection: &'c Connection) -> &'c [Transfer] {
+        connection.transfers(self.fault.working_since, self.fault.requested)
     }
 
-    /// Whether the peer keeps sending messages that the client has not asked for.
     pub(super) fn is_stream(&self, connection: &Connection) -> bool {
-        let mut receipts = 0;
-        let mut messages = 0;
-        let mut segments_sent = 0;
-        let mut bytes_written = 0;
-        for transfer in self.normal_transfers(connection) {
-            receipts += usize::from(transfer.messages_received > 0);
-            messages += transfer.messages_received;
-            segments_sent += transfer.segments_sent;
-            bytes_written += transfer.bytes_written;
-        }
-
-        // Each segment of the client, such as a request or a ping, explains one message.
-        let unrequested = messages.saturating_sub(segments_sent);
-        receipts >= REPEATED && unrequested >= REPEATED as u64 && bytes_written <= unrequested * MAX_CONTROL_BYTES
+        is_stream(self.normal_transfers(connection))
     }
 
     /// The silence that the fault causes on a stream.
@@ -56,7 +62,8 @@ impl Evidence<'_> {
         for connection in &self.sockets.connections {
             let is_stream = self.is_stream(connection);
             let writes = if is_stream { &mut stream_writes } else { &mut other_writes };
-            writes.extend(self.normal_transfers(connection).filter(|one| one.bytes_written > 0).map(|one| one.at));
+            writes
+                .extend(self.normal_transfers(connection).iter().filter(|one| one.bytes_written > 0).map(|one| one.at));
             has_stream |= is_stream;
         }
         if !has_stream {

@@ -68,6 +68,7 @@ impl<'a> Evidence<'a> {
             reasons: failures,
             hint: self.hint(&measured, findings.first()),
             down_throughout: self.is_down_throughout(),
+            partly_down: self.is_partly_down(),
             hung: measured.hangs() || findings.has_hang(),
             failed_over: source.is_some(),
             failover_to: source.map(|exchange| exchange.contact.endpoint),

@@ -26,7 +26,7 @@ impl Execution<'_> {
     /// Observes the client for as long as a fault would last, so that a command has time to exit.
     pub(super) fn without_fault(&mut self) -> Result<(Baseline, RoundReport)> {
         let Drill { down, settle, limits: Limits { timeout, .. }, .. } = *self.drill;
-        let unknown = Pace { period: timeout, slowest_reply: Duration::ZERO, settle };
+        let unknown = Pace { period: timeout, slowest_reply: Duration::ZERO, streams: 0, settle };
         let has_exited = |log: &Log| log.last_exit.is_some();
         let Some(warm) = self.wait_for_first_streak(unknown)? else {
             return Err(self.not_working("does not work without a fault"));
@@ -69,7 +69,8 @@ impl Execution<'_> {
             "the client's successes are up to {} apart, so it could miss the fault; increase --down",
             text(period)
         );
-        let pace = Pace { period, slowest_reply: log.sockets.slowest_reply(), settle };
+        let streams = log.sockets.count_streams(warm);
+        let pace = Pace { period, slowest_reply: log.sockets.slowest_reply(), streams, settle };
         let has_redirects = log.last_redirect >= Some(warm);
         Ok((
             Baseline { judge: log.judge.unwrap_or(Judge::Lines), pace, has_redirects },

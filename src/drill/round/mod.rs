@@ -201,7 +201,9 @@ impl Execution<'_> {
             (if successes > 0 { "steady successes" } else { "success" }, text(self.drill.limits.timeout));
         let request_advice = advice::for_listening_client(&self.client.log());
         let output = if let Some(error) = self.client.last_request_error() {
-            format!("the last failed request got: {error}")
+            let port = self.client.log().sockets.listening_port;
+            let listening = port.map(|port| format!("; the service listens on port {port}")).unwrap_or_default();
+            format!("the last failed request got: {error}{listening}")
         } else if self.drill.service.is_some() {
             "its requests get no reply".into()
         } else if let Some(advice) = request_advice {

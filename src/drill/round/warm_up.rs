@@ -34,16 +34,28 @@ impl Execution<'_> {
             since = self.restart_until_peer_is_used(pace, since)?;
         }
         let Some(since) = since else { return Ok(None) };
-        if self.client.log().judge == Some(Judge::Lines) {
-            // Only repeated traffic shows whether a connection carries requests or a stream.
-            self.wait(|log, now| log.trace.pauses.unpaused(since, now) >= pace.period * 5 / 2)?;
-        }
+        self.wait_for_repeated_traffic(pace, since)?;
         // A write that is still unanswered after this wait needs no reply, like the end of a TLS handshake.
         let timeout = pace.slowest_reply * 3 / 2;
         self.wait(|log, now| {
             log.trace.pauses.unpaused(since, now) >= timeout || !log.sockets.has_unanswered_write_by(since)
         })?;
         Ok(Some(since))
+    }
+
+    /// Only repeated traffic shows whether a connection carries requests or a stream. A stream can be much slower than
+    /// the client's output, but the round without a fault has seen each of them repeat within `--down`.
+    fn wait_for_repeated_traffic(&mut self, pace: Pace, since: Duration) -> Result<()> {
+        let judge = self.client.log().judge;
+        if judge == Some(Judge::ExitCode) {
+            return Ok(());
+        }
+        let least = if judge == Some(Judge::Lines) { pace.period * 5 / 2 } else { Duration::ZERO };
+        let most = least.max(self.drill.down * 2);
+        self.wait(|log, now| {
+            let waited = log.trace.pauses.unpaused(since, now);
+            waited >= most || (waited >= least && log.sockets.count_streams(since) >= pace.streams)
+        })
     }
 
     /// Extends the client by local programs until one of them contacts the peer.

@@ -44,12 +44,15 @@ impl Departures {
         // The members are read after the search, so that a child which was forked meanwhile is among them.
         let members = list_members();
         let missing: Vec<_> = self.known.keys().copied().filter(|pid| !members.contains(pid)).collect();
-        self.departed.clear();
+        let missing_before = std::mem::take(&mut self.departed);
         for pid in missing {
             match self.running(pid) {
                 Some(stat) if has_address_space(pid) => {
                     self.departed.insert(pid);
-                    self.first.get_or_insert(stat.name);
+                    // A new process appears in /proc slightly earlier than in its cgroup.
+                    if missing_before.contains(&pid) {
+                        self.first.get_or_insert(stat.name);
+                    }
                 }
                 _ => {
                     self.known.remove(&pid);

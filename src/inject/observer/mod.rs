@@ -5,16 +5,18 @@
 
 mod counters;
 mod departures;
+mod namespace;
 mod peers;
 mod processes;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use self::counters::Counters;
+use self::namespace::Namespace;
 use self::peers::Peers;
 use self::processes::Processes;
 use super::netns::processes::listening_at;
@@ -26,6 +28,8 @@ use crate::linux::snapshot::Snapshot;
 
 /// A name lookup says nothing about a client's work.
 const DNS_PORT: u16 = 53;
+/// Each namespace slows every sample, and a sandbox can create one for each of its processes.
+const MAX_ENTERED_NAMESPACES: usize = 4;
 
 /// What the client has done since the previous sample.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -36,7 +40,7 @@ pub(crate) struct Sample {
     pub(crate) connections: Vec<PeerConnection>,
     /// Why the exchanges lack short connections and UDP, if they do.
     pub(crate) blind_spot: Option<String>,
-    /// A process that is connected to a peer, but that a fault with the client's scope cannot affect.
+    /// The name of a process of the client that the fault's scope no longer includes.
     pub(crate) outside_scope: Option<String>,
     /// The lowest TCP port on which the client listens.
     pub(crate) listening_port: Option<u16>,
@@ -79,27 +83,15 @@ pub(crate) struct ClientObserver {
     blind_spot: Option<String>,
 }
 
-struct Namespace {
-    label: String,
-    ns: NetNs,
-    /// Whether all of its sockets count as the client's.
-    is_whole: bool,
-    counters: Option<Counters>,
-    /// The client's connections in the previous sample, by inode.
-    connections: HashMap<u32, TcpActivity>,
-}
-
 impl ClientObserver {
     /// Observes the processes that will be [added](Self::add) to the scope `commands`, and the program of the faults'
     /// own scope. The first of the labelled `namespaces` is the one in which the client starts.
     pub(crate) fn start(commands: &ProgramScope, faults: &[Fault], namespaces: Vec<(String, NetNs)>) -> Result<Self> {
-        let observe =
-            |(label, ns)| Namespace { label, ns, is_whole: false, counters: None, connections: HashMap::new() };
         let scope = faults.first().and_then(|fault| fault.scope.as_ref());
         let mut observer = Self {
             peers: Peers::of(faults),
             processes: Processes::new(commands, scope.map(|scope| &scope.program))?,
-            namespaces: namespaces.into_iter().map(observe).collect(),
+            namespaces: namespaces.into_iter().map(|(label, ns)| Namespace::new(Some(label), ns)).collect(),
             contacted: BTreeSet::new(),
             forwarded: BTreeSet::new(),
             blind_spot: None,
@@ -123,11 +115,12 @@ impl ClientObserver {
         self.contacted.extend(endpoints);
         let mut names = Vec::new();
         for namespace in self.namespaces.iter_mut().skip(1).filter(|one| !one.is_whole && !self.contacted.is_empty()) {
+            let Some(label) = &namespace.label else { continue };
             // The peer's own namespace has its health checks and cluster traffic.
             let addresses = Snapshot::of(&namespace.ns).ips()?;
             if !addresses.into_iter().any(|ip| !ip.is_loopback() && self.peers.has_address(ip)) {
                 namespace.is_whole = true;
-                names.push(format!("all processes in {}", namespace.label));
+                names.push(format!("all processes in {label}"));
             }
         }
         if names.is_empty() {
@@ -180,8 +173,27 @@ impl ClientObserver {
         }
     }
 
+    /// Also observes the namespaces to which the commands have moved, as with `ip netns exec`.
+    fn add_entered_namespaces(&mut self) {
+        for pid in self.processes.of_commands() {
+            if self.namespaces.iter().filter(|one| one.label.is_none()).count() >= MAX_ENTERED_NAMESPACES {
+                return;
+            }
+            // The process may have exited.
+            let Ok(id) = NetNs::id_at(&NetNs::path_of_pid(pid)) else { continue };
+            if !self.namespaces.iter().any(|one| one.ns.id().is_ok_and(|known| known == id))
+                && let Ok(ns) = NetNs::of_pid(pid)
+            {
+                self.namespaces.push(Namespace::new(None, ns));
+                self.replace_counters();
+            }
+        }
+    }
+
     pub(crate) fn sample(&mut self) -> Result<Sample> {
         self.processes.track_departures();
+        self.add_entered_namespaces();
+
         // A socket is listed first, so that its owner cannot open it after the descriptors have been read.
         let listed = self.namespaces.iter().map(|namespace| Ok(Snapshot::of(&namespace.ns).activity()?.to_vec()));
         let (listed, owners) = (listed.collect::<Result<Vec<_>>>()?, self.processes.sockets());
@@ -211,63 +223,13 @@ impl ClientObserver {
         let mut process = |pid: &u32| names.entry(*pid).or_insert_with(|| Some((*pid, Stat::of(*pid)?.name))).clone();
         let with_process =
             |tcp: TcpActivity| PeerConnection { process: owners.get(&tcp.inode).and_then(&mut process), tcp };
-        let connections: Vec<_> = connections.into_iter().map(with_process).collect();
+        let connections = connections.into_iter().map(with_process).collect();
         Ok(Sample {
             exchanges,
             blind_spot: self.blind_spot.clone().or_else(|| self.processes.first_departure()),
-            outside_scope: self.process_outside_scope(&connections),
+            outside_scope: self.processes.outside_scope(),
             listening_port: listening_ports.first().copied(),
             connections,
         })
-    }
-
-    fn process_outside_scope(&self, connections: &[PeerConnection]) -> Option<String> {
-        let mut processes = connections.iter().filter_map(|connection| connection.process.as_ref());
-        let (pid, name) = processes.find(|(pid, _)| self.processes.has_left_scope(*pid))?;
-        Some(format!("{name} (pid {pid})"))
-    }
-}
-
-impl Namespace {
-    /// The endpoints at which the client listens.
-    fn served(&self, owners: &HashMap<u32, u32>) -> Result<HashSet<SocketAddr>> {
-        let served = Snapshot::of(&self.ns)
-            .endpoints(&[Protocol::Tcp], |listener| self.is_whole || owners.contains_key(&listener.inode))?;
-        Ok(served.iter().map(|endpoint| endpoint.at).collect())
-    }
-
-    /// Replaces the connections of the previous sample, and returns the traffic since then.
-    fn update(
-        &mut self,
-        listed: impl Iterator<Item = TcpActivity>,
-        owners: &HashMap<u32, u32>,
-    ) -> Result<Vec<(Contact, Flow)>> {
-        let own = listed.filter(|tcp| self.is_whole || owners.contains_key(&tcp.inode));
-        let mut previous = std::mem::replace(&mut self.connections, own.map(|tcp| (tcp.inode, tcp)).collect());
-        let contact = |tcp: &TcpActivity| Contact { endpoint: tcp.remote, proto: Proto::Tcp };
-        let (mut flows, mut closed) = (Vec::new(), BTreeSet::new());
-        for (inode, now) in &self.connections {
-            let before = previous.remove(inode);
-            let (acknowledged, received) = before.map_or((0, 0), |before| (before.acknowledged, before.received));
-            let changes = [
-                (Flow::Sent, before.is_none_or(|before| now.written > before.written)),
-                (Flow::Delivered, now.acknowledged > acknowledged),
-                (Flow::Received, now.received > received),
-            ];
-            flows.extend(changes.into_iter().filter(|(_, has_grown)| *has_grown).map(|(flow, _)| (contact(now), flow)));
-        }
-        for (inode, before) in previous {
-            // The kernel no longer lists a connection that was reset or has timed out, even if its socket is open.
-            if owners.contains_key(&inode) {
-                self.connections.insert(inode, TcpActivity { is_connecting: false, is_established: false, ..before });
-            } else {
-                closed.insert(contact(&before));
-            }
-        }
-        flows.extend(closed.iter().map(|contact| (*contact, Flow::Sent)));
-        flows.extend(
-            self.counters.as_mut().map(|counters| counters.short_flows(&closed)).transpose()?.into_iter().flatten(),
-        );
-        Ok(flows)
     }
 }

@@ -92,8 +92,15 @@ impl Processes {
         self.departures.first.as_ref().map(|name| format!("{name} has moved to another cgroup"))
     }
 
-    pub(super) fn has_left_scope(&self, pid: u32) -> bool {
-        self.are_commands_scoped && self.departures.departed.contains(&pid)
+    /// The name of a process that has left the scope of the fault.
+    pub(super) fn outside_scope(&self) -> Option<String> {
+        if self.are_commands_scoped { self.departures.first.clone() } else { None }
+    }
+
+    pub(super) fn of_commands(&self) -> Vec<u32> {
+        let mut pids = self.commands.pids();
+        pids.extend(&self.departures.departed);
+        pids
     }
 
     fn pids(&self) -> impl Iterator<Item = u32> {

@@ -106,8 +106,19 @@ test_a_client_that_moves_to_another_cgroup_is_still_observed() {
     each_fault '.result == "failed" and .evidence == "sockets" and (.stuck | length) == 1'
   done
   drill 0 $options -- snap threads 10.0.0.1 --timeout 0.7
-  drill 3 $options --scope command -- sh -c 'snap threads 10.0.0.1 >/dev/null & client 10.0.0.1 --timeout 0.7'
-  each_fault '.result == "untested" and (.reasons[0] | test("left the client.s cgroup"))'
+  # The second one has only short connections.
+  for name in threads cache; do
+    drill 3 $options --scope command -- sh -c "snap $name 10.0.0.1 >/dev/null & client 10.0.0.1 --timeout 0.7"
+    each_fault '.result == "untested" and (.reasons[0] | test("left the client.s cgroup"))'
+  done
+}
+
+test_a_client_that_enters_another_namespace_is_still_observed() {
+  options='--down 3s --timeout 5s --netns n1 --privileged'
+  drill 3 $options --kinds forgotten -- ip netns exec n3 stand-in threads 10.0.0.1
+  each_fault '.result == "failed" and (.stuck[0].local | startswith("10.0.0.3:"))'
+  drill 0 $options --kinds dead-process -- ip netns exec n3 stand-in first_server 10.0.0.1,10.0.0.2
+  each_fault '.failover_to == "10.0.0.2:7000"'
 }
 
 test_a_command_that_tries_its_servers_in_order_fails_over() {

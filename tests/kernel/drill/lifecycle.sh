@@ -80,6 +80,8 @@ test_a_closed_port_ends_the_drill_before_any_fault() {
 test_a_silent_client_that_listens_is_told_about_requests() {
   drill 1 --timeout 5s -- stand-in web 10.0.0.1
   [ "$(grep -c 'port 8000.*--request http://localhost:8000/' <<<"$said")" = 2 ]
+  drill 1 --timeout 5s --request http://localhost:8001/ -- stand-in web 10.0.0.1
+  says refused 'listens on port 8000'
 }
 
 test_a_flood_of_output_needs_bounded_memory_and_disk_space() {

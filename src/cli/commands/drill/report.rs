@@ -112,6 +112,7 @@ pub(super) fn result(round: &RoundReport) -> String {
         (round.exited.is_some(), "exited"),
         (is_passed && (round.failed_over || round.moved_to.is_some()), "failover"),
         (is_passed && round.offline, "offline"),
+        (is_passed && round.partly_down, "partly down"),
         (is_passed && round.down_throughout && !round.hung, "down throughout"),
     ];
     qualifiers.into_iter().find(|(applies, _)| *applies).map_or(result.into(), |(_, text)| format!("{result}, {text}"))

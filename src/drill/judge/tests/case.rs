@@ -199,7 +199,7 @@ impl Case {
     }
 
     fn evidence<'a>(&'a self, trace: &'a Trace, sockets: &'a Activity) -> Evidence<'a> {
-        let pace = Pace { period: ms(self.period), slowest_reply: Duration::ZERO, settle: ms(1000) };
+        let pace = Pace { period: ms(self.period), slowest_reply: Duration::ZERO, streams: 0, settle: ms(1000) };
         Evidence { trace, sockets, fault: &self.fault, pace, limits: self.limits, assume: Assume::Best }
     }
 

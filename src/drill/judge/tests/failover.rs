@@ -42,7 +42,11 @@ fn a_client_that_moves_after_an_error_passes_and_its_new_server_is_named() {
 #[test]
 fn a_client_that_keeps_returning_to_the_dead_peer_has_not_moved() {
     let report = limited(DeadHost).errors(2550..12_000).ok(3100..END).judge();
-    assert_eq!((report.result, report.down_throughout, report.moved_to), (Passed, false, None));
+    assert_eq!((report.result, report.partly_down, report.moved_to), (Passed, true, None));
+    assert!(report.remarks()[0].contains("errors continued"), "{report:#?}");
+
+    assert!(!limited(DeadHost).errors(2550..8000).ok(3100..END).judge().partly_down);
+    assert!(!limited(DeadHost).ok(2020..2200).errors(3000..12_000).ok(12_100..END).judge().partly_down);
 }
 
 #[test]
@@ -98,6 +102,9 @@ fn a_client_of_another_member_is_untested_although_the_election_disturbs_it() {
     // It has an idle connection to every member, and reconnects in the background.
     assert_is(&of(OTHER).flow(Sent, PEER, 0..1).flow(Sent, PEER, 2100..END).judge(), Untested, "did not use");
     assert_eq!(of(OTHER).connection(&[(100, Reply), (2100, Request)]).judge().result, Failed);
+    let unaffected = of(OTHER).with(|case| case.fault.evidence.hit_by.clear()).judge();
+    assert_is(&unaffected, Untested, "contacted 10.0.0.2:7000");
+    assert_hint(&unaffected, "use the peer first");
     // This may be a proxy in front of the peer.
     assert_eq!(of("10.0.0.2:6432").judge().result, Passed);
 }

@@ -45,7 +45,10 @@ fn a_reconnect_may_be_slow_while_the_client_keeps_reporting() {
         let report = one_error(DeadHost).connection(steps).judge();
         assert_fails(&report, "reported nothing");
         assert_hint(&report, "connect timeout");
-        assert_eq!(one_error(DeadHost).connection(steps).errors(4000..12_000).judge().result, Passed);
+
+        let report = one_error(DeadHost).connection(steps).errors(4000..12_000).judge();
+        assert_eq!(report.result, Passed);
+        assert_hint(&report, "assumes that no operation waited");
     }
 }
 

@@ -31,7 +31,7 @@ pub(crate) struct RoundReport {
     pub(crate) longest_gap_ms: f64,
     /// Whether the client had no success for as long as the fault lasted.
     pub(crate) down_throughout: bool,
-    /// Whether it had successes, but errors kept interrupting them until the fault ended.
+    /// Whether it had successes, but errors kept returning between them.
     pub(crate) partly_down: bool,
     /// For how long drill itself did not observe the client. The other times may be off by this much.
     pub(crate) paused_ms: f64,
@@ -133,15 +133,14 @@ impl RoundReport {
         let with_timer = |stuck: &StuckConnection| format!("{stuck} ({})", stuck.describe_timer());
         let hung = self.stuck.first().map_or("the client".into(), with_timer);
         let source = self.failover_to.or(self.moved_to);
+        let has_fault = self.packets.is_some();
         let roles = self.roles.iter().map(|(role, nodes)| format!("{role} = {}", nodes.join(", ")));
         let (idle, line) = (self.idle_connections, self.failover_line.as_ref());
         let remarks = [
             (is_passed && self.hung)
                 .then(|| format!("{hung} hung until the heal; --notice-within would fail this round")),
             self.exited.as_ref().map(|exited| format!("drill restarted the client, which {exited}")),
-            self.partly_down.then(|| {
-                format!("errors continued between the successes for the whole fault; {} in this round", self.errors)
-            }),
+            self.partly_down.then(|| format!("errors continued between the successes; this round had {}", self.errors)),
             source.map(|endpoint| format!("under the fault, the client exchanged data with {endpoint}")),
             line.map(|line| format!("counted as a success under the fault: {line}")),
             (idle > 0).then(|| {
@@ -155,7 +154,8 @@ impl RoundReport {
             }),
             self.hint.map(|hint| format!("hint: {hint}")),
         ];
-        roles.chain(remarks.into_iter().flatten()).collect()
+        let remarks = remarks.into_iter().flatten();
+        if has_fault { roles.chain(remarks).collect() } else { remarks.collect() }
     }
 
     pub(super) fn texts(&mut self) -> Vec<&mut String> {

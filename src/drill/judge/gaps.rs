@@ -27,14 +27,21 @@ impl Evidence<'_> {
         self.last_success_during_fault().is_none()
     }
 
-    /// Whether errors kept interrupting the client's successes until the fault ended.
+    /// Whether errors kept returning between the client's successes. They have stopped only if none has come for twice
+    /// as long as their longest interval, because a client may choose its server at random.
     pub(super) fn is_partly_down(&self) -> bool {
         let fault = self.fault;
         let end = fault.ended();
-        let earliest = fault.active + self.pace.period + MARGIN;
-        let Some(success) = self.trace.successes().find(|at| *at >= earliest) else { return false };
-        let has_failed_again = self.trace.first_error(success).is_some_and(|(at, _)| at < end);
-        has_failed_again && self.pace.steady_streak(self.trace, fault.active, end, self.assume).is_none()
+        let events = self.trace.since(fault.requested).iter().take_while(|event| event.at < end);
+        let errors: Vec<_> = events.filter(|event| event.error().is_some()).map(|event| event.at).collect();
+        let Some(&last_error) = errors.last() else { return false };
+
+        let earliest_success = fault.active + self.pace.period + MARGIN;
+        if !self.trace.successes().any(|at| (earliest_success..last_error).contains(&at)) {
+            return false;
+        }
+        let longest_interval = errors.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).max().unwrap_or_default();
+        end < last_error + self.pace.settle.max(longest_interval * 2)
     }
 
     /// The reason why the round fails `--max-gap`.
@@ -85,6 +92,9 @@ impl Evidence<'_> {
     /// The other server with which the client worked steadily at the end of the fault.
     pub(super) fn new_server(&self) -> Option<SocketAddr> {
         self.pace.steady_streak(self.trace, self.fault.active, self.fault.ended(), self.assume)?;
+        if self.is_partly_down() {
+            return None;
+        }
         let latest = self.replacement_traffic().next_back()?;
         let is_recent = latest.before + self.pace.stall() + MARGIN > self.fault.ended();
         (is_recent && !latest.exchange.is_peer).then_some(latest.exchange.contact.endpoint)

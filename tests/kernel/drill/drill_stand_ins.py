@@ -245,6 +245,18 @@ def busy(hosts, _timeout):
             print_line(error, sys.stderr)
 
 
+def round_robin(hosts, _timeout):
+    """A balancer that never takes a server out of its rotation."""
+    for host in itertools.cycle(hosts):
+        try:
+            with connect(host, SHORT) as connection:
+                query(connection)
+                print_line("ok")
+        except OSError as error:
+            print_line(error, sys.stderr)
+        time.sleep(0.05)
+
+
 def first_server(hosts, _timeout):
     """psql with several hosts: one query on the first server that answers."""
     for host in hosts:

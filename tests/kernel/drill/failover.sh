@@ -36,3 +36,10 @@ test_a_status_log_does_not_close_the_gap() {
   drill 3 --down 3s --max-gap 2s --kinds dead-process -- sh -c 'stand-in cache 10.0.0.1 & client 10.0.0.1'
   each_fault '.result == "untested" and .errors > 0 and (.reasons[0] | test("--allow-offline"))'
 }
+
+test_a_client_that_keeps_trying_the_dead_server_is_partly_down() {
+  playdead drill 10.0.0.1:7000 --down 4s --max-gap 3s --settle 300ms --kinds dead-process -- \
+    stand-in round_robin 10.0.0.1,10.0.0.2 >table
+  grep -Eq '^dead-process +([0-9.]+ s +){3}ok, partly down ' table
+  grep -q '^drill: passed, but errors continued' table
+}

@@ -73,10 +73,14 @@ impl Report<'_> {
         let faults = rounds.iter().skip(1).filter(|round| round.result != RoundResult::Skipped).count();
         let (failed, hung) = (self.ended.failed.len(), rounds.iter().filter(|round| round.hung).count());
         let down = rounds.iter().filter(|round| round.down_throughout).count();
+        let partly_down = rounds.iter().filter(|round| round.partly_down).count();
         let verdict = match self.ended.outcome {
             RunResult::Unmet => format!("{failed} of {faults} rounds with a fault did not pass"),
             RunResult::Passed if hung > 0 => {
                 format!("the client hung in {hung} of {faults} rounds; add --notice-within to fail them")
+            }
+            RunResult::Passed if partly_down > 0 => {
+                format!("passed, but errors continued between the successes in {partly_down} of {faults} rounds")
             }
             RunResult::Passed if !self.limits_hangs => "passed; add --notice-within to fail a client that hangs".into(),
             RunResult::Passed if down > 0 => {

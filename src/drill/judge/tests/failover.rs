@@ -45,6 +45,9 @@ fn a_client_that_keeps_returning_to_the_dead_peer_has_not_moved() {
     assert_eq!((report.result, report.partly_down, report.moved_to), (Passed, true, None));
     assert!(report.remarks()[0].contains("errors continued"), "{report:#?}");
 
+    let at_random = limited(DeadHost).error(3050).error(4050).error(7050).error(9050).ok(3100..END).judge();
+    assert_eq!((at_random.partly_down, at_random.moved_to), (true, None));
+
     assert!(!limited(DeadHost).errors(2550..8000).ok(3100..END).judge().partly_down);
     assert!(!limited(DeadHost).ok(2020..2200).errors(3000..12_000).ok(12_100..END).judge().partly_down);
 }

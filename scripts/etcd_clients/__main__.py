@@ -15,14 +15,20 @@ from .verdict import UNTESTED, judge_count, judge_round
 
 PAGE = ROOT / "docs/etcd-clients.md"
 DESCRIPTION = """\
-Drills the programs in examples/etcd against a lab, and prints the tables.
-Without filters, it also replaces them in docs/etcd-clients.md.
+Measures what the client libraries in examples/etcd do when an etcd member
+fails, and prints the results as tables. Without --library or --operation, it
+also replaces the tables in docs/etcd-clients.md.
 
 Installs what is missing, builds playdead, and calls sudo when needed. Each run
-starts a new lab in private namespaces, and takes about 10 minutes."""
+starts a new lab in private namespaces. A full run takes about 11 minutes, or
+half as long with --real."""
+FILTER_HELP = "test only this %(dest)s; can be repeated [possible values: %(choices)s]"
 EPILOG = """\
-Exit codes: 0 every cell has a verdict, even if clients failed, 1 error,
-2 usage error, 3 a round was untested."""
+exit codes:
+  0  every round has a verdict, even if clients failed
+  1  error
+  2  usage error
+  3  a round was untested"""
 
 
 def say(message: str) -> None:
@@ -61,8 +67,8 @@ def parse_arguments() -> argparse.Namespace:
     parser = Parser("scripts/etcd-clients", description=DESCRIPTION, epilog=EPILOG)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     add = parser.add_argument
-    add("--library", action="append", choices=LIBRARIES, metavar="NAME", help="only %(choices)s; can be repeated")
-    add("--operation", action="append", choices=OPERATIONS, metavar="NAME", help="only %(choices)s; can be repeated")
+    add("--library", action="append", choices=LIBRARIES, metavar="NAME", help=FILTER_HELP)
+    add("--operation", action="append", choices=OPERATIONS, metavar="NAME", help=FILTER_HELP)
     add("--runs", type=positive_number, metavar="N", help="measure N times, and mark the cells that vary [default: 1]")
     add("--real", action="store_true", help="really kill, stop, unplug and power-cycle a member instead of drilling")
     add("--out", type=Path, metavar="DIR", help="save the records under DIR [default: target/etcd-clients/records]")

@@ -21,7 +21,7 @@ jobs:
       - name: Lint the Rust example
         if: ${{ !cancelled() }}
         working-directory: examples/etcd/etcd-client
-        run: cargo clippy --locked --target-dir ../../../target/etcd-clients/etcd-client/build -- -Dwarnings
+        run: cargo clippy --locked --examples --target-dir ../../../target/etcd-clients/etcd-client/build -- -Dwarnings
       - uses: actions/upload-artifact@v4
         if: always()
         with:

@@ -18,6 +18,6 @@ needs=(run)
 install_libraries() {
   "$root/scripts/etcd_clients/install" etcd-client &&
     "$root/scripts/etcd_clients/install" clientv3 &&
-    cp "$root/target/etcd-clients/etcd-client/build/debug/etcd-example" "$1/bug" &&
+    cp "$root/target/etcd-clients/etcd-client/build/debug/examples/etcd-example" "$1/bug" &&
     cp "$root/target/etcd-clients/clientv3/client" "$1/control"
 }

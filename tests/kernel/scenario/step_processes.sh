@@ -47,7 +47,7 @@ test_every_kind_of_step_command_is_covered() {
   ends 3 playdead storm --nodes nodes.toml --every 10m --quiet-end 60s -- sh -c "$detached"
   rm ran
   has 0 987
-  ends 3 playdead drill 10.0.0.1:7000 --settle 300ms --kinds dead-host -- sh -c "$detached"
+  ends 3 playdead drill 10.0.0.1 --settle 300ms --kinds dead-host -- sh -c "$detached"
   rm ran
   has 0 987
 }

@@ -50,7 +50,7 @@ END
   cut='partition = "n1,n2 n3,n4,n5"'
   ends 3 scenario "$cut" 'expect.quorum = "minority"'
   says "n1 has no quorum" "n2 has no quorum"
-  ends 3 scenario 'partition = "n1,n2 n3,n4,n5 --for 3s"' 'wait = { quorum = "minority", within = "60s" }'
+  ends 3 scenario 'partition = "n1,n2 n3,n4,n5 --for 10s"' 'wait = { quorum = "minority", within = "60s" }'
   says "met only after the partition of step 1 had ended"
   ends 2 scenario 'partition = "n1,n2 n3,n4,n5 --for 1s"' 'sleep = "1500ms"' 'kill = "minority"'
   says "step 3 (line 4), kill minority: minority needs an active partition"

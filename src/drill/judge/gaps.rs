@@ -16,11 +16,15 @@ impl Evidence<'_> {
         self.trace.longest_gap(last_success, self.fault.end, self.assume)
     }
 
-    /// An early success does not count, because it may report an operation that was complete before the injection.
+    /// An earlier success may report an operation that was complete before the injection.
+    fn earliest_success_during_fault(&self) -> Duration {
+        self.fault.active + self.pace.period + MARGIN
+    }
+
     pub(super) fn last_success_during_fault(&self) -> Option<Duration> {
         let last = self.trace.successes().rfind(|at| *at < self.fault.ended())?;
         let delay = if self.assume == Assume::Worst { self.trace.pauses.just_before(last) } else { Duration::ZERO };
-        (last >= self.fault.active + self.pace.period + MARGIN + delay).then_some(last)
+        (last >= self.earliest_success_during_fault() + delay).then_some(last)
     }
 
     pub(super) fn is_down_throughout(&self) -> bool {
@@ -36,7 +40,7 @@ impl Evidence<'_> {
         let errors: Vec<_> = events.filter(|event| event.error().is_some()).map(|event| event.at).collect();
         let Some(&last_error) = errors.last() else { return false };
 
-        let earliest_success = fault.active + self.pace.period + MARGIN;
+        let earliest_success = self.earliest_success_during_fault();
         if !self.trace.successes().any(|at| (earliest_success..last_error).contains(&at)) {
             return false;
         }

@@ -21,8 +21,10 @@ impl Evidence<'_> {
     }
 
     pub(super) fn before_fault(&self, flow: Flow) -> impl Iterator<Item = &TimedExchange> {
-        let (from, to) = (self.fault.working_since, self.fault.requested);
-        self.sockets.exchanges(flow).filter(move |timed| timed.after >= from && timed.before <= to)
+        let fault = self.fault;
+        self.sockets
+            .exchanges(flow)
+            .filter(move |timed| timed.after >= fault.working_since && timed.before <= fault.requested)
     }
 
     pub(super) fn has_peer_traffic_before_fault(&self, flow: Flow) -> bool {

@@ -44,7 +44,8 @@ impl Namespace {
         let own = listed.filter(|tcp| self.is_whole || owners.contains_key(&tcp.inode));
         let mut previous = std::mem::replace(&mut self.connections, own.map(|tcp| (tcp.inode, tcp)).collect());
         let contact = |tcp: &TcpActivity| Contact { endpoint: tcp.remote, proto: Proto::Tcp };
-        let (mut flows, mut closed) = (Vec::new(), BTreeSet::new());
+        let mut flows = Vec::new();
+        let mut closed = BTreeSet::new();
         for (inode, now) in &self.connections {
             let before = previous.remove(inode);
             let (acknowledged, received) = before.map_or((0, 0), |before| (before.acknowledged, before.received));

@@ -39,17 +39,21 @@ def print_line(line, stream=sys.stdout):
     stream.flush()
 
 
+def work_until_error(host, timeout, request, pause):
+    try:
+        with connect(host, timeout) as connection:
+            while True:
+                query(connection, request)
+                print_line("ok")
+                time.sleep(pause)
+    except OSError as error:
+        print_line(error, sys.stderr)
+
+
 def work(host, timeout, request=b"x", pause=0.05):
     while True:
-        try:
-            with connect(host, timeout) as connection:
-                while True:
-                    query(connection, request)
-                    print_line("ok")
-                    time.sleep(pause)
-        except OSError as error:
-            print_line(error, sys.stderr)
-            time.sleep(0.05)
+        work_until_error(host, timeout, request, pause)
+        time.sleep(0.05)
 
 
 def in_background(function, *arguments):
@@ -235,14 +239,7 @@ def idle_after_upload(hosts, _timeout):
 def busy(hosts, _timeout):
     """Sends requests without a pause, and moves to the next server for good after an error."""
     for host in itertools.cycle(hosts):
-        try:
-            with connect(host, SHORT) as connection:
-                while True:
-                    query(connection)
-                    print_line("ok")
-                    time.sleep(0.001)
-        except OSError as error:
-            print_line(error, sys.stderr)
+        work_until_error(host, SHORT, b"x", 0.001)
 
 
 def round_robin(hosts, _timeout):

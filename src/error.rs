@@ -252,6 +252,22 @@ pub(crate) mod as_reports {
     }
 }
 
+/// Names the first character that looks like a space or like nothing, as in text that was pasted from a web page.
+#[cfg(feature = "quorum")]
+pub(crate) fn invisible_character(text: &str) -> Option<String> {
+    text.chars().find_map(|character| {
+        let (name, remedy) = match character {
+            '\u{a0}' | '\u{2007}' | '\u{202f}' => ("a no-break space", "replace it with a normal space"),
+            '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => ("an invisible character", "delete it"),
+            _ if character.is_whitespace() && !character.is_ascii() => {
+                ("a special space", "replace it with a normal space")
+            }
+            _ => return None,
+        };
+        Some(format!("the line contains {name} (U+{:04X}); {remedy}", u32::from(character)))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use anyhow::anyhow;

@@ -10,23 +10,41 @@ use std::fmt::Write;
 pub(crate) fn quote(word: impl AsRef<OsStr>) -> String {
     let word = word.as_ref();
     let is_bare = |c: char| c.is_ascii_alphanumeric() || "-_./:,@%+=".contains(c);
-    let is_printable = |c: char| c == ' ' || !(c.is_control() || c.is_whitespace() || "\u{fffe}\u{ffff}".contains(c));
     match word.to_str().filter(|text| text.chars().all(is_printable)) {
         // zsh expands a leading `=`.
         Some(text) if !text.is_empty() && !text.starts_with('=') && text.chars().all(is_bare) => text.into(),
         // Each pass separates every second pair of spaces.
         Some(text) => format!("'{}'", text.replace('\'', r"'\''").replace("  ", " '' ").replace("  ", " '' ")),
-        None => {
-            let escaped = word.as_encoded_bytes().iter().fold(String::new(), |mut escaped, byte| {
-                let _ = match char::from(*byte) {
-                    c if is_bare(c) => write!(escaped, "{c}"),
-                    _ => write!(escaped, "\\{byte:03o}"),
-                };
-                escaped
-            });
-            format!("$'{escaped}'")
-        }
+        None => escape(word.as_encoded_bytes()),
     }
+}
+
+/// Like [`quote`], but leaves a script on its several lines. The result is not for a one-line message.
+pub(crate) fn quote_script(word: &OsStr) -> String {
+    let is_script = |text: &&str| text.contains('\n') && text.chars().all(|c| c == '\n' || is_printable(c));
+    match word.to_str().filter(is_script) {
+        Some(script) => format!("'{}'", script.replace('\'', r"'\''")),
+        None => quote(word),
+    }
+}
+
+fn is_printable(c: char) -> bool {
+    c == ' ' || !(c.is_control() || c.is_whitespace() || "\u{fffe}\u{ffff}".contains(c))
+}
+
+/// The `$'...'` form, which can express any byte.
+fn escape(bytes: &[u8]) -> String {
+    let mut escaped = String::new();
+    for byte in bytes {
+        let _ = match byte {
+            b'\n' => write!(escaped, "\\n"),
+            b'\t' => write!(escaped, "\\t"),
+            b' ' if !escaped.ends_with(' ') => write!(escaped, " "),
+            _ if byte.is_ascii_graphic() && !b"'\\".contains(byte) => write!(escaped, "{}", char::from(*byte)),
+            _ => write!(escaped, "\\{byte:03o}"),
+        };
+    }
+    format!("$'{escaped}'")
 }
 
 /// Returns an option with its value. A separate value that starts with `-` would be parsed as another option.
@@ -44,6 +62,13 @@ mod tests {
         assert_eq!(option("--netns", "/run/netns/a-1"), "--netns /run/netns/a-1");
         assert_eq!(option("--netns", "my ns"), "--netns 'my ns'");
         assert_eq!(option("--netns", "-x"), "--netns=-x");
-        assert_eq!([quote(""), quote("[::1]:22"), quote("a\n1")], ["''", "'[::1]:22'", r"$'a\0121'"]);
+        assert_eq!([quote(""), quote("[::1]:22"), quote("a\n1")], ["''", "'[::1]:22'", r"$'a\n1'"]);
+        assert_eq!(quote("a\n  'b'"), r"$'a\n \040\047b\047'");
+    }
+
+    #[test]
+    fn a_script_keeps_its_lines_unless_it_has_other_control_characters() {
+        assert_eq!(quote_script("\n  echo 'a'\n".as_ref()), "'\n  echo '\\''a'\\''\n'");
+        assert_eq!(quote_script("a\n\x1b".as_ref()), r"$'a\n\033'");
     }
 }

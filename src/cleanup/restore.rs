@@ -10,7 +10,6 @@ use nix::unistd::Pid;
 use super::cancel::CancelToken;
 use super::guard::{CleanupAction, Guard, Message};
 use super::step_processes;
-use super::verb::Verb;
 use crate::inject::sweep_scopes;
 use crate::lab;
 use crate::linux::container;
@@ -20,7 +19,7 @@ impl CleanupAction {
     /// Returns the pid of the affected process, if it is known.
     pub(crate) fn execute(&self, guard: Option<&Guard>, cancel: &CancelToken) -> Result<Option<u32>> {
         match self {
-            Self::Lab(node, verb) => on_lab(&lab::node(None, node)?, *verb),
+            Self::Lab(node, verb) => verb.apply(&lab::node(None, node)?),
             Self::Container { container, control, .. } => container::control(container, *control).map(|()| None),
             Self::Pod { pod, control, .. } => pod.control(*control, &|time| cancel.sleep(time)).map(|()| None),
             Self::Run(_, script) => script.run(guard, cancel).map(|()| None),
@@ -35,18 +34,6 @@ impl CleanupAction {
             }
             Self::EndSteps(_) => step_processes::end(std::slice::from_ref(self), cancel).into_result().map(|()| None),
         }
-    }
-}
-
-fn on_lab(node: &lab::Node, verb: Verb) -> Result<Option<u32>> {
-    match verb {
-        Verb::Kill => lab::kill(node).map(Some),
-        Verb::Stop => lab::stop(node).map(Some),
-        Verb::Start => lab::start(node).map(Some),
-        Verb::Pause => lab::pause(node).map(Some),
-        Verb::Resume => lab::resume(node).map(Some),
-        Verb::Unplug => lab::unplug(node).map(|()| None),
-        Verb::Plug => lab::plug(node).map(|()| None),
     }
 }
 

@@ -33,6 +33,11 @@ impl WorkDirectory {
         Ok(())
     }
 
+    /// The path without the symbolic links in `$TMPDIR`. A command could replace the last component, so that stays.
+    pub(crate) fn real_path(&self) -> Result<PathBuf> {
+        Ok(std::env::temp_dir().canonicalize()?.join(self.0.file_name().unwrap_or_default()))
+    }
+
     /// The name of the environment variable that passes the directory to a local command.
     pub(crate) const VARIABLE: &str = "PLAYDEAD_WORK";
 

@@ -1,14 +1,15 @@
 //! Runs the commands that a fault subcommand starts, and forwards signals to them.
 
 use std::ffi::{OsStr, OsString};
-use std::io;
+use std::io::{self, IsTerminal};
+use std::os::unix::process::ExitStatusExt;
 use std::process::{self, Child};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::{Pid, User};
-use signal_hook::consts::SIGCHLD;
+use signal_hook::consts::{SIGCHLD, SIGINT};
 use signal_hook::low_level::siginfo::{Cause, Origin};
 
 use super::privileges::is_other_namespace;
@@ -19,7 +20,7 @@ use crate::error::{NOT_EXECUTABLE, NOT_FOUND, Usage, shell_code};
 use crate::fault::ProgramScope;
 use crate::linux::process::child::spawn_prepared;
 use crate::linux::process::privilege::{Privilege, in_own_session, is_on_terminal_of_root, sudo_user};
-use crate::linux::process::signals::{Signals, is_wake};
+use crate::linux::process::signals::{Signals, is_wake, note_ctrl_c};
 use crate::ops::{Executor, Inside, TargetSelector, Targets};
 use crate::session::sudo;
 
@@ -137,6 +138,11 @@ impl Running {
                 forward_signal(pid, &origin, own_session);
             }
             if let Some(status) = child.try_wait()? {
+                // sudo has its own terminal for the command, so a Ctrl-C reaches only the command. sudo then dies of it.
+                let is_sudo = child.id() != pid.as_raw().cast_unsigned();
+                if is_sudo && status.signal() == Some(SIGINT) && io::stdin().is_terminal() {
+                    note_ctrl_c();
+                }
                 *self = Self::Exited(shell_code(status));
             } else if !signals.sleep(deadline) {
                 return Ok(None);

@@ -2,6 +2,7 @@
 
 mod args;
 mod child;
+mod colour;
 mod commands;
 mod logging;
 mod out;
@@ -12,13 +13,14 @@ mod sudo_enter;
 
 use std::process::ExitCode;
 
-use anyhow::Result;
+use anyhow::{Error, Result};
 
-use self::args::parse::{has_empty_command, parse, wrong_usage};
+use self::args::parse::{has_empty_command, parse, separator_advice, wrong_usage};
 use self::args::{Cli, LabArgs, LabVerb, Verb};
 use self::commands::{doctor, drill, enter, explain, generate, heal, inject, lab, probe, quorum, renew, run, status};
 use self::selection::Selection;
 use crate::error::{Usage, exit_code, needs_sudo};
+use crate::linux::process::signals::{CTRL_C_CODE, repeat_ctrl_c};
 use crate::ops::NodeFailures;
 use crate::session_server;
 
@@ -33,16 +35,24 @@ pub fn run() -> ExitCode {
         Err(error) => return wrong_usage(&error),
     };
     let is_lab_exec = matches!(cli.verb, Verb::Lab(LabArgs { verb: LabVerb::Exec { .. }, .. }));
-    let result = dispatch(cli);
-    result.unwrap_or_else(|error| {
-        let failures = error.chain().find_map(|cause| cause.downcast_ref::<NodeFailures>());
-        failures.into_iter().flat_map(|failures| &failures.lines).for_each(|failure| out::error(failure));
-        let code = failures.map_or_else(|| exit_code(&error), |failures| failures.exit_code);
-        let needs_sudo = failures.map_or_else(|| needs_sudo(&error), |failures| failures.needs_sudo);
-        let advice = if code == 4 { privileges::advice(needs_sudo, is_lab_exec) } else { String::new() };
-        out::error(&format!("{error:#}{advice}"));
-        code.into()
-    })
+    let code = dispatch(cli).unwrap_or_else(|error| report(&error, is_lab_exec));
+    if code == ExitCode::from(CTRL_C_CODE) {
+        repeat_ctrl_c();
+    }
+    code
+}
+
+/// Prints the error and returns its exit code.
+fn report(error: &Error, is_lab_exec: bool) -> ExitCode {
+    let failures = error.chain().find_map(|cause| cause.downcast_ref::<NodeFailures>());
+    failures.into_iter().flat_map(|failures| &failures.lines).for_each(|failure| out::error(failure));
+    let code = failures.map_or_else(|| exit_code(error), |failures| failures.exit_code);
+    let needs_sudo = failures.map_or_else(|| needs_sudo(error), |failures| failures.needs_sudo);
+
+    let message = format!("{error:#}");
+    let advice = if code == 4 { privileges::advice(needs_sudo, is_lab_exec) } else { separator_advice(&message) };
+    out::error(&format!("{message}{advice}"));
+    code.into()
 }
 
 fn dispatch(Cli { json, verbose, mut verb }: Cli) -> Result<ExitCode> {

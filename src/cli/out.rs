@@ -1,15 +1,19 @@
 //! Output helpers. Stdout carries only results, and a broken pipe is not an error.
 //!
-//! Names of namespaces, devices, containers and rules are untrusted, so all text is sanitized. Only [`redraw`] emits
-//! terminal control sequences.
+//! Names of namespaces, devices, containers and rules are untrusted, so all text is sanitized. Only [`redraw`] and
+//! the colours of verdicts emit terminal control sequences.
 
 use std::io::{self, ErrorKind, IsTerminal, Write};
+use std::os::fd::AsFd;
 use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::Duration;
 
+use anstream::stream::RawStream;
 use anyhow::{Context, Error, Result};
+use nix::sys::termios::{OutputFlags, tcgetattr};
 
+use super::colour;
 use crate::error::all_of;
 use crate::record::{self, plain};
 use crate::render::{self, Rendered};
@@ -24,13 +28,38 @@ pub(super) fn print_beside(command: bool, text: &str) -> Result<()> {
     if !command {
         return print(text);
     }
-    written(io::stderr().lock().write_all(plain(text).as_bytes())).map(drop)
+    written(write(io::stderr().lock(), &plain(text))).map(drop)
+}
+
+/// Like [`print_beside`], for text with verdicts to colour. Not for JSON.
+pub(super) fn print_verdicts(command: bool, text: &str) -> Result<()> {
+    let result =
+        if command { write_verdicts(io::stderr().lock(), text) } else { write_verdicts(io::stdout().lock(), text) };
+    written(result).map(drop)
 }
 
 /// Like [`print`], but returns false if the reader has closed the pipe.
 pub(super) fn print_while_read(text: &str) -> Result<bool> {
-    let mut out = io::stdout().lock();
-    written(out.write_all(plain(text).as_bytes()).and_then(|()| out.flush()))
+    written(write(io::stdout().lock(), &plain(text)))
+}
+
+fn write_verdicts(stream: impl RawStream + AsFd, text: &str) -> io::Result<()> {
+    let mut text = plain(text);
+    if colour::is_wanted(&stream) {
+        text = colour::paint(&text);
+    }
+    write(stream, &text)
+}
+
+/// While COMMAND runs, sudo or an editor may have the terminal in raw mode, where a newline does not return the cursor.
+fn write(mut stream: impl Write + AsFd, text: &str) -> io::Result<()> {
+    let is_raw = tcgetattr(&stream).is_ok_and(|terminal| !terminal.output_flags.contains(OutputFlags::OPOST));
+    if is_raw {
+        stream.write_all(text.replace('\n', "\r\n").as_bytes())?;
+    } else {
+        stream.write_all(text.as_bytes())?;
+    }
+    stream.flush()
 }
 
 /// Prints the result of `query` and reports its errors. With `repeat`, does so every second until stdout is closed.
@@ -44,7 +73,7 @@ pub(super) fn watch(
         let is_open = match rendered {
             Some(rendered) if json => print_while_read(&render::json(&rendered.document))?,
             Some(rendered) if repeat => redraw(&rendered.text)?,
-            Some(rendered) => print_while_read(&rendered.text)?,
+            Some(rendered) => written(write_verdicts(io::stdout().lock(), &rendered.text))?,
             None => true,
         };
         if !is_open || !repeat {
@@ -63,7 +92,7 @@ fn redraw(text: &str) -> Result<bool> {
         // Clear the screen and move the cursor to the top left.
         written(io::stdout().write_all(b"\x1b[2J\x1b[H"))?;
     }
-    print_while_read(text)
+    written(write_verdicts(io::stdout().lock(), text))
 }
 
 /// Maps a successful write to true and a broken pipe to false.
@@ -93,7 +122,7 @@ pub(super) fn warnings(texts: &[String]) {
 
 /// Prints one line to stderr. If that fails, only the exit code reports the error.
 pub(super) fn error(text: &str) {
-    let _ = writeln!(io::stderr().lock(), "playdead: {}", record::line(text));
+    let _ = write_verdicts(io::stderr().lock(), &format!("playdead: {}\n", record::line(text)));
 }
 
 /// Prints one JSON document.
@@ -106,7 +135,7 @@ impl Rendered {
         if json {
             print_json(&self.document)?;
         } else {
-            print(&self.text)?;
+            print_verdicts(false, &self.text)?;
         }
         notes(&self.notes);
         Ok(self.code.into())

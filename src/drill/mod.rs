@@ -29,7 +29,7 @@ use crate::cleanup::restore::execute_pending;
 use crate::linux::thread::{at_most, start_in};
 use crate::record::{Event, Record};
 use crate::recorded_run::faults::Faults;
-use crate::recorded_run::{Ended, Failure, Header, RunContext, begin, finish};
+use crate::recorded_run::{Ended, Failure, Header, RunContext, WorkFiles, begin, finish};
 
 /// The name of every drill in its record and its dry run.
 pub(crate) const DRILL_NAME: &str = "drill";
@@ -74,11 +74,12 @@ pub(crate) fn run(setup: &Setup, record: &Record, cancel: &CancelToken) -> Resul
         }
     }
 
+    let work_files = WorkFiles::open(&setup.work, &setup.privilege, record);
     match execute_pending(guard, &cancel.second()) {
         Ok(results) => cleanup_errors.extend(results.into_iter().filter_map(|(_, result)| result.err())),
         Err(error) => cleanup_errors.push(error),
     }
-    Ok(finish(record, first_error, failed, cleanup_errors, cancel))
+    Ok(finish(record, first_error, failed, cleanup_errors, work_files, cancel))
 }
 
 fn header(drill: &Drill) -> Header {

@@ -22,6 +22,8 @@ pub(crate) enum NoteKind {
     Bystander,
     /// The fault does what was asked, and there is something useful to know.
     Advice,
+    /// Like advice, but the same on every run. The command line shows it only after a failure, or with `-v`.
+    Tip,
     /// A remote host has sent only the text.
     Unknown,
 }
@@ -37,6 +39,10 @@ impl Note {
 
     pub(crate) fn advice(text: impl Into<String>) -> Self {
         Self { kind: NoteKind::Advice, text: text.into() }
+    }
+
+    pub(crate) fn tip(text: impl Into<String>) -> Self {
+        Self { kind: NoteKind::Tip, text: text.into() }
     }
 
     pub(crate) fn from_remote(text: impl Into<String>) -> Self {

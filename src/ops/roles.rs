@@ -70,7 +70,7 @@ pub(super) fn side_roles(cluster: &Cluster, sides: &Sides) -> Vec<Role> {
 }
 
 /// The nodes that have these roles now.
-pub(super) fn holders(cluster: &Cluster, roles: &[Role], seed: u64) -> Result<Aliases> {
+pub(crate) fn holders(cluster: &Cluster, roles: &[Role], seed: u64) -> Result<Aliases> {
     Role::resolve(roles, cluster, seed, Role::ELECTION_TIMEOUT, || {
         check_health(Evidence::Active, cluster, &[], HEALTH_TIMEOUT)
     })?

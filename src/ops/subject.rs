@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use anyhow::{Result, bail};
 
-use super::roles::with_role_holders;
+use super::roles::{peer_roles, with_role_holders};
 use super::targets::TargetSelector;
-use crate::cluster::{Aliases, Cluster, Node};
+use crate::cluster::{Aliases, Cluster, Node, Role};
 use crate::error::Usage;
 use crate::fault::{FaultRequest, Host, PeerSpec, Ports};
 
@@ -30,6 +30,23 @@ pub(crate) fn resolve_subjects(
     }
     add_node_ports(cluster, &mut request, |_| true)?;
     Ok((request, selectors))
+}
+
+/// The targets of a fault that names none: the nodes that are its peers. Empty if no peer is a node.
+pub(crate) fn peer_selectors(cluster: &Cluster, peers: &[PeerSpec]) -> Result<Vec<TargetSelector>> {
+    let roles = peer_roles(cluster, peers, &[]);
+    let has_location = |name: &&str| match Role::parse(name).filter(|role| roles.contains(role)) {
+        Some(_) => cluster.has_located_member(),
+        None => cluster.named(name).any(|node| node.location.is_some()),
+    };
+    let nodes = peers.iter().filter_map(PeerSpec::name).filter(has_location);
+    let mut selectors: Vec<_> = nodes.map(|name| TargetSelector::Node(name.to_owned())).collect();
+    if !selectors.is_empty() && selectors.len() < peers.len() {
+        bail!(Usage("only some of the peers are nodes; choose where to inject the fault with --node NODE".into()));
+    }
+
+    selectors.dedup();
+    Ok(selectors)
 }
 
 /// In a process fault, a node without a port means its client and peer ports. Changes only the `wanted` nodes.

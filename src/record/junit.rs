@@ -31,10 +31,11 @@ pub(super) fn junit(story: &Story, outputs: &HashMap<String, Arc<str>>) -> Resul
             None => TestCaseStatus::success(),
             Some(why) => status(RunResult::Unmet, why),
         };
-        let took = step.end.map_or(0.0, |(_, took)| took);
+        let took = story.duration(step).unwrap_or_default();
         // The step's observations, followed by its command's output.
         let printed = outputs.get(step.id).filter(|printed| !printed.is_empty());
-        let output = step.results().into_iter().chain(printed.map(ToString::to_string)).collect::<Vec<_>>().join("\n");
+        let output =
+            story.results(step).into_iter().chain(printed.map(ToString::to_string)).collect::<Vec<_>>().join("\n");
         add(format!("{} {}", step.id, step.text), status, took, &output);
     }
     let begun: HashSet<_> = story.steps.iter().map(|step| step.id).collect();
@@ -44,7 +45,15 @@ pub(super) fn junit(story: &Story, outputs: &HashMap<String, Arc<str>>) -> Resul
     add("the whole scenario".into(), overall_status(story), story.end, "");
     let mut report = Report::new("playdead");
     report.set_time(seconds(story.end)).add_test_suite(suite);
-    Ok(report.to_string()?)
+    Ok(escape_newlines_in_replay(&report.to_string()?))
+}
+
+/// An XML parser reads a newline in an attribute as a space, which would change the command. quick-junit leaves it.
+fn escape_newlines_in_replay(xml: &str) -> String {
+    const START: &str = r#"<property name="replay" value=""#;
+    let Some((before, rest)) = xml.split_once(START) else { return xml.to_owned() };
+    let (command, after) = rest.split_at(rest.find('"').unwrap_or_default());
+    format!("{before}{START}{}{after}", command.replace('\n', "&#10;"))
 }
 
 /// Carries every failure that no step's test case shows. The file is also written during the run, and a killed run

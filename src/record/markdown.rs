@@ -26,8 +26,18 @@ pub(super) fn inline(text: &str) -> String {
     if text.split(' ').all(is_plain) { text } else { code(&text) }
 }
 
-pub(super) fn code(text: &str) -> String {
-    let longest_run = text.split(|c| c != '`').map(str::len).max().unwrap_or_default();
+/// A fenced block of shell code, which keeps its lines.
+pub(super) fn code_block(text: &str) -> String {
+    let fence = "`".repeat(longest_backtick_run(text).max(2) + 1);
+    format!("{fence}sh\n{text}\n{fence}")
+}
+
+fn longest_backtick_run(text: &str) -> usize {
+    text.split(|c| c != '`').map(str::len).max().unwrap_or_default()
+}
+
+fn code(text: &str) -> String {
+    let longest_run = longest_backtick_run(text);
     let (fence, padding) = ("`".repeat(longest_run + 1), if longest_run > 0 { " " } else { "" });
     format!("{fence}{padding}{}{padding}{fence}", text.replace('\n', " "))
 }

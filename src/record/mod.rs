@@ -12,6 +12,7 @@ mod plain;
 mod round;
 mod story;
 mod summary;
+mod timed_output;
 mod timeline;
 mod writer;
 
@@ -20,5 +21,6 @@ pub(crate) use folder::Owner;
 pub(crate) use plain::{cut, json, line, plain};
 pub(crate) use round::{EvidenceKind, RoundReport, RoundResult, StuckConnection};
 pub(crate) use story::background_failure;
+pub(crate) use timed_output::OutputSample;
 pub(crate) use timeline::{truncate, wrapped};
 pub(crate) use writer::Record;

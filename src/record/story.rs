@@ -39,6 +39,8 @@ pub(super) struct Step<'a> {
     pub(super) failed: Option<&'a str>,
     /// Index in [`Story::commands`] of the step's command, if that failed.
     pub(super) failed_command: Option<usize>,
+    /// Index in [`Story::commands`] of the step's command, if that ran in the background and has ended.
+    background_command: Option<usize>,
     pub(super) events: Vec<&'a Event>,
 }
 
@@ -57,6 +59,7 @@ pub(super) struct FaultSpan<'a> {
 
 pub(super) struct CommandSpan<'a> {
     pub(super) step: &'a str,
+    pub(super) step_text: &'a str,
     pub(super) command: &'a str,
     pub(super) node: Option<&'a str>,
     pub(super) begin: f64,
@@ -87,8 +90,8 @@ pub(super) struct Leader<'a> {
 }
 
 /// The entry for a background command in a run's list of failures. The timeline reads the step number back from it.
-pub(crate) fn background_failure(step: &str, command: &str, reason: &str) -> String {
-    format!("step {step}, {}: {reason}", command.trim())
+pub(crate) fn background_failure(step: &str, name: &str, reason: &str) -> String {
+    format!("step {step}, {}: {reason}", name.trim())
 }
 
 impl Step<'_> {
@@ -96,8 +99,7 @@ impl Step<'_> {
         self.failed.is_some() || self.failed_command.is_some()
     }
 
-    /// The observations of the step.
-    pub(super) fn results(&self) -> Vec<String> {
+    fn observations(&self) -> Vec<String> {
         let result = |event: &&Event| {
             Some(match event {
                 Event::Expect { met: true, seen, took_ms, .. } => format!("{seen}, after {:.2} s", took_ms / 1e3),
@@ -112,6 +114,17 @@ impl Step<'_> {
             })
         };
         self.events.iter().filter_map(result).collect()
+    }
+}
+
+impl CommandSpan<'_> {
+    /// How the command ended. playdead stops a background command at the end of the run, which is no failure.
+    pub(super) fn ending(&self) -> String {
+        match self.exit {
+            Some(code) => format!("exit code {code}"),
+            None if self.is_background && !self.has_failed => "ran until the end".into(),
+            None => "killed by playdead".into(),
+        }
     }
 }
 
@@ -161,6 +174,7 @@ impl<'a> Story<'a> {
                     end: None,
                     failed: None,
                     failed_command: None,
+                    background_command: None,
                     events: Vec::new(),
                 });
             }
@@ -227,17 +241,24 @@ impl<'a> Story<'a> {
         step.events.push(event);
         match event {
             Event::End { took_ms, failed } => (step.end, step.failed) = (Some((ms, *took_ms)), failed.as_deref()),
-            Event::Command { command, node, exit, took_ms, said, .. } => self.commands.push(CommandSpan {
-                step: step.id,
-                command,
-                node: node.as_deref(),
-                begin: step.begin,
-                end: step.begin + took_ms,
-                exit: *exit,
-                last_line: said,
-                is_background: step.end.is_some(),
-                has_failed: false,
-            }),
+            Event::Command { command, node, exit, took_ms, said, .. } => {
+                let is_background = step.end.is_some();
+                if is_background {
+                    step.background_command = Some(self.commands.len());
+                }
+                self.commands.push(CommandSpan {
+                    step: step.id,
+                    step_text: step.text,
+                    command,
+                    node: node.as_deref(),
+                    begin: step.begin,
+                    end: step.begin + took_ms,
+                    exit: *exit,
+                    last_line: said,
+                    is_background,
+                    has_failed: false,
+                });
+            }
             _ => {}
         }
     }
@@ -247,6 +268,29 @@ impl<'a> Story<'a> {
         for index in self.unhealed.get(name).into_iter().flatten() {
             update(&mut self.faults[*index]);
         }
+    }
+
+    pub(super) fn background_command(&self, step: &Step) -> Option<&CommandSpan<'a>> {
+        step.background_command.map(|index| &self.commands[index])
+    }
+
+    /// How long the step took, or its background command ran. `None` if the step has not ended.
+    pub(super) fn duration(&self, step: &Step) -> Option<f64> {
+        match self.background_command(step) {
+            Some(command) => Some(command.end - command.begin),
+            None => step.end.map(|(_, took)| took),
+        }
+    }
+
+    /// What the step has observed, or how its background command ended.
+    pub(super) fn results(&self, step: &Step) -> Vec<String> {
+        let Some(command) = self.background_command(step) else { return step.observations() };
+        let verdict = if command.has_failed { "FAILED: " } else { "" };
+        let mut results = vec![format!("{verdict}{}", command.ending())];
+        if !command.last_line.is_empty() {
+            results.push(format!("last output: {}", command.last_line));
+        }
+        results
     }
 
     pub(super) fn has_client(&self) -> bool {

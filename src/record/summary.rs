@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::event::{Event, MemberState};
-use super::markdown::{cell, code, inline, paragraph};
+use super::markdown::{cell, code_block, inline, paragraph};
 use super::story::{Step, Story};
 
 /// Summarizes the run: its steps, failures and main timings.
@@ -14,7 +14,7 @@ pub(super) fn summary(story: &Story) -> String {
     }
     let _ = writeln!(text, "Seed {}, {:.1} s.", story.seed, story.end / 1e3);
     if let Some(command) = story.replay {
-        let _ = writeln!(text, "\nTo replay this storm: {}", code(command));
+        let _ = writeln!(text, "\nTo replay this storm:\n\n{}", code_block(command));
     }
     // The notes of steps are in their rows.
     for stamped in story.events.iter().filter(|stamped| stamped.step.is_none()) {
@@ -58,8 +58,8 @@ fn seconds(ms: f64) -> String {
 
 fn steps(story: &Story) -> Vec<[String; 5]> {
     let row = |step: &Step| {
-        let took = step.end.map_or_else(String::new, |(_, took)| seconds(took));
-        let mut results = step.results();
+        let took = story.duration(step).map_or_else(String::new, seconds);
+        let mut results = story.results(step);
         results.extend(step.failed.map(|why| format!("FAILED: {why}")));
         [step.id.to_owned(), seconds(step.begin), took, step.text.to_owned(), results.join("; ")]
     };

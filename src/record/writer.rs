@@ -13,6 +13,7 @@ use super::excerpts::Excerpts;
 use super::folder::{Folder, Owner};
 use super::plain::{json, plain};
 use super::story::Story;
+use super::timed_output::{OutputSample, timed_lines};
 use super::{junit, summary, timeline};
 use crate::linux::thread::lock;
 use crate::mask::Masked;
@@ -93,7 +94,7 @@ impl Record {
 
     /// Converts an instant to milliseconds since time zero.
     pub(crate) fn ms(&self, then: Instant) -> f64 {
-        self.lock().ms(then)
+        ms_since(self.lock().zero, then)
     }
 
     /// Assigns the events [added](Self::add) from now on to this step, or with `None` to the whole scenario. Updates
@@ -138,6 +139,33 @@ impl Record {
         name
     }
 
+    /// Saves the output of a step's command again, with the time of each line.
+    pub(crate) fn timed_output(&self, step: &str, printed: &File, samples: &[OutputSample]) {
+        if !self.is_saved() {
+            return;
+        }
+        let name = format!("output/{step}.timed.txt");
+        let zero = self.lock().zero;
+        match timed_lines(printed, samples, |at| ms_since(zero, at)) {
+            Ok(lines) if lines.is_empty() => {}
+            Ok(lines) => drop(self.put(&name, &mut &lines[..])),
+            Err(error) => self.lock().keep(&Error::from(error).context(format!("cannot copy data to {name}"))),
+        }
+    }
+
+    /// Copies the first `length` bytes of a file into the record. Its format is unknown, so masking could corrupt it.
+    pub(crate) fn copy_unmasked(&self, name: &str, from: &File, length: u64) -> Result<()> {
+        if let Some(mut copy) = self.create(name)? {
+            std::io::copy(&mut from.take(length), &mut copy)?;
+        }
+        Ok(())
+    }
+
+    /// Whether the record has a directory.
+    pub(crate) fn is_saved(&self) -> bool {
+        self.shared.folder.is_some()
+    }
+
     /// Copies the current content of a file into the record, starting at the offset `first`. Returns the copy, if any.
     pub(crate) fn copy(&self, name: &str, mut from: &File, first: u64) -> Option<File> {
         match from.seek(SeekFrom::Start(first)).and_then(|_| from.metadata()) {
@@ -178,7 +206,7 @@ impl Record {
 
     fn make_views(&self) {
         let _writing = lock(&self.shared.writing_views);
-        if self.shared.folder.is_none() {
+        if !self.is_saved() {
             return;
         }
         let (start, events, outputs) = (Instant::now(), self.events(), self.lock().excerpts.by_step.clone());
@@ -198,7 +226,7 @@ impl Inner {
     fn add(&mut self, step: Option<String>, mut event: Event) {
         event.mask_credentials();
         // Both clocks are read under the lock, so that the lines are in chronological order.
-        let (ms, wall) = (self.ms(Instant::now()), format!("{:.6}", jiff::Timestamp::now()));
+        let (ms, wall) = (ms_since(self.zero, Instant::now()), format!("{:.6}", jiff::Timestamp::now()));
         let stamped = Stamped { ms, wall, step, event };
         if let Err(error) = self.append(&stamped) {
             self.keep(&error);
@@ -214,12 +242,6 @@ impl Inner {
         }
     }
 
-    /// In whole microseconds.
-    fn ms(&self, then: Instant) -> f64 {
-        let since = self.zero.map_or(Duration::ZERO, |zero| then.saturating_duration_since(zero));
-        (since.as_secs_f64() * 1e6).round() / 1e3
-    }
-
     /// Writes each line with one call, so that a reader never sees a partial line, even after a crash.
     fn append(&mut self, event: &Stamped) -> Result<()> {
         let Some(lines) = &mut self.lines else { return Ok(()) };
@@ -232,4 +254,10 @@ impl Inner {
         }
         written.context("cannot write events.jsonl")
     }
+}
+
+/// Rounded to whole microseconds.
+fn ms_since(zero: Option<Instant>, then: Instant) -> f64 {
+    let since = zero.map_or(Duration::ZERO, |zero| then.saturating_duration_since(zero));
+    (since.as_secs_f64() * 1e6).round() / 1e3
 }

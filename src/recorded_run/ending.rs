@@ -2,6 +2,7 @@
 
 use anyhow::{Error, Result, anyhow};
 
+use super::work_files::WorkFiles;
 use crate::cleanup::cancel::CancelToken;
 use crate::error::all_of;
 use crate::record::{Event, Record, RunResult};
@@ -56,6 +57,7 @@ pub(crate) fn finish(
     error: Option<Error>,
     mut failed: Vec<String>,
     cleanup_errors: Vec<Error>,
+    work_files: WorkFiles,
     cancel: &CancelToken,
 ) -> Ended {
     let is_interrupted = cancel.is_cancelled();
@@ -76,6 +78,9 @@ pub(crate) fn finish(
         None if failed.is_empty() => RunResult::Passed,
         None => RunResult::Unmet,
     };
+    if outcome != RunResult::Passed {
+        work_files.save(record);
+    }
     record.add(Event::Finish { outcome, failed: failed.clone() });
     Ended { outcome, failed, error }
 }

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use super::context::{RunContext, add_commit_results};
 use crate::cleanup::cancel::CancelToken;
 use crate::error::all_of;
-use crate::fault::{Note, Partition};
+use crate::fault::{Note, NoteKind, Partition};
 use crate::inject::{FaultEvidence, FaultHandle, FlapEvent, Injected, Packets, Transition};
 use crate::linux::process::signals::Signals;
 use crate::linux::thread::lock;
@@ -93,8 +93,13 @@ impl<'a> Faults<'a> {
         let started = handle.start_flapping(self.flap_recorder(step, &key.name));
         let notes = if records_commit_notes { handle.notes() } else { planned.notes };
         drop(state);
-        for text in Note::texts(&notes).into_iter().chain(partition_note) {
-            self.record.add(Event::Note { text });
+        for Note { kind, text } in notes.into_iter().chain(partition_note.map(Note::advice)) {
+            match kind {
+                // The heal records it beside the fault's verdict.
+                NoteKind::Gap => {}
+                NoteKind::Tip => log::debug!("{text}"),
+                NoteKind::Bystander | NoteKind::Advice | NoteKind::Unknown => self.record.add(Event::Note { text }),
+            }
         }
         replaced.and(started).map(|()| committed)
     }

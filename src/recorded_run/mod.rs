@@ -7,8 +7,10 @@ mod dry_run;
 mod ending;
 pub(crate) mod faults;
 mod start;
+mod work_files;
 
 pub(crate) use context::RunContext;
 pub(crate) use dry_run::{DryRun, DryRunStep, Writes};
 pub(crate) use ending::{Ended, Failure, finish};
 pub(crate) use start::{Header, begin};
+pub(crate) use work_files::WorkFiles;

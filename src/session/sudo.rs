@@ -1,6 +1,6 @@
 //! Starts `playdead session` through sudo, and explains how to allow that.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::io::IsTerminal;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
@@ -131,14 +131,14 @@ pub(crate) fn own_command() -> String {
     if let Some(program) = arguments.first_mut().filter(|_| is_in_home) {
         *program = own_path().into();
     }
-    format!("sudo {}", command_line(&arguments))
+    format!("sudo {}", command_line(&arguments, |word| shell::quote(word)))
 }
 
 /// Quotes the words for a shell, with their credentials masked.
-pub(crate) fn command_line(words: &[OsString]) -> String {
+pub(crate) fn command_line(words: &[OsString], quote: fn(&OsStr) -> String) -> String {
     // Quoting can hide the context by which a credential is recognized.
-    let quote = |word: &OsString| word.to_str().map_or_else(|| shell::quote(word), |text| shell::quote(mask(text)));
-    words.iter().map(quote).collect::<Vec<_>>().join(" ")
+    let masked = |word: &OsString| word.to_str().map_or_else(|| word.clone(), |text| mask(text).into());
+    words.iter().map(|word| quote(&masked(word))).collect::<Vec<_>>().join(" ")
 }
 
 /// Returns `sudo playdead SUBCOMMAND`, or why sudo refuses it. Without arguments, the subcommand must do nothing. sudo
@@ -275,7 +275,7 @@ mod tests {
     #[test]
     fn a_suggested_command_line_is_quoted_and_has_no_credentials() {
         let words = ["playdead", "--then", "kill $(pidof db)", "", "redis://app:hunter2@db"].map(OsString::from);
-        let line = command_line(&words);
+        let line = command_line(&words, |word| shell::quote(word));
         let parsed = shlex::split(&line).unwrap();
         assert_eq!(parsed[..4], ["playdead", "--then", "kill $(pidof db)", ""]);
         assert!(parsed[4].ends_with("@db") && !line.contains("hunter2"), "{line}");

@@ -23,3 +23,46 @@ test_signals_reach_an_etcd_that_a_wrapper_starts_without_exec() {
   done
   ends 0 playdead lab down --purge
 }
+
+test_actions_take_lists_roles_and_all_as_a_scenario_does() {
+  states() { playdead lab status --json | jq -r '[.labs[0].nodes[] | .etcd.state // empty] | join(" ")'; }
+  ends 0 playdead lab up
+  leader=$(playdead quorum --wait 60s --json | jq -r .quorum.leader)
+  ends 0 playdead lab kill leader
+  says "killed lab/$leader "
+  [[ $(states | grep -o dead) = dead ]]
+  ends 0 playdead lab start all
+  [[ $said = "started lab/$leader "* && $said != *$'\n'* ]]
+
+  ends 0 playdead quorum --wait 60s
+  ends 0 playdead lab pause lab/followers,a-follower
+  [ "$(grep -c paused <<<"$said")" = 2 ]
+  ends 0 playdead lab resume all
+  ends 0 playdead lab kill etcd1,etcd3
+  [ "$(states)" = 'dead runs dead' ]
+  ends 2 playdead lab start etcd1,
+  ends 1 playdead lab start etcd1,etcd9
+  [ "$(states)" = 'dead runs dead' ]
+  ends 0 playdead lab start etcd1,etcd3
+
+  ends 0 playdead lab unplug agent,etcd2
+  ends 0 playdead lab plug all
+  [ "$said" = $'plugged lab/agent\nplugged lab/etcd2' ]
+
+  cat >words.toml <<'END'
+steps = [
+  { wait.quorum = "all" },
+  { kill = "etcd1,etcd2" },
+  { expect.not-live = "etcd1, etcd2" },
+  { start = "all" },
+  { wait.steady = "1s" },
+  { pick = { as = "old", of = "leader" } },
+  { fault = "dead-host leader" },
+  { wait.not-leader = "{{old}}" },
+]
+END
+  ends 0 playdead run words.toml --out record
+  [[ $said != *'cannot '* ]] || fail "$said"
+  [ "$(cd record/logs && echo *)" = 'etcd1.log etcd2.log etcd3.log' ]
+  ends 0 playdead lab down --purge
+}

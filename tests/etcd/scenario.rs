@@ -207,7 +207,7 @@ fn what_is_wrong_with_a_file_is_one_line_with_its_place_before_anything_starts()
     let lab = Lab::up(1);
     for (steps, place, what) in [
         ("fault = \"dead-hots etcd1 --node agent\"", ":4: step 2: fault: ", "dead-hots"),
-        ("fault = \"dead-host etcd1\"", ":4: step 2: fault: ", "needs a target; add --node"),
+        ("fault = \"dead-host 10.0.0.9\"", ":4: step 2: fault: ", "needs a target; add --node"),
         ("fault = \"dead-host etcd1 --node agnt\"", ":4: step 2: fault: ", "agnt"),
         ("fault = \"dead-host nobody.invalid --node agent\"", ":4: step 2: fault: ", "nobody.invalid"),
         ("fault = \"dead-process agent --node etcd1\"", ":4: step 2: fault: ", "needs a port"),

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::process::{Command, Output};
 
 const MAX_LINES: usize = 48;
+const MAX_LONG_LINES: usize = 120;
 const COLUMNS: usize = 100;
 
 fn run(arguments: &str) -> Output {
@@ -95,6 +96,25 @@ fn long_help_lists_every_option() {
         assert!(expected.contains("--json"), "{path}: {expected:?}");
         assert_eq!(BTreeSet::from_iter(listed_options(&help)), expected, "{path}");
     }
+}
+
+#[test]
+fn long_help_summarizes_what_the_help_subcommand_has_in_full() {
+    for path in subcommands() {
+        let help = stdout(&format!("{path} --help"));
+        assert!(help.lines().count() <= MAX_LONG_LINES, "{path} --help is too long:\n{help}");
+        let details = stdout(&format!("help {path}"));
+        assert_eq!(listed_options(&help), listed_options(&details), "{path}");
+        assert!(help == details || help.contains(&format!("`playdead help {path}`")), "{help}");
+    }
+    assert!(stdout("dead-host --help").contains("etcd://HOST:PORT"));
+}
+
+#[test]
+fn explain_prints_rules_only_with_verbose() {
+    let page = stdout("explain dead-host");
+    assert!(page.contains("Expected probe results") && page.lines().count() <= 24, "{page}");
+    assert!(stdout("explain dead-host -v").contains("table inet "));
 }
 
 #[test]

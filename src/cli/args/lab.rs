@@ -64,8 +64,8 @@ pub(crate) enum LabVerb {
     },
     /// Crash etcd with SIGKILL.
     #[command(after_help = "Examples:
-  sudo playdead lab kill etcd1
-  sudo playdead lab kill etcd1 etcd2")]
+  sudo playdead lab kill leader
+  sudo playdead lab kill etcd1,etcd2")]
     Kill(Nodes),
     /// Shut down etcd with SIGTERM and wait for it to exit.
     ///
@@ -79,7 +79,7 @@ pub(crate) enum LabVerb {
     /// Waits until etcd listens on its peer port.
     #[command(after_help = "Examples:
   sudo playdead lab start etcd1
-  sudo playdead lab start etcd1 etcd2")]
+  sudo playdead lab start all")]
     Start(Nodes),
     /// Pause etcd with SIGSTOP.
     #[command(after_help = "Examples:
@@ -136,8 +136,11 @@ pub(crate) struct UpArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct Nodes {
-    /// Node names (e.g. etcd1) or LAB/NODE; several nodes are handled in parallel.
-    #[arg(required = true, value_name = "NODE")]
+    /// Nodes, separated by spaces or commas: etcd1, leader, a-follower, followers or all.
+    ///
+    /// `all` means every member that the action can change, and for plug also the other nodes. Use LAB/NODE to select a
+    /// lab. Several nodes are handled in parallel.
+    #[arg(required = true, value_name = "NODE", value_delimiter = ',', value_parser = super::list::name)]
     pub(crate) nodes: Vec<String>,
 }
 

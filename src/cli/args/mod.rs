@@ -12,6 +12,7 @@ mod kube;
 mod lab;
 mod legacy;
 mod list;
+mod long_help;
 pub(super) mod parse;
 mod partition;
 mod peers_file;
@@ -19,6 +20,7 @@ mod probe;
 mod quorum;
 mod run;
 mod scope;
+mod separator;
 mod slow;
 mod storm;
 mod suggest;
@@ -60,7 +62,8 @@ pub(crate) use storm::StormArgs;
 /// playdead injects faults as nftables rules in a network namespace: the current one by default, or that of a
 /// container, pod or node. It requires Linux 5.10 or later and is most exact on 5.16 or later.
 ///
-/// Use `playdead SUBCOMMAND -h` for a summary and `playdead SUBCOMMAND --help` for all options.
+/// Use `playdead SUBCOMMAND -h` for the common options, `playdead SUBCOMMAND --help` for all options, and
+/// `playdead help SUBCOMMAND` for their details.
 #[derive(Debug, Parser)]
 #[command(name = "playdead", version, max_term_width = 100, subcommand_required = true, arg_required_else_help = true)]
 #[command(subcommand_value_name = "SUBCOMMAND", subcommand_help_heading = "Subcommands")]
@@ -89,7 +92,7 @@ pub(crate) struct Cli {
     /// Print the result as JSON.
     #[arg(long, global = true, display_order = 900)]
     pub(crate) json: bool,
-    /// Log lookups, health checks, steps and commits to stderr.
+    /// Show tips, and log lookups, health checks, steps and commits.
     #[arg(short, long, global = true, display_order = 901)]
     pub(crate) verbose: bool,
 
@@ -316,8 +319,8 @@ Examples:
     /// Inject random faults while a command runs.
     ///
     /// Faults are injected one at a time. Each affects one cluster member or partitions the cluster. A quiet period at
-    /// the end lets COMMAND verify its results. playdead then prints the command that repeats the storm with the same
-    /// planned faults, and saves it in the record.
+    /// the end lets COMMAND verify its results. The record has the command that repeats the storm with the same
+    /// planned faults, and playdead prints it if the storm does not pass.
     ///
     /// If no service of a Compose project has a health check, the storm affects all running services.
     #[command(after_help = "Examples:
@@ -365,10 +368,12 @@ Examples:
   playdead doctor
   playdead doctor --container client")]
     Doctor(PlaceArgs),
-    /// Describe a fault kind, its rules and its effect on clients.
+    /// Describe a fault kind and its effect on clients.
+    ///
+    /// With -v, also print example rules.
     #[command(after_help = "Examples:
   playdead explain dead-host
-  playdead explain power-cycle
+  playdead explain power-cycle -v
   playdead explain hush --json")]
     Explain {
         /// Fault kind or drill failure to describe.

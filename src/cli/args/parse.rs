@@ -5,13 +5,13 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{CommandFactory, FromArgMatches};
+use clap::{Command, CommandFactory, FromArgMatches};
 
 use super::groups::with_grouped_help;
-use super::legacy;
 use super::suggest::Mistake;
-use super::{Cli, reject_trailing_comma};
+use super::{Cli, legacy, long_help, reject_trailing_comma, separator};
 use crate::cli::out;
+use crate::error::invisible_character;
 
 pub(in crate::cli) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
     let mut arguments = move_subcommand_first(arguments.into_iter().collect());
@@ -57,13 +57,14 @@ pub(in crate::cli) fn has_empty_command(args: impl ExactSizeIterator<Item = OsSt
     args.enumerate().find(|(_, arg)| arg == "--").is_some_and(|(index, _)| Some(index) == last)
 }
 
-/// Prints help and version output unchanged, and errors as one line like all other playdead errors.
+/// Prints help and version output, and errors as one line like all other playdead errors.
 pub(in crate::cli) fn wrong_usage(error: &clap::Error) -> ExitCode {
+    let arguments: Vec<_> = std::env::args_os().collect();
     if matches!(
         error.kind(),
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
     ) {
-        let printed = error.print().and_then(|()| std::io::stdout().flush());
+        let printed = print_help(error, &arguments).and_then(|()| std::io::stdout().flush());
         return match out::written(printed) {
             Ok(_) => ExitCode::from(if error.use_stderr() { 2 } else { 0 }),
             Err(error) => {
@@ -72,9 +73,55 @@ pub(in crate::cli) fn wrong_usage(error: &clap::Error) -> ExitCode {
             }
         };
     }
-    let InvalidLine { message, command } = InvalidLine::new(error, &std::env::args_os().collect::<Vec<_>>());
+    let InvalidLine { message, command } = InvalidLine::new(error, &arguments);
     out::error(&format!("{message} (see {command} --help)"));
     ExitCode::from(2)
+}
+
+fn print_help(help: &clap::Error, arguments: &[OsString]) -> std::io::Result<()> {
+    let asks_for_long_help = arguments.iter().any(|argument| argument == "--help");
+    if !asks_for_long_help || help.to_string().lines().count() <= long_help::MAX_LINES {
+        return help.print();
+    }
+
+    // clap would stop at the option again.
+    let others: Vec<_> = arguments.iter().filter(|argument| *argument != "--help").cloned().collect();
+    let Recognized { subcommand, path, .. } = Recognized::new(&others);
+    long_help::summarized(subcommand, &path[1..].join(" ")).print_help()
+}
+
+/// What to append to an error about an argument that is really a COMMAND without its `--`. Empty for other errors.
+pub(in crate::cli) fn separator_advice(message: &str) -> String {
+    let program = Recognized::new(&std::env::args_os().collect::<Vec<_>>()).stray_program();
+    let is_cause = program.is_some_and(|program| message.split([' ', '"', ':']).any(|word| word == program));
+    if is_cause { format!("; {}", separator::ADVICE) } else { String::new() }
+}
+
+/// The part of a command line that clap understands, even if the rest is invalid.
+struct Recognized {
+    /// The innermost subcommand.
+    subcommand: Command,
+    /// Such as `playdead`, `lab`, `up`.
+    path: Vec<String>,
+    /// The whole line, with the subcommand first.
+    arguments: Vec<OsString>,
+}
+
+impl Recognized {
+    fn new(arguments: &[OsString]) -> Self {
+        let arguments = move_subcommand_first(arguments.to_vec());
+        let mut root = Cli::command().ignore_errors(true);
+        let matches = root.try_get_matches_from_mut(&arguments).unwrap_or_default();
+
+        let levels = std::iter::successors(Some(("playdead", &matches)), |(_, matches)| matches.subcommand());
+        let path: Vec<_> = levels.map(|(name, _)| name.to_owned()).collect();
+        let subcommand = path[1..].iter().try_fold(&root, |parent, name| parent.find_subcommand(name));
+        Self { subcommand: subcommand.unwrap_or(&root).clone(), path, arguments }
+    }
+
+    fn stray_program(&self) -> Option<String> {
+        separator::stray_program(&self.subcommand, self.arguments.get(self.path.len()..)?)
+    }
 }
 
 /// What is wrong with a command line.
@@ -96,19 +143,20 @@ impl InvalidLine {
     }
 
     fn describe(error: &clap::Error, arguments: &[OsString], is_step: bool) -> Self {
-        let arguments = move_subcommand_first(arguments.to_vec());
-        let mut root = Cli::command().ignore_errors(true);
-        let matches = root.try_get_matches_from_mut(&arguments).unwrap_or_default();
-        let path = std::iter::successors(Some(("playdead", &matches)), |(_, matches)| matches.subcommand());
-        let names: Vec<_> = path.map(|(name, _)| name).collect();
-        let command = names[1..].iter().try_fold(&root, |parent, name| parent.find_subcommand(name)).unwrap_or(&root);
-        let arguments: Vec<_> = arguments.iter().map(|argument| argument.to_string_lossy().into_owned()).collect();
-        let mistake = Mistake { error, command, arguments: &arguments, is_step };
+        let recognized = Recognized::new(arguments);
+        let words: Vec<_> = recognized.arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();
+        let mistake = Mistake { error, command: &recognized.subcommand, arguments: &words, is_step };
         let suggestion = mistake.suggestion();
-        let separator =
-            mistake.may_lack_separator(suggestion.is_some()).then(|| "to run a command, put `--` before it".into());
-        let parts: Vec<_> = [one_line(error)].into_iter().chain(suggestion).chain(separator).collect();
-        Self { message: parts.join("; "), command: names.join(" ") }
+        let lacks_separator = mistake.may_lack_separator(suggestion.is_some())
+            || (suggestion.is_none() && !is_step && recognized.stray_program().is_some());
+
+        let mut parts = vec![one_line(error)];
+        parts.extend(words.iter().take_while(|word| *word != "--").find_map(|word| invisible_character(word)));
+        parts.extend(suggestion);
+        if lacks_separator {
+            parts.push(separator::ADVICE.into());
+        }
+        Self { message: parts.join("; "), command: recognized.path.join(" ") }
     }
 }
 

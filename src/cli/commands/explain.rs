@@ -8,7 +8,7 @@ use clap::CommandFactory;
 use serde_json::{Value, json};
 
 use crate::cli::args::Cli;
-use crate::cli::out;
+use crate::cli::{logging, out};
 use crate::drill::DrillKind;
 use crate::fault::symptoms::observation::Probe;
 use crate::fault::symptoms::signature::{Expect, allowed};
@@ -54,7 +54,8 @@ pub(in crate::cli) fn run(name: &str, json: bool) -> Result<ExitCode> {
     if json {
         out::print_json(&topic.document())?;
     } else {
-        out::print(&topic.page())?;
+        let rules = if logging::is_enabled() { topic.rules() } else { "\nAdd -v to see example rules.\n".into() };
+        out::print(&(topic.page() + &rules))?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -101,6 +102,11 @@ impl Topic {
             Ok(expect) => write_signature(&mut page, expect),
             Err(text) => page.extend(["  ", text, "\n"]),
         }
+        page
+    }
+
+    fn rules(&self) -> String {
+        let mut page = String::new();
         for fault in &self.examples {
             let of = if self.examples.len() > 1 { format!(" of {}", fault.kind.verb()) } else { String::new() };
             let _ = writeln!(

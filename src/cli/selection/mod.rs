@@ -14,7 +14,7 @@ use crate::drill::DrillKind;
 use crate::error::Usage;
 use crate::fault::{Host, PeerSpec};
 use crate::lab;
-use crate::ops::{SearchSelector, TargetSelector, peer_roles};
+use crate::ops::{SearchSelector, TargetSelector, peer_selectors};
 use crate::shell;
 
 pub(super) struct Selection {
@@ -72,23 +72,13 @@ impl Selection {
         if self.implied_by_file().is_none() {
             return Ok(self.selectors.clone());
         }
-        let roles = peer_roles(&self.cluster, peers, &[]);
-        let has_location = |name: &&str| match Role::parse(name).filter(|role| roles.contains(role)) {
-            Some(_) => self.cluster.has_located_member(),
-            None => self.cluster.named(name).any(|node| node.location.is_some()),
-        };
-        let nodes = peers.iter().filter_map(PeerSpec::name).filter(has_location);
-        let mut selectors: Vec<_> = nodes.map(|name| TargetSelector::Node(name.to_owned())).collect();
-        if !selectors.is_empty() && selectors.len() < peers.len() {
-            bail!(Usage("only some of the peers are nodes; choose where to inject the fault with --node NODE".into()));
-        }
+        let selectors = peer_selectors(&self.cluster, peers)?;
         if selectors.is_empty() && self.cluster.has_kube_pods() {
             let pods: Vec<_> =
                 self.cluster.nodes().iter().filter(|node| node.pod.is_some()).map(|node| &*node.name).collect();
             let pods = pods.join(", ");
             bail!(Usage(format!("name a pod ({pods}) as the peer, or choose the client pod with --pod NAME")));
         }
-        selectors.dedup();
         Ok(selectors)
     }
 

@@ -14,7 +14,7 @@ pub(crate) fn lab_nodes(name: Option<&str>) -> Result<Vec<Node>> {
     let node = |node: lab::Node| {
         let location = NodeLocation::Lab(format!("{}/{}", node.lab, node.name));
         Node {
-            log: Some(lab::log_directory(&node.lab).join(&node.name).join("log")),
+            log: node.role.is_etcd().then(|| lab::log_directory(&node.lab).join(&node.name).join("log")),
             addresses: node.addresses,
             directory: "/".into(),
             // The lab has chosen the ports.

@@ -2,6 +2,8 @@
 
 use serde::de::DeserializeOwned;
 
+use crate::error::invisible_character;
+
 /// Converts byte offsets in a text to line numbers.
 #[derive(Default)]
 pub(crate) struct Lines {
@@ -36,5 +38,8 @@ pub(crate) fn parse_naming_fields<T: DeserializeOwned>(text: &str, name: fn(&str
 fn at(text: &str, field: Option<&str>, error: &toml::de::Error) -> String {
     let line = Lines::new(text).number(error.span().map_or(0, |span| span.start));
     let field = field.map(|field| format!("{field}: ")).unwrap_or_default();
-    format!("{line}: {field}{}", error.message().replace('\n', "; "))
+    // Such a character is valid in a string or a comment, so the parser's own message still comes first.
+    let cause = text.lines().nth(line - 1).and_then(invisible_character);
+    let cause = cause.map(|cause| format!("; {cause}")).unwrap_or_default();
+    format!("{line}: {field}{}{cause}", error.message().replace('\n', "; "))
 }

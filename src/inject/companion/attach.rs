@@ -153,7 +153,7 @@ fn add_companion(plan: &mut FaultPlan, snapshot: &Snapshot, devices: &[u32], ups
         if plan.has_rules() {
             plan.rules = compile(&plan.fault, &plan.facts);
         }
-        plan.notes.push(Note::advice(format!("the fault also has rules {place}, where some of this traffic is NATed")));
+        plan.notes.push(Note::tip(format!("the fault also has rules {place}, where some of this traffic is NATed")));
     }
     plan.companions.push((FaultPlan::new(upstream.target.try_clone()?, draft), Arc::clone(&upstream.nft)));
     Ok(())

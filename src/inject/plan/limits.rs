@@ -98,7 +98,7 @@ pub(super) fn limits(label: &str, fault: &Fault, facts: &NetnsFacts, routes: &Ro
             ));
         }
         Kind::Lossy(Loss { scope: LossScope::Connection { seed }, .. }) => {
-            notes.push(Note::advice(format!("use --seed {seed} to drop the same connections again")));
+            notes.push(Note::tip(format!("use --seed {seed} to drop the same connections again")));
         }
         Kind::Unreachable(_) if fault.peers.iter().any(|peer| peer.net.addr().is_loopback()) => {
             notes.push(Note::gap(

@@ -68,7 +68,7 @@ fn without_own(snapshot: &Snapshot, peers: Vec<ResolvedPeer>, notes: &mut Vec<No
         if parts.iter().all(|part| part.net == peer.net) {
             kept.push(peer);
         } else {
-            notes.push(Note::advice(format!("local addresses are excluded from {}", peer.net)));
+            notes.push(Note::tip(format!("local addresses are excluded from {}", peer.net)));
             kept.extend(parts);
         }
     }

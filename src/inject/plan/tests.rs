@@ -1,7 +1,7 @@
 //! Plans faults for described namespaces.
 
 use super::*;
-use crate::fault::NoteKind::{Advice, Bystander, Gap};
+use crate::fault::NoteKind::{Advice, Bystander, Gap, Tip};
 use crate::fault::{NoteKind, OpenConnections, SocketOwner, parse_peers, short_list};
 use crate::linux::snapshot::description::{Description, HIDDEN_PROCESS, TEST_PROCESS};
 
@@ -172,7 +172,7 @@ fn a_dead_host_is_a_machine() {
         (host.clone().neighbour("10.0.0.254"), "10.0.0.254", only("10.0.0.254", vec![(Bystander, "is a gateway")])),
         (host.clone(), "10.0.0.254", only("10.0.0.254", vec![(Gap, "MAC address is unknown")])),
         (host.clone(), "10.9.0.1", only("10.9.0.1", vec![(Gap, "behind a router")])),
-        (host.clone(), "10.0.0.0/31", only("10.0.0.0", vec![(Advice, "local addresses are excluded")])),
+        (host.clone(), "10.0.0.0/31", only("10.0.0.0", vec![(Tip, "local addresses are excluded")])),
         (
             host.forwarding().linked(Description::host("")),
             "10.0.0.1",

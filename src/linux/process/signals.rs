@@ -2,6 +2,7 @@
 
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -11,7 +12,8 @@ use nix::unistd::Pid;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
 use signal_hook::iterator::backend::SignalDelivery;
 use signal_hook::iterator::exfiltrator::WithOrigin;
-use signal_hook::low_level::siginfo::Origin;
+use signal_hook::low_level::emulate_default_handler;
+use signal_hook::low_level::siginfo::{Cause, Origin};
 
 use super::rights;
 
@@ -19,6 +21,11 @@ const TERMINATING_SIGNALS: [i32; 4] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT];
 
 /// Tells a process to check its faults. It is ignored by default, so it cannot harm a process that does not expect it.
 pub(crate) const WAKE: Signal = Signal::SIGURG;
+
+/// The exit code that a shell reports for a process that SIGINT has killed.
+pub(crate) const CTRL_C_CODE: u8 = 130;
+
+static HAD_CTRL_C: AtomicBool = AtomicBool::new(false);
 
 /// The terminating signals to catch. An ignored SIGHUP stays ignored, so that `nohup` works.
 pub(crate) fn terminating_signals() -> impl Iterator<Item = i32> {
@@ -35,6 +42,20 @@ pub(crate) fn is_wake(origin: &Origin) -> bool {
 
 pub(crate) fn signal_own_process(signal: Signal) {
     let _ = kill(Pid::this(), signal);
+}
+
+/// Records a Ctrl-C for [`repeat_ctrl_c`]. A [`Signals`] queue does this by itself.
+pub(crate) fn note_ctrl_c() {
+    HAD_CTRL_C.store(true, Ordering::Relaxed);
+}
+
+/// Kills this process with SIGINT if the terminal has sent that signal, because a shell ends its loop or script only
+/// for a program that died of it. A SIGINT from another process does not count: that caller expects an exit code.
+pub(crate) fn repeat_ctrl_c() {
+    // The kernel ignores the signal for PID 1, and the emulation would then abort.
+    if HAD_CTRL_C.load(Ordering::Relaxed) && std::process::id() != 1 {
+        let _ = emulate_default_handler(SIGINT);
+    }
 }
 
 /// A queue of signals. If there are several queues, each receives every signal.
@@ -63,7 +84,11 @@ impl Signals {
 
     /// Removes and returns the queued signals.
     pub(crate) fn drain(&mut self) -> Vec<Origin> {
-        self.0.pending().collect()
+        let pending: Vec<_> = self.0.pending().collect();
+        if pending.iter().any(|origin| origin.signal == SIGINT && origin.cause == Cause::Kernel) {
+            note_ctrl_c();
+        }
+        pending
     }
 
     /// Drains the queue and returns whether it held a terminating signal.
@@ -87,5 +112,12 @@ impl Signals {
         // The expected error is EINTR, and callers check the queue in a loop.
         let _ = ppoll(&mut [PollFd::new(self.0.get_read().as_fd(), PollFlags::POLLIN)], timeout.map(Into::into), None);
         true
+    }
+}
+
+impl Drop for Signals {
+    /// A Ctrl-C may have ended the child before this process has read its own signal.
+    fn drop(&mut self) {
+        self.drain();
     }
 }

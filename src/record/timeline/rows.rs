@@ -36,7 +36,8 @@ pub(super) fn rows(story: &Story, end: f64) -> Vec<Row> {
         label: step.id.to_owned(),
         paint: if step.has_failed() { FAILED } else { STEP },
     };
-    let steps = Row { name: "steps".into(), items: story.steps.iter().map(step).collect(), ..Row::default() };
+    let foreground_steps = story.steps.iter().filter(|step| story.background_command(step).is_none());
+    let steps = Row { name: "steps".into(), items: foreground_steps.map(step).collect(), ..Row::default() };
     let nodes = story.nodes.iter().map(|node| Row {
         name: node.clone(),
         items: in_order(items_of_node(story, node, end)),
@@ -89,8 +90,12 @@ fn fault_item(fault: &FaultSpan, end: f64) -> Item {
 
 fn command_item(command: &CommandSpan) -> Item {
     let (mark, paint) = if command.has_failed { ("✗ ", FAILED) } else { ("", COMMAND) };
-    let label = truncate(&format!("{mark}{}", describe_command(command)), MAX_COMMAND_LABEL);
-    Item { from: command.begin, to: command.end, label, paint }
+    let text = if command.is_background {
+        format!("step {} ({}): {}", command.step, command.ending(), command.step_text)
+    } else {
+        describe_command(command)
+    };
+    Item { from: command.begin, to: command.end, label: truncate(&format!("{mark}{text}"), MAX_COMMAND_LABEL), paint }
 }
 
 fn in_order(mut items: Vec<Item>) -> Vec<Item> {
@@ -132,7 +137,8 @@ fn items_of_node(story: &Story, node: &str, end: f64) -> Vec<Item> {
             _ => {}
         }
     }
-    for command in story.commands.iter().filter(|command| command.node == Some(node) && !command.last_line.is_empty()) {
+    let foreground_commands = story.commands.iter().filter(|command| !command.is_background);
+    for command in foreground_commands.filter(|command| command.node == Some(node) && !command.last_line.is_empty()) {
         let label = truncate(&format!("step {} output: {}", command.step, command.last_line), MAX_LABEL);
         items.push(Item {
             from: command.begin,

@@ -81,14 +81,13 @@ fn assert_shows(texts: &[String], expected: &[&str]) {
 
 #[test]
 fn failed_command_is_drawn_with_its_exit_code_and_no_tick() {
-    for (exit, label) in [
-        (Some(9), "✗ exit code 9: ./check --all"),
-        (Some(0), "✗ exit code 0: ./check --all"),
-        (None, "✗ killed by playdead: ./check --all"),
-    ] {
-        for step in [command_step(exit, true, None), command_step(exit, false, Some("reason"))] {
+    for (exit, ending) in [(Some(9), "exit code 9"), (Some(0), "exit code 0"), (None, "killed by playdead")] {
+        for (step, label) in [
+            (command_step(exit, true, None), format!("✗ step 1 ({ending}): verify")),
+            (command_step(exit, false, Some("reason")), format!("✗ {ending}: ./check --all")),
+        ] {
             let texts = visible_texts(vec![step], RunResult::Unmet, &["step 1, verify: reason"]);
-            assert_shows(&texts, &["✗ FAILED: scenario", "step 1, verify: reason", label, "✗"]);
+            assert_shows(&texts, &["✗ FAILED: scenario", "step 1, verify: reason", &label, "✗"]);
             assert!(!texts.concat().contains('✓'), "{texts:#?}");
         }
     }
@@ -99,7 +98,7 @@ fn expected_exit_code_and_stopped_background_command_are_not_failures() {
     let steps =
         vec![command_step(Some(1), false, None), command_step(Some(1), true, None), command_step(None, true, None)];
     let texts = visible_texts(steps, RunResult::Passed, &[]);
-    assert_shows(&texts, &["✓ PASSED: scenario", "exit code 1: ./check --all"]);
+    assert_shows(&texts, &["✓ PASSED: scenario", "step 2 (exit code 1): verify", "step 3 (ran until the end): verify"]);
     assert!(!texts.concat().contains('✗'), "{texts:#?}");
 }
 
@@ -107,8 +106,8 @@ fn expected_exit_code_and_stopped_background_command_are_not_failures() {
 fn long_run_labels_and_lists_only_the_failed_command() {
     let steps = (1..=120).map(|number| command_step(Some(number), true, None)).collect();
     let texts = visible_texts(steps, RunResult::Unmet, &[&background_failure("11", "verify", "reason")]);
-    let commands: Vec<_> = texts.iter().filter(|text| text.contains("./check")).collect();
-    assert_eq!(commands, ["✗ exit code 11: ./check --all", "exit code 11: ./check --all"]);
+    let commands: Vec<_> = texts.iter().filter(|text| text.contains("exit code")).collect();
+    assert_eq!(commands, ["✗ step 11 (exit code 11): verify", "exit code 11: ./check --all"]);
 }
 
 #[test]

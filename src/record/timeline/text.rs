@@ -33,7 +33,7 @@ pub(super) fn failures(story: &Story) -> Vec<String> {
 
 /// The exit code comes first so that it survives truncation.
 pub(super) fn describe_command(command: &CommandSpan) -> String {
-    let exit = command.exit.map_or("killed by playdead".to_owned(), |code| format!("exit code {code}"));
+    let exit = command.ending();
     let node = command.node.map(|node| format!(" on {node}")).unwrap_or_default();
     let script = command.command.trim();
     // A storm puts `exec` before the user's command.

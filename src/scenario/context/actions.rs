@@ -12,6 +12,7 @@ use crate::cluster::{Commands, KubePod, Node, NodeLocation};
 use crate::error::Usage;
 use crate::lab;
 use crate::linux::container::Control;
+use crate::scenario::file::{Action, Inject, Names};
 
 impl ScenarioContext {
     /// Builds the script and environment for a step command that runs on `node`, or locally if that is `None`.
@@ -75,6 +76,34 @@ impl ScenarioContext {
         bail!("node {name} has no {verb} command; set nodes.{name}.commands.{verb}{file}")
     }
 
+    /// The nodes of a step that applies `verb`. As in `playdead lab`, `all` omits the lab nodes that it cannot change.
+    pub(in crate::scenario) fn nodes_to_change(&self, names: &Names, verb: Verb) -> Result<Vec<String>> {
+        let mut nodes = Vec::new();
+        for name in self.expand_all(names)? {
+            if !names.is_all() || self.may_change(&name, verb)? {
+                nodes.push(name);
+            }
+        }
+        Ok(nodes)
+    }
+
+    fn may_change(&self, name: &str, verb: Verb) -> Result<bool> {
+        let CleanupAction::Lab(lab_name, _) = self.action(name, verb)? else { return Ok(true) };
+        let node = lab::node(None, &lab_name)?;
+        Ok(lab::status(&node.lab)?.iter().any(|status| status.node == node && verb.would_change(status)))
+    }
+
+    /// Whether a command of the run can write to playdead's terminal. The output of a `run` step is captured instead.
+    pub(crate) fn has_visible_commands(&self) -> bool {
+        let is_visible = |action: &Action| match action {
+            Action::Run(run) => run.is_shown,
+            Action::Inject(Inject::Arguments(text)) => text.contains("--then"),
+            _ => false,
+        };
+        self.cluster.nodes().iter().any(|node| node.commands != Commands::default())
+            || self.plan.steps.iter().any(|planned| is_visible(&planned.step.action))
+    }
+
     /// A pod that its StatefulSet has not created cannot be stopped, and does not need to be for a restart.
     pub(in crate::scenario) fn without_absent_pods(&self, names: &[String]) -> Vec<String> {
         let is_absent = |name: &str| self.node(name).and_then(|node| node.pod.as_ref()).is_some_and(KubePod::is_absent);
@@ -91,14 +120,9 @@ impl ScenarioContext {
         for lab in labs {
             for status in lab::status(lab)? {
                 let Some(name) = names.get(&format!("{lab}/{}", status.node.name)) else { continue };
-                let etcd = status.etcd.as_ref();
-                let needed = [
-                    (status.plugged == Some(false), Verb::Plug),
-                    (etcd.is_some_and(|etcd| etcd.paused), Verb::Resume),
-                    (etcd.is_some_and(|etcd| etcd.pid.is_none()), Verb::Start),
-                ];
-                let needed = needed.into_iter().filter(|(is_needed, _)| *is_needed);
-                repairs.extend(needed.map(|(_, verb)| ((*name).clone(), verb)));
+                let needed =
+                    [Verb::Plug, Verb::Resume, Verb::Start].into_iter().filter(|verb| verb.would_change(&status));
+                repairs.extend(needed.map(|verb| ((*name).clone(), verb)));
             }
         }
         Ok(repairs)

@@ -45,9 +45,9 @@ impl ScenarioContext {
     ) -> Result<Prepared> {
         let (subject, flap) = match injection.clone() {
             StepRequest::Partition(request) => (Subject::Partition(request), None),
-            StepRequest::Fault(FaultStep { request, selectors, seed, flap, .. }) => {
-                require_target(&selectors)?;
-                (Subject::Fault { request, selectors, seed }, flap)
+            StepRequest::Fault(step) => {
+                let selectors = self.fault_selectors(&step)?;
+                (Subject::Fault { request: step.request, selectors, seed: step.seed }, step.flap)
             }
         };
         let local_only = matches!(injection.then(), Some(Then::Run(_))).then_some("--then");
@@ -58,11 +58,21 @@ impl ScenarioContext {
     }
 
     pub(super) fn fault_targets(&self, step: &FaultStep) -> Result<Targets> {
-        let targets = self.targets(&step.selectors)?;
+        let targets = self.targets(&self.fault_selectors(step)?)?;
         if matches!(step.then, Some(Then::Run(_))) {
             targets.require_local("--then")?;
         }
         Ok(targets)
+    }
+
+    /// Without a target, a fault is injected on the nodes that are its peers, as with `--nodes` on the command line.
+    fn fault_selectors(&self, step: &FaultStep) -> Result<Vec<TargetSelector>> {
+        let mut selectors = step.selectors.clone();
+        if selectors.is_empty() {
+            selectors = ops::peer_selectors(&self.cluster, &step.request.peers)?;
+        }
+        require_target(&selectors)?;
+        Ok(selectors)
     }
 
     pub(in crate::scenario) fn prepare_probe(&self, probe: &Probe) -> Result<(ProbeRequest, NetnsTarget)> {

@@ -25,7 +25,7 @@ pub(in crate::scenario) fn describe_action(action: &Action) -> String {
         Action::Restart(spec) => restart(spec),
         Action::Run(run) => {
             let rest = if run.background { " in the background" } else { "" };
-            format!("run{}{rest}: {}", on(run.node.as_ref()), first_line(&run.command))
+            format!("run{}{rest}: {}", on(run.node.as_ref()), first_line(run.without_exec()))
         }
         Action::Sleep(sleep) => format!("sleep {:?}", sleep.least),
         Action::Wait(what) => format!("wait for {}", condition(what)),
@@ -60,7 +60,12 @@ fn inject(inject: &Inject) -> String {
 
 pub(in crate::scenario) fn first_line(script: &str) -> String {
     let script = script.trim();
-    script.split_once('\n').map_or_else(|| script.to_owned(), |(first, _)| format!("{first} ..."))
+    match script.split_once('\n') {
+        None => script.to_owned(),
+        // As in `sh -c '`, with the script on the next lines.
+        Some((first, _)) if first.ends_with(" '") => format!("{first}...'"),
+        Some((first, _)) => format!("{first} ..."),
+    }
 }
 
 fn restart(spec: &Restart) -> String {

@@ -26,6 +26,13 @@ pub struct Plan {
     pub(crate) notes: Vec<String>,
 }
 
+impl Plan {
+    /// The numbers of the steps that only start a command.
+    pub(crate) fn background_steps(&self) -> BTreeSet<String> {
+        self.steps.iter().filter(|planned| planned.step.is_background()).map(|planned| planned.id.clone()).collect()
+    }
+}
+
 /// One step of a plan, with blocks expanded and random choices made.
 #[derive(Debug, Clone, PartialEq)]
 pub struct PlannedStep {

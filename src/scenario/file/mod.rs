@@ -16,6 +16,7 @@ use toml::Spanned;
 use super::request::StepRequest;
 use crate::cleanup::verb::Verb;
 use crate::cluster::{Aliases, Nodes};
+use crate::fault::EMPTY_ENTRY;
 use crate::fault::time::{self, in_json::Text};
 
 /// A scenario file.
@@ -81,6 +82,10 @@ pub(crate) struct Step {
 }
 
 impl Step {
+    pub(in crate::scenario) fn is_background(&self) -> bool {
+        matches!(&self.action, Action::Run(run) if run.background)
+    }
+
     pub(super) fn is_storm_fault(&self) -> bool {
         self.while_running && self.lasts.is_some()
     }
@@ -209,6 +214,11 @@ pub(crate) struct Run {
 }
 
 impl Run {
+    /// The command for messages. A storm puts `exec` before the user's command.
+    pub(in crate::scenario) fn without_exec(&self) -> &str {
+        self.command.strip_prefix("exec ").unwrap_or(&self.command)
+    }
+
     /// A command with the default settings, which must exit with 0.
     pub(super) fn new(command: String) -> Self {
         let (within, background, is_shown) = (None, false, false);
@@ -239,7 +249,7 @@ pub(crate) struct Branch {
 pub(crate) struct Pick {
     #[serde(rename = "as")]
     pub(crate) name: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "whole_values")]
     pub(crate) of: Names,
     /// Set by the plan if `of` is an alias. Chooses among its nodes at run time.
     #[serde(skip)]
@@ -306,7 +316,7 @@ impl Claim {
     }
 }
 
-/// Names of nodes or faults: one, or a list.
+/// Names of nodes or faults: one, several with commas as on the command line, or a list.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "OneOrMore")]
 pub(crate) struct Names(pub(crate) Vec<String>);
@@ -318,16 +328,29 @@ enum OneOrMore {
     More(Vec<String>),
 }
 
+impl OneOrMore {
+    fn into_list(self) -> Result<Vec<String>, &'static str> {
+        match self {
+            Self::One(value) => Ok(vec![value]),
+            Self::More(values) if values.is_empty() => Err(EMPTY),
+            Self::More(values) => Ok(values),
+        }
+    }
+}
+
 impl TryFrom<OneOrMore> for Names {
     type Error = &'static str;
 
     fn try_from(names: OneOrMore) -> Result<Self, &'static str> {
-        match names {
-            OneOrMore::One(name) => Ok(Self(vec![name])),
-            OneOrMore::More(names) if names.is_empty() => Err(EMPTY),
-            OneOrMore::More(names) => Ok(Self(names)),
-        }
+        let lists = names.into_list()?;
+        let names: Vec<_> = lists.iter().flat_map(|list| list.split(',')).map(|name| name.trim().to_owned()).collect();
+        if names.iter().any(String::is_empty) { Err(EMPTY_ENTRY) } else { Ok(Self(names)) }
     }
+}
+
+/// Deserializes the values of a `pick`, in which a comma is part of the value.
+fn whole_values<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Names, D::Error> {
+    OneOrMore::deserialize(deserializer)?.into_list().map(Names).map_err(D::Error::custom)
 }
 
 impl Names {

@@ -23,7 +23,7 @@ use crate::linux::thread::start_in;
 use crate::ops::{self, FaultLocation, HealRequest, SearchTargets, Targets};
 use crate::record::{Event, Record};
 use crate::recorded_run::faults::Faults;
-use crate::recorded_run::{Ended, Failure, Header, RunContext, begin, finish};
+use crate::recorded_run::{Ended, Failure, Header, RunContext, WorkFiles, begin, finish};
 
 /// Runs the plan, then heals and restores everything. Returns an error only if the run cannot start.
 pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel: &CancelToken) -> Result<Ended> {
@@ -41,11 +41,14 @@ pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel
     record.zero();
     let mut steps =
         Steps::new(Runner { context, record, cancel, faults, guard, step: String::new(), picked: BTreeMap::new() });
+    let mut work_files = WorkFiles::default();
     let (result, mut cleanup_errors) = thread::scope(|scope| {
         let healing = start_in(scope, || faults.heal_on_cancel(&finished));
         let watching = watch.map(|watch| start_in(scope, || watch.run(&finished)));
         let result = steps.run_all();
-        let cleanup = [faults.heal(|_| true), steps.end_background(), restore(context, record, guard, cancel)];
+        let mut cleanup = vec![faults.heal(|_| true), steps.end_background()];
+        work_files = WorkFiles::open(&context.work, &context.privilege, record);
+        cleanup.push(restore(context, record, guard, cancel));
         finished.cancel();
         let threads = [healing].into_iter().chain(watching);
         let threads = threads.map(|thread| thread?.join().unwrap_or_else(|_| Err(anyhow!("a thread panicked"))));
@@ -57,7 +60,7 @@ pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel
 
     steps.failures.extend(faults.failures(context.scenario.require_hits));
     let error = result.err().and_then(Failure::into_error);
-    Ok(finish(record, error, steps.failures, cleanup_errors, cancel))
+    Ok(finish(record, error, steps.failures, cleanup_errors, work_files, cancel))
 }
 
 fn header(context: &ScenarioContext) -> Header {

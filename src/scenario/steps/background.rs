@@ -10,8 +10,7 @@ use anyhow::Result;
 use super::POLL_INTERVAL;
 use super::command::StepCommand;
 use crate::record::background_failure;
-use crate::scenario::file::expand::PlannedStep;
-use crate::scenario::file::{Action, Run};
+use crate::scenario::file::Run;
 use crate::scenario::state::Runner;
 
 /// How long the end of a scenario waits for a command that has `exit` or that no foreground step follows.
@@ -24,18 +23,21 @@ pub(super) struct Background(Vec<BackgroundStep>);
 
 struct BackgroundStep {
     id: String,
+    /// The step's name, or else its command.
+    name: String,
     command: StepCommand,
     run: Run,
 }
 
 impl Background {
-    pub(super) fn start(&mut self, runner: &Runner, run: &Run) -> Result<()> {
+    pub(super) fn start(&mut self, runner: &Runner, run: &Run, name: Option<&str>) -> Result<()> {
         let mut command =
             StepCommand::start(runner.context, runner.guard, &run.command, run.node.as_deref(), run.is_shown)?;
         if let Some(time) = run.within {
             command.job.kill_after(time.0)?;
         }
-        self.0.push(BackgroundStep { id: runner.step.clone(), command, run: run.clone() });
+        let name = name.unwrap_or(run.without_exec()).to_owned();
+        self.0.push(BackgroundStep { id: runner.step.clone(), name, command, run: run.clone() });
         Ok(())
     }
 
@@ -53,7 +55,7 @@ impl Background {
     /// otherwise succeed only thanks to the clean-up.
     pub(super) fn wait_for_exits(&mut self, runner: &Runner) -> Result<()> {
         let plan = &runner.context.plan.steps;
-        let last_steps: Vec<_> = plan.iter().rev().take_while(|planned| is_background(planned)).collect();
+        let last_steps: Vec<_> = plan.iter().rev().take_while(|planned| planned.step.is_background()).collect();
 
         let mut awaited = Vec::new();
         for step in &mut self.0 {
@@ -85,7 +87,7 @@ impl Background {
             runner.record.set_step(Some(&step.id));
             step.command.record(&step.id, runner.record);
             if let Some(reason) = step.failure() {
-                failures.push(background_failure(&step.id, &step.run.command, &reason));
+                failures.push(background_failure(&step.id, &step.name, &reason));
             }
         }
         ended
@@ -121,8 +123,4 @@ impl BackgroundStep {
         }
         self.command.judge(&self.run).err()
     }
-}
-
-fn is_background(planned: &PlannedStep) -> bool {
-    matches!(&planned.step.action, Action::Run(run) if run.background)
 }

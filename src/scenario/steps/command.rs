@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+use super::stopwatch::Stopwatch;
 use crate::cleanup::guard::{CleanupAction, Guard};
 use crate::cleanup::job::Job;
 use crate::cleanup::step_processes::{self, Errors};
@@ -27,6 +28,8 @@ const MAX_SHOWN_CHARS: usize = 600;
 pub(super) struct StepCommand {
     command: String,
     node: Option<String>,
+    /// Declared before the job, so that it is dropped first.
+    stopwatch: Stopwatch,
     pub(super) job: Job,
     output: File,
 }
@@ -55,7 +58,8 @@ impl StepCommand {
                 None => shell.spawn(),
             }?)
         })?;
-        Ok(Self { command: command.to_owned(), node: node.map(str::to_owned), job, output })
+        let stopwatch = Stopwatch::start(job.session(), output.try_clone()?)?;
+        Ok(Self { command: command.to_owned(), node: node.map(str::to_owned), stopwatch, job, output })
     }
 
     pub(in crate::scenario) fn has_ended(&mut self) -> bool {
@@ -78,14 +82,21 @@ impl StepCommand {
     }
 
     pub(in crate::scenario) fn record(&self, step: &str, record: &Record) {
+        record.timed_output(step, &self.output, &self.stopwatch.samples());
         record.add(Event::Command {
             command: self.command.clone(),
             node: self.node.clone(),
             exit: self.job.exit,
-            took_ms: self.job.run_time().as_secs_f64() * 1e3,
+            took_ms: self.run_time().as_secs_f64() * 1e3,
             said: self.shown_line(),
             output: self.keep_output(step, record),
         });
+    }
+
+    /// The job learns of a background command's exit only when a later step asks.
+    fn run_time(&self) -> Duration {
+        let until_noticed = self.job.run_time();
+        self.stopwatch.exited().map_or(until_noticed, |exited| until_noticed.min(exited - self.job.started))
     }
 
     /// Checks the exit code and output against the expectations in `run`.

@@ -6,6 +6,7 @@ mod command;
 mod condition;
 mod pick;
 mod restart;
+mod stopwatch;
 mod storm_evidence;
 
 use std::time::{Duration, Instant};
@@ -147,6 +148,7 @@ impl<'a> Steps<'a> {
             Ok(Hold::UndoneLater)
         } else if self.is_obsolete(step) {
             self.storm.add_miss(Miss::CommandExitedDuring);
+            self.runner.record.add(Event::Note { text: "COMMAND has exited, so this fault ends early".into() });
             Ok(Hold::CutShort)
         } else {
             Ok(Hold::Complete)
@@ -229,7 +231,7 @@ impl<'a> Steps<'a> {
             }
             Action::Heal(names) => Ok(self.heal(names)?),
             Action::Do(verb, nodes) => {
-                let nodes = self.runner.context.expand_all(nodes)?;
+                let nodes = self.runner.context.nodes_to_change(nodes, *verb)?;
                 self.runner.act_on_nodes(&nodes, *verb)?;
                 if *verb == Verb::Kill && nodes.iter().any(|node| self.runner.is_pod(node)) {
                     let text = "Kubernetes replaces a killed pod at once; use `stop` to keep it down".into();
@@ -247,7 +249,7 @@ impl<'a> Steps<'a> {
                 Ok(())
             }
             Action::Restart(restart) => self.runner.restart(restart),
-            Action::Run(run) if run.background => Ok(self.background.start(&self.runner, run)?),
+            Action::Run(run) if run.background => Ok(self.background.start(&self.runner, run, step.name.as_deref())?),
             Action::Run(run) => self.runner.run(run),
             Action::Probe(probe) => self.runner.probe(probe)?.map(drop).map_err(Failure::Unmet),
             Action::Sleep(sleep) => {

@@ -3,4 +3,4 @@
 mod doctor;
 mod dry_run;
 
-testkit::shell_modules!(hung_tools, messages);
+testkit::shell_modules!(hung_tools, messages, terminal);

@@ -87,3 +87,80 @@ text = "".join(parse("o/timeline.svg").getroot().itertext())
 assert "]]></text>&amp; `a`" in text and "# ![x](http://h/x.png) <b>" in text, text
 EOF
 }
+
+test_the_work_directory_is_kept_only_after_a_failure_and_within_its_limits() {
+  cat >fill <<'END'
+cd "$PLAYDEAD_WORK"
+mkdir logs
+echo password=s3cret >logs/a
+echo hidden >logs/.a
+head -c 20M /dev/zero >large
+head -c 21M /dev/zero >larger
+ln -s /etc/shadow link
+ln -s /etc directory-link
+mkfifo fifo
+END
+  ends 0 record "run.command = 'sh fill'"
+  [ ! -e o/work ]
+
+  ends 3 record "run.command = 'sh fill'" "expect.command = 'false'"
+  [ "$(cd o/work && find . -not -type d | sort | xargs)" = './large ./logs/.a ./logs/a' ]
+  [ "$(cat o/work/logs/a)" = password=s3cret ]
+  says 'the record lacks these files of $PLAYDEAD_WORK: fifo,directory-link,link,larger;'
+
+  ends 3 record "run.command = 'cd \$PLAYDEAD_WORK; touch \$(seq 250); false'"
+  [ "$(find o/work -type f | wc -l)" = 200 ]
+}
+
+test_root_keeps_only_the_files_of_the_user_who_ran_the_commands() {
+  source "$TESTS/kit/src/sudo.sh"
+  sudoers 'tester ALL=(ALL) NOPASSWD: ALL'
+  cat - nodes.toml >scenario.toml <<'END'
+steps = [{ run.command = 'cd $PLAYDEAD_WORK; echo a >own; echo b >foreign; chown nobody foreign; false' }]
+END
+  ends 3 as_tester sudo "$PLAYDEAD" run scenario.toml --out o --privileged
+  [ "$(as_tester ls o/work | xargs)" = 'foreign own' ]
+
+  # Without --privileged, the command runs as the user, so root adds its own file from outside.
+  cat - nodes.toml >scenario.toml <<'END'
+steps = [{ run.command = 'echo $PLAYDEAD_WORK >where; cd $PLAYDEAD_WORK; echo a >own; until [ -e foreign ]; do sleep 0.1; done; false' }]
+END
+  (eventually test -s where && echo b >"$(cat where)/foreign") &
+  ends 3 as_tester sudo "$PLAYDEAD" run scenario.toml --out p
+  [ "$(as_tester ls p/work)" = own ]
+}
+
+test_output_lines_have_their_times_and_a_background_step_its_own_duration() {
+  ends 0 record \
+    "name = 'writer', run = { command = 'echo early; until [ -e go ]; do sleep 0.05; done; echo late', background = true }" \
+    "name = 'server', run = { command = 'echo up; sleep 600', node = 'n1', background = true }" \
+    "wait.command = 'sleep 1; touch go'" "sleep = '2s'" "run.command = 'true'"
+  says '1  writer: started' '2  server: started'
+
+  # The writer's second line and its exit belong between the `touch` and the end of the sleep.
+  begin_of() { jq "select(.event == \"begin\" and .step == \"$1\").ms / 1000" o/events.jsonl; }
+  time_of() { awk -v line="$1" '$3 == line { print $1 }' o/output/1.timed.txt; }
+  took=$(jq 'select(.event == "command" and .step == "1").took_ms / 1000' o/events.jsonl)
+  jq -ne "$(time_of early) < $(time_of late) and $(begin_of 3) + 0.99 <= $(time_of late) and $(time_of late) < $(begin_of 5)"
+  jq -ne "0.99 <= $took and $took < $(begin_of 5) - 0.5"
+  [ ! -e o/output/5.timed.txt ]
+
+  ends 0 cat o/summary.md
+  says "| $(printf %.2f "$took") s | writer | exit code 0; last output: late |" '| server | ran until the end; last output: up |'
+  [[ $said != *killed* ]]
+  grep -Eq '^\| 2 \|[^|]+\| ([3-9]|[0-9]{2,})\.[0-9]+ s \| server ' o/summary.md
+  [ "$(grep -c '<title>.*\(server\|output: up\)' o/timeline.svg)" = 1 ]
+  not grep -q '<title>2</title>' o/timeline.svg
+}
+
+test_a_fault_without_a_target_is_injected_on_its_peers() {
+  ping() { echo "expect = { command = 'ping -c1 -W1 10.0.0.$1', exit = $2 }"; }
+  ends 0 record 'fault = "dead-host n2 --name cut"' "$(ping 2 1)" "$(ping 1 0)" 'heal = "cut"' \
+    "wait.command = 'ping -c1 -W1 10.0.0.2'"
+  [ "$(jq -r 'select(.event == "fault").faults[].place' o/events.jsonl)" = n2 ]
+
+  ends 2 record 'fault = "dead-host n2 10.0.0.9"'
+  says 'only some of the peers are nodes'
+  ends 2 record 'fault = "dead-host 10.0.0.9"'
+  says 'the step needs a target'
+}

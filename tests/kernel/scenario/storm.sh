@@ -96,8 +96,10 @@ test_the_record_has_the_command_that_replays_the_storm() {
   ends 3 playdead storm --out first $random -- sh -c 'printf "%s|" "$@" >>words' sh "it's  a" '$HOME' $'x\ny' --out ''
   replay=$(head -1 first/events.jsonl | jq -r .replay)
   says "to replay this storm: $replay"
-  grep -qF "$replay" first/summary.md
-  grep -q '<property name="replay"' first/junit.xml
+  says $' \'x\ny\' '
+  [[ $(<first/summary.md) = *$'```sh\n'"$replay"$'\n```'* ]]
+  in_junit='import sys, xml.etree.ElementTree as x; print(x.parse(sys.argv[1]).find(".//*[@name=\"replay\"]").get("value"))'
+  [ "$(python3 -c "$in_junit" first/junit.xml)" = "$replay" ]
   mv words first-words
   ends 3 bash -c "${replay/ storm / storm --out second }"
   first_plan=$(plan first)

@@ -13,14 +13,13 @@ use super::run::dry_run::{self, Heading};
 use super::run::{cancel_on_signals, shell_command};
 use crate::cli::args::DrillArgs;
 use crate::cli::selection::Selection;
-use crate::cli::{child, out, privileges};
+use crate::cli::{child, logging, out, privileges};
 use crate::drill::{self, DRILL_NAME, Drill, DrillKind, Judge, Limits, Patterns, Service, Setup};
 use crate::error::Usage;
 use crate::inject::NetnsSelector;
 use crate::linux::process::privilege::sudo_user;
 use crate::ops::{self, Credentials, TargetSelector};
 use crate::record::{self, Event, Owner, Record, RunResult, Stamped};
-use crate::render;
 use crate::session::sudo;
 
 const DEFAULT_DELAY: Duration = Duration::from_millis(500);
@@ -72,7 +71,11 @@ pub(in crate::cli) fn run(selection: &Selection, args: &DrillArgs, json: bool) -
         out: args.out.as_deref(),
         limits_hangs: args.notice_within.is_some() || args.max_gap.is_some(),
     };
-    out::print(&if json { render::json(&report.document()) } else { report.text() })?;
+    if json {
+        out::print_json(&report.document())?;
+    } else {
+        out::print_verdicts(false, &report.text())?;
+    }
     ended.error.map_or(written, Err)?;
     Ok(if ended.outcome == RunResult::Passed { ExitCode::SUCCESS } else { ExitCode::from(3) })
 }
@@ -112,7 +115,9 @@ fn drill(selection: &Selection, args: &DrillArgs) -> Result<Drill> {
 /// streams get a line for each phase.
 fn progress() -> impl FnMut(&Stamped) + Send {
     let style = ProgressStyle::with_template("{spinner} {wide_msg} {elapsed}");
-    let bar = ProgressBar::new_spinner().with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
+    // Log lines would land behind the spinner's text.
+    let bar = if logging::is_enabled() { ProgressBar::hidden() } else { ProgressBar::new_spinner() };
+    let bar = bar.with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
     bar.enable_steady_tick(Duration::from_millis(100));
     let (mut titles, mut count, mut notes) = (BTreeMap::<_, String>::new(), 0, BTreeSet::new());
     move |Stamped { step, event, .. }| {

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
+use crate::cli::logging;
 use crate::mask::mask;
 use crate::record::{Event, FORMAT, RoundReport, RoundResult, RunResult, Stamped, line, truncate, wrapped};
 use crate::recorded_run::Ended;
@@ -97,9 +98,8 @@ impl Report<'_> {
 fn recovery_basis(rounds: &[&RoundReport]) -> Option<String> {
     let passed = rounds.iter().filter(|round| round.result == RoundResult::Passed);
     let count = passed.filter_map(|round| round.recovery_successes).min()?;
-    Some(format!(
-        "recovery was judged on as few as {count} successes in a row; increase --settle to catch rarer errors\n"
-    ))
+    let tip = if logging::is_enabled() { "; increase --settle to catch rarer errors" } else { "" };
+    Some(format!("recovery was judged on as few as {count} successes in a row{tip}\n"))
 }
 
 pub(super) fn result(round: &RoundReport) -> String {

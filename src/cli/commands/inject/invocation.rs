@@ -11,6 +11,7 @@ use anyhow::{Context, Result, bail};
 
 use super::dry_run;
 use super::held::HeldFault;
+use super::notes::NotePrinter;
 use crate::cli::args::CommitArgs;
 use crate::cli::child::Command;
 use crate::cli::{out, privileges, start_time};
@@ -34,6 +35,7 @@ pub(super) struct Invocation<'a> {
     /// A feature in use that rules out remote nodes.
     pub(super) local_only: Option<&'static str>,
     pub(super) json: bool,
+    pub(super) notes: NotePrinter,
 }
 
 impl<'a> Invocation<'a> {
@@ -53,7 +55,8 @@ impl<'a> Invocation<'a> {
         {
             command.move_into(&executor, target)?;
         }
-        Ok(Self { executor, injection, args, command, seed: None, then: None, local_only: None, json })
+        let notes = NotePrinter::new(command.is_some() && !args.dry_run);
+        Ok(Self { executor, injection, args, command, seed: None, then: None, local_only: None, json, notes })
     }
 
     pub(super) fn run(&self) -> Result<ExitCode> {
@@ -114,7 +117,7 @@ impl<'a> Invocation<'a> {
     fn prepare(&self) -> Result<Prepared> {
         let prepared = self.plan()?;
         if let Some(seed) = self.seed {
-            out::note(&format!("use --seed {seed} to repeat the same random choices"));
+            self.notes.seed(seed);
         }
         start_time::check(self.args.at)?;
         Ok(prepared)
@@ -154,7 +157,7 @@ impl<'a> Invocation<'a> {
 
         let notes = handle.notes();
         self.print(&self.announcement(&handle.injected(), &notes, end))?;
-        out::notes(&notes);
+        self.notes.at_injection(notes);
 
         match self.then {
             Some(then) => run_then(then, &self.executor, signals),
@@ -187,7 +190,7 @@ impl<'a> Invocation<'a> {
         healed.evidence.count_noticed_closes();
 
         out::notes(&Vec::from_iter(healed.evidence.describe_witnesses(&fault.name)));
-        out::notes(&healed.final_notes(&fault.name));
+        self.notes.at_end(healed.final_notes(&fault.name));
         self.print(&fault.final_report(&healed, self.injection.flap, self.json))?;
         if !healed.evidence.early_ends.is_empty() {
             out::warnings(&healed.evidence.problems(&fault.name));

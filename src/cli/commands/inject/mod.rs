@@ -3,6 +3,7 @@
 mod dry_run;
 mod held;
 mod invocation;
+mod notes;
 mod with_command;
 
 use std::process::ExitCode;

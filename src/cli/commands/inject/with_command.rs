@@ -13,7 +13,7 @@ use crate::cli::out;
 use crate::cli::privileges::is_other_namespace;
 use crate::error::{NOT_EXECUTABLE, NOT_FOUND};
 use crate::inject::{Cause, EarlyEnd, FaultEvidence, Verdict};
-use crate::linux::process::signals::{Signals, is_terminating, is_wake};
+use crate::linux::process::signals::{CTRL_C_CODE, Signals, is_terminating, is_wake};
 use crate::render::fault::HeldUntil;
 
 impl Invocation<'_> {
@@ -83,6 +83,9 @@ impl Invocation<'_> {
         if evidence.verdict() == Verdict::Untested && !matches!(code, NOT_EXECUTABLE | NOT_FOUND) {
             out::warnings(&evidence.explain(&fault.name));
             self.note_command_outside();
+        }
+        if !matches!(code, 0 | CTRL_C_CODE) || evidence.verdict() != Verdict::Tested {
+            self.notes.after_failure();
         }
         Ok(self.exit_code(code, &evidence))
     }

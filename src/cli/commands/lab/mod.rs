@@ -1,5 +1,6 @@
 //! `playdead lab`: hosts in namespaces on this machine, with real etcd on them.
 
+mod select;
 mod show;
 
 use std::io::ErrorKind;
@@ -11,7 +12,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 
+use crate::cleanup::verb::Verb;
 use crate::cli::args::{LabArgs, LabVerb, Nodes, UpArgs};
+use crate::cli::out;
 use crate::cluster;
 use crate::error::{Missing, NOT_EXECUTABLE, NOT_FOUND};
 use crate::lab::{self, DEFAULT_NAME, Layout, Node, Options};
@@ -32,13 +35,13 @@ pub(in crate::cli) fn run(args: &LabArgs, json: bool) -> Result<ExitCode> {
         LabVerb::Down { purge } => run_down(lab.unwrap_or(DEFAULT_NAME), *purge, json),
         LabVerb::Status => run_status(lab, json),
         LabVerb::Exec { node, command } => exec(&lab::node(lab, node)?, command),
-        LabVerb::Kill(nodes) => on_each(nodes, lab, json, "killed", &|node| lab::kill(node).map(Some)),
-        LabVerb::Stop(nodes) => on_each(nodes, lab, json, "stopped", &|node| lab::stop(node).map(Some)),
-        LabVerb::Start(nodes) => on_each(nodes, lab, json, "started", &|node| lab::start(node).map(Some)),
-        LabVerb::Pause(nodes) => on_each(nodes, lab, json, "paused", &|node| lab::pause(node).map(Some)),
-        LabVerb::Resume(nodes) => on_each(nodes, lab, json, "resumed", &|node| lab::resume(node).map(Some)),
-        LabVerb::Unplug(nodes) => on_each(nodes, lab, json, "unplugged", &|node| lab::unplug(node).map(|()| None)),
-        LabVerb::Plug(nodes) => on_each(nodes, lab, json, "plugged", &|node| lab::plug(node).map(|()| None)),
+        LabVerb::Kill(nodes) => on_each(nodes, lab, json, Verb::Kill, "killed"),
+        LabVerb::Stop(nodes) => on_each(nodes, lab, json, Verb::Stop, "stopped"),
+        LabVerb::Start(nodes) => on_each(nodes, lab, json, Verb::Start, "started"),
+        LabVerb::Pause(nodes) => on_each(nodes, lab, json, Verb::Pause, "paused"),
+        LabVerb::Resume(nodes) => on_each(nodes, lab, json, Verb::Resume, "resumed"),
+        LabVerb::Unplug(nodes) => on_each(nodes, lab, json, Verb::Unplug, "unplugged"),
+        LabVerb::Plug(nodes) => on_each(nodes, lab, json, Verb::Plug, "plugged"),
     }
 }
 
@@ -91,20 +94,18 @@ fn exec(node: &Node, command: &[String]) -> Result<ExitCode> {
         ErrorKind::NotFound => (NOT_FOUND, "command not found".to_owned()),
         _ => (NOT_EXECUTABLE, failed.to_string()),
     };
-    crate::cli::out::error(&format!("cannot run {program} on {}: {why}", node.name));
+    out::error(&format!("cannot run {program} on {}: {why}", node.name));
     Ok(ExitCode::from(code))
 }
 
 /// Acts on all nodes concurrently, so that a quorum is lost or regained at once. Continues after an error.
-fn on_each(
-    nodes: &Nodes,
-    lab: Option<&str>,
-    json: bool,
-    done: &str,
-    act: &(dyn Fn(&Node) -> Result<Option<u32>> + Sync),
-) -> Result<ExitCode> {
-    let nodes = nodes.nodes.iter().map(|name| lab::node(lab, name)).collect::<Result<Vec<_>>>()?;
-    let results = at_once(nodes.iter().map(|node| move || act(node)).collect());
+fn on_each(nodes: &Nodes, lab: Option<&str>, json: bool, verb: Verb, done: &str) -> Result<ExitCode> {
+    let nodes = select::nodes(&nodes.nodes, lab, verb)?;
+    if nodes.is_empty() {
+        out::note(&format!("there is no node to {}", verb.name()));
+    }
+
+    let results = at_once(nodes.iter().map(|node| move || verb.apply(node)).collect());
     let pids: Vec<_> =
         nodes.iter().zip(&results).filter_map(|(node, result)| Some((node, *result.as_ref().ok()?))).collect();
     let code = show::done(done, &pids).print(json)?;

@@ -1,6 +1,7 @@
 //! `playdead run` and `playdead storm`: run a scenario and report its progress.
 
 pub(super) mod dry_run;
+mod progress;
 mod replay;
 mod steps;
 
@@ -10,7 +11,6 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use indicatif::ProgressBar;
 use serde_json::json;
 
 use self::dry_run::Heading;
@@ -18,15 +18,15 @@ use self::steps::PARSER;
 use crate::cleanup::cancel::CancelToken;
 use crate::cleanup::restore;
 use crate::cli::args::{PlayArgs, RunArgs, StormArgs};
-use crate::cli::out;
 use crate::cli::selection::{Selection, find_nodes_file};
+use crate::cli::{logging, out};
 use crate::error::Usage;
 use crate::fault::Overrides;
 use crate::linux::process::privilege::{Privilege, sudo_user};
 use crate::linux::process::signals::{Signals, is_terminating};
 use crate::linux::thread::start;
 use crate::mask::mask;
-use crate::record::{Event, FORMAT, Owner, Record, RunResult, Stamped, plain};
+use crate::record::{Event, FORMAT, Owner, Record, RunResult, Stamped};
 use crate::recorded_run::{DryRun, Ended};
 use crate::render;
 use crate::scenario::{self, ScenarioContext, Storm};
@@ -89,7 +89,8 @@ fn run_plan(
         out::note(&format!("{}:{note}", file.display()));
     }
     out::notes(&context.notes);
-    if args.seed.or(context.scenario.seed).is_none() {
+    // The verdict has the seed too, but a long storm may be killed before that.
+    if args.seed.or(context.scenario.seed).is_none() && (storm.is_some() || logging::is_enabled()) {
         let seed = context.plan.seed;
         out::note(&format!("seed {seed}: use --seed {seed} to repeat this run"));
     }
@@ -102,11 +103,16 @@ fn run_plan(
     // With a COMMAND, stdout is reserved for its output.
     let has_command = storm.is_some_and(|storm| storm.command.is_some());
     let owner = sudo_user()?.map(|user| Owner { user: user.uid, group: user.gid });
-    let record = Record::open(args.out.as_deref(), owner, progress(has_command, json))?;
+    let record = Record::open(args.out.as_deref(), owner, progress::printer(&context, has_command, json))?;
     let ended = scenario::run(&context, &record, args.pcap, &cancel_on_signals()?)?;
     let written = record.finish();
     let events = record.events();
-    out::print_beside(has_command, &report(&context, args.out.as_deref(), &ended, &events, json))?;
+    let report = report(&context, args.out.as_deref(), &ended, &events, json);
+    if json {
+        out::print_beside(has_command, &report)?;
+    } else {
+        out::print_verdicts(has_command, &report)?;
+    }
     if let Some(error) = ended.error {
         return Err(error);
     }
@@ -144,35 +150,6 @@ pub(super) fn cancel_on_signals() -> Result<CancelToken> {
     Ok(cancel)
 }
 
-/// Returns an event handler that prints each finished step (except with `json`) and, on a terminal, shows a spinner for
-/// the current step.
-fn progress(has_command: bool, json: bool) -> impl FnMut(&Stamped) + Send {
-    let bar = ProgressBar::new_spinner();
-    bar.enable_steady_tick(Duration::from_millis(100));
-    let (mut text, mut count) = (String::new(), 0);
-    move |Stamped { step, event, .. }| {
-        let id = step.as_deref().unwrap_or_default();
-        match event {
-            Event::Start { plan, .. } => count = plan.len(),
-            Event::Begin { text: description, .. } => {
-                text.clone_from(description);
-                bar.set_message(plain(&format!("step {id} of {count}: {text}")));
-            }
-            Event::End { took_ms, failed } if !json => {
-                bar.set_message("waiting for the next step");
-                let result = failed.as_ref().map_or("ok".to_owned(), |reason| format!("FAILED: {reason}"));
-                let line = format!("{id:>5}  {text}: {result} [{:.2} s]\n", took_ms / 1e3);
-                // A closed output must not abort the scenario.
-                let _ = bar.suspend(|| out::print_beside(has_command, &line));
-            }
-            // With a COMMAND, the JSON document shares stderr with the notes.
-            Event::Note { text } if step.is_some() || !json => bar.suspend(|| out::note(text)),
-            Event::Finish { .. } => bar.finish_and_clear(),
-            _ => {}
-        }
-    }
-}
-
 /// Renders the final result: the failures and a verdict line, or a JSON document.
 fn report(context: &ScenarioContext, out: Option<&Path>, ended: &Ended, events: &[Stamped], json: bool) -> String {
     let took = events.last().map_or(0.0, |last| last.ms);
@@ -203,8 +180,14 @@ fn report(context: &ScenarioContext, out: Option<&Path>, ended: &Ended, events: 
     let record = out.map_or(String::new(), |directory| format!("; record saved in {}", directory.display()));
     let failed = failed.iter().map(|failed| format!("FAILED {failed}"));
     let verdict = format!("{name}: {} [{:.1} s, seed {seed}]{record}\n", ended.outcome.text(), took / 1e3);
-    let replay = context.replay.iter().map(|command| format!("to replay this storm: {command}"));
-    failed.chain(replay).chain([verdict]).collect::<Vec<_>>().join("\n")
+    let mut lines: Vec<_> = failed.collect();
+    if let Some(command) = &context.replay
+        && (ended.outcome != RunResult::Passed || logging::is_enabled())
+    {
+        lines.push(format!("to replay this storm: {command}"));
+    }
+    lines.push(verdict);
+    lines.join("\n")
 }
 
 fn print_plan(context: &ScenarioContext, listing: &DryRun, json: bool) -> Result<ExitCode> {

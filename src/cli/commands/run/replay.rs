@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use crate::linux::process::privilege::is_started_for_other_user;
 use crate::mask::mask;
 use crate::session::sudo::command_line;
+use crate::shell;
 
 /// This process's command line with the seed. It saves no record, because `--out` needs an empty directory.
 pub(super) fn command(seed: u64) -> String {
@@ -20,5 +21,5 @@ pub(super) fn command(seed: u64) -> String {
     }
     words.extend(["--seed".into(), seed.to_string().into()].into_iter().chain(given));
     // An option and its secret may be separate words.
-    mask(&command_line(&words))
+    mask(&command_line(&words, shell::quote_script))
 }

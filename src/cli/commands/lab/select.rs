@@ -1,0 +1,58 @@
+//! Finds the lab nodes that the arguments of an action such as `lab kill` stand for.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+
+use crate::cleanup::verb::Verb;
+use crate::cluster::{self, Aliases, Cluster, OtherNames, Role};
+use crate::lab::{self, Node};
+use crate::ops;
+
+/// Each name is a node, a role or `all`, with an optional `LAB/`. A node that is named twice is returned once.
+pub(super) fn nodes(names: &[String], default_lab: Option<&str>, verb: Verb) -> Result<Vec<Node>> {
+    let mut holders_by_lab = BTreeMap::new();
+    let mut selected = Vec::new();
+    for full_name in names {
+        let (given_lab, name) = split_lab(full_name);
+        let lab = given_lab.or(default_lab);
+
+        let found = if name == "all" {
+            all(&lab::choose(lab)?, verb)?
+        } else if Role::parse(name).is_some() {
+            let lab = lab::choose(lab)?;
+            if !holders_by_lab.contains_key(&lab) {
+                holders_by_lab.insert(lab.clone(), role_holders(&lab, names)?);
+            }
+            let holders = holders_by_lab[&lab].expand(name);
+            holders.iter().map(|holder| lab::node(Some(&lab), holder)).collect::<Result<_>>()?
+        } else {
+            vec![lab::node(default_lab, full_name)?]
+        };
+
+        for node in found {
+            if !selected.contains(&node) {
+                selected.push(node);
+            }
+        }
+    }
+    Ok(selected)
+}
+
+fn split_lab(name: &str) -> (Option<&str>, &str) {
+    name.split_once('/').map_or((None, name), |(lab, node)| (Some(lab), node))
+}
+
+/// The members that the action would change. `plug` also covers the other nodes, so that it undoes every `unplug`.
+fn all(lab: &str, verb: Verb) -> Result<Vec<Node>> {
+    let mut statuses = lab::status(lab)?;
+    statuses.retain(|status| verb.would_change(status) && (status.etcd.is_some() || verb == Verb::Plug));
+    Ok(statuses.into_iter().map(|status| status.node).collect())
+}
+
+/// Resolves all roles among the names at once, so that `leader` and `a-follower` cannot be the same member.
+fn role_holders(lab: &str, names: &[String]) -> Result<Aliases> {
+    let roles: Vec<_> = names.iter().filter_map(|name| Role::parse(split_lab(name).1)).collect();
+    let cluster = Cluster::new(cluster::lab_nodes(Some(lab))?, OtherNames::Rejected);
+    ops::holders(&cluster, &roles, fastrand::u64(..))
+}

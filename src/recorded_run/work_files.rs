@@ -44,13 +44,13 @@ impl WorkFiles {
         let Ok(root) = work.real_path() else { return files };
 
         let owner = privilege.user().map(|user| user.uid);
-        let mut room = MAX_BYTES;
+        let mut bytes_left = MAX_BYTES;
         for (length, path) in list_by_size(&root) {
             let name = path.strip_prefix(&root).unwrap_or(&path).to_string_lossy().into_owned();
-            let fits = files.kept.len() < MAX_FILES && length <= room;
+            let fits = files.kept.len() < MAX_FILES && length <= bytes_left;
             match open_owned(&path, owner) {
                 Ok(file) if fits => {
-                    room -= length;
+                    bytes_left -= length;
                     files.kept.push(WorkFile { name, file, length });
                 }
                 _ => files.left_out.push(name),

@@ -21,6 +21,7 @@ testkit::shell_modules!(
     configurations,
     drill,
     follower,
+    guide,
     known_bugs,
     pasted_input,
     slow,

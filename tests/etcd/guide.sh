@@ -1,0 +1,130 @@
+#!/usr/bin/env bash
+# Runs docs/guide.md as its reader does: in order, in one shell, as a user with sudo.
+# An `sh` block must succeed silently. In a `console` block, a command follows `$ ` and continues after a backslash. It
+# must print the lines below it, where `...` stands for any lines.
+
+source "$TESTS/kit/src/cluster.sh"
+source "$TESTS/kit/src/sudo.sh"
+
+GUIDE=$REPOSITORY/docs/guide.md
+# For each command: NNN.command and NNN.shown from the guide, and NNN.printed and NNN.code from the run.
+STEPS=/run/steps
+
+extract_steps() {
+  awk -v steps="$STEPS" '
+    function begin_step() { step = sprintf("%s/%03d", steps, ++count); printf "" >(step ".shown") }
+    function add_to_command(line) { print line >(step ".command"); is_continued = line ~ /\\$/ }
+
+    /^```/ { language = substr($0, 4); if (language == "sh") begin_step(); next }
+    language == "sh" && !/^sudo apt-get / { add_to_command($0) }
+    language != "console" { next }
+    /^\$ / { begin_step(); add_to_command(substr($0, 3)); next }
+    is_continued { add_to_command($0); next }
+    { print >(step ".shown") }
+  ' "$GUIDE"
+}
+
+run_steps() {
+  local command
+  for command in "$STEPS"/*.command; do
+    echo "source $command >${command%.*}.printed 2>&1; echo \$? >${command%.*}.code"
+  done >/run/reader.sh
+  # The clone may be in a home directory that `tester` cannot enter.
+  mkdir scripts
+  cp -r "$REPOSITORY/scripts/scenarios" scripts
+  rm /run/bin/playdead
+  cp "$PLAYDEAD" /run/bin/playdead
+  chown tester "$STEPS"
+  sudoers "Defaults secure_path=\"$PATH\"" 'tester ALL=(ALL) NOPASSWD: ALL'
+  TMPDIR=$PWD as_tester bash /run/reader.sh </dev/null
+}
+
+# Removes what varies between runs. A packet count of 0 stays, and so does curl's error code, but not its wording.
+without_measurements() {
+  sed -E '
+    s/^(curl: \([0-9]+\)).*/\1/
+    s/[0-9:]{8} etcd1/TIME etcd1/
+    s/[0-9.]+ m?s\b/TIME/g
+    s/\b[1-9][0-9]* (packets?|times|from)/SOME \1/g
+    s/SOME packets?/SOME packets/g
+    s/\b(process|term|seed|ack|id) [0-9]+/\1 N/g
+    s/(hit by [a-z]+) \(pid [0-9]+\)(, [a-z]+ \(pid [0-9]+\))*/\1/
+    s/related \([^)]*\)/related/
+    s/ +/ /g
+  '
+}
+
+# Any member can lead, and any member can serve the watch of client-failover.toml.
+without_chosen_members() {
+  sed -E '
+    s/the leader is etcd[1-3]/the leader is MEMBER/
+    s/ yes etcd[1-3] [0-9]+$/ yes MEMBER TERM/
+    s/(dies \(dead-[a-z]+) etcd[1-3]/\1 MEMBER/
+  '
+}
+
+# When the lock scenario ends, worker A may have time to complain that it is being stopped.
+without_cleanup_output() { sed -E 's/(ran until the end);.*/\1/; /^ TIME Error: exit status 1$/,$ { //!d }'; }
+
+# with_roles shown|printed: names each member by its side of the partition. The isolated one reports itself as the
+# leader until it steps down.
+with_roles() {
+  local isolated
+  isolated=$(sed -nE 's/^sides: (etcd[1-3]) .*/\1/p' "$STEPS"/*."$1")
+  sed -E "s/$isolated/ISOLATED/g; s/etcd[1-3]/OTHER/g; /^ISOLATED itself/ s/( ISOLATED)? [0-9]+$//"
+}
+
+# normalize STEP shown|printed
+normalize() {
+  local text
+  text=$(without_measurements <"$1.$2" | without_chosen_members | without_cleanup_output)
+  case $(cat "$1.command") in
+    'sudo playdead partition '*) with_roles "$2" <<<"$text" ;;
+    # The guide runs this during the partition. The order of the rows follows the names, not the roles.
+    'sudo playdead quorum') with_roles "$2" <<<"$text" | sort ;;
+    *) echo "$text" ;;
+  esac
+}
+
+# matches SHOWN PRINTED
+matches() {
+  local line pattern=
+  while IFS= read -r line; do
+    if [ "$line" = ... ]; then pattern+='(.*\n)*'; else pattern+="\\Q$line\\E\\n"; fi
+  done <<<"$1"
+  grep -Pzq "\\A$pattern\\z" <<<"$2"
+}
+
+# The exit code that goes with the output in the guide.
+expected_code() {
+  if grep -q '^FAILED' "$1.shown"; then
+    echo 3
+  else
+    grep -oP '^curl: \(\K[0-9]+' "$1.shown" || echo 0
+  fi
+}
+
+check_step() {
+  local step=$1 shown printed report
+  shown=$(normalize "$step" shown)
+  printed=$(normalize "$step" printed)
+  report=$(printf '$ %s\n' "$(cat "$step.command")" && cat "$step.printed")
+  [ "$(cat "$step.code")" = "$(expected_code "$step")" ] || fail "exit code $(cat "$step.code"): $report"
+  matches "$shown" "$printed" || fail "$report"$'\nThe guide shows:\n'"$(cat "$step.shown")"
+  # The lines that the guide leaves out must not alarm its reader either.
+  not grep -E 'warning|cannot|"level"' <<<"$printed" || fail "$report"
+}
+
+test_commands_print_what_the_guide_shows() {
+  local command
+  mkdir "$STEPS"
+  extract_steps
+  run_steps
+  for command in "$STEPS"/*.command; do check_step "${command%.*}"; done
+}
+
+test_the_readme_opens_with_lines_of_the_guide() {
+  awk '/^```text/ { is_inside = 1; next } is_inside && /^```/ { exit } is_inside && NF' "$REPOSITORY/README.md" >opening
+  grep -q dead-host opening
+  not grep -vxFf "$GUIDE" opening
+}

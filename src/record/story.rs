@@ -287,7 +287,8 @@ impl<'a> Story<'a> {
         let Some(command) = self.background_command(step) else { return step.observations() };
         let verdict = if command.has_failed { "FAILED: " } else { "" };
         let mut results = vec![format!("{verdict}{}", command.ending())];
-        if !command.last_line.is_empty() {
+        // The last line of a command that playdead has stopped is often its complaint about that.
+        if command.exit.is_some() && !command.last_line.is_empty() {
             results.push(format!("last output: {}", command.last_line));
         }
         results

@@ -64,7 +64,7 @@ without_chosen_members() {
 }
 
 # When the lock scenario ends, worker A may have time to complain that it is being stopped.
-without_cleanup_output() { sed -E 's/(ran until the end);.*/\1/; /^ TIME Error: exit status 1$/,$ { //!d }'; }
+without_cleanup_output() { sed -E '/^ TIME Error: exit status 1$/,$ { //!d }'; }
 
 # with_roles shown|printed: names each member by its side of the partition. The isolated one reports itself as the
 # leader until it steps down.

@@ -146,7 +146,7 @@ test_output_lines_have_their_times_and_a_background_step_its_own_duration() {
   [ ! -e o/output/5.timed.txt ]
 
   ends 0 cat o/summary.md
-  says "| $(printf %.2f "$took") s | writer | exit code 0; last output: late |" '| server | ran until the end; last output: up |'
+  says "| $(printf %.2f "$took") s | writer | exit code 0; last output: late |" '| server | ran until the end |'
   [[ $said != *killed* ]]
   grep -Eq '^\| 2 \|[^|]+\| ([3-9]|[0-9]{2,})\.[0-9]+ s \| server ' o/summary.md
   [ "$(grep -c '<title>.*\(server\|output: up\)' o/timeline.svg)" = 1 ]

@@ -260,7 +260,7 @@ pub(crate) fn invisible_character(text: &str) -> Option<String> {
             '\u{a0}' | '\u{2007}' | '\u{202f}' => ("a no-break space", "replace it with a normal space"),
             '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => ("an invisible character", "delete it"),
             _ if character.is_whitespace() && !character.is_ascii() => {
-                ("a special space", "replace it with a normal space")
+                ("a non-ASCII space", "replace it with a normal space")
             }
             _ => return None,
         };

@@ -138,7 +138,7 @@ impl Running {
                 forward_signal(pid, &origin, own_session);
             }
             if let Some(status) = child.try_wait()? {
-                // sudo has its own terminal for the command, so a Ctrl-C reaches only the command. sudo then dies of it.
+                // sudo gives the command its own terminal, so Ctrl-C reaches only the command. sudo then dies of it.
                 let is_sudo = child.id() != pid.as_raw().cast_unsigned();
                 if is_sudo && status.signal() == Some(SIGINT) && io::stdin().is_terminal() {
                     note_ctrl_c();

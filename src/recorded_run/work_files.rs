@@ -1,7 +1,7 @@
 //! Saves the files of `$PLAYDEAD_WORK` in the record of a run that did not pass.
 //!
 //! The clean-up removes that directory, and can itself fail the run. The files are therefore opened before it, and
-//! copied once the outcome is known. Root may be reading for another user, who must not get anything but their own files.
+//! copied once the outcome is known. Root may be reading for another user, who must get only their own files.
 
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
@@ -69,7 +69,8 @@ impl WorkFiles {
 
         if !self.left_out.is_empty() {
             let text = format!(
-                "the record lacks these files of ${}: {}; it keeps at most {MAX_FILES} regular files and {} MiB",
+                "some files in ${} were not saved: {}; a record keeps only regular files of the user who ran the \
+                 commands, up to {MAX_FILES} files and {} MiB in total",
                 WorkDirectory::VARIABLE,
                 short_list(&self.left_out),
                 MAX_BYTES >> 20

@@ -6,7 +6,7 @@ module: playdead
 short_description: Inject and heal network faults
 description:
   - Writes nftables rules on the managed host, so that peers look dead to it without being stopped.
-  - Options match the command-line flags. See C(playdead KIND --help) for details.
+  - Options match the command-line flags. See C(playdead help KIND) for details.
   - An empty list or string is an error. To leave an option unset, use C(default(omit)).
   - Check mode returns the rules without applying them, and C(--diff) shows them. With C(at), the kernel also validates them.
 requirements: [playdead on the managed host, root privileges (become)]

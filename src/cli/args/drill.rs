@@ -75,7 +75,7 @@ pub(crate) struct DrillArgs {
     /// adds up to 1s in which the host is dead.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub(crate) down: Duration,
-    /// Limit for the time to the first error.
+    /// Fail a round if the client's first error takes longer than this.
     ///
     /// A long-running client that sends requests must report a success or an error this often for as long as the fault
     /// lasts. The reader of a stream, such as a watch, may stay silent once it has reported an error or closed its
@@ -85,12 +85,12 @@ pub(crate) struct DrillArgs {
     /// The limit must not exceed --down. Without it, a round that hangs until the heal shows HUNG, but passes.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) notice_within: Option<Duration>,
-    /// Limit for the time from the heal to recovery.
+    /// Fail a round if recovery after the heal takes longer than this.
     ///
     /// It also applies to each stuck run, request or connection. Without this option, the limit is --timeout.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) recover_within: Option<Duration>,
-    /// Limit for the time between two successes, to require a failover.
+    /// Require a failover: longest allowed time between two successes.
     ///
     /// A round fails if its LONGEST GAP exceeds the limit, or if the client has no success under the fault. The client
     /// must also receive data from another server this often, or the round is UNTESTED. Add --allow-offline for a
@@ -100,7 +100,7 @@ pub(crate) struct DrillArgs {
     /// "ok, down throughout".
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) max_gap: Option<Duration>,
-    /// Limit for a stuck connection [default: --notice-within under the fault, --recover-within after it].
+    /// How long a connection may be stuck [default: --notice-within under the fault, --recover-within after it].
     ///
     /// Use this if a connection, such as a driver's monitor, may wait longer than the client's operations.
     ///
@@ -108,7 +108,7 @@ pub(crate) struct DrillArgs {
     /// or one of them exceeds the limit.
     #[arg(long, value_name = "DURATION", value_parser = duration, hide_short_help = true)]
     pub(crate) stuck_within: Option<Duration>,
-    /// Delay of slow in each direction [default: 500ms].
+    /// Delay in each direction for `--kinds slow` [default: 500ms].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) delay: Option<Duration>,
     /// Save a record of the run in this new or empty directory.
@@ -186,7 +186,7 @@ pub(crate) struct DrillArgs {
     #[arg(long, value_name = "ADDR[:PORT]", num_args = 1.., value_parser = ListParser(parse_peers))]
     #[arg(help_heading = FILTERS, hide_short_help = true)]
     except: Vec<List<PeerSpec>>,
-    /// Destination ports of the process's outgoing connections, for dead-process and hung-process.
+    /// Ports that the server connects to, if playdead cannot detect them (dead-process and hung-process).
     #[arg(long, value_name = "PORT", num_args = 1.., value_parser = ListParser(parse_list::<Ports>))]
     #[arg(help_heading = FILTERS, hide_short_help = true)]
     connects_to: Option<Vec<List<Ports>>>,

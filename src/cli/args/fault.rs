@@ -115,7 +115,7 @@ pub(crate) struct FaultArgs {
     #[arg(long, value_enum, ignore_case = true, default_value = "all")]
     #[arg(help_heading = FILTERS, hide_short_help = true, value_name = "WHICH")]
     pub(crate) connections: Connections,
-    /// Destination ports of the process's outgoing connections.
+    /// Ports that the process connects to, if playdead cannot detect them.
     ///
     /// playdead identifies a server in the target by its cgroup, and moves it to its own for the fault if needed. This
     /// option matters only for a server that playdead cannot move or that is outside the target.
@@ -246,7 +246,7 @@ pub(crate) struct CommitArgs {
     /// Random seed, for reproducing an earlier run.
     ///
     /// Applies to --jitter, `lossy --per-connection`, `partition --split` and `a-follower`. By default,
-    /// playdead picks a seed and prints it.
+    /// playdead picks a seed and prints it; with COMMAND, only after a failure or with -v.
     #[arg(long, value_name = "N", overrides_with = "seed", help_heading = ADVANCED, hide_short_help = true)]
     pub(crate) seed: Option<u64>,
     /// The seed to use without `--seed`.
@@ -360,7 +360,7 @@ pub(crate) struct FlapArgs {
 // The command to run while a fault is active.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct CommandArgs {
-    /// Runs here, not in a --container (see --inside); its exit ends the fault.
+    /// Command whose exit ends the fault. Runs here, not in a --container (see --inside).
     ///
     /// By default, COMMAND runs in the network namespace where playdead was started. playdead passes on its exit code
     /// and prints its own output to stderr.
@@ -380,7 +380,7 @@ pub(crate) struct CommandArgs {
     /// Start playdead with sudo to use this option. To run COMMAND in the target, use --inside instead.
     #[arg(long, requires = "command", conflicts_with = "user", help_heading = ADVANCED, hide_short_help = true)]
     pub(crate) privileged: bool,
-    /// Exit with 3 if the fault had no hits or leaked.
+    /// Exit with 3 if the fault affected no program or leaked traffic.
     ///
     /// This catches tests that pass without contacting the peer. Matched packets are hits only if a program caused or
     /// noticed them (see docs/faults.md). Other programs count too, unless you add --scope. A leak is traffic that
@@ -433,10 +433,9 @@ pub(crate) struct DeadProcessArgs {
 #[derive(Debug, Clone, Args)]
 #[command(mut_arg("connections", |arg| arg.hide(true)))]
 pub(crate) struct HushArgs {
-    /// Shell command that stops the process.
+    /// Shell command that stops the process once the fault is active.
     ///
-    /// It runs with `sh -c` as soon as the fault is active: as you, or as root with a sudo prefix. If it fails, the
-    /// fault is healed.
+    /// It runs with `sh -c`: as you, or as root with a sudo prefix. If it fails, the fault is healed.
     #[arg(long, value_name = "COMMAND", conflicts_with = "up")]
     pub(crate) then: Option<OsString>,
     #[command(flatten)]
@@ -445,7 +444,7 @@ pub(crate) struct HushArgs {
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HungProcessArgs {
-    /// Listen backlog of the simulated process.
+    /// Listen backlog; when it is full, new connections time out.
     ///
     /// Each address and port accepts N + 1 connections and drops further SYNs. The default is the remaining backlog of
     /// the listening socket if it is in the target namespace, and 4096 otherwise.

@@ -138,8 +138,10 @@ pub(crate) struct UpArgs {
 pub(crate) struct Nodes {
     /// Nodes, separated by spaces or commas: etcd1, leader, a-follower, followers or all.
     ///
-    /// `all` means every member that the action can change, and for plug also the other nodes. Use LAB/NODE to select a
-    /// lab. Several nodes are handled in parallel.
+    /// `all` means the etcd members that the action would change, so `lab start all` starts those that are not running.
+    /// `lab plug all` also reconnects other nodes, such as agent.
+    ///
+    /// Use LAB/NODE to select a lab. Several nodes are handled in parallel.
     #[arg(required = true, value_name = "NODE", value_delimiter = ',', value_parser = super::list::name)]
     pub(crate) nodes: Vec<String>,
 }

@@ -8,7 +8,7 @@ use clap::{Arg, Command};
 /// A long help with more lines than this is replaced by [`summarized`].
 pub(super) const MAX_LINES: usize = 100;
 
-/// The subcommand with a short help that has the whole description and every option. `path` is such as `lab up`.
+/// Extends the subcommand's short help to its whole description and every option. `path` is its name, e.g. `lab up`.
 pub(super) fn summarized(subcommand: Command, path: &str) -> Command {
     let about = subcommand.get_long_about().or(subcommand.get_about()).cloned().unwrap_or_default();
     let examples = subcommand.get_after_long_help().or(subcommand.get_after_help()).cloned().unwrap_or_default();

@@ -1,4 +1,5 @@
-//! Command-line arguments. The first paragraph of a doc comment is the `-h` text, and `--help` adds the rest.
+//! Command-line arguments. The first paragraph of an option's doc comment must stand alone, because `-h` and a
+//! summarized `--help` omit the rest. Only `playdead help SUBCOMMAND` and the man pages always show it.
 //!
 //! To start faster, clap builds only the arguments of the chosen subcommand. A doc comment on an `Args` struct would
 //! then replace the subcommand's description, so those structs have plain comments.
@@ -92,7 +93,7 @@ pub(crate) struct Cli {
     /// Print the result as JSON.
     #[arg(long, global = true, display_order = 900)]
     pub(crate) json: bool,
-    /// Show tips, and log lookups, health checks, steps and commits.
+    /// Print tips and details, and log each action to stderr.
     #[arg(short, long, global = true, display_order = 901)]
     pub(crate) verbose: bool,
 
@@ -319,8 +320,8 @@ Examples:
     /// Inject random faults while a command runs.
     ///
     /// Faults are injected one at a time. Each affects one cluster member or partitions the cluster. A quiet period at
-    /// the end lets COMMAND verify its results. The record has the command that repeats the storm with the same
-    /// planned faults, and playdead prints it if the storm does not pass.
+    /// the end lets COMMAND verify its results. If the storm does not pass, playdead prints a command that replays
+    /// the same planned faults. A record saved with --out always has that command.
     ///
     /// If no service of a Compose project has a health check, the storm affects all running services.
     #[command(after_help = "Examples:

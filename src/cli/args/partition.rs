@@ -36,15 +36,15 @@ pub(crate) struct PartitionArgs {
     /// both sides.
     #[arg(long, value_name = "NODE")]
     pub(crate) isolate: Option<String>,
-    /// Split at random.
+    /// Split the members into random groups of this shape.
     ///
     /// Voters are assigned to groups at random, and non-voters join the first group. With `majority` and `halves`,
     /// Patroni's store and Sentinel's Redis servers join the larger group.
     #[arg(long, value_enum, ignore_case = true, value_name = "HOW")]
     pub(crate) split: Option<Split>,
-    /// Block one direction only.
+    /// Block only the packets from later groups to earlier groups.
     ///
-    /// Packets from later groups to earlier groups are dropped. With --isolate, the node can send but not receive.
+    /// With --isolate, the node can send but not receive.
     #[arg(long)]
     pub(crate) one_way: bool,
     /// Node on this host for --inside. It need not be in a group.

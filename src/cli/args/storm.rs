@@ -45,7 +45,7 @@ pub(crate) struct StormArgs {
     /// storm fails.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
     pub(crate) quiet_end: Duration,
-    /// Exit with 3 if a network fault had no hits or leaked.
+    /// Exit with 3 if a network fault affected no program or leaked.
     ///
     /// Hits are the traffic of programs, including the members' heartbeats (see docs/faults.md). A leak is traffic that
     /// passed despite the fault. A fault that ended early also fails. The kinds kill and pause are not checked. In a

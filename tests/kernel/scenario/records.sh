@@ -106,7 +106,7 @@ END
   ends 3 record "run.command = 'sh fill'" "expect.command = 'false'"
   [ "$(cd o/work && find . -not -type d | sort | xargs)" = './large ./logs/.a ./logs/a' ]
   [ "$(cat o/work/logs/a)" = password=s3cret ]
-  says 'the record lacks these files of $PLAYDEAD_WORK: fifo,directory-link,link,larger;'
+  says 'some files in $PLAYDEAD_WORK were not saved: fifo,directory-link,link,larger;'
 
   ends 3 record "run.command = 'cd \$PLAYDEAD_WORK; touch \$(seq 250); false'"
   [ "$(find o/work -type f | wc -l)" = 200 ]

@@ -14,7 +14,7 @@ pub(crate) fn quote(word: impl AsRef<OsStr>) -> String {
         // zsh expands a leading `=`.
         Some(text) if !text.is_empty() && !text.starts_with('=') && text.chars().all(is_bare) => text.into(),
         // Each pass separates every second pair of spaces.
-        Some(text) => format!("'{}'", text.replace('\'', r"'\''").replace("  ", " '' ").replace("  ", " '' ")),
+        Some(text) => single_quoted(text).replace("  ", " '' ").replace("  ", " '' "),
         None => escape(word.as_encoded_bytes()),
     }
 }
@@ -23,9 +23,14 @@ pub(crate) fn quote(word: impl AsRef<OsStr>) -> String {
 pub(crate) fn quote_script(word: &OsStr) -> String {
     let is_script = |text: &&str| text.contains('\n') && text.chars().all(|c| c == '\n' || is_printable(c));
     match word.to_str().filter(is_script) {
-        Some(script) => format!("'{}'", script.replace('\'', r"'\''")),
+        Some(script) => single_quoted(script),
         None => quote(word),
     }
+}
+
+/// Quotes any text for any shell, and keeps its whitespace and control characters as they are.
+pub(crate) fn single_quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 fn is_printable(c: char) -> bool {

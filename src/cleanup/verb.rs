@@ -53,17 +53,17 @@ impl Verb {
         }
     }
 
-    /// Whether the action is possible for a lab node in this state, and has an effect.
-    pub(crate) fn would_change(self, status: &NodeStatus) -> bool {
-        let is_running = status.etcd.as_ref().is_some_and(|etcd| etcd.pid.is_some());
-        let is_paused = status.etcd.as_ref().is_some_and(|etcd| etcd.paused);
+    /// Whether this action undoes a failure that the lab node has.
+    pub(crate) fn repairs(self, status: &NodeStatus) -> bool {
         match self {
-            Self::Kill | Self::Stop => is_running,
-            Self::Start => status.etcd.is_some() && !is_running,
-            Self::Pause => is_running && !is_paused,
-            Self::Resume => is_paused,
-            Self::Unplug => status.plugged == Some(true),
+            Self::Start => status.etcd.as_ref().is_some_and(|etcd| etcd.pid.is_none()),
+            Self::Resume => status.etcd.as_ref().is_some_and(|etcd| etcd.paused),
             Self::Plug => status.plugged == Some(false),
+            Self::Kill | Self::Stop | Self::Pause | Self::Unplug => false,
         }
+    }
+
+    pub(crate) fn is_failure(self) -> bool {
+        self.undone_by().is_some()
     }
 }

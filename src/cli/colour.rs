@@ -30,7 +30,7 @@ const VERDICTS: [(&str, AnsiColor); 15] = [
 
 /// What separates a verdict from the text before it.
 const BEFORE_VERDICT: [&str; 3] = ["\n", "  ", ": "];
-/// What separates a verdict in lower case from the text after it.
+/// What separates a verdict from the text after it. In upper case, a space is enough.
 const AFTER_VERDICT: [&str; 6] = ["\n", "  ", ":", ",", ";", " ["];
 
 /// Whether the stream is a terminal that shows colours, and `NO_COLOR` is not set.
@@ -60,7 +60,8 @@ fn verdict_at(text: &str, start: usize) -> Option<(&'static str, AnsiColor)> {
     let (verdict, colour) = VERDICTS.into_iter().find(|(verdict, _)| rest.starts_with(verdict))?;
     let after = &rest[verdict.len()..];
     let stands_alone = after.is_empty() || AFTER_VERDICT.iter().any(|separator| after.starts_with(separator));
-    (stands_alone || verdict.starts_with(char::is_uppercase)).then_some((verdict, colour))
+    let starts_sentence = verdict.starts_with(char::is_uppercase) && after.starts_with(' ');
+    (stands_alone || starts_sentence).then_some((verdict, colour))
 }
 
 #[cfg(test)]
@@ -76,6 +77,7 @@ mod tests {
             ),
             ("no fault  none  ok, failover", "no fault  none  <32>ok<0>, failover"),
             ("FAILED step 2: no quorum\né: passed [1 s]", "<31>FAILED<0> step 2: no quorum\né: <32>passed<0> [1 s]"),
+            ("FAILED_TESTS: HUNGRY", "FAILED_TESTS: HUNGRY"),
             ("hush: NOT as expected\n", "hush: <31>NOT as expected<0>\n"),
             ("playdead: unknown node \"yes\"", "playdead: unknown node \"yes\""),
         ] {

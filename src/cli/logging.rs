@@ -33,6 +33,6 @@ pub(super) fn enable() {
     }
 }
 
-pub(super) fn is_enabled() -> bool {
+pub(super) fn is_verbose() -> bool {
     log::max_level() >= LevelFilter::Debug
 }

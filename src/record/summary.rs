@@ -34,7 +34,7 @@ pub(super) fn summary(story: &Story) -> String {
     let head = "| name | nodes | fault | start | duration | packets matched (all namespaces) |\n\
                 | --- | --- | --- | ---: | ---: | --- |";
     text.push_str(&table("## Faults\n\n", head, faults(story)));
-    text.push_str(&table("## Leaders\n\n", "| since | leader | term |\n| ---: | --- | ---: |", leaders(story)));
+    text.push_str(&table("## Leaders\n\n", "| elected at | leader | term |\n| ---: | --- | ---: |", leaders(story)));
     let head = "| member | checked from | with quorum | live, no quorum seen | silent | unknown |\n\
                 | --- | --- | ---: | ---: | ---: | ---: |";
     text + &table(&format!("## Members\n\nFrom {}.\n\n", story.evidence_text()), head, members(story))

@@ -112,7 +112,7 @@ check_step() {
   [ "$(cat "$step.code")" = "$(expected_code "$step")" ] || fail "exit code $(cat "$step.code"): $report"
   matches "$shown" "$printed" || fail "$report"$'\nThe guide shows:\n'"$(cat "$step.shown")"
   # The lines that the guide leaves out must not alarm its reader either.
-  not grep -E 'warning|cannot|"level"' <<<"$printed" || fail "$report"
+  not grep -E 'warning|cannot|"level"' "$step.printed" || fail "$report"
 }
 
 test_commands_print_what_the_guide_shows() {

@@ -45,6 +45,15 @@ test_actions_take_lists_roles_and_all_as_a_scenario_does() {
   [ "$(states)" = 'dead runs dead' ]
   ends 0 playdead lab start etcd1,etcd3
 
+  # A member that has crashed by itself must not go unnoticed.
+  ends 0 playdead lab kill etcd2
+  ends 1 playdead lab kill all
+  says 'etcd is not running on etcd2'
+  ends 0 playdead lab start all
+  echo 'steps = [{ kill = "etcd2" }, { kill = "all" }]' >twice.toml
+  ends 1 playdead run twice.toml
+  says 'etcd is not running on etcd2'
+
   ends 0 playdead lab unplug agent,etcd2
   ends 0 playdead lab plug all
   [ "$said" = $'plugged lab/agent\nplugged lab/etcd2' ]

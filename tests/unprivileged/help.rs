@@ -105,9 +105,10 @@ fn long_help_summarizes_what_the_help_subcommand_has_in_full() {
         assert!(help.lines().count() <= MAX_LONG_LINES, "{path} --help is too long:\n{help}");
         let details = stdout(&format!("help {path}"));
         assert_eq!(listed_options(&help), listed_options(&details), "{path}");
-        assert!(help == details || help.contains(&format!("`playdead help {path}`")), "{help}");
+        assert!(path.is_empty() || help.contains(&format!("`playdead help {path}`")), "{help}");
     }
     assert!(stdout("dead-host --help").contains("etcd://HOST:PORT"));
+    assert_eq!(stdout("help flap lossy"), stdout("help lossy"));
 }
 
 #[test]

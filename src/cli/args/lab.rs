@@ -138,8 +138,8 @@ pub(crate) struct UpArgs {
 pub(crate) struct Nodes {
     /// Nodes, separated by spaces or commas: etcd1, leader, a-follower, followers or all.
     ///
-    /// `all` means the etcd members that the action would change, so `lab start all` starts those that are not running.
-    /// `lab plug all` also reconnects other nodes, such as agent.
+    /// `all` means every etcd member. For start, resume and plug, it means every node that needs the action, so
+    /// `lab start all` starts the members that are not running.
     ///
     /// Use LAB/NODE to select a lab. Several nodes are handled in parallel.
     #[arg(required = true, value_name = "NODE", value_delimiter = ',', value_parser = super::list::name)]

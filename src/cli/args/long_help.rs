@@ -5,9 +5,6 @@
 use clap::builder::Resettable;
 use clap::{Arg, Command};
 
-/// A long help with more lines than this is replaced by [`summarized`].
-pub(super) const MAX_LINES: usize = 100;
-
 /// Extends the subcommand's short help to its whole description and every option. `path` is its name, e.g. `lab up`.
 pub(super) fn summarized(subcommand: Command, path: &str) -> Command {
     let about = subcommand.get_long_about().or(subcommand.get_about()).cloned().unwrap_or_default();

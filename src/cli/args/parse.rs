@@ -5,7 +5,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{Command, CommandFactory, FromArgMatches};
+use clap::{Arg, Command, CommandFactory, FromArgMatches};
 
 use super::groups::with_grouped_help;
 use super::suggest::Mistake;
@@ -27,8 +27,12 @@ pub(in crate::cli) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Re
 }
 
 /// Moves the subcommand ahead of any options that precede it, where clap would reject them. Also rewrites `flap KIND`
-/// as `KIND --flap`.
+/// as `KIND --flap`, and `help flap KIND` as `help KIND`.
 fn move_subcommand_first(mut args: Vec<OsString>) -> Vec<OsString> {
+    if matches!(&args[..], [_, help, flap, _] if help == "help" && flap == "flap") {
+        args.remove(2);
+    }
+
     let mut command = 1;
     while let Some(arg) = args.get(command).and_then(|arg| arg.to_str()) {
         let (name, has_value) = arg.split_once('=').map_or((arg, false), |(name, _)| (name, true));
@@ -79,14 +83,13 @@ pub(in crate::cli) fn wrong_usage(error: &clap::Error) -> ExitCode {
 }
 
 fn print_help(help: &clap::Error, arguments: &[OsString]) -> std::io::Result<()> {
-    let asks_for_long_help = arguments.iter().any(|argument| argument == "--help");
-    if !asks_for_long_help || help.to_string().lines().count() <= long_help::MAX_LINES {
-        return help.print();
-    }
-
     // clap would stop at the option again.
     let others: Vec<_> = arguments.iter().filter(|argument| *argument != "--help").cloned().collect();
     let Recognized { subcommand, path, .. } = Recognized::new(&others);
+    let is_long_help = help.kind() == ErrorKind::DisplayHelp && others.len() < arguments.len();
+    if !is_long_help || path.len() == 1 {
+        return help.print();
+    }
     long_help::summarized(subcommand, &path[1..].join(" ")).print_help()
 }
 
@@ -119,6 +122,12 @@ impl Recognized {
         Self { subcommand: subcommand.unwrap_or(&root).clone(), path, arguments }
     }
 
+    /// Whether the error names a positional argument, such as PEER, and not only an option.
+    fn is_about_positional(&self, message: &str) -> bool {
+        let mut names = self.subcommand.get_positionals().filter_map(Arg::get_value_names).flatten();
+        names.any(|name| message.contains(name.as_str()))
+    }
+
     fn stray_program(&self) -> Option<String> {
         separator::stray_program(&self.subcommand, self.arguments.get(self.path.len()..)?)
     }
@@ -147,11 +156,16 @@ impl InvalidLine {
         let words: Vec<_> = recognized.arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();
         let mistake = Mistake { error, command: &recognized.subcommand, arguments: &words, is_step };
         let suggestion = mistake.suggestion();
-        let lacks_separator = mistake.may_lack_separator(suggestion.is_some())
-            || (suggestion.is_none() && !is_step && recognized.stray_program().is_some());
+        let message = one_line(error);
+        let invisible = words.iter().take_while(|word| *word != "--").find_map(|word| invisible_character(word));
 
-        let mut parts = vec![one_line(error)];
-        parts.extend(words.iter().take_while(|word| *word != "--").find_map(|word| invisible_character(word)));
+        let has_stray_program =
+            !is_step && recognized.is_about_positional(&message) && recognized.stray_program().is_some();
+        let lacks_separator =
+            invisible.is_none() && (has_stray_program || mistake.may_lack_separator(suggestion.is_some()));
+
+        let mut parts = vec![message];
+        parts.extend(invisible);
         parts.extend(suggestion);
         if lacks_separator {
             parts.push(separator::ADVICE.into());

@@ -54,7 +54,7 @@ pub(in crate::cli) fn run(name: &str, json: bool) -> Result<ExitCode> {
     if json {
         out::print_json(&topic.document())?;
     } else {
-        let rules = if logging::is_enabled() { topic.rules() } else { "\nAdd -v to see example rules.\n".into() };
+        let rules = if logging::is_verbose() { topic.rules() } else { "\nAdd -v to see example rules.\n".into() };
         out::print(&(topic.page() + &rules))?;
     }
     Ok(ExitCode::SUCCESS)

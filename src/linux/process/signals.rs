@@ -2,7 +2,7 @@
 
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -25,7 +25,8 @@ pub(crate) const WAKE: Signal = Signal::SIGURG;
 /// The exit code that a shell reports for a process that SIGINT has killed.
 pub(crate) const CTRL_C_CODE: u8 = 130;
 
-static HAD_CTRL_C: AtomicBool = AtomicBool::new(false);
+/// Whether the first SIGINT came from the terminal.
+static IS_CTRL_C: OnceLock<bool> = OnceLock::new();
 
 /// The terminating signals to catch. An ignored SIGHUP stays ignored, so that `nohup` works.
 pub(crate) fn terminating_signals() -> impl Iterator<Item = i32> {
@@ -44,16 +45,16 @@ pub(crate) fn signal_own_process(signal: Signal) {
     let _ = kill(Pid::this(), signal);
 }
 
-/// Records a Ctrl-C for [`repeat_ctrl_c`]. A [`Signals`] queue does this by itself.
+/// Records a Ctrl-C that has reached only a child, unless this process has had a SIGINT of its own.
 pub(crate) fn note_ctrl_c() {
-    HAD_CTRL_C.store(true, Ordering::Relaxed);
+    let _ = IS_CTRL_C.set(true);
 }
 
 /// Kills this process with SIGINT if the terminal has sent that signal, because a shell ends its loop or script only
 /// for a program that died of it. A SIGINT from another process does not count: that caller expects an exit code.
 pub(crate) fn repeat_ctrl_c() {
     // The kernel ignores the signal for PID 1, and the emulation would then abort.
-    if HAD_CTRL_C.load(Ordering::Relaxed) && std::process::id() != 1 {
+    if IS_CTRL_C.get() == Some(&true) && std::process::id() != 1 {
         let _ = emulate_default_handler(SIGINT);
     }
 }
@@ -85,8 +86,8 @@ impl Signals {
     /// Removes and returns the queued signals.
     pub(crate) fn drain(&mut self) -> Vec<Origin> {
         let pending: Vec<_> = self.0.pending().collect();
-        if pending.iter().any(|origin| origin.signal == SIGINT && origin.cause == Cause::Kernel) {
-            note_ctrl_c();
+        if let Some(origin) = pending.iter().find(|origin| origin.signal == SIGINT) {
+            let _ = IS_CTRL_C.set(origin.cause == Cause::Kernel);
         }
         pending
     }

@@ -1,7 +1,7 @@
 //! Selects what each row of the timeline shows.
 
 use super::style::{BAD, COMMAND, FAILED, FAULT, GOOD, LEADER, MARK, MET, Paint, REAL, STEP, STRIP, health_style};
-use super::text::{describe_command, truncate};
+use super::text::truncate;
 use crate::record::event::Event;
 use crate::record::story::{CommandSpan, FaultSpan, Step, Story};
 
@@ -90,12 +90,8 @@ fn fault_item(fault: &FaultSpan, end: f64) -> Item {
 
 fn command_item(command: &CommandSpan) -> Item {
     let (mark, paint) = if command.has_failed { ("✗ ", FAILED) } else { ("", COMMAND) };
-    let text = if command.is_background {
-        format!("step {} ({}): {}", command.step, command.ending(), command.step_text)
-    } else {
-        describe_command(command)
-    };
-    Item { from: command.begin, to: command.end, label: truncate(&format!("{mark}{text}"), MAX_COMMAND_LABEL), paint }
+    let label = format!("{mark}step {} ({}): {}", command.step, command.ending(), command.step_text);
+    Item { from: command.begin, to: command.end, label: truncate(&label, MAX_COMMAND_LABEL), paint }
 }
 
 fn in_order(mut items: Vec<Item>) -> Vec<Item> {

@@ -82,12 +82,11 @@ fn assert_shows(texts: &[String], expected: &[&str]) {
 #[test]
 fn failed_command_is_drawn_with_its_exit_code_and_no_tick() {
     for (exit, ending) in [(Some(9), "exit code 9"), (Some(0), "exit code 0"), (None, "killed by playdead")] {
-        for (step, label) in [
-            (command_step(exit, true, None), format!("✗ step 1 ({ending}): verify")),
-            (command_step(exit, false, Some("reason")), format!("✗ {ending}: ./check --all")),
-        ] {
+        let label = format!("✗ step 1 ({ending}): verify");
+        let command = format!("{ending}: ./check --all");
+        for step in [command_step(exit, true, None), command_step(exit, false, Some("reason"))] {
             let texts = visible_texts(vec![step], RunResult::Unmet, &["step 1, verify: reason"]);
-            assert_shows(&texts, &["✗ FAILED: scenario", "step 1, verify: reason", &label, "✗"]);
+            assert_shows(&texts, &["✗ FAILED: scenario", "step 1, verify: reason", &label, &command, "✗"]);
             assert!(!texts.concat().contains('✓'), "{texts:#?}");
         }
     }

@@ -32,7 +32,7 @@ pub(super) fn failures(story: &Story) -> Vec<String> {
 }
 
 /// The exit code comes first so that it survives truncation.
-pub(super) fn describe_command(command: &CommandSpan) -> String {
+fn describe_command(command: &CommandSpan) -> String {
     let exit = command.ending();
     let node = command.node.map(|node| format!(" on {node}")).unwrap_or_default();
     let script = command.command.trim();

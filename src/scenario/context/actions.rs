@@ -76,21 +76,15 @@ impl ScenarioContext {
         bail!("node {name} has no {verb} command; set nodes.{name}.commands.{verb}{file}")
     }
 
-    /// The nodes of a step that applies `verb`. As in `playdead lab`, `all` omits the lab nodes that it cannot change.
+    /// The nodes of a step that applies `verb`. As in `playdead lab`, `start = "all"` omits running lab members.
     pub(in crate::scenario) fn nodes_to_change(&self, names: &Names, verb: Verb) -> Result<Vec<String>> {
-        let mut nodes = Vec::new();
-        for name in self.expand_all(names)? {
-            if !names.is_all() || self.may_change(&name, verb)? {
-                nodes.push(name);
-            }
+        let mut nodes = self.expand_all(names)?;
+        if names.is_all() && verb == Verb::Start {
+            let repairs = self.repairs()?;
+            let is_lab_action = |node: &str| matches!(self.action(node, verb), Ok(CleanupAction::Lab(..)));
+            nodes.retain(|node| !is_lab_action(node) || repairs.contains(&(node.clone(), verb)));
         }
         Ok(nodes)
-    }
-
-    fn may_change(&self, name: &str, verb: Verb) -> Result<bool> {
-        let CleanupAction::Lab(lab_name, _) = self.action(name, verb)? else { return Ok(true) };
-        let node = lab::node(None, &lab_name)?;
-        Ok(lab::status(&node.lab)?.iter().any(|status| status.node == node && verb.would_change(status)))
     }
 
     /// Whether a command of the run can write to playdead's terminal. The output of a `run` step is captured instead.
@@ -120,8 +114,7 @@ impl ScenarioContext {
         for lab in labs {
             for status in lab::status(lab)? {
                 let Some(name) = names.get(&format!("{lab}/{}", status.node.name)) else { continue };
-                let needed =
-                    [Verb::Plug, Verb::Resume, Verb::Start].into_iter().filter(|verb| verb.would_change(&status));
+                let needed = [Verb::Plug, Verb::Resume, Verb::Start].into_iter().filter(|verb| verb.repairs(&status));
                 repairs.extend(needed.map(|verb| ((*name).clone(), verb)));
             }
         }

@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 
 use super::ScenarioContext;
 use crate::error::Usage;
-use crate::fault::{HitCheck, PartitionRequest};
+use crate::fault::{HitCheck, PartitionRequest, PeerSpec};
 use crate::inject::{NetnsTarget, Sockets};
 use crate::ops::{self, PrepareOptions, Prepared, ProbeRequest, Subject, TargetSelector, Targets};
 use crate::scenario::file::{Inject, Probe};
@@ -14,6 +14,7 @@ use crate::scenario::request::{FaultStep, StepRequest, Then};
 
 /// How much longer than planned a remote fault lasts if its host cannot be reached.
 const LEASE_MARGIN: Duration = Duration::from_secs(1);
+const NO_TARGET: &str = "the step needs a target; add --node, --netns, --pid, --container or --pod";
 
 impl ScenarioContext {
     /// The request of a step, with the options of the run applied.
@@ -71,6 +72,13 @@ impl ScenarioContext {
         if selectors.is_empty() {
             selectors = ops::peer_selectors(&self.cluster, &step.request.peers)?;
         }
+        if let Some(name) = step.request.peers.iter().find_map(PeerSpec::name)
+            && selectors.is_empty()
+            && !self.cluster.has_name(name)
+        {
+            let nodes = self.cluster.names().join(", ");
+            bail!(Usage(format!("unknown node {name:?}; nodes: {nodes}; if it is a host name, {NO_TARGET}")));
+        }
         require_target(&selectors)?;
         Ok(selectors)
     }
@@ -91,7 +99,7 @@ impl ScenarioContext {
 
 fn require_target(selectors: &[TargetSelector]) -> Result<()> {
     if selectors.is_empty() {
-        bail!(Usage("the step needs a target; add --node, --netns, --pid, --container or --pod".into()));
+        bail!(Usage(NO_TARGET.into()));
     }
     Ok(())
 }

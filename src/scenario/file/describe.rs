@@ -12,6 +12,7 @@ pub(in crate::scenario) fn describe(step: &Step) -> String {
     match (&step.name, &step.action) {
         (None, _) => what,
         (Some(name), Action::Run(_) | Action::Pick(_) | Action::Expect(_)) => name.clone(),
+        (Some(name), Action::Sleep(sleep)) if sleep.least.is_zero() => name.clone(),
         (Some(name), _) => format!("{name} ({what})"),
     }
 }

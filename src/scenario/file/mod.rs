@@ -216,7 +216,7 @@ pub(crate) struct Run {
 impl Run {
     /// The command for messages. A storm puts `exec` before the user's command.
     pub(in crate::scenario) fn without_exec(&self) -> &str {
-        self.command.strip_prefix("exec ").unwrap_or(&self.command)
+        if self.is_shown { self.command.trim_start_matches("exec ") } else { &self.command }
     }
 
     /// A command with the default settings, which must exit with 0.

@@ -9,8 +9,9 @@ use anyhow::Result;
 
 use super::POLL_INTERVAL;
 use super::command::StepCommand;
-use crate::record::background_failure;
+use crate::record::{Event, background_failure};
 use crate::scenario::file::Run;
+use crate::scenario::file::describe::first_line;
 use crate::scenario::state::Runner;
 
 /// How long the end of a scenario waits for a command that has `exit` or that no foreground step follows.
@@ -23,7 +24,7 @@ pub(super) struct Background(Vec<BackgroundStep>);
 
 struct BackgroundStep {
     id: String,
-    /// The step's name, or else its command.
+    /// The step's name, or else the first line of its command.
     name: String,
     command: StepCommand,
     run: Run,
@@ -36,7 +37,7 @@ impl Background {
         if let Some(time) = run.within {
             command.job.kill_after(time.0)?;
         }
-        let name = name.unwrap_or(run.without_exec()).to_owned();
+        let name = name.map_or_else(|| first_line(run.without_exec()), str::to_owned);
         self.0.push(BackgroundStep { id: runner.step.clone(), name, command, run: run.clone() });
         Ok(())
     }
@@ -82,13 +83,24 @@ impl Background {
         }
         let ended = runner.end_step_processes();
 
+        let mut unjudged = Vec::new();
         for mut step in std::mem::take(&mut self.0) {
             step.command.job.end()?;
             runner.record.set_step(Some(&step.id));
             step.command.record(&step.id, runner.record);
             if let Some(reason) = step.failure() {
                 failures.push(background_failure(&step.id, &step.name, &reason));
+            } else if step.command.job.exit.is_none() && !step.run.any_exit {
+                unjudged.push(step.id);
             }
+        }
+
+        if !unjudged.is_empty() {
+            let text = format!(
+                "stopped the background commands that were still running (step {}); their exit codes were not checked",
+                unjudged.join(", ")
+            );
+            runner.record.add_to(None, Event::Note { text });
         }
         ended
     }

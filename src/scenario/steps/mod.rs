@@ -47,6 +47,8 @@ pub(super) struct Steps<'a> {
     background: Background,
     resolver: Resolver,
     storm: StormEvidence<'a>,
+    /// Why a storm has tested nothing. It is listed after a failure of COMMAND, which is then the cause.
+    storm_failure: Option<String>,
     /// One line per failed step.
     pub(super) failures: Vec<String>,
 }
@@ -59,6 +61,7 @@ impl<'a> Steps<'a> {
             sockets: Sockets::default(),
             background: Background::default(),
             resolver: Resolver::default(),
+            storm_failure: None,
             failures: Vec::new(),
         }
     }
@@ -91,7 +94,7 @@ impl<'a> Steps<'a> {
         }
 
         self.background.wait_for_exits(&self.runner)?;
-        self.failures.extend(self.storm.failure());
+        self.storm_failure = self.storm.failure();
         if let Some(condition) = early_recovery
             && self.background.has_ended()
         {
@@ -110,7 +113,9 @@ impl<'a> Steps<'a> {
     }
 
     pub(super) fn end_background(&mut self) -> Result<()> {
-        self.background.end(&self.runner, &mut self.failures)
+        let ended = self.background.end(&self.runner, &mut self.failures);
+        self.failures.extend(self.storm_failure.take());
+        ended
     }
 
     fn has_no_members(&self) -> bool {

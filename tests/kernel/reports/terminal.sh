@@ -126,7 +126,8 @@ test_a_missing_separator_is_named() {
 2 partition --nodes nodes.toml n1 n2 sh test
 2 drill 10.0.0.1:80 sh client
 END
-  for arguments in 'dead-process sh' 'dead-process 10.0.0.1 --name sh' 'dead-process 10.0.0.1:80 sh -- true'; do
+  for arguments in 'dead-process sh' 'dead-process 10.0.0.1 --name sh' 'dead-process 10.0.0.1:80 sh -- true' \
+    'dead-host 10.0.0.1 sh --for x'; do
     ends 2 playdead $arguments
     [[ $said != *"$advice"* ]] || fail "$said"
   done
@@ -146,4 +147,8 @@ test_a_no_break_space_is_named() {
   says 'pasted.toml:1: ' 'a no-break space (U+00A0)'
   ends 2 playdead dead-host 10.0.0.1 "--for${space}1s"
   says 'a no-break space (U+00A0)'
+
+  echo "nodes.n1 = { bogus = 1 } # harmless${space}here" >pasted.toml
+  ends 2 playdead status --nodes pasted.toml
+  [[ $said != *no-break* ]] || fail "$said"
 }

@@ -135,7 +135,7 @@ test_output_lines_have_their_times_and_a_background_step_its_own_duration() {
     "name = 'writer', run = { command = 'echo early; until [ -e go ]; do sleep 0.05; done; echo late', background = true }" \
     "name = 'server', run = { command = 'echo up; sleep 600', node = 'n1', background = true }" \
     "wait.command = 'sleep 1; touch go'" "sleep = '2s'" "run.command = 'true'"
-  says '1  writer: started' '2  server: started'
+  says '1  writer: started' '2  server: started' 'still running (step 2); their exit codes were not checked'
 
   # The writer's second line and its exit belong between the `touch` and the end of the sleep.
   begin_of() { jq "select(.event == \"begin\" and .step == \"$1\").ms / 1000" o/events.jsonl; }
@@ -163,4 +163,6 @@ test_a_fault_without_a_target_is_injected_on_its_peers() {
   says 'only some of the peers are nodes'
   ends 2 record 'fault = "dead-host 10.0.0.9"'
   says 'the step needs a target'
+  ends 2 record 'fault = "dead-host m2"'
+  says 'unknown node "m2"; nodes: n1, n2'
 }

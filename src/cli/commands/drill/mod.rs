@@ -116,7 +116,7 @@ fn drill(selection: &Selection, args: &DrillArgs) -> Result<Drill> {
 fn progress() -> impl FnMut(&Stamped) + Send {
     let style = ProgressStyle::with_template("{spinner} {wide_msg} {elapsed}");
     // Log lines would land behind the spinner's text.
-    let bar = if logging::is_enabled() { ProgressBar::hidden() } else { ProgressBar::new_spinner() };
+    let bar = if logging::is_verbose() { ProgressBar::hidden() } else { ProgressBar::new_spinner() };
     let bar = bar.with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
     bar.enable_steady_tick(Duration::from_millis(100));
     let (mut titles, mut count, mut notes) = (BTreeMap::<_, String>::new(), 0, BTreeSet::new());

@@ -98,7 +98,7 @@ impl Report<'_> {
 fn recovery_basis(rounds: &[&RoundReport]) -> Option<String> {
     let passed = rounds.iter().filter(|round| round.result == RoundResult::Passed);
     let count = passed.filter_map(|round| round.recovery_successes).min()?;
-    let tip = if logging::is_enabled() { "; increase --settle to catch rarer errors" } else { "" };
+    let tip = if logging::is_verbose() { "; increase --settle to catch rarer errors" } else { "" };
     Some(format!("recovery was judged on as few as {count} successes in a row{tip}\n"))
 }
 

@@ -74,7 +74,7 @@ impl HeldFault {
         let flapping = healed.flap.as_ref().zip(schedule);
         if !json {
             return flapping
-                .map(|(report, _)| flap::text(&self.subject, report, logging::is_enabled()))
+                .map(|(report, _)| flap::text(&self.subject, report, logging::is_verbose()))
                 .unwrap_or_default();
         }
         let mut document = flapping.map(|(report, schedule)| flap::document(&self.name, report, &schedule));

@@ -50,7 +50,7 @@ impl NotePrinter {
     }
 
     fn tip(&self, text: String) {
-        if logging::is_enabled() {
+        if logging::is_verbose() {
             out::note(&text);
         } else {
             self.withheld_tips.borrow_mut().push(text);

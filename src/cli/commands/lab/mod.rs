@@ -102,7 +102,7 @@ fn exec(node: &Node, command: &[String]) -> Result<ExitCode> {
 fn on_each(nodes: &Nodes, lab: Option<&str>, json: bool, verb: Verb, done: &str) -> Result<ExitCode> {
     let nodes = select::nodes(&nodes.nodes, lab, verb)?;
     if nodes.is_empty() {
-        out::note(&format!("nothing to {}: the action would not change any node", verb.name()));
+        out::note(&format!("no node needs `lab {}`", verb.name()));
     }
 
     let results = at_once(nodes.iter().map(|node| move || verb.apply(node)).collect());

@@ -43,10 +43,11 @@ fn split_lab(name: &str) -> (Option<&str>, &str) {
     name.split_once('/').map_or((None, name), |(lab, node)| (Some(lab), node))
 }
 
-/// The members that the action would change. `plug` also covers the other nodes, so that it undoes every `unplug`.
+/// A failure applies to every member, so that one which has already crashed is reported. The other actions apply to
+/// the nodes that need them.
 fn all(lab: &str, verb: Verb) -> Result<Vec<Node>> {
     let mut statuses = lab::status(lab)?;
-    statuses.retain(|status| verb.would_change(status) && (status.etcd.is_some() || verb == Verb::Plug));
+    statuses.retain(|status| if verb.is_failure() { status.etcd.is_some() } else { verb.repairs(status) });
     Ok(statuses.into_iter().map(|status| status.node).collect())
 }
 

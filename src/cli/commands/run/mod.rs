@@ -30,6 +30,7 @@ use crate::record::{Event, FORMAT, Owner, Record, RunResult, Stamped};
 use crate::recorded_run::{DryRun, Ended};
 use crate::render;
 use crate::scenario::{self, ScenarioContext, Storm};
+use crate::shell;
 
 /// Signals this soon after the first are treated as duplicates, because timeout(1) signals both the process and its
 /// group.
@@ -52,7 +53,16 @@ pub(in crate::cli) fn storm(selection: &Selection, args: &StormArgs, json: bool)
 pub(super) fn shell_command(command: &[OsString]) -> Result<String, Usage> {
     let arguments = command.iter().map(|arg| arg.to_str().ok_or("COMMAND is not valid UTF-8"));
     let arguments: Vec<_> = arguments.collect::<Result<_, _>>().map_err(|error| Usage(error.into()))?;
-    shlex::try_join(arguments).map_err(|_| Usage("COMMAND contains a NUL byte".into()))
+    let words: Result<Vec<_>, _> = arguments.into_iter().map(shell_word).collect();
+    Ok(words?.join(" "))
+}
+
+/// shlex would break up a script with escapes, and the user could not recognize it in messages.
+fn shell_word(argument: &str) -> Result<String, Usage> {
+    if argument.contains('\n') {
+        return Ok(shell::single_quoted(argument));
+    }
+    shlex::try_quote(argument).map(String::from).map_err(|_| Usage("COMMAND contains a NUL byte".into()))
 }
 
 fn run_plan(
@@ -90,7 +100,7 @@ fn run_plan(
     }
     out::notes(&context.notes);
     // The verdict has the seed too, but a long storm may be killed before that.
-    if args.seed.or(context.scenario.seed).is_none() && (storm.is_some() || logging::is_enabled()) {
+    if args.seed.or(context.scenario.seed).is_none() && (storm.is_some() || logging::is_verbose()) {
         let seed = context.plan.seed;
         out::note(&format!("seed {seed}: use --seed {seed} to repeat this run"));
     }
@@ -182,7 +192,7 @@ fn report(context: &ScenarioContext, out: Option<&Path>, ended: &Ended, events: 
     let verdict = format!("{name}: {} [{:.1} s, seed {seed}]{record}\n", ended.outcome.text(), took / 1e3);
     let mut lines: Vec<_> = failed.collect();
     if let Some(command) = &context.replay
-        && (ended.outcome != RunResult::Passed || logging::is_enabled())
+        && (ended.outcome != RunResult::Passed || logging::is_verbose())
     {
         lines.push(format!("to replay this storm: {command}"));
     }

@@ -12,7 +12,7 @@ use crate::scenario::ScenarioContext;
 /// the current step.
 pub(super) fn printer(context: &ScenarioContext, has_command: bool, json: bool) -> impl FnMut(&Stamped) + Send + use<> {
     // The spinner can make room only for the lines that are printed here. Others would land behind its text.
-    let shares_terminal = context.has_visible_commands() || logging::is_enabled();
+    let shares_terminal = context.has_visible_commands() || logging::is_verbose();
     let bar = if shares_terminal { ProgressBar::hidden() } else { ProgressBar::new_spinner() };
     bar.enable_steady_tick(Duration::from_millis(100));
 

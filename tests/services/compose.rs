@@ -362,7 +362,7 @@ fn roles_select_the_members_of_a_project_and_never_its_clients() {
     let allow_session = format!("echo 'user ALL=(root) NOPASSWD: {} session' >/etc/sudoers", program());
     assert!(machine.command("sh").args(["-c", &allow_session]).status().unwrap().success());
     let as_user = "setpriv --reuid user --regid user --init-groups --reset-env env DOCKER_HOST=tcp://127.0.0.1:2375";
-    let line = format!("{as_user} {} dead-host a-follower {} -- true", program(), project.option);
+    let line = format!("{as_user} {} dead-host a-follower {} -v -- true", program(), project.option);
     assert_ends(&line, &machine.run(&line), 0, &["dead-host-", "--seed"]);
 
     let text = project.ends("quorum PROJECT --check c=none --check script=etcd", 0, &["script "]);

@@ -244,8 +244,9 @@ test_a_patroni_replica_must_replicate() {
       ends 3 playdead quorum --nodes nodes.toml --wait 1ms
   }
 
-  sql "$replica" 'select pg_wal_replay_pause()'
-  eventually fails_with "the replica has paused WAL replay"
+  # A pause does not survive a restart, and Patroni may still restart a new replica.
+  fails_when_paused() { sql "$replica" 'select pg_wal_replay_pause()' && fails_with "the replica has paused WAL replay"; }
+  eventually fails_when_paused
   sql "$replica" 'select pg_wal_replay_resume()'
   is_healthy
 

@@ -156,9 +156,7 @@ fn caveats(kind: Kind) -> &'static [&'static str] {
             "The peer keeps reading, so clients can send more data than a hung process's TCP receive window allows.",
             "If a dropped reply carried the ACK, the request is acknowledged only after the client retransmits it.",
         ],
-        Kind::Slow(_) => {
-            &["The example rules redirect packets to a TAP device, which exists only while playdead runs."]
-        }
+        Kind::Slow(_) => &["The rules redirect packets to a TAP device, which exists only while playdead runs."],
         _ => &[],
     }
 }

@@ -31,7 +31,13 @@ fn in_memory() -> io::Result<File> {
 
 /// Whether the file contains `text`. Ignores what is appended during the search.
 pub(crate) fn contains(file: &File, text: &str) -> io::Result<bool> {
-    let (length, overlap) = (file.metadata()?.len(), text.len() as u64);
+    contains_before(file, text, u64::MAX)
+}
+
+/// Like [`contains`], for the first `length` bytes.
+pub(crate) fn contains_before(file: &File, text: &str, length: u64) -> io::Result<bool> {
+    let length = length.min(file.metadata()?.len());
+    let overlap = text.len() as u64;
     let (stride, mut start) = (BLOCK_BYTES.max(overlap), 0);
     loop {
         // Valid UTF-8 cannot match across invalid bytes.

@@ -46,7 +46,7 @@ pub(crate) fn run(context: &ScenarioContext, record: &Record, pcap: bool, cancel
         let healing = start_in(scope, || faults.heal_on_cancel(&finished));
         let watching = watch.map(|watch| start_in(scope, || watch.run(&finished)));
         let result = steps.run_all();
-        let mut cleanup = vec![faults.heal(|_| true), steps.end_background()];
+        let mut cleanup = vec![steps.take_background_results(), faults.heal(|_| true), steps.end_background()];
         work_files = WorkFiles::open(&context.work, &context.privilege, record);
         cleanup.push(restore(context, record, guard, cancel));
         finished.cancel();

@@ -75,12 +75,22 @@ impl Background {
         Ok(())
     }
 
-    /// Stops the commands and all other processes of the steps. Adds a line to `failures` for each command that failed.
-    pub(super) fn end(&mut self, runner: &Runner, failures: &mut Vec<String>) -> Result<()> {
-        // Only an exit before the signal counts.
+    /// Takes the results of the commands as they are now. The clean-up heals the faults before it stops the commands, so
+    /// that their closing connections are no hits, and a hung client could succeed in between.
+    pub(super) fn take_results(&mut self, runner: &Runner) -> Result<()> {
+        let has_active_faults = !runner.faults.in_effect().is_empty();
         for step in &mut self.0 {
-            step.command.job.has_ended()?;
+            let has_ended = step.command.job.has_ended()?;
+            if has_active_faults && !has_ended {
+                step.command.ignore_later_output()?;
+            }
         }
+        Ok(())
+    }
+
+    /// Stops the commands and all other processes of the steps. Adds a line to `failures` for each command that failed.
+    /// Only an exit that [`take_results`](Self::take_results) has seen counts.
+    pub(super) fn end(&mut self, runner: &Runner, failures: &mut Vec<String>) -> Result<()> {
         let ended = runner.end_step_processes();
 
         let mut unjudged = Vec::new();

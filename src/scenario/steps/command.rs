@@ -32,6 +32,8 @@ pub(super) struct StepCommand {
     stopwatch: Stopwatch,
     pub(super) job: Job,
     output: File,
+    /// The length of the output when the clean-up began to heal faults.
+    length_before_heal: Option<u64>,
 }
 
 impl StepCommand {
@@ -59,7 +61,14 @@ impl StepCommand {
             }?)
         })?;
         let stopwatch = Stopwatch::start(job.session(), output.try_clone()?)?;
-        Ok(Self { command: command.to_owned(), node: node.map(str::to_owned), stopwatch, job, output })
+        Ok(Self {
+            command: command.to_owned(),
+            node: node.map(str::to_owned),
+            stopwatch,
+            job,
+            output,
+            length_before_heal: None,
+        })
     }
 
     pub(in crate::scenario) fn has_ended(&mut self) -> bool {
@@ -109,11 +118,18 @@ impl StepCommand {
         Ok(seen)
     }
 
+    /// Later output cannot meet an expectation.
+    pub(super) fn ignore_later_output(&mut self) -> Result<()> {
+        self.length_before_heal = Some(self.output.metadata()?.len());
+        Ok(())
+    }
+
     pub(super) fn judge_output(&self, run: &Run) -> Result<(), String> {
         let Some(wanted) = &run.output else { return Ok(()) };
-        match output::contains(&self.output, wanted) {
+        let when = if self.length_before_heal.is_some() { " before the faults were healed" } else { "" };
+        match output::contains_before(&self.output, wanted, self.length_before_heal.unwrap_or(u64::MAX)) {
             Ok(true) => Ok(()),
-            Ok(false) => Err(self.with_output(format!("output does not contain {wanted:?}"))),
+            Ok(false) => Err(self.with_output(format!("output does not contain {wanted:?}{when}"))),
             Err(error) => Err(format!("cannot read the command's output: {error}")),
         }
     }

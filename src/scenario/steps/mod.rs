@@ -112,6 +112,10 @@ impl<'a> Steps<'a> {
         Ok(())
     }
 
+    pub(super) fn take_background_results(&mut self) -> Result<()> {
+        self.background.take_results(&self.runner)
+    }
+
     pub(super) fn end_background(&mut self) -> Result<()> {
         let ended = self.background.end(&self.runner, &mut self.failures);
         self.failures.extend(self.storm_failure.take());

@@ -74,7 +74,7 @@ test_bad_options_are_rejected_and_a_dry_run_shows_the_good_ones() {
   says "did you mean --delay-jitter"
   ends 0 playdead $slow --delay-jitter 20ms --rate 1mbit --reorder 5% --duplicate 1 --corrupt 0.1% --dry-run
   says "delay 50ms, delay-jitter 20ms, rate 1mbit, reorder 5%, duplicate 1%, corrupt 0.1%, mtu 500" "do not load them"
-  ends 0 playdead explain slow
+  ends 0 playdead explain slow -v
   says "but later" "table netdev" "ip daddr @hosts4" 'fwd to "pdslow0"'
   mount -t tmpfs tmpfs /dev/net
   ends 4 playdead $slow --after 1h -- touch ran

@@ -5,7 +5,7 @@ source "$TESTS/kit/src/cluster.sh"
 source "$TESTS/kernel/nat/helpers.sh"
 
 a_dead_backend_is_silent_through_a_service_and_only_for_the_client() {
-  ends 0 playdead dead-host 10.0.0.3 --netns n1
+  ends 0 playdead dead-host 10.0.0.3 --netns n1 -v
   says "also has rules on this host"
   seen=$(service 1)
   is TimeoutError ask 1 10.96.0.1 81 udp leaked
@@ -370,7 +370,7 @@ test_a_partition_cuts_masqueraded_traffic_between_local_or_remote_nodes() {
   nodes 3
   sed 's/netns = "/via = "ip netns exec /' nodes.toml >remote.toml
   for file in nodes.toml remote.toml; do
-    ends 0 playdead partition n1 n3 --nodes $file --for 1h
+    ends 0 playdead partition n1 n3 --nodes $file --for 1h -v
     says "also has rules"
     is TimeoutError ask 1 10.0.0.3 8080 udp leaked
     is n3 ask 2 10.0.0.3 8080
@@ -434,7 +434,7 @@ test_a_fault_on_a_server_cuts_a_masqueraded_client() {
   nft 'add rule ip t c oifname p3 masquerade'
   playdead dead-host 192.0.2.1 --netns n3
   node_is_clean
-  ends 0 playdead dead-host 10.0.0.1 --netns n3
+  ends 0 playdead dead-host 10.0.0.1 --netns n3 -v
   says "also has rules"
   is TimeoutError ask 1 10.0.0.3 8080 udp leaked
   is n3 ask 2 10.0.0.3 8080

@@ -47,3 +47,13 @@ test_a_signal_ends_the_wait() {
   says "interrupted by a signal"
   not pgrep -fx 'sleep 987'
 }
+
+test_output_that_only_the_final_heal_allows_does_not_count() {
+  # SIGTERM is ignored, so that the command is certain to see the heal.
+  client='trap "" TERM; until ping -c1 -W0.1 10.0.0.254 >/dev/null; do :; done; echo answered'
+  steps=('fault = "lossy 10.0.0.254 --percent 100 --node n1 --name cut"'
+    "$(background "$client" 'node = "n1", output = "answered"')")
+  ends 3 scenario "${steps[@]}" 'sleep = "1s"'
+  says 'output does not contain "answered" before the faults were healed'
+  ends 0 scenario "${steps[@]}" 'heal = "all"'
+}

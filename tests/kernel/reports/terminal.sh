@@ -20,18 +20,18 @@ type_after() {
 # is_stopped_by_ctrl_c COMMAND_LINE: at an interactive shell, Ctrl-C ends a loop of this command in its first round.
 is_stopped_by_ctrl_c() {
   rm -f screen rounds
-  echo 'echo round >>rounds; echo "is ready"; exec sleep 600' >client
+  echo 'echo round >>rounds; echo "is ready"; [ "$(wc -l <rounds)" != 1 ] || exec sleep 600' >client
   ends 0 script -qfc 'exec as_tester env PS1=prompt: bash --norc -i' screen < <(
     type_after prompt: "for i in 1 2; do $1 -- sh client; done\n"
     type_after 'is ready' '\003'
-    eventually is_prompt_back_or_second_round
-    printf '\003exit 0\n'
+    eventually is_prompt_back
+    echo 'exit 0'
   )
   [ "$(cat rounds)" = round ] || fail "$said"
   has_no_rules
 }
 
-is_prompt_back_or_second_round() { [[ $(grep -c prompt: screen) -ge 2 || $(wc -l <rounds) -ge 2 ]]; }
+is_prompt_back() { sed -n '/is ready/,$p' screen | grep prompt:; }
 
 test_ctrl_c_heals_and_then_ends_a_shell_loop() {
   source "$TESTS/kit/src/sudo.sh"

@@ -7,9 +7,9 @@ use std::time::Instant;
 
 use anyhow::Result;
 use nix::sys::signal::{Signal, killpg};
-use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
 
+use crate::linux::process::child::is_alive;
 use crate::linux::thread::start;
 
 /// Stop it before reaping the child, whose ID may be reused afterwards.
@@ -24,8 +24,7 @@ impl Watchdog {
         let (pid, (stop, stopped)) = (Pid::from_raw(child.id().cast_signed()), channel());
         let thread = start(move || {
             let waited = stopped.recv_timeout(deadline.saturating_duration_since(Instant::now()));
-            let peek = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
-            if waited != Err(RecvTimeoutError::Timeout) || waitid(Id::Pid(pid), peek) != Ok(WaitStatus::StillAlive) {
+            if waited != Err(RecvTimeoutError::Timeout) || !is_alive(pid) {
                 return None;
             }
             let _ = killpg(pid, Signal::SIGKILL);

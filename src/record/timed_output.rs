@@ -2,9 +2,9 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::os::unix::fs::FileExt;
 use std::time::Instant;
 
+use crate::linux::process::output::read;
 use crate::mask::Masked;
 
 /// Only the end of a longer output is timed, because a failure is usually there.
@@ -22,8 +22,7 @@ pub(crate) struct OutputSample {
 pub(super) fn timed_lines(output: &File, samples: &[OutputSample], ms: impl Fn(Instant) -> f64) -> io::Result<Vec<u8>> {
     let length = output.metadata()?.len();
     let omitted = length.saturating_sub(MAX_TIMED_BYTES);
-    let mut original = vec![0; usize::try_from(length - omitted).map_err(io::Error::other)?];
-    output.read_exact_at(&mut original, omitted)?;
+    let original = read(output, omitted, length)?;
 
     // Masking changes the lengths of lines, but not their number.
     let mut masked = Vec::new();

@@ -226,7 +226,8 @@ impl Inner {
     fn add(&mut self, step: Option<String>, mut event: Event) {
         event.mask_credentials();
         // Both clocks are read under the lock, so that the lines are in chronological order.
-        let (ms, wall) = (ms_since(self.zero, Instant::now()), format!("{:.6}", jiff::Timestamp::now()));
+        let ms = ms_since(self.zero, Instant::now());
+        let wall = format!("{:.6}", jiff::Timestamp::now());
         let stamped = Stamped { ms, wall, step, event };
         if let Err(error) = self.append(&stamped) {
             self.keep(&error);

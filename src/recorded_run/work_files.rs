@@ -48,12 +48,11 @@ impl WorkFiles {
         for (length, path) in list_by_size(&root) {
             let name = path.strip_prefix(&root).unwrap_or(&path).to_string_lossy().into_owned();
             let fits = files.kept.len() < MAX_FILES && length <= bytes_left;
-            match open_owned(&path, owner) {
-                Ok(file) if fits => {
-                    bytes_left -= length;
-                    files.kept.push(WorkFile { name, file, length });
-                }
-                _ => files.left_out.push(name),
+            if fits && let Ok(file) = open_owned(&path, owner) {
+                bytes_left -= length;
+                files.kept.push(WorkFile { name, file, length });
+            } else {
+                files.left_out.push(name);
             }
         }
         files

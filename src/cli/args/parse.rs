@@ -83,11 +83,14 @@ pub(in crate::cli) fn wrong_usage(error: &clap::Error) -> ExitCode {
 }
 
 fn print_help(help: &clap::Error, arguments: &[OsString]) -> std::io::Result<()> {
+    if help.kind() != ErrorKind::DisplayHelp || !arguments.iter().any(|argument| argument == "--help") {
+        return help.print();
+    }
+
     // clap would stop at the option again.
     let others: Vec<_> = arguments.iter().filter(|argument| *argument != "--help").cloned().collect();
     let Recognized { subcommand, path, .. } = Recognized::new(&others);
-    let is_long_help = help.kind() == ErrorKind::DisplayHelp && others.len() < arguments.len();
-    if !is_long_help || path.len() == 1 {
+    if path.len() == 1 {
         return help.print();
     }
     long_help::summarized(subcommand, &path[1..].join(" ")).print_help()

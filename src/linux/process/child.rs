@@ -12,7 +12,7 @@ use anyhow::{Context, Result};
 use nix::errno::Errno;
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{Signal, killpg};
-use nix::sys::wait::{Id, WaitPidFlag, waitid};
+use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::{Pid, close, getpid, getppid};
 
 use super::privilege::{before_exec, reset_to_default};
@@ -116,4 +116,10 @@ pub(super) fn end_with_parent(command: &mut Command) -> &mut Command {
         // The parent may have exited before the signal was requested.
         if getppid() == parent { Ok(()) } else { Err(Errno::ESRCH.into()) }
     })
+}
+
+/// Whether a child of this process still runs. Does not reap it, so another thread can ask while its owner waits.
+pub(crate) fn is_alive(child: Pid) -> bool {
+    let peek = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
+    waitid(Id::Pid(child), peek) == Ok(WaitStatus::StillAlive)
 }

@@ -76,7 +76,7 @@ fn search_backwards(file: &File, mut end: u64, find: impl Fn(&[u8]) -> usize) ->
 }
 
 /// Does not move the file offset, which the writing program may share.
-fn read(file: &File, start: u64, end: u64) -> io::Result<Vec<u8>> {
+pub(crate) fn read(file: &File, start: u64, end: u64) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; usize::try_from(end - start).map_err(io::Error::other)?];
     file.read_exact_at(&mut bytes, start)?;
     Ok(bytes)

@@ -68,10 +68,11 @@ impl ScenarioContext {
 
     /// Without a target, a fault is injected on the nodes that are its peers, as with `--nodes` on the command line.
     fn fault_selectors(&self, step: &FaultStep) -> Result<Vec<TargetSelector>> {
-        let mut selectors = step.selectors.clone();
-        if selectors.is_empty() {
-            selectors = ops::peer_selectors(&self.cluster, &step.request.peers)?;
+        if !step.selectors.is_empty() {
+            return Ok(step.selectors.clone());
         }
+
+        let selectors = ops::peer_selectors(&self.cluster, &step.request.peers)?;
         if let Some(name) = step.request.peers.iter().find_map(PeerSpec::name)
             && selectors.is_empty()
             && !self.cluster.has_name(name)

@@ -10,9 +10,9 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
 
+use crate::linux::process::child::is_alive;
 use crate::linux::thread::{lock, start};
 use crate::record::OutputSample;
 
@@ -73,9 +73,7 @@ impl Readings {
             self.samples.push(OutputSample { length, at: now });
         }
 
-        let peek = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
-        let pid = Pid::from_raw(pid.cast_signed());
-        if self.exited.is_none() && waitid(Id::Pid(pid), peek) != Ok(WaitStatus::StillAlive) {
+        if self.exited.is_none() && !is_alive(Pid::from_raw(pid.cast_signed())) {
             self.exited = Some(now);
         }
     }

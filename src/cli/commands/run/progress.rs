@@ -11,7 +11,7 @@ use crate::scenario::ScenarioContext;
 /// Returns an event handler that prints each finished step (except with `json`) and, on a terminal, shows a spinner for
 /// the current step.
 pub(super) fn printer(context: &ScenarioContext, has_command: bool, json: bool) -> impl FnMut(&Stamped) + Send + use<> {
-    // The spinner can make room only for the lines that are printed here. Others would land behind its text.
+    // The spinner is cleared only before the lines that are printed here. Others would land behind its text.
     let shares_terminal = context.has_visible_commands() || logging::is_verbose();
     let bar = if shares_terminal { ProgressBar::hidden() } else { ProgressBar::new_spinner() };
     bar.enable_steady_tick(Duration::from_millis(100));

@@ -53,6 +53,9 @@ test_actions_take_lists_roles_and_all_as_a_scenario_does() {
   echo 'steps = [{ kill = "etcd2" }, { kill = "all" }]' >twice.toml
   ends 1 playdead run twice.toml
   says 'etcd is not running on etcd2'
+  echo 'steps = [{ start = "all" }]' >no-effect.toml
+  ends 1 playdead run no-effect.toml
+  says 'etcd is already running'
 
   ends 0 playdead lab unplug agent,etcd2
   ends 0 playdead lab plug all

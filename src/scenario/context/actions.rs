@@ -78,13 +78,17 @@ impl ScenarioContext {
 
     /// The nodes of a step that applies `verb`. As in `playdead lab`, `start = "all"` omits running lab members.
     pub(in crate::scenario) fn nodes_to_change(&self, names: &Names, verb: Verb) -> Result<Vec<String>> {
-        let mut nodes = self.expand_all(names)?;
-        if names.is_all() && verb == Verb::Start {
-            let repairs = self.repairs()?;
-            let is_lab_action = |node: &str| matches!(self.action(node, verb), Ok(CleanupAction::Lab(..)));
-            nodes.retain(|node| !is_lab_action(node) || repairs.contains(&(node.clone(), verb)));
+        let nodes = self.expand_all(names)?;
+        if !names.is_all() || verb != Verb::Start {
+            return Ok(nodes);
         }
-        Ok(nodes)
+
+        let repairs = self.repairs()?;
+        let is_lab_action = |node: &str| matches!(self.action(node, verb), Ok(CleanupAction::Lab(..)));
+        let mut stopped = nodes.clone();
+        stopped.retain(|node| !is_lab_action(node) || repairs.contains(&(node.clone(), verb)));
+        // A step without any effect must fail, and starting a running member does.
+        Ok(if stopped.is_empty() { nodes } else { stopped })
     }
 
     /// Whether a command of the run can write to playdead's terminal. The output of a `run` step is captured instead.

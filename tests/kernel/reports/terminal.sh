@@ -5,7 +5,7 @@ source "$TESTS/kit/src/cluster.sh"
 hosts 2
 nodes 2 'check.command = "true"'
 export TERM=xterm
-unset NO_COLOR CLICOLOR CLICOLOR_FORCE
+unset NO_COLOR CLICOLOR CLICOLOR_FORCE CI
 escape=$'\e'
 
 # on_terminal CODE COMMAND_LINE: like `ends`. $said has the terminal's carriage returns and control sequences.
@@ -79,11 +79,15 @@ test_verdicts_are_coloured_only_on_a_terminal_and_without_no_color() {
   says "${escape}[32myes${escape}[0m"
   on_terminal 0 'playdead dead-host 10.0.0.1 --privileged -- true'
   says "${escape}[33mwarning${escape}[0m"
+  on_terminal 0 'TERM=dumb CLICOLOR_FORCE=1 playdead doctor | cat'
+  says "${escape}[32mok${escape}[0m"
 
   for line in 'NO_COLOR=1 playdead doctor' 'TERM=dumb playdead doctor' 'playdead doctor | cat' 'playdead doctor --json'; do
-    on_terminal 0 "$line"
-    says ok
-    [[ $said != *"$escape"* ]] || fail "$line: $said"
+    for environment in '' CI=true; do
+      on_terminal 0 "$environment $line"
+      says ok
+      [[ $said != *"$escape"* ]] || fail "$environment $line: $said"
+    done
   done
 }
 

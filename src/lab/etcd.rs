@@ -13,7 +13,7 @@ use super::nodes::Node;
 use super::process::{DYING, Process, wait_until};
 use crate::linux::process::output::last_line;
 use crate::linux::process::privilege::in_own_session;
-use crate::linux::process::tool::{STARTUP_TIMEOUT, Tool};
+use crate::linux::process::tool::{STARTUP_TIMEOUT, Tool, find_on_path};
 use crate::linux::snapshot::Snapshot;
 
 const PEER_PORT: u16 = 2380;
@@ -35,9 +35,7 @@ pub(super) fn find(program: Option<&Path>) -> Result<PathBuf> {
     if let Some(program) = program {
         return program.canonicalize().with_context(|| format!("cannot find {}", program.display()));
     }
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let found = std::env::split_paths(&path).map(|directory| directory.join("etcd")).find(|program| program.is_file());
-    found.context("etcd not found in PATH; install it (Debian package: etcd-server)")
+    find_on_path("etcd").context("etcd not found in PATH; install it (Debian package: etcd-server)")
 }
 
 /// Validates the flags with `etcd --version`, which parses all flags first.

@@ -18,6 +18,7 @@ pub use down::{Removed, down};
 pub use etcd::{kill, pause, resume, start, stop};
 pub use layout::{DEFAULT_NAME, Layout, MOST_MEMBERS, Role, check_name};
 pub use link::{plug, unplug};
+pub(crate) use nodes::split_name;
 pub use nodes::{Node, choose, find, labs, log_directory, node, nodes};
 pub use status::{EtcdStatus, NodeStatus, status};
 pub use up::{Made, Options, up};

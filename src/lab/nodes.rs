@@ -107,16 +107,18 @@ pub fn choose(lab: Option<&str>) -> Result<String> {
     }
 }
 
+/// The lab and the node of `LAB/NODE`. A plain `NODE` belongs to `default_lab`.
+pub(crate) fn split_name<'a>(default_lab: Option<&'a str>, name: &'a str) -> (Option<&'a str>, &'a str) {
+    name.split_once('/').map_or((default_lab, name), |(lab, node)| (Some(lab), node))
+}
+
 /// Looks up `NODE` or `LAB/NODE`. A plain `NODE` belongs to `lab`, or else to the lab that [`choose`] selects. Returns
 /// `None` if there is no such lab or node, because the name may mean something else.
 ///
 /// # Errors
 /// Fails if the lab is ambiguous.
 pub fn find(lab: Option<&str>, node: &str) -> Result<Option<Node>> {
-    let (lab, name) = match node.split_once('/') {
-        Some((lab, name)) => (Some(lab), name),
-        None => (lab, node),
-    };
+    let (lab, name) = split_name(lab, node);
     let Some(role) = Role::named(name) else { return Ok(None) };
     let all = labs();
     let lab = match lab {
@@ -134,10 +136,8 @@ pub fn node(lab: Option<&str>, name: &str) -> Result<Node> {
     if let Some(node) = find(lab, name)? {
         return Ok(node);
     }
-    let (lab, name) = match name.split_once('/') {
-        Some((lab, name)) => (choose(Some(lab))?, name),
-        None => (choose(lab)?, name),
-    };
+    let (lab, name) = split_name(lab, name);
+    let lab = choose(lab)?;
     let names: Vec<_> = nodes(&lab).into_iter().map(|node| node.name).collect();
     bail!("unknown node {name:?} in lab {lab:?}; nodes: {}", names.join(", "))
 }

@@ -6,6 +6,8 @@ use std::path::Path;
 
 use clap::{Arg, Command};
 
+use crate::linux::process::tool::find_on_path;
+
 pub(super) const ADVICE: &str = "to run a command, put `--` before it";
 
 /// The first argument that names a program, if the subcommand takes a COMMAND and has none. `arguments` are those after
@@ -17,7 +19,7 @@ pub(super) fn stray_program(subcommand: &Command, arguments: &[OsString]) -> Opt
 
     let words = positional_words(subcommand, arguments);
     // A host can have the name of a program, as in `dead-host etcd`.
-    let is_program = |word: &&String| is_path(word) || (words.len() > 1 && is_on_path(word));
+    let is_program = |word: &&String| is_path(word) || (words.len() > 1 && find_on_path(word).is_some());
     words.iter().find(is_program).cloned()
 }
 
@@ -43,9 +45,4 @@ fn takes_value(subcommand: &Command, option: &str) -> bool {
 
 fn is_path(word: &str) -> bool {
     word.starts_with("./") || word.starts_with("../") || (word.contains('/') && Path::new(word).is_file())
-}
-
-fn is_on_path(word: &str) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|directory| directory.join(word).is_file())
 }

@@ -8,6 +8,7 @@ use std::fmt;
 use std::fs::File;
 use std::io::{self, PipeReader, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
+use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
@@ -27,6 +28,12 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The largest pipe that an unprivileged process can have by default, so one read empties it.
 const READ_BYTES: usize = 1 << 20;
 const MAX_OUTPUT_MIB: usize = 256;
+
+/// The first file with this name in the directories of `PATH`.
+pub(crate) fn find_on_path(name: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path).map(|directory| directory.join(name)).find(|program| program.is_file())
+}
 
 #[derive(Debug)]
 pub(crate) enum ToolError {

@@ -14,8 +14,7 @@ pub(super) fn nodes(names: &[String], default_lab: Option<&str>, verb: Verb) -> 
     let mut holders_by_lab = BTreeMap::new();
     let mut selected = Vec::new();
     for full_name in names {
-        let (given_lab, name) = split_lab(full_name);
-        let lab = given_lab.or(default_lab);
+        let (lab, name) = lab::split_name(default_lab, full_name);
 
         let found = if name == "all" {
             all(&lab::choose(lab)?, verb)?
@@ -39,10 +38,6 @@ pub(super) fn nodes(names: &[String], default_lab: Option<&str>, verb: Verb) -> 
     Ok(selected)
 }
 
-fn split_lab(name: &str) -> (Option<&str>, &str) {
-    name.split_once('/').map_or((None, name), |(lab, node)| (Some(lab), node))
-}
-
 /// A failure applies to every member, so that one which has already crashed is reported. The other actions apply to
 /// the nodes that need them.
 fn all(lab: &str, verb: Verb) -> Result<Vec<Node>> {
@@ -53,7 +48,7 @@ fn all(lab: &str, verb: Verb) -> Result<Vec<Node>> {
 
 /// Resolves all roles among the names at once, so that `leader` and `a-follower` cannot be the same member.
 fn role_holders(lab: &str, names: &[String]) -> Result<Aliases> {
-    let roles: Vec<_> = names.iter().filter_map(|name| Role::parse(split_lab(name).1)).collect();
+    let roles: Vec<_> = names.iter().filter_map(|name| Role::parse(lab::split_name(None, name).1)).collect();
     let cluster = Cluster::new(cluster::lab_nodes(Some(lab))?, OtherNames::Rejected);
     ops::holders(&cluster, &roles, fastrand::u64(..))
 }

@@ -192,6 +192,26 @@ impl HeldSocket {
     }
 }
 
+/// One end of a TCP connection that is open or was recently closed.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RecentSocket {
+    pub(crate) ends: Ends,
+    /// 0 if no process holds the socket.
+    pub(crate) inode: u32,
+    /// The kernel's ID of the socket. It stays the same in TIME-WAIT, and no later socket gets it.
+    pub(crate) cookie: u64,
+}
+
+impl RecentSocket {
+    fn from_socket(socket: &ListedSocket) -> Self {
+        Self {
+            ends: (local_address(socket), remote_address(socket)),
+            inode: socket.header.inode,
+            cookie: u64::from_ne_bytes(socket.header.socket_id.cookie),
+        }
+    }
+}
+
 /// The progress of a TCP socket that a process holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TcpActivity {
@@ -440,11 +460,9 @@ impl DiagSocket {
         Ok(sockets)
     }
 
-    pub(in crate::linux) fn recent_ends(&self) -> Result<Vec<(Ends, u32)>> {
+    pub(in crate::linux) fn recent_sockets(&self) -> Result<Vec<RecentSocket>> {
         let states = StateFlags::all() & !(StateFlags::LISTEN | StateFlags::CLOSE);
-        let convert =
-            |socket: &ListedSocket| Some(((local_address(socket), remote_address(socket)), socket.header.inode));
-        self.list(&list_tcp_request(&states), convert)
+        self.list(&list_tcp_request(&states), |socket| Some(RecentSocket::from_socket(socket)))
     }
 
     pub(in crate::linux) fn connected_udp(&self) -> Result<Vec<HeldSocket>> {

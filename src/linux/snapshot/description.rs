@@ -13,7 +13,9 @@ use super::source::{Namespaces, Source};
 use super::{Identity, Snapshot};
 use crate::linux::netlink::conntrack::TrackedConnection;
 use crate::linux::netlink::route::{Address, Interface, Neighbour, NextHop, Route, Way};
-use crate::linux::netlink::sockets::{Connection, Ends, HeldSocket, Protocol, Served, TcpSockets, TcpState};
+use crate::linux::netlink::sockets::{
+    Connection, Ends, HeldSocket, Protocol, RecentSocket, Served, TcpSockets, TcpState,
+};
 use crate::linux::netns::NetNs;
 use crate::linux::process::cgroup::Group;
 use crate::linux::process::table::ProcessTable;
@@ -232,8 +234,12 @@ impl Source for Description {
         Ok(self.tcp.clone())
     }
 
-    fn recent_ends(&self) -> Result<Vec<(Ends, u32)>> {
-        Ok(self.tcp.open.iter().map(|connection| (connection.ends(), connection.inode)).collect())
+    fn recent_sockets(&self) -> Result<Vec<RecentSocket>> {
+        let mut sockets = Vec::new();
+        for (cookie, connection) in (1..).zip(&self.tcp.open) {
+            sockets.push(RecentSocket { ends: connection.ends(), inode: connection.inode, cookie });
+        }
+        Ok(sockets)
     }
 
     fn look_up(&self, wanted: &[Ends]) -> Result<Vec<Connection>> {

@@ -13,7 +13,9 @@ use super::source::{Namespaces, Source};
 use super::{Identity, Snapshot, fill, multicast};
 use crate::linux::netlink::conntrack::{self, TrackedConnection};
 use crate::linux::netlink::route::{Address, Interface, Neighbour, NextHop, Route, RouteSocket};
-use crate::linux::netlink::sockets::{Connection, DiagSocket, Ends, HeldSocket, Protocol, Served, TcpSockets};
+use crate::linux::netlink::sockets::{
+    Connection, DiagSocket, Ends, HeldSocket, Protocol, RecentSocket, Served, TcpSockets,
+};
 use crate::linux::netns::NetNs;
 use crate::linux::process::table::ProcessTable;
 use crate::linux::{namespaces, sysctl};
@@ -84,8 +86,8 @@ impl<N: Borrow<NetNs> + Send + Sync> Source for Live<N> {
         self.sockets()?.tcp_sockets()
     }
 
-    fn recent_ends(&self) -> Result<Vec<(Ends, u32)>> {
-        self.sockets()?.recent_ends()
+    fn recent_sockets(&self) -> Result<Vec<RecentSocket>> {
+        self.sockets()?.recent_sockets()
     }
 
     fn look_up(&self, wanted: &[Ends]) -> Result<Vec<Connection>> {

@@ -28,7 +28,7 @@ use self::ping::HopCounts;
 use self::source::Source;
 use super::netlink::conntrack::TrackedConnection;
 use super::netlink::route::{Address, Interface, Neighbour, NextHop, Route};
-use super::netlink::sockets::{Connection, Ends, HeldSocket, Protocol, Served, TcpActivity, TcpSockets};
+use super::netlink::sockets::{Connection, Ends, HeldSocket, Protocol, RecentSocket, Served, TcpActivity, TcpSockets};
 use super::netns::NetNs;
 use super::process::table::ProcessTable;
 
@@ -222,10 +222,9 @@ impl<'a> Snapshot<'a> {
         Ok(&self.tcp()?.ends)
     }
 
-    /// [`all_ends`](Self::all_ends) and those in TIME-WAIT, each with its inode or 0. The list is not stored, and can be
-    /// long.
-    pub(crate) fn recent_ends(&self) -> Result<Vec<(Ends, u32)>> {
-        self.source.recent_ends()
+    /// The sockets of [`all_ends`](Self::all_ends) and those in TIME-WAIT. The list is not stored, and can be long.
+    pub(crate) fn recent_sockets(&self) -> Result<Vec<RecentSocket>> {
+        self.source.recent_sockets()
     }
 
     /// Those of the `wanted` [`connections`](Self::connections) that exist. A few lookups are faster than a listing,

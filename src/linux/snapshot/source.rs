@@ -11,7 +11,7 @@ use super::ping::HopCounts;
 use super::{Identity, Snapshot};
 use crate::linux::netlink::conntrack::TrackedConnection;
 use crate::linux::netlink::route::{Address, Interface, Neighbour, NextHop, Route};
-use crate::linux::netlink::sockets::{Connection, Ends, HeldSocket, Protocol, Served, TcpSockets};
+use crate::linux::netlink::sockets::{Connection, Ends, HeldSocket, Protocol, RecentSocket, Served, TcpSockets};
 use crate::linux::netns::NetNs;
 use crate::linux::process::table::ProcessTable;
 
@@ -31,7 +31,7 @@ pub(super) trait Source: Send + Sync {
     fn multicast_groups(&self) -> Result<BTreeSet<IpAddr>>;
     fn listeners(&self, protocol: Protocol) -> Result<Vec<Served>>;
     fn tcp_sockets(&self) -> Result<TcpSockets>;
-    fn recent_ends(&self) -> Result<Vec<(Ends, u32)>>;
+    fn recent_sockets(&self) -> Result<Vec<RecentSocket>>;
     fn look_up(&self, wanted: &[Ends]) -> Result<Vec<Connection>>;
     fn connected_udp(&self) -> Result<Vec<HeldSocket>>;
     fn tracked(&self) -> Result<Vec<TrackedConnection>>;

@@ -49,6 +49,25 @@ def connect(host, port=80):
     return connection
 
 
+def connect_from(source_port, host):
+    """Takes the port even if an earlier connection from it is in TIME-WAIT."""
+    connection = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    connection.settimeout(10)
+    connection.bind(("", source_port))
+    connection.connect((host, 80))
+    connection.sendall(b"ping")
+    assert connection.recv(100) == b"ping"
+    return connection
+
+
+def close_first(connection):
+    """Waits for the other end's FIN, which leaves this end in TIME-WAIT."""
+    with connection:
+        connection.shutdown(socket.SHUT_WR)
+        assert connection.recv(100) == b""
+
+
 def in_background(function, *arguments):
     thread = threading.Thread(target=function, args=arguments, daemon=True)
     thread.start()

@@ -112,6 +112,42 @@ test_a_session_judges_an_unread_close_when_the_test_ends() {
   tell client "assert 'later needs key and heal' in str(s.reply('outcome', name='f', later=True))"
 }
 
+# On loopback, Linux picks ports in TIME-WAIT by itself.
+test_a_reconnection_counts_although_it_reuses_a_port() {
+  client_and_server
+  tell client 's = Session(); serve(80); port = 20000'
+  for peer in 10.0.0.2:80 '[fd00::2]:80' 127.0.0.1:80; do
+    tell client "peer = '$peer'; host = peer.removesuffix(':80').strip('[]')"
+    for earlier in 'close_first(connect_from(port, host)); c = connect(host)' 'c = connect_from(port, host)'; do
+      for reaction in 'c = connect_from(port, host)' 'close_first(connect_from(port, host))'; do
+        tell client "port += 1; $earlier; s.inject('dead-process', peer); assert s.end('untested', later=True)['pending']"
+        tell client "abort(c); $reaction; s.end('tested', later=True); c.close()"
+      done
+    done
+  done
+}
+
+test_an_older_connection_that_ends_after_the_heal_is_no_reconnection() {
+  ip link set lo up
+  for name in server client other; do program '' $name; done
+  tell server 'serve(80)'
+  tell client 's = Session()'
+  for first in other server; do
+    tell client "c = connect('127.0.0.1')"
+    tell other "c = connect('127.0.0.1')"
+    tell client "s.inject('dead-process', '127.0.0.1:80', scope='process:${pids[client]}')"
+    tell client "assert s.end('untested', later=True)['pending']; c.close()"
+
+    if [ $first = other ]; then
+      tell other 'close_first(c)'
+    else
+      tell server 'accepted[-1].shutdown(socket.SHUT_WR)'
+      tell other 'read_end(c); c.close()'
+    fi
+    tell client "s.end('untested', later=True)"
+  done
+}
+
 test_another_programs_close_counts_only_once_it_is_read() {
   client_and_server
   program 1 other

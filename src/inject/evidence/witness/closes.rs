@@ -4,6 +4,7 @@
 //! heal, a close may be a test's clean-up, so it counts only together with a new connection.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
@@ -16,7 +17,7 @@ use super::recording::Flow;
 use super::sockets::Progress;
 use crate::fault::HEALTH_CHECK_PORTS;
 use crate::linux::net::ended_socket::EndedSocket;
-use crate::linux::netlink::sockets::TcpState;
+use crate::linux::netlink::sockets::{RecentSocket, TcpState};
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::Snapshot;
 use crate::linux::{namespaces, process};
@@ -33,8 +34,9 @@ struct Reader {
     sockets: BTreeMap<u32, ClientSocket>,
     /// The ID of its network namespace. An open namespace would stay alive.
     namespace: Option<(u64, u64)>,
-    /// The connections to the same servers that its namespace had at the heal.
-    known: BTreeSet<Flow>,
+    /// The cookies of the [`recent_sockets`](Self::recent_sockets) at the heal. Addresses would not identify them,
+    /// because a new connection can reuse those of one in TIME-WAIT.
+    known: BTreeSet<u64>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -106,7 +108,7 @@ impl Reader {
     }
 
     fn remember_connections(&mut self) -> Result<()> {
-        self.known = self.connections_to_servers()?.into_keys().collect();
+        self.known = self.recent_sockets()?.values().map(|socket| socket.cookie).collect();
         Ok(())
     }
 
@@ -143,28 +145,42 @@ impl Reader {
         if !self.has_closed_any() {
             return Ok(false);
         }
+
         let held = process::sockets(self.process.pid);
-        let is_own = |inode: &u32| *inode == 0 || held.contains(inode);
-        Ok(self.connections_to_servers()?.iter().any(|(flow, inode)| !self.known.contains(flow) && is_own(inode)))
-    }
-
-    /// The open and the recently closed ones in its namespace, with the inodes of their clients' sockets, or else 0.
-    fn connections_to_servers(&self) -> Result<HashMap<Flow, u32>> {
-        let servers: BTreeSet<_> = self.sockets.values().map(|one| one.flow.destination).collect();
-        let ns = self.open_namespace()?;
-
-        let mut connections = HashMap::new();
-        for (ends, inode) in Snapshot::of(&ns).recent_ends()? {
-            let flow = Flow::of_socket(ends);
-            if servers.contains(&flow.destination) {
-                connections.insert(flow, inode);
-            } else if servers.contains(&flow.source) {
-                // Only the end that closes first stays in TIME-WAIT.
-                connections.entry(flow.reversed()).or_insert(0);
+        let servers = self.servers();
+        let sockets = self.recent_sockets()?;
+        for (flow, socket) in &sockets {
+            let may_be_own = if servers.contains(&flow.destination) {
+                socket.inode == 0 || held.contains(&socket.inode)
+            } else {
+                // Only the end that closes first stays in TIME-WAIT, so the server's socket may be all that is left.
+                !sockets.contains_key(&flow.reversed())
+            };
+            if may_be_own && !self.known.contains(&socket.cookie) {
+                return Ok(true);
             }
         }
-        connections.retain(|flow, _| !HEALTH_CHECK_PORTS.contains(&flow.source.port()));
-        Ok(connections)
+        Ok(false)
+    }
+
+    /// Both ends of the open and recently closed connections to its servers, as far as its namespace has them.
+    fn recent_sockets(&self) -> Result<HashMap<Flow, RecentSocket>> {
+        let servers = self.servers();
+        let ns = self.open_namespace()?;
+
+        let mut sockets = HashMap::new();
+        for socket in Snapshot::of(&ns).recent_sockets()? {
+            let flow = Flow::of_socket(socket.ends);
+            let from_client = if servers.contains(&flow.destination) { flow } else { flow.reversed() };
+            if servers.contains(&from_client.destination) && !HEALTH_CHECK_PORTS.contains(&from_client.source.port()) {
+                sockets.insert(flow, socket);
+            }
+        }
+        Ok(sockets)
+    }
+
+    fn servers(&self) -> BTreeSet<SocketAddr> {
+        self.sockets.values().map(|one| one.flow.destination).collect()
     }
 
     /// The process may have exited.

@@ -51,7 +51,7 @@ def connect(host, port=80):
 
 def connect_from(source_port, host):
     """Takes the port even if an earlier connection from it is in TIME-WAIT."""
-    connection = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
+    connection = socket.socket(family_of(host))
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     connection.settimeout(10)
     connection.bind(("", source_port))
@@ -83,6 +83,27 @@ def query_until_error(connection):
 def try_to_connect(host, port=80):
     with contextlib.suppress(OSError):
         socket.create_connection((host, port), timeout=0.3).close()
+
+
+def family_of(host):
+    return socket.AF_INET6 if ":" in host else socket.AF_INET
+
+
+def bind(host, kind):
+    """A TCP or UDP server at one address, which never answers."""
+    server = socket.socket(family_of(host), kind)
+    server.bind((host, 80))
+    if kind == socket.SOCK_STREAM:
+        server.listen()
+    return server
+
+
+def contact(host, kind):
+    """Sends a SYN or a datagram."""
+    with socket.socket(family_of(host), kind) as client, contextlib.suppress(OSError):
+        client.settimeout(0.1)
+        client.connect((host, 80))
+        client.send(b"ping")
 
 
 def abort(connection):

@@ -272,6 +272,51 @@ test_hush_sees_a_stopped_server_in_another_namespace() {
   release
 }
 
+test_hush_ignores_the_reset_of_a_connection_that_a_running_server_has_forgotten() {
+  client_and_server
+  forgotten() {
+    tell client "c = connect('$host')"
+    hold_here hush "$peer:80"
+    tell server 'accepted[-1].shutdown(socket.SHUT_RDWR); wait(0.05)'
+    tell client 'c.sendall(b"request"); wait(0.1)'
+    is_untested
+    says 'that a program caused or noticed'
+    tell client 'abort(c)'
+  }
+  each_view forgotten
+}
+
+test_hush_ignores_a_refusal_at_an_address_that_a_running_server_has_not_bound() {
+  ip link set lo up
+  program '' client
+  program '' server
+  for type in STREAM DGRAM; do
+    for addresses in '127.0.0.1 ::1' '::1 127.0.0.1'; do
+      local listen="s = bind('${addresses% *}', socket.SOCK_$type)"
+      local contact="contact('${addresses#* }', socket.SOCK_$type)"
+
+      tell server "$listen"
+      hold hush localhost:80
+      tell client "$contact"
+      is_untested
+      says 'that a program caused or noticed'
+
+      hold hush localhost:80
+      tell server 's.close()'
+      tell client "$contact"
+      release
+    done
+  done
+}
+
+test_hush_counts_a_stopped_server_beside_a_running_one() {
+  client_and_server
+  tell client "c = connect('10.0.0.2')"
+  hold hush 10.0.0.2:80 10.0.0.3:80 --netns n1
+  tell client "try_to_connect('10.0.0.3')"
+  release
+}
+
 # It writes again within microseconds of the commit, gets a reset, and never returns.
 test_a_busy_client_that_is_reset_at_once_counts() {
   client_and_server

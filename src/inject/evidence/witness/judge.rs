@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 use std::net::IpAddr;
 
+use super::listeners::Server;
 use super::name::Witness;
 use super::pending_acks::may_owe_ack;
 use super::processes::{SocketProcess, SocketProcesses};
@@ -33,8 +34,8 @@ impl Traffic<'_> {
                 inodes.extend(self.inode(flow.reversed()));
             }
         }
-        if !self.recording.closes.is_empty() {
-            inodes.extend(&self.start.listeners);
+        if !self.recording.is_empty() {
+            inodes.extend(self.start.listeners.inodes());
         }
         inodes
     }
@@ -42,10 +43,7 @@ impl Traffic<'_> {
     /// The programs that have connected, sent, been sent data or closed.
     pub(super) fn witnesses(&self) -> BTreeSet<Witness> {
         let recording = self.recording;
-        let new_flows = recording
-            .new_flows
-            .iter()
-            .filter(|flow| !self.is_unwanted_multicast(**flow) && !self.was_half_open(**flow));
+        let new_flows = recording.new_flows.iter().filter(|flow| self.is_relevant_new_flow(**flow));
         let data = recording.data.iter().filter(|flow| self.is_new_data(**flow));
         let closes = recording.closes.iter().filter(|flow| self.is_relevant_close(**flow));
         let bare_acks = recording.bare_acks.iter().filter(|flow| self.has_carried_data(**flow));
@@ -131,6 +129,14 @@ impl Traffic<'_> {
         phases.contains(&Some(Phase::Closed)) || (phases.contains(&Some(Phase::ReceivedFin)) && !is_half_closed)
     }
 
+    /// Under `hush`, the new flows are refusals and resets.
+    fn is_relevant_new_flow(&self, flow: Flow) -> bool {
+        if self.fault.kind == Kind::Hush && self.sending_server(flow) == Server::Running {
+            return false;
+        }
+        !self.is_unwanted_multicast(flow) && !self.was_half_open(flow)
+    }
+
     fn is_unwanted_multicast(&self, flow: Flow) -> bool {
         let group = flow.destination.ip();
         group.is_multicast()
@@ -161,12 +167,16 @@ impl Traffic<'_> {
 
     /// A live server also closes connections, and `hush` is not about those.
     fn is_from_stopped_server(&self, flow: Flow) -> bool {
-        let listeners = &self.start.listeners;
-        if listeners.is_empty() {
-            // Without a view of the server, the only evidence is a client that is left waiting.
-            return self.end.get(flow.reversed()).is_some_and(|client| client.phase == Phase::Open);
+        match self.sending_server(flow) {
+            Server::Running => false,
+            Server::Stopped => true,
+            // The only evidence is a client that is left waiting.
+            Server::Unseen => self.end.get(flow.reversed()).is_some_and(|client| client.phase == Phase::Open),
         }
-        listeners.iter().any(|listener| !self.processes.contains_key(listener))
+    }
+
+    fn sending_server(&self, flow: Flow) -> Server {
+        self.start.listeners.server_at(flow.source, self.fault, &self.processes)
     }
 
     /// Whether an end that playdead could see was gone before the fault. The other end may not have learned of that.

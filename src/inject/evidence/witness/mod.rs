@@ -5,6 +5,7 @@
 
 mod closes;
 mod judge;
+mod listeners;
 mod live_senders;
 mod name;
 mod pending_acks;

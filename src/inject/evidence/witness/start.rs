@@ -5,14 +5,13 @@ use std::net::IpAddr;
 
 use anyhow::Result;
 
+use super::listeners::Listeners;
 use super::processes::{SocketProcesses, find_processes};
 use super::recording::Flow;
 use super::sockets::{Phase, SocketTable};
-use crate::fault::{Connections, Fault, HitCheck, Kind, Proto, is_single};
+use crate::fault::{Connections, Fault, HitCheck, Kind, Proto};
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::FaultPlan;
-use crate::linux::netlink::sockets::Protocol;
-use crate::linux::snapshot::{Snapshot, WantedPeer};
 
 /// Whether a fault is active for the whole time.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,8 +35,8 @@ pub(super) struct Start {
     pub(super) records_connects: bool,
     /// The inodes of the sockets of the peers' local processes, unless one of them has started playdead.
     pub(super) server_sockets: HashSet<u32>,
-    /// The inodes of the peers' listening sockets whose processes can be seen. Only for `hush`.
-    pub(super) listeners: Vec<u32>,
+    /// Only for `hush`.
+    pub(super) listeners: Listeners,
     /// The processes of the listeners, and of the clients if hits are required. Only for these does it mean anything
     /// that a socket can no longer be found.
     pub(super) processes: SocketProcesses,
@@ -68,15 +67,15 @@ impl Start {
             start.server_sockets.clone_from(&plan.peer_sockets);
         }
         if fault.kind == Kind::Hush {
-            start.listeners = listeners(fault, target, &start)?;
+            start.listeners = Listeners::read(fault, target, &start)?;
         }
 
-        let mut inodes: HashSet<_> = start.listeners.iter().copied().collect();
+        let mut inodes: HashSet<_> = start.listeners.inodes().into_iter().collect();
         if fault.hit_check == HitCheck::Required {
             inodes.extend(start.clients.iter().filter_map(|flow| start.sockets.get(*flow)).map(|socket| socket.inode));
         }
         start.processes = find_processes(target.processes(), inodes, &plan.peer_pids);
-        start.listeners.retain(|inode| start.processes.contains_key(inode));
+        start.listeners.keep_visible(&start.processes);
         Ok(start)
     }
 }
@@ -106,28 +105,4 @@ fn clients(plan: &FaultPlan, table: &SocketTable) -> Vec<Flow> {
         clients.retain(|flow| table.get(*flow).is_some_and(|socket| inodes.contains(&socket.inode)));
     }
     clients
-}
-
-fn listeners(fault: &Fault, target: &Snapshot, start: &Start) -> Result<Vec<u32>> {
-    let mut wanted = Vec::new();
-    for peer in fault.peers.iter().filter(|peer| peer.is_named() && is_single(&peer.net)) {
-        let address = peer.net.addr();
-        if !address.is_loopback() && !start.addresses.contains(&address) {
-            let clients = start.clients.iter().filter(|flow| flow.destination.ip() == address);
-            wanted.push(WantedPeer::new(peer.net, clients.map(|flow| (flow.destination, flow.source))));
-        }
-    }
-
-    let mut inodes = listeners_in(target, fault)?;
-    for located in target.locate(wanted)? {
-        // The peer's namespace may be disappearing.
-        inodes.extend(listeners_in(&located.snapshot, fault).unwrap_or_default());
-    }
-    Ok(inodes)
-}
-
-fn listeners_in(snapshot: &Snapshot, fault: &Fault) -> Result<Vec<u32>> {
-    let mut endpoints = snapshot.endpoints(&[Protocol::Tcp], |_| true)?;
-    endpoints.retain(|served| fault.peers.iter().any(|peer| peer.names(served.at.ip(), served.at.port())));
-    Ok(endpoints.iter().map(|served| served.inode).collect())
 }

@@ -224,7 +224,7 @@ impl Compiler<'_> {
         let mut events = Vec::new();
         let refuses_syn = vec![has_flags(RST), Stmt::Is(Key::TcpSequence, Order::Eq, vec![0; 4])];
         if self.fault.kind == Failure::Hush {
-            // These answer a packet of a client: the RST for a SYN, the one for an unknown connection, and the ICMP error.
+            // Replies to a client's packet are new flows: an RST for a SYN or an unknown connection, or an ICMP error.
             events.push((Recorded::NewFlow, refuses_syn));
             events.push((Recorded::NewFlow, vec![Stmt::Is(Key::TcpFlags(RST | ACK), Order::Eq, vec![RST])]));
             events.push((Recorded::NewFlow, vec![is_destination_unreachable(ip)]));

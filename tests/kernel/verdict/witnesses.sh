@@ -112,7 +112,7 @@ test_a_session_judges_an_unread_close_when_the_test_ends() {
   tell client "assert 'later needs key and heal' in str(s.reply('outcome', name='f', later=True))"
 }
 
-# On loopback, Linux picks ports in TIME-WAIT by itself.
+# On loopback, Linux can reuse a source port in TIME-WAIT. This test forces that with bind.
 test_a_reconnection_counts_although_it_reuses_a_port() {
   client_and_server
   tell client 's = Session(); serve(80); port = 20000'
@@ -304,17 +304,26 @@ test_hush_ignores_a_refusal_at_an_address_that_a_running_server_has_not_bound() 
       hold hush localhost:80
       tell server 's.close()'
       tell client "$contact"
-      release
+      release 0
     done
   done
 }
 
-test_hush_counts_a_stopped_server_beside_a_running_one() {
+# Nothing listens on 10.0.0.3, as if its server had stopped before the fault.
+test_hush_counts_only_the_stopped_one_of_two_servers() {
   client_and_server
+  tell server "udp = bind('10.0.0.2', socket.SOCK_DGRAM)"
   tell client "c = connect('10.0.0.2')"
+  for type in STREAM DGRAM; do
+    hold hush 10.0.0.2:80 10.0.0.3:80 --netns n1
+    tell client "contact('10.0.0.3', socket.SOCK_$type)"
+    release 0
+  done
+
   hold hush 10.0.0.2:80 10.0.0.3:80 --netns n1
-  tell client "try_to_connect('10.0.0.3')"
-  release
+  tell server 'accepted[-1].shutdown(socket.SHUT_RDWR); wait(0.05)'
+  tell client 'c.sendall(b"request"); wait(0.1)'
+  is_untested
 }
 
 # It writes again within microseconds of the commit, gets a reset, and never returns.

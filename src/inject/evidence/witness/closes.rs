@@ -36,7 +36,7 @@ struct Reader {
     namespace: Option<(u64, u64)>,
     /// The cookies of the [`recent_sockets`](Self::recent_sockets) at the heal. Addresses would not identify them,
     /// because a new connection can reuse those of one in TIME-WAIT.
-    known: BTreeSet<u64>,
+    cookies_at_heal: BTreeSet<u64>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -96,19 +96,19 @@ pub(super) fn judge(traffic: &Traffic, witnesses: &mut BTreeSet<Witness>) -> Unr
     }
     witnesses.extend(unread.take(|reader| reader.has_closed_any() || reader.has_used_any()));
 
-    // Without the known connections, none could be recognized as new.
-    unread.0.retain(|_, reader| reader.remember_connections().is_ok());
+    // Without the sockets at the heal, no connection could be recognized as new.
+    unread.0.retain(|_, reader| reader.remember_sockets().is_ok());
     unread
 }
 
 impl Reader {
     fn new(process: &SocketProcess) -> Self {
         let namespace = NetNs::id_at(&NetNs::path_of_pid(process.pid)).ok();
-        Self { process: process.clone(), sockets: BTreeMap::new(), namespace, known: BTreeSet::new() }
+        Self { process: process.clone(), sockets: BTreeMap::new(), namespace, cookies_at_heal: BTreeSet::new() }
     }
 
-    fn remember_connections(&mut self) -> Result<()> {
-        self.known = self.recent_sockets()?.values().map(|socket| socket.cookie).collect();
+    fn remember_sockets(&mut self) -> Result<()> {
+        self.cookies_at_heal = self.recent_sockets()?.values().map(|socket| socket.cookie).collect();
         Ok(())
     }
 
@@ -150,13 +150,14 @@ impl Reader {
         let servers = self.servers();
         let sockets = self.recent_sockets()?;
         for (flow, socket) in &sockets {
-            let may_be_own = if servers.contains(&flow.destination) {
+            let is_client_end = servers.contains(&flow.destination);
+            let may_be_own = if is_client_end {
                 socket.inode == 0 || held.contains(&socket.inode)
             } else {
                 // Only the end that closes first stays in TIME-WAIT, so the server's socket may be all that is left.
                 !sockets.contains_key(&flow.reversed())
             };
-            if may_be_own && !self.known.contains(&socket.cookie) {
+            if may_be_own && !self.cookies_at_heal.contains(&socket.cookie) {
                 return Ok(true);
             }
         }

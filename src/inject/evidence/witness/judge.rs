@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 use std::net::IpAddr;
 
-use super::listeners::Server;
+use super::listeners::ServerState;
 use super::name::Witness;
 use super::pending_acks::may_owe_ack;
 use super::processes::{SocketProcess, SocketProcesses};
@@ -129,9 +129,9 @@ impl Traffic<'_> {
         phases.contains(&Some(Phase::Closed)) || (phases.contains(&Some(Phase::ReceivedFin)) && !is_half_closed)
     }
 
-    /// Under `hush`, the new flows are refusals and resets.
+    /// Under `hush`, the new flows are refusals and resets. They count unless the server is known to be running.
     fn is_relevant_new_flow(&self, flow: Flow) -> bool {
-        if self.fault.kind == Kind::Hush && self.sending_server(flow) == Server::Running {
+        if self.fault.kind == Kind::Hush && self.state_of_sender(flow) == ServerState::Running {
             return false;
         }
         !self.is_unwanted_multicast(flow) && !self.was_half_open(flow)
@@ -167,16 +167,16 @@ impl Traffic<'_> {
 
     /// A live server also closes connections, and `hush` is not about those.
     fn is_from_stopped_server(&self, flow: Flow) -> bool {
-        match self.sending_server(flow) {
-            Server::Running => false,
-            Server::Stopped => true,
+        match self.state_of_sender(flow) {
+            ServerState::Running => false,
+            ServerState::Stopped => true,
             // The only evidence is a client that is left waiting.
-            Server::Unseen => self.end.get(flow.reversed()).is_some_and(|client| client.phase == Phase::Open),
+            ServerState::Unseen => self.end.get(flow.reversed()).is_some_and(|client| client.phase == Phase::Open),
         }
     }
 
-    fn sending_server(&self, flow: Flow) -> Server {
-        self.start.listeners.server_at(flow.source, self.fault, &self.processes)
+    fn state_of_sender(&self, flow: Flow) -> ServerState {
+        self.start.listeners.state_at(flow.source, self.fault, &self.processes)
     }
 
     /// Whether an end that playdead could see was gone before the fault. The other end may not have learned of that.

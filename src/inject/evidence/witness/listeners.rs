@@ -1,6 +1,6 @@
-//! The listening sockets of the peers at the start of `hush`. Only their end shows that a server has stopped.
+//! The listening sockets of the peers at the start of `hush`. A server has stopped once one of them is closed.
 //!
-//! Packets do not show it. The host of a running server also sends FINs, resets connections that the server has
+//! Packets do not show that. The host of a running server also sends FINs, resets connections that the server has
 //! forgotten, and refuses clients at addresses that the server has not bound.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,10 +20,11 @@ pub(super) struct Listeners(BTreeMap<SocketAddr, BTreeSet<u32>>);
 
 /// What has become of a server during the fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Server {
+pub(super) enum ServerState {
     Running,
+    /// It may have restarted since.
     Stopped,
-    /// It is on another machine, or had already stopped.
+    /// It had no visible socket at the start: it is on another machine, was not running, or cannot be inspected.
     Unseen,
 }
 
@@ -58,19 +59,32 @@ impl Listeners {
         }
     }
 
-    /// The server that a packet from `source` speaks for. `processes` are those of the [`inodes`](Self::inodes) now.
-    pub(super) fn server_at(&self, source: SocketAddr, fault: &Fault, processes: &SocketProcesses) -> Server {
-        let is_named = fault.peers.iter().any(|peer| peer.is_named() && peer.names(source.ip(), source.port()));
-        // A related port, an outgoing connection or an ICMP error may belong to any of the servers.
-        let inodes = if is_named { self.0.get(&source).cloned().unwrap_or_default() } else { self.inodes() };
-
+    /// The state of the server whose host sent a packet from `source`. `processes` are the current holders of the
+    /// [`inodes`](Self::inodes).
+    pub(super) fn state_at(&self, source: SocketAddr, fault: &Fault, processes: &SocketProcesses) -> ServerState {
+        let inodes = self.inodes_behind(source, fault);
         if inodes.is_empty() {
-            Server::Unseen
+            ServerState::Unseen
         } else if inodes.iter().all(|inode| processes.contains_key(inode)) {
-            Server::Running
+            ServerState::Running
         } else {
-            Server::Stopped
+            ServerState::Stopped
         }
+    }
+
+    /// A related port or an outgoing connection does not identify one server. Neither does an ICMP error, whose
+    /// recorded port is its type and code.
+    fn inodes_behind(&self, source: SocketAddr, fault: &Fault) -> BTreeSet<u32> {
+        let is_at_source = |peer: &&ResolvedPeer| peer.is_named() && peer.net.contains(&source.ip());
+        let named: Vec<_> = fault.peers.iter().filter(is_at_source).collect();
+        if named.is_empty() {
+            return self.inodes();
+        }
+        if named.iter().any(|peer| peer.names(source.ip(), source.port())) {
+            return self.0.get(&source).cloned().unwrap_or_default();
+        }
+        let at_address = self.0.iter().filter(|(at, _)| at.ip() == source.ip());
+        at_address.flat_map(|(_, inodes)| inodes).copied().collect()
     }
 
     fn add_namespace(&mut self, namespace: &Snapshot, fault: &Fault) -> Result<()> {
@@ -94,7 +108,7 @@ fn has_peer_at(fault: &Fault, port: u16) -> bool {
     fault.peers.iter().any(|peer| peer.ports.is_none_or(|ports| ports.contains(port)))
 }
 
-/// For example, `localhost` stands for 127.0.0.1 and `::1`, and a server may bind only one of them.
+/// The addresses that the peer's name resolved to. A server at `localhost` may bind only 127.0.0.1 or only `::1`.
 fn addresses_of_same_name(peer: &ResolvedPeer, fault: &Fault) -> Vec<IpAddr> {
     if !peer.is_named() || peer.label.is_none() {
         return Vec::new();

@@ -6,7 +6,7 @@ use std::iter::{once, once_with};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use super::is_out_of_resources;
 use super::netns::NetNs;
@@ -43,6 +43,12 @@ pub(crate) fn all(processes: Arc<ProcessTable>) -> Result<impl Iterator<Item = R
     let of_processes = once_with(move || processes.pids().to_vec()).flatten().map(Origin::Process);
     let others = named.chain(of_processes).filter_map(move |origin| open_if_new(origin, &mut seen));
     Ok(once(Ok(current)).chain(others))
+}
+
+/// Searches [`all`] namespaces for the one with this [`id`](NetNs::id).
+pub(crate) fn with_id(id: (u64, u64)) -> Result<NetNs> {
+    let mut namespaces = all(Arc::default())?.flatten().map(|found| found.ns);
+    namespaces.find(|ns| ns.id().ok() == Some(id)).context("the namespace is gone")
 }
 
 fn open_if_new(origin: Origin, seen: &mut HashSet<(u64, u64)>) -> Option<Result<Found>> {

@@ -421,6 +421,7 @@ impl LocalPart {
         for companion in self.with_companions().skip(1) {
             recording.read(&companion.plan, &Nft::open(&companion.plan.place.ns)?)?;
         }
+        self.witnesses.complete(&self.plan, &mut recording)?;
         Ok(recording)
     }
 

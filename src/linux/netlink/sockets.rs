@@ -9,8 +9,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, InetResponseHeader, SocketId, StateFlags, Timer};
 use netlink_packet_sock_diag::{
-    AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP, SockDiagMessage, TCP_CLOSE_WAIT, TCP_ESTABLISHED, TCP_FIN_WAIT1,
-    TCP_FIN_WAIT2, TCP_SYN_RECV, TCP_SYN_SENT,
+    AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP, SockDiagMessage, TCP_CLOSE_WAIT, TCP_CLOSING, TCP_ESTABLISHED,
+    TCP_FIN_WAIT1, TCP_FIN_WAIT2, TCP_LAST_ACK, TCP_SYN_RECV, TCP_SYN_SENT,
 };
 use nix::sys::socket::SockProtocol;
 use rtnetlink::packet_core::{NLM_F_DUMP, NLM_F_REQUEST, Parseable};
@@ -212,6 +212,39 @@ impl RecentSocket {
     }
 }
 
+/// A TCP socket that has received the other end's FIN, and whose own FIN is not acknowledged.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ClosingSocket {
+    pub(crate) ends: Ends,
+    /// Whether this end had closed when the other end's FIN arrived.
+    pub(crate) has_closed_first: bool,
+    /// Whether data is unacknowledged too.
+    pub(crate) has_undelivered_data: bool,
+    /// The time from the last data in either direction to the other end's FIN. Retransmitted data counts.
+    pub(crate) silence: Duration,
+}
+
+impl ClosingSocket {
+    fn from_socket(socket: &ListedSocket) -> Option<Self> {
+        let state = socket.header.state;
+        if state != TCP_CLOSING && state != TCP_LAST_ACK {
+            return None;
+        }
+
+        let info = socket.attributes.get(TCP_INFO)?;
+        let ms_since_data = u32_at(info, MS_SINCE_DATA_SENT)?.min(u32_at(info, MS_SINCE_DATA_RECEIVED)?);
+        // The FIN carried the last ACK.
+        let ms_since_fin = u32_at(info, MS_SINCE_ACK_RECEIVED)?;
+        Some(Self {
+            ends: (local_address(socket), remote_address(socket)),
+            has_closed_first: state == TCP_CLOSING,
+            // The FIN counts as one byte.
+            has_undelivered_data: socket.header.send_queue > 1,
+            silence: Duration::from_millis(ms_since_data.saturating_sub(ms_since_fin).into()),
+        })
+    }
+}
+
 /// The progress of a TCP socket that a process holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TcpActivity {
@@ -333,6 +366,7 @@ pub(in crate::linux) struct TcpSockets {
     pub(in crate::linux) open: Vec<Connection>,
     pub(in crate::linux) held: Vec<HeldSocket>,
     pub(in crate::linux) activity: Vec<TcpActivity>,
+    pub(in crate::linux) closing: Vec<ClosingSocket>,
 }
 
 /// One socket's entries in [`TcpSockets`].
@@ -341,6 +375,7 @@ struct TcpSocket {
     open: Option<Connection>,
     held: Option<HeldSocket>,
     activity: Option<TcpActivity>,
+    closing: Option<ClosingSocket>,
 }
 
 impl TcpSocket {
@@ -350,6 +385,7 @@ impl TcpSocket {
             open: Connection::from_socket(socket),
             held: HeldSocket::from_socket(socket),
             activity: TcpActivity::from_socket(socket),
+            closing: ClosingSocket::from_socket(socket),
         }
     }
 }
@@ -456,6 +492,7 @@ impl DiagSocket {
             sockets.open.extend(socket.open);
             sockets.held.extend(socket.held);
             sockets.activity.extend(socket.activity);
+            sockets.closing.extend(socket.closing);
         }
         Ok(sockets)
     }

@@ -28,7 +28,9 @@ use self::ping::HopCounts;
 use self::source::Source;
 use super::netlink::conntrack::TrackedConnection;
 use super::netlink::route::{Address, Interface, Neighbour, NextHop, Route};
-use super::netlink::sockets::{Connection, Ends, HeldSocket, Protocol, RecentSocket, Served, TcpActivity, TcpSockets};
+use super::netlink::sockets::{
+    ClosingSocket, Connection, Ends, HeldSocket, Protocol, RecentSocket, Served, TcpActivity, TcpSockets,
+};
 use super::netns::NetNs;
 use super::process::table::ProcessTable;
 
@@ -215,6 +217,11 @@ impl<'a> Snapshot<'a> {
     /// The progress of the [`held_tcp`](Self::held_tcp) sockets.
     pub(crate) fn activity(&self) -> Result<&[TcpActivity]> {
         Ok(&self.tcp()?.activity)
+    }
+
+    /// The TCP sockets that wait only for the ACK of their FIN.
+    pub(crate) fn closing(&self) -> Result<&[ClosingSocket]> {
+        Ok(&self.tcp()?.closing)
     }
 
     /// The ends of all TCP connections, including those that both sides have closed but not yet acknowledged.

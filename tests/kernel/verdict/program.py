@@ -92,6 +92,7 @@ def family_of(host):
 def bind(host, kind):
     """A TCP or UDP server at one address, which never answers."""
     server = socket.socket(family_of(host), kind)
+    server.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     server.bind((host, 80))
     if kind == socket.SOCK_STREAM:
         server.listen()

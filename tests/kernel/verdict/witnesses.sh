@@ -309,6 +309,71 @@ test_hush_ignores_a_refusal_at_an_address_that_a_running_server_has_not_bound() 
   done
 }
 
+# stop_server_after CODE CLIENT SERVER CLIENT: under hush, runs the statements in turn, and then stops the listener.
+stop_server_after() {
+  tell server "listener = bind('$host', socket.SOCK_STREAM)"
+  # From n1, only a connection identifies the server's namespace.
+  tell client "idle = socket.create_connection(('$host', 80))"
+  tell server 'idle, _ = listener.accept()'
+  hold_here hush "$peer:80"
+  tell client "c = socket.create_connection(('$host', 80)); $2"
+  tell server "a, _ = listener.accept(); $3"
+  tell client "$4"
+  tell server 'listener.close()'
+  release "$1"
+  tell client 'c.close(); abort(idle)'
+  tell server 'idle.close()'
+}
+
+test_hush_counts_a_stopped_servers_fin_only_if_the_client_has_waited() {
+  hosts 3
+  for n in 1 2 3; do ip -n n$n addr add fd00::$n/64 dev eth0 nodad; done
+  program 2 server
+  program 1 client
+  closes() {
+    # The client finishes its request, before or after the server's close.
+    stop_server_after 3 'wait(0.1); c.close()' 'read_end(a); a.close()' pass
+    stop_server_after 3 pass 'a.shutdown(socket.SHUT_WR)' 'c.send(b"bye", socket.MSG_MORE); c.close()'
+    tell server 'a.close()'
+
+    # It gives up, or is still waiting.
+    stop_server_after 0 pass 'a.close()' 'wait(0.2); c.close()'
+    stop_server_after 0 pass 'a.send(b"reply", socket.MSG_MORE); a.close()' 'c.close()'
+    stop_server_after 0 pass 'a.close()' pass
+    stop_server_after 0 'c.shutdown(socket.SHUT_WR)' 'read_end(a); a.close()' pass
+  }
+  each_view closes
+}
+
+test_hush_ignores_requests_before_a_stop_and_after_a_restart() {
+  ip link set lo up
+  local server
+  has_socket() { ss -Htn state "$1" sport = :6379 | grep -q .; }
+  start() {
+    redis-server --port 6379 --bind 127.0.0.1 --save '' >/dev/null &
+    server=$!
+    disown
+    eventually has_socket listening
+  }
+  stop() {
+    kill -KILL $server
+    eventually not test -e /proc/$server
+  }
+  request() {
+    redis-cli ping
+    eventually has_socket last-ack
+  }
+
+  for steps in 'request stop' 'stop start request'; do
+    start
+    hold hush localhost:6379
+    for step in $steps; do $step; done
+    is_untested
+    says 'that a program caused or noticed'
+    eventually not has_socket last-ack
+  done
+}
+
 # Nothing listens on 10.0.0.3, as if its server had stopped before the fault.
 test_hush_counts_only_the_stopped_one_of_two_servers() {
   client_and_server

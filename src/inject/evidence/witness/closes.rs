@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
-use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
@@ -190,7 +189,6 @@ impl Reader {
         if let Some(ns) = [NetNs::of_pid(self.process.pid), NetNs::current()].into_iter().flatten().find(is_own) {
             return Ok(ns);
         }
-        let mut all = namespaces::all(Arc::default())?.flatten().map(|found| found.ns);
-        all.find(is_own).context("the namespace is gone")
+        namespaces::with_id(self.namespace.context("the namespace is unknown")?)
     }
 }

@@ -167,11 +167,13 @@ impl Traffic<'_> {
 
     /// A live server also closes connections, and `hush` is not about those.
     fn is_from_stopped_server(&self, flow: Flow) -> bool {
+        let client = self.end.get(flow.reversed()).map(|socket| socket.phase);
         match self.state_of_sender(flow) {
             ServerState::Running => false,
-            ServerState::Stopped => true,
+            // A client that has only shut down its sending side is still waiting.
+            ServerState::Stopped => !self.recording.finished.contains(&flow) || client == Some(Phase::SentFin),
             // The only evidence is a client that is left waiting.
-            ServerState::Unseen => self.end.get(flow.reversed()).is_some_and(|client| client.phase == Phase::Open),
+            ServerState::Unseen => client == Some(Phase::Open),
         }
     }
 

@@ -14,9 +14,13 @@ use crate::fault::{Fault, ResolvedPeer, is_single};
 use crate::linux::netlink::sockets::Protocol;
 use crate::linux::snapshot::{Snapshot, WantedPeer};
 
-/// The inodes of the TCP and UDP sockets, by each address of their server.
 #[derive(Debug, Default)]
-pub(super) struct Listeners(BTreeMap<SocketAddr, BTreeSet<u32>>);
+pub(super) struct Listeners {
+    /// The inodes of the TCP and UDP sockets, by each address of their server.
+    by_address: BTreeMap<SocketAddr, BTreeSet<u32>>,
+    /// The IDs of the servers' namespaces other than the target. An open namespace would stay alive.
+    pub(super) namespaces: BTreeSet<(u64, u64)>,
+}
 
 /// What has become of a server during the fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,18 +47,20 @@ impl Listeners {
         listeners.add_namespace(target, fault)?;
         for located in target.locate(wanted)? {
             // The peer's namespace may be disappearing.
-            let _ = listeners.add_namespace(&located.snapshot, fault);
+            if listeners.add_namespace(&located.snapshot, fault).is_ok() {
+                listeners.namespaces.insert(located.snapshot.ns()?.id()?);
+            }
         }
         Ok(listeners)
     }
 
     pub(super) fn inodes(&self) -> BTreeSet<u32> {
-        self.0.values().flatten().copied().collect()
+        self.by_address.values().flatten().copied().collect()
     }
 
     /// Drops the sockets whose processes playdead cannot inspect, because they would later seem to be closed.
     pub(super) fn keep_visible(&mut self, processes: &SocketProcesses) {
-        for inodes in self.0.values_mut() {
+        for inodes in self.by_address.values_mut() {
             inodes.retain(|inode| processes.contains_key(inode));
         }
     }
@@ -81,9 +87,9 @@ impl Listeners {
             return self.inodes();
         }
         if named.iter().any(|peer| peer.names(source.ip(), source.port())) {
-            return self.0.get(&source).cloned().unwrap_or_default();
+            return self.by_address.get(&source).cloned().unwrap_or_default();
         }
-        let at_address = self.0.iter().filter(|(at, _)| at.ip() == source.ip());
+        let at_address = self.by_address.iter().filter(|(at, _)| at.ip() == source.ip());
         at_address.flat_map(|(_, inodes)| inodes).copied().collect()
     }
 
@@ -96,7 +102,7 @@ impl Listeners {
                 addresses.retain(|address| own_addresses.contains(address));
                 addresses.push(served.at.ip());
                 for address in addresses {
-                    self.0.entry(SocketAddr::new(address, port)).or_default().insert(served.inode);
+                    self.by_address.entry(SocketAddr::new(address, port)).or_default().insert(served.inode);
                 }
             }
         }

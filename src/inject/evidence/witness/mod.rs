@@ -4,6 +4,7 @@
 //! evidence, a flow has no witness.
 
 mod closes;
+mod finished;
 mod judge;
 mod listeners;
 mod live_senders;
@@ -29,7 +30,7 @@ pub(in crate::inject) use self::recording::Recording;
 use self::sockets::SocketTable;
 pub(in crate::inject) use self::start::Activity;
 use self::start::Start;
-use crate::fault::HitCheck;
+use crate::fault::{HitCheck, Kind};
 use crate::inject::evidence::surroundings::Surroundings;
 use crate::inject::fault_plan::FaultPlan;
 use crate::linux::thread::lock;
@@ -65,6 +66,17 @@ impl WitnessSearch {
     pub(in crate::inject) fn known(&self) -> Option<Witnesses> {
         let hit_by = lock(&self.found).clone();
         (!hit_by.is_empty()).then(|| Witnesses { hit_by, ..Witnesses::default() })
+    }
+
+    /// Adds the evidence that a heal would erase from the sockets.
+    pub(in crate::inject) fn complete(&self, plan: &FaultPlan, recording: &mut Recording) -> Result<()> {
+        if plan.fault.kind == Kind::Hush
+            && !recording.closes.is_empty()
+            && let Some(Ok(start)) = self.start.get()
+        {
+            recording.finished = finished::finished_connections(&plan.place.ns, &start.listeners)?;
+        }
+        Ok(())
     }
 
     /// Finds the witnesses. This may read the descriptors of all processes, so a heal removes the rules first.

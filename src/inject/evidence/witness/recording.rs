@@ -40,6 +40,8 @@ pub(in crate::inject) struct Recording {
     pub(super) bare_acks: BTreeSet<Flow>,
     pub(super) neighbour_requests: BTreeSet<IpAddr>,
     pub(super) health_checks: BTreeSet<IpAddr>,
+    /// Under `hush`, the connections whose clients did not wait for the server's FIN.
+    pub(super) finished: BTreeSet<Flow>,
 }
 
 impl Recording {

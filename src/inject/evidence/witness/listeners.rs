@@ -9,7 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 use anyhow::Result;
 
 use super::processes::SocketProcesses;
-use super::start::Start;
+use super::recording::Flow;
 use crate::fault::{Fault, ResolvedPeer, is_single};
 use crate::linux::netlink::sockets::Protocol;
 use crate::linux::snapshot::{Snapshot, WantedPeer};
@@ -33,13 +33,15 @@ pub(super) enum ServerState {
 }
 
 impl Listeners {
-    pub(super) fn read(fault: &Fault, target: &Snapshot, start: &Start) -> Result<Self> {
+    /// `clients` are the open connections to the peers, which identify the peers' namespaces.
+    pub(super) fn read(fault: &Fault, target: &Snapshot, clients: &[Flow]) -> Result<Self> {
+        let own_addresses = target.ips()?;
         let mut wanted = Vec::new();
         for peer in fault.peers.iter().filter(|peer| peer.is_named() && is_single(&peer.net)) {
             let address = peer.net.addr();
-            if !address.is_loopback() && !start.addresses.contains(&address) {
-                let clients = start.clients.iter().filter(|flow| flow.destination.ip() == address);
-                wanted.push(WantedPeer::new(peer.net, clients.map(|flow| (flow.destination, flow.source))));
+            if !address.is_loopback() && !own_addresses.contains(&address) {
+                let flows = clients.iter().filter(|flow| flow.destination.ip() == address);
+                wanted.push(WantedPeer::new(peer.net, flows.map(|flow| (flow.destination, flow.source))));
             }
         }
 

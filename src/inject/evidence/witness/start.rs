@@ -67,7 +67,7 @@ impl Start {
             start.server_sockets.clone_from(&plan.peer_sockets);
         }
         if fault.kind == Kind::Hush {
-            start.listeners = Listeners::read(fault, target, &start)?;
+            start.listeners = Listeners::read(fault, target, &start.clients)?;
         }
 
         let mut inodes: HashSet<_> = start.listeners.inodes().into_iter().collect();

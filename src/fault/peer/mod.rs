@@ -269,7 +269,12 @@ impl ResolvedPeer {
 
     /// Whether it includes this address and port.
     pub fn names(&self, address: IpAddr, port: u16) -> bool {
-        self.net.contains(&address) && self.ports.is_none_or(|ports| ports.contains(port))
+        self.net.contains(&address) && self.includes_port(port)
+    }
+
+    /// A peer without ports includes every port.
+    pub(crate) fn includes_port(&self, port: u16) -> bool {
+        self.ports.is_none_or(|ports| ports.contains(port))
     }
 }
 

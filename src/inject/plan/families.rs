@@ -54,8 +54,7 @@ fn open_in_other_family(snapshot: &Snapshot, fault: &Fault, peers: &[&ResolvedPe
     if peers.is_empty() {
         return Ok(BTreeSet::new());
     }
-    let has_peers_port =
-        |listener: &Served| peers.iter().any(|peer| peer.ports.is_none_or(|ports| ports.contains(listener.at.port())));
+    let has_peers_port = |listener: &Served| peers.iter().any(|peer| peer.includes_port(listener.at.port()));
     let endpoints = snapshot.endpoints(&protocols(fault.proto), has_peers_port)?;
     let mut served: Vec<_> = endpoints.iter().map(|endpoint| endpoint.at).collect();
     // 127.0.1.1 is only another name for 127.0.0.1.

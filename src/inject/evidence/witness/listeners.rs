@@ -11,7 +11,7 @@ use anyhow::Result;
 use super::processes::SocketProcesses;
 use super::recording::Flow;
 use crate::fault::{Fault, ResolvedPeer, is_single};
-use crate::linux::netlink::sockets::Protocol;
+use crate::linux::netlink::sockets::{Protocol, Served};
 use crate::linux::snapshot::{Snapshot, WantedPeer};
 
 #[derive(Debug, Default)]
@@ -97,7 +97,8 @@ impl Listeners {
 
     fn add_namespace(&mut self, namespace: &Snapshot, fault: &Fault) -> Result<()> {
         let own_addresses = namespace.ips()?;
-        for served in namespace.endpoints(&Protocol::ALL, |served| has_peer_at(fault, served.at.port()))? {
+        let has_peers_port = |listener: &Served| fault.peers.iter().any(|peer| peer.includes_port(listener.at.port()));
+        for served in namespace.endpoints(&Protocol::ALL, has_peers_port)? {
             let port = served.at.port();
             for peer in fault.peers.iter().filter(|peer| peer.names(served.at.ip(), port)) {
                 let mut addresses = addresses_of_same_name(peer, fault);
@@ -110,10 +111,6 @@ impl Listeners {
         }
         Ok(())
     }
-}
-
-fn has_peer_at(fault: &Fault, port: u16) -> bool {
-    fault.peers.iter().any(|peer| peer.ports.is_none_or(|ports| ports.contains(port)))
 }
 
 /// The addresses that the peer's name resolved to. A server at `localhost` may bind only 127.0.0.1 or only `::1`.

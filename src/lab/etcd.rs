@@ -27,6 +27,18 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// A lab's data does not need to survive a power failure.
 const NO_FSYNC: &str = "--unsafe-no-fsync";
 
+/// Maximum length of a version that is reported.
+const LONGEST_VERSION: usize = 64;
+
+/// The etcd executable that a lab's members run.
+#[derive(Debug, Clone)]
+pub struct EtcdBinary {
+    /// Its absolute path.
+    pub path: PathBuf,
+    /// Its version, such as `3.5.16`. `None` if `--version` prints none in etcd's format.
+    pub version: Option<String>,
+}
+
 /// The absolute path of the program, or of the `etcd` that is on the `PATH`.
 ///
 /// # Errors
@@ -35,22 +47,39 @@ pub(super) fn find(program: Option<&Path>) -> Result<PathBuf> {
     if let Some(program) = program {
         return program.canonicalize().with_context(|| format!("cannot find {}", program.display()));
     }
-    find_on_path("etcd").context("etcd not found in PATH; install it (Debian package: etcd-server)")
+    let found = find_on_path("etcd").context(
+        "etcd not found in PATH, which sudo resets; install it (Debian package: etcd-server) or pass --etcd-binary",
+    )?;
+    // `PATH` may have relative entries, and `lab start` may run in another directory.
+    std::path::absolute(&found).with_context(|| format!("cannot find {}", found.display()))
 }
 
-/// Validates the flags with `etcd --version`, which parses all flags first.
+/// Reads the version and validates the flags in one run of `etcd --version`, which parses all flags first.
 ///
 /// # Errors
-/// When it cannot be run, or does not know one of the flags.
-pub(super) fn check_flags(program: &Path, flags: &[String]) -> Result<()> {
-    let mut etcd = Command::new(program);
+/// Fails if the program cannot be run, hangs, or does not know one of the flags.
+pub(super) fn inspect(path: PathBuf, flags: &[String]) -> Result<EtcdBinary> {
+    let mut etcd = Command::new(&path);
     etcd.arg(NO_FSYNC).args(flags).arg("--version").env_clear().envs(environment());
     let output =
-        Tool::new(&mut etcd, STARTUP_TIMEOUT).run().with_context(|| format!("cannot run {}", program.display()))?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    let why = said.lines().next().unwrap_or("no error message");
-    ensure!(output.status.success(), "etcd rejected the flags: {why}");
-    Ok(())
+        Tool::new(&mut etcd, STARTUP_TIMEOUT).run().with_context(|| format!("cannot run {}", path.display()))?;
+
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let why = stderr.lines().next().unwrap_or("no error message");
+    ensure!(output.status.success(), "{} --version failed with the lab's flags: {why}", path.display());
+
+    let version = parse_version(&String::from_utf8_lossy(&output.stdout));
+    Ok(EtcdBinary { path, version })
+}
+
+/// Finds the line `etcd Version: 3.5.16`. A wrapper script may print other lines before it.
+fn parse_version(output: &str) -> Option<String> {
+    let version = output.lines().find_map(|line| line.strip_prefix("etcd Version:"))?.trim();
+    let is_one_word = version.chars().all(|c| c.is_ascii_graphic());
+    if !is_one_word || !(1..=LONGEST_VERSION).contains(&version.len()) {
+        return None;
+    }
+    Some(version.to_owned())
 }
 
 /// The flags of one member. They also work for a restart, because etcd uses `--initial-cluster` only while it has no
@@ -266,6 +295,23 @@ mod tests {
             "--election-timeout=200",
         ] {
             assert!(flags.iter().any(|given| given == flag), "{flag} is missing in {flags:?}");
+        }
+    }
+
+    #[test]
+    fn the_version_is_one_short_word_in_etcds_format() {
+        let too_long = format!("etcd Version: {}", "9".repeat(LONGEST_VERSION + 1));
+        for (output, version) in [
+            ("etcd Version: 3.5.16\nGit SHA: Not provided\nGo Version: go1.24.4\n", Some("3.5.16")),
+            ("a wrapper's banner\r\netcd Version: 3.7.0-alpha.0+git\r\n", Some("3.7.0-alpha.0+git")),
+            ("", None),
+            ("Go Version: go1.24.4\n", None),
+            ("etcd Version:\n3.5.16\n", None),
+            ("etcd Version: 3.5.16 (/usr/bin/other)\n", None),
+            ("etcd Version: \x1b[2J3.5.16\n", None),
+            (too_long.as_str(), None),
+        ] {
+            assert_eq!(parse_version(output).as_deref(), version, "{output:?}");
         }
     }
 

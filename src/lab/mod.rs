@@ -15,7 +15,7 @@ mod status;
 mod up;
 
 pub use down::{Removed, down};
-pub use etcd::{kill, pause, resume, start, stop};
+pub use etcd::{EtcdBinary, kill, pause, resume, start, stop};
 pub use layout::{DEFAULT_NAME, Layout, MOST_MEMBERS, Role, check_name};
 pub use link::{plug, unplug};
 pub(crate) use nodes::split_name;

@@ -1,11 +1,12 @@
 //! Creates a lab and starts its cluster.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use anyhow::{Error, Result, anyhow};
 
+use super::etcd::EtcdBinary;
 use super::layout::Layout;
 use super::nodes::Node;
 use super::process::Process;
@@ -30,6 +31,8 @@ pub struct Options {
 pub struct Made {
     /// Its nodes.
     pub nodes: Vec<Node>,
+    /// The etcd that its members run.
+    pub etcd: EtcdBinary,
     /// When the first member was started.
     pub start: Instant,
     layout: Layout,
@@ -42,23 +45,23 @@ pub struct Made {
 /// Fails without creating anything if etcd is missing, a flag is unknown or the name is taken. Fails and rolls back if
 /// the kernel refuses a step or `cancelled` is set.
 pub fn up(options: &Options, cancelled: &AtomicBool) -> Result<Made> {
-    let program = etcd::find(options.etcd.as_deref())?;
-    etcd::check_flags(&program, &options.etcd_flags)?;
+    let path = etcd::find(options.etcd.as_deref())?;
+    let binary = etcd::inspect(path, &options.etcd_flags)?;
     build::claim(&options.layout)?;
-    make(options, &program, cancelled).map_err(|error| undo(&options.layout, &error, false))
+    make(options, binary, cancelled).map_err(|error| undo(&options.layout, &error, false))
 }
 
-fn make(options: &Options, program: &Path, cancelled: &AtomicBool) -> Result<Made> {
+fn make(options: &Options, binary: EtcdBinary, cancelled: &AtomicBool) -> Result<Made> {
     let layout = options.layout.clone();
     build::build(&layout, cancelled)?;
     let nodes: Vec<_> = layout.roles().into_iter().map(|role| Node::of(&layout, role)).collect();
     let members = || nodes.iter().filter(|node| node.role.is_etcd());
     for member in members() {
-        etcd::prepare(&layout, member, program, options.heartbeat, &options.etcd_flags)?;
+        etcd::prepare(&layout, member, &binary.path, options.heartbeat, &options.etcd_flags)?;
     }
     let start = Instant::now();
     let members = members().map(|member| Ok((member.clone(), etcd::spawn(member)?))).collect::<Result<_>>()?;
-    Ok(Made { nodes, start, layout, members })
+    Ok(Made { nodes, etcd: binary, start, layout, members })
 }
 
 impl Made {

@@ -9,6 +9,7 @@ source "$TESTS/kit/src/sudo.sh"
 GUIDE=$REPOSITORY/docs/guide.md
 # For each command: NNN.command and NNN.shown from the guide, and NNN.printed and NNN.code from the run.
 STEPS=/run/steps
+ETCD_3_5=$REPOSITORY/target/tools/etcd-trixie
 
 extract_steps() {
   awk -v steps="$STEPS" '
@@ -24,9 +25,20 @@ extract_steps() {
   ' "$GUIDE"
 }
 
+# Prints the version that each running member reports, and that of the reader's etcdctl.
+print_versions() {
+  local member
+  for member in etcd1 etcd2 etcd3; do
+    sudo playdead lab exec agent -- curl -sS -m 30 "$member:2379/version" | jq -r .etcdserver
+  done
+  sudo playdead lab exec agent -- etcdctl version | sed -n 's/^etcdctl version: //p'
+}
+
 run_steps() {
   local command
   for command in "$STEPS"/*.command; do
+    # By then, the guide has restarted every member.
+    if grep -q 'lab down' "$command"; then declare -f print_versions && echo "print_versions >$STEPS/versions 2>&1"; fi
     echo "source $command >${command%.*}.printed 2>&1; echo \$? >${command%.*}.code"
   done >/run/reader.sh
   # The clone may be in a home directory that `tester` cannot enter.
@@ -43,6 +55,7 @@ run_steps() {
 without_measurements() {
   sed -E '
     s/^(curl: \([0-9]+\)).*/\1/
+    s/^started etcd [0-9][^ ]* \(\/.+\)$/started etcd VERSION (PATH)/
     s/[0-9:]{8} etcd1/TIME etcd1/
     s/[0-9.]+ m?s\b/TIME/g
     s/\b[1-9][0-9]* (packets?|times|from)/SOME \1/g
@@ -115,12 +128,27 @@ check_step() {
   not grep -E 'warning|cannot|"level"' "$step.printed" || fail "$report"
 }
 
-test_commands_print_what_the_guide_shows() {
+check_guide() {
   local command
   mkdir "$STEPS"
   extract_steps
   run_steps
   for command in "$STEPS"/*.command; do check_step "${command%.*}"; done
+}
+
+# tier: slow
+test_commands_print_what_the_guide_shows() {
+  check_guide
+}
+
+# tier: slow
+test_commands_print_the_same_with_etcd_3_5() {
+  [[ -x $ETCD_3_5/etcd && -x $ETCD_3_5/etcdctl ]] ||
+    fail "etcd 3.5 is not in $ETCD_3_5; run scripts/provision services, or scripts/test --all"
+  cp "$ETCD_3_5"/{etcd,etcdctl} /run/bin
+  check_guide
+  grep -qE '^started etcd 3\.5\.[0-9]+ \(/run/bin/etcd\)$' "$STEPS"/*.printed || fail "lab up did not report etcd 3.5"
+  [ "$(grep -c '^3\.5\.' "$STEPS/versions")" = 4 ] || fail "not every version is 3.5: $(cat "$STEPS/versions")"
 }
 
 test_the_readme_opens_with_lines_of_the_guide() {

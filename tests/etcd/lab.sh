@@ -24,6 +24,60 @@ test_signals_reach_an_etcd_that_a_wrapper_starts_without_exec() {
   ends 0 playdead lab down --purge
 }
 
+# wrap_etcd FILE COMMAND: writes an etcd that runs COMMAND for --version, and the real one otherwise.
+wrap_etcd() {
+  mkdir -p "$(dirname "$1")"
+  printf '#!/bin/sh\ncase "$*" in *--version) %s; exit ;; esac\nexec %s "$@"\n' "$2" "$(command -v etcd)" >"$1"
+  chmod 755 "$1"
+}
+
+test_up_prints_the_etcd_that_it_started_and_sudo_needs_etcd_binary() {
+  local installed version
+  source "$TESTS/kit/src/sudo.sh"
+  sudoers 'Defaults secure_path="/usr/sbin:/usr/bin"' 'root ALL=(ALL) NOPASSWD: ALL'
+  version=$(/usr/bin/etcd --version | sed -n 's/^etcd Version: //p')
+  installed="started etcd $version (/usr/bin/etcd)"
+  wrap_etcd 'my bin/etcd' 'echo "etcd Version: 9.8.7-rc.1"'
+  PATH="$PWD/my bin:$PATH"
+
+  ends 0 sudo "$PLAYDEAD" lab up --etcd 1 --heartbeat-interval 50
+  says $'\n'"$installed"$'\nquorum after '
+  ends 1 sudo "$PLAYDEAD" lab up --etcd-binary "$(command -v etcd)"
+  [[ $said = *'already exists'* && $said != *started* ]] || fail "$said"
+  ends 0 playdead lab down --purge
+
+  ends 0 sudo "$PLAYDEAD" lab up --etcd 1 --heartbeat-interval 50 --etcd-binary "$(command -v etcd)"
+  says "started etcd 9.8.7-rc.1 ($PWD/my bin/etcd)"
+  ends 0 playdead lab down --purge
+}
+
+test_an_etcd_from_a_relative_path_entry_restarts_from_any_directory() {
+  wrap_etcd bin/etcd 'echo "etcd Version: 9.8.7"'
+  PATH=bin:$PATH playdead lab up --etcd 1 --heartbeat-interval 50 --json >up.json
+  jq -e --arg path "$PWD/bin/etcd" '.etcd == {path: $path, version: "9.8.7"}' up.json
+  ends 0 playdead lab kill etcd1
+  ends 0 env -C / playdead lab start etcd1
+  ends 0 playdead lab down --purge
+}
+
+test_an_odd_version_is_unknown_and_a_failing_one_creates_no_lab() {
+  wrap_etcd $'odd\e[2J' "printf 'etcd Version: \\033[2J\\377\\n'"
+  ends 0 playdead lab up --etcd 1 --heartbeat-interval 50 --etcd-binary $'odd\e[2J'
+  says "started etcd of unknown version ($PWD/odd"
+  [[ $said != *$'\e'* ]] || fail "$said"
+  ends 0 playdead lab down --purge
+
+  wrap_etcd silent true
+  playdead lab up --etcd 1 --heartbeat-interval 50 --etcd-binary silent --json >up.json
+  jq -e --arg path "$PWD/silent" '.etcd == {path: $path, version: null}' up.json
+  ends 0 playdead lab down --purge
+
+  wrap_etcd broken 'echo "no such library" >&2; false'
+  ends 1 playdead lab up --etcd-binary broken
+  says "$PWD/broken --version failed" 'no such library'
+  prints_nothing ip netns list
+}
+
 test_actions_take_lists_roles_and_all_as_a_scenario_does() {
   states() { playdead lab status --json | jq -r '[.labs[0].nodes[] | .etcd.state // empty] | join(" ")'; }
   ends 0 playdead lab up

@@ -25,9 +25,14 @@ pub(crate) struct LabArgs {
 #[derive(Debug, Subcommand)]
 pub(crate) enum LabVerb {
     /// Create a lab and wait until every etcd member is healthy.
+    ///
+    /// Prints the nodes, and the version and path of the etcd that it started. That is the first etcd on the PATH, but
+    /// sudo usually replaces your PATH with its own. To run the etcd that your shell finds, or any other, pass
+    /// --etcd-binary.
     #[command(after_help = "Examples:
   sudo playdead lab up
   sudo playdead lab up --etcd 5 --routed --lab big
+  sudo playdead lab up --etcd-binary \"$(command -v etcd)\"
   sudo playdead lab up --etcd-binary ./etcd-v3.5.21/etcd --etcd-flag=--snapshot-count=100")]
     Up(UpArgs),
     /// Remove a lab and kill all its processes.
@@ -120,7 +125,7 @@ pub(crate) struct UpArgs {
     /// The election timeout is set to ten times this value.
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u32).range(1..=5000))]
     pub(crate) heartbeat_interval: Option<u32>,
-    /// etcd executable to run [default: etcd from PATH].
+    /// etcd executable to run [default: etcd from PATH, which sudo resets].
     ///
     /// Use this to test another etcd version, e.g. `lab up --etcd-binary ./etcd-v3.5.21/etcd`. Every member runs this
     /// file, also after `playdead lab start`.

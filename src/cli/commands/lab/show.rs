@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::cluster::{Live, Snapshot, View};
-use crate::lab::{self, EtcdStatus, Node, NodeStatus, Removed};
+use crate::lab::{self, EtcdBinary, EtcdStatus, Node, NodeStatus, Removed};
 use crate::render::{FORMAT, Rendered, table};
 
 /// The current state of a lab.
@@ -36,15 +36,27 @@ impl Status {
     }
 }
 
-pub(super) fn made(lab: &str, nodes: &[Node], quorum_after: Duration) -> Rendered {
+pub(super) fn made(lab: &str, nodes: &[Node], etcd: &EtcdBinary, quorum_after: Duration) -> Rendered {
     let (logs, seconds) = (lab::log_directory(lab), quorum_after.as_secs_f64());
     let mut table = table::new(["NODE", "NAMESPACE", "ADDRESSES"]);
     for node in nodes {
         table.add_row([node.name.clone(), node.netns.clone(), addresses(&node.addresses)]);
     }
-    let text = format!("{}quorum after {seconds:.1} s; logs in {}\n", table::text(&table), logs.display());
+
+    let path = etcd.path.to_string_lossy();
+    let mut text = table::text(&table);
+    let _ = writeln!(text, "started etcd {} ({path})", etcd.version.as_deref().unwrap_or("of unknown version"));
+    let _ = writeln!(text, "quorum after {seconds:.1} s; logs in {}", logs.display());
+
     let nodes: Vec<_> = nodes.iter().map(node_json).collect();
-    let document = json!({ "format": FORMAT, "lab": lab, "nodes": nodes, "quorum_after_s": seconds, "logs": logs });
+    let document = json!({
+        "format": FORMAT,
+        "lab": lab,
+        "nodes": nodes,
+        "etcd": { "path": path, "version": etcd.version },
+        "quorum_after_s": seconds,
+        "logs": logs,
+    });
     Rendered::new(text, document)
 }
 

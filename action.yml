@@ -7,7 +7,7 @@ runs:
       shell: bash
       run: '"$GITHUB_ACTION_PATH/scripts/action" locate-cache >>"$GITHUB_OUTPUT"'
     - id: restore
-      uses: actions/cache/restore@v4
+      uses: actions/cache/restore@v6
       with:
         key: ${{ steps.cache.outputs.key }}
         path: ${{ steps.cache.outputs.path }}
@@ -15,7 +15,7 @@ runs:
       run: '"$GITHUB_ACTION_PATH/scripts/action" install'
     # actions/cache would save the build only if the whole job passes.
     - if: steps.restore.outputs.cache-hit != 'true'
-      uses: actions/cache/save@v4
+      uses: actions/cache/save@v6
       with:
         key: ${{ steps.cache.outputs.key }}
         path: ${{ steps.cache.outputs.path }}

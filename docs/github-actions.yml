@@ -9,7 +9,7 @@ jobs:
     runs-on: ubuntu-24.04 # includes Rust and passwordless sudo
     timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
 
       - uses: OWNER/playdead@main
 

@@ -11,7 +11,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/setup
       - name: Drill the clients
         run: scripts/etcd-clients --runs 3 >>"$GITHUB_STEP_SUMMARY"
@@ -22,7 +22,7 @@ jobs:
         if: ${{ !cancelled() }}
         working-directory: examples/etcd/etcd-client
         run: cargo clippy --locked --examples --target-dir ../../../target/etcd-clients/etcd-client/build -- -Dwarnings
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: etcd-clients

@@ -13,7 +13,7 @@ jobs:
     outputs:
       bugs: ${{ steps.list.outputs.bugs }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - id: list
         run: |
           bugs=$(jq -cn '$ARGS.positional | map(split("/")[-2])' --args scripts/known-bugs/*/bug.sh)
@@ -27,12 +27,12 @@ jobs:
       matrix:
         bug: ${{ fromJSON(needs.list.outputs.bugs) }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/setup
       - run: scripts/known-bug "$BUG"
         env:
           BUG: ${{ matrix.bug }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: ${{ matrix.bug }}

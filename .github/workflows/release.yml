@@ -27,7 +27,7 @@ jobs:
       image: rust:1-bookworm
       options: --privileged
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Check that the tag matches the package versions
         if: github.ref_type == 'tag'
         run: |
@@ -35,7 +35,7 @@ jobs:
           grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" clients/python/pyproject.toml
       - run: scripts/package
       - run: scripts/package-test
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages-${{ matrix.architecture }}
           path: target/debian/
@@ -48,7 +48,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: packages-*
       - name: Verify and merge the packages

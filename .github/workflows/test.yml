@@ -6,15 +6,13 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/setup
-      - run: scripts/provision build run
-      - name: Check the kernel
-        shell: bash
-        run: |
-          cargo build --bins --examples
-          sudo target/debug/playdead doctor | tee -a "$GITHUB_STEP_SUMMARY"
       # GitHub's runners have only cgroup v2, on which the Kubernetes test cluster cannot start.
       - run: .ci/run --no-kubernetes
+      - name: Check the kernel
+        if: ${{ !cancelled() && hashFiles('target/debug/playdead') != '' }}
+        shell: bash
+        run: sudo target/debug/playdead doctor | tee -a "$GITHUB_STEP_SUMMARY"

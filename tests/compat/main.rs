@@ -1,4 +1,4 @@
-//! Compatibility with the releases 08086de, cef9f62, 27cbf08 (0.2.0) and 2cadd90 (0.3.0).
+//! Compatibility with the releases 08086de, cef9f62, 27cbf08 (0.2.0), 2cadd90 (0.3.0) and f8d0fa19 (0.4.0).
 //!
 //! `scripts/check-upgrade --record` records their fixtures.
 
@@ -7,6 +7,7 @@ mod releases;
 mod rust_api;
 mod rust_api_0_2;
 mod rust_api_0_3;
+mod rust_api_0_4;
 mod transcript;
 
 testkit::shell_modules!(newer);

@@ -36,17 +36,17 @@ fn check(release: &str, name: &str) {
     assert!(found.is_empty(), "{release}/{name}.expected.jsonl:\n{}", found.join("\n"));
 }
 
-#[test]
+#[testkit::slow_test]
 fn command_lines_of_08086de_give_the_same_results() {
     check("08086de", "commands");
 }
 
-#[test]
+#[testkit::slow_test]
 fn command_lines_of_cef9f62_give_the_same_results() {
     check("cef9f62", "commands");
 }
 
-#[test]
+#[testkit::slow_test]
 fn command_lines_of_27cbf08_give_the_same_results() {
     check("27cbf08", "commands");
 }
@@ -57,6 +57,7 @@ fn faults_of_every_release_are_listed_renewed_and_healed() {
     check("cef9f62", "faults");
     check("27cbf08", "faults");
     check("2cadd90", "faults");
+    check("f8d0fa19", "faults");
 }
 
 #[test]
@@ -78,6 +79,7 @@ fn scenarios_of_every_release_pass_and_their_records_keep_every_field() {
     check("cef9f62", "scenario");
     check("27cbf08", "scenario");
     check("2cadd90", "scenario");
+    check("f8d0fa19", "scenario");
 }
 
 #[test]
@@ -110,7 +112,7 @@ fn this_controller_can_use_a_27cbf08_host() {
     check("27cbf08", "controller");
 }
 
-#[test]
+#[testkit::slow_test]
 fn command_lines_of_2cadd90_give_the_same_results() {
     check("2cadd90", "commands");
 }
@@ -120,7 +122,7 @@ fn command_lines_of_2cadd90_need_no_sudo_prefix() {
     check("2cadd90", "unprivileged");
 }
 
-#[test]
+#[testkit::slow_test]
 fn drills_of_2cadd90_give_the_same_results() {
     check("2cadd90", "drills");
 }
@@ -153,4 +155,54 @@ fn a_2cadd90_controller_can_use_this_host() {
 #[test]
 fn this_controller_can_use_a_2cadd90_host() {
     check("2cadd90", "controller");
+}
+
+#[test]
+fn command_lines_of_f8d0fa19_give_the_same_results() {
+    check("f8d0fa19", "commands");
+}
+
+#[testkit::slow_test]
+fn drills_of_f8d0fa19_give_the_same_results() {
+    check("f8d0fa19", "drills");
+}
+
+#[testkit::slow_test]
+fn a_lab_of_f8d0fa19_restarts_with_its_data_and_accepts_lists_and_roles() {
+    check("f8d0fa19", "lab");
+}
+
+#[test]
+fn a_fault_of_f8d0fa19_is_renewed_and_healed_with_its_companion() {
+    check("f8d0fa19", "companion");
+}
+
+#[test]
+fn a_scoped_fault_of_f8d0fa19_keeps_its_cgroup_until_it_is_healed() {
+    check("f8d0fa19", "scope");
+}
+
+#[test]
+fn a_process_fault_of_f8d0fa19_is_stale_after_a_restart() {
+    check("f8d0fa19", "restart");
+}
+
+#[test]
+fn servers_that_f8d0fa19_has_moved_keep_their_cgroups_and_tags_until_they_are_healed() {
+    check("f8d0fa19", "moved");
+}
+
+#[test]
+fn session_requests_of_f8d0fa19_get_the_same_replies() {
+    check("f8d0fa19", "session");
+}
+
+#[test]
+fn an_f8d0fa19_controller_can_use_this_host() {
+    check("f8d0fa19", "host");
+}
+
+#[test]
+fn this_controller_can_use_an_f8d0fa19_host() {
+    check("f8d0fa19", "controller");
 }

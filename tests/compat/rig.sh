@@ -11,12 +11,16 @@ echo "/ 200" >/run/routes
 for host in 1 2 3; do
   # Link-local addresses are random, and would appear among the peers.
   ip netns exec "n$host" sysctl -qw net.ipv6.conf.all.disable_ipv6=1
+  # A remote host reports its MAC addresses.
+  ip -n "n$host" link set eth0 address "02:00:00:00:00:0$host"
   spawn "$host" http /usr/bin/python3 "$http_server" 80 /run/routes
 done
 for host in 1 2 3; do eventually curl -s "10.0.0.$host"; done
 exec 3>"${2:-/dev/null}"
-cp -r "$RELEASE"/. .
+# A fixture that pins nothing new is a link to that of an older release.
+cp -rL "$RELEASE"/. .
 source "$TESTS/compat/cgroups.sh"
+source "$TESTS/compat/moved.sh"
 
 is_reachable() { ip netns exec n1 curl -s --max-time 2 "$1" >/dev/null; }
 
@@ -39,6 +43,12 @@ record_held() {
   cat /run/stderr >&2
   sed -n '/^{/p' /run/stderr | cat /run/stdout - |
     jq -cs --arg command "$*" --argjson code "$code" '{$command, $code, documents: .}' >&3
+}
+
+# source_optional FILE [ARGUMENT...]: runs what only this release can do.
+source_optional() {
+  # shellcheck source=/dev/null
+  [ ! -e "$1" ] || source "$@"
 }
 
 # Makes this namespace DNAT 10.96.0.1 to n2, so that a fault in n1 on 10.0.0.2 needs a companion here.
@@ -136,6 +146,7 @@ check_lab() {
   record lab status --json
   record quorum --lab lab --timeout 30s --json
   record lab down --purge --json
+  source_optional lab.sh
 }
 
 # The release's scenario passes, and its record keeps every field. The order of the omitted events depends on timing.
@@ -151,6 +162,7 @@ check_scenario() {
 check_session() {
   start_program_for session.jsonl
   playdead session --netns n1 <session.jsonl | sed -E 's/(partition-n1-n2.n3)-[0-9a-f]{4}/\1/g' | hide_pid >&3
+  source_optional session.sh
   has_no_tables
 }
 
@@ -164,8 +176,7 @@ control() {
   record probe 10.0.0.2:80 --node n1 --only connect --timeout 30s --expect dead-process "$@"
   record heal remote "$@"
   record quorum --timeout 30s "$@"
-  # shellcheck source=/dev/null
-  [ ! -e control.sh ] || source control.sh
+  source_optional control.sh "$@"
 }
 
 # Today's host answers the requests of the release's controller. The recorded commit time is replaced by a past one.

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use testkit::cli::program;
+use testkit::cli::{program, tool};
 use testkit::eventually;
 
 testkit::shell_tests!();
@@ -247,7 +247,7 @@ fn a_killed_up_leaves_what_down_can_remove_and_an_interrupted_one_nothing() {
         // With these flags the first election takes a minute, so `up` cannot finish before the signal.
         let up = Command::new(program()).args(words).stderr(Stdio::piped()).spawn().unwrap();
         std::thread::sleep(Duration::from_millis(ms));
-        Command::new("kill").args(["-s", signal, &up.id().to_string()]).status().unwrap();
+        tool("kill").args(["-s", signal, &up.id().to_string()]).status().unwrap();
         let output = up.wait_with_output().unwrap();
         let was_interrupted = output.status.code() == Some(1) && text(&output.stderr).contains("interrupted");
         assert!(output.status.signal().is_some() || was_interrupted, "{output:?}");

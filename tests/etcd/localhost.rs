@@ -5,6 +5,7 @@ use std::process::{Child, Command, Stdio};
 
 use testkit::cgroup::Service;
 use testkit::labs::Lab;
+use testkit::servers::spawn_server;
 
 testkit::shell_tests!();
 
@@ -27,7 +28,7 @@ impl Member {
         let script = format!("read -r go; exec ip netns exec {}-agent {line}", lab.name);
         let mut shell = Command::new("sh");
         shell.args(["-c", &script]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-        let mut child = shell.spawn().unwrap();
+        let mut child = spawn_server(&mut shell);
         let service = is_service.then(|| Service::of(child.id()));
         child.stdin.take().unwrap().write_all(b"go\n").unwrap();
         Self(child, service)

@@ -6,14 +6,15 @@ start_from_one_shell() {
   local i cluster=m1=http://127.0.0.1:12380,m2=http://127.0.0.1:22380,m3=http://127.0.0.1:32380
   ip link set lo up
   for i in 1 2 3; do
-    etcd --name "m$i" --data-dir "/run/m$i" --initial-cluster "$cluster" --pre-vote \
+    daemon "/run/m$i.log" etcd --name "m$i" --data-dir "/run/m$i" --initial-cluster "$cluster" --pre-vote \
       --listen-client-urls "http://127.0.0.1:${i}2379" --advertise-client-urls "http://127.0.0.1:${i}2379" \
       --listen-peer-urls "http://127.0.0.1:${i}2380" \
-      --initial-advertise-peer-urls "http://127.0.0.1:${i}2380" >"/run/m$i.log" 2>&1 &
+      --initial-advertise-peer-urls "http://127.0.0.1:${i}2380"
+    members+=("$daemon_pid")
     echo "nodes.m$i = { pid = 1, addresses = [\"127.0.0.1\"], client-port = ${i}2379, peer-port = ${i}2380, check = \"etcd\" }"
   done >/run/nodes.toml
   for i in 1 2 3; do eventually curl -sf "http://127.0.0.1:${i}2379/health"; done
-  trap 'kill -9 %1 %2 %3' EXIT
+  trap 'kill -9 "${members[@]}"' EXIT
 }
 
 # Prints the id of the leader for each member that answers and has one.

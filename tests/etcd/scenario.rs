@@ -9,7 +9,7 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
-use testkit::cli::{playdead, program};
+use testkit::cli::{playdead, program, tool};
 use testkit::eventually;
 use testkit::labs::Lab;
 use testkit::process::is_running;
@@ -486,7 +486,7 @@ fn a_capture_is_taken_on_every_node() {
     assert!(output.status.success(), "{output:?}");
     for node in ["agent", "etcd1"] {
         let file = play.out.join(format!("pcap/{node}.pcap"));
-        let read = std::process::Command::new("tcpdump").args(["-n", "-r"]).arg(&file).output().unwrap();
+        let read = tool("tcpdump").args(["-n", "-r"]).arg(&file).output().unwrap();
         let text = String::from_utf8_lossy(&read.stdout);
         assert!(text.contains("10.77.0.11.2379: Flags [S]"), "{node}: {text}");
     }

@@ -14,12 +14,12 @@ test_a_control_plane_that_asks_for_certificates_is_found_and_asked() {
     openssl x509 -req -in $who.csr -CA ca.crt -CAkey ca.key -CAcreateserial -days 2 -extfile names -out $who.crt 2>>openssl.log
   done
   link agent cp1
-  ip netns exec cp1 etcd --name cp1 --data-dir /run/etcd \
+  daemon /run/etcd.log ip netns exec cp1 etcd --name cp1 --data-dir /run/etcd \
     --listen-client-urls https://127.0.0.1:2379,https://10.0.0.2:2379 --advertise-client-urls https://10.0.0.2:2379 \
     --listen-peer-urls https://10.0.0.2:2380 --initial-advertise-peer-urls https://10.0.0.2:2380 \
     --initial-cluster cp1=https://10.0.0.2:2380 --client-cert-auth --peer-client-cert-auth \
     --cert-file server.crt --key-file server.key --trusted-ca-file ca.crt \
-    --peer-cert-file server.crt --peer-key-file server.key --peer-trusted-ca-file ca.crt >/run/etcd.log 2>&1 &
+    --peer-cert-file server.crt --peer-key-file server.key --peer-trusted-ca-file ca.crt
   leader='etcd://10.0.0.2:2379?leader'
   ours="--cert healthcheck-client.crt --key healthcheck-client.key"
   eventually playdead quorum --netns agent "$leader" --cacert ca.crt $ours

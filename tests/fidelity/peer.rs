@@ -14,6 +14,7 @@ use nix::unistd::Pid;
 use playdead::linux::netns::NetNs;
 use serde::{Deserialize, Serialize};
 use socket2::{Domain, Protocol, Socket, Type};
+use testkit::servers::spawn_server;
 
 use crate::places::Location;
 use crate::probes::Probe;
@@ -77,7 +78,7 @@ impl Process {
         command.args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients]);
         command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
         command.args(["--initial-cluster", &format!("e={peer}")]);
-        let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+        let child = spawn_server(command.stdout(Stdio::null()).stderr(Stdio::null()));
         Self { child, pipes: None, data: Some(data) }
     }
 

@@ -1,11 +1,10 @@
 //! Docker containers and real etcd through the Rust library.
 
 use std::net::{SocketAddr, TcpStream};
-use std::process::Command;
 use std::time::Duration;
 
 use playdead::{ErrorKind, Fault, Itself, Netns, Partition, Quorum};
-use testkit::cli::{stdout_of, words};
+use testkit::cli::{stdout_of, tool, words};
 use testkit::{DEADLINE, eventually};
 
 use crate::rig::engines::Machine;
@@ -22,7 +21,7 @@ fn the_library_injects_in_containers_and_waits_for_their_quorum() {
 }
 
 fn docker(line: &str) {
-    stdout_of(&Command::new("docker").args(words(line)).output().unwrap());
+    stdout_of(&tool("docker").args(words(line)).output().unwrap());
 }
 
 #[test]

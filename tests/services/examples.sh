@@ -99,7 +99,8 @@ test_a_redis_subscriber_misses_a_power_cycle_until_it_sends_pings() {
   start_server() {
     spawn "$1" redis redis-server --protected-mode no --save ''
     eventually is_ready "$1"
-    spawn "$1" publisher redis-cli -r -1 -i 0.2 publish ticks hello
+    ip netns exec "n$1" redis-cli -r -1 -i 0.2 publish ticks hello >/dev/null 2>&1 &
+    disown
   }
   client() { echo "./redis_subscriber.py redis://10.0.0.$1"; }
   start_server 1

@@ -13,7 +13,7 @@ test_a_pod_is_a_place_by_its_name() {
   printf 'version = 2\nroot = "/run/root"\nstate = "/run/containerd"\n' >/run/config.toml
   # This plugin creates /opt/containerd on the host.
   echo 'disabled_plugins = ["io.containerd.internal.v1.opt"]' >>/run/config.toml
-  containerd --config /run/config.toml >/run/containerd.log 2>&1 &
+  daemon /run/containerd.log containerd --config /run/config.toml
   eventually ctr version
   # Their control groups are the one thing that is not of this machine's own.
   # shellcheck disable=SC2046 # One argument per word.

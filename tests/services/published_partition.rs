@@ -2,11 +2,10 @@
 
 use std::io::{ErrorKind, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
-use std::process::Command;
 
 use playdead::linux::netns::NetNs;
 use serde_json::{Value, json};
-use testkit::cli::program;
+use testkit::cli::{program, tool};
 use testkit::flow::Flow;
 use testkit::net::view::BRIEF;
 use testkit::session::Session;
@@ -36,7 +35,7 @@ fn etcd_project() -> String {
 }
 
 fn curl(from: &NetNs, arguments: &[&str]) -> bool {
-    from.run(|| Command::new("curl").arg("-sfm2").args(arguments).output().unwrap()).unwrap().status.success()
+    from.run(|| tool("curl").arg("-sfm2").args(arguments).output().unwrap()).unwrap().status.success()
 }
 
 fn json_of(machine: &Machine, line: &str) -> Value {

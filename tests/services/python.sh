@@ -11,7 +11,7 @@ test_scoped_fault_tests_and_healthy_tests_share_one_redis_under_xdist() {
   cp -r "$REPOSITORY/clients/python/playdead" python-libraries
   chmod -R a+rX .
   export PYTHONPATH=$PWD/python-libraries PYTEST_PLUGINS=playdead.pytest_plugin REDIS_PORT=6390 TMPDIR=$PWD
-  redis-server --port $REDIS_PORT --bind 127.0.0.1 --save '' >redis.log &
+  daemon redis.log redis-server --port $REDIS_PORT --bind 127.0.0.1 --save ''
   eventually redis-cli -p $REDIS_PORT ping
   pytest='as_tester /usr/bin/python3 -m pytest -n4 shared_redis'
 
@@ -28,7 +28,7 @@ test_a_redis_pool_meets_a_fault_only_if_the_test_uses_it() {
   ip link set lo up
   export PYTHONPATH=$REPOSITORY/clients/python PYTEST_PLUGINS=playdead.pytest_plugin REDIS_PORT=6390 TMPDIR=$PWD
   cp "$REPOSITORY/clients/python/tests/redis_pool/test_redis_pool.py" .
-  redis-server --port $REDIS_PORT --bind 127.0.0.1 --save '' >redis.log &
+  daemon redis.log redis-server --port $REDIS_PORT --bind 127.0.0.1 --save ''
   eventually redis-cli -p $REDIS_PORT ping
 
   ends 0 /usr/bin/python3 -B -m pytest -p pytester test_redis_pool.py

@@ -4,6 +4,7 @@ use std::process::{Child, Command, Stdio};
 
 use testkit::eventually;
 use testkit::labs::Lab;
+use testkit::servers::spawn_server;
 
 /// Killed when dropped.
 struct Redis(Child);
@@ -15,7 +16,7 @@ impl Redis {
             (format!("{}-{node}", lab.name), ["--protected-mode", "no", "--save", "", "--dir", &directory]);
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &namespace, "redis-server"]).args(own).args(more);
-        Self(command.stdout(Stdio::null()).spawn().unwrap())
+        Self(spawn_server(command.stdout(Stdio::null())))
     }
 }
 

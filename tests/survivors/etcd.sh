@@ -17,11 +17,10 @@ start_on_loopback() {
     cluster+=",m$i=${peers[i]}"
   done
   for i in 1 2 3; do
-    etcd --name "m$i" --pre-vote --initial-cluster "${cluster#,}" \
+    daemon "m$i.log" etcd --name "m$i" --pre-vote --initial-cluster "${cluster#,}" \
       --listen-client-urls "http://${endpoints[i]}" --advertise-client-urls "http://${endpoints[i]}" \
-      --listen-peer-urls "${peers[i]}" --initial-advertise-peer-urls "${peers[i]}" >"m$i.log" 2>&1 &
-    pids[i]=$!
-    disown
+      --listen-peer-urls "${peers[i]}" --initial-advertise-peer-urls "${peers[i]}"
+    pids[i]=$daemon_pid
   done
   victim_peer=("etcd://$1?leader")
 }

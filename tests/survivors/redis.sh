@@ -4,9 +4,8 @@
 
 # start_server PORT ARGUMENT...
 start_server() {
-  redis-server "${@:2}" --port "$1" --bind 127.0.0.1 >"$1.log" 2>&1 &
-  echo $! >"$1.pid"
-  disown
+  daemon "$1.log" redis-server "${@:2}" --port "$1" --bind 127.0.0.1
+  echo "$daemon_pid" >"$1.pid"
 }
 
 # The master drops a silent replica after repl-timeout.

@@ -11,9 +11,8 @@ ip link set lo up
 
 # [as=PREFIX] member NAME HOST:PORT [TARGET...]: starts member.py. Its PID is ${pids[NAME]}.
 member() {
-  ${as:-} /usr/bin/python3 -Ic "$MEMBER" "$@" &
-  pids[$1]=$!
-  disown
+  daemon "$1.log" ${as:-} /usr/bin/python3 -Ic "$MEMBER" "$@"
+  pids[$1]=$daemon_pid
   eventually test -e "$1.heard"
 }
 

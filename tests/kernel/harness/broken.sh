@@ -16,6 +16,13 @@ wrong_text() { ends 0 echo a; says b; }
 background_job() { ends 1 true >/dev/null 2>&1 & wait; }
 never_true() { DEADLINE=0 eventually sh -c 'echo attempt $((6 * 7)); false'; }
 
+# These would wait for ever.
+missing_program() { no-such-server >/dev/null 2>&1 & sleep infinity; }
+missing_server() { ip netns add one; daemon /run/log ip netns exec one no-such-server; sleep infinity; }
+exited_server() { daemon /run/log sh -c 'echo port $((6 * 7)) is taken; exit 1'; sleep infinity; }
+missing_client_in_a_namespace() { ip netns add one; DEADLINE=9999 eventually ip netns exec one no-such-client; }
+missing_client_in_a_shell() { DEADLINE=9999 eventually sh -c no-such-client; }
+
 early_exit() { exit 0; }
 
 sound_checks() {
@@ -25,4 +32,8 @@ sound_checks() {
   ends 3 sh -c 'echo a; exit 3'
   says a
   eventually true
+  daemon /run/log sleep infinity
+  wait
+  kill "$daemon_pid"
+  eventually not kill -0 "$daemon_pid"
 }

@@ -4,7 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use testkit::cli::stdout_of;
+use testkit::cli::{stdout_of, tool};
+use testkit::eventually;
+use testkit::servers::spawn_server;
 use testkit::shell::Script;
 
 const FILE: &str = "tests/kernel/harness/broken.sh";
@@ -25,6 +27,34 @@ fn a_failed_check_reports_its_file_and_line() {
 fn a_timeout_shows_the_last_attempt() {
     let report = Script::new(FILE, "never_true").try_run().unwrap_err();
     assert!(report.contains("attempt 42"), "{report}");
+}
+
+#[test]
+fn a_missing_program_or_an_exited_server_ends_the_test_and_is_named() {
+    let cases = [
+        ("missing_program", "the program no-such-server is missing"),
+        ("missing_server", "a server has exited with 1: ip netns exec one no-such-server"),
+        ("exited_server", "port 42 is taken"),
+        ("missing_client_in_a_namespace", "a program is missing: ip netns exec one no-such-client"),
+        ("missing_client_in_a_shell", "a program is missing: sh -c no-such-client"),
+    ];
+    for (function, expected) in cases {
+        let report = Script::new(FILE, function).try_run().expect_err(function);
+        assert!(report.contains(expected), "{report}");
+    }
+}
+
+#[test]
+#[should_panic(expected = r#"a server has exited with 1: "false" "--port=1""#)]
+fn a_rust_test_does_not_wait_for_an_exited_server() {
+    let _server = spawn_server(Command::new("false").arg("--port=1"));
+    eventually("the server listens", || false);
+}
+
+#[test]
+#[should_panic(expected = "the program no-such-client is missing")]
+fn a_rust_test_names_a_missing_program() {
+    tool("no-such-client");
 }
 
 #[test]

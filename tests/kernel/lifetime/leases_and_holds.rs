@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use playdead::linux::netns::NetNs;
-use testkit::cli::program;
+use testkit::cli::{program, tool};
 use testkit::counters::matched_packets;
 use testkit::eventually;
 use testkit::process::is_running;
@@ -338,7 +338,7 @@ fn signals_that_were_blocked_by_who_started_it_are_heard() {
                   signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGCHLD, signal.SIGTERM})\n\
                   os.execv(sys.argv[1], sys.argv[1:])";
     let blocked = |words: &[&str]| {
-        let mut command = Command::new("python3");
+        let mut command = tool("python3");
         command.args(["-c", script, program(), "--netns", &alone.name]);
         command.env_remove("SUDO_UID").args(words).stdout(Stdio::null()).stderr(Stdio::null());
         command
@@ -408,7 +408,7 @@ fn other_faults_of_the_same_peer_are_named() {
 fn an_answer_that_is_lost_is_not_taken_for_a_failure() {
     let alone = Alone::new();
     let trace = |inject: &str| {
-        let mut command = Command::new("strace");
+        let mut command = tool("strace");
         // strace counts calls per thread, so only the main thread, which commits, is traced.
         command.args(["-qq", "-e", "trace=sendto,recvfrom"]);
         command.args((!inject.is_empty()).then(|| format!("--inject={inject}")));

@@ -5,8 +5,8 @@
 # inject FAULT...: starts a server, and injects the fault in its client's namespace.
 inject() {
   link client peer
-  ip netns exec peer python3 -m http.server --bind 10.0.0.2 8080 >/dev/null 2>&1 &
-  server=$!
+  daemon /run/http-8080.log ip netns exec peer python3 -m http.server --bind 10.0.0.2 8080
+  server=$daemon_pid
   eventually ip netns exec client curl -s -o /dev/null http://10.0.0.2:8080
   ends 0 playdead --netns client "$@"
 }

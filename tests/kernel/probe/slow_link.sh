@@ -3,9 +3,9 @@
 
 test_a_stopped_process_acknowledges_the_last_request() {
   link client peer
-  ip netns exec peer python3 -m http.server --bind 10.0.0.2 8080 >/dev/null 2>&1 &
+  daemon /run/http-8080.log ip netns exec peer python3 -m http.server --bind 10.0.0.2 8080
   eventually ip netns exec client curl -s -o /dev/null http://10.0.0.2:8080
-  kill -STOP $!
+  kill -STOP "$daemon_pid"
   # curl's cached round trip time would shorten the probe's retransmission timeout.
   ip -n client tcp_metrics flush
 

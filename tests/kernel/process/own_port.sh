@@ -9,8 +9,8 @@ start_servers() {
   hosts 1
   ip addr add fd00::254/64 dev br0 nodad
   ip -n n1 addr add fd00::1/64 dev eth0 nodad
-  python3 -m http.server --bind :: 8000 >/dev/null 2>&1 &
-  python3 -m http.server --bind 127.0.0.9 8001 >/dev/null 2>&1 &
+  daemon /run/http-8000.log python3 -m http.server --bind :: 8000
+  daemon /run/http-8001.log python3 -m http.server --bind 127.0.0.9 8001
   eventually ip netns exec n1 curl -s '[fd00::254]:8000'
   eventually curl -s 127.0.0.9:8001
 
@@ -78,7 +78,7 @@ test_a_port_without_a_server_is_refused_and_so_is_the_callers_ssh_port() {
   ends 0 playdead session <<<'{"do":"inject","kind":"dead-host","peers":[]}'
   says 'at least one peer'
 
-  python3 -m http.server --bind :: 22 >/dev/null 2>&1 &
+  daemon /run/http-22.log python3 -m http.server --bind :: 22
   eventually curl -s localhost:22
   for ends in '10.0.0.1 10.0.0.254' 'fd00::1 fd00::254'; do
     read -r client server <<<"$ends"

@@ -18,7 +18,7 @@ record() {
 
 test_a_fault_event_reports_the_lifetime_and_the_results_of_the_commit() {
   check() {
-    spawn 2 server python3 -c 'import socket; s = socket.create_server(("", 80)); c = s.accept(); input(c[0].recv(1))'
+    spawn 2 server python3 -c 'import signal, socket; s = socket.create_server(("", 80)); c = s.accept(); signal.pause()'
     eventually ip netns exec n1 python3 -c 'import os, socket, time
 c = socket.create_connection(("10.0.0.2", 80))
 os.fork() or time.sleep(600)'

@@ -9,9 +9,8 @@ chmod 777 .
 # program N NAME: starts program.py in nN, or in the test's own namespace if N is empty. Its PID is ${pids[NAME]}.
 program() {
   mkfifo "$2.in" "$2.out"
-  ${1:+nsenter "--net=/run/netns/n$1"} /usr/bin/python3 -I "$TESTS/kernel/verdict/program.py" "$2" &
-  pids[$2]=$!
-  disown
+  daemon "$2.log" ${1:+nsenter "--net=/run/netns/n$1"} /usr/bin/python3 -I "$TESTS/kernel/verdict/program.py" "$2"
+  pids[$2]=$daemon_pid
   tell "$2" pass
 }
 

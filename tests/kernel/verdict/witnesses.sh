@@ -236,9 +236,8 @@ test_a_flap_keeps_the_evidence_of_its_first_phase() {
 
 test_hush_counts_only_if_the_server_has_stopped() {
   ip link set lo up
-  redis-server --port 6379 --save '' >/dev/null &
-  local server=$!
-  disown
+  daemon redis.log redis-server --port 6379 --save ''
+  local server=$daemon_pid
   eventually redis-cli ping
   for scope in '' '--scope command'; do
     # shellcheck disable=SC2086 # A flag and its value.
@@ -350,9 +349,8 @@ test_hush_ignores_requests_before_a_stop_and_after_a_restart() {
   local server
   has_socket() { ss -Htn state "$1" sport = :6379 | grep -q .; }
   start() {
-    redis-server --port 6379 --bind 127.0.0.1 --save '' >/dev/null &
-    server=$!
-    disown
+    daemon redis.log redis-server --port 6379 --bind 127.0.0.1 --save ''
+    server=$daemon_pid
     eventually has_socket listening
   }
   stop() {

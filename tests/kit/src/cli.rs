@@ -22,6 +22,15 @@ pub fn playdead() -> Command {
     command
 }
 
+/// A command that runs a program on the `PATH`. Unlike the error of `spawn`, its panic names a missing program.
+#[track_caller]
+pub fn tool(name: &str) -> Command {
+    let path = env::var_os("PATH").unwrap_or_default();
+    let is_installed = env::split_paths(&path).any(|directory| directory.join(name).exists());
+    assert!(is_installed, "the program {name} is missing");
+    Command::new(name)
+}
+
 /// The words of a command line: separated by blanks, none quoted.
 pub fn words(line: &str) -> impl Iterator<Item = &str> {
     line.split_whitespace()

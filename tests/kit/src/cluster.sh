@@ -25,10 +25,8 @@ nodes() {
 
 # spawn N NAME COMMAND...: starts a server in nN. /run/nN.pid holds the pid of the server that was started last.
 spawn() {
-  ip netns exec "n$1" "${@:3}" </dev/null >"/run/n$1-$2.log" 2>&1 &
-  echo $! >"/run/n$1.pid"
-  # Otherwise a plain `wait` would hang.
-  disown
+  daemon "/run/n$1-$2.log" ip netns exec "n$1" "${@:3}"
+  echo "$daemon_pid" >"/run/n$1.pid"
 }
 
 # signal SIGNAL N

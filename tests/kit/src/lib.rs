@@ -13,12 +13,13 @@ pub mod nft;
 pub mod own_etc;
 pub mod process;
 pub mod scenarios;
+pub mod servers;
 pub mod session;
 pub mod shell;
 pub mod tcp;
 mod threads;
 mod wait;
 
-pub use testkit_macros::{shell_modules, shell_tests};
+pub use testkit_macros::{shell_modules, shell_tests, slow_test};
 pub use threads::concurrently;
 pub use wait::{Attempt, DEADLINE, eventually, receive};

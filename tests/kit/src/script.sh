@@ -34,6 +34,31 @@ fail() {
   exit 1
 }
 
+# abort MESSAGE: like `fail`, but the runner also kills the test, so that it does not wait for a deadline.
+abort() { FAILED_CHECKS=${ABORT_REASON:-/proc/$$/fd/2} fail "$@"; }
+
+command_not_found_handle() {
+  (abort "the program $1 is missing") || return 127
+}
+
+# daemon LOG COMMAND...: starts a server, and sets $daemon_pid. The test may kill it, but is aborted if the server exits
+# with an error. The server is no job of this shell, so `wait` ignores it.
+daemon() {
+  # shellcheck disable=SC2034 # For the caller.
+  daemon_pid=$(supervise "$@" </dev/null 2>/dev/null &)
+}
+
+supervise() {
+  local log=$1 code=0
+  shift
+  "$@" >"$log" 2>&1 &
+  echo $!
+  exec >/dev/null
+  wait $! || code=$?
+  # Codes from 128 stand for signals.
+  ((code == 0 || code >= 128)) || abort "a server has exited with $code: $*"$'\n'"$(tail -n 20 "$log")"
+}
+
 # ends CODE COMMAND...: runs a command that must exit with this code. Sets $said to its output.
 ends() {
   local code=$1 got=0
@@ -70,7 +95,10 @@ prints_nothing() {
 # eventually COMMAND...: retries for $DEADLINE seconds, and then fails with the output of the last attempt.
 eventually() {
   local deadline=$((SECONDS + DEADLINE)) last_attempt=/run/attempt-$BASHPID-${#FUNCNAME[@]}
+  # How `ip netns exec`, `env`, `nsenter`, `sh` and `bash` report a missing program.
+  local missing='exec of ".*" failed|^(env: |nsenter: failed to execute ).*No such file|sh: .*: (command )?not found'
   until "$@" >"$last_attempt" 2>&1; do
+    [[ ! $(<"$last_attempt") =~ $missing ]] || fail "a program is missing: $*"$'\n'"$(cat "$last_attempt")"
     [ "$SECONDS" -lt "$deadline" ] || fail "timed out waiting until this succeeds: $*"$'\n'"$(cat "$last_attempt")"
     sleep 0.05
   done

@@ -1,8 +1,14 @@
 //! Runs a function of a shell file, with the checks of `script.sh`.
 
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
-use std::{env, fs};
+use std::process::{Command, Output, Stdio};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+use std::{env, fs, thread};
+
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
 
 use crate::cli::{program, stdout_of};
 
@@ -10,6 +16,7 @@ const RUNNER: &str = "tests/kit/src/run.sh";
 /// Background processes and mounts end with these namespaces.
 const NEW_NAMESPACES: [&str; 6] = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
 const WITH_EMPTY_RUN: [&str; 4] = ["sh", "-ec", r#"mount -t tmpfs tmpfs /run; mkdir /run/netns; exec "$@""#, "sh"];
+const ABORT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// One call of a shell function. The top level of its file runs first, as the set-up.
 pub struct Script {
@@ -71,12 +78,11 @@ impl Script {
         command.env("REPOSITORY", root).env("PLAYDEAD", program()).env("TEST_BINARY", env::current_exe().unwrap());
         command.env("DEADLINE", crate::DEADLINE.as_secs().to_string()).env_remove("SUDO_UID");
 
-        // `fail` writes to a file, so that neither a redirection nor an ignored exit code can hide it.
-        let report = temporary_path("failed-checks");
-        fs::write(&report, "").unwrap();
-        let Output { status, stdout, stderr } = command.env("FAILED_CHECKS", &report).output().unwrap();
-        let failed_checks = String::from_utf8_lossy(&fs::read(&report).unwrap()).into_owned();
-        fs::remove_file(report).unwrap();
+        let checks = Report::new("failed-checks");
+        let abort = Report::new("abort-reason");
+        command.env("FAILED_CHECKS", &checks.0).env("ABORT_REASON", &abort.0);
+        let Output { status, stdout, stderr } = run_until_aborted(command, &abort);
+        let failed_checks = checks.read() + &abort.read();
 
         let stdout = String::from_utf8_lossy(&stdout);
         if status.success() && failed_checks.is_empty() && stdout.contains("the test ran to its end\n") {
@@ -87,6 +93,46 @@ impl Script {
             String::from_utf8_lossy(&stderr),
             self.function
         ))
+    }
+}
+
+/// A file that `fail` or `abort` writes to, so that neither a redirection nor an ignored exit code can hide it.
+struct Report(PathBuf);
+
+impl Report {
+    fn new(prefix: &str) -> Self {
+        let path = temporary_path(prefix);
+        fs::write(&path, "").unwrap();
+        Self(path)
+    }
+
+    fn read(&self) -> String {
+        String::from_utf8_lossy(&fs::read(&self.0).unwrap()).into_owned()
+    }
+}
+
+impl Drop for Report {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.0);
+    }
+}
+
+/// Like [`Command::output`], but kills the command once it has called `abort`, whatever it is waiting for.
+fn run_until_aborted(command: &mut Command, abort: &Report) -> Output {
+    command.process_group(0).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let child = command.spawn().unwrap();
+    let group = Pid::from_raw(child.id().cast_signed());
+    let (sender, receiver) = mpsc::channel();
+    thread::spawn(move || sender.send(child.wait_with_output().unwrap()));
+
+    loop {
+        match receiver.recv_timeout(ABORT_POLL_INTERVAL) {
+            Err(RecvTimeoutError::Timeout) => {}
+            result => return result.unwrap(),
+        }
+        if !abort.read().is_empty() {
+            let _ = killpg(group, Signal::SIGKILL);
+        }
     }
 }
 

@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 use socket2::SockRef;
 
+use crate::servers;
+
 /// How long a test waits for something that must happen. Only a failing test waits this long.
 pub const DEADLINE: Duration = Duration::from_secs(60);
 
@@ -16,7 +18,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(200);
 
 /// Repeats `attempt` until it returns `true`, `Some` or `Ok`, and returns the value.
 ///
-/// After [`DEADLINE`] it panics with `condition` and the last error.
+/// After [`DEADLINE`] it panics with `condition` and the last error. It panics at once if a server has failed.
 #[track_caller]
 pub fn eventually<A: Attempt>(condition: &str, mut attempt: impl FnMut() -> A) -> A::Value {
     let start = Instant::now();
@@ -25,6 +27,9 @@ pub fn eventually<A: Attempt>(condition: &str, mut attempt: impl FnMut() -> A) -
         match attempt().into_result() {
             Ok(value) => return value,
             Err(last) => assert!(waited < DEADLINE, "timed out waiting until {condition}; last attempt: {last}"),
+        }
+        if let Some(failure) = servers::take_failure() {
+            panic!("{failure}\nwhile waiting until {condition}");
         }
         thread::sleep((waited / 4).clamp(MIN_PAUSE, MAX_PAUSE));
     }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
 use playdead::linux::netns::NetNs;
-use testkit::cli::program;
+use testkit::cli::{program, tool};
 use testkit::eventually;
 use testkit::shell::Script;
 
@@ -253,7 +253,7 @@ impl Drop for Machine {
 #[track_caller]
 pub(crate) fn wait_until_served(from: &NetNs, at: SocketAddr) {
     let url = format!("http://{at}/health");
-    let answers = || from.run(|| Command::new("curl").args(["-sfm1", &url]).output().unwrap()).unwrap();
+    let answers = || from.run(|| tool("curl").args(["-sfm1", &url]).output().unwrap()).unwrap();
     eventually(&format!("{at} is healthy"), || answers().status.success());
 }
 

@@ -13,10 +13,11 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use playdead::linux::netns::NetNs;
 use serde_json::Value;
-use testkit::cli::program;
+use testkit::cli::{program, tool};
 use testkit::counters::matched_packets;
 use testkit::eventually;
 use testkit::own_etc::OwnEtc;
+use testkit::servers::spawn_server;
 
 /// Where everybody listens.
 const PORT: u16 = 7000;
@@ -89,7 +90,7 @@ impl Hosts {
         fs::create_dir_all(self.directory.join("bin")).unwrap();
         fs::create_dir_all("/run/sshd").unwrap();
         for key in ["host", "user"] {
-            done(Command::new("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-f", &self.path(key)]));
+            done(tool("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-f", &self.path(key)]));
         }
         let mut config = format!(
             "Host *\n  IdentityFile {}\n  IdentitiesOnly yes\n  StrictHostKeyChecking no\n  LogLevel ERROR\n  ConnectTimeout 10\n  \
@@ -145,7 +146,7 @@ impl Hosts {
         }
         command.args(etc.words()).args(["/usr/sbin/sshd", "-D", "-e", "-f"]).arg(config).stdin(Stdio::null());
         command.stderr(fs::File::create(self.directory.join(format!("log_{host}"))).unwrap());
-        command.spawn().unwrap()
+        spawn_server(&mut command)
     }
 
     /// Puts a playdead of old onto a host: it knows no sessions.
@@ -299,7 +300,7 @@ impl Hosts {
             command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
             command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
             command.args(["--initial-cluster", &cluster, "--unsafe-no-fsync"]);
-            Killed(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap())
+            Killed(spawn_server(command.stdout(Stdio::null()).stderr(Stdio::null())))
         };
         HOSTS.iter().map(member).collect()
     }

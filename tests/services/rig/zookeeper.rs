@@ -4,6 +4,7 @@ use std::fs;
 use std::process::{Child, Command, Stdio};
 
 use testkit::labs::Lab;
+use testkit::servers::spawn_server;
 
 const SERVER: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 
@@ -46,5 +47,5 @@ fn start(lab: &Lab, number: usize) -> Child {
     let rest = ["/usr/share/java/zookeeper.jar", SERVER, &config];
     let mut command = Command::new("ip");
     command.args(java).args(rest).stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
-    command.spawn().unwrap()
+    spawn_server(&mut command)
 }

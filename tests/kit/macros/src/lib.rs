@@ -1,4 +1,6 @@
 //! Declares one Rust test for each `test_NAME() {` line of a shell file, so that nextest lists and isolates each.
+//!
+//! nextest selects tests only by name, so a test of the slow tier is declared as `NAME::slow_tier`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,6 +8,22 @@ use std::path::{Path, PathBuf};
 use proc_macro::{Span, TokenStream, TokenTree};
 
 const DEFAULT_RUNNER: &str = "testkit::shell::Script::run";
+/// The line directly above a shell test of the slow tier.
+const SLOW_MARKER: &str = "# tier: slow";
+
+/// Like `#[test]`, for a test of the slow tier.
+#[proc_macro_attribute]
+pub fn slow_test(_arguments: TokenStream, mut function: TokenStream) -> TokenStream {
+    let mut from_keyword = function.clone().into_iter().skip_while(|token| token.to_string() != "fn");
+    let name = from_keyword.nth(1).expect("the attribute is on a function");
+    let test: TokenStream = declare_slow_test(&name.to_string()).parse().unwrap();
+    function.extend(test);
+    function
+}
+
+fn declare_slow_test(function: &str) -> String {
+    format!("mod {function} {{ #[test] fn slow_tier() {{ super::{function}(); }} }}")
+}
 
 /// In `NAME.rs`, declares the tests of `NAME.sh`. The optional argument is a function that runs a `&Script`.
 #[proc_macro]
@@ -36,13 +54,19 @@ fn declare_tests(file: &Path, runner: &str) -> String {
     let text = fs::read_to_string(file).unwrap_or_else(|error| panic!("cannot read {path}: {error}"));
 
     let mut items = Vec::new();
+    let mut is_slow = false;
     for line in text.lines() {
         assert!(!line.starts_with("function test_"), "{path}: write a test as `test_NAME() {{`: {line}");
-        let Some(rest) = line.strip_prefix("test_") else { continue };
-        let Some((name, _)) = rest.split_once("()") else { continue };
-        let function = format!("test_{}", name.trim());
-        items
-            .push(format!("#[test] fn {name}() {{ {runner}(&testkit::shell::Script::new({path:?}, {function:?})); }}"));
+        if let Some(name) = test_name(line) {
+            let function = format!("test_{name}");
+            let definition =
+                format!("fn {name}() {{ {runner}(&testkit::shell::Script::new({path:?}, {function:?})); }}");
+            let declaration = if is_slow { declare_slow_test(name) } else { "#[test]".to_owned() };
+            items.push(format!("{declaration} {definition}"));
+        } else {
+            assert!(!is_slow, "{path}: `{SLOW_MARKER}` must be directly above a test");
+        }
+        is_slow = line == SLOW_MARKER;
     }
     assert!(!items.is_empty(), "{path} has no `test_NAME() {{` line");
 
@@ -50,4 +74,9 @@ fn declare_tests(file: &Path, runner: &str) -> String {
     let file_name = file.file_name().unwrap().to_str().unwrap();
     items.push(format!("const _: &[u8] = include_bytes!({file_name:?});"));
     items.concat()
+}
+
+fn test_name(line: &str) -> Option<&str> {
+    let (name, _) = line.strip_prefix("test_")?.split_once("()")?;
+    Some(name.trim())
 }

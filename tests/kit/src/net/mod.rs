@@ -18,7 +18,7 @@ use playdead::linux::sysctl;
 use playdead::{Fault, InjectedFault, Netns};
 use server::Server;
 
-use crate::cli::stdout_of;
+use crate::cli::{stdout_of, tool};
 use crate::eventually;
 
 /// The port that faults are about.
@@ -152,7 +152,7 @@ impl Segment {
     /// Pings until the bridge forwards and the neighbours are known. A new IPv6 address works a little later than
     /// `ip` returns: a ping that comes too early is lost, and a router may say unreachable at first.
     pub fn ping_until_answered(&self, options: &[&str], target: SocketAddr) {
-        let mut ping = Command::new("ping");
+        let mut ping = tool("ping");
         ping.args(["-q", "-c", "1", "-W", "0.2"]).args(options).arg(target.ip().to_string());
         let answered = || self.client().run(|| ping.output()).unwrap().unwrap().status.success();
         eventually(&format!("{target} answers a ping"), answered);

@@ -1,7 +1,7 @@
 //! Finds the connections whose clients were not kept waiting by a FIN that `hush` has dropped.
 //!
 //! `hush` also drops the FIN that ends an ordinary request, before the server stops or after it has restarted. The
-//! server's socket shows that. It must be read before the heal, because it disappears once a repeated FIN arrives.
+//! sockets show that. They must be read before the heal, because they disappear once a repeated FIN arrives.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,6 +10,9 @@ use anyhow::Result;
 
 use super::listeners::Listeners;
 use super::recording::Flow;
+use super::sockets::{Phase, SocketTable};
+use crate::inject::evidence::surroundings::Surroundings;
+use crate::inject::fault_plan::FaultPlan;
 use crate::linux::namespaces;
 use crate::linux::netns::NetNs;
 use crate::linux::snapshot::Snapshot;
@@ -18,14 +21,18 @@ use crate::linux::snapshot::Snapshot;
 const MAX_SILENCE: Duration = Duration::from_millis(50);
 
 /// Returns the flows from the servers.
-pub(super) fn finished_connections(target: &NetNs, listeners: &Listeners) -> Result<BTreeSet<Flow>> {
-    let mut flows = finished_in(target)?;
+pub(super) fn finished_connections(plan: &FaultPlan, listeners: &Listeners) -> Result<BTreeSet<Flow>> {
+    let mut flows = finished_in(&plan.place.ns)?;
     for id in &listeners.namespaces {
         // The namespace may have ended with its server.
         if let Ok(found) = namespaces::with_id(*id).and_then(|ns| finished_in(&ns)) {
             flows.extend(found);
         }
     }
+
+    // A client that has only shut down its sending side is still waiting.
+    let sockets = SocketTable::read_with_clients(&plan.fault, &Surroundings::of(plan))?;
+    flows.retain(|flow| sockets.get(flow.reversed()).is_none_or(|client| client.phase != Phase::SentFin));
     Ok(flows)
 }
 

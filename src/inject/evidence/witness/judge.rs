@@ -170,8 +170,7 @@ impl Traffic<'_> {
         let client = self.end.get(flow.reversed()).map(|socket| socket.phase);
         match self.state_of_sender(flow) {
             ServerState::Running => false,
-            // A client that has only shut down its sending side is still waiting.
-            ServerState::Stopped => !self.recording.finished.contains(&flow) || client == Some(Phase::SentFin),
+            ServerState::Stopped => !self.recording.finished.contains(&flow),
             // The only evidence is a client that is left waiting.
             ServerState::Unseen => client == Some(Phase::Open),
         }

@@ -74,7 +74,7 @@ impl WitnessSearch {
             && !recording.closes.is_empty()
             && let Some(Ok(start)) = self.start.get()
         {
-            recording.finished = finished::finished_connections(&plan.place.ns, &start.listeners)?;
+            recording.finished = finished::finished_connections(plan, &start.listeners)?;
         }
         Ok(())
     }

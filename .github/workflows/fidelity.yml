@@ -1,4 +1,4 @@
-# The whole fidelity matrix. scripts/test runs only its quick rows.
+# The whole fidelity matrix. scripts/test runs only a sample.
 name: fidelity
 on:
   schedule:

@@ -60,12 +60,12 @@ fn faults_of_every_release_are_listed_renewed_and_healed() {
     check("f8d0fa19", "faults");
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_fault_of_27cbf08_is_renewed_and_healed_with_its_companion() {
     check("27cbf08", "companion");
 }
 
-#[test]
+#[testkit::slow_test]
 fn labs_of_every_release_restart_with_their_data() {
     check("08086de", "lab");
     check("cef9f62", "lab");
@@ -73,7 +73,7 @@ fn labs_of_every_release_restart_with_their_data() {
     check("2cadd90", "lab");
 }
 
-#[test]
+#[testkit::slow_test]
 fn scenarios_of_every_release_pass_and_their_records_keep_every_field() {
     check("08086de", "scenario");
     check("cef9f62", "scenario");
@@ -82,32 +82,32 @@ fn scenarios_of_every_release_pass_and_their_records_keep_every_field() {
     check("f8d0fa19", "scenario");
 }
 
-#[test]
+#[testkit::slow_test]
 fn session_requests_of_cef9f62_get_the_same_replies() {
     check("cef9f62", "session");
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_cef9f62_controller_can_use_this_host() {
     check("cef9f62", "host");
 }
 
-#[test]
+#[testkit::slow_test]
 fn this_controller_can_use_a_cef9f62_host() {
     check("cef9f62", "controller");
 }
 
-#[test]
+#[testkit::slow_test]
 fn session_requests_of_27cbf08_get_the_same_replies() {
     check("27cbf08", "session");
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_27cbf08_controller_can_use_this_host() {
     check("27cbf08", "host");
 }
 
-#[test]
+#[testkit::slow_test]
 fn this_controller_can_use_a_27cbf08_host() {
     check("27cbf08", "controller");
 }
@@ -117,7 +117,7 @@ fn command_lines_of_2cadd90_give_the_same_results() {
     check("2cadd90", "commands");
 }
 
-#[test]
+#[testkit::slow_test]
 fn command_lines_of_2cadd90_need_no_sudo_prefix() {
     check("2cadd90", "unprivileged");
 }
@@ -127,32 +127,32 @@ fn drills_of_2cadd90_give_the_same_results() {
     check("2cadd90", "drills");
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_fault_of_2cadd90_is_renewed_and_healed_with_its_companion() {
     check("2cadd90", "companion");
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_scoped_fault_of_2cadd90_keeps_its_cgroup_until_it_is_healed() {
     check("2cadd90", "scope");
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_process_fault_of_2cadd90_is_stale_after_a_restart() {
     check("2cadd90", "restart");
 }
 
-#[test]
+#[testkit::slow_test]
 fn session_requests_of_2cadd90_get_the_same_replies() {
     check("2cadd90", "session");
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_2cadd90_controller_can_use_this_host() {
     check("2cadd90", "host");
 }
 
-#[test]
+#[testkit::slow_test]
 fn this_controller_can_use_a_2cadd90_host() {
     check("2cadd90", "controller");
 }

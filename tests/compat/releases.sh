@@ -9,6 +9,7 @@ write_transcript() {
   "check_$2"
 }
 
+# tier: slow
 test_a_cef9f62_host_is_not_sent_what_it_would_misread() {
   source "$TESTS/compat/rig.sh" cef9f62
   remote() { echo "nodes.n1 = { via = '$1', $2 }" >remote.toml; }

@@ -6,6 +6,9 @@
 
 export RELEASE=$TESTS/compat/$1
 http_server=$TESTS/kernel/scenario/http_server.py
+# The transcripts list the addresses of localhost, to which Debian's /etc/hosts adds ::1.
+echo "127.0.0.1 localhost" >/run/hosts
+mount --bind /run/hosts /etc/hosts
 hosts 3
 echo "/ 200" >/run/routes
 for host in 1 2 3; do

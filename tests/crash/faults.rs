@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use libtest_mimic::Trial;
 use playdead::linux::netns::NetNs;
+use testkit::Tier;
 
 use crate::places::{Listed, Places};
 use crate::sweep::{Subject, trial};
@@ -43,32 +44,34 @@ struct Connection {
 
 pub(crate) fn trials() -> Vec<Trial> {
     let mut trials = vec![
-        trial("apply", || Change::new(1, &[], DEAD, &[])),
-        trial("apply-dead-process", || Change::new(1, &[], PROCESS, &[]).with_connection()),
-        trial("apply-for", || Change::new(1, &[], "hung-process 10.99.0.2:80 --for 1m --name dead", &[])),
-        trial("apply-in-two-places", || Change::new(2, &[], DEAD, &[])),
-        trial("replace", || {
+        trial("apply", Tier::Slow, || Change::new(1, &[], DEAD, &[])),
+        trial("apply-dead-process", Tier::Slow, || Change::new(1, &[], PROCESS, &[]).with_connection()),
+        trial("apply-for", Tier::Slow, || Change::new(1, &[], "hung-process 10.99.0.2:80 --for 1m --name dead", &[])),
+        trial("apply-in-two-places", Tier::Slow, || Change::new(2, &[], DEAD, &[])),
+        trial("replace", Tier::Slow, || {
             Change::new(1, &["unreachable 10.99.0.2 --name dead"], &format!("{PROCESS} --replace"), &[])
         }),
-        trial("renew", || Change::new(1, &["dead-host 10.99.0.2 --name dead --for 1m"], "renew dead --for 2m", &[])),
-        trial("heal", || {
+        trial("renew", Tier::Slow, || {
+            Change::new(1, &["dead-host 10.99.0.2 --name dead --for 1m"], "renew dead --for 2m", &[])
+        }),
+        trial("heal", Tier::Slow, || {
             let before = ["hush 10.99.0.2:80 --name a", "dead-host 10.99.0.3 --name b"];
             Change::new(1, &before, "heal", &["pass a; pass b"])
         }),
-        trial("partition", || {
+        trial("partition", Tier::Quick, || {
             let shut = "partition n0 n1,n2 --name split --nodes FILE; shut split";
             Change::new(3, &[], PARTITION, &[shut])
         }),
     ];
     let holds = [
-        ("hold", format!("{DEAD} --hold"), Some(Duration::from_secs(4))),
-        ("command", format!("{DEAD} -- true"), None),
-        ("flap", "flap dead-host 10.99.0.2 --up 30ms --down 30ms --cycles 3".into(), None),
-        ("partition-command", format!("{PARTITION} -- true"), None),
+        ("hold", Tier::Quick, format!("{DEAD} --hold"), Some(Duration::from_secs(4))),
+        ("command", Tier::Slow, format!("{DEAD} -- true"), None),
+        ("flap", Tier::Slow, "flap dead-host 10.99.0.2 --up 30ms --down 30ms --cycles 3".into(), None),
+        ("partition-command", Tier::Slow, format!("{PARTITION} -- true"), None),
     ];
-    trials.extend(holds.map(|(name, line, rest)| {
+    trials.extend(holds.map(|(name, tier, line, rest)| {
         let number = if name.starts_with("partition") { 3 } else { 1 };
-        trial(name, move || Hold { places: Places::new(number), line, rest })
+        trial(name, tier, move || Hold { places: Places::new(number), line, rest })
     }));
     trials
 }

@@ -5,6 +5,7 @@ use std::fs;
 use std::process::{Command, Output};
 
 use libtest_mimic::Trial;
+use testkit::Tier;
 use testkit::cli::{playdead, words};
 
 use crate::sweep::{Subject, trial};
@@ -21,10 +22,10 @@ struct Lab {
 }
 
 pub(crate) fn trials() -> Vec<Trial> {
-    [("lab-up", false), ("lab-down", true)]
-        .map(|(name, down)| {
+    [("lab-up", Tier::Quick, false), ("lab-down", Tier::Slow, true)]
+        .map(|(name, tier, down)| {
             let make = move || Lab { name: format!("cr{}{name}", std::process::id()), down, kills: 0 };
-            trial(name, make)
+            trial(name, tier, make)
         })
         .into()
 }

@@ -8,6 +8,7 @@ use std::process::Command;
 use libtest_mimic::Trial;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use testkit::Tier;
 use testkit::cli::{playdead, program};
 use testkit::eventually;
 use testkit::process::is_running;
@@ -26,7 +27,7 @@ struct Scenario {
 }
 
 pub(crate) fn trials() -> Vec<Trial> {
-    vec![trial("run", Scenario::new)]
+    vec![trial("run", Tier::Slow, Scenario::new)]
 }
 
 impl Scenario {

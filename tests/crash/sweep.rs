@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use libtest_mimic::{Failed, Trial};
 use nix::libc;
+use testkit::Tier;
 
 use crate::tracer::{End, Run, kill_at};
 
@@ -90,8 +91,8 @@ pub(crate) trait Subject {
 }
 
 /// The sweep over one command as a trial.
-pub(crate) fn trial<S: Subject>(name: &'static str, make: impl FnOnce() -> S + Send + 'static) -> Trial {
-    Trial::test(name, move || sweep(name, &mut make()))
+pub(crate) fn trial<S: Subject>(name: &'static str, tier: Tier, make: impl FnOnce() -> S + Send + 'static) -> Trial {
+    Trial::test(tier.test_name(name), move || sweep(name, &mut make()))
 }
 
 fn sweep(name: &str, subject: &mut impl Subject) -> Result<(), Failed> {

@@ -11,6 +11,7 @@ define_commands() {
   called() { sed -n "s/^$1 //p" calls | sort | xargs; }
 }
 
+# tier: slow
 test_the_sides_of_a_partition_are_its_members_and_only_voters_decide_their_size() {
   define_commands
   hosts 7
@@ -77,6 +78,7 @@ END
   refused 'unknown node "n9"' 'partition = "leader n9"'
 }
 
+# tier: slow
 test_followers_are_all_other_voters_and_keep_their_nodes_while_they_are_disrupted() {
   source "$TESTS/kit/src/sudo.sh"
   define_commands

@@ -18,6 +18,7 @@ test_an_untested_round_gives_exit_code_3() {
   says '| aetcd, fixed † | **untested** |' 'untested: aetcd-put-fixed, dead-host'
 }
 
+# tier: slow
 test_bad_input_gets_one_line_and_exit_code_2() {
   refused() {
     ends 2 etcd_clients "${@:2}"

@@ -24,6 +24,7 @@ start_two_of_three_members() {
   becomes "m1:yes/yes m2:yes/yes m3:unknown/unknown" etcd://10.0.0.1:2379
 }
 
+# tier: slow
 test_a_cluster_with_auth_has_a_quorum_with_or_without_credentials() {
   hosts 3
   for i in 1 2 3; do start_etcd $i 3 --bcrypt-cost 4; done
@@ -42,12 +43,14 @@ test_a_cluster_with_auth_has_a_quorum_with_or_without_credentials() {
   isolate_the_leader
 }
 
+# tier: slow
 test_a_cluster_without_the_gateway_has_a_quorum() {
   hosts 3
   for i in 1 2 3; do start_etcd $i 3 --enable-grpc-gateway=false; done
   isolate_the_leader
 }
 
+# tier: slow
 test_a_learner_does_not_count() {
   hosts 4
   nodes 4 'check = "etcd"'
@@ -93,6 +96,7 @@ a_removed_member_does_not_count() {
   says "n3 (not in the member list)" "reaches 1 of 1"
 }
 
+# tier: slow
 test_a_removed_member_does_not_count_until_it_is_added_again() {
   a_removed_member_does_not_count
   # The new entry has neither the name nor the address of a node.
@@ -101,10 +105,12 @@ test_a_removed_member_does_not_count_until_it_is_added_again() {
   says "n3 has no quorum"
 }
 
+# tier: slow
 test_a_removed_member_does_not_count_without_the_gateway() {
   a_removed_member_does_not_count --enable-grpc-gateway=false
 }
 
+# tier: slow
 test_a_running_member_stops_counting_when_it_is_removed() {
   hosts 3
   nodes 3 'check = "etcd"'
@@ -114,6 +120,7 @@ test_a_running_member_stops_counting_when_it_is_removed() {
     "wait.command = \"$(print_removal_of_m3)\"" 'wait.steady = "100ms"' 'expect.live = "n3"'
 }
 
+# tier: slow
 test_a_member_of_another_cluster_is_not_taken_for_a_removed_one() {
   hosts 3
   nodes 3 'check = "etcd"'
@@ -137,15 +144,18 @@ waiting_ends_when_a_late_member_starts_or_is_removed() {
   wait $waiting
 }
 
+# tier: slow
 test_waiting_ends_when_a_late_member_starts() {
   waiting_ends_when_a_late_member_starts_or_is_removed start_etcd 3 3
 }
 
+# tier: slow
 test_waiting_ends_when_a_late_member_is_removed() {
   remove() { $ctl member remove "$($ctl member list | grep 10.0.0.3: | cut -d, -f1)"; }
   waiting_ends_when_a_late_member_starts_or_is_removed remove
 }
 
+# tier: slow
 test_waiting_ignores_a_new_cluster_at_the_same_url() {
   start_two_of_three_members
   "$PLAYDEAD" quorum -v etcd://10.0.0.1:2379 --wait 5m 2>log &
@@ -159,6 +169,7 @@ test_waiting_ignores_a_new_cluster_at_the_same_url() {
   kill $waiting
 }
 
+# tier: slow
 test_a_member_that_starts_its_own_cluster_under_its_old_id_has_no_quorum() {
   hosts 3
   for i in 1 2 3; do start_etcd $i 3; done
@@ -176,6 +187,7 @@ test_a_member_that_starts_its_own_cluster_under_its_old_id_has_no_quorum() {
   kill $watching
 }
 
+# tier: slow
 test_waiting_ends_when_a_cluster_of_two_shrinks_to_one() {
   hosts 2
   start_etcd 1 2 --strict-reconfig-check=false
@@ -191,6 +203,7 @@ test_waiting_ends_when_a_cluster_of_two_shrinks_to_one() {
   wait $waiting
 }
 
+# tier: slow
 test_watching_finds_a_late_member_and_outlasts_the_member_in_the_url() {
   start_two_of_three_members
   "$PLAYDEAD" quorum etcd://10.0.0.1:2379 --watch >log &
@@ -217,15 +230,18 @@ members_that_advertise_local_client_urls_are_found_by_their_peer_urls() {
   becomes "m1:yes/yes m2:yes/yes m3:no/no" --netns n1 etcd://127.0.0.1:2379
 }
 
+# tier: slow
 test_members_that_advertise_local_client_urls_are_found_by_their_peer_urls_by_name() {
   members_that_advertise_local_client_urls_are_found_by_their_peer_urls localhost
 }
 
+# tier: slow
 test_members_that_advertise_local_client_urls_are_found_by_their_peer_urls_by_wildcard() {
   members_that_advertise_local_client_urls_are_found_by_their_peer_urls 0.0.0.0
 }
 
 # As with containers whose client ports are published on 127.0.0.1:12379, 22379 and 32379.
+# tier: slow
 test_members_with_unusable_urls_are_checked_at_the_given_endpoints() {
   hosts 3
   mount -t tmpfs tmpfs /etc/netns
@@ -277,6 +293,7 @@ test_members_with_unusable_urls_are_checked_at_the_given_endpoints() {
 
 # Debian 12's etcd lacks `--listen-client-http-urls`. The advertised port responds like that of etcd 3.5.30, with an
 # HTTP/2 SETTINGS frame.
+# tier: slow
 test_members_that_serve_http_on_a_separate_port_are_checked_there() {
   hosts 3
   for i in 1 2; do
@@ -300,6 +317,7 @@ while True:
   becomes "m1:yes/yes m2:yes/yes m3:no/no" etcd://10.0.0.1:2381
 }
 
+# tier: slow
 test_another_server_at_a_members_url_or_a_wrong_port_gives_no_verdict() {
   hosts 3
   nodes 3 'check = "etcd"'
@@ -316,6 +334,7 @@ test_another_server_at_a_members_url_or_a_wrong_port_gives_no_verdict() {
   says "client port 2397 refused"
 }
 
+# tier: slow
 test_followers_are_refused_while_no_leader_is_known() {
   hosts 2
   start_etcd 1 2
@@ -381,6 +400,7 @@ test_certificates_work_as_in_etcdctl_or_the_error_names_the_cause() {
   says "P-521"
 }
 
+# tier: slow
 test_a_list_of_endpoints_tolerates_a_dead_member_but_not_a_second_cluster() {
   hosts 4
   for i in 2 3; do start_etcd $i 3; done

@@ -29,18 +29,21 @@ done
 END
 chmod 755 writer
 
+# tier: slow
 test_each_round_hits_the_node_that_is_leader_then() {
   drill 0 leader --down 6s --kinds dead-process,dead-host -- ./writer 1 2 3
   each_fault '(.roles.leader | length) == 1 and .errors > 0'
   jq -e '.rounds[1].roles != .rounds[2].roles' drill.json
 }
 
+# tier: slow
 test_a_client_of_a_follower_is_untested_although_the_election_disturbs_it() {
   follower=$(($(leader | tr -d n) % 3 + 1))
   drill 3 leader --down 4s --settle 200ms --kinds dead-host -- ./writer $follower
   each_fault '.result == "untested" and .errors > 0 and (.reasons[0] | test("did not use the peer"))'
 }
 
+# tier: slow
 test_a_watch_without_keepalives_fails_beside_a_working_writer() {
   watch() { echo "etcdctl --endpoints 10.0.0.1:2379 $* watch key >/dev/null & exec ./writer 1"; }
   options='n1:2379 --node app --inside --down 3s --settle 2s --kinds forgotten'
@@ -49,6 +52,7 @@ test_a_watch_without_keepalives_fails_beside_a_working_writer() {
   drill 0 $options -- sh -c "$(watch --keepalive-time 10s --keepalive-timeout 2s)"
 }
 
+# tier: slow
 test_a_watch_is_judged_even_if_it_is_much_slower_than_the_writer() {
   while sleep 2; do etcdctl --endpoints 10.0.0.2:2379 put rare value >/dev/null; done &
   drill 3 n1:2379 --node app --inside --down 8s --timeout 8s --kinds forgotten -- \
@@ -57,6 +61,7 @@ test_a_watch_is_judged_even_if_it_is_much_slower_than_the_writer() {
 }
 
 # The watch writes after each event, but sends no requests. Its member closes the connection and stays down.
+# tier: slow
 test_a_watch_may_stay_silent_while_its_member_is_down() {
   ./writer 2 >/dev/null 2>&1 &
   drill 0 n1:2379 --node app --inside --down 4s --notice-within 3s --kinds dead-process -- \

@@ -72,7 +72,7 @@ fn mend(lab: &Lab, fault: &str) {
 }
 
 /// A bad link has no signature of one look: no expectation names it, and one that is lost whole is a dead host.
-#[test]
+#[testkit::slow_test]
 fn every_kind_on_a_real_etcd_member_is_told_from_every_other() {
     let next = AtomicUsize::new(0);
     std::thread::scope(|scope| {
@@ -94,7 +94,7 @@ fn every_kind_on_a_real_etcd_member_is_told_from_every_other() {
 }
 
 /// What is judged is what the program exits with.
-#[test]
+#[testkit::slow_test]
 fn the_exit_code_says_whether_it_is_the_kind_that_was_expected() {
     let lab = Lab::up(1);
     for (fault, expect, code) in [

@@ -146,7 +146,7 @@ fn each_death_of_the_process_ends_the_connections_that_are_open_then() {
 }
 
 /// A thread that has ended and is not joined keeps its stack, and a process has room for 32,000 of them.
-#[test]
+#[testkit::slow_test]
 fn a_process_that_dies_again_and_again_takes_no_more_room() {
     let lab = Lab::up(1);
     let child = start(&lab, "dead-process etcd1:9 --down 2ms --up 2ms");

@@ -3,6 +3,7 @@
 
 source "$TESTS/kit/src/cluster.sh"
 
+# tier: slow
 test_every_step_chooses_the_follower_by_the_seed() {
   hosts 3
   for i in 1 2 3; do start_etcd $i 3 --election-timeout 5000; done

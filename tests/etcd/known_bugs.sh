@@ -31,6 +31,7 @@ plan() {
   printf '%s\n' $2 >/run/plan/control
 }
 
+# tier: slow
 test_every_shipped_bug_is_listed_and_valid() {
   ends 0 scripts/known-bug
   says etcd-stale-read 'A deposed etcd leader'
@@ -72,6 +73,7 @@ test_a_bug_is_reproduced_only_if_its_value_was_observed() {
   says 'the run had no fault'
 }
 
+# tier: slow
 test_a_control_counts_only_if_every_run_passed_with_hits_and_the_correct_value() {
   for control in bad other good-failed good-unhit; do
     plan bad "good $control"
@@ -81,12 +83,14 @@ test_a_control_counts_only_if_every_run_passed_with_hits_and_the_correct_value()
   done
 }
 
+# tier: slow
 test_a_control_runs_at_least_as_often_as_the_bug_needed() {
   plan 'good good bad' 'good good bad'
   ends 3 known_bug ./toy
   says 'at attempt 3' 'control 3, bash' INCONCLUSIVE
 }
 
+# tier: slow
 test_a_shared_symptom_is_not_reported_as_the_published_bug() {
   echo 'difference=Trigger control_runs=1' >>toy/bug.sh
   plan bad good
@@ -95,6 +99,7 @@ test_a_shared_symptom_is_not_reported_as_the_published_bug() {
   ends 1 grep -E 'REPRODUCED|Published' <<<"$said"
 }
 
+# tier: slow
 test_a_bug_without_a_link_says_that_no_report_was_found() {
   echo 'link= control_runs=1' >>toy/bug.sh
   plan bad good
@@ -107,6 +112,7 @@ test_a_bug_without_a_link_says_that_no_report_was_found() {
   says 'sets difference without link'
 }
 
+# tier: slow
 test_a_client_is_named_and_its_libraries_are_installed_once_for_each_definition() {
   cat >>toy/bug.sh <<'END'
 client='library 1.0' control_client=tool control_runs=1
@@ -134,6 +140,7 @@ END
   [ "$(wc -l <installations)" = 3 ]
 }
 
+# tier: slow
 test_a_release_build_is_reused_only_through_cargo() {
   cp "$REPOSITORY/Cargo.toml" .
   unset CARGO_TARGET_DIR
@@ -162,6 +169,7 @@ END
   says 'cannot build playdead'
 }
 
+# tier: slow
 test_bad_input_gets_one_line_and_exit_code_2() {
   refused() {
     ends 2 known_bug "${@:2}"
@@ -194,6 +202,7 @@ test_bad_input_gets_one_line_and_exit_code_2() {
   refused 'does not set correct' ./toy
 }
 
+# tier: slow
 test_a_user_owns_the_records_and_an_interrupted_run_leaves_only_what_was_there() {
   ends 3 as_tester scripts/known-bug --playdead "$PLAYDEAD" ./toy
   says 'cannot become root'

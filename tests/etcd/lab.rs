@@ -107,7 +107,7 @@ fn serves(node: &Value) -> bool {
     node["etcd"]["health"]["answer"] == "healthy"
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_client_on_the_agent_reaches_every_member_by_name_in_both_families() {
     let lab = Lab::up(&[]);
     for node in ["etcd1", "etcd3", "10.77.0.12", "fd77::12"] {
@@ -116,7 +116,7 @@ fn a_client_on_the_agent_reaches_every_member_by_name_in_both_families() {
     lab.down();
 }
 
-#[test]
+#[testkit::slow_test]
 fn the_three_real_deaths_look_different_to_a_client_and_all_heal() {
     let lab = Lab::up(&[]);
     lab.done(&["kill", "etcd1"]);

@@ -78,6 +78,7 @@ test_an_odd_version_is_unknown_and_a_failing_one_creates_no_lab() {
   prints_nothing ip netns list
 }
 
+# tier: slow
 test_actions_take_lists_roles_and_all_as_a_scenario_does() {
   states() { playdead lab status --json | jq -r '[.labs[0].nodes[] | .etcd.state // empty] | join(" ")'; }
   ends 0 playdead lab up

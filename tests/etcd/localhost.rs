@@ -59,7 +59,7 @@ fn nodes(lab: &Lab) -> String {
     lab.file("nodes.toml", &ALL.map(node).concat())
 }
 
-#[test]
+#[testkit::slow_test]
 fn an_isolated_leader_with_its_own_cgroup_is_replaced_and_comes_back() {
     isolate_the_leader(true);
 }

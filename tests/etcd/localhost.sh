@@ -33,6 +33,7 @@ END
 
 has_one_leader() { [ "$(sh /run/leaders | uniq -c | awk '{ print $1 }')" = 3 ]; }
 
+# tier: slow
 test_the_survivors_elect_a_leader_after_each_kind_of_fault() {
   start_from_one_shell
   for fault in 'dead-process etcd://127.0.0.1:12379?leader' 'dead-host etcd://127.0.0.1:12379?leader' \
@@ -42,6 +43,7 @@ test_the_survivors_elect_a_leader_after_each_kind_of_fault() {
   done
 }
 
+# tier: slow
 test_without_the_cgroup_match_a_leader_that_keeps_leading_fails_the_test() {
   start_from_one_shell
   eventually has_one_leader
@@ -49,6 +51,7 @@ test_without_the_cgroup_match_a_leader_that_keeps_leading_fails_the_test() {
   says 'ended early' '("etcd") delivered'
 }
 
+# tier: slow
 test_a_storm_fails_one_member_at_a_time() {
   start_from_one_shell
   ends 0 playdead storm --nodes /run/nodes.toml --kinds dead-host,dead-process,hung-process,partition --for 15s \

@@ -17,7 +17,7 @@ fn readme_examples_print_what_they_show() {
 }
 
 /// curl also exits with 28 when the kernel gives up, which `tcp_syn_retries` brings forward to about 15 s.
-#[test]
+#[testkit::slow_test]
 fn the_readme_ci_job_fails_only_for_a_client_without_a_timeout() {
     let mut lines = code_blocks(include_str!("../../README.md"), "yaml").flat_map(str::lines);
     let command = lines.find_map(|line| line.strip_prefix("- run: ")).unwrap();
@@ -25,14 +25,14 @@ fn the_readme_ci_job_fails_only_for_a_client_without_a_timeout() {
     Script::new("tests/etcd/manual.sh", "fails_only_without_a_timeout").args(&[command, &without_timeout]).run();
 }
 
-#[test]
+#[testkit::slow_test]
 fn example_in_the_scenario_guide_passes() {
     let scenario = code_blocks(include_str!("../../docs/scenarios.md"), "toml").next().unwrap();
     Script::new("tests/etcd/manual.sh", "scenario_passes").args(&[scenario]).run();
 }
 
 /// With several endpoints, `etcdctl put` may finish before it has dialled the faulty one, so the clients contact each.
-#[test]
+#[testkit::slow_test]
 fn lab_examples_reach_their_faults() {
     let first_example = code_blocks(include_str!("../../docs/lab.md"), "sh").next().unwrap();
     let lab_guide = first_example.split_once("etcd-client\n").unwrap().1.replace("sudo ", "");

@@ -49,7 +49,7 @@ fn an_isolated_leader_is_replaced_and_comes_back_as_a_follower() {
     assert!(after.term() >= during.term());
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_majority_goes_on_and_the_same_seed_splits_in_the_same_way() {
     let lab = Lab::up(3);
     let split = "partition --lab LAB --split majority --seed 7";
@@ -80,7 +80,7 @@ fn a_majority_goes_on_and_the_same_seed_splits_in_the_same_way() {
     lab.quorum_until("whole again", is_whole);
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_bridge_hears_both_sides_and_one_way_only_one_side_is_deaf() {
     let lab = Lab::up(3);
     lab.done("partition --lab LAB etcd1,etcd2 etcd2,etcd3 --name bridge");
@@ -140,7 +140,7 @@ fn who_is_deaf_goes_on_finding_the_others() {
     lab.done("--node LAB/etcd1 heal deaf");
 }
 
-#[test]
+#[testkit::slow_test]
 fn what_replaces_a_part_of_a_partition_replaces_all_of_it() {
     let lab = Lab::up(3);
     let play = |one: &str, other: &str| {
@@ -181,7 +181,7 @@ fn nodes_in_one_namespace_can_be_on_one_side() {
     assert_eq!(refused.status.code(), Some(2), "{refused:?}");
 }
 
-#[test]
+#[testkit::slow_test]
 fn it_lasts_as_long_as_its_lease_or_its_command_and_all_or_nothing_is_written() {
     let lab = Lab::up(3);
     let command = format!("ip netns exec {}-etcd1 ping -q -c1 -W1 etcd2", lab.name);
@@ -282,7 +282,7 @@ fn a_node_of_a_file_is_a_peer_of_every_kind_by_its_name() {
 }
 
 /// Who comes second writes the same again; nobody is left without.
-#[test]
+#[testkit::slow_test]
 fn of_many_at_once_with_one_name_all_succeed() {
     let lab = Lab::up(3);
     std::thread::scope(|scope| {

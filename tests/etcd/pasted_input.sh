@@ -30,6 +30,7 @@ test_a_role_without_a_port_means_the_ports_of_its_member() {
   says "playdead-partition-$(leader)-etcd"
 }
 
+# tier: slow
 test_a_fault_on_a_lab_node_notes_that_the_target_has_no_route_to_it() {
   note="no route to etcd1 on this host"
   ends 0 playdead dead-host etcd1 --name x

@@ -65,7 +65,7 @@ fn a_member_whose_process_is_dead_is_no_quorum_of_one() {
     assert!(text.contains("unknown: the node has no client-port"), "{text}");
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_machine_that_is_cut_off_lives_for_itself_and_is_gone_for_the_others() {
     let lab = Lab::up(3);
     lab.done("lab unplug LAB/etcd2");
@@ -149,7 +149,7 @@ fn a_wrong_file_is_told_with_file_line_and_field() {
 }
 
 /// What playdead itself has no room for is nobody's death.
-#[test]
+#[testkit::slow_test]
 fn without_room_for_files_no_member_is_called_dead() {
     let lab = Lab::up(1);
     for most in 8..30 {

@@ -25,7 +25,7 @@ fn one_by_one_with_a_check_that_needs_the_others_is_a_deadlock_that_is_told_by_n
     }
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_deadlock_that_was_to_be_found_is_as_expected_and_the_scenario_goes_on() {
     let lab = Lab::up(3);
     let text = r#"
@@ -50,7 +50,7 @@ fn a_deadlock_that_was_to_be_found_is_as_expected_and_the_scenario_goes_on() {
     assert_eq!(said.matches(": ok [").count(), 4, "{said}");
 }
 
-#[test]
+#[testkit::slow_test]
 fn members_that_are_down_and_do_not_come_back_are_part_of_a_deadlock() {
     let lab = Lab::up(3);
     let text = "[[steps]]\nkill = \"all\"\n[[steps]]\n\
@@ -65,7 +65,7 @@ fn members_that_are_down_and_do_not_come_back_are_part_of_a_deadlock() {
     assert!(said.contains("also down, and not part of this restart: etcd3"), "{said}");
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_member_that_was_killed_is_down_although_it_still_answers() {
     let lab = Lab::up(3);
     let playdead = program();
@@ -83,7 +83,7 @@ fn a_member_that_was_killed_is_down_although_it_still_answers() {
     assert!(said.contains("deadlock: ok ["), "{said}");
 }
 
-#[test]
+#[testkit::slow_test]
 fn members_that_run_are_stopped_and_started_one_by_one() {
     let lab = Lab::up(3);
     let processes = || -> Vec<_> {
@@ -114,21 +114,21 @@ fn all_at_once_starts_side_by_side() {
     assert_eq!(std::fs::read_to_string(started).unwrap().lines().count(), 3);
 }
 
-#[test]
+#[testkit::slow_test]
 fn one_by_one_with_a_check_of_the_process_alone_comes_back() {
     let lab = Lab::up(3);
     let (code, said) = restart(&lab, "ready = \"live\"");
     assert_eq!(code, Some(0), "{said}");
 }
 
-#[test]
+#[testkit::slow_test]
 fn all_at_once_comes_back_with_a_check_that_needs_a_quorum() {
     let lab = Lab::up(3);
     let (code, said) = restart(&lab, "order = \"all-at-once\", ready = \"quorum\"");
     assert_eq!(code, Some(0), "{said}");
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_command_that_wants_a_quorum_is_found_out_when_its_time_is_over() {
     let lab = Lab::up(3);
     let command = "ETCDCTL_API=3 etcdctl --endpoints $PLAYDEAD_NODE:2379 --command-timeout 300ms get x";

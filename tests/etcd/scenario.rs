@@ -71,7 +71,7 @@ fn node_state(lab: &Lab, node: &str) -> String {
     format!("{} {}", node["etcd"]["state"].as_str().unwrap(), node["plugged"])
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_scenario_plays_heals_and_leaves_a_record_of_every_kind() {
     let lab = Lab::up(3);
     let play = Play::new(
@@ -255,7 +255,7 @@ fn what_is_wrong_with_a_file_is_one_line_with_its_place_before_anything_starts()
     assert_eq!(node_state(&lab, "etcd1"), "runs true", "nothing was started");
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_dry_run_prints_times_and_rules_the_same_for_the_same_seed_and_changes_nothing() {
     let lab = Lab::up(2);
     let text = r#"
@@ -321,7 +321,7 @@ fn all_is_right(lab: &Lab) {
     }
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_runner_that_is_killed_leaves_no_fault_at_once_and_no_deed_soon() {
     let lab = Lab::up(2);
     let play = Play::new(&lab, "killed", BUSY);
@@ -337,7 +337,7 @@ fn a_runner_that_is_killed_leaves_no_fault_at_once_and_no_deed_soon() {
     assert_eq!(of(&play.events(), "end").len(), 6);
 }
 
-#[test]
+#[testkit::slow_test]
 fn wherever_a_runner_is_killed_all_is_right_soon() {
     let lab = Lab::up(2);
     let steps = BUSY.replace("sleep = \"100s\"", "restart = { nodes = \"all\", ready = \"live\" }");
@@ -359,7 +359,7 @@ fn wherever_a_runner_is_killed_all_is_right_soon() {
     }
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_signal_heals_everything_and_is_told() {
     let lab = Lab::up(2);
     for (signal, name) in [(Signal::SIGTERM, "term"), (Signal::SIGINT, "int"), (Signal::SIGHUP, "hup")] {
@@ -406,7 +406,7 @@ fn what_cannot_be_put_right_is_named_and_a_second_signal_gives_it_up() {
 }
 
 /// Whatever step it comes in, the end is that somebody wanted it.
-#[test]
+#[testkit::slow_test]
 fn a_signal_in_the_middle_of_a_look_or_a_command_is_no_result_of_it() {
     let lab = Lab::up(1);
     for (name, last) in [
@@ -539,7 +539,7 @@ fn a_record_on_a_full_disk_has_no_half_of_a_file_and_the_end_says_so() {
     assert!(!names.into_iter().any(|name| name.starts_with('.')), "{:?}", fs::read_dir(&play.out));
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_flap_goes_on_while_the_scenario_does_and_each_edge_is_in_the_record() {
     let lab = Lab::up(1);
     let text = r#"

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use testkit::scenarios::run_shipped;
 
-#[test]
+#[testkit::slow_test]
 fn client_failover() {
     let summary = run_shipped("client-failover", 3);
     assert_eq!(summary.matches("| first answer after ").count(), 4, "{summary}");
@@ -17,43 +17,43 @@ fn leader_isolated() {
     assert!(summary.contains(" s after this step began"), "from heal to steady: {summary}");
 }
 
-#[test]
+#[testkit::slow_test]
 fn minority_majority() {
     run_shipped("minority-majority", 3);
 }
 
-#[test]
+#[testkit::slow_test]
 fn minority_majority_of_five() {
     run_shipped("minority-majority", 5);
 }
 
-#[test]
+#[testkit::slow_test]
 fn one_way() {
     run_shipped("one-way", 3);
 }
 
-#[test]
+#[testkit::slow_test]
 fn bridge() {
     run_shipped("bridge", 3);
 }
 
-#[test]
+#[testkit::slow_test]
 fn ring() {
     run_shipped("ring", 5);
 }
 
-#[test]
+#[testkit::slow_test]
 fn agent_alone() {
     let summary = run_shipped("agent-alone", 3);
     assert!(summary.contains(" failed, longest outage "), "{summary}");
 }
 
-#[test]
+#[testkit::slow_test]
 fn power_cycle() {
     run_shipped("power-cycle", 3);
 }
 
-#[test]
+#[testkit::slow_test]
 fn statefulset() {
     let summary = run_shipped("statefulset", 3);
     assert_eq!(summary.matches("as expected: deadlock: the readiness check of etcd1").count(), 2, "{summary}");

@@ -14,7 +14,7 @@ exit 7
 const UNTIL_FIRST_FAULT_ENDS: &str =
     r#"until [ "$(grep -c '"event":"end"' "$1/events.jsonl")" -ge 2 ]; do sleep 0.05; done"#;
 
-#[test]
+#[testkit::slow_test]
 fn a_storm_has_the_faults_of_its_seed_and_a_quiet_end() {
     let lab = Lab::up(3);
     let (check, record) = (lab.file("check", CHECK), lab.file("record", ""));

@@ -9,6 +9,7 @@ storm() {
   playdead storm --kinds dead-host --every 2s --seed 1 --privileged --out o "$@"
 }
 
+# tier: slow
 test_require_hits_needs_a_route_from_the_command_to_the_lab() {
   mount -t tmpfs tmpfs /etc/netns
   mount -t tmpfs tmpfs /var/lib/playdead
@@ -44,10 +45,12 @@ runs_out_of_space() {
   becomes "n1:yes/yes n2:yes/yes n3:yes/yes"
 }
 
+# tier: slow
 test_a_storm_fails_if_etcd_is_out_of_space() {
   runs_out_of_space NOSPACE
 }
 
+# tier: slow
 test_a_storm_fails_if_etcd_without_the_gateway_is_out_of_space() {
   runs_out_of_space "NOSPACE or CORRUPT" --enable-grpc-gateway=false
 }

@@ -65,6 +65,7 @@ test_only_a_step_that_needs_a_quorum_reads() {
 }
 
 # An election needs at least the election timeout of 1 s, less the 100 ms since the last heartbeat.
+# tier: slow
 test_a_new_leader_is_not_dated_before_its_election() {
   old=$(leader)
   run '' "partition = \"--isolate $old\"" "wait = { not-leader = \"$old\" }" 'sleep = "3s"'
@@ -80,6 +81,7 @@ test_a_new_leader_is_not_dated_before_its_election() {
   grep -F "| $interval | $(jq -r .new.leader times) |" out/summary.md
 }
 
+# tier: slow
 test_a_killed_leader_is_followed_by_none_and_then_by_another_node() {
   old=$(leader)
   run 'every = "20ms"' "run.command = 'kill -9 $(cat /run/$old.pid)'" "wait = { not-leader = '$old' }" 'sleep = "500ms"'
@@ -109,6 +111,7 @@ END
 }
 
 # etcd answers a check through a gRPC connection to its own client port.
+# tier: slow
 test_checks_of_a_hung_member_cause_no_hits_on_its_internal_connection() {
   run 'every = "20ms"' 'sleep = "300ms"' 'fault = "hung-process n1:2379 --node n1 --except 10.0.0.2,10.0.0.3"' \
     'expect.no-quorum = "n1"'
@@ -116,6 +119,7 @@ test_checks_of_a_hung_member_cause_no_hits_on_its_internal_connection() {
 }
 
 # With a check every 10 ms, some of the injections come in the middle of one.
+# tier: slow
 test_a_check_in_progress_causes_no_hits_when_its_member_hangs() {
   fault='fault = "hung-process n1:2379 --node n1 --except 10.0.0.2,10.0.0.3", for = "20ms"'
   steps=()

@@ -4,6 +4,7 @@
 source "$TESTS/kit/src/cluster.sh"
 source "$TESTS/kit/src/sudo.sh"
 
+# tier: slow
 test_leader_is_found_with_the_callers_certificate() {
   hosts 3
   nodes 3 'check = "etcd", cacert = "etcd.crt"'

@@ -55,7 +55,7 @@ pub(crate) struct Failure {
     pub(crate) beside: fn(&mut Rig),
     /// How the real one is mended, after [`CUT`]. The simulated one is healed then.
     pub(crate) mend: Option<fn(&Rig)>,
-    /// Whether `scripts/test` runs it.
+    /// Whether it is in the sample that `scripts/test --all` runs.
     pub(crate) fast: bool,
 }
 

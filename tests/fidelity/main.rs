@@ -2,7 +2,8 @@
 //! where its rules can be written. The client must not be able to tell them apart: by outcome, by time, by packet.
 //!
 //! A row is a failure and the location of the peer. `scripts/fidelity` runs every row as a test of its own.
-//! `scripts/test` runs the quick rows concurrently in one test, because nextest runs each of these tests alone.
+//! `scripts/test` runs a sample. Each tier checks its rows concurrently in one test, because nextest runs each of these
+//! tests alone.
 
 mod bystanders;
 mod cell;
@@ -29,22 +30,24 @@ mod wire;
 use std::process::ExitCode;
 
 use libtest_mimic::{Arguments, Failed, Trial};
-use testkit::concurrently;
+use testkit::{Tier, concurrently};
 
 use crate::failures::Failure;
 use crate::level::Level;
 use crate::mutation::Mutation;
 use crate::places::Location;
 
-/// What is to be done: `all` runs all, nothing what is quick, `real` compares each real failure with itself, and
+/// What is to be done: `all` runs all, nothing a sample, `real` compares each real failure with itself, and
 /// `table` and `json` tell what the last run found.
 const SCOPE: &str = "PLAYDEAD_FIDELITY";
 /// Rows at once: they mostly wait for the kernel's timers, each in up to five sets of namespaces.
 const ROWS_AT_ONCE: usize = 4;
-/// The rows that the quick run also checks with the fallback.
-const QUICK_FALLBACK_ROWS: [&str; 3] = ["unplugged-segment", "killed-segment", "killed-filtered-segment"];
-/// The scoped rows of the quick run: each kind once, and `dead-process` also on localhost.
-const QUICK_SCOPED_ROWS: [&str; 6] = [
+/// The rows of the quick tier. The slow tier checks the rest of the sample.
+const QUICK_ROWS: [&str; 3] = ["unplugged-segment", "killed-segment", "stopped-segment"];
+/// The rows that the sample also checks with the fallback.
+const SAMPLED_FALLBACK_ROWS: [&str; 3] = ["unplugged-segment", "killed-segment", "killed-filtered-segment"];
+/// The scoped rows of the sample: each kind once, and `dead-process` also on localhost.
+const SAMPLED_SCOPED_ROWS: [&str; 6] = [
     "scoped-unplugged-segment",
     "scoped-killed-routed",
     "scoped-killed-loopback",
@@ -65,10 +68,10 @@ fn main() -> ExitCode {
     }
     let mut arguments = Arguments::from_args();
     arguments.test_threads.get_or_insert(ROWS_AT_ONCE);
-    let mut trials = if scope.is_empty() { vec![quick_rows(level)] } else { all_rows(level) };
+    let mut trials = if scope.is_empty() { sampled_rows(level) } else { all_rows(level) };
     // The mutations edit rules that the fallback does not have.
     if level == Level::Full {
-        trials.push(Trial::test("mutations", || check_all(mutation::ALL, Mutation::check)));
+        trials.push(Trial::test(Tier::Slow.test_name("mutations"), || check_all(mutation::ALL, Mutation::check)));
     }
     trials.push(Trial::test("named-differences-are-about-cells", || {
         let cells: Vec<_> = cell::Cell::all(Level::Full).map(|cell| cell.name()).collect();
@@ -77,18 +80,32 @@ fn main() -> ExitCode {
     libtest_mimic::run(&arguments, trials).exit_code()
 }
 
-fn quick_rows(level: Level) -> Trial {
-    let at = |level| move |(failure, location)| (failure, location, level);
-    let is_quick = |failure: &Failure, location| failure.fast || QUICK_SCOPED_ROWS.contains(&&*failure.row(location));
-    let mut quick: Vec<_> =
-        rows(level).filter(|(failure, location)| is_quick(failure, *location)).map(at(level)).collect();
-    if level == Level::Full {
-        let fallback =
-            rows(Level::Fallback).filter(|(failure, location)| QUICK_FALLBACK_ROWS.contains(&&*failure.row(*location)));
-        quick.extend(fallback.map(at(Level::Fallback)));
+fn sampled_rows(level: Level) -> Vec<Trial> {
+    let mut quick = Vec::new();
+    let mut slow = Vec::new();
+    for (failure, location) in rows(level) {
+        let row = failure.row(location);
+        if QUICK_ROWS.contains(&row.as_str()) {
+            quick.push((failure, location, level));
+        } else if failure.fast || SAMPLED_SCOPED_ROWS.contains(&row.as_str()) {
+            slow.push((failure, location, level));
+        }
     }
-    Trial::test("quick-rows", move || {
-        check_all(&quick, |&(failure, location, level)| row::check(failure, location, level))
+    assert_eq!(quick.len(), QUICK_ROWS.len(), "a quick row does not exist");
+
+    if level == Level::Full {
+        for (failure, location) in rows(Level::Fallback) {
+            if SAMPLED_FALLBACK_ROWS.contains(&failure.row(location).as_str()) {
+                slow.push((failure, location, Level::Fallback));
+            }
+        }
+    }
+    vec![sample(Tier::Quick, quick), sample(Tier::Slow, slow)]
+}
+
+fn sample(tier: Tier, rows: Vec<(&'static Failure, Location, Level)>) -> Trial {
+    Trial::test(tier.test_name("sampled-rows"), move || {
+        check_all(&rows, |&(failure, location, level)| row::check(failure, location, level))
     })
 }
 

@@ -30,6 +30,7 @@ test_the_action_builds_once_per_version_and_installs_a_working_playdead() {
   has_builds 5
 }
 
+# tier: slow
 test_a_failed_build_or_an_unfit_runner_fails_the_action() {
   BUILD_STATUS=101 ends 101 run_job
   [ ! -e /usr/local/bin/playdead ]

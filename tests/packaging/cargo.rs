@@ -21,7 +21,7 @@ fn cargo(scratch: &Scratch) -> Command {
     cargo
 }
 
-#[test]
+#[testkit::slow_test]
 fn install_from_git_selects_playdead_without_a_package_name() {
     let scratch = Scratch::new();
     scratch.shell(COMMIT_WORKING_TREE);

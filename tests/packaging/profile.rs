@@ -5,7 +5,7 @@ use std::fs;
 use crate::scratch::Scratch;
 
 /// Builds an empty program with the same name and profiles, because playdead itself takes minutes.
-#[test]
+#[testkit::slow_test]
 fn the_profile_for_packages_strips_the_binary() {
     let scratch = Scratch::new();
     let manifest = include_str!("../../Cargo.toml");

@@ -13,7 +13,7 @@ use testkit::net::{self, Segment};
 const UNUSUAL: [Probe; 4] = [Probe::PollConnect, Probe::UserTimeout, Probe::Keepalive, Probe::RawPing];
 
 /// nextest runs each timing test alone, so these cases, which mostly wait, run concurrently in one test.
-#[test]
+#[testkit::slow_test]
 fn probes_report_the_kernel_timers_of_real_failures() {
     let cases: [fn(); 10] = [
         the_times_of_an_event_that_takes_long_count_from_its_start,

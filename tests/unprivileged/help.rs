@@ -76,7 +76,7 @@ fn short_help_fits_two_screens_and_has_examples() {
     }
 }
 
-#[test]
+#[testkit::slow_test]
 fn each_subcommand_has_the_description_that_the_top_level_lists() {
     let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
     let top_level = words(&stdout("-h"));
@@ -86,7 +86,7 @@ fn each_subcommand_has_the_description_that_the_top_level_lists() {
     }
 }
 
-#[test]
+#[testkit::slow_test]
 fn long_help_lists_every_option() {
     let completions = stdout("generate completions elvish");
     for path in subcommands() {
@@ -98,7 +98,7 @@ fn long_help_lists_every_option() {
     }
 }
 
-#[test]
+#[testkit::slow_test]
 fn long_help_summarizes_what_the_help_subcommand_has_in_full() {
     for path in subcommands() {
         let help = stdout(&format!("{path} --help"));

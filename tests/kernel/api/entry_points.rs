@@ -73,7 +73,7 @@ fn cases() -> Vec<Case> {
     ]
 }
 
-#[test]
+#[testkit::slow_test]
 fn all_entry_points_give_the_same_rules_and_refusals() {
     let entry_points: [(&str, EntryPoint); 6] = [
         ("command line", |rig, case| rig.command_line(case, "local.toml")),

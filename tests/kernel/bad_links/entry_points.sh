@@ -23,6 +23,7 @@ eventually takes 0
 slow="slow 10.0.0.1 --delay 50ms --mtu 500"
 is_active() { playdead status --json | jq -en 'input.faults[0].active'; }
 
+# tier: slow
 test_a_command_is_slowed_as_root_and_through_sudo() {
   for run in playdead "as_tester playdead"; do
     ends 0 $run $slow --require-hits -- sh -c 'takes 100 && oversize'
@@ -37,6 +38,7 @@ test_a_command_is_slowed_as_root_and_through_sudo() {
   has_no_rules
 }
 
+# tier: slow
 test_it_stays_in_the_foreground_until_it_is_healed_or_its_time_is_over() {
   playdead $slow --name link >report &
   eventually is_active
@@ -83,6 +85,7 @@ test_bad_options_are_rejected_and_a_dry_run_shows_the_good_ones() {
   has_no_rules
 }
 
+# tier: slow
 test_a_remote_node_stays_slow_while_its_lease_is_renewed() {
   sed -i 's/netns = "/via = "ip netns exec /' nodes.toml
   remote="slow 10.0.0.1:80 10.0.0.1:9 --delay 50ms --mtu 500 --node n1 --nodes nodes.toml"
@@ -99,6 +102,7 @@ test_a_remote_node_stays_slow_while_its_lease_is_renewed() {
   has_no_rules
 }
 
+# tier: slow
 test_a_session_renews_the_fault_counts_its_drops_and_ends_it() {
   coproc playdead session
   request() {
@@ -124,6 +128,7 @@ test_a_session_renews_the_fault_counts_its_drops_and_ends_it() {
   has_no_rules
 }
 
+# tier: slow
 test_scenarios_and_storms_inject_it() {
   ends 0 scenario "fault = \"$slow --node n1\"" 'run.command = "takes 100 && oversize"' 'heal = "all"' \
     "flap = \"$slow --node n1 --down 1h --up 1s\"" 'run.command = "takes 100"'
@@ -135,6 +140,7 @@ test_scenarios_and_storms_inject_it() {
   has_no_rules
 }
 
+# tier: slow
 test_a_probe_checks_the_delay_and_admits_what_it_cannot_check() {
   probe() { ends "$1" playdead slow "${@:2}" --privileged -- playdead probe --timeout 5s; }
   probe 0 10.0.0.1 --delay 50ms

@@ -61,7 +61,7 @@ fn exchange(segment: &Segment, at: At, target: SocketAddr, number: u32) -> (u32,
 }
 
 /// xk6-disruptor#154: whole connections are lost, for as long as they live. scylla-cluster-tests#2191: and again.
-#[test]
+#[testkit::slow_test]
 fn the_same_seed_loses_the_same_connections_everywhere_and_for_their_whole_life() {
     let lost: Vec<_> = thread::scope(|scope| {
         let run = |at| scope.spawn(move || lost_ports(at, 7));

@@ -26,6 +26,7 @@ mkdir bin
 ln -s "$PLAYDEAD" bin/playdead
 PATH=/run/bin:$PATH
 
+# tier: slow
 test_a_node_reaches_itself_as_it_does_with_its_cable_pulled() {
   bridged
   serve peer
@@ -60,6 +61,7 @@ test_a_local_port_or_alias_is_affected_for_local_clients() {
   says 'to its own address 10.0.0.2 is not affected'
 }
 
+# tier: slow
 test_a_packet_between_two_slow_nodes_waits_once() {
   bridged
   serve peer
@@ -75,6 +77,7 @@ test_a_packet_between_two_slow_nodes_waits_once() {
   done
 }
 
+# tier: slow
 test_a_packet_that_passes_several_targets_waits_once() {
   bridged
   serve peer
@@ -87,6 +90,7 @@ test_a_packet_that_passes_several_targets_waits_once() {
   takes 100 client udp 10.0.0.2
 }
 
+# tier: slow
 test_a_packet_between_two_peers_waits_once_on_a_bridge() {
   bridged
   serve peer
@@ -98,6 +102,7 @@ test_a_packet_between_two_peers_waits_once_on_a_bridge() {
   returns 64 client 10.0.0.2
 }
 
+# tier: slow
 test_a_packet_between_two_peers_waits_once_on_a_router() {
   routed
   serve peer
@@ -108,6 +113,7 @@ test_a_packet_between_two_peers_waits_once_on_a_router() {
   returns 64 client 10.0.0.2
 }
 
+# tier: slow
 test_a_packet_between_two_lossy_nodes_is_at_risk_once() {
   bridged
   serve peer
@@ -118,6 +124,7 @@ test_a_packet_between_two_lossy_nodes_is_at_risk_once() {
   done
 }
 
+# tier: slow
 test_a_scoped_fault_affects_replies_once_although_snat_has_changed_their_port() {
   bridged
   serve peer
@@ -132,6 +139,7 @@ test_a_scoped_fault_affects_replies_once_although_snat_has_changed_their_port() 
   ((half > 888 && half < 1112))
 }
 
+# tier: slow
 test_a_refusal_over_a_slow_link_is_as_late_as_that_of_a_closed_port() {
   bridged
   slow client 10.0.0.2 fd00::2 --delay 50ms
@@ -149,6 +157,7 @@ test_a_refusal_over_a_slow_link_is_as_late_as_that_of_a_closed_port() {
   all_are_refused
 }
 
+# tier: slow
 test_unreachable_over_a_slow_link_is_as_late_as_the_error_of_a_router() {
   routed
   serve peer
@@ -182,6 +191,7 @@ test_a_refusal_on_a_bridge_is_delayed_only_by_a_slow_fault_on_the_client() {
 }
 
 # As on a Docker host, whose own packets pass the bridge device before its ports.
+# tier: slow
 test_a_refusal_for_a_client_on_a_bridge_takes_a_slow_round_trip() {
   namespaces client peer
   ip -n client link add br0 type bridge
@@ -201,6 +211,7 @@ test_a_refusal_for_a_client_on_a_bridge_takes_a_slow_round_trip() {
   is_refused EHOSTUNREACH 100 tcp 10.0.0.2
 }
 
+# tier: slow
 test_a_dead_process_closes_its_connections_over_a_slow_link() {
   bridged
   serve peer

@@ -5,6 +5,7 @@
 
 source "$TESTS/kernel/bad_links/helpers.sh"
 
+# tier: slow
 test_each_direction_waits_once_on_the_client_the_peer_and_a_bridge() {
   bridged
   serve peer
@@ -27,6 +28,7 @@ test_each_direction_waits_once_on_the_client_the_peer_and_a_bridge() {
   takes 0 client udp 10.0.0.2
 }
 
+# tier: slow
 test_ports_with_and_except_select_the_traffic() {
   bridged
   serve peer
@@ -48,6 +50,7 @@ test_ports_with_and_except_select_the_traffic() {
   takes 0 peer udp 10.0.0.3 8
 }
 
+# tier: slow
 test_a_server_on_loopback_is_slow_too() {
   namespaces here
   serve here
@@ -60,6 +63,7 @@ test_a_server_on_loopback_is_slow_too() {
   takes 0 here tcp 127.0.0.1 8
 }
 
+# tier: slow
 test_a_peer_behind_dnat_waits_once_under_either_address() {
   routed
   serve peer
@@ -94,6 +98,7 @@ test_a_peer_behind_dnat_waits_once_under_either_address() {
   takes 100 client tcp 10.96.0.1
 }
 
+# tier: slow
 test_a_tunnel_without_ethernet_headers_loses_nothing() {
   namespaces client peer
   serve peer
@@ -111,6 +116,7 @@ test_a_tunnel_without_ethernet_headers_loses_nothing() {
   done
 }
 
+# tier: slow
 test_two_faults_add_up_and_a_foreign_mark_does_not_loop_packets() {
   bridged
   serve peer
@@ -132,6 +138,7 @@ test_two_faults_add_up_and_a_foreign_mark_does_not_loop_packets() {
   playdead --netns client --json status | jq -en 'input.faults | length == 2 and all(.late_devices == [])'
 }
 
+# tier: slow
 test_packets_are_duplicated_reordered_and_corrupted_but_tcp_stays_intact() {
   bridged
   serve peer
@@ -164,6 +171,7 @@ test_packets_are_duplicated_reordered_and_corrupted_but_tcp_stays_intact() {
 }
 
 # clumsy#122: MSS clamping and MTU probing cure a black hole, as on a real path.
+# tier: slow
 test_a_small_mtu_is_a_black_hole_for_large_packets_only() {
   bridged
   serve peer
@@ -185,6 +193,7 @@ test_a_small_mtu_is_a_black_hole_for_large_packets_only() {
   grep 'exceeded --mtu' $log
 }
 
+# tier: slow
 test_a_rate_limits_throughput_and_senders_see_no_errors() {
   bridged
   serve peer
@@ -198,6 +207,7 @@ test_a_rate_limits_throughput_and_senders_see_no_errors() {
   ip netns exec client tc qdisc show dev eth0 | grep 'pfifo 7:'
 }
 
+# tier: slow
 test_healing_releases_the_queued_packets_in_order() {
   bridged
   serve peer
@@ -216,6 +226,7 @@ test_healing_releases_the_queued_packets_in_order() {
   done
 }
 
+# tier: slow
 test_a_full_queue_reports_what_it_dropped() {
   namespaces here
   serve here
@@ -237,6 +248,7 @@ test_nothing_outlives_a_killed_holder() {
   takes 0 client udp 10.0.0.2
 }
 
+# tier: slow
 test_traffic_bypasses_a_stopped_holder_and_the_test_cannot_pass() {
   bridged
   serve peer

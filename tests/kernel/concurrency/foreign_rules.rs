@@ -28,7 +28,7 @@ table bridge first { chain pre { type filter hook prerouting priority -300; poli
 table netdev first { chain lo { type filter hook ingress device lo priority -300; policy accept; accept; }; }
 ";
 
-#[test]
+#[testkit::slow_test]
 fn foreign_tables_are_byte_for_byte_what_they_were_and_do_not_blunt_a_fault() {
     std::thread::scope(|scope| {
         for at in [At::Client, At::Peer, At::Switch] {

@@ -18,7 +18,7 @@ const DEAD_HOST: &str = "dead-host 10.99.0.2 fd99::2";
 const DEAD_PROCESS: &str = "dead-process 10.99.0.2:2379 [fd99::2]:2379";
 
 /// chaosd#207: the rules of one experiment were removed with another's.
-#[test]
+#[testkit::slow_test]
 fn several_faults_are_healed_in_any_order_and_each_alone() {
     let faults = [
         ("a", "dead-process 10.99.0.2:2379 [fd99::2]:2379 --name a"),
@@ -57,7 +57,7 @@ fn several_faults_are_healed_in_any_order_and_each_alone() {
 }
 
 /// chaos-mesh#763, chaosd#178, litmus-go#285: doubled rules; "exists" blocked delete and retry.
-#[test]
+#[testkit::slow_test]
 fn applied_twice_and_healed_once_nothing_is_left() {
     let segment = Segment::new();
     segment.pin_link_local(At::Client);
@@ -102,7 +102,7 @@ fn what_is_not_about_the_same_packets_makes_no_room() {
     }
 }
 
-#[test]
+#[testkit::slow_test]
 fn what_else_is_healed_by_a_replacement_is_said() {
     for (one, other, said) in [
         (
@@ -135,7 +135,7 @@ fn what_else_is_healed_by_a_replacement_is_said() {
 }
 
 /// coreos/fleet#715, #1501, #1628: between the two kinds of death nothing leaks in.
-#[test]
+#[testkit::slow_test]
 fn in_fifty_switches_between_dead_host_and_dead_process_no_connect_succeeds() {
     for at in [At::Client, At::Peer] {
         let segment = Segment::new();
@@ -182,7 +182,7 @@ fn in_parallel(number: usize, run: impl Fn(usize) -> Output + Sync) {
 }
 
 /// ClickHouse#60217; jepsen#63, #64; chaos-mesh#771: parallel runs collided on a lock.
-#[test]
+#[testkit::slow_test]
 fn fifty_identical_faults_at_once_are_one_fault_and_all_heal() {
     let segment = Segment::new();
     let at = At::Client;
@@ -213,7 +213,7 @@ impl Drop for Many {
     }
 }
 
-#[test]
+#[testkit::slow_test]
 fn fifty_namespaces_by_fifty_playdeads_and_by_one() {
     let segment = Segment::new();
     let many = Many::new(&segment);

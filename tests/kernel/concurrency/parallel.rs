@@ -53,7 +53,7 @@ fn line(number: usize) -> String {
     format!("dead-host 10.1.0.{number} fd01::{number} --name n{number}")
 }
 
-#[test]
+#[testkit::slow_test]
 fn fifty_distinct_faults_at_once_are_all_told_and_all_there() {
     let segment = Segment::new();
     for round in 0..rounds(2) {
@@ -89,7 +89,7 @@ fn of_fifty_different_faults_with_one_name_exactly_one_wins() {
 }
 
 /// What replaces makes room: at the end one of them is active, whichever.
-#[test]
+#[testkit::slow_test]
 fn of_thirty_that_replace_each_other_on_one_peer_exactly_one_is_left() {
     let segment = Segment::new();
     for round in 0..rounds(4) {
@@ -197,7 +197,7 @@ fn work_beside(segment: &Segment, may_be_gone: bool) -> String {
     )
 }
 
-#[test]
+#[testkit::slow_test]
 fn beside_somebody_who_flushes_the_ruleset_nothing_fails_and_nothing_lost_is_told_to_be_present() {
     let segment = Segment::new();
     let flusher = Background::start(&segment.client(), "while :; do nft flush ruleset; sleep 0.02; done");
@@ -211,7 +211,7 @@ fn beside_somebody_who_flushes_the_ruleset_nothing_fails_and_nothing_lost_is_tol
     println!("beside nft flush ruleset: {done}");
 }
 
-#[test]
+#[testkit::slow_test]
 fn beside_somebody_who_commits_transactions_of_his_own_nothing_fails() {
     let segment = Segment::new();
     let elements = (0..200).map(|i| format!("10.9.0.{i}")).collect::<Vec<_>>().join(", ");
@@ -239,7 +239,7 @@ fn beside_somebody_who_commits_transactions_of_his_own_nothing_fails() {
 }
 
 /// As on a machine that has just been booted, where the directory of names is no mount yet.
-#[test]
+#[testkit::slow_test]
 fn sixteen_first_namespaces_at_once_share_one_mount() {
     let private = || {
         unshare(CloneFlags::CLONE_NEWNS).unwrap();

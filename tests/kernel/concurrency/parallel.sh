@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Many playdead processes at once.
 
+# tier: slow
 test_heals_of_everything_beside_applies_everywhere_all_succeed_and_the_last_leaves_nothing() {
   ip netns add one
   ip netns add two

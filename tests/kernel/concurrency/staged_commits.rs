@@ -154,7 +154,7 @@ fn cut(segment: &Segment) -> [usize; 3] {
     })
 }
 
-#[test]
+#[testkit::slow_test]
 fn of_partitions_of_one_name_at_once_one_is_in_force_whole_and_the_others_have_changed_nothing() {
     let segment = Segment::new();
     let nodes = Nodes::of(&segment, &["one", "two", "three"]);
@@ -183,7 +183,7 @@ fn of_partitions_of_one_name_at_once_one_is_in_force_whole_and_the_others_have_c
     }
 }
 
-#[test]
+#[testkit::slow_test]
 fn what_is_undone_takes_nobody_elses_partition_with_it() {
     let segment = Segment::new();
     let nodes = Nodes::of(&segment, &["one", "two", "three"]);

@@ -22,6 +22,7 @@ kind_overlaps() {
   PLAYDEAD_KERNEL_LACKS=${4:-${PLAYDEAD_KERNEL_LACKS:-}} overlap_in_order "$3" traffic "$kind" "$peer" --netns n1
 }
 
+# tier: slow
 test_identical_dead_hosts_overlap() {
   serve
   serve 1
@@ -31,6 +32,7 @@ test_identical_dead_hosts_overlap() {
   kind_overlaps dead-host '[::1]:7000' 'b c a' all
 }
 
+# tier: slow
 test_identical_dead_processes_overlap() {
   serve
   serve 1
@@ -40,6 +42,7 @@ test_identical_dead_processes_overlap() {
   kind_overlaps dead-process '[::1]:7000' 'a b' all
 }
 
+# tier: slow
 test_identical_hung_processes_overlap() {
   serve
   serve 1
@@ -50,6 +53,7 @@ test_identical_hung_processes_overlap() {
 }
 
 # Nothing listens on port 7001.
+# tier: slow
 test_identical_hushes_overlap() {
   serve
   serve 1
@@ -60,6 +64,7 @@ test_identical_hushes_overlap() {
 }
 
 # No router refuses what a host sends to itself.
+# tier: slow
 test_identical_unreachable_faults_overlap() {
   serve
   kind_overlaps unreachable 10.0.0.2:7000 'a b' ''
@@ -94,6 +99,7 @@ for client in clients:
   rm client
 }
 
+# tier: slow
 test_identical_reboots_overlap() {
   serve
   serve 1
@@ -116,10 +122,12 @@ identical_partitions_overlap() {
   overlap traffic partition n1 n2 --nodes nodes.toml
 }
 
+# tier: slow
 test_identical_partitions_overlap_natively() {
   identical_partitions_overlap
 }
 
+# tier: slow
 test_identical_partitions_overlap_with_the_fallback() {
   use_fallback
   identical_partitions_overlap
@@ -141,10 +149,12 @@ each_twin_counts_each_packet_once_wherever_it_is() {
   done
 }
 
+# tier: slow
 test_each_twin_counts_each_packet_once_wherever_it_is_natively() {
   each_twin_counts_each_packet_once_wherever_it_is
 }
 
+# tier: slow
 test_each_twin_counts_each_packet_once_wherever_it_is_with_the_fallback() {
   use_fallback
   each_twin_counts_each_packet_once_wherever_it_is
@@ -175,15 +185,18 @@ each_twin_counts_what_a_local_process_sends() {
   [[ $said =~ UdpNoPorts\ +0 ]]
 }
 
+# tier: slow
 test_each_twin_counts_what_a_local_process_sends_natively() {
   each_twin_counts_what_a_local_process_sends
 }
 
+# tier: slow
 test_each_twin_counts_what_a_local_process_sends_with_the_fallback() {
   use_fallback
   each_twin_counts_what_a_local_process_sends
 }
 
+# tier: slow
 test_a_twin_counts_the_connections_that_another_fault_drops() {
   serve
   for fault in "dead-host --connections new" "hung-process --backlog 0"; do
@@ -194,6 +207,7 @@ test_a_twin_counts_the_connections_that_another_fault_drops() {
   done
 }
 
+# tier: slow
 test_injecting_a_twin_is_no_hit_for_the_first_fault() {
   ip -n n1 route add 10.9.0.0/24 via 10.0.0.2
   for fault in dead-host dead-process rebooted; do
@@ -225,15 +239,18 @@ commands_that_start_at_the_same_time_all_run() {
   done
 }
 
+# tier: slow
 test_commands_that_start_at_the_same_time_all_run_natively() {
   commands_that_start_at_the_same_time_all_run
 }
 
+# tier: slow
 test_commands_that_start_at_the_same_time_all_run_with_the_fallback() {
   use_fallback
   commands_that_start_at_the_same_time_all_run
 }
 
+# tier: slow
 test_flaps_slow_faults_and_delayed_faults_get_suffixes() {
   eventually reachable
   traffic() { ip netns exec n1 ping -c3 -i0.05 -W0.2 10.0.0.2 >/dev/null || true; }
@@ -247,6 +264,7 @@ test_flaps_slow_faults_and_delayed_faults_get_suffixes() {
   finish b
 }
 
+# tier: slow
 test_only_a_derived_name_that_another_process_holds_changes() {
   fault="dead-host 10.0.0.9 --netns n1"
   hold a $fault --name one
@@ -267,6 +285,7 @@ test_only_a_derived_name_that_another_process_holds_changes() {
   finish b 3
 }
 
+# tier: slow
 test_identical_remote_faults_overlap_and_may_start_at_the_same_time() {
   use_remote_nodes
   traffic() {

@@ -4,6 +4,7 @@
 source "$TESTS/kit/src/cluster.sh"
 source "$TESTS/kernel/drill/helpers.sh"
 
+# tier: slow
 test_a_stuck_thread_fails_beside_a_working_one() {
   for name in threads long_queries; do
     drill 3 --down 3s --notice-within 3s --recover-within 4s --jobs 5 -- stand-in $name 10.0.0.1
@@ -15,12 +16,14 @@ test_a_stuck_thread_fails_beside_a_working_one() {
   done
 }
 
+# tier: slow
 test_a_pool_with_timeouts_passes_and_its_idle_connections_are_reported() {
   drill 0 --down 4s --notice-within 4s --jobs 5 -- stand-in threads 10.0.0.1 --timeout 0.7
   each_fault '.result == "passed" and .evidence == "sockets" and .stuck == [] and (.hung | not)'
   holds '[.rounds[1:][].idle_connections] == [0, 0, 0, 3, 3]'
 }
 
+# tier: slow
 test_a_status_log_is_neither_a_failover_nor_a_recovery() {
   drill 3 --down 3s --timeout 5s --jobs 5 -- stand-in status_log 10.0.0.1
   each_fault '.result == "untested" and (.failed_over | not) and (.reasons[0] | test("--allow-offline"))'
@@ -30,6 +33,7 @@ test_a_status_log_is_neither_a_failover_nor_a_recovery() {
   done
 }
 
+# tier: slow
 test_a_cache_passes_only_with_the_option() {
   drill 3 --down 3s --kinds dead-host -- stand-in cache 10.0.0.1
   each_fault '.result == "untested" and (.reasons[0] | test("--allow-offline"))'
@@ -37,12 +41,14 @@ test_a_cache_passes_only_with_the_option() {
   each_fault '.offline and (.failed_over | not)'
 }
 
+# tier: slow
 test_the_traffic_of_another_program_tests_nothing() {
   while true; do client 10.0.0.1 --once --timeout 0.2 >/dev/null 2>&1 || true; sleep 0.1; done &
   drill 3 --down 3s --kinds dead-process,dead-host -- sh -c 'while sleep 0.05; do echo row; done'
   each_fault '.result == "untested" and .packets[0] > 0 and (.reasons[0] | test("no traffic of the client"))'
 }
 
+# tier: slow
 test_a_command_needs_a_timeout_both_for_connecting_and_for_its_query() {
   options='--down 5s --notice-within 5s --kinds hung-process,dead-host --jobs 2'
   drill 3 $options -- stand-in slow_query 10.0.0.1
@@ -52,29 +58,34 @@ test_a_command_needs_a_timeout_both_for_connecting_and_for_its_query() {
   drill 0 $options -- stand-in slow_query 10.0.0.1 --timeout 2
 }
 
+# tier: slow
 test_a_reconnect_without_a_timeout_fails_after_the_first_error() {
   drill 3 --down 3s --notice-within 2s --kinds hung-process,dead-host --jobs 2 -- \
     stand-in reconnects_without_timeout 10.0.0.1
   each_fault '.result == "failed" and .first_error == "timed out" and (.hint | test("connect timeout"))'
 }
 
+# tier: slow
 test_a_call_that_blocks_after_the_first_error_fails() {
   drill 3 --down 3s --notice-within 2s --kinds dead-process,hung-process,dead-host --jobs 3 -- \
     stand-in blocks_after_error 10.0.0.1
   each_fault '.result == "failed" and .errors == 1 and (.reasons[0] | test("^reported nothing for"))'
 }
 
+# tier: slow
 test_a_power_cycle_also_loses_the_handshake_of_a_reconnect() {
   drill 3 --down 4s --notice-within 4s --timeout 5s --jobs 5 -- stand-in no_handshake_timeout 10.0.0.1
   holds '[.rounds[1:][].result] == ["passed", "passed", "passed", "passed", "failed"]'
   holds '.rounds[5] | .recovery_ms == null and .stuck[0].timer == null and (.hint | test("handshake"))'
 }
 
+# tier: slow
 test_tcp_keepalive_is_enough_to_notice_a_power_cycle() {
   drill 0 --down 7s --notice-within 6s --kinds power-cycle -- stand-in keepalive_subscriber 10.0.0.1
   each_fault '.first_error | test("timed out")'
 }
 
+# tier: slow
 test_a_monitor_connection_can_have_its_own_limit() {
   options='--down 3s --notice-within 2s --recover-within 3s --jobs 5'
   drill 3 $options -- stand-in with_monitor 10.0.0.1 --timeout 4
@@ -86,6 +97,7 @@ test_a_monitor_connection_can_have_its_own_limit() {
   each_fault '.result == "failed" and (.reasons[0] | test("--stuck-within 5s"))'
 }
 
+# tier: slow
 test_an_idle_connection_is_not_stuck_after_this_host_has_dropped_its_packets() {
   tc -n n3 qdisc add dev eth0 root tbf rate 8mbit burst 4kb limit 4kb
   drill 0 --down 3s --notice-within 3s --kinds dead-host,forgotten --netns n3 --inside -- \
@@ -94,6 +106,7 @@ test_an_idle_connection_is_not_stuck_after_this_host_has_dropped_its_packets() {
   tc -n n3 -s -j qdisc show dev eth0 | jq -e '.[0].drops > 0'
 }
 
+# tier: slow
 test_a_client_that_moves_to_another_cgroup_is_still_observed() {
   elsewhere=$(findmnt -nt cgroup2 -o TARGET | sed -n 1p)/playdead-test-$RANDOM$RANDOM.scope
   echo "$elsewhere" >>"$ISOLATE_CGROUPS"
@@ -113,6 +126,7 @@ test_a_client_that_moves_to_another_cgroup_is_still_observed() {
   done
 }
 
+# tier: slow
 test_a_client_that_enters_another_namespace_is_still_observed() {
   options='--down 3s --timeout 5s --netns n1 --privileged'
   drill 3 $options --kinds forgotten -- ip netns exec n3 stand-in threads 10.0.0.1
@@ -121,11 +135,13 @@ test_a_client_that_enters_another_namespace_is_still_observed() {
   each_fault '.failover_to == "10.0.0.2:7000"'
 }
 
+# tier: slow
 test_a_command_that_tries_its_servers_in_order_fails_over() {
   drill 0 --down 4s --kinds dead-process,dead-host -- stand-in first_server 10.0.0.1,10.0.0.2
   each_fault '.failed_over and .failover_to == "10.0.0.2:7000"'
 }
 
+# tier: slow
 test_a_client_is_restarted_until_it_uses_the_peer() {
   export STARTS=$PWD/starts
   drill 3 --down 1500ms --notice-within 1500ms --kinds hung-process,dead-host -- stand-in watch 10.0.0.1,10.0.0.2
@@ -133,22 +149,26 @@ test_a_client_is_restarted_until_it_uses_the_peer() {
   says 'the client uses 10.0.0.2:7000 instead of the peer; attempt 3 of 20'
 }
 
+# tier: slow
 test_a_dead_stream_fails_beside_a_working_thread() {
   drill 3 --down 2s --timeout 5s --kinds dead-process,forgotten,power-cycle --jobs 3 -- \
     stand-in worker_and_subscriber 10.0.0.1
   holds '[.rounds[1:][] | [.result, (.stuck | length)]] == [["passed", 0], ["failed", 1], ["failed", 1]]'
 }
 
+# tier: slow
 test_a_power_cycle_of_a_whole_host_also_begins_with_an_acknowledged_request() {
   peer=10.0.0.1 drill 3 --down 1500ms --timeout 5s --kinds power-cycle -- client 10.0.0.1
   each_fault '.result == "failed" and .recovery_ms == null and (.stuck | length) == 1'
 }
 
+# tier: slow
 test_closing_a_silent_connection_counts_as_noticing() {
   drill 0 --down 4s --notice-within 4s --kinds dead-host -- stand-in subscriber 10.0.0.1 --timeout 0.7
   each_fault '.errors == 0 and .closed_ms != null and .hint == null and (.hung | not)'
 }
 
+# tier: slow
 test_a_client_that_gets_no_replies_recovers_by_sending() {
   drill 0 --down 4s --notice-within 4s --kinds dead-process,dead-host -- stand-in shipper 10.0.0.1
   each_fault '.errors > 0 and .evidence == "sockets"'
@@ -163,6 +183,7 @@ test_a_hang_without_a_limit_passes_but_does_not_read_ok() {
   jq -se 'map(select(.event == "round"))[1] | .result == "passed" and .hung' record/events.jsonl
 }
 
+# tier: slow
 test_a_client_that_logs_to_stderr_gets_advice_before_the_timeout() {
   "$PLAYDEAD" drill 10.0.0.1:7000 --timeout 1h -- sh -c 'stand-in cache 10.0.0.1 >&2' 2>log &
   eventually grep -q 'match it with --ok: ok' log
@@ -170,6 +191,7 @@ test_a_client_that_logs_to_stderr_gets_advice_before_the_timeout() {
   wait $! || true
 }
 
+# tier: slow
 test_without_cgroups_lasting_connections_are_still_judged_and_short_ones_are_not_trusted() {
   export PLAYDEAD_KERNEL_LACKS=cgroup
   drill 3 --down 1500ms --timeout 5s --kinds forgotten -- stand-in threads 10.0.0.1
@@ -179,6 +201,7 @@ test_without_cgroups_lasting_connections_are_still_judged_and_short_ones_are_not
   grep -q "cannot see the client's short connections" table
 }
 
+# tier: slow
 test_ipv6_connections_are_judged_alike() {
   client serve6 &
   eventually client ::1 --once
@@ -189,6 +212,7 @@ test_ipv6_connections_are_judged_alike() {
   each_fault '.failed_over'
 }
 
+# tier: slow
 test_a_user_with_sudo_rights_gets_the_same_evidence_from_parallel_rounds() {
   source "$TESTS/kit/src/sudo.sh"
   ends 3 as_tester sh -c 'playdead drill 10.0.0.1:7000 --json --down 2s --settle 300ms --timeout 5s --jobs 2 \
@@ -198,6 +222,7 @@ test_a_user_with_sudo_rights_gets_the_same_evidence_from_parallel_rounds() {
   prints_nothing nft list tables
 }
 
+# tier: slow
 test_parallel_rounds_overlap_and_spare_other_programs() {
   client 10.0.0.1 --timeout 3 --crash >/dev/null &
   drill 0 --down 4s --notice-within 4s --jobs 5 --out record -- client 10.0.0.1 --timeout 0.7

@@ -4,6 +4,7 @@
 source "$TESTS/kit/src/cluster.sh"
 source "$TESTS/kernel/drill/helpers.sh"
 
+# tier: slow
 test_a_pinned_client_is_down_throughout_and_one_that_moves_passes() {
   options='--down 4s --notice-within 4s --jobs 5'
   drill 3 $options --max-gap 3s -- client 10.0.0.1 --timeout 0.7
@@ -25,6 +26,7 @@ test_without_the_limit_the_table_tells_an_outage_from_a_failover() {
   grep -q '^drill: passed \[' table
 }
 
+# tier: slow
 test_a_service_must_answer_without_its_optional_cache() {
   service='--down 3s --max-gap 3s --kinds dead-process --request http://localhost:8000'
   drill 3 $service/orders -- stand-in web 10.0.0.1
@@ -32,11 +34,13 @@ test_a_service_must_answer_without_its_optional_cache() {
   drill 0 $service/lenient --allow-offline -- stand-in web 10.0.0.1
 }
 
+# tier: slow
 test_a_status_log_does_not_close_the_gap() {
   drill 3 --down 3s --max-gap 2s --kinds dead-process -- sh -c 'stand-in cache 10.0.0.1 & client 10.0.0.1'
   each_fault '.result == "untested" and .errors > 0 and (.reasons[0] | test("--allow-offline"))'
 }
 
+# tier: slow
 test_a_client_that_keeps_trying_the_dead_server_is_partly_down() {
   playdead drill 10.0.0.1:7000 --down 4s --max-gap 3s --settle 300ms --kinds dead-process -- \
     stand-in round_robin 10.0.0.1,10.0.0.2 >table

@@ -40,6 +40,7 @@ END
   [ ! -e ran ]
 }
 
+# tier: slow
 test_a_client_that_does_not_work_gets_an_error_and_no_fault() {
   fails() {
     rm -rf record
@@ -61,6 +62,7 @@ test_a_client_that_does_not_work_gets_an_error_and_no_fault() {
     sh -c 'mkdir once || exit 9; client 10.0.0.1'
 }
 
+# tier: slow
 test_a_closed_port_ends_the_drill_before_any_fault() {
   for peer in 10.0.0.1:7001 localhost:7000; do
     for command in 'client 10.0.0.1' 'client 10.0.0.3' 'sleep 1000'; do
@@ -77,6 +79,7 @@ test_a_closed_port_ends_the_drill_before_any_fault() {
   peer=10.0.0.3:7001 drill 3 --down 1s --kinds dead-host -- sh -c 'while sleep 0.05; do echo row; done'
 }
 
+# tier: slow
 test_a_silent_client_that_listens_is_told_about_requests() {
   drill 1 --timeout 5s -- stand-in web 10.0.0.1
   [ "$(grep -c 'port 8000.*--request http://localhost:8000/' <<<"$said")" = 2 ]
@@ -84,6 +87,7 @@ test_a_silent_client_that_listens_is_told_about_requests() {
   says refused 'listens on port 8000'
 }
 
+# tier: slow
 test_a_flood_of_output_needs_bounded_memory_and_disk_space() {
   drill 0 --down 2s --kinds dead-process --ok '^ok' --error refused --out record -- sh -c '
             yes noise >&2 & client 10.0.0.1 & sleep 1; grep VmHWM /proc/$PPID/status >memory; wait'
@@ -91,6 +95,7 @@ test_a_flood_of_output_needs_bounded_memory_and_disk_space() {
   [ "$(stat -c %s record/output/2.txt)" -lt 5000000 ]
 }
 
+# tier: slow
 test_neither_client_nor_fault_survives_a_signal_or_a_closed_stdout() {
   stubborn='trap "" TERM; sleep 1000 & client 10.0.0.1'
   for signal in INT:1 KILL:137; do
@@ -109,6 +114,7 @@ test_neither_client_nor_fault_survives_a_signal_or_a_closed_stdout() {
   eventually is_clean $!
 }
 
+# tier: slow
 test_healing_the_fault_from_outside_does_not_pass() {
   "$PLAYDEAD" drill 10.0.0.1:7000 --json --down 3s --settle 300ms --kinds dead-host -- \
     client 10.0.0.1 >drill.json &
@@ -121,6 +127,7 @@ test_healing_the_fault_from_outside_does_not_pass() {
   eventually is_clean $!
 }
 
+# tier: slow
 test_a_fault_that_ends_early_fails_the_round() {
   "$PLAYDEAD" drill 10.0.0.1:7000 --json --down 3s --settle 300ms --kinds dead-process --netns n3 --inside -- \
     client 10.0.0.1 >drill.json &
@@ -134,6 +141,7 @@ test_a_fault_that_ends_early_fails_the_round() {
   each_fault '.result == "untested" and (.reasons[0] | test("ended early.*restarted"))'
 }
 
+# tier: slow
 test_an_overlapping_fault_survives_a_power_cycle() {
   nodes 3
   playdead dead-host n1:9 --nodes nodes.toml --node n3 --name other
@@ -143,6 +151,7 @@ test_an_overlapping_fault_survives_a_power_cycle() {
   [ "$(ip netns exec n3 nft list tables | cut -d' ' -f3 | sort -u)" = playdead-other ]
 }
 
+# tier: slow
 test_a_user_with_sudo_rights_keeps_their_environment() {
   source "$TESTS/kit/src/sudo.sh"
   export MARK=kept
@@ -169,6 +178,7 @@ test_a_user_with_sudo_rights_keeps_their_environment() {
   [ ! -e ran ]
 }
 
+# tier: slow
 test_the_tables_and_replacements_of_a_drill_are_not_reported_as_problems() {
   spawn 3 server client serve
   eventually client 10.0.0.3 --once

@@ -4,6 +4,7 @@
 source "$TESTS/kit/src/cluster.sh"
 source "$TESTS/kernel/drill/helpers.sh"
 
+# tier: slow
 test_a_service_without_timeouts_fails_and_a_hang_is_not_an_error() {
   drill 3 --down 3s --notice-within 3s --timeout 5s --kinds dead-process,hung-process,forgotten \
     --request http://localhost:8000/orders -- stand-in web 10.0.0.1
@@ -12,6 +13,7 @@ test_a_service_without_timeouts_fails_and_a_hang_is_not_an_error() {
   holds '.rounds[3] | .result == "failed" and (.reasons[-1] | test("did not fully recover")) and .stuck != []'
 }
 
+# tier: slow
 test_a_service_with_timeouts_passes() {
   drill 0 --down 4s --notice-within 4s --request http://localhost:8000/orders -- \
     stand-in web 10.0.0.1 --timeout 0.7
@@ -24,6 +26,7 @@ test_a_request_can_be_a_shell_command() {
   each_fault '.first_error | test("^exit 22: .*503")'
 }
 
+# tier: slow
 test_a_response_that_does_not_need_the_peer_proves_nothing() {
   service='--down 2s --kinds dead-process --request http://localhost:8000'
   drill 3 $service/moved -- stand-in web 10.0.0.1
@@ -34,6 +37,7 @@ test_a_response_that_does_not_need_the_peer_proves_nothing() {
   each_fault '.first_error == "HTTP 200: degraded"'
 }
 
+# tier: slow
 test_a_service_that_stays_degraded_after_its_first_error_has_not_recovered() {
   service='--down 2s --timeout 5s --request http://localhost:8000'
   drill 3 $service/empty --kinds forgotten -- stand-in degrading 10.0.0.1
@@ -47,6 +51,7 @@ test_a_service_that_does_not_answer_gets_an_error() {
   says 'the service does not work without a fault' 'refused'
 }
 
+# tier: slow
 test_a_running_service_is_drilled_in_its_namespace() {
   spawn 3 web stand-in web 10.0.0.1
   eventually curl -sf 10.0.0.3:8000/orders
@@ -56,6 +61,7 @@ test_a_running_service_is_drilled_in_its_namespace() {
   holds '.rounds[2].stuck[0].local | startswith("10.0.0.3:")'
 }
 
+# tier: slow
 test_the_timeout_of_curl_does_not_hide_a_stuck_application() {
   stand-in web 10.0.0.1 &
   eventually curl -sf localhost:8000/orders
@@ -65,6 +71,7 @@ test_the_timeout_of_curl_does_not_hide_a_stuck_application() {
   [ "$(cat /proc/$!/cgroup)" = "$cgroup" ]
 }
 
+# tier: slow
 test_a_proxy_behind_curl_fails_over() {
   stand-in proxy 10.0.0.1,10.0.0.2 &
   eventually curl -sf localhost:8000

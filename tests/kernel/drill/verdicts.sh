@@ -4,6 +4,7 @@
 source "$TESTS/kit/src/cluster.sh"
 source "$TESTS/kernel/drill/helpers.sh"
 
+# tier: slow
 test_a_client_with_a_timeout_passes_every_default_failure_and_leaves_a_record() {
   drill 0 --down 4s --notice-within 4s --recover-within 20s --out record -- client 10.0.0.1 --timeout 0.7
   holds '.format == 1 and .outcome == "passed" and .record.directory == "record"'
@@ -25,6 +26,7 @@ test_a_client_with_a_timeout_passes_every_default_failure_and_leaves_a_record() 
 }
 
 # psycopg2#1017: queries hang when the host dies.
+# tier: slow
 test_a_client_that_hangs_has_not_noticed() {
   drill 3 --down 2s --notice-within 2s --kinds hung-process,dead-host,power-cycle --timeout 5s \
     --out record -- client 10.0.0.1 --late
@@ -36,12 +38,14 @@ test_a_client_that_hangs_has_not_noticed() {
 }
 
 # golang/go#30702: a connection is reused after it was silently dropped.
+# tier: slow
 test_a_client_that_never_recovers_fails_without_any_limit() {
   drill 3 --down 2s --timeout 5s --kinds forgotten-connections -- client 10.0.0.1 --timeout 0.7 --reuse --late
   each_fault '.recovery_ms == null and .first_error == "timed out" and (.hint | test("reusing"))'
   holds '.outcome == "unmet" and (.failed[0] | test("forgotten.*did not recover"))'
 }
 
+# tier: slow
 test_a_slow_recovery_exceeds_its_limit() {
   drill 3 --down 2s --recover-within 300ms --kinds forgotten -- client 10.0.0.1 --timeout 2
   each_fault '.result == "failed" and .recovery_ms > 300 and (.reasons[0] | test("--recover-within 300ms"))'
@@ -52,6 +56,7 @@ test_a_failover_without_an_error_passes() {
   each_fault '.result == "passed" and .failed_over and .failover_line != null and .errors == 0'
 }
 
+# tier: slow
 test_a_command_is_judged_by_its_exit_code_whatever_it_prints() {
   drill 0 --down 4s --notice-within 4s --kinds dead-process -- \
     sh -c 'echo banner; echo progress >&2; exec client 10.0.0.1 --once'
@@ -63,11 +68,13 @@ test_a_command_is_judged_by_its_exit_code_whatever_it_prints() {
   holds '.rounds[2] | .result == "untested" and (.hint | test("leave forgotten out"))'
 }
 
+# tier: slow
 test_errors_on_stdout_are_not_mistaken_for_a_failover() {
   drill 3 --down 1500ms --kinds dead-process -- sh -c 'exec client 10.0.0.1 2>&1'
   each_fault '.result == "untested" and (.reasons[0] | test("looks like an error")) and (.hint | test("--error"))'
 }
 
+# tier: slow
 test_patterns_catch_the_errors_of_a_command_that_always_exits_with_0() {
   for pattern in --error=down --ok=up; do
     drill 0 --down 3s --kinds dead-process $pattern -- \
@@ -76,11 +83,13 @@ test_patterns_catch_the_errors_of_a_command_that_always_exits_with_0() {
   done
 }
 
+# tier: slow
 test_a_command_with_a_timeout_passes_the_default_rounds() {
   drill 0 --down 3s -- client 10.0.0.1 --once --timeout 0.7
   holds '[.rounds[].result] == ["passed", "passed", "passed", "passed", "skipped", "passed"]'
 }
 
+# tier: slow
 test_a_long_running_client_that_exits_fails_unless_restarts_are_allowed() {
   drill 3 --down 2s --kinds dead-process -- client 10.0.0.1 --crash
   each_fault '.result == "failed" and (.reasons[0] | test("client exited"))'
@@ -92,6 +101,7 @@ test_a_long_running_client_that_exits_fails_unless_restarts_are_allowed() {
   [ "$(wc -L <table)" -le 100 ]
 }
 
+# tier: slow
 test_a_fault_that_misses_the_client_fails_even_if_it_closes_another_connection() {
   exec 3<>/dev/tcp/10.0.0.1/7000
   drill 3 --down 2s --kinds dead-process,dead-host -- client 10.0.0.2 3<&-
@@ -99,6 +109,7 @@ test_a_fault_that_misses_the_client_fails_even_if_it_closes_another_connection()
   holds '.rounds[1].packets == [0, 0]'
 }
 
+# tier: slow
 test_slow_delays_the_client_and_can_exceed_its_timeout() {
   drill 0 --down 4s --notice-within 4s --kinds slow --delay 300ms -- client 10.0.0.1
   each_fault '.errors == 0 and .longest_gap_ms >= 600 and (.failed_over | not)'
@@ -114,6 +125,7 @@ test_patterns_classify_colored_lines_on_either_stream() {
   each_fault '.first_error == "[Errno 111] Connection refused" and .longest_gap_ms >= 1000'
 }
 
+# tier: slow
 test_the_client_can_run_inside_the_target() {
   drill 0 --down 1500ms --kinds dead-process --netns n3 --inside -- client 10.0.0.1
   each_fault '.errors > 0'

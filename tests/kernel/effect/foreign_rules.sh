@@ -68,14 +68,17 @@ a_client_sees_the_failure_beside() {
   ip netns exec n1 nft list table inet other | not grep 'counter packets [1-9]'
 }
 
+# tier: slow
 test_processes_fail_beside_tailscale() {
   processes_fail_beside tailscale
 }
 
+# tier: slow
 test_processes_fail_beside_calico() {
   processes_fail_beside calico
 }
 
+# tier: slow
 test_processes_fail_beside_cilium() {
   processes_fail_beside cilium
 }
@@ -84,26 +87,32 @@ test_processes_fail_beside_rules_that_replace_the_whole_mark() {
   processes_fail_beside connmark
 }
 
+# tier: slow
 test_a_client_sees_the_failure_beside_tailscale() {
   a_client_sees_the_failure_beside tailscale
 }
 
+# tier: slow
 test_a_client_sees_the_failure_beside_calico() {
   a_client_sees_the_failure_beside calico
 }
 
+# tier: slow
 test_a_client_sees_the_failure_beside_cilium() {
   a_client_sees_the_failure_beside cilium
 }
 
+# tier: slow
 test_a_client_sees_the_failure_beside_kubernetes() {
   a_client_sees_the_failure_beside kubernetes
 }
 
+# tier: slow
 test_a_client_sees_the_failure_beside_docker() {
   a_client_sees_the_failure_beside docker
 }
 
+# tier: slow
 test_a_client_sees_the_failure_beside_rules_that_replace_the_whole_mark() {
   a_client_sees_the_failure_beside connmark
 }

@@ -30,6 +30,7 @@ serve_both_families() {
   as='ip netns exec n2' member v6 '[fd00::7]:7000'
 }
 
+# tier: slow
 test_a_leak_names_its_connection_and_fails_only_if_hits_are_required() {
   hide_the_peer
   serve_both_families
@@ -41,6 +42,7 @@ test_a_leak_names_its_connection_and_fails_only_if_hits_are_required() {
   says 'warning: ' 'from [fd00::2]:7000 at [fd00::1]:'
 }
 
+# tier: slow
 test_a_leak_is_found_in_a_flap_and_before_the_end_of_a_lease() {
   hide_the_peer
   serve_both_families
@@ -57,6 +59,7 @@ test_a_leak_is_found_in_a_flap_and_before_the_end_of_a_lease() {
 }
 
 # 0.2.0 takes a null count for an early end, and its controllers stop renewing a fault whose count is null.
+# tier: slow
 test_only_the_final_count_of_a_leaking_fault_is_null() {
   hide_the_peer
   serve_both_families
@@ -70,6 +73,7 @@ test_only_the_final_count_of_a_leaking_fault_is_null() {
   jq -se '(.[1].ok | length) == 2 and (.[2] | has("ok") and .ok == null)' replies
 }
 
+# tier: slow
 test_without_the_cgroup_match_a_local_process_leaks_and_probe_says_so() {
   three_on_loopback 127.0.0.1
   export PLAYDEAD_KERNEL_LACKS=cgroup
@@ -87,6 +91,7 @@ test_without_the_cgroup_match_a_local_process_leaks_and_probe_says_so() {
   done
 }
 
+# tier: slow
 test_a_bridge_that_lets_frames_pass_is_noticed_from_the_peers_sockets() {
   as='ip netns exec n2' member server 10.0.0.2:7000
   as='ip netns exec n1' member client 10.0.0.1:7001 10.0.0.2:7000
@@ -108,6 +113,7 @@ socket.socket(type=socket.SOCK_DGRAM).sendto(b"hit", ("10.0.0.2", 9))'
   ends 0 playdead dead-host n2 --nodes nodes.toml --inside --privileged --require-hits -- python3 -c "$send"
 }
 
+# tier: slow
 test_traffic_that_a_fault_allows_raises_no_alarm() {
   as='ip netns exec n2' member server 10.0.0.2:7000
   as='ip netns exec n2' member ssh 10.0.0.2:7022
@@ -124,6 +130,7 @@ test_traffic_that_a_fault_allows_raises_no_alarm() {
   done
 }
 
+# tier: slow
 test_data_in_flight_raises_no_alarm() {
   as='ip netns exec n2' member server 10.0.0.2:7000
   as='ip netns exec n1' member client 10.0.0.1:7001 10.0.0.2:7000
@@ -136,6 +143,7 @@ test_data_in_flight_raises_no_alarm() {
   release 0
 }
 
+# tier: slow
 test_known_gaps_are_repeated_beside_the_verdict() {
   as='ip netns exec n2' member server 10.0.0.2:7000
   ends 0 playdead hung-process 10.0.0.2:7000 --netns n1 --name db --inside -- sh -c 'echo the command has run'

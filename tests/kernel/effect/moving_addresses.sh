@@ -52,6 +52,7 @@ stays_silent_at_a_later_address() {
   drop_address n2
 }
 
+# tier: slow
 test_a_dead_host_is_silent_at_an_address_that_it_gets_later() {
   stays_silent_at_a_later_address dead-host n2 --nodes nodes.toml
   stays_silent_at_a_later_address dead-host 10.0.0.2 fd00::2 --netns n2
@@ -63,6 +64,7 @@ test_a_dead_host_behind_a_bridge_is_silent_at_a_later_address() {
   stays_silent_at_a_later_address dead-host 10.0.0.2 fd00::2
 }
 
+# tier: slow
 test_a_dead_node_is_silent_at_the_addresses_that_it_does_not_declare() {
   take_address n2
   for location in 'netns = "n2"' 'via = "ip netns exec n2"'; do
@@ -73,6 +75,7 @@ test_a_dead_node_is_silent_at_the_addresses_that_it_does_not_declare() {
   done
 }
 
+# tier: slow
 test_a_dead_host_is_silent_on_a_device_that_it_gets_later() {
   hold dead-host n2 --nodes nodes.toml
   ip -n n2 link add eth1 up type veth peer name eth1 netns n3
@@ -84,6 +87,7 @@ test_a_dead_host_is_silent_on_a_device_that_it_gets_later() {
   eventually ip netns exec n3 curl -sf -m 5 10.1.0.2
 }
 
+# tier: slow
 test_one_address_among_several_fails_alone() {
   take_address n2
   hold dead-host 10.0.0.2 --netns n2
@@ -113,15 +117,18 @@ follows_its_holder() {
   drop_address n2
 }
 
+# tier: slow
 test_in_a_partition_an_address_belongs_to_the_side_that_has_it_now() {
   follows_its_holder --nodes nodes.toml
 }
 
+# tier: slow
 test_in_a_partition_of_remote_nodes_an_address_belongs_to_the_side_that_has_it_now() {
   sed -i 's/netns = "/via = "ip netns exec /' nodes.toml
   follows_its_holder --nodes nodes.toml
 }
 
+# tier: slow
 test_a_connection_to_the_new_holder_is_no_leak() {
   take_address n1
   as='ip netns exec n2' member server 0.0.0.0:7000
@@ -134,6 +141,7 @@ test_a_connection_to_the_new_holder_is_no_leak() {
   release 0
 }
 
+# tier: slow
 test_a_router_on_this_side_does_not_carry_the_other_sides_packets() {
   ip -n n1 link add eth1 up type veth peer name eth1 netns n2
   printf 'link del eth0\naddr add 10.1.0.1/24 dev eth1\nroute add default via 10.1.0.2\n' | ip -n n1 -batch -
@@ -147,6 +155,7 @@ test_a_router_on_this_side_does_not_carry_the_other_sides_packets() {
   release 0
 }
 
+# tier: slow
 test_a_note_says_where_a_virtual_address_stays_blocked() {
   ends 0 playdead dead-host n1 --nodes nodes.toml --node n3 --dry-run
   [[ $said != *'stay blocked'* ]]

@@ -54,6 +54,7 @@ test_a_with_host_receives_no_multicast_from_the_peer() {
   hears n2 n1 v4 v6
 }
 
+# tier: slow
 test_the_peer_receives_no_multicast_from_a_with_host_and_reports_its_own() {
   ends 0 playdead dead-host n1 --with n2 --node n1 --nodes nodes.toml --dry-run
   [[ $said != *multicasts* ]]

@@ -18,6 +18,7 @@ fails_alone() {
   all_hear_each_other
 }
 
+# tier: slow
 test_a_process_on_ipv4_loopback_fails_alone() {
   three_on_loopback 127.0.0.1
   fails_alone dead-process 127.0.0.1:7010
@@ -25,12 +26,14 @@ test_a_process_on_ipv4_loopback_fails_alone() {
   fails_alone hung-process :7010
 }
 
+# tier: slow
 test_a_process_on_ipv6_loopback_fails_alone() {
   three_on_loopback '[::1]'
   fails_alone dead-process '[::1]:7010'
   fails_alone hung-process a --nodes nodes.toml
 }
 
+# tier: slow
 test_a_process_cannot_escape_through_the_other_ip_family() {
   member b '[::1]:7020'
   member a 127.0.0.1:7010 '[::1]:7020'
@@ -40,6 +43,7 @@ test_a_process_cannot_escape_through_the_other_ip_family() {
   release 0
 }
 
+# tier: slow
 test_a_node_that_shares_its_address_means_its_process() {
   three_on_loopback 127.0.0.1
   fails_alone dead-host a --nodes nodes.toml
@@ -52,6 +56,7 @@ test_a_node_that_shares_its_address_means_its_process() {
   release 0
 }
 
+# tier: slow
 test_a_node_with_its_own_loopback_address_loses_that_and_its_connections() {
   member a 127.0.0.2:7010 127.0.0.3:7010
   member b 127.0.0.3:7010 127.0.0.2:7010
@@ -74,6 +79,7 @@ test_different_servers_on_one_host_fail_together_with_a_note() {
   playdead heal --netns n1
 }
 
+# tier: slow
 test_a_partition_separates_older_and_later_sockets() {
   three_on_loopback 127.0.0.1
   member client 127.0.0.1:7040 127.0.0.1:7010 127.0.0.1:7020
@@ -94,6 +100,7 @@ test_a_partition_separates_older_and_later_sockets() {
 }
 
 # A ZooKeeper server opens its quorum port only when it becomes the leader.
+# tier: slow
 test_a_partition_covers_a_port_that_a_member_opens_later() {
   member a 127.0.0.1:7010
   member b 127.0.0.1:7020 127.0.0.1:7011
@@ -106,6 +113,7 @@ test_a_partition_covers_a_port_that_a_member_opens_later() {
   release 0
 }
 
+# tier: slow
 test_overlapping_faults_on_different_processes_all_hold() {
   three_on_loopback 127.0.0.1
   playdead partition a b --nodes nodes.toml --name first
@@ -136,6 +144,7 @@ test_a_fault_without_a_holder_keeps_its_cgroup_until_it_is_healed() {
   [ "$(cgroup_of a)" = "$before" ]
 }
 
+# tier: slow
 test_a_dry_run_and_a_refused_fault_move_nothing() {
   three_on_loopback 127.0.0.1
   before=$(cgroup_of a)
@@ -148,6 +157,7 @@ test_a_dry_run_and_a_refused_fault_move_nothing() {
   playdead heal
 }
 
+# tier: slow
 test_the_sudoers_rule_moves_only_the_callers_own_processes() {
   source "$TESTS/kit/src/sudo.sh"
   member b 127.0.0.1:7020
@@ -171,6 +181,7 @@ test_the_sudoers_rule_moves_only_the_callers_own_processes() {
   [ "$(cgroup_of a)" = "$before" ]
 }
 
+# tier: slow
 test_a_process_with_more_sockets_than_playdead_may_open() {
   python3 -c '
 import pathlib, socket, time
@@ -185,6 +196,7 @@ time.sleep(600)' &
   kill $!
 }
 
+# tier: slow
 test_replacing_a_scoped_fault_lets_no_reply_through() {
   hosts 1
   spawn 1 server python3 -c '
@@ -224,6 +236,7 @@ sys.exit("a reply has passed" if select.select([datagram], [], [], 0)[0] else 0)
   playdead heal
 }
 
+# tier: slow
 test_a_restart_ends_the_fault_early_only_for_a_server_that_connects_out() {
   member b 127.0.0.1:7020
   member a 127.0.0.1:7010 127.0.0.1:7020
@@ -262,6 +275,7 @@ test_replacing_a_fault_puts_back_a_server_that_only_it_had_moved() {
   playdead heal
 }
 
+# tier: slow
 test_a_server_on_a_wildcard_is_silent_at_every_address() {
   local fault url
   hosts 1
@@ -293,6 +307,7 @@ test_with_refuses_a_node_on_loopback() {
   done
 }
 
+# tier: slow
 test_with_selects_a_loopback_node_that_connects_from_its_own_address() {
   member a 127.0.0.2:7010
   member b 127.0.0.1:7020 127.0.0.2:7010

@@ -13,6 +13,7 @@ use_managed_node() {
   PLAYDEAD_KERNEL_LACKS=${PLAYDEAD_KERNEL_LACKS/all/fib,dup}
 }
 
+# tier: slow
 test_a_dead_host_is_as_silent_as_an_unplugged_one() {
   serve
   real=$(observe 'ip link set p2 nomaster')
@@ -46,6 +47,7 @@ test_a_dead_process_looks_like_a_killed_one() {
   prints_nothing ip netns exec n2 ss -Htn state established
 }
 
+# tier: slow
 test_a_hung_process_looks_like_a_stopped_one() {
   serve
   real=$(observe 'kill -STOP $(cat /run/n2.pid)')
@@ -57,6 +59,7 @@ test_a_hung_process_looks_like_a_stopped_one() {
   done
 }
 
+# tier: slow
 test_hush_hides_a_killed_process() {
   for place in "${PLACES[@]}"; do
     serve
@@ -86,6 +89,7 @@ test_lossy_drops_each_packet_at_the_requested_rate_without_send_errors() {
   status_is ".[0].hits.to.packets == 2000 - $arrived"
 }
 
+# tier: slow
 test_a_partition_cuts_local_and_remote_nodes() {
   serve
   nodes 2
@@ -99,6 +103,7 @@ test_a_partition_cuts_local_and_remote_nodes() {
   reachable
 }
 
+# tier: slow
 test_a_held_fault_outlasts_its_lease_and_ends_with_its_holder() {
   ends 1 playdead --netns n1 dead-host 10.0.0.2 --privileged -- ip netns exec n1 ping -q -i0.2 -c1 -w5 10.0.0.2
   says 'owner tables' '100% packet loss'
@@ -145,6 +150,7 @@ test_a_holder_that_was_stopped_for_longer_than_its_lease_fails() {
   has_no_tables
 }
 
+# tier: slow
 test_a_flap_outlasts_its_lease_and_ends_with_its_holder() {
   "$PLAYDEAD" --netns n1 flap dead-host 10.0.0.2 --down 1h --up 1s &
   eventually status_is '.[0] | .held and .active'
@@ -185,6 +191,7 @@ test_doctor_and_dry_runs_show_the_fallback() {
 }
 
 # WSL2's kernel is built without `fwd`, the socket expression and the bridge family.
+# tier: slow
 test_a_kernel_without_optional_modules_uses_the_ip_stack_only() {
   PLAYDEAD_KERNEL_LACKS=egress,socket,bridge,arp
   serve
@@ -198,6 +205,7 @@ test_a_kernel_without_optional_modules_uses_the_ip_stack_only() {
   says 'traffic between bridge ports may pass'
 }
 
+# tier: slow
 test_a_managed_node_without_fib_and_dup_shows_the_real_failures() {
   use_managed_node
   playdead --netns n1 --json doctor | jq -en 'input | .usable and
@@ -224,6 +232,7 @@ test_a_managed_node_without_fib_and_dup_shows_the_real_failures() {
   done
 }
 
+# tier: slow
 test_a_managed_node_without_fib_and_dup_still_tells_its_own_traffic_from_that_of_others() {
   use_managed_node
   serve

@@ -62,7 +62,7 @@ fn assert_old_and_new(fault: &Fault, old: Reply, new: Reply) {
     });
 }
 
-#[test]
+#[testkit::slow_test]
 fn only_open_connections_are_forgotten() {
     for (fault, old) in [
         (host_fault(Fault::dead_host), Reply::Silence),
@@ -73,7 +73,7 @@ fn only_open_connections_are_forgotten() {
     }
 }
 
-#[test]
+#[testkit::slow_test]
 fn only_new_connections_fail() {
     for (fault, new) in [
         (host_fault(Fault::dead_host), Reply::ConnectSilent),

@@ -42,7 +42,7 @@ fn assert_passes(segment: &Segment, at: At, client: IpAddr, peer: IpAddr, expect
 }
 
 /// toxiproxy#121, #479; litmus#3589: directions misled users. Here they are seen from the peer.
-#[test]
+#[testkit::slow_test]
 fn one_direction_is_cut_and_the_other_is_not() {
     at_all(|segment, at| {
         for (direction, expected) in [("to", (false, true)), ("from", (true, false)), ("both", (false, false))] {
@@ -93,7 +93,7 @@ fn a_prefix_does_not_mean_who_is_in_it_himself() {
 }
 
 /// etcd#17737: count per direction.
-#[test]
+#[testkit::slow_test]
 fn hits_are_counted_by_direction() {
     at_all(|segment, at| {
         segment.playdead(at, &format!("dead-host {HOST} --direction to --proto udp --name to"));
@@ -119,7 +119,7 @@ fn hits(segment: &Segment, at: At) -> (u64, u64) {
 }
 
 /// cockroach#92991, #94614: partial partitions are missed.
-#[test]
+#[testkit::slow_test]
 fn only_the_named_other_ends_are_cut_off() {
     at_all(|segment, at| {
         let second: [IpAddr; 2] =
@@ -142,7 +142,7 @@ fn only_the_named_other_ends_are_cut_off() {
     });
 }
 
-#[test]
+#[testkit::slow_test]
 fn only_the_named_protocol_is_cut() {
     at_all(|segment, at| {
         let _server = segment.serve();
@@ -163,7 +163,7 @@ fn only_the_named_protocol_is_cut() {
 }
 
 /// chaos-mesh#2272; pumba#130, #57: ports, ranges, several targets.
-#[test]
+#[testkit::slow_test]
 fn only_the_named_ports_are_cut() {
     at_all(|segment, at| {
         let _server = segment.serve();

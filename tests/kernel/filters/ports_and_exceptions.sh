@@ -3,6 +3,7 @@
 
 source "$TESTS/kit/src/cluster.sh"
 
+# tier: slow
 test_a_port_fails_on_every_host_and_other_ports_work() {
   source "$TESTS/kernel/filters/helpers.sh"
   for target in n1 bridge; do
@@ -25,6 +26,7 @@ test_a_port_fails_on_every_host_and_other_ports_work() {
   blocked n1 10.0.0.2:53
 }
 
+# tier: slow
 test_dns_is_down_for_a_local_stub_and_for_dockers_resolver() {
   source "$TESTS/kernel/filters/helpers.sh"
   ip netns exec n1 nft 'table ip nat { chain out { type nat hook output priority -100;
@@ -86,6 +88,7 @@ test_an_excepted_host_of_a_prefix_works_and_the_others_are_dead() {
   says healed
 }
 
+# tier: slow
 test_an_excepted_port_of_a_dead_host_works_with_cold_neighbour_caches() {
   source "$TESTS/kernel/filters/helpers.sh"
   for case in "n1 n1" "n2 n1" "bridge n1" "n2 n4" "n3 n4" "bridge n4"; do
@@ -101,6 +104,7 @@ test_an_excepted_port_of_a_dead_host_works_with_cold_neighbour_caches() {
   says 10.0.0.2:31
 }
 
+# tier: slow
 test_a_dead_host_stays_reachable_for_an_excepted_controller() {
   source "$TESTS/kernel/filters/helpers.sh"
   for target in n2 bridge; do
@@ -122,6 +126,7 @@ test_a_dead_host_stays_reachable_for_an_excepted_controller() {
   sees n1 EHOSTUNREACH 10.0.0.2:80 [fd00::2]:80
 }
 
+# tier: slow
 test_an_excepted_prefix_does_not_spare_everything_through_a_local_address() {
   source "$TESTS/kernel/filters/helpers.sh"
   inject n1 dead-host 0.0.0.0/0:53 [::/0]:53 --except 10.0.0.0/24,fd00::/64
@@ -134,6 +139,7 @@ test_an_excepted_prefix_does_not_spare_everything_through_a_local_address() {
   blocked n4 10.0.0.2:80 [fd00::2]:80
 }
 
+# tier: slow
 test_excepting_a_router_does_not_spare_the_clients_that_it_masquerades() {
   source "$TESTS/kernel/filters/helpers.sh"
   ip netns exec n3 nft 'table inet nat { chain post { type nat hook postrouting priority 100; masquerade; }; }'
@@ -145,6 +151,7 @@ test_excepting_a_router_does_not_spare_the_clients_that_it_masquerades() {
   blocked n4 10.0.0.2:53
 }
 
+# tier: slow
 test_excepted_traffic_still_passes_a_dead_gateway() {
   source "$TESTS/kernel/filters/helpers.sh"
   for target in n1 n3; do
@@ -154,6 +161,7 @@ test_excepted_traffic_still_passes_a_dead_gateway() {
   done
 }
 
+# tier: slow
 test_dead_process_leaves_excepted_connections_open() {
   source "$TESTS/kernel/filters/helpers.sh"
   cat >hold.py <<'END'
@@ -177,6 +185,7 @@ END
   done
 }
 
+# tier: slow
 test_exceptions_apply_to_the_address_before_dnat() {
   source "$TESTS/kernel/filters/helpers.sh"
   ip netns exec n3 nft 'table inet nat { chain pre { type nat hook prerouting priority -100;
@@ -192,6 +201,7 @@ test_exceptions_apply_to_the_address_before_dnat() {
 }
 
 # Rules drop a packet of this host by rerouting it to 127.0.0.1.
+# tier: slow
 test_excepting_loopback_does_not_deliver_dropped_packets_locally() {
   source "$TESTS/kernel/filters/helpers.sh"
   inject n1 dead-host 10.5.0.2 --except 127.0.0.1
@@ -204,6 +214,7 @@ test_excepting_loopback_does_not_deliver_dropped_packets_locally() {
   [ "$(delivered)" = "$before" ]
 }
 
+# tier: slow
 test_an_exception_that_spares_everything_or_nothing_is_reported() {
   source "$TESTS/kernel/filters/helpers.sh"
   plan() { playdead "$@" --netns n1 --dry-run; }
@@ -231,6 +242,7 @@ test_an_exception_that_spares_everything_or_nothing_is_reported() {
   [[ $said != *"note: --except"* ]]
 }
 
+# tier: slow
 test_exceptions_distinguish_faults_and_survive_a_rollback() {
   source "$TESTS/kernel/filters/helpers.sh"
   name() { playdead --json --netns n1 dead-host 10.0.0.2 --dry-run "$@" | jq -er '.dry_run[0].name'; }
@@ -249,6 +261,7 @@ test_exceptions_distinguish_faults_and_survive_a_rollback() {
   playdead status --json | jq -en 'input.faults | length == 3'
 }
 
+# tier: slow
 test_every_entry_point_accepts_exceptions() {
   source "$TESTS/kit/src/sudo.sh"
   hosts 3
@@ -270,6 +283,7 @@ test_every_entry_point_accepts_exceptions() {
   has_no_rules
 }
 
+# tier: slow
 test_the_lockout_guard_applies_to_both_selectors_and_to_the_gateway() {
   source "$TESTS/kernel/filters/helpers.sh"
   # A login to n1 from behind the router.

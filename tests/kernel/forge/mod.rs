@@ -213,7 +213,7 @@ fn a_peer_that_tells_nothing_is_not_waited_for_and_the_client_is_asked() {
     }
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_thousand_connections_end_in_one_go() {
     for peer in PEERS {
         let net = Net::wire();

@@ -152,7 +152,7 @@ fn datagrams_in_fragments_are_refused_as_by_the_kernel_of_a_killed_process() {
 }
 
 /// The kernel refuses a chain that is hooked to 256 devices (`NFT_NETDEVICE_MAX`).
-#[test]
+#[testkit::slow_test]
 fn three_hundred_devices_and_ports_are_hooked_all() {
     let segment = Segment::new();
     let _server = segment.serve();
@@ -210,7 +210,7 @@ fn a_machine_that_a_router_calls_unreachable_still_reaches_itself() {
 }
 
 /// Rules name devices; one that goes between the planning and the writing is no reason to fail.
-#[test]
+#[testkit::slow_test]
 fn devices_that_come_and_go_meanwhile_are_no_reason_to_fail() {
     let segment = Segment::new();
     let script = "while :; do ip link add d9 type veth peer name d8; ip link del d9; done";

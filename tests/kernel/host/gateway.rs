@@ -23,7 +23,7 @@ fn delivered(flows: &[Flow; 2]) -> [[bool; 2]; 2] {
     flows.each_ref().map(Flow::delivers)
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_dead_gateway_forwards_nothing_in_either_direction() {
     let segment = Segment::routed();
     let flows = flows(&segment);

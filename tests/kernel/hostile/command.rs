@@ -303,7 +303,7 @@ fn by_sudo_a_record_leads_nowhere_else() {
 }
 
 /// What a file names that was only found has no rights of root, though playdead runs as root.
-#[test]
+#[testkit::slow_test]
 fn by_sudo_a_file_that_is_found_can_do_what_its_user_can() {
     let segment = Segment::new();
     let scratch = Scratch::new(&segment);

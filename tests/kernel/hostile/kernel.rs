@@ -55,7 +55,7 @@ fn what_somebody_wrote_into_a_table_of_ours_is_printed_plainly() {
 }
 
 /// The kernel takes any byte but `/`, `:` and blanks (`dev_valid_name`).
-#[test]
+#[testkit::slow_test]
 fn a_device_may_be_called_anything() {
     let segment = Segment::new();
     let client = segment.name(At::Client);
@@ -82,7 +82,7 @@ fn a_device_may_be_called_anything() {
     segment.heal(At::Client);
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_device_whose_name_is_no_text_is_covered_or_the_fault_is_refused() {
     let segment = Segment::new();
     let client = segment.name(At::Client);

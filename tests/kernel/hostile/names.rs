@@ -58,7 +58,7 @@ fn hostile(flag: &str) -> Vec<OsString> {
     names
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_name_that_is_none_is_refused_in_one_plain_line_and_nothing_happens() {
     let segment = Segment::new();
     let scratch = Scratch::new(&segment);

@@ -46,7 +46,7 @@ fn a_path_that_is_no_network_namespace_is_refused_at_once() {
     ended.wait().unwrap();
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_process_that_ends_in_between_is_there_or_is_not() {
     let segment = Segment::new();
     let scratch = Scratch::new(&segment);

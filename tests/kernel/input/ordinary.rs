@@ -64,7 +64,7 @@ fn assert_probed(brief: &str, peers: &[&str]) {
     assert_eq!(brief.lines().map(|line| line.split('\t').next().unwrap()).collect::<Vec<_>>(), peers, "{brief}");
 }
 
-#[test]
+#[testkit::slow_test]
 fn the_command_line_injects_probes_and_heals_each_input() {
     let segment = Segment::new();
     for (input, peers) in INPUTS {
@@ -76,7 +76,7 @@ fn the_command_line_injects_probes_and_heals_each_input() {
     }
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_peers_file_takes_each_input() {
     let segment = Segment::new();
     for (input, peers) in INPUTS {
@@ -86,7 +86,7 @@ fn a_peers_file_takes_each_input() {
     }
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_session_injects_probes_and_heals_each_input() {
     let segment = Segment::new();
     for (input, peers) in INPUTS {
@@ -100,7 +100,7 @@ fn a_session_injects_probes_and_heals_each_input() {
     }
 }
 
-#[test]
+#[testkit::slow_test]
 fn the_library_injects_each_input() {
     let segment = Segment::new();
     let netns = Netns::named(&segment.name(At::Client)).unwrap();
@@ -217,7 +217,7 @@ fn a_session_error_gives_the_reason_and_no_password() {
     assert_eq!(request(&segment, &inject("with", json!([])))["error"], Value::Null);
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_line_over_16_mib_gets_one_error_and_the_session_continues() {
     let segment = Segment::new();
     let status = |id: u8, length: usize| {

@@ -19,6 +19,7 @@ set_up() {
   heal() { "$PLAYDEAD" heal --everywhere >/dev/null; }
 }
 
+# tier: slow
 test_with_takes_nodes_and_host_names() {
   source "$TESTS/kit/src/sudo.sh"
   set_up
@@ -48,6 +49,7 @@ test_with_takes_nodes_and_host_names() {
   shows n1 '.with[]' '10.0.0.3/32 fd00::3/128'
 }
 
+# tier: slow
 test_a_list_of_nodes_or_pids_selects_each_target() {
   set_up
   for file in nodes.toml remote.toml; do
@@ -75,6 +77,7 @@ test_a_list_of_nodes_or_pids_selects_each_target() {
   shows n1 .name y
 }
 
+# tier: slow
 test_a_partition_takes_the_addresses_of_nodes() {
   source "$TESTS/kit/src/sudo.sh"
   set_up
@@ -102,6 +105,7 @@ test_a_partition_takes_the_addresses_of_nodes() {
   has_no_rules
 }
 
+# tier: slow
 test_a_process_fault_on_a_node_without_a_port_affects_its_ports() {
   source "$TESTS/kit/src/sudo.sh"
   set_up
@@ -138,6 +142,7 @@ test_heal_takes_a_host_name_with_a_trailing_dot() {
   shows n1 .name a
 }
 
+# tier: slow
 test_the_shortest_wait_does_not_limit_reading_the_rules() {
   set_up
   for i in $(seq 30); do
@@ -154,6 +159,7 @@ test_the_shortest_wait_does_not_limit_reading_the_rules() {
   says "x is still active in m30"
 }
 
+# tier: slow
 test_a_record_has_no_password_of_a_connection_string() {
   set_up
   cat - nodes.toml >scenario.toml <<'END'
@@ -171,6 +177,7 @@ END
   if grep -r s3cret record; then fail; fi
 }
 
+# tier: slow
 test_a_suggested_command_runs_as_printed() {
   source "$TESTS/kit/src/sudo.sh"
   set_up

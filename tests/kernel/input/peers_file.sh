@@ -16,6 +16,7 @@ test_a_file_or_stdin_gives_the_same_fault_as_arguments() {
   done
 }
 
+# tier: slow
 test_every_address_of_a_long_list_is_blocked() {
   link one two
   cd /run

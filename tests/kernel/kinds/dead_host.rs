@@ -38,7 +38,7 @@ fn a_stream_stops_within_a_round_trip_and_after_heal_a_connect_succeeds_at_once(
 }
 
 /// Many datagrams, many pings, no error but those of a dead machine.
-#[test]
+#[testkit::slow_test]
 fn senders_of_datagrams_and_pings_hear_nothing() {
     thread::scope(|scope| {
         for (routed, at) in DEAD_HOST_PLACES {

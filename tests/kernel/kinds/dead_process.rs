@@ -21,7 +21,7 @@ fn observe_kill(routed: bool) -> Vec<Observation> {
 }
 
 /// coreos/fleet#715, #1501, #1628: a stopped etcd and a dead machine are different things to the client.
-#[test]
+#[testkit::slow_test]
 fn to_the_client_it_is_kill_9_wherever_the_rules_are() {
     for routed in [false, true] {
         let real = observe_kill(routed);
@@ -145,7 +145,7 @@ fn a_rebooted_client_is_refused_where_nobody_listens() {
 }
 
 /// FIDELITY: an ICMP refusal of TCP is slow; back to back, RSTs never are.
-#[test]
+#[testkit::slow_test]
 fn two_hundred_connects_in_a_row_are_each_refused_at_once() {
     for at in [At::Client, At::Peer, At::Switch] {
         let segment = Segment::new();

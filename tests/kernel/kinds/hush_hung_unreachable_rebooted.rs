@@ -73,7 +73,7 @@ fn hush_runs_what_stops_the_process_once_it_is_armed_and_tells_when_that_fails()
 }
 
 /// The process here goes on to accept; stopped, it would let them wait, and its kernel would drop further SYNs.
-#[test]
+#[testkit::slow_test]
 fn a_hung_process_takes_no_more_connections_than_wait_for_accept() {
     const BUSY: u16 = 4444;
     at_all(|segment, at| {
@@ -177,7 +177,7 @@ fn is_acknowledged(segment: &Segment, at: At, stream: &mut TcpStream) {
     assert!(!told.contains("retrans:"), "{at:?}: {told}");
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_hung_process_acknowledges_with_the_number_that_it_stood_at() {
     at_all(|segment, at| {
         echo(segment, NEVER);
@@ -208,7 +208,7 @@ fn a_hung_process_acknowledges_with_the_number_that_it_stood_at() {
 }
 
 /// A keepalive has the number before, which the client would not take with an acknowledgement.
-#[test]
+#[testkit::slow_test]
 fn a_hung_process_whose_kernel_asks_first_still_acknowledges() {
     at_all(|segment, at| {
         echo(segment, Duration::from_secs(1));
@@ -227,7 +227,7 @@ fn a_hung_process_whose_kernel_asks_first_still_acknowledges() {
 }
 
 /// What was learned then is a number that the client is beyond.
-#[test]
+#[testkit::slow_test]
 fn a_hung_process_that_sends_again_what_the_client_has_still_acknowledges() {
     at_all(|segment, at| {
         echo(segment, NEVER);
@@ -323,7 +323,7 @@ fn hung_process_prints_only_its_main_caveat_and_explain_has_the_others() {
     });
 }
 
-#[test]
+#[testkit::slow_test]
 fn every_code_is_seen_as_its_errno_wherever_the_rule_is() {
     at_all(|segment, at| {
         let _server = segment.serve();
@@ -434,7 +434,7 @@ fn a_rebooted_machine_resets_who_sends_and_talks_to_who_is_new() {
 }
 
 /// As after SIGCONT, and not when the peer's kernel happens to send its answer again: that time doubles with each attempt.
-#[test]
+#[testkit::slow_test]
 fn a_hung_process_that_goes_on_answers_at_once() {
     at_all(|segment, at| {
         echo(segment, NEVER);

@@ -19,6 +19,7 @@ eventually answers
 fault="dead-process 10.0.0.1:80"
 both=(playdead "as_tester playdead")
 
+# tier: slow
 test_a_connection_opened_before_the_fault_is_closed_and_the_peer_recovers() {
   for run in "${both[@]}"; do
     ends 0 $run $fault --after 4s --for 1s --require-hits -- \
@@ -39,6 +40,7 @@ test_the_fault_ends_with_a_command_that_exits_before_the_planned_end() {
   has_no_rules
 }
 
+# tier: slow
 test_a_command_that_exits_before_the_injection_has_tested_nothing() {
   for run in "${both[@]}"; do
     ends 0 $run $fault --after 1h -- true
@@ -58,6 +60,7 @@ test_a_signal_cancels_the_injection_even_if_the_command_ignores_it() {
   has_no_rules
 }
 
+# tier: slow
 test_the_fault_is_validated_before_the_wait() {
   playdead dead-host 10.0.0.2 --name other
   for run in "${both[@]}"; do
@@ -77,6 +80,7 @@ test_the_fault_is_validated_before_the_wait() {
   has_no_rules
 }
 
+# tier: slow
 test_a_failed_injection_stops_the_command_and_fails() {
   for run in "${both[@]}"; do
     rm -f ready
@@ -95,6 +99,7 @@ test_a_failed_injection_stops_the_command_and_fails() {
   has_no_rules
 }
 
+# tier: slow
 test_sigkill_removes_a_fault_that_has_a_planned_end() {
   for run in "${both[@]}"; do
     ends 137 $run $fault --after 1ms --for 1h -- bash -c '. ./phases; fails; kill -9 $PPID'
@@ -103,6 +108,7 @@ test_sigkill_removes_a_fault_that_has_a_planned_end() {
   has_no_rules
 }
 
+# tier: slow
 test_flapping_and_then_begin_after_the_delay() {
   for run in "${both[@]}"; do
     ends 0 $run $fault --after 100ms --down 1h --up 1s --for 2s --require-hits -- bash -c '. ./phases; fails; recovers'
@@ -113,6 +119,7 @@ test_flapping_and_then_begin_after_the_delay() {
   has_no_rules
 }
 
+# tier: slow
 test_a_remote_partition_begins_and_ends_while_the_command_runs() {
   sed -i 's/netns = "/via = "ip netns exec /' nodes.toml
   ping="ip netns exec n1 ping -c 1 -W 0.2 10.0.0.2"
@@ -122,6 +129,7 @@ test_a_remote_partition_begins_and_ends_while_the_command_runs() {
   has_no_rules
 }
 
+# tier: slow
 test_without_a_command_playdead_waits_in_the_foreground() {
   start=$EPOCHREALTIME
   ends 0 playdead $fault --after 500ms

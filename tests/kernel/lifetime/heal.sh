@@ -76,6 +76,7 @@ test_a_holder_that_was_stopped_lets_go_too() {
 }
 
 # Somebody else's tables may be large, and change all the time.
+# tier: slow
 test_a_namespace_that_cannot_be_read_is_named_and_hides_no_other() {
   ip netns add busy
   ip netns add plain
@@ -186,6 +187,7 @@ test_a_peer_heals_a_fault_in_one_direction_but_not_a_partition() {
   says "healed"
 }
 
+# tier: slow
 test_a_holder_that_cannot_be_signalled_does_not_keep_other_faults_active() {
   source "$TESTS/kit/src/cluster.sh"
   hosts 1
@@ -199,6 +201,7 @@ test_a_holder_that_cannot_be_signalled_does_not_keep_other_faults_active() {
   are_active a
 }
 
+# tier: slow
 test_the_kernel_closes_the_sockets_that_playdead_leaves_to_it() {
   link one two
   has_no_sockets() {

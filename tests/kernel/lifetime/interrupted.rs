@@ -113,7 +113,7 @@ fn signals_are_passed_on_to_the_command() {
 }
 
 /// xk6-disruptor#295, litmus#2359, netavark#1223; comcast#41: half-made rules. chaos-mesh#310: heal needs no file.
-#[test]
+#[testkit::slow_test]
 fn killed_at_any_moment_it_leaves_the_whole_fault_or_none() {
     let segment = Segment::new();
     let line = format!("{DEAD} --name torn");

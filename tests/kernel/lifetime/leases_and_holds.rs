@@ -237,7 +237,7 @@ fn applied_twice_and_healed_once_nothing_is_left() {
 }
 
 /// chaosd#207: the rules of one experiment were removed with another's.
-#[test]
+#[testkit::slow_test]
 fn several_faults_are_healed_in_any_order() {
     for order in [["a", "b", "c"], ["b", "c", "a"], ["c", "b", "a"]] {
         let alone = Alone::new();

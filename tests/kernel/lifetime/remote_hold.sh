@@ -9,6 +9,7 @@ sed -i 's/netns = "/via = "ip netns exec /' nodes.toml
 ping="ip netns exec n1 ping -c 1 -W 0.2 10.0.0.2"
 under() { ends "$1" playdead partition n1 n2 --nodes nodes.toml --privileged "${@:3}" -- sh -c "$2"; }
 
+# tier: slow
 test_a_remote_fault_outlasts_its_lease_and_ends_with_the_command() {
   under 0 "sleep 11; ! $ping" --require-hits
   says "matched"
@@ -31,6 +32,7 @@ test_a_scenario_fails_if_it_loses_a_remote_fault() {
   says "ended early"
 }
 
+# tier: slow
 test_a_remote_fault_expires_after_its_controller_is_killed() {
   under 137 "$ping || kill -9 \$PPID"
   eventually $ping

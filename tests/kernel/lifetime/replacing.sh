@@ -56,6 +56,7 @@ release() {
 }
 
 # `slow` needs owner tables, so only the next test covers the kernel fallback.
+# tier: slow
 test_a_shell_changes_the_delay_of_a_running_slow_fault() {
   request='{"do": "inject", "kind": "slow:delay=1ms", "peers": ["10.0.0.2"], "netns": "n1", "name": "lat", "key": "k"}'
   session() {
@@ -96,6 +97,7 @@ END
   [ $failed = 0 ]
 }
 
+# tier: slow
 test_the_peer_is_never_healthy_during_a_replacement() {
   # Without ARP, each datagram reaches the rules and would arrive at once.
   ip -n n1 neigh add 10.0.0.2 dev eth0 lladdr "$(ip netns exec n2 cat /sys/class/net/eth0/address)"
@@ -165,6 +167,7 @@ test_a_fault_that_the_library_holds_is_neither_replaced_nor_healed() {
 }
 
 # `heal` would terminate the holder's command.
+# tier: slow
 test_the_error_for_a_taken_name_does_not_advise_heal() {
   start old playdead slow 10.0.0.2 --delay 1ms --name lat $here -- pause
   for user in env as_tester; do

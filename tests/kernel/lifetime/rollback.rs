@@ -156,7 +156,7 @@ fn a_holder_that_is_not_playdead_is_named_and_left_alone() {
     nft.wait().unwrap();
 }
 
-#[test]
+#[testkit::slow_test]
 fn of_two_who_hold_one_name_the_later_is_told_who_was_first() {
     let segment = Segment::new();
     for round in 0..10 {

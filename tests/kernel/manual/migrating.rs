@@ -300,7 +300,7 @@ fn check_slow(link: &Link, arguments: &str) {
     }
 }
 
-#[test]
+#[testkit::slow_test]
 fn each_rule_and_command_in_the_text_does_what_the_page_says() {
     let text: String = PAGE.split("```").step_by(2).collect();
     let commands = text.split('`').skip(1).step_by(2).filter(|code| code.contains("playdead")).map(str::to_owned);
@@ -325,7 +325,7 @@ fn each_command_in_a_code_block_has_a_test() {
     );
 }
 
-#[test]
+#[testkit::slow_test]
 fn one_port_is_cut_between_two_nodes() {
     let command = code_block(PAGE, "--with");
     Script::new("tests/kernel/manual/migrating.sh", "cuts_one_port").args(&[command]).run();

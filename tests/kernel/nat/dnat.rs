@@ -137,12 +137,12 @@ fn dead_by_either_name(kind: fn(&'static str) -> Fault, tag: &str, translator: T
     }
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_dead_process_behind_dnat_refuses_whichever_address_was_named() {
     dead_by_either_name(Fault::dead_process, "p", Translator::Nft, ErrorKind::ConnectionRefused);
 }
 
-#[test]
+#[testkit::slow_test]
 fn a_dead_host_behind_dnat_is_silent_whichever_address_was_named() {
     dead_by_either_name(Fault::dead_host, "h", Translator::Nft, ErrorKind::TimedOut);
 }
@@ -157,7 +157,7 @@ fn a_machine_named_without_a_port_is_dead_to_those_who_come_by_its_published_add
     published.everybody_is_served("healed");
 }
 
-#[test]
+#[testkit::slow_test]
 fn the_iptables_of_old_translate_too() {
     dead_by_either_name(Fault::dead_process, "o", Translator::OldIptables, ErrorKind::ConnectionRefused);
 }

@@ -80,7 +80,7 @@ fn the_first_packet_of_a_masqueraded_connection_does_not_reach_the_server() {
     assert_eq!(testkit::receive(&server, BRIEF), Err(ErrorKind::WouldBlock));
 }
 
-#[test]
+#[testkit::slow_test]
 fn loss_applies_to_both_directions_of_masqueraded_traffic() {
     let segment = masquerading();
     let all = [flows(&segment, At::Client, at_port(PORT)), flows(&segment, At::Client, service(PORT + 1))];
@@ -185,7 +185,7 @@ fn a_sidecar_proxy_stays_reachable_and_only_its_own_connections_fail() {
     }
 }
 
-#[test]
+#[testkit::slow_test]
 fn the_dry_run_behind_nat_loads_as_the_same_rules() {
     let segment = Segment::new();
     segment.nft(At::Switch, MASQUERADE);

@@ -39,6 +39,7 @@ is_served() { client SOCK_STREAM | grep connected >/dev/null; }
 spawn 2 server /usr/bin/python3 server.py
 eventually is_served
 
+# tier: slow
 test_a_dead_process_on_a_bridge_refuses_through_a_service() {
   refused() { for request in SOCK_STREAM "SOCK_DGRAM x"; do
     ends 0 client $request
@@ -58,6 +59,7 @@ test_a_dead_process_on_a_bridge_refuses_through_a_service() {
   refused
 }
 
+# tier: slow
 test_a_dead_host_on_a_bridge_receives_nothing_through_a_service() {
   for masquerade in no yes; do
     [ $masquerade = no ] || nft add rule ip nat post ct status dnat masquerade

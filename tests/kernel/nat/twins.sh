@@ -27,6 +27,7 @@ test_a_companion_follows_its_twin_bridged() {
   a_companion_follows_its_twin bridged
 }
 
+# tier: slow
 test_a_companion_follows_its_twin_routed() {
   a_companion_follows_its_twin routed
 }

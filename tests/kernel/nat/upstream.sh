@@ -20,6 +20,7 @@ a_dead_backend_is_silent_through_a_service_and_only_for_the_client() {
   is "$seen" service 1
 }
 
+# tier: slow
 test_a_dead_backend_is_silent_through_a_service_and_only_for_the_client_bridged() {
   node bridged
   publish
@@ -33,12 +34,14 @@ test_a_dead_backend_is_silent_through_a_service_and_only_for_the_client_bridged_
   a_dead_backend_is_silent_through_a_service_and_only_for_the_client
 }
 
+# tier: slow
 test_a_dead_backend_is_silent_through_a_service_and_only_for_the_client_routed() {
   node routed
   publish
   a_dead_backend_is_silent_through_a_service_and_only_for_the_client
 }
 
+# tier: slow
 test_a_dead_backend_is_silent_through_a_service_and_only_for_the_client_routed_with_masquerade() {
   node routed
   publish
@@ -77,12 +80,14 @@ a_dead_process_closes_and_refuses_through_a_service() {
   is "$seen" observe signal KILL 3
 }
 
+# tier: slow
 test_a_dead_process_closes_and_refuses_through_a_service_bridged() {
   node bridged
   publish
   a_dead_process_closes_and_refuses_through_a_service
 }
 
+# tier: slow
 test_a_dead_process_closes_and_refuses_through_a_service_bridged_with_masquerade() {
   node bridged
   publish
@@ -90,12 +95,14 @@ test_a_dead_process_closes_and_refuses_through_a_service_bridged_with_masquerade
   a_dead_process_closes_and_refuses_through_a_service
 }
 
+# tier: slow
 test_a_dead_process_closes_and_refuses_through_a_service_routed() {
   node routed
   publish
   a_dead_process_closes_and_refuses_through_a_service
 }
 
+# tier: slow
 test_a_dead_process_closes_and_refuses_through_a_service_routed_with_masquerade() {
   node routed
   publish
@@ -103,6 +110,7 @@ test_a_dead_process_closes_and_refuses_through_a_service_routed_with_masquerade(
   a_dead_process_closes_and_refuses_through_a_service
 }
 
+# tier: slow
 test_a_dead_process_on_the_node_closes_a_connection_through_a_service() {
   node bridged
   publish
@@ -124,12 +132,14 @@ a_dead_host_on_the_node_keeps_new_connections_on_the_dead_backend() {
   done
 }
 
+# tier: slow
 test_a_dead_host_on_the_node_keeps_new_connections_on_the_dead_backend_bridged() {
   node bridged
   publish
   a_dead_host_on_the_node_keeps_new_connections_on_the_dead_backend
 }
 
+# tier: slow
 test_a_dead_host_on_the_node_keeps_new_connections_on_the_dead_backend_bridged_with_masquerade() {
   node bridged
   publish
@@ -137,12 +147,14 @@ test_a_dead_host_on_the_node_keeps_new_connections_on_the_dead_backend_bridged_w
   a_dead_host_on_the_node_keeps_new_connections_on_the_dead_backend
 }
 
+# tier: slow
 test_a_dead_host_on_the_node_keeps_new_connections_on_the_dead_backend_routed() {
   node routed
   publish
   a_dead_host_on_the_node_keeps_new_connections_on_the_dead_backend
 }
 
+# tier: slow
 test_a_dead_host_on_the_node_keeps_new_connections_on_the_dead_backend_routed_with_masquerade() {
   node routed
   publish
@@ -150,6 +162,7 @@ test_a_dead_host_on_the_node_keeps_new_connections_on_the_dead_backend_routed_wi
   a_dead_host_on_the_node_keeps_new_connections_on_the_dead_backend
 }
 
+# tier: slow
 test_other_kinds_and_ipv6_apply_through_a_service() {
   node bridged
   publish
@@ -173,6 +186,7 @@ test_other_kinds_and_ipv6_apply_through_a_service() {
   node_faults | jq -en 'input | length == 1 and .[0].hits.to.packets + .[0].hits.from.packets == 0'
 }
 
+# tier: slow
 test_a_backend_on_the_node_itself_is_cut() {
   node bridged
   publish
@@ -186,6 +200,7 @@ test_a_backend_on_the_node_itself_is_cut() {
   is node ask 2 10.96.0.2 443
 }
 
+# tier: slow
 test_only_a_destination_of_dnat_gets_rules_on_the_node() {
   node bridged
   adds_nothing() {
@@ -217,6 +232,7 @@ test_only_a_destination_of_dnat_gets_rules_on_the_node() {
   adds_nothing 10.96.0.1
 }
 
+# tier: slow
 test_the_rules_on_the_node_share_the_lifetime_of_the_fault() {
   node bridged
   publish
@@ -256,6 +272,7 @@ test_the_rules_on_the_node_share_the_lifetime_of_the_fault() {
   node_is_clean
 }
 
+# tier: slow
 test_the_rules_on_the_node_fall_back_on_an_old_kernel() {
   node bridged
   publish
@@ -275,6 +292,7 @@ test_the_rules_on_the_node_fall_back_on_an_old_kernel() {
   node_is_clean
 }
 
+# tier: slow
 test_replacing_and_rolling_back_include_the_rules_on_the_node() {
   node bridged
   publish
@@ -294,6 +312,7 @@ test_replacing_and_rolling_back_include_the_rules_on_the_node() {
   says reserved
 }
 
+# tier: slow
 test_status_and_probe_notice_that_the_rules_on_the_node_are_gone() {
   node bridged
   publish
@@ -308,6 +327,7 @@ test_status_and_probe_notice_that_the_rules_on_the_node_are_gone() {
   says "rules in the NAT namespace are gone"
 }
 
+# tier: slow
 test_hits_on_the_node_count_and_removing_its_rules_is_noticed() {
   node bridged
   publish
@@ -337,12 +357,14 @@ a_partition_delivers_no_request_through_a_service() {
   ends 1 grep leaked /run/n3-server.log
 }
 
+# tier: slow
 test_a_partition_delivers_no_request_through_a_service_bridged() {
   node bridged
   publish
   a_partition_delivers_no_request_through_a_service
 }
 
+# tier: slow
 test_a_partition_delivers_no_request_through_a_service_bridged_with_masquerade() {
   node bridged
   publish
@@ -350,12 +372,14 @@ test_a_partition_delivers_no_request_through_a_service_bridged_with_masquerade()
   a_partition_delivers_no_request_through_a_service
 }
 
+# tier: slow
 test_a_partition_delivers_no_request_through_a_service_routed() {
   node routed
   publish
   a_partition_delivers_no_request_through_a_service
 }
 
+# tier: slow
 test_a_partition_delivers_no_request_through_a_service_routed_with_masquerade() {
   node routed
   publish
@@ -363,6 +387,7 @@ test_a_partition_delivers_no_request_through_a_service_routed_with_masquerade() 
   a_partition_delivers_no_request_through_a_service
 }
 
+# tier: slow
 test_a_partition_cuts_masqueraded_traffic_between_local_or_remote_nodes() {
   node routed
   nft 'add table ip t; add chain ip t c { type nat hook postrouting priority 100; }'
@@ -381,6 +406,7 @@ test_a_partition_cuts_masqueraded_traffic_between_local_or_remote_nodes() {
   ends 1 grep leaked /run/n3-server.log
 }
 
+# tier: slow
 test_a_pod_that_cannot_see_its_node_gets_a_warning_with_the_command_that_works() {
   node bridged
   publish
@@ -400,6 +426,7 @@ test_a_pod_that_cannot_see_its_node_gets_a_warning_with_the_command_that_works()
   says "its ClusterIP too"
 }
 
+# tier: slow
 test_the_lockout_guard_checks_the_rules_on_the_node() {
   node bridged
   publish
@@ -416,6 +443,7 @@ test_the_lockout_guard_checks_the_rules_on_the_node() {
   ends 0 over_ssh --allow-lockout
 }
 
+# tier: slow
 test_a_sudo_session_holds_and_heals_the_rules_on_the_node() {
   source "$TESTS/kit/src/sudo.sh"
   node bridged
@@ -428,6 +456,7 @@ test_a_sudo_session_holds_and_heals_the_rules_on_the_node() {
   node_is_clean
 }
 
+# tier: slow
 test_a_fault_on_a_server_cuts_a_masqueraded_client() {
   node routed
   nft 'add table ip t; add chain ip t c { type nat hook postrouting priority 100; }'

@@ -12,6 +12,7 @@ printf '#!/bin/sh\necho "$(id -un) in $(ip -br -4 addr show eth0 | grep -o "10[0
 chmod 755 /run/bin/send /run/bin/where
 none=$'CapEff:\t0000000000000000'
 
+# tier: slow
 test_the_command_runs_in_the_target_as_the_caller() {
   full_sudo
   # Otherwise one fault's failed ARP lookup would hold back the packet of the next.

@@ -22,6 +22,7 @@ test_command_keeps_the_callers_environment_streams_and_exit_code() {
   has_no_rules
 }
 
+# tier: slow
 test_output_and_exit_code_equal_those_of_root() {
   hosts 3
   nodes 3 'check = { command = "true" }, client-port = 80'
@@ -53,6 +54,7 @@ END
   has_no_rules
 }
 
+# tier: slow
 test_early_end_stops_the_command_and_fails_require_hits() {
   hosts 1
   start() {
@@ -93,6 +95,7 @@ test_then_command_runs_as_the_caller_and_its_failure_heals() {
   has_no_rules
 }
 
+# tier: slow
 test_denial_prints_a_sudoers_line_that_works() {
   hosts 1
   program='/run/my tools,v=1/playdead'
@@ -139,6 +142,7 @@ test_terminal_serves_the_password_prompt_and_then_the_command() {
   has_no_rules
 }
 
+# tier: slow
 test_session_runs_nothing_as_root_for_its_caller() {
   hosts 2
   # This policy has no secure_path, so the caller chooses which docker is found.
@@ -186,6 +190,7 @@ test_flap_is_active_when_the_command_starts() {
 }
 
 # Closing this many connections takes longer than starting a command.
+# tier: slow
 test_flap_has_closed_the_open_connections_when_the_command_starts() {
   ip link set lo up
   for user in env as_tester; do

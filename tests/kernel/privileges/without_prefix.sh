@@ -12,6 +12,7 @@ drill='drill 10.0.0.2 --kinds dead-host --down 1s --settle 200ms --allow-offline
 printf '#!/bin/bash\nwhile echo ok; do echo >/dev/udp/10.0.0.2/9; sleep 0.1; done 2>/dev/null\n' >/run/bin/client
 chmod 755 /run/bin/client
 
+# tier: slow
 test_subcommands_print_the_same_json_as_for_root() {
   # Times and counts vary, but must be present for both users.
   stable() {
@@ -79,6 +80,7 @@ END
   [ $failed = 0 ]
 }
 
+# tier: slow
 test_the_rest_exits_with_4_and_prints_the_command_to_run() {
   echo 'steps = [{ fault = "dead-host n2 --node n1" }, { run.command = "touch ran" }]' | cat - nodes.toml >run.toml
   echo 'nodes.far = { via = "ip netns exec n3" }' | cat nodes.toml - >mixed.toml
@@ -125,6 +127,7 @@ END
   says "sudo playdead dead-host 10.0.0.2 --privileged -- echo 'two words'"
 }
 
+# tier: slow
 test_everything_exits_with_4_if_sudo_refuses_or_is_missing() {
   sed 's/"tcp"/"etcd"/' nodes.toml >etcd.toml
   failed=0

@@ -46,7 +46,7 @@ fn every_kind_is_as_expected_on_the_client() {
     });
 }
 
-#[test]
+#[testkit::slow_test]
 fn every_kind_is_as_expected_on_the_peer_and_on_the_switch_when_seen_from_the_client() {
     std::thread::scope(|scope| {
         for at in [At::Peer, At::Switch] {

@@ -43,6 +43,7 @@ test_a_server_that_answers_is_alive_with_or_without_a_greeting() {
   for port in 25 7; do ends 0 playdead probe 10.0.0.2:$port --only connect --timeout 60s --expect alive; done
 }
 
+# tier: slow
 test_without_a_ping_a_dead_host_and_a_hushed_process_are_inconclusive() {
   unprivileged() { setpriv --reuid nobody --regid nogroup --clear-groups "$PLAYDEAD" "$@"; }
   without_raw_sockets() { setpriv --bounding-set -net_raw "$PLAYDEAD" "$@"; }

@@ -82,7 +82,7 @@ fn connections_that_a_process_opened_hang_with_it_and_are_hushed_with_it() {
 }
 
 /// What a process had written before it died is in its kernel, and still comes.
-#[test]
+#[testkit::slow_test]
 fn a_slow_reader_gets_all_that_a_dead_process_had_written() {
     let read = |is_killed: bool, is_service: bool, target: SocketAddr| {
         let segment = Segment::new();
@@ -228,7 +228,7 @@ fn a_dead_process_cannot_connect_back_to_a_member_that_had_connected_to_it() {
 }
 
 /// The first injection closes the connection that showed where the process connects to.
-#[test]
+#[testkit::slow_test]
 fn repeating_a_fault_keeps_its_name_and_the_process_still_cannot_reconnect() {
     let to = SocketAddr::new(members()[0].ip(), 7000);
     for at in [At::Client, At::Switch, At::Peer] {
@@ -282,7 +282,7 @@ fn an_invisible_process_is_assumed_to_connect_to_its_own_port_unless_others_are_
 }
 
 /// A server that takes so many clients only, and has never heard that those it has are gone, turns new ones away.
-#[test]
+#[testkit::slow_test]
 fn after_it_has_seemed_dead_the_process_has_no_stale_connection() {
     for at in [At::Client, At::Peer, At::Switch] {
         let segment = Segment::new();
@@ -314,7 +314,7 @@ fn after_it_has_seemed_dead_the_process_has_no_stale_connection() {
 }
 
 /// What a stopped process has open stays open, and is as silent as its port.
-#[test]
+#[testkit::slow_test]
 fn connections_that_a_hung_process_opened_are_silent_and_live_again() {
     let places = [(At::Client, false), (At::Switch, false), (At::Peer, false), (At::Peer, true)];
     for ((at, is_service), port) in places.into_iter().flat_map(|place| [(place, PORT), (place, 7000)]) {

@@ -25,7 +25,7 @@ fn connect_as_bystander(segment: &Segment, to: SocketAddr) -> Result<TcpStream, 
     segment.netns(At::Peer).run(|| TcpStream::connect_timeout(&to, DEADLINE)).unwrap().map_err(|error| error.kind())
 }
 
-#[test]
+#[testkit::slow_test]
 fn other_programs_reach_the_same_port_on_another_host() {
     for at in PLACES {
         for fault in [port_fault(PORT, Fault::dead_process), port_fault(PORT, Fault::hung_process)] {

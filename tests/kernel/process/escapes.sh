@@ -40,6 +40,7 @@ test_localhost_is_both_loopback_addresses() {
     curl -sfo /dev/null -m 60 'http://[::1]:8000/'
 }
 
+# tier: slow
 test_a_probe_of_localhost_covers_the_addresses_that_have_a_listener() {
   listen :: 8000
   listen 127.0.0.1 8001
@@ -64,6 +65,7 @@ test_localhost_needs_no_ipv6() {
 }
 
 # Docker runs one proxy per family.
+# tier: slow
 test_an_address_gets_a_note_if_its_port_also_listens_in_the_other_family() {
   hosts 1
   ip addr add fd00::fe/64 dev br0 nodad
@@ -90,6 +92,7 @@ test_an_address_gets_a_note_if_its_port_also_listens_in_the_other_family() {
   prints_nothing note dead-process 127.0.0.1:8002
 }
 
+# tier: slow
 test_a_unit_that_restarts_ends_a_process_fault_early_but_one_that_stops_does_not() {
   as=in_unit listen 127.0.0.1 8000
   stop() {
@@ -125,6 +128,7 @@ test_a_unit_that_restarts_ends_a_process_fault_early_but_one_that_stops_does_not
 }
 
 # Like dockerd, the parent listens only on a Unix socket, and starts a server for each request.
+# tier: slow
 test_a_cgroup_that_holds_a_launcher_is_not_the_process_alone() {
   hosts 1
   spawn 1 http python3 -Im http.server 80
@@ -145,6 +149,7 @@ test_a_cgroup_that_holds_a_launcher_is_not_the_process_alone() {
   [ "$(cat code)" = 0 ]
 }
 
+# tier: slow
 test_a_start_script_belongs_to_its_process_but_a_parent_that_does_more_than_wait_does_not() {
   in_unit sh -c 'python3 -Im http.server 8000; exit' >/dev/null 2>&1 &
   eventually curl -sf 127.0.0.1:8000

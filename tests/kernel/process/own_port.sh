@@ -29,6 +29,7 @@ start_servers() {
   }
 }
 
+# tier: slow
 test_the_server_fails_at_all_its_addresses_for_local_and_outside_clients() {
   start_servers
   for case in 'dead-host 28 0.5' 'hung-process 28 0.5' "dead-process 7 $DEADLINE"; do
@@ -49,6 +50,7 @@ test_the_server_fails_at_all_its_addresses_for_local_and_outside_clients() {
   says 'no effect on loopback'
 }
 
+# tier: slow
 test_a_sudo_session_of_the_python_client_takes_it_with_and_without_a_scope() {
   start_servers
   cp -r "$REPOSITORY/clients/python/playdead" .
@@ -69,6 +71,7 @@ with playdead.Session(require_hits=True) as session:
   ends 7 as_tester playdead dead-process :8000 --scope command -- curl -s localhost:8000
 }
 
+# tier: slow
 test_a_port_without_a_server_is_refused_and_so_is_the_callers_ssh_port() {
   start_servers
   for line in 'dead-host :8002' 'dead-host :8000 :8002' 'probe :8002' 'dead-host :8000 --netns n1'; do

@@ -190,7 +190,7 @@ fn without_rights_it_says_so_and_nothing_else() {
     assert_eq!(output.status.code(), Some(4), "{output:?}");
 }
 
-#[test]
+#[testkit::slow_test]
 fn in_a_user_namespace_of_ones_own_every_kind_is_ok_and_a_loopback_device_that_is_down_is_named() {
     let output = Command::new("setpriv")
         .args(["--reuid=65534", "--regid=65534", "--clear-groups", "unshare", "-Urn"])

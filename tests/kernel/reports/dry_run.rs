@@ -65,7 +65,7 @@ fn assert_text_is_what_is_applied(segment: &Segment, at: At, fault: &str) {
     assert!(applied.lines().count() > 5);
 }
 
-#[test]
+#[testkit::slow_test]
 fn loading_the_text_is_the_same_as_applying_for_every_kind_at_every_place() {
     thread::scope(|scope| {
         for at in [At::Client, At::Peer, At::Router, At::Switch] {
@@ -102,7 +102,7 @@ fn only_the_text_of_a_held_fault_has_an_owner_and_records_hits() {
     assert_eq!(listed.matches("flags owner").count(), listed.matches("table ").count(), "{listed}");
 }
 
-#[test]
+#[testkit::slow_test]
 fn whoever_has_no_rights_gets_the_same_text() {
     let segment = Segment::routed();
     segment.pin_link_local(At::Router);

@@ -30,6 +30,7 @@ wait_for_jobs() {
   for job in "${jobs[@]}"; do wait "$job"; done
 }
 
+# tier: slow
 test_a_hung_tool_is_an_error_on_every_path() {
   hosts 1
   fake docker "[ \"\$HUNG\" = podman ] || { $hang; }; $no_such_container"

@@ -25,6 +25,7 @@ test_status_fits_80_columns_and_its_names_can_be_healed() {
 }
 
 # `bad_links/slow.sh` and `bad_links/paths.sh` measure these round trips.
+# tier: slow
 test_slow_says_how_much_a_round_trip_grows() {
   hosts 2
   nodes 2

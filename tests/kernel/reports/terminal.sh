@@ -70,6 +70,7 @@ test_lines_start_at_the_left_while_sudo_has_the_terminal_in_raw_mode() {
   not grep -qv $'\r$' <<<"$said"
 }
 
+# tier: slow
 test_verdicts_are_coloured_only_on_a_terminal_and_without_no_color() {
   cat - nodes.toml >scenario.toml <<<'steps = [{ run.command = "true" }, { expect.command = "printf \"\\033[5m\"; false" }]'
   on_terminal 3 'playdead run scenario.toml --privileged'
@@ -91,6 +92,7 @@ test_verdicts_are_coloured_only_on_a_terminal_and_without_no_color() {
   done
 }
 
+# tier: slow
 test_a_storm_draws_no_spinner_over_its_command() {
   echo 'until [ -e "$PLAYDEAD_WORK/quiet" ]; do echo working; sleep 0.3; done' >client
   storm='storm --nodes nodes.toml --kinds dead-host --every 1s --for 3s --privileged'

@@ -29,6 +29,7 @@ test_a_claim_that_a_check_can_never_answer_is_rejected_before_the_run() {
   says "node typo"
 }
 
+# tier: slow
 test_a_check_that_cannot_be_made_satisfies_neither_a_claim_nor_its_opposite() {
   source "$TESTS/kernel/scenario/helpers.sh"
   neither() {
@@ -63,6 +64,7 @@ test_an_http_check_follows_redirects_only_on_the_same_node() {
   grep -q "returned 307 (redirect to http://10.0.0.2:8080/health)" /run/health.json
 }
 
+# tier: slow
 test_a_stopped_or_hung_process_is_not_live() {
   source "$TESTS/kernel/scenario/helpers.sh"
   for check in 'check = "tcp"' 'check.command = "true"' 'check.http = "/"'; do
@@ -83,6 +85,7 @@ test_a_stopped_or_hung_process_is_not_live() {
   becomes "n1:yes/unknown"
 }
 
+# tier: slow
 test_a_udp_server_is_not_known_to_be_down_until_its_port_is_closed() {
   hosts 2
   for i in 1 2; do
@@ -107,6 +110,7 @@ test_a_udp_server_is_not_known_to_be_down_until_its_port_is_closed() {
   becomes "n2:no/"
 }
 
+# tier: slow
 test_an_http_check_has_separate_questions() {
   source "$TESTS/kernel/scenario/helpers.sh"
   nodes 2 'check.http = { live = "/live", quorum = "/ready", leader = "/leader" }, client-port = 8080'
@@ -130,6 +134,7 @@ test_an_http_check_has_separate_questions() {
 }
 
 # Neither Debian nor conda-forge has CockroachDB, so a server with its documented status codes stands in.
+# tier: slow
 test_cockroachdb_is_checked_by_its_documented_responses() {
   source "$TESTS/kernel/scenario/helpers.sh"
   nodes 2 'check = "cockroachdb"'
@@ -142,6 +147,7 @@ test_cockroachdb_is_checked_by_its_documented_responses() {
   says "cannot detect the leader"
 }
 
+# tier: slow
 test_a_storm_on_tcp_checks_waits_for_liveness() {
   source "$TESTS/kernel/scenario/helpers.sh"
   nodes 2 'check = "tcp", client-port = 8080'
@@ -152,6 +158,7 @@ test_a_storm_on_tcp_checks_waits_for_liveness() {
   says "n2 is not live"
 }
 
+# tier: slow
 test_a_storm_injects_every_kind_of_fault() {
   source "$TESTS/kernel/scenario/helpers.sh"
   nodes 2 'check = "tcp", client-port = 8080, commands = { kill = "echo kill >>calls", start = "echo start >>calls" }'
@@ -170,6 +177,7 @@ test_a_storm_injects_every_kind_of_fault() {
   says "has no kill command"
 }
 
+# tier: slow
 test_the_hits_of_a_flapping_fault_are_known_during_and_after_it() {
   source "$TESTS/kernel/scenario/helpers.sh"
   nodes 2
@@ -209,6 +217,7 @@ test_verbose_logs_go_to_stderr_only() {
   [ "$said" = "healed x in n1" ]
 }
 
+# tier: slow
 test_a_cluster_with_no_leader_or_two_is_not_steady() {
   source "$TESTS/kernel/scenario/helpers.sh"
   nodes 2 'check.http = { quorum = "/", leader = "/leader" }, client-port = 8080'
@@ -221,6 +230,7 @@ test_a_cluster_with_no_leader_or_two_is_not_steady() {
   ends 0 scenario 'wait.steady = "10ms"'
 }
 
+# tier: slow
 test_a_member_with_only_addresses_is_healthy_or_unknown() {
   source "$TESTS/kernel/scenario/helpers.sh"
   nodes 1 'check.http = "/", client-port = 8080'

@@ -68,6 +68,7 @@ test_variables_may_have_spaces_and_templates_reach_the_shell() {
   [ "$(cat seen)" = '{{ inventory_hostname }}' ]
 }
 
+# tier: slow
 test_pick_takes_a_harmless_word_whole_and_refuses_the_rest() {
   pick() { scenario "pick = { as = 'x', command = 'cat value' }" 'run.command = "echo {{x}} >seen"'; }
   for value in 42 etcd1:2379,etcd3:2379 '[fd00::1]:80' "$(seq -s , 300)"; do
@@ -89,6 +90,7 @@ test_pick_takes_a_harmless_word_whole_and_refuses_the_rest() {
   [ ! -e seen ]
 }
 
+# tier: slow
 test_the_output_of_a_command_is_not_held_in_memory() {
   cat - nodes.toml >big.toml <<'EOF'
 steps = [

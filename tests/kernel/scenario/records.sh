@@ -16,6 +16,7 @@ record() {
   playdead run scenario.toml --seed 1 --privileged --out o
 }
 
+# tier: slow
 test_a_fault_event_reports_the_lifetime_and_the_results_of_the_commit() {
   check() {
     spawn 2 server python3 -c 'import signal, socket; s = socket.create_server(("", 80)); c = s.accept(); signal.pause()'
@@ -42,6 +43,7 @@ os.fork() or time.sleep(600)'
   check
 }
 
+# tier: slow
 test_a_storm_passes_credentials_to_its_command_but_does_not_record_them() {
   nodes 2 'check.command = "true"'
   printf '#!/bin/sh\necho "$@" >seen; exit 5\n' >./test
@@ -130,6 +132,7 @@ END
   [ "$(as_tester ls p/work)" = own ]
 }
 
+# tier: slow
 test_output_lines_have_their_times_and_a_background_step_its_own_duration() {
   ends 0 record \
     "name = 'writer', run = { command = 'echo early; until [ -e go ]; do sleep 0.05; done; echo late', background = true }" \

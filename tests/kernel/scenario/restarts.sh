@@ -24,6 +24,7 @@ test_a_scenario_follows_a_node_into_its_new_namespace() {
   says "no: not running" "node n2: "
 }
 
+# tier: slow
 test_a_restart_that_ends_a_fault_fails_require_hits() {
   nodes 2
   traffic="ip netns exec n1 ping -c 1 -W 0.2 10.0.0.2; ip netns exec n2 ping -c 1 -W 0.2 10.0.0.1"
@@ -51,6 +52,7 @@ test_a_restart_that_ends_a_fault_fails_require_hits() {
   ends 0 scenario 'partition = "n1 n2"' "run.command = '$traffic; true'" 'heal = "all"' 'start = "n2"'
 }
 
+# tier: slow
 test_status_marks_a_fault_that_a_restart_has_made_stale() {
   nodes 2
   stale() { playdead status --json "$@" | jq -r '[.faults[].stale] | unique | .[]'; }

@@ -35,6 +35,7 @@ test_they_last_for_later_steps_and_end_however_the_run_ends() {
   has 0 987
 }
 
+# tier: slow
 test_every_kind_of_step_command_is_covered() {
   set_up
   both='setsid sleep 987 & env -i timeout 999 sleep 987 &'
@@ -52,6 +53,7 @@ test_every_kind_of_step_command_is_covered() {
   has 0 987
 }
 
+# tier: slow
 test_they_get_sigterm_and_then_sigkill_before_the_nodes_are_restored() {
   set_up
   nodes 1 'commands = { pause = "true", resume = "echo $(cat *.down | wc -l) $(count 987) >restored" }'
@@ -92,6 +94,7 @@ test_a_nested_run_still_restores_its_nodes() {
   has 0 987
 }
 
+# tier: slow
 test_the_id_of_a_finished_command_is_reserved_or_forgotten() {
   set_up
   # Tries to give the ID of the first step's shell to an unrelated session.
@@ -122,6 +125,7 @@ test_finished_shells_do_not_pile_up() {
     "run.command = 'pkill -fx \"sleep 987\"'" "$(until_count 0 987)" 'wait.command = "! pgrep -r Z -P $PPID"'
 }
 
+# tier: slow
 test_they_end_on_a_remote_node_whose_processes_the_runner_cannot_see() {
   set_up
   cat >relay.py <<'END'

@@ -25,6 +25,7 @@ test_a_command_that_exits_before_the_first_fault_fails_the_storm() {
   says "$reason" "exit code 7"
 }
 
+# tier: slow
 test_a_storm_fails_if_its_command_exits_during_the_only_fault() {
   nodes 2 'check.command = "true", commands = { kill = "true", start = "true", pause = "true", resume = "true" }'
   reason="no fault lasted as planned, so nothing was tested: COMMAND exited during the first fault"
@@ -42,6 +43,7 @@ test_a_storm_fails_if_its_command_exits_during_the_only_fault() {
   grep -q "<failure message=\"$reason" dead-host0/junit.xml
 }
 
+# tier: slow
 test_a_storm_fails_if_its_only_fault_ended_early() {
   restart_nodes='until grep -q \"event\":\"fault\" o/events.jsonl; do sleep 0.05; done
     for ns in n1 n2; do ip netns delete $ns; ip netns add $ns; done
@@ -50,6 +52,7 @@ test_a_storm_fails_if_its_only_fault_ended_early() {
   says "FAILED no fault lasted as planned, so nothing was tested: the faults ended early"
 }
 
+# tier: slow
 test_a_storm_fails_if_its_command_breaks_the_cluster_after_the_recovery() {
   nodes 2 'check.command = "[ ! -e /run/work/broken ]"'
   ends 3 playdead storm --nodes nodes.toml --privileged --every 2s --for 3s --quiet-end 10s --out o -- \
@@ -57,6 +60,7 @@ test_a_storm_fails_if_its_command_breaks_the_cluster_after_the_recovery() {
   says "FAILED after COMMAND exited: n1 has no quorum"
 }
 
+# tier: slow
 test_a_storm_without_a_command_fails_if_every_fault_was_overdue() {
   nodes 2 'check.http = "/", client-port = 80'
   for i in 1 2; do
@@ -77,6 +81,7 @@ test_a_storm_without_a_command_fails_if_every_fault_was_overdue() {
   junit_fails_with "$untested"
 }
 
+# tier: slow
 test_require_hits_fails_a_storm_whose_fault_matched_no_packet() {
   one_fault="until grep -q '\"event\":\"healed\"' o/events.jsonl; do sleep 0.05; done"
   ends 0 storm --every 1s -- sh -c "$one_fault"

@@ -54,6 +54,7 @@ test_a_descendant_in_another_cgroup_keeps_its_limits() {
   has_no_scopes
 }
 
+# tier: slow
 test_nested_scopes_can_end_in_either_order() {
   serve
   serve 1
@@ -120,6 +121,7 @@ test_the_root_session_moves_only_the_processes_of_its_caller() {
   has_no_scopes
 }
 
+# tier: slow
 test_without_kernel_support_or_a_writable_hierarchy_nothing_runs() {
   is_refused() {
     for options in '' '--after 1s'; do

@@ -6,6 +6,7 @@ source "$TESTS/kit/src/sudo.sh"
 source "$TESTS/kit/src/echo.sh"
 source "$TESTS/kernel/scope/helpers.sh"
 
+# tier: slow
 test_a_command_is_scoped_without_a_sudo_prefix() {
   serve
   client bystander 10.0.0.2
@@ -23,6 +24,7 @@ test_a_command_is_scoped_without_a_sudo_prefix() {
   done
 }
 
+# tier: slow
 test_a_command_inside_the_target_is_scoped() {
   spawn 2 web python3 -m http.server 80
   eventually curl -s 10.0.0.2
@@ -43,6 +45,7 @@ test_a_command_inside_the_target_is_scoped() {
   done
 }
 
+# tier: slow
 test_a_drill_counts_only_its_own_client() {
   spawn 2 web python3 -m http.server 80
   eventually curl -s 10.0.0.2

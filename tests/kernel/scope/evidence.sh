@@ -31,6 +31,7 @@ test_only_the_packets_of_the_program_are_hits() {
   release
 }
 
+# tier: slow
 test_a_fault_without_hits_lists_what_the_program_contacted() {
   misses() { ends 3 playdead "$@" --scope command --require-hits -- sh -c "$command; true"; }
   command='curl -s 127.0.0.1:6380 "http://[::1]:6379"; bash -c "echo >/dev/udp/10.0.0.2/53"'
@@ -66,6 +67,7 @@ test_status_shows_the_scope_and_probe_does_not_vouch_for_it() {
   playdead status --json | jq -e --arg scope $scope '.faults[0] | .scope == $scope and .active and (.contacted | length) == 2'
 }
 
+# tier: slow
 test_a_unit_is_scoped_by_its_own_cgroup_until_it_restarts() {
   start_unit
   serve
@@ -123,6 +125,7 @@ test_a_rollback_restores_a_fault_with_its_scope() {
   reports program 'silence silence silence silence silence silence' bystander "$HEALTHY"
 }
 
+# tier: slow
 test_a_fault_is_lost_if_the_program_has_more_flows_than_the_rules_can_track() {
   ends 3 playdead dead-host 127.9.0.0/24 --scope command -- python3 -Ic '
 import socket

@@ -24,6 +24,7 @@ everywhere() {
   check '10.9.9.9 fd09::9' 10.9.9.9:7000 '[fd09::9]:7000'
 }
 
+# tier: slow
 test_a_dead_host_is_silent_only_for_the_program() {
   everywhere "$SILENCE" dead-host
 }
@@ -32,30 +33,37 @@ test_a_dead_process_refuses_only_the_program() {
   everywhere "$KILLED" dead-process
 }
 
+# tier: slow
 test_a_hung_process_ignores_only_the_program() {
   everywhere "$STOPPED" hung-process
 }
 
+# tier: slow
 test_a_rebooted_host_resets_only_the_connections_of_the_program() {
   everywhere "$REBOOTED" rebooted
 }
 
+# tier: slow
 test_a_lossy_link_drops_only_the_packets_of_the_program() {
   everywhere "$SILENCE" lossy --percent 100
 }
 
+# tier: slow
 test_a_slow_link_delays_only_the_program() {
   everywhere "$SILENCE" slow --delay 5s
 }
 
+# tier: slow
 test_a_slow_link_delays_the_replies_to_the_program() {
   everywhere "$SILENCE" slow --delay 5s --direction from
 }
 
+# tier: slow
 test_a_flapping_fault_affects_only_the_program() {
   everywhere "$KILLED" dead-process --up 1s --down 60s
 }
 
+# tier: slow
 test_an_unreachable_host_is_reported_only_to_the_program() {
   serve
   # An ICMP error does not end an open connection.
@@ -64,6 +72,7 @@ test_an_unreachable_host_is_reported_only_to_the_program() {
   only_the_program_sees 'silence EACCES EACCES EACCES EACCES EACCES' fd00::2 unreachable fd00::2 --code admin-prohibited
 }
 
+# tier: slow
 test_hush_hides_a_real_crash_only_from_the_program() {
   for host in 10.0.0.2 fd00::2; do
     serve
@@ -75,6 +84,7 @@ test_hush_hides_a_real_crash_only_from_the_program() {
   done
 }
 
+# tier: slow
 test_the_peer_may_be_the_backend_of_a_masqueraded_connection() {
   serve
   publish
@@ -87,6 +97,7 @@ test_the_peer_may_be_the_backend_of_a_masqueraded_connection() {
   done
 }
 
+# tier: slow
 test_traffic_filters_narrow_a_scoped_fault_further() {
   serve
   only_the_program_sees 'silence silence echo silence echo echo' '10.0.0.2 fd00::2' dead-host 10.0.0.2 fd00::2 --proto tcp
@@ -98,6 +109,7 @@ test_traffic_filters_narrow_a_scoped_fault_further() {
   only_the_program_sees "$HEALTHY / $SILENCE" '10.0.0.2 fd00::2' dead-host 10.0.0.2 fd00::2 --with 10.0.0.254,fd00::99
 }
 
+# tier: slow
 test_ping_is_affected_in_both_directions_and_neighbours_still_resolve() {
   for host in 10.0.0.2 fd00::2; do
     for fault in 'dead-host' 'dead-host --direction from' 'slow --delay 5s --direction from'; do
@@ -113,6 +125,7 @@ test_ping_is_affected_in_both_directions_and_neighbours_still_resolve() {
   done
 }
 
+# tier: slow
 test_faults_of_different_kinds_and_programs_do_not_mix() {
   serve
   for name in killed unreachable silent stopped bystander; do client $name 10.0.0.2; done
@@ -126,6 +139,7 @@ test_faults_of_different_kinds_and_programs_do_not_mix() {
     unreachable 'silence EHOSTUNREACH EHOSTUNREACH EHOSTUNREACH EHOSTUNREACH EHOSTUNREACH'
 }
 
+# tier: slow
 test_a_datagram_to_a_published_port_is_refused_without_a_scope_too() {
   serve
   publish
@@ -135,6 +149,7 @@ test_a_datagram_to_a_published_port_is_refused_without_a_scope_too() {
   release
 }
 
+# tier: slow
 test_a_dropped_packet_does_not_reach_the_container_that_publishes_its_port_on_loopback() {
   publish
   nft add rule inet engine output ip daddr 127.0.0.1 counter dnat ip to 10.0.0.1

@@ -102,6 +102,7 @@ for port, one in {7001: connected, **servers}.items():
 END
 }
 
+# tier: slow
 test_a_server_that_the_program_has_started_keeps_serving_others() {
   write_prelude
   script <<'END'
@@ -129,6 +130,7 @@ assert one.getsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY) == 5
 END
 }
 
+# tier: slow
 test_descendants_are_affected_even_as_daemons() {
   serve
   SILENCE='silence silence silence silence silence silence'
@@ -165,6 +167,7 @@ test_descendants_are_affected_even_as_daemons() {
   release
 }
 
+# tier: slow
 test_the_delayed_ack_of_an_earlier_exchange_is_not_a_hit() {
   write_prelude
   serve

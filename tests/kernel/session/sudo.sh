@@ -26,6 +26,7 @@ close() {
   exec 4<&-
 }
 
+# tier: slow
 test_faults_end_with_the_relay_and_with_its_client() {
   hosts 2
   start() {

@@ -6,6 +6,7 @@ source "$TESTS/kit/src/cluster.sh"
 source "$TESTS/kit/src/sudo.sh"
 source "$TESTS/kernel/verdict/endings/stall.sh"
 
+# tier: slow
 test_a_lapse_fails_a_fault_without_a_command() {
   hosts 2
   echo 'nodes = { n1.netns = "n1", far.via = "ip netns exec n1" }' >nodes.toml
@@ -26,6 +27,7 @@ test_a_lapse_fails_a_fault_without_a_command() {
   done
 }
 
+# tier: slow
 test_an_unrelated_remote_node_changes_nothing_for_local_faults() {
   hosts 3
   nodes 2
@@ -61,41 +63,49 @@ test_a_command_as_root_gets_every_verdict() {
   column command
 }
 
+# tier: slow
 test_a_command_without_a_sudo_prefix_gets_every_verdict() {
   source "$TESTS/kernel/verdict/endings/table.sh"
   column sudo
 }
 
+# tier: slow
 test_a_command_with_remote_nodes_gets_every_verdict() {
   source "$TESTS/kernel/verdict/endings/table.sh"
   column via
 }
 
+# tier: slow
 test_a_scenario_gets_every_verdict() {
   source "$TESTS/kernel/verdict/endings/table.sh"
   column scenario
 }
 
+# tier: slow
 test_a_drill_as_root_gets_every_verdict() {
   source "$TESTS/kernel/verdict/endings/table.sh"
   column drill
 }
 
+# tier: slow
 test_a_drill_without_a_sudo_prefix_gets_every_verdict() {
   source "$TESTS/kernel/verdict/endings/table.sh"
   column drill_sudo
 }
 
+# tier: slow
 test_a_session_gets_every_verdict() {
   source "$TESTS/kernel/verdict/endings/table.sh"
   column session
 }
 
+# tier: slow
 test_the_rust_library_gets_every_verdict() {
   source "$TESTS/kernel/verdict/endings/table.sh"
   column library
 }
 
+# tier: slow
 test_the_python_client_gets_every_verdict() {
   source "$TESTS/kernel/verdict/endings/table.sh"
   column python

@@ -44,6 +44,7 @@ only_the_client_counts() {
   [ "$(hits)" -gt 0 ]
 }
 
+# tier: slow
 test_no_kind_counts_them_on_the_client() {
   use_prefix 10.0.0.
   for fault in 'dead-host n2' 'dead-process n2:80' 'hung-process n2:80' 'unreachable n2' 'slow n2 --delay 5ms' \
@@ -53,6 +54,7 @@ test_no_kind_counts_them_on_the_client() {
   only_the_client_counts 10.0.0.2:81 'fault = "hush n2:80-81 --node n1"'
 }
 
+# tier: slow
 test_they_do_not_count_on_the_member_or_in_a_partition_or_over_ipv6() {
   use_prefix 10.0.0.
   only_the_client_counts 10.0.0.2 'partition = "n1,n3 n2"'
@@ -63,6 +65,7 @@ test_they_do_not_count_on_the_member_or_in_a_partition_or_over_ipv6() {
   only_the_client_counts 'http://[fd00::2]' 'fault = "dead-process n2:80 --node n1"'
 }
 
+# tier: slow
 test_they_do_not_count_on_a_remote_host() {
   use_prefix 10.0.0. 'via = "ip netns exec n2"'
   only_the_client_counts 10.0.0.2 'partition = "n1,n3 n2"'
@@ -86,6 +89,7 @@ test_a_first_contact_counts_only_if_it_is_the_clients() {
   done
 }
 
+# tier: slow
 test_they_use_up_neither_an_accept_queue_nor_the_icmp_rate() {
   use_prefix 10.0.0.
   many_checks='repeat = { times = 4, steps = [{ expect = { not-live = "n2", from = "n1" } }] }'
@@ -96,6 +100,7 @@ test_they_use_up_neither_an_accept_queue_nor_the_icmp_rate() {
     "run = { node = \"n1\", command = \"$connect\" }" "$(client 10.0.0.2)"
 }
 
+# tier: slow
 test_they_do_not_count_on_a_bridge_and_nft_accepts_the_rules() {
   use_prefix 10.0.0.
   for fault in 'dead-host n2' 'dead-process n2:80' 'hung-process n2:80' 'unreachable n2'; do
@@ -104,6 +109,7 @@ test_they_do_not_count_on_a_bridge_and_nft_accepts_the_rules() {
   done
 }
 
+# tier: slow
 test_they_do_not_count_outside_a_scenario_either() {
   use_prefix 10.0.0.
   ends 3 playdead dead-process n2:80 --node n1 --nodes nodes.toml --require-hits --privileged -- \

@@ -12,7 +12,7 @@ use testkit::net::targets;
 
 testkit::shell_tests!();
 
-#[test]
+#[testkit::slow_test]
 fn rebooted_counts_a_forgotten_connection_only_if_its_client_sends() {
     at_all(|segment, at| {
         let _server = segment.serve();

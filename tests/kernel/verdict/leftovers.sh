@@ -16,6 +16,7 @@ test_a_delayed_ack_is_no_hit() {
   done
 }
 
+# tier: slow
 test_a_delayed_ack_on_loopback_is_no_hit_of_any_kind() {
   ip link set lo up
   program '' server
@@ -31,6 +32,7 @@ test_a_delayed_ack_on_loopback_is_no_hit_of_any_kind() {
 }
 
 # An earlier fault has kept the close from the server, so the client's kernel still repeats it.
+# tier: slow
 test_a_socket_that_was_closed_before_is_no_hit() {
   client_and_server
   closed_before() {
@@ -67,6 +69,7 @@ test_a_request_that_was_stuck_before_is_no_hit() {
   is_untested
 }
 
+# tier: slow
 test_a_close_that_no_program_reads_is_no_hit() {
   client_and_server
   idle_pool() {
@@ -81,6 +84,7 @@ test_a_close_that_no_program_reads_is_no_hit() {
   each_view idle_pool
 }
 
+# tier: slow
 test_a_servers_idle_timeout_is_no_hit() {
   client_and_server
   idle_timeout() {
@@ -97,6 +101,7 @@ test_a_servers_idle_timeout_is_no_hit() {
   each_view idle_timeout
 }
 
+# tier: slow
 test_closing_a_connection_that_an_earlier_fault_has_ended_is_no_hit() {
   client_and_server
   ended_before() {
@@ -130,6 +135,7 @@ test_a_broadcast_that_reaches_a_dead_host_is_no_hit() {
   is_untested
 }
 
+# tier: slow
 test_keepalives_of_an_idle_connection_and_their_arp_are_no_hits() {
   client_and_server
   ip netns exec n1 sysctl -q net.ipv4.neigh.eth0.{base_reachable_time_ms=100,delay_first_probe_time=0,retrans_time_ms=100}
@@ -157,6 +163,7 @@ test_the_ping_of_another_injection_is_no_hit() {
   ends 0 playdead dead-host 10.1.0.2 --netns n1 --inside --privileged --require-hits -- sh -c '! ping -c1 -W0.2 10.1.0.2'
 }
 
+# tier: slow
 test_a_servers_connection_to_itself_is_no_hit() {
   client_and_server
   tell server '
@@ -175,6 +182,7 @@ threading.Thread(target=redial, daemon=True).start()'
   done
 }
 
+# tier: slow
 test_an_idle_etcd_does_not_test_itself() {
   hosts 1
   start_etcd 1 1

@@ -9,6 +9,7 @@ is_tested_by_client() {
   says "was hit by python3 (pid ${pids[client]})"
 }
 
+# tier: slow
 test_a_watcher_that_loses_data_counts() {
   client_and_server
   watcher() {
@@ -24,6 +25,7 @@ test_a_watcher_that_loses_data_counts() {
   each_view watcher
 }
 
+# tier: slow
 test_a_sender_whose_acks_are_dropped_counts() {
   client_and_server
   one_way() {
@@ -36,6 +38,7 @@ test_a_sender_whose_acks_are_dropped_counts() {
   each_view one_way
 }
 
+# tier: slow
 test_a_request_on_an_open_connection_counts_for_every_kind() {
   client_and_server
   request() {
@@ -52,6 +55,7 @@ test_a_request_on_an_open_connection_counts_for_every_kind() {
   each_view request
 }
 
+# tier: slow
 test_a_close_counts_once_the_program_has_read_it() {
   client_and_server
   subscriber() {
@@ -76,6 +80,7 @@ test_a_close_is_seen_in_playdeads_own_namespace() {
   says "was hit by python3 (pid ${pids[outside]})"
 }
 
+# tier: slow
 test_a_first_connect_that_gets_no_further_than_arp_counts() {
   client_and_server
   first_contact() {
@@ -89,6 +94,7 @@ test_a_first_connect_that_gets_no_further_than_arp_counts() {
   each_view first_contact
 }
 
+# tier: slow
 test_a_session_judges_an_unread_close_when_the_test_ends() {
   client_and_server
   tell client 's = Session()'
@@ -113,6 +119,7 @@ test_a_session_judges_an_unread_close_when_the_test_ends() {
 }
 
 # On loopback, Linux can reuse a source port in TIME-WAIT. This test forces that with bind.
+# tier: slow
 test_a_reconnection_counts_although_it_reuses_a_port() {
   client_and_server
   tell client 's = Session(); serve(80); port = 20000'
@@ -159,6 +166,7 @@ test_another_programs_close_counts_only_once_it_is_read() {
   tell client "assert s.end('tested', later=True)['hit_by'][0]['pid'] == ${pids[other]}"
 }
 
+# tier: slow
 test_a_command_or_a_scenario_can_reconnect_after_the_heal() {
   client_and_server
   nodes 2
@@ -204,6 +212,7 @@ test_a_client_behind_a_proxy_counts_and_the_proxy_is_named() {
   says "was hit by python3 (pid ${pids[proxy]})"
 }
 
+# tier: slow
 test_heartbeats_count() {
   hosts 3
   nodes 3 'check = "etcd"'
@@ -216,6 +225,7 @@ test_heartbeats_count() {
   done
 }
 
+# tier: slow
 test_a_probe_counts() {
   client_and_server
   probe() {
@@ -271,6 +281,7 @@ test_hush_sees_a_stopped_server_in_another_namespace() {
   release
 }
 
+# tier: slow
 test_hush_ignores_the_reset_of_a_connection_that_a_running_server_has_forgotten() {
   client_and_server
   forgotten() {
@@ -285,6 +296,7 @@ test_hush_ignores_the_reset_of_a_connection_that_a_running_server_has_forgotten(
   each_view forgotten
 }
 
+# tier: slow
 test_hush_ignores_a_refusal_at_an_address_that_a_running_server_has_not_bound() {
   ip link set lo up
   program '' client
@@ -324,6 +336,7 @@ stop_server_after() {
   tell server 'idle.close()'
 }
 
+# tier: slow
 test_hush_counts_a_stopped_servers_fin_only_if_the_client_has_waited() {
   hosts 3
   for n in 1 2 3; do ip -n n$n addr add fd00::$n/64 dev eth0 nodad; done
@@ -390,6 +403,7 @@ test_hush_counts_only_the_stopped_one_of_two_servers() {
 }
 
 # It writes again within microseconds of the commit, gets a reset, and never returns.
+# tier: slow
 test_a_busy_client_that_is_reset_at_once_counts() {
   client_and_server
   busy() {

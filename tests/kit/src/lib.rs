@@ -18,8 +18,10 @@ pub mod session;
 pub mod shell;
 pub mod tcp;
 mod threads;
+mod tier;
 mod wait;
 
 pub use testkit_macros::{shell_modules, shell_tests, slow_test};
 pub use threads::concurrently;
+pub use tier::Tier;
 pub use wait::{Attempt, DEADLINE, eventually, receive};

@@ -65,13 +65,13 @@ impl fmt::Display for Place {
     }
 }
 
-#[test]
+#[testkit::slow_test]
 fn no_packet_is_in_a_wrong_state_on_the_client_and_on_the_peer() {
     let places = [(At::Client, false), (At::Peer, true)];
     run_all(&places.map(|(at, whole)| Place { routed: false, at, whole }));
 }
 
-#[test]
+#[testkit::slow_test]
 fn no_packet_is_in_a_wrong_state_in_between() {
     run_all(&[
         Place { routed: false, at: At::Switch, whole: false },

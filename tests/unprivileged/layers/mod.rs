@@ -79,7 +79,7 @@ const EFFECTS: [&str; 18] = [
     "ureq",
 ];
 
-#[test]
+#[testkit::slow_test]
 fn a_layer_uses_only_the_layers_before_it() {
     let mut wrong = Vec::new();
     for source in sources() {
@@ -102,7 +102,7 @@ fn a_layer_uses_only_the_layers_before_it() {
     none(&wrong);
 }
 
-#[test]
+#[testkit::slow_test]
 fn faults_and_rules_have_no_effects_and_no_clock() {
     let mut wrong = Vec::new();
     for source in sources().iter().filter(|source| is_pure(source)) {
@@ -173,14 +173,14 @@ fn planning_learns_about_a_namespace_only_from_its_snapshot() {
     none(&wrong);
 }
 
-#[test]
+#[testkit::slow_test]
 fn only_the_process_table_lists_proc() {
     let lists = |source: &Source| blank(&source.text, false).contains("\"/proc\").read_dir");
     let found: Vec<_> = sources().into_iter().filter(lists).map(|source| source.name).collect();
     assert_eq!(found, ["src/linux/process/table.rs"]);
 }
 
-#[test]
+#[testkit::slow_test]
 fn namespaces_are_entered_in_one_file() {
     let mut wrong = Vec::new();
     for source in sources().iter().filter(|source| source.name != "src/linux/netns.rs") {
@@ -191,7 +191,7 @@ fn namespaces_are_entered_in_one_file() {
     none(&wrong);
 }
 
-#[test]
+#[testkit::slow_test]
 fn unsafe_code_stands_in_exactly_these_files() {
     let linux = [
         "net/ended_socket",
@@ -210,7 +210,7 @@ fn unsafe_code_stands_in_exactly_these_files() {
     assert_eq!(found, expected);
 }
 
-#[test]
+#[testkit::slow_test]
 fn no_other_program_writes_rules_or_links_for_us() {
     let programs = ["nft", "ip", "tc", "iptables", "ip6tables", "ebtables", "arptables", "conntrack", "ipset"];
     let mut wrong = Vec::new();
@@ -232,7 +232,7 @@ fn no_other_program_writes_rules_or_links_for_us() {
 }
 
 /// `--then`, the commands of scenarios and of nodes, and checks: what people wrote for a shell, in their words alone.
-#[test]
+#[testkit::slow_test]
 fn a_shell_is_started_only_for_what_was_written_for_one() {
     // detect.rs starts nothing. It recognizes a shell in the command of a container.
     let expected =
@@ -248,7 +248,7 @@ fn a_shell_is_started_only_for_what_was_written_for_one() {
 }
 
 /// Where there may be no more threads, `std::thread::spawn` and `Scope::spawn` panic; a `Builder` tells.
-#[test]
+#[testkit::slow_test]
 fn no_thread_is_made_in_a_way_that_panics() {
     let mut wrong = Vec::new();
     for source in sources() {
@@ -264,7 +264,7 @@ fn no_thread_is_made_in_a_way_that_panics() {
 }
 
 /// `Command::output` and `Child::wait_with_output` have no time limit, and wait for every process that has the pipes.
-#[test]
+#[testkit::slow_test]
 fn the_output_of_a_tool_is_collected_only_with_a_time_limit() {
     let mut wrong = Vec::new();
     for source in sources() {

@@ -52,7 +52,7 @@ fn a_panic_heals_it_and_so_does_the_end_of_the_process() {
     segment.wait_until_healed(At::Client);
 }
 
-#[testkit::slow_test]
+#[test]
 #[ignore = "a process that the tests start and kill"]
 fn holder() {
     let netns = Netns::named(&std::env::var("PLAYDEAD_HOLDS").unwrap()).unwrap();

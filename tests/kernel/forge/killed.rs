@@ -43,7 +43,7 @@ struct Last {
 }
 
 /// The peer: the same program started again, in the peer's namespace, as this "test".
-#[testkit::slow_test]
+#[test]
 #[ignore = "it is the process that the other tests kill"]
 fn serve_until_killed() {
     let Ok(address) = std::env::var(ADDRESS) else { return };

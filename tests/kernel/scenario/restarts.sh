@@ -7,7 +7,7 @@ source "$TESTS/kernel/scenario/helpers.sh"
 # `./restart OCTET` gives n2 a new namespace with that address. `./stop` only removes it.
 helpers='#!/bin/bash'"
 set -e; ports=\$\$
-$(declare -f add_host daemon supervise spawn serve signal)"
+$(declare -f abort add_host daemon fail print_calls supervise spawn serve signal)"
 echo "$helpers"'; signal KILL 2; ip -n n2 link del eth0; ip netns del n2' >stop
 echo "$helpers"'; [ ! -e /run/netns/n2 ] || ./stop; add_host 2 $1; serve 2' >restart
 chmod +x stop restart

@@ -21,6 +21,7 @@ fn run_pytest(arguments: &[&str]) {
     let package = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/python");
     let programs = Path::new(program()).parent().unwrap().display();
     let files = std::env::temp_dir().join(format!("playdead-python-{}", std::process::id()));
+    std::fs::create_dir(&files).unwrap();
     // Debian's python3-pytest belongs to this Python; another one may come first in PATH.
     let mut pytest = Command::new("/usr/bin/python3");
     pytest.args(["-m", "pytest", "-p", "no:cacheprovider", "--basetemp"]).arg(&files).current_dir(package);

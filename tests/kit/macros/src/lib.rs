@@ -14,8 +14,8 @@ const SLOW_MARKER: &str = "# tier: slow";
 /// Like `#[test]`, for a test of the slow tier.
 #[proc_macro_attribute]
 pub fn slow_test(_arguments: TokenStream, mut function: TokenStream) -> TokenStream {
-    let text = function.to_string();
-    let (attributes, _) = text.split_once("fn ").expect("the attribute is on a function");
+    let source = function.to_string();
+    let (attributes, _) = source.split_once("fn ").expect("the attribute is on a function");
     for unsupported in ["#[ignore", "#[should_panic"] {
         assert!(!attributes.contains(unsupported), "{unsupported}] has no effect on a slow test");
     }

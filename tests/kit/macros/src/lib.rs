@@ -14,15 +14,14 @@ const SLOW_MARKER: &str = "# tier: slow";
 /// Like `#[test]`, for a test of the slow tier.
 #[proc_macro_attribute]
 pub fn slow_test(_arguments: TokenStream, mut function: TokenStream) -> TokenStream {
-    let source = function.to_string();
-    let (attributes, _) = source.split_once("fn ").expect("the attribute is on a function");
-    for unsupported in ["#[ignore", "#[should_panic"] {
-        assert!(!attributes.contains(unsupported), "{unsupported}] has no effect on a slow test");
+    let tokens: Vec<String> = function.clone().into_iter().map(|token| token.to_string()).collect();
+    let keyword = tokens.iter().position(|token| token == "fn").expect("the attribute is on a function");
+    for attribute in &tokens[..keyword] {
+        let is_for_tests = attribute.starts_with("[ignore") || attribute.starts_with("[should_panic");
+        assert!(!is_for_tests, "#{attribute} has no effect on a slow test");
     }
 
-    let mut from_keyword = function.clone().into_iter().skip_while(|token| token.to_string() != "fn");
-    let name = from_keyword.nth(1).expect("the attribute is on a function");
-    let test: TokenStream = declare_slow_test(&name.to_string()).parse().unwrap();
+    let test: TokenStream = declare_slow_test(&tokens[keyword + 1]).parse().unwrap();
     function.extend(test);
     function
 }

@@ -47,8 +47,9 @@ fn a_missing_program_or_an_exited_server_ends_the_test_and_is_named() {
 #[test]
 #[should_panic(expected = r#"a server has exited with 1: "false" "--port=1""#)]
 fn a_rust_test_does_not_wait_for_an_exited_server() {
-    let _server = spawn_server(Command::new("false").arg("--port=1"));
+    let mut server = spawn_server(Command::new("false").arg("--port=1"));
     eventually("the server listens", || false);
+    server.wait().unwrap();
 }
 
 #[test]

@@ -6,7 +6,7 @@ source "$TESTS/kit/src/cluster.sh"
 until_healed='until grep -q \"event\":\"healed\" o/events.jsonl; do sleep 0.05; done'
 storm() {
   rm -rf o
-  playdead storm --kinds dead-host --every 2s --seed 1 --privileged --out o "$@"
+  playdead storm --kinds dead-host --every "${every:-2s}" --seed 1 --privileged --out o "$@"
 }
 
 # tier: slow
@@ -16,6 +16,8 @@ test_require_hits_needs_a_route_from_the_command_to_the_lab() {
   hosts 1
   ip route add default via 10.0.0.1
   playdead lab up
+  # COMMAND must exit before the second fault, which would end too early to match a heartbeat.
+  every=8s
   options="--quiet-end 60s --require-hits"
   no_route="FAILED COMMAND had no route to etcd1, etcd2, etcd3 during the faults, so it was not tested"
 
